@@ -103,6 +103,12 @@ func (m *members) pools() []admin.Pool {
 			Served: p.Served, Shed: p.ShedFull + p.ShedLate, State: "up", LastError: p.LastError,
 			Diagnosis: string(p.Diagnosis), Refused: p.Refused, SpareShed: p.SpareShed,
 		}
+		for _, r := range p.Replicas {
+			out[i].Replicas = append(out[i].Replicas, admin.Replica{
+				Name: r.Name, InUse: r.InUse, Idle: r.Idle, LastError: r.Fault,
+				Served: r.Loads.Served, Behind: r.Loads.Behind, Changed: r.Loads.Changed, Failed: r.Loads.Failed,
+			})
+		}
 		if !p.DownSince.IsZero() {
 			out[i].State = "down"
 		}

@@ -56,14 +56,7 @@ func (s *Sidecar) newShards(reg prometheus.Registerer) (*shards, error) {
 		Journal: s.catalog.get, DSN: s.dsnOf, Ring: x.currentRing, Publish: x.publish, Tables: tables, Registerer: reg, Log: s.log,
 		Unfollowed: s.cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return s.fleet.Confirmation(name).View() },
-		MaxSize: func(name string) int64 {
-			for i := range s.cfg.Shards {
-				if s.cfg.Shards[i].Name == name {
-					return int64(s.cfg.Shards[i].MaxSize)
-				}
-			}
-			return 0
-		},
+		MaxSize:    func(name string) int64 { return int64(s.cfg.Shard(name).MaxSize) },
 		Use: func(name string) mover.Use {
 			for _, p := range s.fleet.Pools() {
 				if p.Name == name {

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -358,6 +359,9 @@ func (s *Sidecar) apply(t *topology.Topology) {
 	shards := make([]origin.ShardConfig, len(t.Shards))
 	for i, sh := range t.Shards {
 		shards[i] = origin.ShardConfig{Name: sh.Name, DSN: s.dsn(sh), MaxConnections: sh.MaxConnections}
+		for _, dsn := range s.cfg.Shard(sh.Name).Replicas {
+			shards[i].Replicas = append(shards[i].Replicas, string(dsn))
+		}
 	}
 	if err := s.fleet.Apply(shards); err != nil {
 		s.log.Error("connections to shards", "error", err)
@@ -371,12 +375,7 @@ func (s *Sidecar) apply(t *topology.Topology) {
 
 // dsn returns the connection string of a shard: the topology's carries no password, so this sidecar's own comes first.
 func (s *Sidecar) dsn(sh topology.Shard) string {
-	for i := range s.cfg.Shards {
-		if s.cfg.Shards[i].Name == sh.Name {
-			return string(s.cfg.Shards[i].DSN)
-		}
-	}
-	return sh.DSN
+	return cmp.Or(string(s.cfg.Shard(sh.Name).DSN), sh.DSN)
 }
 
 func (s *Sidecar) serverConfigs(caches []topology.Cache) []cache.ServerConfig {

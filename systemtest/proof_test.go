@@ -66,11 +66,16 @@ func TestProof(t *testing.T) {
 	length, reads, writes := proofGoal(t)
 	seed := proofSeed(t)
 	c, r := proofCluster(t, proofConfig(seed%2 == 0))
+	lanes := everyLane
+	if seed%2 != 0 { // strict has no replicas
+		replicate(t, c)
+		lanes = append(slices.Clip(lanes), lane{"replica", 4 * time.Second, (*schedule).hurtReplica})
+	}
 	p := newProof(t, c, r, 0)
 	p.weak = seed%2 != 0
 	p.run()
 	s := &schedule{p: p, caches: c.Caches}
-	s.start(seed, everyLane)
+	s.start(seed, lanes)
 	reached := func() bool { return p.counted.reads.Load() >= reads && p.counted.acknowledged.Load() >= writes }
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))

@@ -55,43 +55,61 @@ func TestProofCanFail(t *testing.T) {
 			if rule.rule == failpoint.Fence {
 				p.patience = longPatience
 			}
-			p.run()
-			s := &schedule{p: p, caches: c.Caches, points: rule.points}
-			s.start(1, rule.lanes)
-			var found []history.Violation
-			for begun := time.Now(); len(found) == 0 && time.Since(begun) < time.Minute; {
-				time.Sleep(second)
-				found = p.check()
-			}
-			took := p.elapsed()
-			s.end()
-			p.end()
-			if err := errors.Join(r.without(), r.heal()); err != nil {
-				t.Fatal(err)
-			}
-			p.tell()
-			for _, line := range s.happened() {
-				t.Log(line)
-			}
-			if len(found) == 0 {
-				t.Fatal("nothing wrong was found within a minute")
-			}
-			t.Logf("found after %v: %v", took.Round(time.Millisecond), found[0])
-			t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))
-			// Which absence was read nobody can say for certain once a read of that row is too old: only other rows tell of other faults.
-			old := map[string]bool{}
-			for _, v := range found {
-				old[v.Register] = old[v.Register] || v.Kind == history.Back || v.Kind == history.Stale
-			}
-			for _, v := range found {
-				if !old[v.Register] {
-					t.Errorf("more is wrong than that reads are too old: %v", v)
-				}
-			}
+			findsOldReads(t, p, rule.points, rule.lanes)
 		})
 	}
 	t.Run("cache-aside through twemproxy", func(t *testing.T) { findsCacheAside(t, newProof(t, c, r, 9)) })
 	t.Run("the poison of the dead has ended", afterwards)
+}
+
+// Guards the proof likewise where rows are read from a replica, and so shows that they are.
+func TestProofCanFailByAReplica(t *testing.T) {
+	c, r := proofCluster(t, proofConfig(false))
+	replicate(t, c)
+	p := newProof(t, c, r, 0)
+	p.weak = true
+	if err := r.without(failpoint.Mark); err != nil {
+		t.Fatal(err)
+	}
+	findsOldReads(t, p, nil, []lane{{"replica", second, (*schedule).delayReplica}})
+}
+
+// findsOldReads runs a proof of which a rule is left out until it finds a read that is too old, and puts the rule back.
+func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lane) {
+	t.Helper()
+	p.run()
+	s := &schedule{p: p, caches: p.c.Caches, points: points}
+	s.start(1, lanes)
+	var found []history.Violation
+	for begun := time.Now(); len(found) == 0 && time.Since(begun) < time.Minute; {
+		time.Sleep(second)
+		found = p.check()
+	}
+	took := p.elapsed()
+	s.end()
+	p.end()
+	if err := errors.Join(p.rig.without(), p.rig.heal()); err != nil {
+		t.Fatal(err)
+	}
+	p.tell()
+	for _, line := range s.happened() {
+		t.Log(line)
+	}
+	if len(found) == 0 {
+		t.Fatal("nothing wrong was found within a minute")
+	}
+	t.Logf("found after %v: %v", took.Round(time.Millisecond), found[0])
+	t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))
+	// Which absence was read nobody can say for certain once a read of that row is too old: only other rows tell of other faults.
+	old := map[string]bool{}
+	for _, v := range found {
+		old[v.Register] = old[v.Register] || v.Kind == history.Back || v.Kind == history.Stale
+	}
+	for _, v := range found {
+		if !old[v.Register] {
+			t.Errorf("more is wrong than that reads are too old: %v", v)
+		}
+	}
 }
 
 // waitBeforeFilling lets the fills of one sidecar wait.

@@ -42,6 +42,15 @@ type poolsAnswer struct {
 		State        string  `json:"state"`
 		LastError    string  `json:"last_error"`
 		Diagnosis    string  `json:"diagnosis"`
+		Replicas     []struct {
+			Name      string `json:"name"`
+			InUse     int    `json:"in_use"`
+			Idle      int    `json:"idle"`
+			Served    uint64 `json:"served"`
+			Behind    uint64 `json:"behind"`
+			Failed    uint64 `json:"failed"`
+			LastError string `json:"last_error"`
+		} `json:"replicas"`
 	} `json:"shards"`
 }
 
@@ -74,11 +83,15 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 		sidecars.add(name, m.State, m.Redis, m.Admin, m.Addr, m.Version, m.Epoch, m.Digest)
 	}
 	connections := &table{heading: []string{"CONNECTIONS TO", "STATE", "LIMIT", "IN USE", "IDLE", "WAITING", "OLDEST", "SERVED", "SHED", "DIAGNOSIS", "LAST ERROR"}}
+	replicas := &table{heading: []string{"REPLICA", "IN USE", "IDLE", "SERVED", "BEHIND", "FAILED", "LAST ERROR"}}
 	for _, p := range pools.Shards {
 		oldest := time.Duration(p.OldestWaitMS * float64(time.Millisecond)).Round(time.Millisecond)
 		connections.add(p.Name, p.State, p.Limit, p.InUse, p.Idle, p.Waiting, oldest, p.Served, p.Shed, p.Diagnosis, reason(p.LastError))
+		for _, r := range p.Replicas {
+			replicas.add(r.Name, r.InUse, r.Idle, r.Served, r.Behind, r.Failed, reason(r.LastError))
+		}
 	}
-	return writeTables(env.stdout, sidecars, ring.caches(), ring.shards(), connections)
+	return writeTables(env.stdout, sidecars, ring.caches(), ring.shards(), connections, replicas)
 }
 
 // writeNodesJSON prints one object of the three answers as they came, but for the owners' tables of the ring.

@@ -72,6 +72,7 @@ const (
 	Clean      Rule = "clean"      // entries are deleted before a write is acknowledged
 	Generation Rule = "generation" // what was cached under an earlier owner is out of reach
 	Fence      Rule = "fence"      // the shard refuses a writer with an older view
+	Mark       Rule = "mark"       // a replica answers only when it has replayed all that its primary has written
 )
 
 // Environment is the environment variable that names the file of Orders.

@@ -91,6 +91,8 @@ type Cache struct {
 type Shard struct {
 	Name string
 	*realpg.Server
+	// Replica is a standby that sidecars read from which are started from now on; nil: none. Who sets it stops it.
+	Replica *realpg.Server
 }
 
 // Catalog returns the catalog's connection string.
@@ -208,7 +210,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("shard %s: %w", name, err)
 			}
-			c.Shards[i] = &Shard{name, s}
+			c.Shards[i] = &Shard{Name: name, Server: s}
 			return nil
 		})
 	}

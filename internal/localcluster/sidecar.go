@@ -56,7 +56,11 @@ func (s *Sidecar) Config() string {
 	}
 	b.WriteString("shards:\n")
 	for _, x := range c.Shards {
-		fmt.Fprintf(&b, "  - { name: %s, dsn: %q, max_connections: %d }\n", x.Name, x.DSN(), c.o.MaxConnections)
+		replicas := ""
+		if x.Replica != nil {
+			replicas = fmt.Sprintf(", replicas: [%q]", x.Replica.DSN())
+		}
+		fmt.Fprintf(&b, "  - { name: %s, dsn: %q, max_connections: %d%s }\n", x.Name, x.DSN(), c.o.MaxConnections, replicas)
 	}
 	b.WriteString("keyspaces:\n")
 	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, negative_ttl: 5s }\n")

@@ -235,7 +235,7 @@ func (b *batcher) send(batch []*load, keys int) {
 			b.unsent -= len(batch)
 		}
 	}
-	rows, view, err := b.pool.loadNow(ctx, shared, b.ks, all, sent)
+	rows, view, err := b.pool.loadAnywhere(ctx, b.ks, all, sent)
 	if !hasSession && err != nil && errors.Is(err, ctx.Err()) {
 		batch = b.putBack(batch)
 		b.pool.admission.shedLate(len(batch))

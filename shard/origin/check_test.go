@@ -61,7 +61,7 @@ func TestCheckTable(t *testing.T) {
 			t.Errorf("%s on %s: got %v, want a TableError of column %q with %q", c.pattern, c.table, err, c.column, c.reason)
 		}
 	}
-	far := newFleet(t, Config{}, ShardConfig{"s1", "postgres://ringside@127.0.0.1:1/app", 2})
+	far := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: "postgres://ringside@127.0.0.1:1/app", MaxConnections: 2})
 	if err := far.CheckTable(t.Context(), "s1", users(t)); !isDown(err) {
 		t.Errorf("unreachable: %v", err)
 	}

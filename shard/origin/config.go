@@ -3,6 +3,7 @@ package origin
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -100,6 +101,27 @@ type ShardConfig struct {
 	// MaxConnections is the budget of the whole cluster for this shard. Doors of them are kept for sessions that are being opened; the rest, Seats, is the
 	// upper end of what SetLimit may grant.
 	MaxConnections int
+	// Replicas are connection strings of physical standbys, which answer loads while they keep up. Each has a budget of MaxConnections too.
+	Replicas []string
+
+	standby bool // this is one of those
+}
+
+// replica is how the i-th replica is reached.
+func (s ShardConfig) replica(i int) ShardConfig {
+	return ShardConfig{Name: fmt.Sprintf("%s/replica%d", s.Name, i+1), DSN: s.Replicas[i], MaxConnections: s.MaxConnections, standby: true}
+}
+
+// role is what the server is called in the log.
+func (s ShardConfig) role() string {
+	if s.standby {
+		return "replica"
+	}
+	return "shard"
+}
+
+func (s ShardConfig) equal(other ShardConfig) bool {
+	return s.Name == other.Name && s.DSN == other.DSN && s.MaxConnections == other.MaxConnections && slices.Equal(s.Replicas, other.Replicas)
 }
 
 // Validate reports what is wrong with s, naming the shard and printing no secret. It does not touch the network.
@@ -111,6 +133,9 @@ func (s ShardConfig) Validate() error {
 		return fmt.Errorf("shard %q: max_connections is %d, must be at least 1", s.Name, s.MaxConnections)
 	}
 	_, err := s.parse()
+	for i := 0; err == nil && i < len(s.Replicas); i++ {
+		_, err = s.replica(i).parse()
+	}
 	return err
 }
 

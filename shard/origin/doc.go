@@ -4,7 +4,8 @@
 // Promises (docs/ARCHITECTURE.md) it keeps:
 //
 //   - P3: every load and write learns the shard's view in the same statement or transaction, and a poller asks for it more often
-//     than every ViewTTL/2. A Confirmation counts from when the shard was asked.
+//     than every ViewTTL/2. A Confirmation counts from when the shard was asked. A replica answers a load only when it has replayed all that the
+//     primary had written after the load was called.
 //   - P4: a write passes the fence (fenceSQL, ringside.fence) in its own transaction. A refusal writes nothing. A lost COMMIT is reported as unknown, never as
 //     failed.
 //   - P6: sessions of all sidecars together never exceed a shard's budget, nor those of one its limit; requests that wait are bounded in number and in time, and what is over

@@ -222,7 +222,7 @@ func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable)
 	link := newLink(t, realpg.T(t).Port())
 	dsn := replacePort(t, f.dsn, link.port)
-	over := newFleet(t, Config{WriteTimeout: 3 * time.Second}, ShardConfig{"s1", dsn, 9})
+	over := newFleet(t, Config{WriteTimeout: 3 * time.Second}, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9})
 	k := key(t, users(t), "user:1")
 	for name, cut := range map[string]bool{"cut": true, "silent": false} {
 		f.exec(`delete from users`)
@@ -265,7 +265,7 @@ func TestTheWordOfAPoolerIsNoOutcome(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)
 	link := newLink(t, realpg.T(t).Port())
-	over := newFleet(t, Config{}, ShardConfig{"s1", replacePort(t, f.dsn, link.port), 9})
+	over := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: replacePort(t, f.dsn, link.port), MaxConnections: 9})
 	increment := keyspace.Op{Kind: keyspace.Increment, Key: key(t, users(t), "user:1"), Column: "visits", Delta: 1}
 	visits := func() string { return f.text(`select visits::text from users`) }
 	message, err := (&pgproto3.ErrorResponse{Severity: "FATAL", SeverityUnlocalized: "FATAL", Code: "08P01", Message: "server conn crashed?"}).Encode(nil)
@@ -342,7 +342,7 @@ func TestASlowStatementKeepsItsConnection(t *testing.T) {
 	}
 
 	// A wait for a lock has a limit of its own, which says what it was.
-	brief := newFleet(t, Config{LockTimeout: 50 * time.Millisecond}, ShardConfig{"s1", f.dsn, 9})
+	brief := newFleet(t, Config{LockTimeout: 50 * time.Millisecond}, ShardConfig{Name: "s1", DSN: f.dsn, MaxConnections: 9})
 	f.exec(`begin`)
 	f.exec(`select from users where id = 1 for update`)
 	if _, err := brief.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"b"}`), nil); !errors.Is(err, shard.ErrLocked) {
@@ -407,7 +407,7 @@ func TestViewsAreHeardAndAnnounced(t *testing.T) {
 		watcher, heard = New(patient(Config{ViewTTL: ttl}), nil, nil), make(chan shard.View, 10)
 		t.Cleanup(watcher.Close)
 		watcher.OnView(func(name string, v shard.View) { heard <- v })
-		if err := watcher.Apply([]ShardConfig{{"s1", f.dsn, 9}}); err != nil {
+		if err := watcher.Apply([]ShardConfig{{Name: "s1", DSN: f.dsn, MaxConnections: 9}}); err != nil {
 			t.Fatal(err)
 		}
 		runFleet(t, watcher)

@@ -92,7 +92,7 @@ func (f *Fleet) GuardDoors(door Door) {
 }
 
 // Apply makes the fleet consist of exactly these shards. Connections are opened when they are needed, so Apply never waits for the network.
-// If a shard is invalid nothing changes, and the error names it without its secrets. A shard whose DSN or budget changed
+// If a shard is invalid nothing changes, and the error names it without its secrets. A shard whose DSN, replicas or budget changed
 // gets new connections; those of its former pool end with the operations that use them.
 func (f *Fleet) Apply(shards []ShardConfig) error {
 	var errs []error
@@ -116,7 +116,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 	}
 	fresh := map[string]*pool{}
 	for name, s := range wanted {
-		if old := f.pools[name]; old != nil && old.conf == s {
+		if old := f.pools[name]; old != nil && old.conf.equal(s) {
 			continue
 		}
 		limit, ok := f.limits[name]
@@ -179,6 +179,9 @@ func (f *Fleet) Run(ctx context.Context) error {
 				current[p] = true
 				if !watched[p] {
 					pollers.Go(func() { p.watch(ctx) })
+					for _, r := range p.replicas {
+						pollers.Go(func() { r.pool.watch(ctx) })
+					}
 				}
 			}
 			watched = current
@@ -314,6 +317,7 @@ type PoolStats struct {
 	Diagnosis  Diagnosis     // what all of this comes to
 	Outbox     int           // rows whose cached copies are still to be deleted, by the shard's last word
 	OldestRow  time.Duration // how long the first of them had waited then
+	Replicas   []ReplicaStats
 }
 
 // Pools returns a snapshot of every pool, by name.

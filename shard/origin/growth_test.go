@@ -152,7 +152,7 @@ func TestASessionThatIsLongInComingIsNotWaitedFor(t *testing.T) {
 		<-open
 		return nil, false
 	})
-	if err := f.Apply([]ShardConfig{{"s1", dsn, 4}}); err != nil {
+	if err := f.Apply([]ShardConfig{{Name: "s1", DSN: dsn, MaxConnections: 4}}); err != nil {
 		t.Fatal(err)
 	}
 	ks := users(t)

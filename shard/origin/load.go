@@ -21,7 +21,8 @@ type Row struct {
 }
 
 // Load reads the rows of keys, all of one keyspace and believed to be on the named shard, in one statement: the shard's view, the
-// ownership of each vnode and the rows are of one snapshot of the primary, which is younger than the call. Calls that wait for the shard at the same time share a statement.
+// ownership of each vnode and the rows are of one snapshot, of the primary or a replica, that has all which was committed before the call.
+// Calls that wait for the shard at the same time share a statement.
 // The answer has one Row for each key, in the order of keys.
 //
 // A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, *shard.DownError, ctx's own.
@@ -36,7 +37,7 @@ func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, ke
 	return p.batcher(ks).load(ctx, keys)
 }
 
-// LoadSpare is Load for work that nobody waits for: it is refused with shard.ErrOverloaded at once while requests wait or have more than half of the sessions.
+// LoadSpare is Load, by the primary, for work that nobody waits for: it is refused with shard.ErrOverloaded at once while requests wait or have more than half of the sessions.
 func (f *Fleet) LoadSpare(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, shard.View, error) {
 	p, err := f.pool(name)
 	if err != nil || len(keys) == 0 {
@@ -70,22 +71,27 @@ func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, key
 	if err != nil {
 		return nil, shard.View{}, false, err
 	}
-	var rows []Row
-	var view shard.View
-	var withholds bool
+	var got loaded
 	once := func(ctx context.Context, conn *pgx.Conn) error {
 		asked := time.Now()
-		var err error
-		rows, view, withholds, asunder, err = p.load(ctx, conn, sql, args, keys, keyed)
+		result, err := conn.Query(ctx, sql, args...)
+		if err == nil {
+			got, err = scanLoad(result, p.name, keys, keyed)
+		}
 		since(p.timings.load, asked)
 		switch {
 		case err != nil:
-		case withholds:
-			p.word.mentioned(p, view, asked)
+			return err
+		case got.standby:
+			return &shard.DownError{Shard: p.name, Err: errReadOnly}
+		case !got.isSetUp:
+			return &shard.DownError{Shard: p.name, Err: errNotSetUp}
+		case got.withholds:
+			p.word.mentioned(p, got.view, asked)
 		default:
-			p.word.said(p, view, asked, outboxRow{})
+			p.word.said(p, got.view, asked, outboxRow{})
 		}
-		return err
+		return nil
 	}
 	var first error
 	err = p.run(ctx, c, p.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
@@ -102,54 +108,55 @@ func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, key
 	if err != nil {
 		return nil, shard.View{}, false, err
 	}
-	return rows, view, asunder, nil
+	return got.rows, got.view, got.asunder, nil
 }
 
-// load returns also whether the shard withholds any rows, and what loadOnce does.
-func (p *pool) load(ctx context.Context, conn *pgx.Conn, sql string, args []any, keys []keyspace.Key, keyed bool) (_ []Row, _ shard.View, withholds, asunder bool, _ error) {
-	result, err := conn.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, shard.View{}, false, false, err
-	}
-	answers := make([]Row, len(keys))
+// loaded is the answer to a loadStatement.
+type loaded struct {
+	rows      []Row
+	view      shard.View
+	isSetUp   bool // the database is that shard's
+	standby   bool
+	withholds bool // the shard withholds rows
+	asunder   bool // see loadOnce
+}
+
+// scanLoad reads the answer of the named shard, or of a replica of it.
+func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (loaded, error) {
+	got := loaded{rows: make([]Row, len(keys))}
 	var v viewRow
-	var standby, isSetUp, own, overrides bool
+	var own, overrides bool
 	var place int64
 	var state, to *string
 	var body []byte
 	n := 0
 	// What comes with each row of many is scanned without an allocation but the body's.
-	into := []any{&v.epoch, &v.phase, &v.previous, &isSetUp, &standby, &withholds, &place, &body, &own}
+	into := []any{&v.epoch, &v.phase, &v.previous, &got.isSetUp, &got.standby, &got.withholds, &place, &body, &own}
 	if keyed {
 		into = append(into, &overrides, &state, &to)
 	}
-	_, err = pgx.ForEachRow(result, into, func() error {
-		if standby {
-			return &shard.DownError{Shard: p.name, Err: errReadOnly}
-		}
-		if !isSetUp {
-			return &shard.DownError{Shard: p.name, Err: errNotSetUp}
-		}
+	_, err := pgx.ForEachRow(result, into, func() error {
 		if place < 1 || place > int64(len(keys)) {
 			return fmt.Errorf("the shard answered for key %d of %d", place, len(keys))
 		}
 		n++
 		switch {
 		case own:
-			answers[place-1] = Row{Found: body != nil, Body: body}
+			got.rows[place-1] = Row{Found: body != nil, Body: body}
 		case keyed:
-			answers[place-1] = answer(p.name, keys[place-1].ShardVnode, state, to, body)
+			got.rows[place-1] = answer(name, keys[place-1].ShardVnode, state, to, body)
 		}
-		asunder = asunder || overrides || !keyed && !own
+		got.asunder = got.asunder || overrides || !keyed && !own
 		return nil
 	})
 	if err != nil {
-		return nil, shard.View{}, false, false, err
+		return loaded{}, err
 	}
 	if n < len(keys) {
-		return nil, shard.View{}, false, false, fmt.Errorf("the shard answered for %d of %d keys", n, len(keys))
+		return loaded{}, fmt.Errorf("the shard answered for %d of %d keys", n, len(keys))
 	}
-	return answers, v.view(), withholds, asunder, nil
+	got.view = v.view()
+	return got, nil
 }
 
 // answer decides what a shard may say of one row. An owned vnode is read, and a frozen one, which takes no writes until it is closed; in

@@ -13,6 +13,8 @@ type metrics struct {
 	batch   *prometheus.HistogramVec
 
 	limit, inUse, idle, waiting, oldest, up, served, shed, spare, refused, locked, outbox, outboxOldest *prometheus.Desc
+
+	replicaUp, replicaLoads *prometheus.Desc
 }
 
 func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
@@ -47,6 +49,8 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 	m.locked = desc("locked_total", "Statements that ended because a lock of somebody else's transaction was not free in time.")
 	m.outbox = desc("outbox_rows", "Rows whose cached copies are still to be deleted.")
 	m.outboxOldest = desc("outbox_oldest_seconds", "How long the first of those rows has waited.")
+	m.replicaUp = desc("replica_up", "1 while a replica can be reached and kept up with the last load.", "replica")
+	m.replicaLoads = desc("replica_loads_total", "Statements that were meant for a replica, by outcome; all but those served went to the primary.", "replica", "outcome")
 	reg.MustRegister(m, m.seconds, m.batch)
 	return m
 }
@@ -68,7 +72,7 @@ func (m *metrics) forget(shard string) {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.limit, m.inUse, m.idle, m.waiting, m.oldest, m.up, m.served, m.shed, m.spare, m.refused, m.locked, m.outbox, m.outboxOldest} {
+	for _, d := range []*prometheus.Desc{m.limit, m.inUse, m.idle, m.waiting, m.oldest, m.up, m.served, m.shed, m.spare, m.refused, m.locked, m.outbox, m.outboxOldest, m.replicaUp, m.replicaLoads} {
 		ch <- d
 	}
 }
@@ -76,8 +80,8 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, p := range m.pools() {
-		gauge := func(d *prometheus.Desc, v float64) {
-			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, p.Name)
+		gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{p.Name}, labels...)...)
 		}
 		counter := func(d *prometheus.Desc, v uint64, labels ...string) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), append([]string{p.Name}, labels...)...)
@@ -101,6 +105,17 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		counter(m.spare, p.SpareShed, "shed")
 		counter(m.refused, p.Refused)
 		counter(m.locked, p.Locked)
+		for _, r := range p.Replicas {
+			up := 1.0
+			if r.Fault != "" {
+				up = 0
+			}
+			gauge(m.replicaUp, up, r.Name)
+			counter(m.replicaLoads, r.Loads.Served, r.Name, "served")
+			counter(m.replicaLoads, r.Loads.Behind, r.Name, "behind")
+			counter(m.replicaLoads, r.Loads.Changed, r.Name, "changed")
+			counter(m.replicaLoads, r.Loads.Failed, r.Name, "failed")
+		}
 	}
 }
 

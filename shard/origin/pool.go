@@ -73,6 +73,10 @@ type pool struct {
 	}
 	batchers batchers
 	keyed    atomic.Bool // loads look at overrides of single shard keys
+
+	replicas []*replica    // of a primary
+	turn     atomic.Uint64 // counts through them
+	standby  *replica      // whose pool this is; nil: a primary's
 }
 
 // newPool opens no connection.
@@ -98,6 +102,9 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	}
 	// A standby would answer with an old view and old rows, whatever the DSN's target_session_attrs says.
 	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if conf.standby {
+		cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsStandby
+	}
 	if cc.RuntimeParams["application_name"] == "" {
 		cc.RuntimeParams["application_name"] = cfg.ApplicationName
 	}
@@ -123,6 +130,10 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	p.tables.byName = map[string]*table{}
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
 	p.setLimit(limit)
+	if err := p.addReplicas(limit); err != nil {
+		p.close()
+		return nil, err
+	}
 	return p, nil
 }
 
@@ -133,6 +144,9 @@ func (p *pool) opening() time.Duration { return p.patience.Of(p.connect) }
 
 // setLimit sets how many sessions may exist, the poller's included; less than 1 is 1 by turns.
 func (p *pool) setLimit(n int) {
+	for _, r := range p.replicas {
+		r.pool.setLimit(n)
+	}
 	p.resizing.Lock()
 	defer p.resizing.Unlock()
 	p.seats.share.Store(int32(n))
@@ -365,7 +379,7 @@ func (p *pool) markDown(err error) {
 	p.admission.refuse(err)
 	if first {
 		p.db.Reset() // its idle connections lead nowhere
-		p.log.Warn("shard is down", "shard", p.name, "error", err)
+		p.log.Warn(p.conf.role()+" is down", "shard", p.name, "error", err)
 	}
 }
 
@@ -377,7 +391,7 @@ func (p *pool) markUp() {
 	p.state.Unlock()
 	if !since.IsZero() {
 		p.admission.admit()
-		p.log.Info("shard is back", "shard", p.name, "after", time.Since(since).Round(time.Millisecond))
+		p.log.Info(p.conf.role()+" is back", "shard", p.name, "after", time.Since(since).Round(time.Millisecond))
 	}
 }
 
@@ -387,7 +401,10 @@ func (p *pool) markWrong(err error) {
 	changed := p.state.lastError != err.Error()
 	p.state.lastError = err.Error()
 	p.state.Unlock()
-	if changed {
+	switch {
+	case changed && p.conf.standby:
+		p.log.Warn("replica is not used", "shard", p.name, "error", err)
+	case changed:
 		p.log.Warn("shard did not say its view", "shard", p.name, "error", err)
 	}
 }
@@ -396,12 +413,18 @@ func (p *pool) markWrong(err error) {
 func (p *pool) retire(why error) {
 	p.admission.refuse(&shard.DownError{Shard: p.name, Err: why})
 	close(p.stop)
+	for _, r := range p.replicas {
+		r.pool.retire(why)
+	}
 }
 
 // close waits until every connection is closed. Operations under way end by their own deadlines.
 func (p *pool) close() {
 	p.db.Close()
 	p.gone.Wait()
+	for _, r := range p.replicas {
+		r.pool.close()
+	}
 }
 
 func (p *pool) stats(now time.Time) PoolStats {
@@ -412,6 +435,9 @@ func (p *pool) stats(now time.Time) PoolStats {
 		InUse: a.inUse, Idle: int(p.db.Stat().IdleConns()), Refused: p.seats.refused.Load(), Locked: p.locked.Load(),
 		Waiting: a.waiting + loads, OldestWait: max(a.oldest, oldest), Served: a.served, Held: a.held, ShedFull: a.full, ShedLate: a.late,
 		Spared: a.spared, SpareShed: a.spareShed, LastShed: a.lastShed,
+	}
+	for _, r := range p.replicas {
+		s.Replicas = append(s.Replicas, r.stats(now))
 	}
 	box := p.word.remembers()
 	s.Outbox, s.OldestRow = int(box.rows), time.Duration(box.oldest*float64(time.Second))

@@ -198,7 +198,7 @@ func TestApplyAddsChangesAndRemoves(t *testing.T) {
 	if err := load(); !errors.Is(err, errNotInTopology) {
 		t.Errorf("before: %v", err)
 	}
-	apply(ShardConfig{"s1", one.dsn, 4})
+	apply(ShardConfig{Name: "s1", DSN: one.dsn, MaxConnections: 4})
 	eventually(t, "the shard is heard", heard)
 	if f.Confirmation("s1") != confirmation {
 		t.Error("the confirmation is another one")
@@ -206,7 +206,7 @@ func TestApplyAddsChangesAndRemoves(t *testing.T) {
 	if err := load(); err != nil {
 		t.Error(err)
 	}
-	apply(ShardConfig{"s1", two.dsn, 4})
+	apply(ShardConfig{Name: "s1", DSN: two.dsn, MaxConnections: 4})
 	eventually(t, "the former database is left", func() bool { return one.sessions() == 0 })
 	eventually(t, "the shard is heard", heard)
 	if err := load(); err != nil {
@@ -223,20 +223,20 @@ func TestApplyAddsChangesAndRemoves(t *testing.T) {
 }
 
 func TestApplyRefusesWithoutSecrets(t *testing.T) {
-	f := newFleet(t, Config{}, ShardConfig{"s1", "postgres://u:hush@127.0.0.1:1/app", 4})
+	f := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: "postgres://u:hush@127.0.0.1:1/app", MaxConnections: 4})
 	for _, bad := range [][]ShardConfig{
-		{{"s9", "postgres://u:hush@host:port:/app?x", 4}},
-		{{"s9", "host=a password='hush", 4}},
-		{{"s9", "", 4}},
-		{{"s9", "postgres://u:hush@127.0.0.1/app", 0}},
-		{{"s9", "postgres://u:hush@127.0.0.1/app", 1}, {"s9", "postgres://u:hush@127.0.0.1/app", 1}},
+		{{Name: "s9", DSN: "postgres://u:hush@host:port:/app?x", MaxConnections: 4}},
+		{{Name: "s9", DSN: "host=a password='hush", MaxConnections: 4}},
+		{{Name: "s9", DSN: "", MaxConnections: 4}},
+		{{Name: "s9", DSN: "postgres://u:hush@127.0.0.1/app", MaxConnections: 0}},
+		{{Name: "s9", DSN: "postgres://u:hush@127.0.0.1/app", MaxConnections: 1}, {Name: "s9", DSN: "postgres://u:hush@127.0.0.1/app", MaxConnections: 1}},
 	} {
 		err := f.Apply(bad)
 		if err == nil || strings.Contains(err.Error(), "hush") || !strings.Contains(err.Error(), "s9") {
 			t.Errorf("%v: got %v", bad[0].DSN, err)
 		}
 	}
-	if err := f.Apply([]ShardConfig{{"", "postgres://127.0.0.1/app", 1}}); err == nil {
+	if err := f.Apply([]ShardConfig{{Name: "", DSN: "postgres://127.0.0.1/app", MaxConnections: 1}}); err == nil {
 		t.Error("a shard without a name was taken")
 	}
 	if pools := f.Pools(); len(pools) != 1 || pools[0].Name != "s1" {
@@ -264,7 +264,7 @@ func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	f := New(Config{}, reg, nil)
 	defer f.Close()
-	if err := f.Apply([]ShardConfig{{"s1", realpg.T(t).Database(t), 4}}); err != nil {
+	if err := f.Apply([]ShardConfig{{Name: "s1", DSN: realpg.T(t).Database(t), MaxConnections: 4}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Install(t.Context(), "s1", at, nil, allVnodes()); err != nil {

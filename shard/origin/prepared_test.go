@@ -69,7 +69,7 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 		for n := 1; n <= 2; n++ {
 			sql, args, err := loadStatement("s1", ks, keys[:n], false)
 			if err == nil {
-				_, _, _, _, err = p.load(t.Context(), c.Conn(), sql, args, keys[:n], false)
+				_, err = c.Exec(t.Context(), sql, args...)
 			}
 			if err != nil {
 				t.Fatal(err)

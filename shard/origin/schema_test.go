@@ -364,7 +364,7 @@ func TestAdvanceRemembersTheLastFinishedEpoch(t *testing.T) {
 func TestAdvanceIsBoundedAndStopsWithItsCaller(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{})
-	brief := newFleet(t, Config{AdminTimeout: time.Second}, ShardConfig{"s1", f.dsn, 9})
+	brief := newFleet(t, Config{AdminTimeout: time.Second}, ShardConfig{Name: "s1", DSN: f.dsn, MaxConnections: 9})
 	next := shard.View{Epoch: 8, Phase: shard.Preparing}
 	// While a cut-over holds the view no writer is held up for nothing.
 	f.exec(`update ringside.view set cutover = 5`)

@@ -263,9 +263,9 @@ func (p *pool) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // listedSQL counts the sessions of sidecars that the server lists, but for those in the door: what they have said so far is nothing, or pgx's question for a
-// primary, or that they want a seat.
+// primary or a standby, or that they want a seat.
 const listedSQL = `select count(*) from pg_stat_activity where datname = current_database() and application_name = current_setting('application_name')
-and query <> '' and query <> 'show transaction_read_only' and query not like '/* in the door */%'`
+and query not in ('', 'show transaction_read_only', 'select pg_is_in_recovery()') and query not like '/* in the door */%'`
 
 // awaitListed waits in the door until the next one may come in: the server lists a session for a moment after it has freed its seat, and that
 // one may be ours by now.

@@ -293,6 +293,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	// An answer that comes later than that confirms nothing any more.
 	ctx, cancel := context.WithTimeout(ctx, max(p.cfg.ViewTTL, minAnswer))
 	defer cancel()
+	if p.standby != nil {
+		var err error
+		q.crowded, err = p.standby.question(ctx, conn)
+		return err
+	}
 	var name string
 	var v viewRow
 	var box outboxRow

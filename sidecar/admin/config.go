@@ -95,4 +95,18 @@ type Pool struct {
 	Diagnosis    string `json:"diagnosis"`  // fine, protecting, budget too small, long transaction, hot key or down
 	Refused      uint64 `json:"refused"`    // sessions for which the budget of the whole cluster had no room
 	SpareShed    uint64 `json:"spare_shed"` // work that nobody waits for
+
+	Replicas []Replica `json:"replicas,omitempty"`
+}
+
+// Replica is one standby of a shard in the answer of /pools. It counts statements; all but those that it served went to the primary.
+type Replica struct {
+	Name      string `json:"name"`
+	InUse     int    `json:"in_use"`
+	Idle      int    `json:"idle"`
+	Served    uint64 `json:"served"`
+	Behind    uint64 `json:"behind"`  // it had not replayed enough in time
+	Changed   uint64 `json:"changed"` // the view or the owner of a row had changed
+	Failed    uint64 `json:"failed"`
+	LastError string `json:"last_error"` // why it is not used just now
 }

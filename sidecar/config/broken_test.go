@@ -268,6 +268,18 @@ shards:
 			"7:22: shards[3].dsn must be a PostgreSQL connection string, such as postgres://user@host:5432/database; " +
 				"special characters in a password are written as %XX",
 		}},
+		{"replicas", `
+catalog: { dsn: "postgres://s1/app" }
+consistency: strict
+shards:
+  - name: s1
+    dsn: "postgres://s1/app"
+    replicas: ["postgres://s1/app", "s1b/app"]
+`, []string{
+			"7:15: shards[0].replicas need consistency: bounded, not strict: a standby may show a write a moment before its primary does",
+			"7:16: shards[0].replicas[0] is the same as shards[0].dsn, line 6",
+			`7:37: shards[0].replicas[1] must be a PostgreSQL connection string, such as postgres://user@host:5432/database, or "host=... dbname=..."`,
+		}},
 
 		// Keyspaces.
 		{"keyspaces without shards", "keyspaces: [{ name: user, pattern: \"user:{id:int}\", table: users, ttl: 1m }]\n",

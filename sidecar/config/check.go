@@ -260,6 +260,14 @@ func (c *Config) checkShards(d *decoder) {
 		weighted = weighted || s.Weight > 0 || d.failed[path+".weight"]
 		checkRange(d, path+".max_connections", s.MaxConnections, 1, MaxConnections)
 		checkRange(d, path+".max_size", s.MaxSize, 0, math.MaxInt64)
+		for n, dsn := range s.Replicas {
+			at := fmt.Sprintf("%s.replicas[%d]", path, n)
+			checkConnection(d, at, dsn)
+			dsns.add(at, string(dsn), true)
+		}
+		if len(s.Replicas) > 0 && c.Consistency == "strict" {
+			d.fault(path+".replicas", "%s.replicas need consistency: bounded, not strict: a standby may show a write a moment before its primary does", path)
+		}
 	}
 	if len(c.Shards) > 0 && !weighted {
 		d.fault("shards", "shards need at least one weight above 0")

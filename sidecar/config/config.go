@@ -126,6 +126,18 @@ type Shard struct {
 	MaxConnections int `yaml:"max_connections"`
 	// MaxSize is how large the database may become by moves: what its disk bears. 0: not known.
 	MaxSize Size `yaml:"max_size"`
+	// Replicas are physical standbys that read missed rows in its place while they keep up. Default: none.
+	Replicas []DSN `yaml:"replicas"`
+}
+
+// Shard returns what the file says of a shard: the zero Shard of one that it does not list.
+func (c *Config) Shard(name string) Shard {
+	for _, s := range c.Shards {
+		if s.Name == name {
+			return s
+		}
+	}
+	return Shard{}
 }
 
 // Keyspace is one table keyspace; see keyspace.Spec.

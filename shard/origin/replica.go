@@ -1,0 +1,232 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"ringside/internal/failpoint"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// A load may be answered by a replica, a physical standby of the shard, without being any older for it (promise P3). The primary is asked where its log ends, after the
+// load was called; the replica reads the rows once it has replayed up to there. That is the read index of Raft (Ongaro, "Consensus: Bridging Theory and Practice", 6.4).
+// The primary has one small statement in place of one that reads hundreds of rows, perhaps from its disk.
+//
+// A replica only ever saves work: whatever is wrong with it, or unusual about its answer, the primary is asked. It confirms no view.
+
+const (
+	// replayLooks is how often a replica looks, a millisecond apart, whether it has come to the mark.
+	replayLooks = 20
+	// A replica has these parts of the time of a load and of the wait for a session: the primary may have to do it after all.
+	replicaLoadPart  = 4
+	replicaQueuePart = 10
+)
+
+// awaitSQL ends when the log is replayed up to $1, or after $2 looks. (PostgreSQL has no statement for it up to version 18.)
+const awaitSQL = `select from generate_series(1, $2::int)
+where case when pg_last_wal_replay_lsn() - '0/0' >= $1::bigint then true else pg_sleep(0.001) is null end limit 1`
+
+// replicaAskSQL is askSQL for a replica.
+var replicaAskSQL = `select ` + replayedSQL + fmt.Sprintf(`, pg_try_advisory_xact_lock_shared(%d, 0)`, LockSeat)
+
+// errUnusual is about an answer of a replica that is not wrong, but is left to the primary: the view has changed since the mark, or rows are not the shard's.
+var errUnusual = errors.New("the view or the owner of a row has changed")
+
+// replica is one standby of a shard. Its pool has seats, a door and a poller of its own, and a budget as large as the shard's.
+type replica struct {
+	pool *pool
+
+	mu       sync.Mutex // guards the following
+	replayed int64      // by the last answer to the poller; 0: there was none, or none of use
+	failures int        // of loads, in a row
+	rests    time.Time  // until then it is given no load
+	fault    error      // of the last load
+	loads    ReplicaLoads
+}
+
+// ReplicaLoads counts the statements that were meant for a replica, by how they ended. All but those that it served went to the primary.
+type ReplicaLoads struct {
+	Served  uint64
+	Behind  uint64 // it had not replayed enough in time
+	Changed uint64 // the view or the owner of a row had changed
+	Failed  uint64 // it had no session or no answer in time, or is of no use
+}
+
+// ReplicaStats is a snapshot of one replica.
+type ReplicaStats struct {
+	Name        string // SHARD/replicaN, by its place in ShardConfig.Replicas, from 1
+	InUse, Idle int    // sessions
+	Loads       ReplicaLoads
+	Fault       string // why it is not used, or did not serve the last load; empty when all is well
+}
+
+// addReplicas gives the pool of a primary those of its replicas. It opens no connection.
+func (p *pool) addReplicas(limit int) error {
+	cfg := p.cfg
+	cfg.LoadTimeout, cfg.QueueWait = cfg.LoadTimeout/replicaLoadPart, cfg.QueueWait/replicaQueuePart
+	unrecorded := poolTimings{poll: prometheus.ObserverFunc(func(float64) {})}
+	for i := range p.conf.Replicas {
+		r := &replica{}
+		var err error
+		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.seats.door, p.log); err != nil {
+			return err
+		}
+		r.pool.standby = r
+		p.replicas = append(p.replicas, r)
+	}
+	return nil
+}
+
+// question is what the poller of a replica asks. crowded: a sidecar without any session waits for one.
+func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, err error) {
+	var at position
+	calm := true
+	if err = conn.QueryRow(ctx, replicaAskSQL).Scan(at.columns(&calm)...); err == nil {
+		err = at.follows()
+	}
+	if err != nil {
+		at.lsn = 0
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.replayed = at.lsn
+	return !calm, err
+}
+
+// nextReplica returns the replica whose turn it is, of those that are worth trying, and how far it is known to have replayed; nil: there is none.
+func (p *pool) nextReplica() (_ *replica, replayed int64) {
+	for range p.replicas {
+		r := p.replicas[p.turn.Add(1)%uint64(len(p.replicas))]
+		r.mu.Lock()
+		replayed, rests := r.replayed, r.rests
+		r.mu.Unlock()
+		if replayed > 0 && !time.Now().Before(rests) && r.pool.admission.refusing() == nil {
+			return r, replayed
+		}
+	}
+	return nil, 0
+}
+
+// loadAnywhere is loadNow by a replica, if there is one that has all that the primary has now.
+func (p *pool) loadAnywhere(ctx context.Context, ks *keyspace.Keyspace, keys []keyspace.Key, sent func()) ([]Row, shard.View, error) {
+	r, replayed := p.nextReplica()
+	if r == nil {
+		return p.loadNow(ctx, shared, ks, keys, sent)
+	}
+	var mark position
+	var view viewRow
+	var answer error
+	err := p.run(ctx, shared, p.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+		sent()
+		asked := time.Now()
+		answer = conn.QueryRow(ctx, `select `+markSQL+`, coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0)
+from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Scan(mark.columns(&view.epoch, &view.phase, &view.previous)...)
+		if answer == nil {
+			p.word.mentioned(p, view.view(), asked)
+		}
+		return answer
+	})
+	ctx = context.WithoutCancel(ctx) // it bounds the wait for the first session
+	switch {
+	case err == nil:
+		rows, err := r.load(ctx, p, mark, replayed, view.view(), ks, keys)
+		r.note(err)
+		if err == nil {
+			return rows, view.view(), nil
+		}
+	case answer == nil || isTimeout(answer) || code(answer) == codeQueryCanceled:
+		return nil, shard.View{}, err // the primary has no session, or no time: it would have none for the rows either
+	default:
+		r.note(fmt.Errorf("the primary does not say where its log ends: %w", answer))
+	}
+	return p.loadNow(ctx, shared, ks, keys, sent)
+}
+
+// load reads rows that are no older than the mark, at which the primary had that view. earlier is that of position.covers.
+//
+// The statements are one transaction, so that no pooler sends them to different servers, and one round trip. Under READ COMMITTED the snapshot of the rows is
+// younger than the look at the position; in one statement, or at a higher level, it would be older.
+func (r *replica) load(ctx context.Context, primary *pool, mark position, earlier int64, view shard.View, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, error) {
+	keyed := primary.keyed.Load()
+	sql, args, err := loadStatement(primary.name, ks, keys, keyed)
+	if err != nil {
+		return nil, err
+	}
+	if failpoint.Without(failpoint.Mark) {
+		mark.lsn, earlier = 0, 0
+	}
+	var at position
+	var got loaded
+	var batch pgx.Batch
+	batch.Queue(beginSQL)
+	batch.Queue(awaitSQL, mark.lsn, replayLooks)
+	batch.Queue(`select ` + replayedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(at.columns()...) })
+	batch.Queue(sql, args...).Query(func(result pgx.Rows) (err error) {
+		got, err = scanLoad(result, primary.name, keys, keyed)
+		return err
+	})
+	batch.Queue(commitSQL)
+	err = r.pool.run(ctx, shared, r.pool.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+		defer since(primary.timings.load, time.Now())
+		defer rollback(conn)
+		return conn.SendBatch(ctx, &batch).Close()
+	})
+	if err == nil {
+		err = at.covers(mark, earlier)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case !got.isSetUp, got.view != view, got.asunder && !keyed, slices.ContainsFunc(got.rows, func(row Row) bool { return row.Err != nil }):
+		return nil, errUnusual
+	}
+	return got.rows, nil
+}
+
+// note takes note of how a load has ended. After a failure the replica rests, the longer the more there were: each costs its readers time.
+func (r *replica) note(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case err == nil:
+		r.loads.Served++
+		r.failures, r.fault = 0, nil
+		return
+	case errors.Is(err, errUnusual):
+		r.loads.Changed++
+		return
+	case errors.Is(err, errBehind):
+		r.loads.Behind++
+	default:
+		r.loads.Failed++
+	}
+	r.fault = err
+	if now := time.Now(); !now.Before(r.rests) { // those that were under way together fail once
+		r.failures++
+		r.rests = now.Add(nextQuestion(r.pool.cfg.ViewTTL, r.failures, rand.Float64()))
+	}
+}
+
+func (r *replica) stats(now time.Time) ReplicaStats {
+	of := r.pool.stats(now)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := ReplicaStats{Name: of.Name, InUse: of.InUse, Idle: of.Idle, Loads: r.loads, Fault: of.LastError}
+	switch {
+	case s.Fault != "":
+	case r.replayed == 0:
+		s.Fault = "has not answered yet"
+	case r.fault != nil:
+		s.Fault = r.fault.Error()
+	}
+	return s
+}
