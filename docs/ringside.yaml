@@ -66,6 +66,7 @@ shards:
     weight: 1                     # default. Its share of the vnodes in the first topology
     max_connections: 64           # default. The budget of the whole cluster, never exceeded; divided equally among the live sidecars
     max_size: 0                   # default: not known. How large its database may become: a move is refused that would need more. This file's, as the dsn
+    max_wal_rate: 64MiB           # default. How much write-ahead log a second rows may cost that a move copies to it. Likewise
     replicas:                     # default: none. Physical standbys, which read missed rows while they keep up. This file's, as the dsn
       - "postgres://ringside@pg-1b:5432/app"
   - { name: s2, dsn: "env:S2_DSN" }

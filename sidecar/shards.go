@@ -57,6 +57,7 @@ func (s *Sidecar) newShards(reg prometheus.Registerer) (*shards, error) {
 		Unfollowed: s.cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return s.fleet.Confirmation(name).View() },
 		MaxSize:    func(name string) int64 { return int64(s.cfg.Shard(name).MaxSize) },
+		MaxWALRate: func(name string) int64 { return int64(s.cfg.Shard(name).MaxWALRate) },
 		Use: func(name string) mover.Use {
 			for _, p := range s.fleet.Pools() {
 				if p.Name == name {

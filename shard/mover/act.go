@@ -209,6 +209,10 @@ func (p *part) copy(ctx context.Context) error {
 			p.copier = nil
 			return p.to.step(ctx, shard.MoveCopied, stepTimeout, nil)
 		}
+		logged, err := p.meterLog(ctx, p.to)
+		if err != nil {
+			return err
+		}
 		rows, bytes, took, err := copyPage(ctx, p.from, p.to, next)
 		if code(err) == "23505" {
 			// A value that must be unique has gone from a row that was copied to one of this page: the change of the former is noted.
@@ -227,6 +231,9 @@ func (p *part) copy(ctx context.Context) error {
 		})
 		p.met.rows.Add(float64(rows))
 		p.met.bytes.Add(float64(bytes))
+		if err := logged(); err != nil {
+			return err
+		}
 		if err := p.rest(ctx, time.Since(begun)); err != nil {
 			return err
 		}

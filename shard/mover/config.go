@@ -112,6 +112,8 @@ type Deps struct {
 	Use func(name string) Use
 	// MaxSize returns how many bytes a shard's database may come to; 0: not known. nil: of none is it known.
 	MaxSize func(name string) int64
+	// MaxWALRate returns how many bytes of write-ahead log a second copying may cost a shard; 0: any number. nil: likewise.
+	MaxWALRate func(name string) int64
 	// Unfollowed: nobody reads from the shards' logs what others change, nor flushes what is owed for it. The TTL is the bound of what is cached.
 	Unfollowed bool
 	// Tables returns those of the keyspaces: name or schema.name, unquoted. Each must be attached.

@@ -17,7 +17,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		rows:      prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_move_rows_total", Help: "Rows that this sidecar has copied between shards."}),
 		bytes:     prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_move_bytes_total", Help: "Bytes of rows that this sidecar has copied between shards."}),
-		throttled: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_move_throttled_total", Help: "Pauses of copying because a standby lagged or requests waited for connections."}),
+		throttled: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_move_throttled_total", Help: "Pauses of copying because a standby lagged, the log grew too fast, or requests waited for connections."}),
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_move_cutovers_total", Help: "Attempts at a cut-over, by how they ended."},
 			[]string{"outcome"}),
 		blocked: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "ringside_move_blocked_seconds", Help: "For how long a cut-over that was committed took no writes.",

@@ -50,7 +50,8 @@ type side struct {
 	measured time.Time // when the lag of its standbys was last found small
 	served   uint64    // requests of this sidecar when they were last counted
 	counted  time.Time
-	alone    bool // nobody else uses it, as far as that tells
+	alone    bool      // nobody else uses it, as far as that tells
+	logPaid  time.Time // until then the log of the last page is more than its rate allows
 }
 
 // dial opens a session whose texts mean the same on every shard. The error shows nothing of the connection string.

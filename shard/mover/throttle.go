@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// breathe waits while copying would harm: a standby lags, or requests wait for connections. It is no error however long it takes.
+// breathe waits while copying would harm: a standby lags, the log grows too fast, or requests wait for connections. It is no error however long it takes.
 func (p *part) breathe(ctx context.Context) error {
 	if !p.frozen.IsZero() {
 		return nil
@@ -22,7 +22,11 @@ func (p *part) breathe(ctx context.Context) error {
 		if p.cancel.Load() {
 			return nil
 		}
-		if err := sleep(ctx, 100*time.Millisecond); err != nil {
+		pause := 100 * time.Millisecond
+		if owed := time.Until(p.to.logPaid); owed > 0 {
+			pause = min(pause, owed) // pages may be much shorter than a pause
+		}
+		if err := sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -34,6 +38,9 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		use := p.deps.Use(s.shard)
 		if use.OldestWait > p.cfg.QueueLimit {
 			return fmt.Sprintf("requests wait %v for a connection to shard %s", use.OldestWait.Round(time.Millisecond), s.shard), nil
+		}
+		if time.Now().Before(s.logPaid) {
+			return fmt.Sprintf("the log of shard %s may grow by %s a second (max_wal_rate)", s.shard, size(p.deps.MaxWALRate(s.shard))), nil
 		}
 		if time.Since(s.measured) < time.Second {
 			continue
@@ -55,6 +62,33 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		s.measured = time.Now()
 	}
 	return "", nil
+}
+
+// meterLog is called before a page is written to a shard, and what it returns after it: then the next one waits until the log has grown no faster than it may. Archives and
+// readers of the log have no lag that could be looked at. What others log counts only while the page is written, so they slow a move and never stop it.
+func (p *part) meterLog(ctx context.Context, s *side) (written func() error, err error) {
+	var rate int64
+	if p.deps.MaxWALRate != nil {
+		rate = p.deps.MaxWALRate(s.shard)
+	}
+	if rate == 0 {
+		return func() error { return nil }, nil
+	}
+	end := func() (lsn int64, err error) {
+		ctx, cancel := p.bounded(ctx)
+		defer cancel()
+		err = s.conn.QueryRow(ctx, `select (pg_current_wal_insert_lsn() - '0/0')::bigint`).Scan(&lsn)
+		return lsn, err
+	}
+	begun := time.Now()
+	before, err := end()
+	return func() error {
+		after, err := end()
+		if err == nil {
+			s.logPaid = begun.Add(time.Duration(float64(after-before) / float64(rate) * float64(time.Second)))
+		}
+		return err
+	}, err
 }
 
 // usedFrom is how many requests of this sidecar a second make a shard one that is in use.

@@ -2,8 +2,13 @@ package mover
 
 import (
 	"math"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/realpg"
+	"ringside/shard/catalog"
 )
 
 // A shard that others use is left to them for a part of the time, also while it is not known whether they do.
@@ -62,4 +67,31 @@ func TestRestIsAsLongAsRequestsSuffer(t *testing.T) {
 			t.Errorf("%s: rests %.3f times as long as it worked, want %.3f", c.name, got, c.want)
 		}
 	}
+}
+
+// Copying takes at least as long as its log may, and the status says why.
+func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
+	t.Parallel()
+	const rate = 128 << 10
+	others := realpg.T(t)
+	r := rigAt(t, 32000, others.Database(t), realpg.Alone(t, nil).DSN(), others.Database(t)) // all databases of a server have one log
+	m := r.mover("a", nil)
+	m.deps.MaxWALRate = func(string) int64 { return rate }
+	r.start(m)
+	begun := time.Now()
+	id := r.request("s1", "s2", some(), 1)
+	r.eventually("the status tells of the rate", func() bool { return strings.Contains(r.status(id).Why, "the log of shard s2 may grow by 128") })
+	if p := r.await(id)[0]; p.State != catalog.PartDone {
+		t.Fatalf("%s: %+v", p.State, p.Progress)
+	}
+	took := time.Since(begun)
+	rows, err := strconv.Atoi(r.text("s2", `select count(*)::text from counters`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const ofARow = 150 // bytes of log at least: itself and two entries of indexes
+	if least := time.Duration(rows*ofARow) * time.Second / rate; took < least {
+		t.Errorf("%d rows took %v, want %v at least", rows, took, least)
+	}
+	r.check()
 }

@@ -260,6 +260,7 @@ func (c *Config) checkShards(d *decoder) {
 		weighted = weighted || s.Weight > 0 || d.failed[path+".weight"]
 		checkRange(d, path+".max_connections", s.MaxConnections, 1, MaxConnections)
 		checkRange(d, path+".max_size", s.MaxSize, 0, math.MaxInt64)
+		checkRange(d, path+".max_wal_rate", s.MaxWALRate, mib, 64*gib)
 		for n, dsn := range s.Replicas {
 			at := fmt.Sprintf("%s.replicas[%d]", path, n)
 			checkConnection(d, at, dsn)

@@ -126,18 +126,22 @@ type Shard struct {
 	MaxConnections int `yaml:"max_connections"`
 	// MaxSize is how large the database may become by moves: what its disk bears. 0: not known.
 	MaxSize Size `yaml:"max_size"`
+	// MaxWALRate is how much write-ahead log a second rows may cost that are copied to it. Default 64MiB.
+	MaxWALRate Size `yaml:"max_wal_rate"`
 	// Replicas are physical standbys that read missed rows in its place while they keep up. Default: none.
 	Replicas []DSN `yaml:"replicas"`
 }
 
-// Shard returns what the file says of a shard: the zero Shard of one that it does not list.
+// Shard returns what the file says of a shard: the defaults of one that it does not list.
 func (c *Config) Shard(name string) Shard {
 	for _, s := range c.Shards {
 		if s.Name == name {
 			return s
 		}
 	}
-	return Shard{}
+	unlisted := Shard{Name: name}
+	unlisted.setDefaults()
+	return unlisted
 }
 
 // Keyspace is one table keyspace; see keyspace.Spec.
@@ -208,7 +212,7 @@ func Default() *Config {
 }
 
 func (c *Cache) setDefaults() { c.Weight = 1 }
-func (s *Shard) setDefaults() { s.Weight, s.MaxConnections = 1, 64 }
+func (s *Shard) setDefaults() { s.Weight, s.MaxConnections, s.MaxWALRate = 1, 64, 64*mib }
 func (k *Keyspace) setDefaults() {
 	k.Value = keyspace.WholeRow
 }
