@@ -1,7 +1,9 @@
 package heat
 
 import (
+	"bytes"
 	"cmp"
+	"hash/maphash"
 	"math"
 	"slices"
 	"sync"
@@ -47,12 +49,14 @@ type Keys struct {
 
 	mu    sync.Mutex // guards the following
 	clock clock
-	list  []hot
-	at    map[string]int
+	seed  maphash.Seed
+	// list is searched from end to end, for a key and for the one that it may replace in one pass: so the keys themselves lie apart, at the same index.
+	list []hot
+	keys [][]byte
 }
 
 type hot struct {
-	key          string
+	hash         uint64
 	weight, over float64
 }
 
@@ -65,10 +69,10 @@ type Hot struct {
 
 // NewKeys remembers size keys.
 func NewKeys(size int, halfLife time.Duration) *Keys {
-	return &Keys{size: size, clock: clock{halfLife: halfLife}, at: make(map[string]int, size)}
+	return &Keys{size: size, clock: clock{halfLife: halfLife}, seed: maphash.MakeSeed()}
 }
 
-// Add counts a key that stands for so many uses. A key that is not remembered yet is copied.
+// Add counts a key that stands for so many uses. A key that is not remembered yet is copied, to where the one was that it replaces.
 func (k *Keys) Add(key []byte, uses float64, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -80,25 +84,23 @@ func (k *Keys) Add(key []byte, uses float64, now time.Time) {
 		}
 	}
 	weight *= uses
-	if i, ok := k.at[string(key)]; ok {
-		k.list[i].weight += weight
-		return
-	}
-	if len(k.list) < k.size {
-		k.at[string(key)] = len(k.list)
-		k.list = append(k.list, hot{key: string(key), weight: weight})
-		return
-	}
-	least := 0
+	hash := maphash.Bytes(k.seed, key)
+	least, over := 0, math.Inf(1)
 	for i := range k.list {
-		if k.list[i].weight < k.list[least].weight {
-			least = i
+		e := &k.list[i]
+		if e.hash == hash && bytes.Equal(k.keys[i], key) {
+			e.weight += weight
+			return
+		}
+		if e.weight < over {
+			least, over = i, e.weight
 		}
 	}
-	e := &k.list[least]
-	delete(k.at, e.key)
-	*e = hot{key: string(key), weight: e.weight + weight, over: e.weight}
-	k.at[e.key] = least
+	if len(k.list) < k.size {
+		k.list, k.keys = append(k.list, hot{hash: hash, weight: weight}), append(k.keys, bytes.Clone(key))
+		return
+	}
+	k.list[least], k.keys[least] = hot{hash, over + weight, over}, append(k.keys[least][:0], key...)
 }
 
 // Top returns the n keys used most, the first of them first.
@@ -108,7 +110,7 @@ func (k *Keys) Top(n int, now time.Time) []Hot {
 	rate := k.clock.perSecond(now)
 	out := make([]Hot, len(k.list))
 	for i, e := range k.list {
-		out[i] = Hot{e.key, e.weight * rate, (e.weight - e.over) * rate}
+		out[i] = Hot{string(k.keys[i]), e.weight * rate, (e.weight - e.over) * rate}
 	}
 	slices.SortFunc(out, func(a, b Hot) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Key, b.Key)) })
 	return out[:min(n, len(out))]

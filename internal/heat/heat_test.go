@@ -83,3 +83,17 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// Keys that come and go are the steady state of a cache.
+func TestReplacingAKeyAllocatesNothing(t *testing.T) {
+	k, now, key := NewKeys(8, time.Minute), time.Now(), []byte("key:0")
+	add := func() {
+		for range 100 {
+			key[4]++
+			k.Add(key, 1, now)
+		}
+	}
+	if got := testing.AllocsPerRun(10, add); got != 0 {
+		t.Errorf("%v allocations for 100 keys, want none", got)
+	}
+}
