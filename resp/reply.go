@@ -35,6 +35,9 @@ type Scanner struct {
 // What Next accepts is well-formed throughout: counts, line breaks, numbers that are no text, nesting.
 func (s *Scanner) Next(buf []byte) (int, error) {
 	if s.left == 0 {
+		if n := plainReply(buf); n > 0 && n <= s.limit() {
+			return n, nil
+		}
 		s.left = 1
 	}
 	for s.left > 0 {
@@ -74,6 +77,22 @@ func (s *Scanner) limit() int {
 		return s.MaxReply
 	}
 	return DefaultMaxReply
+}
+
+// plainReply returns the length of +OK or of a text that is there as a whole, the replies to SET and GET; 0 for anything else.
+func plainReply(buf []byte) int {
+	const ok = "+OK\r\n"
+	switch {
+	case len(buf) < len(ok):
+	case Kind(buf[0]) == KindBulk:
+		n, start := shortHeader(buf, 0)
+		if end := start + n; start > 0 && end+2 <= len(buf) && buf[end] == '\r' && buf[end+1] == '\n' {
+			return end + 2
+		}
+	case string(buf[:len(ok)]) == ok:
+		return len(ok)
+	}
+	return 0
 }
 
 // shortText opens a text whose header is plain and there as a whole, as nearly all are.

@@ -60,6 +60,12 @@ func (p *Parser) Next(buf []byte) (cmd Command, n int, err error) {
 		return p.inline(buf, limits)
 	}
 	fresh := p.pos == 0
+	if fresh {
+		if n = p.plain(buf, limits); n > 0 {
+			p.reset()
+			return Command{Args: p.args, Raw: buf[:n:n]}, n, nil
+		}
+	}
 	if p.total == 0 {
 		done, err := p.count(buf, limits)
 		if !done {
@@ -108,6 +114,29 @@ var builtinLimits = DefaultLimits()
 func (p *Parser) reset() {
 	p.odd = false
 	p.want, p.pos, p.seen, p.total, p.got, p.bulkIn = 1, 0, 0, 0, 0, 0
+}
+
+// plain reads a command into p.args that is there as a whole, well-formed, and has no more arguments than an earlier one, as nearly all are. It returns its
+// length, and 0 for anything else: that is left to the code that keeps its place between calls and can say what is wrong.
+func (p *Parser) plain(buf []byte, limits *Limits) int {
+	total, pos := shortHeader(buf, 0)
+	if total == 0 || total > min(cap(p.args), limits.MaxElements) || p.Unauthenticated {
+		return 0
+	}
+	args := p.args[:total]
+	p.args = args // so that Release finds them, whatever comes of it
+	for i := range args {
+		if pos >= len(buf) || buf[pos] != '$' {
+			return 0
+		}
+		n, start := shortHeader(buf, pos)
+		end := start + n
+		if pos = end + 2; start == 0 || n > limits.MaxBulk || pos > min(len(buf), limits.MaxRequest) || buf[end] != '\r' || buf[end+1] != '\n' {
+			return 0
+		}
+		args[i] = buf[start:end:end]
+	}
+	return pos
 }
 
 // count reads "*<n>\r\n". After true, p.total is the number of arguments to come, 0 for none.
