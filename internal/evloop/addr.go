@@ -15,6 +15,8 @@ type endpoint struct {
 	family int
 	sock   unix.Sockaddr
 	addr   net.Addr
+	// loopback: it is TCP that does not leave the machine.
+	loopback bool
 }
 
 // parseEndpoint understands "tcp" with a numeric host and port, and "unix" with a path. Names are not resolved: that blocks.
@@ -34,7 +36,7 @@ func parseEndpoint(network, addr string) (endpoint, error) {
 
 func tcpEndpoint(ap netip.AddrPort) (endpoint, error) {
 	ap = netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
-	e := endpoint{addr: net.TCPAddrFromAddrPort(ap)}
+	e := endpoint{addr: net.TCPAddrFromAddrPort(ap), loopback: ap.Addr().IsLoopback()}
 	ip := ap.Addr()
 	if ip.Is4() {
 		e.family = unix.AF_INET

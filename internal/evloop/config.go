@@ -21,7 +21,7 @@ type Config struct {
 	// YieldEvery is how long a loop with something to do keeps other goroutines waiting at most, whether it blocks in between or
 	// not, if there is no other processor for them. Each time costs some 10 us. Default 1 ms, at least 100 us.
 	YieldEvery time.Duration
-	// MoreWait is how long output waits at most, to the millisecond above, for more that Conn.MoreFollows has announced. Default 500 us; negative: it
+	// MoreWait is how long output waits at most, to the millisecond above, for more that Conn.MoreFollows has announced. Default 2 ms; negative: it
 	// does not.
 	MoreWait time.Duration
 }
@@ -36,7 +36,7 @@ const (
 	defaultHighWater  = 1 << 20
 	defaultKeepAlive  = 60 * time.Second
 	defaultYieldEvery = time.Millisecond
-	defaultMoreWait   = 500 * time.Microsecond
+	defaultMoreWait   = 2 * time.Millisecond
 	minYieldEvery     = 100 * time.Microsecond
 )
 

@@ -56,6 +56,9 @@ func (c *Conn) connect(to endpoint) error {
 			return sysError("setsockopt", err)
 		}
 	}
+	if to.loopback {
+		setUnpaced(fd)
+	}
 	// EINTR means the same as EINPROGRESS: the attempt goes on.
 	if err := unix.Connect(fd, to.sock); err != nil && err != unix.EINPROGRESS && err != unix.EINTR {
 		return sysError("connect", err)

@@ -99,6 +99,9 @@ func (n *Listener) bindTCP(at endpoint) error {
 	if err := unix.SetsockoptInt(n.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return sysError("setsockopt", err)
 	}
+	if at.loopback {
+		setUnpaced(n.fd) // accepted connections inherit it
+	}
 	if at.family == unix.AF_INET6 {
 		// [::] means IPv6 only, whatever the system's default: who wants both listens on both.
 		if err := unix.SetsockoptInt(n.fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1); err != nil {

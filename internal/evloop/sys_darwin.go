@@ -116,3 +116,6 @@ func setKeepAlive(fd int, idle time.Duration) error {
 	}
 	return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
 }
+
+// setUnpaced does nothing: this system does not pace.
+func setUnpaced(int) {}

@@ -97,3 +97,9 @@ func setKeepAlive(fd int, idle time.Duration) error {
 	}
 	return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
 }
+
+// setUnpaced gives a socket of the loopback interface, before it connects or listens, the simplest congestion control, which every kernel has. Where the
+// system's is BBR, it would model a bottleneck that is not there with every acknowledgement, and hold packets back for it.
+func setUnpaced(fd int) {
+	_ = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno") // if it is forbidden, the system's does as well
+}
