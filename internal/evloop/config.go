@@ -24,6 +24,8 @@ type Config struct {
 	// MoreWait is how long output waits at most, to the millisecond above, for more that Conn.MoreFollows has announced. Default 2 ms; negative: it
 	// does not.
 	MoreWait time.Duration
+	// BatchWait is how long a busy loop keeps output back after Conn.Batch, and then to the end of the turn. Default 300 us; negative: it does not.
+	BatchWait time.Duration
 }
 
 const (
@@ -37,6 +39,7 @@ const (
 	defaultKeepAlive  = 60 * time.Second
 	defaultYieldEvery = time.Millisecond
 	defaultMoreWait   = 2 * time.Millisecond
+	defaultBatchWait  = 300 * time.Microsecond
 	minYieldEvery     = 100 * time.Microsecond
 )
 
@@ -59,6 +62,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.YieldEvery == 0 {
 		c.YieldEvery = defaultYieldEvery
+	}
+	if c.BatchWait == 0 {
+		c.BatchWait = defaultBatchWait
 	}
 	if c.MoreWait == 0 {
 		c.MoreWait = defaultMoreWait

@@ -27,6 +27,7 @@ type Conn struct {
 	dirtyQueued  bool // in loop.dirty, and so on
 	resumeQueued bool
 	drainQueued  bool
+	batches      bool // Batch was called
 	more         bool // MoreFollows was called after the last Write
 
 	interest interest // as the poller knows it

@@ -39,6 +39,7 @@ type Loop struct {
 	now      int64     // nanoseconds since base, taken once per turn
 	yielded  int64     // when other goroutines were let run
 	yieldNow bool      // set by Yield
+	busy     bool      // this turn began with events, so the next one may
 	running  bool      // inside Run
 	stopping bool      // from the beginning of shutdown on
 
@@ -155,6 +156,7 @@ func (l *Loop) turn() (ending bool, err error) {
 		return true, err
 	}
 	l.now = int64(time.Since(l.base))
+	l.busy = n > 0
 	for i := range n {
 		l.dispatch(l.poll.event(i))
 	}
@@ -219,13 +221,17 @@ func (l *Loop) Yield() { l.yieldNow = true }
 // processor time, because the runtime wakes a thread to look for work each time. It returns the time.
 func (l *Loop) yield() int64 {
 	now := int64(time.Since(l.base))
-	if l.yieldNow || now-l.yielded >= int64(l.cfg.YieldEvery) {
+	if l.yieldDue(now) {
 		l.yieldNow = false
 		l.yielded = now
 		runtime.Gosched()
 		now = int64(time.Since(l.base))
 	}
 	return now
+}
+
+func (l *Loop) yieldDue(now int64) bool {
+	return l.yieldNow || now-l.yielded >= int64(l.cfg.YieldEvery)
 }
 
 // pending says that the end of the last turn left something to do.

@@ -18,10 +18,19 @@ type waitingOutput struct {
 // The next Write takes it back: of several in one turn the last one decides.
 func (c *Conn) MoreFollows() { c.more = true }
 
+// Batch is for a connection that carries the requests of many others: from now on its output leaves when the loop has nothing more to read, or after
+// Config.BatchWait. The loop never sleeps on it, so a lone request is late by one look at the poller. It takes the place of MoreFollows.
+func (c *Conn) Batch() { c.batches = true }
+
 // awaitsMore decides at the end of a turn whether the output waits for more.
 func (c *Conn) awaitsMore() bool {
 	l := c.loop
-	if !c.more || c.draining || c.above || c.output.total > mostWaiting || l.cfg.MoreWait <= 0 {
+	switch {
+	case c.draining || c.above || c.output.total > mostWaiting:
+		return false
+	case c.batches:
+		return c.awaitsLull()
+	case !c.more || l.cfg.MoreWait <= 0:
 		return false
 	}
 	if c.waitsSince == 0 {
@@ -30,6 +39,19 @@ func (c *Conn) awaitsMore() bool {
 		return true
 	}
 	return l.now-c.waitsSince < int64(l.cfg.MoreWait)
+}
+
+// awaitsLull is awaitsMore after Batch. Nothing waits while other goroutines are given the processor: that may be for long.
+func (c *Conn) awaitsLull() bool {
+	l := c.loop
+	if c.waitsSince == 0 {
+		c.waitsSince = l.now
+	}
+	if !l.busy || l.yieldDue(l.now) || l.now-c.waitsSince >= int64(l.cfg.BatchWait) {
+		return false
+	}
+	c.markDirty()
+	return true
 }
 
 // sendAwaiting has output sent whose time for waiting is over.

@@ -3,6 +3,7 @@ package evloop
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 )
@@ -76,5 +77,41 @@ func TestMoreDoesNotFollow(t *testing.T) {
 		if took := time.Since(began); took < wait/2 {
 			t.Errorf("it came after %v and has not waited", took)
 		}
+	}
+}
+
+// The output of a connection that batches waits while there is input, within its limit, and no longer.
+func TestBatch(t *testing.T) {
+	const turns = 4
+	for _, test := range []struct {
+		name string
+		wait time.Duration
+		each func(c *Conn)
+		most int // bytes that are unsent at a time
+	}{
+		{"until all is read", time.Hour, func(*Conn) {}, turns},
+		{"until its time is over", time.Millisecond, func(*Conn) { time.Sleep(2 * time.Millisecond) }, 2},
+		{"not while others run", time.Hour, func(c *Conn) { c.Loop().Yield() }, 1},
+		{"not at all", -1, func(*Conn) {}, 1},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := startLoop(t, Config{BatchWait: test.wait, ReadBuffer: minReadBuffer, YieldEvery: time.Hour})
+			most := 0
+			peer := dial(t, serve(t, l, func() Handler {
+				return &hooks{open: (*Conn).Batch, data: func(c *Conn, in []byte) int {
+					c.Write([]byte("a"))
+					most = max(most, c.Buffered())
+					test.each(c)
+					return len(in)
+				}}
+			}))
+			send(t, peer, strings.Repeat("x", turns*minReadBuffer))
+			expect(t, peer, strings.Repeat("a", turns))
+			on(t, l, func() {
+				if most != test.most {
+					t.Errorf("%d bytes were unsent at a time, want %d", most, test.most)
+				}
+			})
+		})
 	}
 }

@@ -176,7 +176,10 @@ func (u *upstream) checkTimeout() {
 }
 
 // OnOpen implements evloop.Handler.
-func (u *upstream) OnOpen(*evloop.Conn) {
+func (u *upstream) OnOpen(c *evloop.Conn) {
+	if u.owner == nil {
+		c.Batch()
+	}
 	u.dialing = false
 	u.worker.stats.upstreamConnects++
 }
