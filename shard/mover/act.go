@@ -306,8 +306,8 @@ func (p *part) freeze(ctx context.Context) error {
 	}, func(ctx context.Context, tx pgx.Tx) error {
 		p.frozen = locked
 		var held, owed bool
-		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $1), exists (select from ringside.outbox where shard_vnode = any($2::int[]))`,
-			p.spec.ID, numbersOf(p.spec.Vnodes)).Scan(&held, &owed)
+		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $2), exists (select from ringside.outbox where shard_vnode `+listed+`)`,
+			numbersOf(p.spec.Vnodes), p.spec.ID).Scan(&held, &owed)
 		switch {
 		case err != nil:
 		case !held:

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -47,13 +48,21 @@ func copyPage(ctx context.Context, from, to *side, p page) (rows, bytes int64, t
 // mute keeps triggers of others and foreign keys from firing in a transaction.
 const mute = `set local session_replication_role = replica`
 
+// streamBuffer is how many bytes of rows go to the destination together. The source hands them over one by one; passed on like that, each would cost a packet, and a
+// wake-up here and there.
+const streamBuffer = 32 << 10
+
 // stream connects the output of one COPY with the input of another.
 func stream(ctx context.Context, from *pgconn.PgConn, out string, to *pgconn.PgConn, in string) (rows, bytes int64, err error) {
 	r, w := io.Pipe()
 	counted := &counter{w: w}
 	read := make(chan error, 1)
 	go func() {
-		_, err := from.CopyTo(ctx, counted, out)
+		gathered := bufio.NewWriterSize(counted, streamBuffer)
+		_, err := from.CopyTo(ctx, gathered, out)
+		if err == nil {
+			err = gathered.Flush()
+		}
 		w.CloseWithError(err)
 		read <- err
 	}()

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	firstPage = 1000 // rows
+	firstPage = 250 // rows
 	minPage   = 100
 	maxPage   = 50_000
 	// maxSpan is how many vnodes a page has at most.

@@ -45,9 +45,13 @@ func (s *scope) mine(t *table, part int64) string {
 	return fmt.Sprintf("(select o.move_id from ringside.owner o where o.vnode = ringside_vnode) = %d", part) + s.also(t)
 }
 
+// listed is the condition that a vnode is one of the thousands in a statement's first parameter. Of "= any($1)" the planner would weigh each, for 20 ms and more, though
+// the table is empty.
+const listed = `in (select pg_catalog.unnest($1::int[]))`
+
 // apart lists the shard keys of vnodes that a shard knows to be placed by overrides. The owner of a vnode knows them all.
 func apart(ctx context.Context, q querier, vnodes []uint16) (keys []string, err error) {
-	err = q.QueryRow(ctx, `select coalesce(array_agg(shard_key order by shard_key), '{}') from ringside.override where vnode = any($1)`, numbersOf(vnodes)).Scan(&keys)
+	err = q.QueryRow(ctx, `select coalesce(array_agg(shard_key order by shard_key), '{}') from ringside.override where vnode `+listed, numbersOf(vnodes)).Scan(&keys)
 	return keys, err
 }
 
@@ -89,7 +93,7 @@ func (p *part) expectVnodes(ctx context.Context, tx pgx.Tx) error {
 	var keys, at []string
 	var of []int32
 	err := p.from.conn.QueryRow(ctx, `select coalesce(array_agg(shard_key order by shard_key), '{}'), coalesce(array_agg(vnode order by shard_key), '{}'),
-	coalesce(array_agg(case state when 'moved' then coalesce(moved_to, '') else $2 end order by shard_key), '{}') from ringside.override where vnode = any($1)`,
+	coalesce(array_agg(case state when 'moved' then coalesce(moved_to, '') else $2 end order by shard_key), '{}') from ringside.override where vnode `+listed,
 		numbersOf(p.spec.Vnodes), p.spec.From).Scan(&keys, &of, &at)
 	if err != nil {
 		return err
@@ -104,7 +108,7 @@ where o.state in ('moved', 'cancelled') and o.move_id is null`, p.spec.ID, int64
 		return fmt.Errorf("%w: shard %s can take only %d of %d: the others are its own, or in another move", errNotOwned, p.spec.To, n, len(p.spec.Vnodes))
 	}
 	var busy string
-	err = tx.QueryRow(ctx, `select coalesce(min(shard_key), '') from ringside.override where vnode = any($1) and (move_id is not null or state <> 'moved' and shard_key <> all($2))`,
+	err = tx.QueryRow(ctx, `select coalesce(min(shard_key), '') from ringside.override where vnode `+listed+` and (move_id is not null or state <> 'moved' and shard_key <> all($2))`,
 		numbersOf(p.spec.Vnodes), keys).Scan(&busy)
 	if err != nil {
 		return err
@@ -117,7 +121,7 @@ where o.state in ('moved', 'cancelled') and o.move_id is null`, p.spec.ID, int64
 		sql  string
 		args []any
 	}{
-		{`delete from ringside.override where vnode = any($1) and shard_key <> all($2)`, []any{vnodes, keys}},
+		{`delete from ringside.override where vnode ` + listed + ` and shard_key <> all($2)`, []any{vnodes, keys}},
 		{`insert into ringside.override as o (shard_key, vnode, state, moved_to) select k, v, 'moved', m from unnest($1::text[], $2::int[], $3::text[]) x(k, v, m)
 on conflict (shard_key) do update set moved_to = excluded.moved_to where o.state = 'moved'`, []any{keys, of, at}},
 	} {
@@ -188,7 +192,7 @@ func (p *part) enlistVnodes(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	var busy bool
-	if err := tx.QueryRow(ctx, `select exists (select from ringside.override where vnode = any($1) and move_id is not null)`, numbersOf(p.spec.Vnodes)).Scan(&busy); err != nil {
+	if err := tx.QueryRow(ctx, `select exists (select from ringside.override where vnode `+listed+` and move_id is not null)`, numbersOf(p.spec.Vnodes)).Scan(&busy); err != nil {
 		return err
 	}
 	if busy || !slices.Equal(here, there) {
