@@ -105,10 +105,10 @@ func (s *side) counts(served uint64, now time.Time) {
 // gently reports whether others use one of the shards, or may: then a part of the time is theirs alone, in short turns.
 func (p *part) gently() bool { return !p.from.alone || !p.to.alone }
 
-// page is about how long one page is to take.
+// page is about how long one page is to take: the more requests suffer, the less, since one that meets a page may wait for all of it.
 func (p *part) page() time.Duration {
 	if p.gently() {
-		return p.cfg.Page / 10
+		return time.Duration(float64(p.cfg.Page) / min(8*p.toll.rest(), 32))
 	}
 	return p.cfg.Page
 }
@@ -126,7 +126,7 @@ func (p *part) rest(ctx context.Context, took time.Duration) error {
 	if p.gently() {
 		share = p.toll.rest()
 	}
-	err := sleep(ctx, min(time.Duration(share*float64(took)), restLongest))
+	err := sleep(ctx, p.toll.owe(time.Duration(share*float64(took)), time.Now()))
 	p.uses(p.toll.whileResting)
 	return err
 }
@@ -149,9 +149,9 @@ func (p *part) uses(then func(since Use)) {
 // How long the mover rests, in times of how long it has worked before.
 const (
 	restAlone = 0.125 // nobody else uses the shards
-	restFirst = 1.0   // little is known yet
+	restFirst = 2.0   // little is known yet
 	restLeast = 0.5
-	restMost  = 8.0
+	restMost  = 6.0
 
 	// restLongest is the longest rest: there are some within a transaction.
 	restLongest = 200 * time.Millisecond
@@ -162,6 +162,7 @@ const (
 type toll struct {
 	mu            sync.Mutex // guards the following
 	working, idle spell
+	restsUntil    time.Time
 }
 
 // spell is how the shards are used meanwhile: of late, above all.
@@ -198,7 +199,16 @@ func (t *toll) whileResting(since Use) {
 	t.idle.add(since)
 }
 
-// rest is how long to rest, in times of the work: while requests take a quarter longer because of it, as long as it takes.
+// owe returns how long a part rests that owes so much. Its rest begins when that of the others is over: else one that tidies up would work in those of one that copies.
+func (t *toll) owe(rest time.Duration, now time.Time) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rest = min(max(t.restsUntil.Sub(now), 0)+rest, restLongest)
+	t.restsUntil = now.Add(rest)
+	return rest
+}
+
+// rest is how long to rest, in times of the work: while requests take an eighth longer because of it, as long as it takes.
 func (t *toll) rest() float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -206,5 +216,5 @@ func (t *toll) rest() float64 {
 		return restFirst
 	}
 	longer := t.working.held/t.working.served/(t.idle.held/t.idle.served) - 1
-	return min(max(4*longer, restLeast), restMost)
+	return min(max(8*longer, restLeast), restMost)
 }

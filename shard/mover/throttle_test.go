@@ -13,7 +13,7 @@ import (
 
 // A shard that others use is left to them for a part of the time, also while it is not known whether they do.
 func TestAShardThatIsInUseIsTreatedGently(t *testing.T) {
-	p := &part{cfg: Config{Page: 100 * time.Millisecond}, from: &side{}, to: &side{}}
+	p := &part{cfg: Config{Page: 100 * time.Millisecond}, from: &side{}, to: &side{}, toll: &toll{}}
 	now := time.Now()
 	for i, c := range []struct {
 		from, to uint64 // requests by then, a second later each
@@ -50,11 +50,11 @@ func TestRestIsAsLongAsRequestsSuffer(t *testing.T) {
 		{"too little is known", []Use{use(100, 9*ms)}, []Use{use(tollFrom-1, ms)}, restFirst},
 		{"they do not", []Use{use(100, ms)}, []Use{use(100, ms)}, restLeast},
 		{"they take less time", []Use{use(100, ms)}, []Use{use(100, 2*ms)}, restLeast},
-		{"half as long again", []Use{use(100, 3*ms)}, []Use{use(50, 2*ms)}, 2},
-		{"twice as long", []Use{use(100, 4*ms)}, []Use{use(50, 2*ms)}, 4},
+		{"half as long again", []Use{use(100, 3*ms)}, []Use{use(50, 2*ms)}, 4},
+		{"a quarter longer", []Use{use(100, 5*ms)}, []Use{use(50, 4*ms)}, 2},
 		{"ten times as long", []Use{use(20, 20*ms)}, []Use{use(20, 2*ms)}, restMost},
 		{"no longer", []Use{use(100, 20*ms), use(100_000, 2*ms)}, []Use{use(100, 2*ms)}, restLeast},
-		{"and now they do", []Use{use(100_000, 2*ms), use(2*tollOf, 6*ms)}, []Use{use(100_000, 2*ms)}, 16. / 3},
+		{"and now they do", []Use{use(100_000, 2*ms), use(2*tollOf, 4*ms)}, []Use{use(100_000, 2*ms)}, 16. / 3},
 	} {
 		var x toll
 		for _, u := range c.working {
@@ -65,6 +65,23 @@ func TestRestIsAsLongAsRequestsSuffer(t *testing.T) {
 		}
 		if got := x.rest(); math.Abs(got-c.want) > 0.05 {
 			t.Errorf("%s: rests %.3f times as long as it worked, want %.3f", c.name, got, c.want)
+		}
+	}
+}
+
+// Parts that work at the same time leave the shards as much time as one would.
+func TestRestsOfPartsAddUp(t *testing.T) {
+	const ms = time.Millisecond
+	var x toll
+	start := time.Now()
+	for _, c := range []struct{ at, owed, want time.Duration }{
+		{0, 30 * ms, 30 * ms},
+		{10 * ms, 30 * ms, 50 * ms},
+		{100 * ms, 30 * ms, 30 * ms},
+		{100 * ms, restLongest, restLongest},
+	} {
+		if got := x.owe(c.owed, start.Add(c.at)); got != c.want {
+			t.Errorf("at %v a part that owes %v rests %v, want %v", c.at, c.owed, got, c.want)
 		}
 	}
 }
