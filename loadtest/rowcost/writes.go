@@ -57,6 +57,14 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			_, err := direct[i].Exec(ctx, upsert, fmt.Sprintf(`{"visits":%d}`, n), first+i)
 			return err
 		},
+		// What no sidecar can do without: the way to it and back, and one to the cache server after the commit. No poison, no fence, no transaction.
+		"floor": func(i, n int) error {
+			_, err := direct[i].Exec(ctx, upsert, fmt.Sprintf(`{"visits":%d}`, n), first+i)
+			if err == nil {
+				_, err = all[i].Ask("GETDEL", "plain")
+			}
+			return err
+		},
 		"plain": func(i, n int) error {
 			_, err := direct[i].Exec(ctx, plainUpdate, first+i, n)
 			return err
@@ -69,7 +77,7 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	medians := map[turn][]float64{}
 	for range r.o.Rounds {
 		for _, n := range []int{1, writeClients} {
-			for _, way := range []string{"direct", "ringside", "plain"} {
+			for _, way := range []string{"direct", "ringside", "plain", "floor"} {
 				times := make([][]time.Duration, n)
 				_, err := together(n, func(i int) error {
 					for k := range r.o.Scaled(writeCount) {
@@ -92,17 +100,22 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err := r.sameStatement(ctx); err != nil {
 		return nil, err
 	}
-	compare := func(clients int, what string, limit gauge.Limit, with string) gauge.Figure {
-		ours, others := medians[turn{"ringside", clients}], medians[turn{with, clients}]
-		return gauge.Judge(fmt.Sprintf("p50 of a write, clients: %d; %s", clients, what), limit, gauge.Ratios(ours, others), "%.2f : %.2f ms", gauge.Median(ours), gauge.Median(others))
+	var figures []gauge.Figure
+	for _, clients := range []int{1, writeClients} {
+		for _, c := range []struct {
+			what, way, with string
+			limit           gauge.Limit
+		}{
+			{"the same statement by pgx", "ringside", "direct", gauge.Limit{Most: 1.3}},
+			{"a plain UPDATE by pgx", "ringside", "plain", gauge.Limit{}},
+			{"the floor: pgx, then deleting a plain key : pgx", "floor", "direct", gauge.Limit{}},
+		} {
+			ours, others := medians[turn{c.way, clients}], medians[turn{c.with, clients}]
+			figures = append(figures, gauge.Judge(fmt.Sprintf("p50 of a write, clients: %d; %s", clients, c.what), c.limit, gauge.Ratios(ours, others),
+				"%.2f : %.2f ms", gauge.Median(ours), gauge.Median(others)))
+		}
 	}
-	const same, plain = "the same statement by pgx", "a plain UPDATE by pgx"
-	return []gauge.Figure{
-		compare(1, same, gauge.Limit{Most: 1.3}, "direct"),
-		compare(1, plain, gauge.Limit{}, "plain"),
-		compare(writeClients, same, gauge.Limit{Most: 1.3}, "direct"),
-		compare(writeClients, plain, gauge.Limit{}, "plain"),
-	}, nil
+	return figures, nil
 }
 
 // sameStatement makes sure that both have sent what is one statement to the shard.
