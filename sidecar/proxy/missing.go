@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"slices"
+	"time"
 
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -10,9 +11,12 @@ import (
 // missing are the rows that this turn has found not to be cached. Those of one cache server and one shard are asked for together, once the turn's
 // events have been handled: by scripts and statements for many, which cost all who take part several times less than as many for one. A lone miss
 // waits for nobody, and none waits for a server or a shard that it does not need.
+//
+// Where several such reads are under way already, one more would only queue behind them: its rows are gathered until one of them has ended, or for missingWait.
 type missing struct {
-	groups []missingGroup
-	queued bool // they will be asked for in this turn
+	groups []*missingGroup // those that have rows to ask for, or reads under way
+	queued bool            // they will be looked at in this turn
+	timed  bool            // all will be asked for within missingWait
 }
 
 // missingGroup are requests, of kindRow, for rows of one cache server and one shard, by their indexes in the present topology.
@@ -20,10 +24,17 @@ type missingGroup struct {
 	cache, shard uint16 // ring.None: the row has none that can be used
 	requests     []*request
 	keys         []keyspace.Key
+	reads        int // under way
 }
 
-// mostMissing is how many rows one goroutine asks for.
-const mostMissing = 256
+const (
+	// mostMissing is how many rows one goroutine asks for.
+	mostMissing = 256
+	// missingReads is from how many reads of a group that are under way its rows are gathered: one can be at the shard while another is at the cache server.
+	missingReads = 2
+	// missingWait bounds that, since those may be waiting for something that these do not need: a lease, a table that is locked.
+	missingWait = 2 * time.Millisecond
+)
 
 // add has a row asked for. key is that of r, and good as long as r is.
 func (m *missing) add(w *worker, r *request, key keyspace.Key) {
@@ -54,23 +65,36 @@ func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup 
 	if t := w.route.topology; t != nil {
 		owner = t.ShardOf(key.ShardKey, key.ShardVnode)
 	}
-	for i := range m.groups {
-		if g := &m.groups[i]; g.cache == server && g.shard == owner {
+	for _, g := range m.groups {
+		if g.cache == server && g.shard == owner {
 			return g
 		}
 	}
-	m.groups = append(m.groups, missingGroup{cache: server, shard: owner})
-	return &m.groups[len(m.groups)-1]
+	m.groups = append(m.groups, &missingGroup{cache: server, shard: owner})
+	return m.groups[len(m.groups)-1]
 }
 
 func (w *worker) readAllMissing() {
 	m := &w.missing
 	m.queued = false
-	for i := range m.groups {
-		w.readMissing(&m.groups[i])
+	for _, g := range m.groups {
+		switch {
+		case g.reads < missingReads:
+			w.readMissing(g)
+		case len(g.requests) > 0 && !m.timed:
+			m.timed = true
+			w.loop.AfterFunc(missingWait, w.readGathered)
+		}
 	}
-	clear(m.groups)
-	m.groups = m.groups[:0]
+	m.groups = slices.DeleteFunc(m.groups, func(g *missingGroup) bool { return g.reads == 0 })
+}
+
+// readGathered ends all waiting for other reads.
+func (w *worker) readGathered() {
+	w.missing.timed = false
+	for _, g := range w.missing.groups {
+		w.readMissing(g)
+	}
 }
 
 // readMissing has a goroutine read the rows of a group, and empties it.
@@ -80,6 +104,8 @@ func (w *worker) readMissing(g *missingGroup) {
 	}
 	s, requests, keys := w.server, g.requests, g.keys
 	g.requests, g.keys = nil, nil
+	g.reads++
+	left := len(requests) // the loop's
 	s.goroutines.Add(1)
 	go func() {
 		defer s.goroutines.Done()
@@ -92,6 +118,11 @@ func (w *worker) readMissing(g *missingGroup) {
 				w.turn()
 				for _, i := range there {
 					w.missingRead(requests[i], &rows[i])
+				}
+				if left -= len(there); left == 0 {
+					if g.reads--; g.reads < missingReads {
+						w.readMissing(g)
+					}
 				}
 			})
 		})

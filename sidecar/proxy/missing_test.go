@@ -43,3 +43,30 @@ func TestMissesOfATurnAreReadTogether(t *testing.T) {
 	}
 	eventually(t, "none is under way", func() bool { return b.server.rowOps.Load() == 0 })
 }
+
+// Reads that do not end keep no later miss of their server and shard waiting.
+func TestAMissGoesPastReadsThatAreStuck(t *testing.T) {
+	b := start(t, 1, func(c *Config) { c.Loops = 1 })
+	stuck, released := make(chan struct{}), make(chan struct{})
+	defer close(released)
+	b.rows.mu.Lock()
+	b.rows.read = func(key string) *Row {
+		if key == "user:1" {
+			stuck <- struct{}{}
+			<-released
+		}
+		return &Row{Found: true, Body: []byte(`"row"`)}
+	}
+	b.rows.mu.Unlock()
+	for range missingReads {
+		b.dial().write("GET user:1\r\n")
+		<-stuck
+	}
+	w := b.dial()
+	for id := 2; id < 10; id++ {
+		w.write(fmt.Sprintf("GET user:%d\r\n", id))
+		if got, want := w.reply(), bulk(`"row"`); got != want {
+			t.Fatalf("%q, want %q", got, want)
+		}
+	}
+}
