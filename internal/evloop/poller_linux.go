@@ -1,6 +1,7 @@
 package evloop
 
 import (
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -53,14 +54,14 @@ func (p *poller) wake() {
 
 // poll returns how many events there are now.
 func (p *poller) poll() (int, error) {
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])),
+	n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])),
 		uintptr(len(p.events)), 0, 0, 0)
 	return eventCount(n, errno)
 }
 
 // wait blocks until there are events, or for the timeout rounded up to milliseconds; negative: for ever.
 func (p *poller) wait(timeout time.Duration) (int, error) {
-	n, _, errno := unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])),
+	n, _, errno := syscall.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])),
 		uintptr(len(p.events)), uintptr(milliseconds(timeout)), 0, 0)
 	return eventCount(n, errno)
 }
@@ -122,7 +123,7 @@ func (p *poller) control(op, fd int, gen uint32, in interest) error {
 	if in&wantWrite != 0 {
 		ev.Events |= unix.EPOLLOUT
 	}
-	_, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_CTL, uintptr(p.fd), uintptr(op), uintptr(fd), uintptr(unsafe.Pointer(&ev)), 0, 0)
+	_, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_CTL, uintptr(p.fd), uintptr(op), uintptr(fd), uintptr(unsafe.Pointer(&ev)), 0, 0)
 	if errno != 0 {
 		return errno
 	}

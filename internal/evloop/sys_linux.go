@@ -1,6 +1,7 @@
 package evloop
 
 import (
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -9,11 +10,11 @@ import (
 
 // Reading and writing go past the Go scheduler (RawSyscall): the descriptors are non-blocking, so the calls take microseconds,
 // and being noticed by the scheduler would cost a good part of one each. The socket calls are shorter ways into the kernel than
-// read and write.
+// read and write, and those of package syscall than those of unix, which come to them through assembly.
 
 func sysRead(fd int, p []byte) (int, errnoType) {
 	for {
-		n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))),
+		n, _, errno := syscall.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))),
 			uintptr(len(p)), 0, 0, 0)
 		if errno == 0 {
 			return int(n), 0
@@ -26,7 +27,7 @@ func sysRead(fd int, p []byte) (int, errnoType) {
 
 func sysWrite(fd int, p []byte) (int, errnoType) {
 	for {
-		n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))),
+		n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))),
 			uintptr(len(p)), unix.MSG_NOSIGNAL, 0, 0)
 		if errno == 0 {
 			return int(n), 0
@@ -62,7 +63,7 @@ func (v *ioVectors) add(p []byte) bool {
 func (v *ioVectors) write(fd int) (int, errnoType) {
 	defer clear(v.list[:v.n]) // they keep the buffers alive
 	for {
-		n, _, errno := unix.RawSyscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(&v.list)), uintptr(v.n))
+		n, _, errno := syscall.RawSyscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(&v.list)), uintptr(v.n))
 		if errno == 0 {
 			return int(n), 0
 		}
