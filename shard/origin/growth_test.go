@@ -192,3 +192,17 @@ func TestAnAdmittedWriteMayBeLate(t *testing.T) {
 		t.Errorf("by a former view: %v", err)
 	}
 }
+
+func TestWaitingForASessionEndsBeforeTwiceTheQueuesWait(t *testing.T) {
+	a, came := &admission{maxWait: 100 * time.Minute}, time.Now()
+	for _, c := range []struct{ deadline, want time.Duration }{
+		{10 * time.Hour, 170 * time.Minute},
+		{40 * time.Minute, 110 * time.Minute}, // it has waited for a statement before
+	} {
+		ctx, cancel := context.WithDeadline(t.Context(), came.Add(c.deadline))
+		if got := a.openedBy(ctx, came).Sub(came); got != c.want {
+			t.Errorf("with a deadline of %v it waits %v, want %v", c.deadline, got, c.want)
+		}
+		cancel()
+	}
+}
