@@ -3,6 +3,7 @@ package sidecar
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"ringside/cache"
 	"ringside/ring"
+	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
@@ -32,6 +34,8 @@ const (
 	verifyGrace = 2 * time.Second
 	// verifyBatch is how many entries are compared at once.
 	verifyBatch = 64
+	// verifyPatience is how long a session is asked for, every verifyAgain, before entries are left unchecked.
+	verifyPatience, verifyAgain = 2 * time.Second, 20 * time.Millisecond
 	// scanWithin bounds going through the names of entries.
 	scanWithin = 15 * time.Second
 )
@@ -182,11 +186,28 @@ func (v *verifier) load(ctx context.Context, specimens []*specimen) {
 		for i, p := range members {
 			keys[i] = p.key
 		}
-		found, _, err := v.rows.fleet.LoadSpare(ctx, b.shard, b.ks, keys)
+		found, err := v.loadBetweenRequests(ctx, b.shard, b.ks, keys)
 		for i, p := range members {
 			if p.fault = err; err == nil {
 				p.row = found[i]
 			}
+		}
+	}
+}
+
+// loadBetweenRequests reads rows in a moment in which requests leave a session. A sidecar has no more sessions than its requests need, so most moments may be none.
+func (v *verifier) loadBetweenRequests(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]origin.Row, error) {
+	again := time.NewTicker(verifyAgain)
+	defer again.Stop()
+	for until := time.Now().Add(verifyPatience); ; {
+		rows, _, err := v.rows.fleet.LoadSpare(ctx, name, ks, keys)
+		if !errors.Is(err, shard.ErrOverloaded) || time.Now().After(until) {
+			return rows, err
+		}
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			return nil, err
 		}
 	}
 }

@@ -14,8 +14,10 @@ import (
 
 // verified is what `ringside verify cache --json` prints.
 type verified struct {
-	Checked, Fresh, Stale int
-	Entries               []struct {
+	Checked, Fresh, Stale       int
+	Seen, Superseded, Unchecked int
+	Faults                      []string
+	Entries                     []struct {
 		Key, Cache, Shard, What string
 		AgeMS                   int64 `json:"age_ms"`
 	} `json:"stale_entries"`
@@ -43,13 +45,27 @@ func verify(t *testing.T, s *localcluster.Sidecar, wantCode int) verified {
 // A stale copy can only be planted: by hand, under the name that counts. The command finds it, and so does each sidecar by itself.
 func TestAStaleCopyIsFound(t *testing.T) {
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + "verify_rate: 100\n" })
+	c.awaitFollowers(t, c.Sidecars...) // until then rows are cached for a second only
 	a1 := dial(t, c.Sidecars[0].Redis)
 	for at := 1; at <= 200; at++ {
 		a1.do(t, "GET", "user:"+strconv.Itoa(at))
 	}
 	a1.want(t, "(nil)", "GET", "user:800001")
-	if v := verify(t, c.Sidecars[0], 0); v.Stale != 0 || v.Checked < 200 || v.Fresh < 200 {
+
+	// It is not put off by a write that has the only session for a while.
+	const busy = "user:300"
+	owner := sql(t, c.shard(t, lookup(t, c.Sidecars[0], busy).Shard).DSN())
+	execute(t, owner, "create function slowly() returns trigger language plpgsql as 'begin perform pg_sleep(0.5); return new; end';"+
+		"create trigger slowly before update on users for each row execute function slowly()")
+	writer := redis.NewClient(&redis.Options{Addr: c.Sidecars[0].Redis, ReadTimeout: askLimit})
+	defer writer.Close()
+	written := make(chan error, 1)
+	go func() { written <- writer.HIncrBy(t.Context(), busy, "visits", 1).Err() }()
+	if v := verify(t, c.Sidecars[0], 0); v.Stale != 0 || v.Unchecked != 0 || v.Fresh < 200 {
 		t.Fatalf("before anything was planted: %+v", v)
+	}
+	if err := <-written; err != nil {
+		t.Fatal(err)
 	}
 
 	const key = "user:42"
