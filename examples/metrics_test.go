@@ -123,8 +123,10 @@ func checkExplained(t *testing.T, names map[string]bool) {
 			t.Errorf("%s is not explained in %s", name, operations)
 		}
 	}
+	// There only while keys are handed over, and only for replicas (shard/origin looks for those).
+	occasional := []string{"ringside_handover_step", "ringside_shard_replica_up", "ringside_shard_replica_loads_total"}
 	for name := range explained {
-		if !names[name] && name != "ringside_handover_step" { // there only while keys are handed over
+		if !names[name] && !slices.Contains(occasional, name) {
 			t.Errorf("%s explains %s, which no sidecar has", operations, name)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
 	"ringside/internal/realpg"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -87,6 +89,11 @@ func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
 	r.awaitServed()
 	for range 100 {
 		r.change()
+	}
+	for name, want := range map[string]int{"ringside_shard_replica_up": 1, "ringside_shard_replica_loads_total": 4} {
+		if got := testutil.CollectAndCount(r.metrics, name); got != want {
+			t.Errorf("%d series of %s, want %d", got, name, want)
+		}
 	}
 
 	r.exec(`set synchronous_commit = off`) // what is seen is not flushed yet
