@@ -367,3 +367,8 @@ func (list events) of(shard int) (some events) {
 	}
 	return some
 }
+
+// reads are those that are no writes.
+func (list events) reads() events {
+	return slices.DeleteFunc(slices.Clone(list), func(e event) bool { return !e.read })
+}

@@ -43,6 +43,8 @@ func overload(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		figures = append(figures,
 			gauge.Judge(what+": served : what the shards can do", gauge.Limit{Least: 0.9}, of(func(x result) float64 { return x.share }),
 				"%.0f/s of %.0f/s; %.0f/s offered", median(func(x result) float64 { return x.served }), median(func(x result) float64 { return x.capacity }), median(func(x result) float64 { return x.offered })),
+			gauge.Judge(what+": the rarer of reads and writes : all served", gauge.Limit{Least: 0.25}, of(func(x result) float64 { return min(x.reads, 1-x.reads) }),
+				"%.0f %% were reads; 50 %% of those offered", median(func(x result) float64 { return 100 * x.reads })),
 			gauge.Judge(what+": the last refusal, ms after it was asked", gauge.Limit{Most: 1000}, of(func(x result) float64 { return x.shedLast }),
 				"p50 %.0f ms, p99 %.0f ms", median(func(x result) float64 { return x.shedMiddle }), median(func(x result) float64 { return x.shedLate })),
 			gauge.Judge(what+": neither served nor refused as overload", gauge.Limit{Exact: true}, of(func(x result) float64 { return x.odd }), "%s", r.oddest(results)),
@@ -68,7 +70,7 @@ func (r *rig) oddest(results []result) string {
 // result is one round of one load.
 type result struct {
 	capacity, offered, served float64 // a second
-	share                     float64
+	share, reads              float64
 	shedMiddle, shedLate      float64 // ms
 	shedLast                  float64
 	odd                       float64
@@ -135,7 +137,9 @@ func (r *rig) overloaded(ctx context.Context, times float64) (res result, err er
 		return res, err
 	}
 	res.capacity = (before + after) / 2
-	res.served = float64(c.ended(from+settles, to).count(served)) / (to - from - settles).Seconds()
+	ended := c.ended(from+settles, to)
+	res.served = float64(ended.count(served)) / (to - from - settles).Seconds()
+	res.reads = float64(ended.reads().count(served)) / float64(max(ended.count(served), 1))
 	res.share = res.served / res.capacity
 	all := c.due(from, to)
 	res.shedMiddle, res.shedLate, res.shedLast = all.percentile(0.5, shed), all.percentile(0.99, shed), all.percentile(1, shed)

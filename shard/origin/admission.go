@@ -17,7 +17,8 @@ type class uint8
 const (
 	// request waits its turn, is refused when the queue is full or the shard is down, and gives up after the queue's time limit.
 	request class = iota
-	// shared is a request whose statement others share that come while it waits: the longer it does, the more rows it brings.
+	// shared is a request whose statement others share that come while it waits: the longer it does, the more rows it brings. It comes from a batcher, which
+	// has taken it and bounds how many there are, so it finds the queue never full; its context ends when the wait of its first load does.
 	shared
 	// internal goes first, waits as long as its context lets it, and passes while the shard is down: it is how we find out.
 	internal
@@ -66,6 +67,7 @@ type admission struct {
 type waiter struct {
 	class class
 	since time.Time
+	turn  time.Time  // by which the queue is ordered; zero: it went in front
 	told  chan error // of capacity 1, told once: nil means admitted
 }
 
@@ -176,7 +178,7 @@ func (a *admission) enter(ctx context.Context, c class) error {
 		a.served++
 		a.mu.Unlock()
 		return nil
-	case c.isRequest() && a.isFull():
+	case c == request && a.isFull():
 		a.full++
 		a.lastShed = time.Now()
 		a.mu.Unlock()
@@ -233,7 +235,7 @@ func (a *admission) wait(ctx context.Context, w *waiter, inFront bool) error {
 	if inFront {
 		place = a.queue.PushFront(w)
 	} else {
-		place = a.queue.PushBack(w)
+		place = a.inTurn(ctx, w)
 	}
 	a.changed()
 	a.tend(now)
@@ -253,6 +255,21 @@ func (a *admission) wait(ctx context.Context, w *waiter, inFront bool) error {
 	case <-ctx.Done():
 		return a.giveUp(place, w, ctx.Err())
 	}
+}
+
+// inTurn queues w behind all who came before it. A load came when it began to wait for a lane: at the end of the queue its time would be over before that of
+// every write in front of it. a.mu is held.
+func (a *admission) inTurn(ctx context.Context, w *waiter) *list.Element {
+	w.turn = w.since
+	if end, ok := ctx.Deadline(); ok && w.class == shared && end.Sub(w.since) < a.maxWait {
+		w.turn = end.Add(-a.maxWait)
+	}
+	for e := a.queue.Back(); e != nil; e = e.Prev() {
+		if !e.Value.(*waiter).turn.After(w.turn) {
+			return a.queue.InsertAfter(w, e)
+		}
+	}
+	return a.queue.PushFront(w)
 }
 
 // giveUp takes a waiter out of the queue. It may have been told in the same moment: then an admission stands if the caller only
@@ -404,7 +421,7 @@ func (a *admission) stats(now time.Time) admissionStats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s := admissionStats{inUse: a.inUse, waiting: a.queue.Len(), served: a.served, held: a.held + time.Duration(a.inUse)*max(now.Sub(a.since), 0), full: a.full + a.early.Load(), late: a.late, spared: a.spared, spareShed: a.spareShed, lastShed: a.lastShed}
-	if early := time.Unix(0, a.earlyAt.Load()); early.After(s.lastShed) && a.early.Load() > 0 {
+	if early := time.Unix(0, a.earlyAt.Load()); early.After(s.lastShed) && a.early.Load() > 0 && time.Since(early) >= 0 { // else the clock was set back
 		s.lastShed = early
 	}
 	// The oldest request is the first one behind our own questions, which go in front and are few.

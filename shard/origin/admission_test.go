@@ -215,3 +215,38 @@ func TestAdmissionKnowsHowLongSessionsWereHeld(t *testing.T) {
 		held(5 * time.Second)
 	})
 }
+
+// Guards P6: loads wait for a lane before they come here. Had they to queue up anew, their time would always be over first, and under overload only writes be served.
+func TestLoadsKeepTheirTurnAmongWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const wait = 500 * time.Millisecond
+		a := admissionOf(1, 2, wait)
+		if err := a.enter(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		order := make(chan string, 3)
+		come := func(ctx context.Context, c class, name string) {
+			go func() {
+				if err := a.enter(ctx, c); err != nil {
+					order <- err.Error()
+					return
+				}
+				order <- name
+				a.leave()
+			}()
+			time.Sleep(10 * time.Millisecond)
+		}
+		come(t.Context(), request, "the write before")
+		load, cancel := context.WithTimeout(t.Context(), wait)
+		defer cancel()
+		time.Sleep(10 * time.Millisecond)
+		come(t.Context(), request, "the write after") // and the queue is full
+		come(load, shared, "the load")
+		a.leave()
+		for _, want := range []string{"the write before", "the load", "the write after"} {
+			if got := <-order; got != want {
+				t.Errorf("%s, want %s", got, want)
+			}
+		}
+	})
+}
