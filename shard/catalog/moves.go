@@ -247,12 +247,14 @@ func (c *Catalog) CancelMove(ctx context.Context, id int64) (found, open bool, e
 
 // Lead makes holder the one driver of moves for so long from now, by the catalog's clock, if nobody else is, and returns its fencing token: the same while it
 // stays the holder. Another one is given a higher token. renew is the token of before, 0: none; who has lost it gets a new one.
+//
+// A lease that has over a minute more than ttl left is from before the clock was set back, and counts as ended: its holder may be dead. If it is not, its token is refused.
 func (c *Catalog) Lead(ctx context.Context, holder string, renew uint64, ttl time.Duration) (token uint64, ok bool, err error) {
 	err = c.call(ctx, "lead", true, func(ctx context.Context) error {
 		var n int64
 		err := c.db.QueryRow(ctx, `update ringside.driver set holder = $1, until = clock_timestamp() + $3::float8 * interval '1 second',
 	token = case when holder = $1 and token = $2 then token else token + 1 end
-where until < clock_timestamp() or holder = $1 and token = $2 returning token`, holder, int64(renew), ttl.Seconds()).Scan(&n)
+where until not between clock_timestamp() and clock_timestamp() + ($3::float8 + 60) * interval '1 second' or holder = $1 and token = $2 returning token`, holder, int64(renew), ttl.Seconds()).Scan(&n)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}

@@ -170,6 +170,10 @@ func TestOneDrives(t *testing.T) {
 	if _, ok, _ := c.Lead(ctx, "c", 0, time.Minute); ok {
 		t.Error("a has resigned for b")
 	}
+	sql(t, c.db.Config().ConnString(), `update ringside.driver set until = until + interval '1 hour' returning token::text`)
+	if token, ok, err := c.Lead(ctx, "c", 0, time.Minute); err != nil || !ok || token != b+1 {
+		t.Errorf("after the clock was set back by an hour: %d, %v, %v; b had %d", token, ok, err, b)
+	}
 }
 
 // A catalog that an older ringside made gets the journal.

@@ -47,7 +47,8 @@ type session struct {
 
 	items     chan item
 	acked     atomic.Uint64
-	heardAt   atomic.Int64  // when the server sent anything, in ns since 1970
+	begun     time.Time
+	heardAt   atomic.Int64  // when the server sent anything, in ns since begun: the wall clock may step
 	answerNow chan struct{} // capacity 1: the server wants to hear from us
 
 	// The rest belongs to the goroutine that hands out.
@@ -71,7 +72,7 @@ func newSession(f *follower, site *site, stream *stream, v survey, unmade bool) 
 		items: make(chan item, itemsAhead), answerNow: make(chan struct{}, 1),
 	}
 	s.assemble = newAssembler(v.publication.covers(f.cfg.Keyspaces, v.relations), f.cfg.pieceKeys(), s.token, f.counts)
-	s.heardAt.Store(time.Now().UnixNano())
+	s.begun = time.Now()
 	return s
 }
 
@@ -111,7 +112,7 @@ func (s *session) read(ctx context.Context) error {
 		if err != nil {
 			return errors.Join(ctx.Err(), err)
 		}
-		s.heardAt.Store(time.Now().UnixNano())
+		s.heardAt.Store(int64(time.Since(s.begun)))
 		var it item
 		var ok bool
 		switch frame := frame.(type) {
@@ -332,7 +333,7 @@ func (s *session) hindered(by string) {
 // beat sends a heartbeat through the log, unless the last one is still under way.
 func (s *session) beat(ctx context.Context) error {
 	if s.beats.sent > s.beats.passed {
-		heard := time.Unix(0, s.heardAt.Load())
+		heard := s.begun.Add(time.Duration(s.heardAt.Load()))
 		// The answers to our acknowledgements come even if nothing changes. While we do not read, the queue says why.
 		if len(s.items) == 0 && len(s.queue.entries) == 0 && time.Since(heard) > silence && time.Since(s.beats.local) > silence {
 			return fmt.Errorf("nothing was heard on the change stream for %v", time.Since(heard).Round(time.Second))
