@@ -197,6 +197,9 @@ func (a *admission) reenter(ctx context.Context, c class, came time.Time) error 
 	case c == spare:
 		defer a.mu.Unlock()
 		return a.shedSpare()
+	case ctx.Err() != nil: // of a load that has waited before it came here
+		a.mu.Unlock()
+		return ctx.Err()
 	case c.isRequest() && time.Since(came) >= a.maxWait:
 		defer a.mu.Unlock()
 		return a.tooLate()

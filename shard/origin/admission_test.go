@@ -250,3 +250,12 @@ func TestLoadsKeepTheirTurnAmongWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestALoadWhoseTimeIsOverGetsNoFurtherAttempt(t *testing.T) {
+	a := admissionOf(1, 2, time.Hour)
+	over, cancel := context.WithDeadline(t.Context(), time.Now())
+	defer cancel()
+	if err := a.reenter(over, shared, time.Now()); !errors.Is(err, context.DeadlineExceeded) || a.stats(time.Now()).inUse != 0 {
+		t.Errorf("%v, %+v", err, a.stats(time.Now()))
+	}
+}

@@ -132,7 +132,7 @@ func (a *admission) tend(now time.Time) {
 	a.growth.look.Reset(again)
 }
 
-// openedBy is until when somebody who came at that time waits for a session that is opened for him: nearly as long again as he may wait until that is begun. The door and the server may be longer about
+// openedBy is until when somebody who came at that time waits for a session that is opened for him: half as long again as he may wait until that is begun. The door and the server may be longer about
 // it, and that he is not served is to have reached him within twice that wait, on a busy machine too. A call that shares its statement may have come earlier than the statement: ctx ends when its wait does.
 // Who comes later than that, because the sidecar stood still or a cache server was slow, has a moment nevertheless: a session may be idle.
 func (a *admission) openedBy(ctx context.Context, came time.Time) time.Time {
@@ -140,7 +140,7 @@ func (a *admission) openedBy(ctx context.Context, came time.Time) time.Time {
 	if end, ok := ctx.Deadline(); ok && end.Before(until) {
 		until = end
 	}
-	until = until.Add(a.maxWait * 7 / 10)
+	until = until.Add(a.maxWait / 2)
 	if moment := time.Now().Add(a.maxWait / growthWaits); until.Before(moment) {
 		return moment
 	}

@@ -196,8 +196,8 @@ func TestAnAdmittedWriteMayBeLate(t *testing.T) {
 func TestWaitingForASessionEndsBeforeTwiceTheQueuesWait(t *testing.T) {
 	a, came := &admission{maxWait: 100 * time.Minute}, time.Now()
 	for _, c := range []struct{ deadline, want time.Duration }{
-		{10 * time.Hour, 170 * time.Minute},
-		{40 * time.Minute, 110 * time.Minute}, // it has waited for a statement before
+		{10 * time.Hour, 150 * time.Minute},
+		{40 * time.Minute, 90 * time.Minute}, // it has waited for a statement before
 	} {
 		ctx, cancel := context.WithDeadline(t.Context(), came.Add(c.deadline))
 		if got := a.openedBy(ctx, came).Sub(came); got != c.want {
