@@ -60,7 +60,7 @@ type line struct {
 	step  int // from one row to the next, so that the lines of a shard ask for different ones
 
 	mu     sync.Mutex
-	wires  []*wire // dialled when they are needed
+	wires  []*wire // more are dialled when they are needed
 	owed   int     // replies, on all of them
 	due    float64 // requests: the part of one that is not due yet
 	next   int     // in rows
@@ -80,6 +80,9 @@ type wire struct {
 // mostWires is how many connections a line has at most. When all are in use, requests share them.
 const mostWires = 48
 
+// firstWires is how many it has from the start, like a pool that is warm: the one goroutine that sends would be late by all that it has to dial when the load rises.
+const firstWires = 12
+
 type pending struct {
 	due  time.Duration
 	read bool
@@ -93,9 +96,11 @@ func (r *rig) gather(ctx context.Context) (*crew, error) {
 			n := len(r.cluster.Sidecars)
 			l := &line{crew: c, addr: s.Redis, shard: shard, rows: r.rows[shard], step: n, next: i, count: i, due: float64(i) / float64(n)}
 			c.lines = append(c.lines, l)
-			if _, err := l.dial(ctx); err != nil {
-				c.hangup()
-				return nil, err
+			for range firstWires {
+				if _, err := l.dial(ctx); err != nil {
+					c.hangup()
+					return nil, err
+				}
 			}
 		}
 	}
