@@ -88,7 +88,8 @@ func (c *pager) piece(ctx context.Context, s *side, t *table, vnodes []uint16) (
 	defer cancel()
 	var vnode uint16
 	var upTo string
-	err := s.conn.QueryRow(ctx, fmt.Sprintf(`select ringside_vnode, %s from %s where %s%s%s order by ringside_vnode, %s offset %d limit 1`,
+	// The literal is made outside: the server would make one of each row that it skips.
+	err := s.conn.QueryRow(ctx, fmt.Sprintf(`select ringside_vnode, %s from (select * from %s where %s%s%s order by ringside_vnode, %s offset %d limit 1) as ringside_last`,
 		t.keyLiteral(), t.Name, inOrder(vnodes), c.scope.also(t), bounds, t.order(), c.size-1)).Scan(&vnode, &upTo)
 	switch {
 	case err == nil:
