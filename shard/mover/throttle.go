@@ -55,7 +55,6 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		s.counts(use.Served, time.Now())
 		if lag > p.cfg.LagLimit {
 			return fmt.Sprintf("a standby of shard %s lags by %d MiB", s.shard, lag>>20), nil
 		}
@@ -96,7 +95,10 @@ const usedFrom = 2
 
 // counts takes note of how many requests of this sidecar the shard has served by now. What others send it is believed to be alike.
 func (s *side) counts(served uint64, now time.Time) {
-	if since := now.Sub(s.counted); !s.counted.IsZero() && since > 0 {
+	if since := now.Sub(s.counted); !s.counted.IsZero() {
+		if since < time.Second { // too short to tell
+			return
+		}
 		s.alone = served < s.served || float64(served-s.served) <= usedFrom*since.Seconds() // its pool may be a new one
 	}
 	s.served, s.counted = served, now
@@ -136,6 +138,7 @@ func (p *part) uses(then func(since Use)) {
 	var now Use
 	for _, s := range []*side{p.from, p.to} {
 		of := p.deps.Use(s.shard)
+		s.counts(of.Served, time.Now())
 		now.Served += of.Served
 		now.Held += of.Held
 	}

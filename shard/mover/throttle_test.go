@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/realpg"
@@ -111,4 +112,24 @@ func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
 		t.Errorf("%d rows took %v, want %v at least", rows, took, least)
 	}
 	r.check()
+}
+
+// Marking vnodes and deleting rows rest too, and must learn as copying does whether anybody uses the shards.
+func TestWhateverRestsLearnsWhetherTheShardsAreUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var use Use
+		p := &part{deps: Deps{Use: func(string) Use { return use }}, toll: &toll{}, from: &side{}, to: &side{}}
+		for _, served := range []uint64{0, 10, 0} {
+			for range 25 {
+				time.Sleep(100 * time.Millisecond)
+				use.Served += served
+				if err := p.rest(t.Context(), 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if p.gently() != (served > 0) {
+				t.Errorf("%d requests in 100 ms: gently is %v", served, p.gently())
+			}
+		}
+	})
 }
