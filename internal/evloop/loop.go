@@ -37,6 +37,7 @@ type Loop struct {
 
 	base     time.Time // of the monotonic clock
 	now      int64     // nanoseconds since base, taken once per turn
+	time     time.Time // the same moment. Not base plus now, which would never follow a wall clock that is set
 	yielded  int64     // when other goroutines were let run
 	yieldNow bool      // set by Yield
 	busy     bool      // this turn began with events, so the next one may
@@ -136,13 +137,19 @@ func (l *Loop) Submit(fn func()) bool { return l.tasks.submit(fn) }
 // Now is the time at which the present turn began to handle its events. It carries a monotonic reading.
 func (l *Loop) Now() time.Time {
 	l.clock()
-	return l.base.Add(time.Duration(l.now))
+	return l.time
+}
+
+// readClock takes the time of a turn.
+func (l *Loop) readClock() {
+	l.time = time.Now()
+	l.now = int64(l.time.Sub(l.base))
 }
 
 // clock returns the turn's time. Outside Run there are no turns, so the clock is read.
 func (l *Loop) clock() int64 {
 	if !l.running {
-		l.now = int64(time.Since(l.base))
+		l.readClock()
 	}
 	return l.now
 }
@@ -155,7 +162,7 @@ func (l *Loop) turn() (ending bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	l.now = int64(time.Since(l.base))
+	l.readClock()
 	l.busy = n > 0
 	for i := range n {
 		l.dispatch(l.poll.event(i))
