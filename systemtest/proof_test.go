@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,8 +66,17 @@ func proofSeed(t *testing.T) uint64 {
 func TestProof(t *testing.T) {
 	length, reads, writes := proofGoal(t)
 	seed := proofSeed(t)
-	c, r := proofCluster(t, proofConfig(seed%2 == 0))
+	var c *cluster
+	var r *rig
 	lanes := everyLane
+	if length > time.Minute && runtime.GOOS == "linux" { // building for it takes longer than a short run
+		k := newClocks(t)
+		c, r = proofCluster(t, proofConfig(seed%2 == 0), k.fit)
+		k.mustStep(t, c)
+		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
+	} else {
+		c, r = proofCluster(t, proofConfig(seed%2 == 0))
+	}
 	if seed%2 != 0 { // strict has no replicas
 		replicate(t, c)
 		lanes = append(slices.Clip(lanes), lane{"replica", 4 * time.Second, (*schedule).hurtReplica})
@@ -101,13 +111,16 @@ func TestProof(t *testing.T) {
 }
 
 // proofCluster starts a cluster whose sidecars can be made to fail from within.
-func proofCluster(t *testing.T, config string) (*cluster, *rig) {
+func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *rig) {
 	t.Helper()
 	program(t) // its commands are used
 	r := newRig(t)
 	c := own(t, func(o *localcluster.Options) {
 		o.Binary, o.Env, o.Sidecars, o.Config = failing(t), r.env, 3, config
 		o.Settings["track_commit_timestamp"] = "on"
+		for _, change := range changes {
+			change(o)
+		}
 	})
 	noteWrites(t, c)
 	return c, r

@@ -128,7 +128,7 @@ func readStates(dsn string) (map[int][]noted, error) {
 		if mark != markDeleted {
 			s.Value = valueText(name, visits)
 		}
-		got[id] = append(got[id], noted{at, s})
+		got[id] = append(got[id], noted{byTheMachine(at), s})
 		return nil
 	})
 	return got, err
