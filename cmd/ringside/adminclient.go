@@ -159,8 +159,10 @@ func (c *adminClient) explain(ctx context.Context, err error) error {
 		return fmt.Errorf("no sidecar listens on %s: start one (ringside serve), or name another with --admin", host)
 	case errors.As(err, &dns):
 		return fmt.Errorf("the host of --admin %s is not known: %w", host, err)
-	case errors.Is(err, io.EOF), strings.Contains(err.Error(), "malformed HTTP"):
-		// The Redis address of a sidecar is the likely mistake. The standard library has no error value for the second.
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("%s closed the connection without an answer: if the sidecar has stopped, a change may have been made all the same; if that is its Redis address, name the admin one with --admin", host)
+	case strings.Contains(err.Error(), "malformed HTTP"):
+		// The Redis address of a sidecar is the likely mistake. The standard library has no error value for it.
 		return fmt.Errorf("%s does not speak HTTP: name the admin address, not the Redis one, with --admin", host)
 	}
 	return fmt.Errorf("asking %s: %w", host, err)
