@@ -27,6 +27,8 @@ type column struct {
 	shown         string // the type as PostgreSQL writes it
 	notNull       bool
 	generated     bool
+	numbered      bool // generated always as identity: it can be a key, and never be updated
+	nested        bool // an array or a composite, which is read as JSON
 	deterministic bool // equal only if the bytes are
 	domain        bool
 	typmod        int // of the base type; -1: none
@@ -64,7 +66,7 @@ func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 
 const columnsSQL = `
 with recursive base as (
-	select a.attnum, a.attname, a.attnotnull, a.attgenerated <> '' as generated,
+	select a.attnum, a.attname, a.attnotnull, a.attgenerated <> '' as generated, a.attidentity = 'a' as numbered, t.typcategory in ('A', 'C') as nested,
 		pg_catalog.format_type(a.atttypid, a.atttypmod) as shown, coalesce(c.collisdeterministic, true) as deterministic,
 		t.typname, t.typtype, t.typbasetype, t.typtype = 'd' as domain, a.atttypmod as typmod, t.typtypmod
 	from pg_catalog.pg_attribute a
@@ -72,11 +74,11 @@ with recursive base as (
 	left join pg_catalog.pg_collation c on c.oid = a.attcollation
 	where a.attrelid = pg_catalog.to_regclass($1) and a.attnum > 0 and not a.attisdropped
 	union all
-	select b.attnum, b.attname, b.attnotnull, b.generated, b.shown, b.deterministic, t.typname, t.typtype, t.typbasetype, b.domain, b.typtypmod, t.typtypmod
+	select b.attnum, b.attname, b.attnotnull, b.generated, b.numbered, b.nested, b.shown, b.deterministic, t.typname, t.typtype, t.typbasetype, b.domain, b.typtypmod, t.typtypmod
 	from base b join pg_catalog.pg_type t on t.oid = b.typbasetype
 	where b.typtype = 'd'
 )
-select attnum, attname::text, typname::text, shown, attnotnull, generated, deterministic, domain, typmod from base where typtype <> 'd'`
+select attnum, attname::text, typname::text, shown, attnotnull, generated, numbered, nested, deterministic, domain, typmod from base where typtype <> 'd'`
 
 // empty is a row of the table, as SQL, into which given values are filled. json_populate_record would have each value that is not given pass its type if there were no row at all, and a
 // domain may refuse NULL: so where there are domains it is a row whose values are NULL without having passed.
@@ -104,7 +106,7 @@ func fetchTable(ctx context.Context, conn *pgx.Conn, name string) (*table, error
 	}
 	var attname string
 	var c column
-	_, err = pgx.ForEachRow(rows, []any{&c.num, &attname, &c.base, &c.shown, &c.notNull, &c.generated, &c.deterministic, &c.domain, &c.typmod}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&c.num, &attname, &c.base, &c.shown, &c.notNull, &c.generated, &c.numbered, &c.nested, &c.deterministic, &c.domain, &c.typmod}, func() error {
 		t.columns[attname] = c
 		return nil
 	})

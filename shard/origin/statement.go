@@ -92,7 +92,7 @@ func newIncrement(t *table, op keyspace.Op) (*statement, error) {
 		return nil, unknownColumn(op.Column)
 	case isKeyColumn(op.Key.Keyspace, op.Column):
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "is part of the key and cannot change"}
-	case c.generated:
+	case c.generated, c.numbered:
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "is computed by the database and cannot be written"}
 	case !c.isInteger():
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "hash value is not an integer"}
@@ -132,13 +132,16 @@ func (s *statement) take(given []keyspace.Column) error {
 			}
 			continue
 		}
-		if known.generated {
+		if known.generated || known.numbered {
 			continue
 		}
 		if c.Text && known.isJSON() {
 			if err := unwrap(&c); err != nil {
 				return err
 			}
+		}
+		if c.Text && known.nested {
+			c = asRead(c)
 		}
 		s.given = append(s.given, c)
 	}
@@ -156,6 +159,14 @@ func unwrap(c *keyspace.Column) error {
 	}
 	c.Value = json.RawMessage(text)
 	return nil
+}
+
+// asRead takes the text of an array or a composite as HGET gives it, which is JSON. Any other is left to be read as PostgreSQL writes them; {} is its empty array.
+func asRead(c keyspace.Column) keyspace.Column {
+	if doc := c; unwrap(&doc) == nil && (doc.Value[0] == '[' || bytes.HasPrefix(doc.Value, []byte(`{"`))) {
+		return doc
+	}
+	return c
 }
 
 // sameKey reports whether a JSON value says the same as a key's canonical text.

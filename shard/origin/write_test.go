@@ -80,7 +80,7 @@ func TestWriteEveryColumnType(t *testing.T) {
 		`create type mood as enum ('sad', 'glad')`, `create domain small as int check (value < 10)`, `create type pair as (a int, b text)`,
 		`create table things (id uuid primary key, i2 smallint, i4 int, i8 bigint, n numeric(12,4), f float8, b boolean, t text, v varchar(5), c char(3),
 		d date, ts timestamp, tz timestamptz, iv interval, by bytea, j json, jb jsonb, arr int[], txt text[][], e mood, dom small, comp pair,
-		ip inet, r int4range, u uuid, gen int generated always as (i4 * 2) stored)`)
+		ip inet, r int4range, u uuid, gen int generated always as (i4 * 2) stored, no bigint generated always as identity)`)
 	ks := compile(t, keyspace.Spec{Name: "thing", Pattern: "thing:{id:uuid}", Table: "things"})
 	k := key(t, ks, "thing:11111111-2222-3333-4444-555555555555")
 	const doc = `{"id":"11111111-2222-3333-4444-555555555555","i2":-5,"i4":7,"i8":9007199254740993,"n":1234.5600,"f":0.1,"b":true,` +
@@ -108,6 +108,17 @@ func TestWriteEveryColumnType(t *testing.T) {
 	}
 	if rows, _, _ = f.Load(t.Context(), "s1", ks, []keyspace.Key{k}); string(rows[0].Body) != first {
 		t.Errorf("written back, it became\n%s\nfrom\n%s", rows[0].Body, first)
+	}
+	for _, c := range [][3]string{ // as HSET gives them
+		{"arr", `[4,null]`, `{4,NULL}`}, {"arr", `{5}`, `{5}`}, {"arr", `{}`, `{}`}, {"txt", `{"a b"}`, `{"a b"}`}, {"comp", `{"a":2,"b":"y"}`, `(2,y)`}, {"comp", `(3,x)`, `(3,x)`},
+	} {
+		column, err := keyspace.TextColumn(c[0], []byte(c[1]))
+		if err == nil {
+			_, err = f.Write(t.Context(), "s1", at, keyspace.Op{Kind: keyspace.Upsert, Key: k, Columns: []keyspace.Column{column}}, nil)
+		}
+		if got := f.text(`select ` + c[0] + `::text from things`); err != nil || got != c[2] {
+			t.Errorf("%s given as %s is %s, %v", c[0], c[1], got, err)
+		}
 	}
 }
 
