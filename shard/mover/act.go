@@ -214,7 +214,7 @@ func (p *part) copy(ctx context.Context) error {
 			return err
 		}
 		rows, bytes, took, err := copyPage(ctx, p.from, p.to, next)
-		if code(err) == "23505" {
+		if collides(err) {
 			// A value that must be unique has gone from a row that was copied to one of this page: the change of the former is noted.
 			if err = p.catchUp(ctx); err == nil {
 				rows, bytes, took, err = copyPage(ctx, p.from, p.to, next)
@@ -223,6 +223,7 @@ func (p *part) copy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		p.collided = 0
 		p.copier.taken(next, took, p.page())
 		p.count(func(g *gauge) {
 			g.copied += rows

@@ -144,7 +144,7 @@ func (p *part) catchUp(ctx context.Context) error {
 	for range 20 {
 		n, err := p.applyChanges(ctx, limit, shard.MoveCatchUp)
 		switch {
-		case code(err) == "23505" && limit < 1<<20:
+		case collides(err) && limit < 1<<20:
 			limit *= 16 // a value that must be unique has wandered on; its next owner is further down
 			continue
 		case err != nil:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,7 @@ type part struct {
 	toll     *toll
 	looked   Use // how the shards had been used when that was last looked at
 	lookedAt time.Time
+	collided int // attempts that have met a value that must be unique, since it last got on
 	sessions int // on both shards together, when what it knows of their rows was learned
 	compared bool
 	touched  map[touch]struct{} // changed since it began to compare; nil: not remembered
@@ -189,6 +191,9 @@ func (p *part) once(ctx context.Context) (shard.MoveStep, error) {
 	if err := p.act(ctx, step, s); err != nil {
 		return step, err
 	}
+	if step == shard.MoveCatchUp || step == shard.MoveCompare {
+		p.collided = 0
+	}
 	if p.after != nil {
 		if err := p.after(step); err != nil {
 			return step, fmt.Errorf("%w: %w", errStopped, err)
@@ -322,7 +327,10 @@ func (p *part) bounded(ctx context.Context) (context.Context, context.CancelFunc
 // trouble takes note of an error of a step. Some call the move off, the others are tried again.
 func (p *part) trouble(step shard.MoveStep, err error) {
 	p.holdUp(err.Error())
-	if differ, ok := errors.AsType[*differError](err); ok || errors.Is(err, errTables) || errors.Is(err, errNotOwned) || hopeless(err) {
+	if collides(err) {
+		p.collided++
+	}
+	if differ, ok := errors.AsType[*differError](err); ok || errors.Is(err, errTables) || errors.Is(err, errNotOwned) || hopeless(err) || collides(err) && p.collided > mostCollisions {
 		if p.fault == nil {
 			p.fault = err
 			if ok {
@@ -358,12 +366,18 @@ func (p *part) busy(ctx context.Context) string {
 
 // hopeless reports whether the database refuses what is asked for, and will again.
 func hopeless(err error) bool {
-	switch c := code(err); c {
-	case "42501", "42P01", "42703", "42883", "42804", "42P10", "22P02", "23502", "23503", "23514": // privileges, names, types, constraints
+	switch code(err) {
+	case "42501", "42P01", "42703", "42883", "42804", "42P10", "23502", "23503", "23514": // privileges, names, types, constraints
 		return true
 	}
-	return false
+	return strings.HasPrefix(code(err), "22") // a value that its type does not take
 }
+
+// collides reports whether the destination has a value already that must be unique. It may be on its way from one row to another.
+func collides(err error) bool { return code(err) == "23505" || code(err) == "23P01" }
+
+// mostCollisions is after how many attempts in a row it is not: a row of the destination's own has it.
+const mostCollisions = 10
 
 // finish tells how the part has ended.
 func (p *part) finish() {

@@ -52,8 +52,8 @@ type shardFacts struct {
 	ringside        bool  // the role may change what belongs to ringside
 }
 
-// schemaVersion is the first that knows moves of vnodes and of single keys.
-const schemaVersion = 5
+// schemaVersion is the first that notes changed rows by keys of any type (ringside.noted_key).
+const schemaVersion = 8
 
 // Plan works out what a request comes to, and what speaks against it.
 func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
@@ -105,6 +105,9 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 			if what := sameTables(a.tables, b.tables, f.From, f.To); what != "" {
 				p.Refused = append(p.Refused, what)
 			}
+			if f.From != f.To {
+				p.Notes = append(p.Notes, collisions(b.tables)...)
+			}
 		}
 	}
 	if !r.Settled {
@@ -146,6 +149,7 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 		}
 	}
 	slices.Sort(p.Notes)
+	p.Notes = slices.Compact(p.Notes)
 	p.Refused = slices.Compact(p.Refused)
 	p.Took = time.Duration(float64(rows)/expectedRate*float64(time.Second)) + time.Duration(len(p.Parts))*expectedPart
 	return p, nil
@@ -174,6 +178,19 @@ func (m *Mover) keyMoves(ctx context.Context, key string) error {
 		}
 	}
 	return nil
+}
+
+// collisions warns of what each shard keeps unique by itself. It is no reason to refuse: the application may see to it that they never meet. Pure.
+func collisions(tables []table) (notes []string) {
+	for _, t := range tables {
+		if len(t.Local) > 0 {
+			notes = append(notes, fmt.Sprintf("table %s: %s does not include the shard key: the move fails if both shards have one value", t.Name, strings.Join(t.Local, ", ")))
+		}
+		if len(t.Sequences) > 0 {
+			notes = append(notes, fmt.Sprintf("table %s: sequence %s does not move: it must not come to numbers that another shard has given", t.Name, strings.Join(t.Sequences, ", ")))
+		}
+	}
+	return notes
 }
 
 // room says how much disk a move needs at a shard, whose database has a size, and why it is refused if there is a limit (0: none) and that is too little. Copying

@@ -2,6 +2,7 @@ package mover
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,6 +71,67 @@ func TestAnyColumnsAndLargeVnodes(t *testing.T) {
 		t.Errorf("%d looks at copying", pages)
 	}
 	r.check()
+}
+
+// Guards P4: what is changed after the comparison is known by its noted key alone, whatever its type is and however its writer has values shown.
+func TestLateChangesByKeysOfAnyType(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 0, `create type pair as (a int, b text)`)
+	keys := map[string]string{
+		"jsonb": `'"1"'`, "float8": `0.1::float8 + 0.2`, "daterange": `'[2026-02-01,2026-03-01)'`, "int[]": `'[0:1]={1,2}'`, "interval": `'-1 day -2 hours'`,
+		"timestamptz": `'2026-02-01 00:00+05'`, "bytea": `'\x00ff'`, "pair": `row(1, 'a,b')`, "char(4)": `'a'`, "inet": `'10.0.0.1'`, "boolean": `true`, "money": `1234.5`,
+	}
+	for kind, value := range keys {
+		for name := range r.dsn {
+			r.exec(name, fmt.Sprintf(`create table "by %[1]s" (t text, k %[1]s, n int, primary key (t, k)); select ringside.attach('"by %[1]s"', 't')`, kind))
+		}
+		r.exec("s1", fmt.Sprintf(`insert into "by %s" values ('acme', %s, 1)`, kind, value))
+	}
+	r.exec("s1", `set extra_float_digits = 0; set datestyle = 'SQL, DMY'; set intervalstyle = sql_standard; set timezone = 'Asia/Kolkata'; set bytea_output = escape`)
+	m := r.mover("a", nil)
+	m.after = func(step shard.MoveStep) error {
+		if step == shard.MoveHold {
+			for kind := range keys {
+				r.exec("s1", fmt.Sprintf(`update "by %s" set n = 2 where n = 1`, kind))
+			}
+		}
+		return nil
+	}
+	r.start(m)
+	if p := r.await(r.request("s1", "s2", []uint16{ring.NewHasher().Vnode([]byte("acme"))}, 1))[0]; p.State != catalog.PartDone {
+		t.Fatalf("%s: %+v", p.State, p.Progress)
+	}
+	for kind := range keys {
+		if got := r.text("s2", fmt.Sprintf(`select string_agg(n::text, ' ') from "by %s"`, kind)); got != "2" {
+			t.Errorf("by a key of type %s: %s, want 2", kind, got)
+		}
+	}
+}
+
+// Each shard has numbered a row 1. The plan warns, and the move ends instead of trying for ever.
+func TestAUniqueValueThatBothShardsHave(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 0, `create table accounts (id bigserial primary key, name text not null unique)`)
+	for name := range r.dsn {
+		r.exec(name, `select ringside.attach('accounts', 'name')`)
+	}
+	m := r.mover("a", nil)
+	r.start(m)
+	r.moveKey(m, "theirs", "s2")
+	r.exec("s1", `insert into accounts (name) values ('ours')`)
+	r.exec("s2", `insert into accounts (name) values ('theirs')`)
+	id, plan, err := m.Start(t.Context(), Request{Key: "ours", To: "s2"})
+	if notes := strings.Join(plan.Notes, "\n"); err != nil || !strings.Contains(notes, ": accounts_pkey does not include the shard key") || !strings.Contains(notes, "sequence accounts_id_seq") {
+		t.Fatalf("%s, %v", notes, err)
+	}
+	if p := r.await(id)[0]; p.State != catalog.PartFailed || !strings.Contains(p.Why, "accounts_pkey") {
+		t.Errorf("%s: %+v", p.State, p.Progress)
+	}
+	for name, want := range map[string]string{"s1": "ours", "s2": "theirs"} {
+		if got := r.text(name, `select string_agg(name, ' ') from accounts`); got != want {
+			t.Errorf("%s has %q, want %q", name, got, want)
+		}
+	}
 }
 
 // A value that must be unique goes from one row to another while both are copied.

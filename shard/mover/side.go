@@ -69,7 +69,8 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // whatever the DSN's target_session_attrs says
 	for name, value := range map[string]string{
 		"application_name": application, "timezone": "UTC", "datestyle": "ISO, YMD", "intervalstyle": "postgres", "extra_float_digits": "1",
-		"bytea_output": "hex", "statement_timeout": milliseconds(stepTimeout), "idle_in_transaction_session_timeout": milliseconds(stepTimeout),
+		"bytea_output": "hex", "lc_monetary": "C", // so far as ringside.noted_key has them
+		"statement_timeout": milliseconds(stepTimeout), "idle_in_transaction_session_timeout": milliseconds(stepTimeout),
 		"lock_timeout": "5000", "client_encoding": "UTF8",
 		"jit": "off", // compiling a statement takes longer than a page may
 	} {

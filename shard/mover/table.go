@@ -34,6 +34,9 @@ type table struct {
 	May     bool         `json:"may"`      // read, insert and delete
 	Mute    bool         `json:"mute"`     // triggers of others can be kept from firing
 	ShardBy string       `json:"shard_by"` // the column by which it is divided
+	// Local are its unique indexes without that column, Sequences those that number its rows: each shard has its own.
+	Local     []string `json:"local"`
+	Sequences []string `json:"sequences"`
 }
 
 type column struct {
@@ -80,6 +83,10 @@ select pg_catalog.json_build_object('oid', t.oid::bigint, 'name', pg_catalog.for
 		from pg_catalog.pg_index x cross join lateral unnest(x.indkey::smallint[]) with ordinality as k(num, i)
 		join pg_catalog.pg_attribute a on a.attrelid = x.indrelid and a.attnum = k.num
 		where x.indrelid = t.oid and x.indisprimary and k.i <= x.indnkeyatts),
+	'local', (select json_agg(x.indexrelid::regclass::text order by x.indexrelid) from pg_catalog.pg_index x
+		where x.indrelid = t.oid and (x.indisunique or x.indisexclusion) and t.shard_by <> all((x.indkey::smallint[])[:x.indnkeyatts - 1])),
+	'sequences', (select json_agg(s.relname order by s.relname) from pg_catalog.pg_depend d join pg_catalog.pg_class s on s.oid = d.objid and s.relkind = 'S'
+		where d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid and d.refobjid = t.oid),
 	'guarded', t.guarded, 'heirs', exists (select from pg_catalog.pg_inherits h where h.inhparent = t.oid),
 	'triggers', (select json_agg(f.name order by f.name) from fires f where f.oid = t.oid and f.enabled in ('O', 'A')),
 	'stubborn', (select json_agg(f.name order by f.name) from fires f where f.oid = t.oid and f.enabled = 'A'),
@@ -179,6 +186,15 @@ func (t *table) key() string {
 	return strings.Join(names, ", ")
 }
 
+// keyTexts is the key as ringside.noted_key has it.
+func (t *table) keyTexts() string {
+	texts := make([]string, len(t.Key))
+	for i, c := range t.Key {
+		texts[i] = c.Name + "::text"
+	}
+	return strings.Join(texts, ", ")
+}
+
 // order is the key as pages are sorted by it: on every shard alike, whatever the collation of the database or the column there is, and the version of the library behind that.
 func (t *table) order() string {
 	names := make([]string, len(t.Key))
@@ -215,7 +231,7 @@ func (t *table) checksum() string {
 
 // hashes returns a hash of each row that has one of those keys and meets another condition, by its key.
 func (t *table) hashes(ctx context.Context, conn *pgx.Conn, keys []string, mine string) (map[string]int64, error) {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select pg_catalog.jsonb_build_array(%s)::text, pg_catalog.hashtextextended(row(%s)::text, 0) from %s where `, t.key(), t.columns(), t.Name)+
+	rows, err := conn.Query(ctx, fmt.Sprintf(`select pg_catalog.jsonb_build_array(%s)::text, pg_catalog.hashtextextended(row(%s)::text, 0) from %s where `, t.keyTexts(), t.columns(), t.Name)+
 		t.among("["+strings.Join(keys, ",")+"]", mine), pgx.QueryExecModeExec)
 	if err != nil {
 		return nil, err

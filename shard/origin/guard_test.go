@@ -142,13 +142,13 @@ func TestTheGuardNotesChanges(t *testing.T) {
 	f.exec(`set datestyle = 'German'`)
 	f.part(3, "owned", true, vnodeOf("a"))
 	for _, c := range []struct{ sql, want string }{
-		{`update orders set item = 'y' where tenant = 'a'`, `["2026-01-01T00:00:00+00:00", "a"]`},
+		{`update orders set item = 'y' where tenant = 'a'`, `["2026-01-01 00:00:00+00", "a"]`},
 		{`update orders set item = 'y' where tenant = 'b'`, ``},
-		{`update orders set tenant = 'a' where tenant = 'b'`, `["2026-01-02T00:00:00+00:00", "a"]`},
-		{`update orders set tenant = 'b' where at = '02.01.2026'`, `["2026-01-02T00:00:00+00:00", "a"]`},
-		{`insert into orders values ('a', '03.01.2026', null), ('b', '03.01.2026', null)`, `["2026-01-03T00:00:00+00:00", "a"]`},
-		{`update orders set at = '04.01.2026' where tenant = 'a' and at = '03.01.2026'`, `["2026-01-03T00:00:00+00:00", "a"]["2026-01-04T00:00:00+00:00", "a"]`},
-		{`delete from orders`, `["2026-01-01T00:00:00+00:00", "a"]["2026-01-04T00:00:00+00:00", "a"]`},
+		{`update orders set tenant = 'a' where tenant = 'b'`, `["2026-01-02 00:00:00+00", "a"]`},
+		{`update orders set tenant = 'b' where at = '02.01.2026'`, `["2026-01-02 00:00:00+00", "a"]`},
+		{`insert into orders values ('a', '03.01.2026', null), ('b', '03.01.2026', null)`, `["2026-01-03 00:00:00+00", "a"]`},
+		{`update orders set at = '04.01.2026' where tenant = 'a' and at = '03.01.2026'`, `["2026-01-03 00:00:00+00", "a"]["2026-01-04 00:00:00+00", "a"]`},
+		{`delete from orders`, `["2026-01-01 00:00:00+00", "a"]["2026-01-04 00:00:00+00", "a"]`},
 	} {
 		f.exec(c.sql)
 		if got := f.text(`select coalesce(string_agg(key::text, '' order by key::text), '') from ringside.change where part = 3 and vnode = $1 and tbl = 'orders'::regclass`, vnodeOf("a")); got != c.want {

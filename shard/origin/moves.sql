@@ -225,6 +225,18 @@ begin
 	return of_row;
 end $$;
 
+-- noted_key(columns, row) is a row's primary key as it is noted: the text of each column, which is the one form that every type reads back as the same value. It is
+-- written under the settings of the mover's sessions, not the writer's, who may have floats rounded or days before months.
+create or replace function ringside.noted_key(columns text[], r record) returns jsonb
+language plpgsql stable set timezone = 'UTC' set datestyle = 'ISO, YMD' set intervalstyle = 'postgres' set extra_float_digits = 1 set bytea_output = 'hex' set lc_monetary = 'C' as $$
+declare
+	of_row jsonb;
+begin
+	execute (select pg_catalog.format('select pg_catalog.jsonb_build_array(%s)', pg_catalog.string_agg(pg_catalog.format('($1).%I::text', k), ', '))
+		from pg_catalog.unnest(columns) k) into of_row using r;
+	return of_row;
+end $$;
+
 -- guard() is the trigger of every attached table; its arguments are the columns of the primary key. What the mover does passes it by: its transactions say so,
 -- and hold the row of the part instead. Nor has it anything to do for the vnode that a sidecar's transaction has passed the fence for, which says so in ringside.fenced:
 -- it holds the locks, so that vnode stays this shard's, and nobody begins to note what is changed in it.
@@ -235,7 +247,6 @@ declare
 	was int;
 	was_key jsonb;
 	is_key jsonb;
-	key_of text;
 	by_key boolean := false; -- the vnode's word was not enough
 	fenced text := current_setting('ringside.fenced', true);
 begin
@@ -250,8 +261,7 @@ begin
 			part := ringside.admit(was, ringside.shard_key(tg_relid, old));
 		end if;
 		if part is not null then
-			select format('select jsonb_build_array(%s)', string_agg(format('($1).%I', k), ', ')) into key_of from unnest(tg_argv) k;
-			execute key_of into was_key using old;
+			was_key := ringside.noted_key(tg_argv, old);
 			insert into ringside.change (part, tbl, vnode, key) values (part, tg_relid, was, was_key);
 		end if;
 	end if;
@@ -265,8 +275,7 @@ begin
 		end if;
 	end if;
 	if part is not null then
-		select format('select jsonb_build_array(%s)', string_agg(format('($1).%I', k), ', ')) into key_of from unnest(tg_argv) k;
-		execute key_of into is_key using new;
+		is_key := ringside.noted_key(tg_argv, new);
 		if is_key is distinct from was_key or new.ringside_vnode is distinct from was then
 			insert into ringside.change (part, tbl, vnode, key) values (part, tg_relid, new.ringside_vnode, is_key);
 		end if;
