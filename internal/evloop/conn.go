@@ -15,7 +15,8 @@ type Conn struct {
 
 	draining     bool // CloseAfterFlush was called
 	muted        bool // output is thrown away
-	deaf         bool // draining or muted
+	deaf         bool // draining, half-closed or muted
+	halfClosed   bool // by CloseWrite
 	shutdown     bool // our writing side is shut down
 	paused       bool
 	eofSeen      bool // the peer's writing side is shut down
@@ -148,6 +149,14 @@ func (c *Conn) CloseAfterFlush(linger time.Duration) {
 		c.startLinger()
 	}
 	c.markDirty()
+}
+
+// CloseWrite shuts down our writing side once what was written before has been sent. No more output is accepted; input goes on.
+func (c *Conn) CloseWrite() {
+	if c.state != connClosed {
+		c.halfClosed, c.deaf = true, true
+		c.markDirty()
+	}
 }
 
 // startLinger bounds the wait for progress: of the output, then of the peer's close.

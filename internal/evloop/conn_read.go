@@ -188,6 +188,7 @@ func (c *Conn) present() {
 	if c.eofSeen && !c.eofTold && c.presentable() && !c.resumeQueued {
 		c.eofTold = true
 		c.handler.OnEOF(c)
+		c.eofTold = !c.paused
 	}
 }
 

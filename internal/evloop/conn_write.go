@@ -35,7 +35,7 @@ func (c *Conn) writable() bool { return c.state != connClosed && !c.deaf }
 // Mute has output thrown away from now on, or taken again. What was written before is still sent.
 func (c *Conn) Mute(on bool) {
 	c.muted = on
-	c.deaf = on || c.draining
+	c.deaf = on || c.draining || c.halfClosed
 }
 
 // Write copies p to the output, which is sent at the end of the turn. It never blocks and never fails: what happens to the
@@ -178,6 +178,8 @@ func (c *Conn) flush() {
 		}
 		if c.draining && c.output.total == 0 {
 			c.finish()
+		} else if c.halfClosed && c.output.total == 0 {
+			_ = shutdownWrite(c.fd) // it may be done already; that the peer is gone is found by reading
 		}
 	}
 	c.updateInterest()

@@ -15,7 +15,7 @@ type Handler interface {
 	OnDrain(c *Conn)
 	// OnEOF comes once, when the peer has shut down its writing side and reading is not paused; all input has been presented
 	// then, and what is left of it stays for a ResumeRead after a PauseRead. Output still goes out; the Handler decides when
-	// to close.
+	// to close. If it pauses reading in this call, it is told again after ResumeRead, behind the input that was left.
 	OnEOF(c *Conn)
 	// OnClose is the last call. It comes exactly once, at the end of the turn in which the connection was closed by either side
 	// or could not be established. err is what Close was given, or what went wrong, or nil after CloseAfterFlush.

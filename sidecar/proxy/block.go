@@ -50,6 +50,41 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	return true
 }
 
+// passEOF tells the cache server that a client which may be waiting has shut down its writing side, by doing the same. Only the server knows whether it waits: then it
+// hangs up, and nothing is taken for nobody. Else what it has taken is on its way here, and the client gets that, and the replies to what it has sent behind.
+func (cl *client) passEOF() {
+	t, u := cl.session.call, cl.session.own
+	if !t.sent || u == nil || !u.ready {
+		cl.conn.Close(errClientLeft)
+		return
+	}
+	cl.stopped = true
+	cl.conn.PauseRead()
+	u.conn.CloseWrite()
+	t.parting = cl.worker.loop.AfterFunc(cl.worker.server.live().ReplyTimeout, func() { cl.conn.Close(errClientLeft) })
+}
+
+// parted ends what passEOF has begun, if it has. A client that gets no reply is closed without one, as Redis does it.
+func (t *ownCall) parted(replied bool) {
+	if t.parting == nil {
+		return
+	}
+	t.parting.Stop()
+	cl := t.request.client
+	switch {
+	case cl == nil:
+	case !replied:
+		cl.conn.CloseAfterFlush(linger)
+	case cl.session != nil && cl.session.own != nil:
+		s, u := cl.session, cl.session.own
+		s.own = nil // it takes no more commands
+		if s.watch != nil {
+			s.watch.lost = errConnectionLost
+		}
+		u.end(errNotNeeded)
+	}
+}
+
 // patience returns how long a command may wait by its own words; negative: without end. What is no time the server will refuse.
 func patience(name string, args [][]byte) time.Duration {
 	at, unit := patienceAt(name, args)

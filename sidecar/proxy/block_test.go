@@ -91,11 +91,32 @@ func TestClientLeavesWhileBlocked(t *testing.T) {
 			b.waits(0, 0)
 			other.want("RPUSH l x", ":1\r\n")
 			other.want("LPOP l", bulk("x"))
-			if n := b.server.privates.Load(); n != 0 {
-				t.Errorf("%d own connections", n)
-			}
+			eventually(t, "its own connection is closed", func() bool { return b.server.privates.Load() == 0 })
 		})
 	}
+}
+
+// TestHalfClosedClientGetsWhatNeedsNoWaiting: as in Redis its commands are carried out up to the first one that has to wait.
+func TestHalfClosedClientGetsWhatNeedsNoWaiting(t *testing.T) {
+	b := start(t, 1, nil)
+	other := b.dial()
+	popped := func(value string) string { return "*2\r\n" + bulk("l") + bulk(value) }
+	for range 30 {
+		w := b.dial()
+		w.send("RPUSH l x y z", "BLPOP l 0", "SET a 1", "BLPOP l 0", "BLPOP none 0", "SET a 2")
+		w.closeWrite()
+		if got, want := w.rest(), ":3\r\n"+popped("x")+"+OK\r\n"+popped("y"); got != want {
+			t.Fatalf("%q, want %q", got, want)
+		}
+		other.want("GETDEL a", bulk("1"))
+		w = b.dial()
+		w.send("BLPOP l 0")
+		w.closeWrite()
+		if got := w.rest(); got != popped("z") {
+			t.Fatalf("alone: %q", got)
+		}
+	}
+	b.waits(0, 0)
 }
 
 func TestServerDiesUnderABlockedClient(t *testing.T) {

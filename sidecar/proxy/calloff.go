@@ -75,6 +75,11 @@ func (t *ownCall) again(w *worker) {
 		w.finish(t.request, nil) // nobody waits for it any more
 		return
 	}
+	if t.parting != nil {
+		t.parted(false)
+		t.give(w, errClientLeft)
+		return
+	}
 	t.calledOff = false
 	delete(w.callingOff, cl)
 	u, err := t.reroute(w, cl)

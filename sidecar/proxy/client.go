@@ -107,11 +107,11 @@ func (cl *client) OnDrain(*evloop.Conn) {
 
 // OnEOF implements evloop.Handler: a client that has shut down its writing side still gets what it is owed.
 func (cl *client) OnEOF(*evloop.Conn) {
-	cl.noReply, cl.busy = true, false
 	if cl.isBlocked() {
-		cl.conn.Close(errClientLeft) // what it waits for is not to be taken for nobody
+		cl.passEOF()
 		return
 	}
+	cl.noReply, cl.busy = true, false
 	cl.closeWhenDone()
 }
 

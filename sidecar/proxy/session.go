@@ -101,8 +101,9 @@ type ownCall struct {
 	blocking  *resp.CommandInfo
 	args      [][]byte
 	vnode     uint16
-	deadline  int64 // worker.now; 0: it waits without end
-	calledOff bool  // to be begun anew
+	deadline  int64         // worker.now; 0: it waits without end
+	calledOff bool          // to be begun anew
+	parting   *evloop.Timer // not nil: see passEOF
 }
 
 // sendOwn sends a command by the client's own connection.
@@ -124,6 +125,7 @@ func (t *ownCall) replied(w *worker, _ *upstream, _ int32, frame []byte) {
 		w.stats.passedErrors++
 		t.failed()
 	}
+	t.parted(true)
 	w.endHold(t.request.client)
 	w.finish(t.request, frame)
 }
@@ -136,6 +138,7 @@ func (t *ownCall) refused(w *worker, _ int32, err error) {
 		return
 	}
 	t.failed()
+	t.parted(false)
 	w.endHold(t.request.client)
 	for _, reason := range []error{errRingChanged, errClosing} {
 		if errors.Is(err, reason) {
