@@ -106,20 +106,10 @@ func (v *verifier) look(ctx context.Context, specimens []*specimen) {
 	var counting []*specimen
 	for _, p := range specimens {
 		p.found, p.fault = superseded, nil
-		_, _, key, ok := cache.ParseName(p.name)
-		if !ok {
-			continue
+		if v.counts(hasher, p) {
+			p.found = unchecked
+			counting = append(counting, p)
 		}
-		var k keyspace.Key
-		if isRow, err := v.keyspaces.Match(hasher, []byte(key), &k); err != nil || !isRow {
-			continue
-		}
-		where, err := v.rows.locate(&k, "")
-		if err != nil || where.ref.Server != p.server || where.ref.Name != p.name {
-			continue
-		}
-		p.key, p.place, p.found = k, where, unchecked
-		counting = append(counting, p)
 	}
 	before, faults := v.entries(ctx, counting)
 	var open []*specimen
@@ -143,6 +133,21 @@ func (v *verifier) look(ctx context.Context, specimens []*specimen) {
 			p.found, p.fault = judge(p.before, after[i], p.row), p.row.Err
 		}
 	}
+}
+
+// counts reports whether readers look at an entry, and if so notes in p of which row it is.
+func (v *verifier) counts(hasher *ring.Hasher, p *specimen) bool {
+	_, _, key, ok := cache.ParseName(p.name)
+	if !ok {
+		return false
+	}
+	var k keyspace.Key
+	if isRow, err := v.keyspaces.Match(hasher, []byte(key), &k); err != nil || !isRow {
+		return false
+	}
+	where, err := v.rows.locate(&k, "")
+	p.key, p.place = k, where
+	return err == nil && where.ref.Server == p.server && where.ref.Name == p.name
 }
 
 // entries reads the entries of specimens, those of one server together.
@@ -329,11 +334,12 @@ func addFault(out *admin.Verification, err error) {
 	}
 }
 
-// sample goes through the names of all entries and keeps n of them, each with the same chance.
+// sample goes through the names of all entries and keeps n of those that count, each with the same chance: after a change of the ring most may not.
 func (v *verifier) sample(ctx context.Context, n int, out *admin.Verification) []*specimen {
 	ctx, cancel := context.WithTimeout(ctx, scanWithin)
 	defer cancel()
 	var kept []*specimen
+	hasher := ring.NewHasher()
 	out.Complete = true
 	t := v.rows.topology.Current()
 	for i := range t.Caches {
@@ -354,9 +360,11 @@ func (v *verifier) sample(ctx context.Context, n int, out *admin.Verification) [
 				}
 				out.Seen++
 				p := &specimen{server: c.Name, runID: c.RunID, name: name}
-				if len(kept) < n {
+				if !v.counts(hasher, p) {
+					out.Superseded++
+				} else if len(kept) < n {
 					kept = append(kept, p)
-				} else if at := rand.IntN(out.Seen); at < n {
+				} else if at := rand.IntN(out.Seen - out.Superseded); at < n {
 					kept[at] = p
 				}
 			}
