@@ -70,7 +70,10 @@ func (r *rows) locate(k *keyspace.Key, to string) (place, error) {
 	now := time.Now()
 	view, standing := confirmation.Trust(now, r.viewTTL, k.CacheVnode)
 	p.view = view
-	if p.by = r.topology.At(view.Epoch); p.by != nil {
+	if view.Epoch <= t.Epoch { // by a later map the row may be another shard's
+		p.by = r.topology.At(view.Epoch)
+	}
+	if p.by != nil {
 		p.copies = p.by.Copies(view, k.CacheVnode, k.ShardVnode)
 	}
 	// The shard may have come to the present topology meanwhile, without this sidecar hearing of it.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,7 @@ type rig struct {
 	set     *keyspace.Set        // of ks
 	sql     map[string]*pgx.Conn // past the fleet
 	pause   time.Duration        // of writers, at most
+	unkept  atomic.Bool          // the keepers rest
 
 	mu       sync.Mutex
 	ring     Ring
@@ -119,7 +121,7 @@ func (r *rig) keep(ctx context.Context) {
 	for sleep(ctx, 20*time.Millisecond) == nil {
 		now := r.now()
 		for _, name := range now.Shards {
-			if v, _ := r.fleet.Confirmation(name).View(); v.Epoch < now.Epoch {
+			if v, _ := r.fleet.Confirmation(name).View(); v.Epoch < now.Epoch && !r.unkept.Load() {
 				_, _ = r.fleet.Advance(ctx, name, shard.View{Epoch: now.Epoch, Phase: shard.Done}, []byte("topology")) // again in a moment
 			}
 		}

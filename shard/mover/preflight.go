@@ -52,8 +52,8 @@ type shardFacts struct {
 	ringside        bool  // the role may change what belongs to ringside
 }
 
-// schemaVersion is the first that notes changed rows by keys of any type (ringside.noted_key).
-const schemaVersion = 8
+// schemaVersion is the first that keeps a source from the epochs of the former map (ringside.view.least_epoch).
+const schemaVersion = 9
 
 // Plan works out what a request comes to, and what speaks against it.
 func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {

@@ -54,10 +54,17 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 	return sleep(ctx, glance)
 }
 
+// drop lets the view of one shard change again, the source's only to an epoch that has the new map: a keeper may have heard of a change of the ring during the cut-over, and of
+// nothing since.
 func (p *part) drop(ctx context.Context, s *side) error {
 	return s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		if err := s.leave(ctx, tx, shard.MoveRelease); err != nil {
 			return err
+		}
+		if s.source {
+			if _, err := tx.Exec(ctx, `update ringside.view set least_epoch = $2 where cutover = $1`, s.part, int64(p.deps.Ring().Epoch)); err != nil {
+				return err
+			}
 		}
 		return s.unpin(ctx, tx)
 	})

@@ -3,6 +3,13 @@
 -- The part of a move whose cut-over is under way: until it is over, the view stays as it is.
 alter table ringside.view add column if not exists cutover bigint;
 
+-- The view comes to no epoch before this one: their maps may give this shard rows that it has given away, whose cached copies would then be moved by this view while
+-- their writers act by another shard's. A trigger, so that it holds for sidecars of any version.
+alter table ringside.view add column if not exists least_epoch bigint not null default 0;
+create or replace function ringside.unchanged() returns trigger language plpgsql as 'begin return null; end';
+create or replace trigger least_epoch before update of epoch on ringside.view
+	for each row when (new.epoch < old.least_epoch) execute function ringside.unchanged();
+
 -- What this shard keeps of each part of a move that it is source or destination of. The state is that of its vnodes (ringside.owner.move_id) as long as
 -- the part is not gone; see MoveRow of package shard.
 create table if not exists ringside.part (

@@ -34,13 +34,23 @@ type Remembered struct {
 const rememberSQL = `with known as (update ringside.outbox set id = nextval('ringside.outbox_id_seq') where key = $1 returning 1),
 added as (insert into ringside.outbox (key, vnode, shard_vnode) select $1, $2, $3
 where not exists (select from known) and (select count(*) from ringside.outbox) < $4 returning 1)
-select exists (select from known) or exists (select from added)`
+select exists (select from known) or exists (select from added), ` + arrivingSQL
 
-// remember adds a row to the outbox, in the session's transaction, which has passed the fence or done likewise.
+// arrivingSQL asks whether a row has come by the cut-over that holds the view. Until that is over somebody may have the former map, and not hear what this shard withholds.
+const arrivingSQL = `exists (select from ringside.view v join ringside.part p on p.id = v.cutover and p.side = 'destination'
+where p.id in ((select move_id from ringside.owner where vnode = $3), (select move_id from ringside.override where shard_key = $5)))`
+
+var errArriving = fmt.Errorf("%w by every sidecar's map yet", shard.ErrNotOwner)
+
+// remember adds a row to the outbox, in the session's transaction, which has passed the fence or done likewise. After an error it must not be committed.
 func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
-	var done bool
-	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), OutboxLimit).Scan(&done)
-	if err == nil && !done {
+	var done, arriving bool
+	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), OutboxLimit, string(k.ShardKey)).Scan(&done, &arriving)
+	switch {
+	case err != nil:
+	case arriving:
+		err = errArriving
+	case !done:
 		err = ErrOutboxFull
 	}
 	return err
@@ -50,7 +60,7 @@ func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
 var ownedSQL = fmt.Sprintf(`select pg_advisory_xact_lock_shared(%d, 0), pg_advisory_xact_lock_shared(%d, $1)`, LockGlobal, LockStripe)
 
 // Remember adds a row to the outbox of a shard whose write is committed already. The error may be ErrOutboxFull, or shard.ErrNotOwner if the row has moved
-// since; after any other one the row may or may not be remembered.
+// since, or has only just come; after any other one the row may or may not be remembered.
 func (f *Fleet) Remember(ctx context.Context, name string, k *keyspace.Key) error {
 	return f.onOutbox(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {

@@ -16,7 +16,7 @@ import (
 
 // schemaVersion is the version that schema.sql installs. A shard with a newer one is left as it is: newer sidecars are being rolled
 // out, and they keep what older ones need.
-const schemaVersion = 8
+const schemaVersion = 9
 
 //go:embed schema.sql
 var schemaSQL string
@@ -152,7 +152,8 @@ const (
 )
 
 // Advance raises the shard's view to v, with the given copy of the topology, if it is lower. It returns the view that is there
-// now, which may be higher than v, and is lower while a cut-over of moving vnodes holds it. When it returns, no writer that acted by an older view than
+// now, which may be higher than v, and is lower while a cut-over of moving vnodes holds it, or if v is from before the map of the last one.
+// When it returns, no writer that acted by an older view than
 // that is still under way on the shard, and none can begin.
 //
 // It tries for AdminTimeout to find a moment without writers. Errors: *shard.DownError, *WrongShardError, ctx's between two attempts. After

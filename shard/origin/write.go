@@ -269,7 +269,7 @@ func (w *write) transact(ctx context.Context, conn *pgx.Conn, s *statement) erro
 	}
 	failpoint.At(failpoint.Remembering)
 	switch err := remember(ctx, conn, &w.op.Key); {
-	case errors.Is(err, ErrOutboxFull):
+	case errors.Is(err, ErrOutboxFull), errors.Is(err, errArriving):
 		w.refused = err
 		return nil
 	case err != nil:

@@ -34,7 +34,7 @@ func (w *worker) governing(epoch uint64) (*topology.Topology, [][2]*upstream) {
 		}
 	}
 	t := w.server.deps.Topology.At(epoch)
-	if t == nil || w.route.topology == nil {
+	if t == nil || w.route.topology == nil || epoch > w.route.topology.Epoch { // by a later map the row may be another shard's
 		return nil, nil
 	}
 	e := earlierRoute{topology: t, upstreams: make([][2]*upstream, len(t.Caches))}
