@@ -112,6 +112,10 @@ func (c *Cache) former(items []*Item) []*handing {
 	now := time.Now()
 	for i, item := range items {
 		carry := &item.Carry
+		if !carry.offered(now) { // the lease may be younger than a write that has left the former server alone
+			c.metrics.carryMisses.Inc()
+			continue
+		}
 		k := key{carry.Ref.Server, carry.Ref.RunID, carry.Shard, carry.Epoch}
 		h := groups[k]
 		if h == nil {

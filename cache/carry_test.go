@@ -187,8 +187,8 @@ func TestOnlyThisChangeAndShardAreClosed(t *testing.T) {
 	if v := h.read(t); v.Source != Carried {
 		t.Errorf("it was %s", v.Source)
 	}
-	if life := h.from.PTTL(ctxb, closedMarker("s1")).Val(); life < closedFor/2 || life > closedFor {
-		t.Errorf("the marker lives for %v", life)
+	if life := h.from.PTTL(ctxb, closedMarker("s1")).Val(); life != -1 {
+		t.Errorf("the marker lives for %v: a clock that is set forward would open the server again", life)
 	}
 }
 

@@ -145,3 +145,15 @@ func TestWhoWaitsForCarryOverIsWoken(t *testing.T) {
 		t.Errorf("%v were woken", n)
 	}
 }
+
+// Guards P3. A change that another one overtakes leaves its former servers open, and writers do not clean there any more. Only a lease that was got while the view
+// held is sure to be older than their writes.
+func TestALeaseThatComesLateTakesNothingOver(t *testing.T) {
+	h := newHandOver(t)
+	h.put(t, valueEntry("0"), time.Minute)
+	items := []Item{h.item()}
+	h.after("c2", func(redis.Cmder) { items[0].Carry.Until = time.Now().Add(-time.Millisecond) })
+	if n := h.CarryOver(ctxb, items); n != 0 || h.to.Exists(ctxb, h.is.Name).Val() != 0 {
+		t.Errorf("%d carried; in the new place is %q", n, h.to.Get(ctxb, h.is.Name).Val())
+	}
+}

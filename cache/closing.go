@@ -10,10 +10,7 @@ import (
 func closedMarker(shard string) string { return Prefix + "closed:" + shard }
 func claimName(shard string) string    { return Prefix + "carrying:" + shard }
 
-// closedFor is how long a former server remembers that it was closed: longer than any reader can be late.
-const closedFor = time.Hour
-
-// carriedFor is how long it remembers that it was gone through for the first time: long enough for all keepers to see it.
+// carriedFor is how long a former server remembers that it was gone through for the first time: long enough for all keepers to see it.
 const carriedFor = time.Minute
 
 // Claim is who may go through the entries of a former server, to take them over and then close it.
@@ -31,7 +28,7 @@ const (
 type closing struct {
 	claim   *script // second key: the marker. ARGV: token, life in ms, epoch, whether to go through it again. The Claim
 	carried *script // on the claim. ARGV: token, epoch, life in ms. 1: done, 0: the claim is not ours
-	close   *script // on the marker. ARGV: epoch, life in ms. 1
+	close   *script // on the marker, which does not expire: the server's clock may be set forward. ARGV: epoch. 1
 }
 
 func newClosing() closing {
@@ -54,11 +51,7 @@ return 1`),
 		close: newScript(`
 local closed = 0
 if redis.call('TYPE', KEYS[1]).ok == 'string' then closed = tonumber(redis.call('GET', KEYS[1])) or 0 end
-if closed >= tonumber(ARGV[1]) then
-  redis.call('PEXPIRE', KEYS[1], ARGV[2])
-else
-  redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-end
+if closed < tonumber(ARGV[1]) then redis.call('SET', KEYS[1], ARGV[1]) end
 return 1`),
 	}
 }
@@ -93,7 +86,7 @@ func flag(b bool) int {
 // epoch changes nothing. The error is a *ServerError.
 func (s *Servers) CloseFor(ctx context.Context, server, runID, shard string, epoch uint64) error {
 	_, err := s.once(ctx, server, runID, &step{
-		script: s.closing.close, name: closedMarker(shard), args: []any{epoch, closedFor.Milliseconds()},
+		script: s.closing.close, name: closedMarker(shard), args: []any{epoch},
 	})
 	return err
 }
