@@ -56,7 +56,7 @@ func proofSeed(t *testing.T) uint64 {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("RINGSIDE_SEED=%d (strict: %v)", seed, seed%2 == 0)
+	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
 	return seed
 }
 
@@ -68,14 +68,17 @@ func TestProof(t *testing.T) {
 	seed := proofSeed(t)
 	var c *cluster
 	var r *rig
-	lanes := everyLane
+	lanes, config := everyLane, proofConfig(seed%2 == 0)
+	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
+		config += "invalidation: \"off\"\n"
+	}
 	if length > time.Minute && runtime.GOOS == "linux" { // building for it takes longer than a short run
 		k := newClocks(t)
-		c, r = proofCluster(t, proofConfig(seed%2 == 0), k.fit)
+		c, r = proofCluster(t, config, k.fit)
 		k.mustStep(t, c)
 		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
 	} else {
-		c, r = proofCluster(t, proofConfig(seed%2 == 0))
+		c, r = proofCluster(t, config)
 	}
 	if seed%2 != 0 { // strict has no replicas
 		replicate(t, c)
@@ -85,7 +88,7 @@ func TestProof(t *testing.T) {
 	p.weak = seed%2 != 0
 	p.run()
 	s := &schedule{p: p, caches: c.Caches}
-	s.start(seed, lanes)
+	s.start(seed, chosen(t, lanes))
 	reached := func() bool { return p.counted.reads.Load() >= reads && p.counted.acknowledged.Load() >= writes }
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
@@ -108,6 +111,27 @@ func TestProof(t *testing.T) {
 	if !reached() {
 		t.Errorf("that is too little: %d reads and %d writes are wanted", reads, writes)
 	}
+}
+
+// chosen returns the lanes that RINGSIDE_LANES names, with commas between; all without it. With fewer kinds of failure more is cached and more changes come to their end.
+func chosen(t *testing.T, all []lane) (some []lane) {
+	t.Helper()
+	text := os.Getenv("RINGSIDE_LANES")
+	if text == "" {
+		return all
+	}
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].name
+	}
+	for name := range strings.SplitSeq(text, ",") {
+		i := slices.Index(names, name)
+		if i < 0 {
+			t.Fatalf("RINGSIDE_LANES: %q is none of %q", name, names)
+		}
+		some = append(some, all[i])
+	}
+	return some
 }
 
 // proofCluster starts a cluster whose sidecars can be made to fail from within.
@@ -140,7 +164,21 @@ func (p *proof) report(found []history.Violation) {
 	if len(found) > 0 {
 		p.t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))
 		p.t.Log(strings.Join(p.near(found[0]), "\n"))
+		p.keepEvidence(found[0])
 	}
+}
+
+// keepEvidence says where a row is, and keeps all that the processes have printed: what took an hour to find does not come again by its seed.
+func (p *proof) keepEvidence(v history.Violation) {
+	for _, s := range p.c.Sidecars {
+		where, err := tryGet(s, "/ring/lookup?key="+v.Register)
+		p.t.Logf("by %s it is now at %s (%v)", s.Name, where, err)
+	}
+	kept := p.c.dir + ".log"
+	if err := os.Link(p.c.output, kept); err != nil {
+		p.t.Log(err)
+	}
+	p.t.Logf("it was at %s; what the processes printed is in %s", p.begun.Add(v.Op.End).UTC().Format(time.RFC3339Nano), kept)
 }
 
 // near is what was done to the row about that time: reads that returned another value than the one before, and all writes.
