@@ -239,7 +239,10 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	s.Published = p.published
 	if s.From.State == shard.MoveOwned {
 		p.frozen, p.committing = time.Time{}, false
-		// Otherwise a change of the ring that has begun meanwhile would wait for that shard, and the cut-over for the change, for ever.
+		s.Ready = s.To.Copied && p.ready(p.deps.Ring())
+		// Views are held only for a freeze that comes next. Otherwise a change of the ring that has begun meanwhile would wait for the shards, and the cut-over for the change, for ever.
+		p.held = p.held && s.Ready && s.Compared && !s.Cancel
+		s.Held = p.held
 		if ours := s.From.Token == p.token && s.To.Token == p.token; ours && !p.held && !p.loose {
 			if err := p.unpin(ctx); err != nil {
 				return s, err
@@ -251,7 +254,6 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	switch {
 	case s.From.State == shard.MoveOwned && s.To.Copied:
 		err = p.from.conn.QueryRow(ctx, `select count(*) > $2 from (select from ringside.change where part = $1 limit $2 + 1) c`, p.spec.ID, changesAtOnce/4).Scan(&s.Behind)
-		s.Ready = p.ready(p.deps.Ring())
 	case s.From.State == shard.MoveFrozen && p.frozen.IsZero():
 		s.Held = false // by a driver before this one
 	}

@@ -90,3 +90,30 @@ func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
 		t.Errorf("%s writes were committed, want 2", got)
 	}
 }
+
+// The topology changes between the hold and the freeze. The cut-over waits for the shards to come to it, so it must let them.
+func TestViewsAreNotHeldForACutOverThatWaits(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 100)
+	m := r.mover("a", nil)
+	m.after = func(step shard.MoveStep) error {
+		switch step {
+		case shard.MoveHold:
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.ring.Epoch = 8
+		case shard.MoveWait:
+			for name := range r.dsn {
+				if r.text(name, `select (cutover is null)::text from ringside.view`) != "true" {
+					t.Errorf("%s keeps its view while the move waits", name)
+					r.exec(name, `update ringside.view set cutover = null`)
+				}
+			}
+		}
+		return nil
+	}
+	r.start(m)
+	if p := r.await(r.request("s1", "s2", some(), 1))[0]; p.State != catalog.PartDone {
+		t.Errorf("%s: %+v", p.State, p.Progress)
+	}
+}
