@@ -108,6 +108,9 @@ func TestProof(t *testing.T) {
 	for _, line := range s.happened() {
 		t.Log(line)
 	}
+	if printed, err := os.ReadFile(c.output); err == nil { // what was asked for above need not have changed anything
+		t.Logf("%d epochs, %d cut-overs", lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, strings.Count(string(printed), "vnodes have changed their shard"))
+	}
 	if !reached() {
 		t.Errorf("that is too little: %d reads and %d writes are wanted", reads, writes)
 	}

@@ -231,8 +231,8 @@ func (s *schedule) changeRing(rnd *rand.Rand) (string, error) {
 	c := s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))]
 	var args []string
 	switch n := rnd.IntN(8); {
-	case n < 4: // whatever of these can be done now
-		for _, args = range [][]string{{"cache", "add", "c4", s.p.c.Spares[0].Addr(), "--flush"}, {"cache", "drain", "c4"}, {"cache", "remove", "c4"}} {
+	case n < 4: // whatever of these can be done now; draining comes last, since it can be done again and again
+		for _, args = range [][]string{{"cache", "add", "c4", s.p.c.Spares[0].Addr(), "--flush"}, {"cache", "remove", "c4"}, {"cache", "drain", "c4"}} {
 			if err := s.command(admin, args); err == nil {
 				return "the ring is changed: " + strings.Join(args, " "), nil
 			}
