@@ -54,7 +54,10 @@ func (w *worker) entry(k *keyspace.Key, proto int, at *entryAt) (u *upstream, ok
 	if t == nil || k.Keyspace.TTL == 0 {
 		return nil, false
 	}
-	s := t.ShardOf(k.ShardKey, k.ShardVnode)
+	s := w.route.shards.at(k.ShardVnode)
+	if len(t.Overrides) > 0 && t.Apart(k.ShardKey) {
+		s = t.ShardOf(k.ShardKey, k.ShardVnode)
+	}
 	if s == ring.None {
 		return nil, false
 	}

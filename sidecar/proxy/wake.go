@@ -33,11 +33,13 @@ type vnodeTables struct {
 	owners   vnodeTable[uint16]        // of plain keys, once all are handed over
 	copies   vnodeTable[topology.Copy] // of the rows of a shard whose change is done
 	flushes  vnodeTable[uint64]
+	shards   vnodeTable[uint16] // overrides aside
 }
 
 func newVnodeTables(t *topology.Topology) *vnodeTables {
 	return &vnodeTables{
 		topology: t, owners: packVnodes(t.CacheOf), flushes: packVnodes(t.Flush),
+		shards: packVnodes(func(v uint16) uint16 { return t.ShardTable()[v] }),
 		copies: packVnodes(func(v uint16) topology.Copy { return t.ReadCopy(shard.View{Epoch: t.Epoch, Phase: shard.Done}, v, 0) }),
 	}
 }

@@ -60,6 +60,7 @@ type route struct {
 	// copies are where the rows of a vnode are cached by a shard whose change is done, flushes the f of their entries' names.
 	copies  vnodeTable[topology.Copy]
 	flushes vnodeTable[uint64]
+	shards  vnodeTable[uint16] // overrides aside
 	// upstreams by index of the cache server: for protocol 2 and 3.
 	upstreams [][2]*upstream
 	// confirmations by index of the shard.
@@ -103,7 +104,7 @@ func (w *worker) adopt(t *topology.Topology) {
 	used := map[upstreamKey]bool{}
 	tables := w.server.tablesOf(t)
 	r := route{
-		topology: t, flushes: tables.flushes, copies: tables.copies,
+		topology: t, flushes: tables.flushes, copies: tables.copies, shards: tables.shards,
 		upstreams: make([][2]*upstream, len(t.Caches)), confirmations: make([]*shard.Confirmation, len(t.Shards)),
 	}
 	for i := range t.Caches {
