@@ -145,6 +145,9 @@ func body(frame []byte) ([]byte, bool) {
 
 // frameHeader reads the count in the first line of a frame and says where the line ends.
 func frameHeader(frame []byte) (n, next int, ok bool) {
+	if n, next = shortHeader(frame, 0); next > 0 {
+		return n, next, true
+	}
 	i := bytes.IndexByte(frame, '\n')
 	if i < 2 || frame[i-1] != '\r' {
 		return 0, 0, false

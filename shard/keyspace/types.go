@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"strconv"
@@ -57,6 +58,13 @@ func isShortNumber(value []byte) bool {
 	const digits = 18
 	if len(value) == 0 || len(value) > digits || value[0] == '0' {
 		return false
+	}
+	// Eight at a time: a digit's upper half is 3, and still is when 6 is added.
+	for ; len(value) >= 8; value = value[8:] {
+		const each = 0x0101010101010101
+		if v := binary.LittleEndian.Uint64(value); v&(0xf0*each) != 0x30*each || (v+6*each)&(0xf0*each) != 0x30*each {
+			return false
+		}
 	}
 	for _, c := range value {
 		if c-'0' > 9 {

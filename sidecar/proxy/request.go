@@ -30,18 +30,18 @@ type request struct {
 	done   bool // reply holds the reply, which waits for its turn
 }
 
-// details is the rest of a request that is more than one reply passed on; nil for kindPass and kindAway.
+// details is the rest of a request that is more than one reply passed on; nil for kindPass and kindAway. What a hit of GET needs comes first.
 type details struct {
 	key      []byte // kindRow, kindWrite: the row's key, canonical
 	keyspace *keyspace.Keyspace
 	at       entryAt // where the entry was asked for
-	read     rowRead
-	fields   [][]byte // arguments of HGET, HMGET, HEXISTS
-	ttl      int64    // PTTL of the entry, for TTL
-	join     *join
-	task     task
 	// When the request went to a goroutine for its row, and came back: worker.now; 0: it did not.
 	left, back int64
+	read       rowRead
+	fields     [][]byte // arguments of HGET, HMGET, HEXISTS
+	ttl        int64    // PTTL of the entry, for TTL
+	join       *join
+	task       task
 }
 
 // keepReply is the largest reply buffer that a free request keeps.
@@ -56,10 +56,12 @@ func (w *worker) newRequest(cl *client, metric int, k kind) *request {
 	} else if r = w.freeDetailed.take(); r == nil {
 		var both struct { // side by side, because they are used together
 			request request
+			key     [32]byte // room for most; with it a hit touches three whole cache lines
 			details details
 		}
 		r = &both.request
 		r.details = &both.details
+		r.key = both.key[:0]
 	}
 	r.client, r.next, r.start, r.metric, r.kind = cl, nil, w.now, int32(metric), k
 	if r.details != nil {

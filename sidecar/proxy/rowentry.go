@@ -90,7 +90,8 @@ func (w *worker) entry(k *keyspace.Key, proto int, at *entryAt) (u *upstream, ok
 		w.stats.unconfirmed++
 	}
 	w.nameEntry(copy.Generation, flush, k.Text)
-	*at = entryAt{t, confirmation, copy, k.CacheVnode, k.ShardVnode, view.Phase}
+	at.topology, at.confirmation, at.copy = t, confirmation, copy
+	at.vnode, at.shardVnode, at.phase = k.CacheVnode, k.ShardVnode, view.Phase
 	return u, true
 }
 
