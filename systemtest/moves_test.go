@@ -190,7 +190,7 @@ func moving(s *localcluster.Sidecar) (bool, error) {
 	return err == nil && (strings.Contains(string(body), `"running"`) || strings.Contains(string(body), `"waiting"`)), err
 }
 
-// Promises P3 and P4, on the whole: while 8 writers raise counters through 3 sidecars, half of the vnodes go to the other shard and come back, and the
+// Promises P3 and P4, on the whole: while 8 writers raise counters through 3 sidecars, half of one shard's vnodes go to the other one and come back, and the
 // sidecar that drives is killed. A sidecar that was stopped meanwhile is sent on by the shard.
 func TestVnodesMoveUnderWriters(t *testing.T) {
 	c := own(t, func(o *localcluster.Options) { o.Sidecars = 3 })
