@@ -110,10 +110,10 @@ func (p benchPath) client(tb testing.TB, addr string, depth int) func() {
 }
 
 // eachPath calls run with a proxy before an echo server for each path.
-func eachPath(run func(p benchPath, addr string), tb testing.TB) {
+func eachPath(tb testing.TB, slowFrom time.Duration, run func(p benchPath, addr string)) {
 	size, reply := 1, []byte(nil)
 	server := echoServer(tb, &size, &reply)
-	b := startBefore(tb, []topology.Cache{{Name: "c1", Addr: server, Weight: 1, RunID: fakeRunID}}, func(c *Config) { c.Loops = 1 })
+	b := startBefore(tb, []topology.Cache{{Name: "c1", Addr: server, Weight: 1, RunID: fakeRunID}}, func(c *Config) { c.Loops, c.SlowFrom = 1, slowFrom })
 	for _, p := range paths(tb, b.holder.Current()) {
 		if p.asked != nil {
 			// The server reads these when a connection begins; a new address makes a new connection.
@@ -130,7 +130,7 @@ func eachPath(run func(p benchPath, addr string), tb testing.TB) {
 
 // BenchmarkRequest measures a request's whole way over loopback and back, the client's and the server's share included.
 func BenchmarkRequest(b *testing.B) {
-	eachPath(func(p benchPath, addr string) {
+	eachPath(b, DefaultConfig().SlowFrom, func(p benchPath, addr string) {
 		for _, depth := range []int{1, 16, 128} {
 			b.Run(fmt.Sprintf("%s/P=%d", p.name, depth), func(b *testing.B) {
 				round := p.client(b, addr, depth)
@@ -144,12 +144,13 @@ func BenchmarkRequest(b *testing.B) {
 				}
 			})
 		}
-	}, b)
+	})
 }
 
-// The promise that the benchmark shows, as a test: in the steady state a request on these paths allocates nothing.
+// The promise that the benchmark shows, as a test: in the steady state a request on these paths allocates nothing. Nor does a slow one, as all are
+// when the machine is overloaded: here each counts as slow, so that the result does not depend on what else runs.
 func TestNoAllocationPerRequest(t *testing.T) {
-	eachPath(func(p benchPath, addr string) {
+	eachPath(t, time.Nanosecond, func(p benchPath, addr string) {
 		for _, depth := range []int{1, 64} {
 			round := p.client(t, addr, depth)
 			for range 200 / depth {
@@ -162,11 +163,11 @@ func TestNoAllocationPerRequest(t *testing.T) {
 					break
 				}
 				time.Sleep(time.Duration(chance) * 20 * time.Millisecond) // others may have the machine just now
-				per = testing.AllocsPerRun(max(512/depth, 20), round) / float64(depth)
+				per = testing.AllocsPerRun(max(64/depth, 20), round) / float64(depth)
 			}
 			if per > 0.05 {
 				t.Errorf("%s, %d at a time: %.2f allocations per request", p.name, depth, per)
 			}
 		}
-	}, t)
+	})
 }

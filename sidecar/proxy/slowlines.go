@@ -73,16 +73,16 @@ func (w *worker) logSlow(r *request, e slowEntry) {
 // rowAttrs say where the row of a request lives, and how long each stage took: cache until it was known that the cached copy does not answer, or, for a hit, until it
 // did; row the goroutine that asked the cache server and the shard, or wrote; reply from then on.
 func (w *worker) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
-	if e.key == "" {
+	if len(e.key) == 0 {
 		return nil
 	}
-	shown := e.key
+	shown := string(e.key)
 	if how == MaskedKeys {
-		shown = fmt.Sprintf("#%016x", maphash.String(w.server.slowSeed, e.key)) // which nobody else can work out
+		shown = fmt.Sprintf("#%016x", maphash.Bytes(w.server.slowSeed, e.key)) // which nobody else can work out
 	}
 	attrs := []slog.Attr{slog.String("key", shown)}
 	if t := w.route.topology; t != nil {
-		if l, err := t.Locate(w.server.keyspaces, []byte(e.key)); err == nil {
+		if l, err := t.Locate(w.server.keyspaces, e.key); err == nil {
 			attrs = append(attrs, slog.String("keyspace", l.Keyspace), slog.Int("cache_vnode", int(l.CacheVnode)), slog.String("cache", l.Cache))
 			if l.Shard != nil {
 				attrs = append(attrs, slog.Int("shard_vnode", int(*l.ShardVnode)), slog.String("shard", *l.Shard))

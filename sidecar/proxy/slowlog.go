@@ -25,17 +25,17 @@ type slowEntry struct {
 	at      time.Time
 	took    time.Duration
 	command *resp.CommandInfo
-	key     string // of a row
+	key     []byte // of a row; its room is used again by the entry that takes this one's place
 	addr    net.Addr
 	name    string
 }
 
 // words are what is known of the request's arguments.
 func (e *slowEntry) words() []string {
-	if e.key == "" {
+	if len(e.key) == 0 {
 		return []string{spoken(e.command.Name)}
 	}
-	return []string{spoken(e.command.Name), e.key}
+	return []string{spoken(e.command.Name), string(e.key)}
 }
 
 // slowlogLength is how many entries each loop keeps.
@@ -51,29 +51,40 @@ func (w *worker) noteSlow(r *request, took time.Duration) {
 	if info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 {
 		return
 	}
-	// Nothing is put into words yet: when the machine is overloaded, every request is slow.
-	key := ""
+	// Nothing is put into words yet, or allocated: when the machine is overloaded, every request is slow.
+	e := w.slowlog.place()
+	key := e.key[:0]
 	if r.details != nil {
-		key = string(r.details.key)
+		key = append(key, r.details.key...)
 	}
-	e := slowEntry{w.server.lastSlow.Add(1) - 1, w.server.started.Add(time.Duration(w.now)), took, info, key, r.client.conn.RemoteAddr(), r.client.name}
-	w.logSlow(r, e)
-	l := &w.slowlog
-	if l.entries == nil {
-		l.entries = make([]slowEntry, 0, slowlogLength)
-	}
+	*e = slowEntry{w.server.lastSlow.Add(1) - 1, w.server.started.Add(time.Duration(w.now)), took, info, key, r.client.conn.RemoteAddr(), r.client.name}
+	w.logSlow(r, *e)
+}
+
+// place returns where the next entry goes. What is there is the oldest one, or nothing.
+func (l *slowlog) place() *slowEntry {
 	if len(l.entries) < slowlogLength {
-		l.entries = append(l.entries, e)
-		return
+		l.entries = append(l.entries, slowEntry{})
+		return &l.entries[len(l.entries)-1]
 	}
-	l.entries[l.next] = e
+	e := &l.entries[l.next]
 	l.next = (l.next + 1) % slowlogLength
+	return e
+}
+
+// snapshot returns the entries for use off the loop.
+func (l *slowlog) snapshot() []slowEntry {
+	entries := slices.Clone(l.entries)
+	for i := range entries {
+		entries[i].key = bytes.Clone(entries[i].key)
+	}
+	return entries
 }
 
 // slowEntries returns what all loops have recorded, the latest first. Not to be called on a loop.
 func (s *Server) slowEntries() []slowEntry {
 	var all []slowEntry
-	for _, some := range collect(s, func(w *worker) []slowEntry { return slices.Clone(w.slowlog.entries) }) {
+	for _, some := range collect(s, func(w *worker) []slowEntry { return w.slowlog.snapshot() }) {
 		all = append(all, some...)
 	}
 	slices.SortFunc(all, func(a, b slowEntry) int { return cmp.Compare(b.id, a.id) })
