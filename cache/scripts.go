@@ -13,8 +13,8 @@ func newScript(source string) *script {
 	return &script{source, hex.EncodeToString(sum[:])}
 }
 
-// scripts are the steps that look before they act. Each takes an entry's name as its first key, or those of many. Those that change something read no more of
-// a value than they compare, and none of those fails on a key of another type. Fixed numbers are given to commands as strings: Redis would print a number of
+// scripts are the steps that look before they act. Each takes an entry's name as its first key, or those of many. Those that change one entry read no more of
+// a value than they compare, and none that changes any fails on a key of another type. Fixed numbers are given to commands as strings: Redis would print a number of
 // Lua's each time, which takes as long as the command.
 type scripts struct {
 	fill    *script // ARGV: our lease, the entry, its life in ms, our lease awaited. 1: done, 0: our lease is gone
@@ -122,9 +122,9 @@ for i = 2, #KEYS do
 end
 return answers`),
 		ask: newScript(`
-local answers = {}
-for i, name in ipairs(KEYS) do
-  answers[i] = redis.pcall('SET', name, ARGV[1], 'NX', 'GET', 'PX', ARGV[2])
+local try, names, lease, life, answers = redis.pcall, KEYS, ARGV[1], ARGV[2], {}
+for i = 1, #names do
+  answers[i] = try('SET', names[i], lease, 'NX', 'GET', 'PX', life)
 end
 return answers`),
 		take: newScript(`
@@ -134,18 +134,19 @@ for i, name in ipairs(KEYS) do
 end
 return answers`),
 		put: newScript(tell + `
-local answers = {}
-for i, name in ipairs(KEYS) do
-  local lease = redis.pcall('GETRANGE', name, '0', '18') -- a table, if it is an error
-  if lease ~= ARGV[1] and lease ~= ARGV[2] then
+local call, names, args, ours, awaited = redis.call, KEYS, ARGV, ARGV[1], ARGV[2]
+local answers = call('MGET', unpack(names)) -- nearly always leases, which are short
+for i = 1, #names do
+  local there, entry = answers[i], args[2 * i + 1]
+  if there ~= ours and there ~= awaited then
     answers[i] = 0
   else
-    if ARGV[2 * i + 1] == '' then
-      redis.call('DEL', name)
+    if entry == '' then
+      call('DEL', names[i])
     else
-      redis.call('SET', name, ARGV[2 * i + 1], 'PX', ARGV[2 * i + 2])
+      call('SET', names[i], entry, 'PX', args[2 * i + 2])
     end
-    tell(lease)
+    if there == awaited then tell(there) end
     answers[i] = 1
   end
 end
