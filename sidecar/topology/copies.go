@@ -63,8 +63,11 @@ const (
 
 // stageOf is the one decision about what a view means for a row of these vnodes, the cache's and the shard's. The view must be of t's epoch.
 func (t *Topology) stageOf(view shard.View, vnode, shardVnode uint16) stage {
+	if view.Phase == shard.Done {
+		return settled
+	}
 	flushed := t.flush[shardVnode] > view.From // what was cached may be wrong: nothing is taken over
-	if view.Phase == shard.Done || t.since(vnode) <= view.From && !flushed {
+	if t.since(vnode) <= view.From && !flushed {
 		return settled
 	}
 	if !flushed && t.handsOver(view.From, vnode) {
