@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,6 +22,7 @@ type stopping struct {
 	c       *cluster
 	process *childproc.Process
 	lock    *pgx.Conn
+	session int // the process of the shard that carries out the write
 	reply   chan string
 	idle    *wire
 }
@@ -51,7 +54,9 @@ func newStopping(t *testing.T, i, id int) *stopping {
 		s.reply <- show(v[0])
 	}()
 	eventually(t, time.Minute, "the write waits for the lock", func() bool {
-		return query(t, s.lock, "select count(*)::text from pg_stat_activity where application_name = 'ringside' and wait_event_type = 'Lock'") != "0"
+		// Not by pg_stat_activity, which shows a transaction the sessions that there were when it first looked.
+		s.session, _ = strconv.Atoi(query(t, s.lock, "select coalesce(min(pid), 0)::text from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid))"))
+		return s.session != 0
 	})
 	return s
 }
@@ -105,7 +110,8 @@ func TestAGracefulStopFinishesWhatIsUnderWay(t *testing.T) {
 	dial(t, s.c.Sidecars[0].Redis).want(t, "written while stopping", "HGET", "user:3600", "name")
 }
 
-// A second signal ends it at once, whatever is under way.
+// A second signal ends it at once, whatever is under way. The shard may have the COMMIT of that write already, and carry it out when nobody waits for it any more,
+// even after a later write: here it is made to. Guards P3: whichever of the two the shard has in the end is what is read.
 func TestASecondSignalEndsAtOnce(t *testing.T) {
 	s := newStopping(t, 5, 3601)
 	for range 2 {
@@ -119,13 +125,27 @@ func TestASecondSignalEndsAtOnce(t *testing.T) {
 		t.Errorf("exit 0 with a write under way: %s", s.process.Output())
 	}
 	t.Logf("ended %v after the second signal", time.Since(begun))
-	ctx, cancel := context.WithTimeout(t.Context(), askLimit)
-	defer cancel()
-	if _, err := s.lock.Exec(ctx, "rollback"); err != nil {
-		t.Fatal(err)
-	}
 	<-s.reply
-	// Nothing of it is in the way of the others.
-	dial(t, s.c.Sidecars[0].Redis).want(t, ":0", "HSET", "user:3601", "name", "after it")
-	dial(t, s.c.Sidecars[1].Redis).want(t, "after it", "HGET", "user:3601", "name")
+
+	// Signals fail where the session has given up by now, and then there is nothing to hold back.
+	resume := sync.OnceFunc(func() { _ = syscall.Kill(s.session, syscall.SIGCONT) })
+	defer resume()
+	_ = syscall.Kill(s.session, syscall.SIGSTOP)
+	execute(t, s.lock, "rollback")
+	a1, a2 := dial(t, s.c.Sidecars[0].Redis), dial(t, s.c.Sidecars[1].Redis)
+	a1.want(t, ":0", "HSET", "user:3601", "name", "meanwhile")
+	a2.want(t, "meanwhile", "HGET", "user:3601", "name")
+	resume()
+	eventually(t, time.Minute, "its session has ended", func() bool {
+		return query(t, s.lock, "select count(*)::text from pg_stat_activity where pid = $1", s.session) == "0"
+	})
+	last := query(t, s.lock, "select name from users where id = 3601")
+	t.Logf("the shard has %q", last)
+	if last != "written while stopping" && last != "meanwhile" {
+		t.Errorf("the row is %q, which is neither of the two writes", last)
+	}
+	a2.want(t, last, "HGET", "user:3601", "name")
+
+	a1.want(t, ":0", "HSET", "user:3601", "name", "after it")
+	a2.want(t, "after it", "HGET", "user:3601", "name")
 }
