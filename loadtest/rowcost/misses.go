@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"runtime"
 	"strconv"
@@ -37,14 +38,22 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		return nil, err
 	}
 	defer all.hangup()
-	if _, err := r.missTurn(ctx, all, missPipeline, 1, missClients*missPipeline); err != nil { // opens the sessions
+	reads := missClients * r.o.Scaled(missReads)
+	cold, err := r.shuffled(missClients*missPipeline + 2*r.o.Rounds*reads)
+	if err != nil {
 		return nil, err
 	}
-	reads := missClients * r.o.Scaled(missReads)
-	var gets, mgets, alone, connections []float64
+	take := func(n int) (ids []int) {
+		ids, cold = cold[:n], cold[n:]
+		return ids
+	}
+	if _, err := r.missTurn(ctx, all, missPipeline, 1, take(missClients*missPipeline)); err != nil { // opens the sessions
+		return nil, err
+	}
+	var gets, mgets, alone, saturated, connections []float64
 	for range r.o.Rounds {
 		began := time.Now()
-		one, err := r.missTurn(ctx, all, missPipeline, 1, reads)
+		one, err := r.missTurn(ctx, all, missPipeline, 1, take(reads))
 		if err != nil {
 			return nil, err
 		}
@@ -56,10 +65,15 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		many, err := r.missTurn(ctx, all, 1, missMGet, reads)
+		many, err := r.missTurn(ctx, all, 1, missMGet, take(reads))
 		if err != nil {
 			return nil, err
 		}
+		most, err := r.pgbenchTurn(ctx, runtime.NumCPU(), time.Duration(r.o.Scale*float64(time.Second)))
+		if err != nil {
+			return nil, err
+		}
+		saturated = append(saturated, most)
 		gets, mgets, alone, connections = append(gets, one), append(mgets, many), append(alone, direct), append(connections, float64(n))
 	}
 	detail := fmt.Sprintf("%%.0f : %%.0f k rows/s; %.0f connections each", gauge.Median(connections))
@@ -68,15 +82,26 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			detail, gauge.Median(gets)/1e3, gauge.Median(alone)/1e3),
 		gauge.Judge(fmt.Sprintf("misses of MGET of %d, %d clients: rows/s : pgbench -S", missMGet, missClients), gauge.Limit{Least: 3}, gauge.Ratios(mgets, alone),
 			detail, gauge.Median(mgets)/1e3, gauge.Median(alone)/1e3),
+		gauge.Judge("misses of GET: rows/s : pgbench -S with a connection for each processor", gauge.Limit{}, gauge.Ratios(gets, saturated),
+			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(saturated)/1e3),
 	}, nil
 }
 
-// missTurn reads so many rows that are not cached, by pipelines of commands with so many keys each, and returns how many a second.
-func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys, rows int) (float64, error) {
-	first, err := r.fresh(rows)
+// shuffled returns n rows that no measure has read yet, in no order, as pgbench reads its own: neighbours would share their pages.
+func (r *rig) shuffled(n int) ([]int, error) {
+	first, err := r.fresh(n)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
+	ids := rand.Perm(n)
+	for i := range ids {
+		ids[i] += first
+	}
+	return ids, nil
+}
+
+// missTurn reads rows that are not cached, by pipelines of commands with so many keys each, and returns how many a second.
+func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys int, ids []int) (float64, error) {
 	before, err := r.asked(ctx)
 	if err != nil {
 		return 0, err
@@ -85,20 +110,20 @@ func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys, rows in
 	if keys > 1 {
 		name = "MGET"
 	}
-	each := rows / len(all)
+	each := len(ids) / len(all)
 	took, err := all.together(func(i int, c *gauge.Conn) error {
 		args := make([]string, 1+keys)
 		args[0] = name
 		var raw []byte
-		for id, end := first+i*each, first+(i+1)*each; id < end; {
+		for at, end := i*each, (i+1)*each; at < end; {
 			raw = raw[:0]
 			sent := 0
-			for ; sent < pipeline && id < end; sent++ {
-				n := min(keys, end-id)
+			for ; sent < pipeline && at < end; sent++ {
+				n := min(keys, end-at)
 				for k := range n {
-					args[1+k] = key(id + k)
+					args[1+k] = key(ids[at+k])
 				}
-				id += n
+				at += n
 				raw = resp.AppendCommandString(raw, args[:1+n]...)
 			}
 			if err := c.Send(raw); err != nil {
