@@ -15,7 +15,7 @@ import (
 
 // mostAtOnce is how many entries one script asks for, or puts: its server does nothing else meanwhile. A command of its own for each costs both sides several
 // times as much.
-const mostAtOnce = 64
+const mostAtOnce = 128
 
 // question is one command that asks for the entries of flights, and leaves a lease in the place of those that are not there.
 type question struct {

@@ -65,16 +65,14 @@ func (w *worker) awayJoin(r *request, work func()) {
 		w.endJoin(r)
 		return
 	}
-	s.goroutines.Add(1)
-	go func() {
-		defer s.goroutines.Done()
+	s.hands.do(func() {
 		work()
 		s.rowOps.Add(-1)
 		w.loop.Submit(func() {
 			w.turn()
 			w.endJoin(r)
 		})
-	}()
+	})
 }
 
 // deleteAtOnce is how many rows of one DEL are deleted at the same time.

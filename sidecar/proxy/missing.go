@@ -25,6 +25,7 @@ type missingGroup struct {
 	requests     []*request
 	keys         []keyspace.Key
 	reads        int // under way
+	last         int // how many rows the last one had
 }
 
 const (
@@ -33,7 +34,7 @@ const (
 	// missingReads is from how many reads of a group that are under way its rows are gathered: one can be at the shard while another is at the cache server.
 	missingReads = 2
 	// missingWait bounds that, since those may be waiting for something that these do not need: a lease, a table that is locked.
-	missingWait = 2 * time.Millisecond
+	missingWait = 5 * time.Millisecond
 )
 
 // add has a row asked for. key is that of r, and good as long as r is.
@@ -47,6 +48,9 @@ func (m *missing) add(w *worker, r *request, key keyspace.Key) {
 	}
 	r.left = w.now
 	g := m.group(w, r, &key)
+	if g.requests == nil {
+		g.requests, g.keys = make([]*request, 0, g.last), make([]keyspace.Key, 0, g.last)
+	}
 	g.requests, g.keys = append(g.requests, r), append(g.keys, key)
 	if len(g.requests) == mostMissing {
 		w.readMissing(g)
@@ -103,12 +107,10 @@ func (w *worker) readMissing(g *missingGroup) {
 		return
 	}
 	s, requests, keys := w.server, g.requests, g.keys
-	g.requests, g.keys = nil, nil
+	g.requests, g.keys, g.last = nil, nil, len(requests)
 	g.reads++
 	left := len(requests) // the loop's
-	s.goroutines.Add(1)
-	go func() {
-		defer s.goroutines.Done()
+	s.hands.do(func() {
 		ctx, cancel := s.rowContext()
 		defer cancel()
 		s.deps.Rows.Read(ctx, keys, func(at []int, rows []Row) {
@@ -126,7 +128,7 @@ func (w *worker) readMissing(g *missingGroup) {
 				}
 			})
 		})
-	}()
+	})
 }
 
 func (w *worker) missingRead(r *request, row *Row) {
@@ -136,5 +138,10 @@ func (w *worker) missingRead(r *request, row *Row) {
 		w.fail(r, row.Err)
 		return
 	}
+	cl := r.client
+	first := cl != nil && cl.head == r
 	w.rowFound(r, row.Found, row.Body)
+	if first && cl.head != nil && cl.whole != w.now && cl.head.kind == kindRow {
+		cl.conn.MoreFollows() // a hit does not wait for a miss, but rows that were missed together come at about the same time
+	}
 }

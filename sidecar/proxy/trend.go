@@ -14,8 +14,8 @@ const (
 	trendOf = 128
 	// trendFrom is the share from which on rows are not asked for first: 31 of 32. Those few that are cached take the longer way then.
 	trendFrom = trendWhole / 32 * 31
-	// trendTries is one of how many commands asks all the same.
-	trendTries = 16
+	// trendTries is one of how many commands asks all the same. Few, since the pipeline of such a one is a round trip late.
+	trendTries = 128
 )
 
 // saw notes whether a row that was asked for was missed.
