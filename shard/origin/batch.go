@@ -17,6 +17,9 @@ const (
 	// lanes is how many statements of one keyspace are under way on a shard before the next loads wait for one of them: enough to keep a few of
 	// the shard's processors busy, few enough that under pressure the statements grow instead of their number.
 	lanes = 4
+	// laneWait is how long loads wait for a lane that has a session before they take one that has none. There they would only queue behind the same statements, where
+	// later loads cannot join them; but it is how the pool comes to open another session.
+	laneWait = 10 * time.Millisecond
 	// batchKeys is how many keys one statement asks for at most, unless one call brings more. Beyond it a statement takes as much longer as it has more keys.
 	batchKeys = 512
 	// keyTimeOf is of how many statements, about, the time of a key is the average.
@@ -96,6 +99,8 @@ func (b *batcher) load(ctx context.Context, keys []keyspace.Key) ([]Row, shard.V
 	timer := time.NewTimer(b.pool.cfg.QueueWait)
 	defer timer.Stop()
 	expired := timer.C
+	impatient := time.NewTimer(laneWait)
+	defer impatient.Stop()
 	for {
 		select {
 		case <-l.done:
@@ -103,6 +108,10 @@ func (b *batcher) load(ctx context.Context, keys []keyspace.Key) ([]Row, shard.V
 		case <-ctx.Done():
 			b.giveUp(l)
 			return nil, shard.View{}, ctx.Err()
+		case <-impatient.C:
+			b.mu.Lock()
+			b.launch()
+			b.mu.Unlock()
 		case <-expired:
 			if b.giveUp(l) {
 				b.noteLate()
@@ -125,6 +134,16 @@ func batchOf(keyTime, maxWait time.Duration) int {
 
 // lanes is how many statements there may be now: no more than there are sessions.
 func (b *batcher) lanes() int { return min(lanes, max(1, int(b.pool.limit.Load())-1)) }
+
+// wantsLane reports whether loads wait that go in a statement now, beside so many others. b.mu is held.
+func (b *batcher) wantsLane(others int) bool {
+	return len(b.waiting) > 0 && (others == 0 || takesLane(others, b.lanes(), b.pool.usable(), time.Since(b.waiting[0].since)))
+}
+
+// takesLane decides whether loads that have waited for so long are sent beside other statements.
+func takesLane(others, lanes, sessions int, waited time.Duration) bool {
+	return others < lanes && (others < sessions || waited >= laneWait)
+}
 
 // isFull reports whether no more loads may wait: there are as many as may, or more rows are wanted than two rounds of statements bring. b.mu is held.
 func (b *batcher) isFull() bool {
@@ -178,7 +197,7 @@ func (b *batcher) giveUp(l *load) bool {
 
 // launch sends statements for what waits, as long as there are lanes. It is called with mu held.
 func (b *batcher) launch() {
-	for len(b.waiting) > 0 && b.flying < b.lanes() {
+	for b.wantsLane(b.flying) {
 		b.flying++
 		go b.fly(b.next()) // it ends with its statement, which a pool that is removed ends at once, or goes on as long as loads wait
 	}
@@ -201,9 +220,10 @@ func (b *batcher) next() (batch []*load, keys int) {
 func (b *batcher) fly(batch []*load, keys int) {
 	for len(batch) > 0 {
 		b.send(batch, keys)
+		b.pool.summarize()
 		b.mu.Lock()
 		batch = nil
-		if len(b.waiting) > 0 && b.flying <= b.lanes() {
+		if b.wantsLane(b.flying - 1) {
 			batch, keys = b.next()
 		} else {
 			b.flying--

@@ -27,6 +27,27 @@ func statements(t *testing.T, f *Fleet) (n uint64, rows float64) {
 	return h.GetSampleCount(), h.GetSampleSum()
 }
 
+// takeLanes has each lane taken by a load that begin starts, and that does not end: one after the other, since they would share a statement.
+func takeLanes(t *testing.T, b *batcher, begin func()) {
+	t.Helper()
+	for n := 1; n <= lanes; n++ {
+		begin()
+		eventually(t, "one more lane is taken", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return b.flying == n && b.unsent == 0 })
+	}
+}
+
+func TestALaneWithoutASessionIsTakenLate(t *testing.T) {
+	for _, c := range []struct {
+		others, sessions int
+		waited           time.Duration
+		want             bool
+	}{{1, 2, 0, true}, {1, 1, laneWait - 1, false}, {1, 1, laneWait, true}, {3, 0, laneWait, true}, {4, 8, time.Second, false}} {
+		if got := takesLane(c.others, 4, c.sessions, c.waited); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
 // Guards P5: loads that wait at the same time share a statement, each gets its own rows in its own order, and one that finds the shard idle waits for nobody.
 func TestLoadsThatWaitShareAStatement(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable, `insert into users select n, 'user ' || n from generate_series(1, 600) n`)
@@ -60,11 +81,13 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 		t.Fatal(err)
 	}
 	var loads sync.WaitGroup
-	errs := make(chan error, 300)
+	errs := make(chan error, 300+lanes)
+	b := f.pools["s1"].batcher(ks)
+	takeLanes(t, b, func() { loads.Go(func() { errs <- load(1, 1) }) })
 	for i := range 300 {
 		loads.Go(func() { errs <- load(2*i+1, 1+i%2) })
 	}
-	eventually(t, "all wait", func() bool { n, _ := f.pools["s1"].queuedLoads(time.Now()); return n == 300-lanes })
+	eventually(t, "all wait", func() bool { n, _ := b.queued(time.Now()); return n == 300 })
 	if _, err := holder.Exec(t.Context(), "commit"); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +99,7 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 		}
 	}
 	// The fewer the slower the shard is: a statement is not to take long either.
-	if n, rows := statements(t, f.Fleet); n > 45 || rows != 453 {
+	if n, rows := statements(t, f.Fleet); n > 45 || rows != 453+lanes {
 		t.Errorf("%d statements for %.0f rows", n, rows)
 	}
 }
@@ -92,14 +115,13 @@ func TestLoadsThatWaitGiveUp(t *testing.T) {
 	}
 	keys := []keyspace.Key{key(t, ks, "user:1")}
 	answers := make(chan error, lanes)
-	for range lanes {
+	b := f.pools["s1"].batcher(ks)
+	takeLanes(t, b, func() {
 		go func() {
 			_, _, err := f.Load(context.Background(), "s1", ks, keys)
 			answers <- err
 		}()
-	}
-	b := f.pools["s1"].batcher(ks)
-	eventually(t, "all lanes are taken", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return b.flying == lanes && b.unsent == 0 })
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, _, err := f.Load(ctx, "s1", ks, keys); !errors.Is(err, context.DeadlineExceeded) {

@@ -108,6 +108,7 @@ func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, key
 	if err != nil {
 		return nil, shard.View{}, false, err
 	}
+	p.summary.heard(got.unsummarized)
 	return got.rows, got.view, got.asunder, nil
 }
 
@@ -119,6 +120,8 @@ type loaded struct {
 	standby   bool
 	withholds bool // the shard withholds rows
 	asunder   bool // see loadOnce
+
+	unsummarized bool // the statement had to do without the summary of owners, which should be made anew
 }
 
 // scanLoad reads the answer of the named shard, or of a replica of it.
@@ -131,7 +134,9 @@ func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (lo
 	var body []byte
 	n := 0
 	// What comes with each row of many is scanned without an allocation but the body's.
-	into := []any{&v.epoch, &v.phase, &v.previous, &got.isSetUp, &got.standby, &got.withholds, &place, &body, &own}
+	into := []any{&v.epoch, &v.phase, &v.previous, &got.isSetUp, &got.standby, &got.withholds, &got.unsummarized}
+	common := len(into)
+	into = append(into, &place, &body, &own)
 	if keyed {
 		into = append(into, &overrides, &state, &to)
 	}
@@ -140,6 +145,7 @@ func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (lo
 			return fmt.Errorf("the shard answered for key %d of %d", place, len(keys))
 		}
 		n++
+		clear(into[:common]) // the same in all rows: pgx skips them from now on
 		switch {
 		case own:
 			got.rows[place-1] = Row{Found: body != nil, Body: body}
@@ -195,6 +201,8 @@ const (
 	ownedByVnode = `coalesce(not o.overrides and case when o.move_id is null then o.state else coalesce((select m.state from ringside.part m where m.id = o.move_id), o.state) end = 'owned', false)`
 	ownedByKey   = `false, h.shard_key is not null or coalesce(o.overrides, false), coalesce(h.state, o.state), case when h.shard_key is null then o.moved_to else h.moved_to end`
 
+	ownedBySummary = `case when get_bit(` + plainVnodes + `, k.vnode) = 1 then true else coalesce((select ` + ownedByVnode + ` from ringside.owner o where o.vnode = k.vnode), false) end`
+
 	vnodeOwner = "\nleft join ringside.owner o on o.vnode = "
 	keyOwner   = "\nleft join ringside.ownership o on o.vnode = "
 )
@@ -210,7 +218,7 @@ func loadOne(name string, ks *keyspace.Keyspace, key keyspace.Key, keyed bool) (
 	if err != nil {
 		return "", nil, err
 	}
-	return before + `, 1::bigint, row_to_json(t.*)::text, ` + owned + ` from (values (1)) as one
+	return before + `, false, 1::bigint, row_to_json(t.*)::text, ` + owned + ` from (values (1)) as one
 left join ringside.view v on v.shard = $1` + home + `
 left join ` + quoteTable(ks.Table) + ` t on ` + match, args, nil
 }
@@ -222,13 +230,14 @@ func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed boo
 	}
 	args := []any{name, vnodes.text()}
 	var arrays, names, match strings.Builder
-	owned, home := ownedByVnode, vnodeOwner+"k.vnode"
+	owned, home, unsummarized := ownedBySummary, "", summaryWanted
 	if keyed {
 		shardKeys := make([]string, len(keys))
 		for i, k := range keys {
 			shardKeys[i] = string(k.ShardKey)
 		}
 		args = append(args, shardKeys)
+		unsummarized = "false"
 		arrays.WriteString(", $3::text[]")
 		names.WriteString(", shard_key")
 		owned, home = ownedByKey, keyOwner+"k.vnode\nleft join ringside.key_ownership h on h.shard_key = k.shard_key"
@@ -246,7 +255,7 @@ func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed boo
 		}
 		fmt.Fprintf(&match, "t.%s = k.f%d%s", quote(field.Name), i, cast)
 	}
-	return before + `, k.place, row_to_json(t.*)::text, ` + owned + `
+	return before + `, ` + unsummarized + `, k.place, row_to_json(t.*)::text, ` + owned + `
 from unnest($2::int[]` + arrays.String() + `) with ordinality as k(vnode` + names.String() + `, place)
 left join ringside.view v on v.shard = $1` + home + `
 left join ` + quoteTable(ks.Table) + ` t on ` + match.String(), args, nil

@@ -72,6 +72,7 @@ type pool struct {
 		byName map[string]*table
 	}
 	batchers batchers
+	summary  summary
 	keyed    atomic.Bool // loads look at overrides of single shard keys
 
 	replicas []*replica    // of a primary

@@ -172,6 +172,7 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 	batch.Queue(`select ` + replayedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(at.columns()...) })
 	batch.Queue(sql, args...).Query(func(result pgx.Rows) (err error) {
 		got, err = scanLoad(result, primary.name, keys, keyed)
+		primary.summary.heard(got.unsummarized)
 		return err
 	})
 	batch.Queue(commitSQL)

@@ -16,7 +16,7 @@ import (
 
 // schemaVersion is the version that schema.sql installs. A shard with a newer one is left as it is: newer sidecars are being rolled
 // out, and they keep what older ones need.
-const schemaVersion = 9
+const schemaVersion = 10
 
 //go:embed schema.sql
 var schemaSQL string
@@ -94,6 +94,9 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	if err != nil {
 		return err
 	}
+	if _, err := tx.Exec(ctx, summarizeSQL); err != nil {
+		return err
+	}
 	return tx.Commit(ctx)
 }
 
@@ -120,7 +123,7 @@ func installSchema(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	// A script of many statements goes by the simple protocol. It holds no parameters.
-	if _, err := tx.Conn().PgConn().Exec(ctx, schemaSQL+movesSQL).ReadAll(); err != nil {
+	if _, err := tx.Conn().PgConn().Exec(ctx, schemaSQL+movesSQL+summarySQL).ReadAll(); err != nil {
 		return err
 	}
 	_, err = tx.Exec(ctx, `insert into ringside.schema_version (version) values ($1)`, schemaVersion)
@@ -153,8 +156,7 @@ const (
 
 // Advance raises the shard's view to v, with the given copy of the topology, if it is lower. It returns the view that is there
 // now, which may be higher than v, and is lower while a cut-over of moving vnodes holds it, or if v is from before the map of the last one.
-// When it returns, no writer that acted by an older view than
-// that is still under way on the shard, and none can begin.
+// When it returns, no writer that acted by an older view than that is still under way on the shard, and none can begin.
 //
 // It tries for AdminTimeout to find a moment without writers. Errors: *shard.DownError, *WrongShardError, ctx's between two attempts. After
 // an error the view may or may not have been raised; to repeat the call is safe.
