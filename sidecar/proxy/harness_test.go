@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,7 @@ type fakeRows struct {
 	mu        sync.Mutex
 	rows      map[string]string
 	calls     int // of Read
+	mixed     int // calls for rows of several keyspaces
 	reads     int
 	writes    int
 	refreshed []string // keys
@@ -61,6 +63,9 @@ type fakeRows struct {
 func (f *fakeRows) Read(_ context.Context, keys []keyspace.Key, got func(at []int, rows []Row)) {
 	f.mu.Lock()
 	f.calls++
+	if slices.ContainsFunc(keys, func(k keyspace.Key) bool { return k.Keyspace != keys[0].Keyspace }) {
+		f.mixed++
+	}
 	f.mu.Unlock()
 	out := make([]Row, len(keys))
 	there := make(chan int, len(keys))

@@ -8,9 +8,9 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// missing are the rows that this turn has found not to be cached. Those of one cache server and one shard are asked for together, once the turn's
+// missing are the rows that this turn has found not to be cached. Those of one keyspace, cache server and shard are asked for together, once the turn's
 // events have been handled: by scripts and statements for many, which cost all who take part several times less than as many for one. A lone miss
-// waits for nobody, and none waits for a server or a shard that it does not need.
+// waits for nobody, and none waits for a server, a shard or a table that it does not need.
 //
 // Where several such reads are under way already, one more would only queue behind them: its rows are gathered until one of them has ended, or for missingWait.
 type missing struct {
@@ -19,8 +19,9 @@ type missing struct {
 	timed  bool            // all will be asked for within missingWait
 }
 
-// missingGroup are requests, of kindRow, for rows of one cache server and one shard, by their indexes in the present topology.
+// missingGroup are requests, of kindRow, for rows of one keyspace, cache server and shard, the last two by their indexes in the present topology.
 type missingGroup struct {
+	keyspace     *keyspace.Keyspace
 	cache, shard uint16 // ring.None: the row has none that can be used
 	requests     []*request
 	keys         []keyspace.Key
@@ -70,11 +71,11 @@ func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup 
 		owner = t.ShardOf(key.ShardKey, key.ShardVnode)
 	}
 	for _, g := range m.groups {
-		if g.cache == server && g.shard == owner {
+		if g.keyspace == key.Keyspace && g.cache == server && g.shard == owner {
 			return g
 		}
 	}
-	m.groups = append(m.groups, &missingGroup{cache: server, shard: owner})
+	m.groups = append(m.groups, &missingGroup{keyspace: key.Keyspace, cache: server, shard: owner})
 	return m.groups[len(m.groups)-1]
 }
 

@@ -70,3 +70,28 @@ func TestAMissGoesPastReadsThatAreStuck(t *testing.T) {
 		}
 	}
 }
+
+// Rows of different tables are not read together: what is read together comes together, and one of the tables may be locked.
+func TestMissesOfTwoKeyspacesAreReadApart(t *testing.T) {
+	b := start(t, 1, nil)
+	b.rows.mu.Lock()
+	b.rows.read = func(string) *Row { return &Row{} }
+	b.rows.mu.Unlock()
+	w := b.dial()
+	const n = 20 // of each, so that both shards have some of both
+	var pipeline strings.Builder
+	for id := range n {
+		fmt.Fprintf(&pipeline, "GET user:%d\r\nGET title:%d\r\n", id, id)
+	}
+	w.write(pipeline.String())
+	for range 2 * n {
+		if got := w.reply(); got != "$-1\r\n" {
+			t.Fatalf("%q, want nil", got)
+		}
+	}
+	b.rows.mu.Lock()
+	defer b.rows.mu.Unlock()
+	if b.rows.mixed != 0 {
+		t.Errorf("%d of %d calls were for rows of both", b.rows.mixed, b.rows.calls)
+	}
+}
