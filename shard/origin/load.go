@@ -121,7 +121,7 @@ type loaded struct {
 	withholds bool // the shard withholds rows
 	asunder   bool // see loadOnce
 
-	unsummarized bool // the statement had to do without the summary of owners, which should be made anew
+	unsummarized bool // the summary of owners is void, and should be made anew
 }
 
 // scanLoad reads the answer of the named shard, or of a replica of it.
@@ -230,14 +230,13 @@ func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed boo
 	}
 	args := []any{name, vnodes.text()}
 	var arrays, names, match strings.Builder
-	owned, home, unsummarized := ownedBySummary, "", summaryWanted
+	owned, home := ownedBySummary, ""
 	if keyed {
 		shardKeys := make([]string, len(keys))
 		for i, k := range keys {
 			shardKeys[i] = string(k.ShardKey)
 		}
 		args = append(args, shardKeys)
-		unsummarized = "false"
 		arrays.WriteString(", $3::text[]")
 		names.WriteString(", shard_key")
 		owned, home = ownedByKey, keyOwner+"k.vnode\nleft join ringside.key_ownership h on h.shard_key = k.shard_key"
@@ -255,7 +254,7 @@ func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed boo
 		}
 		fmt.Fprintf(&match, "t.%s = k.f%d%s", quote(field.Name), i, cast)
 	}
-	return before + `, ` + unsummarized + `, k.place, row_to_json(t.*)::text, ` + owned + `
+	return before + `, ` + summaryWanted + `, k.place, row_to_json(t.*)::text, ` + owned + `
 from unnest($2::int[]` + arrays.String() + `) with ordinality as k(vnode` + names.String() + `, place)
 left join ringside.view v on v.shard = $1` + home + `
 left join ` + quoteTable(ks.Table) + ` t on ` + match.String(), args, nil

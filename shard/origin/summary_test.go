@@ -86,6 +86,19 @@ func TestLoadsGoByTheSummaryAndRenewIt(t *testing.T) {
 	load("moved", shard.ErrNotOwner)
 }
 
+// Those that look at overrides have no use for it, but may be all that there are: the notes of changes must not pile up.
+func TestLoadsByKeyRenewTheSummaryToo(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Config{}, usersTable)
+	f.pools["s1"].keyed.Store(true)
+	f.setOwner(0, "moved")
+	ks := users(t)
+	if _, _, err := f.Load(t.Context(), "s1", ks, []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
+}
+
 func TestASummaryIsDueOnceInAWhile(t *testing.T) {
 	var s summary
 	start := time.Now()
