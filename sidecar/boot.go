@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
@@ -143,8 +144,6 @@ func (s *Sidecar) warnOfDifferences(t *topology.Topology) {
 // setUpShards installs what ringside needs on every shard and checks the tables. A shard that does not answer is left for its keeper; what is
 // wrong with one that does is an error that says where in the configuration its cause stands.
 func (s *Sidecar) setUpShards(ctx context.Context, t *topology.Topology) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
 	errs := make([]error, len(t.Shards))
 	var wg sync.WaitGroup
 	for i := range t.Shards {
@@ -154,8 +153,34 @@ func (s *Sidecar) setUpShards(ctx context.Context, t *topology.Topology) error {
 	return config.Join(errs...)
 }
 
+const (
+	// setUpTime is how long the start waits for a shard to be set up, and then for its tables to be checked.
+	setUpTime = 5 * time.Second
+	// upgradePause is the time between two attempts to upgrade a shard's schema that somebody's transaction is in the way of.
+	upgradePause = 2 * time.Second
+)
+
+// installAtStart is install, for as long as a transaction is in its way: the shard is well, and to be ready without it would have a rollout replace sidecars that serve
+// it by ones that cannot.
+func (s *Sidecar) installAtStart(ctx context.Context, t *topology.Topology, name string) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, setUpTime)
+		err := install(attempt, s.fleet, t, name)
+		cancel()
+		if !errors.Is(err, shard.ErrLocked) {
+			return err
+		}
+		s.log.Warn("not ready until the schema of a shard is upgraded", "shard", name, "error", err)
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(upgradePause):
+		}
+	}
+}
+
 func (s *Sidecar) setUpShard(ctx context.Context, t *topology.Topology, name string) error {
-	err := install(ctx, s.fleet, t, name)
+	err := s.installAtStart(ctx, t, name)
 	if wrong, ok := errors.AsType[*origin.WrongShardError](err); ok {
 		return s.cfg.At(s.shardPath(name), wrong)
 	}
@@ -163,6 +188,8 @@ func (s *Sidecar) setUpShard(ctx context.Context, t *topology.Topology, name str
 		s.log.Warn("a shard cannot be set up yet", "shard", name, "error", err)
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, setUpTime)
+	defer cancel()
 	var errs []error
 	for _, ks := range s.cfg.Set().Keyspaces() {
 		err := s.fleet.CheckTable(ctx, name, ks)

@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -59,7 +60,7 @@ type step uint8
 
 const (
 	stepNone    step = iota
-	stepInstall      // the shard was never heard: it may not be set up
+	stepInstall      // the shard was never heard, or could not be set up so far: it may lack the schema, or have an older one
 	stepLearn        // the topology that governs it is not known here
 	stepFollow       // raise its view to a topology that leaves its rows where they are
 	stepAdvance      // raise its view
@@ -69,6 +70,7 @@ const (
 // sight is what a keeper sees.
 type sight struct {
 	view    shard.View
+	unready bool               // this sidecar has not seen to its schema yet
 	seen    time.Duration      // how long the shard has been seen saying so
 	carried bool               // what the former owners of its rows hold has been taken over; in phase Active: and they have been closed
 	by      *topology.Topology // of the view's epoch; nil: not known here
@@ -97,7 +99,7 @@ func nextStep(s sight, hold time.Duration) move {
 	view := s.view
 	handsOver := view.Phase == shard.Active || view.Phase == shard.Preparing && s.by != nil && s.by.HandsOver(view.From)
 	switch {
-	case view == shard.View{}:
+	case view == shard.View{}, s.unready:
 		return move{step: stepInstall}
 	case s.by == nil:
 		return move{step: stepLearn}
@@ -175,7 +177,7 @@ func (k *keeper) run(ctx context.Context) {
 			newest, known = t.Epoch, time.Now()
 		}
 		m := nextStep(sight{
-			view: view, seen: time.Since(since), carried: k.carrier.isDone(view), by: k.topology.At(view.Epoch),
+			view: view, unready: !k.fleet.Installed(k.name), seen: time.Since(since), carried: k.carrier.isDone(view), by: k.topology.At(view.Epoch),
 			now: t, heard: view.Epoch >= t.Epoch || k.allHave(t.Epoch), known: time.Since(known),
 		}, k.hold)
 		pause := keeperPause
@@ -187,6 +189,9 @@ func (k *keeper) run(ctx context.Context) {
 		}
 		again, err := k.act(ctx, view, time.Since(since), m)
 		switch {
+		case m.step == stepInstall && errors.Is(err, shard.ErrLocked):
+			k.log.Warn("a shard cannot be set up yet", "error", err)
+			pause = upgradePause
 		case err != nil:
 			k.log.Debug("shard not kept", "error", err)
 			pause = keeperRetry

@@ -106,6 +106,10 @@ func TestNextStepOfAKeeper(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
+	// It was down when this sidecar started, and has the schema of an older one.
+	if got := nextStep(sight{view: view(4, shard.Done, 3), unready: true, by: at[4], now: at[4]}, hold); got != (move{step: stepInstall}) {
+		t.Errorf("heard, but not set up from here: %+v", got)
+	}
 	for _, c := range []struct {
 		from, now uint64
 		known     time.Duration

@@ -71,9 +71,10 @@ type pool struct {
 		sync.Mutex
 		byName map[string]*table
 	}
-	batchers batchers
-	summary  summary
-	keyed    atomic.Bool // loads look at overrides of single shard keys
+	batchers  batchers
+	summary   summary
+	installed atomic.Bool // see Fleet.Installed
+	keyed     atomic.Bool // loads look at overrides of single shard keys
 
 	replicas []*replica    // of a primary
 	turn     atomic.Uint64 // counts through them

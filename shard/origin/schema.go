@@ -3,7 +3,6 @@ package origin
 import (
 	"cmp"
 	"context"
-	_ "embed" // schema.sql
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -14,25 +13,14 @@ import (
 	"ringside/shard"
 )
 
-// schemaVersion is the version that schema.sql installs. A shard with a newer one is left as it is: newer sidecars are being rolled
-// out, and they keep what older ones need.
-const schemaVersion = 10
-
-//go:embed schema.sql
-var schemaSQL string
-
-// movesSQL follows schemaSQL.
-//
-//go:embed moves.sql
-var movesSQL string
-
 const installAttempts = 3
 
 // Install makes the database ready to be a shard: it installs the schema where it is missing or old, and, if the database has no view yet,
 // records that it is the named shard, at view v, with the given copy of the topology, and owner of these vnodes. All of it is
 // one transaction; two that start at once agree. On a database that has a view nothing but the schema changes, whatever is given.
 //
-// The error is a *WrongShardError when the database was installed as another shard. The role must own the schema, or be allowed to create it.
+// The error is a *WrongShardError when the database was installed as another shard, and wraps shard.ErrLocked when a transaction of somebody else is in the way of an
+// upgrade: nothing has changed then, and the call may be repeated. The role must own the schema, or be allowed to create it.
 func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology []byte, owned []uint16) error {
 	p, err := f.pool(name)
 	if err != nil {
@@ -49,9 +37,16 @@ func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology
 		}
 	}
 	if err == nil {
+		p.installed.Store(true)
 		p.askNow()
 	}
 	return err
+}
+
+// Installed reports whether Install has succeeded for the named shard. One that says its view may still have the schema of an older ringside. Any goroutine.
+func (f *Fleet) Installed(name string) bool {
+	p, err := f.pool(name)
+	return err == nil && p.installed.Load()
 }
 
 func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topology []byte, owned []uint16) error {
@@ -63,7 +58,7 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	if _, err := tx.Exec(ctx, `select pg_advisory_xact_lock($1, 0)`, int32(LockSchema)); err != nil {
 		return err
 	}
-	if err := installSchema(ctx, tx); err != nil {
+	if err := p.installSchema(ctx, tx); err != nil {
 		return fmt.Errorf("installing schema ringside: %w", err)
 	}
 	var holds string
@@ -98,36 +93,6 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 		return err
 	}
 	return tx.Commit(ctx)
-}
-
-func installSchema(ctx context.Context, tx pgx.Tx) error {
-	var exists, versioned bool
-	err := tx.QueryRow(ctx, `select to_regnamespace('ringside') is not null, to_regclass('ringside.schema_version') is not null`).
-		Scan(&exists, &versioned)
-	if err != nil {
-		return err
-	}
-	version := 0
-	if versioned {
-		err := tx.QueryRow(ctx, `select coalesce(max(version), 0) from ringside.schema_version`).Scan(&version)
-		if err != nil {
-			return err
-		}
-	}
-	if version >= schemaVersion {
-		return nil
-	}
-	if !exists { // "if not exists" would ask for the right to create even where there is nothing to create
-		if _, err := tx.Exec(ctx, `create schema ringside`); err != nil {
-			return err
-		}
-	}
-	// A script of many statements goes by the simple protocol. It holds no parameters.
-	if _, err := tx.Conn().PgConn().Exec(ctx, schemaSQL+movesSQL+summarySQL).ReadAll(); err != nil {
-		return err
-	}
-	_, err = tx.Exec(ctx, `insert into ringside.schema_version (version) values ($1)`, schemaVersion)
-	return err
 }
 
 // beginAdmin begins a transaction that may take as long as an administrative operation.

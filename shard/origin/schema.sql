@@ -1,4 +1,4 @@
--- Schema of ringside on a shard, version 10. Installed in one transaction under advisory lock (0x52530003, 0).
+-- Schema of ringside on a shard, version 9 (baseVersion in upgrade.go). Installed in one transaction under advisory lock (0x52530003, 0).
 -- Every statement may be repeated. Functions name their schema, so that they work under any search_path.
 
 create table if not exists ringside.schema_version (

@@ -62,8 +62,8 @@ func TestSchemaNamesTheLocksOfTheList(t *testing.T) {
 	if m := regexp.MustCompile(`fence\.vnode % (\d+)`).FindStringSubmatch(schemaSQL); m == nil || m[1] != strconv.Itoa(LockStripes) {
 		t.Errorf("schema.sql does not use %d stripes: %v", LockStripes, m)
 	}
-	if !strings.Contains(schemaSQL, fmt.Sprintf("version %d.", schemaVersion)) {
-		t.Errorf("schema.sql does not say that it is version %d", schemaVersion)
+	if !strings.Contains(schemaSQL, fmt.Sprintf("version %d ", baseVersion)) {
+		t.Errorf("schema.sql does not say that it is version %d", baseVersion)
 	}
 }
 

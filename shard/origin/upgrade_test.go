@@ -2,7 +2,10 @@ package origin
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"hash/crc32"
+	"strings"
 	"testing"
 
 	"ringside/shard"
@@ -16,9 +19,13 @@ func TestInstallUpgrades(t *testing.T) {
 	f.exec(`drop table ringside.cdc, ringside.owner_summary, ringside.owner_changed; drop trigger changed on ringside.owner`)
 	f.exec(`update ringside.schema_version set version = 1`)
 	for range 2 { // the second time there is nothing to do
-		if err := f.Install(t.Context(), "s1", at, nil, nil); err != nil {
-			t.Fatal(err)
-		}
+		eventually(t, "nobody is in the way", func() bool { // autovacuum may be
+			err := f.Install(t.Context(), "s1", at, nil, nil)
+			if err != nil && !errors.Is(err, shard.ErrLocked) {
+				t.Fatal(err)
+			}
+			return err == nil
+		})
 		for sql, want := range map[string]string{
 			`select count(*)::text from ringside.cdc`:                "1",
 			`select max(version)::text from ringside.schema_version`: fmt.Sprint(schemaVersion),
@@ -33,6 +40,35 @@ func TestInstallUpgrades(t *testing.T) {
 				t.Errorf("%s: %s, want %s", sql, got, want)
 			}
 		}
+	}
+}
+
+// Guards P6: an upgrade is not queued behind a transaction that lasts, where all requests would be queued behind it.
+func TestAnUpgradeStandsBackForALongTransaction(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Config{}, usersTable)
+	f.exec(`update ringside.schema_version set version = $1`, baseVersion-1)
+	backup := connect(t, f.dsn)
+	if _, err := backup.Exec(t.Context(), `begin; lock table ringside.view, ringside.owner, ringside.outbox in access share mode`); err != nil {
+		t.Fatal(err)
+	}
+	err := f.Install(t.Context(), "s1", at, nil, nil)
+	if who := fmt.Sprintf("process %d", backup.PgConn().PID()); !errors.Is(err, shard.ErrLocked) || !strings.Contains(err.Error(), who) || f.Installed("s1") {
+		t.Errorf("got %v, want that it waits for %s", err, who)
+	}
+
+	// What is new since baseVersion needs no lock that a backup or a request has.
+	f.exec(`update ringside.schema_version set version = $1`, baseVersion)
+	if err := f.Install(t.Context(), "s1", at, nil, nil); err != nil || !f.Installed("s1") {
+		t.Errorf("from version %d: %v", baseVersion, err)
+	}
+}
+
+// Who changes these files must raise baseVersion, or no shard that is in use gets the change.
+func TestTheBaseIsThatOfItsVersion(t *testing.T) {
+	const version, sum = 9, 0x9920e521
+	if got := crc32.ChecksumIEEE([]byte(schemaSQL + movesSQL)); got != sum || baseVersion != version {
+		t.Errorf("schema.sql and moves.sql have the sum %#x at version %d: if more than a comment has changed, raise baseVersion and schemaVersion; then note both here", got, baseVersion)
 	}
 }
 

@@ -1,0 +1,109 @@
+package origin
+
+import (
+	"context"
+	_ "embed" // the schema
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
+)
+
+const (
+	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
+	// out, and they keep what older ones need.
+	schemaVersion = 10
+	// baseVersion is the version in which schema.sql or moves.sql were changed last. They are run only on a shard before it: they lock what every request reads.
+	baseVersion = 9
+)
+
+//go:embed schema.sql
+var schemaSQL string
+
+// movesSQL follows schemaSQL.
+//
+//go:embed moves.sql
+var movesSQL string
+
+// installSchema installs what the shard lacks of the schema. tx holds LockSchema.
+func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
+	var exists, versioned bool
+	err := tx.QueryRow(ctx, `select to_regnamespace('ringside') is not null, to_regclass('ringside.schema_version') is not null`).
+		Scan(&exists, &versioned)
+	if err != nil {
+		return err
+	}
+	version := 0
+	if versioned {
+		err := tx.QueryRow(ctx, `select coalesce(max(version), 0) from ringside.schema_version`).Scan(&version)
+		if err != nil {
+			return err
+		}
+	}
+	if version >= schemaVersion {
+		return nil
+	}
+	if !exists { // "if not exists" would ask for the right to create even where there is nothing to create
+		if _, err := tx.Exec(ctx, `create schema ringside`); err != nil {
+			return err
+		}
+	}
+	script := summarySQL
+	if version < baseVersion {
+		script = schemaSQL + movesSQL + script
+	}
+	if 0 < version && version < baseVersion {
+		if err := p.standBack(ctx, tx); err != nil {
+			return err
+		}
+	}
+	// A script of many statements goes by the simple protocol. It holds no parameters.
+	if _, err := tx.Conn().PgConn().Exec(ctx, script).ReadAll(); err != nil {
+		return err
+	}
+	_, err = tx.Exec(ctx, `insert into ringside.schema_version (version) values ($1)`, schemaVersion)
+	return err
+}
+
+// usersSQL lists the transactions of others that have a lock on something of the schema. pg_locks shows them to every role, which pg_stat_activity does not.
+const usersSQL = `select distinct l.virtualtransaction, coalesce('process ' || l.pid, 'a prepared transaction') from pg_locks l join pg_class c on c.oid = l.relation
+where l.database = (select oid from pg_database where datname = current_database()) and c.relnamespace = 'ringside'::regnamespace and l.granted and l.pid is distinct from pg_backend_pid()`
+
+// standBack keeps an upgrade from stalling a shard that is in use. Who is queued for a table's exclusive lock has all requests of all sidecars queued behind it, for as long as a
+// backup or any other long transaction has that table. So tx waits for no lock longer than queuedTime, and for none at all if a transaction lasts that long: dozens of
+// sidecars that try in turn would leave no pause. The error names those, and wraps shard.ErrLocked.
+func (p *pool) standBack(ctx context.Context, tx pgx.Tx) error {
+	type user struct{ Transaction, Name string }
+	look := func() ([]user, error) {
+		rows, err := tx.Query(ctx, usersSQL)
+		if err != nil {
+			return nil, err
+		}
+		return pgx.CollectRows(rows, pgx.RowToStructByPos[user])
+	}
+	before, err := look()
+	if err != nil {
+		return err
+	}
+	if err := sleep(ctx, queuedTime); err != nil {
+		return err
+	}
+	after, err := look()
+	if err != nil {
+		return err
+	}
+	var lasting []string
+	for _, u := range after {
+		if slices.Contains(before, u) {
+			lasting = append(lasting, u.Name)
+		}
+	}
+	if len(lasting) > 0 {
+		return fmt.Errorf("shard %s: the upgrade to version %d waits for %s: %w", p.name, schemaVersion, strings.Join(lasting, ", "), shard.ErrLocked)
+	}
+	_, err = tx.Exec(ctx, `select set_config('lock_timeout', $1, true)`, milliseconds(queuedTime))
+	return err
+}
