@@ -30,8 +30,8 @@ func TestProofCanFail(t *testing.T) {
 	}{
 		// A fill that waits is overtaken by a write.
 		{failpoint.Lease, nil, []lane{{"waits", second / 2, (*schedule).waitBeforeFilling}}},
-		// What a writer put into the entry is evicted.
-		{failpoint.Clean, nil, []lane{{"evicts", second / 10, (*schedule).evict}}},
+		// What a writer put into the entry is evicted, and the row is read, before it commits.
+		{failpoint.Clean, nil, []lane{{"evicts", second / 10, (*schedule).evict}, {"waits", second / 10, (*schedule).waitBeforeCommitting}}},
 		// Rows go to another cache server and come back to where they were.
 		{failpoint.Generation, nil, []lane{{"ring", 2 * second, (*schedule).toAndFro}}},
 		// Writers have found out where their rows are, and are late.
@@ -45,7 +45,7 @@ func TestProofCanFail(t *testing.T) {
 			if err := r.without(rule.rule); err != nil {
 				t.Fatal(err)
 			}
-			if rule.rule == failpoint.Poison || rule.rule == failpoint.Fence { // the log would show soon what the dead sidecar, or the late one, has left
+			if rule.rule == failpoint.Clean || rule.rule == failpoint.Poison || rule.rule == failpoint.Fence { // who follows the log would soon delete what the writer has left
 				for _, a := range c.Sidecars {
 					if err := r.order(a.Name, func(o *failpoint.Orders) { o.At[failpoint.Forgetting] = failpoint.Order{Sleep: 5000} }); err != nil {
 						t.Fatal(err)
@@ -115,6 +115,11 @@ func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lan
 // waitBeforeFilling lets the fills of one sidecar wait.
 func (s *schedule) waitBeforeFilling(rnd *rand.Rand) (string, error) {
 	return s.waitAt(s.any(rnd), failpoint.Filling, between(rnd, 10*time.Millisecond, 100*time.Millisecond), time.Second)
+}
+
+// waitBeforeCommitting lets the writers of one sidecar wait when they have poisoned their entries.
+func (s *schedule) waitBeforeCommitting(rnd *rand.Rand) (string, error) {
+	return s.waitAt(s.any(rnd), failpoint.Committing, between(rnd, 100*time.Millisecond, 300*time.Millisecond), time.Second)
 }
 
 // cutFromCaches lets a sidecar reach no cache server, so that it reads from the shards.
