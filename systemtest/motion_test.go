@@ -111,26 +111,43 @@ func (r *steadyReads) lap() (reads int, p99 time.Duration) {
 	return len(took), took[len(took)*99/100]
 }
 
+// warm reads the first so many users until they stay cached. Once is not enough: what is read before somebody follows the shard's log is cached for a second only.
+// Nor is every row filled on a busy machine. A few may be read from the shards at any time, by the sampler.
+func (c *cluster) warm(t *testing.T, rows int) {
+	t.Helper()
+	w := dial(t, c.Sidecars[0].Redis)
+	eventually(t, 2*time.Minute, "rows stay cached", func() bool {
+		before := c.rowsRead(t)
+		for from := 1; from <= rows; from += 500 {
+			args := []string{"MGET"}
+			for id := from; id < from+500 && id <= rows; id++ {
+				args = append(args, fmt.Sprintf("user:%d", id))
+			}
+			eventually(t, time.Minute, "rows are read", func() bool { // a busy machine may shed some
+				v, err := w.ask(args)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return len(v[0].Elems) == len(args)-1
+			})
+		}
+		loaded := c.rowsRead(t) - before
+		t.Logf("warming: %d of %d rows were read from the shards", loaded, rows)
+		if loaded <= rows/500 {
+			return true
+		}
+		time.Sleep(1500 * time.Millisecond) // so that those have expired
+		return false
+	})
+}
+
 // Guards P2 and P5: while a cache server joins and is drained again, rows that were cached are read from the cache. What the shards have to read because of the change is
 // at most two in a hundred of the rows that move, where a router by modulo would read three quarters of all rows anew, and a plain ring all that move. Readers hardly
 // notice: nearly every row is where it is looked for at first, so that the 99th percentile is at most twice what it was.
 func TestMotionKeepsCachedRows(t *testing.T) {
 	const rows, perSecond = 50_000, 5000
 	c := own(t, func(o *localcluster.Options) { o.Rows, o.Config = rows, patient })
-	warm := dial(t, c.Sidecars[0].Redis)
-	for from := 1; from <= rows; from += 500 {
-		args := []string{"MGET"}
-		for id := from; id < from+500 && id <= rows; id++ {
-			args = append(args, fmt.Sprintf("user:%d", id))
-		}
-		eventually(t, time.Minute, "rows are cached", func() bool { // a busy machine may shed some
-			v, err := warm.ask(args)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return len(v[0].Elems) == len(args)-1
-		})
-	}
+	c.warm(t, rows)
 	m := watchMachine(t, c.Sidecars[0].PID(), c.Sidecars[1].PID())
 	load := readSteadily(t, c, rows, perSecond)
 	time.Sleep(3 * time.Second)
