@@ -86,9 +86,12 @@ func TestAPoolGrowsByWhatIsWorthIt(t *testing.T) {
 
 // Guards P6: a few callers that always find every session in use get more of them, though none waits for long; a rare moment's wait opens none.
 func TestAPoolGrowsWhereSomebodyAlwaysWaits(t *testing.T) {
+	// No multiple of it is the pool's patience. On this clock a request would else end in the very instant in which somebody is let in to open a
+	// session, every time; and if he then finds that one idle, which the scheduler decides, he opens none.
+	const need = 10*time.Millisecond + 7*time.Microsecond
 	for _, c := range []struct {
 		callers     int
-		think       time.Duration // between two requests, which take 10 ms
+		think       time.Duration // between two requests
 		least, most int64
 	}{{4, 0, 4, 4}, {1, 0, 1, 1}, {2, 500 * time.Millisecond, 1, 1}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -100,7 +103,7 @@ func TestAPoolGrowsWhereSomebodyAlwaysWaits(t *testing.T) {
 			for range c.callers {
 				callers.Go(func() {
 					for begun := time.Now(); time.Since(begun) < 3*time.Second; time.Sleep(c.think) {
-						if err := call(10 * time.Millisecond); err != nil {
+						if err := call(need); err != nil {
 							t.Error(err)
 						}
 					}
