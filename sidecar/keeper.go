@@ -151,6 +151,7 @@ const (
 	keeperPause = 250 * time.Millisecond // between looks while there is something to do
 	keeperRest  = time.Second            // while there is not: a new topology wakes it
 	keeperRetry = time.Second            // after a failure
+	keeperWarns = 30 * time.Second       // between two warnings that a shard cannot be set up
 	// graceFor is how long a keeper waits for the other sidecars to get a topology before it begins with it on its shard. They could not use
 	// the cache for rows of the shard until they have it.
 	graceFor   = time.Second
@@ -165,6 +166,7 @@ func unchangedGrace(hold time.Duration) time.Duration { return min(graceFor, hol
 func (k *keeper) run(ctx context.Context) {
 	var last shard.View
 	var newest uint64
+	var warned time.Time
 	since, known := time.Now(), time.Now()
 	for ctx.Err() == nil {
 		changed := k.feed.changed()
@@ -189,9 +191,15 @@ func (k *keeper) run(ctx context.Context) {
 		}
 		again, err := k.act(ctx, view, time.Since(since), m)
 		switch {
-		case m.step == stepInstall && errors.Is(err, shard.ErrLocked):
-			k.log.Warn("a shard cannot be set up yet", "error", err)
-			pause = upgradePause
+		case m.step == stepInstall && err != nil && ctx.Err() == nil:
+			if time.Since(warned) >= keeperWarns {
+				warned = time.Now()
+				k.log.Warn("a shard cannot be set up yet", "error", err)
+			}
+			pause = keeperRetry
+			if errors.Is(err, shard.ErrLocked) {
+				pause = upgradePause
+			}
 		case err != nil:
 			k.log.Debug("shard not kept", "error", err)
 			pause = keeperRetry

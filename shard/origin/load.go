@@ -67,7 +67,7 @@ func (p *pool) loadNow(ctx context.Context, c class, ks *keyspace.Keyspace, keys
 // loadOnce is one statement: keyed looks at overrides too. asunder says that it makes a difference: of the answer to a plain statement that it
 // may, of a keyed one that it does.
 func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool, sent func()) (_ []Row, _ shard.View, asunder bool, _ error) {
-	sql, args, err := loadStatement(p.name, ks, keys, keyed)
+	sql, args, err := p.loadStatement(ks, keys, keyed)
 	if err != nil {
 		return nil, shard.View{}, false, err
 	}
@@ -185,11 +185,12 @@ func answer(name string, vnode uint16, state, to *string, body []byte) Row {
 // loadStatement builds the statement for one key, or for many: the same for every batch of that keyspace, since the keys
 // travel as arrays. What an override says of a key counts before what is said of its vnode: keyed asks for both. row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
 // shows its new columns at once; t.*, since t alone would be a column of that name if there is one.
-func loadStatement(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
+func (p *pool) loadStatement(ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
 	if len(keys) == 1 {
-		return loadOne(name, ks, keys[0], keyed)
+		return loadOne(p.name, ks, keys[0], keyed)
 	}
-	return loadMany(name, ks, keys, keyed)
+	// A shard that was down when this sidecar started is in use before it is upgraded, and may have no summary.
+	return loadMany(p.name, ks, keys, keyed, p.installed.Load())
 }
 
 // before is what each row of an answer begins with.
@@ -223,14 +224,17 @@ left join ringside.view v on v.shard = $1` + home + `
 left join ` + quoteTable(ks.Table) + ` t on ` + match, args, nil
 }
 
-func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
+func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed, hasSummary bool) (string, []any, error) {
 	vnodes := make(intArray, 0, 8*len(keys))
 	for i := range keys {
 		vnodes = vnodes.with(int64(keys[i].ShardVnode))
 	}
 	args := []any{name, vnodes.text()}
 	var arrays, names, match strings.Builder
-	owned, home := ownedBySummary, ""
+	owned, home, wanted := ownedBySummary, "", summaryWanted
+	if !hasSummary {
+		owned, home, wanted = ownedByVnode, vnodeOwner+"k.vnode", "false"
+	}
 	if keyed {
 		shardKeys := make([]string, len(keys))
 		for i, k := range keys {
@@ -254,7 +258,7 @@ func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed boo
 		}
 		fmt.Fprintf(&match, "t.%s = k.f%d%s", quote(field.Name), i, cast)
 	}
-	return before + `, ` + summaryWanted + `, k.place, row_to_json(t.*)::text, ` + owned + `
+	return before + `, ` + wanted + `, k.place, row_to_json(t.*)::text, ` + owned + `
 from unnest($2::int[]` + arrays.String() + `) with ordinality as k(vnode` + names.String() + `, place)
 left join ringside.view v on v.shard = $1` + home + `
 left join ` + quoteTable(ks.Table) + ` t on ` + match.String(), args, nil

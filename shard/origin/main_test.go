@@ -49,6 +49,7 @@ func fixtureAt(t testing.TB, dsn string, cfg Config, tables ...string) *fixture 
 		t.Fatal(err)
 	}
 	f.Fleet = newFleet(t, cfg, s)
+	f.pools["s1"].installed.Store(true)
 	return f
 }
 

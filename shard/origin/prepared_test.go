@@ -67,7 +67,7 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 			t.Fatal(err)
 		}
 		for n := 1; n <= 2; n++ {
-			sql, args, err := loadStatement("s1", ks, keys[:n], false)
+			sql, args, err := f.pools["s1"].loadStatement(ks, keys[:n], false)
 			if err == nil {
 				_, err = c.Exec(t.Context(), sql, args...)
 			}

@@ -157,7 +157,7 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 // younger than the look at the position; in one statement, or at a higher level, it would be older.
 func (r *replica) load(ctx context.Context, primary *pool, mark position, earlier int64, view shard.View, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, error) {
 	keyed := primary.keyed.Load()
-	sql, args, err := loadStatement(primary.name, ks, keys, keyed)
+	sql, args, err := primary.loadStatement(ks, keys, keyed)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"ringside/shard"
+	"ringside/shard/keyspace"
 )
 
 // A shard that an older ringside installed gets what is new, and keeps what it has.
@@ -47,6 +48,7 @@ func TestInstallUpgrades(t *testing.T) {
 func TestAnUpgradeStandsBackForALongTransaction(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable)
+	f.pools["s1"].installed.Store(false)
 	f.exec(`update ringside.schema_version set version = $1`, baseVersion-1)
 	backup := connect(t, f.dsn)
 	if _, err := backup.Exec(t.Context(), `begin; lock table ringside.view, ringside.owner, ringside.outbox in access share mode`); err != nil {
@@ -62,6 +64,31 @@ func TestAnUpgradeStandsBackForALongTransaction(t *testing.T) {
 	if err := f.Install(t.Context(), "s1", at, nil, nil); err != nil || !f.Installed("s1") {
 		t.Errorf("from version %d: %v", baseVersion, err)
 	}
+}
+
+// A shard whose upgrade is held up, or not allowed, is read all the same, and answers for no row that is not its own.
+func TestAShardIsReadBeforeItsUpgrade(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a'), (2, 'b')`)
+	f.exec(`drop table ringside.owner_summary, ringside.owner_changed; drop trigger changed on ringside.owner`)
+	f.exec(`update ringside.schema_version set version = $1`, baseVersion)
+	f.pools["s1"].installed.Store(false)
+	ks := users(t)
+	keys := []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}
+	load := func(when string, want error) {
+		t.Helper()
+		rows, _, err := f.Load(t.Context(), "s1", ks, keys)
+		if err != nil || !errors.Is(rows[0].Err, want) || rows[0].Found != (want == nil) || !rows[1].Found {
+			t.Fatalf("%s: got %+v, %v; want %v for the first row", when, rows, err, want)
+		}
+	}
+	load("owned", nil)
+	f.setOwner(keys[0].ShardVnode, "moved")
+	load("moved", shard.ErrNotOwner)
+	if err := f.Install(t.Context(), "s1", at, nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	load("upgraded", shard.ErrNotOwner)
 }
 
 // Who changes these files must raise baseVersion, or no shard that is in use gets the change.
