@@ -21,7 +21,7 @@ const (
 	lockDoor = 0x52530005
 	// doorCall bounds one statement about a ticket: a catalog that is merely slow must not let everybody in.
 	doorCall = 2 * time.Second
-	// doorShut is how long a catalog that could not be asked for a ticket is not asked again.
+	// doorShut is how long a catalog that could not be asked for a ticket is not asked again, at least.
 	doorShut  = 3 * time.Second
 	firstLook = 10 * time.Millisecond // between two attempts to get a ticket
 	// ticketLife is how long a ticket outlasts the last word of the sidecar that holds it: one that stands still, or whose machine is gone without a word, must not keep a door shut.
@@ -40,6 +40,8 @@ type doors struct {
 	conn *pgxpool.Conn
 	held map[int32]bool
 	shut time.Time // until then
+	// silent: it has let a statement wait in vain, and none has been answered since. To try it again with who wants a session would hold up every shard's for doorCall, time after time.
+	silent bool
 
 	life time.Duration // see ticketLife
 	idle string        // how long the server lets the session be idle when it holds no ticket
@@ -110,7 +112,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	d := &c.doors
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if time.Now().Before(d.shut) {
+	if d.silent || time.Now().Before(d.shut) {
 		return 0, errNoDoor
 	}
 	var free []int32
@@ -129,7 +131,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	if d.conn == nil {
 		conn, err := c.db.Acquire(call)
 		if err != nil {
-			d.shut = time.Now().Add(doorShut)
+			c.shutDoors(err)
 			return 0, errors.Join(errNoDoor, err)
 		}
 		d.conn, d.held = conn, map[int32]bool{}
@@ -138,7 +140,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	var idle string
 	err := d.conn.QueryRow(call, doorSQL, pgx.QueryExecModeExec, int32(d.conn.Conn().PgConn().PID()), int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
 	if err != nil || key < 0 {
-		d.shut = time.Now().Add(doorShut)
+		c.shutDoors(err)
 		d.drop(err)
 		return 0, errors.Join(errNoDoor, err)
 	}
@@ -150,6 +152,32 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	}
 	d.drop(nil)
 	return key, nil
+}
+
+// shutDoors follows a call that brought no word about tickets. c.doors.mu is held.
+func (c *Catalog) shutDoors(err error) {
+	d := &c.doors
+	d.shut = time.Now().Add(doorShut)
+	if d.silent = errors.Is(err, context.DeadlineExceeded); d.silent {
+		go c.awaitAnswer()
+	}
+}
+
+// awaitAnswer asks a silent catalog until it says anything, if only that it is down, or Close is called.
+func (c *Catalog) awaitAnswer() {
+	for silent := true; silent; {
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-time.After(doorShut):
+		}
+		call, cancel := context.WithTimeout(c.ctx, doorCall)
+		silent = errors.Is(c.db.Ping(call), context.DeadlineExceeded)
+		cancel()
+	}
+	c.doors.mu.Lock()
+	defer c.doors.mu.Unlock()
+	c.doors.silent = false
 }
 
 // mayIdle is how long the server is to let a session be idle that holds tickets.

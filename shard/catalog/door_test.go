@@ -114,6 +114,38 @@ func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
 	}
 }
 
+// Guards P6: a catalog that stands still holds up the sessions of shards once, not each time that it might be back; and its doors are guarded again when it is.
+func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
+	t.Parallel()
+	server := realpg.Alone(t, nil)
+	c := open(t, server.DSN())
+	if err := server.Pause(); err != nil {
+		t.Fatal(err)
+	}
+	resume := sync.OnceValue(server.Resume)
+	defer resume()
+	if _, err := c.Enter(t.Context(), "s1", 1); !errors.Is(err, errNoDoor) || !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("the first time: %v", err)
+	}
+	time.Sleep(doorShut)
+	if _, err := c.Enter(t.Context(), "s1", 1); !errors.Is(err, errNoDoor) || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("it was waited for again: %v", err)
+	}
+	if err := resume(); err != nil {
+		t.Fatal(err)
+	}
+	for begun := time.Now(); ; time.Sleep(firstLook) {
+		leave, err := c.Enter(t.Context(), "s1", 1)
+		if err == nil {
+			leave()
+			return
+		}
+		if time.Since(begun) > time.Minute {
+			t.Fatalf("it is back, and gives no tickets: %v", err)
+		}
+	}
+}
+
 func TestTicketsOfDoors(t *testing.T) {
 	seen := map[int32]string{}
 	for _, door := range []string{"s1", "s2", "s3", ""} {
