@@ -184,13 +184,7 @@ func numbersOf(vnodes []uint16) []int32 {
 // copy copies pages for a moment.
 func (p *part) copy(ctx context.Context) error {
 	if p.copier == nil {
-		var note []byte
-		ctx, cancel := p.bounded(ctx)
-		defer cancel()
-		if err := p.to.conn.QueryRow(ctx, `select copying from ringside.part where id = $1`, p.spec.ID).Scan(&note); err != nil {
-			return err
-		}
-		at, err := decodeCursor(note)
+		at, err := p.recall(ctx)
 		if err != nil {
 			return err
 		}
@@ -213,11 +207,11 @@ func (p *part) copy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		rows, bytes, took, err := copyPage(ctx, p.from, p.to, next)
+		rows, bytes, took, err := p.copyPage(ctx, next)
 		if collides(err) {
 			// A value that must be unique has gone from a row that was copied to one of this page: the change of the former is noted.
 			if err = p.catchUp(ctx); err == nil {
-				rows, bytes, took, err = copyPage(ctx, p.from, p.to, next)
+				rows, bytes, took, err = p.copyPage(ctx, next)
 			}
 		}
 		if err != nil {

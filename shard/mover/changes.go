@@ -2,7 +2,6 @@ package mover
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -157,13 +156,4 @@ func (p *part) catchUp(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func decodeCursor(text []byte) (cursor, error) {
-	var c cursor
-	if len(text) == 0 {
-		return c, nil
-	}
-	err := json.Unmarshal(text, &c)
-	return c, err
 }

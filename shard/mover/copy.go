@@ -17,29 +17,62 @@ import (
 // copyFor is how long copying goes on before the driver looks around.
 const copyFor = 500 * time.Millisecond
 
+// copyNote is what the destination keeps of copying. The journal hears of the sums only now and then, and not from a driver that dies.
+type copyNote struct {
+	cursor
+	Rows  int64 `json:"rows,omitempty"`
+	Bytes int64 `json:"bytes,omitempty"`
+}
+
+// recall reads the destination's note, and goes on from its sums. That of an older ringside has none.
+func (p *part) recall(ctx context.Context) (at cursor, err error) {
+	ctx, cancel := p.bounded(ctx)
+	defer cancel()
+	var note copyNote
+	if err := p.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`, p.spec.ID).Scan(&note); err != nil {
+		return cursor{}, err
+	}
+	p.recalled = true
+	p.count(func(g *gauge) {
+		if note.Rows > 0 {
+			g.ratedCopied += note.Rows - g.copied // these were not copied just now
+			g.copied, g.sent = note.Rows, note.Bytes
+		}
+	})
+	return note.cursor, nil
+}
+
 // copyPage brings one page to the destination: it replaces what is there, and notes how far copying is, in one transaction (I2). took is how long the shards
 // were busy with its rows.
-func copyPage(ctx context.Context, from, to *side, p page) (rows, bytes int64, took time.Duration, err error) {
-	note, err := json.Marshal(p.next)
-	if err != nil {
-		return 0, 0, 0, err
-	}
+func (p *part) copyPage(ctx context.Context, pg page) (rows, bytes int64, took time.Duration, err error) {
+	from, to, note := p.from, p.to, copyNote{cursor: pg.next}
+	p.count(func(g *gauge) { note.Rows, note.Bytes = g.copied, g.sent })
 	err = to.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		if err := to.leave(ctx, tx, shard.MoveCopy); err != nil {
 			return err
 		}
+		// The note is held from now on, so that pages are noted in the order in which they are copied.
 		// What was copied before by a page that was not noted, or has been changed since, goes first.
-		prepare := fmt.Sprintf(`update ringside.part set copying = %s where id = %d; delete from %s where %s`, quoteText(string(note)), to.part, p.table.Name, p.where)
-		if p.table.muted() {
+		prepare := fmt.Sprintf(`select from ringside.part where id = %d for no key update; delete from %s where %s`, to.part, pg.table.Name, pg.where)
+		if pg.table.muted() {
 			prepare = mute + "; " + prepare
 		}
 		start := time.Now()
 		if _, err := tx.Exec(ctx, prepare); err != nil {
 			return err
 		}
-		rows, bytes, err = stream(ctx, from.conn.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, p.table.columns(), p.table.Name, p.where),
-			tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, p.table.Name, p.table.columns()))
+		rows, bytes, err = stream(ctx, from.conn.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, pg.table.columns(), pg.table.Name, pg.where),
+			tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, pg.table.Name, pg.table.columns()))
 		took = time.Since(start)
+		if err != nil {
+			return err
+		}
+		note.Rows, note.Bytes = note.Rows+rows, note.Bytes+bytes
+		text, err := json.Marshal(note)
+		if err != nil {
+			return err
+		}
+		_, err = tx.Exec(ctx, `update ringside.part set copying = $2::text::jsonb where id = $1`, to.part, string(text))
 		return err
 	})
 	return rows, bytes, took, err

@@ -2,6 +2,7 @@ package mover
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -77,6 +78,29 @@ func TestTheDriverDiesAfterEachStep(t *testing.T) {
 	}
 	r.made(seen(), append(forth(), shard.MoveThaw))
 	w.end()
+	r.check()
+}
+
+// What a driver has copied counts, also if it died before it could tell the journal.
+func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1000)
+	after, _ := once(func(step shard.MoveStep) error {
+		if step == shard.MoveCopy {
+			return errCrash
+		}
+		return nil
+	})
+	for _, holder := range []string{"a", "b"} {
+		m := r.mover(holder, short)
+		m.after = after
+		r.start(m)
+	}
+	p := r.await(r.request("s1", "s2", some(), 1))[0]
+	moved := r.text("s2", `select count(*)::text from counters`)
+	if p.State != catalog.PartDone || p.Copied == 0 || fmt.Sprint(p.Copied) != moved || p.Sent < p.Copied {
+		t.Errorf("%s: %+v, want %s rows copied", p.State, p.Progress, moved)
+	}
 	r.check()
 }
 

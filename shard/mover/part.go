@@ -34,6 +34,7 @@ type part struct {
 	tables   []table   // as the source describes them, with the destination's triggers; nil: not looked at yet
 	prints   [2]string // fingerprints of both shards' tables when they were last found to be those
 	copier   *pager
+	recalled bool // the sums of the destination's copyNote
 	toll     *toll
 	looked   Use // how the shards had been used when that was last looked at
 	lookedAt time.Time
@@ -232,6 +233,11 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 		s.Lost = true
 	default:
 		p.lone = false
+	}
+	if rows[1].Copied && !p.recalled { // by a driver before this one
+		if _, err := p.recall(ctx); err != nil {
+			return s, err
+		}
 	}
 	p.unlearn()
 	s.Compared, s.Settled = p.compared, p.settled
