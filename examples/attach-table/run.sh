@@ -2,6 +2,7 @@
 # Makes a keyspace of a table that exists already.
 set -eu
 
+# shellcheck disable=SC2012 # the demo names its folders itself
 demo=${RINGSIDE_DEMO:-$(dirname "$(ls -t "${TMPDIR:-/tmp}"/ringside-*/token | head -n 1)")}
 ringside=${RINGSIDE_PROGRAM:-bin/ringside}
 sidecar=${RINGSIDE:-127.0.0.1:16001}
@@ -29,6 +30,7 @@ for file in "$demo"/a[0-9]*.yaml; do
 	"$ringside" check-config "$file" >/dev/null
 done
 # shellcheck disable=SC2046 # numbers
+# shellcheck disable=SC2086 # one word for each process
 kill -HUP ${RINGSIDE_PIDS:-$(pgrep -f "serve -c $demo/a[0-9]*.yaml")}
 
 row() { redis-cli -h "${sidecar%:*}" -p "${sidecar##*:}" "$@"; }

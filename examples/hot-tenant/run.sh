@@ -2,6 +2,7 @@
 # Moves a tenant to another shard while one of its rows is written.
 set -eu
 
+# shellcheck disable=SC2012 # the demo names its folders itself
 demo=${RINGSIDE_DEMO:-$(dirname "$(ls -t "${TMPDIR:-/tmp}"/ringside-*/token | head -n 1)")}
 ringside=${RINGSIDE_PROGRAM:-bin/ringside}
 sidecar=${RINGSIDE:-127.0.0.1:16001}
