@@ -221,7 +221,8 @@ func (l *Loop) wait() (int, error) {
 
 // Yield has other goroutines run at the end of this turn, for a Handler that has just given one something to do. The runtime
 // takes the processor from a loop only some time after it has blocked, and from a busy one after 10 ms; with as many loops as
-// processors nobody else would run until then.
+// processors nobody else would run until then. One time in 61 the runtime looks at its global queue first, finds the loop there, and they wait for
+// Config.YieldEvery.
 func (l *Loop) Yield() { l.yieldNow = true }
 
 // yield lets other goroutines run when that was asked for, and every cfg.YieldEvery. Doing so each turn costs a fifth of all

@@ -3,6 +3,7 @@ package evloop
 import (
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -116,28 +117,32 @@ func TestSubmitWhileStopping(t *testing.T) {
 	}
 }
 
-// TestYield: on one processor, a goroutine that is given something to do runs within a few turns of a loop that is never idle.
+// TestYield: on one processor, a goroutine that is given something to do runs within a few turns of a loop that is never idle. Not each time: see Loop.Yield.
 func TestYield(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	l := startLoop(t, Config{})
-	var ran atomic.Bool
-	turns := 0
-	done := make(chan int, 1)
-	var again func()
-	again = func() {
-		if turns++; ran.Load() || turns > 100_000 {
-			done <- turns
-			return
+	var took []int
+	for range 21 {
+		var ran atomic.Bool
+		turns := 0
+		done := make(chan int, 1)
+		var again func()
+		again = func() {
+			if turns++; ran.Load() || turns > 100_000 {
+				done <- turns
+				return
+			}
+			l.Submit(again)
 		}
-		l.Submit(again)
+		l.Submit(func() {
+			go ran.Store(true)
+			l.Yield()
+			again()
+		})
+		took = append(took, await(t, "the goroutine", done))
 	}
-	l.Submit(func() {
-		go ran.Store(true)
-		l.Yield()
-		again()
-	})
-	if n := await(t, "the goroutine", done); n > 10 {
-		t.Errorf("it ran after %d turns", n)
+	if slices.Sort(took); took[len(took)*3/4] > 10 {
+		t.Errorf("it ran after %v turns", took)
 	}
 }
 

@@ -58,8 +58,14 @@ func TestNobodyDialsBeforeTheDoor(t *testing.T) {
 	if p.seats.isSilent(l.Addr().String()) {
 		t.Error("a server that takes connections counts as silent")
 	}
-	_ = l.Close() // ends the goroutine, which has all that came
-	n := 0
+	select { // what the listener has not accepted yet goes with it
+	case conn := <-came:
+		_ = conn.Close()
+	case <-time.After(plenty):
+		t.Fatal("no connection was made")
+	}
+	_ = l.Close() // ends the goroutine
+	n := 1
 	for conn := range came {
 		_ = conn.Close()
 		n++
