@@ -231,7 +231,7 @@ func (w *worker) subscribed(cl *client, c *command, cmd resp.Command) bool {
 		})(w, cl, c, cmd)
 	}
 	if !c.listening {
-		cl.refuse(w, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", c.info.Name)))
+		w.reject(cl, c.info, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", c.info.Name)))
 		return true
 	}
 	return c.run(w, cl, c, cmd)
