@@ -198,6 +198,9 @@ func (c *Catalog) giveBack(key int32) {
 		idle = d.idle
 	}
 	_, err := d.conn.Exec(call, leaveSQL, pgx.QueryExecModeExec, int32(lockDoor), key, idle)
+	if errors.Is(err, context.DeadlineExceeded) {
+		c.shutDoors(err)
+	}
 	d.drop(err)
 }
 

@@ -118,7 +118,11 @@ func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
 func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
 	t.Parallel()
 	server := realpg.Alone(t, nil)
-	c := open(t, server.DSN())
+	c, inside := open(t, server.DSN()), open(t, server.DSN())
+	leave, err := inside.Enter(t.Context(), "s2", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if err := server.Pause(); err != nil {
 		t.Fatal(err)
 	}
@@ -127,9 +131,12 @@ func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
 	if _, err := c.Enter(t.Context(), "s1", 1); !errors.Is(err, errNoDoor) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("the first time: %v", err)
 	}
+	leave()
 	time.Sleep(doorShut)
-	if _, err := c.Enter(t.Context(), "s1", 1); !errors.Is(err, errNoDoor) || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("it was waited for again: %v", err)
+	for who, asker := range map[string]*Catalog{"asked": c, "left": inside} {
+		if _, err := asker.Enter(t.Context(), "s1", 1); !errors.Is(err, errNoDoor) || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("who %s in vain has waited again: %v", who, err)
+		}
 	}
 	if err := resume(); err != nil {
 		t.Fatal(err)
