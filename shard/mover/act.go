@@ -399,7 +399,7 @@ func (p *part) clean(ctx context.Context) error {
 	if err := p.delete(ctx, p.from, shard.MoveClean); err != nil {
 		return err
 	}
-	p.tellOwner(ctx)
+	p.tellOthers(ctx)
 	return p.from.step(ctx, shard.MoveClean, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		return p.settleOwners(ctx, p.from, tx, shard.MoveClean)
 	})

@@ -81,25 +81,40 @@ func TestTheDriverDiesAfterEachStep(t *testing.T) {
 	r.check()
 }
 
-// What a driver has copied counts, also if it died before it could tell the journal.
+// What a driver has copied counts, also if it died before it could tell the journal, and if the next one only calls the move off.
 func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1000)
-	after, _ := once(func(step shard.MoveStep) error {
-		if step == shard.MoveCopy {
+	for _, want := range []catalog.PartState{catalog.PartCancelled, catalog.PartDone} {
+		id := r.request("s1", "s2", some(), 1)
+		dying, died := r.mover("a", short), make(chan struct{})
+		die := sync.OnceFunc(func() { close(died) })
+		dying.after = func(step shard.MoveStep) error {
+			if step != shard.MoveCopy {
+				return nil
+			}
+			die()
 			return errCrash
 		}
-		return nil
-	})
-	for _, holder := range []string{"a", "b"} {
-		m := r.mover(holder, short)
-		m.after = after
-		r.start(m)
-	}
-	p := r.await(r.request("s1", "s2", some(), 1))[0]
-	moved := r.text("s2", `select count(*)::text from counters`)
-	if p.State != catalog.PartDone || p.Copied == 0 || fmt.Sprint(p.Copied) != moved || p.Sent < p.Copied {
-		t.Errorf("%s: %+v, want %s rows copied", p.State, p.Progress, moved)
+		stop := r.start(dying)
+		<-died
+		stop()
+		const held = `select count(*)::text from counters`
+		copied := r.text("s2", held)
+		if want == catalog.PartCancelled {
+			if _, _, err := r.journal.CancelMove(t.Context(), id); err != nil {
+				t.Fatal(err)
+			}
+		}
+		stop = r.start(r.mover("b", nil))
+		p := r.await(id)[0]
+		stop()
+		if want == catalog.PartDone {
+			copied = r.text("s2", held)
+		}
+		if p.State != want || fmt.Sprint(p.Copied) != copied || p.Sent < p.Copied {
+			t.Errorf("%s: %+v, want %s with %s rows copied", p.State, p.Progress, want, copied)
+		}
 	}
 	r.check()
 }

@@ -2,9 +2,7 @@ package mover
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -72,7 +70,7 @@ func (p *part) settleOwners(ctx context.Context, s *side, tx pgx.Tx, step shard.
 	}
 	// Where a part's vnodes are has been known since it began, unless it is called off.
 	if p.spec.Key != "" || step == shard.MoveRestore || step == shard.MoveWipe {
-		if _, err := tx.Exec(ctx, `select ringside.forward()`); err != nil {
+		if err := forward(ctx, tx); err != nil {
 			return err
 		}
 	}
@@ -112,24 +110,4 @@ update ringside.owner o set overrides = exists (select from ringside.override k 
 		return []string{fmt.Sprintf(byVnode, `= 'vnode'`), owned}
 	}
 	return []string{moved}
-}
-
-// tellOwner lets the shard that owns the key's vnode name the key's new shard to whoever comes there. If it cannot be told, it names the one before, which knows.
-func (p *part) tellOwner(ctx context.Context) {
-	owner := p.deps.Ring().owner(p.spec.Vnodes[0])
-	if p.spec.Key == "" || owner == "" || owner == p.spec.From || owner == p.spec.To {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	err := onShard(ctx, owner, p.deps.DSN, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, `update ringside.override set moved_to = $2 where shard_key = $1 and state = 'moved' and move_id is null`, p.spec.Key, p.spec.To)
-		if err == nil {
-			_, err = conn.Exec(ctx, `select ringside.forward()`)
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, context.Canceled) {
-		p.log.Warn("the owner of the key's vnode was not told where the key is", "shard", owner, "error", err)
-	}
 }

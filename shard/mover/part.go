@@ -234,7 +234,7 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	default:
 		p.lone = false
 	}
-	if rows[1].Copied && !p.recalled { // by a driver before this one
+	if rows[1] != (shard.MoveRow{}) && !p.recalled { // a driver before this one may have copied
 		if _, err := p.recall(ctx); err != nil {
 			return s, err
 		}

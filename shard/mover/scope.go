@@ -77,7 +77,7 @@ func alone(ctx context.Context, tx pgx.Tx) error {
 // begins ends the transaction by which a part becomes known to a shard. It lets others with an older snapshot, which do not see the part, know that one has begun
 // (ringside.guard_truncate). That comes last, since whoever changes the view keeps writers waiting while its row is locked, and who truncates a table has locked that before.
 func begins(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `select ringside.forward()`)
+	err := forward(ctx, tx)
 	if err == nil {
 		_, err = tx.Exec(ctx, `update ringside.view set cutover = cutover`)
 	}
