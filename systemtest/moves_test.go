@@ -338,6 +338,7 @@ func TestAShardJoinsAndIsDrained(t *testing.T) {
 	if out := c.command(t, "ring"); strings.Contains(out, "s3") {
 		t.Errorf("s3 was removed: %s", out)
 	}
+	eventually(t, time.Minute, "its slot is gone", func() bool { return query(t, third, "select count(*)::text from pg_replication_slots") == "0" })
 }
 
 // sharesAlike wants each sidecar to aim at its share of a shard's connections, and no more.

@@ -54,7 +54,7 @@ type shardRemoveCmd struct {
 	JSON  bool       `name:"json" help:"Print the answer as JSON."`
 }
 
-// Run removes the shard. Its database stays as it is.
+// Run removes the shard. Its database stays as it is, but for the replication slot.
 func (c *shardRemoveCmd) Run(ctx context.Context, env *environment) error {
 	f := changeFlags{Admin: c.Admin, JSON: c.JSON}
 	return f.shard(ctx, env, "/shards/remove", c.Name, map[string]any{"name": c.Name})

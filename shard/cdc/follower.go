@@ -23,6 +23,7 @@ type follower struct {
 	log      *slog.Logger
 	slot     string
 	outdated atomic.Bool // another one with other keyspaces is to take its place
+	removed  atomic.Bool // the shard is one no more
 	known    []string    // the keyspaces, as describe gives them
 	seen     LSN         // the highest position that was acknowledged here
 	broken   string      // why the slot cannot be read on from; "": it can
@@ -70,6 +71,19 @@ func (f *follower) run(ctx context.Context) {
 			return
 		case <-time.After(jitter(f.conclude(err), rand.N[time.Duration])):
 		}
+	}
+}
+
+// leave drops the slot of a shard that was removed: read by nobody, it would keep the log of a server that may hold other shards. Every sidecar tries, since one that
+// hears of the removal late still reads the slot, or has made a new one. If the shard is added again meanwhile, its follower finds the slot lost, which is safe.
+func (f *follower) leave(ctx context.Context) {
+	st, err := openSite(ctx, f.shard, f.cfg)
+	if err == nil {
+		defer st.close()
+		err = st.abandonSlot(ctx, f.cfg.Look)
+	}
+	if err != nil && code(err) != codeInUse && ctx.Err() == nil {
+		f.log.Warn("the slot of a removed shard may be left, and keep its server's log", "error", err, "todo", fmt.Sprintf("select pg_drop_replication_slot('%s')", f.slot))
 	}
 }
 

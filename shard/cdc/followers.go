@@ -47,8 +47,8 @@ func New(cfg Config, deps Deps, reg prometheus.Registerer, log *slog.Logger) *Fo
 	return f
 }
 
-// Apply makes the followed shards exactly these. It never waits for the network. If a shard is invalid nothing changes, and the error names it
-// without its secrets.
+// Apply makes the followed shards exactly these; the slots of those that are left out are dropped. It never waits for the network. If a shard is invalid nothing
+// changes, and the error names it without its secrets.
 func (f *Followers) Apply(shards []Shard) error {
 	wanted := map[string]Shard{}
 	var errs []error
@@ -99,6 +99,7 @@ func (f *Followers) Run(ctx context.Context) error {
 		f.mu.Lock()
 		for name, r := range f.running {
 			if s, ok := f.wanted[name]; !ok || s != r.shard || r.outdated.Load() {
+				r.removed.Store(!ok)
 				stops[name]()
 				delete(f.running, name)
 				if !ok {
@@ -114,6 +115,9 @@ func (f *Followers) Run(ctx context.Context) error {
 				followers.Go(func() {
 					defer stop()
 					r.run(own)
+					if r.removed.Load() {
+						r.leave(ctx)
+					}
 				})
 			}
 		}

@@ -329,3 +329,32 @@ func TestTheClockOfTheServerIsSetBack(t *testing.T) {
 		t.Errorf("the mark is %v old, %v, %v", seen.age, seen.aged, err)
 	}
 }
+
+// A removed shard's slot would keep its server's log for ever. It goes with the last sidecar that hears of it, and not with one that merely ends.
+func TestTheSlotGoesWithItsShard(t *testing.T) {
+	t.Parallel()
+	b := newBed(t)
+	slots := func() string {
+		return b.text("select count(*)::text from pg_replication_slots where slot_name = $1::text", SlotName(b.name))
+	}
+	ending, stop := b.follow(quick(), &sink{})
+	b.awaitRole(ending, Active)
+	stop()
+	if got := slots(); got != "1" {
+		t.Fatalf("%s slots after a sidecar has ended", got)
+	}
+
+	heard := &sink{}
+	late, _ := b.follow(quick(), heard)
+	b.awaitRole(late, Active)
+	early, _ := b.follow(quick(), &sink{})
+	b.awaitRole(early, StandBy)
+	if err := early.Apply(nil); err != nil {
+		t.Fatal(err)
+	}
+	b.probe(heard)
+	if err := late.Apply(nil); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the slot is gone", func() bool { return slots() == "0" })
+}

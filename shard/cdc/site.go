@@ -201,6 +201,25 @@ func (s *site) dropSlot(ctx context.Context) error {
 	return s.exec(ctx, `select pg_catalog.pg_drop_replication_slot($1)`, s.slot)
 }
 
+// abandonSlot drops the slot if this database has it. The server takes a moment to see that a stream has ended, so a slot that is in use is tried again after each pause, for as long
+// as a call may take.
+func (s *site) abandonSlot(ctx context.Context, pause time.Duration) error {
+	for begun := time.Now(); ; {
+		err := s.exec(ctx, `select pg_catalog.pg_drop_replication_slot(slot_name) from pg_catalog.pg_replication_slots where slot_name = $1::text and database = current_database()`, s.slot)
+		if code(err) == codeUndefinedObject {
+			return nil // another sidecar was faster
+		}
+		if code(err) != codeInUse || time.Since(begun) > s.timeout {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause):
+		}
+	}
+}
+
 func (s *site) exec(ctx context.Context, sql string, args ...any) error {
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
