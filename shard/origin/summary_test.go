@@ -20,6 +20,15 @@ func (f *fixture) wantSummary(when, want string) {
 	}
 }
 
+// wantLoaded loads two rows together, of which the first is refused with want, if that is not nil.
+func (f *fixture) wantLoaded(keys []keyspace.Key, when string, want error) {
+	f.t.Helper()
+	rows, _, err := f.Load(f.t.Context(), "s1", keys[0].Keyspace, keys)
+	if err != nil || !errors.Is(rows[0].Err, want) || rows[0].Found != (want == nil) || !rows[1].Found {
+		f.t.Fatalf("%s: got %+v, %v; want %v for the first row", when, rows, err, want)
+	}
+}
+
 // Guards P3, P4: the summary has exactly the vnodes that are plainly owned, and counts no longer than the owners stay as they are, however they are changed.
 func TestTheSummaryIsVoidedByEveryChangeOfOwners(t *testing.T) {
 	t.Parallel()
@@ -66,24 +75,17 @@ func TestLoadsGoByTheSummaryAndRenewIt(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a'), (2, 'b')`)
 	ks := users(t)
 	keys := []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}
-	load := func(when string, want error) {
-		t.Helper()
-		rows, _, err := f.Load(t.Context(), "s1", ks, keys)
-		if err != nil || !errors.Is(rows[0].Err, want) || rows[0].Found != (want == nil) || !rows[1].Found {
-			t.Fatalf("%s: got %+v, %v; want %v for the first row", when, rows, err, want)
-		}
-	}
 	f.exec(`begin; delete from ringside.owner; delete from ringside.owner_changed; commit`)
-	load("by the summary alone", nil)
+	f.wantLoaded(keys, "by the summary alone", nil)
 
 	f.exec(`insert into ringside.owner (vnode, state, epoch) select n, 'owned', 7 from generate_series(1, 65535) n`)
-	load("void", nil)
+	f.wantLoaded(keys, "void", nil)
 	eventually(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
 
 	f.setOwner(keys[0].ShardVnode, "moved")
-	load("void, and moved", shard.ErrNotOwner)
+	f.wantLoaded(keys, "void, and moved", shard.ErrNotOwner)
 	f.exec(summarizeSQL)
-	load("moved", shard.ErrNotOwner)
+	f.wantLoaded(keys, "moved", shard.ErrNotOwner)
 }
 
 // Those that look at overrides have no use for it, but may be all that there are: the notes of changes must not pile up.

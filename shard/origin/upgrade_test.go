@@ -75,20 +75,13 @@ func TestAShardIsReadBeforeItsUpgrade(t *testing.T) {
 	f.pools["s1"].installed.Store(false)
 	ks := users(t)
 	keys := []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}
-	load := func(when string, want error) {
-		t.Helper()
-		rows, _, err := f.Load(t.Context(), "s1", ks, keys)
-		if err != nil || !errors.Is(rows[0].Err, want) || rows[0].Found != (want == nil) || !rows[1].Found {
-			t.Fatalf("%s: got %+v, %v; want %v for the first row", when, rows, err, want)
-		}
-	}
-	load("owned", nil)
+	f.wantLoaded(keys, "owned", nil)
 	f.setOwner(keys[0].ShardVnode, "moved")
-	load("moved", shard.ErrNotOwner)
+	f.wantLoaded(keys, "moved", shard.ErrNotOwner)
 	if err := f.Install(t.Context(), "s1", at, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	load("upgraded", shard.ErrNotOwner)
+	f.wantLoaded(keys, "upgraded", shard.ErrNotOwner)
 }
 
 // Who changes these files must raise baseVersion, or no shard that is in use gets the change.
