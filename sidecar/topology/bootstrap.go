@@ -8,14 +8,18 @@ import (
 )
 
 // Bootstrap is the first topology of a cluster, made from the configuration of whichever sidecar starts first.
-// Two sidecars with the same configuration make the same one, byte for byte.
+// Two sidecars with the same configuration make the same one, byte for byte. It has format 1; see Found.
 func Bootstrap(caches []Cache, shards []Shard) (*Topology, error) {
-	c := Content{Epoch: 1, Params: ring.DefaultParams(), Appointed: Same(1), Flush: Same(1), ShardMap: Same(uint64(ring.None))}
+	return bootstrap(Content{}, caches, shards)
+}
+
+func bootstrap(c Content, caches []Cache, shards []Shard) (*Topology, error) {
+	c.Epoch, c.Params, c.Appointed, c.Flush, c.ShardMap = 1, ring.DefaultParams(), Same(1), Same(1), Same(uint64(ring.None))
 	c.Caches = append(c.Caches, caches...)
 	c.Shards = append(c.Shards, shards...)
 	sort.Slice(c.Shards, func(i, j int) bool { return c.Shards[i].Name < c.Shards[j].Name })
 	for i := range c.Caches {
-		c.Caches[i].State = Active
+		c.Caches[i].State, c.Caches[i].PlainKeys = Active, c.Caches[i].PlainKeys.stored()
 	}
 	nodes := make([]ring.Node, len(c.Shards))
 	for i := range c.Shards {

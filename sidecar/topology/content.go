@@ -19,7 +19,12 @@ import (
 // Content is what a topology is made from: all of it, and nothing that follows from the rest.
 // Its canonical JSON is what travels and what the digest is taken of.
 type Content struct {
-	Epoch     uint64      `json:"epoch"`
+	Epoch uint64 `json:"epoch"`
+	// See Identity. Identify relies on these fields being the first. Format 1 leaves out all that format 2 has added.
+	Format   int    `json:"format,omitempty"`
+	ID       string `json:"id,omitempty"`
+	Upgraded uint64 `json:"upgraded,omitempty"`
+
 	Params    ring.Params `json:"params"`
 	Caches    []Cache     `json:"caches"`
 	Shards    []Shard     `json:"shards"`
@@ -32,6 +37,10 @@ type Content struct {
 	Former    *Former    `json:"former,omitempty"`    // what it replaces; nil: nothing is being handed over
 	Handovers []Handover `json:"handovers,omitempty"` // who may still hold plain keys of others
 	Handing   PerVnode   `json:"handing,omitzero"`    // by vnode: number of its hand-over, from 1; 0: none
+	Undo      []Undo     `json:"undo,omitempty"`      // what Cancel goes back to
+	Cancel    bool       `json:"cancel,omitempty"`    // the change is to be taken back
+
+	Unadopted bool `json:"unadopted,omitempty"` // see Topology.Unadopted
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -122,12 +131,16 @@ func (c Content) clone() Content {
 	c.Shards = append([]Shard{}, c.Shards...)
 	c.Overrides = append([]Override{}, c.Overrides...)
 	c.Handovers = slices.Clone(c.Handovers)
+	c.Undo = slices.Clone(c.Undo)
 	return c
 }
 
 func (c Content) check() error {
 	if c.Epoch == 0 {
 		return errors.New("topology without an epoch")
+	}
+	if c.Format > NewestFormat {
+		return fmt.Errorf("the cluster has format %d, and this build knows formats up to %d: run a newer one", c.Format, NewestFormat)
 	}
 	if err := c.Params.Validate(); err != nil {
 		return err
@@ -138,6 +151,9 @@ func (c Content) check() error {
 		case Joining, Active, Draining, Down:
 		default:
 			return fmt.Errorf("cache server %s is in unknown state %q", s.Name, s.State)
+		}
+		if s.PlainKeys != "" && !s.PlainKeys.Valid() {
+			return fmt.Errorf("cache server %s has the unknown mode %q for plain keys", s.Name, s.PlainKeys)
 		}
 		if other, taken := addrs[s.Addr]; taken {
 			return fmt.Errorf("cache servers %s and %s have the same address %s", other, s.Name, s.Addr)

@@ -15,7 +15,7 @@ type Former struct {
 }
 
 // Handover is one former owner that may still hold plain keys of vnodes that it has lost. The vnodes are those whose Content.Handing names it;
-// when there are none any more, it only remains to sweep what was left there.
+// when there are none any more, it only remains to count what was left there.
 type Handover struct {
 	From  string `json:"from"`   // name of the cache server
 	RunID string `json:"run_id"` // of its incarnation: another one has nothing to hand over
@@ -29,6 +29,8 @@ type former struct {
 	owner []uint16
 	// generation by vnode; 0 when there is nothing to take over: no owner, or one that is down or was started anew.
 	generation []uint64
+	// plainOwner is owner for plain keys.
+	plainOwner []uint16
 }
 
 func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*former, error) {
@@ -58,6 +60,17 @@ func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*forme
 			out.generation[v] = max(appointed[v], f.Caches[i].Gen)
 		}
 	}
+	if out.plainOwner = out.owner; anyHolds(f.Caches) {
+		if placement, err = placeCaches(asPlainOwners(f.Caches), p, known); err != nil {
+			return nil, fmt.Errorf("former placement: %w", err)
+		}
+		out.plainOwner = slices.Clone(placement.Table())
+		for v, i := range out.plainOwner {
+			if i != ring.None {
+				out.plainOwner[v] = index[i]
+			}
+		}
+	}
 	return out, nil
 }
 
@@ -67,6 +80,9 @@ func placeCaches(caches []Cache, p ring.Params, known []*Topology) (*ring.Placem
 	for _, t := range known {
 		if t != nil && t.Params == p && slices.Equal(nodes, nodesOf(t.Caches)) {
 			return t.placement, nil
+		}
+		if t != nil && t.Params == p && t.plain != t.placement && slices.Equal(nodes, nodesOf(asPlainOwners(t.Caches))) {
+			return t.plain, nil
 		}
 	}
 	return ring.Place(nodes, ring.CacheSalt, p)
@@ -115,7 +131,13 @@ func (t *Topology) HandoverOf(vnode uint16) int {
 // may be used as soon as nobody can be using the former one.
 func (t *Topology) Lost(vnode uint16) bool {
 	f := t.former
-	return f != nil && f.owner[vnode] != t.cacheOf[vnode] && f.generation[vnode] == 0 && t.HandoverOf(vnode) < 0
+	if f == nil || f.plainOwner[vnode] == t.plainOf[vnode] || t.HandoverOf(vnode) >= 0 {
+		return false
+	}
+	if t.Format() == Format1 {
+		return f.generation[vnode] == 0
+	}
+	return f.plainOwner[vnode] == ring.None || t.Caches[f.plainOwner[vnode]].GivenUp != ""
 }
 
 // LostHandovers returns the hand-overs of was that is, a later topology, does not have any more although their server cannot have ended them: it is down,
@@ -125,7 +147,11 @@ func LostHandovers(was, is *Topology) []Handover {
 	var out []Handover
 	for _, h := range was.Handovers {
 		at := is.CacheIndex(h.From)
-		if !slices.Contains(is.Handovers, h) && (at < 0 || is.Caches[at].State == Down || is.Caches[at].RunID != h.RunID) {
+		switch {
+		case slices.Contains(is.Handovers, h):
+		case at < 0 || is.Caches[at].RunID == "":
+			out = append(out, h)
+		case is.Caches[at].RunID != h.RunID && (is.Format() == Format1 || !is.KeepsPlainKeys(&is.Caches[at])):
 			out = append(out, h)
 		}
 	}

@@ -30,12 +30,11 @@ func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error)
 		return Location{}, err
 	}
 	l := Location{Key: string(key), Keyspace: Plain, CacheVnode: h.Vnode(ring.CacheKey(key)), Epoch: t.Epoch}
-	if i := t.CacheOf(l.CacheVnode); i != ring.None {
-		l.Cache = t.Caches[i].Name
-	}
 	if !isRow {
+		l.Cache = t.plainOwnerName(l.CacheVnode)
 		return l, nil
 	}
+	l.Cache = t.ownerName(l.CacheVnode)
 	shardKey, vnode, name := string(k.ShardKey), k.ShardVnode, ""
 	if i := t.ShardOf(k.ShardKey, k.ShardVnode); i != ring.None {
 		name = t.Shards[i].Name

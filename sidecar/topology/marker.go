@@ -19,17 +19,20 @@ const CarryPrefix = "rs:carry:"
 // decides for its rows.
 type Step uint8
 
-// The steps. A hand-over only goes forward.
+// The steps. A hand-over only goes forward, and ends in Handed or in Cancelled.
 const (
 	// Open: the former owner still serves the vnodes that it has lost.
 	Open Step = iota
 	// Held: nobody may touch them, for a moment, until all sidecars have seen it.
 	Held
-	// Handed: the new owners serve; what a key's new owner does not have is looked for on the former one first.
+	// Handed: the new owners serve. In format 2 they have all keys by then; in format 1 what a key's new owner does
+	// not have is looked for on the former one first.
 	Handed
+	// Cancelled, of format 2: the former owner serves again, and this hand-over never comes to Handed.
+	Cancelled
 )
 
-var stepNames = [...]string{Open: "open", Held: "held", Handed: "handed"}
+var stepNames = [...]string{Open: "open", Held: "held", Handed: "handed", Cancelled: "cancelled"}
 
 func (s Step) String() string {
 	if int(s) < len(stepNames) {
@@ -38,12 +41,19 @@ func (s Step) String() string {
 	return fmt.Sprintf("step(%d)", uint8(s))
 }
 
-// Marker is what a cache server says of the ring: "12 9:handed 12:open".
+// Marker is what a cache server says of the ring: "12 9:handed 12:open". In format 2 it goes on with
+// " id=9f86d081884c7d65 as=c1 of=catalog found=1", which sidecars of format 1 cannot read: they do not use the server.
 type Marker struct {
 	// Epoch: a sidecar whose topology is older may not use the server for plain keys.
 	Epoch uint64
 	// Steps by the Since of each hand-over from this server.
 	Steps map[uint64]Step
+	// Cluster is the id of the cluster that the server belongs to, Server its name there.
+	Cluster, Server string
+	// Scope says which starting sidecars may take Cluster for their own id; see the package sidecar.
+	Scope string
+	// Found: the server came with keys.
+	Found bool
 }
 
 var errMarker = errors.New("the marker on the cache server is broken")
@@ -60,6 +70,19 @@ func ParseMarker(text string) (Marker, error) {
 		return Marker{}, errMarker
 	}
 	for _, f := range fields[1:] {
+		if key, value, ok := strings.Cut(f, "="); ok {
+			switch key {
+			case "id":
+				m.Cluster = value
+			case "as":
+				m.Server = value
+			case "of":
+				m.Scope = value
+			case "found":
+				m.Found = true
+			}
+			continue
+		}
 		number, name, ok := strings.Cut(f, ":")
 		since, err := strconv.ParseUint(number, 10, 64)
 		step := slices.Index(stepNames[:], name)
@@ -82,7 +105,22 @@ func (m Marker) String() string {
 	for _, since := range order {
 		fmt.Fprintf(&b, " %d:%s", since, m.Steps[since])
 	}
+	if m.Cluster != "" {
+		fmt.Fprintf(&b, " id=%s as=%s of=%s", m.Cluster, m.Server, m.Scope)
+		if m.Found {
+			b.WriteString(" found=1")
+		}
+	}
 	return b.String()
+}
+
+// Of reports whether the marker is one of that cluster's. One without an id is of format 1, and so of the cluster only
+// if that had format 1 at the marker's epoch.
+func (m Marker) Of(cluster Identity) bool {
+	if m.Cluster != "" {
+		return m.Cluster == cluster.ID
+	}
+	return m.Epoch > 0 && (cluster.Format == Format1 || m.Epoch < cluster.Upgraded)
 }
 
 // Caller is what a sidecar's connection to a cache server says of itself, by its name (CLIENT SETNAME): by which topology it sends plain

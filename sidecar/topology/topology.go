@@ -30,6 +30,20 @@ type Cache struct {
 	RunID string `json:"run_id,omitempty"`
 	// Gen is the epoch in which that incarnation was adopted.
 	Gen uint64 `json:"gen,omitempty"`
+
+	// The rest is of format 2.
+
+	// ReplID is the master_replid under which Gen began. A resync replaces the data and this id, but not the run_id.
+	ReplID    string     `json:"repl_id,omitempty"`
+	PlainKeys Mode       `json:"plain_keys,omitempty"` // empty: Auto
+	Kept      KeepReason `json:"kept,omitempty"`
+	// Holds: the server is Down, and plain keys are still placed on it.
+	Holds bool `json:"holds,omitempty"`
+	// GivenUp is the run_id that the server had when its plain keys were given up; empty: they were not.
+	GivenUp string `json:"given_up,omitempty"`
+	// Leaving: it is removed when the change that is being carried out ends.
+	Leaving bool   `json:"leaving,omitempty"`
+	Strays  Strays `json:"strays,omitzero"` // as last counted
 }
 
 // Shard is one shard. DSN never carries a password: each sidecar adds what its own configuration says for that name.
@@ -61,6 +75,7 @@ type Topology struct {
 	digest    Digest
 	encoded   func() []byte
 	cacheOf   []uint16 // vnode -> index into Caches
+	plainOf   []uint16 // likewise, for plain keys
 	shardOf   []uint16 // vnode -> index into Shards
 	appointed []uint64
 	flush     []uint64
@@ -68,6 +83,7 @@ type Topology struct {
 	handing   []uint64 // by vnode: number of its hand-over, from 1; nil: none
 	overrides map[string]uint16
 	placement *ring.Placement
+	plain     *ring.Placement
 }
 
 // New works out everything that follows from content and checks it. The error names the fault.
@@ -91,6 +107,12 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 		content: c, cacheOf: placement.Table(), placement: placement,
 		shardOf: c.ShardMap.expand16(), appointed: c.Appointed.expand(), flush: c.Flush.expand(),
 	}
+	if t.plain = placement; anyHolds(c.Caches) {
+		if t.plain, err = placeCaches(asPlainOwners(c.Caches), c.Params, known); err != nil {
+			return nil, fmt.Errorf("placing the cache servers: %w", err)
+		}
+	}
+	t.plainOf = t.plain.Table()
 	if c.Former != nil {
 		if t.former, err = newFormer(c.Former, c.Caches, c.Params, known); err != nil {
 			return nil, err
@@ -191,10 +213,17 @@ func (t *Topology) Holding(name string) []uint16 {
 }
 
 // Supersedes reports whether t is the one to keep where no catalog decides: the higher epoch, and of two
-// equal epochs the higher digest, so that all sidecars keep the same one.
+// equal epochs the higher digest, so that all sidecars keep the same one. Before the epoch counts the format,
+// and an Undecided topology gives way to any other.
 func (t *Topology) Supersedes(other *Topology) bool {
 	if other == nil {
 		return true
+	}
+	if t.Undecided() != other.Undecided() {
+		return other.Undecided()
+	}
+	if t.Format() != other.Format() {
+		return t.Format() > other.Format()
 	}
 	if t.Epoch != other.Epoch {
 		return t.Epoch > other.Epoch

@@ -1,0 +1,170 @@
+package topology
+
+import (
+	"slices"
+
+	"ringside/ring"
+)
+
+// In format 2 the placement of plain keys never changes under a hand-over: its driver has put copies on the new
+// owners, and only it knows whether they count. What needs another placement meanwhile (Cancel, a server that is
+// given up) makes the topology Ending. The drivers then cancel or complete their hand-overs and clean up, and Conclude
+// makes the next placement from where the keys are.
+
+// Undo is how a server stood before the planned change that is being carried out.
+type Undo struct {
+	Name   string `json:"name"`
+	Weight uint32 `json:"weight"`
+	State  State  `json:"state"` // empty: the change has added it
+}
+
+func (next *Content) remember(c *Cache) {
+	if next.Format < Format2 {
+		return
+	}
+	was := Undo{Name: c.Name, Weight: c.Weight, State: c.State}
+	if c.State == Joining && c.Gen == 0 {
+		was.State = ""
+	}
+	next.Undo = append(next.Undo, was)
+}
+
+// Outcome is how the driver of a hand-over has ended it.
+type Outcome struct {
+	Handover
+	Cancelled bool   // the keys are still on the source, and their copies are gone
+	Strays    Strays // on the source, if the hand-over was completed
+}
+
+// HandsOverFrom reports whether a server is the source of a hand-over.
+func (t *Topology) HandsOverFrom(name string) bool {
+	return slices.ContainsFunc(t.Handovers, func(h Handover) bool { return h.From == name })
+}
+
+// Cancelling reports whether the change that is being carried out is to be taken back.
+func (t *Topology) Cancelling() bool { return t.content.Cancel }
+
+// Ending reports whether the drivers are to end their hand-overs as soon as they can.
+func (t *Topology) Ending() bool {
+	return t.content.Cancel || slices.ContainsFunc(t.Caches, func(c Cache) bool {
+		return c.GivenUp != "" && (c.Holds || c.Leaving || t.HandsOverFrom(c.Name))
+	})
+}
+
+// Cancel has the planned change taken back that is being carried out. If there is none, it forgets the servers that
+// were added and have not joined.
+func Cancel(t *Topology) (*Topology, error) {
+	if err := t.needsFormat2("taking a change back"); err != nil {
+		return nil, err
+	}
+	added := func(c Cache) bool { return c.State == Joining && c.Gen == 0 }
+	switch {
+	case len(t.content.Undo) > 0:
+		return t.next(func(next *Content) { next.Cancel = true })
+	case slices.ContainsFunc(t.Caches, added):
+		return t.next(func(next *Content) { next.Caches = slices.DeleteFunc(next.Caches, added) })
+	}
+	return nil, refuse("no change of the cache servers is being carried out that could be taken back")
+}
+
+// Finish ends what has been carried out: the hand-overs given, and, when rows is set, that of rows, for which all
+// shards must be in phase shard.Done of an epoch of t's placement.
+func Finish(t *Topology, carried []Handover, rows bool) (*Topology, error) {
+	outcomes := make([]Outcome, len(carried))
+	for i, h := range carried {
+		outcomes[i].Handover = h
+	}
+	return Conclude(t, outcomes, rows)
+}
+
+// Conclude is Finish for hand-overs that may have been cancelled. Keys that are not on their owner then get a new
+// hand-over. An Ending topology is concluded only with the outcomes of all its hand-overs.
+func Conclude(t *Topology, outcomes []Outcome, rows bool) (*Topology, error) {
+	ended := map[Handover]Outcome{}
+	cancelled := false
+	for _, o := range outcomes {
+		if slices.Contains(t.Handovers, o.Handover) {
+			ended[o.Handover], cancelled = o, cancelled || o.Cancelled
+		}
+	}
+	if t.Ending() && len(ended) < len(t.Handovers) {
+		return t, nil
+	}
+	holder := func(v uint16) string {
+		if i := t.HandoverOf(v); i >= 0 && ended[t.Handovers[i]].Cancelled {
+			return t.Handovers[i].From
+		}
+		return t.plainOwnerName(v)
+	}
+	return t.nextFrom(holder, func(next *Content) {
+		t.dropHandovers(next, ended)
+		switch {
+		case t.Ending():
+			next.end()
+		case rows && !cancelled && len(next.Handovers) == 0:
+			next.Former = nil
+			next.Caches = slices.DeleteFunc(next.Caches, func(c Cache) bool { return c.Leaving && c.Strays.Count == 0 })
+			for i := range next.Caches {
+				next.Caches[i].Leaving = false
+			}
+		}
+	})
+}
+
+func (t *Topology) dropHandovers(next *Content, ended map[Handover]Outcome) {
+	if len(ended) == 0 {
+		return
+	}
+	number := make([]uint64, len(t.Handovers)+1) // old number -> new
+	next.Handovers = nil
+	for i, h := range t.Handovers {
+		switch o, ok := ended[h]; {
+		case !ok:
+			next.Handovers = append(next.Handovers, h)
+			number[i+1] = uint64(len(next.Handovers))
+		case !o.Cancelled && next.Format >= Format2:
+			next.Caches[indexOf(next.Caches, h.From)].Strays = o.Strays
+		}
+	}
+	handing := make([]uint64, ring.Vnodes)
+	for v, n := range t.handing {
+		handing[v] = number[n]
+	}
+	next.Handing = Each(handing)
+}
+
+// end applies what has waited for the hand-overs to end.
+func (next *Content) end() {
+	next.Caches = slices.DeleteFunc(next.Caches, func(c Cache) bool { return c.GivenUp != "" && c.Leaving })
+	for i := range next.Caches {
+		if c := &next.Caches[i]; c.GivenUp != "" {
+			c.Holds = false
+		}
+	}
+	if !next.Cancel {
+		return
+	}
+	undone := slices.Clone(next.Caches)
+	for _, was := range next.Undo {
+		if i := indexOf(undone, was.Name); i >= 0 {
+			undone[i].undo(was)
+		}
+	}
+	// The servers that the keys came from may have been given up meanwhile.
+	if slices.ContainsFunc(undone, func(c Cache) bool { return c.holdsShare() }) {
+		next.Caches = undone
+	}
+	next.Undo, next.Cancel = nil, false
+}
+
+func (c *Cache) undo(was Undo) {
+	c.Weight = was.Weight
+	switch {
+	case was.State != Active:
+		c.State, c.Holds, c.Leaving = Draining, false, was.State == ""
+	case c.State == Draining && c.RunID == "":
+		c.State = Joining
+	case c.State == Draining:
+		c.State = Active
+	}
+}

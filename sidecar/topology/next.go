@@ -1,0 +1,119 @@
+package topology
+
+import (
+	"slices"
+
+	"ringside/ring"
+)
+
+// next makes the topology of the next epoch by change, and works out what it hands over. It returns t when change
+// changes nothing.
+func (t *Topology) next(change func(next *Content)) (*Topology, error) {
+	return t.nextFrom(t.plainOwnerName, change)
+}
+
+// nextFrom is next where holder names the server that has the plain keys of each vnode.
+func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *Content)) (*Topology, error) {
+	c := t.Content()
+	c.Epoch = t.Epoch + 1
+	change(&c)
+	same := c.clone()
+	same.Epoch = t.Epoch
+	if _, digest := same.encode(); digest == t.digest {
+		return t, nil
+	}
+	next, err := newBeside(c, t)
+	if err != nil {
+		return nil, err
+	}
+	moved := false
+	appointed := slices.Clone(t.appointed)
+	handing := newHanding(next)
+	for v := range ring.Vnodes {
+		v := uint16(v)
+		if t.ownerName(v) != next.ownerName(v) {
+			appointed[v], moved = c.Epoch, true
+		}
+		is := next.plainOwnerName(v)
+		moved = moved || t.Generation(v) != next.Generation(v) || t.plainOwnerName(v) != is
+		handing.vnode(v, holder(v), is)
+	}
+	if moved {
+		c = next.Content()
+		c.Appointed = Each(appointed)
+		c.Former = &Former{Epoch: t.Epoch, Caches: t.content.Caches, Appointed: t.content.Appointed}
+	}
+	if c.Handovers, c.Handing = handing.result(); c.Former == nil && len(c.Handovers) == 0 {
+		c.Undo, c.Cancel = nil, false
+	}
+	return newBeside(c, t, next)
+}
+
+func (t *Topology) ownerName(vnode uint16) string      { return t.nameAt(t.cacheOf[vnode]) }
+func (t *Topology) plainOwnerName(vnode uint16) string { return t.nameAt(t.plainOf[vnode]) }
+
+func (t *Topology) nameAt(i uint16) string {
+	if i == ring.None {
+		return ""
+	}
+	return t.Caches[i].Name
+}
+
+// newHanding begins to work out from which servers plain keys are carried over in next.
+func newHanding(next *Topology) *handingOver {
+	h := &handingOver{next: next, number: make(map[string]uint64), of: make([]uint64, ring.Vnodes)}
+	kept := make([]uint64, len(next.Handovers)+1)
+	for i, old := range next.Handovers {
+		// One whose source was lost has nothing to hand over. In format 2 its copies are still to be discarded.
+		at := next.CacheIndex(old.From)
+		if next.Format() >= Format2 || at >= 0 && next.Caches[at].RunID == old.RunID && next.Caches[at].State != Down {
+			h.list = append(h.list, old)
+			kept[i+1] = uint64(len(h.list))
+		}
+	}
+	if next.handing != nil {
+		for v, n := range next.handing {
+			h.of[v] = kept[n]
+		}
+	}
+	return h
+}
+
+type handingOver struct {
+	next   *Topology
+	list   []Handover
+	number map[string]uint64 // of the hand-over that began now, by server
+	of     []uint64          // by vnode: number of its hand-over, from 1; 0: none
+}
+
+// vnode takes note of who owned a vnode and who does now. Of two hand-overs of one vnode the later one counts.
+func (h *handingOver) vnode(v uint16, was, is string) {
+	if n := h.of[v]; n != 0 && h.list[n-1].From == is {
+		h.of[v] = 0 // it is back where its keys are
+	}
+	if was == is || was == "" {
+		return
+	}
+	at := h.next.CacheIndex(was)
+	if at < 0 {
+		return
+	}
+	c := &h.next.Caches[at]
+	if c.RunID == "" {
+		return // lost
+	}
+	n, ok := h.number[was]
+	if !ok {
+		h.list = append(h.list, Handover{From: was, RunID: c.RunID, Since: h.next.Epoch})
+		n = uint64(len(h.list))
+		h.number[was] = n
+	}
+	h.of[v] = n
+}
+
+func (h *handingOver) result() ([]Handover, PerVnode) {
+	if len(h.list) == 0 {
+		return nil, PerVnode{}
+	}
+	return h.list, Each(h.of)
+}
