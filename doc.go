@@ -20,6 +20,7 @@
 //	   shard/catalog     the truth about the topology, in PostgreSQL
 //	   shard/origin      the shards: pools, admission, rows, fence
 //	   shard/cdc         changes read from the write-ahead log
+//	   internal/keycopy  one key copied by value, in pieces, from one Redis server to another
 //	0  ring              hash, vnodes, placement of cache servers, plan for shards
 //	   resp              the Redis protocol and its command table, without sockets
 //	   shard             epochs, phases, the errors by which a shard refuses
