@@ -44,8 +44,10 @@
 // begins: the new key is added last, then moved to the front, then the old one is dropped. A sidecar that lacks the key that another
 // one encrypts with is deaf to it, so the gauge ringside_gossip_keys must be 2 everywhere before the second step.
 //
-// What it does not do: a member here is a sidecar that gossip believes alive, which is late by seconds (6 to 36 with the defaults
-// when one dies silently). Nothing that must be exact may be built on it.
+// What it does not do: a member here is a sidecar that gossip believes alive, which is late when one dies silently.
+// After the first failed probe, which takes a few seconds, memberlist waits 12 s in a cluster of up to 5 sidecars. In
+// one of up to 10 it waits 12 s when four more sidecars confirm the suspicion and up to 72 s when fewer do; with 100
+// sidecars, 24 to 144 s. Nothing that must be exact may be built on it.
 //
 // Imports nothing of ringside. It must not import ring: a list of members is not a placement.
 package membership
