@@ -20,13 +20,15 @@ var (
 	_ memberlist.MergeDelegate    = delegate{}
 )
 
-// NodeMeta implements memberlist.Delegate. The meta never changes while the process lives, so memberlist's UpdateNode, which blocks until
-// a broadcast of the unsafe kind has ended, is not needed.
+// NodeMeta implements memberlist.Delegate.
 func (d delegate) NodeMeta(limit int) []byte {
-	if len(d.g.meta) > limit {
-		return nil // cannot be: maxMeta is half the limit
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	meta, err := d.g.tab.ownMeta().encode()
+	if err != nil || len(meta) > limit {
+		return nil // cannot be: Run has validated it, and maxMeta is half the limit
 	}
-	return d.g.meta
+	return meta
 }
 
 // NotifyMsg implements memberlist.Delegate. The slice is memberlist's again afterwards, calls come concurrently and in any order.
@@ -104,6 +106,9 @@ func (d delegate) seen(n *memberlist.Node) {
 	defer g.mu.Unlock()
 	if g.stopped {
 		return
+	}
+	if s.name == g.cfg.Name {
+		g.announced, s.meta = s.meta, g.tab.ownMeta() // SetCluster may be ahead of memberlist
 	}
 	now := time.Now()
 	h := g.tab.seen(s, now)

@@ -49,7 +49,6 @@ type Gossip struct {
 	met   *metrics
 	pace  pace
 	keep  retention
-	meta  []byte // cfg.Meta, encoded; nil when that is not possible, which Run reports
 	ready chan struct{}
 	begun atomic.Bool
 	state atomic.Pointer[[]byte] // push/pull state, rebuilt by the spread loop
@@ -64,7 +63,7 @@ type Gossip struct {
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	// One waiting wake-up each is enough: whoever wakes looks at everything.
-	spreadNow, deliverNow, guardNow chan struct{}
+	spreadNow, deliverNow, guardNow, announceNow chan struct{}
 
 	sends sync.WaitGroup // goroutines that send topologies and requests; none is added once stopped is set
 
@@ -87,6 +86,8 @@ type Gossip struct {
 	askedEarly map[string]bool
 	rival      *rival // the last one seen
 	disputed   bool   // the last peer that joined us, or that we joined, holds our name for another address
+	announced  Meta   // our own, as memberlist has it
+	joinAnew   bool   // our meta has changed since the rejoin loop last looked
 	rnd        *rand.Rand
 }
 
@@ -110,6 +111,7 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		keep:      retention{gone: goneFor, sweepEvery: sweepEvery},
 		ready:     make(chan struct{}),
 		spreadNow: make(chan struct{}, 1), deliverNow: make(chan struct{}, 1), guardNow: make(chan struct{}, 1),
+		announceNow: make(chan struct{}, 1),
 		lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		},
@@ -119,7 +121,6 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		out: outbox{jobs: map[string]job{}, active: map[string]bool{}},
 		rnd: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 	}
-	g.meta, _ = cfg.Meta.encode()
 	g.keyring = newKeyring(cfg.Keys)
 	own := record{Name: cfg.Name, Boot: cfg.Meta.Boot, Seq: 1}
 	g.tab = newTable(own, cfg.Meta, now)
@@ -156,6 +157,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	loops.Go(func() error { return g.deliver(loopCtx) })
 	loops.Go(func() error { return g.rejoin(loopCtx, ml) })
 	loops.Go(func() error { return g.guardName(loopCtx, ml) })
+	loops.Go(func() error { return g.announce(loopCtx, ml) })
 	<-loopCtx.Done()
 
 	// Loops and senders may be waiting for peers; hanging up ends that. Packets still flow for the goodbye.

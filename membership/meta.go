@@ -8,7 +8,8 @@ import (
 
 // Sizes. memberlist panics on node meta above 512 bytes, and meta lies in every alive message.
 const (
-	maxMeta      = 256
+	maxMeta      = 256 // up to the admin address; the cluster id and the formats take 19 more at most
+	maxClusterID = 16
 	maxName      = 128
 	maxBoot      = 32
 	maxMetaField = 112 // a Unix socket's path has at most 108
@@ -26,6 +27,11 @@ type Meta struct {
 	Version string
 	// Redis and Admin are the addresses (host:port) that the sidecar serves.
 	Redis, Admin string
+	// Cluster is the id of the sidecar's cluster: 16 hex characters, or empty. It is unrelated to Config.Cluster.
+	Cluster string
+	// Format is the cluster's format as the sidecar runs it, NewestFormat the newest that its build knows. Both are 0
+	// for a build that knows no formats. SetCluster changes Cluster and Format.
+	Format, NewestFormat uint8
 }
 
 // Layout of node meta (version 1):
@@ -34,6 +40,7 @@ type Meta struct {
 //	1      length of boot, then boot
 //	..     started, unix milliseconds, 8 bytes big endian
 //	..     length and bytes of: version, redis, admin
+//	..     length and bytes of the cluster id, then format and newest format, 1 byte each; older builds omit all three
 //
 // Later versions append fields or change what follows boot; boot stays first in every version, since records are matched by it.
 const metaVersion = 1
@@ -57,7 +64,10 @@ func (m Meta) encode() ([]byte, error) {
 	if len(b) > maxMeta {
 		return nil, fmt.Errorf("gossip: version, redis and admin address take %d bytes together with the boot id; at most %d are allowed", len(b), maxMeta)
 	}
-	return b, nil
+	if len(m.Cluster) > maxClusterID {
+		return nil, fmt.Errorf("gossip: cluster id %q is longer than %d bytes", m.Cluster, maxClusterID)
+	}
+	return append(appendString(b, m.Cluster), m.Format, m.NewestFormat), nil
 }
 
 // decodeMeta reads what it can: of a version that it does not know it takes the boot id alone, of garbage nothing.
@@ -82,5 +92,9 @@ func decodeMeta(b []byte) Meta {
 		m.Started = time.UnixMilli(int64(ms))
 	}
 	m.Version, m.Redis, m.Admin = v, redis, admin
+	cluster, format, newest := r.string(maxClusterID), r.byte(), r.byte()
+	if !r.bad {
+		m.Cluster, m.Format, m.NewestFormat = cluster, format, newest
+	}
 	return m
 }

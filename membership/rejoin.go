@@ -29,6 +29,9 @@ func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 	defer tick.Stop()
 	for {
 		g.mu.Lock()
+		if g.joinAnew {
+			state, g.joinAnew = joining{}, false
+		}
 		alive, dead := g.tab.addresses()
 		state.alone, state.disputed = len(alive) == 0, g.disputed
 		g.mu.Unlock()

@@ -69,6 +69,8 @@ func newTable(own record, meta Meta, now time.Time) *table {
 
 func (t *table) own() record { return t.members[t.self].rec }
 
+func (t *table) ownMeta() Meta { return t.members[t.self].meta }
+
 // seen takes in that memberlist has a member alive, or alive with other metadata. The result is fresh when a record was waiting for this.
 func (t *table) seen(s sighting, now time.Time) hearing {
 	m := t.members[s.name]

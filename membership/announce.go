@@ -1,0 +1,48 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// SetCluster changes the cluster id and the format in this sidecar's meta; at most 16 bytes of the id count. Members
+// shows the change at once, and the peers see it soon. Any goroutine may call it, before or during Run; it never
+// blocks. Change what Callbacks.Admit answers first, because Gossip then dials its seeds again.
+func (g *Gossip) SetCluster(id string, format uint8) {
+	id = id[:min(len(id), maxClusterID)]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	meta := &g.tab.members[g.cfg.Name].meta
+	if g.stopped || meta.Cluster == id && meta.Format == format {
+		return
+	}
+	meta.Cluster, meta.Format = id, format
+	g.changed()
+	g.wake(g.announceNow)
+}
+
+// announce gives memberlist our meta whenever it has changed, until ctx ends.
+func (g *Gossip) announce(ctx context.Context, ml *memberlist.Memberlist) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-g.announceNow:
+		}
+		g.mu.Lock()
+		wanted, announced := g.tab.ownMeta(), g.announced
+		g.mu.Unlock()
+		if wanted.Cluster == announced.Cluster && wanted.Format == announced.Format {
+			continue
+		}
+		_ = ml.UpdateNode(time.Nanosecond) // queues its message; the error says that it did not wait
+		// Peers that refused the old meta get no broadcast, and memberlist's queue may lose one: joins reach both.
+		g.mu.Lock()
+		g.joinAnew = true
+		g.mu.Unlock()
+		// memberlist silently drops an update that one of its own refutations overtakes, so look again.
+		g.wake(g.announceNow)
+	}
+}

@@ -1,0 +1,60 @@
+package membership
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+)
+
+const ourID, otherID = "0123456789abcdef", "fedcba9876543210"
+
+// The decoder of 46e1ff9 ignores what follows the admin address, so it reads any meta that begins with its own bytes.
+func TestMetaExtendsTheReleasedLayout(t *testing.T) {
+	const released = "\x01\x01b\x00\x00\x00\x00\x00\x00\x00\x05\x01v\x01r\x01a"
+	old := Meta{Boot: "b", Started: time.UnixMilli(5), Version: "v", Redis: "r", Admin: "a"}
+	m := old
+	m.Cluster, m.Format, m.NewestFormat = ourID, 2, 3
+	b, err := m.encode()
+	if err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
+		t.Fatalf("%q, %v", b, err)
+	}
+	for n := len(released); n < len(b); n++ {
+		if got := decodeMeta(b[:n]); got != old {
+			t.Errorf("of %d bytes: %+v", n, got)
+		}
+	}
+
+	m.Version, m.Redis = strings.Repeat("v", maxMetaField), strings.Repeat("r", maxMetaField)
+	m.Admin = strings.Repeat("a", 256-(len(released)-3)-2*maxMetaField)
+	if b, err := m.encode(); err != nil || decodeMeta(b) != m {
+		t.Errorf("the longest meta of the release: %v", err)
+	}
+	m.Cluster += "0"
+	if _, err := m.encode(); err == nil {
+		t.Error("a cluster id of 17 bytes was encoded")
+	}
+}
+
+func TestSetClusterReachesPeers(t *testing.T) {
+	t.Parallel()
+	a := prepare(t, "a1", func(_ *node, c *Config) { c.Meta.NewestFormat = 3 })
+	shows := func(n *node, id string, format uint8) bool {
+		m, _ := n.member("a1")
+		return m.State == Alive && m.Meta.Cluster == id && m.Meta.Format == format && m.Meta.NewestFormat == 3
+	}
+	a.SetCluster("", 1)
+	if !shows(a, "", 1) {
+		t.Fatalf("before Run: %+v", a.Members())
+	}
+	<-a.run().Ready()
+	b := start(t, "a2", seeds(a.Addr()))
+	eventually(t, time.Minute, "the meta set before Run is seen", func() bool { return shows(b, "", 1) })
+	for format := range uint8(200) {
+		a.SetCluster(ourID, format)
+		if !shows(a, ourID, format) {
+			t.Fatalf("after format %d: %+v", format, a.Members())
+		}
+	}
+	eventually(t, time.Minute, "the last meta is seen", func() bool { return shows(b, ourID, 199) })
+}
