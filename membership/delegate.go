@@ -18,6 +18,7 @@ var (
 	_ memberlist.EventDelegate    = delegate{}
 	_ memberlist.ConflictDelegate = delegate{}
 	_ memberlist.MergeDelegate    = delegate{}
+	_ memberlist.AliveDelegate    = delegate{}
 )
 
 // NodeMeta implements memberlist.Delegate.
@@ -45,6 +46,10 @@ func (d delegate) NotifyMsg(b []byte) {
 	defer g.mu.Unlock()
 	for _, r := range m.records {
 		g.hear(r, now)
+	}
+	if m.kind != kindHints && !g.heeds(m.kind, m.records[0]) {
+		g.met.dropped.WithLabelValues("not_admitted").Inc()
+		return
 	}
 	switch m.kind {
 	case kindTopology:
@@ -99,18 +104,40 @@ func (d delegate) NotifyJoin(n *memberlist.Node) { d.seen(n) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.seen(n) }
 
+// NotifyAlive implements memberlist.AliveDelegate: memberlist ignores the alive message if it returns an error.
+func (d delegate) NotifyAlive(n *memberlist.Node) error {
+	s := sightingOf(n)
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	return d.g.screen(s, time.Now())
+}
+
+func sightingOf(n *memberlist.Node) sighting {
+	return sighting{name: n.Name, ip: slices.Clone(n.Addr), port: n.Port, pmax: n.PMax, meta: decodeMeta(n.Meta)}
+}
+
 func (d delegate) seen(n *memberlist.Node) {
-	s := sighting{name: n.Name, ip: slices.Clone(n.Addr), port: n.Port, pmax: n.PMax, meta: decodeMeta(n.Meta)}
+	s := sightingOf(n)
 	g := d.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.stopped {
 		return
 	}
+	now := time.Now()
 	if s.name == g.cfg.Name {
 		g.announced, s.meta = s.meta, g.tab.ownMeta() // SetCluster may be ahead of memberlist
+	} else if err := g.admit(s.meta); err != nil {
+		g.suspend(s, err, now)
+		return
 	}
-	now := time.Now()
+	g.accept(s, now)
+}
+
+// accept enters an admitted sidecar in the table. Called with mu held, also from delegates.
+func (g *Gossip) accept(s sighting, now time.Time) {
+	delete(g.suspended, s.name)
+	delete(g.refusals, s.key())
 	h := g.tab.seen(s, now)
 	if g.askedEarly[s.name] {
 		delete(g.askedEarly, s.name)
@@ -128,6 +155,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	if g.stopped {
 		return
 	}
+	delete(g.suspended, n.Name)
 	if g.tab.gone(n.Name, time.Now()) {
 		g.changed()
 	}
@@ -153,10 +181,13 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	g.wake(g.guardNow)
 }
 
-// NotifyMerge implements memberlist.MergeDelegate: the members that a peer listed in a join. It refuses nothing. The entry under our name
+// NotifyMerge implements memberlist.MergeDelegate: the members that a peer listed in a join. The entry under our name
 // shows whether that peer takes it for ours; while it does not, a former life of ours is not forgotten yet, and we join again soon.
 func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
 	g := d.g
+	if err := g.screenJoin(peers); err != nil {
+		return err
+	}
 	for _, n := range peers {
 		if n.Name != g.cfg.Name {
 			continue

@@ -36,6 +36,10 @@
 //	    order, any number of copies. A record of a boot id that is not the one alive is kept aside but never passed on, so that two lives of one name cannot chase
 //	    each other through the cluster for ever.
 //	I5  A sidecar that finds its name taken by a live one leaves (Run returns an error); the one that was there stays.
+//	I6  A peer that Callbacks.Admit refuses does not become a member, gets no topology and cannot claim our name; its
+//	    records, topologies and requests have no effect. A member that Admit comes to refuse is suspended: it stays
+//	    Alive with its last admitted meta, without hint and votes, until Admit accepts it again. It is Dead after a
+//	    minute of that, or at once when a refused process has taken its name and address.
 //
 // A rolling upgrade from the version without votes needs nothing: that version skips the votes in a record, and what it passes on lacks them,
 // which takes nothing from those who have heard them. Its sidecars count as not having voted (Member.Votes is nil).

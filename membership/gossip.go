@@ -38,6 +38,10 @@ type Callbacks struct {
 	OnTopology func(from string, body []byte)
 	// OnChange: a member came, left, died or changed its metadata.
 	OnChange func()
+	// Admit says why a peer does not belong to this cluster, or nil if it does; a nil Admit admits all. Unlike the
+	// others it is called under locks, often and by several goroutines: it must be cheap, take no lock and not call
+	// Gossip. Its answer may change at any time. See invariant I6.
+	Admit func(peer Meta) error
 }
 
 // Gossip is one sidecar's place in the cluster. Create it with New, start it with Run. Its methods may be called by any goroutine,
@@ -49,6 +53,7 @@ type Gossip struct {
 	met   *metrics
 	pace  pace
 	keep  retention
+	grace time.Duration // refusalGrace; tests shorten it
 	ready chan struct{}
 	begun atomic.Bool
 	state atomic.Pointer[[]byte] // push/pull state, rebuilt by the spread loop
@@ -84,10 +89,12 @@ type Gossip struct {
 	asking     asking
 	// askedEarly: who asked for our topology before memberlist showed them.
 	askedEarly map[string]bool
-	rival      *rival // the last one seen
-	disputed   bool   // the last peer that joined us, or that we joined, holds our name for another address
-	announced  Meta   // our own, as memberlist has it
-	joinAnew   bool   // our meta has changed since the rejoin loop last looked
+	rival      *rival                // the last one seen
+	disputed   bool                  // the last peer that joined us, or that we joined, holds our name for another address
+	announced  Meta                  // our own, as memberlist has it
+	joinAnew   bool                  // our meta has changed since the rejoin loop last looked
+	suspended  map[string]suspension // by name
+	refusals   refusals
 	rnd        *rand.Rand
 }
 
@@ -117,6 +124,7 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		},
 		queue: queue{sent: map[string]int{}},
 		fresh: map[string]bool{}, askedEarly: map[string]bool{},
+		grace: refusalGrace, suspended: map[string]suspension{}, refusals: refusals{},
 		box: newMailbox(),
 		out: outbox{jobs: map[string]job{}, active: map[string]bool{}},
 		rnd: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
@@ -158,6 +166,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	loops.Go(func() error { return g.rejoin(loopCtx, ml) })
 	loops.Go(func() error { return g.guardName(loopCtx, ml) })
 	loops.Go(func() error { return g.announce(loopCtx, ml) })
+	loops.Go(func() error { return g.review(loopCtx) })
 	<-loopCtx.Done()
 
 	// Loops and senders may be waiting for peers; hanging up ends that. Packets still flow for the goodbye.

@@ -71,7 +71,11 @@ func (g *Gossip) watchRival(ctx context.Context, ml *memberlist.Memberlist, r ri
 			return watch, nil
 		}
 		c.answered = time.Since(begun)
-		if v := c.judge(confirm); v != watch {
+		v := c.judge(confirm)
+		if v == yield && g.isForeign(ml, r) {
+			return watch, nil
+		}
+		if v != watch {
 			return v, nil
 		}
 		select {
@@ -80,4 +84,17 @@ func (g *Gossip) watchRival(ctx context.Context, ml *memberlist.Memberlist, r ri
 		case <-time.After(askRival):
 		}
 	}
+}
+
+// isForeign reports whether Admit refuses the process that answers at the rival's address. A ping shows only a name:
+// the peers may remember our former life there, while another cluster's sidecar has taken its address and name.
+func (g *Gossip) isForeign(ml *memberlist.Memberlist, r rival) bool {
+	if g.cb.Admit == nil {
+		return false
+	}
+	asked := time.Now()
+	_, _ = ml.Join([]string{r.addr.String()}) // only to make the delegates see its meta
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.refusals[peerKey{g.cfg.Name, r.addr.String()}].at.Before(asked)
 }

@@ -83,7 +83,8 @@ func (g *Gossip) send(ml *memberlist.Memberlist, to target, own record, j job) {
 		return
 	}
 	body := g.cb.Topology()
-	if body == nil {
+	// Admit is asked after Topology: an owner that has just changed its cluster has changed both.
+	if body == nil || !g.maySend(to.node.Name) {
 		return
 	}
 	deflated, err := g.out.cache.deflate(body)

@@ -17,10 +17,14 @@ func (g *Gossip) memberlistConfig(tr *transport, addr netip.AddrPort, logger *lo
 	conf.Logger = logger
 	conf.Delegate, conf.Events, conf.Conflict, conf.Merge = delegate{g}, delegate{g}, delegate{g}, delegate{g}
 
-	conf.Transport = tr
-	if g.network != nil {
-		conf.Transport = g.network(tr)
+	var network memberlist.NodeAwareTransport = tr
+	if g.cb.Admit != nil {
+		conf.Alive, network = delegate{g}, mutingTransport{tr, g}
 	}
+	if g.network != nil {
+		network = g.network(network)
+	}
+	conf.Transport = network
 	// Both always: with an address alone the port would stay at memberlist's default, whatever we listen on.
 	conf.AdvertiseAddr, conf.AdvertisePort = addr.Addr().String(), int(addr.Port())
 	conf.BindAddr, conf.BindPort = g.cfg.BindAddr, tr.port()

@@ -30,6 +30,8 @@ type member struct {
 
 	rec   record // from the process that meta.Boot names; Seq 0 until heard
 	other record // from another process of that name: either its former life or, before memberlist knows, its next one
+	// suspended: Admit has refused it since it was last seen. Its records wait in other meanwhile.
+	suspended bool
 
 	// How its topology stands to ours, since when, and what it was last sent.
 	rel      relation
@@ -52,6 +54,10 @@ type sighting struct {
 	port uint16
 	pmax uint8
 	meta Meta
+}
+
+func (m *member) sighting() sighting {
+	return sighting{name: m.name, ip: m.ip, port: m.port, pmax: m.pmax, meta: m.meta}
 }
 
 // table is everything known of all sidecars. It is pure: time comes in, nothing goes out; its owner guards it.
@@ -83,7 +89,7 @@ func (t *table) seen(s sighting, now time.Time) hearing {
 		}
 	}
 	before, fresh := *m, false
-	m.ip, m.port, m.pmax, m.meta = s.ip, s.port, s.pmax, s.meta
+	m.ip, m.port, m.pmax, m.meta, m.suspended = s.ip, s.port, s.pmax, s.meta, false
 	if s.name != t.self && m.rec.Boot != m.meta.Boot {
 		// Another process has the name now: what the former one said is void, what this one said early counts.
 		m.rec = record{}
@@ -118,6 +124,17 @@ func (t *table) gone(name string, now time.Time) (changed bool) {
 	return true
 }
 
+// suspend sets a member's record aside, with its hint and its votes, until seen brings it back.
+func (t *table) suspend(name string) hearing {
+	m := t.members[name]
+	if m == nil || m.suspended {
+		return hearing{}
+	}
+	h := hearing{votes: m.rec.VotesSeq != 0}
+	m.rec, m.other, m.suspended = record{}, m.rec, true
+	return h
+}
+
 // hearing is what came of a record.
 type hearing struct {
 	fresh   bool // it is news: pass it on
@@ -141,7 +158,7 @@ func (t *table) heard(r record, now time.Time) hearing {
 		}
 		t.early[r.Name] = aside(old, r)
 		return hearing{}
-	case r.Boot != m.meta.Boot:
+	case r.Boot != m.meta.Boot, m.suspended:
 		m.other = aside(m.other, r)
 		return hearing{}
 	}
