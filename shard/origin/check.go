@@ -21,7 +21,7 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 		return err
 	}
 	var fault *TableError
-	err = p.run(ctx, internal, f.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.run(allowBlank(ctx), internal, f.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
 		var err error
 		fault, err = p.checkTable(ctx, conn, ks)
 		return err

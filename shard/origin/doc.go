@@ -19,8 +19,10 @@
 //   - The advisory locks come first, the ownership is read afterwards in a statement of its own: in one statement the snapshot
 //     would be older than the lock and still show the former owner.
 //   - Only the view poller declares a shard down, and only because it cannot connect, is refused, or finds the database of another
-//     shard. Waiting too long in our own queue
+//     shard or cluster. Waiting too long in our own queue
 //     is saturation and never counts as down.
+//   - With GuardOwner, a session takes no seat before it has looked at the shard's copy of the topology. One that found
+//     the database blank looks again before each use.
 //
 // The package knows nothing of caches, of the ring or of topologies: a view is a number to it and a topology a string of
 // bytes. It may import shard and shard/keyspace, and is, with its siblings under shard, the only code that may import pgx.

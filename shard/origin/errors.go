@@ -65,6 +65,24 @@ func (e *WrongShardError) Error() string {
 	return fmt.Sprintf("shard %s: its dsn leads to the database of shard %s (are two dsns swapped?)", e.Shard, e.Holds)
 }
 
+// ForeignShardError says that a shard's database belongs to another cluster. Nothing was changed there. The Fleet
+// wraps it in a *shard.DownError, which puts the shard's name before its text.
+type ForeignShardError struct {
+	Shard string // the name it was addressed by
+	Err   error  // of the function given to GuardOwner
+}
+
+func (e *ForeignShardError) Error() string {
+	return fmt.Sprintf("its database belongs to another cluster: %v", e.Err)
+}
+
+func (e *ForeignShardError) Unwrap() error { return e.Err }
+
+func isForeign(err error) bool {
+	_, ok := errors.AsType[*ForeignShardError](err)
+	return ok
+}
+
 // TableError says that a table cannot stand behind a keyspace. The shard was reached: it is the table or the configuration that
 // must change.
 type TableError struct {
@@ -166,7 +184,7 @@ func react(err error) reaction {
 	switch {
 	case err == nil, errors.Is(err, puddle.ErrClosedPool):
 		return reaction{}
-	case errors.Is(err, errReadOnly):
+	case errors.Is(err, errReadOnly), isForeign(err):
 		return reaction{reset: true, ask: true}
 	}
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {

@@ -33,6 +33,7 @@ type Fleet struct {
 	heard   func(name string, v shard.View)
 	holds   func(name string)
 	door    Door
+	owns    func(topology []byte) error
 	closed  bool
 	changed chan struct{}                    // capacity 1: there are pools that nobody watches
 	current atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
@@ -123,7 +124,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		if !ok {
 			limit = Seats(s.MaxConnections)
 		}
-		p, err := newPool(s, f.cfg, limit, f.wordLocked(name), f.metrics.timings(name), f.door, f.log)
+		p, err := newPool(s, f.cfg, limit, f.wordLocked(name), f.metrics.timings(name), f.door, f.owns, f.log)
 		if err != nil {
 			for _, made := range fresh {
 				made.close()

@@ -50,6 +50,8 @@ type pool struct {
 	connect   time.Duration // the longest that opening a connection may take, see opening
 	patience  shard.Patience
 
+	owns func(topology []byte) error // see Fleet.GuardOwner; nil: no check
+
 	resizing    sync.Mutex // one change of the limit at a time
 	limit       atomic.Int32
 	excess      atomic.Int32 // sessions that the last change of the limit left over; the next to be released are closed instead
@@ -82,7 +84,8 @@ type pool struct {
 }
 
 // newPool opens no connection.
-func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimings, door Door, log *slog.Logger) (*pool, error) {
+func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimings, door Door, owns func([]byte) error,
+	log *slog.Logger) (*pool, error) {
 	parsed, err := conf.parse()
 	if err != nil {
 		return nil, err
@@ -116,7 +119,7 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	cc.RuntimeParams["idle_in_transaction_session_timeout"] = milliseconds(cfg.WriteTimeout)
 
 	p := &pool{
-		name: conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings,
+		name: conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, owns: owns,
 		admission: newAdmission(conf.Name, cfg, 1),
 		connect:   time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 		poke:      make(chan struct{}, 1),
@@ -276,7 +279,9 @@ func (p *pool) attempt(ctx context.Context, c class, came time.Time, limit time.
 	}
 	if err == nil {
 		defer p.release(conn)
-		err = fn(own, conn.Conn())
+		if err = p.requireOwner(own, conn.Conn()); err == nil {
+			err = fn(own, conn.Conn())
+		}
 	}
 	if err == nil {
 		return nil

@@ -77,7 +77,7 @@ func (p *pool) addReplicas(limit int) error {
 	for i := range p.conf.Replicas {
 		r := &replica{}
 		var err error
-		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.seats.door, p.log); err != nil {
+		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.seats.door, p.owns, p.log); err != nil {
 			return err
 		}
 		r.pool.standby = r

@@ -21,13 +21,14 @@ const installAttempts = 3
 //
 // The error is a *WrongShardError when the database was installed as another shard, and wraps shard.ErrLocked when a transaction of somebody else is in the way of an
 // upgrade: nothing has changed then, and the call may be repeated. The role must own the schema, or be allowed to create it.
+// It wraps a *ForeignShardError when the database belongs to another cluster: see GuardOwner.
 func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology []byte, owned []uint16) error {
 	p, err := f.pool(name)
 	if err != nil {
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		err = p.run(ctx, internal, f.cfg.AdminTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+		err = p.run(allowBlank(ctx), internal, f.cfg.AdminTimeout, func(ctx context.Context, conn *pgx.Conn) error {
 			return p.install(ctx, conn, v, topology, owned)
 		})
 		// Somebody who takes no lock, such as a migration tool, may create the schema in the same moment.
@@ -56,6 +57,9 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	}
 	defer rollback(tx.Conn())
 	if _, err := tx.Exec(ctx, `select pg_advisory_xact_lock($1, 0)`, int32(LockSchema)); err != nil {
+		return err
+	}
+	if err := p.checkInstalling(ctx, tx); err != nil {
 		return err
 	}
 	if err := p.installSchema(ctx, tx); err != nil {

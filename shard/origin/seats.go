@@ -250,7 +250,10 @@ func (p *pool) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 		netConn = secured.NetConn()
 	}
 	e, guarded := netConn.(*entrance)
-	err := p.takeSeat(ctx, conn)
+	err := p.checkOpened(ctx, conn)
+	if err == nil {
+		err = p.takeSeat(ctx, conn)
+	}
 	if err == nil && guarded {
 		if err = p.awaitListed(ctx, conn); err == nil {
 			e.pass()

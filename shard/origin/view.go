@@ -182,7 +182,7 @@ func (p *pool) judge(err error) {
 			p.markUp() // it was reached, and would not let us in
 		}
 		p.markWrong(err)
-	case errors.Is(err, errReadOnly):
+	case errors.Is(err, errReadOnly), isForeign(err):
 		p.markDown(err)
 	case isConnectFailure(err):
 		if isTimeout(err) {
@@ -293,6 +293,9 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	// An answer that comes later than that confirms nothing any more.
 	ctx, cancel := context.WithTimeout(ctx, max(p.cfg.ViewTTL, minAnswer))
 	defer cancel()
+	if err := p.requireOwner(ctx, conn); err != nil {
+		return err
+	}
 	if p.standby != nil {
 		var err error
 		q.crowded, err = p.standby.question(ctx, conn)

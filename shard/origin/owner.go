@@ -1,0 +1,147 @@
+package origin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"ringside/internal/failpoint"
+	"ringside/shard"
+)
+
+const (
+	// copySQL reads a shard's copy of the topology. Its comment keeps listedSQL from counting a session without a seat.
+	copySQL = `/* in the door */ select topology from ringside.view`
+	// ownedKey is where a session notes that its database is a shard of this cluster.
+	ownedKey = "ringside.owned"
+
+	// ReadTopology has no Config: these bound its connecting to each host, and the whole call.
+	readConnectTimeout = 5 * time.Second
+	readTimeout        = 15 * time.Second
+)
+
+// GuardOwner makes every session, to replicas too, give the database's copy of the topology to owns before it does
+// anything else. An error says that the database belongs to another cluster: the session is closed, the shard counts as
+// down, and callers get a *shard.DownError that wraps a *ForeignShardError. A database without a copy is not checked,
+// and a session that has passed is not checked again. owns is called by many goroutines. Set it before Apply.
+func (f *Fleet) GuardOwner(owns func(topology []byte) error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.owns = owns
+}
+
+// ReadTopology returns the copy of the topology in a primary's database; nil if it is no shard yet, or has no copy. It
+// opens one connection, outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
+func ReadTopology(ctx context.Context, dsn string) ([]byte, error) {
+	parsed, err := pgxpool.ParseConfig(dsn) // it knows the settings of pools, which may be in there
+	if dsn == "" || err != nil {
+		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
+	}
+	cc := parsed.ConnConfig
+	cc.DialFunc = failpoint.Dial(cc.DialFunc)
+	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // a standby's copy may be old, or missing
+	if cc.ConnectTimeout <= 0 || cc.ConnectTimeout > readConnectTimeout {
+		cc.ConnectTimeout = readConnectTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	conn, err := pgx.ConnectConfig(ctx, cc)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close(ctx) }() // it has only read
+	topology, _, err := readCopy(ctx, conn)
+	return topology, err
+}
+
+// CheckOwner gives owns the copy of the topology in conn's database, if there is one, and turns its error into a
+// *ForeignShardError. installed says whether the database is a shard. It is for sessions outside of a Fleet. On a blank
+// database its statement fails, so conn must not be in a transaction then.
+func CheckOwner(ctx context.Context, conn *pgx.Conn, name string, owns func([]byte) error) (installed bool, err error) {
+	topology, installed, err := readCopy(ctx, conn)
+	if err != nil || len(topology) == 0 {
+		return installed, err
+	}
+	if err := owns(topology); err != nil {
+		return true, &ForeignShardError{Shard: name, Err: err}
+	}
+	return true, nil
+}
+
+// readCopy takes one round trip and prepares nothing, so that it works behind a connection pooler.
+func readCopy(ctx context.Context, conn *pgx.Conn) (topology []byte, installed bool, err error) {
+	result := conn.PgConn().ExecParams(ctx, copySQL, nil, nil, nil, []int16{pgx.BinaryFormatCode}).Read()
+	if c := code(result.Err); c == codeUndefinedTable || c == codeUndefinedSchema {
+		return nil, false, nil
+	}
+	if result.Err != nil || len(result.Rows) == 0 {
+		return nil, false, result.Err
+	}
+	if topology = result.Rows[0][0]; len(topology) == 0 {
+		return nil, true, nil
+	}
+	return topology, true, nil
+}
+
+// checkOwner is CheckOwner for a session of the pool. It remembers a shard of this cluster in the session.
+func (p *pool) checkOwner(ctx context.Context, conn *pgx.Conn) (installed bool, err error) {
+	installed, err = CheckOwner(ctx, conn, p.name, p.owns)
+	if isForeign(err) {
+		return installed, &shard.DownError{Shard: p.name, Err: err}
+	}
+	if installed && err == nil {
+		conn.PgConn().CustomData()[ownedKey] = true
+	}
+	return installed, err
+}
+
+// checkOpened checks a new session, before it takes a seat.
+func (p *pool) checkOpened(ctx context.Context, conn *pgx.Conn) error {
+	if p.owns == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.LoadTimeout+Grace)
+	defer cancel()
+	_, err := p.checkOwner(ctx, conn)
+	return err
+}
+
+type blankKey struct{}
+
+// allowBlank marks a call that may use a database that is no shard yet.
+func allowBlank(ctx context.Context) context.Context { return context.WithValue(ctx, blankKey{}, true) }
+
+// requireOwner comes before each use of a session. One that was opened on a blank database is checked again, since
+// another cluster may have installed its shard there; while the database stays blank, only allowBlank lets it be used.
+func (p *pool) requireOwner(ctx context.Context, conn *pgx.Conn) error {
+	if p.owns == nil || conn.PgConn().CustomData()[ownedKey] != nil {
+		return nil
+	}
+	installed, err := p.checkOwner(ctx, conn)
+	switch {
+	case isForeign(err):
+		_ = conn.Close(ctx) // it holds one of the other cluster's seats
+	case err == nil && !installed && ctx.Value(blankKey{}) == nil:
+		return &shard.DownError{Shard: p.name, Err: errNotSetUp}
+	}
+	return err
+}
+
+// checkInstalling finds another cluster that has won the race for a blank database. tx holds LockSchema.
+func (p *pool) checkInstalling(ctx context.Context, tx pgx.Tx) error {
+	if p.owns == nil {
+		return nil
+	}
+	// Not to_regclass: it may answer from the session's cache, which the wait for an advisory lock does not refresh.
+	const sql = `select exists (select from pg_catalog.pg_tables where schemaname = 'ringside' and tablename = 'view')`
+	var exists bool
+	if err := tx.QueryRow(ctx, sql).Scan(&exists); err != nil || !exists {
+		return err
+	}
+	_, err := p.checkOwner(ctx, tx.Conn())
+	return err
+}
