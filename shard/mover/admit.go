@@ -12,10 +12,12 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// Admit looks at a database that is to become a shard: whether it can be reached, is no other shard's, and has the tables of the keyspaces. What it finds can
-// change at once, but the mistakes that operators make do not.
+// Admit looks at a database that is to become a shard: whether it can be reached, is no other shard's or cluster's, and
+// has the tables of the keyspaces. What it finds can change at once, but the mistakes that operators make do not.
 func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspace.Keyspace) error {
-	return onShard(ctx, name, func(string) (string, bool) { return dsn, true }, func(ctx context.Context, conn *pgx.Conn) error {
+	deps := m.deps
+	deps.DSN = func(string) (string, bool) { return dsn, true } // the topology does not have it yet
+	return onShard(ctx, name, deps, func(ctx context.Context, conn *pgx.Conn) error {
 		var version int
 		var installed, may bool
 		err := conn.QueryRow(ctx, `select current_setting('server_version_num')::int, to_regclass('ringside.view') is not null,
@@ -53,7 +55,7 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 
 // Attach gives a table on one shard what it needs to be moved: see ringside.attach. It rewrites the table the first time; meanwhile nobody else can use it.
 func (m *Mover) Attach(ctx context.Context, name, table, shardBy string) error {
-	return onShard(ctx, name, m.deps.DSN, func(ctx context.Context, conn *pgx.Conn) error {
+	return onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `set statement_timeout = 0`) // ctx bounds it
 		if err == nil {
 			_, err = conn.Exec(ctx, `select ringside.attach(to_regclass($1), $2)`, quoteTable(table), shardBy)
@@ -72,8 +74,8 @@ func (m *Mover) Attach(ctx context.Context, name, table, shardBy string) error {
 func quoteTable(name string) string { return pgx.Identifier(strings.Split(name, ".")).Sanitize() }
 
 // onShard runs do with a session on a shard.
-func onShard(ctx context.Context, name string, dsn func(string) (string, bool), do func(ctx context.Context, conn *pgx.Conn) error) error {
-	conn, err := dial(ctx, name, dsn)
+func onShard(ctx context.Context, name string, deps Deps, do func(ctx context.Context, conn *pgx.Conn) error) error {
+	conn, err := dialOwned(ctx, name, deps.DSN, deps.Owns)
 	if err != nil {
 		return err
 	}

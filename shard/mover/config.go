@@ -103,6 +103,9 @@ type Deps struct {
 	// DSN returns how a shard is reached; false: there is none of that name.
 	DSN  func(name string) (string, bool)
 	Ring func() Ring
+	// Owns is given a database's copy of the topology, if it has one, whenever a session is opened there. After an
+	// error the session is not used, and the caller's error wraps an *origin.ForeignShardError. nil: no check.
+	Owns func(topology []byte) error
 	// View returns the last view that was confirmed by a shard, and when it was asked for.
 	View func(name string) (shard.View, time.Time)
 	// Publish makes the shard map give vnodes to a shard, or sets or clears the override of a key, by a topology of the next epoch, if it is not so already. It

@@ -25,7 +25,7 @@ func (p *part) tellOthers(ctx context.Context) {
 			continue
 		}
 		told.Go(func() {
-			err := onShard(ctx, name, p.deps.DSN, p.tell)
+			err := onShard(ctx, name, p.deps, p.tell)
 			if err != nil && ctx.Err() == nil {
 				p.log.Warn("a shard was not told where the rows are now", "shard", name, "error", err)
 			}

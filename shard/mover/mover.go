@@ -234,8 +234,8 @@ func (m *Mover) newPart(spec catalog.Part, token uint64, t *turn) *part {
 	p := &part{
 		cfg: m.cfg, deps: m.deps, spec: spec, scope: scope{vnodes: spec.Vnodes, key: spec.Key}, token: token, met: m.met, after: m.after, turn: t, toll: &m.toll,
 		log:  m.log.With("part", spec.ID, "from", spec.From, "to", spec.To),
-		from: &side{shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN},
-		to:   &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN},
+		from: &side{shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
+		to:   &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
 	}
 	p.cancel.Store(spec.Cancel)
 	p.gauge = gauge{copied: spec.Copied, sent: spec.Sent, changes: spec.Changes, deleted: spec.Deleted, attempts: spec.Attempts, blocked: spec.Blocked}

@@ -247,7 +247,7 @@ func (m *Mover) Start(ctx context.Context, want Request) (id int64, p Plan, err 
 }
 
 func (m *Mover) facts(ctx context.Context, name string, leaving, coming []uint16, key string) (f shardFacts, err error) {
-	err = onShard(ctx, name, m.deps.DSN, func(ctx context.Context, conn *pgx.Conn) error {
+	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		f, err = look(ctx, conn, name, leaving, coming)
 		if err == nil && key != "" && f.version >= schemaVersion {
 			err = f.lookAtKey(ctx, conn, key)

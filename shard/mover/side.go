@@ -44,6 +44,7 @@ type side struct {
 	part   int64
 	token  uint64
 	dsn    func(name string) (string, bool)
+	owns   func(topology []byte) error
 
 	conn     *pgx.Conn // nil: none
 	sessions int       // that it has had
@@ -85,6 +86,21 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 	return conn, nil
 }
 
+// dialOwned is dial that refuses the database of another cluster: see Deps.Owns.
+func dialOwned(ctx context.Context, name string, dsn func(string) (string, bool), owns func([]byte) error) (*pgx.Conn, error) {
+	conn, err := dial(ctx, name, dsn)
+	if err != nil || owns == nil {
+		return conn, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
+	defer cancel()
+	if _, err := origin.CheckOwner(ctx, conn, name, owns); err != nil {
+		_ = conn.Close(ctx) // it is of no use
+		return nil, fmt.Errorf("shard %s: %w", name, err)
+	}
+	return conn, nil
+}
+
 func milliseconds(d time.Duration) string { return strconv.FormatInt(max(1, d.Milliseconds()), 10) }
 
 // open makes sure that there is a session, the only one of the part on the shard.
@@ -93,7 +109,7 @@ func (s *side) open(ctx context.Context) error {
 		return nil
 	}
 	s.conn = nil
-	conn, err := dial(ctx, s.shard, s.dsn)
+	conn, err := dialOwned(ctx, s.shard, s.dsn, s.owns)
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func keyFaults(r Ring, keys map[string][]verifiedKey, moving []bool) (faults []s
 
 func (m *Mover) verifyShard(ctx context.Context, name string) (owned, moving []int32, keys []verifiedKey, found VerifiedShard, err error) {
 	found.Name = name
-	err = onShard(ctx, name, m.deps.DSN, func(ctx context.Context, conn *pgx.Conn) error {
+	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, `set local statement_timeout = 0`); err != nil { // ctx bounds it
 				return err
