@@ -42,6 +42,10 @@ type Deps struct {
 	// Flush makes all entries useless that a keyspace has for rows of a shard; an empty keyspace stands for all. It is called after a TRUNCATE, and
 	// when changes may have been missed. why is for logs. After an error it is called again.
 	Flush func(ctx context.Context, shard, keyspace, why string) error
+	// Owns is given the shard's copy of the topology, if it has one, whenever a session is opened there. An error says
+	// that the database belongs to another cluster: the shard is Down, and nothing else is read, published or dropped
+	// there. Calls for one shard may overlap. nil: no check.
+	Owns func(topology []byte) error
 }
 
 // Config holds the keyspaces and limits of Followers. The zero value of any other field means its default.

@@ -77,7 +77,10 @@ func (f *follower) run(ctx context.Context) {
 // leave drops the slot of a shard that was removed: read by nobody, it would keep the log of a server that may hold other shards. Every sidecar tries, since one that
 // hears of the removal late still reads the slot, or has made a new one. If the shard is added again meanwhile, its follower finds the slot lost, which is safe.
 func (f *follower) leave(ctx context.Context) {
-	st, err := openSite(ctx, f.shard, f.cfg)
+	st, err := f.openOwned(ctx)
+	if errors.Is(err, errForeign) {
+		return // a slot of that name is the other cluster's
+	}
 	if err == nil {
 		defer st.close()
 		err = st.abandonSlot(ctx, f.cfg.Look)
@@ -146,7 +149,7 @@ func (f *follower) conclude(err error) time.Duration {
 
 // attend keeps a session on the shard: it looks whether somebody follows, and follows if nobody does. It returns the error that ended it.
 func (f *follower) attend(ctx context.Context) error {
-	site, err := openSite(ctx, f.shard, f.cfg)
+	site, err := f.openOwned(ctx)
 	if _, old := errors.AsType[*settingError](err); err != nil && !old {
 		return &unreachableError{err}
 	}

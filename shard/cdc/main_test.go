@@ -142,10 +142,12 @@ type sink struct {
 	largest int                  // batch
 	calls   int                  // of Invalidate
 	fail    func() error         // asked at each Invalidate; nil: never fails
+	owns    func(topology []byte) error
 }
 
 func (s *sink) deps() Deps {
 	return Deps{
+		Owns: s.owns,
 		Invalidate: func(ctx context.Context, keys []Key) error {
 			s.mu.Lock()
 			fail := s.fail

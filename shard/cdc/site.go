@@ -24,6 +24,7 @@ type site struct {
 	slot    string
 	timeout time.Duration
 	started string // when the server was started: tells whether the stream comes from the same one
+	blank   bool   // the database was no shard when its owner was checked
 }
 
 // openSite connects and makes sure that this is the shard's primary. It costs one session beside the budget of the pools.
@@ -110,8 +111,13 @@ select c.slot, c.system_id, c.timeline, c.follower, c.keyspaces, c.flush_due, c.
 	current_setting('wal_level'), current_setting('max_slot_wal_keep_size'), (select v.shard from ringside.view v)
 from ringside.cdc c left join pg_catalog.pg_replication_slots s on s.slot_name = $1::text`
 
+var errNotInstalled = &notReadyError{"the schema ringside is not installed there, or is older than this sidecar"}
+
 // look asks how the shard is followed. The error is a *notReadyError when the shard is not installed, or is another.
 func (s *site) look(ctx context.Context) (sight, error) {
+	if s.blank { // any cluster may have installed it since: the next session checks
+		return sight{}, errNotInstalled
+	}
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
 	var v sight
@@ -124,7 +130,7 @@ func (s *site) look(ctx context.Context) (sight, error) {
 		&slot.walStatus, &slot.retained, &slot.safe, &v.walLevel, &v.keep, &shard)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedTable, code(err) == codeUndefinedSchema, err == nil && shard == nil:
-		return v, &notReadyError{"the schema ringside is not installed there, or is older than this sidecar"}
+		return v, errNotInstalled
 	case err != nil:
 		return v, err
 	case *shard != s.shard:
