@@ -132,7 +132,12 @@ type Shard struct {
 	// DSN is a PostgreSQL connection string, URI or key=value, as the pools use it. It may hold a password and is never printed. Its role must be
 	// allowed to replicate, and own the tables unless the publication has them.
 	DSN string
+	// Cluster is the cluster id in the name of the shard's slot (ClusterSlotName); empty gives SlotName. All sidecars
+	// must give the same. A change makes a new slot and flushes; only running followers drop the old slot.
+	Cluster string
 }
+
+func (s Shard) slot() string { return ClusterSlotName(s.Cluster, s.Name) }
 
 // parse drops the parser's own message, which repeats parts of the string.
 func (s Shard) parse() (*pgx.ConnConfig, error) {

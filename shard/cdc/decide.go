@@ -12,19 +12,32 @@ import (
 
 // SlotName returns the name of a shard's replication slot. Slots are named by lower-case letters, digits and _ only; a shard whose name has others,
 // or is too long, gets a check sum, so that two shards never share a slot.
-func SlotName(shard string) string {
-	const prefix, longest = "ringside_", 63
+func SlotName(shard string) string { return ClusterSlotName("", shard) }
+
+// ClusterSlotName is SlotName for a cluster with an id: ringside_<shard>_<cluster>. Slots are named per server, and two
+// clusters on one server may name their shards alike. With an empty cluster it equals SlotName.
+func ClusterSlotName(cluster, shard string) string {
+	const prefix, longest, longestCluster = "ringside_", 63, 16
+	suffix := ""
+	if cluster != "" {
+		suffix = "_" + slotPart(cluster, longestCluster)
+	}
+	return prefix + slotPart(shard, longest-len(prefix)-len(suffix)) + suffix
+}
+
+// slotPart returns name as a slot's name may hold it, in at most room bytes; with a check sum if it had to be changed.
+func slotPart(name string, room int) string {
 	plain := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '_' {
 			return r
 		}
 		return '_'
-	}, shard)
-	if plain == shard && len(prefix)+len(plain) <= longest {
-		return prefix + plain
+	}, name)
+	if plain == name && len(plain) <= room {
+		return plain
 	}
-	sum := fmt.Sprintf("_%08x", crc32.ChecksumIEEE([]byte(shard)))
-	return prefix + plain[:min(len(plain), longest-len(prefix)-len(sum))] + sum
+	sum := fmt.Sprintf("_%08x", crc32.ChecksumIEEE([]byte(name)))
+	return plain[:min(len(plain), room-len(sum))] + sum
 }
 
 // slotInfo is a row of pg_replication_slots.

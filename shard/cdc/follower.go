@@ -23,7 +23,7 @@ type follower struct {
 	log      *slog.Logger
 	slot     string
 	outdated atomic.Bool // another one with other keyspaces is to take its place
-	removed  atomic.Bool // the shard is one no more
+	removed  atomic.Bool // the shard is one no more, or has another slot
 	known    []string    // the keyspaces, as describe gives them
 	seen     LSN         // the highest position that was acknowledged here
 	broken   string      // why the slot cannot be read on from; "": it can
@@ -45,7 +45,7 @@ type follower struct {
 
 func newFollower(s Shard, cfg Config, deps Deps, counts *counters, log *slog.Logger) *follower {
 	f := &follower{
-		shard: s, cfg: cfg, deps: deps, counts: counts, log: log.With("shard", s.Name), slot: SlotName(s.Name), role: Starting,
+		shard: s, cfg: cfg, deps: deps, counts: counts, log: log.With("shard", s.Name), slot: s.slot(), role: Starting,
 	}
 	for _, ks := range cfg.Keyspaces {
 		f.known = append(f.known, describe(ks))

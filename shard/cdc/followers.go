@@ -99,7 +99,7 @@ func (f *Followers) Run(ctx context.Context) error {
 		f.mu.Lock()
 		for name, r := range f.running {
 			if s, ok := f.wanted[name]; !ok || s != r.shard || r.outdated.Load() {
-				r.removed.Store(!ok)
+				r.removed.Store(!ok || s.slot() != r.slot) // no follower would read the old slot again
 				stops[name]()
 				delete(f.running, name)
 				if !ok {

@@ -39,10 +39,11 @@ func quick() Config {
 
 // bed is one shard on a database of its own, with the tables of testKeyspaces.
 type bed struct {
-	t    testing.TB
-	dsn  string
-	name string
-	sql  *pgx.Conn
+	t       testing.TB
+	dsn     string
+	name    string
+	cluster string
+	sql     *pgx.Conn
 }
 
 const testTables = `
@@ -225,7 +226,7 @@ func (b *bed) follow(cfg Config, s *sink) (f *Followers, stop func()) {
 	}
 	log := slog.New(slog.NewTextHandler(b.t.Output(), nil)).With("sidecar", cfg.Sidecar)
 	f = New(cfg, s.deps(), nil, log)
-	if err := f.Apply([]Shard{{Name: b.name, DSN: b.dsn}}); err != nil {
+	if err := f.Apply([]Shard{{Name: b.name, DSN: b.dsn, Cluster: b.cluster}}); err != nil {
 		b.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -54,7 +54,7 @@ func openSite(ctx context.Context, s Shard, cfg Config) (*site, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &site{conn: conn, shard: s.Name, slot: SlotName(s.Name), timeout: cfg.CallTimeout}
+	st := &site{conn: conn, shard: s.Name, slot: s.slot(), timeout: cfg.CallTimeout}
 	var version int
 	if err := conn.QueryRow(ctx, `select pg_catalog.pg_postmaster_start_time()::text, current_setting('server_version_num')::int`).Scan(&st.started, &version); err != nil {
 		st.close()

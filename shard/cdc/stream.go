@@ -53,7 +53,7 @@ func openStream(ctx context.Context, s Shard, cfg Config) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream{conn: conn, slot: SlotName(s.Name), timeout: cfg.CallTimeout}, nil
+	return &stream{conn: conn, slot: s.slot(), timeout: cfg.CallTimeout}, nil
 }
 
 func (s *stream) close() {
