@@ -21,6 +21,7 @@ func bootstrap(c Content, caches []Cache, shards []Shard) (*Topology, error) {
 	for i := range c.Caches {
 		c.Caches[i].State, c.Caches[i].PlainKeys = Active, c.Caches[i].PlainKeys.stored()
 	}
+	c.keepOnlyServer()
 	nodes := make([]ring.Node, len(c.Shards))
 	for i := range c.Shards {
 		c.Shards[i].State = Active

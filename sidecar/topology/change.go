@@ -89,7 +89,7 @@ func Join(t *Topology, ready map[string]Process) (*Topology, error) {
 	if len(ready) == 0 {
 		return t, nil
 	}
-	if err := t.mayCarry(); err != nil {
+	if err := t.MayCarry(); err != nil {
 		return nil, err
 	}
 	return t.next(func(next *Content) {
@@ -130,7 +130,7 @@ func DrainCache(t *Topology, name string) (*Topology, error) {
 	if err := t.othersServe(name); err != nil {
 		return nil, err
 	}
-	if err := t.mayCarry(); err != nil {
+	if err := t.MayCarry(); err != nil {
 		return nil, err
 	}
 	return t.next(func(next *Content) {
@@ -159,7 +159,7 @@ func WeighCache(t *Topology, name string, weight uint32) (*Topology, error) {
 	}
 	moves := c.State == Active || c.State == Draining
 	if moves {
-		if err := t.mayCarry(); err != nil {
+		if err := t.MayCarry(); err != nil {
 			return nil, err
 		}
 	}

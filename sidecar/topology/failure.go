@@ -17,6 +17,8 @@ type Process struct {
 	RunID  string
 	ReplID string
 	Kept   KeepReason
+	// Unadopted: it came with keys that it does not own.
+	Unadopted bool
 }
 
 func processes(runIDs map[string]string) map[string]Process {
@@ -34,6 +36,7 @@ func (next *Content) take(c *Cache, p Process) {
 		return
 	}
 	c.ReplID, c.Holds, c.GivenUp = p.ReplID, false, ""
+	next.Unadopted = next.Unadopted || p.Unadopted
 	if c.Kept == "" {
 		c.Kept = p.Kept
 	}

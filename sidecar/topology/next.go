@@ -17,6 +17,7 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 	c := t.Content()
 	c.Epoch = t.Epoch + 1
 	change(&c)
+	c.keepOnlyServer()
 	same := c.clone()
 	same.Epoch = t.Epoch
 	if _, digest := same.encode(); digest == t.digest {

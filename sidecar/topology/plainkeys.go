@@ -64,6 +64,13 @@ func (t *Topology) KeepsPlainKeys(c *Cache) bool {
 	return mode == Keep
 }
 
+// keepOnlyServer records that a cluster has one server: no other one could serve its share.
+func (c *Content) keepOnlyServer() {
+	if c.Format >= Format2 && len(c.Caches) == 1 && c.Caches[0].Kept == "" {
+		c.Caches[0].Kept = OnlyServer
+	}
+}
+
 // holdsShare reports whether plain keys are placed on the server.
 func (c *Cache) holdsShare() bool { return c.Weight > 0 && (c.State == Active || c.Holds) }
 
@@ -167,8 +174,8 @@ type Strays struct {
 	Names string `json:"names"` // the first few, quoted
 }
 
-// mayCarry refuses a change that moves plain keys while they cannot all be moved.
-func (t *Topology) mayCarry() error {
+// MayCarry says why a change that moves plain keys cannot begin now; nil: it can.
+func (t *Topology) MayCarry() error {
 	if err := t.adoptedFirst(); err != nil {
 		return err
 	}

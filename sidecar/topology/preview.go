@@ -119,7 +119,7 @@ func (t *Topology) previewCaches(p Proposal) (*Outlook, error) {
 		return nil, fmt.Errorf("preview: %w", err)
 	}
 	o := newOutlook(p.Name, nodesOf(t.Caches), nodes, before, placement.Table())
-	if err := t.mayCarry(); err != nil {
+	if err := t.MayCarry(); err != nil {
 		o.Wait = err.Error()
 	}
 	return o, nil
