@@ -165,6 +165,9 @@ func (c *Cache) answered(ctx context.Context, h *handing, items []*Item, given [
 	n := min(len(list), len(h.of))
 	for i, of := range h.of[:n] {
 		parts, _ := list[i].([]any)
+		if !h.srv.trust.allowsEntry(items[of].Carry.Ref.Name, time.Now()) {
+			parts = nil
+		}
 		if given[of] = handedOf(parts, items[of]); given[of].life == 0 {
 			c.metrics.carryMisses.Inc()
 		}

@@ -27,7 +27,7 @@ func reason(err error) string {
 		return "suspended"
 	case errors.Is(err, ErrUnknownServer), errors.Is(err, redis.ErrClosed):
 		return "unknown"
-	case errors.As(err, &incarnation):
+	case errors.As(err, &incarnation), errors.Is(err, errDistrusted):
 		return "incarnation"
 	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted):
 		return "busy"

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"time"
 )
 
 // CleanMany deletes the entries of many rows, which others have changed on their shards, as writers do after their commits: whatever is there but
@@ -83,7 +84,7 @@ func (s *Servers) Entries(ctx context.Context, server, runID string, names []str
 	}
 	entries := make([][]byte, len(names))
 	for i, v := range values {
-		if text, ok := v.(string); ok {
+		if text, ok := v.(string); ok && srv.trust.allowsEntry(names[i], time.Now()) {
 			entries[i] = []byte(text)
 		}
 	}

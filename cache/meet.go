@@ -22,12 +22,9 @@ type Stranger struct {
 	Sidecar bool
 	// Refuses is the first word of the error with which it refuses to write; see Health. Asked, as Keys is, only of a master that runs alone.
 	Refuses string
-	// Keys is how many there are that are not ringside's own; counted no further than a few hundred.
+	// Keys is how many there are that are not ringside's own; see CountKeys.
 	Keys int64
 }
-
-// strangerKeys bounds how many keys of a stranger are looked at one by one.
-const strangerKeys = 500
 
 // What Meet says of something that is no Redis server.
 var (
@@ -52,7 +49,7 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 	if err != nil {
 		return Stranger{}, fmt.Errorf("INFO server: %w", err)
 	}
-	met := Stranger{RunID: infoField(info, "run_id"), Mode: infoField(info, "redis_mode")}
+	met := Stranger{RunID: infoField(info, "run_id"), Mode: modeOf(info)}
 	if met.RunID == "" {
 		return Stranger{}, errors.New("INFO server: no run_id in the answer")
 	}
@@ -71,18 +68,8 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 	if met.Refuses, err = takesWrites(ctx, client); err != nil {
 		return Stranger{}, fmt.Errorf("RPUSHX: %w", err)
 	}
-	if met.Keys, err = client.DBSize(ctx).Result(); err != nil || met.Keys > strangerKeys {
-		return met, err
-	}
-	// Few: what ringside itself has left there does not count.
-	met.Keys = 0
-	it := client.Scan(ctx, 0, "", strangerKeys).Iterator()
-	for it.Next(ctx) {
-		if !strings.HasPrefix(it.Val(), Prefix) {
-			met.Keys++
-		}
-	}
-	return met, it.Err()
+	met.Keys, err = CountKeys(ctx, client)
+	return met, err
 }
 
 // greet connects once and finds out whether a Redis server is there, whomever it lets in.

@@ -24,6 +24,7 @@ type ServerConfig struct {
 	Username, Password string
 	TLS                *tls.Config // nil: plain TCP. Compared by pointer: keep it as long as it means the same
 	RunID              string      // the process that may be used; empty: none may
+	Cluster            string      // the id of the cluster, or NoID: watchers tell it to the server
 }
 
 // Servers are the connections to the cache servers, by name. Every connection is checked when it is made: the process behind it must
@@ -37,6 +38,7 @@ type Servers struct {
 
 	mu     sync.Mutex // guards the following, and users and retired of each server
 	byName map[string]*server
+	trust  map[string]*Trust
 }
 
 // server is one configuration of one cache server. It is replaced whole; whoever still works on it keeps it open.
@@ -45,6 +47,7 @@ type server struct {
 	client   *redis.Client
 	listener *listener
 	gate     gate
+	trust    *Trust
 	users    int
 	retired  bool
 }
@@ -54,7 +57,7 @@ func NewServers(cfg ServersConfig, reg prometheus.Registerer, log *slog.Logger) 
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	return &Servers{cfg: cfg, metrics: newServerMetrics(reg), closing: newClosing(), log: log, byName: make(map[string]*server)}, nil
+	return &Servers{cfg: cfg, metrics: newServerMetrics(reg), closing: newClosing(), log: log, byName: make(map[string]*server), trust: map[string]*Trust{}}, nil
 }
 
 // OnIncarnation registers who is told of each connection that met another process than the one named: its run_id may become part of
@@ -133,6 +136,55 @@ func (s *Servers) Raw(name string) (*redis.Client, error) {
 	}
 	defer s.release(srv)
 	return redis.NewClient(s.options(srv.cfg)), nil
+}
+
+// Open returns a client of the caller's own for bulk work on a server that need not be one of the cluster's. If c names
+// a run_id, every connection reaches that process or fails. One reply may take as long as timeout.
+func (s *Servers) Open(c ServerConfig, timeout time.Duration) *redis.Client {
+	return redis.NewClient(s.bulkOptions(c, timeout))
+}
+
+// TrackingChannel is where the connections of OpenTracking get their messages.
+const TrackingChannel = "__redis__:invalidate"
+
+// OpenTracking is Open for a subscription to TrackingChannel, on which the server then names every key that changes.
+func (s *Servers) OpenTracking(c ServerConfig, timeout time.Duration) *redis.Client {
+	o := s.bulkOptions(c, timeout)
+	check := o.OnConnect
+	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error {
+		if err := check(ctx, cn); err != nil {
+			return err
+		}
+		id, err := cn.ClientID(ctx).Result()
+		if err != nil {
+			return err
+		}
+		return cn.Do(ctx, "CLIENT", "TRACKING", "ON", "REDIRECT", id, "BCAST").Err()
+	}
+	return redis.NewClient(o)
+}
+
+func (s *Servers) bulkOptions(c ServerConfig, timeout time.Duration) *redis.Options {
+	o := s.options(c)
+	timeout = max(timeout, s.cfg.ConnectTimeout)
+	o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = timeout, timeout, timeout
+	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error {
+		if c.RunID == "" {
+			return nil
+		}
+		return s.check(ctx, cn, c)
+	}
+	return o
+}
+
+// Config returns the configuration of a server.
+func (s *Servers) Config(name string) (ServerConfig, error) {
+	srv := s.acquire(name)
+	if srv == nil {
+		return ServerConfig{}, fmt.Errorf("%w: %s", ErrUnknownServer, name)
+	}
+	defer s.release(srv)
+	return srv.cfg, nil
 }
 
 // Checked returns a client of the caller's own, which he closes, of at most so many connections: each reaches the process with this
@@ -238,7 +290,7 @@ func (s *Servers) open(c ServerConfig) *server {
 	o := s.options(c)
 	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error { return s.check(ctx, cn, c) }
 	client := redis.NewClient(o)
-	return &server{cfg: c, client: client, listener: newListener(client, s.cfg.IdleTimeout), gate: gate{min: s.cfg.RetryMin, max: s.cfg.RetryMax}}
+	return &server{cfg: c, client: client, trust: s.trustOf(c.Name), listener: newListener(client, s.cfg.IdleTimeout), gate: gate{min: s.cfg.RetryMin, max: s.cfg.RetryMax}}
 }
 
 // check refuses a connection to any process but the one named.

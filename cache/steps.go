@@ -86,6 +86,7 @@ func (c *Cache) answeredAsk(ctx context.Context, a question) {
 			err = errStrangeAnswer
 		}
 	}
+	now := time.Now()
 	for i, f := range a.flights {
 		is := err
 		var met any
@@ -94,6 +95,8 @@ func (c *Cache) answeredAsk(ctx context.Context, a question) {
 		}
 		if failed, ok := met.(error); ok {
 			is = failed
+		} else if met != nil && !a.step.srv.trust.allowsEntry(f.ref.Name, now) {
+			met, is = nil, errDistrusted
 		}
 		c.met(f, met, is)
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
+	"net"
 	"strings"
 	"time"
 
@@ -25,16 +25,27 @@ type Health struct {
 type Watcher struct {
 	servers *Servers
 	name    string
-	cfg     ServerConfig // that client was made from, without its RunID
+	cfg     ServerConfig // that client was made from
 	client  *redis.Client
-	runID   string // of the process behind the connection
-	role    string
-	asked   time.Time // when the role was
+	facts   Facts     // of the process behind the connection
+	fresh   bool      // the last Look has learned them
+	asked   time.Time // when its persistence was
+	tried   time.Time // when its commands were
 }
 
-// roleEvery is how often a watcher asks whether its server has become a replica: INFO costs the server more than the rest, and a replica that
-// can be written to is rare.
-const roleEvery = time.Second
+const (
+	// persistenceEvery is how often a watcher asks whether its server has AOF on.
+	persistenceEvery = time.Second
+	// A watcher tries the commands of its server anew after so long: rights are given and taken while a server runs.
+	retryLacking = 5 * time.Second
+	retryFit     = time.Minute
+)
+
+// errWritesWait says that a server answers reads and lets writes wait, as under CLIENT PAUSE WRITE.
+var errWritesWait = errors.New("it answers, and lets writes wait")
+
+// Answered reports whether an error of Look shows that the server is alive: it is busy, loading, or refuses this user.
+func Answered(err error) bool { return isReply(err) || errors.Is(err, errWritesWait) }
 
 // noKey is pushed to only if it is there, and it never is: so the server checks all that it checks before a write, and writes nothing.
 const noKey = Prefix + "writable"
@@ -60,8 +71,10 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 	}
 	cfg := srv.cfg
 	w.servers.release(srv)
-	cfg.RunID = ""
-	if w.client == nil || cfg != w.cfg {
+	w.fresh = false
+	// A connection stays with the process that it has met, wherever the address leads by now. So the watcher dials anew
+	// when the topology names another process, and after it has met a replica: a failover may have moved the address.
+	if w.client == nil || cfg != w.cfg || w.facts.Replica || w.trialDue() {
 		w.connect(cfg)
 	}
 	h, err := w.ask(ctx)
@@ -72,6 +85,14 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 	return h, nil
 }
 
+// Facts returns what the last Look has learned; false: nothing. It may have learned them although it failed.
+func (w *Watcher) Facts() (Facts, bool) { return w.facts, w.fresh }
+
+func (w *Watcher) trialDue() bool {
+	since := time.Since(w.tried)
+	return since >= retryFit || since >= retryLacking && w.facts.Lacks() != ""
+}
+
 // connect prepares a client of one connection; it is made with the first question.
 func (w *Watcher) connect(cfg ServerConfig) {
 	w.Close()
@@ -80,77 +101,59 @@ func (w *Watcher) connect(cfg ServerConfig) {
 	// One connection. A pool that has failed to dial as often as it has places leaves a goroutine behind that goes on trying.
 	o.PoolSize, o.MaxActiveConns = 2, 1
 	o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute // the caller's context is what bounds an answer
-	o.OnConnect = func(ctx context.Context, cn *redis.Conn) (err error) {
-		w.role, w.asked = "", time.Time{}
+	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error {
+		facts, err := Examine(ctx, cn)
+		if err != nil {
+			return err
+		}
+		w.facts, w.fresh, w.asked, w.tried = facts, true, time.Now(), time.Now()
 		if name := w.servers.cfg.Watcher; name != "" {
-			if err := cn.ClientSetName(ctx, watcherPrefix+name).Err(); err != nil && !isReply(err) {
+			if err := cn.ClientSetName(ctx, watcherName(name, cfg, facts.RunID)).Err(); err != nil && !isReply(err) {
 				return err // a server that does not allow it is watched all the same
 			}
 		}
-		w.runID, err = askRunID(ctx, cn)
-		return err
+		return nil
 	}
 	w.client = redis.NewClient(o)
 }
 
 func (w *Watcher) ask(ctx context.Context) (Health, error) {
-	if refuses, err := takesWrites(ctx, w.client); err != nil || refuses != "" {
-		return Health{RunID: w.runID, Refuses: refuses}, err
+	persistence := time.Since(w.asked) >= persistenceEvery
+	err := w.facts.refresh(ctx, w.client, persistence)
+	if w.facts.Unfit != "" && (err == nil || isReply(err)) {
+		w.fresh = true
+		return Health{RunID: w.facts.RunID}, nil
 	}
-	if time.Since(w.asked) >= roleEvery {
-		info, err := w.client.Info(ctx, "replication").Result()
-		if err != nil {
-			return Health{}, fmt.Errorf("INFO replication: %w", err)
-		}
-		w.role, w.asked = infoField(info, "role"), time.Now()
+	if w.fresh = err == nil; !w.fresh {
+		return Health{}, err
 	}
-	if w.role != "master" {
-		return Health{RunID: w.runID, Refuses: "READONLY"}, nil
+	if persistence {
+		w.asked = time.Now()
 	}
-	return Health{RunID: w.runID}, nil
+	if w.facts.Replica {
+		return Health{RunID: w.facts.RunID, Refuses: "READONLY"}, nil
+	}
+	refuses, err := takesWrites(ctx, w.client)
+	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+		err = fmt.Errorf("%w: %w", errWritesWait, err)
+	}
+	return Health{RunID: w.facts.RunID, Refuses: refuses}, err
 }
 
-// watcherPrefix begins the names of the connections by which sidecars look after a server.
-const watcherPrefix = "ringside-watch:"
-
-// watcherIdle is how long a watcher may have been silent and still count: it asks several times a second.
-const watcherIdle = time.Minute
-
-// Watching returns the names of the sidecars that look after a server, by the server's own list of connections: also those that gossip does not
-// reach. ctx bounds it.
-func (s *Servers) Watching(ctx context.Context, server string) ([]string, error) {
-	srv := s.acquire(server)
-	if srv == nil {
-		return nil, fmt.Errorf("%w: %s", ErrUnknownServer, server)
-	}
-	defer s.release(srv)
-	list, err := srv.client.ClientList(ctx).Result()
+// AwaitRoleChange returns when the server may have become a replica, or ctx ends. Redis unblocks its blocked clients at
+// that moment, before a resync begins; a probe would learn of it too late. false: the server does not let it wait.
+func (s *Servers) AwaitRoleChange(ctx context.Context, name string) bool {
+	client, err := s.Raw(name)
 	if err != nil {
-		return nil, &ServerError{Server: server, Err: err}
+		return true
 	}
-	return watchers(list), nil
-}
-
-// watchers reads the answer to CLIENT LIST: a line for each connection, "id=7 ... name=... idle=0 ...".
-func watchers(list string) []string {
-	var out []string
-	for line := range strings.Lines(list) {
-		name, idle := "", time.Duration(0)
-		for field := range strings.FieldsSeq(line) {
-			key, value, _ := strings.Cut(field, "=")
-			switch key {
-			case "name":
-				name = value
-			case "idle":
-				seconds, _ := strconv.Atoi(value) // 0 if it is no number
-				idle = time.Duration(seconds) * time.Second
-			}
-		}
-		if who, ok := strings.CutPrefix(name, watcherPrefix); ok && idle < watcherIdle {
-			out = append(out, who)
+	defer client.Close()
+	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // ends the wait below
+	for {
+		if err := client.BLPop(ctx, watcherIdle/2, noKey).Err(); !errors.Is(err, redis.Nil) {
+			return !IsMissing(err) && !redis.HasErrorPrefix(err, "WRONGTYPE")
 		}
 	}
-	return out
 }
 
 // isReply reports whether an error is what the server answered, rather than that it did not.

@@ -138,10 +138,9 @@ func TestMeet(t *testing.T) {
 	db.MSet(ctxb, "a", 1, "b", 2)
 	want.Keys = 2
 	check("with keys")
-	if err := db.Do(ctxb, "debug", "populate", strangerKeys).Err(); err == nil {
-		want.Keys = strangerKeys + 3
-		check("with many keys")
-	}
+	db.MSet(ctxb, "rs:1.1:user:1", "an entry", "rs:of-an-application", 1)
+	want.Keys = 3
+	check("with a key that only looks like ours")
 	if err := r.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +174,7 @@ func TestAServerKnowsWhoLooksAfterIt(t *testing.T) {
 		}
 	}
 	list := "id=3 addr=1:2 name=ringside-watch:x age=90 idle=61 db=0\nid=4 addr=1:3 name=ringside-watch:y idle=59\nid=5 name= idle=0\nid=6 name=ringside:1::z idle=0\n"
-	if got := watchers(list); !slices.Equal(got, []string{"y"}) {
+	if got := onlookers(list); !slices.Equal(got, []Onlooker{{Process: "y", Addr: "1:3", Cluster: NoID, Uses: true, OldOnly: true}}) {
 		t.Errorf("%v", got)
 	}
 }

@@ -1,0 +1,69 @@
+package cache
+
+import (
+	"errors"
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+// Trust says whether the entries of one cache server may be read. The run_id cannot: a resync replaces a server's data
+// under the same process and the same connections, with entries that writers have deleted since (invariant I4).
+// Readers ask it when the server has answered. The zero value, and nil, allow all. Safe for concurrent use.
+type Trust struct {
+	from  atomic.Uint64 // the lowest generation that counts
+	until atomic.Int64  // the end of the lease, as time since trustEpoch; 0: it has none
+}
+
+// trustEpoch makes times comparable as numbers on the monotonic clock.
+var trustEpoch = time.Now()
+
+var errDistrusted = errors.New("its data may have been replaced, and its copies of rows are not read")
+
+// Allows reports whether an entry of that generation may be read at the time now.
+func (t *Trust) Allows(generation uint64, now time.Time) bool {
+	if t == nil {
+		return true
+	}
+	until := t.until.Load()
+	return generation >= t.from.Load() && (until == 0 || int64(now.Sub(trustEpoch)) < until)
+}
+
+// allowsEntry is Allows for the name of an entry.
+func (t *Trust) allowsEntry(name string, now time.Time) bool {
+	generation, _, _, ok := ParseName(name)
+	if !ok {
+		generation = math.MaxUint64
+	}
+	return t.Allows(generation, now)
+}
+
+// From bars the entries of all generations before the given one, also where an earlier topology still names them.
+func (t *Trust) From(generation uint64) { t.from.Store(generation) }
+
+// Grant allows entries until the given time; the zero time: until Revoke.
+func (t *Trust) Grant(until time.Time) {
+	if until.IsZero() {
+		t.until.Store(0)
+		return
+	}
+	t.until.Store(max(1, int64(until.Sub(trustEpoch))))
+}
+
+// Revoke bars all entries until the next Grant.
+func (t *Trust) Revoke() { t.until.Store(math.MinInt64) }
+
+// Trust returns the Trust of a server, which need not be there yet. It stays the same for a name.
+func (s *Servers) Trust(name string) *Trust {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.trustOf(name)
+}
+
+// trustOf is called with mu held.
+func (s *Servers) trustOf(name string) *Trust {
+	if s.trust[name] == nil {
+		s.trust[name] = &Trust{}
+	}
+	return s.trust[name]
+}

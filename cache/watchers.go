@@ -1,0 +1,107 @@
+package cache
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// watcherPrefix begins the names of the connections by which sidecars look after a server:
+// "ringside-watch:<process>@<cluster>", with "?" at the end while the cluster does not use the server's process.
+// Builds that know only format 1 leave out all from "@".
+const watcherPrefix = "ringside-watch:"
+
+// NoID stands for the id of a cluster of format 1, which has none.
+const NoID = "v1"
+
+// watcherIdle is how long a watcher may have been silent and still count: it asks several times a second.
+const watcherIdle = time.Minute
+
+// Onlooker is a sidecar that looks after a server, as the server's list of connections shows it.
+type Onlooker struct {
+	Process string
+	Addr    string
+	Cluster string // its id, or NoID; empty: the sidecar does not know it yet
+	Uses    bool   // its cluster uses the server
+	OldOnly bool   // its build knows only format 1
+}
+
+func watcherName(process string, c ServerConfig, runID string) string {
+	name := watcherPrefix + process + "@" + c.Cluster
+	if c.RunID != runID {
+		name += "?"
+	}
+	return name
+}
+
+// Onlookers lists the sidecars that look after a server, of whichever cluster.
+func Onlookers(ctx context.Context, c redis.Cmdable) ([]Onlooker, error) {
+	list, err := c.ClientList(ctx).Result()
+	return onlookers(list), err
+}
+
+// onlookers reads the answer to CLIENT LIST: a line for each connection, "id=7 ... name=... idle=0 ...".
+func onlookers(list string) []Onlooker {
+	var out []Onlooker
+	for line := range strings.Lines(list) {
+		var name, addr string
+		var idle time.Duration
+		for field := range strings.FieldsSeq(line) {
+			switch key, value, _ := strings.Cut(field, "="); key {
+			case "name":
+				name = value
+			case "addr":
+				addr = value
+			case "idle":
+				seconds, _ := strconv.Atoi(value) // 0 if it is no number
+				idle = time.Duration(seconds) * time.Second
+			}
+		}
+		name, ok := strings.CutPrefix(name, watcherPrefix)
+		if !ok || idle >= watcherIdle {
+			continue
+		}
+		name, unused := strings.CutSuffix(name, "?")
+		process, cluster, named := strings.Cut(name, "@")
+		if !named {
+			cluster = NoID
+		}
+		out = append(out, Onlooker{Process: process, Addr: addr, Cluster: cluster, Uses: !unused, OldOnly: !named})
+	}
+	return out
+}
+
+// Onlookers lists the sidecars that look after a server, except those of other clusters. ctx bounds it.
+func (s *Servers) Onlookers(ctx context.Context, server string) ([]Onlooker, error) {
+	srv := s.acquire(server)
+	if srv == nil {
+		return nil, fmt.Errorf("%w: %s", ErrUnknownServer, server)
+	}
+	defer s.release(srv)
+	all, err := Onlookers(ctx, srv.client)
+	if err != nil {
+		return nil, &ServerError{Server: server, Err: err}
+	}
+	var out []Onlooker
+	for _, o := range all {
+		if o.Uses || o.Cluster == "" || o.Cluster == srv.cfg.Cluster {
+			out = append(out, o)
+		}
+	}
+	return out, nil
+}
+
+// Watching returns the names of the sidecars that look after a server, by the server's own list of connections: also
+// those that gossip does not reach. ctx bounds it.
+func (s *Servers) Watching(ctx context.Context, server string) ([]string, error) {
+	all, err := s.Onlookers(ctx, server)
+	var names []string
+	for _, o := range all {
+		names = append(names, o.Process)
+	}
+	return names, err
+}
