@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +28,7 @@ type item struct {
 	key     string
 	value   string // what DUMP made of it
 	at      int64  // end of its life in ms since 1970, by the new owner's clock; 0: none
+	unfit   bool   // it has no payload that the new owner takes, and is carried by value
 	stored  bool   // it is on the new owner
 	refusal string // what the new owner said
 }
@@ -35,7 +38,8 @@ type run struct {
 	c        *Carrier
 	from, to *redis.Client
 	route
-	epoch uint64 // of the topology by which it is done
+	epoch uint64        // of the topology by which it is done
+	at    topology.Step // that the source's marker must be at
 	token string
 	lease time.Duration
 	now   int64 // by the new owner's clock, read before whatever is asked next of the former one
@@ -46,6 +50,11 @@ var errStopped = errors.New("stopped by the test")
 // carry carries items by a topology that hands them over like that. All of them have an end when it returns nil. Otherwise a server could not be asked (*cache.ServerError):
 // some may be carried, and all of them can be begun again.
 func (c *Carrier) carry(ctx context.Context, t *topology.Topology, r route, lease time.Duration, items []*item) error {
+	return c.carryAt(ctx, t, r, topology.Handed, lease, items)
+}
+
+// carryAt is carry at a given step of the hand-over.
+func (c *Carrier) carryAt(ctx context.Context, t *topology.Topology, r route, at topology.Step, lease time.Duration, items []*item) error {
 	if o, _ := furthest(items); o == opEnd {
 		return nil
 	}
@@ -57,7 +66,7 @@ func (c *Carrier) carry(ctx context.Context, t *topology.Topology, r route, leas
 	if err != nil {
 		return err
 	}
-	one := &run{c: c, from: from, to: to, route: r, epoch: t.Epoch, token: rand.Text(), lease: lease}
+	one := &run{c: c, from: from, to: to, route: r, epoch: t.Epoch, at: at, token: rand.Text(), lease: lease}
 	for {
 		op, some := furthest(items)
 		if op == opEnd {
@@ -72,7 +81,9 @@ func (c *Carrier) carry(ctx context.Context, t *topology.Topology, r route, leas
 		}
 	}
 	for _, it := range items {
-		c.count(r, it)
+		if it.end == endAgain {
+			c.metrics.waits.Inc()
+		}
 	}
 	return nil
 }
@@ -95,6 +106,9 @@ func furthest(items []*item) (op, []*item) {
 }
 
 func (r *run) step(ctx context.Context, o op, items []*item) error {
+	if i := slices.IndexFunc(items, func(it *item) bool { return it.unfit }); o == opRestore && i >= 0 {
+		return r.byValue(ctx, items[i], items)
+	}
 	ctx, cancel := context.WithTimeout(ctx, r.c.cfg.StepTimeout)
 	defer cancel()
 	server := r.to
@@ -169,7 +183,7 @@ func (r *run) timed(reply []any, items []*item) ([]any, error) {
 }
 
 func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error {
-	reply, err := r.c.scripts.dump.Run(ctx, from, withMarker(keys(items)), r.h.Since, r.epoch, r.c.cfg.MaxValue, r.c.cfg.BatchBytes).Result()
+	reply, err := r.c.scripts.dump.Run(ctx, from, withMarker(keys(items)), r.h.Since, r.epoch, r.c.cfg.MaxValue, r.c.cfg.BatchBytes, r.at.String()).Result()
 	if err != nil || stale(reply, items) {
 		return err
 	}
@@ -185,10 +199,6 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 			if !ok1 || !ok2 {
 				return errors.New("strange element in the answer")
 			}
-			if int64(len(value)) > r.c.cfg.MaxValue {
-				it.progress = it.hear(answerUnfit)
-				continue
-			}
 			// The new owner's time was read before the former one said how much life is left: so it ends a moment too early there rather than
 			// too late, and what has expired is never put back.
 			if it.value = value; life >= 0 {
@@ -196,7 +206,8 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 			}
 			it.progress = it.hear(answerDone)
 		case int64:
-			it.progress = it.hear([...]answer{answerAbsent, answerUnfit, answerLater}[one])
+			it.unfit = one == 1
+			it.progress = it.hear([...]answer{answerAbsent, answerDone, answerLater}[one])
 		default:
 			return errors.New("strange element in the answer")
 		}
@@ -227,9 +238,9 @@ func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) erro
 			a = [...]answer{answerLost, answerDone, answerThere}[one]
 		case string:
 			it.refusal = one
-			// Its own words for a value that it cannot read; all else (memory, disk, a replica) may pass.
-			if strings.Contains(one, "Bad data format") || strings.Contains(one, "DUMP payload") {
-				a = answerUnfit
+			if it.unfit = !strings.Contains(one, "OOM"); it.unfit {
+				it.value = ""
+				continue
 			}
 		}
 		it.progress = it.hear(a)
@@ -243,25 +254,55 @@ func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) erro
 	return nil
 }
 
-func (r *run) remove(ctx context.Context, from *redis.Client, items []*item) error {
-	reply, err := r.c.scripts.remove.Run(ctx, from, withMarker(keys(items)), r.h.Since, r.epoch).Result()
-	if err != nil || stale(reply, items) {
-		return err
+// byValue is the step restore for one of the items, whose payload is of no use. It reads the key anew, under the same
+// lease, and renews the leases of all items while that lasts.
+func (r *run) byValue(ctx context.Context, it *item, items []*item) error {
+	x := &transfer{
+		c: r.c, from: r.from, to: r.to, fromName: r.h.From, toName: r.route.to,
+		guard: topology.CarryPrefix + it.key, token: r.token, epoch: func() uint64 { return r.epoch },
+		onPiece: func() {
+			pipe := r.to.Pipeline()
+			for _, lease := range leases(items) {
+				pipe.PExpire(ctx, lease, r.lease)
+			}
+			_, _ = pipe.Exec(ctx) // a lease that has ended is found out when the key is stored
+		},
 	}
-	all(items, answerDone)
+	parcels, err := x.copy(ctx, []string{it.key})
+	a := answerLost
+	switch stopped, ok := errors.AsType[*StopError](err); {
+	case ok:
+		a, it.refusal = answerRefused, stopped.Reason
+	case errors.Is(err, errRevoked):
+	case errors.Is(err, errStale):
+		a = answerStale
+	case err != nil:
+		return err
+	case parcels[0].outcome == copyNew:
+		a = answerDone
+		r.c.metrics.carried.Inc()
+	case parcels[0].outcome == copyThere, parcels[0].outcome == copyGone:
+		a = answerThere
+	}
+	it.progress, it.stored, it.unfit = it.hear(a), a == answerDone || a == answerThere, false
 	return nil
 }
 
-// count says what became of a key.
-func (c *Carrier) count(r route, it *item) {
-	switch it.end {
-	case endAgain:
-		c.metrics.waits.Inc()
-	case endDropped:
-		c.metrics.dropped.Inc()
-		c.log.Warn("a key is too big to be carried, or its new owner does not know its format: it is dropped",
-			"key", it.key, "from", r.h.From, "to", r.to, "limit", c.cfg.MaxValue, "answer", it.refusal)
+func (r *run) remove(ctx context.Context, from *redis.Client, items []*item) error {
+	// Commands have keys carried one by one, and each would be a warning.
+	_, err := r.c.removeMoved(ctx, from, r.h, fenced{r.at, func() uint64 { return r.epoch }}, causeMoved, slog.LevelDebug, func(remove removal) error {
+		_, err := remove(keys(items))
+		return err
+	})
+	switch {
+	case errors.Is(err, errStale):
+		all(items, answerStale)
+	case err != nil:
+		return err
+	default:
+		all(items, answerDone)
 	}
+	return nil
 }
 
 // stale reports whether the marker did not allow a step, and tells the items.
@@ -300,8 +341,9 @@ func withMarker(keys []string) []string { return append([]string{topology.Marker
 // serverError is nil for nil, and names the server that could not be asked.
 func serverError(name string, err error) error {
 	var known *cache.ServerError
+	var stopped *StopError
 	switch {
-	case err == nil, errors.As(err, &known):
+	case err == nil, errors.As(err, &known), errors.As(err, &stopped):
 		return err
 	case errors.Is(err, redis.ErrClosed):
 		return ErrMoved // the topology has no use for these connections any more

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,13 +42,14 @@ func (c *Carrier) newer(epoch uint64) error {
 // Carrier carries plain keys from their former owners to the new ones: the keys that commands need now (Carry), and all others (Run). Safe for
 // concurrent use.
 type Carrier struct {
-	deps    Deps
-	cfg     Config
-	log     *slog.Logger
-	metrics *metrics
-	scripts scripts
-	links   *links
-	hook    func(o op) bool // of tests: called before each step; false: the carrier dies
+	deps      Deps
+	cfg       Config
+	log       *slog.Logger
+	metrics   *metrics
+	scripts   scripts
+	deletions deletions
+	links     *links
+	hook      func(o op) bool // of tests: called before each step; false: the carrier dies
 
 	mu      sync.Mutex // guards the following
 	queues  map[route]*queue
@@ -65,7 +67,7 @@ func New(deps Deps, cfg Config, reg prometheus.Registerer, log *slog.Logger) (*C
 		return nil, err
 	}
 	c := &Carrier{
-		deps: deps, cfg: cfg, log: log, metrics: newMetrics(reg), scripts: newScripts(),
+		deps: deps, cfg: cfg, log: log, metrics: newMetrics(reg), scripts: newScripts(), deletions: newDeletions(),
 		queues: map[route]*queue{}, drivers: map[topology.Handover]*driver{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -229,12 +231,26 @@ func target(t *topology.Topology, h topology.Handover, vnode uint16) (string, bo
 	if t == nil {
 		return "", false
 	}
-	i, owner := t.HandoverOf(vnode), t.CacheOf(vnode)
+	i, owner := t.HandoverOf(vnode), t.PlainOf(vnode)
 	if i < 0 || t.Handovers[i] != h || owner == ring.None {
 		return "", false
 	}
 	return t.Caches[owner].Name, true
 }
+
+// targetsOf lists the names of the servers that get keys in the hand-over h.
+func targetsOf(t *topology.Topology, h topology.Handover) []string {
+	var names []string
+	for v := range ring.Vnodes {
+		if to, ok := target(t, h, uint16(v)); ok && !slices.Contains(names, to) {
+			names = append(names, to)
+		}
+	}
+	return names
+}
+
+// epoch is that of the topology to act by.
+func (c *Carrier) epoch() uint64 { return c.deps.Current().Epoch }
 
 // includes reports whether all vnodes that now hands over by h are handed over by it in t too. A topology that follows t takes vnodes off a hand-over and adds none;
 // another one of the same epoch, which has displaced t, may mean others by it.

@@ -304,8 +304,8 @@ func TestWhatCannotBeCarried(t *testing.T) {
 
 	f.must(f.db[h.From].Set(ctxb, keys[0], strings.Repeat("x", 20_000), 0).Err())
 	f.must(c.Carry(ctxb, *h, to, []byte(keys[0])))
-	if f.db[h.From].Exists(ctxb, keys[0]).Val()+f.db[to].Exists(ctxb, keys[0]).Val() != 0 {
-		t.Error("a key that is too big was not dropped")
+	if f.db[h.From].Exists(ctxb, keys[0]).Val() != 0 || f.db[to].Get(ctxb, keys[0]).Val() != strings.Repeat("x", 20_000) {
+		t.Error("a key that is too big for DUMP was not carried by value")
 	}
 
 	if err := c.Carry(ctxb, *h, "c9", []byte(keys[0])); !errors.Is(err, ErrMoved) {

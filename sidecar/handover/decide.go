@@ -23,7 +23,6 @@ const (
 	answerDone    answer = iota
 	answerTaken          // lease: another carrier has one
 	answerAbsent         // dump: nothing is there
-	answerUnfit          // dump, restore: too big, or of a format that the new owner does not know
 	answerLater          // dump: the batch was full
 	answerThere          // restore: the key is there already
 	answerLost           // restore: our lease is gone
@@ -36,7 +35,6 @@ type end uint8
 
 const (
 	endSettled end = iota // the former owner does not have the key, and no carrier can put it on the new one any more
-	endDropped            // likewise, and it was not carried
 	endAgain              // another carrier has, or had, the lease
 	endStale              // the marker does not allow it: the topology has changed, or is about to
 	endRefused            // the new owner cannot take it
@@ -63,8 +61,6 @@ func (p progress) hear(a answer) progress {
 			return progress{opRestore, p.end}
 		case answerAbsent:
 			return progress{opRelease, endSettled}
-		case answerUnfit:
-			return progress{opRemove, endDropped}
 		case answerStale:
 			return progress{opRelease, endStale}
 		}
@@ -73,8 +69,6 @@ func (p progress) hear(a answer) progress {
 		switch a {
 		case answerDone, answerThere:
 			return progress{opRemove, endSettled}
-		case answerUnfit:
-			return progress{opRemove, endDropped}
 		case answerRefused:
 			return progress{opRelease, endRefused}
 		case answerStale:

@@ -3,16 +3,17 @@ package handover
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -21,16 +22,25 @@ type Progress struct {
 	From    string
 	Since   uint64
 	Step    topology.Step
-	Done    bool  // all that there was has been carried; the topology may drop the hand-over
+	Done    bool  // it has ended, at step Handed or Cancelled; the topology may drop the hand-over
 	Scanned int64 // keys looked at
 	Carried int64 // keys put on their new owners by the driver; what commands needed before is not in it
-	Swept   int64 // keys removed that the server has no business with any more
-	TooBig  int64 // keys dropped
+	Swept   int64 // always 0: strays are counted, not deleted
+	TooBig  int64 // keys that are lost, because their new owner went down right after the switch
 	Rounds  int64 // times that all keys were gone through
 	// Elsewhere: another sidecar drives it.
 	Elsewhere bool
 	// Err is why it does not go on, nil while it does.
 	Err error
+	// Stopped: Err is a StopError.
+	Stopped bool
+	Strays  topology.Strays // on the source, once it is Done
+}
+
+// remarks follow the numbers in the lease, as JSON.
+type remarks struct {
+	Stopped string          `json:"stopped,omitempty"`
+	Strays  topology.Strays `json:"strays,omitzero"`
 }
 
 // numbers are what a driver lets others know, in the lease.
@@ -39,7 +49,16 @@ func (p Progress) numbers() string {
 	if p.Done {
 		done = 1
 	}
-	return fmt.Sprintf(" %d %d %d %d %d %d", p.Scanned, p.Carried, p.Swept, p.TooBig, p.Rounds, done)
+	text := fmt.Sprintf(" %d %d %d %d %d %d", p.Scanned, p.Carried, p.Swept, p.TooBig, p.Rounds, done)
+	r := remarks{Strays: p.Strays}
+	if p.Stopped {
+		r.Stopped = p.Err.Error()
+	}
+	if r == (remarks{}) {
+		return text
+	}
+	more, _ := json.Marshal(r) // only numbers and strings
+	return text + " " + string(more)
 }
 
 // hear takes over what another driver's lease says. What is not understood, from another version, is 0.
@@ -47,7 +66,14 @@ func (p *Progress) hear(lease string) {
 	var token string
 	var done int
 	_, _ = fmt.Sscan(lease, &token, &p.Scanned, &p.Carried, &p.Swept, &p.TooBig, &p.Rounds, &done)
-	p.Done, p.Elsewhere, p.Err = done == 1, true, nil
+	var r remarks
+	if i := strings.IndexByte(lease, '{'); i >= 0 {
+		_ = json.Unmarshal([]byte(lease[i:]), &r)
+	}
+	p.Done, p.Elsewhere, p.Err, p.Stopped, p.Strays = done == 1, true, nil, r.Stopped != "", r.Strays
+	if p.Stopped {
+		p.Err = &StopError{Reason: r.Stopped}
+	}
 }
 
 // driverName is the key of the lease of who drives the hand-overs from a server, on that server.
@@ -90,7 +116,25 @@ func (d *driver) set(f func(p *Progress)) {
 	f(&d.progress)
 }
 
-// run drives until ctx ends, or the source is another process: then there is nothing to hand over, as the topology is about to say.
+// reached notes the step that the source's marker has come to. An older reading, by the goroutine that renews the lease, does not count.
+func (d *driver) reached(step topology.Step) {
+	d.set(func(p *Progress) {
+		if p.Step < topology.Handed {
+			p.Step = max(p.Step, step)
+		}
+	})
+	d.c.metrics.step.WithLabelValues(d.h.From).Set(float64(min(step, topology.Handed)))
+}
+
+func (d *driver) noteStrays(strays topology.Strays) {
+	if strays.Count > 0 && strays != d.get().Strays {
+		d.c.log.Warn("a cache server holds keys that it does not own, and they stay there: a script may have made them outside its {tag}",
+			"server", d.h.From, "keys", strays.Count, "names", strays.Names)
+	}
+	d.set(func(p *Progress) { p.Strays = strays })
+}
+
+// run drives until ctx ends or, in format 1, the source is another process: then there is nothing to hand over, as the topology is about to say.
 func (d *driver) run(ctx context.Context) {
 	defer d.c.metrics.step.DeleteLabelValues(d.h.From)
 	log := d.c.log.With("from", d.h.From, "since", d.h.Since)
@@ -99,7 +143,7 @@ func (d *driver) run(ctx context.Context) {
 	for {
 		err := d.drive(ctx)
 		if ctx.Err() != nil {
-			log.Info("the hand-over has ended", "carried", d.get().Carried, "swept", d.get().Swept, "dropped", d.get().TooBig)
+			log.Info("the hand-over has ended", "carried", d.get().Carried, "strays", d.get().Strays.Count)
 			return
 		}
 		wait := pause
@@ -107,12 +151,12 @@ func (d *driver) run(ctx context.Context) {
 			pause, wait = retryMin, d.c.cfg.Asserting
 		} else {
 			d.c.metrics.failures.Inc()
-			d.set(func(p *Progress) { p.Err = err })
+			d.set(func(p *Progress) { p.Err, p.Stopped = err, false })
 			log.Warn("a hand-over does not go on; it is tried again", "error", err)
 			pause = min(2*pause, retryMax)
 		}
 		var other *cache.IncarnationError
-		if errors.As(err, &other) && other.Server == d.h.From {
+		if errors.As(err, &other) && other.Server == d.h.From && d.c.deps.Current().Format() == topology.Format1 {
 			return
 		}
 		if !sleep(ctx, wait) {
@@ -123,7 +167,11 @@ func (d *driver) run(ctx context.Context) {
 
 // drive takes the lease and goes through the steps. It returns only with an error.
 func (d *driver) drive(ctx context.Context) error {
-	from, err := d.c.client(d.c.deps.Current(), d.h.From, d.h.RunID)
+	t := d.c.deps.Current()
+	if d.sourceGivenUp(t) {
+		return d.abandon(ctx)
+	}
+	from, err := d.c.client(t, d.h.From, d.h.RunID)
 	if err != nil {
 		return err
 	}
@@ -135,7 +183,11 @@ func (d *driver) drive(ctx context.Context) error {
 	d.set(func(p *Progress) { *p = Progress{From: p.From, Since: p.Since, Step: p.Step} })
 	var keeper sync.WaitGroup
 	keeper.Go(func() { d.keep(ctx, cancel, from) })
-	err = d.steps(ctx, from)
+	if t.Format() == topology.Format1 {
+		err = d.steps(ctx, from)
+	} else {
+		err = d.copyAndSwitch(ctx, from)
+	}
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
@@ -143,6 +195,11 @@ func (d *driver) drive(ctx context.Context) error {
 	keeper.Wait()
 	d.resign(context.WithoutCancel(ctx), from)
 	return err
+}
+
+func (d *driver) sourceGivenUp(t *topology.Topology) bool {
+	i := t.CacheIndex(d.h.From)
+	return i >= 0 && t.Caches[i].GivenUp != ""
 }
 
 // hold takes or renews the lease. errElsewhere: another driver has it.
@@ -164,6 +221,7 @@ func (d *driver) hold(ctx context.Context, from *redis.Client) error {
 	d.set(func(p *Progress) {
 		p.hear(text)
 		p.Step = m.Steps[d.h.Since]
+		p.Done = p.Done && p.Step >= topology.Handed // the marker may have been lost
 	})
 	return errElsewhere
 }
@@ -201,33 +259,20 @@ func (d *driver) resign(ctx context.Context, from *redis.Client) {
 // mark brings the source's marker to at least step, and tells which one it has come to.
 func (d *driver) mark(ctx context.Context, from *redis.Client, step topology.Step) (topology.Step, error) {
 	t := d.c.deps.Current()
-	var live []uint64
-	for _, h := range t.Handovers {
-		if h.From == d.h.From {
-			live = append(live, h.Since)
-		}
-	}
 	m, err := d.c.changeMarker(ctx, from, d.h.From, func(m topology.Marker) topology.Marker {
-		return forward(m, max(t.Epoch, d.h.Since), d.h.Since, step, live)
+		return forward(m, max(t.Epoch, d.h.Since), d.h.Since, step, liveAt(t, d.h.From))
 	})
 	if err != nil {
 		return step, err
 	}
 	step = m.Steps[d.h.Since]
-	d.set(func(p *Progress) { p.Step = step })
-	d.c.metrics.step.WithLabelValues(d.h.From).Set(float64(step))
+	d.reached(step)
 	return step, nil
 }
 
 // markOwners sees to it that all who get keys know of t's epoch: from then on nothing that was meant for an earlier one can happen there.
 func (d *driver) markOwners(ctx context.Context, t *topology.Topology) error {
-	seen := map[string]bool{}
-	for v := range ring.Vnodes {
-		to, ok := target(t, d.h, uint16(v))
-		if !ok || seen[to] {
-			continue
-		}
-		seen[to] = true
+	for _, to := range targetsOf(t, d.h) {
 		client, err := d.c.client(t, to, "")
 		if err == nil {
 			err = d.c.raise(ctx, client, to, t.Epoch)
@@ -239,7 +284,7 @@ func (d *driver) markOwners(ctx context.Context, t *topology.Topology) error {
 	return nil
 }
 
-// steps takes the hand-over from where it is to its end, and stays there until ctx ends.
+// steps takes a hand-over of format 1 from where it is to its end, and stays there until ctx ends.
 func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 	at, err := d.mark(ctx, from, topology.Open)
 	if at == topology.Open && err == nil {
@@ -247,6 +292,10 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 	}
 	if at == topology.Open && err == nil {
 		err = d.heardOfLater(ctx, from)
+	}
+	tagged := at == topology.Held // an earlier driver may have been carrying them
+	if at == topology.Open && err == nil {
+		tagged, err = d.anyTagged(ctx, from)
 	}
 	for err == nil && at < topology.Handed {
 		if err := d.markOwners(ctx, d.c.deps.Current()); err != nil {
@@ -259,6 +308,9 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 		hinders := func(caller topology.Caller) bool { return caller.Hinders(d.h, next) }
 		if err := d.c.rollCall(ctx, from, d.h.From, patience, hinders); err != nil {
 			return err
+		}
+		if next == topology.Handed && tagged {
+			d.carryTags(ctx, from)
 		}
 		at, err = d.mark(ctx, from, next)
 	}

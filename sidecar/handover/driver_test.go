@@ -103,8 +103,8 @@ func TestWhoHoldsAHandoverUpIsSentAway(t *testing.T) {
 	}
 }
 
-// TestADriverCarriesAndSweeps guards H1, and that a server keeps nothing that it has no business with.
-func TestADriverCarriesAndSweeps(t *testing.T) {
+// TestADriverCarriesAndCountsStrays guards H1, and that keys which a server does not own stay there.
+func TestADriverCarriesAndCountsStrays(t *testing.T) {
 	f := newFleet(t, 2, 3)
 	f.join("c3") // so that c3 owns something: what lies about of its vnodes has no business on c1
 	for _, h := range slices.Clone(f.current().Handovers) {
@@ -144,8 +144,8 @@ func TestADriverCarriesAndSweeps(t *testing.T) {
 			t.Fatalf("%s is lost", key(i))
 		}
 	}
-	if left := f.plain("c1"); len(left) != 0 {
-		t.Errorf("%d keys are left: %.10q", len(left), left)
+	if left := f.plain("c1"); len(left) != strays || slices.ContainsFunc(left, func(key string) bool { return !strings.HasPrefix(key, "stray:") }) {
+		t.Errorf("%d keys are left, not the %d strays: %.10q", len(left), strays, left)
 	}
 	if f.db["c1"].Exists(ctxb, "rs:1.1:user:1", "rs:closed:s1", "rs:carry:k:1").Val() != 3 {
 		t.Error("what is ringside's own was removed")
@@ -155,7 +155,7 @@ func TestADriverCarriesAndSweeps(t *testing.T) {
 	if len(last) == 0 || last[0].From != "c1" || !last[0].Done || last[0].Step != topology.Handed || last[0].Err != nil || last[0].Elsewhere {
 		t.Fatalf("progress %+v", last)
 	}
-	if p := last[0]; p.Carried < n/5 || p.Swept != int64(strays) || p.Rounds < 2 || p.Scanned < p.Carried+p.Swept || p.TooBig != 0 {
+	if p := last[0]; p.Carried < n/5 || p.Swept != 0 || p.Strays.Count != int64(strays) || p.Rounds < 2 || p.Scanned < p.Carried+p.Strays.Count || p.TooBig != 0 {
 		t.Errorf("progress %+v", p)
 	}
 }

@@ -18,7 +18,11 @@ func raised(m topology.Marker, epoch uint64) topology.Marker {
 // forward returns m with at least this epoch, in which the hand-over of since has come to at least this step. Hand-overs that are over are left
 // out: live are those that the topology of that epoch still has. Whoever acts by a topology that has others is kept out by the epoch.
 func forward(m topology.Marker, epoch, since uint64, step topology.Step, live []uint64) topology.Marker {
-	next := topology.Marker{Epoch: max(m.Epoch, epoch), Steps: map[uint64]topology.Step{since: max(m.Steps[since], step)}}
+	if m.Steps[since] >= topology.Handed {
+		step = m.Steps[since] // it has ended, one way or the other
+	}
+	next := raised(m, epoch)
+	next.Steps = map[uint64]topology.Step{since: max(m.Steps[since], step)}
 	for _, other := range live {
 		if s, ok := m.Steps[other]; ok && other != since {
 			next.Steps[other] = s
@@ -30,6 +34,29 @@ func forward(m topology.Marker, epoch, since uint64, step topology.Step, live []
 		}
 	}
 	return next
+}
+
+// stamped returns m as the marker of a server of t's cluster.
+func (c *Carrier) stamped(m topology.Marker, t *topology.Topology, server string) topology.Marker {
+	if t.ID() == "" {
+		return m
+	}
+	m.Cluster, m.Server, m.Scope = t.ID(), server, c.deps.Scope
+	if i := t.CacheIndex(server); i >= 0 && t.Caches[i].Kept == topology.CameWithKeys {
+		m.Found = true
+	}
+	return m
+}
+
+// liveAt lists the hand-overs that t has from a server.
+func liveAt(t *topology.Topology, server string) []uint64 {
+	var live []uint64
+	for _, h := range t.Handovers {
+		if h.From == server {
+			live = append(live, h.Since)
+		}
+	}
+	return live
 }
 
 // readMarker returns a server's marker.
@@ -56,7 +83,11 @@ func (c *Carrier) changeMarker(ctx context.Context, client redis.Cmdable, server
 		if err != nil {
 			return m, serverError(server, err)
 		}
-		next := f(m)
+		t := c.deps.Current()
+		if m.Cluster != "" && m.Cluster != t.ID() {
+			return m, serverError(server, foreignError(foreign, server, m))
+		}
+		next := c.stamped(f(m), t, server)
 		if next.String() == text {
 			return next, nil
 		}

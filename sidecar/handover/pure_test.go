@@ -90,7 +90,7 @@ func TestWhatIsDoneWithEachKey(t *testing.T) {
 			v := hasher.Vnode(ring.CacheKey([]byte(key)))
 			was, is := old.Caches[old.CacheOf(v)].Name, now.Caches[now.CacheOf(v)].Name
 			d, to := dutyOf(now, h, hasher, key)
-			want := sweep
+			want := stray
 			switch {
 			case is == h.From:
 				want = leave
@@ -198,10 +198,8 @@ func TestTheEndOfEachWay(t *testing.T) {
 		{[]answer{answerDone, answerLater, answerDone, answerThere, answerDone, answerDone}, []op{opLease, opDump, opDump, opRestore, opRemove, opRelease}, endSettled},
 		{[]answer{answerTaken}, []op{opLease}, endAgain},
 		{[]answer{answerDone, answerAbsent, answerDone}, []op{opLease, opDump, opRelease}, endSettled},
-		{[]answer{answerDone, answerUnfit, answerDone, answerDone}, []op{opLease, opDump, opRemove, opRelease}, endDropped},
 		{[]answer{answerDone, answerStale, answerDone}, []op{opLease, opDump, opRelease}, endStale},
 		{[]answer{answerDone, answerDone, answerLost}, []op{opLease, opDump, opRestore}, endAgain},
-		{[]answer{answerDone, answerDone, answerUnfit, answerDone, answerDone}, []op{opLease, opDump, opRestore, opRemove, opRelease}, endDropped},
 		{[]answer{answerDone, answerDone, answerRefused, answerDone}, []op{opLease, opDump, opRestore, opRelease}, endRefused},
 		{[]answer{answerDone, answerDone, answerDone, answerStale, answerDone}, []op{opLease, opDump, opRestore, opRemove, opRelease}, endStale},
 	} {

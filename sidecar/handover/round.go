@@ -3,13 +3,11 @@ package handover
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"ringside/cache"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -20,27 +18,27 @@ type duty uint8
 const (
 	leave duty = iota // it belongs there, or somebody else sees to it
 	carry             // to its new owner
-	sweep             // it is of a vnode that the server has no business with: remove it
+	stray             // it is of a vnode that the server has no business with: count it, and leave it
 )
 
 // dutyOf decides that for one key on h.From. Entries of rows are left: their names are of a generation that is never read again, and they
 // expire. to is the new owner of what is carried.
 func dutyOf(t *topology.Topology, h topology.Handover, hasher *ring.Hasher, key string) (d duty, to string) {
-	if strings.HasPrefix(key, cache.Prefix) {
+	if !isPlain(key) {
 		return leave, ""
 	}
 	vnode := hasher.Vnode(ring.CacheKey([]byte(key)))
 	if to, ok := target(t, h, vnode); ok {
 		return carry, to
 	}
-	owner := t.CacheOf(vnode)
+	owner := t.PlainOf(vnode)
 	if owner == ring.None || t.Caches[owner].Name == h.From {
 		return leave, ""
 	}
 	if i := t.HandoverOf(vnode); i >= 0 && t.Handovers[i].From == h.From {
 		return leave, ""
 	}
-	return sweep, ""
+	return stray, ""
 }
 
 const (
@@ -52,8 +50,9 @@ const (
 // round goes through all keys of the source once, by t. found is how many it had something to do with. After a failure of one new owner it goes on
 // with the keys of the others.
 func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topology, round int) (found int, err error) {
-	p := &pages{d: d, t: t, from: from, round: round, failed: map[string]error{}}
+	p := &pages{d: d, t: t, at: topology.Handed, round: round, failed: map[string]error{}}
 	cursor, hasher := uint64(0), ring.NewHasher()
+	var strays tally
 	for {
 		step, cancel := context.WithTimeout(ctx, d.c.cfg.StepTimeout)
 		names, next, err := from.Scan(step, cursor, "", pageKeys).Result()
@@ -62,16 +61,14 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 			return found, serverError(d.h.From, err)
 		}
 		to := map[string][]*item{}
-		var swept []string
 		busy := 0
 		for _, name := range names {
 			switch duty, owner := dutyOf(t, d.h, hasher, name); duty {
 			case carry:
 				to[owner] = append(to[owner], &item{key: name})
 				busy++
-			case sweep:
-				swept = append(swept, name)
-				busy++
+			case stray:
+				strays.add(name)
 			}
 		}
 		d.set(func(p *Progress) { p.Scanned += int64(len(names)) })
@@ -79,7 +76,7 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 		if !d.pace.wait(ctx, float64(busy)+scanShare*float64(len(names))) {
 			return found, context.Cause(ctx)
 		}
-		p.work(ctx, to, swept)
+		p.work(ctx, to)
 		if ctx.Err() != nil {
 			return found, context.Cause(ctx)
 		}
@@ -89,6 +86,9 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 	}
 	d.c.metrics.rounds.Inc()
 	d.set(func(p *Progress) { p.Rounds++ })
+	if found == 0 {
+		d.noteStrays(strays.strays())
+	}
 	if err := p.failure(); err != nil || found == 0 {
 		return found, err
 	}
@@ -103,7 +103,7 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 type pages struct {
 	d     *driver
 	t     *topology.Topology
-	from  *redis.Client
+	at    topology.Step
 	round int
 
 	mu     sync.Mutex       // guards the following
@@ -112,7 +112,7 @@ type pages struct {
 }
 
 // work does what is to be done with a page of keys, and returns when it is done.
-func (p *pages) work(ctx context.Context, to map[string][]*item, swept []string) {
+func (p *pages) work(ctx context.Context, to map[string][]*item) {
 	var jobs errgroup.Group
 	jobs.SetLimit(p.d.c.cfg.Parallel)
 	for owner, items := range to {
@@ -126,15 +126,6 @@ func (p *pages) work(ctx context.Context, to map[string][]*item, swept []string)
 			})
 		}
 	}
-	for len(swept) > 0 {
-		n := min(len(swept), p.d.c.cfg.Batch)
-		some := swept[:n]
-		swept = swept[n:]
-		jobs.Go(func() error {
-			p.sweep(ctx, some)
-			return nil
-		})
-	}
 	_ = jobs.Wait() // failures are kept by server
 }
 
@@ -147,12 +138,12 @@ func (p *pages) carry(ctx context.Context, to string, items []*item) {
 	}
 	c := p.d.c
 	r := route{p.d.h, to}
-	err := c.carry(ctx, p.t, r, longer(c.cfg.LeaseTTL, p.round), items)
+	err := c.carryAt(ctx, p.t, r, p.at, longer(c.cfg.LeaseTTL, p.round), items)
 	if err != nil {
 		p.fail(to, err)
 		return
 	}
-	var carried, dropped int64
+	var carried int64
 	left := 0
 	for _, it := range items {
 		switch it.end {
@@ -160,37 +151,16 @@ func (p *pages) carry(ctx context.Context, to string, items []*item) {
 			if it.stored {
 				carried++
 			}
-		case endDropped:
-			dropped++
 		case endRefused:
 			p.fail(to, verdict(r, it))
 		default:
 			left++
 		}
 	}
-	p.d.set(func(p *Progress) { p.Carried, p.TooBig = p.Carried+carried, p.TooBig+dropped })
+	p.d.set(func(p *Progress) { p.Carried += carried })
 	p.mu.Lock()
 	p.left += left
 	p.mu.Unlock()
-}
-
-func (p *pages) sweep(ctx context.Context, keys []string) {
-	c := p.d.c
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.StepTimeout)
-	defer cancel()
-	n, err := c.scripts.remove.Run(ctx, p.from, withMarker(keys), p.d.h.Since, p.t.Epoch).Int64()
-	if err != nil {
-		p.fail(p.d.h.From, serverError(p.d.h.From, err))
-		return
-	}
-	if n < 0 { // the marker does not allow it: in the next round
-		p.mu.Lock()
-		p.left += len(keys)
-		p.mu.Unlock()
-		return
-	}
-	c.metrics.swept.Add(float64(n))
-	p.d.set(func(p *Progress) { p.Swept += n })
 }
 
 func (p *pages) fail(server string, err error) {

@@ -1,0 +1,159 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
+
+// Adoption is how far Adopt has come.
+type Adoption struct {
+	Seen, Carried, Deleted int64
+	// Left are the keys that stay where they are because another server has them too, by the name of the server.
+	Left map[string]topology.Strays
+}
+
+var errAdoptionEnded = errors.New("the ring may change again, since another adoption has ended: run the command again")
+
+// adoption is one call of Adopt.
+type adoption struct {
+	c        *Carrier
+	t        *topology.Topology
+	clients  map[string]*redis.Client
+	progress Adoption
+	report   func(Adoption)
+}
+
+// Adopt carries all keys that lie on a server that does not own them to their owners; with flush it deletes them. A key
+// that two servers have is left alone. The topology must be Unadopted, which holds the ring still. report is told the
+// counts so far. After an error nothing is lost, and the call may be repeated.
+func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) (Adoption, error) {
+	a := &adoption{c: c, t: c.deps.Current(), clients: map[string]*redis.Client{}, report: report}
+	for _, s := range a.t.Caches {
+		if s.RunID == "" {
+			continue
+		}
+		cfg, err := c.deps.Servers.Config(s.Name)
+		if err != nil {
+			return a.progress, serverError(s.Name, err)
+		}
+		cfg.RunID = s.RunID
+		a.clients[s.Name] = c.deps.Servers.Open(cfg, c.cfg.StepTimeout)
+		defer a.clients[s.Name].Close()
+	}
+	left := map[string]topology.Strays{}
+	for i := range a.t.Caches {
+		s := &a.t.Caches[i]
+		if s.RunID == "" {
+			continue
+		}
+		twice, err := a.server(ctx, s, flush)
+		if err != nil {
+			return a.progress, err
+		}
+		if twice.count > 0 {
+			left[s.Name] = twice.strays()
+		}
+	}
+	a.progress.Left = left
+	return a.progress, nil
+}
+
+// server adopts the strays of one server, and returns those that it has left.
+func (a *adoption) server(ctx context.Context, s *topology.Cache, flush bool) (twice tally, err error) {
+	hasher, client := ring.NewHasher(), a.clients[s.Name]
+	err = a.c.removeStrays(ctx, client, s, flush, func(remove strayRemoval) error {
+		return serverError(s.Name, cache.EachPage(ctx, client, "", func(names []string) (bool, error) {
+			byOwner := map[string][]string{}
+			for _, name := range names {
+				if owner := plainOwner(a.t, hasher, name); isPlain(name) && owner != s.Name && owner != "" {
+					byOwner[owner] = append(byOwner[owner], name)
+				}
+			}
+			for owner, keys := range byOwner {
+				for batch := range slices.Chunk(keys, a.c.cfg.Batch) {
+					if err := a.batch(ctx, s.Name, owner, batch, flush, remove, &twice); err != nil {
+						return false, err
+					}
+				}
+			}
+			a.progress.Seen += int64(len(names))
+			a.report(a.progress)
+			return true, nil
+		}))
+	})
+	return twice, err
+}
+
+// batch adopts some keys of one owner. A key leaves its server only if it is still what was copied: a program that does
+// not go through ringside may still be writing it.
+func (a *adoption) batch(ctx context.Context, from, to string, keys []string, flush bool, remove strayRemoval, twice *tally) error {
+	removeWhenCurrent := func(keys, digests []string) (n int64, err error) {
+		err = a.c.whenCurrent(ctx, func() error { n, err = remove(keys, digests); return err })
+		return n, err
+	}
+	if flush {
+		n, err := removeWhenCurrent(keys, slices.Repeat([]string{anyValue}, len(keys)))
+		a.progress.Deleted += n
+		return err
+	}
+	keys, err := a.single(ctx, from, keys, twice)
+	if err != nil || len(keys) == 0 {
+		return err
+	}
+	digests, err := a.c.scripts.digests.Run(ctx, a.clients[from], keys).StringSlice()
+	if err != nil {
+		return serverError(from, err)
+	}
+	x := &transfer{c: a.c, from: a.clients[from], to: a.clients[to], fromName: from, toName: to}
+	parcels, err := x.copy(ctx, keys)
+	if err != nil {
+		return err
+	}
+	var stored, unchanged []string
+	for i, p := range parcels {
+		switch p.outcome {
+		case copyNew:
+			stored, unchanged = append(stored, p.key), append(unchanged, digests[i])
+		case copyThere, copyChanged:
+			twice.add(p.key)
+		}
+	}
+	if len(stored) == 0 {
+		return nil
+	}
+	n, err := removeWhenCurrent(stored, unchanged)
+	a.progress.Carried += n
+	if err != nil || n == int64(len(stored)) {
+		return err
+	}
+	changed, err := a.c.scripts.existing.Run(ctx, a.clients[from], stored).StringSlice()
+	for _, key := range changed {
+		twice.add(key)
+	}
+	return serverError(from, err)
+}
+
+// single returns those of the keys that no other server has, and counts the rest.
+func (a *adoption) single(ctx context.Context, from string, keys []string, twice *tally) ([]string, error) {
+	for name, client := range a.clients {
+		if name == from || len(keys) == 0 {
+			continue
+		}
+		there, err := a.c.scripts.existing.Run(ctx, client, keys).StringSlice()
+		if err != nil {
+			return nil, serverError(name, err)
+		}
+		for _, key := range there {
+			twice.add(key)
+		}
+		keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(there, key) })
+	}
+	return keys, nil
+}

@@ -1,0 +1,130 @@
+package handover
+
+import "github.com/redis/go-redis/v9"
+
+// copyScripts are the steps of a transfer and of a ledger. They answer with strings only. They refuse to act with the
+// errors REVOKED (the guard holds another token) and STALE (the marker is of a later epoch); see scriptError.
+type copyScripts struct {
+	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, value
+	read *redis.Script
+	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger; for each key: how, end of life, value.
+	// For each key its outcome, or "-" and the server's error
+	store *redis.Script
+	// KEYS: claim. ARGV: value, force. What the claim holds then
+	claim *redis.Script
+	// KEYS: claim, ledger. ARGV: token, the seal
+	seal *redis.Script
+	// KEYS: claim, ledger. ARGV: token, count. How many copies it has deleted
+	discard *redis.Script
+	// KEYS: keys. Those that are streams with consumer groups
+	grouped *redis.Script
+	// KEYS: keys. ARGV: 1: those that have more than a moment to live, 0: those that are missing
+	living *redis.Script
+	// KEYS: keys. Those that exist
+	existing *redis.Script
+	// KEYS: keys. The digest of each
+	digests *redis.Script
+}
+
+// payload gives what DUMP makes of a key, or nil where that is too large or not allowed.
+const payload = `
+local function payload(key, most)
+  local size = redis.pcall('MEMORY', 'USAGE', key)
+  if type(size) == 'number' and size > tonumber(most) then return nil end
+  local value = redis.pcall('DUMP', key)
+  if type(value) == 'string' and #value <= tonumber(most) then return value end
+end
+`
+
+// digest tells whether a key has changed. It is empty where DUMP is not allowed.
+const digest = `
+local function digest(key)
+  local value = redis.pcall('DUMP', key)
+  return type(value) == 'string' and redis.sha1hex(value) or ''
+end
+`
+
+// picking makes a script that returns those of its keys for which a condition on key holds.
+func picking(condition string) *redis.Script {
+	return redis.NewScript(`
+local picked = {}
+for _, key in ipairs(KEYS) do
+  if ` + condition + ` then picked[#picked + 1] = key end
+end
+return picked`)
+}
+
+func newCopyScripts() copyScripts {
+	return copyScripts{
+		read: redis.NewScript(payload + `
+local answer, bytes = {}, 0
+for _, key in ipairs(KEYS) do
+  local life = redis.call('PTTL', key)
+  local kind, how, value = redis.call('TYPE', key).ok, 'gone', ''
+  if kind == 'string' and ARGV[3] == '1' and redis.call('STRLEN', key) <= tonumber(ARGV[2]) then
+    how, value = 'string', redis.call('GET', key)
+  elseif kind ~= 'none' then
+    value = payload(key, ARGV[1])
+    how = value and 'dump' or 'pieces'
+  end
+  for _, field in ipairs({kind, how, string.format('%.0f', life), value or ''}) do answer[#answer + 1] = field end
+  bytes = bytes + #(value or '')
+  if bytes >= tonumber(ARGV[2]) then break end
+end
+return answer`),
+		store: redis.NewScript(fence + `
+if ARGV[1] ~= '' and fence(0, ARGV[1]) then return redis.error_reply('STALE marker') end
+if ARGV[2] ~= '' and redis.call('GET', KEYS[2]) ~= ARGV[2] then return redis.error_reply('REVOKED guard') end
+local ledger = ARGV[3] == 'true' and KEYS[3]
+
+local function put(key, how, at, value)
+  if how == 'dump' then return redis.pcall('RESTORE', key, at, value, 'REPLACE', 'ABSTTL').err end
+  local refused
+  if how == 'string' then refused = redis.pcall('SET', key, value).err else refused = redis.pcall('RENAME', value, key).err end
+  if refused then return refused end
+  if at == '0' then redis.call('PERSIST', key) else redis.call('PEXPIREAT', key, at) end
+end
+
+local function store(key, how, at, value)
+  local ours = ledger and redis.call('SISMEMBER', ledger, key) == 1
+  if how == 'gone' then
+    if ours then
+      redis.call('UNLINK', key)
+      redis.call('SREM', ledger, key)
+    end
+    return 'gone'
+  end
+  if not ours and redis.call('EXISTS', key) == 1 then return 'there' end
+  local refused = put(key, how, at, value)
+  if refused then return '-' .. refused end
+  if ledger then redis.call('SADD', ledger, key) end
+  return ours and 'updated' or 'new'
+end
+
+local answer = {}
+for i = 1, #KEYS - 3 do answer[i] = store(KEYS[i + 3], ARGV[3 * i + 1], ARGV[3 * i + 2], ARGV[3 * i + 3]) end
+return answer`),
+		claim: redis.NewScript(`
+local now = redis.call('GET', KEYS[1])
+if ARGV[2] ~= '1' and (now == 'sealed' or now == 'cancelled') then return now end
+redis.call('DEL', KEYS[1])
+redis.call('SET', KEYS[1], ARGV[1])
+return ARGV[1]`),
+		seal: redis.NewScript(`
+if redis.call('GET', KEYS[1]) ~= ARGV[1] then return redis.error_reply('REVOKED claim') end
+if redis.call('EXISTS', KEYS[2]) == 0 then redis.call('DEL', KEYS[1]) end
+return redis.pcall('SET', KEYS[1], ARGV[2])`),
+		discard: redis.NewScript(`
+if redis.call('GET', KEYS[1]) ~= ARGV[1] then return redis.error_reply('REVOKED claim') end
+local copies = redis.call('SPOP', KEYS[2], ARGV[2])
+if #copies > 0 then redis.call('UNLINK', unpack(copies)) end
+return #copies`),
+		grouped:  picking(`redis.call('TYPE', key).ok == 'stream' and #redis.call('XINFO', 'GROUPS', key) > 0`),
+		living:   picking(`(function(life) return ARGV[1] == '1' and (life == -1 or life > 1000) or ARGV[1] == '0' and life == -2 end)(redis.call('PTTL', key))`),
+		existing: picking(`redis.call('EXISTS', key) == 1`),
+		digests: redis.NewScript(digest + `
+local answer = {}
+for i, key in ipairs(KEYS) do answer[i] = digest(key) end
+return answer`),
+	}
+}

@@ -1,0 +1,173 @@
+package handover
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
+
+// What the claim on a destination holds, if not the token of the driver that may copy there. Both are final, except
+// that a hand-over which its source has cancelled takes a seal back.
+const (
+	claimSealed    = "sealed"    // the copies are exact, and count
+	claimCancelled = "cancelled" // the copies do not count
+)
+
+// claimLife is how long a claim outlives its hand-over.
+const claimLife = 10 * time.Minute
+
+// destination is one new owner in a hand-over of format 2, and the two keys that the hand-over has there.
+type destination struct {
+	c      *Carrier
+	name   string
+	client *redis.Client // nil: the server was given up
+	claim  string
+	// ledger is the set of the keys that are copies. The script that stores a key lists it, so the ledger is the proof
+	// both that a copy may be discarded and that the original may be deleted.
+	ledger string
+}
+
+// destinations lists the new owners of a hand-over. The names of their keys hold a digest of which vnode goes where:
+// without a catalog, a displaced topology may have had another hand-over of the same epoch.
+func (c *Carrier) destinations(t *topology.Topology, h topology.Handover) ([]*destination, error) {
+	plan, seen := fnv.New64a(), map[string]bool{}
+	var all []*destination
+	for v := range ring.Vnodes {
+		to, ok := target(t, h, uint16(v))
+		if !ok {
+			continue
+		}
+		_, _ = plan.Write(append([]byte{byte(v >> 8), byte(v)}, to...)) // a hash does not fail
+		if !seen[to] {
+			seen[to] = true
+			all = append(all, &destination{c: c, name: to})
+		}
+	}
+	suffix := fmt.Sprintf("%d:%s:%x", h.Since, h.From, plan.Sum64())
+	for _, d := range all {
+		d.claim, d.ledger = cache.Prefix+"copy:"+suffix, cache.Prefix+"copied:"+suffix
+		if t.Caches[t.CacheIndex(d.name)].GivenUp != "" {
+			continue
+		}
+		var err error
+		if d.client, err = c.client(t, d.name, ""); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// present leaves out the destinations that were given up.
+func present(all []*destination) []*destination {
+	var out []*destination
+	for _, d := range all {
+		if d.client != nil {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// setClaim makes the claim hold value, unless it is final and force is not set. It returns what the claim holds then.
+func (d *destination) setClaim(ctx context.Context, value string, force bool) (string, error) {
+	now, err := d.c.scripts.claim.Run(ctx, d.client, []string{d.claim}, value, force).Text()
+	return now, serverError(d.name, err)
+}
+
+// getClaim returns what the claim holds; empty: there is none.
+func (d *destination) getClaim(ctx context.Context) (string, error) {
+	now, err := d.client.Get(ctx, d.claim).Result()
+	if err == redis.Nil {
+		return "", nil
+	}
+	return now, serverError(d.name, err)
+}
+
+// seal says that the copies are exact. A server that they have filled up refuses it.
+func (d *destination) seal(ctx context.Context, token string) error {
+	err := d.c.scripts.seal.Run(ctx, d.client, []string{d.claim, d.ledger}, token, claimSealed).Err()
+	if redis.HasErrorPrefix(err, "OOM") {
+		return stop("%s is out of memory with the keys that it is to get", d.name)
+	}
+	return serverError(d.name, scriptError(err))
+}
+
+// discard deletes all copies, while the claim holds token.
+func (d *destination) discard(ctx context.Context, token string) error {
+	for {
+		n, err := d.c.scripts.discard.Run(ctx, d.client, []string{d.claim, d.ledger}, token, d.c.cfg.Batch).Int64()
+		if err != nil || n == 0 {
+			return serverError(d.name, scriptError(err))
+		}
+	}
+}
+
+// listed returns those of the keys that are in the ledger, and the others.
+func (d *destination) listed(ctx context.Context, keys []string) (yes, no []string, err error) {
+	cmd := d.client.SMIsMember(ctx, d.ledger, keys)
+	if cmd.Err() != nil {
+		return nil, nil, serverError(d.name, cmd.Err())
+	}
+	for i, is := range cmd.Val() {
+		if is {
+			yes = append(yes, keys[i])
+		} else {
+			no = append(no, keys[i])
+		}
+	}
+	return yes, no, nil
+}
+
+// close ends the hand-over on the destination: what copies it has are ordinary keys from now on.
+func (d *destination) close(ctx context.Context) error {
+	pipe := d.client.Pipeline()
+	pipe.Unlink(ctx, d.ledger)
+	pipe.PExpire(ctx, d.claim, claimLife)
+	_, err := pipe.Exec(ctx)
+	return serverError(d.name, err)
+}
+
+// anySealed reports whether one of the destinations has a seal. The first seal is set when all copies are exact.
+func anySealed(ctx context.Context, all []*destination) (sealed bool, err error) {
+	for _, d := range present(all) {
+		now, failed := d.getClaim(ctx)
+		if now == claimSealed {
+			return true, nil
+		}
+		if failed != nil {
+			err = failed
+		}
+	}
+	return false, err
+}
+
+// restoreSteps gives a source that has come back as another process the step that its hand-overs have come to. Its
+// marker may be lost, or older than a switch, and sidecars would send the keys of the new owners to it again.
+func (c *Carrier) restoreSteps(ctx context.Context, conn *redis.Conn, t *topology.Topology, server string) error {
+	for _, h := range t.Handovers {
+		if h.From != server || t.Format() == topology.Format1 {
+			continue
+		}
+		all, err := c.destinations(t, h)
+		if err != nil {
+			return err
+		}
+		sealed, err := anySealed(ctx, all)
+		if sealed {
+			_, err = c.changeMarker(ctx, conn, server, func(m topology.Marker) topology.Marker {
+				return forward(m, t.Epoch, h.Since, topology.Handed, liveAt(t, server))
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package handover
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
+
+const (
+	namedKeys   = 5  // of a tally
+	namedLength = 64 // of each name, in bytes
+	// surveyedKeys bounds how many names of a server are looked at before a sidecar starts.
+	surveyedKeys = 500_000
+)
+
+// tally counts keys, and names the first few.
+type tally struct {
+	count int64
+	names []string
+}
+
+func (t *tally) add(key string) {
+	if t.count++; len(t.names) < namedKeys {
+		t.names = append(t.names, quoted(key))
+	}
+}
+
+func (t *tally) strays() topology.Strays {
+	names := strings.Join(slices.Sorted(slices.Values(t.names)), ", ")
+	if t.count > int64(len(t.names)) {
+		names += ", ..."
+	}
+	return topology.Strays{Count: t.count, Names: names}
+}
+
+// quoted is a key as it may stand in a message.
+func quoted(key string) string {
+	if len(key) > namedLength {
+		return fmt.Sprintf("%q...", key[:namedLength])
+	}
+	return fmt.Sprintf("%q", key)
+}
+
+// isPlain reports whether clients can use a key of that name.
+func isPlain(key string) bool { return !strings.HasPrefix(key, cache.Prefix) }
+
+// plainOwner returns the name of the server that owns a plain key; empty: none does.
+func plainOwner(t *topology.Topology, hasher *ring.Hasher, key string) string {
+	if i := t.PlainOf(hasher.Vnode(ring.CacheKey([]byte(key)))); i != ring.None {
+		return t.Caches[i].Name
+	}
+	return ""
+}
+
+func countMisplaced(ctx context.Context, c redis.Cmdable, t *topology.Topology, server string) (topology.Strays, error) {
+	var found tally
+	seen, hasher := 0, ring.NewHasher()
+	err := cache.EachPage(ctx, c, "", func(names []string) (bool, error) {
+		for _, name := range names {
+			if isPlain(name) && plainOwner(t, hasher, name) != server {
+				found.add(name)
+			}
+		}
+		seen += len(names)
+		return seen < surveyedKeys, nil
+	})
+	return found.strays(), err
+}

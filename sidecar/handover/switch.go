@@ -1,0 +1,344 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
+
+// This file has the steps of a hand-over in format 2; doc.go has the protocol.
+
+const (
+	// After a StopError the copy is tried again after stopPauseMin, and then ever more rarely.
+	stopPauseMin = 3 * time.Second
+	stopPauseMax = 2 * time.Minute
+	// holdFactor times Config.HoldPatience is how long sidecars have to confirm a hold. Commands wait longer in format 2
+	// than in format 1, and a connection that is ended fails those that are under way.
+	holdFactor = 4
+)
+
+var errEnding = errors.New("the change is being ended")
+
+// copyAndSwitch takes a hand-over from where it is to its end, and stays there until ctx ends.
+func (d *driver) copyAndSwitch(ctx context.Context, from *redis.Client) error {
+	at, err := d.resume(ctx, from)
+	if err == nil && at == topology.Open {
+		at, err = d.copyUntilSwitched(ctx, from)
+	}
+	if err != nil {
+		return err
+	}
+	t := d.c.deps.Current()
+	all, err := d.c.destinations(t, d.h)
+	if err != nil {
+		return err
+	}
+	if at == topology.Handed {
+		err = d.purge(ctx, t, from, all)
+	} else {
+		err = discardAll(ctx, all)
+	}
+	if err != nil {
+		return err
+	}
+	return d.rest(ctx, all)
+}
+
+// resume finds out how far earlier drivers have come. It returns Open, Handed or Cancelled: a hold whose driver is gone
+// cannot go on, since that driver alone knew which keys had changed.
+func (d *driver) resume(ctx context.Context, from *redis.Client) (topology.Step, error) {
+	at, err := d.mark(ctx, from, topology.Open)
+	if err != nil || at >= topology.Handed {
+		return at, err
+	}
+	t := d.c.deps.Current()
+	all, err := d.c.destinations(t, d.h)
+	sealed := false
+	if err == nil {
+		sealed, err = anySealed(ctx, all)
+	}
+	switch {
+	case sealed:
+		return d.mark(ctx, from, topology.Handed)
+	case at == topology.Held, t.Ending():
+		return d.mark(ctx, from, topology.Cancelled)
+	}
+	return at, err
+}
+
+// copyUntilSwitched returns Handed or Cancelled. While keys cannot be carried, the source goes on serving them.
+func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (topology.Step, error) {
+	copying, stopCopying := d.untilEnding(ctx)
+	defer stopCopying()
+	err := d.awaitDecision(copying)
+	if err == nil {
+		err = d.heardOfLater(copying, from)
+	}
+	for pause := stopPauseMin; err == nil; pause = min(2*pause, stopPauseMax) {
+		err = d.attempt(copying, from)
+		stopped, ok := errors.AsType[*StopError](err)
+		if !ok || d.get().Step != topology.Open {
+			break
+		}
+		if was := d.get(); !was.Stopped || was.Err.Error() != stopped.Reason {
+			d.c.log.Warn("a hand-over is stopped, and its keys stay where they are: mend the cause, or run `ringside cache cancel`",
+				"from", d.h.From, "error", stopped)
+		}
+		d.c.metrics.failures.Inc()
+		d.set(func(p *Progress) { p.Err, p.Stopped = stopped, true })
+		if err = nil; !sleep(copying, pause) {
+			err = context.Cause(copying)
+		}
+	}
+	switch at := d.get().Step; {
+	case at >= topology.Handed:
+		return at, nil
+	case at == topology.Held, errors.Is(context.Cause(copying), errEnding), errors.Is(err, errConcluded):
+		d.c.log.Info("a hand-over is cancelled, and its keys stay where they are", "from", d.h.From, "because", err)
+		if at == topology.Open {
+			if at, err := d.resume(ctx, from); err != nil || at != topology.Open {
+				return at, err
+			}
+		}
+		// Also when this driver is about to stop: commands may be waiting for the marker.
+		return d.mark(context.WithoutCancel(ctx), from, topology.Cancelled)
+	}
+	return topology.Open, err
+}
+
+// untilEnding returns a context that also ends when the topology wants its hand-overs ended.
+func (d *driver) untilEnding(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for ctx.Err() == nil {
+			changed := d.c.deps.Changed()
+			if d.c.deps.Current().Ending() {
+				cancel(errEnding)
+			}
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil); <-done }
+}
+
+// attempt copies the keys, holds commands back, copies what has changed, and switches.
+func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
+	t := d.c.deps.Current()
+	all, err := d.c.destinations(t, d.h)
+	switch {
+	case err != nil:
+		return err
+	case t.Ending():
+		<-ctx.Done() // in a moment: see untilEnding
+		return context.Cause(ctx)
+	case d.get().Stopped: // the copies must not fill a server up again and again
+		if err := d.c.tryHandovers(ctx, t, []topology.Handover{d.h}, nil); err != nil {
+			return err
+		}
+	}
+	if err := d.markOwners(ctx, t); err != nil {
+		return err
+	}
+	d.set(func(p *Progress) { *p = Progress{From: p.From, Since: p.Since} })
+	m, err := d.newMirror(ctx, t, from, all)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	if err = m.follow(ctx); err == nil {
+		err = d.switchOver(ctx, from, m)
+	}
+	if _, stopped := errors.AsType[*StopError](err); stopped && d.get().Step == topology.Open {
+		for _, to := range all {
+			if err := to.discard(ctx, m.token); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror) error {
+	hinders := func(step topology.Step) func(topology.Caller) bool {
+		return func(caller topology.Caller) bool { return caller.Hinders(d.h, step) }
+	}
+	if err := d.c.rollCall(ctx, from, d.h.From, d.c.cfg.HearPatience, hinders(topology.Held)); err != nil {
+		return err
+	}
+	if err := d.advance(ctx, from, topology.Open, topology.Held); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := d.c.rollCall(ctx, from, d.h.From, holdFactor*d.c.cfg.HoldPatience, hinders(topology.Handed)); err != nil {
+		return err
+	}
+	if err := m.finish(ctx); err != nil {
+		return err
+	}
+	if err := d.advance(ctx, from, topology.Held, topology.Handed); err != nil {
+		return err
+	}
+	d.c.log.Info("plain keys have changed their owner", "from", d.h.From, "keys", d.get().Carried, "held", time.Since(began))
+	return nil
+}
+
+// advance takes the source's marker from one step to the next, and from no other: a driver that has stood still must
+// not switch a hand-over that was cancelled and forgotten meanwhile.
+func (d *driver) advance(ctx context.Context, from *redis.Client, was, next topology.Step) error {
+	m, err := d.c.changeMarker(ctx, from, d.h.From, func(m topology.Marker) topology.Marker {
+		if at, ok := m.Steps[d.h.Since]; ok && at == was {
+			m.Steps[d.h.Since] = next
+		}
+		return m
+	})
+	if err != nil {
+		return err
+	}
+	if m.Steps[d.h.Since] != next {
+		return errRevoked
+	}
+	d.reached(next)
+	return nil
+}
+
+// purge deletes from the source what the new owners have stored, and counts what else it has that is not its own.
+func (d *driver) purge(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination) error {
+	kept, lost := map[string]*destination{}, map[string]bool{}
+	for _, to := range all {
+		claim := ""
+		if to.client != nil {
+			var err error
+			if claim, err = to.getClaim(ctx); err != nil {
+				return err
+			}
+		}
+		if to.client == nil || claim == "" && t.Caches[t.CacheIndex(to.name)].Gen > d.h.Since {
+			lost[to.name] = true
+		} else {
+			kept[to.name] = to
+		}
+	}
+	var strays tally
+	_, err := d.removeEach(ctx, t, from, causeMoved, func(to string, keys []string) (stored []string, err error) {
+		unlisted := keys
+		if lost[to] {
+			return nil, nil
+		} else if kept[to] != nil {
+			stored, unlisted, err = kept[to].listed(ctx, keys)
+		}
+		for _, key := range unlisted {
+			strays.add(key)
+		}
+		return stored, err
+	})
+	var dropped int64
+	if err == nil && len(lost) > 0 {
+		dropped, err = d.removeEach(ctx, t, from, causeOwnerLost, func(to string, keys []string) ([]string, error) {
+			return slices.DeleteFunc(keys, func(string) bool { return !lost[to] }), nil
+		})
+		d.c.metrics.dropped.Add(float64(dropped))
+	}
+	if err == nil {
+		d.noteStrays(strays.strays())
+		d.set(func(p *Progress) { p.TooBig += dropped })
+	}
+	return err
+}
+
+// removeEach goes through the source's keys that are not its own any more, and deletes those that pick returns. pick is
+// given some keys of one new owner at a time; "" stands for keys that this hand-over does not move.
+func (d *driver) removeEach(ctx context.Context, t *topology.Topology, from *redis.Client, why cause, pick func(to string, keys []string) ([]string, error)) (int64, error) {
+	hasher := ring.NewHasher()
+	return d.c.removeMoved(ctx, from, d.h, fenced{topology.Handed, d.c.epoch}, why, slog.LevelWarn, func(remove removal) error {
+		return serverError(d.h.From, cache.EachPage(ctx, from, "", func(names []string) (bool, error) {
+			byOwner := map[string][]string{}
+			for _, name := range names {
+				if duty, to := dutyOf(t, d.h, hasher, name); duty != leave {
+					byOwner[to] = append(byOwner[to], name)
+				}
+			}
+			for to, keys := range byOwner {
+				keys, err := pick(to, keys)
+				if err == nil && len(keys) > 0 {
+					err = d.c.whenCurrent(ctx, func() error { _, err := remove(keys); return err })
+				}
+				if err != nil {
+					return false, err
+				}
+			}
+			return d.pace.wait(ctx, scanShare*float64(len(names))), context.Cause(ctx)
+		}))
+	})
+}
+
+func discardAll(ctx context.Context, all []*destination) error {
+	for _, to := range present(all) {
+		if _, err := to.setClaim(ctx, claimCancelled, true); err != nil {
+			return err
+		}
+	}
+	for _, to := range present(all) {
+		if err := to.discard(ctx, claimCancelled); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// abandon ends a hand-over whose source was given up. Its copies count if they were sealed; else they may be older than
+// what the source had, and are discarded. Every sidecar does this, and all come to the same end, since claims are final.
+func (d *driver) abandon(ctx context.Context) error {
+	all, err := d.c.destinations(d.c.deps.Current(), d.h)
+	if err != nil {
+		return err
+	}
+	at := topology.Cancelled
+	for _, to := range present(all) {
+		now, err := to.setClaim(ctx, claimCancelled, false)
+		if err != nil {
+			return err
+		}
+		if now == claimSealed {
+			at = topology.Handed
+		}
+	}
+	if at == topology.Cancelled {
+		if err := discardAll(ctx, all); err != nil {
+			return err
+		}
+	}
+	d.reached(at)
+	return d.rest(ctx, all)
+}
+
+// rest says that the hand-over has come to its end, until the topology drops it.
+func (d *driver) rest(ctx context.Context, all []*destination) error {
+	for _, to := range present(all) {
+		if err := to.close(ctx); err != nil {
+			return err
+		}
+	}
+	d.set(func(p *Progress) { p.Done, p.Err, p.Stopped = true, nil, false })
+	d.c.metrics.step.WithLabelValues(d.h.From).Set(float64(topology.Handed) + 1)
+	for {
+		if f := d.c.deps.Carried; f != nil {
+			f(d.h)
+		}
+		if !sleep(ctx, d.c.cfg.Asserting) {
+			return ctx.Err()
+		}
+	}
+}

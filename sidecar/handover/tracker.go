@@ -1,0 +1,113 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+)
+
+// maxChanged bounds the names that a tracker holds.
+const maxChanged = 1 << 22
+
+// tracker collects the names of the keys that change on a server, by CLIENT TRACKING in BCAST mode: whichever client
+// changes them, declared by a script or not, and when they expire. It misses nothing, or it fails.
+type tracker struct {
+	client *redis.Client
+	feed   *redis.PubSub
+	pongs  chan struct{}
+	ended  chan struct{} // closed when err is set
+	err    error
+
+	mu      sync.Mutex // guards changed
+	changed map[string]struct{}
+}
+
+// track begins to collect the keys for which wanted is true; it is called on one goroutine. The tracker must be closed.
+func (c *Carrier) track(ctx context.Context, server cache.ServerConfig, wanted func(key string) bool) (*tracker, error) {
+	t := &tracker{
+		client: c.deps.Servers.OpenTracking(server, c.cfg.StepTimeout), changed: map[string]struct{}{},
+		pongs: make(chan struct{}, 1), ended: make(chan struct{}),
+	}
+	t.feed = t.client.Subscribe(ctx)
+	err := t.feed.Subscribe(ctx, cache.TrackingChannel)
+	if err == nil {
+		_, err = t.feed.ReceiveTimeout(ctx, c.cfg.StepTimeout)
+	}
+	if err != nil {
+		_, _ = t.feed.Close(), t.client.Close() // err says why
+		return nil, serverError(server.Name, err)
+	}
+	go func() {
+		defer close(t.ended)
+		t.err = serverError(server.Name, fmt.Errorf("tracking the keys that change: %w", t.listen(wanted)))
+	}()
+	return t, nil
+}
+
+func (t *tracker) close() {
+	_, _ = t.feed.Close(), t.client.Close() // which ends listen
+	<-t.ended
+}
+
+// listen returns at the first gap. A FLUSHDB or a resync is one: its message names no keys, which is an error here.
+func (t *tracker) listen(wanted func(key string) bool) error {
+	for {
+		received, err := t.feed.Receive(context.Background())
+		if err != nil {
+			return err
+		}
+		switch m := received.(type) {
+		case *redis.Message:
+			if t.note(slices.DeleteFunc(m.PayloadSlice, func(key string) bool { return !wanted(key) })...) > maxChanged {
+				return errors.New("keys change faster than they are copied")
+			}
+		case *redis.Pong:
+			select {
+			case t.pongs <- struct{}{}:
+			default:
+			}
+		default:
+			return errors.New("the connection was made anew")
+		}
+	}
+}
+
+// note adds keys, and returns how many there are then.
+func (t *tracker) note(keys ...string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, key := range keys {
+		t.changed[key] = struct{}{}
+	}
+	return len(t.changed)
+}
+
+// take returns, and forgets, all keys that changed before the call.
+func (t *tracker) take(ctx context.Context) ([]string, error) {
+	// The server sends what has changed at the end of a turn of its event loop, which may be behind the answer to a PING
+	// of that turn. The second PING is of a later one.
+	for range 2 {
+		if err := t.feed.Ping(ctx); err != nil {
+			return nil, err
+		}
+		select {
+		case <-t.pongs:
+		case <-t.ended:
+			return nil, t.err
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	keys := slices.Collect(maps.Keys(t.changed))
+	t.changed = map[string]struct{}{}
+	return keys, nil
+}

@@ -1,0 +1,266 @@
+package handover
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// sampledKeys is how many names of a server a trial looks at. What it finds is scaled to all of them.
+	sampledKeys = 10_000
+	// triedBytes bounds the keys that a trial copies.
+	triedBytes = 256 << 10
+	// ledgerBytes is about what the ledger needs for a key beside its name.
+	ledgerBytes = 48
+	// So many keys can be found among so many, and be carried, while commands wait.
+	heldKeys  = 20_000
+	heldNames = 500_000
+)
+
+// Newcomer is a server of a trial that the topology in use does not have yet.
+type Newcomer struct {
+	cache.ServerConfig
+	Emptied bool // what it holds now will be deleted
+}
+
+// Try finds out, before a change is committed, whether the hand-overs that it begins can be carried out: the servers'
+// commands and rights, a key of each type from each source to each new owner, and the memory of the new owners. next is
+// the topology after the change. The error is a *StopError, or says which server could not be asked.
+func (c *Carrier) Try(ctx context.Context, next *topology.Topology, newcomer *Newcomer) error {
+	var begun []topology.Handover
+	for _, h := range next.Handovers {
+		if h.Since == next.Epoch {
+			begun = append(begun, h)
+		}
+	}
+	return c.tryHandovers(ctx, next, begun, newcomer)
+}
+
+// trial is one call of Try.
+type trial struct {
+	c        *Carrier
+	t        *topology.Topology
+	newcomer *Newcomer
+	clients  map[string]*redis.Client
+}
+
+func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []topology.Handover, newcomer *Newcomer) error {
+	tr := &trial{c: c, t: t, newcomer: newcomer, clients: map[string]*redis.Client{}}
+	defer func() {
+		for _, client := range tr.clients {
+			_ = client.Close() // nothing is under way
+		}
+	}()
+	needs := map[string]int64{}
+	for _, h := range all {
+		s, err := tr.source(ctx, h)
+		if err != nil {
+			return err
+		}
+		for to, bytes := range s.bytes {
+			needs[to] += bytes
+		}
+	}
+	for to, bytes := range needs {
+		if newcomer != nil && newcomer.Name == to && newcomer.Emptied {
+			continue // the sidecar that lets it join tries again
+		}
+		if err := tr.room(ctx, to, bytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// client returns a client of the process that the trial's topology names.
+func (tr *trial) client(name string) (*redis.Client, error) {
+	if client := tr.clients[name]; client != nil {
+		return client, nil
+	}
+	cfg, err := tr.c.deps.Servers.Config(name)
+	if tr.newcomer != nil && tr.newcomer.Name == name {
+		cfg, err = tr.newcomer.ServerConfig, nil
+	}
+	if err != nil {
+		return nil, serverError(name, err)
+	}
+	cfg.RunID = tr.t.Caches[tr.t.CacheIndex(name)].RunID
+	tr.clients[name] = tr.c.deps.Servers.Open(cfg, tr.c.cfg.StepTimeout)
+	return tr.clients[name], nil
+}
+
+// sample is what a source is to give, as estimated.
+type sample struct {
+	names, moving, tagged int64
+	bytes                 map[string]int64     // by new owner
+	examples              map[[2]string]string // a small key by new owner and type
+}
+
+func (tr *trial) source(ctx context.Context, h topology.Handover) (*sample, error) {
+	from, err := tr.client(h.From)
+	if err != nil {
+		return nil, err
+	}
+	facts, err := cache.Examine(ctx, from)
+	if err != nil {
+		return nil, serverError(h.From, err)
+	}
+	if facts.Replica {
+		return nil, stop("%s cannot hand its keys over: it is a replica", h.From)
+	}
+	if lacks := (cache.Fitness{Unfit: facts.Unfit, NoHandover: facts.NoHandover}).Lacks(); lacks != "" {
+		return nil, stop("%s cannot hand its keys over: %s", h.From, lacks)
+	}
+	s, err := tr.sample(ctx, from, h)
+	if err != nil {
+		return nil, serverError(h.From, err)
+	}
+	if err := s.fitsHold(tr.t.Format(), h.From, facts.NoTracking); err != nil {
+		return nil, err
+	}
+	for _, to := range targetsOf(tr.t, h) {
+		if err := tr.route(ctx, s, from, h.From, to); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// fitsHold refuses a hand-over that would have to carry more keys than it can while commands wait.
+func (s *sample) fitsHold(format int, from, noTracking string) error {
+	switch {
+	case format == topology.Format1 && s.tagged > 0 && (s.tagged > heldKeys || s.names > heldNames):
+		return stop("about %d keys with a {tag} move from %s, and in cluster format 1 so many cannot change owner at one "+
+			"instant: run `ringside cluster upgrade` first", s.tagged, from)
+	case format > topology.Format1 && noTracking != "" && (s.moving > heldKeys || s.names > heldNames):
+		return stop("%s cannot hand over about %d of its %d keys: %s", from, s.moving, s.names, noTracking)
+	}
+	return nil
+}
+
+func (tr *trial) sample(ctx context.Context, from *redis.Client, h topology.Handover) (*sample, error) {
+	s := &sample{bytes: map[string]int64{}, examples: map[[2]string]string{}}
+	hasher := ring.NewHasher()
+	scale, err := measure(ctx, from, func(key string) bool {
+		duty, _ := dutyOf(tr.t, h, hasher, key)
+		return duty == carry
+	}, func(key, kind string, bytes int64) {
+		_, to := dutyOf(tr.t, h, hasher, key)
+		s.bytes[to] += bytes + int64(len(key)) + ledgerBytes
+		if s.moving++; hasTag(key) {
+			s.tagged++
+		}
+		if bytes <= triedBytes {
+			s.examples[[2]string{to, kind}] = key
+		}
+	})
+	for to, bytes := range s.bytes {
+		s.bytes[to] = scale.of(bytes)
+	}
+	s.names, s.moving, s.tagged = scale.all, scale.of(s.moving), scale.of(s.tagged)
+	return s, err
+}
+
+// scale says how many of all names of a server were looked at.
+type scale struct{ seen, all int64 }
+
+func (s scale) of(n int64) int64 {
+	return int64(float64(n) * float64(s.all) / float64(max(s.seen, 1)))
+}
+
+// measure tells found the type and the size of the wanted keys among the first names of a server. The size is 0 where
+// the server does not say it.
+func measure(ctx context.Context, c *redis.Client, wanted func(key string) bool, found func(key, kind string, bytes int64)) (scale, error) {
+	var s scale
+	err := cache.EachPage(ctx, c, "", func(names []string) (bool, error) {
+		pipe := c.Pipeline()
+		kinds, sizes := map[string]*redis.StatusCmd{}, map[string]*redis.IntCmd{}
+		for _, name := range names {
+			if wanted(name) {
+				kinds[name], sizes[name] = pipe.Type(ctx, name), pipe.MemoryUsage(ctx, name)
+			}
+		}
+		if _, err := pipe.Exec(ctx); err != nil && err != redis.Nil && !cache.IsMissing(err) {
+			return false, err
+		}
+		for name, kind := range kinds {
+			found(name, kind.Val(), sizes[name].Val())
+		}
+		s.seen += int64(len(names))
+		return s.seen < sampledKeys, nil
+	})
+	if s.all = s.seen; err == nil && s.seen >= sampledKeys {
+		s.all, err = c.DBSize(ctx).Result()
+	}
+	return s, err
+}
+
+// route copies the examples of a sample to one new owner, under a name of ours, and deletes them there.
+func (tr *trial) route(ctx context.Context, s *sample, from *redis.Client, fromName, toName string) error {
+	to, err := tr.client(toName)
+	if err != nil {
+		return err
+	}
+	facts, err := cache.Examine(ctx, to)
+	switch {
+	case err != nil:
+		return serverError(toName, err)
+	case facts.Replica:
+		return stop("%s cannot take keys: it is a replica", toName)
+	case facts.Unfit != "":
+		return stop("%s cannot take keys: %s", toName, facts.Unfit)
+	}
+	for of, key := range s.examples {
+		if of[0] != toName {
+			continue
+		}
+		x := &transfer{c: tr.c, from: from, to: to, fromName: fromName, toName: toName, as: cache.Prefix + "stage:" + rand.Text()}
+		_, err := x.copy(ctx, []string{key})
+		if cleaning := to.Unlink(context.WithoutCancel(ctx), x.as).Err(); err == nil {
+			err = serverError(toName, cleaning)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// room refuses a new owner that cannot take so many bytes. A server that evicts may drop copies of rows for them.
+func (tr *trial) room(ctx context.Context, name string, needed int64) error {
+	client, err := tr.client(name)
+	if err != nil {
+		return err
+	}
+	info, err := client.Info(ctx, "memory").Result()
+	if err != nil {
+		return serverError(name, err)
+	}
+	limit := cache.InfoNumber(info, "maxmemory")
+	free := limit - cache.InfoNumber(info, "used_memory") + cache.InfoNumber(info, "mem_not_counted_for_evict")
+	if limit == 0 || needed <= free {
+		return nil
+	}
+	if cache.InfoField(info, "maxmemory_policy") != "noeviction" {
+		var entries int64
+		scale, err := measure(ctx, client, func(key string) bool { return !isPlain(key) && cache.IsOwn(key) },
+			func(_, _ string, bytes int64) { entries += bytes })
+		if err != nil {
+			return serverError(name, err)
+		}
+		if free += scale.of(entries); needed <= free {
+			return nil
+		}
+	}
+	return stop("%s has not enough memory: the keys that it would get need about %s, and %s of its maxmemory are free. "+
+		"Raise maxmemory, or add a server", name, mebibytes(needed), mebibytes(max(free, 0)))
+}
+
+func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
