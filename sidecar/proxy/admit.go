@@ -106,7 +106,7 @@ func (g *gate) commandKeys(info *resp.CommandInfo, args [][]byte) bool {
 // carries reports whether a key may still be on a former owner that does not serve it any more.
 func (g *gate) carries(key []byte) bool {
 	n := g.worker.route.topology.HandoverOf(g.worker.hasher.Vnode(ring.CacheKey(key)))
-	return n >= 0 && g.handovers[n].step == topology.Handed
+	return n >= 0 && g.handovers[n].step == topology.Handed && !g.copiesFirst()
 }
 
 // transactionKeys adds the keys of all commands of a transaction.
@@ -175,14 +175,14 @@ func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err er
 		vnode := w.hasher.Vnode(ring.CacheKey(key))
 		n := t.HandoverOf(vnode)
 		if n < 0 {
-			if i := t.CacheOf(vnode); w.now < w.lost.until && i != ring.None && t.Lost(vnode) {
+			if i := t.PlainOf(vnode); w.now < w.lost.until && i != ring.None && t.Lost(vnode) {
 				return false, false, &CacheDownError{Server: t.Caches[i].Name, Err: errKeysLost}
 			}
 			continue
 		}
 		from := g.handovers[n]
 		if from.step == topology.Handed {
-			if !h.hasSettled(from) && !from.isSettled(key) {
+			if !g.copiesFirst() && !h.hasSettled(from) && !from.isSettled(key) {
 				g.unsettled = append(g.unsettled, unsettled{from, key})
 			}
 			continue

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"ringside/resp"
-	"ringside/sidecar/topology"
 )
 
 // everywhere is a request that sends one command to several servers and makes one reply of theirs. It is an error if any of them could
@@ -86,7 +85,7 @@ func (w *worker) owners(proto int) ([]*upstream, error) {
 }
 
 // reachable returns the connections to all servers that are in use, or have been until lately: what is to be gone must be gone there too when
-// they come to own something again. One that is down, or joins, is emptied before it owns anything.
+// they come to own something again. One that was given up is emptied before it owns anything.
 func (w *worker) reachable(proto int) ([]*upstream, error) {
 	t := w.route.topology
 	if t == nil {
@@ -94,7 +93,7 @@ func (w *worker) reachable(proto int) ([]*upstream, error) {
 	}
 	var all []*upstream
 	for i := range t.Caches {
-		if t.Caches[i].RunID != "" && t.Caches[i].State != topology.Down || slices.Contains(w.route.owners, uint16(i)) {
+		if t.Caches[i].RunID != "" || slices.Contains(w.route.owners, uint16(i)) {
 			all = append(all, w.route.upstreams[i][proto-2])
 		}
 	}

@@ -34,6 +34,7 @@ const (
 var (
 	errNotNamed = errors.New("no process of it is part of the ring yet")
 	errStranger = errors.New("was started anew, and that process is not part of the ring yet")
+	errForeign  = errors.New("belongs to another cluster")
 )
 
 // dial connects. Names are resolved on a goroutine of their own: no loop waits for DNS.
@@ -190,6 +191,10 @@ func (u *upstream) shake(step int32, frame []byte) error {
 			return err
 		}
 		u.polling = false
+		// A sidecar of format 1 may only be behind: the marker gets its id when the cluster is upgraded.
+		if t := u.worker.route.topology; m.Cluster != "" && m.Cluster != t.ID() && (t.ID() != "" || m.Epoch <= t.Epoch) {
+			return errForeign
+		}
 		if epoch := u.worker.epoch(); m.Epoch > epoch && !u.ready {
 			u.fallBehind(&behindError{m.Epoch, epoch})
 			u.worker.server.newerEpoch(m.Epoch)

@@ -11,9 +11,10 @@ import (
 
 // A cache server that has lost vnodes still holds their plain keys, and it decides itself, by its marker, who serves them: see topology.Step.
 //
-//	open    the former owner, as before
-//	held    nobody: commands wait until the marker says more
-//	handed  the new owner, once it is settled that the former one does not have the key: see settle.go
+//	open       the former owner, as before
+//	held       nobody: commands wait until the marker says more
+//	handed     the new owner; in format 1 once it is settled that the former one does not have the key: see settle.go
+//	cancelled  the former owner
 //
 // Whoever drives the hand-over takes the next step when no connection to the former owner hinders it by its name (topology.Caller): all
 // that is sent by what counted before is sent by connections whose name says so, and a name is changed only behind what was sent. So a
@@ -47,7 +48,7 @@ const (
 	lookOften  = 25 * time.Millisecond
 	lookRarely = time.Second
 	// holdFor is how long a command waits for a hand-over to go on before it is refused.
-	holdFor = 500 * time.Millisecond
+	holdFor = 5 * time.Second
 	// loseFor is how long keys whose server was lost are refused: by then nobody uses that server any more.
 	loseFor = time.Second
 )
@@ -78,7 +79,7 @@ func (w *worker) openGate() {
 		// The step stays. What was settled is not so any more: it may have another new owner.
 		mine := &handover{Handover: h, server: uint16(t.CacheIndex(h.From)), settled: map[string]struct{}{}, settling: map[string]*settling{}}
 		if old != nil {
-			if i := slices.IndexFunc(old.handovers, func(o *handover) bool { return o.Handover == h }); i >= 0 {
+			if i := slices.IndexFunc(old.handovers, func(o *handover) bool { return o.From == h.From && o.Since == h.Since }); i >= 0 {
 				mine.step = old.handovers[i].step
 			}
 		}
@@ -118,13 +119,52 @@ func (g *gate) wakeAll() {
 
 // owners returns the owner of each vnode's plain keys, by which the worker routes them.
 func (g *gate) owners(t *topology.Topology) []uint16 {
-	owners := slices.Clone(t.CacheTable())
+	owners := slices.Clone(t.PlainTable())
 	for v := range owners {
 		if n := t.HandoverOf(uint16(v)); n >= 0 && g.handovers[n].step != topology.Handed {
 			owners[v] = g.handovers[n].server
 		}
 	}
 	return owners
+}
+
+// copiesFirst reports whether hand-overs copy all keys before they switch, as those of format 2 do. A new owner then has
+// copies that do not count before the switch, and a former owner has old values after it.
+func (g *gate) copiesFirst() bool { return g.worker.route.topology.Format() > topology.Format1 }
+
+// counts reports whether a name of this vnode on the server of this index can be the key itself, rather than such a copy
+// or an old value. In a hold it can be on both.
+func (g *gate) counts(vnode uint16, server int) bool {
+	h := g.of(vnode)
+	switch {
+	case h == nil || h.step == topology.Held:
+		return true
+	case h.step == topology.Handed:
+		return server != int(h.server)
+	}
+	return server == int(h.server)
+}
+
+// of returns the hand-over of a vnode, if there is one that copies first.
+func (g *gate) of(vnode uint16) *handover {
+	if g == nil || !g.copiesFirst() {
+		return nil
+	}
+	if n := g.worker.route.topology.HandoverOf(vnode); n >= 0 {
+		return g.handovers[n]
+	}
+	return nil
+}
+
+// steps sums up how far such hand-overs are, and reports whether one of them is held.
+func (g *gate) steps() (sum int, held bool) {
+	if g == nil || !g.copiesFirst() {
+		return 0, false
+	}
+	for _, h := range g.handovers {
+		sum, held = sum+int(h.step), held || h.step == topology.Held
+	}
+	return sum, held
 }
 
 // tick looks for news, and for what has waited too long.
@@ -141,7 +181,7 @@ func (g *gate) tick() {
 	}
 	for _, h := range g.handovers {
 		every := lookOften
-		if h.step == topology.Handed {
+		if h.step >= topology.Handed {
 			every = lookRarely
 		}
 		if w.now-h.polled >= int64(every) {
@@ -190,7 +230,7 @@ func (w *worker) heard(server string, m topology.Marker) {
 	}
 	moved := false
 	for _, h := range w.gate.handovers {
-		if step := m.Steps[h.Since]; h.From == server && step > h.step {
+		if step := m.Steps[h.Since]; h.From == server && step > h.step && h.step != topology.Handed {
 			h.step = step
 			moved = true
 		}
@@ -223,7 +263,7 @@ func (w *worker) routePlain() {
 		w.route.placement = packVnodes(func(v uint16) uint16 { return owners[v] })
 	}
 	w.route.owners = nil
-	for i, n := range ring.Counts(t.CacheTable(), len(t.Caches)) {
+	for i, n := range ring.Counts(t.PlainTable(), len(t.Caches)) {
 		if n > 0 || w.gate.handsOver(t.Caches[i].Name) {
 			w.route.owners = append(w.route.owners, uint16(i))
 		}

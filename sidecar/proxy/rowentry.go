@@ -114,7 +114,7 @@ func (w *worker) nameEntry(generation, flush uint64, key []byte) {
 // is still the one to read by the shard's present view.
 func (w *worker) trusted(u *upstream, at *entryAt) bool {
 	was := &at.topology.Caches[at.copy.Server]
-	if !u.entryUsable(was.RunID) {
+	if !u.entryUsable(was.RunID) || !u.trust.Allows(at.copy.Generation, w.loop.Now()) {
 		return false
 	}
 	view, _ := at.confirmation.View()

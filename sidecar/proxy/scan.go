@@ -62,7 +62,7 @@ func (w *worker) scanPlan() (*scanPlan, error) {
 		if since := lastChange(t); since > 0 {
 			p.change = changeOf(since)
 		}
-		owned := ring.Counts(t.CacheTable(), len(t.Caches))
+		owned := ring.Counts(t.PlainTable(), len(t.Caches))
 		p.passes[passFormer] = w.scanOrder(func(i int) bool { return w.gate.handsOver(t.Caches[i].Name) })
 		p.passes[passOwners] = w.scanOrder(func(i int) bool { return owned[i] > 0 })
 		w.route.scan = p
@@ -111,7 +111,10 @@ func (w *worker) lists(name []byte, server int, asFormer bool) bool {
 		if n := t.HandoverOf(vnode); n < 0 || server < 0 || t.Handovers[n].From != t.Caches[server].Name {
 			return false
 		}
-	} else if int(t.CacheOf(vnode)) != server {
+	} else if int(t.PlainOf(vnode)) != server {
+		return false
+	}
+	if !w.gate.counts(vnode, server) {
 		return false
 	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, name, &w.key)

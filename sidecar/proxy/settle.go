@@ -178,7 +178,7 @@ func (g *gate) newOwner(s *settling) (uint16, error) {
 	if !slices.Contains(g.handovers, s.from) {
 		return 0, errRingChanged
 	}
-	i := w.route.topology.CacheOf(w.hasher.Vnode(ring.CacheKey(s.key)))
+	i := w.route.topology.PlainOf(w.hasher.Vnode(ring.CacheKey(s.key)))
 	if i == ring.None {
 		return 0, errNoCacheServer
 	}

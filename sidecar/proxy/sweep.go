@@ -23,6 +23,7 @@ type sweep struct {
 	proto    int
 	deadline int64
 	change   uint64       // lastChange when it was begun
+	steps    int          // gate.steps when it was begun
 	rounds   []sweepRound // still to come, the present one included
 	parts    []sweepPart  // of the present one
 	open     int          // scans and deletions under way
@@ -114,6 +115,7 @@ func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
 // plan begins the sweep, or begins it anew because keys are being handed over that were not when it was begun.
 func (s *sweep) plan(w *worker) {
 	s.change, s.count = lastChange(w.route.topology), 0
+	s.steps, _ = w.gate.steps()
 	switch {
 	case s.change == 0:
 		s.rounds = []sweepRound{roundOwners}
@@ -143,7 +145,7 @@ func lastChange(t *topology.Topology) (since uint64) {
 func (s *sweep) start(w *worker) {
 	t := w.route.topology
 	s.parts = s.parts[:0]
-	owned := ring.Counts(t.CacheTable(), len(t.Caches))
+	owned := ring.Counts(t.PlainTable(), len(t.Caches))
 	for i := range t.Caches {
 		c := &t.Caches[i]
 		takesPart := owned[i] > 0
@@ -153,7 +155,7 @@ func (s *sweep) start(w *worker) {
 		case s.kind == sweepFlush:
 			// Only owners can show something, but what the others hold could come back with them. Those without a process that may be used are
 			// emptied before they own anything.
-			takesPart = takesPart || c.RunID != "" && c.State != topology.Down
+			takesPart = takesPart || c.RunID != ""
 		}
 		if takesPart {
 			s.parts = append(s.parts, sweepPart{c.Name, s.proto})
@@ -238,7 +240,7 @@ func (s *sweep) take(w *worker, u *upstream, part int, names resp.Elements) {
 		switch {
 		case !ok:
 		case s.kind == sweepFlush:
-			if s.dooms(name) {
+			if s.dooms(name) && w.mayFlush(name, index) {
 				doomed = append(doomed, name)
 			}
 		case !w.lists(name, index, s.rounds[0] == roundFormer):
@@ -265,6 +267,32 @@ func (s *sweep) dooms(name []byte) bool {
 		return bytes.HasPrefix(name, []byte(topology.CarryPrefix))
 	}
 	return checkPlain(name) == nil
+}
+
+// mayFlush keeps a flush away from the copies that a hand-over makes, and from keys that are held: their driver would not
+// learn of the deletion. It deletes the originals, and the driver follows. See outrun for what is left over.
+func (w *worker) mayFlush(name []byte, server int) bool {
+	if w.gate == nil {
+		return true
+	}
+	vnode := w.hasher.Vnode(ring.CacheKey(name))
+	h := w.gate.of(vnode)
+	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.gate.counts(vnode, server)
+}
+
+// outrun reports whether a flush has to go through the servers again: keys were held, or have changed their owner under it.
+func (s *sweep) outrun(w *worker) bool {
+	if s.kind != sweepFlush || len(s.rounds) > 1 {
+		return false
+	}
+	steps, held := w.gate.steps()
+	if !held && steps == s.steps && (s.change == 0 || w.route.topology.Format() == topology.Format1 || lastChange(w.route.topology) == s.change) {
+		return false
+	}
+	if w.now > s.deadline {
+		s.fail(s.late(w))
+	}
+	return s.err == nil
 }
 
 // tally counts a name. One that was met on its former owner is not counted again.
@@ -318,7 +346,7 @@ func (s *sweep) fail(err error) {
 func (s *sweep) over(w *worker) {
 	switch s.open--; {
 	case s.open > 0:
-	case s.err == nil && lastChange(w.route.topology) > s.change:
+	case s.err == nil && (lastChange(w.route.topology) > s.change || s.outrun(w)):
 		s.plan(w)
 	case len(s.rounds) == 1 || s.err != nil:
 		s.end(w)

@@ -124,7 +124,7 @@ func (h *hub) wanted(t *topic) ([]*feed, error) {
 			return nil, err
 		}
 		feeds := []*feed{h.feedOf(i)}
-		if to := w.route.topology.CacheOf(t.vnode); to != i && to != ring.None {
+		if to := w.route.topology.PlainOf(t.vnode); to != i && to != ring.None {
 			feeds = append(feeds, h.feedOf(to)) // it is handed over
 		}
 		return feeds, nil

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/resp"
 )
@@ -20,6 +21,7 @@ type upstream struct {
 	name   string
 	addr   string
 	proto  int
+	trust  *cache.Trust // in the server's copies of rows
 
 	conn    *evloop.Conn // nil: not connected, not connecting
 	dialing bool         // resolving or connecting

@@ -38,7 +38,7 @@ type vnodeTables struct {
 
 func newVnodeTables(t *topology.Topology) *vnodeTables {
 	return &vnodeTables{
-		topology: t, owners: packVnodes(t.CacheOf), flushes: packVnodes(t.Flush),
+		topology: t, owners: packVnodes(t.PlainOf), flushes: packVnodes(t.Flush),
 		shards: packVnodes(func(v uint16) uint16 { return t.ShardTable()[v] }),
 		copies: packVnodes(func(v uint16) topology.Copy { return t.ReadCopy(shard.View{Epoch: t.Epoch, Phase: shard.Done}, v, 0) }),
 	}

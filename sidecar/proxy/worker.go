@@ -147,7 +147,11 @@ func (w *worker) adopt(t *topology.Topology) {
 
 // newUpstream returns a connection to a cache server that is opened when it is first used.
 func (w *worker) newUpstream(key upstreamKey) *upstream {
-	return &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto}
+	u := &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto}
+	if trust := w.server.deps.Trust; trust != nil {
+		u.trust = trust(key.name)
+	}
+	return u
 }
 
 // ownerOf returns the index of the cache server that owns a vnode.
