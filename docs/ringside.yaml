@@ -37,6 +37,12 @@ gossip:
 catalog:
   dsn: "postgres://ringside@pg-0:5432/app"
 
+# What the failure of a cache server means for its plain keys: see PLAIN-KEYS.md. It counts when a server is taken in; later: ringside cache set.
+#   keep        its keys give CACHEDOWN while it is away, and it is never emptied
+#   disposable  the others take over its share, and it is emptied when it returns
+#   auto        keep if it has AOF on, has replicas, is the only one, or came with keys; else disposable
+plain_keys: auto                  # default
+
 # What cache servers have in common. A server with a username or password of its own uses only those, one with a tls of its own only that.
 default_cache:
   username: ringside              # default: none
@@ -56,6 +62,7 @@ caches:
     weight: 1                     # default. Its share of the keys is weight / sum of all weights; 0 takes none
     username: other               # default: that of default_cache
     password: "env:C1_PASSWORD"   # likewise
+    plain_keys: keep              # default: the one above
   - { name: c2, addr: "cache-2.internal:6379" }
 
 # The PostgreSQL shards. First topology only, but for the dsn: each sidecar uses its own file's dsn for a shard of that name. A dsn may name several

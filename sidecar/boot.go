@@ -28,11 +28,14 @@ func (s *Sidecar) firstTopology(ctx context.Context) (*topology.Topology, error)
 	if err != nil {
 		s.log.Warn("the topology kept from the last time is of no use", "error", err)
 	}
+	if kept != nil && kept.Undecided() {
+		kept = nil
+	}
 	if s.catalog == nil {
 		if kept != nil {
 			return kept, nil
 		}
-		return s.bootstrap(ctx)
+		return s.bootstrap(ctx, nil)
 	}
 	t, err := s.askCatalog(ctx, kept)
 	for began := time.Now(); err != nil && kept == nil && catalog.IsBusy(err) && time.Since(began) < bootPatience && ctx.Err() == nil; {
@@ -45,6 +48,9 @@ func (s *Sidecar) firstTopology(ctx context.Context) (*topology.Topology, error)
 	}
 	if _, wrong := errors.AsType[config.Errors](err); err == nil || wrong {
 		return t, err
+	}
+	if taken, ok := errors.AsType[*takenShardError](err); ok && (kept == nil || kept.ID() != taken.cluster.ID) {
+		return nil, s.cfg.At(s.shardPath(taken.shard), taken)
 	}
 	if kept != nil {
 		s.log.Warn("the catalog cannot be asked: starting with the topology kept from the last time", "epoch", kept.Epoch, "error", err)
@@ -59,59 +65,13 @@ func (s *Sidecar) askCatalog(ctx context.Context, kept *topology.Topology) (*top
 	if err != nil || t != nil {
 		return t, err
 	}
-	if t, err = s.bootstrap(ctx); err != nil {
+	if t, err = s.bootstrap(ctx, kept); err != nil {
+		if first, _ := s.catalog.load(ctx, kept); first != nil { // another sidecar has set the shards up meanwhile
+			return first, nil
+		}
 		return nil, err
 	}
 	return s.catalog.create(ctx, t)
-}
-
-// bootstrap makes the first topology from the configuration. Cache servers that answer now are used from the start.
-func (s *Sidecar) bootstrap(ctx context.Context) (*topology.Topology, error) {
-	caches := make([]topology.Cache, len(s.cfg.Caches))
-	for i, c := range s.cfg.Caches {
-		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), State: topology.Active}
-	}
-	shards := make([]topology.Shard, len(s.cfg.Shards))
-	for i, sh := range s.cfg.Shards {
-		shards[i] = topology.Shard{Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections}
-	}
-	if err := s.servers.Apply(s.serverConfigs(caches)); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, feedTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
-	for i := range caches {
-		wg.Go(func() {
-			runID, err := s.servers.Probe(ctx, caches[i].Name)
-			if err != nil {
-				s.log.Warn("a cache server does not answer; it will be used when it does", "server", caches[i].Name, "error", err)
-				return
-			}
-			caches[i].RunID, caches[i].Gen = runID, 1
-		})
-	}
-	wg.Wait()
-	if err := s.noTwins(caches); err != nil {
-		return nil, err
-	}
-	return topology.Bootstrap(caches, shards)
-}
-
-// noTwins wants each name to lead to a server of its own, as far as they answer: whatever is carried from one name to the other would be taken from both.
-// caches are in the order of the configuration.
-func (s *Sidecar) noTwins(caches []topology.Cache) error {
-	first := map[string]int{} // by run_id
-	for i, c := range caches {
-		if c.RunID == "" {
-			continue
-		}
-		if j, taken := first[c.RunID]; taken {
-			return s.cfg.At(fmt.Sprintf("caches[%d].addr", i), fmt.Errorf("caches[%d].addr %s leads to the same server as caches[%d].addr %s: a cache server has one name", i, c.Addr, j, caches[j].Addr))
-		}
-		first[c.RunID] = i
-	}
-	return nil
 }
 
 // warnOfDifferences tells the operator whose changes of the configuration have no effect: a topology that exists counts.
@@ -121,6 +81,12 @@ func (s *Sidecar) warnOfDifferences(t *topology.Topology) {
 		configured["cache server "+c.Name] = true
 		if i := t.CacheIndex(c.Name); i < 0 || t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
 			s.log.Warn("the configuration of a cache server is not the cluster's, which counts", "server", c.Name)
+		} else if mode := topology.Mode(c.PlainKeys); mode != topology.Auto && mode != t.Caches[i].PlainKeys {
+			cure := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)
+			if t.Format() == topology.Format1 {
+				cure = "ringside cluster upgrade"
+			}
+			s.log.Warn("plain_keys of a cache server is not the cluster's, which counts", "server", c.Name, "cure", cure)
 		}
 	}
 	for _, sh := range s.cfg.Shards {
@@ -139,6 +105,38 @@ func (s *Sidecar) warnOfDifferences(t *topology.Topology) {
 			s.log.Info("the cluster has a shard that the configuration does not list", "shard", sh.Name)
 		}
 	}
+}
+
+// warnOfKeys tells the operator what becomes of the keys that were there before ringside.
+func (s *Sidecar) warnOfKeys(t *topology.Topology) {
+	var misplaced int64
+	for _, c := range t.Caches {
+		misplaced += c.Strays.Count
+		if c.Kept == topology.CameWithKeys && c.PlainKeys == topology.Disposable {
+			s.log.Warn("a cache server came with keys, and plain_keys says disposable: it is emptied when it restarts", "server", c.Name)
+		}
+	}
+	if t.Unadopted() {
+		s.log.Warn("keys lie on cache servers that do not own them: clients cannot read them, and the ring cannot change, "+
+			"until `ringside cache adopt` has carried them to their owners", "keys", misplaced)
+	}
+}
+
+// markServers gives the servers of a topology the cluster's marker before clients write to them. Without a catalog the first topology has done
+// so, or it is not known yet whether it counts. What fails here, the life cycle does later.
+func (s *Sidecar) markServers(ctx context.Context, t *topology.Topology) {
+	if s.catalog == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, feedTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, c := range t.Caches {
+		if c.RunID != "" && c.State != topology.Down {
+			wg.Go(func() { _ = s.handover.Mark(ctx, c.Name) })
+		}
+	}
+	wg.Wait()
 }
 
 // setUpShards installs what ringside needs on every shard and checks the tables. A shard that does not answer is left for its keeper; what is

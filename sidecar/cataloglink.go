@@ -16,12 +16,29 @@ type catalogLink struct {
 	dsn string
 	log *slog.Logger
 
-	mu     sync.Mutex
-	open   *catalog.Catalog                // nil: not opened yet
-	opened atomic.Pointer[catalog.Catalog] // open, for who cannot wait for that
+	mu      sync.Mutex
+	open    *catalog.Catalog                // nil: not opened yet
+	opened  atomic.Pointer[catalog.Catalog] // open, for who cannot wait for that
+	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
 }
 
+// foreignError says whose the catalog is, if it was another cluster's when it was last read.
+func (l *catalogLink) foreignError() error {
+	if err := l.foreign.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// get returns the catalog, unless it is another cluster's.
 func (l *catalogLink) get(ctx context.Context) (*catalog.Catalog, error) {
+	if err := l.foreignError(); err != nil {
+		return nil, err
+	}
+	return l.connect(ctx)
+}
+
+func (l *catalogLink) connect(ctx context.Context) (*catalog.Catalog, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open != nil {
@@ -39,7 +56,7 @@ func (l *catalogLink) get(ctx context.Context) (*catalog.Catalog, error) {
 // door implements origin.Door: the catalog keeps it. While the catalog cannot be asked, or is not open yet, the door is not guarded.
 func (l *catalogLink) door(ctx context.Context, name string, width int) (leave func(), ok bool) {
 	c := l.opened.Load()
-	if c == nil {
+	if c == nil || l.foreignError() != nil {
 		return nil, true
 	}
 	leave, err := c.Enter(ctx, name, width)
@@ -56,11 +73,12 @@ func (l *catalogLink) close() {
 	}
 }
 
-// load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier.
+// load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier: the error says so
+// if the catalog's is of another cluster.
 func (l *catalogLink) load(ctx context.Context, known *topology.Topology) (*topology.Topology, error) {
 	ctx, cancel := context.WithTimeout(ctx, feedTimeout)
 	defer cancel()
-	c, err := l.get(ctx)
+	c, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +86,15 @@ func (l *catalogLink) load(ctx context.Context, known *topology.Topology) (*topo
 	if err != nil || !found {
 		return nil, err
 	}
-	return decodeRecord(record, known)
+	t, err := decodeRecord(record, known)
+	if err == nil && known != nil && !known.Identity().SameCluster(t.Identity()) {
+		err := fmt.Errorf("the catalog is that of %v, and this sidecar is of %v: mend catalog.dsn or, to join that cluster, "+
+			"delete the file topology in data_dir and restart", t.Identity(), known.Identity())
+		l.foreign.Store(&err)
+		return nil, err
+	}
+	l.foreign.Store(nil)
+	return t, err
 }
 
 // decodeRecord returns known if that is what the record holds.
@@ -112,6 +138,10 @@ func (l *catalogLink) swap(ctx context.Context, driver uint64, from, to *topolog
 	next := recordOf(to)
 	opening, cancel := context.WithTimeout(ctx, feedTimeout)
 	defer cancel()
+	// The epoch alone decides the swap, and another cluster's catalog may have the same one.
+	if _, err := l.load(ctx, from); err != nil {
+		return err
+	}
 	c, err := l.get(opening)
 	if err != nil {
 		return err

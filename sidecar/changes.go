@@ -1,28 +1,36 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"ringside/cache"
+	"ringside/membership"
 	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
-	"ringside/sidecar/proxy"
+	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
 
 // changes does what operators ask for. The life cycle carries it out.
 type changes struct {
-	topology    *topology.Holder
-	feed        *feed
-	credentials func(server string) proxy.Credentials
-	meet        func(ctx context.Context, addr string, c proxy.Credentials) (cache.Stranger, error)
-	seen        func() map[string]diagnosis // how the cache servers are, by this sidecar's probes
-	agreed      func() bool                 // all living sidecars have the same topology as this one, and it knows of them
+	topology *topology.Holder
+	feed     *feed
+	servers  *cache.Servers
+	carrier  *handover.Carrier
+	adopter  *adopter
+	configOf func(c topology.Cache) cache.ServerConfig
+	modeOf   func(server string) string  // plain_keys, by the configuration
+	seen     func() map[string]diagnosis // how the cache servers are, by this sidecar's probes
+	pardon   func(server string)
+	members  func() []membership.Member
+	agreed   func() bool // all living sidecars have the same topology as this one, and it knows of them
+
+	connectTimeout time.Duration
 }
 
 const (
@@ -31,8 +39,6 @@ const (
 	// spreadWithin is how long a change is given to spread where gossip alone decides whether it stays.
 	// A sidecar that was just lost is off the list by then.
 	spreadWithin = 8 * time.Second
-	// meetWithin bounds the look at a server that is to be added.
-	meetWithin = 3 * time.Second
 )
 
 // errNotSpread is for a change that another sidecar may still displace without knowing of it.
@@ -48,30 +54,88 @@ func (c *changes) do(ctx context.Context, want admin.Change) (admin.Changed, err
 		return admin.Changed{}, err
 	}
 	c.feed.refresh(ctx) // decide by what counts, not by what was heard last
-	if want.Verb == admin.AddCache {
-		if err := c.check(ctx, want, next); err != nil {
+	if t := c.topology.Current(); t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
+		if err := c.found(t); err != nil {
 			return admin.Changed{}, err
 		}
 	}
-	t, err := c.commit(ctx, want, next)
+	found, err := c.check(ctx, want, next)
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	if i := t.CacheIndex(want.Name); i >= 0 {
-		return admin.Changed{Epoch: t.Epoch, State: string(t.Caches[i].State)}, nil
+	t, err := c.commit(ctx, want, next)
+	if err == nil {
+		err = c.follow(ctx, want, t, found)
 	}
-	return admin.Changed{Epoch: t.Epoch, State: admin.Gone}, nil
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Warning: found.warning}
+	if i := t.CacheIndex(want.Name); i >= 0 {
+		changed.State = string(t.Caches[i].State)
+	} else if want.Name == "" {
+		changed.State = ""
+	}
+	return changed, nil
+}
+
+// found makes a new cluster of an undecided topology, since an operator gives it a server.
+func (c *changes) found(t *topology.Topology) error {
+	next, err := topology.Found(topology.NewID(), t.Caches, t.Shards, false)
+	if err == nil {
+		c.feed.publish(next)
+	}
+	return err
+}
+
+// follow does what is to be done to servers once a change is committed as t. Nothing is deleted for one that was not.
+func (c *changes) follow(ctx context.Context, want admin.Change, t *topology.Topology, found checked) error {
+	order := handover.NoOrder
+	switch {
+	case want.Verb == admin.AdoptKeys:
+		return c.adopter.begin(want.Flush)
+	case want.Verb == admin.UpgradeCluster:
+		for _, s := range t.Caches {
+			if s.RunID != "" {
+				_ = c.carrier.Mark(ctx, s.Name) // the life cycle marks a server that is away now
+			}
+		}
+	case want.Verb == admin.ClaimCache:
+		order = handover.OrderClaim
+	case found.flush:
+		order = handover.OrderFlush
+	}
+	defer c.pardon(want.Name)
+	if order == handover.NoOrder {
+		return nil
+	}
+	_, err := c.carrier.Admit(ctx, want.Name, t.Epoch, order)
+	if _, rejected := errors.AsType[*handover.RejectedError](err); rejected {
+		return refusef("cache server %s: %v", want.Name, err)
+	}
+	return err
 }
 
 // plan checks what was asked for by itself. The error is an *admin.BadChangeError.
 func (c *changes) plan(want admin.Change) (change, error) {
 	bad := func(err error) error { return &admin.BadChangeError{Reason: err.Error()} }
-	if want.Verb != admin.AddCache {
-		// A server that is there has a name by any rule.
-		if want.Name == "" {
-			return nil, bad(errors.New("name is missing"))
-		}
-	} else {
+	mode := topology.Mode(want.PlainKeys)
+	if !mode.Valid() && (mode != "" || want.Verb == admin.SetCache) {
+		return nil, bad(fmt.Errorf("plain_keys is %q: it must be auto, keep or disposable", mode))
+	}
+	switch want.Verb {
+	case admin.AdoptKeys:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			if c.adopter.running() {
+				return nil, errAdopting
+			}
+			return topology.BeginAdoption(t)
+		}, nil
+	case admin.CancelChange:
+		return topology.Cancel, nil
+	case admin.UpgradeCluster:
+		return c.upgrade(), nil
+	case admin.AddCache:
 		if err := config.CheckName(want.Name); err != nil {
 			return nil, bad(fmt.Errorf("name %w", err))
 		}
@@ -79,13 +143,33 @@ func (c *changes) plan(want admin.Change) (change, error) {
 			return nil, bad(fmt.Errorf("addr %w", err))
 		}
 	}
+	// A server that is there has a name by any rule.
+	if want.Name == "" {
+		return nil, bad(errors.New("name is missing"))
+	}
 	if err := config.CheckWeight(want.Weight); err != nil {
 		return nil, bad(fmt.Errorf("weight %w", err))
 	}
 	switch want.Verb {
 	case admin.AddCache:
-		server := topology.Cache{Name: want.Name, Addr: want.Addr, Weight: uint32(want.Weight)}
-		return func(t *topology.Topology) (*topology.Topology, error) { return topology.AddCache(t, server) }, nil
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			server := topology.Cache{Name: want.Name, Addr: want.Addr, Weight: uint32(want.Weight), PlainKeys: mode}
+			if mode == "" && t.Format() > topology.Format1 {
+				server.PlainKeys = topology.Mode(c.modeOf(want.Name))
+			}
+			return topology.AddCache(t, server)
+		}, nil
+	case admin.SetCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.SetPlainKeys(t, want.Name, mode)
+		}, nil
+	case admin.ClaimCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			if t.CacheIndex(want.Name) < 0 {
+				return nil, &topology.Refusal{Unknown: true, Reason: "there is no cache server " + want.Name}
+			}
+			return t, nil // the life cycle takes it in when it has the marker
+		}, nil
 	case admin.DrainCache:
 		return func(t *topology.Topology) (*topology.Topology, error) { return topology.DrainCache(t, want.Name) }, nil
 	case admin.WeighCache:
@@ -93,69 +177,32 @@ func (c *changes) plan(want admin.Change) (change, error) {
 			return topology.WeighCache(t, want.Name, uint32(want.Weight))
 		}, nil
 	case admin.RemoveCache:
+		if want.LoseKeys {
+			return func(t *topology.Topology) (*topology.Topology, error) { return topology.LoseCache(t, want.Name) }, nil
+		}
 		return func(t *topology.Topology) (*topology.Topology, error) { return topology.RemoveCache(t, want.Name) }, nil
 	}
 	return nil, bad(fmt.Errorf("%q is nothing that can be done with a cache server", want.Verb))
 }
 
-// check looks at a server that is to be added. What it finds there can change at once, but the mistakes that operators make do not.
-func (c *changes) check(ctx context.Context, want admin.Change, next change) error {
-	t := c.topology.Current()
-	if _, err := next(t); err != nil {
-		return err // nothing of it is to be asked
-	}
-	ctx, cancel := context.WithTimeout(ctx, meetWithin)
-	defer cancel()
-	host, _, _ := net.SplitHostPort(want.Addr)
-	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
-		return &admin.BadChangeError{Reason: fmt.Sprintf("the host of %s is not known to this sidecar: %v", want.Addr, err)}
-	}
-	met, err := c.meet(ctx, want.Addr, c.credentials(want.Name))
-	if err != nil {
-		return &topology.Refusal{Reason: unusable(want.Addr, err)}
-	}
-	return admissible(c.topology.Current(), c.seen(), want, met)
-}
-
-// unusable says why a server could not be met.
-func unusable(addr string, err error) string {
-	switch {
-	case errors.Is(err, cache.ErrNotRedis):
-		return addr + " does not speak the Redis protocol"
-	case errors.Is(err, cache.ErrNoAnswer):
-		return addr + " ends the connection without an answer: it does not speak the Redis protocol, or wants TLS where none is configured"
-	case cache.IsNotAllowed(err):
-		return fmt.Sprintf("the user that this sidecar is at %s may not do what it must: %v", addr, err)
-	}
-	return fmt.Sprintf("the server at %s cannot be used by this sidecar: %v", addr, err)
-}
-
-// admissible says what speaks against adding a server that was met.
-func admissible(t *topology.Topology, seen map[string]diagnosis, want admin.Change, met cache.Stranger) error {
-	refuse := func(format string, args ...any) error {
-		return &topology.Refusal{Reason: fmt.Sprintf(format, args...)}
-	}
-	if met.Sidecar {
-		return refuse("%s is a ringside sidecar: name the Redis server behind it", want.Addr)
-	}
-	for i := range t.Caches {
-		c := &t.Caches[i]
-		// The topology does not name the process of one that joins or is down.
-		if c.RunID == met.RunID || c.RunID == "" && seen[c.Name].runID == met.RunID {
-			return refuse("the server at %s is %s, which is in the ring already (at %s)", want.Addr, c.Name, c.Addr)
+// upgrade is the change to the newest format, with the modes of the configuration and what the servers say of themselves.
+func (c *changes) upgrade() change {
+	id := topology.NewID()
+	return func(t *topology.Topology) (*topology.Topology, error) {
+		modes, met := map[string]topology.Mode{}, map[string]topology.Process{}
+		for name, s := range c.seen() {
+			modes[name] = topology.Mode(c.modeOf(name))
+			p := topology.Process{RunID: s.runID}
+			if s.kept != keptByConfiguration {
+				p.Kept = s.kept
+			}
+			if len(t.Shards) > 0 && s.usable && s.replacedGen == 0 {
+				p.ReplID = s.replID
+			}
+			met[name] = p
 		}
+		return topology.Upgrade(t, id, modes, met)
 	}
-	switch {
-	case met.Mode != "" && met.Mode != "standalone":
-		return refuse("the server at %s runs in %s mode: only a server that runs alone can be a cache server", want.Addr, met.Mode)
-	case met.Role != "master":
-		return refuse("the server at %s is a replica: add the server that takes writes", want.Addr)
-	case met.Refuses != "":
-		return refuse("the server at %s takes no writes (%s): only one that does can be a cache server", want.Addr, met.Refuses)
-	case met.Keys > 0 && !want.Flush:
-		return refuse("the server at %s holds %d keys, which joining would delete: if they are not needed, add it with flush (--flush)", want.Addr, met.Keys)
-	}
-	return nil
 }
 
 // commit makes the change of whatever topology counts, and sees to it that it stays.
@@ -172,6 +219,8 @@ func (c *changes) commit(ctx context.Context, want admin.Change, next change) (*
 		switch {
 		case errors.Is(err, catalog.ErrConflict):
 			continue
+		case errors.Is(err, errUndecided):
+			return nil, err
 		case err != nil:
 			return nil, fmt.Errorf("the catalog did not take the change, or did not say so (look at the ring before you try again): %w", err)
 		}
@@ -217,6 +266,14 @@ func holds(t *topology.Topology, want admin.Change) bool {
 		return i < 0 || t.Caches[i].State == topology.Draining
 	case admin.WeighCache:
 		return i >= 0 && int64(t.Caches[i].Weight) == want.Weight
+	case admin.SetCache:
+		return i >= 0 && string(cmp.Or(t.Caches[i].PlainKeys, topology.Auto)) == want.PlainKeys
+	case admin.RemoveCache:
+		return i < 0 || t.Caches[i].Leaving
+	case admin.AdoptKeys:
+		return t.Unadopted()
+	case admin.UpgradeCluster:
+		return t.Format() == topology.NewestFormat
 	}
-	return i < 0
+	return true // what it asked for may be over already
 }

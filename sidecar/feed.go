@@ -23,8 +23,9 @@ type feed struct {
 	catalog  *catalogLink // nil: a cache-only cluster
 	fleet    *origin.Fleet
 	gossip   *membership.Gossip
-	apply    func(t *topology.Topology) // brings servers and pools in line; before t is published
-	adopt    func()                     // has everybody look at what was published
+	apply    func(t *topology.Topology)       // brings servers and pools in line; before t is published
+	adopt    func()                           // has everybody look at what was published
+	refuses  func(t *topology.Topology) error // says why a peer's topology is another cluster's
 	file     string
 	log      *slog.Logger
 	// patience is how long an operation that was refused by a shard waits for a change that may let it through: a little longer than
@@ -150,12 +151,15 @@ func (f *feed) onTopology(from string, body []byte) {
 		return
 	}
 	t, err := topology.Decode(body, f.topology.Current())
+	if err == nil {
+		err = f.refuses(t)
+	}
 	if err != nil {
 		f.log.Warn("topology by gossip is of no use", "from", from, "error", err)
 		return
 	}
 	f.mu.Lock()
-	if t.Supersedes(f.received) {
+	if t.Supersedes(f.received) && !t.Undecided() {
 		f.received = t
 	}
 	f.mu.Unlock()
@@ -228,7 +232,7 @@ func (f *feed) behind() bool {
 	hint, received := f.hint, f.received
 	f.mu.Unlock()
 	if f.catalog == nil {
-		return received != nil && received.Supersedes(t)
+		return received != nil && received.Supersedes(t) && f.refuses(received) == nil
 	}
 	if hint > t.Epoch {
 		return true
@@ -248,7 +252,7 @@ func (f *feed) refresh(ctx context.Context) {
 		f.mu.Lock()
 		received := f.received
 		f.mu.Unlock()
-		if received != nil && received.Supersedes(best) {
+		if received != nil && received.Supersedes(best) && f.refuses(received) == nil {
 			f.publish(received)
 		}
 		return
@@ -318,8 +322,13 @@ func (f *feed) commit(ctx context.Context, from, next *topology.Topology) error 
 	return f.commitAs(ctx, 0, from, next)
 }
 
+var errUndecided = &topology.Refusal{Reason: "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it"}
+
 // commitAs is commit by the driver of moves with that token: the error is catalog.ErrDeposed when it is that no more.
 func (f *feed) commitAs(ctx context.Context, driver uint64, from, next *topology.Topology) error {
+	if from.Undecided() {
+		return errUndecided
+	}
 	if f.catalog != nil {
 		if err := f.catalog.swap(ctx, driver, from, next); err != nil {
 			if errors.Is(err, catalog.ErrConflict) {

@@ -30,7 +30,7 @@ type invalidation struct {
 const degradedTTL = time.Second
 
 // newInvalidation prepares to follow the shards, of which apply tells; off: it does not.
-func newInvalidation(sidecar string, r *rows, keyspaces *keyspace.Set, off bool, reg prometheus.Registerer, log *slog.Logger) (*invalidation, error) {
+func newInvalidation(sidecar string, r *rows, keyspaces *keyspace.Set, off bool, owns func(topology []byte) error, reg prometheus.Registerer, log *slog.Logger) (*invalidation, error) {
 	v := &invalidation{rows: r, keyspaces: keyspaces, log: log}
 	if off {
 		return v, nil
@@ -39,7 +39,7 @@ func newInvalidation(sidecar string, r *rows, keyspaces *keyspace.Set, off bool,
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("following changes: %w", err)
 	}
-	v.followers = cdc.New(cfg, cdc.Deps{Invalidate: v.invalidate, Flush: v.flush}, reg, log)
+	v.followers = cdc.New(cfg, cdc.Deps{Invalidate: v.invalidate, Flush: v.flush, Owns: owns}, reg, log)
 	return v, nil
 }
 
@@ -50,7 +50,7 @@ func (v *invalidation) apply(t *topology.Topology, dsn func(topology.Shard) stri
 	}
 	shards := make([]cdc.Shard, len(t.Shards))
 	for i, sh := range t.Shards {
-		shards[i] = cdc.Shard{Name: sh.Name, DSN: dsn(sh)}
+		shards[i] = cdc.Shard{Name: sh.Name, DSN: dsn(sh), Cluster: slotID(t)}
 	}
 	return v.followers.Apply(shards)
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"ringside/cache"
 	"ringside/membership"
 	"ringside/sidecar/topology"
 )
@@ -15,101 +14,11 @@ import (
 // moves no keys.
 
 const (
-	// probeEvery is the time from one probe of a server to the next.
-	probeEvery = 200 * time.Millisecond
-	// A server that has failed for slowAfter is probed less often.
-	slowAfter   = 5 * time.Second
-	probeSlowly = time.Second
-	// A sidecar votes against a server after so many failures in a row, or after enoughFailures when it has been silent for as long as its
-	// patience is.
-	voteFailures   = 3
-	enoughFailures = 2
-	// tardy: a probe that began or ended so much later than it should says more of this machine than of the server.
-	tardy = 100 * time.Millisecond
 	// wellFor is how long a server that was down must have been well before it returns.
 	wellFor = time.Second
 	// missedFor is how long a sidecar that died counts as one that does not vote, so that nobody who is cut off is soon a majority.
 	missedFor = time.Minute
 )
-
-// probe is one question to a cache server and what came of it.
-type probe struct {
-	due, began, ended time.Time
-	health            cache.Health
-	err               error
-}
-
-// record is what this sidecar's probes of one server have come to.
-type record struct {
-	patience  time.Duration // how long the server may be silent
-	runID     string        // of the process met last
-	failures  int           // in a row
-	lastWell  time.Time     // when the last probe that went well ended; before the first, when probing began
-	wellSince time.Time     // since when all have gone well, with the same process; zero: the last one has not
-	fault     string        // why the last one has not
-	against   bool          // this sidecar votes against the server
-}
-
-// note takes in a probe. rows: there are rows in the cluster.
-func (r *record) note(p probe, rows bool) {
-	fault := faultOf(p.health, p.err, rows)
-	switch {
-	case fault == "":
-		if r.wellSince.IsZero() || r.runID != p.health.RunID {
-			r.wellSince = p.ended
-		}
-		r.runID, r.failures, r.lastWell, r.fault, r.against = p.health.RunID, 0, p.ended, "", false
-	case p.began.Sub(p.due) > tardy || p.ended.Sub(p.began) > r.within()+tardy:
-		// No vote may come of this; but neither may the server return by it.
-		r.wellSince = time.Time{}
-	default:
-		r.failures++
-		r.wellSince, r.fault = time.Time{}, fault
-		r.against = r.against || r.failures >= voteFailures || r.failures >= enoughFailures && p.ended.Sub(r.lastWell) >= r.patience
-	}
-}
-
-// within bounds one probe, connecting included: two that get no answer are enough.
-func (r *record) within() time.Duration { return r.patience / enoughFailures }
-
-// faultOf says what is wrong with a server; empty: nothing. One that answers but refuses to write keeps rows from being written, since
-// their entries cannot be put out of reach there. Where there are no rows, only a replica is wrong: what does not fit into memory is
-// refused to the application, as by Redis alone, and that is better than losing what is there.
-func faultOf(h cache.Health, err error, rows bool) string {
-	switch {
-	case err != nil:
-		return err.Error()
-	case h.Refuses == "READONLY":
-		return "it is a replica"
-	case h.Refuses != "" && rows:
-		return "it refuses writes (" + h.Refuses + ")"
-	}
-	return ""
-}
-
-// pause is the time until the next probe should begin, from when the last one did.
-func (r *record) pause(now time.Time) time.Duration {
-	if r.failures > 0 && now.Sub(r.lastWell) >= slowAfter {
-		return probeSlowly
-	}
-	return probeEvery
-}
-
-// diagnosis is how a server is, by this sidecar's probes, at one moment.
-type diagnosis struct {
-	against bool          // this sidecar votes against it
-	well    time.Duration // for how long it has been well; 0: it is not
-	runID   string        // met last
-	fault   string
-}
-
-func (r *record) diagnose(now time.Time) diagnosis {
-	s := diagnosis{against: r.against, runID: r.runID, fault: r.fault}
-	if !r.wellSince.IsZero() {
-		s.well = max(1, now.Sub(r.wellSince))
-	}
-	return s
-}
 
 // strayed reports whether the address of a server leads to another one's process: it was moved there by mistake, or has two names.
 func strayed(t *topology.Topology, c *topology.Cache, runID string) bool {
@@ -134,7 +43,12 @@ func ownVotes(t *topology.Topology, seen map[string]diagnosis) []string {
 		if c.State == topology.Active || c.State == topology.Down {
 			needed++
 		}
-		if s.against || s.well > 0 && (c.State == topology.Draining && c.RunID != "" && s.runID != c.RunID || c.State == topology.Active && strayed(t, c, s.runID)) {
+		vote := s.against || s.gone(t, c) && (c.State == topology.Active || c.State == topology.Draining || c.Holds)
+		if t.Format() == topology.Format1 && c.RunID != "" {
+			// There a server that goes down loses its plain keys.
+			vote = vote && s.gone(t, c) && (s.kept == "" || c.State == topology.Draining && !t.HandsOverFrom(c.Name))
+		}
+		if vote {
 			votes = append(votes, c.Name)
 		}
 	}
@@ -245,19 +159,36 @@ func failing(t *topology.Topology, b *ballot) []string {
 	})
 }
 
+// lingering lists the servers that are down and hold their share, although they are dead and disposable.
+func lingering(t *topology.Topology, b *ballot, seen map[string]diagnosis) []string {
+	return namesOf(t, func(c *topology.Cache) bool {
+		s := seen[c.Name]
+		return c.Holds && c.GivenUp == "" && b.agreed(c.Name) && s.gone(t, c) && !s.keeps(t, c)
+	})
+}
+
 // returning lists the servers that are down and may join anew.
 func returning(t *topology.Topology, b *ballot, seen map[string]diagnosis) []string {
 	return namesOf(t, func(c *topology.Cache) bool {
 		s := seen[c.Name]
-		return c.State == topology.Down && !b.agreed(c.Name) && s.well >= wellFor && !strayed(t, c, s.runID)
+		return c.State == topology.Down && !c.Holds && !c.Leaving && !b.agreed(c.Name) && s.well >= wellFor && !strayed(t, c, s.runID)
 	})
 }
 
-// renewed lists the servers in use behind which another process was met than the one that the topology names.
+// renewed lists the servers in use that need a new generation: another process is behind them than the one that the topology names, their
+// data may have been replaced, or they were down with their share and are well again.
 func renewed(t *topology.Topology, b *ballot, seen map[string]diagnosis) []string {
 	return namesOf(t, func(c *topology.Cache) bool {
 		s := seen[c.Name]
-		return c.State == topology.Active && s.well > 0 && s.runID != c.RunID && !b.agreed(c.Name) && !strayed(t, c, s.runID)
+		switch {
+		case !s.usable && s.well == 0, strayed(t, c, s.runID), b.agreed(c.Name) && !s.retry:
+			return false
+		case s.runID != c.RunID:
+			return t.InUse(c)
+		case c.Holds:
+			return s.well >= wellFor
+		}
+		return s.replacedGen == c.Gen && c.Gen > 0
 	})
 }
 
@@ -265,7 +196,7 @@ func renewed(t *topology.Topology, b *ballot, seen map[string]diagnosis) []strin
 func joinable(t *topology.Topology, b *ballot, seen map[string]diagnosis) []string {
 	return namesOf(t, func(c *topology.Cache) bool {
 		s := seen[c.Name]
-		return c.State == topology.Joining && s.well > 0 && !b.agreed(c.Name) && !strayed(t, c, s.runID)
+		return c.State == topology.Joining && (s.well > 0 && !b.agreed(c.Name) || s.retry) && !strayed(t, c, s.runID)
 	})
 }
 
@@ -274,16 +205,12 @@ func joinable(t *topology.Topology, b *ballot, seen map[string]diagnosis) []stri
 func atRest(t *topology.Topology, b *ballot, seen map[string]diagnosis) bool {
 	for i := range t.Caches {
 		c := &t.Caches[i]
-		if s := seen[c.Name]; c.State != topology.Active || s.well == 0 || s.against || s.runID != c.RunID || len(b.against[c.Name]) > 0 {
+		if s := seen[c.Name]; c.State != topology.Active || s.well == 0 || s.against || s.runID != c.RunID || s.replacedGen > 0 || len(b.against[c.Name]) > 0 {
 			return false
 		}
 	}
 	return !t.Changing()
 }
-
-// neverMet reports whether no process was ever known behind a server. Then there is nothing there that the cluster has written and must not
-// read again: it is not emptied when it is adopted.
-func neverMet(c *topology.Cache) bool { return c.RunID == "" && c.Gen == 0 }
 
 // turn decides who acts: the first in rank at once, the others one after the other, apart, in case that those before them cannot. pending
 // is for how long there has been something to do.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,7 +62,8 @@ func TestVotesFollowFromProbes(t *testing.T) {
 		{"wlll", true, false, false},    // this machine is slow: nothing is said of the server
 		{"wffl", true, false, false},
 		{"wfffl", true, true, false},
-		{"wooo", true, true, false},
+		{"wooo", true, false, false}, // full for a moment
+		{"w" + strings.Repeat("o", 26), true, true, false},
 		{"wooo", false, false, true},
 		{"wn", true, false, true},
 	} {
@@ -299,11 +301,6 @@ func TestWhatIsToBeDoneWithServers(t *testing.T) {
 			if !slices.Equal(one.got, one.want) {
 				t.Errorf("%s: %s are %q, want %q", test.name, one.what, one.got, one.want)
 			}
-		}
-	}
-	for name, want := range map[string]bool{"new": true, "act": false, "down": false} {
-		if got := neverMet(&top.Caches[top.CacheIndex(name)]); got != want {
-			t.Errorf("%s was never met: %v", name, got)
 		}
 	}
 }

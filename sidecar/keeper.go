@@ -135,11 +135,11 @@ func begin(s sight, hold time.Duration) move {
 	return move{step: stepAdvance, view: shard.View{Epoch: s.now.Epoch, Phase: shard.Preparing}, t: s.now}
 }
 
-// loses reports whether a later topology does without an incarnation of a cache server that t uses.
+// loses reports whether a later topology does without the copies of rows on a cache server that t uses.
 func loses(t, later *topology.Topology) bool {
 	for i := range t.Caches {
-		if c := &t.Caches[i]; c.RunID != "" {
-			if at := later.CacheIndex(c.Name); at < 0 || later.Caches[at].RunID != c.RunID {
+		if c := &t.Caches[i]; c.RunID != "" && c.State != topology.Down {
+			if at := later.CacheIndex(c.Name); at < 0 || !c.SameCopies(&later.Caches[at]) {
 				return true
 			}
 		}

@@ -28,8 +28,7 @@ import (
 // Two loops, so that a server that is slow to be made ready does not keep another one in the ring that is gone:
 //
 //	judge:   in use -> down; down -> joining; what has been handed over is forgotten
-//	prepare: joining -> active; a server that was started anew is used again. Both are emptied before: nothing that an
-//	         earlier life of a server has kept may be read again (promise P3)
+//	prepare: joining -> active; a server that is back, or was started anew, is used again under a new generation (intake.go)
 type lifecycle struct {
 	name     string // of this sidecar
 	topology *topology.Holder
@@ -40,6 +39,8 @@ type lifecycle struct {
 	agreed   func() bool             // every sidecar that lives has the same topology
 	fleet    *origin.Fleet
 	ready    preparer
+	badge    *badgeHolder
+	found    func(ctx context.Context) (*topology.Topology, error)      // makes a first topology
 	watching func(ctx context.Context, server string) ([]string, error) // who looks after a server
 	driven   func() []handover.Progress                                 // how far the topology's hand-overs are, in its order
 	seeds    bool                                                       // the configuration names other sidecars
@@ -51,13 +52,6 @@ type lifecycle struct {
 	discord discord
 	warned  time.Time // of votes that are no majority; only judge uses it
 	counted time.Time // when sidecars were, to overtake; only judge uses it
-}
-
-// preparer is a *handover.Carrier.
-type preparer interface {
-	// Prepare empties a server, once for an epoch, and keeps sidecars with an older topology from using it for plain keys. It returns the
-	// run_id of the process that it has done so to. epoch is the present one, in which nobody uses that process.
-	Prepare(ctx context.Context, server string, epoch uint64) (runID string, err error)
 }
 
 const (
@@ -72,11 +66,6 @@ const (
 	censusWithin = 500 * time.Millisecond
 	// warnAgain is how long a warning that would be repeated all the time is not.
 	warnAgain = time.Minute
-	// prepareWithin bounds making a server ready.
-	prepareWithin = 5 * time.Second
-	// adoptEvery bounds how often one server's new incarnation is adopted: a server that is restarted again and again, or an
-	// address behind which several servers hide, must not drive the epoch.
-	adoptEvery = 3 * time.Second
 	// keepFormer is how long what a change replaced is remembered at least: sidecars must see what is lost.
 	keepFormer = 3 * time.Second
 	// partlyAfter is how long those hand-overs that are done wait for others, so that a change ends in one step and not in many.
@@ -101,7 +90,7 @@ func newLifecycleMetrics(reg prometheus.Registerer, changing func() bool) *lifec
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_ring_change_failures_total",
 			Help: "Changes that this sidecar tried in vain: the catalog or a cache server could not be asked."}),
 	}
-	for _, what := range []string{"down", "return", "join", "adopt", "finish", "overtake"} {
+	for _, what := range []string{"down", "return", "join", "adopt", "finish", "overtake", "keep"} {
 		m.commits.WithLabelValues(what) // from 0, so that the first one is seen as an increase
 	}
 	reg.MustRegister(m.commits, m.failed, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_ring_changing",
@@ -122,8 +111,8 @@ func (l *lifecycle) wake() {
 	}
 }
 
-// onIncarnation hears the run_id of a cache server that was connected to. The prober meets it too, within moments. It is called on the event loops.
-func (l *lifecycle) onIncarnation(string, string) { l.wake() }
+// onIncarnation hears the run_id of a cache server that was connected to. It is called on the event loops.
+func (l *lifecycle) onIncarnation(server, runID string) { l.prober.metElsewhere(server, runID) }
 
 // onCarried hears, again and again, that nothing is left to carry over for a hand-over.
 func (l *lifecycle) onCarried(topology.Handover) { l.wake() }
@@ -142,9 +131,9 @@ func (l *lifecycle) run(ctx context.Context) error {
 		})
 		return nil
 	})
-	adopted := map[string]time.Time{}
+	in := &intake{adopted: map[string]time.Time{}, marked: map[string]string{}}
 	group.Go(func() error {
-		l.loop(ctx, prepare, func(ctx context.Context, p *pending) { l.prepare(ctx, p, adopted) })
+		l.loop(ctx, prepare, func(ctx context.Context, p *pending) { l.prepare(ctx, p, in) })
 		return nil
 	})
 	return group.Wait()
@@ -226,9 +215,17 @@ func (l *lifecycle) judge(ctx context.Context, p *pending) {
 	for i := range t.Caches {
 		l.prober.met.votes.WithLabelValues(t.Caches[i].Name).Set(float64(len(b.against[t.Caches[i].Name])))
 	}
-	if names, rank := b.accused(l.name, failing(t, &b)); len(names) > 0 && turn(rank, p.of("down", names), commitApart) {
-		if names = l.convicted(ctx, t, &b, names); len(names) > 0 &&
-			l.commit(ctx, p, t, "down", names, func() (*topology.Topology, error) { return topology.MarkDown(t, names) }) {
+	if t.Undecided() {
+		return
+	}
+	l.badge.raise(upgradeSeen(t, seen, len(b.live) == 1 && l.feed.catalog == nil))
+	if names, rank := b.accused(l.name, append(failing(t, &b), lingering(t, &b, seen)...)); len(names) > 0 && turn(rank, p.of("down", names), commitApart) {
+		names, dead := l.convicted(ctx, t, &b, names)
+		dead = slices.DeleteFunc(dead, func(name string) bool {
+			c := &t.Caches[t.CacheIndex(name)]
+			return seen[name].keeps(t, c) && t.InUse(c)
+		})
+		if len(names) > 0 && l.commit(ctx, p, t, "down", names, func() (*topology.Topology, error) { return topology.TakeOut(t, names, dead) }) {
 			return
 		}
 	}
@@ -239,16 +236,43 @@ func (l *lifecycle) judge(ctx context.Context, p *pending) {
 		l.commit(ctx, p, t, "return", names, func() (*topology.Topology, error) { return topology.Rejoin(t, names) }) {
 		return
 	}
+	if reasons := newlyKept(t, seen); len(reasons) > 0 && turn(b.rank(l.name), p.of("keep", nil), commitApart) &&
+		l.commit(ctx, p, t, "keep", slices.Sorted(maps.Keys(reasons)), func() (*topology.Topology, error) { return topology.NoteKept(t, reasons) }) {
+		return
+	}
 	l.finish(ctx, t, &b, p)
 }
 
-// convicted returns those of the accused servers that are to go down. Going down costs their plain keys, so two things are made sure of: that the server is
+// newlyKept lists why mode auto keeps the plain keys of servers, where the topology does not say so yet.
+func newlyKept(t *topology.Topology, seen map[string]diagnosis) map[string]topology.KeepReason {
+	reasons := map[string]topology.KeepReason{}
+	for _, c := range t.Caches {
+		if why := seen[c.Name].kept; t.Format() > topology.Format1 && c.Kept == "" && c.RunID != "" && why != "" && why != keptByConfiguration {
+			reasons[c.Name] = why
+		}
+	}
+	return reasons
+}
+
+// upgradeSeen returns the badge of the upgraded cluster, if the markers show that this sidecar has missed an upgrade. A process that t
+// names shows it; another one only to a sidecar that has nobody else to ask (alone).
+func upgradeSeen(t *topology.Topology, seen map[string]diagnosis, alone bool) badge {
+	for _, c := range t.Caches {
+		m, _ := topology.ParseMarker(seen[c.Name].marker) // one that cannot be read shows nothing
+		if m.Cluster != "" && m.Server == c.Name && m.Epoch > t.Epoch && (alone || seen[c.Name].runID == c.RunID) {
+			return badge{id: m.Cluster, format: topology.Format2}
+		}
+	}
+	return badge{}
+}
+
+// convicted returns those of the accused servers that are to go down, and those that are dead. That may cost their plain keys, so two things are made sure of: that the server is
 // still failing, since votes are as old as gossip is slow; and that the votes are a majority also of the sidecars which the other servers
 // see, since a sidecar that gossip does not reach would be a majority by itself.
-func (l *lifecycle) convicted(ctx context.Context, t *topology.Topology, b *ballot, names []string) []string {
-	names = l.prober.stillFailing(ctx, t, names)
+func (l *lifecycle) convicted(ctx context.Context, t *topology.Topology, b *ballot, accused []string) (names, dead []string) {
+	names, dead = l.prober.stillFailing(ctx, t, accused)
 	if len(names) == 0 {
-		return nil
+		return nil, nil
 	}
 	sidecars, asked := l.census(ctx, t, func(c *topology.Cache) bool { return c.State == topology.Active && !slices.Contains(names, c.Name) })
 	if spared := b.outvoted(names, sidecars); len(spared) > 0 {
@@ -259,7 +283,7 @@ func (l *lifecycle) convicted(ctx context.Context, t *topology.Topology, b *ball
 		}
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(spared, name) })
 	}
-	return names
+	return names, dead
 }
 
 // census counts the sidecars that look after some of the servers, by what those say.
@@ -298,12 +322,17 @@ func (l *lifecycle) finish(ctx context.Context, t *topology.Topology, b *ballot,
 		return
 	}
 	published := p.now.Sub(l.feed.since())
-	carried := carriedOf(t, l.driven())
+	outcomes := outcomesOf(t, l.driven())
 	rows := rowsDone(t, l.standings(t), published, l.hasAll(t.Epoch))
-	if !ending(len(t.Handovers), len(carried), rows, published) || !turn(b.rank(l.name), p.of("finish", nil), commitApart) {
+	cancelled := slices.ContainsFunc(outcomes, func(o topology.Outcome) bool { return o.Cancelled })
+	due := cancelled || ending(len(t.Handovers), len(outcomes), rows, published)
+	if t.Ending() {
+		due = len(outcomes) == len(t.Handovers)
+	}
+	if !due || !turn(b.rank(l.name), p.of("finish", nil), commitApart) {
 		return
 	}
-	l.commit(ctx, p, t, "finish", nil, func() (*topology.Topology, error) { return topology.Finish(t, carried, rows) })
+	l.commit(ctx, p, t, "finish", nil, func() (*topology.Topology, error) { return topology.Conclude(t, outcomes, rows) })
 }
 
 // ending reports whether it is time to forget what is done: all of it at once, or some of it when the rest takes long.
@@ -314,9 +343,20 @@ func ending(handovers, carried int, rows bool, published time.Duration) bool {
 // carriedOf returns the hand-overs that are carried out: t's, if it is still what the progress is of.
 func carriedOf(t *topology.Topology, driven []handover.Progress) []topology.Handover {
 	var out []topology.Handover
+	for _, o := range outcomesOf(t, driven) {
+		if !o.Cancelled {
+			out = append(out, o.Handover)
+		}
+	}
+	return out
+}
+
+// outcomesOf returns how those of t's hand-overs have ended that have.
+func outcomesOf(t *topology.Topology, driven []handover.Progress) []topology.Outcome {
+	var out []topology.Outcome
 	for _, h := range t.Handovers {
-		if slices.ContainsFunc(driven, func(p handover.Progress) bool { return p.Done && p.From == h.From && p.Since == h.Since }) {
-			out = append(out, h)
+		if i := slices.IndexFunc(driven, func(p handover.Progress) bool { return p.Done && p.From == h.From && p.Since == h.Since }); i >= 0 {
+			out = append(out, topology.Outcome{Handover: h, Cancelled: driven[i].Step == topology.Cancelled, Strays: driven[i].Strays})
 		}
 	}
 	return out
@@ -362,69 +402,6 @@ func (s standing) settled(t *topology.Topology) bool {
 	return s.view.Phase == shard.Done && s.view.Epoch > t.FormerEpoch()
 }
 
-// prepare makes servers ready, and has them used.
-func (l *lifecycle) prepare(ctx context.Context, p *pending, adopted map[string]time.Time) {
-	t, b, seen := l.topology.Current(), l.ballot(p.now), l.prober.seen()
-	if !l.calm(ctx, p.now) {
-		return
-	}
-	if names := renewed(t, &b, seen); len(names) > 0 {
-		l.adopt(ctx, t, &b, p, seen, names, adopted)
-	}
-	// A planned change waits until the one before it is done: see topology.Activate.
-	if names := joinable(t, &b, seen); len(names) > 0 && !t.Changing() && l.topology.Current() == t && turn(b.rank(l.name, names...), p.of("join", names), prepareApart) {
-		ready := l.prepareAll(ctx, p, t, names)
-		l.commit(ctx, p, t, "join", slices.Sorted(maps.Keys(ready)), func() (*topology.Topology, error) { return topology.Activate(t, ready) })
-	}
-}
-
-// adopt has servers used again that were started anew. Each may be another sidecar's turn.
-func (l *lifecycle) adopt(ctx context.Context, t *topology.Topology, b *ballot, p *pending, seen map[string]diagnosis, names []string, adopted map[string]time.Time) {
-	met := map[string]string{}
-	var used []string
-	for _, name := range names {
-		if p.now.Sub(adopted[name]) < adoptEvery || !turn(b.rank(l.name, name), p.of("adopt", []string{name}), prepareApart) {
-			continue
-		}
-		if c := &t.Caches[t.CacheIndex(name)]; neverMet(c) {
-			met[name] = seen[name].runID
-		} else {
-			used = append(used, name)
-		}
-	}
-	maps.Copy(met, l.prepareAll(ctx, p, t, used))
-	if l.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(met)), func() (*topology.Topology, error) { return topology.AdoptRuns(t, met) }) {
-		for name := range met {
-			adopted[name] = time.Now()
-		}
-	}
-}
-
-// prepareAll makes servers ready, all at the same time, and returns the run_ids of those that are.
-func (l *lifecycle) prepareAll(ctx context.Context, p *pending, t *topology.Topology, names []string) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, prepareWithin)
-	defer cancel()
-	var mu sync.Mutex // guards ready and p
-	ready := map[string]string{}
-	var wg sync.WaitGroup
-	for _, name := range names {
-		wg.Go(func() {
-			runID, err := l.ready.Prepare(ctx, name, t.Epoch)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				p.retry = retryAfter
-				l.met.failed.Inc()
-				l.log.Warn("a cache server cannot be made ready", "server", name, "error", err)
-				return
-			}
-			ready[name] = runID
-		})
-	}
-	wg.Wait()
-	return ready
-}
-
 // commit makes a change of the topology, if it is one. It reports whether it was made.
 func (l *lifecycle) commit(ctx context.Context, p *pending, t *topology.Topology, what string, servers []string, change func() (*topology.Topology, error)) bool {
 	next, err := change()
@@ -457,11 +434,13 @@ func describe(what string) string {
 	case "join":
 		return "cache servers have joined"
 	case "adopt":
-		return "cache servers were started anew and count under a new generation"
+		return "cache servers are back, or their data may be another, and count under a new generation"
+	case "keep":
+		return "cache servers keep their plain keys from now on"
 	case "finish":
 		return "what was handed over is done"
 	case "overtake":
-		return "cache servers knew of a later topology that no sidecar has: it is left behind, and what it may have left on them is swept"
+		return "cache servers knew of a later topology that no sidecar has: it is left behind, and what it may have left on them is counted"
 	}
 	return fmt.Sprintf("change %q", what)
 }

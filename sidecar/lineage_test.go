@@ -145,12 +145,13 @@ func TestATopologyThatIsLostWithItsMakerIsOvertaken(t *testing.T) {
 		}
 	}
 	c.eventually(t, "the topology is later than the lost one", func(s *Sidecar) bool { return s.topology.Current().Epoch > 50 })
-	c.eventually(t, "all is swept", settled)
+	c.eventually(t, "all servers were searched", settled)
 	if lost := missing(t, c.sidecars[0], 10); lost > 0 {
 		t.Errorf("%d keys are lost", lost)
 	}
-	if db.Exists(t.Context(), stray).Val() != 0 {
-		t.Error("what the lost topology had written elsewhere is left")
+	want := topology.Strays{Count: 1, Names: fmt.Sprintf("%q", stray)}
+	if got := server(c.sidecars[0], "c1").Strays; db.Exists(t.Context(), stray).Val() != 1 || got != want {
+		t.Errorf("what the lost topology had written elsewhere must stay, and be named: %+v", got)
 	}
 }
 

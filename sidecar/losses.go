@@ -31,11 +31,20 @@ func (l *losses) note(was, is *topology.Topology, driven []handover.Progress, lo
 			continue
 		}
 		log.Warn("a cache server went down before all its plain keys were carried over: those are lost", "server", h.From, "since", h.Since, "epoch", is.Epoch)
-		l.mu.Lock()
-		l.kept = append(l.kept, admin.Loss{From: h.From, Since: h.Since, Epoch: is.Epoch})
-		l.kept = slices.Clone(l.kept[max(0, len(l.kept)-keptLosses):])
-		l.mu.Unlock()
+		l.add(admin.Loss{From: h.From, Since: h.Since, Epoch: is.Epoch})
 	}
+	for _, p := range driven {
+		if p.TooBig > 0 && !is.HandsOverFrom(p.From) {
+			l.add(admin.Loss{From: p.From, Since: p.Since, Epoch: is.Epoch, Keys: p.TooBig})
+		}
+	}
+}
+
+func (l *losses) add(loss admin.Loss) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.kept = append(l.kept, loss)
+	l.kept = slices.Clone(l.kept[max(0, len(l.kept)-keptLosses):])
 }
 
 // list returns them, the oldest first.

@@ -134,7 +134,7 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	if g.Keys, err = gossipKeys(cfg.Gossip.Keys); err != nil {
 		return g, err
 	}
-	g.Meta = membership.Meta{Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen}
+	g.Meta = membership.Meta{Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen, NewestFormat: topology.NewestFormat}
 	return g, nil
 }
 

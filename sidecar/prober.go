@@ -1,9 +1,11 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,8 +24,12 @@ type prober struct {
 	vote     func(names []string)   // tells the other sidecars
 	changed  func() <-chan struct{} // closed at the next change of the topology
 	news     func()                 // told when a server begins or ceases to be well, or another process was met
-	log      *slog.Logger
-	met      *healthMetrics
+	trust    func(server string) *cache.Trust
+	// awaitRoleChange is cache.Servers.AwaitRoleChange.
+	awaitRoleChange func(ctx context.Context, server string) bool
+	keeps           func(server string) bool // the configuration says so; it counts in format 1, whose topology cannot
+	log             *slog.Logger
+	met             *healthMetrics
 
 	mu       sync.Mutex    // guards the following
 	patience time.Duration // how long a server may be silent
@@ -34,6 +40,7 @@ type prober struct {
 // watcher is a cache.Watcher; tests cut one off.
 type watcher interface {
 	Look(ctx context.Context) (cache.Health, error)
+	Facts() (cache.Facts, bool)
 	Close()
 }
 
@@ -115,10 +122,16 @@ func (p *prober) run(ctx context.Context) error {
 	return group.Wait()
 }
 
+// keptByConfiguration is a reason that only this sidecar has, and only in format 1.
+const keptByConfiguration topology.KeepReason = "plain_keys: keep"
+
 func (p *prober) begin(server string) *record {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := &record{patience: p.patience, lastWell: time.Now()}
+	if p.topology.Current().Format() == topology.Format1 && p.keeps(server) {
+		r.kept = keptByConfiguration
+	}
 	p.records[server] = r
 	return r
 }
@@ -144,20 +157,29 @@ func (p *prober) forget(server string) {
 func (p *prober) keep(ctx context.Context, server string, r *record) {
 	w := p.watch(server)
 	defer w.Close()
-	first := rand.N(probeEvery) // so that sidecars that start together do not probe together
-	timer := time.NewTimer(first)
+	var guard sync.WaitGroup
+	defer guard.Wait()
+	guardRole := sync.OnceFunc(func() { guard.Go(func() { p.guardRole(ctx, server, r) }) })
+	timer := time.NewTimer(0) // no copy of a row is read before the first probe
 	defer timer.Stop()
-	due := time.Now().Add(first)
-	for {
+	due := time.Now()
+	for apart := rand.N(probeEvery); ; apart = 0 { // so that sidecars that start together do not probe together
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
-		each := probe{due: due, began: time.Now()}
+		each, t := probe{due: due, began: time.Now()}, p.topology.Current()
+		if i := t.CacheIndex(server); i >= 0 {
+			each.server = t.Caches[i]
+		}
 		p.mu.Lock()
-		limit := r.within()
+		limit, redial := r.within(), r.redial
+		each.alarms, r.redial = r.alarms, false
 		p.mu.Unlock()
+		if redial {
+			w.Close()
+		}
 		within, cancel := context.WithTimeout(ctx, limit)
 		each.health, each.err = w.Look(within)
 		cancel()
@@ -165,8 +187,11 @@ func (p *prober) keep(ctx context.Context, server string, r *record) {
 			return
 		}
 		each.ended = time.Now()
-		pause := p.note(server, r, each)
-		due = each.began.Add(pause)
+		each.facts, each.learned = w.Facts()
+		if each.learned && each.facts.Replicated && len(t.Shards) > 0 {
+			guardRole()
+		}
+		due = each.began.Add(p.note(t, server, r, each) - apart)
 		if due.Before(each.ended) {
 			due = each.ended
 		}
@@ -174,14 +199,15 @@ func (p *prober) keep(ctx context.Context, server string, r *record) {
 	}
 }
 
-// stillFailing asks servers once more, over connections of their own, and returns those that are no better.
-func (p *prober) stillFailing(ctx context.Context, t *topology.Topology, names []string) []string {
+// stillFailing asks servers once more, over connections of their own, and returns those that are no better, and those of them that are dead.
+func (p *prober) stillFailing(ctx context.Context, t *topology.Topology, names []string) (still, dead []string) {
+	seen := p.seen()
 	p.mu.Lock()
 	patience := p.patience
 	p.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, patience/enoughFailures)
 	defer cancel()
-	failing := make([]bool, len(names))
+	failing, gone := make([]bool, len(names)), make([]bool, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() {
@@ -189,27 +215,41 @@ func (p *prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 			defer w.Close()
 			health, err := w.Look(ctx)
 			c := &t.Caches[t.CacheIndex(name)]
-			failing[i] = faultOf(health, err, len(t.Shards) > 0) != "" || c.State == topology.Draining && health.RunID != c.RunID || strayed(t, c, health.RunID)
+			replaced := err == nil && health.RunID != c.RunID && (c.State == topology.Draining && !t.InUse(c) || strayed(t, c, health.RunID) || seen[name].displaced(t, c))
+			failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
+			answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
+			gone[i] = replaced || seen[name].gone(t, c) && !answers
 		})
 	}
 	wg.Wait()
-	var out []string
 	for i, name := range names {
 		if failing[i] {
-			out = append(out, name)
+			still = append(still, name)
+		}
+		if failing[i] && gone[i] {
+			dead = append(dead, name)
 		}
 	}
-	return out
+	return still, dead
 }
 
 // note takes in a probe, tells what is news and returns the time until the next one, from when this one began.
-func (p *prober) note(server string, r *record, each probe) time.Duration {
-	rows := len(p.topology.Current().Shards) > 0
+// t is the topology of that moment.
+func (p *prober) note(t *topology.Topology, server string, r *record, each probe) time.Duration {
+	rows := len(t.Shards) > 0
 	p.mu.Lock()
 	before := r.diagnose(each.ended)
 	r.note(each, rows)
-	after := r.diagnose(each.ended)
 	current := p.records[server] == r
+	if each.learned && current {
+		if r.objection = objectionTo(t, &each.server, each.facts); rows {
+			p.vouch(r, each)
+		}
+	}
+	if r.rejection.runID == each.server.RunID {
+		r.rejection = rejection{} // it was taken in
+	}
+	after := r.diagnose(each.ended)
 	pause := r.pause(each.ended)
 	p.mu.Unlock()
 	if !current {
@@ -228,11 +268,56 @@ func (p *prober) note(server string, r *record, each probe) time.Duration {
 			p.log.Info("a cache server is well again", "server", server)
 		}
 	}
-	if before.against != after.against || before.well > 0 != (after.well > 0) || before.runID != after.runID {
+	if after.objected && after.fault != before.fault {
+		p.log.Warn("a cache server is not used, and nothing on it is changed", "server", server, "because", after.fault)
+	} else if after.lacks != before.lacks && after.lacks != "" {
+		p.log.Warn("a cache server lacks something that ringside needs", "server", server, "lacks", after.lacks)
+	}
+	if before.well, after.well = min(before.well, 1), min(after.well, 1); before != after {
 		p.announce()
 		p.news()
 	}
 	return pause
+}
+
+// reject notes why a process was not taken in, and reports whether that is news. Any goroutine.
+func (p *prober) reject(server, runID, reason string) (news bool) {
+	p.mu.Lock()
+	if r := p.records[server]; r != nil {
+		runID = cmp.Or(runID, r.runID)
+		news = r.rejection.runID != runID || r.rejection.reason == ""
+		r.rejection = rejection{runID: runID, reason: reason, at: time.Now(), marker: r.facts.Marker}
+	}
+	p.mu.Unlock()
+	p.announce()
+	return news
+}
+
+// pardon has a server that was rejected looked at again, since an operator has done something about it. Any goroutine.
+func (p *prober) pardon(server string) {
+	p.mu.Lock()
+	if r := p.records[server]; r != nil {
+		r.rejection = rejection{}
+	}
+	p.mu.Unlock()
+	p.announce()
+	p.news()
+}
+
+// metElsewhere hears which process another connection of this sidecar has met at a server's address. If it is not the watcher's, the address leads
+// elsewhere by now, and the watcher dials anew. Any goroutine.
+func (p *prober) metElsewhere(server, runID string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.records[server]; r != nil && r.runID != runID {
+		r.redial = true
+	}
+}
+
+// probed reports whether each server has been asked once.
+func (p *prober) probed(t *topology.Topology) bool {
+	seen := p.seen()
+	return !slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return seen[c.Name].well == 0 && seen[c.Name].fault == "" })
 }
 
 // announce tells the others what this sidecar votes.

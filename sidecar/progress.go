@@ -18,6 +18,7 @@ func (s *Sidecar) progress() admin.Progress {
 		return admin.Progress{}
 	}
 	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: handovers(s.handover.Progress())}
+	p.Cluster, p.Format, p.Cancelling, p.Adoption = t.ID(), t.Format(), t.Cancelling(), s.adopter.progress()
 	for i, st := range s.lifecycle.standings(t) {
 		shown := admin.ShardProgress{Name: t.Shards[i].Name, Epoch: st.view.Epoch, Done: st.settled(t)}
 		if st.downFor > 0 {
@@ -35,12 +36,17 @@ func (s *Sidecar) progress() admin.Progress {
 		if strayed(t, c, d.runID) {
 			d.well, d.fault = 0, fmt.Sprintf("the server at %s is %s, which is in the ring already", c.Addr, t.Twin(c.Name, d.runID))
 		}
+		mode, why := t.ModeOf(c)
+		if mode != topology.Keep && d.keeps(t, c) {
+			mode, why = topology.Keep, d.kept
+		}
 		p.Servers = append(p.Servers, admin.ServerProgress{
+			Weight: c.Weight, PlainKeys: mode, Because: string(why), Lacks: d.lacks, Refused: d.rejection != "" || d.objected, Strays: c.Strays.Count, StrayNames: c.Strays.Names,
 			Name: c.Name, State: c.State, Well: d.well > 0, Fault: d.fault, Votes: slices.Clone(b.against[c.Name]), Needed: b.needed(),
 		})
 	}
 	p.Lost = s.lost.list()
-	p.Summary = summary(p, t.FormerEpoch())
+	p.Summary, p.Problems = summary(p, t.FormerEpoch()), s.problems(t, p)
 	return p
 }
 
@@ -55,7 +61,7 @@ func handovers(all []handover.Progress) []admin.HandoverProgress {
 	for i, h := range all {
 		out[i] = admin.HandoverProgress{
 			From: h.From, Since: h.Since, Step: h.Step.String(), Done: h.Done,
-			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept, Dropped: h.TooBig,
+			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept, Dropped: h.TooBig, Strays: h.Strays.Count, Stopped: h.Stopped,
 		}
 		if h.Err != nil {
 			out[i].Fault = h.Err.Error()
@@ -69,6 +75,8 @@ func summary(p admin.Progress, former uint64) string {
 	var parts []string
 	for _, s := range p.Servers {
 		switch {
+		case s.Refused:
+			parts = append(parts, fmt.Sprintf("%s is not used (%s)", s.Name, s.Fault))
 		case len(s.Votes) > 0:
 			parts = append(parts, fmt.Sprintf("%s fails (votes: %d, needed: %d)", s.Name, len(s.Votes), s.Needed))
 		case s.State == topology.Joining && s.Well && p.Changing:
@@ -83,16 +91,26 @@ func summary(p admin.Progress, former uint64) string {
 	}
 	for _, h := range p.Handovers {
 		switch {
+		case h.Stopped:
+			parts = append(parts, fmt.Sprintf("keys from %s: stopped (%s)", h.From, h.Fault))
 		case h.Fault != "":
 			parts = append(parts, fmt.Sprintf("keys from %s: stuck (%s)", h.From, h.Fault))
 		case h.Step == topology.Handed.String():
 			parts = append(parts, fmt.Sprintf("keys from %s: %d carried", h.From, h.Carried))
+		case h.Step == topology.Open.String() && h.Carried > 0:
+			parts = append(parts, fmt.Sprintf("keys from %s: %d copied", h.From, h.Carried))
 		default:
 			parts = append(parts, fmt.Sprintf("keys from %s: %s", h.From, h.Step))
 		}
 	}
+	if p.Cancelling {
+		parts = append(parts, "the change is being taken back")
+	}
+	if a := p.Adoption; a != nil && !a.Done {
+		parts = append(parts, fmt.Sprintf("adopting: %d keys looked at, %d carried, %d deleted", a.Seen, a.Carried, a.Deleted))
+	}
 	for _, lost := range p.Lost {
-		if p.Changing && lost.Epoch > former {
+		if p.Changing && lost.Epoch > former && lost.Keys == 0 {
 			parts = append(parts, lost.From+" went down before all its plain keys were carried over: those are lost")
 		}
 	}

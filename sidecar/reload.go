@@ -78,7 +78,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 		return nil, next.At("limits", err)
 	}
 	// From here on nothing fails but what was looked at above.
-	s.prober.setPatience(next.Limits.CacheDownAfter)
+	s.prober.setPatience(patienceOf(next.Limits))
 	if len(added) > 0 {
 		// First whoever follows the changes of others: until they know the new ones, rows of the shards are cached for a moment only.
 		s.foreign.setKeyspaces(next.Set().Keyspaces())

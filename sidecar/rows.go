@@ -382,7 +382,7 @@ func (r *rows) hasMoved(p *place) bool {
 	}
 	for _, c := range p.copies.Clean[:p.copies.Cleans] {
 		was := &p.by.Caches[c.Server]
-		if i := p.current.CacheIndex(was.Name); i < 0 || p.current.Caches[i].RunID != was.RunID {
+		if i := p.current.CacheIndex(was.Name); i < 0 || !was.SameCopies(&p.current.Caches[i]) {
 			return true
 		}
 	}

@@ -53,7 +53,7 @@ func (s *Sidecar) newShards(reg prometheus.Registerer) (*shards, error) {
 	}
 	var err error
 	x.mover, err = mover.New(mover.Config{Holder: s.cfg.Name + "/" + s.bootID, ViewTTL: s.cfg.ViewTTL}, mover.Deps{
-		Journal: s.catalog.get, DSN: s.dsnOf, Ring: x.currentRing, Publish: x.publish, Tables: tables, Registerer: reg, Log: s.log,
+		Journal: s.catalog.get, DSN: s.dsnOf, Ring: x.currentRing, Publish: x.publish, Tables: tables, Owns: s.ownsShard, Registerer: reg, Log: s.log,
 		Unfollowed: s.cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return s.fleet.Confirmation(name).View() },
 		MaxSize:    func(name string) int64 { return int64(s.cfg.Shard(name).MaxSize) },

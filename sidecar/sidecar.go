@@ -56,6 +56,9 @@ type Sidecar struct {
 	outbox    *outbox
 	verifier  *verifier
 	heat      *shardHeat
+	adopter   *adopter
+	badge     badgeHolder
+	identity  atomic.Pointer[topology.Identity] // of the topology that connections were last brought in line with
 	lost      losses
 	bootID    string
 	ready     chan struct{}
@@ -85,12 +88,17 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 	if cfg.Catalog.DSN != "" {
 		s.catalog = &catalogLink{dsn: string(cfg.Catalog.DSN), log: log}
 	}
+	registry.MustRegister(newStrayCollector(s.topology))
 	serversCfg := cache.DefaultServersConfig()
+	serversCfg.ConnectTimeout = max(serversCfg.ConnectTimeout, cfg.Limits.ConnectTimeout) // it bounds replies too
 	serversCfg.Watcher = hex.EncodeToString(boot)
 	if s.servers, err = cache.NewServers(serversCfg, registry, log); err != nil {
 		return nil, err
 	}
 	cacheCfg := cache.DefaultConfig()
+	// A step may have to connect first. It cannot have more time than the cleaning after a commit.
+	cacheCfg.StepTimeout = min(serversCfg.ConnectTimeout, cacheCfg.CleanTimeout)
+	cacheCfg.LeaseTTL = max(cacheCfg.LeaseTTL, cacheCfg.LoadTimeout+cacheCfg.StepTimeout)
 	if s.cache, err = cache.New(cacheCfg, s.servers, registry, log); err != nil {
 		return nil, err
 	}
@@ -107,6 +115,7 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 		return nil, fmt.Errorf("poison lives for %v, a write can last %v", cacheCfg.PoisonTTL, bound)
 	}
 	s.fleet = origin.New(originCfg, registry, log)
+	s.fleet.GuardOwner(s.ownsShard)
 	if s.catalog != nil {
 		s.fleet.GuardDoors(s.catalog.door)
 	}
@@ -116,7 +125,7 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 	s.members = &members{gossip: s.gossip, fleet: s.fleet, topology: s.topology}
 	*s.feed = feed{
 		topology: s.topology, catalog: s.catalog, fleet: s.fleet, gossip: s.gossip, apply: s.apply, adopt: func() { s.proxy.Wake() },
-		file: s.topologyFile(), log: log, patience: holdFor(cfg.ViewTTL) + 2*keeperPause, wakeup: s.feed.wakeup, change: s.feed.change,
+		refuses: s.refusesTopology, file: s.topologyFile(), log: log, patience: holdFor(cfg.ViewTTL) + 2*keeperPause, wakeup: s.feed.wakeup, change: s.feed.change,
 	}
 	if err := s.newLifecycle(registry); err != nil {
 		return nil, err
@@ -125,7 +134,7 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 	s.servers.OnIncarnation(s.lifecycle.onIncarnation)
 	s.heat = newShardHeat(s.topology)
 	rows := &rows{topology: s.topology, cache: s.cache, fleet: s.fleet, cutOvers: newCutOvers(s.fleet), feed: s.feed, viewTTL: cfg.ViewTTL, serve: cfg.WhenShardUnreachable == "serve", heat: s.heat}
-	if s.foreign, err = newInvalidation(cfg.Name, rows, cfg.Set(), cfg.Invalidation == "off", registry, log); err != nil {
+	if s.foreign, err = newInvalidation(cfg.Name, rows, cfg.Set(), cfg.Invalidation == "off", s.ownsShard, registry, log); err != nil {
 		return nil, err
 	}
 	rows.degraded = s.foreign.degraded
@@ -137,11 +146,15 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 	s.verifier = &verifier{rows: rows, servers: s.servers, keyspaces: cfg.Set(), grace: verifyGrace, met: newVerifyMetrics(registry), log: log}
 	if s.proxy, err = proxy.New(s.proxyConfig(cfg, version), proxy.Deps{
 		Topology: s.topology, Keyspaces: cfg.Set(), Rows: rows, Shards: s.fleet, Cluster: s.members, Plain: s.handover,
-		Credentials: s.access.of, OnIncarnation: s.lifecycle.onIncarnation, OnNewerEpoch: s.feed.onNewerEpoch, Registerer: registry, Log: log,
+		Credentials: s.access.of, Trust: s.servers.Trust, OnIncarnation: s.lifecycle.onIncarnation, OnNewerEpoch: s.feed.onNewerEpoch, Registerer: registry, Log: log,
 	}, hex.EncodeToString(boot)); err != nil {
 		return nil, err
 	}
-	s.operator = &changes{topology: s.topology, feed: s.feed, credentials: s.access.of, seen: s.prober.seen, agreed: s.lifecycle.unanimous, meet: s.meet}
+	s.adopter = &adopter{adopt: s.handover.Adopt, feed: s.feed, log: log, orders: make(chan bool, 1)}
+	s.operator = &changes{
+		topology: s.topology, feed: s.feed, servers: s.servers, carrier: s.handover, adopter: s.adopter, configOf: s.serverConfig, modeOf: cfg.PlainKeysOf,
+		seen: s.prober.seen, pardon: s.prober.pardon, members: s.gossip.Members, agreed: s.lifecycle.unanimous, connectTimeout: cfg.Limits.ConnectTimeout,
+	}
 	if s.shards, err = s.newShards(registry); err != nil {
 		return nil, err
 	}
@@ -157,28 +170,35 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 func (s *Sidecar) newLifecycle(reg prometheus.Registerer) error {
 	s.prober = &prober{
 		topology: s.topology, watch: func(server string) watcher { return s.servers.Watch(server) }, vote: s.gossip.SetVotes, changed: s.feed.changed,
-		patience: s.cfg.Limits.CacheDownAfter, news: func() { s.lifecycle.wake() }, log: s.log, met: newHealthMetrics(reg), records: map[string]*record{},
+		trust: s.servers.Trust, awaitRoleChange: s.servers.AwaitRoleChange, keeps: func(server string) bool { return s.cfg.PlainKeysOf(server) == string(topology.Keep) },
+		patience: patienceOf(s.cfg.Limits), news: func() { s.lifecycle.wake() }, log: s.log, met: newHealthMetrics(reg), records: map[string]*record{},
 	}
 	changing := func() bool {
 		t := s.topology.Current()
 		return t != nil && t.Changing()
 	}
 	s.lifecycle = &lifecycle{
-		watching: s.servers.Watching,
-		name:     s.cfg.Name, topology: s.topology, feed: s.feed, prober: s.prober, members: s.gossip.Members, hasAll: s.members.allHave, agreed: s.members.agreed, fleet: s.fleet,
+		watching: s.servers.Watching, badge: &s.badge, found: func(ctx context.Context) (*topology.Topology, error) { return s.bootstrap(ctx, nil) },
+		name: s.cfg.Name, topology: s.topology, feed: s.feed, prober: s.prober, members: s.gossip.Members, hasAll: s.members.allHave, agreed: s.members.agreed, fleet: s.fleet,
 		seeds: slices.ContainsFunc(s.cfg.Gossip.Join, func(seed string) bool { return seed != s.cfg.Gossip.Listen }), log: s.log, met: newLifecycleMetrics(reg, changing), wakeup: make(chan struct{}, 1),
 	}
 	var err error
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: s.topology.Current, Changed: s.feed.changed, Decided: s.lifecycle.firm, Newer: s.feed.onNewerEpoch, Carried: s.lifecycle.onCarried,
+		Scope: scopeOf(s.cfg), Keeps: func(server string) bool {
+			return s.topology.Current().Format() == topology.Format1 && s.prober.seen()[server].kept != ""
+		},
 	}, handover.DefaultConfig(), reg, s.log)
 	s.lifecycle.ready, s.lifecycle.driven = s.handover, s.handover.Progress
 	return err
 }
 
-// meet looks at a server that is not in the topology yet.
-func (s *Sidecar) meet(ctx context.Context, addr string, c proxy.Credentials) (cache.Stranger, error) {
-	return s.servers.Meet(ctx, addr, c.Username, c.Password, c.TLS)
+// patienceOf is how long a cache server may be silent. A probe has half of it, and must have the time to connect that was asked for.
+func patienceOf(l config.Limits) time.Duration {
+	if l.ConnectTimeout > config.Default().Limits.ConnectTimeout {
+		return max(l.CacheDownAfter, enoughFailures*l.ConnectTimeout)
+	}
+	return l.CacheDownAfter
 }
 
 func (s *Sidecar) proxyConfig(cfg *config.Config, version string) proxy.Config {
@@ -231,8 +251,10 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	t, err := s.firstTopology(ctx)
 	if err == nil {
 		s.warnOfDifferences(t)
+		s.warnOfKeys(t)
 		s.lifecycle.began = time.Now()
 		s.feed.publish(t)
+		s.markServers(ctx, t)
 		group.Go(func() error { return s.fleet.Run(background) })
 		err = s.setUpShards(ctx, t)
 	}
@@ -250,6 +272,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { return s.prober.run(background) })
 	group.Go(func() error { return s.lifecycle.run(background) })
 	group.Go(func() error { return s.handover.Run(background) })
+	group.Go(func() error { return s.adopter.run(background) })
 	group.Go(func() error { return s.foreign.run(background) })
 	group.Go(func() error { return s.shards.run(background) })
 	group.Go(func() error { return s.outbox.run(background) })
@@ -323,7 +346,7 @@ func (s *Sidecar) keepShards(ctx context.Context) error {
 	return group.Wait()
 }
 
-// awaitShards waits a moment for the shards to confirm their views, so that the first reads can be hits.
+// awaitShards waits a moment for the shards to confirm their views, and for the first probes, so that the first reads can be hits.
 func (s *Sidecar) awaitShards(ctx context.Context) {
 	deadline := time.Now().Add(2 * time.Second)
 	for _, sh := range s.topology.Current().Shards {
@@ -334,6 +357,9 @@ func (s *Sidecar) awaitShards(ctx context.Context) {
 			}
 			s.feed.await(ctx, changed)
 		}
+	}
+	for t := s.topology.Current(); len(t.Shards) > 0 && !s.prober.probed(t) && ctx.Err() == nil && time.Now().Before(deadline); {
+		time.Sleep(gracePause)
 	}
 }
 
@@ -353,7 +379,18 @@ func (s *Sidecar) closeClients() {
 // apply brings connections in line with a topology that is about to be published.
 func (s *Sidecar) apply(t *topology.Topology) {
 	s.lost.note(s.topology.Current(), t, s.handover.Progress(), s.log)
-	if err := s.servers.Apply(s.serverConfigs(t.Caches)); err != nil {
+	identity := t.Identity()
+	s.identity.Store(&identity)
+	if b := badgeOf(t); b.format >= s.badge.get().format {
+		s.badge.set(b)
+	}
+	limitTrust(s.servers.Trust, s.topology.Current(), t)
+	servers := make([]cache.ServerConfig, len(t.Caches))
+	for i, c := range t.Caches {
+		servers[i] = s.serverConfig(c)
+		servers[i].Cluster = watcherID(t)
+	}
+	if err := s.servers.Apply(servers); err != nil {
 		s.log.Error("connections to cache servers", "error", err)
 	}
 	shards := make([]origin.ShardConfig, len(t.Shards))
@@ -378,13 +415,9 @@ func (s *Sidecar) dsn(sh topology.Shard) string {
 	return cmp.Or(string(s.cfg.Shard(sh.Name).DSN), sh.DSN)
 }
 
-func (s *Sidecar) serverConfigs(caches []topology.Cache) []cache.ServerConfig {
-	out := make([]cache.ServerConfig, len(caches))
-	for i, c := range caches {
-		cred := s.access.of(c.Name)
-		out[i] = cache.ServerConfig{Name: c.Name, Addr: c.Addr, Username: cred.Username, Password: cred.Password, TLS: cred.TLS, RunID: c.RunID}
-	}
-	return out
+func (s *Sidecar) serverConfig(c topology.Cache) cache.ServerConfig {
+	cred := s.access.of(c.Name)
+	return cache.ServerConfig{Name: c.Name, Addr: c.Addr, Username: cred.Username, Password: cred.Password, TLS: cred.TLS, RunID: c.RunID}
 }
 
 func (s *Sidecar) newGossip(version string, reg prometheus.Registerer) error {
@@ -394,10 +427,12 @@ func (s *Sidecar) newGossip(version string, reg prometheus.Registerer) error {
 	}
 	s.gossip = membership.New(g, membership.Callbacks{
 		Topology:   func() []byte { return s.topology.Current().Encode() },
+		Admit:      func(peer membership.Meta) error { return s.badge.get().admits(peer) },
 		OnHint:     s.feed.onHint,
 		OnTopology: s.feed.onTopology,
 		OnVotes:    func() { s.lifecycle.wake() },
 		OnChange:   func() { s.members.shareBudget(nil); s.lifecycle.wake() },
 	}, reg, s.log)
+	s.badge.announce = s.gossip.SetCluster
 	return nil
 }

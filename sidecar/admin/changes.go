@@ -18,15 +18,23 @@ const (
 	DrainCache  Verb = "drain"
 	WeighCache  Verb = "weight"
 	RemoveCache Verb = "remove"
+	SetCache    Verb = "set"
+	ClaimCache  Verb = "claim"
+	// These are about no single server.
+	AdoptKeys      Verb = "adopt"
+	CancelChange   Verb = "cancel"
+	UpgradeCluster Verb = "upgrade" // at /cluster/upgrade
 )
 
 // Change is what an operator asks for. Nothing about it has been checked but that what the verb needs was given.
 type Change struct {
-	Verb   Verb
-	Name   string
-	Addr   string // of AddCache
-	Weight int64  // of AddCache and WeighCache
-	Flush  bool   // of AddCache: the server may hold keys, which are lost
+	Verb      Verb
+	Name      string
+	Addr      string // of AddCache
+	Weight    int64  // of AddCache and WeighCache
+	Flush     bool   // of AddCache: the server may hold keys, which are lost. Of AdoptKeys: delete them instead
+	PlainKeys string // of SetCache, and of AddCache if it was given
+	LoseKeys  bool   // of RemoveCache
 }
 
 // Changed is what came of a change that was accepted. It is carried out afterwards: Progress says how far it is.
@@ -34,6 +42,8 @@ type Changed struct {
 	Epoch uint64 `json:"epoch"`
 	// State of the server now: joining, active, draining, or gone.
 	State string `json:"state"`
+	// Warning is what the operator should know of the change; empty: nothing.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Gone is the State of a server that was removed.
@@ -54,6 +64,29 @@ type Progress struct {
 	Handovers []HandoverProgress `json:"handovers"`
 	Servers   []ServerProgress   `json:"servers"`
 	Lost      []Loss             `json:"lost"` // the last few that this sidecar has seen, the oldest first
+
+	Cluster    string    `json:"cluster,omitempty"` // its id; empty in format 1
+	Format     int       `json:"format,omitempty"`
+	Cancelling bool      `json:"cancelling,omitempty"`         // the change is being taken back
+	Adoption   *Adoption `json:"adoption,omitempty"` // the last one that this sidecar was asked for
+	Problems   []string  `json:"problems,omitempty"`           // what an operator has to see to
+}
+
+// Adoption is how far keys have been carried to their owners.
+type Adoption struct {
+	Done    bool     `json:"done"`
+	Seen    int64    `json:"keys_seen"`
+	Carried int64    `json:"keys_carried"`
+	Deleted int64    `json:"keys_deleted"`
+	Left    []Strays `json:"left"`  // keys that another server has too
+	Fault   string   `json:"fault"` // why it has ended early
+}
+
+// Strays are keys on a server that does not own them.
+type Strays struct {
+	Server string `json:"server"`
+	Count  int64  `json:"keys"`
+	Names  string `json:"names"` // the first few, quoted
 }
 
 // Loss is a hand-over that ended because its server did: what plain keys had not been carried over are lost.
@@ -61,6 +94,8 @@ type Loss struct {
 	From  string `json:"from"`
 	Since uint64 `json:"since"` // epoch in which the hand-over began
 	Epoch uint64 `json:"epoch"` // that ended it
+	// Keys, if not 0: it was the new owner that went down, with so many keys that it had just been given.
+	Keys int64 `json:"keys,omitempty"`
 }
 
 // ShardProgress is how far a shard has come with its rows.
@@ -76,15 +111,17 @@ type ShardProgress struct {
 type HandoverProgress struct {
 	From  string `json:"from"`
 	Since uint64 `json:"since"` // epoch in which it lost them
-	Step  string `json:"step"`  // open, held or handed; empty: not known here
+	Step  string `json:"step"`  // open, held, handed or cancelled; empty: not known here
 	Done  bool   `json:"done"`  // nothing is left to carry
-	// Keys that were looked at there, carried to their new owners, removed because the server has no business with them any more, or dropped
-	// because they were too big.
+	// Keys that were looked at there, carried to their new owners, swept (always 0), or lost because their new owner went down.
 	Seen    int64  `json:"keys_seen"`
 	Carried int64  `json:"keys_carried"`
 	Swept   int64  `json:"keys_swept"`
 	Dropped int64  `json:"keys_dropped"`
 	Fault   string `json:"fault"` // why it does not go on; empty: it does
+	// Stopped: the fault stays until an operator mends it or cancels the change. The source serves the keys meanwhile.
+	Stopped bool  `json:"stopped,omitempty"`
+	Strays  int64 `json:"keys_stray,omitempty"` // that the server holds and does not own
 }
 
 // ServerProgress is how a cache server is.
@@ -96,6 +133,14 @@ type ServerProgress struct {
 	// Votes are the sidecars that vote against it; with as many as Needed it is taken out of use.
 	Votes  []string `json:"votes"`
 	Needed int      `json:"needed"`
+
+	Weight     uint32 `json:"weight,omitempty"`
+	PlainKeys  topology.Mode `json:"plain_keys,omitempty"` // keep or disposable: what counts now
+	Because    string        `json:"because,omitempty"`    // why it is keep, unless an operator said so
+	Lacks      string        `json:"lacks,omitempty"`      // commands, rights or version
+	Refused    bool          `json:"refused,omitempty"`    // it answers and is not used; Fault says why
+	Strays     int64         `json:"keys_stray,omitempty"` // that it holds and does not own, as last counted
+	StrayNames string        `json:"stray_names,omitempty"`
 }
 
 const (
@@ -105,8 +150,8 @@ const (
 
 // verbs maps the paths of changes to what they do.
 func verbs() map[string]Verb {
-	out := map[string]Verb{}
-	for _, v := range []Verb{AddCache, DrainCache, WeighCache, RemoveCache} {
+	out := map[string]Verb{"/cluster/upgrade": UpgradeCluster}
+	for _, v := range []Verb{AddCache, DrainCache, WeighCache, RemoveCache, SetCache, ClaimCache, AdoptKeys, CancelChange} {
 		out[cachesPath+string(v)] = v
 	}
 	return out
@@ -189,24 +234,29 @@ func statusOf(err error) int {
 // readChange reads the body of a change. It knows which fields a verb has.
 func readChange(body []byte, verb Verb) (Change, error) {
 	var in struct {
-		Name   *string `json:"name"`
-		Addr   *string `json:"addr"`
-		Weight *int64  `json:"weight"`
-		Flush  *bool   `json:"flush"`
+		Name      *string `json:"name"`
+		Addr      *string `json:"addr"`
+		Weight    *int64  `json:"weight"`
+		Flush     *bool   `json:"flush"`
+		PlainKeys *string `json:"plain_keys"`
+		LoseKeys  *bool   `json:"lose_keys"`
 	}
 	if err := decodeBody(body, &in); err != nil {
 		return Change{}, err
 	}
 	c := Change{Verb: verb, Weight: 1}
+	named := verb != AdoptKeys && verb != CancelChange && verb != UpgradeCluster
 	for _, f := range []struct {
 		name          string
 		given         bool
 		may, required bool
 	}{
-		{"name", in.Name != nil, true, true},
+		{"name", in.Name != nil, named, named},
 		{"addr", in.Addr != nil, verb == AddCache, verb == AddCache},
 		{"weight", in.Weight != nil, verb == AddCache || verb == WeighCache, verb == WeighCache},
-		{"flush", in.Flush != nil, verb == AddCache, false},
+		{"flush", in.Flush != nil, verb == AddCache || verb == AdoptKeys, false},
+		{"plain_keys", in.PlainKeys != nil, verb == AddCache || verb == SetCache, verb == SetCache},
+		{"lose_keys", in.LoseKeys != nil, verb == RemoveCache, false},
 	} {
 		switch {
 		case f.given && !f.may:
@@ -215,7 +265,13 @@ func readChange(body []byte, verb Verb) (Change, error) {
 			return Change{}, fmt.Errorf("%s is missing", f.name)
 		}
 	}
-	c.Name = *in.Name
+	if in.Name != nil {
+		c.Name = *in.Name
+	}
+	if in.PlainKeys != nil {
+		c.PlainKeys = *in.PlainKeys
+	}
+	c.LoseKeys = in.LoseKeys != nil && *in.LoseKeys
 	if in.Addr != nil {
 		c.Addr = *in.Addr
 	}
@@ -232,6 +288,12 @@ func example(verb Verb) string {
 		return `{"name":"c4","addr":"10.0.0.4:6379","weight":1,"flush":false}`
 	case WeighCache:
 		return `{"name":"c4","weight":2}`
+	case SetCache:
+		return `{"name":"c4","plain_keys":"keep"}`
+	case AdoptKeys:
+		return `{"flush":false}`
+	case CancelChange, UpgradeCluster:
+		return `{}`
 	}
 	return `{"name":"c4"}`
 }

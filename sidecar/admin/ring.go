@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"compress/gzip"
 	"encoding/base64"
 	"encoding/binary"
@@ -28,6 +29,9 @@ type cacheAnswer struct {
 	State  topology.State `json:"state"`
 	Vnodes int            `json:"vnodes"`
 	Share  float64        `json:"share"` // of the ring, 0 to 1
+	// PlainKeys is keep or disposable: what counts now. Mode is what was chosen, which may be auto. Format 1 has neither.
+	PlainKeys topology.Mode `json:"plain_keys,omitempty"`
+	Mode      topology.Mode `json:"plain_keys_mode,omitempty"`
 }
 
 type shardAnswer struct {
@@ -54,7 +58,11 @@ func newRingAnswer(t *topology.Topology) ringAnswer {
 	}
 	counts := ring.Counts(t.CacheTable(), len(t.Caches))
 	for i, c := range t.Caches {
-		a.Caches[i] = cacheAnswer{c.Name, c.Addr, c.Weight, c.State, counts[i], ring.Share(counts[i])}
+		a.Caches[i] = cacheAnswer{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i], Share: ring.Share(counts[i])}
+		if t.Format() > topology.Format1 {
+			a.Caches[i].PlainKeys, _ = t.ModeOf(&c)
+			a.Caches[i].Mode = cmp.Or(c.PlainKeys, topology.Auto)
+		}
 	}
 	counts = ring.Counts(t.ShardTable(), len(t.Shards))
 	for i, s := range t.Shards {

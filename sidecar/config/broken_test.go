@@ -39,7 +39,7 @@ keyspaces:
 			`1:1: unknown key "nmae" (did you mean "name"?)`,
 			`2:10: unknown key "port" in redis (known: listen, password, max_clients)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
-			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, default_cache, caches, shards, keyspaces, ` +
+			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, plain_keys, default_cache, caches, shards, keyspaces, ` +
 				`view_ttl, when_shard_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{

@@ -69,6 +69,7 @@ func (c *Config) check(d *decoder) {
 	c.checkKeyspaces(d)
 
 	checkChoice(d, "when_shard_unreachable", c.WhenShardUnreachable, "serve", "refuse")
+	checkChoice(d, "plain_keys", c.PlainKeys, "auto", "keep", "disposable")
 	checkChoice(d, "consistency", c.Consistency, "bounded", "strict")
 	checkChoice(d, "invalidation", c.Invalidation, "wal", "off")
 	checkChoice(d, "log.level", c.Log.Level, "debug", "info", "warn", "error")
@@ -215,6 +216,9 @@ func (c *Config) checkCaches(d *decoder) {
 			checkTLS(d, path+".tls", s.TLS)
 		}
 		checkLogin(d, path, s.Username, s.Password)
+		if d.has(path + ".plain_keys") {
+			checkChoice(d, path+".plain_keys", s.PlainKeys, "auto", "keep", "disposable")
+		}
 	}
 	if len(c.Caches) > 0 && !weighted {
 		d.fault("caches", "caches need at least one weight above 0")

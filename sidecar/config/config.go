@@ -21,6 +21,10 @@ type Config struct {
 	Gossip  Gossip  `yaml:"gossip"`
 	Catalog Catalog `yaml:"catalog"`
 
+	// PlainKeys says what the failure of a cache server means for its plain keys: "keep", "disposable" or "auto". It counts when a server is
+	// taken in; afterwards the topology does. Default auto.
+	PlainKeys string `yaml:"plain_keys"`
+
 	DefaultCache DefaultCache `yaml:"default_cache"`
 	Caches       []Cache      `yaml:"caches"` // first start only; the topology counts afterwards
 	Shards       []Shard      `yaml:"shards"` // likewise, but for the connection strings' passwords
@@ -106,6 +110,18 @@ type Cache struct {
 	Username string `yaml:"username"`
 	Password Secret `yaml:"password"`
 	TLS      *TLS   `yaml:"tls"` // nil: plain TCP
+	// PlainKeys goes before Config.PlainKeys, which is its default.
+	PlainKeys string `yaml:"plain_keys"`
+}
+
+// PlainKeysOf returns the mode of a cache server, which the file need not list.
+func (c *Config) PlainKeysOf(name string) string {
+	for _, s := range c.Caches {
+		if s.Name == name && s.PlainKeys != "" {
+			return s.PlainKeys
+		}
+	}
+	return c.PlainKeys
 }
 
 // TLS says how to speak TLS with a cache server. Paths are relative to the configuration file's folder in the file, and absolute or
@@ -195,6 +211,7 @@ func Default() *Config {
 		Redis:                Redis{Listen: "127.0.0.1:6380", MaxClients: 10000},
 		Admin:                Admin{Listen: "127.0.0.1:6381"},
 		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside"},
+		PlainKeys:            "auto",
 		ViewTTL:              time.Second,
 		WhenShardUnreachable: "serve",
 		Consistency:          "bounded",
@@ -285,6 +302,9 @@ func (c *Config) complete(d *decoder) {
 	for i := range c.Caches {
 		s := &c.Caches[i]
 		d.relativeTLS(s.TLS)
+		if s.PlainKeys == "" {
+			s.PlainKeys = c.PlainKeys
+		}
 		if s.Username == "" && s.Password == "" {
 			s.Username, s.Password = c.DefaultCache.Username, c.DefaultCache.Password
 		}

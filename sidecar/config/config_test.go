@@ -223,14 +223,15 @@ gossip:
   cluster: prod
 catalog:
   dsn: postgres://ringside@pg-0/app
+plain_keys: auto
 default_cache:
   username: ringside
   password: '***'
   tls:
     server_name: cache
 caches:
-  - {name: c1, addr: '10.0.0.1:6379', weight: 1, username: ringside, password: '***', tls: {server_name: cache}}
-  - {name: c2, addr: '10.0.0.2:6379', weight: 0, username: u, password: '***', tls: {ca: DIR/ca.pem}}
+  - {name: c1, addr: '10.0.0.1:6379', weight: 1, username: ringside, password: '***', tls: {server_name: cache}, plain_keys: auto}
+  - {name: c2, addr: '10.0.0.2:6379', weight: 0, username: u, password: '***', tls: {ca: DIR/ca.pem}, plain_keys: auto}
 shards:
   - {name: s1, dsn: 'postgres://ringside:***@pg-1/app', weight: 1, max_connections: 64, max_size: "0", max_wal_rate: 64MiB}
   - {name: s2, dsn: host=pg-2 user=ringside password=*** dbname=app, weight: 1, max_connections: 64, max_size: 200GiB, max_wal_rate: 64MiB}

@@ -1,0 +1,248 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"ringside/cache"
+	"ringside/shard/origin"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/topology"
+)
+
+// This file makes the first topology of a cluster from the configuration and from what its servers show.
+
+// surveyWithin bounds each look at the servers of the configuration, beside the time to connect.
+const surveyWithin = 20 * time.Second
+
+// lineage is the cluster that a first topology belongs to.
+type lineage struct {
+	topology.Identity
+	// running: other sidecars serve the cluster already, by a topology that is about to replace this one.
+	running bool
+}
+
+// lineageOf decides it for a sidecar without a catalog, by what the cache servers show. The id is empty where they
+// show none; then a new one is needed.
+func lineageOf(sights map[string]handover.Sight, scope string) lineage {
+	var marked, watched lineage
+	for _, name := range slices.Sorted(maps.Keys(sights)) {
+		s := sights[name]
+		if s.Marker.Cluster != "" && s.Marker.Scope != scope {
+			continue
+		}
+		running := len(s.Onlookers) > 0 || s.Marker.Epoch > 1
+		switch {
+		case s.Marker.Cluster != "" && marked.ID == "":
+			marked.Format, marked.ID = topology.NewestFormat, s.Marker.Cluster
+		case s.Marker.Epoch > 0 && marked.Format == 0:
+			marked.Format = topology.Format1
+		}
+		marked.running = marked.running || running && s.Marker.Epoch > 0
+		for _, o := range s.Onlookers {
+			switch {
+			case s.Marker.Epoch > 0 || watched.Format != 0:
+			case o.Cluster == cache.NoID:
+				watched = lineage{topology.Identity{Format: topology.Format1}, true}
+			case o.Cluster != "":
+				watched = lineage{topology.Identity{Format: topology.NewestFormat, ID: o.Cluster}, true}
+			}
+		}
+	}
+	switch {
+	case marked.Format != 0:
+		return marked
+	case watched.Format != 0:
+		return watched
+	}
+	return lineage{Identity: topology.Identity{Format: topology.NewestFormat}}
+}
+
+// takenShardError says that a shard of the configuration belongs to a cluster that the catalog does not hold.
+type takenShardError struct {
+	shard   string
+	cluster topology.Identity
+}
+
+func (e *takenShardError) Error() string {
+	return fmt.Sprintf("the catalog is empty, but the database of shard %s belongs to %v: name that cluster's catalog or "+
+		"restore it (docs/OPERATIONS.md, Disaster recovery); if the cluster is gone for good, drop the schema ringside there", e.shard, e.cluster)
+}
+
+// catalogLineage decides it for a sidecar whose catalog is empty. kept is the topology of its last start, or nil.
+func (s *Sidecar) catalogLineage(ctx context.Context, sights map[string]handover.Sight, kept *topology.Topology) (lineage, error) {
+	ctx, cancel := context.WithTimeout(ctx, setUpTime)
+	defer cancel()
+	copies := make([][]byte, len(s.cfg.Shards))
+	var wg sync.WaitGroup
+	for i, sh := range s.cfg.Shards {
+		wg.Go(func() { copies[i], _ = origin.ReadTopology(ctx, string(sh.DSN)) }) // one that is down is checked when it is up
+	}
+	wg.Wait()
+	l := lineage{Identity: topology.Identity{Format: topology.NewestFormat, ID: topology.NewID()}}
+	for i, encoded := range copies {
+		switch theirs, err := topology.Identify(encoded); {
+		case err != nil:
+		case theirs.Format == topology.Format1:
+			l = lineage{Identity: topology.Identity{Format: topology.Format1}}
+		default:
+			return l, &takenShardError{shard: s.cfg.Shards[i].Name, cluster: theirs}
+		}
+	}
+	// Where all was wiped but the sidecars' data_dir, the others must not take the new catalog for another cluster's.
+	marked := slices.ContainsFunc(slices.Collect(maps.Values(sights)), func(s handover.Sight) bool { return s.Marker.Cluster != "" })
+	if kept != nil && !marked && l.ID != "" {
+		l.Format, l.ID = kept.Format(), kept.ID()
+	}
+	return l, nil
+}
+
+// bootstrap makes the first topology from the configuration. Cache servers that answer now, and are not another
+// cluster's, are used from the start with what they hold.
+func (s *Sidecar) bootstrap(ctx context.Context, kept *topology.Topology) (*topology.Topology, error) {
+	caches := make([]topology.Cache, len(s.cfg.Caches))
+	for i, c := range s.cfg.Caches {
+		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), State: topology.Active}
+	}
+	sights := s.survey(ctx, caches)
+	if err := s.noTwins(caches, sights); err != nil {
+		return nil, err
+	}
+	l := lineageOf(sights, scopeOf(s.cfg))
+	if s.catalog != nil {
+		var err error
+		if l, err = s.catalogLineage(ctx, sights, kept); err != nil {
+			return nil, err
+		}
+	}
+	order := make([]*topology.Cache, len(caches)) // by name: all sidecars reserve the same server first
+	for i := range caches {
+		order[i] = &caches[i]
+	}
+	slices.SortFunc(order, func(a, b *topology.Cache) int { return cmp.Compare(a.Name, b.Name) })
+	for _, c := range order {
+		if sight, ok := sights[c.Name]; ok {
+			s.takeFirst(ctx, &l, c, sight)
+		}
+	}
+	return s.firstOf(ctx, l, caches, sights)
+}
+
+// survey returns what the servers show that answer.
+func (s *Sidecar) survey(ctx context.Context, caches []topology.Cache) map[string]handover.Sight {
+	var mu sync.Mutex // guards sights
+	sights := map[string]handover.Sight{}
+	var wg sync.WaitGroup
+	for _, c := range caches {
+		wg.Go(func() {
+			sight, err := s.handover.Survey(ctx, s.serverConfig(c), max(feedTimeout, 4*s.cfg.Limits.ConnectTimeout), surveyWithin)
+			if err != nil {
+				s.log.Warn("a cache server does not answer; it will be used when it does", "server", c.Name, "error", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			sights[c.Name] = sight
+		})
+	}
+	wg.Wait()
+	return sights
+}
+
+// takeFirst names the process of a server if the cluster may use it. What it leaves out, the life cycle looks at again,
+// and says why. Without a catalog it marks the server at once, by which l gets its id.
+func (s *Sidecar) takeFirst(ctx context.Context, l *lineage, c *topology.Cache, sight handover.Sight) {
+	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
+	defer cancel()
+	unmarked := sight.Marker.Epoch == 0
+	switch {
+	case sight.Unfit != "", sight.Replica:
+		return
+	case handover.Foreign(l.Identity, c.Name, sight.Marker, sight.Onlookers) != nil:
+		return
+	case l.running && unmarked && sight.Keys > 0 && l.Format > topology.Format1:
+		return // it may be a stranger's server, at an address that the cluster has had
+	}
+	var err error
+	if s.catalog == nil && unmarked && l.Format > topology.Format1 {
+		own := topology.Marker{Epoch: 1, Cluster: cmp.Or(l.ID, topology.NewID()), Server: c.Name, Scope: scopeOf(s.cfg), Found: sight.Keys > 0}
+		if sight.Marker, err = s.handover.Reserve(ctx, s.serverConfig(*c), own); err == nil && l.ID == "" && sight.Marker.Scope == own.Scope {
+			l.ID = sight.Marker.Cluster
+		}
+		if err == nil && !sight.Marker.Of(l.Identity) {
+			return
+		}
+	} else if len(s.cfg.Shards) > 0 {
+		err = s.handover.ForgetCopies(ctx, s.serverConfig(*c))
+	}
+	if err != nil {
+		s.log.Warn("a cache server cannot be taken in yet", "server", c.Name, "error", err)
+		return
+	}
+	if c.RunID, c.Gen = sight.RunID, 1; l.Format == topology.Format1 {
+		return
+	}
+	if c.Kept = handover.KeepReasonOf(sight.Facts); sight.Marker.Found || s.catalog != nil && sight.Keys > 0 {
+		c.Kept = topology.CameWithKeys
+	}
+	if len(s.cfg.Shards) > 0 {
+		c.ReplID = sight.ReplID
+	}
+}
+
+// firstOf makes the topology, and looks for keys that lie on a server that does not own them.
+func (s *Sidecar) firstOf(ctx context.Context, l lineage, caches []topology.Cache, sights map[string]handover.Sight) (*topology.Topology, error) {
+	shards := make([]topology.Shard, len(s.cfg.Shards))
+	for i, sh := range s.cfg.Shards {
+		shards[i] = topology.Shard{Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections}
+	}
+	if l.Format == topology.Format1 {
+		return topology.Bootstrap(caches, shards)
+	}
+	for i := range caches {
+		caches[i].PlainKeys = topology.Mode(s.cfg.PlainKeysOf(caches[i].Name))
+	}
+	t, err := topology.Found(l.ID, caches, shards, false)
+	if err != nil || len(caches) < 2 {
+		return t, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
+	defer cancel()
+	errs := make([]error, len(caches))
+	var wg sync.WaitGroup
+	for i := range caches {
+		// After a change of the ring the configuration does not tell who owns a key.
+		if c := &caches[i]; c.Kept == topology.CameWithKeys && sights[c.Name].Marker.Epoch <= 1 {
+			wg.Go(func() { c.Strays, errs[i] = s.handover.Misplaced(ctx, s.serverConfig(*c), t) })
+		}
+	}
+	wg.Wait()
+	if err = errors.Join(errs...); err != nil {
+		s.log.Warn("it is not known whether keys lie on servers that do not own them", "error", err)
+	}
+	unadopted := err != nil || slices.ContainsFunc(caches, func(c topology.Cache) bool { return c.Strays.Count > 0 })
+	return topology.Found(l.ID, caches, shards, unadopted)
+}
+
+// noTwins wants each name to lead to a server of its own, as far as they answer: whatever is carried from one name to the
+// other would be taken from both. caches are in the order of the configuration.
+func (s *Sidecar) noTwins(caches []topology.Cache, sights map[string]handover.Sight) error {
+	first := map[string]int{} // by run_id
+	for i, c := range caches {
+		runID := sights[c.Name].RunID
+		if runID == "" {
+			continue
+		}
+		if j, taken := first[runID]; taken {
+			return s.cfg.At(fmt.Sprintf("caches[%d].addr", i), fmt.Errorf("caches[%d].addr %s leads to the same server as caches[%d].addr %s: a cache server has one name", i, c.Addr, j, caches[j].Addr))
+		}
+		first[runID] = i
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"ringside/sidecar/handover"
+	"ringside/sidecar/topology"
+)
+
+// This file is the loop of the life cycle that takes processes in: those that join, return, or were restarted.
+
+// preparer is a *handover.Carrier.
+type preparer interface {
+	Admit(ctx context.Context, server string, epoch uint64, order handover.Order) (topology.Process, error)
+	Try(ctx context.Context, next *topology.Topology, newcomer *handover.Newcomer) error
+	Mark(ctx context.Context, server string) error
+}
+
+const (
+	// prepareWithin bounds making servers ready, and the trial of a hand-over.
+	prepareWithin = 15 * time.Second
+	// adoptEvery bounds how often one server gets a new generation: a server that is restarted again and again, or an
+	// address behind which several servers hide, must not drive the epoch.
+	adoptEvery = 3 * time.Second
+)
+
+// intake is what that loop remembers, by the name of a server.
+type intake struct {
+	adopted map[string]time.Time
+	marked  map[string]string // the run_id of the process
+}
+
+// prepare makes servers ready, and has them used.
+func (l *lifecycle) prepare(ctx context.Context, p *pending, in *intake) {
+	t, b, seen := l.topology.Current(), l.ballot(p.now), l.prober.seen()
+	if t.Undecided() {
+		l.decide(ctx, p, t, seen)
+		return
+	}
+	if !l.calm(ctx, p.now) {
+		return
+	}
+	l.mark(ctx, t, seen, in)
+	// A sidecar that has rejected a process votes against it, and so has no turn. It looks again by itself.
+	due := func(what, name string) bool {
+		return seen[name].retry || seen[name].rejection == "" && turn(b.rank(l.name, name), p.of(what, []string{name}), prepareApart)
+	}
+	names := slices.DeleteFunc(renewed(t, &b, seen), func(name string) bool { return p.now.Sub(in.adopted[name]) < adoptEvery || !due("adopt", name) })
+	if met := l.admitAll(ctx, p, t, names); l.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(met)), func() (*topology.Topology, error) { return topology.Readmit(t, met) }) {
+		for name := range met {
+			in.adopted[name] = time.Now()
+		}
+		return
+	}
+	// A planned change waits until the one before it is done: see topology.Join.
+	if t.MayCarry() == nil && l.topology.Current() == t {
+		l.join(ctx, p, t, slices.DeleteFunc(joinable(t, &b, seen), func(name string) bool { return !due("join", name) }))
+	}
+}
+
+// decide replaces an undecided topology when a cache server answers.
+func (l *lifecycle) decide(ctx context.Context, p *pending, t *topology.Topology, seen map[string]diagnosis) {
+	names := namesOf(t, func(c *topology.Cache) bool {
+		s := seen[c.Name]
+		return s.usable && (s.rejection == "" || s.retry)
+	})
+	if len(names) == 0 {
+		return
+	}
+	next, err := l.found(ctx)
+	if err == nil && !next.Undecided() {
+		l.feed.publish(next)
+		return
+	}
+	p.retry = retryAfter
+	for _, name := range names {
+		m, _ := topology.ParseMarker(seen[name].marker) // one that cannot be read shows no owner
+		if why := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); why != nil {
+			l.reject(name, seen[name].runID, why)
+		}
+	}
+}
+
+// mark sees to it that the processes in use carry the cluster's marker.
+func (l *lifecycle) mark(ctx context.Context, t *topology.Topology, seen map[string]diagnosis, in *intake) {
+	ctx, cancel := context.WithTimeout(ctx, prepareWithin)
+	defer cancel()
+	for _, c := range t.Caches {
+		s := seen[c.Name]
+		m, _ := topology.ParseMarker(s.marker) // one that cannot be read is an objection
+		if !s.usable || s.runID != c.RunID || m.Epoch > 0 && m.Cluster == t.ID() && in.marked[c.Name] == c.RunID {
+			continue
+		}
+		if err := l.ready.Mark(ctx, c.Name); err != nil {
+			l.log.Debug("a cache server is not marked", "server", c.Name, "error", err)
+			continue
+		}
+		in.marked[c.Name] = c.RunID
+	}
+}
+
+// join lets servers join if the hand-over to them passes its trial.
+func (l *lifecycle) join(ctx context.Context, p *pending, t *topology.Topology, names []string) {
+	ready := l.admitAll(ctx, p, t, names)
+	next, err := topology.Join(t, ready)
+	if err == nil && next != t {
+		trying, cancel := context.WithTimeout(ctx, prepareWithin)
+		err = l.ready.Try(trying, next, nil)
+		cancel()
+	}
+	if _, stopped := errors.AsType[*handover.StopError](err); stopped {
+		for name, process := range ready {
+			l.reject(name, process.RunID, err)
+		}
+		return
+	}
+	l.commit(ctx, p, t, "join", slices.Sorted(maps.Keys(ready)), func() (*topology.Topology, error) { return next, err })
+}
+
+// admitAll makes servers ready, all at the same time, and returns those that are.
+func (l *lifecycle) admitAll(ctx context.Context, p *pending, t *topology.Topology, names []string) map[string]topology.Process {
+	ctx, cancel := context.WithTimeout(ctx, prepareWithin)
+	defer cancel()
+	var mu sync.Mutex // guards ready and p
+	ready := map[string]topology.Process{}
+	var wg sync.WaitGroup
+	for _, name := range names {
+		wg.Go(func() {
+			process, err := l.ready.Admit(ctx, name, t.Epoch, handover.NoOrder)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil:
+				if ready[name] = process; len(t.Shards) == 0 {
+					process.ReplID = "" // only copies of rows depend on it
+					ready[name] = process
+				}
+			case handover.IsLasting(err):
+				l.reject(name, process.RunID, err)
+			case l.topology.Current() == t:
+				p.retry = retryAfter
+				l.met.failed.Inc()
+				l.log.Warn("a cache server cannot be made ready", "server", name, "error", err)
+			}
+		})
+	}
+	wg.Wait()
+	return ready
+}
+
+// reject makes a server fail on this sidecar for as long as that process is there and is not taken in.
+func (l *lifecycle) reject(server, runID string, why error) {
+	if l.prober.reject(server, runID, why.Error()) {
+		l.met.failed.Inc()
+		l.log.Warn("a cache server is not used, and nothing on it is changed", "server", server, "because", why)
+	}
+}

@@ -1,0 +1,85 @@
+package sidecar
+
+import (
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
+)
+
+// problems lists what an operator has to see to, each with its cure where there is one.
+func (s *Sidecar) problems(t *topology.Topology, p admin.Progress) []string {
+	all := ringProblems(t, p)
+	if s.catalog != nil {
+		if err := s.catalog.foreignError(); err != nil {
+			all = append(all, err.Error())
+		}
+	}
+	for _, pool := range s.fleet.Pools() {
+		if !pool.DownSince.IsZero() {
+			all = append(all, fmt.Sprintf("shard %s is down: %s", pool.Name, pool.LastError))
+		}
+	}
+	for _, r := range s.gossip.Refused() {
+		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", r.Name, r.Addr, r.Reason))
+	}
+	return all
+}
+
+// ringProblems are those of the cache servers.
+func ringProblems(t *topology.Topology, p admin.Progress) []string {
+	var all []string
+	if t.Undecided() {
+		all = append(all, "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it")
+	}
+	for i, server := range p.Servers {
+		c := &t.Caches[i]
+		if server.Fault != "" && (c.State != topology.Draining || t.InUse(c)) {
+			text := fmt.Sprintf("cache server %s fails: %s", c.Name, server.Fault)
+			if t.InUse(c) && t.KeepsPlainKeys(c) {
+				text += fmt.Sprintf(". Its plain keys stay with it; `ringside cache remove %s --lose-keys` gives them up", c.Name)
+			}
+			all = append(all, text)
+		} else if server.Lacks != "" {
+			all = append(all, fmt.Sprintf("cache server %s: %s", c.Name, server.Lacks))
+		}
+		if c.Strays.Count > 0 {
+			all = append(all, fmt.Sprintf("cache server %s holds %d keys that it does not own (%s): clients cannot read them. "+
+				"`ringside cache adopt` carries them to their owners", c.Name, c.Strays.Count, c.Strays.Names))
+		}
+	}
+	if t.Unadopted() {
+		all = append(all, "the ring cannot change until `ringside cache adopt` has run to its end")
+	}
+	for _, h := range p.Handovers {
+		if h.Stopped {
+			all = append(all, fmt.Sprintf("the hand-over from %s is stopped: %s. Mend that, or run `ringside cache cancel`", h.From, h.Fault))
+		}
+	}
+	return all
+}
+
+// strayCollector shows the strays that the topology records.
+type strayCollector struct {
+	topology *topology.Holder
+	desc     *prometheus.Desc
+}
+
+func newStrayCollector(h *topology.Holder) *strayCollector {
+	return &strayCollector{h, prometheus.NewDesc("ringside_cache_stray_keys",
+		"Keys on a cache server that does not own them, as last counted: at the first start, by a hand-over or by an adoption.", []string{"server"}, nil)}
+}
+
+// Describe implements prometheus.Collector.
+func (c *strayCollector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
+
+// Collect implements prometheus.Collector.
+func (c *strayCollector) Collect(out chan<- prometheus.Metric) {
+	if t := c.topology.Current(); t != nil {
+		for _, s := range t.Caches {
+			out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(s.Strays.Count), s.Name)
+		}
+	}
+}
