@@ -5,13 +5,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // TestWaitSaysWhatIsLost: a server that dies while it is drained takes what was not carried with it, and the command that waits for it fails.
 func TestWaitSaysWhatIsLost(t *testing.T) {
 	s := serve(t, 2, "secret")
 	c2 := s.servers[1]
-	if err := c2.Pause(); err != nil { // nothing can be carried from it
+	db := redis.NewClient(&redis.Options{Addr: c2.Addr()})
+	defer db.Close()
+	if err := db.Set(t.Context(), "rs:driver:2", "a driver that stands still", 0).Err(); err != nil { // nothing is carried from it
 		t.Fatal(err)
 	}
 	waited := make(chan result, 1)

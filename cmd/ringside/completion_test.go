@@ -123,7 +123,7 @@ func TestBashCompletes(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"ringside ca":                        "cache",
-		"ringside cache ":                    "add drain weight remove",
+		"ringside cache ":                    "add drain weight remove set adopt claim cancel",
 		"ringside cache dr":                  "drain",
 		"ringside --help cache add c4 --w":   "--weight --wait --wait-limit",
 		"ringside move --help start --v":     "--vnodes",

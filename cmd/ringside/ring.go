@@ -16,7 +16,9 @@ type ringAnswer struct {
 	Vnodes int    `json:"vnodes"`
 	Caches []struct {
 		serverAnswer
-		Addr string `json:"addr"`
+		Addr      string `json:"addr"`
+		PlainKeys string `json:"plain_keys"`
+		Mode      string `json:"plain_keys_mode"`
 	} `json:"caches"`
 	Shards    []serverAnswer `json:"shards"`
 	Overrides []struct {
@@ -62,8 +64,19 @@ func (c *ringCmd) Run(ctx context.Context, env *environment) error {
 
 func (r *ringAnswer) caches() *table {
 	t := &table{heading: []string{"CACHE", "ADDRESS", "STATE", "WEIGHT", "VNODES", "SHARE"}}
+	if len(r.Caches) == 0 || r.Caches[0].PlainKeys == "" { // format 1 has no modes
+		for _, s := range r.Caches {
+			t.add(s.Name, s.Addr, s.State, s.Weight, s.Vnodes, percent(s.Share))
+		}
+		return t
+	}
+	t.heading = append(t.heading, "PLAIN KEYS")
 	for _, s := range r.Caches {
-		t.add(s.Name, s.Addr, s.State, s.Weight, s.Vnodes, percent(s.Share))
+		mode := s.PlainKeys
+		if s.Mode == "auto" {
+			mode += " (auto)"
+		}
+		t.add(s.Name, s.Addr, s.State, s.Weight, s.Vnodes, percent(s.Share), mode)
 	}
 	return t
 }

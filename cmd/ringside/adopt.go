@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"ringside/sidecar/admin"
+)
+
+type cacheAdoptCmd struct {
+	Flush  bool        `help:"Delete those keys instead. Keys that are on their owner stay."`
+	Change changeFlags `embed:""`
+}
+
+// Help is shown by ringside cache adopt --help.
+func (c *cacheAdoptCmd) Help() string {
+	return `Servers that another proxy has filled hold most keys where ringside does not look for them. Stop the programs that write
+through that proxy first. The command always waits for the end. A key that two servers have is left alone and named (exit 1).`
+}
+
+// Run adopts the keys and waits for the end: only the sidecar that was asked knows the result.
+func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
+	c.Change.Wait = true
+	client, _, err := c.Change.post(ctx, env, "/caches/adopt", changeBody{Flush: c.Flush})
+	if err != nil {
+		return err
+	}
+	var result *admin.Adoption
+	err = c.Change.poll(ctx, env, client, func(p *progressAnswer) (bool, error) {
+		if result = p.Adoption; result == nil {
+			return false, errors.New("the sidecar was restarted, and no key is lost: run the command again")
+		}
+		return result.Done, nil
+	})
+	if err != nil {
+		return err
+	}
+	if c.Change.JSON {
+		body, err := json.Marshal(result)
+		if err == nil {
+			err = writeJSON(env.stdout, body)
+		}
+		return errors.Join(err, unadopted(result))
+	}
+	line := fmt.Sprintf("%d keys carried to their owners", result.Carried)
+	if c.Flush {
+		line = fmt.Sprintf("%d keys deleted", result.Deleted)
+	}
+	_, err = fmt.Fprintf(env.stdout, "%s, of %d looked at\n", line, result.Seen)
+	return errors.Join(err, unadopted(result))
+}
+
+// unadopted says which keys did not arrive.
+func unadopted(a *admin.Adoption) error {
+	if a.Fault != "" {
+		return fmt.Errorf("not all keys were adopted, and none is lost: %s", printable(a.Fault))
+	}
+	var left []string
+	for _, s := range a.Left {
+		left = append(left, fmt.Sprintf("%d on %s (%s)", s.Count, s.Server, s.Names))
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	return fmt.Errorf("keys that two servers have were left alone: %s. Delete the wrong one of each with redis-cli and run the "+
+		"command again; --flush deletes those named here", printable(strings.Join(left, "; ")))
+}
