@@ -29,6 +29,8 @@ type Options struct {
 	BasePort int
 	Dir      string // where everything is kept; empty: a temporary folder that Stop removes
 	Rows     int    // of users; a fifth as many orders
+	// CachesOnly leaves out the shards, and with them the catalog and the keyspaces: all keys are plain.
+	CachesOnly bool
 	// MaxConnections is the budget of each shard.
 	MaxConnections int
 	// Settings of the PostgreSQL servers beyond realpg's own.
@@ -95,7 +97,7 @@ type Shard struct {
 	Replica *realpg.Server
 }
 
-// Catalog returns the catalog's connection string.
+// Catalog returns the catalog's connection string. A cluster with CachesOnly has none, and must not be asked.
 func (c *Cluster) Catalog() string { return c.Shards[0].DSN() }
 
 // Start starts the cluster and returns when every part answers and the tables are loaded. What it has started is stopped again if it fails.
@@ -105,6 +107,9 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	}
 	if o.Progress == nil {
 		o.Progress = io.Discard
+	}
+	if o.CachesOnly {
+		o.Shards, o.Rows = 0, 0
 	}
 	c := &Cluster{o: o, Dir: o.Dir}
 	if err := c.start(ctx); err != nil {
@@ -279,7 +284,7 @@ func (c *Cluster) Watch(ctx context.Context) {
 			look(s.Name, s.Done(), s.Command())
 		}
 		for _, s := range c.Sidecars {
-			look(s.Name, s.proc.Done(), fmt.Sprintf("%s serve -c %s", c.o.Binary, s.ConfigFile))
+			look(s.Name, s.proc.Done(), fmt.Sprintf("%s serve -c %s", s.Binary, s.ConfigFile))
 		}
 	}
 }

@@ -2,6 +2,7 @@ package localcluster
 
 import (
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
 	"strconv"
@@ -17,6 +18,25 @@ func FreeBase(o Options) (int, error) {
 		}
 	}
 	return 0, errors.New("no free block of ports between 9000 and 15000")
+}
+
+// ReserveBase is FreeBase for tests that start clusters in parallel, or leave a cluster's ports unused between two
+// starts. Until the caller closes the reservation, no other caller in any process gets that base. The reservation is a
+// listener on the base port itself, which a cluster does not use. There is room for 5 sidecars and 9 servers of a kind.
+func ReserveBase(o Options) (base int, reservation io.Closer, err error) {
+	// Four small clusters fit into the gaps of one block of 500 ports.
+	for _, i := range rand.Perm(16) {
+		base := 7000 + 500*(i/4) + 10*(i%4)
+		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base)))
+		if err != nil {
+			continue
+		}
+		if blockIsFree(base, o) {
+			return base, l, nil
+		}
+		_ = l.Close() // it has accepted nothing
+	}
+	return 0, nil, errors.New("no free block of ports between 7000 and 9000")
 }
 
 func blockIsFree(base int, o Options) bool {

@@ -23,6 +23,12 @@ type Sidecar struct {
 	Admin      string
 	Gossip     string
 	ConfigFile string
+	// Binary is the program of its next start: the cluster's, unless a test mixes builds.
+	Binary string
+	// Join are the gossip addresses that it contacts after its next start: that of a1, unless a test stops a1.
+	Join []string
+	// Pprof has it serve /debug/pprof/ after its next start.
+	Pprof bool
 
 	cluster *Cluster
 	proc    *childproc.Process
@@ -33,7 +39,14 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	at := func(offset int) string {
 		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.o.BasePort+offset+i))
 	}
-	return &Sidecar{Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), ConfigFile: filepath.Join(c.Dir, name+".yaml"), cluster: c}
+	s := &Sidecar{
+		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200),
+		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, cluster: c,
+	}
+	if i != 1 {
+		s.Join = []string{c.NewSidecar("a1", 1).Gossip}
+	}
+	return s
 }
 
 // Config is the sidecar's configuration file.
@@ -43,16 +56,25 @@ func (s *Sidecar) Config() string {
 	fmt.Fprintf(&b, "name: %s\n", s.Name)
 	fmt.Fprintf(&b, "data_dir: %q\n", filepath.Join(c.Dir, s.Name))
 	fmt.Fprintf(&b, "redis: { listen: %q }\n", s.Redis)
-	fmt.Fprintf(&b, "admin: { listen: %q, token: %q }\n", s.Admin, "file:"+filepath.Join(c.Dir, "token"))
-	join := ""
-	if first := c.NewSidecar("a1", 1).Gossip; first != s.Gossip {
-		join = strconv.Quote(first)
+	pprof := ""
+	if s.Pprof {
+		pprof = ", pprof: true"
 	}
-	fmt.Fprintf(&b, "gossip: { listen: %q, join: [%s], cluster: demo }\n", s.Gossip, join)
-	fmt.Fprintf(&b, "catalog: { dsn: %q }\n", c.Catalog())
+	fmt.Fprintf(&b, "admin: { listen: %q, token: %q%s }\n", s.Admin, "file:"+filepath.Join(c.Dir, "token"), pprof)
+	var join []string
+	for _, addr := range s.Join {
+		join = append(join, strconv.Quote(addr))
+	}
+	fmt.Fprintf(&b, "gossip: { listen: %q, join: [%s], cluster: demo }\n", s.Gossip, strings.Join(join, ", "))
+	if !c.o.CachesOnly {
+		fmt.Fprintf(&b, "catalog: { dsn: %q }\n", c.Catalog())
+	}
 	b.WriteString("caches:\n")
 	for _, x := range c.Caches {
 		fmt.Fprintf(&b, "  - { name: %s, addr: %q }\n", x.Name, x.Addr())
+	}
+	if c.o.CachesOnly {
+		return b.String() + c.o.Config
 	}
 	b.WriteString("shards:\n")
 	for _, x := range c.Shards {
@@ -72,19 +94,24 @@ func (s *Sidecar) Config() string {
 // startLimit bounds the start of a sidecar.
 const startLimit = 30 * time.Second
 
-// Start writes the configuration, starts the process and returns when it answers clients.
-func (s *Sidecar) Start(ctx context.Context) error {
+// Launch writes the configuration and starts the process. It does not wait: the sidecar may never become ready.
+func (s *Sidecar) Launch() error {
 	if err := os.WriteFile(s.ConfigFile, []byte(s.Config()), 0o600); err != nil {
 		return err
 	}
 	// SIGTERM, so that a sidecar whose demo was killed says goodbye.
-	o := childproc.Options{Path: s.cluster.o.Binary, Args: []string{"serve", "-c", s.ConfigFile}, Log: s.cluster.o.Log, DeathSignal: syscall.SIGTERM}
+	o := childproc.Options{Path: s.Binary, Args: []string{"serve", "-c", s.ConfigFile}, Log: s.cluster.o.Log, DeathSignal: syscall.SIGTERM}
 	if env := s.cluster.o.Env; env != nil {
 		o.Env = append(os.Environ(), env(s.cluster, s.Name)...)
 	}
 	var err error
 	s.proc, err = childproc.Start(o)
-	if err != nil {
+	return err
+}
+
+// Start launches the sidecar and returns when it answers clients.
+func (s *Sidecar) Start(ctx context.Context) error {
+	if err := s.Launch(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
