@@ -69,6 +69,8 @@ func floors() map[string]place {
 		"examples/...":   {4, append([]string{"sidecar"}, serving...), "examples show the API, not the tools of the tests"},
 		"systemtest": {4, []string{"internal/localcluster", "internal/realredis", "internal/realpg", "resp", "ring", "shard/keyspace", "sidecar/topology", "internal/failpoint"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"systemtest/compat": {4, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "resp"},
+			"it compares two builds from outside, and must link neither"},
 		"internal/heat": {0, nil, pure},
 		"internal/failpoint": {0, nil,
 			"points of failure are named where they are, and know nothing of it"},

@@ -1,0 +1,115 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"ringside/internal/localcluster"
+)
+
+const (
+	releaseCommit = "46e1ff9efaff26fa9c00ed262a47be29018baa89"
+	moduleRoot    = "../.."
+)
+
+// A build is a source tree and the program made from it.
+type build struct {
+	version string // what its sidecars show in /members
+	source  string
+	flags   []string // of every go command, so that they all use the same entries of the build cache
+	binary  string
+}
+
+var (
+	buildRelease = sync.OnceValues(func() (*build, error) {
+		// Without -trimpath the build cache would compile and keep the release anew for each temporary folder.
+		b := &build{version: "release", source: filepath.Join(scratch, "source"), flags: []string{"-trimpath"}}
+		if err := extract(moduleRoot, releaseCommit, b.source); err != nil {
+			return nil, err
+		}
+		return b, b.compile()
+	})
+	buildPresent = sync.OnceValues(func() (*build, error) {
+		// No -trimpath here: the other tests have compiled these packages without it.
+		b := &build{version: "present", source: moduleRoot}
+		if err := localcluster.LookAtSources(moduleRoot); err != nil {
+			return nil, err
+		}
+		return b, b.compile()
+	})
+)
+
+// builds returns the two builds. The first test that asks compiles them.
+func builds(t *testing.T) (release, present *build) {
+	t.Helper()
+	release, err := buildRelease()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if present, err = buildPresent(); err != nil {
+		t.Fatal(err)
+	}
+	return release, present
+}
+
+// extract writes the files of a commit into dir.
+func extract(repository, commit, dir string) error {
+	archive, err := output(repository, "git", "archive", "--format=zip", "-0", commit)
+	if err != nil {
+		return fmt.Errorf("the release is built from commit %s, which must be in this clone: "+
+			"run `git fetch --unshallow`, or test in a full clone: %w", commit, err)
+	}
+	files, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
+	if err != nil {
+		return err
+	}
+	return os.CopyFS(dir, files)
+}
+
+func (b *build) compile() error {
+	b.binary = filepath.Join(scratch, "ringside-"+b.version)
+	linker := "-ldflags=-w -X main.released=" + b.version + " -X main.revision=" + b.version
+	_, err := b.goCommand("build", linker, "-o", b.binary, "./cmd/ringside")
+	return err
+}
+
+func (b *build) goCommand(verb string, args ...string) ([]byte, error) {
+	return output(b.source, "go", slices.Concat([]string{verb, "-pgo=off", "-buildvcs=false"}, b.flags, args)...)
+}
+
+// read returns a file of the source tree.
+func (b *build) read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(b.source, path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// output runs a tool in dir. The error has what the tool printed on standard error.
+func output(dir, tool string, args ...string) ([]byte, error) {
+	var stderr bytes.Buffer
+	cmd := exec.Command(tool, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w\n%s", tool, strings.Join(args, " "), err, &stderr)
+	}
+	return out, nil
+}
+
+func TestAMissingCommitFailsWithTheCure(t *testing.T) {
+	err := extract(moduleRoot, strings.Repeat("1", len(releaseCommit)), t.TempDir())
+	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+		t.Errorf("got %v", err)
+	}
+}

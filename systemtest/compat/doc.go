@@ -1,0 +1,14 @@
+// Package compat shows that the present tree is compatible with the release, commit 46e1ff9 of this repository.
+//
+// It holds tests only. They build both programs, the release from the repository's history, and take from the release
+// itself what must still be there. Additions are never a fault.
+//
+//	api_test.go      exported Go names and their types; apidiff_test.go has the rules
+//	cli_test.go      commands, arguments and flags
+//	config_test.go   keys of the configuration file
+//	surface_test.go  admin routes, JSON fields, metrics and SQL functions of a running cluster
+//	stored_test.go   each build serves what the other one stored; demo_test.go does the same for demo --dir
+//	mixed_test.go    sidecars of both builds serve one cluster
+//
+// The other files hold what these share. A clone without the release's commit fails, and says how to fetch it.
+package compat
