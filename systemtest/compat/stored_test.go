@@ -1,0 +1,115 @@
+package compat
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"ringside/internal/localcluster"
+)
+
+// Guards that all sidecars can be stopped and started in the present build, and that going back works: catalog, shards,
+// cache servers and data_dir stay in format 1, also when the present build changes the ring.
+func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
+	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
+		release, present := builds(t)
+		format := newFormatCheck(t)
+
+		c, a1 := newCluster(t, release, catalog)
+		a2 := c.add(t, release)
+		settle(t, a1, a2)
+		untouched := slices.Concat(c.loaded(), c.data(1, "release", 20))
+		untouched.write(t, a1)
+		rewritten := c.data(2, "release", 10)
+		rewritten.write(t, a2)
+		// No configuration file lists the spare server, so the present build must learn of it from what is stored.
+		c.change(t, release, a1, c.addSpare()...)
+		settle(t, a1, a2)
+		functions := set{}
+		if catalog {
+			c.moveTenant(t, release, a1, "tenant1")
+			settle(t, a1, a2)
+			functions = sqlFunctions(t, c)
+			cacheRows(t, slices.Concat(untouched, rewritten), a1)
+		}
+		stop(t, a1, a2)
+
+		c.start(t, present, a1, a2)
+		settle(t, a1, a2)
+		if catalog {
+			if found := verifyCache(t, a1); found.Fresh == 0 {
+				t.Errorf("the present build uses none of the rows that the release has cached: %+v", found)
+			}
+			wantKept(t, functions, sqlFunctions(t, c), sampleFunction)
+		}
+		wantRing(t, "c1=active c2=active spare=active", a1, a2)
+		format.check(t, a1, a2)
+		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		rewritten = c.data(2, "present", 15)
+		rewritten.write(t, a1)
+		c.change(t, present, a2, "cache", "drain", "c1")
+		settle(t, a1, a2)
+		format.check(t, a1, a2)
+		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		stop(t, a1, a2)
+
+		c.start(t, release, a1, a2)
+		settle(t, a1, a2)
+		wantRing(t, "c1=draining c2=active spare=active", a1, a2)
+		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		rewritten = c.data(2, "release-again", 15)
+		rewritten.write(t, a2)
+		c.change(t, release, a1, "cache", "weight", "spare", "2")
+		slices.Concat(untouched, rewritten).check(t, a1, a2)
+	})
+}
+
+// otherShard returns the shard that a tenant's orders are not on.
+func otherShard(t *testing.T, s *localcluster.Sidecar, tenant string) string {
+	t.Helper()
+	if decode[struct{ Shard string }](t, get(t, s, "/ring/lookup?key=order:"+tenant+":1")).Shard == "s1" {
+		return "s2"
+	}
+	return "s1"
+}
+
+// moveTenant leaves an override and a finished move in the catalog and on both shards.
+func (c *cluster) moveTenant(t *testing.T, b *build, s *localcluster.Sidecar, tenant string) {
+	t.Helper()
+	c.change(t, b, s, "override", "set", tenant, otherShard(t, s, tenant))
+}
+
+// verification is the answer of /verify.
+type verification struct{ Seen, Fresh, Stale, Superseded, Unchecked int }
+
+// verifyCache compares the cached rows with the shards, and fails if one is stale.
+func verifyCache(t *testing.T, s *localcluster.Sidecar) (found verification) {
+	t.Helper()
+	eventually(t, func() error {
+		if found = decode[verification](t, get(t, s, "/verify")); found.Stale > 0 {
+			t.Fatalf("%s finds stale rows: %+v", s.Name, found)
+		}
+		if found.Unchecked > 0 {
+			return fmt.Errorf("%s cannot compare all rows: %+v", s.Name, found)
+		}
+		return nil
+	})
+	return found
+}
+
+// cacheRows reads until rows are cached with their full TTL: a sidecar that lags behind a shard's log gives them 1 s.
+func cacheRows(t *testing.T, d dataset, s *localcluster.Sidecar) {
+	t.Helper()
+	c := dial(t, s.Redis)
+	defer c.close()
+	eventually(t, func() error {
+		d.check(t, s)
+		for id := 1; id <= loadedUsers; id++ {
+			key := fmt.Sprintf("user:%d", id)
+			if ttl := c.do(t, "TTL", key); decode[int](t, []byte(ttl)) < 60 {
+				return fmt.Errorf("the cached copy of %s has the TTL %s", key, ttl)
+			}
+		}
+		return nil
+	})
+}
