@@ -1,0 +1,70 @@
+package compat
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Guards what dashboards, scripts and SQL clients use of a running cluster. Each build makes a cluster, one tour is
+// made of both, and all that it meets in the release must be met in the present build.
+func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
+	t.Parallel()
+	release, present := builds(t)
+	paths := adminPaths(t, release)
+	var before, after *tour
+	var tours sync.WaitGroup // not t.Parallel: they mostly wait, and would queue behind the other tests
+	tours.Go(func() { t.Run("tour of the release", func(t *testing.T) { before = makeTour(t, release, paths) }) })
+	tours.Go(func() { t.Run("tour of the present", func(t *testing.T) { after = makeTour(t, present, paths) }) })
+	tours.Wait()
+	if before == nil || after == nil {
+		return
+	}
+
+	t.Run("the tour makes every kind of change", func(t *testing.T) {
+		for _, path := range paths {
+			if before.routes[routeOf(path, http.StatusMethodNotAllowed)] && !before.fields["POST "+path+" "] {
+				t.Errorf("the tour does not post to %s", path)
+			}
+		}
+	})
+	t.Run("routes", func(t *testing.T) {
+		wantKept(t, before.routes, after.routes, routeOf("/debug/pprof/", http.StatusOK))
+	})
+	t.Run("JSON fields", func(t *testing.T) {
+		// What is optional in a topology, or in a list that happened to stay empty, depends on the moment of asking.
+		// TestExportedGoNamesAreStillThere has the JSON tags of those types.
+		for _, key := range topologyKeys(t) {
+			if key.optional {
+				delete(before.fields, "GET /topology "+key.path)
+				delete(before.fields, "GET /topology "+key.path+"[]")
+			}
+		}
+		maps.DeleteFunc(before.fields, func(path string, _ bool) bool {
+			return inEmptyList(path, after.fields) || strings.HasSuffix(path, "[]")
+		})
+		wantKept(t, before.fields, after.fields, "GET /ring/preview .servers[].vnodes_after")
+	})
+	t.Run("metrics", func(t *testing.T) {
+		wantKept(t, before.metrics, after.metrics, "ringside_handover_step with the label from")
+	})
+	t.Run("SQL functions", func(t *testing.T) { wantKept(t, before.functions, after.functions, sampleFunction) })
+}
+
+// adminPaths reads the list with which a sidecar of the release answers an unknown path.
+func adminPaths(t *testing.T, release *build) []string {
+	t.Helper()
+	c, a1 := newCluster(t, release, false)
+	stop(t, a1)
+	a1.Pprof = true
+	c.start(t, release, a1)
+	_, answer, err := request(a1, http.MethodGet, "/nothing", "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop(t, a1)
+	_, list, _ := strings.Cut(decode[struct{ Error string }](t, answer).Error, "but: ")
+	return strings.Fields(list)
+}

@@ -1,0 +1,262 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"ringside/internal/localcluster"
+)
+
+// A tour uses everything that a cluster offers an operator, and notes what it meets. It knows which requests are
+// valid, but nothing of what their answers should have.
+type tour struct {
+	routes, fields, metrics, functions set
+
+	build   *build
+	cluster *cluster
+	sidecar *localcluster.Sidecar
+}
+
+// makeTour tours a new cluster of a build.
+func makeTour(t *testing.T, b *build, paths []string) *tour {
+	c, a1 := newCluster(t, b, true)
+	r := &tour{routes: set{}, fields: set{}, metrics: set{}, build: b, cluster: c, sidecar: a1}
+	a2 := c.add(t, b) // some metrics of gossip appear with the first message
+	settle(t, a1, a2)
+	r.restartWithAllOptions(t)
+	settle(t, a1, a2)
+	c.data(1, "tour", 10).write(t, a1)
+	r.changeCaches(t)
+	r.changeShards(t)
+	r.fillLists(t)
+	r.readRoutes(t, paths)
+	r.runCommands(t)
+	r.awaitMetrics(t)
+	r.functions = sqlFunctions(t, c)
+	return r
+}
+
+// restartWithAllOptions turns on what has routes, fields or metrics of its own: profiles and a replica.
+func (r *tour) restartWithAllOptions(t *testing.T) {
+	shard := r.cluster.Shards[1]
+	stop(t, r.sidecar)
+	r.sidecar.Pprof, shard.Replica = true, shard.Standby(t)
+	r.cluster.start(t, r.build, r.sidecar)
+}
+
+func routeOf(path string, status int) string { return fmt.Sprintf("GET %s answers %d", path, status) }
+
+// readRoutes gets every path. Those for changes answer 405, which shows the fields of an error.
+func (r *tour) readRoutes(t *testing.T, paths []string) {
+	queries := map[string]string{
+		"/ring/lookup":  "?key=user:1",
+		"/ring/preview": "?add=c9",
+		"/moves/plan":   "?vnodes=0-65535&to=s1",
+	}
+	for _, path := range paths {
+		eventually(t, func() error {
+			status, answer, err := request(r.sidecar, http.MethodGet, path+queries[path], "", "")
+			if err != nil {
+				return err
+			}
+			if status == http.StatusServiceUnavailable {
+				return fmt.Errorf("%s: %s", path, answer)
+			}
+			r.routes[routeOf(path, status)] = true
+			addPaths(t, r.fields, "GET "+path+" ", answer)
+			return nil
+		})
+	}
+}
+
+// read notes the fields of one route.
+func (r *tour) read(t *testing.T, path string) []byte {
+	answer := get(t, r.sidecar, path)
+	addPaths(t, r.fields, "GET "+path+" ", answer)
+	return answer
+}
+
+// tryPost makes a change and notes the fields of the answer. The error is a refusal that may pass.
+func (r *tour) tryPost(t *testing.T, path, body string) ([]byte, error) {
+	t.Helper()
+	status, answer, err := request(r.sidecar, http.MethodPost, path, r.cluster.Token, body)
+	switch {
+	case status == http.StatusConflict || status == http.StatusServiceUnavailable:
+		return nil, fmt.Errorf("POST %s %s: %s", path, body, answer)
+	case err != nil || status != http.StatusOK:
+		t.Fatalf("POST %s %s: %d %s (%v)", path, body, status, answer, err)
+	}
+	r.fields["POST "+path+" "] = true
+	addPaths(t, r.fields, "POST "+path+" ", answer)
+	return answer, nil
+}
+
+// post waits out a conflict with the change before.
+func (r *tour) post(t *testing.T, path, body string) (answer []byte) {
+	t.Helper()
+	eventually(t, func() (err error) {
+		answer, err = r.tryPost(t, path, body)
+		return err
+	})
+	return answer
+}
+
+func (r *tour) scrape(t *testing.T) {
+	for _, s := range r.cluster.Sidecars {
+		addMetrics(t, r.metrics, s)
+	}
+}
+
+// awaitMetrics wants all metrics that the release documents: a metric with labels only shows once it has a series, and
+// one that the tour never met would not be compared.
+func (r *tour) awaitMetrics(t *testing.T) {
+	release, _ := builds(t)
+	documented := documentedMetrics(t, release)
+	eventually(t, func() error {
+		r.scrape(t)
+		if missing := documented.without(r.metrics); len(missing) > 0 {
+			return fmt.Errorf("the %s build has not shown the metrics %v", r.build.version, missing)
+		}
+		return nil
+	})
+}
+
+// watchChange notes the metrics and the progress that are only there while the ring changes.
+func (r *tour) watchChange(t *testing.T) {
+	eventually(t, func() error {
+		r.scrape(t)
+		if p := decode[progress](t, r.read(t, "/changes")); p.Changing {
+			return fmt.Errorf("the ring is changing: %s", p.Summary)
+		}
+		return nil
+	})
+}
+
+func (r *tour) changeCaches(t *testing.T) {
+	spare := r.cluster.Spares[0].Addr()
+	r.post(t, "/caches/add", fmt.Sprintf(`{"name":"spare","addr":%q,"weight":1,"flush":false}`, spare))
+	r.watchChange(t)
+	// On a busy machine a hand-over may pass between two looks, so there are further ones until one was seen.
+	for weight := 2; weight == 2 || weight < 8 && !r.metrics["ringside_handover_step"]; weight++ {
+		r.post(t, "/caches/weight", fmt.Sprintf(`{"name":"spare","weight":%d}`, weight))
+		r.watchChange(t)
+	}
+	r.post(t, "/caches/drain", `{"name":"spare"}`)
+	r.watchChange(t)
+	r.post(t, "/caches/remove", `{"name":"spare"}`)
+}
+
+func (r *tour) changeShards(t *testing.T) {
+	r.post(t, "/shards/attach", `{"table":"users"}`)
+	to := otherShard(t, r.sidecar, "tenant1")
+	r.post(t, "/overrides/set", fmt.Sprintf(`{"shard_key":"tenant1","shard":%q}`, to))
+	r.awaitMoves(t)
+	r.read(t, "/ring")
+	r.read(t, "/topology")
+	r.post(t, "/overrides/clear", `{"shard_key":"tenant1"}`)
+	r.awaitMoves(t)
+
+	r.startAndCancelMove(t)
+
+	dsn := r.emptyShard(t)
+	r.post(t, "/shards/add", fmt.Sprintf(`{"name":"s3","dsn":%q,"weight":1,"max_connections":8}`, dsn))
+	r.post(t, "/shards/weight", `{"name":"s3","weight":0}`)
+	r.post(t, "/shards/remove", `{"name":"s3"}`)
+}
+
+// startAndCancelMove tries again when the move has ended before the cancellation arrived.
+func (r *tour) startAndCancelMove(t *testing.T) {
+	eventually(t, func() error {
+		vnode := decode[struct {
+			Vnode int `json:"shard_vnode"`
+		}](t, get(t, r.sidecar, "/ring/lookup?key=order:tenant2:1")).Vnode
+		to := otherShard(t, r.sidecar, "tenant2")
+		started := r.post(t, "/moves/start", fmt.Sprintf(`{"vnodes":"%d","to":%q}`, vnode, to))
+		_, err := r.tryPost(t, "/moves/cancel", fmt.Sprintf(`{"id":%d}`, decode[struct{ ID int }](t, started).ID))
+		r.awaitMoves(t)
+		return err
+	})
+}
+
+func (r *tour) awaitMoves(t *testing.T) {
+	eventually(t, func() error {
+		for _, part := range decode[struct{ Moves []struct{ State, Why string } }](t, r.read(t, "/moves")).Moves {
+			if part.State == "waiting" || part.State == "running" {
+				return fmt.Errorf("a move is %s: %s", part.State, part.Why)
+			}
+		}
+		return nil
+	})
+}
+
+// emptyShard makes a database that can become a shard, and returns its connection string.
+func (r *tour) emptyShard(t *testing.T) string {
+	server := r.cluster.Shards[0]
+	query(t, server.AdminDSN(), "create database third owner ringside")
+	dsn := strings.Replace(server.DSN(), "/app?", "/third?", 1)
+	query(t, dsn, "create table public.users (id bigint primary key)")
+	query(t, dsn, "create table public.orders (tenant text, id bigint, primary key (tenant, id))")
+	return dsn
+}
+
+// fillLists makes requests until the lists that come from samples have elements, whose fields can then be seen.
+func (r *tour) fillLists(t *testing.T) {
+	traffic := r.cluster.data(1, "tour", 10)
+	eventually(t, func() error {
+		traffic.write(t, r.sidecar)
+		traffic.check(t, r.sidecar)
+		for path, lists := range map[string][]string{
+			"/hotkeys": {"keys", "shard_keys", "vnodes"},
+			"/history": {"shards"},
+		} {
+			r.read(t, path)
+			for _, list := range lists {
+				if !r.fields["GET "+path+" ."+list+"[]"] {
+					return fmt.Errorf("%s has no %s", path, list)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// keepBusy sends a command that fails until it is stopped, so that top has commands and errors to list.
+func (r *tour) keepBusy(t *testing.T) (stop func()) {
+	c, ended := dial(t, r.sidecar.Redis), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for range time.Tick(10 * time.Millisecond) {
+			if _, err := c.try("GET", "user:042"); err != nil {
+				return
+			}
+		}
+	}()
+	return func() {
+		c.close()
+		<-ended
+	}
+}
+
+// runCommands notes the fields of the commands whose JSON is not just a sidecar's answer.
+func (r *tour) runCommands(t *testing.T) {
+	defer r.keepBusy(t)()
+	admin := " --admin " + r.sidecar.Admin
+	for name, args := range map[string]string{
+		"version":  "",
+		"simulate": "--servers 3 --keys 1000",
+		"ring":     admin,
+		"lookup":   "user:1" + admin,
+		"nodes":    admin,
+		"top":      "--once --every 100ms" + admin,
+	} {
+		printed := []byte(r.build.mustRun(t, nil, strings.Fields(name+" --json "+args)...))
+		if !json.Valid(printed) {
+			t.Errorf("%s --json prints %.300s", name, printed)
+		}
+		addPaths(t, r.fields, name+" --json ", printed)
+	}
+}
