@@ -1,0 +1,81 @@
+package compat
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"ringside/internal/localcluster"
+)
+
+// Guards a rolling upgrade, with P1, P3 and P4: sidecars of both builds are one cluster. Without a catalog a sidecar
+// with an empty data_dir makes a first topology of its own, which must not displace the cluster's.
+func TestBothBuildsServeOneCluster(t *testing.T) {
+	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
+		release, present := builds(t)
+		format := newFormatCheck(t)
+
+		c, old := newCluster(t, release, catalog)
+		kept := slices.Concat(c.loaded(), c.data(1, "before", 30))
+		kept.write(t, old)
+		current := c.add(t, present)
+		settle(t, old, current)
+		format.check(t, old, current)
+		for _, s := range []*localcluster.Sidecar{old, current} {
+			a, b := memberOf(t, s, old.Name), memberOf(t, s, current.Name)
+			if a.Version != release.version || b.Version != present.version {
+				t.Fatalf("%s sees %+v and %+v, want one of each build", s.Name, a, b)
+			}
+		}
+		kept.check(t, current, old)
+
+		// Each round overwrites what the round before has left in the cache.
+		var latest dataset
+		round := 0
+		exchange := func() {
+			for _, pair := range [][2]*localcluster.Sidecar{{old, current}, {current, old}} {
+				round++
+				latest = c.data(2, fmt.Sprint("round", round), 4)
+				latest.write(t, pair[0])
+				latest.check(t, pair[1])
+			}
+			format.check(t, old, current)
+		}
+		exchange()
+
+		// Each command goes to the sidecar of the other build, as an operator's may during the upgrade.
+		for _, change := range []struct {
+			cli     *build
+			asked   *localcluster.Sidecar
+			command []string
+			ring    string
+		}{
+			{present, old, c.addSpare(), "c1=active c2=active spare=active"},
+			{release, current, []string{"cache", "drain", "c1"}, "c1=draining c2=active spare=active"},
+		} {
+			if r := c.ask(t, change.cli, change.asked, change.command...); r.code != 0 {
+				t.Fatalf("%q through %s: exit %d\n%s", change.command, change.asked.Name, r.code, r.stderr)
+			}
+			eventually(t, func() error {
+				exchange()
+				if p := progressOf(t, change.asked); p.Changing || p.ring() != change.ring {
+					return fmt.Errorf("%q is not carried out: %+v", change.command, p)
+				}
+				return nil
+			})
+			settle(t, old, current)
+			wantRing(t, change.ring, old, current)
+			slices.Concat(kept, latest).check(t, old, current)
+		}
+
+		// The configuration of this one describes the ring as it was before both changes.
+		late := c.add(t, present)
+		settle(t, old, current, late)
+		format.check(t, old, current, late)
+		wantRing(t, "c1=draining c2=active spare=active", old, current, late)
+		slices.Concat(kept, latest).check(t, late, old)
+		latest = c.data(2, "late", 4)
+		latest.write(t, late)
+		latest.check(t, old, current)
+	})
+}
