@@ -67,9 +67,9 @@ type Progress struct {
 
 	Cluster    string    `json:"cluster,omitempty"` // its id; empty in format 1
 	Format     int       `json:"format,omitempty"`
-	Cancelling bool      `json:"cancelling,omitempty"`         // the change is being taken back
-	Adoption   *Adoption `json:"adoption,omitempty"` // the last one that this sidecar was asked for
-	Problems   []string  `json:"problems,omitempty"`           // what an operator has to see to
+	Cancelling bool      `json:"cancelling,omitempty"` // the change is being taken back
+	Adoption   *Adoption `json:"adoption,omitempty"`   // the last one that this sidecar was asked for
+	Problems   []string  `json:"problems,omitempty"`   // what an operator has to see to
 }
 
 // Adoption is how far keys have been carried to their owners.
@@ -134,7 +134,7 @@ type ServerProgress struct {
 	Votes  []string `json:"votes"`
 	Needed int      `json:"needed"`
 
-	Weight     uint32 `json:"weight,omitempty"`
+	Weight     uint32        `json:"weight,omitempty"`
 	PlainKeys  topology.Mode `json:"plain_keys,omitempty"` // keep or disposable: what counts now
 	Because    string        `json:"because,omitempty"`    // why it is keep, unless an operator said so
 	Lacks      string        `json:"lacks,omitempty"`      // commands, rights or version
