@@ -32,6 +32,7 @@ type lineage struct {
 // show none; then a new one is needed.
 func lineageOf(sights map[string]handover.Sight, scope string) lineage {
 	var marked, watched lineage
+	called := false
 	for _, name := range slices.Sorted(maps.Keys(sights)) {
 		s := sights[name]
 		if s.Marker.Cluster != "" && s.Marker.Scope != scope {
@@ -45,6 +46,7 @@ func lineageOf(sights map[string]handover.Sight, scope string) lineage {
 			marked.Format = topology.Format1
 		}
 		marked.running = marked.running || running && s.Marker.Epoch > 0
+		called = called || s.Callers
 		for _, o := range s.Onlookers {
 			switch {
 			case s.Marker.Epoch > 0 || watched.Format != 0:
@@ -60,6 +62,8 @@ func lineageOf(sights map[string]handover.Sight, scope string) lineage {
 		return marked
 	case watched.Format != 0:
 		return watched
+	case called: // by a sidecar that has not probed yet; one of format 2 would have marked the server before
+		return lineage{topology.Identity{Format: topology.Format1}, true}
 	}
 	return lineage{Identity: topology.Identity{Format: topology.NewestFormat}}
 }
@@ -115,6 +119,16 @@ func (s *Sidecar) bootstrap(ctx context.Context, kept *topology.Topology) (*topo
 		return nil, err
 	}
 	l := lineageOf(sights, scopeOf(s.cfg))
+	if s.catalog == nil && s.lifecycle.seeds && l.Format > topology.Format1 && l.ID == "" && len(sights) > 0 {
+		// A sidecar that has just started, or has just seen a server restart, shows at its next probe.
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(2 * probeEvery):
+		}
+		sights = s.survey(ctx, caches)
+		l = lineageOf(sights, scopeOf(s.cfg))
+	}
 	if s.catalog != nil {
 		var err error
 		if l, err = s.catalogLineage(ctx, sights, kept); err != nil {

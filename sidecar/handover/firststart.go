@@ -18,6 +18,7 @@ type Sight struct {
 	cache.Facts
 	Marker    topology.Marker
 	Onlookers []cache.Onlooker
+	Callers   bool  // sidecars send it plain keys
 	Keys      int64 // of applications; counted only where there is no marker
 }
 
@@ -41,6 +42,7 @@ func (c *Carrier) Survey(ctx context.Context, server cache.ServerConfig, first, 
 	if s.Marker.Epoch > 0 {
 		return s, nil
 	}
+	s.Callers = len(callers(client.ClientList(ctx).Val())) > 0
 	s.Keys, err = cache.CountKeys(ctx, client)
 	return s, serverError(server.Name, err)
 }
