@@ -96,8 +96,8 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 		return nil, err
 	}
 	cacheCfg := cache.DefaultConfig()
-	// A step may have to connect first. It cannot have more time than the cleaning after a commit.
-	cacheCfg.StepTimeout = min(serversCfg.ConnectTimeout, cacheCfg.CleanTimeout)
+	// A step may have to connect first. A writer's transaction is open while it waits for one, and the shard ends it if that takes too long.
+	cacheCfg.StepTimeout = max(cacheCfg.StepTimeout, min(cfg.Limits.ConnectTimeout, cfg.Limits.ShardWriteTimeout/3))
 	cacheCfg.LeaseTTL = max(cacheCfg.LeaseTTL, cacheCfg.LoadTimeout+cacheCfg.StepTimeout)
 	if s.cache, err = cache.New(cacheCfg, s.servers, registry, log); err != nil {
 		return nil, err

@@ -283,10 +283,13 @@ func TestMotionWhenAServerDies(t *testing.T) {
 		t.Errorf("one server took over %.0f vnodes, the mean is %.0f", largest, mean)
 	}
 
+	witness := c.Caches[0]
 	if err := victim.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	dial(t, victim.Addr()).want(t, "OK", "SET", "plain:stale", "from before") // as if it had come back with old data
+	// As if it had come back with old data, among which is the marker that shows whose they are.
+	marker := strings.Replace(dial(t, witness.Addr()).do(t, "GET", "rs:ring"), "as="+witness.Name, "as="+victim.Name, 1)
+	dial(t, victim.Addr()).want(t, "OK", "MSET", "plain:stale", "from before", "rs:ring", marker)
 	eventually(t, time.Minute, "the server back in its place", func() bool {
 		for _, s := range c.Sidecars {
 			if state, vnodes := cacheState(s, victim.Name); state != "active" || vnodes != share[victim.Name] {

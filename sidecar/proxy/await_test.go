@@ -240,8 +240,8 @@ func TestHowLongCommandsWaitAtTheGate(t *testing.T) {
 		h    hold
 		last int64 // the last millisecond at which it still waits; -1: there is none
 	}{
-		{hold{}, 499}, {hold{missing: 1}, 2999}, {hold{opening: true}, 2999},
-		{hold{call: endless}, -1}, {hold{call: short}, 499}, {hold{call: long}, 59_999}, {hold{call: short, missing: 1}, 2999},
+		{hold{}, 4999}, {hold{missing: 1}, 2999}, {hold{opening: true}, 2999},
+		{hold{call: endless}, -1}, {hold{call: short}, 4999}, {hold{call: long}, 59_999}, {hold{call: short, missing: 1}, 2999},
 	} {
 		if c.last < 0 {
 			if c.h.late(1 << 62) {

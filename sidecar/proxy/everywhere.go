@@ -93,7 +93,7 @@ func (w *worker) reachable(proto int) ([]*upstream, error) {
 	}
 	var all []*upstream
 	for i := range t.Caches {
-		if t.Caches[i].RunID != "" || slices.Contains(w.route.owners, uint16(i)) {
+		if t.Caches[i].Reachable() || slices.Contains(w.route.owners, uint16(i)) {
 			all = append(all, w.route.upstreams[i][proto-2])
 		}
 	}

@@ -155,7 +155,7 @@ func (s *sweep) start(w *worker) {
 		case s.kind == sweepFlush:
 			// Only owners can show something, but what the others hold could come back with them. Those without a process that may be used are
 			// emptied before they own anything.
-			takesPart = takesPart || c.RunID != ""
+			takesPart = takesPart || c.Reachable()
 		}
 		if takesPart {
 			s.parts = append(s.parts, sweepPart{c.Name, s.proto})

@@ -71,6 +71,9 @@ func (c *Content) keepOnlyServer() {
 	}
 }
 
+// Reachable reports whether the topology names a process of the server to which plain keys may be sent.
+func (c *Cache) Reachable() bool { return c.RunID != "" && (c.State != Down || c.Holds) }
+
 // holdsShare reports whether plain keys are placed on the server.
 func (c *Cache) holdsShare() bool { return c.Weight > 0 && (c.State == Active || c.Holds) }
 
