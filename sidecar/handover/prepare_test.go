@@ -9,11 +9,17 @@ import (
 	"ringside/sidecar/topology"
 )
 
+// returning makes c2 a server that has gone down, whose share c1 has served, and that joins anew.
+func (f *fleet) returning() {
+	f.publish(topology.MarkDown(f.current(), []string{"c2"}))
+	f.publish(topology.Rejoin(f.current(), []string{"c2"}))
+}
+
 // TestAPreparedServerHoldsNothingOld: nothing that was there is left, and nobody with an older topology can put anything there.
 func TestAPreparedServerHoldsNothingOld(t *testing.T) {
-	f := newFleet(t, 1, 2)
+	f := newFleet(t, 2, 2)
 	c := f.carrier(testConfig(), nil)
-	f.publish(topology.AddCache(f.current(), topology.Cache{Name: "c2", Addr: f.servers["c2"].Addr(), Weight: 1}))
+	f.returning()
 	db := f.db["c2"]
 	if n, err := c.Empty(ctxb, "c2"); n != 0 || err != nil {
 		t.Errorf("an empty server has %d keys: %v", n, err)
@@ -37,7 +43,7 @@ func TestAPreparedServerHoldsNothingOld(t *testing.T) {
 	if old.alive() || !good.alive() {
 		t.Errorf("old %v, good %v", old.alive(), good.alive())
 	}
-	if text := db.Get(ctxb, topology.MarkerName).Val(); text != "2" {
+	if text := db.Get(ctxb, topology.MarkerName).Val(); text != "3" {
 		t.Errorf("marker %q", text)
 	}
 	if n := db.Exists(ctxb, "k", "rs:1.1:user:1").Val(); n != 0 {
@@ -56,9 +62,9 @@ func TestAPreparedServerHoldsNothingOld(t *testing.T) {
 
 // TestALatePrepareEmptiesNothing: several sidecars prepare a server, and one of them comes when it is in use.
 func TestALatePrepareEmptiesNothing(t *testing.T) {
-	f := newFleet(t, 1, 2)
+	f := newFleet(t, 2, 2)
 	c := f.carrier(testConfig(), nil)
-	f.publish(topology.AddCache(f.current(), topology.Cache{Name: "c2", Addr: f.servers["c2"].Addr(), Weight: 1}))
+	f.returning()
 	epoch := f.current().Epoch
 	var wg sync.WaitGroup
 	for range 8 {
@@ -88,7 +94,7 @@ func TestALatePrepareEmptiesNothing(t *testing.T) {
 	// A new process is emptied whatever it says of itself, as it may have come back with it from its disk.
 	ready := db.Get(ctxb, readyName).Val()
 	f.must(f.servers["c2"].Restart(ctxb))
-	f.must(db.MSet(ctxb, "k", "old", readyName, ready).Err())
+	f.must(db.MSet(ctxb, "k", "old", readyName, ready, topology.MarkerName, epoch+6).Err())
 	if runID, err := c.Prepare(ctxb, "c2", epoch+6); err != nil || runID != f.runID("c2") || db.Exists(ctxb, "k").Val() != 0 {
 		t.Errorf("another process: %q, %v", runID, err)
 	}
@@ -107,11 +113,11 @@ func TestALatePrepareEmptiesNothing(t *testing.T) {
 
 // TestAServerInUseByALaterTopologyIsNotEmptied: it may have evicted its marker, and only its users know of that topology.
 func TestAServerInUseByALaterTopologyIsNotEmptied(t *testing.T) {
-	f := newFleet(t, 1, 2)
+	f := newFleet(t, 2, 2)
 	c := f.carrier(testConfig(), nil)
-	f.publish(topology.AddCache(f.current(), topology.Cache{Name: "c2", Addr: f.servers["c2"].Addr(), Weight: 1}))
+	f.returning()
 	epoch := f.current().Epoch
-	f.must(f.db["c2"].Set(ctxb, "k", "in use", 0).Err())
+	f.must(f.db["c2"].MSet(ctxb, "k", "in use", readyName, readyText(1, f.runID("c2"))).Err())
 	user := f.caller("c2", topology.Caller{Sidecar: "user", Epoch: epoch + 1})
 	if _, err := c.Prepare(ctxb, "c2", epoch); !errors.Is(err, errStale) {
 		t.Errorf("it was made ready: %v", err)
