@@ -157,9 +157,8 @@ func (p *prober) forget(server string) {
 func (p *prober) keep(ctx context.Context, server string, r *record) {
 	w := p.watch(server)
 	defer w.Close()
-	var guard sync.WaitGroup
-	defer guard.Wait()
-	guardRole := sync.OnceFunc(func() { guard.Go(func() { p.guardRole(ctx, server, r) }) })
+	guard := roleGuard{run: func(ctx context.Context) { p.guardRole(ctx, server, r) }}
+	defer guard.stop()
 	timer := time.NewTimer(0) // no copy of a row is read before the first probe
 	defer timer.Stop()
 	due := time.Now()
@@ -188,8 +187,8 @@ func (p *prober) keep(ctx context.Context, server string, r *record) {
 		}
 		each.ended = time.Now()
 		each.facts, each.learned = w.Facts()
-		if each.learned && each.facts.Replicated && len(t.Shards) > 0 {
-			guardRole()
+		if each.learned && each.facts.RunID == each.server.RunID && len(t.Shards) > 0 {
+			guard.follow(ctx, each.facts.RunID)
 		}
 		due = each.began.Add(p.note(t, server, r, each) - apart)
 		if due.Before(each.ended) {

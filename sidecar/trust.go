@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"ringside/cache"
@@ -16,9 +17,10 @@ import (
 //  4. P is promoted again, or is read as it is.
 //
 // Steps 3 and 4 each change master_replid. So a server's entries are read only while it is a master with the replid of
-// its generation (cache.Trust), and the life cycle gives it a new generation otherwise. Only a server that has had
-// replicas can get older entries back. For such a one, trust is a lease that probes renew, and it is revoked at the
-// beginning of step 3, by a blocked connection that Redis ends then.
+// its generation (cache.Trust), and the life cycle gives it a new generation otherwise. A blocked connection, which
+// Redis ends at the beginning of step 3, revokes the trust. Every server has one: Q may have been made from a backup,
+// or have come and gone between two probes. For a server that is known to have had replicas, trust is also a lease
+// that probes renew.
 
 // trustLease is for how long a probe vouches for a server that has had replicas.
 const trustLease = 2 * time.Second
@@ -75,6 +77,32 @@ func (p *prober) vouch(r *record, each probe) {
 	default:
 		trust.Grant(time.Time{})
 	}
+}
+
+// roleGuard runs one prober.guardRole for a server. It is for one goroutine.
+type roleGuard struct {
+	run     func(ctx context.Context)
+	runID   string // of the process that it was started for
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// follow starts the guard anew for each process: its connection would stay with the one that the address led to before.
+func (g *roleGuard) follow(ctx context.Context, runID string) {
+	if runID == g.runID {
+		return
+	}
+	g.stop()
+	g.runID = runID
+	ctx, g.cancel = context.WithCancel(ctx)
+	g.running.Go(func() { g.run(ctx) })
+}
+
+func (g *roleGuard) stop() {
+	if g.cancel != nil {
+		g.cancel()
+	}
+	g.running.Wait()
 }
 
 // guardRole revokes a server's trust whenever its role may have changed, until ctx ends.
