@@ -45,6 +45,12 @@ type probe struct {
 	learned bool // the facts
 }
 
+// metFullNewcomer reports whether the probe met a process that is full, and that the topology does not name. That is no
+// fault yet: a failing process is not taken in, and only after that can clients or ringside make room on it.
+func (p probe) metFullNewcomer() bool {
+	return p.health.Refuses == "OOM" && p.health.RunID != p.server.RunID
+}
+
 // rejection says why this sidecar has not taken a process in.
 type rejection struct {
 	runID, reason string
@@ -80,7 +86,7 @@ type record struct {
 
 // note takes in a probe. rows: there are rows in the cluster.
 func (r *record) note(p probe, rows bool) {
-	fault := faultOf(p.health, p.err, rows)
+	fault := faultOf(p.health, p.err, rows && !p.metFullNewcomer())
 	r.hear(p)
 	switch {
 	case fault == "":

@@ -17,12 +17,16 @@ var t0 = time.Unix(1_000_000, 0)
 
 // A history of probes is written as one letter for each: w it goes well, n it goes well with another process, f it fails at once, h it fails
 // after all its time, l the same, but this machine was late, o it refuses writes for want of memory.
+// O is o with a process that the topology does not name.
 func probed(r *record, history string, rows bool) (now time.Time) {
 	now = t0
 	r.patience, r.lastWell = 800*time.Millisecond, now
 	for _, what := range history {
 		p := probe{due: now, began: now, ended: now.Add(time.Millisecond), health: cache.Health{RunID: "r1"}}
+		p.server.RunID = "r1"
 		switch what {
+		case 'O':
+			p.health = cache.Health{RunID: "r2", Refuses: "OOM"}
 		case 'n':
 			p.health.RunID = "r2"
 		case 'f':
@@ -65,6 +69,7 @@ func TestVotesFollowFromProbes(t *testing.T) {
 		{"wooo", true, false, false}, // full for a moment
 		{"w" + strings.Repeat("o", 26), true, true, false},
 		{"wooo", false, false, true},
+		{"wfff" + strings.Repeat("O", 26), true, false, true}, // it cannot get room before it is taken in
 		{"wn", true, false, true},
 	} {
 		r := &record{}
