@@ -47,6 +47,12 @@ var errWritesWait = errors.New("it answers, and lets writes wait")
 // Answered reports whether an error of Look shows that the server is alive: it is busy, loading, or refuses this user.
 func Answered(err error) bool { return isReply(err) || errors.Is(err, errWritesWait) }
 
+// Occupied reports whether an error of Look shows that the server is alive and will serve again by itself: it runs a
+// script, loads its data, or lets writes wait.
+func Occupied(err error) bool {
+	return redis.HasErrorPrefix(err, "BUSY") || redis.HasErrorPrefix(err, "LOADING") || errors.Is(err, errWritesWait)
+}
+
 // noKey is pushed to only if it is there, and it never is: so the server checks all that it checks before a write, and writes nothing.
 const noKey = Prefix + "writable"
 

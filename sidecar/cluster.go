@@ -113,7 +113,7 @@ func (s *Sidecar) refusesTopology(theirs *topology.Topology) error {
 			settled = false
 			break
 		}
-		settled = settled || seen[c.Name].serves(&c)
+		settled = settled || seen[c.Name].usable && seen[c.Name].runID == c.RunID
 	}
 	patient := s.lifecycle.seeds && time.Since(s.lifecycle.began) >= strangerAfter
 	return offer{own: own, theirs: theirs, badge: s.badge.get(), settled: settled, patient: patient}.refusal()

@@ -71,6 +71,7 @@ type record struct {
 	lastHeard time.Time // when it last answered anything, errors too
 	alive     bool      // although it fails: it answers, or may be running a script
 	usable    bool      // the last probe met a master that ringside may use, even if it refuses writes for now
+	occupied  bool      // the last probe failed only because of a script, loading, or paused writes
 	facts     cache.Facts
 	objection string // what speaks against the process: it is unfit, or another cluster's
 	rejection rejection
@@ -118,6 +119,7 @@ func (r *record) hear(p probe) {
 	if r.usable && p.health.RunID != r.runID {
 		r.runID, r.wellSince, r.lastWell, r.against = p.health.RunID, time.Time{}, p.began, false
 	}
+	r.occupied = cache.Occupied(p.err)
 	r.alive = !replica && !isGone(p.err) && p.ended.Sub(r.lastHeard) < max(r.patience, scriptSilence)
 	if !p.learned {
 		return
@@ -186,6 +188,7 @@ type diagnosis struct {
 	fault   string
 
 	alive, usable bool
+	occupied      bool
 	objected      bool // fault is an objection to the process
 	kept          topology.KeepReason
 	marker, lacks string
@@ -199,6 +202,7 @@ func (r *record) diagnose(now time.Time) diagnosis {
 	s := diagnosis{
 		against: r.against, runID: r.runID, fault: r.fault, alive: r.alive, usable: r.usable, kept: r.kept,
 		marker: r.facts.Marker, lacks: r.facts.Lacks(), replID: r.facts.ReplID, replacedGen: r.replacedGen,
+		occupied: r.occupied,
 	}
 	if !r.wellSince.IsZero() {
 		s.well = max(1, now.Sub(r.wellSince))
@@ -214,8 +218,11 @@ func (r *record) diagnose(now time.Time) diagnosis {
 	return s
 }
 
-// serves reports whether the process that the topology names for c answers, and may be used.
-func (s diagnosis) serves(c *topology.Cache) bool { return s.usable && s.runID == c.RunID }
+// serves reports whether c answers: as the process that the topology names and that may be used, or that it is occupied
+// for now, which says nothing of the process.
+func (s diagnosis) serves(c *topology.Cache) bool {
+	return s.usable && s.runID == c.RunID || s.occupied
+}
 
 // displaced reports whether another process is at the address of c than the one named, and will not be taken in.
 func (s diagnosis) displaced(t *topology.Topology, c *topology.Cache) bool {
