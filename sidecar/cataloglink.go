@@ -20,6 +20,15 @@ type catalogLink struct {
 	open    *catalog.Catalog                // nil: not opened yet
 	opened  atomic.Pointer[catalog.Catalog] // open, for who cannot wait for that
 	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
+	failed  atomic.Pointer[error]           // set while the last attempt to read the topology has failed
+}
+
+// problem says what keeps this sidecar from using the catalog, as of its last attempt to read it.
+func (l *catalogLink) problem() error {
+	if err := l.failed.Load(); err != nil {
+		return fmt.Errorf("the catalog cannot be asked, so the ring cannot change: %w", *err)
+	}
+	return l.foreignError()
 }
 
 // foreignError says whose the catalog is, if it was another cluster's when it was last read.
@@ -76,13 +85,7 @@ func (l *catalogLink) close() {
 // load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier: the error says so
 // if the catalog's is of another cluster.
 func (l *catalogLink) load(ctx context.Context, known *topology.Topology) (*topology.Topology, error) {
-	ctx, cancel := context.WithTimeout(ctx, feedTimeout)
-	defer cancel()
-	c, err := l.connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	record, found, err := c.Load(ctx)
+	record, found, err := l.read(ctx)
 	if err != nil || !found {
 		return nil, err
 	}
@@ -95,6 +98,22 @@ func (l *catalogLink) load(ctx context.Context, known *topology.Topology) (*topo
 	}
 	l.foreign.Store(nil)
 	return t, err
+}
+
+// read returns the catalog's record, and notes whether the catalog could be asked.
+func (l *catalogLink) read(ctx context.Context) (record catalog.Record, found bool, err error) {
+	within, cancel := context.WithTimeout(ctx, feedTimeout)
+	defer cancel()
+	c, err := l.connect(within)
+	if err == nil {
+		record, found, err = c.Load(within)
+	}
+	if failure := err; failure == nil {
+		l.failed.Store(nil)
+	} else if ctx.Err() == nil { // a caller that gives up shows nothing of the catalog
+		l.failed.Store(&failure)
+	}
+	return record, found, err
 }
 
 // decodeRecord returns known if that is what the record holds.

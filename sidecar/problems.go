@@ -11,9 +11,9 @@ import (
 
 // problems lists what an operator has to see to, each with its cure where there is one.
 func (s *Sidecar) problems(t *topology.Topology, p admin.Progress) []string {
-	all := ringProblems(t, p)
+	all := ringProblems(t, p, s.prober.seen())
 	if s.catalog != nil {
-		if err := s.catalog.foreignError(); err != nil {
+		if err := s.catalog.problem(); err != nil {
 			all = append(all, err.Error())
 		}
 	}
@@ -29,10 +29,12 @@ func (s *Sidecar) problems(t *topology.Topology, p admin.Progress) []string {
 }
 
 // ringProblems are those of the cache servers.
-func ringProblems(t *topology.Topology, p admin.Progress) []string {
+func ringProblems(t *topology.Topology, p admin.Progress, seen map[string]diagnosis) []string {
 	var all []string
 	if t.Undecided() {
 		all = append(all, "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it")
+	} else if len(t.Caches) == 0 {
+		all = append(all, "the cluster has no cache server, so plain keys give errors: run `ringside cache add`")
 	}
 	for i, server := range p.Servers {
 		c := &t.Caches[i]
@@ -42,6 +44,9 @@ func ringProblems(t *topology.Topology, p admin.Progress) []string {
 				text += fmt.Sprintf(". Its plain keys stay with it; `ringside cache remove %s --lose-keys` gives them up", c.Name)
 			}
 			all = append(all, text)
+		} else if server.Well && t.InUse(c) && seen[c.Name].runID != c.RunID {
+			all = append(all, fmt.Sprintf("cache server %s answers as a process that is not taken in yet: its plain keys "+
+				"give errors meanwhile. If that lasts, the log says why", c.Name))
 		} else if server.Lacks != "" {
 			all = append(all, fmt.Sprintf("cache server %s: %s", c.Name, server.Lacks))
 		}
