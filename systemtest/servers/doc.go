@@ -1,0 +1,19 @@
+// Package servers shows what becomes of cache servers, of their keys and of a cluster's identity when things go wrong.
+//
+// It holds tests only. They build the program, run it on real servers, and look from outside as an application, an
+// operator and the owner of a server do. Each test has a cluster of its own; only the PostgreSQL server is shared.
+//
+//	survive_test.go   pauses, scripts, OOM, failed saves, restarts and failovers lose no key and serve no stale row
+//	full_test.go      a server that comes back full
+//	replica_test.go   resyncs, by Sentinel and by hand, bring no old row back
+//	moved_test.go     the name of a server is pointed to another one
+//	modes_test.go     which mode counts for a server's plain keys
+//	absence_test.go   what the modes mean while a server is away, and cache remove --lose-keys
+//	stranger_test.go  keys that ringside did not make
+//	fitness_test.go   cluster mode, old versions, missing commands and rights, slow connections
+//	foreign_test.go   servers, shards, catalogs and sidecars of another cluster
+//	founding_test.go  a cluster gets one id
+//
+// The other files hold what these share. The tests use the first redis-server in PATH, so they run with another version
+// or with Valkey too.
+package servers

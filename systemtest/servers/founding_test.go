@@ -1,0 +1,107 @@
+package servers
+
+import (
+	"testing"
+)
+
+// These tests guard that a cluster gets one id, however its sidecars start (P1), and that all its parts carry it.
+
+// wantOneCluster waits until the sidecars agree, and fails unless all servers carry their id and all keys are shared.
+func (c *cluster) wantOneCluster(servers []*server) {
+	c.r.Helper()
+	c.awaitWell()
+	id := c.first().clusterID()
+	for _, s := range servers {
+		s.awaitMarker(id)
+	}
+	keys := sessions("v1").write(c.first().endpoint)
+	var names []string
+	for _, s := range c.sidecars {
+		names = append(names, s.name)
+	}
+	for _, s := range c.sidecars {
+		s.awaitMembers(names...)
+		keys.want(s.endpoint)
+		s.mustRun("status")
+	}
+}
+
+func (r *rig) newClusterOf(sidecars int, p plan) *cluster {
+	c := r.newCluster("a", p)
+	for range sidecars {
+		c.add()
+	}
+	return c
+}
+
+func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
+	withAndWithoutRows(t, func(r *rig, rows bool) {
+		servers := r.newServers(3)
+		c := r.newClusterOf(4, r.withRowsIf(rows, planOf(servers...)))
+		c.startTogether()
+		c.wantOneCluster(servers)
+	})
+}
+
+func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
+	eachCase(t, map[string]bool{"all servers at once": false, "one server first": true}, func(r *rig, oneFirst bool) {
+		servers := r.newServers(3)
+		for _, s := range servers {
+			s.shutDown()
+		}
+		c := r.newClusterOf(3, planOf(servers...))
+		c.startTogether()
+		c.first().awaitProblem("does not know its cluster")
+
+		if servers[2].restart(); oneFirst {
+			c.await(func(p progress) error { return equal(p.Cluster != "", true) })
+		}
+		servers[1].restart()
+		servers[0].restart()
+		c.wantOneCluster(servers)
+	})
+}
+
+// TestSidecarsThatSeeDifferentServersFirstEndWithOneID has no server on which the two could meet at their start.
+func TestSidecarsThatSeeDifferentServersFirstEndWithOneID(t *testing.T) {
+	r := newRig(t)
+	servers := r.newServers(2)
+	c := r.newClusterOf(2, planOf(servers...))
+	servers[1].shutDown()
+	c.sidecars[0].start()
+	servers[0].do("SAVE")
+	servers[0].shutDown()
+	c.sidecars[0].awaitProblem("c1")
+
+	servers[1].restart()
+	c.sidecars[1].start()
+	servers[0].restart()
+	c.wantOneCluster(servers)
+}
+
+func TestTheIDOutlivesAllDataDirs(t *testing.T) {
+	r := newRig(t)
+	servers := r.newServers(2)
+	c := r.start(planOf(servers...), 1)
+	id, keys := c.first().clusterID(), sessions("v0").write(c.first().endpoint)
+	c.stop()
+
+	c = r.newClusterOf(2, planOf(servers...))
+	c.startTogether()
+	keys.want(c.first().endpoint)
+	c.wantOneCluster(servers)
+	r.must(equal(c.first().clusterID(), id))
+}
+
+// TestReplicationSlotsCarryTheID has two clusters whose shards have one name and lie on one PostgreSQL server.
+func TestReplicationSlotsCarryTheID(t *testing.T) {
+	r := newRig(t)
+	for _, name := range []string{"x", "y"} {
+		redis := r.newServer()
+		s := r.newCluster(name, r.withRows(planOf(redis))).add().start()
+		r.must(equal(s.awaitSlot(), "ringside_s1_"+s.clusterID()))
+		s.cacheRowsOn(redis, "user")
+		r.query(s.cluster.shard, "update public.users set name = 'changed' where id = 0 returning name")
+		s.awaitReply("changed", "HGET", rowKey(0), "name")
+	}
+}

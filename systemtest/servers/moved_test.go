@@ -1,0 +1,109 @@
+package servers
+
+import (
+	"testing"
+)
+
+// These tests guard P9 and P3 while the name of a cache server is pointed to another server, and the old one lives.
+
+// A move is a cluster whose server c1 is reached through a relay.
+type move struct {
+	*cluster
+	address   *relay
+	old, next *server
+	others    []*server
+}
+
+func (r *rig) startMove(rows bool) *move {
+	r.Helper()
+	m := &move{old: r.newServer(), next: r.newServer(), others: r.newServers(2)}
+	m.address = r.newRelay(m.old, relayOptions{})
+	p := plan{caches: []string{m.address.addr, m.others[0].addr, m.others[1].addr}}
+	m.cluster = r.start(r.withRowsIf(rows, p), 1)
+	return m
+}
+
+// awaitWritesOn waits until each sidecar sends a key of c1 to the given server.
+func (m *move) awaitWritesOn(to *server, key string) {
+	m.r.Helper()
+	for _, s := range m.sidecars {
+		m.r.eventually(func() error {
+			s.do("SET", key, s.name)
+			return equal(to.do("GET", key), s.name)
+		})
+	}
+}
+
+func TestAMovedNameIsNotEmptiedByChangesOfTheRing(t *testing.T) {
+	withAndWithoutRows(t, func(r *rig, rows bool) {
+		m := r.startMove(rows)
+		onOld := sessions("v1").write(m.first().endpoint).on(m.old)
+
+		// Only the sidecar that starts later meets the new server by itself.
+		m.address.moveTo(m.next)
+		m.add().start()
+		m.awaitWritesOn(m.next, onOld.names[0])
+		m.awaitWell()
+		m.awaitNoChange()
+		app := m.startApplication(m.next)
+		for i, weight := range []string{"2", "1"} {
+			m.sidecars[i].change("weight", "c3", weight)
+		}
+		app.check()
+
+		onOld.names = onOld.names[1:]
+		onOld.want(m.old.endpoint)
+	})
+}
+
+func TestAMovedNameIsTakenInWhenANewConnectionMeetsIt(t *testing.T) {
+	r := newRig(t)
+	m := r.startMove(true)
+	key := sessions("v1").write(m.first().endpoint).on(m.old).names[0]
+	load := m.startRowLoad(append(m.others, m.old)...)
+
+	m.address.moveTo(m.next)
+	m.first().want("OK", "WATCH", key) // needs a connection of its own
+	m.awaitWritesOn(m.next, key)
+	load.check(append(m.others, m.next)...)
+	sessions("v2").write(m.first().endpoint).want(m.first().endpoint)
+}
+
+func TestANameThatMovesBackServesNoOldKeys(t *testing.T) {
+	r := newRig(t)
+	m := r.startMove(false)
+	s := m.first()
+	s.change("set", "c1", "--plain-keys", "keep")
+	onOld := sessions("v1").write(s.endpoint).on(m.old)
+	m.old.awaitReply("1", "EXISTS", "rs:ready")
+	m.address.moveTo(m.next)
+	m.address.cut()
+	onNext := sessions("v2").write(s.endpoint).on(m.next)
+	oldUnchanged := m.old.snapshot()
+
+	m.address.moveTo(m.old)
+	m.address.cut()
+	s.awaitProblem("c1", "replaced")
+	onOld.wantCacheDown(s.endpoint, "c1")
+	oldUnchanged()
+
+	m.address.moveTo(m.next)
+	m.address.cut()
+	onNext.want(s.endpoint)
+	m.awaitWell()
+}
+
+// TestANameThatLeadsToAnotherServerOfTheRingEmptiesNothing has c1, which is disposable, lead to the process of c2.
+func TestANameThatLeadsToAnotherServerOfTheRingEmptiesNothing(t *testing.T) {
+	r := newRig(t)
+	m := r.startMove(false)
+	s := m.first()
+	onC2 := sessions("v1").write(s.endpoint).on(m.others[0])
+
+	m.address.moveTo(m.others[0])
+	m.address.cut()
+	s.awaitProblem("c1", "is c2")
+	m.awaitState("c1", "down")
+	onC2.want(s.endpoint)
+	r.wantNoDeletion()
+}
