@@ -70,7 +70,7 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 		return f, nil // what it answers to the rest says no more
 	}
 	if f.Fitness, err = tryCommands(ctx, c); err != nil {
-		return Facts{}, err
+		return Facts{}, afterAnswer(err) // CLIENT PAUSE WRITE holds EVAL back
 	}
 	if f.NoRows = tooOld(info); f.Unfit != "" {
 		return f, nil

@@ -140,10 +140,15 @@ func (w *Watcher) ask(ctx context.Context) (Health, error) {
 		return Health{RunID: w.facts.RunID, Refuses: "READONLY"}, nil
 	}
 	refuses, err := takesWrites(ctx, w.client)
+	return Health{RunID: w.facts.RunID, Refuses: refuses}, afterAnswer(err)
+}
+
+// afterAnswer marks the timeout of a write on a connection that has just answered a read.
+func afterAnswer(err error) error {
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-		err = fmt.Errorf("%w: %w", errWritesWait, err)
+		return fmt.Errorf("%w: %w", errWritesWait, err)
 	}
-	return Health{RunID: w.facts.RunID, Refuses: refuses}, err
+	return err
 }
 
 // AwaitRoleChange returns when the server may have become a replica, or ctx ends. Redis unblocks its blocked clients at
