@@ -68,7 +68,7 @@ func TestAFullKeepServerIsServedWhenTheCatalogReturnsLater(t *testing.T) {
 	})
 	reopen := r.closeDatabase(f.catalog)
 	f.full.restart()
-	over := time.After(beyondSilence)
+	over := time.After(7 * time.Second) // a sidecar votes against a server that has refused writes for 5 s
 	f.first().awaitProblem("c1", "not taken in")
 	f.first().awaitProblem("the catalog cannot be asked")
 	<-over

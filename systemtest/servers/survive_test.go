@@ -10,9 +10,9 @@ import (
 
 // These tests guard P9 and P3: a server that has lost nothing is not emptied, and rows are never stale meanwhile.
 
-// beyondSilence is longer than a silent disposable server keeps its share, which is 7 s. A fault that lasts so long
-// shows that the server was spared for the right reason.
-const beyondSilence = 9 * time.Second
+// beyondSilence is longer than a silent disposable server keeps its share: 7 s, and about 2 s for a probe, the vote and
+// the last look. A fault that lasts so long shows that the server was spared for the right reason.
+const beyondSilence = 12 * time.Second
 
 // An outage is a cluster with rows under load. Its server c1 is about to fail.
 type outage struct {
@@ -35,7 +35,7 @@ func (o *outage) check() {
 }
 
 func TestAPausedKeepServerLosesNothing(t *testing.T) {
-	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "9s": beyondSilence}, func(r *rig, pause time.Duration) {
+	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "12s": beyondSilence}, func(r *rig, pause time.Duration) {
 		servers := r.newServers(3)
 		p := planOf(servers...)
 		p.extra = "plain_keys: keep"
@@ -91,7 +91,7 @@ func TestPausedWritesLoseNothing(t *testing.T) {
 }
 
 func TestAFullServerLosesNothing(t *testing.T) {
-	eachCase(t, map[string]time.Duration{"3s": 3 * time.Second, "9s": beyondSilence}, func(r *rig, full time.Duration) {
+	eachCase(t, map[string]time.Duration{"3s": 3 * time.Second, "12s": beyondSilence}, func(r *rig, full time.Duration) {
 		servers := r.newServers(3)
 		o := r.startOutage(planOf(servers...), servers...)
 		o.awaitMode("c1", "disposable")
