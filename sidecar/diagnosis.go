@@ -75,6 +75,7 @@ type record struct {
 	facts     cache.Facts
 	objection string // what speaks against the process: it is unfit, or another cluster's
 	rejection rejection
+	pardoned  time.Time           // see prober.pardon
 	redial    bool                // see prober.metElsewhere
 	kept      topology.KeepReason // seen of a process that the topology named
 

@@ -81,7 +81,7 @@ func (l *lifecycle) decide(ctx context.Context, p *pending, t *topology.Topology
 	for _, name := range names {
 		m, _ := topology.ParseMarker(seen[name].marker) // one that cannot be read shows no owner
 		if why := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); why != nil {
-			l.reject(name, seen[name].runID, why)
+			l.reject(p, name, seen[name].runID, why)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (l *lifecycle) join(ctx context.Context, p *pending, t *topology.Topology, 
 	}
 	if _, stopped := errors.AsType[*handover.StopError](err); stopped {
 		for name, process := range ready {
-			l.reject(name, process.RunID, err)
+			l.reject(p, name, process.RunID, err)
 		}
 		return
 	}
@@ -141,7 +141,7 @@ func (l *lifecycle) admitAll(ctx context.Context, p *pending, t *topology.Topolo
 					ready[name] = process
 				}
 			case handover.IsLasting(err):
-				l.reject(name, process.RunID, err)
+				l.reject(p, name, process.RunID, err)
 			case l.topology.Current() == t:
 				p.retry = retryAfter
 				l.met.failed.Inc()
@@ -154,8 +154,8 @@ func (l *lifecycle) admitAll(ctx context.Context, p *pending, t *topology.Topolo
 }
 
 // reject makes a server fail on this sidecar for as long as that process is there and is not taken in.
-func (l *lifecycle) reject(server, runID string, why error) {
-	if l.prober.reject(server, runID, why.Error()) {
+func (l *lifecycle) reject(p *pending, server, runID string, why error) {
+	if l.prober.reject(server, runID, why.Error(), p.now) {
 		l.met.failed.Inc()
 		l.log.Warn("a cache server is not used, and nothing on it is changed", "server", server, "because", why)
 	}

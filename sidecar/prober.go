@@ -279,10 +279,11 @@ func (p *prober) note(t *topology.Topology, server string, r *record, each probe
 	return pause
 }
 
-// reject notes why a process was not taken in, and reports whether that is news. Any goroutine.
-func (p *prober) reject(server, runID, reason string) (news bool) {
+// reject notes why a process was not taken in, and reports whether that is news. began is when the caller began to
+// look at it: what an operator has done since may have removed the reason. Any goroutine.
+func (p *prober) reject(server, runID, reason string, began time.Time) (news bool) {
 	p.mu.Lock()
-	if r := p.records[server]; r != nil {
+	if r := p.records[server]; r != nil && !r.pardoned.After(began) {
 		runID = cmp.Or(runID, r.runID)
 		news = r.rejection.runID != runID || r.rejection.reason == ""
 		r.rejection = rejection{runID: runID, reason: reason, at: time.Now(), marker: r.facts.Marker}
@@ -296,7 +297,7 @@ func (p *prober) reject(server, runID, reason string) (news bool) {
 func (p *prober) pardon(server string) {
 	p.mu.Lock()
 	if r := p.records[server]; r != nil {
-		r.rejection = rejection{}
+		r.rejection, r.pardoned = rejection{}, time.Now()
 	}
 	p.mu.Unlock()
 	p.announce()
