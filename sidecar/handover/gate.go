@@ -150,13 +150,17 @@ func (c *Carrier) emptyServer(ctx context.Context, conn *redis.Conn, server stri
 		return n, err
 	}
 	_, err := c.destroy(ctx, server, w, slog.LevelWarn, func() (int64, error) {
+		var unlinked int64 // the warning counts these also if another sidecar gets in between
 		n, err := run()
 		if err == nil && n == flushRefused {
 			err = cache.EachPage(ctx, conn, "", func(page []string) (bool, error) {
 				if page = slices.DeleteFunc(page, func(name string) bool { return slices.Contains(names, name) }); len(page) == 0 {
 					return true, nil
 				}
-				_, err := run(page...)
+				n, err := run(page...)
+				if err == nil {
+					unlinked += n
+				}
 				return true, err
 			})
 			if err == nil {
@@ -164,7 +168,7 @@ func (c *Carrier) emptyServer(ctx context.Context, conn *redis.Conn, server stri
 			}
 		}
 		if err != nil {
-			return 0, err
+			return min(unlinked, keys), err
 		}
 		// Functions that were deleted meanwhile may have come back from the disk. Sidecars teach the present ones.
 		if w.cause == causeOutdated {

@@ -187,7 +187,8 @@ func RemoveCache(t *Topology, name string) (*Topology, error) {
 	if c := &t.Caches[i]; c.State == Active && c.Weight > 0 {
 		settled := t.settledFirst()
 		if settled == nil {
-			return nil, refuse("cache server %s is active: drain it first", name)
+			return nil, refuse("cache server %s is active: drain it first or, if it is gone for good, give its plain keys "+
+				"up with --lose-keys", name)
 		}
 		return nil, refuse("cache server %s is active: drain it first; but %v", name, settled)
 	}
