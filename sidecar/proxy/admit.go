@@ -75,6 +75,9 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 		}
 	case cl.inMulti() && !c.immediate: // looked at when EXEC comes
 		return true, nil
+	case g.copiesFirst() && goesThroughKeys(c.info.Name):
+		wait, held, err := g.lookAtAll(cl)
+		return g.decide(cl, nil, wait, held, err)
 	default:
 		if !g.commandKeys(c.info, cmd.Args) {
 			return false, errSortCarried
@@ -83,6 +86,15 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	ok, err := g.admitKeys(cl, g.keys, nil)
 	clear(g.keys) // they alias the client's input
 	return ok, err
+}
+
+// goesThroughKeys reports whether a command is about all keys, and names none.
+func goesThroughKeys(name string) bool {
+	switch name {
+	case "scan", "keys", "dbsize", "randomkey", "flushdb", "flushall":
+		return true
+	}
+	return false
 }
 
 // commandKeys adds the keys of a command; false when one that is being carried over may read keys that cannot be told.
@@ -125,9 +137,14 @@ func (g *gate) transactionKeys(tx *transaction) error {
 
 // admitKeys is admit for keys. call is the command if it is not in the client's input any more.
 func (g *gate) admitKeys(cl *client, keys [][]byte, call *ownCall) (bool, error) {
+	wait, held, err := g.look(cl, keys, g.waiting[cl])
+	return g.decide(cl, call, wait, held, err)
+}
+
+// decide admits a command, refuses it, or has it wait, by what look or lookAtAll has found.
+func (g *gate) decide(cl *client, call *ownCall, wait, held bool, err error) (bool, error) {
 	w := g.worker
 	h := g.waiting[cl]
-	wait, held, err := g.look(cl, keys, h)
 	switch {
 	case err != nil:
 	case h != nil && h.err != nil:
@@ -188,6 +205,24 @@ func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err er
 			continue
 		}
 		u := w.route.upstreams[from.server][cl.proto-2]
+		if err := u.room(); err != nil {
+			return false, false, err
+		}
+		held = held || from.step == topology.Held
+		wait = wait || held || !u.ready
+	}
+	return wait, held, nil
+}
+
+// lookAtAll is look for a command about all keys. In a hold no server can answer it: the new owners may still have copies
+// of deleted keys, and the source may be deleting its keys already, since the worker hears of the switch late.
+func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
+	g.unsettled = g.unsettled[:0]
+	for _, from := range g.handovers {
+		if from.step >= topology.Handed {
+			continue
+		}
+		u := g.worker.route.upstreams[from.server][cl.proto-2]
 		if err := u.room(); err != nil {
 			return false, false, err
 		}

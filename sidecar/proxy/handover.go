@@ -133,11 +133,11 @@ func (g *gate) owners(t *topology.Topology) []uint16 {
 func (g *gate) copiesFirst() bool { return g.worker.route.topology.Format() > topology.Format1 }
 
 // counts reports whether a name of this vnode on the server of this index can be the key itself, rather than such a copy
-// or an old value. In a hold it can be on both.
+// or an old value. A hold sees only replies to what was sent before it: see lookAtAll.
 func (g *gate) counts(vnode uint16, server int) bool {
 	h := g.of(vnode)
 	switch {
-	case h == nil || h.step == topology.Held:
+	case h == nil:
 		return true
 	case h.step == topology.Handed:
 		return server != int(h.server)

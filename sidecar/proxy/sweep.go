@@ -173,9 +173,20 @@ func (s *sweep) start(w *worker) {
 func (s *sweep) scan(w *worker, part int, cursor uint64) {
 	p := &s.parts[part]
 	u, err := w.upstreamOf(p.server, p.proto)
+	_, held := w.gate.steps()
+	if err == nil && held && w.now > s.deadline {
+		err = s.late(w)
+	}
 	if err != nil {
 		s.fail(err)
 		s.over(w)
+		return
+	}
+	if held && s.err == nil { // see lookAtAll
+		w.loop.AfterFunc(lookOften, func() {
+			w.turn()
+			s.scan(w, part, cursor)
+		})
 		return
 	}
 	args := [][]byte{[]byte("SCAN"), strconv.AppendUint(nil, cursor, 10), []byte("COUNT"), []byte(sliceCount)}
