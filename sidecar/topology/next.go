@@ -30,6 +30,7 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 	moved := false
 	appointed := slices.Clone(t.appointed)
 	handing := newHanding(next)
+	holders := map[string]bool{}
 	for v := range ring.Vnodes {
 		v := uint16(v)
 		if t.ownerName(v) != next.ownerName(v) {
@@ -37,17 +38,30 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 		}
 		is := next.plainOwnerName(v)
 		moved = moved || t.Generation(v) != next.Generation(v) || t.plainOwnerName(v) != is
+		holders[holder(v)] = true
 		handing.vnode(v, holder(v), is)
 	}
 	if moved {
 		c = next.Content()
 		c.Appointed = Each(appointed)
-		c.Former = &Former{Epoch: t.Epoch, Caches: t.content.Caches, Appointed: t.content.Appointed}
+		c.Former = &Former{Epoch: t.Epoch, Caches: formerCaches(t.content.Caches, holders), Appointed: t.content.Appointed}
 	}
 	if c.Handovers, c.Handing = handing.result(); c.Former == nil && len(c.Handovers) == 0 {
 		c.Undo, c.Cancel = nil, false
 	}
 	return newBeside(c, t, next)
+}
+
+// formerCaches returns the servers as Former records them. One that was given up before any hand-over to it had switched
+// has taken no plain keys with it, so it counts as holding none: else they would be Lost, and refused for a moment.
+func formerCaches(caches []Cache, holders map[string]bool) []Cache {
+	caches = slices.Clone(caches)
+	for i := range caches {
+		if c := &caches[i]; c.GivenUp != "" && !holders[c.Name] {
+			c.Holds = false
+		}
+	}
+	return caches
 }
 
 func (t *Topology) ownerName(vnode uint16) string      { return t.nameAt(t.cacheOf[vnode]) }
