@@ -41,6 +41,7 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 		holders[holder(v)] = true
 		handing.vnode(v, holder(v), is)
 	}
+	handing.recountStrays()
 	if moved {
 		c = next.Content()
 		c.Appointed = Each(appointed)
@@ -124,6 +125,21 @@ func (h *handingOver) vnode(v uint16, was, is string) {
 		h.number[was] = n
 	}
 	h.of[v] = n
+}
+
+// recountStrays gives each server that has strays, and gets vnodes now, a hand-over of no vnodes. Some of the strays may
+// be its own from now on, and the driver of a hand-over counts them anew.
+func (h *handingOver) recountStrays() {
+	for v, n := range h.of {
+		owner := h.next.plainOf[v]
+		if n == 0 || h.list[n-1].Since != h.next.Epoch || owner == ring.None {
+			continue
+		}
+		if c := &h.next.Caches[owner]; c.Strays.Count > 0 && c.RunID != "" && h.number[c.Name] == 0 {
+			h.list = append(h.list, Handover{From: c.Name, RunID: c.RunID, Since: h.next.Epoch})
+			h.number[c.Name] = uint64(len(h.list))
+		}
+	}
 }
 
 func (h *handingOver) result() ([]Handover, PerVnode) {
