@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -178,6 +179,9 @@ func (p *progressAnswer) obstacle(verb string, want changeBody) error {
 		return errors.New("the change was taken back, or another one was made")
 	case s.Refused && s.State == "joining":
 		return fmt.Errorf("%s cannot join: %s. %s", printable(s.Name), printable(s.Fault), wayOut)
+	case verb == "add" && s.State == "down" && !p.Changing && p.Format > 0:
+		return fmt.Errorf("%s is down, and the others serve its share. It joins when it is back, or run `ringside cache remove %[1]s`",
+			printable(s.Name))
 	}
 	return nil
 }
@@ -275,8 +279,11 @@ func (f *changeFlags) await(ctx context.Context, env *environment, client *admin
 		if failed != "" {
 			return false, fmt.Errorf("%s is %s: %s", want.Name, s.State, failed)
 		}
-		if err := p.obstacle(verb, want); err != nil || !done {
-			return false, err
+		if err := p.obstacle(verb, want); err != nil {
+			return false, cmp.Or(p.lost(changed.Epoch), err)
+		}
+		if !done {
+			return false, nil
 		}
 		return verb != "claim" || s.Well, p.lost(changed.Epoch)
 	})
