@@ -112,6 +112,7 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 		return serverError(from, err)
 	}
 	x := &transfer{c: a.c, from: a.clients[from], to: a.clients[to], fromName: from, toName: to}
+	x.room = &room{name: to, client: x.to}
 	parcels, err := x.copy(ctx, keys)
 	if err != nil {
 		return err

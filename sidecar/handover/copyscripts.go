@@ -5,7 +5,7 @@ import "github.com/redis/go-redis/v9"
 // copyScripts are the steps of a transfer and of a ledger. They answer with strings only. They refuse to act with the
 // errors REVOKED (the guard holds another token) and STALE (the marker is of a later epoch); see scriptError.
 type copyScripts struct {
-	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, value
+	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, bytes, value
 	read *redis.Script
 	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger; for each key: how, end of life, value.
 	// For each key its outcome, or "-" and the server's error
@@ -26,13 +26,15 @@ type copyScripts struct {
 	digests *redis.Script
 }
 
-// payload gives what DUMP makes of a key, or nil where that is too large or not allowed.
+// payload gives what DUMP makes of a key, or nil where that is too large or not allowed, and about how much memory the
+// key takes: DUMP compresses.
 const payload = `
 local function payload(key, most)
-  local size = redis.pcall('MEMORY', 'USAGE', key)
-  if type(size) == 'number' and size > tonumber(most) then return nil end
+  local size = tonumber(redis.pcall('MEMORY', 'USAGE', key)) or 0
+  if size > tonumber(most) then return nil, size end
   local value = redis.pcall('DUMP', key)
-  if type(value) == 'string' and #value <= tonumber(most) then return value end
+  if type(value) == 'string' and #value <= tonumber(most) then return value, size end
+  return nil, size
 end
 `
 
@@ -60,15 +62,18 @@ func newCopyScripts() copyScripts {
 local answer, bytes = {}, 0
 for _, key in ipairs(KEYS) do
   local life = redis.call('PTTL', key)
-  local kind, how, value = redis.call('TYPE', key).ok, 'gone', ''
+  local kind, how, value, size = redis.call('TYPE', key).ok, 'gone', '', 0
   if kind == 'string' and ARGV[3] == '1' and redis.call('STRLEN', key) <= tonumber(ARGV[2]) then
     how, value = 'string', redis.call('GET', key)
   elseif kind ~= 'none' then
-    value = payload(key, ARGV[1])
+    value, size = payload(key, ARGV[1])
     how = value and 'dump' or 'pieces'
   end
-  for _, field in ipairs({kind, how, string.format('%.0f', life), value or ''}) do answer[#answer + 1] = field end
-  bytes = bytes + #(value or '')
+  value = value or ''
+  size = math.max(size, #value)
+  local fields = {kind, how, string.format('%.0f', life), string.format('%.0f', size), value}
+  for _, field in ipairs(fields) do answer[#answer + 1] = field end
+  bytes = bytes + size
   if bytes >= tonumber(ARGV[2]) then break end
 end
 return answer`),

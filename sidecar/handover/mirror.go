@@ -69,6 +69,7 @@ func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redi
 		one := &mirrored{destination: dest, transfer: &transfer{
 			c: d.c, from: from, to: dest.client, fromName: d.h.From, toName: dest.name,
 			guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: d.c.epoch,
+			room: &room{name: dest.name, client: dest.client},
 		}}
 		var err error
 		if one.replID, one.evicted, err = one.state(ctx); err != nil {
@@ -125,6 +126,10 @@ func (m *mirror) finish(ctx context.Context) error {
 			return err
 		}
 	} else {
+		// The last changes may use the reserve. A stop for them would cancel the hold, and the next one would end alike.
+		for _, to := range m.targets {
+			to.transfer.room = nil
+		}
 		if err := m.noteGroups(ctx); err != nil {
 			return err
 		}

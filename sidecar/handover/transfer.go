@@ -41,6 +41,7 @@ type transfer struct {
 	epoch   func() uint64
 	as      string // trials: the name that the key gets on the destination
 	onPiece func()
+	room    *room // of the destination; nil: its memory is not looked at
 
 	foreignPayload atomic.Bool // the destination has refused a payload: strings go by value at once
 }
@@ -68,6 +69,7 @@ type parcel struct {
 	kind    string // its TYPE
 	how     string
 	at      int64  // the end of its life in ms since 1970, by the destination's clock; 0: none
+	bytes   int64  // about how much memory it takes
 	value   string // by how: the payload, the string, or the name under which it is staged
 	outcome string
 }
@@ -103,7 +105,7 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 		keys[i] = parcels[i].key
 	}
 	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, x.c.cfg.MaxValue, x.c.cfg.BatchBytes, x.foreignPayload.Load()).StringSlice()
-	const fields = 4
+	const fields = 5
 	if n = len(reply) / fields; err == nil && (n == 0 || n > len(parcels)) {
 		err = errors.New("strange answer of the script that reads keys")
 	}
@@ -112,7 +114,8 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	}
 	for i := range n {
 		p, one := &parcels[i], reply[fields*i:]
-		p.kind, p.how, p.value = one[0], one[1], one[3]
+		p.kind, p.how, p.value = one[0], one[1], one[4]
+		p.bytes, _ = strconv.ParseInt(one[3], 10, 64) // the script has printed a number
 		if life, _ := strconv.ParseInt(one[2], 10, 64); life >= 0 {
 			p.at = now.UnixMilli() + life
 		}
@@ -123,10 +126,17 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 // deliver stores what was read, and copies by value what has no payload or one that the destination refuses.
 func (x *transfer) deliver(ctx context.Context, parcels []parcel) error {
 	var whole []*parcel
+	var bytes int64
 	for i := range parcels {
-		if parcels[i].how != asPieces {
+		if bytes += parcels[i].bytes; parcels[i].how != asPieces {
 			whole = append(whole, &parcels[i])
 		}
+	}
+	if x.room != nil {
+		if err := x.room.take(ctx, bytes); err != nil {
+			return err
+		}
+		defer x.room.stored(bytes)
 	}
 	if err := x.store(ctx, whole); err != nil {
 		return err

@@ -3,7 +3,6 @@ package handover
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 
 	"github.com/redis/go-redis/v9"
 
@@ -72,7 +71,11 @@ func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []
 		if newcomer != nil && newcomer.Name == to && newcomer.Emptied {
 			continue // the sidecar that lets it join tries again
 		}
-		if err := tr.room(ctx, to, bytes); err != nil {
+		client, err := tr.client(to)
+		if err == nil {
+			err = (&room{name: to, client: client}).take(ctx, bytes)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -232,35 +235,3 @@ func (tr *trial) route(ctx context.Context, s *sample, from *redis.Client, fromN
 	}
 	return nil
 }
-
-// room refuses a new owner that cannot take so many bytes. A server that evicts may drop copies of rows for them.
-func (tr *trial) room(ctx context.Context, name string, needed int64) error {
-	client, err := tr.client(name)
-	if err != nil {
-		return err
-	}
-	info, err := client.Info(ctx, "memory").Result()
-	if err != nil {
-		return serverError(name, err)
-	}
-	limit := cache.InfoNumber(info, "maxmemory")
-	free := limit - cache.InfoNumber(info, "used_memory") + cache.InfoNumber(info, "mem_not_counted_for_evict")
-	if limit == 0 || needed <= free {
-		return nil
-	}
-	if cache.InfoField(info, "maxmemory_policy") != "noeviction" {
-		var entries int64
-		scale, err := measure(ctx, client, func(key string) bool { return !isPlain(key) && cache.IsOwn(key) },
-			func(_, _ string, bytes int64) { entries += bytes })
-		if err != nil {
-			return serverError(name, err)
-		}
-		if free += scale.of(entries); needed <= free {
-			return nil
-		}
-	}
-	return stop("%s has not enough memory: the keys that it would get need about %s, and %s of its maxmemory are free. "+
-		"Raise maxmemory, or add a server", name, mebibytes(needed), mebibytes(max(free, 0)))
-}
-
-func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
