@@ -1,6 +1,7 @@
 package twemproxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ type Options struct {
 	Servers  []string // host:port of the Redis servers
 	Dir      string   // for its files; must be there
 	MbufSize int      // size of its buffers, in bytes; 0: its own default
+	Hash     string   // its hash function for keys, such as fnv1a_64; empty: murmur
 }
 
 // Server is one nutcracker process.
@@ -62,7 +64,8 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	var text strings.Builder
-	fmt.Fprintf(&text, "all:\n  listen: %s\n  hash: murmur\n  distribution: ketama\n  redis: true\n  auto_eject_hosts: false\n  backlog: 4096\n  servers:\n", addr)
+	fmt.Fprintf(&text, "all:\n  listen: %s\n  hash: %s\n", addr, cmp.Or(o.Hash, "murmur"))
+	text.WriteString("  distribution: ketama\n  redis: true\n  auto_eject_hosts: false\n  backlog: 4096\n  servers:\n")
 	for i, s := range o.Servers {
 		fmt.Fprintf(&text, "   - %s:1 c%d\n", s, i+1)
 	}
