@@ -180,8 +180,8 @@ func (p *progressAnswer) obstacle(verb string, want changeBody) error {
 	case s.Refused && s.State == "joining":
 		return fmt.Errorf("%s cannot join: %s. %s", printable(s.Name), printable(s.Fault), wayOut)
 	case verb == "add" && s.State == "down" && !p.Changing && p.Format > 0:
-		return fmt.Errorf("%s is down, and the others serve its share. It joins when it is back, or run `ringside cache remove %[1]s`",
-			printable(s.Name))
+		return fmt.Errorf("%s is down, and the others serve its share. It joins when it is back, or run "+
+			"`ringside cache remove %[1]s`", printable(s.Name))
 	}
 	return nil
 }

@@ -18,15 +18,15 @@ const (
 	reserveMax   = 64 << 20
 )
 
-// room keeps copies from filling a destination up: a full server refuses the writes of its clients, or evicts their keys.
-// Safe for concurrent use.
+// room keeps copies from filling a destination up: a full server refuses the writes of its clients, or evicts their
+// keys. Safe for concurrent use.
 type room struct {
 	name   string
 	client *redis.Client
 
 	mu       sync.Mutex // guards the following
 	underWay int64      // bytes that take has granted, and that the server may not have yet
-	// evictable is about how many bytes of copies of rows the server has, less what take has granted since they were measured.
+	// evictable is about how many bytes of copies of rows the server had, less what take has granted since.
 	evictable int64
 }
 

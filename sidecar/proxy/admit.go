@@ -214,8 +214,8 @@ func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err er
 	return wait, held, nil
 }
 
-// lookAtAll is look for a command about all keys. In a hold no server can answer it: the new owners may still have copies
-// of deleted keys, and the source may be deleting its keys already, since the worker hears of the switch late.
+// lookAtAll is look for a command about all keys. In a hold no server can answer it: the new owners may still have
+// copies of deleted keys, and the source may be deleting its keys already, since the worker hears of the switch late.
 func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
 	g.unsettled = g.unsettled[:0]
 	for _, from := range g.handovers {

@@ -53,8 +53,8 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 	return newBeside(c, t, next)
 }
 
-// formerCaches returns the servers as Former records them. One that was given up before any hand-over to it had switched
-// has taken no plain keys with it, so it counts as holding none: else they would be Lost, and refused for a moment.
+// formerCaches returns the servers as Former records them. One that was given up before any hand-over to it had
+// switched has taken no plain keys with it, so it counts as holding none: else they would be Lost, and be refused.
 func formerCaches(caches []Cache, holders map[string]bool) []Cache {
 	caches = slices.Clone(caches)
 	for i := range caches {
@@ -127,8 +127,8 @@ func (h *handingOver) vnode(v uint16, was, is string) {
 	h.of[v] = n
 }
 
-// recountStrays gives each server that has strays, and gets vnodes now, a hand-over of no vnodes. Some of the strays may
-// be its own from now on, and the driver of a hand-over counts them anew.
+// recountStrays gives each server that has strays, and gets vnodes now, a hand-over of no vnodes. Some of the strays
+// may be its own from now on, and the driver of a hand-over counts them anew.
 func (h *handingOver) recountStrays() {
 	for v, n := range h.of {
 		owner := h.next.plainOf[v]
