@@ -73,6 +73,8 @@ func floors() map[string]place {
 			"it compares two builds from outside, and must link neither"},
 		"systemtest/servers": {4, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "resp"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"systemtest/keys": {4, []string{"internal/localcluster", "internal/childproc", "internal/realredis", "internal/realpg", "internal/twemproxy", "resp"},
+			"it asks the real program from outside, and must not link what it tests"},
 		"internal/heat": {0, nil, pure},
 		"internal/failpoint": {0, nil,
 			"points of failure are named where they are, and know nothing of it"},

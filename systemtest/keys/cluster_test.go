@@ -1,0 +1,176 @@
+package keys
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/realpg"
+)
+
+// A layout says what a cluster is made of. It has no shards: all keys are plain.
+type layout struct {
+	servers   int // in the first ring: c1, c2 and so on
+	spares    int // further servers, which a test may add
+	sidecars  int // 0: one
+	catalog   bool
+	plainKeys string   // empty: the default
+	redisArgs []string // of every server
+}
+
+type cluster struct {
+	t        *testing.T
+	layout   layout
+	servers  []*server // the spares too
+	sidecars []*sidecar
+	asked    *sidecar // gets the operator's commands and the test's reads
+}
+
+// newCluster starts only the cache servers.
+func newCluster(t *testing.T, l layout) *cluster {
+	t.Helper()
+	c := &cluster{t: t, layout: l}
+	for i := range l.servers + l.spares {
+		c.servers = append(c.servers, newServer(t, fmt.Sprintf("c%d", i+1), l.redisArgs...))
+	}
+	return c
+}
+
+func startCluster(t *testing.T, l layout) *cluster {
+	t.Helper()
+	c := newCluster(t, l)
+	c.startSidecars()
+	return c
+}
+
+func (c *cluster) startSidecars() {
+	c.t.Helper()
+	shared, seed := c.sharedConfig(), ""
+	for i := range max(c.layout.sidecars, 1) {
+		c.sidecars = append(c.sidecars, startSidecar(c.t, program(c.t), fmt.Sprintf("a%d", i+1), shared, seed))
+		seed = c.sidecars[0].gossip
+	}
+	c.asked = c.sidecars[0]
+	c.awaitRest()
+}
+
+func (c *cluster) sharedConfig() string {
+	// A busy machine must not make a server look dead. A killed one fails at once, whatever these limits are.
+	text := "limits: { connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }\n"
+	if c.layout.catalog {
+		text += fmt.Sprintf("catalog: { dsn: %q }\n", realpg.T(c.t).Database(c.t))
+	}
+	if c.layout.plainKeys != "" {
+		text += "plain_keys: " + c.layout.plainKeys + "\n"
+	}
+	text += "caches:\n"
+	for _, s := range c.servers[:c.layout.servers] {
+		text += fmt.Sprintf("  - { name: %s, addr: %q }\n", s.name, s.relay.addr())
+	}
+	return text
+}
+
+func (c *cluster) client() *redis.Client { return c.asked.client }
+
+func (c *cluster) server(name string) *server {
+	return c.servers[slices.IndexFunc(c.servers, func(s *server) bool { return s.name == name })]
+}
+
+func (c *cluster) living() []*sidecar {
+	return slices.DeleteFunc(slices.Clone(c.sidecars), func(s *sidecar) bool { return !s.process.Running() })
+}
+
+// owner returns the server on which the ring places a key.
+func (c *cluster) owner(key string) *server {
+	c.t.Helper()
+	fields, err := c.client().Do(c.t.Context(), "RING", "LOOKUP", key).Slice()
+	must(c.t, err)
+	return c.server(fmt.Sprint(fields[slices.Index(fields, "cache")+1]))
+}
+
+// awaitRest returns when all living sidecars have the same ring, use its active servers, and carry out no change.
+func (c *cluster) awaitRest() {
+	c.t.Helper()
+	await(c.t, "the ring is at rest", func() bool {
+		epoch := c.asked.changes().Epoch
+		return !slices.ContainsFunc(c.living(), func(s *sidecar) bool {
+			now := s.changes()
+			return now.Changing || now.Epoch != epoch || slices.ContainsFunc(now.Servers, func(s serverState) bool {
+				return s.State == "joining" || s.State == "active" && !s.Well
+			})
+		})
+	})
+}
+
+// wantRing checks the states and weights of the servers; see changes.ring.
+func (c *cluster) wantRing(want string) {
+	c.t.Helper()
+	if got := c.asked.changes().ring(); got != want {
+		c.t.Errorf("the ring is %q, want %q", got, want)
+	}
+}
+
+// placement lists the servers that hold each plain key, of those that live.
+func (c *cluster) placement() map[string][]string {
+	c.t.Helper()
+	where := map[string][]string{}
+	for _, s := range c.livingServers() {
+		for _, key := range s.plainKeys() {
+			where[key] = append(where[key], s.name)
+		}
+	}
+	return where
+}
+
+func (c *cluster) livingServers() []*server {
+	return slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool {
+		target, _ := s.relay.settings()
+		return target == ""
+	})
+}
+
+// wantTidy checks that the servers hold the keys that clients see, each once, and nothing that a hand-over has left
+// behind. No client may be writing.
+func (c *cluster) wantTidy() {
+	c.t.Helper()
+	c.awaitRest()
+	visible, err := c.client().Keys(c.t.Context(), "*").Result()
+	must(c.t, err)
+	var stored []string
+	for _, s := range c.livingServers() {
+		stored = append(stored, s.plainKeys()...)
+		if left := s.keys("rs:copied:*"); len(left) > 0 {
+			c.t.Errorf("%s still has %q", s.name, left)
+		}
+	}
+	wantSameKeys(c.t, "the servers", stored, visible)
+}
+
+// wantSameKeys compares two lists of names in any order. A name may be in got only as often as in want.
+func wantSameKeys(t *testing.T, what string, got, want []string) {
+	t.Helper()
+	balance := map[string]int{}
+	for _, name := range got {
+		balance[name]++
+	}
+	for _, name := range want {
+		balance[name]--
+	}
+	var surplus, missing []string
+	for name, n := range balance {
+		if n > 0 {
+			surplus = append(surplus, name)
+		} else if n < 0 {
+			missing = append(missing, name)
+		}
+	}
+	if len(surplus)+len(missing) > 0 {
+		t.Errorf("%s: %d keys too many (%s), %d missing (%s)",
+			what, len(surplus), few(surplus), len(missing), few(missing))
+	}
+}
+
+func few(items []string) string { return strings.Join(items[:min(len(items), 5)], "; ") }
