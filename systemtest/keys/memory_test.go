@@ -1,0 +1,121 @@
+package keys
+
+import (
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// Each of two servers gets about 9 MB of these keys.
+	largeKeys, largeSize = 6000, 3000
+	// littleRoom is enough for what the clients of a server write, and too little for another server's keys.
+	littleRoom = 3 << 20
+)
+
+var policies = []string{"noeviction", "allkeys-lru"}
+
+func wantNoEvictions(t *testing.T, s *server) {
+	t.Helper()
+	if n := s.info("evicted_keys"); n != "0" {
+		t.Errorf("%s has evicted %s keys", s.name, n)
+	}
+}
+
+// P9: what cannot be done safely is refused before anything changes.
+func TestDrainToAFullServerIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, policy := range policies {
+		t.Run(policy, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", policy}})
+			data := fill(t, c.client(), largeKeys, largeSize)
+			c.server("c2").leaveFree(littleRoom)
+
+			c.run("cache", "drain", "c1", "--wait").fails("nothing was changed", "c2 has not enough memory")
+			c.run("cache", "weight", "c1", "0", "--wait").fails("nothing was changed", "c2 has not enough memory")
+
+			c.wantRing("c1 active 1, c2 active 1")
+			c.wantReadable(data)
+			c.wantTidy()
+			wantNoEvictions(t, c.server("c2"))
+		})
+	}
+}
+
+// P9: copies never cost a destination its own keys or its clients their writes, and the operator has two ways out.
+func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
+	t.Parallel()
+	for _, policy := range policies {
+		for name, wayOut := range map[string]func(c *cluster){
+			"cancel": func(c *cluster) {
+				c.run("cache", "cancel", "--wait").succeeds()
+				c.wantRing("c1 active 1, c2 active 1")
+			},
+			"more memory": func(c *cluster) {
+				c.server("c2").configure("maxmemory", "100mb")
+				c.awaitRest()
+				c.wantRing("c1 draining 1, c2 active 1")
+				wantSameKeys(c.t, "the drained server", c.server("c1").plainKeys(), nil)
+			},
+		} {
+			t.Run(policy+" "+name, func(t *testing.T) {
+				t.Parallel()
+				c := startCluster(t, layout{servers: 2, sidecars: 2, redisArgs: []string{"--maxmemory-policy", policy}})
+				data := fill(t, c.client(), largeKeys, largeSize)
+				load := c.startLoad()
+				trap := c.trapAt(copying)
+
+				drain := c.begin("cache", "drain", "c1", "--wait")
+				trap.await()
+				c.server("c2").leaveFree(littleRoom)
+				trap.release()
+				drain().fails("the change is stopped", "c2 has not enough memory", "ringside cache cancel")
+
+				c.run("status").fails("the hand-over from c1 is stopped", "c2 has not enough memory")
+				c.wantReadable(data)
+				load.awaitRound()
+				wayOut(c)
+				load.finish()
+				c.wantReadable(data)
+				c.wantTidy()
+				wantNoEvictions(t, c.server("c2"))
+				c.run("status").succeeds("all is well")
+			})
+		}
+	}
+}
+
+// Adding a server is the cure for a full one, so a hand-over must need no memory on its source.
+func TestFullSourceHandsOver(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, layout{servers: 1, spares: 1})
+	data := fill(t, c.client(), largeKeys, largeSize)
+	c.server("c1").leaveFree(-littleRoom)
+	if err := c.client().Set(t.Context(), "more", "x", 0).Err(); !redis.IsOOMError(err) {
+		t.Fatalf("SET on the full server: %v, want OOM", err)
+	}
+
+	c.run("cache", "add", "c2", c.server("c2").relay.addr(), "--wait").succeeds("c2 is active")
+
+	c.wantReadable(data)
+	c.wantTidy()
+	data.each(t, c.client(), func(pipe redis.Pipeliner, key string) { pipe.Set(t.Context(), key, "new", 0) })
+}
+
+// P9: adoption fills no server either.
+func TestAdoptionStopsAtAFullServer(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", "allkeys-lru"}})
+	data := fill(t, c.server("c1").client(), largeKeys, largeSize)
+	c.startSidecars()
+	c.server("c2").leaveFree(littleRoom)
+
+	c.run("cache", "adopt").fails("none is lost", "c2 has not enough memory")
+	wantNoEvictions(t, c.server("c2"))
+
+	c.server("c2").configure("maxmemory", "100mb")
+	c.run("cache", "adopt").succeeds()
+	c.wantReadable(data)
+	c.wantTidy()
+}
