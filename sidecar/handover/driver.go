@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -82,6 +83,7 @@ const driverName = cache.Prefix + "driver"
 var (
 	errElsewhere = errors.New("another sidecar drives the hand-over")
 	errLeaseLost = errors.New("the driver's lease is lost")
+	errLateHold  = errors.New("a command of an earlier attempt has arrived late, and has begun a hold")
 )
 
 // driver drives one hand-over, for as long as the topology has it.
@@ -92,6 +94,8 @@ type driver struct {
 	lease  string // key of the lease
 	cancel func()
 	pace   pace
+	// copying is set while a driver of format 2 wants the source to serve. A hold that it sees then is not its own.
+	copying atomic.Bool
 
 	mu       sync.Mutex // guards the following
 	progress Progress
@@ -226,7 +230,8 @@ func (d *driver) hold(ctx context.Context, from *redis.Client) error {
 	return errElsewhere
 }
 
-// keep renews the lease, and sees to it that the markers say what they should, until ctx ends. It ends ctx when the lease is lost.
+// keep renews the lease, and sees to it that the markers say what they should, until ctx ends. It ends ctx when
+// the lease is lost, and when commands are held that would wait for the end of a whole copy.
 func (d *driver) keep(ctx context.Context, cancel context.CancelCauseFunc, from *redis.Client) {
 	renewed := time.Now()
 	for sleep(ctx, d.c.cfg.Asserting) {
@@ -239,8 +244,11 @@ func (d *driver) keep(ctx context.Context, cancel context.CancelCauseFunc, from 
 			cancel(errLeaseLost)
 			return
 		}
-		if _, err := d.mark(ctx, from, d.get().Step); err != nil {
+		if at, err := d.mark(ctx, from, d.get().Step); err != nil {
 			d.c.log.Debug("a marker cannot be looked after", "server", d.h.From, "error", err)
+		} else if at == topology.Held && d.copying.Load() {
+			cancel(errLateHold)
+			return
 		}
 		if err := d.markOwners(ctx, d.c.deps.Current()); err != nil {
 			d.c.log.Debug("a marker cannot be looked after", "error", err)

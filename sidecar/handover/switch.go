@@ -78,6 +78,8 @@ func (d *driver) resume(ctx context.Context, from *redis.Client) (topology.Step,
 func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (topology.Step, error) {
 	copying, stopCopying := d.untilEnding(ctx)
 	defer stopCopying()
+	defer d.copying.Store(false)
+	d.copying.Store(true)
 	err := d.awaitDecision(copying)
 	if err == nil {
 		err = d.heardOfLater(copying, from)
@@ -178,6 +180,7 @@ func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror) 
 	if err := d.c.rollCall(ctx, from, d.h.From, d.c.cfg.HearPatience, hinders(topology.Held)); err != nil {
 		return err
 	}
+	d.copying.Store(false)
 	if err := d.advance(ctx, from, topology.Open, topology.Held); err != nil {
 		return err
 	}
