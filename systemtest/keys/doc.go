@@ -10,6 +10,7 @@
 //	memory_test.go    destinations and sources that are full
 //	cancel_test.go    cache cancel at each step of a change
 //	crash_test.go     sidecars, sources and destinations that are killed during a hand-over
+//	hold_test.go      a hold that begins by a late command
 //	keyspace_test.go  SCAN, KEYS, DBSIZE and FLUSHDB during a hand-over
 //
 // The other files are the rig. Sidecars reach each cache server through a relay, where a trap stops a hand-over at a

@@ -21,7 +21,8 @@ import (
 func main() {
 	tasks, err := strconv.Atoi(os.Args[2])
 	if err == nil {
-		err = run(asynq.RedisClientOpt{Addr: os.Args[1]}, tasks)
+		// After its default of 3 s, which a busy machine can exceed, the client sends a script again that has run.
+		err = run(asynq.RedisClientOpt{Addr: os.Args[1], ReadTimeout: time.Minute}, tasks)
 	}
 	if err != nil {
 		log.Fatal(err)
