@@ -277,6 +277,9 @@ func (f *changeFlags) await(ctx context.Context, env *environment, client *admin
 		s := p.server(want.Name)
 		done, failed := outcome(verb, string(s.State), p.Changing)
 		if failed != "" {
+			if p.Format > 1 { // a cancel may be over between two polls
+				failed += ", or the change was taken back"
+			}
 			return false, fmt.Errorf("%s is %s: %s", want.Name, s.State, failed)
 		}
 		if err := p.obstacle(verb, want); err != nil {
