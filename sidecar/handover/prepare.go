@@ -166,7 +166,7 @@ func (c *Carrier) inspect(ctx context.Context, conn *redis.Conn, t *topology.Top
 		keep:  t.KeepsPlainKeys(s) || s.PlainKeys == "" && (KeepReasonOf(facts) != "" || m.Found) || c.deps.Keeps != nil && c.deps.Keeps(s.Name),
 		known: facts.RunID == readyRun || facts.RunID == s.GivenUp || facts.RunID == s.RunID,
 	}
-	met.replaced = facts.RunID == readyRun && readyAt < s.Gen && s.RunID != "" && s.RunID != facts.RunID
+	met.replaced = facts.RunID == readyRun && readyAt < cmp.Or(s.Taken, s.Gen) && s.RunID != "" && s.RunID != facts.RunID
 	if met.owner < foreign && met.needsCount() || order != NoOrder {
 		met.keys, err = cache.CountKeys(ctx, conn)
 	} else {

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -35,7 +36,7 @@ func (next *Content) take(c *Cache, p Process) {
 	if next.Format < Format2 {
 		return
 	}
-	c.ReplID, c.Holds, c.GivenUp = p.ReplID, false, ""
+	c.ReplID, c.Holds, c.GivenUp, c.Taken = p.ReplID, false, "", 0
 	next.Unadopted = next.Unadopted || p.Unadopted
 	if c.Kept == "" {
 		c.Kept = p.Kept
@@ -71,7 +72,7 @@ func TakeOut(t *Topology, failing, dead []string) (*Topology, error) {
 			case c.State != Draining:
 				c.State, c.Holds = Down, true
 			case t.hasFormerCopies(c.Name):
-				c.Gen, renewed = next.Epoch, append(renewed, c.Name)
+				c.Taken, c.Gen, renewed = cmp.Or(c.Taken, c.Gen), next.Epoch, append(renewed, c.Name)
 			}
 		}
 		return renewed

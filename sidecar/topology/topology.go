@@ -34,7 +34,9 @@ type Cache struct {
 	// The rest is of format 2.
 
 	// ReplID is the master_replid under which Gen began. A resync replaces the data and this id, but not the run_id.
-	ReplID    string     `json:"repl_id,omitempty"`
+	ReplID string `json:"repl_id,omitempty"`
+	// Taken is the epoch in which the process was taken in, if Gen was raised since without a look at it; else 0.
+	Taken     uint64     `json:"taken,omitempty"`
 	PlainKeys Mode       `json:"plain_keys,omitempty"` // empty: Auto
 	Kept      KeepReason `json:"kept,omitempty"`
 	// Holds: the server is Down, and plain keys are still placed on it.
