@@ -356,7 +356,10 @@ func outcomesOf(t *topology.Topology, driven []handover.Progress) []topology.Out
 	var out []topology.Outcome
 	for _, h := range t.Handovers {
 		if i := slices.IndexFunc(driven, func(p handover.Progress) bool { return p.Done && p.From == h.From && p.Since == h.Since }); i >= 0 {
-			out = append(out, topology.Outcome{Handover: h, Cancelled: driven[i].Step == topology.Cancelled, Strays: driven[i].Strays})
+			out = append(out, topology.Outcome{
+				Handover: h, Cancelled: driven[i].Step == topology.Cancelled,
+				Strays: driven[i].Strays, Dropped: driven[i].TooBig,
+			})
 		}
 	}
 	return out

@@ -25,17 +25,25 @@ func (l *losses) note(was, is *topology.Topology, driven []handover.Progress, lo
 	if was == nil {
 		return
 	}
+	var found []admin.Loss
 	carried := carriedOf(was, driven)
 	for _, h := range topology.LostHandovers(was, is) {
-		if slices.Contains(carried, h) {
-			continue
+		// Format 2 records the loss of a source that was given up. That of one which came back empty shows only here.
+		at := is.CacheIndex(h.From)
+		recorded := is.Format() > topology.Format1 && (at < 0 || is.Caches[at].RunID == "")
+		if !recorded && !slices.Contains(carried, h) {
+			found = append(found, admin.Loss{From: h.From, Since: h.Since, Epoch: is.Epoch})
 		}
-		log.Warn("a cache server went down before all its plain keys were carried over: those are lost", "server", h.From, "since", h.Since, "epoch", is.Epoch)
-		l.add(admin.Loss{From: h.From, Since: h.Since, Epoch: is.Epoch})
 	}
-	for _, p := range driven {
-		if p.TooBig > 0 && !is.HandsOverFrom(p.From) {
-			l.add(admin.Loss{From: p.From, Since: p.Since, Epoch: is.Epoch, Keys: p.TooBig})
+	for _, loss := range is.Losses() {
+		if !slices.Contains(was.Losses(), loss) {
+			found = append(found, admin.Loss(loss))
+		}
+	}
+	for _, loss := range found {
+		if l.add(loss); loss.Keys == 0 {
+			log.Warn("a cache server went down before all its plain keys were carried over: those are lost",
+				"server", loss.From, "since", loss.Since, "epoch", loss.Epoch)
 		}
 	}
 }

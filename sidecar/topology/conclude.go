@@ -34,6 +34,34 @@ type Outcome struct {
 	Handover
 	Cancelled bool   // the keys are still on the source, and their copies are gone
 	Strays    Strays // on the source, if the hand-over was completed
+	Dropped   int64  // keys that went down with their new owner after the switch
+}
+
+// Loss is a hand-over of format 2 that has lost keys.
+type Loss struct {
+	From  string `json:"from"`
+	Since uint64 `json:"since"`
+	Epoch uint64 `json:"epoch"`          // that concluded it
+	Keys  int64  `json:"keys,omitempty"` // that went down with their new owner; 0: the source went down
+}
+
+// keptLosses bounds Topology.Losses.
+const keptLosses = 16
+
+// Losses returns the last few, the oldest first. The topology records them because only the sidecar that concludes a
+// hand-over is sure to know its outcome, and an operator may be waiting at any other one.
+func (t *Topology) Losses() []Loss { return slices.Clone(t.content.Losses) }
+
+func (t *Topology) noteLosses(next *Content, ended map[Handover]Outcome) {
+	if t.Format() < Format2 {
+		return
+	}
+	for _, h := range t.Handovers {
+		if o := ended[h]; o.Dropped > 0 || o.Cancelled && t.Caches[t.CacheIndex(h.From)].GivenUp != "" {
+			next.Losses = append(next.Losses, Loss{From: h.From, Since: h.Since, Epoch: next.Epoch, Keys: o.Dropped})
+		}
+	}
+	next.Losses = next.Losses[max(0, len(next.Losses)-keptLosses):]
 }
 
 // HandsOverFrom reports whether a server is the source of a hand-over.
@@ -97,6 +125,7 @@ func Conclude(t *Topology, outcomes []Outcome, rows bool) (*Topology, error) {
 		return t.plainOwnerName(v)
 	}
 	return t.nextFrom(holder, func(next *Content) {
+		t.noteLosses(next, ended)
 		t.dropHandovers(next, ended)
 		switch {
 		case t.Ending():

@@ -40,7 +40,8 @@ type Content struct {
 	Undo      []Undo     `json:"undo,omitempty"`      // what Cancel goes back to
 	Cancel    bool       `json:"cancel,omitempty"`    // the change is to be taken back
 
-	Unadopted bool `json:"unadopted,omitempty"` // see Topology.Unadopted
+	Unadopted bool   `json:"unadopted,omitempty"` // see Topology.Unadopted
+	Losses    []Loss `json:"losses,omitempty"`    // see Topology.Losses
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -132,6 +133,7 @@ func (c Content) clone() Content {
 	c.Overrides = append([]Override{}, c.Overrides...)
 	c.Handovers = slices.Clone(c.Handovers)
 	c.Undo = slices.Clone(c.Undo)
+	c.Losses = slices.Clone(c.Losses)
 	return c
 }
 
