@@ -1,4 +1,5 @@
 // Package handover carries plain keys from the cache servers that have lost their vnodes (topology.Handover) to the new owners, while they are used.
+// It also takes servers in, and is the only package that deletes keys of applications unasked (promise P9, gate.go).
 //
 // # Words
 //
@@ -7,9 +8,36 @@
 // sends plain keys; its name says by which topology, and which hand-overs it has seen held (topology.Caller). Carrier: whoever
 // carries one key. Driver: whoever sees a whole hand-over to its end.
 //
-// # The hand-over
+// Sidecars ask the marker; the server on which the keys are decides. One driver acts at a time, by a lease on the
+// source (rs:driver:<since>).
 //
-// Sidecars ask the marker; the server on which the keys are decides. One driver at a time, by a lease on the source (rs:driver:<since>), does this:
+// # The hand-over in format 2
+//
+// Each new owner has two keys for it: the claim, which holds the token of the driver that may copy there, and the
+// ledger, the set of the keys that are copies.
+//
+//	1  marker: the epoch, and open
+//	2  take the claims, discard what the ledgers list   earlier drivers are shut out, and their copies are gone
+//	3  track changes on the source; copy all keys       then those that have changed, until few do
+//	4  wait until no caller is of an older epoch
+//	5  marker: held; wait until all callers say so      no command reaches the moving keys any more
+//	6  copy the last changes; claims: sealed            the copies are exact
+//	7  marker: handed                                   all keys change owner at this instant
+//	8  delete from the source what a ledger lists       what else it has of others is counted and named
+//
+// Before step 7 the source has every key, so a failure loses nothing. A *StopError in step 3 leaves the hand-over open.
+// One in the hold, or a topology that is Ending, makes the marker say cancelled, and the copies are discarded.
+//
+// Only the driver knows which keys have changed. So a driver that finds a hand-over held goes on to step 7 if a claim
+// is sealed, and cancels it otherwise; topology.Conclude then begins another. A late driver does no harm:
+//
+//  1. Driver A reads key k from the source, and stands still.
+//  2. Driver B takes the claim, copies k, and switches. A client deletes k on the new owner.
+//  3. A stores k. The script finds that the claim is not A's token, and refuses.
+//
+// # The hand-over in format 1
+//
+// Sidecars of commit 46e1ff9 take part, so the keys switch first and are carried afterwards:
 //
 //	1  marker: the epoch, and open                   who connects from now on has the topology, or does not use the server
 //	   wait until it is known that the topology counts, and that the source has heard of no later one
@@ -17,8 +45,9 @@
 //	   markers of the new owners: the epoch
 //	3  marker: held                                  who sees it holds commands on these vnodes back, and says so by its name
 //	4  wait until all callers have said so           after 300 ms their connections are ended
+//	   carry the keys that have a tag                scripts touch keys of their tag that they do not declare
 //	5  marker: handed                                commands go to the new owner, for keys that are settled
-//	6  SCAN the source again and again: carry what was lost, remove what the server has no business with
+//	6  SCAN the source again and again: carry what was lost, count what else is not the server's
 //	7  nothing was found: carried; the topology may drop the hand-over
 //
 // A name that is set in the stream of commands vouches for all that was sent before it: that has been executed. A connection that is ended has nothing
@@ -54,8 +83,8 @@
 //	H4  An expired key is not put back, and no life gets longer.
 //	H5  Every wait, batch and queue has a bound.
 //
-// Exceptions to H1: keys bigger than Config.MaxValue, or of a format that the new owner does not know, are dropped, with a warning and a metric;
-// and a cache server may evict what it has.
+// They hold in both formats; the rest of this comment argues them for format 1. The one exception to H1 is a cache
+// server that evicts what it has.
 //
 // # Why it is safe
 //
@@ -80,9 +109,11 @@
 //
 // # Making a server ready
 //
-// Prepare empties a server that joins, comes back or was restarted, and keeps older topologies out. See there for its order.
+// Admit tries a process that joins, comes back or was restarted, marks it, and keeps older topologies out. It empties
+// the process only where candidate.decide says so. Adopt carries keys that lie on the wrong server to their owners.
 //
 // # Imports
 //
-// Floor 2: it imports ring, sidecar/topology, cache (connections, names, errors) and go-redis. It knows no client, no row and no shard.
+// Floor 2: it imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy and go-redis.
+// It knows no client, no row and no shard.
 package handover

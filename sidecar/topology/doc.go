@@ -9,6 +9,9 @@
 // that server that may be used now was adopted, whichever is later. So nothing that was cached by an earlier owner, or by
 // a server's life before its restart, can be read again (promise P3).
 //
+// Plain keys have a placement of their own (PlainOf), because a server that is down may hold its share of them; see
+// failure.go. Format 1 cannot record that, nor a cluster's id: its encoding stays that of commit 46e1ff9.
+//
 // The functions that make one topology from another are pure; who commits the result decides outside. The package
 // imports ring and nothing else of ringside, and touches no network. Its only input and output is the file
 // that keeps the last topology across restarts.
