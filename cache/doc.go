@@ -39,8 +39,8 @@
 //	    command that timed out may still be executed, however late: then it leaves a lease that nobody fills, poison that expires,
 //	    or one deletion too many.
 //	I4  A server is used only while its process is the one that the configuration names (run_id, checked on every connection): a
-//	    server that came back may hold entries from before writes that it never heard of. So may one that was a replica, under
-//	    the same run_id: its entries are read only while its Trust allows it.
+//	    server that came back may hold entries from before writes that it never heard of. So may one that was a
+//	    replica, under the same run_id: its entries are read only while its Trust allows it.
 //	I5  A value that a flight brought is given only to callers that came before the step as of which it is known to be fresh
 //	    (flight.go).
 //

@@ -122,8 +122,8 @@ func (s *Sidecar) warnOfKeys(t *topology.Topology) {
 	}
 }
 
-// markServers gives the servers of a topology the cluster's marker before clients write to them. Without a catalog the first topology has done
-// so, or it is not known yet whether it counts. What fails here, the life cycle does later.
+// markServers gives the servers of a topology the cluster's marker before clients write to them. Without a catalog the
+// first topology has done so, or it is not known yet whether it counts. What fails here, the life cycle does later.
 func (s *Sidecar) markServers(ctx context.Context, t *topology.Topology) {
 	if s.catalog == nil {
 		return

@@ -82,8 +82,8 @@ func (l *catalogLink) close() {
 	}
 }
 
-// load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier: the error says so
-// if the catalog's is of another cluster.
+// load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier:
+// the error says so if the catalog's is of another cluster.
 func (l *catalogLink) load(ctx context.Context, known *topology.Topology) (*topology.Topology, error) {
 	record, found, err := l.read(ctx)
 	if err != nil || !found {

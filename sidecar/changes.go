@@ -185,7 +185,8 @@ func (c *changes) plan(want admin.Change) (change, error) {
 	return nil, bad(fmt.Errorf("%q is nothing that can be done with a cache server", want.Verb))
 }
 
-// upgrade is the change to the newest format, with the modes of the configuration and what the servers say of themselves.
+// upgrade is the change to the newest format, with the modes of the configuration and what the servers say of
+// themselves.
 func (c *changes) upgrade() change {
 	id := topology.NewID()
 	return func(t *topology.Topology) (*topology.Topology, error) {

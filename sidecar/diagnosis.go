@@ -18,8 +18,8 @@ const (
 	// A server that has failed for slowAfter is probed less often.
 	slowAfter   = 5 * time.Second
 	probeSlowly = time.Second
-	// A sidecar votes against a server after so many failures in a row, or after enoughFailures when it has been silent for as long as its
-	// patience is.
+	// A sidecar votes against a server after so many failures in a row, or after enoughFailures when it has been silent
+	// for as long as its patience is.
 	voteFailures   = 3
 	enoughFailures = 2
 	// tardy: a probe that began or ended so much later than it should says more of this machine than of the server.
@@ -158,9 +158,10 @@ func objectionTo(t *topology.Topology, c *topology.Cache, f cache.Facts) string 
 // within bounds one probe, connecting included: two that get no answer are enough.
 func (r *record) within() time.Duration { return r.patience / enoughFailures }
 
-// faultOf says what is wrong with a server; empty: nothing. One that answers but refuses to write keeps rows from being written, since
-// their entries cannot be put out of reach there. Where there are no rows, only a replica is wrong: what does not fit into memory is
-// refused to the application, as by Redis alone, and that is better than losing what is there.
+// faultOf says what is wrong with a server; empty: nothing. One that answers but refuses to write keeps rows from being
+// written, since their entries cannot be put out of reach there. Where there are no rows, only a replica is wrong: what
+// does not fit into memory is refused to the application, as by Redis alone, and that is better than losing what is
+// there.
 func faultOf(h cache.Health, err error, rows bool) string {
 	switch {
 	case err != nil:

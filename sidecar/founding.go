@@ -244,8 +244,8 @@ func (s *Sidecar) firstOf(ctx context.Context, l lineage, caches []topology.Cach
 	return topology.Found(l.ID, caches, shards, unadopted)
 }
 
-// noTwins wants each name to lead to a server of its own, as far as they answer: whatever is carried from one name to the
-// other would be taken from both. caches are in the order of the configuration.
+// noTwins wants each name to lead to a server of its own, as far as they answer: whatever is carried from one name to
+// the other would be taken from both. caches are in the order of the configuration.
 func (s *Sidecar) noTwins(caches []topology.Cache, sights map[string]handover.Sight) error {
 	first := map[string]int{} // by run_id
 	for i, c := range caches {

@@ -175,8 +175,8 @@ func returning(t *topology.Topology, b *ballot, seen map[string]diagnosis) []str
 	})
 }
 
-// renewed lists the servers in use that need a new generation: another process is behind them than the one that the topology names, their
-// data may have been replaced, or they were down with their share and are well again.
+// renewed lists the servers in use that need a new generation: another process is behind them than the one that the
+// topology names, their data may have been replaced, or they were down with their share and are well again.
 func renewed(t *topology.Topology, b *ballot, seen map[string]diagnosis) []string {
 	return namesOf(t, func(c *topology.Cache) bool {
 		s := seen[c.Name]

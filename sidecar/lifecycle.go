@@ -28,7 +28,7 @@ import (
 // Two loops, so that a server that is slow to be made ready does not keep another one in the ring that is gone:
 //
 //	judge:   in use -> down; down -> joining; what has been handed over is forgotten
-//	prepare: joining -> active; a server that is back, or was started anew, is used again under a new generation (intake.go)
+//	prepare: joining -> active; a server that is back or was started anew gets a new generation (intake.go)
 type lifecycle struct {
 	name     string // of this sidecar
 	topology *topology.Holder
@@ -254,8 +254,8 @@ func newlyKept(t *topology.Topology, seen map[string]diagnosis) map[string]topol
 	return reasons
 }
 
-// upgradeSeen returns the badge of the upgraded cluster, if the markers show that this sidecar has missed an upgrade. A process that t
-// names shows it; another one only to a sidecar that has nobody else to ask (alone).
+// upgradeSeen returns the badge of the upgraded cluster, if the markers show that this sidecar has missed an upgrade. A
+// process that t names shows it; another one only to a sidecar that has nobody else to ask (alone).
 func upgradeSeen(t *topology.Topology, seen map[string]diagnosis, alone bool) badge {
 	for _, c := range t.Caches {
 		m, _ := topology.ParseMarker(seen[c.Name].marker) // one that cannot be read shows nothing
@@ -266,9 +266,10 @@ func upgradeSeen(t *topology.Topology, seen map[string]diagnosis, alone bool) ba
 	return badge{}
 }
 
-// convicted returns those of the accused servers that are to go down, and those that are dead. That may cost their plain keys, so two things are made sure of: that the server is
-// still failing, since votes are as old as gossip is slow; and that the votes are a majority also of the sidecars which the other servers
-// see, since a sidecar that gossip does not reach would be a majority by itself.
+// convicted returns those of the accused servers that are to go down, and those that are dead. That may cost their
+// plain keys, so two things are made sure of: that the server is still failing, since votes are as old as gossip is
+// slow; and that the votes are a majority also of the sidecars which the other servers see, since a sidecar that gossip
+// does not reach would be a majority by itself.
 func (l *lifecycle) convicted(ctx context.Context, t *topology.Topology, b *ballot, accused []string) (names, dead []string) {
 	names, dead = l.prober.stillFailing(ctx, t, accused)
 	if len(names) == 0 {

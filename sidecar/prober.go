@@ -198,7 +198,8 @@ func (p *prober) keep(ctx context.Context, server string, r *record) {
 	}
 }
 
-// stillFailing asks servers once more, over connections of their own, and returns those that are no better, and those of them that are dead.
+// stillFailing asks servers once more, over connections of their own, and returns those that are no better, and those
+// of them that are dead.
 func (p *prober) stillFailing(ctx context.Context, t *topology.Topology, names []string) (still, dead []string) {
 	seen := p.seen()
 	p.mu.Lock()
@@ -304,8 +305,8 @@ func (p *prober) pardon(server string) {
 	p.news()
 }
 
-// metElsewhere hears which process another connection of this sidecar has met at a server's address. If it is not the watcher's, the address leads
-// elsewhere by now, and the watcher dials anew. Any goroutine.
+// metElsewhere hears which process another connection of this sidecar has met at a server's address. If it is not the
+// watcher's, the address leads elsewhere by now, and the watcher dials anew. Any goroutine.
 func (p *prober) metElsewhere(server, runID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -96,7 +96,8 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 		return nil, err
 	}
 	cacheCfg := cache.DefaultConfig()
-	// A step may have to connect first. A writer's transaction is open while it waits for one, and the shard ends it if that takes too long.
+	// A step may have to connect first. A writer's transaction is open while it waits for one, and the shard ends it if
+	// that takes too long.
 	cacheCfg.StepTimeout = max(cacheCfg.StepTimeout, min(cfg.Limits.ConnectTimeout, cfg.Limits.ShardWriteTimeout/3))
 	cacheCfg.LeaseTTL = max(cacheCfg.LeaseTTL, cacheCfg.LoadTimeout+cacheCfg.StepTimeout)
 	if s.cache, err = cache.New(cacheCfg, s.servers, registry, log); err != nil {
@@ -193,7 +194,8 @@ func (s *Sidecar) newLifecycle(reg prometheus.Registerer) error {
 	return err
 }
 
-// patienceOf is how long a cache server may be silent. A probe has half of it, and must have the time to connect that was asked for.
+// patienceOf is how long a cache server may be silent. A probe has half of it, and must have the time to connect that
+// was asked for.
 func patienceOf(l config.Limits) time.Duration {
 	if l.ConnectTimeout > config.Default().Limits.ConnectTimeout {
 		return max(l.CacheDownAfter, enoughFailures*l.ConnectTimeout)
@@ -346,7 +348,8 @@ func (s *Sidecar) keepShards(ctx context.Context) error {
 	return group.Wait()
 }
 
-// awaitShards waits a moment for the shards to confirm their views, and for the first probes, so that the first reads can be hits.
+// awaitShards waits a moment for the shards to confirm their views, and for the first probes, so that the first reads
+// can be hits.
 func (s *Sidecar) awaitShards(ctx context.Context) {
 	deadline := time.Now().Add(2 * time.Second)
 	for _, sh := range s.topology.Current().Shards {

@@ -6,7 +6,8 @@ import (
 	"os"
 )
 
-// progressLine says how far something is: in one line that is written over on a terminal, else in a line for each change.
+// progressLine says how far something is: in one line that is written over on a terminal, else in a line for each
+// change.
 type progressLine struct {
 	out      io.Writer
 	terminal bool

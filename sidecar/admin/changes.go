@@ -113,7 +113,8 @@ type HandoverProgress struct {
 	Since uint64 `json:"since"` // epoch in which it lost them
 	Step  string `json:"step"`  // open, held, handed or cancelled; empty: not known here
 	Done  bool   `json:"done"`  // nothing is left to carry
-	// Keys that were looked at there, carried to their new owners, swept (always 0), or lost because their new owner went down.
+	// Keys that were looked at there, carried to their new owners, swept (always 0), or lost because their new owner
+	// went down.
 	Seen    int64  `json:"keys_seen"`
 	Carried int64  `json:"keys_carried"`
 	Swept   int64  `json:"keys_swept"`

@@ -29,7 +29,8 @@ type cacheAnswer struct {
 	State  topology.State `json:"state"`
 	Vnodes int            `json:"vnodes"`
 	Share  float64        `json:"share"` // of the ring, 0 to 1
-	// PlainKeys is keep or disposable: what counts now. Mode is what was chosen, which may be auto. Format 1 has neither.
+	// PlainKeys is keep or disposable: what counts now. Mode is what was chosen, which may be auto. Format 1 has
+	// neither.
 	PlainKeys topology.Mode `json:"plain_keys,omitempty"`
 	Mode      topology.Mode `json:"plain_keys_mode,omitempty"`
 }

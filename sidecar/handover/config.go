@@ -12,8 +12,9 @@ import (
 
 // Config is how much is done at a time and how long things may take.
 type Config struct {
-	// MaxValue is the most memory, in bytes as the cache server counts them (MEMORY USAGE), that a key may take to be carried by DUMP. A bigger
-	// one is carried by value, in pieces: it would block both servers for too long. Default 64 MiB.
+	// MaxValue is the most memory, in bytes as the cache server counts them (MEMORY USAGE), that a key may take to be
+	// carried by DUMP. A bigger one is carried by value, in pieces: it would block both servers for too long. Default
+	// 64 MiB.
 	MaxValue int64
 	// Rate is how many keys per second one driver carries. Keys that applications ask for are carried at once, whatever the rate.
 	// Default 20,000.
@@ -114,6 +115,7 @@ type Deps struct {
 	Carried func(h topology.Handover)
 	// Scope goes into the markers of format 2; see topology.Marker.
 	Scope string
-	// Keeps reports whether a server's plain keys are to be kept although the topology does not say so: format 1 cannot. Nil: never.
+	// Keeps reports whether a server's plain keys are to be kept although the topology does not say so: format 1
+	// cannot. Nil: never.
 	Keeps func(server string) bool
 }

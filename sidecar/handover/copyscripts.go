@@ -5,7 +5,8 @@ import "github.com/redis/go-redis/v9"
 // copyScripts are the steps of a transfer and of a ledger. They answer with strings only. They refuse to act with the
 // errors REVOKED (the guard holds another token) and STALE (the marker is of a later epoch); see scriptError.
 type copyScripts struct {
-	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, bytes, value
+	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, bytes,
+	// value
 	read *redis.Script
 	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger; for each key: how, end of life, value.
 	// For each key its outcome, or "-" and the server's error

@@ -120,7 +120,8 @@ func (d *driver) set(f func(p *Progress)) {
 	f(&d.progress)
 }
 
-// reached notes the step that the source's marker has come to. An older reading, by the goroutine that renews the lease, does not count.
+// reached notes the step that the source's marker has come to. An older reading, by the goroutine that renews the
+// lease, does not count.
 func (d *driver) reached(step topology.Step) {
 	d.set(func(p *Progress) {
 		if p.Step < topology.Handed {
@@ -138,7 +139,8 @@ func (d *driver) noteStrays(strays topology.Strays) {
 	d.set(func(p *Progress) { p.Strays = strays })
 }
 
-// run drives until ctx ends or, in format 1, the source is another process: then there is nothing to hand over, as the topology is about to say.
+// run drives until ctx ends or, in format 1, the source is another process: then there is nothing to hand over, as the
+// topology is about to say.
 func (d *driver) run(ctx context.Context) {
 	defer d.c.metrics.step.DeleteLabelValues(d.h.From)
 	log := d.c.log.With("from", d.h.From, "since", d.h.Since)

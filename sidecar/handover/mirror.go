@@ -126,7 +126,8 @@ func (m *mirror) finish(ctx context.Context) error {
 			return err
 		}
 	} else {
-		// The last changes may use the reserve. A stop for them would cancel the hold, and the next one would end alike.
+		// The last changes may use the reserve. A stop for them would cancel the hold, and the next one would end
+		// alike.
 		for _, to := range m.targets {
 			to.transfer.room = nil
 		}
@@ -192,7 +193,8 @@ func (m *mirror) byTarget(keys []string) (moving map[string][]string, n int) {
 	return moving, n
 }
 
-// copy brings keys up to date on their new owners. last: there will be no further round for those that change meanwhile.
+// copy brings keys up to date on their new owners. last: there will be no further round for those that change
+// meanwhile.
 func (m *mirror) copy(ctx context.Context, moving map[string][]string, last bool) error {
 	jobs, ctx := errgroup.WithContext(ctx)
 	jobs.SetLimit(m.d.c.cfg.Parallel)

@@ -3,8 +3,8 @@ package handover
 import "github.com/redis/go-redis/v9"
 
 // scripts are the steps that look before they act. The marker is KEYS[1] of those that look at it. They fail as a whole, with an error, only
-// before they have changed anything. Those that write our own small keys delete them first: Redis lets a script that has written go on when
-// it is full, and a full server must be able to hand its keys over.
+// before they have changed anything. Those that write our own small keys delete them first: Redis lets a script that
+// has written go on when it is full, and a full server must be able to hand its keys over.
 type scripts struct {
 	lease   *redis.Script // KEYS: leases. ARGV: token, life in ms. {now in ms, then for each 1: ours, 0: another's}
 	dump    *redis.Script // KEYS: marker, keys. ARGV: since, epoch, max value, bytes, step. For each {life in ms, value}, or 0: absent, 1: unfit, 2: later

@@ -20,8 +20,8 @@ const (
 	// After a StopError the copy is tried again after stopPauseMin, and then ever more rarely.
 	stopPauseMin = 3 * time.Second
 	stopPauseMax = 2 * time.Minute
-	// holdFactor times Config.HoldPatience is how long sidecars have to confirm a hold. Commands wait longer in format 2
-	// than in format 1, and a connection that is ended fails those that are under way.
+	// holdFactor times Config.HoldPatience is how long sidecars have to confirm a hold. Commands wait longer in format
+	// 2 than in format 1, and a connection that is ended fails those that are under way.
 	holdFactor = 4
 )
 
@@ -302,7 +302,8 @@ func discardAll(ctx context.Context, all []*destination) error {
 }
 
 // abandon ends a hand-over whose source was given up. Its copies count if they were sealed; else they may be older than
-// what the source had, and are discarded. Every sidecar does this, and all come to the same end, since claims are final.
+// what the source had, and are discarded. Every sidecar does this, and all come to the same end, since claims are
+// final.
 func (d *driver) abandon(ctx context.Context) error {
 	all, err := d.c.destinations(d.c.deps.Current(), d.h)
 	if err != nil {

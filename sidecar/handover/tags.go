@@ -14,7 +14,8 @@ import (
 // Format 1 carries each key when a command declares it. A script may also touch other keys of its tag, and would run on
 // the new owner while those are still on the source. So the driver carries all keys with a tag while commands are held.
 
-// tagsWithin bounds that. Keys that are left then are carried as all others; a trial refuses a change that has too many.
+// tagsWithin bounds that. Keys that are left then are carried as all others; a trial refuses a change that has too
+// many.
 const tagsWithin = 3 * time.Second
 
 func hasTag(key string) bool { return len(ring.CacheKey([]byte(key))) != len(key) }

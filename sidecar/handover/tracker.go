@@ -91,8 +91,8 @@ func (t *tracker) note(keys ...string) int {
 
 // take returns, and forgets, all keys that changed before the call.
 func (t *tracker) take(ctx context.Context) ([]string, error) {
-	// The server sends what has changed at the end of a turn of its event loop, which may be behind the answer to a PING
-	// of that turn. The second PING is of a later one.
+	// The server sends what has changed at the end of a turn of its event loop, which may be behind the answer to a
+	// PING of that turn. The second PING is of a later one.
 	for range 2 {
 		if err := t.feed.Ping(ctx); err != nil {
 			return nil, err

@@ -128,12 +128,12 @@ func (g *gate) owners(t *topology.Topology) []uint16 {
 	return owners
 }
 
-// copiesFirst reports whether hand-overs copy all keys before they switch, as those of format 2 do. A new owner then has
-// copies that do not count before the switch, and a former owner has old values after it.
+// copiesFirst reports whether hand-overs copy all keys before they switch, as those of format 2 do. A new owner then
+// has copies that do not count before the switch, and a former owner has old values after it.
 func (g *gate) copiesFirst() bool { return g.worker.route.topology.Format() > topology.Format1 }
 
-// counts reports whether a name of this vnode on the server of this index can be the key itself, rather than such a copy
-// or an old value. A hold sees only replies to what was sent before it: see lookAtAll.
+// counts reports whether a name of this vnode on the server of this index can be the key itself, rather than such a
+// copy or an old value. A hold sees only replies to what was sent before it: see lookAtAll.
 func (g *gate) counts(vnode uint16, server int) bool {
 	h := g.of(vnode)
 	switch {

@@ -33,7 +33,8 @@ type Deps struct {
 	Credentials func(server string) Credentials
 	// OnIncarnation hears the run_id of a cache server at every connection. It is called on the loops and must not block.
 	OnIncarnation func(server, runID string)
-	// Trust, if set, returns what says whether the copies of rows on a cache server may be read. It is called on the loops and must not block.
+	// Trust, if set, returns what says whether the copies of rows on a cache server may be read. It is called on the
+	// loops and must not block.
 	Trust func(server string) *cache.Trust
 	// OnNewerEpoch, if set, hears of a higher epoch that a cache server knows of. It is called on the loops and must not block.
 	OnNewerEpoch func(epoch uint64)

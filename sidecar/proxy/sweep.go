@@ -280,8 +280,8 @@ func (s *sweep) dooms(name []byte) bool {
 	return checkPlain(name) == nil
 }
 
-// mayFlush keeps a flush away from the copies that a hand-over makes, and from keys that are held: their driver would not
-// learn of the deletion. It deletes the originals, and the driver follows. See outrun for what is left over.
+// mayFlush keeps a flush away from the copies that a hand-over makes, and from keys that are held: their driver would
+// not learn of the deletion. It deletes the originals, and the driver follows. See outrun for what is left over.
 func (w *worker) mayFlush(name []byte, server int) bool {
 	if w.gate == nil {
 		return true
@@ -291,7 +291,8 @@ func (w *worker) mayFlush(name []byte, server int) bool {
 	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.gate.counts(vnode, server)
 }
 
-// outrun reports whether a flush has to go through the servers again: keys were held, or have changed their owner under it.
+// outrun reports whether a flush has to go through the servers again: keys were held, or have changed their owner under
+// it.
 func (s *sweep) outrun(w *worker) bool {
 	if s.kind != sweepFlush || len(s.rounds) > 1 {
 		return false

@@ -18,15 +18,15 @@ type Undo struct {
 	State  State  `json:"state"` // empty: the change has added it
 }
 
-func (next *Content) remember(c *Cache) {
-	if next.Format < Format2 {
+func (c *Content) remember(s *Cache) {
+	if c.Format < Format2 {
 		return
 	}
-	was := Undo{Name: c.Name, Weight: c.Weight, State: c.State}
-	if c.State == Joining && c.Gen == 0 {
+	was := Undo{Name: s.Name, Weight: s.Weight, State: s.State}
+	if s.State == Joining && s.Gen == 0 {
 		was.State = ""
 	}
-	next.Undo = append(next.Undo, was)
+	c.Undo = append(c.Undo, was)
 }
 
 // Outcome is how the driver of a hand-over has ended it.
@@ -163,27 +163,27 @@ func (t *Topology) dropHandovers(next *Content, ended map[Handover]Outcome) {
 }
 
 // end applies what has waited for the hand-overs to end.
-func (next *Content) end() {
-	next.Caches = slices.DeleteFunc(next.Caches, func(c Cache) bool { return c.GivenUp != "" && c.Leaving })
-	for i := range next.Caches {
-		if c := &next.Caches[i]; c.GivenUp != "" {
-			c.Holds = false
+func (c *Content) end() {
+	c.Caches = slices.DeleteFunc(c.Caches, func(s Cache) bool { return s.GivenUp != "" && s.Leaving })
+	for i := range c.Caches {
+		if s := &c.Caches[i]; s.GivenUp != "" {
+			s.Holds = false
 		}
 	}
-	if !next.Cancel {
+	if !c.Cancel {
 		return
 	}
-	undone := slices.Clone(next.Caches)
-	for _, was := range next.Undo {
+	undone := slices.Clone(c.Caches)
+	for _, was := range c.Undo {
 		if i := indexOf(undone, was.Name); i >= 0 {
 			undone[i].undo(was)
 		}
 	}
 	// The servers that the keys came from may have been given up meanwhile.
-	if slices.ContainsFunc(undone, func(c Cache) bool { return c.holdsShare() }) {
-		next.Caches = undone
+	if slices.ContainsFunc(undone, func(s Cache) bool { return s.holdsShare() }) {
+		c.Caches = undone
 	}
-	next.Undo, next.Cancel = nil, false
+	c.Undo, c.Cancel = nil, false
 }
 
 func (c *Cache) undo(was Undo) {

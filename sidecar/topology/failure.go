@@ -31,15 +31,15 @@ func processes(runIDs map[string]string) map[string]Process {
 }
 
 // take makes p the process of a server, under a new generation.
-func (next *Content) take(c *Cache, p Process) {
-	c.RunID, c.Gen = p.RunID, next.Epoch
-	if next.Format < Format2 {
+func (c *Content) take(s *Cache, p Process) {
+	s.RunID, s.Gen = p.RunID, c.Epoch
+	if c.Format < Format2 {
 		return
 	}
-	c.ReplID, c.Holds, c.GivenUp, c.Taken = p.ReplID, false, "", 0
-	next.Unadopted = next.Unadopted || p.Unadopted
-	if c.Kept == "" {
-		c.Kept = p.Kept
+	s.ReplID, s.Holds, s.GivenUp, s.Taken = p.ReplID, false, "", 0
+	c.Unadopted = c.Unadopted || p.Unadopted
+	if s.Kept == "" {
+		s.Kept = p.Kept
 	}
 }
 
@@ -110,16 +110,16 @@ func (t *Topology) mayGoDown(names []string) (map[string]bool, error) {
 
 // giveUp ends all use of a server's process. While there are hand-overs the placement of plain keys stands still, so
 // the server holds its share until Conclude.
-func (next *Content) giveUp(c *Cache) {
-	if c.GivenUp == "" {
-		c.GivenUp = c.RunID
+func (c *Content) giveUp(s *Cache) {
+	if s.GivenUp == "" {
+		s.GivenUp = s.RunID
 	}
-	if c.GivenUp == "" {
-		c.GivenUp = unknownRun
+	if s.GivenUp == "" {
+		s.GivenUp = unknownRun
 	}
-	held := c.State == Active || c.Holds
-	if c.RunID = ""; held {
-		c.State, c.Holds = Down, len(next.Handovers) > 0
+	held := s.State == Active || s.Holds
+	if s.RunID = ""; held {
+		s.State, s.Holds = Down, len(c.Handovers) > 0
 	}
 }
 
