@@ -31,6 +31,8 @@ type Options struct {
 	Rows     int    // of users; a fifth as many orders
 	// CachesOnly leaves out the shards, and with them the catalog and the keyspaces: all keys are plain.
 	CachesOnly bool
+	// CacheArgs are more arguments of redis-server, by the name of a cache server: c1, c2 and so on, or spare.
+	CacheArgs map[string][]string
 	// MaxConnections is the budget of each shard.
 	MaxConnections int
 	// Settings of the PostgreSQL servers beyond realpg's own.
@@ -196,7 +198,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				return err
 			}
-			s, err := realredis.Start(ctx, realredis.Options{Port: port, Dir: dir, Log: c.o.Log})
+			s, err := realredis.Start(ctx, realredis.Options{Port: port, Dir: dir, Args: c.o.CacheArgs[name], Log: c.o.Log})
 			if err != nil {
 				return fmt.Errorf("cache server %s: %w", name, err)
 			}
