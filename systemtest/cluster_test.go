@@ -220,6 +220,7 @@ type ringState struct {
 
 type cacheOf struct {
 	Name, State string
+	Weight      int
 	Vnodes      int
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/url"
 	"os"
 	"runtime"
 	"slices"
@@ -63,56 +64,77 @@ func proofSeed(t *testing.T) uint64 {
 // Guards P3, P4, P7 and P8 for any mixture of failures: clients read and write rows through three sidecars while Redis servers, PostgreSQL servers and
 // sidecars are killed, paused and started again and the ring changes, each on a schedule of its own that RINGSIDE_SEED repeats. All that clients saw is
 // recorded and compared, row by row, with what the shards say of the order of writes (package history). RINGSIDE_PROOF=10m is the long run.
+//
+// Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 func TestProof(t *testing.T) {
 	length, reads, writes := proofGoal(t)
 	seed := proofSeed(t)
 	var c *cluster
 	var r *rig
+	long := length > time.Minute
 	lanes, config := everyLane, proofConfig(seed%2 == 0)
 	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
 		config += "invalidation: \"off\"\n"
 	}
-	if length > time.Minute && runtime.GOOS == "linux" { // building for it takes longer than a short run
+	if long && runtime.GOOS == "linux" { // building for it takes longer than a short run
 		k := newClocks(t)
-		c, r = proofCluster(t, config, k.fit)
+		c, r = proofCluster(t, config, keepPlainKeys, k.fit)
 		k.mustStep(t, c)
 		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
 	} else {
-		c, r = proofCluster(t, config)
+		c, r = proofCluster(t, config, keepPlainKeys)
 	}
+	c.command(t, "cache", "set", disposableCache, "--plain-keys", "disposable")
 	if seed%2 != 0 { // strict has no replicas
 		replicate(t, c)
 		lanes = append(slices.Clip(lanes), lane{"replica", 4 * time.Second, (*schedule).hurtReplica})
 	}
 	p := newProof(t, c, r, 0)
 	p.weak = seed%2 != 0
+	defer p.keepOutput()
 	p.run()
-	s := &schedule{p: p, caches: c.Caches}
-	s.start(seed, chosen(t, lanes))
-	reached := func() bool { return p.counted.reads.Load() >= reads && p.counted.acknowledged.Load() >= writes }
+	defer p.end() // also after a Fatal
+	p.runPlain(staysOnKeepServers(t))
+	s := &schedule{p: p, caches: cachesToHurt(c)}
+	s.firstHandover()
+	lanes = chosen(t, lanes)
+	s.start(seed, lanes)
+	handovers := handoversWanted(length, lanes)
+	reached := func() bool {
+		return p.counted.reads.Load() >= reads && p.counted.acknowledged.Load() >= writes &&
+			p.countedPlain.reads.Load() >= reads/plainFewer && p.countedPlain.acknowledged.Load() >= writes/plainFewer &&
+			p.handovers() >= handovers
+	}
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
 		if past := time.Since(begun); past > 3*length || past > length && reached() {
 			break
 		}
+		p.report(p.checkReachablePlain())
 	}
 	s.end()
-	p.settle(length > time.Minute)
+	enough := reached()
+	p.settle(long)
+	if long && !t.Failed() {
+		s.lastChange()
+	}
 	p.end()
 	if !t.Failed() {
 		p.finalReads()
+		p.report(p.checkAllPlain())
 		p.report(p.check())
 	}
 	p.tell()
 	for _, line := range s.happened() {
 		t.Log(line)
 	}
-	if printed, err := os.ReadFile(c.output); err == nil { // what was asked for above need not have changed anything
-		t.Logf("%d epochs, %d cut-overs", lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, strings.Count(string(printed), "vnodes have changed their shard"))
-	}
-	if !reached() {
-		t.Errorf("that is too little: %d reads and %d writes are wanted", reads, writes)
+	// What the schedule has asked for need not have changed anything.
+	t.Logf("%d epochs, %d cut-overs, %d hand-overs with plain keys, %d cancelled",
+		lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, p.logged(loggedCutOver), p.handovers(), p.logged(loggedCancel))
+	if !enough {
+		t.Errorf("too little: wanted are %d reads and %d writes of rows, %d and %d of plain keys, and %d hand-overs",
+			reads, writes, reads/plainFewer, writes/plainFewer, handovers)
 	}
 }
 
@@ -167,21 +189,29 @@ func (p *proof) report(found []history.Violation) {
 	if len(found) > 0 {
 		p.t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))
 		p.t.Log(strings.Join(p.near(found[0]), "\n"))
-		p.keepEvidence(found[0])
+		p.locate(found[0])
 	}
 }
 
-// keepEvidence says where a row is, and keeps all that the processes have printed: what took an hour to find does not come again by its seed.
-func (p *proof) keepEvidence(v history.Violation) {
+// locate says where the key of a violation is, and when it happened.
+func (p *proof) locate(v history.Violation) {
 	for _, s := range p.c.Sidecars {
-		where, err := tryGet(s, "/ring/lookup?key="+v.Register)
+		where, err := tryGet(s, "/ring/lookup?key="+url.QueryEscape(v.Register))
 		p.t.Logf("by %s it is now at %s (%v)", s.Name, where, err)
+	}
+	p.t.Logf("it was at %s", p.begun.Add(v.Op.End).UTC().Format(time.RFC3339Nano))
+}
+
+// keepOutput keeps all that the processes of a failed run have printed: a fault does not come again by its seed.
+func (p *proof) keepOutput() {
+	if !p.t.Failed() {
+		return
 	}
 	kept := p.c.dir + ".log"
 	if err := os.Link(p.c.output, kept); err != nil {
 		p.t.Log(err)
 	}
-	p.t.Logf("it was at %s; what the processes printed is in %s", p.begun.Add(v.Op.End).UTC().Format(time.RFC3339Nano), kept)
+	p.t.Logf("the run began at %s; what the processes printed is in %s", p.begun.UTC().Format(time.RFC3339Nano), kept)
 }
 
 // near is what was done to the row about that time: reads that returned another value than the one before, and all writes.
@@ -189,9 +219,12 @@ func (p *proof) near(v history.Violation) []string {
 	var all []history.Op
 	for _, r := range p.rows {
 		if r.key == v.Register {
-			r.mu.Lock()
-			all = slices.Clone(r.ops)
-			r.mu.Unlock()
+			all = slices.Clone(r.noted())
+		}
+	}
+	for _, r := range p.plain {
+		if r.key == v.Register {
+			all = slices.Clone(r.noted())
 		}
 	}
 	slices.SortFunc(all, func(a, b history.Op) int { return cmp.Compare(a.End, b.End) })
@@ -224,6 +257,10 @@ func (p *proof) tell() {
 	seconds := p.elapsed().Seconds()
 	p.t.Logf("%d reads (%.0f/s), %d writes acknowledged (%.0f/s), %d of unknown outcome, %d refused", p.counted.reads.Load(), float64(p.counted.reads.Load())/seconds,
 		p.counted.acknowledged.Load(), float64(p.counted.acknowledged.Load())/seconds, p.counted.unknown.Load(), p.counted.refused.Load())
+	if n := &p.countedPlain; len(p.plain) > 0 {
+		p.t.Logf("plain keys: %d reads, %d writes acknowledged, %d of unknown outcome",
+			n.reads.Load(), n.acknowledged.Load(), n.unknown.Load())
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, code := range slices.Sorted(maps.Keys(p.codes)) {
@@ -242,7 +279,8 @@ type lane struct {
 
 // everyLane is the full schedule.
 var everyLane = []lane{
-	{"redis", 3 * time.Second, (*schedule).hurtRedis},
+	{"redis", time.Second, (*schedule).hurtCache},
+	{"evicts", 10 * time.Second, (*schedule).evictCopies},
 	{"shard", 4 * time.Second, (*schedule).hurtShard},
 	{"sidecar", 4 * time.Second, (*schedule).hurtSidecar},
 	{"dies", 2 * time.Second, (*schedule).dieAtPoint},

@@ -54,6 +54,9 @@ type schedule struct {
 	turn   int
 	counts map[string]int
 	errors map[string]string // an example of what could not be done
+
+	// cacheFault is held by hurtCache while a server is hurt, and by changeRing to put the next such failure off.
+	cacheFault sync.Mutex
 }
 
 // start begins with it.
@@ -224,27 +227,6 @@ func (s *schedule) startSidecar(a *localcluster.Sidecar) error {
 		_ = a.Kill() // it is started again anyway
 	}
 	return err
-}
-
-func (s *schedule) changeRing(rnd *rand.Rand) (string, error) {
-	admin := s.p.c.Sidecars[rnd.IntN(len(s.p.c.Sidecars))]
-	c := s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))]
-	var args []string
-	switch n := rnd.IntN(8); {
-	case n < 4: // whatever of these can be done now; draining comes last, since it can be done again and again
-		for _, args = range [][]string{{"cache", "add", "c4", s.p.c.Spares[0].Addr(), "--flush"}, {"cache", "remove", "c4"}, {"cache", "drain", "c4"}} {
-			if err := s.command(admin, args); err == nil {
-				return "the ring is changed: " + strings.Join(args, " "), nil
-			}
-		}
-	case n < 6:
-		args = []string{"cache", "weight", c.Name, fmt.Sprint(1 + rnd.IntN(3))}
-	case n == 6:
-		args = []string{"cache", "drain", c.Name}
-	default:
-		args = []string{"cache", "weight", c.Name, "1"}
-	}
-	return "the ring is changed: " + strings.Join(args, " "), s.command(admin, args)
 }
 
 // command changes something through one sidecar.

@@ -63,6 +63,13 @@ func (r *row) note(o history.Op) {
 	r.ops = append(r.ops, o)
 }
 
+// noted returns the operations up to now.
+func (r *row) noted() []history.Op {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clip(r.ops)
+}
+
 // proof is a cluster under load, and the record of it.
 type proof struct {
 	t        *testing.T
@@ -70,6 +77,7 @@ type proof struct {
 	rig      *rig
 	addrs    []string // of the sidecars
 	rows     []*row
+	plain    []*plainRegister // none, unless runPlain was called
 	begun    time.Time
 	patience time.Duration // of the clients
 	weak     bool          // nothing is concluded from reads: they may show a write that is under way, and not show it again
@@ -78,6 +86,8 @@ type proof struct {
 	group    sync.WaitGroup
 	writes   atomic.Int64 // the last number given to one
 	counted  struct{ reads, acknowledged, unknown, refused atomic.Int64 }
+	// countedPlain is counted for plain keys, of which no write counts as refused.
+	countedPlain struct{ reads, acknowledged, unknown atomic.Int64 }
 
 	mu      sync.Mutex // guards the following
 	codes   map[string]int
@@ -120,8 +130,13 @@ func (p *proof) run() {
 	p.group.Go(p.other)
 }
 
+// end stops the clients. The test's goroutine may call it again.
 func (p *proof) end() {
-	close(p.stop)
+	select {
+	case <-p.stop:
+	default:
+		close(p.stop)
+	}
 	p.group.Wait()
 }
 
@@ -147,6 +162,15 @@ func (p *proof) fault(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.wrong = append(p.wrong, fmt.Sprintf(format, args...))
+}
+
+// faults returns what fault has noted since the last call.
+func (p *proof) faults() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	wrong := p.wrong
+	p.wrong = nil
+	return wrong
 }
 
 func (p *proof) count(code string) {

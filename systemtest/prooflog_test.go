@@ -139,9 +139,7 @@ func (p *proof) check() []history.Violation {
 	p.t.Helper()
 	ops := make([][]history.Op, len(p.rows))
 	for i, r := range p.rows { // first: what they saw has been noted by now
-		r.mu.Lock()
-		ops[i] = r.ops[:len(r.ops):len(r.ops)]
-		r.mu.Unlock()
+		ops[i] = r.noted()
 	}
 	states := p.states()
 	var found []history.Violation
@@ -152,12 +150,9 @@ func (p *proof) check() []history.Violation {
 		}
 		found = append(found, history.Check(register, ops[i])...)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, wrong := range p.wrong {
+	for _, wrong := range p.faults() {
 		p.t.Error(wrong)
 	}
-	p.wrong = nil
 	return found
 }
 

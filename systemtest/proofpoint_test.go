@@ -55,7 +55,7 @@ func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint
 	if pointsOfAChange[p] {
 		patience = changePatience
 		// There may be none now; if there is one, this is refused.
-		_ = s.command(s.any(rnd), []string{"cache", "weight", s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))].Name, fmt.Sprint(1 + rnd.IntN(3))})
+		_ = s.command(s.any(rnd), s.anyWeight(rnd))
 	}
 	if pointsOfABoundedWrite[p] { // by this sidecar, or by one of the others, for which this one then sees to it
 		from := a
