@@ -90,7 +90,7 @@ func TestProof(t *testing.T) {
 		lanes = append(slices.Clip(lanes), lane{"replica", 4 * time.Second, (*schedule).hurtReplica})
 	}
 	p := newProof(t, c, r, 0)
-	p.weak = seed%2 != 0
+	p.weak, p.unfollowed = seed%2 != 0, seed%4 >= 2
 	defer p.keepOutput()
 	p.run()
 	defer p.end() // also after a Fatal

@@ -172,7 +172,7 @@ func (p *proof) other() {
 		r := mine[rand.IntN(len(mine))]
 		ctx, cancel := context.WithTimeout(context.Background(), proofPatience)
 		mark := fmt.Sprintf("w%d", p.writes.Add(1))
-		o := history.Op{Begin: p.elapsed(), Write: true, Outcome: history.Acknowledged, Mark: mark}
+		o := history.Op{Begin: p.elapsed(), Write: true, Outcome: history.Acknowledged, Mark: mark, Weak: p.unfollowed}
 		written, err := p.writePast(ctx, conns, r, mark)
 		cancel()
 		if err != nil {
