@@ -55,7 +55,7 @@ bench: ## BENCH='Lookup' chooses; then ringside beside twemproxy, SIDE='--only g
 	$(GO) run ./loadtest/movecost $(MOVE)
 	$(GO) run ./loadtest/overload $(OVERLOAD)
 
-proof: ## PROOF=10m of reads and writes of rows while everything fails, with every reply checked; RINGSIDE_SEED=1 repeats a schedule
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked; RINGSIDE_SEED=1 repeats a schedule
 	@scripts/setup race
 	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$' ./systemtest
 

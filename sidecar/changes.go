@@ -217,10 +217,11 @@ func (c *changes) commit(ctx context.Context, want admin.Change, next change) (*
 		if to != t {
 			err = c.feed.commit(ctx, t, to)
 		}
+		_, refused := errors.AsType[*topology.Refusal](err)
 		switch {
 		case errors.Is(err, catalog.ErrConflict):
 			continue
-		case errors.Is(err, errUndecided):
+		case refused:
 			return nil, err
 		case err != nil:
 			return nil, fmt.Errorf("the catalog did not take the change, or did not say so (look at the ring before you try again): %w", err)

@@ -26,8 +26,10 @@ type feed struct {
 	apply    func(t *topology.Topology)       // brings servers and pools in line; before t is published
 	adopt    func()                           // has everybody look at what was published
 	refuses  func(t *topology.Topology) error // says why a peer's topology is another cluster's
-	file     string
-	log      *slog.Logger
+	// forks says why a change must not be made here, where there is no catalog; nil: it may.
+	forks func(ctx context.Context, from, next *topology.Topology) error
+	file  string
+	log   *slog.Logger
 	// patience is how long an operation that was refused by a shard waits for a change that may let it through: a little longer than
 	// a shard is held in one phase.
 	patience time.Duration
@@ -338,6 +340,11 @@ func (f *feed) commitAs(ctx context.Context, driver uint64, from, next *topology
 		}
 		f.publish(next)
 		return nil
+	}
+	if f.forks != nil {
+		if err := f.forks(ctx, from, next); err != nil {
+			return err
+		}
 	}
 	f.publishing.Lock()
 	defer f.publishing.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/membership"
+	"ringside/shard/catalog"
 	"ringside/sidecar/topology"
 )
 
@@ -73,6 +74,28 @@ func (l *lifecycle) lonely(ctx context.Context, now time.Time) bool {
 	}
 	sidecars, asked := l.census(ctx, l.topology.Current(), anyServer)
 	return len(asked) == 0 || sidecars > 1
+}
+
+// forks refuses a change that would begin or extend a lineage beside that of the other sidecars. Markers compare epochs
+// only, so such a lineage could use a server that has handed its keys over:
+//
+//  1. Sidecar A is cut off from gossip at epoch 5.
+//  2. The others drain server S in epoch 6, whose marker then shuts A out.
+//  3. A commits a change of its own as epoch 6, passes the marker, and finds its keys missing on S.
+func (l *lifecycle) forks(ctx context.Context, from, next *topology.Topology) error {
+	if heard := l.feed.heard(); next.Epoch <= heard {
+		if l.feed.awaitMap(ctx, from, feedTimeout); l.topology.Current() != from {
+			return catalog.ErrConflict
+		}
+		return refusef("the ring is at epoch %d, and this sidecar still at %d: ask another one, or mend its gossip",
+			heard, from.Epoch)
+	}
+	live := len(l.ballot(time.Now()).live)
+	if sidecars, _ := l.census(ctx, from, anyServer); 2*live <= sidecars {
+		return refusef("gossip reaches only %d of the %d sidecars that the cache servers see: "+
+			"ask another one, or mend its gossip", live, sidecars)
+	}
+	return nil
 }
 
 func anyServer(*topology.Cache) bool { return true }

@@ -183,6 +183,7 @@ func (s *Sidecar) newLifecycle(reg prometheus.Registerer) error {
 		name: s.cfg.Name, topology: s.topology, feed: s.feed, prober: s.prober, members: s.gossip.Members, hasAll: s.members.allHave, agreed: s.members.agreed, fleet: s.fleet,
 		seeds: slices.ContainsFunc(s.cfg.Gossip.Join, func(seed string) bool { return seed != s.cfg.Gossip.Listen }), log: s.log, met: newLifecycleMetrics(reg, changing), wakeup: make(chan struct{}, 1),
 	}
+	s.feed.forks = s.lifecycle.forks
 	var err error
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: s.topology.Current, Changed: s.feed.changed, Decided: s.lifecycle.firm, Newer: s.feed.onNewerEpoch, Carried: s.lifecycle.onCarried,

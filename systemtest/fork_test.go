@@ -1,0 +1,54 @@
+package systemtest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"ringside/internal/failpoint"
+	"ringside/internal/localcluster"
+)
+
+// Guards P7 and P9 without a catalog: a sidecar that gossip does not reach must not count its own epoch up to that of
+// the others, and so come to use a server that has handed its keys over.
+func TestASidecarThatIsCutOffCannotForkTheRing(t *testing.T) {
+	c, r := proofCluster(t, patient, keepPlainKeys, func(o *localcluster.Options) { o.CachesOnly = true })
+	alone, other := c.Sidecars[0], c.Sidecars[1]
+	s := &schedule{p: &proof{t: t, c: c}}
+	key := "k"
+	for n := 0; lookup(t, other, key).Cache != "c2"; n++ {
+		key = fmt.Sprint("k", n)
+	}
+	dial(t, other.Redis).want(t, "OK", "SET", key, "kept")
+
+	if err := alone.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.order(alone.Name, func(o *failpoint.Orders) { o.NoPeers = true }); err != nil {
+		t.Fatal(err)
+	}
+	if err := alone.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	wantRefused := func(when string) {
+		t.Helper()
+		err := s.command(alone, []string{"cache", "set", "c1", "--plain-keys", "auto"})
+		if err == nil || !strings.Contains(err.Error(), "mend its gossip") {
+			t.Fatalf("a change %s: %v, want a refusal that names gossip", when, err)
+		}
+	}
+
+	wantRefused("before the drain")
+	if err := s.command(other, []string{"cache", "drain", "c2"}); err != nil {
+		t.Fatal(err)
+	}
+	source := dial(t, c.Caches[1].Addr())
+	eventually(t, time.Minute, "the key has left c2", func() bool { return source.do(t, "EXISTS", key) == ":0" })
+	wantRefused("after the drain")
+
+	if got := dial(t, alone.Redis).do(t, "GET", key); !strings.HasPrefix(got, "-") {
+		t.Errorf("the sidecar that is cut off reads %q, want an error", got)
+	}
+	dial(t, other.Redis).want(t, "kept", "GET", key)
+}
