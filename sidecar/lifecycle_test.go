@@ -344,9 +344,12 @@ func TestAChangeThatHasNotSpreadIsNoSuccess(t *testing.T) {
 	s := newCluster(t, 1, 2).sidecars[0]
 	operator := *s.operator
 	want := admin.Change{Verb: admin.WeighCache, Name: "c1", Weight: 2}
-	operator.agreed = func() bool { return false }
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	operator.agreed = func() bool {
+		cancel() // the operator gives up once the change waits for the other sidecars
+		return false
+	}
 	if _, err := operator.do(ctx, want); !errors.Is(err, errNotSpread) || !holds(s.topology.Current(), want) {
 		t.Fatalf("not with all: %v", err)
 	}

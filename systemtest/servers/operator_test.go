@@ -42,10 +42,21 @@ func (s *sidecar) mustRun(args ...string) string {
 	return got.stdout
 }
 
-// change returns when a change of the cache servers is carried out.
+// change returns when a change of the cache servers is carried out. After a fault the sidecars may begin a change of
+// their own at any moment, so it waits for its turn, as the refusal tells an operator to.
 func (s *sidecar) change(args ...string) {
 	s.r.Helper()
-	s.mustRun(slices.Concat([]string{"cache"}, args, []string{"--wait"})...)
+	var got result
+	s.r.eventually(func() error {
+		got = s.run(slices.Concat([]string{"cache"}, args, []string{"--wait"})...)
+		if strings.Contains(got.stderr, "another change is still being carried out") {
+			return errors.New(got.stderr)
+		}
+		return nil
+	})
+	if got.code != 0 {
+		s.r.Fatalf("cache %q through %s: %+v", args, s.name, got)
+	}
 }
 
 // wantRefused fails unless a change of the cache servers ends with exit 1 and a reason that has the given words.
