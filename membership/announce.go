@@ -19,6 +19,7 @@ func (g *Gossip) SetCluster(id string, format uint8) {
 		return
 	}
 	meta.Cluster, meta.Format = id, format
+	clear(g.refusals) // they were made by the former meta
 	g.changed()
 	g.wake(g.announceNow)
 }

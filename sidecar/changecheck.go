@@ -116,6 +116,10 @@ func (c *changes) checkAdd(ctx context.Context, want admin.Change, t, added *top
 	if err != nil {
 		return checked{}, err
 	}
+	if want.Adopt {
+		return checked{warning: fmt.Sprintf("%s joins with weight 0, and clients cannot read its keys yet: run "+
+			"`ringside cache adopt`, then `ringside cache weight %[1]s 1` or `ringside cache remove %[1]s`", want.Name)}, nil
+	}
 	result := checked{flush: foreign || met.Keys > 0}
 	joined, err := topology.Join(added, map[string]topology.Process{want.Name: {RunID: met.RunID, Kept: handover.KeepReasonOf(sight.Facts)}})
 	if err != nil {
@@ -136,8 +140,9 @@ func takable(cluster topology.Identity, want admin.Change, s handover.Sight) (fo
 		return false, nil
 	case handover.Foreign(cluster, want.Name, topology.Marker{}, s.Onlookers) != nil:
 		return false, refusef("the server at %s is in use by the sidecars of another cluster: give each cluster servers of its own", want.Addr)
-	case !want.Flush:
-		return false, refusef("the server at %s belongs to another cluster: if that one is gone, add it with flush (--flush)", want.Addr)
+	case !want.Flush && !want.Adopt:
+		return false, refusef("the server at %s belongs to another cluster: if that one is gone, add it with flush (--flush), "+
+			"or with --adopt to keep its keys", want.Addr)
 	}
 	return true, nil
 }
@@ -199,8 +204,9 @@ func admissible(t *topology.Topology, seen map[string]diagnosis, want admin.Chan
 		return refusef("the server at %s is a replica: add the server that takes writes", want.Addr)
 	case met.Refuses != "":
 		return refusef("the server at %s takes no writes (%s): only one that does can be a cache server", want.Addr, met.Refuses)
-	case met.Keys > 0 && !want.Flush:
-		return refusef("the server at %s holds %d keys, which joining would delete: if they are not needed, add it with flush (--flush)", want.Addr, met.Keys)
+	case met.Keys > 0 && !want.Flush && !want.Adopt:
+		return refusef("the server at %s holds %d keys, which joining would delete: if they are not needed, add it with flush (--flush); "+
+			"--adopt keeps them", want.Addr, met.Keys)
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ type changes struct {
 	members  func() []membership.Member
 	agreed   func() bool // all living sidecars have the same topology as this one, and it knows of them
 
+	scope          string // see scopeOf
 	connectTimeout time.Duration
 }
 
@@ -54,7 +55,9 @@ func (c *changes) do(ctx context.Context, want admin.Change) (admin.Changed, err
 		return admin.Changed{}, err
 	}
 	c.feed.refresh(ctx) // decide by what counts, not by what was heard last
-	if t := c.topology.Current(); t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
+	if t := c.topology.Current(); awaitsRing(t, c.seen(), c.scope) {
+		return admin.Changed{}, refusef("this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
+	} else if t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
 		if err := c.found(t); err != nil {
 			return admin.Changed{}, err
 		}
@@ -100,7 +103,7 @@ func (c *changes) follow(ctx context.Context, want admin.Change, t *topology.Top
 				_ = c.carrier.Mark(ctx, s.Name) // the life cycle marks a server that is away now
 			}
 		}
-	case want.Verb == admin.ClaimCache:
+	case want.Verb == admin.ClaimCache, want.Adopt:
 		order = handover.OrderClaim
 	case found.flush:
 		order = handover.OrderFlush
@@ -154,6 +157,9 @@ func (c *changes) plan(want admin.Change) (change, error) {
 	case admin.AddCache:
 		return func(t *topology.Topology) (*topology.Topology, error) {
 			server := topology.Cache{Name: want.Name, Addr: want.Addr, Weight: uint32(want.Weight), PlainKeys: mode}
+			if want.Adopt && t.Format() == topology.Format1 {
+				return nil, refusef("adopting keys needs cluster format 2: run `ringside cluster upgrade` first")
+			}
 			if mode == "" && t.Format() > topology.Format1 {
 				server.PlainKeys = topology.Mode(c.modeOf(want.Name))
 			}

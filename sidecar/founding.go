@@ -135,6 +135,10 @@ func (s *Sidecar) bootstrap(ctx context.Context, kept *topology.Topology) (*topo
 			return nil, err
 		}
 	}
+	lost := s.otherRing(l, caches, sights)
+	if lost.Epoch > 0 && !s.maySucceed(l, sights) {
+		return s.undecided(ctx, caches)
+	}
 	order := make([]*topology.Cache, len(caches)) // by name: all sidecars reserve the same server first
 	for i := range caches {
 		order[i] = &caches[i]
@@ -142,10 +146,49 @@ func (s *Sidecar) bootstrap(ctx context.Context, kept *topology.Topology) (*topo
 	slices.SortFunc(order, func(a, b *topology.Cache) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range order {
 		if sight, ok := sights[c.Name]; ok {
-			s.takeFirst(ctx, &l, c, sight)
+			sights[c.Name] = s.takeFirst(ctx, &l, c, sight, topology.RingDigest(caches))
+		}
+		if lost.Epoch == 0 && s.otherRing(l, caches, sights).Epoch > 0 { // a sidecar with another file was quicker
+			return s.undecided(ctx, caches)
 		}
 	}
-	return s.firstOf(ctx, l, caches, sights)
+	t, err := s.firstOf(ctx, l, caches, sights)
+	if err != nil || lost.Epoch == 0 {
+		return t, err
+	}
+	s.log.Warn(ringLost)
+	return topology.Succeed(t, lost)
+}
+
+// otherRing returns the marker which shows that the cluster has placed plain keys by another ring than that of the
+// configuration; else the zero Marker. With a catalog the configuration never competes with the cluster's ring.
+func (s *Sidecar) otherRing(l lineage, caches []topology.Cache, sights map[string]handover.Sight) topology.Marker {
+	var markers []topology.Marker
+	for _, name := range slices.Sorted(maps.Keys(sights)) {
+		markers = append(markers, sights[name].Marker)
+	}
+	if m := topology.Latest(markers, l.ID); s.catalog == nil && m.OtherRing(caches) {
+		return m
+	}
+	return topology.Marker{}
+}
+
+// maySucceed reports whether the cluster's own ring counts as lost: no sidecar uses it, and gossip has had its time.
+func (s *Sidecar) maySucceed(l lineage, sights map[string]handover.Sight) bool {
+	for _, sight := range sights {
+		if slices.ContainsFunc(sight.Onlookers, func(o cache.Onlooker) bool { return o.Cluster == l.ID }) {
+			return false
+		}
+	}
+	return s.topology.Current() != nil && time.Since(s.lifecycle.began) >= overtakeAfter
+}
+
+// undecided makes the topology of a sidecar that has to be told its cluster's ring. It names no process.
+func (s *Sidecar) undecided(ctx context.Context, caches []topology.Cache) (*topology.Topology, error) {
+	for i, c := range caches {
+		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State}
+	}
+	return s.firstOf(ctx, lineage{Identity: topology.Identity{Format: topology.NewestFormat}}, caches, nil)
 }
 
 // survey returns what the servers show that answer.
@@ -170,37 +213,38 @@ func (s *Sidecar) survey(ctx context.Context, caches []topology.Cache) map[strin
 }
 
 // takeFirst names the process of a server if the cluster may use it. What it leaves out, the life cycle looks at again,
-// and says why. Without a catalog it marks the server at once, by which l gets its id.
-func (s *Sidecar) takeFirst(ctx context.Context, l *lineage, c *topology.Cache, sight handover.Sight) {
+// and says why. Without a catalog it marks the server at once, by which l gets its id. It returns the sight with the
+// marker that the server has then.
+func (s *Sidecar) takeFirst(ctx context.Context, l *lineage, c *topology.Cache, sight handover.Sight, ring string) handover.Sight {
 	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
 	defer cancel()
 	unmarked := sight.Marker.Epoch == 0
 	switch {
-	case sight.Unfit != "", sight.Replica:
-		return
+	case sight.Unfit != "", sight.Replica, sight.Marker.Server != "" && sight.Marker.Server != c.Name:
+		return sight
 	case handover.Foreign(l.Identity, c.Name, sight.Marker, sight.Onlookers) != nil:
-		return
+		return sight
 	case l.running && unmarked && sight.Keys > 0 && l.Format > topology.Format1:
-		return // it may be a stranger's server, at an address that the cluster has had
+		return sight // it may be a stranger's server, at an address that the cluster has had
 	}
 	var err error
 	if s.catalog == nil && unmarked && l.Format > topology.Format1 {
-		own := topology.Marker{Epoch: 1, Cluster: cmp.Or(l.ID, topology.NewID()), Server: c.Name, Scope: scopeOf(s.cfg), Found: sight.Keys > 0}
+		own := topology.Marker{Epoch: 1, Cluster: cmp.Or(l.ID, topology.NewID()), Server: c.Name, Scope: scopeOf(s.cfg), Ring: ring, Found: sight.Keys > 0}
 		if sight.Marker, err = s.handover.Reserve(ctx, s.serverConfig(*c), own); err == nil && l.ID == "" && sight.Marker.Scope == own.Scope {
 			l.ID = sight.Marker.Cluster
 		}
 		if err == nil && !sight.Marker.Of(l.Identity) {
-			return
+			return sight
 		}
 	} else if len(s.cfg.Shards) > 0 {
 		err = s.handover.ForgetCopies(ctx, s.serverConfig(*c))
 	}
 	if err != nil {
 		s.log.Warn("a cache server cannot be taken in yet", "server", c.Name, "error", err)
-		return
+		return sight
 	}
 	if c.RunID, c.Gen = sight.RunID, 1; l.Format == topology.Format1 {
-		return
+		return sight
 	}
 	if c.Kept = handover.KeepReasonOf(sight.Facts); sight.Marker.Found || s.catalog != nil && sight.Keys > 0 {
 		c.Kept = topology.CameWithKeys
@@ -208,6 +252,7 @@ func (s *Sidecar) takeFirst(ctx context.Context, l *lineage, c *topology.Cache, 
 	if len(s.cfg.Shards) > 0 {
 		c.ReplID = sight.ReplID
 	}
+	return sight
 }
 
 // firstOf makes the topology, and looks for keys that lie on a server that does not own them.

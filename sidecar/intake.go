@@ -74,10 +74,14 @@ func (l *lifecycle) decide(ctx context.Context, p *pending, t *topology.Topology
 	}
 	next, err := l.found(ctx)
 	if err == nil && !next.Undecided() {
-		l.feed.publish(next)
+		if l.topology.Current() == t { // else a peer has told the ring meanwhile
+			l.feed.publish(next)
+		}
 		return
 	}
-	p.retry = retryAfter
+	if p.retry = retryAfter; err == nil && awaitsRing(t, seen, l.scope) {
+		return
+	}
 	for _, name := range names {
 		m, _ := topology.ParseMarker(seen[name].marker) // one that cannot be read shows no owner
 		if why := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); why != nil {

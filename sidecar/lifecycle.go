@@ -48,6 +48,7 @@ type lifecycle struct {
 	met      *lifecycleMetrics
 	wakeup   chan struct{}
 
+	scope   string    // see scopeOf
 	began   time.Time // when gossip did; set before a topology is published
 	discord discord
 	warned  time.Time // of votes that are no majority; only judge uses it

@@ -98,6 +98,22 @@ func (l *lifecycle) forks(ctx context.Context, from, next *topology.Topology) er
 	return nil
 }
 
+// markersOf returns the markers that the probes have seen. One that cannot be read has no epoch.
+func markersOf(t *topology.Topology, seen map[string]diagnosis) []topology.Marker {
+	markers := make([]topology.Marker, len(t.Caches))
+	for i, c := range t.Caches {
+		markers[i], _ = topology.ParseMarker(seen[c.Name].marker)
+	}
+	return markers
+}
+
+// awaitsRing reports whether t is undecided because the servers of its scope are used by another ring than its own.
+func awaitsRing(t *topology.Topology, seen map[string]diagnosis, scope string) bool {
+	return t.Undecided() && slices.ContainsFunc(markersOf(t, seen), func(m topology.Marker) bool {
+		return m.Scope == scope && m.OtherRing(t.Caches)
+	})
+}
+
 func anyServer(*topology.Cache) bool { return true }
 
 // overtake makes a topology that is later than all that cache servers have heard of, if no sidecar has that one: whoever made it has died before he told anybody, or all have lost what they
@@ -118,5 +134,9 @@ func (l *lifecycle) overtake(ctx context.Context, t *topology.Topology, b *ballo
 			"epoch", t.Epoch, "theirs", heard, "sidecars", sidecars, "known", len(b.live), "asked", asked)
 		return false
 	}
-	return l.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Overtake(t, heard) })
+	lost := topology.Latest(markersOf(t, l.prober.seen()), t.ID())
+	if lost.Epoch = heard; lost.OtherRing(t.Caches) {
+		l.log.Warn(ringLost)
+	}
+	return l.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Succeed(t, lost) })
 }

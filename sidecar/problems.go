@@ -11,11 +11,12 @@ import (
 
 // problems lists what an operator has to see to, each with its cure where there is one.
 func (s *Sidecar) problems(t *topology.Topology, p admin.Progress) []string {
-	all := ringProblems(t, p, s.prober.seen())
-	if s.catalog != nil {
-		if err := s.catalog.problem(); err != nil {
-			all = append(all, err.Error())
-		}
+	seen := s.prober.seen()
+	all := ringProblems(t, p, seen)
+	if s.catalog == nil {
+		all = append(all, lineageProblems(t, seen, scopeOf(s.cfg))...)
+	} else if err := s.catalog.problem(); err != nil {
+		all = append(all, err.Error())
 	}
 	for _, pool := range s.fleet.Pools() {
 		if !pool.DownSince.IsZero() {
@@ -26,6 +27,26 @@ func (s *Sidecar) problems(t *topology.Topology, p admin.Progress) []string {
 		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", r.Name, r.Addr, r.Reason))
 	}
 	return all
+}
+
+// ringLost is said in the log and by status.
+const ringLost = "the cluster's ring was lost with the sidecars that had it, and this one differs: some plain keys " +
+	"cannot be read. Run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
+	"`ringside cache add NAME ADDR --adopt`"
+
+// lineageProblems are those of a sidecar without a catalog that has another topology than its cache servers know of.
+func lineageProblems(t *topology.Topology, seen map[string]diagnosis, scope string) []string {
+	const cure = "gossip.join must lead to the cluster's other sidecars, and another cluster needs servers of its own"
+	switch latest := topology.Latest(markersOf(t, seen), t.ID()); {
+	case awaitsRing(t, seen, scope):
+		return []string{"the cache servers are used by another ring than that of this sidecar's file: " + cure}
+	case latest.Epoch > t.Epoch:
+		return []string{fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys "+
+			"give errors: %s", latest.Epoch, t.Epoch, cure)}
+	case t.RingLost():
+		return []string{ringLost}
+	}
+	return nil
 }
 
 // ringProblems are those of the cache servers.
@@ -41,7 +62,8 @@ func ringProblems(t *topology.Topology, p admin.Progress, seen map[string]diagno
 		if server.Fault != "" && (c.State != topology.Draining || t.InUse(c)) {
 			text := fmt.Sprintf("cache server %s fails: %s", c.Name, server.Fault)
 			if t.InUse(c) && t.KeepsPlainKeys(c) {
-				text += fmt.Sprintf(". Its plain keys stay with it; `ringside cache remove %s --lose-keys` gives them up", c.Name)
+				text += fmt.Sprintf(". Its plain keys stay with it until it is back; if it is gone for good, "+
+					"`ringside cache remove %s --lose-keys` gives them up", c.Name)
 			}
 			all = append(all, text)
 		} else if server.Well && t.InUse(c) && seen[c.Name].runID != c.RunID {

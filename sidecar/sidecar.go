@@ -153,7 +153,7 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 	}
 	s.adopter = &adopter{adopt: s.handover.Adopt, feed: s.feed, log: log, orders: make(chan bool, 1)}
 	s.operator = &changes{
-		topology: s.topology, feed: s.feed, servers: s.servers, carrier: s.handover, adopter: s.adopter, configOf: s.serverConfig, modeOf: cfg.PlainKeysOf,
+		topology: s.topology, feed: s.feed, servers: s.servers, carrier: s.handover, adopter: s.adopter, configOf: s.serverConfig, modeOf: cfg.PlainKeysOf, scope: scopeOf(cfg),
 		seen: s.prober.seen, pardon: s.prober.pardon, members: s.gossip.Members, agreed: s.lifecycle.unanimous, connectTimeout: cfg.Limits.ConnectTimeout,
 	}
 	if s.shards, err = s.newShards(registry); err != nil {
@@ -183,7 +183,7 @@ func (s *Sidecar) newLifecycle(reg prometheus.Registerer) error {
 		name: s.cfg.Name, topology: s.topology, feed: s.feed, prober: s.prober, members: s.gossip.Members, hasAll: s.members.allHave, agreed: s.members.agreed, fleet: s.fleet,
 		seeds: slices.ContainsFunc(s.cfg.Gossip.Join, func(seed string) bool { return seed != s.cfg.Gossip.Listen }), log: s.log, met: newLifecycleMetrics(reg, changing), wakeup: make(chan struct{}, 1),
 	}
-	s.feed.forks = s.lifecycle.forks
+	s.lifecycle.scope, s.feed.forks = scopeOf(s.cfg), s.lifecycle.forks
 	var err error
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: s.topology.Current, Changed: s.feed.changed, Decided: s.lifecycle.firm, Newer: s.feed.onNewerEpoch, Carried: s.lifecycle.onCarried,
@@ -280,6 +280,9 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { return s.shards.run(background) })
 	group.Go(func() error { return s.outbox.run(background) })
 	group.Go(func() error { return (&sampler{verifier: s.verifier, rate: s.cfg.VerifyRate}).run(background) })
+	if t.Undecided() && s.lifecycle.seeds { // a peer is about to tell the ring, and clients would get errors until then
+		s.feed.awaitMap(ctx, t, strangerAfter)
+	}
 	s.awaitShards(ctx)
 	group.Go(func() error { return s.proxy.Run(background) })
 	group.Go(func() error { return s.announceReady(background) })

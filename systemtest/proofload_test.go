@@ -86,7 +86,8 @@ type proof struct {
 	group    sync.WaitGroup
 	writes   atomic.Int64 // the last number given to one
 	counted  struct{ reads, acknowledged, unknown, refused atomic.Int64 }
-	// unfollowed: no sidecar follows the shards' logs, so a write past ringside may stay unseen for a copy's whole life.
+	// unfollowed: no sidecar follows the shards' logs, so a write past ringside may stay unseen for a copy's whole
+	// life.
 	unfollowed bool
 	// countedPlain is counted for plain keys, of which no write counts as refused.
 	countedPlain struct{ reads, acknowledged, unknown atomic.Int64 }

@@ -66,5 +66,5 @@ func unadopted(a *admin.Adoption) error {
 		return nil
 	}
 	return fmt.Errorf("keys that two servers have were left alone: %s. Delete the wrong one of each with redis-cli and run the "+
-		"command again; --flush deletes those named here", printable(strings.Join(left, "; ")))
+		"command again; --flush deletes the copies on the servers named here, and keeps those on the owners", printable(strings.Join(left, "; ")))
 }

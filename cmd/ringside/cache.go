@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
 )
 
 type cacheCmd struct {
@@ -51,7 +52,8 @@ type cacheAddCmd struct {
 	Name      string      `arg:"" help:"Its name, which places it on the ring for good."`
 	Addr      string      `arg:"" help:"host:port, as all sidecars reach it."`
 	Weight    int64       `default:"1" placeholder:"1" help:"Its share of the ring is weight / sum of all weights (default: 1)."`
-	Flush     bool        `help:"Add it although it holds keys. They are deleted."`
+	Flush     bool        `xor:"keys" help:"Add it although it holds keys. They are deleted."`
+	Adopt     bool        `xor:"keys" help:"Add it with the keys that it holds, and with weight 0, for ringside cache adopt."`
 	PlainKeys string      `placeholder:"MODE" help:"auto, keep or disposable (default: plain_keys of the sidecar's configuration)."`
 	Change    changeFlags `embed:""`
 }
@@ -95,12 +97,21 @@ type changeBody struct {
 	Weight    *int64 `json:"weight,omitempty"`
 	Flush     bool   `json:"flush,omitempty"`
 	PlainKeys string `json:"plain_keys,omitempty"`
+	Adopt     bool   `json:"adopt,omitempty"`
 	LoseKeys  bool   `json:"lose_keys,omitempty"`
 }
 
 // Run adds the server.
 func (c *cacheAddCmd) Run(ctx context.Context, env *environment) error {
-	return c.Change.run(ctx, env, "add", changeBody{Name: c.Name, Addr: c.Addr, Weight: &c.Weight, Flush: c.Flush, PlainKeys: c.PlainKeys})
+	if c.PlainKeys != "" && !topology.Mode(c.PlainKeys).Valid() {
+		return misusef("--plain-keys is %q: it must be auto, keep or disposable", c.PlainKeys)
+	}
+	if c.Adopt && c.Weight == 1 { // the default; the sidecar refuses any other weight
+		c.Weight = 0
+	}
+	return c.Change.run(ctx, env, "add", changeBody{
+		Name: c.Name, Addr: c.Addr, Weight: &c.Weight, Flush: c.Flush, Adopt: c.Adopt, PlainKeys: c.PlainKeys,
+	})
 }
 
 // Run drains the server.

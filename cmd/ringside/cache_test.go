@@ -173,7 +173,7 @@ func TestCacheChangesThatAreRefused(t *testing.T) {
 	s.refused(t, "there is no cache server c9: ringside ring lists those that there are", "drain", "c9")
 	s.refused(t, "there is no cache server c9: ringside ring lists those that there are", "weight", "c9", "1")
 	s.refused(t, "there is no cache server c9: ringside ring lists those that there are", "remove", "c9")
-	s.refused(t, "cache server c1 is active: drain it first", "remove", "c1")
+	s.refused(t, "cache server c1 is active: drain it first or, if it is gone for good, give its plain keys up with --lose-keys", "remove", "c1")
 	s.refused(t, "cache server c1 is the last one that owns anything: add another one first", "drain", "c1")
 	s.refused(t, "cache server c1 is the last one that owns anything: add another one first", "weight", "c1", "0")
 	s.refused(t, "weight is -1: it must be from 0 to 1000000", "add", "c2", spare.Addr(), "--weight=-1")
@@ -195,7 +195,7 @@ func TestCacheChangesThatAreRefused(t *testing.T) {
 	if err := db.MSet(t.Context(), "a", 1, "b", 2).Err(); err != nil {
 		t.Fatal(err)
 	}
-	s.refused(t, "the server at "+spare.Addr()+" holds 2 keys, which joining would delete: if they are not needed, add it with flush (--flush)", "add", "c2", spare.Addr())
+	s.refused(t, "the server at "+spare.Addr()+" holds 2 keys, which joining would delete: if they are not needed, add it with flush (--flush); --adopt keeps them", "add", "c2", spare.Addr())
 	if n := db.DBSize(t.Context()).Val(); n != 2 {
 		t.Errorf("refusing has left %d keys of 2", n)
 	}

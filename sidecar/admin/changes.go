@@ -34,6 +34,7 @@ type Change struct {
 	Weight    int64  // of AddCache and WeighCache
 	Flush     bool   // of AddCache: the server may hold keys, which are lost. Of AdoptKeys: delete them instead
 	PlainKeys string // of SetCache, and of AddCache if it was given
+	Adopt     bool   // of AddCache: the server keeps what it holds, for AdoptKeys. Its weight is 0
 	LoseKeys  bool   // of RemoveCache
 }
 
@@ -240,6 +241,7 @@ func readChange(body []byte, verb Verb) (Change, error) {
 		Weight    *int64  `json:"weight"`
 		Flush     *bool   `json:"flush"`
 		PlainKeys *string `json:"plain_keys"`
+		Adopt     *bool   `json:"adopt"`
 		LoseKeys  *bool   `json:"lose_keys"`
 	}
 	if err := decodeBody(body, &in); err != nil {
@@ -257,6 +259,7 @@ func readChange(body []byte, verb Verb) (Change, error) {
 		{"weight", in.Weight != nil, verb == AddCache || verb == WeighCache, verb == WeighCache},
 		{"flush", in.Flush != nil, verb == AddCache || verb == AdoptKeys, false},
 		{"plain_keys", in.PlainKeys != nil, verb == AddCache || verb == SetCache, verb == SetCache},
+		{"adopt", in.Adopt != nil, verb == AddCache, false},
 		{"lose_keys", in.LoseKeys != nil, verb == RemoveCache, false},
 	} {
 		switch {
@@ -280,6 +283,12 @@ func readChange(body []byte, verb Verb) (Change, error) {
 		c.Weight = *in.Weight
 	}
 	c.Flush = in.Flush != nil && *in.Flush
+	if c.Adopt = in.Adopt != nil && *in.Adopt; c.Adopt {
+		if c.Flush || in.Weight != nil && c.Weight != 0 {
+			return Change{}, errors.New("a server whose keys are adopted joins with weight 0, and is not flushed")
+		}
+		c.Weight = 0
+	}
 	return c, nil
 }
 

@@ -102,6 +102,7 @@ type candidate struct {
 
 	first      bool // the cluster has never used a process under this name
 	joining    bool
+	shareless  bool // its weight is 0
 	superseded bool // others have served its share
 	keep       bool // its mode
 	known      bool // the cluster has used this very process
@@ -123,7 +124,7 @@ func (c candidate) needsCount() bool {
 
 // decide says what is done to a candidate. The error is a *RejectedError.
 func (c candidate) decide() (action, error) {
-	anew := fmt.Sprintf("`ringside cache remove %s` and add it with --flush", c.name)
+	anew := fmt.Sprintf("`ringside cache remove %s` and add it with --flush (--adopt keeps them)", c.name)
 	claim := fmt.Sprintf("if it is the right server, run `ringside cache claim %s`", c.name)
 	proven := c.owner == ours || c.owner == unmarked && c.known
 	switch {
@@ -133,6 +134,8 @@ func (c candidate) decide() (action, error) {
 		return useEmptied, nil
 	case c.order == OrderClaim && (!c.joining && !c.superseded || c.keys == 0):
 		return useAsItIs, nil
+	case c.first && c.joining && c.shareless && (c.order == OrderClaim || c.owner == ours && c.marker.Found):
+		return useAsItIs, nil // its keys wait for adoption
 	case proven && !c.keep && !c.first && !c.replaced && c.order == NoOrder && (c.superseded || !c.known):
 		return useEmptied, nil
 	case c.keys == 0:
@@ -142,7 +145,7 @@ func (c candidate) decide() (action, error) {
 	case c.superseded && proven:
 		return 0, reject("other servers have served its share, so its %d keys are outdated, and it is not emptied: "+
 			"run `ringside cache set %s --plain-keys disposable`, or %s", c.keys, c.name, anew)
-	case c.superseded, c.joining && !proven:
+	case c.superseded, !proven && (c.joining || !c.keep && !c.first): // a disposable one is about to be superseded
 		return 0, reject("it holds %d keys that are not this cluster's: mend its address or, if they are not needed, %s", c.keys, anew)
 	case c.owner == otherName:
 		return 0, reject("it holds the %d keys of cache server %s: mend its address or, %s", c.keys, c.marker.Server, claim)

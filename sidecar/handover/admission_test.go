@@ -25,9 +25,10 @@ func TestWhatBecomesOfACandidate(t *testing.T) {
 		{"and it keeps, but has nothing", candidate{owner: ours, superseded: true, joining: true, keep: true}, used},
 		{"it was restarted without its data", candidate{}, used},
 
-		{"a stranger at the address", candidate{keys: 5}, "no marker of this cluster"},
+		{"a stranger at the address", candidate{keys: 5, keep: true}, "no marker of this cluster"},
+		{"and the share is about to go to others", candidate{keys: 5}, "--adopt keeps them"},
 		{"a stranger where one was given up", candidate{keys: 5, superseded: true, joining: true}, "not this cluster's"},
-		{"another server's data", candidate{owner: otherName, keys: 5, marker: topology.Marker{Server: "c9"}}, "of cache server c9"},
+		{"another server's data", candidate{owner: otherName, keys: 5, keep: true, marker: topology.Marker{Server: "c9"}}, "of cache server c9"},
 		{"a server that was replaced", candidate{owner: ours, keys: 5, known: true, replaced: true}, "was replaced"},
 		{"another cluster's, even empty", candidate{owner: foreign}, "cache claim c1"},
 
@@ -39,6 +40,9 @@ func TestWhatBecomesOfACandidate(t *testing.T) {
 		{"added with --flush", candidate{keys: 5, first: true, joining: true, order: OrderFlush}, emptied},
 		{"of a cluster that is gone, with --flush", candidate{owner: foreign, first: true, joining: true, order: OrderFlush}, emptied},
 		{"of a cluster that lives, with --flush", candidate{owner: foreignLive, first: true, joining: true, order: OrderFlush}, "whose sidecars use it"},
+		{"added with --adopt", candidate{keys: 5, first: true, joining: true, shareless: true, order: OrderClaim}, used},
+		{"and looked at again", candidate{owner: ours, keys: 5, first: true, joining: true, shareless: true, marker: topology.Marker{Found: true}}, used},
+		{"added with weight 0, and filled meanwhile", candidate{keys: 5, first: true, joining: true, shareless: true}, "joins empty"},
 		{"a stranger is claimed", candidate{keys: 5, order: OrderClaim}, used},
 		{"a disposable one is claimed", candidate{owner: ours, keys: 5, order: OrderClaim}, used},
 		{"one of a cluster that lives is claimed", candidate{owner: foreignLive, order: OrderClaim}, "whose sidecars use it"},

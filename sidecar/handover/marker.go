@@ -42,6 +42,9 @@ func (c *Carrier) stamped(m topology.Marker, t *topology.Topology, server string
 		return m
 	}
 	m.Cluster, m.Server, m.Scope = t.ID(), server, c.deps.Scope
+	if m.Epoch <= t.Epoch {
+		m.Ring = topology.RingDigest(t.Caches)
+	}
 	if i := t.CacheIndex(server); i >= 0 && t.Caches[i].Kept == topology.CameWithKeys {
 		m.Found = true
 	}
@@ -86,6 +89,9 @@ func (c *Carrier) changeMarker(ctx context.Context, client redis.Cmdable, server
 		t := c.deps.Current()
 		if m.Cluster != "" && m.Cluster != t.ID() {
 			return m, serverError(server, foreignError(foreign, server, m))
+		}
+		if m.Server != "" && m.Server != server {
+			return m, serverError(server, reject("it has the marker of cache server %s", m.Server))
 		}
 		next := c.stamped(f(m), t, server)
 		if next.String() == text {

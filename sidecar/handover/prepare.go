@@ -162,7 +162,7 @@ func (c *Carrier) inspect(ctx context.Context, conn *redis.Conn, t *topology.Top
 	readyAt, readyRun := was.readied()
 	met := candidate{
 		name: s.Name, marker: m, owner: ownershipOf(t.Identity(), s.Name, m, onlookers), order: order,
-		first: s.Gen == 0, joining: s.State == topology.Joining, superseded: s.Superseded(t.Format()),
+		first: s.Gen == 0, joining: s.State == topology.Joining, shareless: s.Weight == 0, superseded: s.Superseded(t.Format()),
 		keep:  t.KeepsPlainKeys(s) || s.PlainKeys == "" && (KeepReasonOf(facts) != "" || m.Found) || c.deps.Keeps != nil && c.deps.Keeps(s.Name),
 		known: facts.RunID == readyRun || facts.RunID == s.GivenUp || facts.RunID == s.RunID,
 	}
@@ -215,6 +215,10 @@ func (c *Carrier) takeIn(ctx context.Context, conn *redis.Conn, t *topology.Topo
 			w.cause = causeFlushFlag
 		}
 		err = c.emptyServer(ctx, conn, met.name, w, met.keys, was, next)
+	}
+	if err == nil && met.keep && met.owner == unmarked && met.keys == 0 && !met.first && !met.known {
+		c.log.Warn("a cache server that keeps its plain keys has come back empty: what it held is not served. "+
+			"If its files are elsewhere, restart it with them", "server", met.name)
 	}
 	if err == nil {
 		c.log.Info("a cache server is ready", "server", met.name, "run_id", runID, "epoch", epoch, "emptied", act == useEmptied)

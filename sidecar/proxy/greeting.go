@@ -33,7 +33,7 @@ const (
 
 var (
 	errNotNamed = errors.New("no process of it is part of the ring yet")
-	errStranger = errors.New("was started anew, and that process is not part of the ring yet")
+	errStranger = errors.New("was started anew, and that process is not part of the ring yet; if this lasts, `ringside status` says why")
 	errForeign  = errors.New("belongs to another cluster")
 )
 

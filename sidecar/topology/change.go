@@ -245,22 +245,6 @@ func RaiseFlush(t *Topology, shardName string) (*Topology, error) {
 // beyond is the first epoch that no topology has: markers are compared on cache servers as floating-point numbers.
 const beyond = 1 << 53
 
-// Overtake makes of t the topology of the epoch after heard, of which cache servers know that there was one, though nobody has it any more. What has been carried and written by that one is not known,
-// and could come back later: all servers are searched for keys that are not theirs by t.
-func Overtake(t *Topology, heard uint64) (*Topology, error) {
-	if heard <= t.Epoch || heard >= beyond-1 {
-		return t, nil
-	}
-	c := t.Content()
-	c.Epoch = heard + 1
-	for _, s := range c.Caches {
-		if s.RunID != "" && s.State != Down {
-			c.Handovers = append(c.Handovers, Handover{From: s.Name, RunID: s.RunID, Since: c.Epoch})
-		}
-	}
-	return newBeside(c, t)
-}
-
 func unknownCache(name string) error {
 	return &Refusal{Unknown: true, Reason: fmt.Sprintf("there is no cache server %s", name)}
 }

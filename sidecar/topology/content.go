@@ -41,6 +41,7 @@ type Content struct {
 	Cancel    bool       `json:"cancel,omitempty"`    // the change is to be taken back
 
 	Unadopted bool   `json:"unadopted,omitempty"` // see Topology.Unadopted
+	RingLost  bool   `json:"ring_lost,omitempty"` // see Topology.RingLost
 	Losses    []Loss `json:"losses,omitempty"`    // see Topology.Losses
 }
 

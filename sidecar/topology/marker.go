@@ -42,7 +42,8 @@ func (s Step) String() string {
 }
 
 // Marker is what a cache server says of the ring: "12 9:handed 12:open". In format 2 it goes on with
-// " id=9f86d081884c7d65 as=c1 of=catalog found=1", which sidecars of format 1 cannot read: they do not use the server.
+// " id=9f86d081884c7d65 as=c1 of=catalog ring=60303ae22b998861 found=1", which sidecars of format 1 cannot read: they
+// do not use the server.
 type Marker struct {
 	// Epoch: a sidecar whose topology is older may not use the server for plain keys.
 	Epoch uint64
@@ -52,6 +53,8 @@ type Marker struct {
 	Cluster, Server string
 	// Scope says which starting sidecars may take Cluster for their own id; see the package sidecar.
 	Scope string
+	// Ring is the RingDigest of the latest topology by which the marker was written.
+	Ring string
 	// Found: the server came with keys.
 	Found bool
 }
@@ -78,6 +81,8 @@ func ParseMarker(text string) (Marker, error) {
 				m.Server = value
 			case "of":
 				m.Scope = value
+			case "ring":
+				m.Ring = value
 			case "found":
 				m.Found = true
 			}
@@ -107,6 +112,9 @@ func (m Marker) String() string {
 	}
 	if m.Cluster != "" {
 		fmt.Fprintf(&b, " id=%s as=%s of=%s", m.Cluster, m.Server, m.Scope)
+		if m.Ring != "" {
+			b.WriteString(" ring=" + m.Ring)
+		}
 		if m.Found {
 			b.WriteString(" found=1")
 		}

@@ -163,7 +163,7 @@ func BeginAdoption(t *Topology) (*Topology, error) {
 // EndAdoption lets the ring change again. left is what stayed on each server, by its name.
 func EndAdoption(t *Topology, left map[string]Strays) (*Topology, error) {
 	return t.next(func(next *Content) {
-		next.Unadopted = false
+		next.Unadopted, next.RingLost = false, false
 		for i := range next.Caches {
 			next.Caches[i].Strays = left[next.Caches[i].Name]
 		}

@@ -1,0 +1,69 @@
+package topology
+
+import (
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+)
+
+// Without a catalog a topology can be lost with the sidecars that had it, while the cache servers remember its epoch
+// and its ring in their markers. This file makes the topology that follows such a one.
+
+// overtakeGap is how far format 2 goes beyond the epoch of the markers. Not every change is marked, and a sidecar that
+// comes back with the lost topology must find itself behind.
+const overtakeGap = 1000
+
+// RingDigest stands for the names, addresses and weights of the servers that plain keys are placed on when all are up.
+func RingDigest(caches []Cache) string {
+	var lines []string
+	for _, c := range caches {
+		if c.Weight > 0 && c.State != Draining && (c.State != Joining || c.Gen > 0) {
+			lines = append(lines, fmt.Sprintln(c.Name, c.Addr, c.Weight))
+		}
+	}
+	slices.Sort(lines)
+	sum := fnv.New64a()
+	_, _ = sum.Write([]byte(strings.Join(lines, ""))) // a hash does not fail
+	return fmt.Sprintf("%016x", sum.Sum64())
+}
+
+// Latest returns that of a cluster's markers which has heard of the latest epoch; the zero Marker if there is none.
+func Latest(markers []Marker, id string) (latest Marker) {
+	for _, m := range markers {
+		if m.Cluster == id && m.Epoch > latest.Epoch {
+			latest = m
+		}
+	}
+	return latest
+}
+
+// OtherRing reports whether the marker shows that plain keys were placed by another ring than that of these servers.
+func (m Marker) OtherRing(caches []Cache) bool { return m.Ring != "" && m.Ring != RingDigest(caches) }
+
+// Overtake is Succeed for a lost topology of which only the epoch is known.
+func Overtake(t *Topology, heard uint64) (*Topology, error) { return Succeed(t, Marker{Epoch: heard}) }
+
+// Succeed makes of t the successor of a lost topology, which has left the given marker. All servers are searched for
+// keys that are not theirs by t. If the ring was another one, keys may also be on servers that t does not have, and the
+// ring stands still until an operator has seen to them.
+func Succeed(t *Topology, lost Marker) (*Topology, error) {
+	other := lost.OtherRing(t.Caches)
+	if lost.Epoch < t.Epoch || lost.Epoch == t.Epoch && !other || lost.Epoch >= beyond-overtakeGap {
+		return t, nil
+	}
+	c := t.Content()
+	if c.Epoch = lost.Epoch + 1; t.Format() > Format1 {
+		c.Epoch = lost.Epoch + overtakeGap
+		c.Unadopted, c.RingLost = c.Unadopted || other, c.RingLost || other
+	}
+	for _, s := range c.Caches {
+		if s.RunID != "" && s.State != Down {
+			c.Handovers = append(c.Handovers, Handover{From: s.Name, RunID: s.RunID, Since: c.Epoch})
+		}
+	}
+	return newBeside(c, t)
+}
+
+// RingLost reports whether t follows a lost topology with another ring, and no adoption has ended since.
+func (t *Topology) RingLost() bool { return t.content.RingLost }

@@ -1,0 +1,109 @@
+package servers
+
+import "testing"
+
+// These tests guard that, without a catalog, a sidecar's file never replaces the cluster's ring unnoticed (P7, P9).
+
+func keepPlan(servers ...*server) plan {
+	p := planOf(servers...)
+	p.extra = "plain_keys: keep"
+	return p
+}
+
+// otherFiles pick the servers of a file that differs from the ring of the first two.
+var otherFiles = map[string][]int{
+	"one server more":   {0, 1, 2},
+	"one server fewer":  {0},
+	"another address":   {0, 2},
+	"swapped addresses": {1, 0},
+}
+
+func pick(servers []*server, indexes []int) (picked []*server) {
+	for _, i := range indexes {
+		picked = append(picked, servers[i])
+	}
+	return picked
+}
+
+func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
+	eachCase(t, otherFiles, func(r *rig, indexes []int) {
+		servers := r.newServers(3)
+		c := r.start(keepPlan(servers[:2]...), 1)
+		keys := sessions("v1").write(c.first().endpoint)
+		ring := c.first().mustRun("ring")
+
+		c.plan = keepPlan(pick(servers, indexes)...)
+		c.add().start()
+		c.awaitWell()
+		for _, s := range c.sidecars {
+			keys.want(s.endpoint)
+			r.must(equal(s.mustRun("ring"), ring))
+		}
+		r.must(equal(servers[2].marker(), "(nil)"))
+	})
+}
+
+func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
+	eachCase(t, otherFiles, func(r *rig, indexes []int) {
+		servers := r.newServers(3)
+		c := r.start(keepPlan(servers[:2]...), 1)
+		keys := sessions("v1").write(c.first().endpoint)
+		marker := servers[0].marker()
+
+		stray := r.newCluster("b", keepPlan(pick(servers, indexes)...)).add().start()
+		stray.awaitProblem("another ring", "gossip.join")
+		if reply := stray.try(command{"GET", keys.names[0]})[0]; !isError(reply) {
+			r.Errorf("a sidecar that does not know the ring reads %q", reply)
+		}
+		stray.wantRefused("has not been told the cluster's ring", "adopt", "--flush")
+		stray.wantRefused("has not been told the cluster's ring", "claim", "c1")
+
+		keys.want(c.first().endpoint)
+		r.must(equal(servers[0].marker(), marker))
+	})
+}
+
+func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
+	r := newRig(t)
+	servers := r.newServers(3)
+	c := r.start(keepPlan(servers[:2]...), 1)
+	keys := sessions("v1").write(c.first().endpoint)
+	c.first().change("add", "c3", servers[2].addr)
+	c.stop()
+
+	anew := r.newCluster("b", keepPlan(servers[:2]...))
+	s := anew.add().start()
+	s.awaitProblem("ring was lost", "--adopt")
+	anew.awaitNoChange()
+	s.mustRun("cache", "adopt")
+	s.wantRefused("--adopt keeps them", "add", "c3", servers[2].addr)
+	s.change("add", "c3", servers[2].addr, "--adopt")
+	s.mustRun("cache", "adopt")
+	keys.want(s.endpoint)
+	s.mustRun("status")
+
+	// The sidecar that had the lost ring must not serve beside its successor.
+	c.first().start().awaitProblem("this sidecar still at", "gossip.join")
+}
+
+func TestAServerThatWasGivenUpComesBackWithItsKeys(t *testing.T) {
+	withAndWithoutRows(t, func(r *rig, rows bool) {
+		kept := r.newServer("--appendonly", "yes")
+		c := r.start(r.withRowsIf(rows, keepPlan(r.newServer(), kept)), 1)
+		s := c.first()
+		keys := sessions("v1").write(s.endpoint)
+		kept.shutDown()
+		c.awaitState("c2", "down")
+		s.change("remove", "c2", "--lose-keys")
+		c.awaitNoChange()
+
+		kept.restart()
+		s.change("add", "c2", kept.addr, "--adopt")
+		s.awaitProblem("cache adopt")
+		s.mustRun("cache", "adopt")
+		keys.want(s.endpoint)
+		s.change("weight", "c2", "1")
+		keys.want(s.endpoint)
+		keys.on(kept)
+	})
+}
