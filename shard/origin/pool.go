@@ -61,7 +61,7 @@ type pool struct {
 
 	poke chan struct{}
 	stop chan struct{} // closed when the pool is removed
-	gone sync.WaitGroup
+	gone closing
 
 	state struct {
 		sync.Mutex
@@ -334,16 +334,16 @@ func (p *pool) putBack(conn *pgxpool.Conn, then func()) bool {
 		return true
 	}
 	cleaned := conn.Conn().PgConn().CleanupDone()
-	p.gone.Add(1) // before the release, which is what close waits for first
+	p.gone.begin() // before the release, which is what close waits for first
 	conn.Release()
 	select {
 	case <-cleaned:
-		p.gone.Done()
+		p.gone.end()
 		return true
 	default:
 	}
 	go func() {
-		defer p.gone.Done()
+		defer p.gone.end()
 		timer := time.NewTimer(cleanupBound)
 		defer timer.Stop()
 		select {
@@ -428,7 +428,7 @@ func (p *pool) retire(why error) {
 // close waits until every connection is closed. Operations under way end by their own deadlines.
 func (p *pool) close() {
 	p.db.Close()
-	p.gone.Wait()
+	p.gone.wait()
 	for _, r := range p.replicas {
 		r.pool.close()
 	}

@@ -458,7 +458,9 @@ func (e *entrance) Close() error {
 	if e.left.Swap(true) || e.leave == nil {
 		return e.Conn.Close()
 	}
-	e.pool.gone.Go(func() {
+	e.pool.gone.begin()
+	go func() {
+		defer e.pool.gone.end()
 		defer e.leave()
 		// Not a deadline: pgx sets its own.
 		timer := time.AfterFunc(goneWithin, func() { _ = e.Conn.Close() })
@@ -471,6 +473,6 @@ func (e *entrance) Close() error {
 		}
 		_ = e.SetDeadline(time.Time{})     // else it is left early
 		_, _ = io.Copy(io.Discard, e.Conn) // until the server has closed it
-	})
+	}()
 	return nil
 }
