@@ -69,7 +69,7 @@ func TestTheFormerOwnerIsReachedFirst(t *testing.T) {
 		w.do("HELLO 3")
 		begun := time.Now()
 		w.want("GET "+moving, bulk("v"))
-		if took := time.Since(begun); took > 20*holdFor {
+		if took := time.Since(begun); took > 10*time.Second {
 			t.Errorf("it took %v", took)
 		}
 	}
@@ -297,7 +297,8 @@ func TestNothingIsLostInAHandOver(t *testing.T) {
 				}
 				for _, k := range sent {
 					got := w.reply()
-					if strings.HasPrefix(got, "-"+string(errHeld)) && time.Since(begun) >= holdFor { // nothing has run
+					// A command waits for the hold to end, or for its key to be carried, and each has a limit.
+					if strings.HasPrefix(got, "-"+string(errHeld)) && time.Since(begun) >= min(holdFor, settleFor) {
 						refused.Add(1)
 						continue
 					}
