@@ -24,7 +24,8 @@ type replicated struct {
 
 func newReplicated(t *testing.T, cfg Config) *replicated {
 	t.Helper()
-	r := &replicated{primary: realpg.Alone(t, nil), ks: users(t)}
+	// The base backup for a second standby recycles the log, which the first one may still need on a busy machine.
+	r := &replicated{primary: realpg.Alone(t, map[string]string{"wal_keep_size": "256MB"}), ks: users(t)}
 	r.fixture = fixtureAt(t, r.primary.DSN(), cfg, usersTable, `insert into users (id, name) values (1, 'one')`)
 	r.standby = r.primary.Standby(t)
 	r.use(r.primary.DSN(), r.standby.DSN())
