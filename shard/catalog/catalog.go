@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -25,10 +24,7 @@ const (
 	// connection is being given up, and a third holds tickets (door.go).
 	maxConns       = 3
 	connectTimeout = 2 * time.Second
-	pingTimeout    = 500 * time.Millisecond
 	closeTimeout   = 2 * time.Second
-	connIdleTime   = 5 * time.Minute
-	connLifetime   = time.Hour
 
 	// lockSchema is the class of the advisory lock, key 0, that everybody holds who installs something into the schema "ringside". The
 	// list of ringside's advisory locks is in shard/origin.
@@ -79,22 +75,16 @@ func Open(ctx context.Context, dsn string, log *slog.Logger) (*Catalog, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	conf, err := parse(dsn)
+	conf, err := pgpool.Configure(dsn, pgpool.Options{
+		ApplicationName: "ringside catalog",
+		ConnectTimeout:  connectTimeout,
+		BoundLookup:     true,
+	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("catalog: %w", err)
 	}
 	c := &Catalog{log: log.With("component", "catalog"), doors: doors{life: ticketLife}}
-	conf.BeforeConnect = func(_ context.Context, cc *pgx.ConnConfig) error {
-		cc.DialFunc = shard.DialWithin(cc.ConnectTimeout, cc.DialFunc)
-		cc.ConnectTimeout = c.patience.Of(cc.ConnectTimeout)
-		return nil
-	}
-	conf.AfterConnect = func(context.Context, *pgx.Conn) error {
-		c.patience.Answered()
-		return nil
-	}
-	// The context bounds nothing: the pool opens its connections later, under the contexts of those who want one.
-	if c.db, err = pgxpool.NewWithConfig(context.Background(), conf); err != nil {
+	if c.db, err = pgpool.NewUnbudgeted(conf, maxConns, &c.patience); err != nil {
 		return nil, fmt.Errorf("catalog: %w", err)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -103,30 +93,6 @@ func Open(ctx context.Context, dsn string, log *slog.Logger) (*Catalog, error) {
 		return nil, err
 	}
 	return c, nil
-}
-
-// parse reads the connection string. The parser's own message is dropped: it repeats parts of the string, and which part of a broken
-// string is the password cannot be known.
-func parse(dsn string) (*pgxpool.Config, error) {
-	conf, err := pgxpool.ParseConfig(dsn)
-	if dsn == "" || err != nil {
-		return nil, fmt.Errorf("catalog: dsn %s", shard.DSNFault(err))
-	}
-	conf.MaxConns, conf.MinConns, conf.MinIdleConns = maxConns, 0, 0
-	conf.MaxConnIdleTime, conf.MaxConnLifetime = connIdleTime, connLifetime
-	conf.PingTimeout = pingTimeout
-	cc := conf.ConnConfig
-	cc.DialFunc = failpoint.Dial(cc.DialFunc)
-	if cc.ConnectTimeout <= 0 || cc.ConnectTimeout > connectTimeout {
-		cc.ConnectTimeout = connectTimeout
-	}
-	cc.LookupFunc = shard.LookupWithin(cc.ConnectTimeout, cc.LookupFunc)
-	// A standby would answer with an old topology and take no change, whatever the DSN's target_session_attrs says.
-	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	if cc.RuntimeParams["application_name"] == "" {
-		cc.RuntimeParams["application_name"] = "ringside catalog"
-	}
-	return conf, nil
 }
 
 // Close ends the calls under way and closes the connections. A server that does not answer is not waited for longer than closeTimeout: its

@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
-	"ringside/shard"
+	"ringside/internal/pgpool"
 	"ringside/shard/keyspace"
 )
 
@@ -139,11 +138,11 @@ type Shard struct {
 
 func (s Shard) slot() string { return ClusterSlotName(s.Cluster, s.Name) }
 
-// parse drops the parser's own message, which repeats parts of the string.
-func (s Shard) parse() (*pgx.ConnConfig, error) {
-	parsed, err := pgxpool.ParseConfig(s.DSN) // it knows the settings of pools, which may be in there
-	if s.DSN == "" || err != nil {
-		return nil, fmt.Errorf("shard %q: dsn %s", s.Name, shard.DSNFault(err))
+// configure returns the configuration of a connection to the shard. The error shows no secret.
+func (s Shard) configure(o pgpool.Options) (*pgx.ConnConfig, error) {
+	conf, err := pgpool.Configure(s.DSN, o)
+	if err != nil {
+		return nil, fmt.Errorf("shard %q: %w", s.Name, err)
 	}
-	return parsed.ConnConfig, nil
+	return conf.ConnConfig, nil
 }

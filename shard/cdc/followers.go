@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/pgpool"
 	"ringside/shard/keyspace"
 )
 
@@ -55,7 +56,7 @@ func (f *Followers) Apply(shards []Shard) error {
 	for _, s := range shards {
 		if s.Name == "" {
 			errs = append(errs, errors.New("a shard has no name"))
-		} else if _, err := s.parse(); err != nil {
+		} else if _, err := s.configure(pgpool.Options{}); err != nil {
 			errs = append(errs, err)
 		}
 		if _, twice := wanted[s.Name]; twice {

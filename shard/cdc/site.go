@@ -10,12 +10,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 )
 
 // LagSQL says in one row how a shard is followed, for whoever has a session there: by whom (text), and how many seconds ago all changes that were
 // visible then had been handed out (float8), at most about Config.Beat while all is well. NULL: unknown, or entries must be flushed first.
 const LagSQL = `select follower, case when flush_due = '{}' and beat <= clock_timestamp() then extract(epoch from clock_timestamp() - beat)::float8 end from ringside.cdc`
+
+// application is the application_name of a follower's connections.
+const application = "ringside changes"
 
 // site is a session on the shard, for all that is not the stream. It is not safe for concurrent use.
 type site struct {
@@ -29,27 +32,22 @@ type site struct {
 
 // openSite connects and makes sure that this is the shard's primary. It costs one session beside the budget of the pools.
 func openSite(ctx context.Context, s Shard, cfg Config) (*site, error) {
-	cc, err := s.parse()
+	cc, err := s.configure(pgpool.Options{
+		ApplicationName:  application,
+		StatementTimeout: cfg.CallTimeout,
+		LockTimeout:      cfg.CallTimeout / 2,
+		Settings: map[string]string{
+			// A synchronous standby that does not answer must not hold up the heartbeat.
+			"synchronous_commit": "local",
+			// The session is idle for as long as the cache servers do not answer.
+			"idle_session_timeout": "0",
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
-	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // whatever the DSN's target_session_attrs says
-	ours := map[string]string{
-		"statement_timeout": milliseconds(cfg.CallTimeout), "lock_timeout": milliseconds(cfg.CallTimeout / 2),
-		// A standby that is to be waited for and does not answer must not hold up the heartbeat.
-		"synchronous_commit": "local",
-		// It is idle for as long as the cache servers do not answer.
-		"idle_session_timeout": "0",
-	}
-	for name, value := range ours {
-		cc.RuntimeParams[name] = value
-	}
-	if cc.RuntimeParams["application_name"] == "" {
-		cc.RuntimeParams["application_name"] = "ringside changes"
-	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.CallTimeout)
 	defer cancel()
-	cc.DialFunc = failpoint.Dial(cc.DialFunc)
 	conn, err := pgx.ConnectConfig(ctx, cc)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 )
 
 const (
@@ -33,22 +33,22 @@ type stream struct {
 }
 
 func openStream(ctx context.Context, s Shard, cfg Config) (*stream, error) {
-	cc, err := s.parse()
+	cc, err := s.configure(pgpool.Options{
+		Replication:          true,
+		ApplicationName:      application,
+		ForceApplicationName: true,
+		LockTimeout:          cfg.SlotWait,
+		UTF8:                 true,
+		Settings: map[string]string{
+			"statement_timeout":  "0", // only lock_timeout bounds the creation of a slot
+			"wal_sender_timeout": milliseconds(senderTimeout),
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
-	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // whatever the DSN's target_session_attrs says
-	ours := map[string]string{
-		"replication": "database", "client_encoding": "UTF8", "application_name": "ringside changes",
-		// No statement_timeout: the making of a slot is bounded by lock_timeout alone.
-		"lock_timeout": milliseconds(cfg.SlotWait), "statement_timeout": "0", "wal_sender_timeout": milliseconds(senderTimeout),
-	}
-	for name, value := range ours {
-		cc.RuntimeParams[name] = value
-	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.CallTimeout)
 	defer cancel()
-	cc.DialFunc = failpoint.Dial(cc.DialFunc)
 	conn, err := pgconn.ConnectConfig(ctx, &cc.Config)
 	if err != nil {
 		return nil, err

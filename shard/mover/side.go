@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
@@ -61,25 +61,29 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 	if !ok {
 		return nil, fmt.Errorf("shard %s is not in the topology", name)
 	}
-	parsed, err := pgxpool.ParseConfig(text) // it knows the settings of pools, which may be in there
+	conf, err := pgpool.Configure(text, pgpool.Options{
+		ApplicationName:          application,
+		ForceApplicationName:     true,
+		ConnectTimeout:           connectTimeout,
+		ForceConnectTimeout:      true,
+		NoFailpoints:             true,
+		StatementTimeout:         stepTimeout,
+		LockTimeout:              5 * time.Second,
+		IdleInTransactionTimeout: stepTimeout,
+		UTF8:                     true,
+		Settings: map[string]string{
+			// The text formats, as ringside.noted_key sets them.
+			"timezone": "UTC", "datestyle": "ISO, YMD", "intervalstyle": "postgres",
+			"extra_float_digits": "1", "bytea_output": "hex", "lc_monetary": "C",
+			"jit": "off", // compiling a statement takes longer than a page may
+		},
+	})
 	if err != nil {
-		return nil, fmt.Errorf("shard %s: its dsn %s", name, shard.DSNFault(err))
-	}
-	cfg := parsed.ConnConfig
-	cfg.ConnectTimeout = connectTimeout
-	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // whatever the DSN's target_session_attrs says
-	for name, value := range map[string]string{
-		"application_name": application, "timezone": "UTC", "datestyle": "ISO, YMD", "intervalstyle": "postgres", "extra_float_digits": "1",
-		"bytea_output": "hex", "lc_monetary": "C", // so far as ringside.noted_key has them
-		"statement_timeout": milliseconds(stepTimeout), "idle_in_transaction_session_timeout": milliseconds(stepTimeout),
-		"lock_timeout": "5000", "client_encoding": "UTF8",
-		"jit": "off", // compiling a statement takes longer than a page may
-	} {
-		cfg.RuntimeParams[name] = value
+		return nil, fmt.Errorf("shard %s: its %w", name, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, cfg)
+	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
 	if err != nil {
 		return nil, fmt.Errorf("shard %s: %w", name, err)
 	}

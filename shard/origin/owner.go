@@ -2,14 +2,11 @@ package origin
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
-	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -37,19 +34,13 @@ func (f *Fleet) GuardOwner(owns func(topology []byte) error) {
 // ReadTopology returns the copy of the topology in a primary's database; nil if it is no shard yet, or has no copy. It
 // opens one connection, outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
 func ReadTopology(ctx context.Context, dsn string) ([]byte, error) {
-	parsed, err := pgxpool.ParseConfig(dsn) // it knows the settings of pools, which may be in there
-	if dsn == "" || err != nil {
-		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
-	}
-	cc := parsed.ConnConfig
-	cc.DialFunc = failpoint.Dial(cc.DialFunc)
-	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // a standby's copy may be old, or missing
-	if cc.ConnectTimeout <= 0 || cc.ConnectTimeout > readConnectTimeout {
-		cc.ConnectTimeout = readConnectTimeout
+	conf, err := pgpool.Configure(dsn, pgpool.Options{ConnectTimeout: readConnectTimeout})
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, cc)
+	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,39 @@
+// Package pgpool sets up every PostgreSQL connection of a sidecar (Configure), and pools the sessions of one server
+// within a connection budget that all sidecars share (Pool). It knows no rows, tables, views or keyspaces.
+//
+// # Use
+//
+//	session, err := pool.Acquire(ctx, pgpool.Request)
+//	if err != nil {
+//		return err
+//	}
+//	defer session.Release()
+//
+// The pool puts no deadline on a session that is held. A caller that must know whether it will be served before it
+// starts other work calls Pool.Admit first and Permit.Acquire later.
+//
+// # From a request to a session
+//
+//  1. Admission (admission.go) grants as many permits as this sidecar may have sessions. Other callers wait in a
+//     bounded queue or are shed, depending on their Class.
+//  2. The holder of a permit takes an idle session. If there is none, growth (growth.go) has admitted it to open one,
+//     which it does for one caller at a time and only after a wait.
+//  3. A new connection first takes a permit of the cluster-wide connect semaphore (connect.go), which bounds the
+//     sessions that are still being opened.
+//  4. The new session takes a slot (slot.go), an advisory lock on the server that it holds for life, and returns the
+//     connect permit. If no slot is free, the session is closed and the caller goes back to the head of the queue.
+//
+// The owner of a pool runs one goroutine that probes the server through a Monitor.
+//
+// # Invariants
+//
+// These keep promise P6.
+//
+//   - The sessions of all sidecars together stay within the budget, because the server arbitrates the slots. The
+//     exceptions are a connection pooler in front of the server, and a moment of overshoot while the connect semaphore
+//     is unavailable.
+//   - The sessions of one pool stay within its limit: a permit is returned only when its session is idle again or gone.
+//   - Waiting requests are bounded in number and in time. A request that is shed has sent nothing.
+//   - Cancelling a caller's context ends its wait in the queue and nothing else. Cancelling a connection attempt or a
+//     statement would cost a connection just when connections are scarce.
+package pgpool

@@ -1,0 +1,146 @@
+package pgpool
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"ringside/internal/failpoint"
+	"ringside/shard"
+)
+
+// Settings that all pools share.
+const (
+	connLifetime = time.Hour
+	connIdleTime = 5 * time.Minute
+	pingTimeout  = 500 * time.Millisecond
+)
+
+// Options say how a component's connections differ from what their DSN asks for. A zero field changes nothing.
+type Options struct {
+	// Standby requires a standby. Without it the server must be a primary, whatever the DSN's target_session_attrs
+	// says: a standby would answer with old data and take no writes.
+	Standby bool
+	// Replication makes it a logical replication connection.
+	Replication bool
+
+	// ApplicationName is what pg_stat_activity shows, unless the DSN has a name of its own.
+	ApplicationName string
+	// ForceApplicationName makes ApplicationName replace the DSN's.
+	ForceApplicationName bool
+
+	// ConnectTimeout bounds the attempt to connect to one host, unless the DSN has a shorter connect_timeout.
+	ConnectTimeout time.Duration
+	// ForceConnectTimeout makes ConnectTimeout replace a shorter one too.
+	ForceConnectTimeout bool
+	// BoundLookup applies the connect timeout to the DNS lookup of each host as well.
+	BoundLookup bool
+	// NoFailpoints exempts the connection from the rerouting that failpoint builds use to simulate partitions.
+	NoFailpoints bool
+
+	// The server's statement_timeout, lock_timeout and idle_in_transaction_session_timeout.
+	StatementTimeout, LockTimeout, IdleInTransactionTimeout time.Duration
+	// UTF8 sets client_encoding, whatever the default of the database or the role is.
+	UTF8 bool
+	// Settings are further run-time parameters. They replace those of the DSN.
+	Settings map[string]string
+}
+
+// Configure parses a DSN and applies o. It does not touch the network. The result is for New or NewUnbudgeted, and its
+// ConnConfig for a single connection. The DSN may have pgxpool's settings in either case.
+//
+// The error begins with "dsn" and shows no secret. It leaves out the parser's message, which quotes the DSN: in a
+// malformed one, any part may be the password.
+func Configure(dsn string, o Options) (*pgxpool.Config, error) {
+	conf, err := pgxpool.ParseConfig(dsn)
+	if dsn == "" || err != nil {
+		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
+	}
+	o.applyDialing(conf.ConnConfig)
+	o.applyParameters(conf.ConnConfig.RuntimeParams)
+	return conf, nil
+}
+
+// CheckDSN returns the error that Configure would return.
+func CheckDSN(dsn string) error {
+	_, err := Configure(dsn, Options{})
+	return err
+}
+
+func (o Options) applyDialing(cc *pgx.ConnConfig) {
+	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if o.Standby {
+		cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsStandby
+	}
+	dsnIsShorter := cc.ConnectTimeout > 0 && cc.ConnectTimeout < o.ConnectTimeout
+	if o.ConnectTimeout > 0 && (o.ForceConnectTimeout || !dsnIsShorter) {
+		cc.ConnectTimeout = o.ConnectTimeout
+	}
+	if o.BoundLookup {
+		cc.LookupFunc = shard.LookupWithin(cc.ConnectTimeout, cc.LookupFunc)
+	}
+	if !o.NoFailpoints {
+		cc.DialFunc = failpoint.Dial(cc.DialFunc)
+	}
+}
+
+func (o Options) applyParameters(params map[string]string) {
+	if o.ApplicationName != "" && (o.ForceApplicationName || params["application_name"] == "") {
+		params["application_name"] = o.ApplicationName
+	}
+	if o.Replication {
+		params["replication"] = "database"
+	}
+	if o.UTF8 {
+		params["client_encoding"] = "UTF8"
+	}
+	for name, timeout := range map[string]time.Duration{
+		"statement_timeout":                   o.StatementTimeout,
+		"lock_timeout":                        o.LockTimeout,
+		"idle_in_transaction_session_timeout": o.IdleInTransactionTimeout,
+	} {
+		if timeout != 0 {
+			params[name] = milliseconds(timeout)
+		}
+	}
+	maps.Copy(params, o.Settings)
+}
+
+func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+// NewUnbudgeted returns a plain pool of at most size connections, without admission or slots, for a database that has
+// no connection budget. It opens no connection and takes ownership of conf. The connect timeout grows with patience,
+// which the pool resets whenever it has connected.
+func NewUnbudgeted(conf *pgxpool.Config, size int, patience *shard.Patience) (*pgxpool.Pool, error) {
+	conf.BeforeConnect = func(_ context.Context, cc *pgx.ConnConfig) error {
+		extendConnectTimeout(cc, patience)
+		return nil
+	}
+	conf.AfterConnect = func(context.Context, *pgx.Conn) error {
+		patience.Answered()
+		return nil
+	}
+	return newPgxPool(conf, size)
+}
+
+func newPgxPool(conf *pgxpool.Config, size int) (*pgxpool.Pool, error) {
+	conf.MaxConns = int32(min(size, 1<<15))
+	conf.MinConns, conf.MinIdleConns = 0, 0 // pgxpool would open them in the background, bypassing admission
+	conf.MaxConnLifetime, conf.MaxConnIdleTime = connLifetime, connIdleTime
+	conf.PingTimeout = pingTimeout
+	// The context bounds nothing: connections are opened later, under the contexts of the callers that need them.
+	return pgxpool.NewWithConfig(context.Background(), conf)
+}
+
+// extendConnectTimeout gives a server that has been slow more time to start a session. Dialing keeps the original
+// timeout, so that an unreachable host does not delay the next host of the DSN.
+func extendConnectTimeout(cc *pgx.ConnConfig, patience *shard.Patience) {
+	cc.DialFunc = shard.DialWithin(cc.ConnectTimeout, cc.DialFunc)
+	cc.ConnectTimeout = patience.Of(cc.ConnectTimeout)
+}
