@@ -3,12 +3,12 @@ package origin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -39,7 +39,7 @@ type batcher struct {
 	unsent  int           // loads that wait here, or in a statement that waits for a session
 	keyTime time.Duration // of a statement, for each of its keys; 0: not known
 
-	overload overload
+	overload pgpool.Overload
 }
 
 // load is one call of Fleet.Load.
@@ -87,8 +87,7 @@ func (b *batcher) load(ctx context.Context, keys []keyspace.Key) ([]Row, shard.V
 	b.mu.Lock()
 	if b.isFull() {
 		b.mu.Unlock()
-		b.pool.admission.shedFull()
-		return nil, shard.View{}, b.pool.admission.errFull
+		return nil, shard.View{}, b.pool.sessions.ShedFull()
 	}
 	b.unsent++
 	b.keys += len(keys)
@@ -115,8 +114,7 @@ func (b *batcher) load(ctx context.Context, keys []keyspace.Key) ([]Row, shard.V
 		case <-expired:
 			if b.giveUp(l) {
 				b.noteLate()
-				b.pool.admission.shedLate(1)
-				return nil, shard.View{}, b.late()
+				return nil, shard.View{}, b.pool.sessions.ShedLate(1)
 			}
 			expired = nil // a statement has it, and tells how it ends
 		}
@@ -133,11 +131,11 @@ func batchOf(keyTime, maxWait time.Duration) int {
 }
 
 // lanes is how many statements there may be now: no more than there are sessions.
-func (b *batcher) lanes() int { return min(lanes, max(1, int(b.pool.limit.Load())-1)) }
+func (b *batcher) lanes() int { return min(lanes, max(1, b.pool.sessions.Limit()-1)) }
 
 // wantsLane reports whether loads wait that go in a statement now, beside so many others. b.mu is held.
 func (b *batcher) wantsLane(others int) bool {
-	return len(b.waiting) > 0 && (others == 0 || takesLane(others, b.lanes(), b.pool.usable(), time.Since(b.waiting[0].since)))
+	return len(b.waiting) > 0 && (others == 0 || takesLane(others, b.lanes(), b.pool.sessions.Usable(), time.Since(b.waiting[0].since)))
 }
 
 // takesLane decides whether loads that have waited for so long are sent beside other statements.
@@ -147,7 +145,7 @@ func takesLane(others, lanes, sessions int, waited time.Duration) bool {
 
 // isFull reports whether no more loads may wait: there are as many as may, or more rows are wanted than two rounds of statements bring. b.mu is held.
 func (b *batcher) isFull() bool {
-	return b.unsent >= b.pool.cfg.QueueLimit || b.overload.goesOn(time.Now()) && b.keys >= 2*b.lanes()*batchOf(b.keyTime, b.pool.cfg.QueueWait)
+	return b.unsent >= b.pool.cfg.QueueLimit || b.overload.Active(time.Now()) && b.keys >= 2*b.lanes()*batchOf(b.keyTime, b.pool.cfg.QueueWait)
 }
 
 // refuses returns the error of a load that would be refused now, and counts it; nil: it may come.
@@ -157,8 +155,7 @@ func (b *batcher) refuses() error {
 	if !b.isFull() {
 		return nil
 	}
-	b.pool.admission.shedFull()
-	return b.pool.admission.errFull
+	return b.pool.sessions.ShedFull()
 }
 
 // took notes how long a statement of so many keys took. b.mu is held.
@@ -170,15 +167,11 @@ func (b *batcher) took(d time.Duration, keys int) {
 	b.keyTime += (each - b.keyTime) / keyTimeOf
 }
 
-func (b *batcher) late() error {
-	return fmt.Errorf("shard %s: waited %v for a connection: %w", b.pool.name, b.pool.cfg.QueueWait, shard.ErrOverloaded)
-}
-
 // noteLate notes that a load has waited in vain.
 func (b *batcher) noteLate() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.overload.late(time.Now(), b.pool.cfg.QueueWait)
+	b.overload.TimedOut(time.Now(), b.pool.cfg.QueueWait)
 }
 
 // giveUp takes a load out of the queue; false: a statement has it already.
@@ -251,15 +244,14 @@ func (b *batcher) send(batch []*load, keys int) {
 		defer b.mu.Unlock()
 		if !hasSession {
 			hasSession, begun = true, time.Now()
-			b.overload.waited(begun, begun.Sub(batch[0].since), b.pool.cfg.QueueWait)
+			b.overload.Served(begun, begun.Sub(batch[0].since), b.pool.cfg.QueueWait)
 			b.unsent -= len(batch)
 		}
 	}
 	rows, view, err := b.pool.loadAnywhere(ctx, b.ks, all, sent)
 	if !hasSession && err != nil && errors.Is(err, ctx.Err()) {
 		batch = b.putBack(batch)
-		b.pool.admission.shedLate(len(batch))
-		err = b.late()
+		err = b.pool.sessions.ShedLate(len(batch))
 	}
 	asked := hasSession
 	sent()
@@ -290,7 +282,7 @@ func (b *batcher) putBack(batch []*load) (late []*load) {
 		b.keys += len(l.keys)
 	}
 	if n > 0 {
-		b.overload.late(time.Now(), b.pool.cfg.QueueWait)
+		b.overload.TimedOut(time.Now(), b.pool.cfg.QueueWait)
 	}
 	return batch[:n:n]
 }

@@ -142,3 +142,27 @@ func TestLoadsThatWaitGiveUp(t *testing.T) {
 		}
 	}
 }
+
+func TestStatementsOfSlowRowsAreShort(t *testing.T) {
+	for _, c := range []struct {
+		keyTime time.Duration
+		want    int
+	}{{0, batchKeys}, {time.Microsecond, batchKeys}, {time.Millisecond, 250}, {100 * time.Millisecond, 2}, {time.Second, 1}} {
+		if got := batchOf(c.keyTime, 500*time.Millisecond); got != c.want {
+			t.Errorf("%v: %d", c.keyTime, got)
+		}
+	}
+	b := &batcher{}
+	for range 20 {
+		b.took(time.Second, 10)
+	}
+	if b.keyTime != 100*time.Millisecond {
+		t.Errorf("after a while: %v", b.keyTime)
+	}
+	for range 20 {
+		b.took(time.Millisecond, 1)
+	}
+	if b.keyTime > 2*time.Millisecond {
+		t.Errorf("when it is fast again: %v", b.keyTime)
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgpool"
 	"ringside/shard/keyspace"
 )
 
@@ -21,7 +22,7 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 		return err
 	}
 	var fault *TableError
-	err = p.run(allowBlank(ctx), internal, f.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.run(allowBlank(ctx), pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		var err error
 		fault, err = p.checkTable(ctx, conn, ks)
 		return err

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
-	"ringside/shard"
+	"ringside/internal/pgpool"
 )
 
 // Config holds the limits of a Fleet. The zero value of a field means its default.
@@ -93,6 +91,10 @@ func (c Config) WriteBound() time.Duration {
 	return c.QueueWait + c.WriteTimeout + Grace + c.LoadTimeout + 2*c.WriteTimeout
 }
 
+// loadLimit and writeLimit are how long this side waits for a load and for a write, connecting included.
+func (c Config) loadLimit() time.Duration  { return c.LoadTimeout + Grace }
+func (c Config) writeLimit() time.Duration { return c.WriteTimeout + Grace }
+
 // ShardConfig names one shard and says how to reach it.
 type ShardConfig struct {
 	Name string
@@ -132,19 +134,16 @@ func (s ShardConfig) Validate() error {
 	if s.MaxConnections < 1 {
 		return fmt.Errorf("shard %q: max_connections is %d, must be at least 1", s.Name, s.MaxConnections)
 	}
-	_, err := s.parse()
+	err := s.checkDSN()
 	for i := 0; err == nil && i < len(s.Replicas); i++ {
-		_, err = s.replica(i).parse()
+		err = s.replica(i).checkDSN()
 	}
 	return err
 }
 
-// parse turns the DSN into a pool configuration. The parser's own message is dropped: it repeats parts of the string, and
-// which part of a broken string is the password cannot be known.
-func (s ShardConfig) parse() (*pgxpool.Config, error) {
-	parsed, err := pgxpool.ParseConfig(s.DSN)
-	if s.DSN == "" || err != nil {
-		return nil, fmt.Errorf("shard %q: dsn %s", s.Name, shard.DSNFault(err))
+func (s ShardConfig) checkDSN() error {
+	if err := pgpool.CheckDSN(s.DSN); err != nil {
+		return fmt.Errorf("shard %q: %w", s.Name, err)
 	}
-	return parsed, nil
+	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
 )
 
 // cuttingOverSQL asks whether the part that holds the view is between the freeze and the end of the cut-over.
@@ -16,7 +18,7 @@ func (f *Fleet) CuttingOver(ctx context.Context, name string) (under bool, err e
 	if err != nil {
 		return false, err
 	}
-	err = p.run(ctx, internal, f.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, cuttingOverSQL).Scan(&under)
 	})
 	return under, err

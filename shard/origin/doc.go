@@ -1,5 +1,5 @@
-// Package origin is the sharded PostgreSQL fleet that owns the rows: pools per shard, admission, loads, fenced writes, and the
-// word of each shard about its view.
+// Package origin is the sharded PostgreSQL fleet that owns the rows: loads, fenced writes, and the word of each
+// shard about its view. Its sessions come from one pgpool.Pool per server.
 //
 // Promises (docs/ARCHITECTURE.md) it keeps:
 //
@@ -25,5 +25,6 @@
 //     the database blank looks again before each use.
 //
 // The package knows nothing of caches, of the ring or of topologies: a view is a number to it and a topology a string of
-// bytes. It may import shard and shard/keyspace, and is, with its siblings under shard, the only code that may import pgx.
+// bytes. It may import shard, shard/keyspace and internal/pgpool. Only that package, this one and its siblings under
+// shard may import pgx.
 package origin

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -557,9 +558,33 @@ func (l *link) sever() {
 
 func replacePort(t *testing.T, dsn string, port int) string {
 	t.Helper()
-	conf, err := (ShardConfig{Name: "x", DSN: dsn, MaxConnections: 1}).parse()
+	conf, err := pgpool.Configure(dsn, pgpool.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s?sslmode=disable", conf.ConnConfig.User, port, conf.ConnConfig.Database)
+}
+
+// A name server that does not answer is as good as none: the shard cannot be reached, which is no overload.
+func TestANameServerThatIsSilent(t *testing.T) {
+	usual := net.DefaultResolver
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
+	f := New(Config{ConnectTimeout: 50 * time.Millisecond}, nil, nil)
+	err := f.Apply([]ShardConfig{{Name: "s1", DSN: "postgres://ringside@nowhere.example/app", MaxConnections: 4}})
+	net.DefaultResolver = usual // the pool has it
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- f.Run(ctx) }()
+	defer func() { cancel(); <-ended }()
+	eventually(t, "the shard is down", func() bool {
+		_, down := errors.AsType[*shard.DownError](f.Down("s1"))
+		return down
+	})
 }

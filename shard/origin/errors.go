@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/puddle/v2"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -197,7 +198,7 @@ func react(err error) reaction {
 	if isTranslated(err) || errors.Is(err, context.Canceled) {
 		return reaction{}
 	}
-	if isTimeout(err) {
+	if pgpool.IsTimeout(err) {
 		return reaction{ask: true}
 	}
 	return reaction{reset: true, ask: true}
@@ -207,7 +208,7 @@ func react(err error) reaction {
 // that has no session left for us is saturated, not down.
 func isConnectFailure(err error) bool {
 	_, ok := errors.AsType[*pgconn.ConnectError](err)
-	return ok && !isNoSeat(err)
+	return ok && !pgpool.IsNoSlot(err)
 }
 
 // isBetween reports whether an error may be the word of a connection pooler that has lost the server: the server itself may have gone further by then.
@@ -221,16 +222,12 @@ func isLost(err error) bool {
 	case c != "":
 		return false
 	}
-	return err != nil && !isTranslated(err) && !isTimeout(err) && !errors.Is(err, puddle.ErrClosedPool)
-}
-
-func isTimeout(err error) bool {
-	return pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded)
+	return err != nil && !isTranslated(err) && !pgpool.IsTimeout(err) && !errors.Is(err, puddle.ErrClosedPool)
 }
 
 // tookLonger says in the operator's words that the shard did not answer in time.
 func tookLonger(name string, than time.Duration, err error) error {
-	if code(err) != codeQueryCanceled && !isTimeout(err) {
+	if code(err) != codeQueryCanceled && !pgpool.IsTimeout(err) {
 		return err
 	}
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {

@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
+	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -21,17 +20,20 @@ import (
 // Their role was checked when they were opened, so the check is left out.
 func (p *pool) address(t *testing.T, port *atomic.Int64) {
 	t.Helper()
-	conf := p.db.Config()
+	conf, err := pgpool.Configure(p.conf.DSN, p.connectionOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
 	conf.ConnConfig.ValidateConnect = nil
 	conf.ConnConfig.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, network, "127.0.0.1:"+strconv.FormatInt(port.Load(), 10))
 	}
-	db, err := pgxpool.NewWithConfig(context.Background(), conf)
+	sessions, err := pgpool.New(conf, p.sessionsConfig(p.sessions.Limit()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.db.Close()
-	p.db = db
+	p.sessions.Close()
+	p.sessions = sessions
 }
 
 // Guards P3 and P4: no answer comes from a standby, whichever way a session came to it, and callers do not notice as long as there is a primary. When the
@@ -82,21 +84,17 @@ func TestFailoverToAStandby(t *testing.T) {
 	left := func() { // sessions of the pool lead to the standby, new ones to the primary
 		t.Helper()
 		port.Store(int64(standby.Port()))
-		var held []*pgxpool.Conn
+		var held []*pgpool.Session
 		for range 3 {
-			c, err := p.db.Acquire(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			held = append(held, c)
+			held = append(held, p.session(t))
 		}
 		for _, c := range held {
 			c.Release()
 		}
 		port.Store(int64(primary.Port()))
 	}
-	poller := &poller{pool: p}
-	defer poller.drop()
+	poller := newPoller(p)
+	defer poller.monitor.Release()
 	for what, do := range map[string]func() error{
 		"load": func() error {
 			got, err := load(moved)
@@ -116,19 +114,16 @@ func TestFailoverToAStandby(t *testing.T) {
 		if err := do(); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-		if c, err := p.db.Acquire(t.Context()); err != nil {
-			t.Error(err)
-		} else {
-			if c.Conn().PgConn().Conn().RemoteAddr().(*net.TCPAddr).Port != primary.Port() {
-				t.Errorf("%s: a session is left with the standby", what)
-			}
-			c.Release()
+		c := p.session(t)
+		if c.Conn().PgConn().Conn().RemoteAddr().(*net.TCPAddr).Port != primary.Port() {
+			t.Errorf("%s: a session is left with the standby", what)
 		}
-		p.db.Reset()
+		c.Release()
+		p.sessions.Reset()
 	}
 	// Where there is no primary at all, the error is that of a shard that is down, and nothing counts as said.
 	p.word.forget()
-	poller.drop()
+	poller.monitor.Release()
 	left()
 	port.Store(int64(standby.Port()))
 	if got, err := load(moved); !isDown(err) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -239,7 +240,7 @@ func (f *Fleet) Down(name string) error {
 	if err != nil {
 		return err
 	}
-	return p.admission.refusing()
+	return p.sessions.Refusal()
 }
 
 // Refuses returns the error with which a write to a shard would be refused now because too many wait already; nil: it may be tried. It counts as a request that
@@ -247,7 +248,7 @@ func (f *Fleet) Down(name string) error {
 func (f *Fleet) Refuses(name string) error {
 	if pools := f.current.Load(); pools != nil {
 		if p := (*pools)[name]; p != nil {
-			return p.admission.refuses()
+			return p.sessions.ShedIfFull()
 		}
 	}
 	return nil
@@ -271,7 +272,7 @@ func (f *Fleet) Busy(name string) bool {
 	}
 	now := time.Now()
 	n, _ := p.queuedLoads(now)
-	return n > 0 || p.admission.stats(now).waiting > 0
+	return n > 0 || p.sessions.QueueStats(now).Waiting > 0
 }
 
 // Poke asks the shard for its view now, for instance because gossip hinted at a new one. It does not wait for the answer.
@@ -349,7 +350,7 @@ func (f *Fleet) Close() {
 		f.closing.Wait()
 		close(done)
 	}()
-	bound := max(f.cfg.LoadTimeout, f.cfg.WriteTimeout, f.cfg.AdminTimeout) + cleanupBound
+	bound := max(f.cfg.LoadTimeout, f.cfg.WriteTimeout, f.cfg.AdminTimeout) + pgpool.CleanupTimeout
 	timer := time.NewTimer(bound)
 	defer timer.Stop()
 	select {

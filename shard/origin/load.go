@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -31,7 +32,7 @@ func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, ke
 	if err != nil || len(keys) == 0 {
 		return nil, shard.View{}, err
 	}
-	if err := p.admission.refusing(); err != nil {
+	if err := p.sessions.Refusal(); err != nil {
 		return nil, shard.View{}, err
 	}
 	return p.batcher(ks).load(ctx, keys)
@@ -44,13 +45,13 @@ func (f *Fleet) LoadSpare(ctx context.Context, name string, ks *keyspace.Keyspac
 		return nil, shard.View{}, err
 	}
 	if n, _ := p.queuedLoads(time.Now()); n > 0 {
-		return nil, shard.View{}, p.admission.refuseSpare()
+		return nil, shard.View{}, p.sessions.ShedBackground()
 	}
-	return p.loadNow(ctx, spare, ks, keys, func() {})
+	return p.loadNow(ctx, pgpool.Background, ks, keys, func() {})
 }
 
 // loadNow is one statement of one or more calls of Load. ctx bounds the wait for a session; sent is called when there is one.
-func (p *pool) loadNow(ctx context.Context, c class, ks *keyspace.Keyspace, keys []keyspace.Key, sent func()) ([]Row, shard.View, error) {
+func (p *pool) loadNow(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspace, keys []keyspace.Key, sent func()) ([]Row, shard.View, error) {
 	keyed := p.keyed.Load()
 	rows, view, asunder, err := p.loadOnce(ctx, c, ks, keys, keyed, sent)
 	if err != nil || keyed || !asunder {
@@ -66,7 +67,7 @@ func (p *pool) loadNow(ctx context.Context, c class, ks *keyspace.Keyspace, keys
 
 // loadOnce is one statement: keyed looks at overrides too. asunder says that it makes a difference: of the answer to a plain statement that it
 // may, of a keyed one that it does.
-func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool, sent func()) (_ []Row, _ shard.View, asunder bool, _ error) {
+func (p *pool) loadOnce(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool, sent func()) (_ []Row, _ shard.View, asunder bool, _ error) {
 	sql, args, err := p.loadStatement(ks, keys, keyed)
 	if err != nil {
 		return nil, shard.View{}, false, err
@@ -94,7 +95,7 @@ func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, key
 		return nil
 	}
 	var first error
-	err = p.run(ctx, c, p.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.run(ctx, c, func(ctx context.Context, conn *pgx.Conn) error {
 		sent()
 		if first = once(ctx, conn); code(first) == codeFeature || code(first) == codeNoStatement {
 			first = once(ctx, conn) // the statement is prepared anew
@@ -103,7 +104,7 @@ func (p *pool) loadOnce(ctx context.Context, c class, ks *keyspace.Keyspace, key
 	})
 	if lostOnce(first) {
 		// The connection had died in the pool, or led to a standby by now; the pool is empty. Reading twice is harmless. The wait for a session was over before.
-		err = p.run(context.WithoutCancel(ctx), c, p.cfg.LoadTimeout+Grace, once)
+		err = p.run(context.WithoutCancel(ctx), c, once)
 	}
 	if err != nil {
 		return nil, shard.View{}, false, err

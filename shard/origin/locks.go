@@ -1,5 +1,7 @@
 package origin
 
+import "ringside/internal/pgpool"
+
 // Advisory locks on a shard, in PostgreSQL's two-integer key space so that they never meet an application's 64-bit keys. This is the
 // one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat are transaction locks: a session lock would
 // outlive its transaction behind a connection pooler.
@@ -11,9 +13,9 @@ const (
 	LockStripe = 0x52530002
 	// LockSchema, key 0: held exclusively while the schema "ringside" is installed or upgraded.
 	LockSchema = 0x52530003
-	// LockSeat, key from 1: held exclusively by a session of a sidecar for as long as it lives (see seats.go); it is not taken behind a pooler. Key 0: by a
+	// LockSeat, key from 1: held exclusively by a session of a sidecar for as long as it lives (see internal/pgpool); it is not taken behind a pooler. Key 0: by a
 	// session that waits for one of those. 0x52530005 is the catalog's (see package catalog).
-	LockSeat = 0x52530004
+	LockSeat = pgpool.LockSlot
 
 	// LockStripes is the number of stripes.
 	LockStripes = 64

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
 
+	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
 	"ringside/ring"
 	"ringside/shard"
@@ -197,4 +198,14 @@ func eventually(t testing.TB, what string, ok func() bool) {
 			t.Fatalf("not within %v: %s", plenty, what)
 		}
 	}
+}
+
+// session takes a session of the pool, which the test must release.
+func (p *pool) session(t testing.TB) *pgpool.Session {
+	t.Helper()
+	s, err := p.sessions.Acquire(t.Context(), pgpool.Control)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

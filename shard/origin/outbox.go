@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -104,12 +105,12 @@ func (f *Fleet) Settled(ctx context.Context, name string, ids []int64) error {
 	})
 }
 
-func (f *Fleet) onOutbox(ctx context.Context, name string, do func(ctx context.Context, conn *pgx.Conn) error) error {
+func (f *Fleet) onOutbox(ctx context.Context, name string, do work) error {
 	p, err := f.pool(name)
 	if err != nil {
 		return err
 	}
-	if err := p.run(ctx, internal, f.cfg.LoadTimeout+Grace, do); err != nil {
+	if err := p.run(ctx, pgpool.Control, do); err != nil {
 		return fmt.Errorf("outbox of shard %s: %w", name, err)
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// copySQL reads a shard's copy of the topology. Its comment keeps listedSQL from counting a session without a seat.
-	copySQL = `/* in the door */ select topology from ringside.view`
+	// copySQL reads a shard's copy of the topology. It may run before the session has a slot.
+	copySQL = pgpool.NoSlotYet + ` select topology from ringside.view`
 	// ownedKey is where a session notes that its database is a shard of this cluster.
 	ownedKey = "ringside.owned"
 
@@ -95,7 +95,7 @@ func (p *pool) checkOpened(ctx context.Context, conn *pgx.Conn) error {
 	if p.owns == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.LoadTimeout+Grace)
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.loadLimit())
 	defer cancel()
 	_, err := p.checkOwner(ctx, conn)
 	return err

@@ -2,10 +2,7 @@ package origin
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"net"
-	"syscall"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -53,39 +50,6 @@ var (
 	// errSevered says that the connection was found dead before COMMIT was sent.
 	errSevered = errors.New("the shard has closed the connection")
 )
-
-// severed reports whether the connection is known to be dead: its server has ended, or the session, and there is nothing to read. It costs one system call.
-func severed(conn *pgx.Conn) bool {
-	socket, ok := innermost(conn.PgConn().Conn()).(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return true // it is closed on our side
-	}
-	dead := false
-	err = raw.Control(func(fd uintptr) {
-		var next [1]byte
-		n, _, err := syscall.Recvfrom(int(fd), next[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
-		dead = n == 0 && err == nil || err != nil && err != syscall.EAGAIN && err != syscall.EINTR
-	})
-	return dead || err != nil
-}
-
-// innermost is the connection under TLS and under what counts sessions.
-func innermost(conn net.Conn) net.Conn {
-	for {
-		switch c := conn.(type) {
-		case *tls.Conn:
-			conn = c.NetConn()
-		case *entrance:
-			conn = c.Conn
-		default:
-			return conn
-		}
-	}
-}
 
 // pipeline sends statements of one session without waiting for the answers to the ones before. Everything that is queued must be followed by Sync, and
 // Close must be called, which reads what has not been read. Not for concurrent use.

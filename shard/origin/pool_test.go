@@ -159,7 +159,7 @@ func TestAShrunkLimitClosesIdleSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The pool may still count one that has ended on the shard, and would close one more for it.
-	eventually(t, "3 sessions are left", func() bool { return f.sessions() == 3 && p.db.Stat().TotalConns() == 3 })
+	eventually(t, "3 sessions are left", func() bool { return f.sessions() == 3 && p.sessions.Stats(time.Now()).Open == 3 })
 	f.SetLimit("s1", 2) // while all are idle
 	eventually(t, "2 sessions are left", func() bool { return f.sessions() == 2 })
 	f.SetLimit("s1", -1)

@@ -1,16 +1,39 @@
 package origin
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
+
+// writeOn commits op on the given session, which stays the caller's. If the session has lost its statements, it
+// prepares them again.
+func writeOn(ctx context.Context, p *pool, s *pgpool.Session, op keyspace.Op) error {
+	w := &write{pool: p, view: at, op: op, session: checkout{Session: s, ctx: ctx}}
+	once := func() error {
+		if err := w.build(false); err != nil {
+			return err
+		}
+		if err := w.send(); err != nil {
+			return err
+		}
+		return w.finish(endCommit)
+	}
+	if err := once(); !isOutdated(err) {
+		return err
+	}
+	if err := unprepare(ctx, s.Conn()); err != nil {
+		return err
+	}
+	return once()
+}
 
 // Statements that were prepared on a session and are lost there (a pooler's DEALLOCATE ALL), or were built for a table that has changed since, cost no caller an
 // error, on any session, and do what the table as it is now asks for.
@@ -19,7 +42,6 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 	f := newFixture(t, Config{LoadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, LockTimeout: 30 * time.Second},
 		`create table users (id int primary key, name text not null, visits bigint, length int generated always as (length(name)) stored, extra text)`,
 		`insert into users values (1, 'a', 0), (2, 'b', 0)`)
-	type transaction = write // what is called write below is Fleet.Write
 	ks := users(t)
 	keys := []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}
 	p := f.pools["s1"]
@@ -47,29 +69,25 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 		write(what, keyspace.Op{Kind: keyspace.Update, Key: keys[1], Columns: columns(t, `{"visits":2}`)})
 	}
 	// everywhere does something on three sessions, which are idle afterwards.
-	everywhere := func(do func(c *pgxpool.Conn)) {
+	everywhere := func(do func(c *pgpool.Session)) {
 		t.Helper()
-		var held []*pgxpool.Conn
+		var held []*pgpool.Session
 		for range 3 {
-			c, err := p.db.Acquire(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			held = append(held, c)
+			held = append(held, p.session(t))
 		}
 		for _, c := range held {
 			do(c)
 			c.Release()
 		}
 	}
-	everywhere(func(c *pgxpool.Conn) {
+	everywhere(func(c *pgpool.Session) {
 		if _, err := fetchTable(t.Context(), c.Conn(), "users"); err != nil {
 			t.Fatal(err)
 		}
 		for n := 1; n <= 2; n++ {
 			sql, args, err := f.pools["s1"].loadStatement(ks, keys[:n], false)
 			if err == nil {
-				_, err = c.Exec(t.Context(), sql, args...)
+				_, err = c.Conn().Exec(t.Context(), sql, args...)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -77,18 +95,24 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 		}
 	})
 	for range 2 { // first the statements of writes are prepared, then they are lost
-		everywhere(func(c *pgxpool.Conn) {
+		everywhere(func(c *pgpool.Session) {
 			for _, op := range []keyspace.Op{upsert(t, keys[1], `{"name":"c"}`), {Kind: keyspace.Increment, Key: keys[1], Column: "visits", Delta: 1}} {
-				if err := (&transaction{pool: p, view: at, op: op}).run(t.Context(), c.Conn()); err != nil {
+				if err := writeOn(t.Context(), p, c, op); err != nil {
 					t.Error(err)
 				}
 			}
-			if _, err := c.Exec(t.Context(), `deallocate all`); err != nil {
+			if _, err := c.Conn().Exec(t.Context(), `deallocate all`); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
-	p.excess.Store(1) // the session that is used first is the last time: another one has lost its statements, too
+	// The session that is used first is closed afterwards: the next one has lost its statements too.
+	if _, _, err := f.Load(t.Context(), "s1", ks, keys[:1]); err != nil {
+		t.Errorf("deallocated: the first load: %v", err)
+	}
+	first := p.session(t)
+	_ = first.Conn().Close(t.Context())
+	first.Release()
 	use("deallocated", `{"id":1,"name":"a","visits":0,"length":1,"extra":null}`)
 
 	for _, c := range []struct{ ddl, row string }{

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -36,7 +37,7 @@ const awaitSQL = `select from generate_series(1, $2::int)
 where case when pg_last_wal_replay_lsn() - '0/0' >= $1::bigint then true else pg_sleep(0.001) is null end limit 1`
 
 // replicaAskSQL is askSQL for a replica.
-var replicaAskSQL = `select ` + replayedSQL + fmt.Sprintf(`, pg_try_advisory_xact_lock_shared(%d, 0)`, LockSeat)
+var replicaAskSQL = `select ` + replayedSQL + `, ` + pgpool.NoneStarvingSQL
 
 // errUnusual is about an answer of a replica that is not wrong, but is left to the primary: the view has changed since the mark, or rows are not the shard's.
 var errUnusual = errors.New("the view or the owner of a row has changed")
@@ -77,7 +78,7 @@ func (p *pool) addReplicas(limit int) error {
 	for i := range p.conf.Replicas {
 		r := &replica{}
 		var err error
-		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.seats.door, p.owns, p.log); err != nil {
+		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.door, p.owns, p.log); err != nil {
 			return err
 		}
 		r.pool.standby = r
@@ -109,7 +110,7 @@ func (p *pool) nextReplica() (_ *replica, replayed int64) {
 		r.mu.Lock()
 		replayed, rests := r.replayed, r.rests
 		r.mu.Unlock()
-		if replayed > 0 && !time.Now().Before(rests) && r.pool.admission.refusing() == nil {
+		if replayed > 0 && !time.Now().Before(rests) && r.pool.sessions.Refusal() == nil {
 			return r, replayed
 		}
 	}
@@ -120,12 +121,12 @@ func (p *pool) nextReplica() (_ *replica, replayed int64) {
 func (p *pool) loadAnywhere(ctx context.Context, ks *keyspace.Keyspace, keys []keyspace.Key, sent func()) ([]Row, shard.View, error) {
 	r, replayed := p.nextReplica()
 	if r == nil {
-		return p.loadNow(ctx, shared, ks, keys, sent)
+		return p.loadNow(ctx, pgpool.Batch, ks, keys, sent)
 	}
 	var mark position
 	var view viewRow
 	var answer error
-	err := p.run(ctx, shared, p.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err := p.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
 		sent()
 		asked := time.Now()
 		answer = conn.QueryRow(ctx, `select `+markSQL+`, coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0)
@@ -143,12 +144,12 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 		if err == nil {
 			return rows, view.view(), nil
 		}
-	case answer == nil || isTimeout(answer) || code(answer) == codeQueryCanceled:
+	case answer == nil || pgpool.IsTimeout(answer) || code(answer) == codeQueryCanceled:
 		return nil, shard.View{}, err // the primary has no session, or no time: it would have none for the rows either
 	default:
 		r.note(fmt.Errorf("the primary does not say where its log ends: %w", answer))
 	}
-	return p.loadNow(ctx, shared, ks, keys, sent)
+	return p.loadNow(ctx, pgpool.Batch, ks, keys, sent)
 }
 
 // load reads rows that are no older than the mark, at which the primary had that view. earlier is that of position.covers.
@@ -176,7 +177,7 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 		return err
 	})
 	batch.Queue(commitSQL)
-	err = r.pool.run(ctx, shared, r.pool.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = r.pool.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
 		defer since(primary.timings.load, time.Now())
 		defer rollback(conn)
 		return conn.SendBatch(ctx, &batch).Close()

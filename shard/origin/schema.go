@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -28,7 +29,7 @@ func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		err = p.run(allowBlank(ctx), internal, f.cfg.AdminTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+		err = p.runAdmin(allowBlank(ctx), func(ctx context.Context, conn *pgx.Conn) error {
 			return p.install(ctx, conn, v, topology, owned)
 		})
 		// Somebody who takes no lock, such as a migration tool, may create the schema in the same moment.
@@ -137,7 +138,7 @@ func (f *Fleet) Advance(ctx context.Context, name string, v shard.View, topology
 	var now shard.View
 	var stopped error
 	caller := ctx
-	err = p.run(ctx, internal, f.cfg.AdminTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		start := time.Now()
 		for {
 			asked := time.Now()
@@ -216,7 +217,7 @@ func (f *Fleet) Follow(ctx context.Context, name string, from, v shard.View, top
 		return shard.View{}, err
 	}
 	var now shard.View
-	err = p.run(ctx, internal, f.cfg.AdminTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `update ringside.view set epoch = $1, topology = $2, previous = epoch, changed_at = now()
 where shard = $3 and epoch = $4 and phase = 3 and epoch < $1 and cutover is null`, int64(v.Epoch), topology, p.name, int64(from.Epoch))
 		if err != nil {
@@ -262,7 +263,7 @@ func (f *Fleet) Topology(ctx context.Context, name string) (shard.View, []byte, 
 	}
 	var v shard.View
 	var topology []byte
-	err = p.run(ctx, internal, f.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		asked := time.Now()
 		var err error
 		var box outboxRow

@@ -4,46 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
-
-// Guards P6: what nobody waits for takes nothing from those who wait, and never waits itself.
-func TestSpareWorkHasWhatRequestsLeave(t *testing.T) {
-	for _, c := range []struct {
-		inUse, capacity, waiting int
-		want                     bool
-	}{
-		{0, 1, 0, true}, {1, 1, 0, false}, {0, 0, 0, false}, {0, 1, 1, false},
-		{1, 4, 0, true}, {2, 4, 0, false}, {2, 5, 0, true}, {3, 5, 0, false}, {0, 5, 1, false},
-	} {
-		if got := mayHaveSpare(c.inUse, c.capacity, c.waiting); got != c.want {
-			t.Errorf("%+v: %v", c, got)
-		}
-	}
-	synctest.Test(t, func(t *testing.T) {
-		a := admissionOf(2, 10, time.Hour)
-		if err := a.enter(t.Context(), spare); err != nil {
-			t.Fatal(err)
-		}
-		if err := a.enter(t.Context(), spare); !errors.Is(err, shard.ErrOverloaded) {
-			t.Errorf("half of the sessions are in use: %v", err)
-		}
-		if err := a.enter(t.Context(), request); err != nil {
-			t.Errorf("a request beside it: %v", err)
-		}
-		a.refuse(errReadOnly)
-		if err := a.enter(t.Context(), spare); !errors.Is(err, errReadOnly) {
-			t.Errorf("down: %v", err)
-		}
-		if s := a.stats(time.Now()); s != (admissionStats{inUse: 2, served: 1, spared: 1, spareShed: 1}) {
-			t.Errorf("%+v", s)
-		}
-	})
-}
 
 func TestLoadSpareIsRefusedWhileRequestsWait(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
 )
 
 // To look up the owner of each row's vnode is a third of what a load of many rows costs a shard. So it keeps a summary, one bit for each vnode, which such a load reads once, in
@@ -58,7 +60,7 @@ func (p *pool) summarize() {
 	if !p.summary.due(time.Now()) {
 		return
 	}
-	err := p.run(context.Background(), shared, p.cfg.LoadTimeout+Grace, func(ctx context.Context, conn *pgx.Conn) error {
+	err := p.run(context.Background(), pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, summarizeSQL)
 		return err
 	})

@@ -3,14 +3,13 @@ package origin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -109,16 +108,16 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 }
 
 // askSQL asks also whether nobody waits for a seat.
-var askSQL = fmt.Sprintf(`select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on', o.n, o.oldest, o.vnodes,
-pg_try_advisory_xact_lock_shared(%d, 0) from ringside.view v, `, LockSeat) + outboxSQL
+var askSQL = `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on', o.n, o.oldest, o.vnodes,
+` + pgpool.NoneStarvingSQL + ` from ringside.view v, ` + outboxSQL
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
 // while the shard is down the only one that asks.
 func (p *pool) watch(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	poller := &poller{pool: p}
-	defer poller.drop()
+	poller := newPoller(p)
+	defer poller.monitor.Release()
 
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -149,9 +148,10 @@ func (p *pool) watch(ctx context.Context) {
 			failures++
 		}
 		p.judge(err)
-		poller.makeRoom()
-		p.regrow()
-		p.closeLate()
+		if poller.crowded {
+			poller.monitor.Yield()
+		}
+		poller.monitor.Maintain()
 		answered = time.Now()
 		timer.Reset(max(time.Until(asked.Add(nextQuestion(p.cfg.ViewTTL, failures, rand.Float64()))), minPause))
 	}
@@ -177,15 +177,15 @@ func (p *pool) judge(err error) {
 		p.markUp()
 	case isWrong:
 		p.markDown(&shard.DownError{Shard: p.name, Err: wrong})
-	case isNoSeat(err):
-		if !errors.Is(err, errDoor) {
+	case pgpool.IsNoSlot(err):
+		if !errors.Is(err, pgpool.ErrNoConnectPermit) {
 			p.markUp() // it was reached, and would not let us in
 		}
 		p.markWrong(err)
 	case errors.Is(err, errReadOnly), isForeign(err):
 		p.markDown(err)
 	case isConnectFailure(err):
-		if isTimeout(err) {
+		if pgpool.IsTimeout(err) {
 			p.patience.Late()
 		}
 		p.markDown(&shard.DownError{Shard: p.name, Err: err})
@@ -196,88 +196,77 @@ func (p *pool) judge(err error) {
 
 // poller asks one shard for its view over a session of its own, when the limit leaves one.
 type poller struct {
-	pool *pool
-	own  *pgxpool.Conn // kept between questions
+	pool    *pool
+	monitor *pgpool.Monitor
 
 	crowded bool // by the last answer: a sidecar without any session waits for one
 }
+
+func newPoller(p *pool) *poller { return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions)} }
 
 // ask asks once, and once more over a new connection if the one at hand turns out dead.
 func (q *poller) ask(ctx context.Context, asked time.Time) error {
 	p := q.pool
 	q.crowded = false
-	sharing := p.sharing()
-	if sharing {
-		q.drop()
-		p.regrow()
-		if p.held() > 0 {
-			return q.askShared(ctx)
-		}
+	sharing := q.monitor.MustShare()
+	if sharing && p.sessions.Held() > 0 {
+		return q.askShared(ctx)
 	}
 	start := time.Now()
-	if q.own != nil {
-		err := q.question(ctx, q.own.Conn(), asked)
-		if err == nil || !q.own.Conn().IsClosed() && !errors.Is(err, errReadOnly) {
+	if own := q.monitor.Conn(); own != nil {
+		err := q.question(ctx, own, asked)
+		if err == nil || !own.IsClosed() && !errors.Is(err, errReadOnly) {
 			since(p.timings.poll, start)
 			return err
 		}
 		q.abandon(err)
 	}
 	err := q.askAnew(ctx)
-	if errors.Is(err, errReadOnly) && q.own != nil {
+	if errors.Is(err, errReadOnly) && q.monitor.Conn() != nil {
 		q.abandon(err) // it was not new, but had been idle in the pool
 		err = q.askAnew(ctx)
 	}
 	if sharing {
-		q.drop()
+		q.monitor.Release()
 	}
 	return err
 }
 
 // askAnew takes a session for its own and asks over it, or over one that requests use too if the shard has none to spare.
 func (q *poller) askAnew(ctx context.Context) error {
-	p := q.pool
-	connecting, cancel := context.WithTimeout(patiently(ctx), 2*p.opening()+firstWait+minAnswer)
+	sessions := q.pool.sessions
+	connecting, cancel := context.WithTimeout(ctx, 2*sessions.ConnectTimeout()+pgpool.StarvingWait+minAnswer)
 	defer cancel()
-	conn, err := p.db.Acquire(connecting)
-	if isNoSeat(err) {
-		p.unseated()
-		if p.held() > 0 {
-			return q.askShared(ctx)
-		}
-	}
-	if err != nil {
+	switch err := q.monitor.Reserve(connecting); {
+	case pgpool.IsNoSlot(err) && sessions.Held() > 0:
+		return q.askShared(ctx)
+	case err != nil:
 		return err
 	}
-	q.own = conn
-	p.pollerHolds.Store(true)
-	return q.question(ctx, conn.Conn(), time.Now())
+	return q.question(ctx, q.monitor.Conn(), time.Now())
 }
 
 // abandon closes its session, with all others if they are no better.
 func (q *poller) abandon(err error) {
 	if react(err).reset {
-		q.pool.db.Reset()
+		q.pool.sessions.Reset()
 	}
-	q.drop()
+	q.monitor.Release()
 }
 
 // askShared asks over a session that requests use too, before any that waits for it; once more if that one leads to a standby by now.
 func (q *poller) askShared(ctx context.Context) error {
 	p := q.pool
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.WriteTimeout+2*p.opening()+minAnswer)
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.WriteTimeout+2*p.sessions.ConnectTimeout()+minAnswer)
 	defer cancel()
 	once := func() error {
-		if err := p.admission.enter(ctx, internal); err != nil {
-			return err
-		}
-		conn, err := p.acquire(ctx, internal)
+		session, err := q.monitor.Borrow(ctx)
 		if err != nil {
 			return err
 		}
-		defer p.release(conn)
-		if err = q.question(ctx, conn.Conn(), time.Now()); errors.Is(err, errReadOnly) {
-			p.db.Reset()
+		defer session.Release()
+		if err = q.question(ctx, session.Conn(), time.Now()); errors.Is(err, errReadOnly) {
+			p.sessions.Reset()
 		}
 		return err
 	}
@@ -318,7 +307,8 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	}
 	p.word.said(p, v.view(), asked, box)
 	q.crowded = !calm
-	p.observe(ctx, conn)
+	loads, _ := p.queuedLoads(time.Now())
+	q.monitor.SampleActivity(ctx, conn, loads)
 	return nil
 }
 
@@ -331,30 +321,6 @@ type viewRow struct {
 
 func (r viewRow) view() shard.View {
 	return shard.View{Epoch: uint64(r.epoch), Phase: shard.Phase(r.phase), From: uint64(r.previous)}
-}
-
-// makeRoom gives up a session if another sidecar waits for its first one.
-func (q *poller) makeRoom() {
-	if !q.crowded || !q.pool.giveWay() {
-		return
-	}
-	if q.own != nil {
-		discard(q.own)
-		q.drop()
-		return
-	}
-	q.pool.resizing.Lock()
-	defer q.pool.resizing.Unlock()
-	q.pool.giveUp(1)
-}
-
-// drop gives the session kept between questions back to the pool.
-func (q *poller) drop() {
-	if q.own != nil {
-		q.pool.pollerHolds.Store(false)
-		q.pool.putBack(q.own, func() {})
-		q.own = nil
-	}
 }
 
 // wasSuspended reports whether the wall clock went ahead of the monotonic clock by more than tolerance: the machine slept, and what was

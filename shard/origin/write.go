@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,117 +37,23 @@ const (
 	commitSQL = `commit`
 )
 
-// raceAttempts is how often a write that must end in a row is tried when others insert and delete that row meanwhile.
-const raceAttempts = 4
-
-// Pass lets one write use a session of a shard. It is for one goroutine.
-type Pass struct {
-	pool *pool
-	came time.Time
-	used bool
-}
-
-// Admit waits until a write may use a session of the named shard: nothing need be done for it before. The caller must call Leave when it is done with it. The
-// errors are shard.ErrOverloaded, *shard.DownError and ctx's own.
-func (f *Fleet) Admit(ctx context.Context, name string) (*Pass, error) {
-	p, err := f.pool(name)
-	if err != nil {
-		return nil, err
-	}
-	pass := &Pass{pool: p, came: time.Now()}
-	if err := p.admission.enter(ctx, request); err != nil {
-		return nil, err
-	}
-	return pass, nil
-}
-
-// Leave gives back the session of a pass that was not used. It may be called of any.
-func (s *Pass) Leave() {
-	if !s.used {
-		s.used = true
-		s.pool.admission.leave()
-	}
-}
-
-// Write is Pass.Write of a write that is admitted first.
-func (f *Fleet) Write(ctx context.Context, name string, v shard.View, op keyspace.Op, beforeCommit func() (remember bool, err error)) (keyspace.Outcome, error) {
-	pass, err := f.Admit(ctx, name)
-	if err != nil {
-		return keyspace.Outcome{}, err
-	}
-	return pass.Write(ctx, v, op, beforeCommit)
-}
-
-// Write carries out one write in a transaction of its own that first passes the shard's fence, acting by view v (promise P4). While the shard
-// is at it, and nothing is visible yet, beforeCommit is called; COMMIT is sent only after it has returned. Its error rolls back and is returned as
-// it is, unless the shard has refused the write for a reason of its own. A transaction whose session turns out to be dead before COMMIT is sent, or on a standby, is tried
-// once more over another one. It may be nil, is called at most once, and must return well within WriteTimeout, since the
-// shard ends a transaction that idles longer. It may ask for the row to be remembered in the outbox, which becomes true with the write, or, with ErrOutboxFull, neither does.
-//
-// It may be called once. A cancelled ctx ends the wait for a connection only. Errors, nothing written: *shard.StaleViewError, shard.ErrNotOwner,
-// shard.ErrFrozen, shard.ErrOverloaded, shard.ErrLocked, *shard.BadRowError, *shard.DownError. A *shard.DownError that wraps
-// shard.ErrOutcomeUnknown: the connection broke after COMMIT was sent, and the write may or may not be there.
-func (s *Pass) Write(ctx context.Context, v shard.View, op keyspace.Op, beforeCommit func() (remember bool, err error)) (keyspace.Outcome, error) {
-	s.used = true
-	w := &write{pool: s.pool, view: v, op: op, beforeCommit: beforeCommit}
-	called, limit := time.Now(), s.pool.cfg.WriteTimeout+Grace
-	var first error
-	err := s.pool.runAdmitted(ctx, request, s.came, limit, func(ctx context.Context, conn *pgx.Conn) error {
-		first = w.run(ctx, conn)
-		return first
-	})
-	// What is left is less by all that has passed, so that both attempts together keep within WriteBound.
-	if left := limit - time.Since(called); lostOnce(first) && !w.past && left > Grace {
-		err = s.pool.run(ctx, request, left, w.run)
-	}
-	if w.refused != nil {
-		return keyspace.Outcome{}, w.refused
-	}
-	if err != nil {
-		return keyspace.Outcome{}, err
-	}
-	return w.outcome, nil
-}
-
-// write is one call of Pass.Write.
+// write carries out the transactions of a Tx, one at a time: send, then finish. Tx decides about repetitions.
 type write struct {
-	pool         *pool
-	view         shard.View
-	op           keyspace.Op
-	beforeCommit func() (remember bool, err error)
-	past         bool // the statement was carried out, and COMMIT may have been: from here on nothing is repeated
+	pool *pool
+	view shard.View
+	op   keyspace.Op
 
-	remember bool  // what beforeCommit said: the row is to be remembered
-	refusal  error // likewise: nothing is to be committed
+	session   checkout
+	statement *statement // nil until build
+
+	// Of the transaction that has been sent.
+	pipeline *pipeline
+	commit   *pgconn.StatementDescription
+	sent     time.Time
+
+	executed bool // the statement has succeeded, and COMMIT may have too: an error must not lead to a repetition
 	outcome  keyspace.Outcome
-	refused  error // the refusal of a write that the shard would have committed
-}
-
-// run carries out the write, once more if the table turns out to have changed since its columns were fetched.
-func (w *write) run(ctx context.Context, conn *pgx.Conn) error {
-	start := time.Now()
-	defer since(w.pool.timings.write, start)
-	s, err := w.statement(ctx, conn, false)
-	if err != nil {
-		return err
-	}
-	err = w.attempt(ctx, conn, s)
-	if isOutdated(err) && !w.past { // past it, a deferred trigger said so at COMMIT
-		if err := unprepare(ctx, conn); err != nil {
-			return err
-		}
-		if s, err = w.statement(ctx, conn, true); err != nil {
-			return err
-		}
-		err = w.attempt(ctx, conn, s)
-	}
-	if stale, ok := errors.AsType[*shard.StaleViewError](translate(w.pool.name, err)); ok {
-		w.pool.word.mentioned(w.pool, stale.View, start)
-	}
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isBadRow(pg) && !errors.Is(err, shard.ErrOutcomeUnknown) {
-		return w.badRow(ctx, conn, s, pg)
-	}
-	return err
+	refused  error // why the outbox did not take a write that the shard would have committed
 }
 
 // isOutdated reports whether an error may come of a statement that was built or prepared for the table as it was before.
@@ -158,115 +65,98 @@ func isOutdated(err error) bool {
 	return false
 }
 
-// statement builds the statement. Before a client is told that the table does not allow it, the table is looked at again.
-func (w *write) statement(ctx context.Context, conn *pgx.Conn, refresh bool) (*statement, error) {
-	for {
-		t, err := w.pool.table(ctx, conn, w.op.Key.Keyspace.Table, refresh)
+// build builds the statement, unless there is one. refresh fetches the table's columns anew, which build also does
+// before a client is told that the table does not allow the write.
+func (w *write) build(refresh bool) error {
+	for w.statement == nil {
+		t, err := w.pool.table(w.session.ctx, w.session.Conn(), w.op.Key.Keyspace.Table, refresh)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		s, err := newStatement(t, w.op)
-		if err == nil || refresh {
-			return s, err
+		switch {
+		case err == nil:
+			w.statement = s
+		case refresh:
+			return err
 		}
 		refresh = true
 	}
+	return nil
 }
 
-// attempt is one transaction, and further ones while others keep inserting and deleting the row.
-func (w *write) attempt(ctx context.Context, conn *pgx.Conn, s *statement) error {
-	for tries := 1; ; tries++ {
-		if err := w.transact(ctx, conn, s); err != nil || w.refused != nil || !w.raced() {
+// send sends BEGIN, the fence and the statement together, and reads no answer. Unless it fails, finish must follow.
+func (w *write) send() error {
+	ctx, conn := w.session.ctx, w.session.Conn()
+	lock, fence := w.fence()
+	queries := [...]query{{sql: beginSQL}, lock, fence, {w.statement.sql, w.statement.args}}
+	var prepared [len(queries)]*pgconn.StatementDescription
+	var err error
+	for i, q := range queries {
+		if prepared[i], err = prepare(ctx, conn, q.sql); err != nil {
 			return err
 		}
-		if tries == raceAttempts {
-			return &shard.BadRowError{Reason: "the row was neither found nor inserted (does a trigger of the table suppress it?)"}
-		}
-		w.past = false // what was committed is nothing
 	}
-}
-
-// transact is one transaction. Begin, fence and statement are sent together, and COMMIT as soon as beforeCommit lets it, without waiting for what the shard says
-// to them: if one of them has failed, it makes a ROLLBACK of the COMMIT. So a write waits for the shard once.
-func (w *write) transact(ctx context.Context, conn *pgx.Conn, s *statement) error {
-	begin, err := prepare(ctx, conn, beginSQL)
-	if err != nil {
-		return err
-	}
-	lockWith, fenceWith := w.fence()
-	lock, err := prepare(ctx, conn, lockWith.sql)
-	if err != nil {
-		return err
-	}
-	fence, err := prepare(ctx, conn, fenceWith.sql)
-	if err != nil {
-		return err
-	}
-	change, err := prepare(ctx, conn, s.sql)
-	if err != nil {
-		return err
-	}
-	commit, err := prepare(ctx, conn, commitSQL)
-	if err != nil {
+	if w.commit, err = prepare(ctx, conn, commitSQL); err != nil {
 		return err
 	}
 
-	asked := time.Now()
-	p := newPipeline(ctx, conn)
-	defer rollback(conn)
-	defer p.Close() // what it says has been said before
-	err = errors.Join(
-		p.queue(begin),
-		p.queue(lock, lockWith.args...),
-		p.queue(fence, fenceWith.args...),
-		p.queue(change, s.args...))
-	if sent := p.Sync(); err == nil {
-		err = sent
+	w.sent, w.pipeline = time.Now(), newPipeline(ctx, conn)
+	var unqueued [len(queries)]error
+	for i, q := range queries {
+		unqueued[i] = w.pipeline.queue(prepared[i], q.args...)
 	}
-	if err != nil {
+	if err := cmp.Or(errors.Join(unqueued[:]...), w.pipeline.Sync()); err != nil {
+		w.cleanUp()
 		return err
 	}
 	failpoint.At(failpoint.Begun)
-	if w.beforeCommit != nil {
-		w.remember, w.refusal = w.beforeCommit()
-		w.beforeCommit = nil
+	return nil
+}
+
+// finish ends the transaction that has been sent.
+func (w *write) finish(how ending) error {
+	defer w.cleanUp()
+	if how == endCommit {
+		return w.commitAtOnce()
 	}
-	committing := w.refusal == nil && !w.remember
-	if committing {
-		failpoint.At(failpoint.Committing)
-		if err := ctx.Err(); err != nil {
-			return err // known to be not committed, which it would not be after an attempt
-		}
-		if severed(conn) {
-			return errSevered
-		}
-		err = p.queue(commit)
-		if sent := p.Sync(); err == nil {
-			err = sent
-		}
+	if _, err := w.answers(w.pipeline); err != nil {
+		return err
 	}
-	withholds := false
-	if err == nil {
-		withholds, err = w.answers(p)
+	if err := w.pipeline.Close(); err != nil || how == endRollback {
+		return err
 	}
-	switch {
-	case err != nil && committing:
+	return w.commitWithOutbox()
+}
+
+// commitAtOnce sends COMMIT without waiting for the answers to the statements before it. If one of them has failed, the
+// shard turns the COMMIT into a ROLLBACK.
+func (w *write) commitAtOnce() error {
+	failpoint.At(failpoint.Committing)
+	// Here the write is known not to be committed, which it would not be after a failed attempt to send COMMIT.
+	if err := w.session.ctx.Err(); err != nil {
+		return err
+	}
+	if w.session.Severed() {
+		return errSevered
+	}
+	p := w.pipeline
+	if err := cmp.Or(p.queue(w.commit), p.Sync()); err != nil {
 		return w.unanswered(err)
-	case err != nil:
-		return err
-	case committing:
-		if err = w.committed(p.done()); err == nil && !withholds {
-			w.pool.word.repeated(w.pool, w.view, asked)
-		}
-		return err
 	}
-	if err := p.Close(); err != nil {
-		return err
+	withholds, err := w.answers(p)
+	if err != nil {
+		return w.unanswered(err)
 	}
-	if w.refusal != nil {
-		w.refused = w.refusal
-		return nil
+	if err = w.committed(p.done()); err == nil && !withholds {
+		w.pool.word.repeated(w.pool, w.view, w.sent)
 	}
+	return err
+}
+
+// commitWithOutbox adds the row to the outbox and commits. The statement has succeeded.
+func (w *write) commitWithOutbox() error {
+	ctx, conn := w.session.ctx, w.session.Conn()
 	failpoint.At(failpoint.Remembering)
 	switch err := remember(ctx, conn, &w.op.Key); {
 	case errors.Is(err, ErrOutboxFull), errors.Is(err, errArriving):
@@ -277,6 +167,12 @@ func (w *write) transact(ctx context.Context, conn *pgx.Conn, s *statement) erro
 	}
 	failpoint.At(failpoint.Committing)
 	return w.committed(conn.Exec(ctx, commitSQL))
+}
+
+// cleanUp reads the answers that are left, and rolls back if the transaction is still open.
+func (w *write) cleanUp() {
+	_ = w.pipeline.Close() // its error has been reported before, or is of no interest
+	rollback(w.session.Conn())
 }
 
 // query is a statement with its arguments.
@@ -320,7 +216,7 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 	if value != nil {
 		w.outcome.Value = *value
 	}
-	w.past = true
+	w.executed = true
 	failpoint.At(failpoint.Stated)
 	return withholds, p.synced()
 }
@@ -354,6 +250,8 @@ func (w *write) committed(tag pgconn.CommandTag, err error) error {
 func (w *write) raced() bool {
 	return !w.outcome.Applied && (w.op.Kind == keyspace.Upsert || w.op.Kind == keyspace.Increment)
 }
+
+const rollbackTimeout = 500 * time.Millisecond
 
 // rollback ends a transaction that was not committed. A refusal by the fence is normal traffic and must not cost the connection, which
 // the pool destroys when a transaction is left open. The deadline of the write may have passed, so it has its own.

@@ -370,17 +370,14 @@ func TestATransactionHasItsLimitsWhateverTheSessionHas(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{WriteTimeout: 300 * time.Millisecond}, usersTable)
 	k := key(t, users(t), "user:1")
-	conn, err := f.pools["s1"].db.Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := conn.Exec(t.Context(), `select set_config(name, '0', false) from unnest('{idle_in_transaction_session_timeout,statement_timeout,lock_timeout}'::text[]) name`); err != nil {
+	conn := f.pools["s1"].session(t)
+	if _, err := conn.Conn().Exec(t.Context(), `select set_config(name, '0', false) from unnest('{idle_in_transaction_session_timeout,statement_timeout,lock_timeout}'::text[]) name`); err != nil {
 		t.Fatal(err)
 	}
 	pid := int32(conn.Conn().PgConn().PID())
 	conn.Release()
 	called := false
-	_, err = f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), func() (bool, error) {
+	_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), func() (bool, error) {
 		called = true
 		eventually(t, "the shard has ended the session", func() bool { return f.text(`select count(*)::text from pg_stat_activity where pid = $1`, pid) == "0" })
 		return false, nil

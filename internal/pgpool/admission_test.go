@@ -1,4 +1,4 @@
-package origin
+package pgpool
 
 import (
 	"context"
@@ -11,20 +11,20 @@ import (
 )
 
 func admissionOf(capacity, queue int, wait time.Duration) *admission {
-	return newAdmission("s1", Config{QueueLimit: queue, QueueWait: wait}, capacity)
+	return newAdmission("s1", queue, wait, capacity)
 }
 
 // Guards P6: first in, first out; what is over the bound is refused before it waits.
 func TestAdmissionIsFIFOAndBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 3, time.Hour)
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
 		order := make(chan int, 3)
 		for i := range 3 {
 			go func() {
-				if err := a.enter(context.Background(), request); err != nil {
+				if err := a.enter(context.Background(), Request); err != nil {
 					t.Error(err)
 				}
 				order <- i
@@ -32,7 +32,7 @@ func TestAdmissionIsFIFOAndBounded(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		if err := a.enter(t.Context(), request); !errors.Is(err, shard.ErrOverloaded) {
+		if err := a.enter(t.Context(), Request); !errors.Is(err, shard.ErrOverloaded) {
 			t.Errorf("a full queue: %v", err)
 		}
 		a.leave()
@@ -43,10 +43,10 @@ func TestAdmissionIsFIFOAndBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		s := a.stats(time.Now())
-		if s.lastShed.IsZero() {
+		if s.LastShed.IsZero() {
 			t.Error("when a request was shed is not known")
 		}
-		if s.lastShed = (time.Time{}); s != (admissionStats{served: 4, full: 1}) {
+		if s.LastShed = (time.Time{}); s != (QueueStats{Counts: Counts{Served: 4, ShedFull: 1}}) {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -55,33 +55,33 @@ func TestAdmissionIsFIFOAndBounded(t *testing.T) {
 func TestAdmissionGivesUpInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 10, 500*time.Millisecond)
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		err := a.enter(t.Context(), request)
+		err := a.enter(t.Context(), Request)
 		if waited := time.Since(start); !errors.Is(err, shard.ErrOverloaded) || waited != 500*time.Millisecond {
 			t.Errorf("%v after %v", err, waited)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if err := a.enter(ctx, request); !errors.Is(err, context.DeadlineExceeded) {
+		if err := a.enter(ctx, Request); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the caller went away: %v", err)
 		}
-		if s := a.stats(time.Now()); s.waiting != 0 || s.late != 1 || s.inUse != 1 {
+		if s := a.stats(time.Now()); s.Waiting != 0 || s.ShedLate != 1 || s.InUse != 1 {
 			t.Errorf("%+v", s)
 		}
 	})
 }
 
-func TestAdmissionLetsOurOwnQuestionsGoFirst(t *testing.T) {
+func TestControlGoesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 1, time.Hour)
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
-		order := make(chan class, 2)
-		for _, c := range []class{request, internal} { // the second is over the bound, which is not for it
+		order := make(chan Class, 2)
+		for _, c := range []Class{Request, Control} { // the second is over the bound, which is not for it
 			go func() {
 				if err := a.enter(context.Background(), c); err != nil {
 					t.Error(err)
@@ -92,8 +92,8 @@ func TestAdmissionLetsOurOwnQuestionsGoFirst(t *testing.T) {
 			synctest.Wait()
 		}
 		a.leave()
-		if first := <-order; first != internal {
-			t.Error("a request went before the poller")
+		if first := <-order; first != Control {
+			t.Error("a Request went before Control")
 		}
 		<-order
 	})
@@ -102,26 +102,26 @@ func TestAdmissionLetsOurOwnQuestionsGoFirst(t *testing.T) {
 func TestAdmissionRefusesWhileDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 10, time.Hour)
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
 		down := errors.New("down")
 		told := make(chan error, 2)
-		go func() { told <- a.enter(context.Background(), request) }()
+		go func() { told <- a.enter(context.Background(), Request) }()
 		synctest.Wait()
 		a.refuse(down)
 		if err := <-told; err != down {
 			t.Errorf("a waiting request was told %v", err)
 		}
 		a.leave()
-		if err := a.enter(t.Context(), request); err != down {
+		if err := a.enter(t.Context(), Request); err != down {
 			t.Errorf("a new request was told %v", err)
 		}
-		if err := a.enter(t.Context(), internal); err != nil {
-			t.Errorf("the poller was told %v", err)
+		if err := a.enter(t.Context(), Control); err != nil {
+			t.Errorf("Control was told %v", err)
 		}
-		a.admit()
-		go func() { told <- a.enter(context.Background(), request) }()
+		a.resume()
+		go func() { told <- a.enter(context.Background(), Request) }()
 		synctest.Wait()
 		a.leave()
 		if err := <-told; err != nil {
@@ -136,7 +136,7 @@ func TestAdmissionResizes(t *testing.T) {
 		admitted := make(chan struct{}, 10)
 		for range 5 {
 			go func() {
-				if err := a.enter(context.Background(), request); err != nil {
+				if err := a.enter(context.Background(), Request); err != nil {
 					t.Error(err)
 				}
 				admitted <- struct{}{}
@@ -167,13 +167,13 @@ func TestAdmissionResizes(t *testing.T) {
 func TestAdmissionDoesNotLoseASessionToALeavingCaller(t *testing.T) {
 	a := admissionOf(1, 100, time.Hour)
 	for range 2000 {
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
-			if a.enter(ctx, request) == nil {
+			if a.enter(ctx, Request) == nil {
 				a.leave()
 			}
 			close(done)
@@ -183,7 +183,7 @@ func TestAdmissionDoesNotLoseASessionToALeavingCaller(t *testing.T) {
 		<-done
 		cancel()
 	}
-	if s := a.stats(time.Now()); s.inUse != 0 || s.waiting != 0 {
+	if s := a.stats(time.Now()); s.InUse != 0 || s.Waiting != 0 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -194,14 +194,14 @@ func TestAdmissionKnowsHowLongSessionsWereHeld(t *testing.T) {
 		a := admissionOf(2, 10, time.Minute)
 		held := func(want time.Duration) {
 			t.Helper()
-			if got := a.stats(time.Now()).held; got != want {
+			if got := a.stats(time.Now()).Held; got != want {
 				t.Errorf("%v, want %v", got, want)
 			}
 		}
 		time.Sleep(time.Second)
 		held(0)
-		for _, c := range []class{request, spare, internal} { // the spare one is not admitted: half of the sessions are in use
-			if err := a.enter(t.Context(), c); (err != nil) != (c == spare) {
+		for _, c := range []Class{Request, Background, Control} { // Background is shed: half of the permits are in use
+			if err := a.enter(t.Context(), c); (err != nil) != (c == Background) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
@@ -210,22 +210,23 @@ func TestAdmissionKnowsHowLongSessionsWereHeld(t *testing.T) {
 		a.leave()
 		time.Sleep(time.Second)
 		held(5 * time.Second)
-		a.withdraw(request)
+		a.withdraw(Request)
 		time.Sleep(time.Second)
 		held(5 * time.Second)
 	})
 }
 
-// Guards P6: loads wait for a lane before they come here. Had they to queue up anew, their time would always be over first, and under overload only writes be served.
-func TestLoadsKeepTheirTurnAmongWrites(t *testing.T) {
+// Guards P6: a Batch has waited in another queue before. If it queued anew it would always time out first, and under
+// overload only Requests would be served.
+func TestABatchKeepsItsTurnAmongRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 500 * time.Millisecond
 		a := admissionOf(1, 2, wait)
-		if err := a.enter(t.Context(), request); err != nil {
+		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
 		}
 		order := make(chan string, 3)
-		come := func(ctx context.Context, c class, name string) {
+		come := func(ctx context.Context, c Class, name string) {
 			go func() {
 				if err := a.enter(ctx, c); err != nil {
 					order <- err.Error()
@@ -236,12 +237,12 @@ func TestLoadsKeepTheirTurnAmongWrites(t *testing.T) {
 			}()
 			time.Sleep(10 * time.Millisecond)
 		}
-		come(t.Context(), request, "the write before")
+		come(t.Context(), Request, "the write before")
 		load, cancel := context.WithTimeout(t.Context(), wait)
 		defer cancel()
 		time.Sleep(10 * time.Millisecond)
-		come(t.Context(), request, "the write after") // and the queue is full
-		come(load, shared, "the load")
+		come(t.Context(), Request, "the write after") // and the queue is full
+		come(load, Batch, "the load")
 		a.leave()
 		for _, want := range []string{"the write before", "the load", "the write after"} {
 			if got := <-order; got != want {
@@ -251,11 +252,46 @@ func TestLoadsKeepTheirTurnAmongWrites(t *testing.T) {
 	})
 }
 
-func TestALoadWhoseTimeIsOverGetsNoFurtherAttempt(t *testing.T) {
+func TestABatchWhoseTimeIsOverGetsNoFurtherAttempt(t *testing.T) {
 	a := admissionOf(1, 2, time.Hour)
 	over, cancel := context.WithDeadline(t.Context(), time.Now())
 	defer cancel()
-	if err := a.reenter(over, shared, time.Now()); !errors.Is(err, context.DeadlineExceeded) || a.stats(time.Now()).inUse != 0 {
+	if err := a.reenter(over, Batch, time.Now()); !errors.Is(err, context.DeadlineExceeded) || a.stats(time.Now()).InUse != 0 {
 		t.Errorf("%v, %+v", err, a.stats(time.Now()))
 	}
+}
+
+// Guards P6: Background work takes nothing from waiting requests, and never waits itself.
+func TestBackgroundWorkHasWhatRequestsLeave(t *testing.T) {
+	for _, c := range []struct {
+		inUse, capacity, waiting int
+		want                     bool
+	}{
+		{0, 1, 0, true}, {1, 1, 0, false}, {0, 0, 0, false}, {0, 1, 1, false},
+		{1, 4, 0, true}, {2, 4, 0, false}, {2, 5, 0, true}, {3, 5, 0, false}, {0, 5, 1, false},
+	} {
+		if got := admitsBackground(c.inUse, c.capacity, c.waiting); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		a := admissionOf(2, 10, time.Hour)
+		if err := a.enter(t.Context(), Background); err != nil {
+			t.Fatal(err)
+		}
+		if err := a.enter(t.Context(), Background); !errors.Is(err, shard.ErrOverloaded) {
+			t.Errorf("half of the sessions are in use: %v", err)
+		}
+		if err := a.enter(t.Context(), Request); err != nil {
+			t.Errorf("a request beside it: %v", err)
+		}
+		down := errors.New("down")
+		a.refuse(down)
+		if err := a.enter(t.Context(), Background); !errors.Is(err, down) {
+			t.Errorf("down: %v", err)
+		}
+		if s := a.stats(time.Now()); s != (QueueStats{InUse: 2, Counts: Counts{Served: 1, BackgroundServed: 1, BackgroundShed: 1}}) {
+			t.Errorf("%+v", s)
+		}
+	})
 }

@@ -1,4 +1,4 @@
-package origin
+package pgpool
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"ringside/shard"
 )
 
-// Guards P6: of five times as many requests as can be served all are served that can be, and the others hear of it at once, as soon as it is clear that
-// they would wait in vain. When the load ends, so does that.
+// Guards P6: at five times the capacity, the queue serves all that it can and sheds the rest on arrival, once it is
+// clear that they would wait in vain. Shedding ends with the load.
 func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const service, lasting, warmUp = 100 * time.Millisecond, 20 * time.Second, 2 * time.Second
@@ -23,7 +23,7 @@ func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
 		begun := time.Now()
 		for time.Since(begun) < lasting {
 			came := time.Now()
-			if came.Sub(begun) >= warmUp && a.refuses() != nil {
+			if came.Sub(begun) >= warmUp && a.shedIfFull() != nil {
 				mu.Lock()
 				atOnce++
 				mu.Unlock()
@@ -31,7 +31,7 @@ func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
 				continue
 			}
 			callers.Go(func() {
-				err := a.enter(context.Background(), request)
+				err := a.enter(context.Background(), Request)
 				waited := time.Since(came)
 				if err == nil {
 					time.Sleep(service)
@@ -60,24 +60,25 @@ func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
 		if late > atOnce/10 {
 			t.Errorf("%d were refused at once, %d after they had waited", atOnce, late)
 		}
-		time.Sleep(overloadLasts * 500 * time.Millisecond)
-		if err := a.refuses(); err != nil {
+		time.Sleep(overloadWaits * 500 * time.Millisecond)
+		if err := a.shedIfFull(); err != nil {
 			t.Errorf("after the load: %v", err)
 		}
-		if s := a.stats(time.Now()); s.waiting != 0 || s.inUse != 0 || s.full+s.late == 0 || s.lastShed.IsZero() {
+		if s := a.stats(time.Now()); s.Waiting != 0 || s.InUse != 0 || s.ShedFull+s.ShedLate == 0 || s.LastShed.IsZero() {
 			t.Errorf("%+v", s)
 		}
 	})
 }
 
-// Nobody is refused for what is expected before somebody has waited in vain: the first sessions take long to open, and then the queue moves fast.
+// No request is shed by prediction before one has timed out: the first sessions take long to open, and then the queue
+// moves fast.
 func TestAQueueThatOnlyGrowsIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 1000, 10*time.Second)
 		var callers sync.WaitGroup
 		for i := range 200 {
 			callers.Go(func() {
-				if err := a.enter(context.Background(), request); err != nil {
+				if err := a.enter(context.Background(), Request); err != nil {
 					t.Errorf("request %d: %v", i, err)
 					return
 				}
@@ -89,7 +90,7 @@ func TestAQueueThatOnlyGrowsIsLeftAlone(t *testing.T) {
 				a.leave()
 			})
 			synctest.Wait()
-			if err := a.refuses(); err != nil {
+			if err := a.shedIfFull(); err != nil {
 				t.Errorf("request %d: %v", i, err)
 			}
 		}
@@ -97,7 +98,7 @@ func TestAQueueThatOnlyGrowsIsLeftAlone(t *testing.T) {
 	})
 }
 
-func TestHowManyMayWait(t *testing.T) {
+func TestQueueBound(t *testing.T) {
 	const most = 1000
 	for _, c := range []struct {
 		every    time.Duration
@@ -107,36 +108,12 @@ func TestHowManyMayWait(t *testing.T) {
 		{0, 4, most},                // not known
 		{time.Microsecond, 4, most}, // faster than the queue is long
 		{10 * time.Millisecond, 4, 50},
-		{200 * time.Millisecond, 1, 3}, // somebody for each session
+		{200 * time.Millisecond, 1, 3}, // a waiter for each session
 		{200 * time.Millisecond, 8, 10},
 		{time.Second, 0, 2},
 	} {
-		if got := bound(c.every, 500*time.Millisecond, c.capacity, most); got != c.want {
+		if got := queueBound(c.every, 500*time.Millisecond, c.capacity, most); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
-	}
-}
-
-func TestStatementsOfSlowRowsAreShort(t *testing.T) {
-	for _, c := range []struct {
-		keyTime time.Duration
-		want    int
-	}{{0, batchKeys}, {time.Microsecond, batchKeys}, {time.Millisecond, 250}, {100 * time.Millisecond, 2}, {time.Second, 1}} {
-		if got := batchOf(c.keyTime, 500*time.Millisecond); got != c.want {
-			t.Errorf("%v: %d", c.keyTime, got)
-		}
-	}
-	b := &batcher{}
-	for range 20 {
-		b.took(time.Second, 10)
-	}
-	if b.keyTime != 100*time.Millisecond {
-		t.Errorf("after a while: %v", b.keyTime)
-	}
-	for range 20 {
-		b.took(time.Millisecond, 1)
-	}
-	if b.keyTime > 2*time.Millisecond {
-		t.Errorf("when it is fast again: %v", b.keyTime)
 	}
 }

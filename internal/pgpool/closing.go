@@ -1,12 +1,12 @@
-package origin
+package pgpool
 
 import "sync"
 
 // closing counts the connections that are being closed. Unlike with a sync.WaitGroup, one may begin while another
 // goroutine waits, because pgx closes a connection that failed its validation on a goroutine of its own:
 //
-//  1. pool.close cancels a connection that is being opened, and pgx returns the error.
-//  2. pool.close waits, with the count at 0.
+//  1. Pool.Close cancels a connection that is being opened, and pgx returns the error.
+//  2. Pool.Close waits, with the count at 0.
 //  3. pgx's goroutine closes the connection, and the count rises.
 type closing struct {
 	mu    sync.Mutex
@@ -30,7 +30,7 @@ func (c *closing) end() {
 	}
 }
 
-// wait returns when all that began before it have ended.
+// wait returns when every close that began before it has ended.
 func (c *closing) wait() {
 	c.mu.Lock()
 	idle := c.idle

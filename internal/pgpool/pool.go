@@ -1,0 +1,114 @@
+package pgpool
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"ringside/shard"
+)
+
+const connLifetimeJitter = 6 * time.Minute
+
+// Config describes a Pool. It has no defaults: only the fields that say so may be zero.
+type Config struct {
+	// Name identifies the server in errors, in the log and to the connect semaphore.
+	Name string
+	// Budget is how many sessions all sidecars together may have on the server.
+	Budget int
+	// Share is the initial value of what Pool.SetShare sets.
+	Share int
+
+	// QueueLimit is how many callers may wait before a Request is shed.
+	QueueLimit int
+	// QueueWait is how long a Request or Batch waits for a permit.
+	QueueWait time.Duration
+	// AcquireTimeout is the timeout that Pool.Acquire passes to Permit.Acquire.
+	AcquireTimeout time.Duration
+	// SlotTimeout bounds each of the two steps in which a new session takes its slot.
+	SlotTimeout time.Duration
+
+	// Semaphore bounds how many sessions the cluster opens at a time. It may be nil.
+	Semaphore ConnectSemaphore
+	// Verify checks a new session before it takes a slot; an error closes it. Its statements must begin with
+	// NoSlotYet, and it must bound its own time. It may be nil.
+	Verify func(ctx context.Context, conn *pgx.Conn) error
+	// Patience scales the connect timeout. The pool only reads it: the owner adjusts it by what its probes find.
+	Patience *shard.Patience
+	// WakeMonitor asks the owner to probe the server soon. It must not block or call the pool.
+	WakeMonitor func()
+	Log         *slog.Logger
+}
+
+// Pool holds this sidecar's sessions on one PostgreSQL server. It is safe for concurrent use.
+type Pool struct {
+	cfg       Config
+	db        *pgxpool.Pool
+	admission *admission
+	limiter   limiter
+	slots     slots
+	silent    silentAddrs
+	activity  lastActivity
+	closing   closing
+
+	connectTimeout time.Duration // for all hosts of the DSN together, before Config.Patience
+	reserved       atomic.Bool   // the Monitor holds a session of its own
+}
+
+// New returns a pool that connects by conf, which comes from Configure and belongs to the pool afterwards. It opens no
+// connection.
+func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
+	cc := conf.ConnConfig
+	if cfg.Semaphore != nil {
+		cc.ConnectTimeout += connectPermitWait // pgx counts that wait as part of connecting
+	}
+	p := &Pool{
+		cfg:            cfg,
+		admission:      newAdmission(cfg.Name, cfg.QueueLimit, cfg.QueueWait, 1),
+		limiter:        limiter{ceiling: noCeiling},
+		slots:          slots{count: Slots(cfg.Budget)},
+		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
+	}
+	p.admission.growth.usable = p.Usable
+	conf.MaxConnLifetimeJitter = connLifetimeJitter
+	conf.BeforeConnect, conf.AfterConnect = p.beforeConnect, p.afterConnect
+	var err error
+	if p.db, err = newPgxPool(conf, cfg.Budget); err != nil {
+		return nil, err
+	}
+	p.SetShare(cfg.Share)
+	return p, nil
+}
+
+// ConnectTimeout is the longest that opening a connection may take at present, over all hosts of the DSN.
+func (p *Pool) ConnectTimeout() time.Duration { return p.cfg.Patience.Of(p.connectTimeout) }
+
+// Held counts the sessions that are idle or in use, the Monitor's included.
+func (p *Pool) Held() int {
+	s := p.db.Stat()
+	return int(s.AcquiredConns() + s.IdleConns())
+}
+
+// Usable is Held without the Monitor's own session.
+func (p *Pool) Usable() int {
+	n := p.Held()
+	if p.reserved.Load() {
+		n--
+	}
+	return max(n, 0)
+}
+
+// Reset closes the idle sessions, and the others when they are released. A caller that finds the server gone should
+// call it before Session.Release, or the next waiter may be given another dead session.
+func (p *Pool) Reset() { p.db.Reset() }
+
+// Close waits until all sessions have been released and their connections closed. A broken connection takes up to
+// CleanupTimeout.
+func (p *Pool) Close() {
+	p.db.Close()
+	p.closing.wait()
+}

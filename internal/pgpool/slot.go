@@ -1,0 +1,214 @@
+package pgpool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// The server itself enforces the budget. Before a session does any work it takes one of the numbered slots, a
+// session-level advisory lock, or it is closed. The server frees the slot when the session ends, whatever has become of
+// its sidecar. So the budget holds under any partition, and gossip only says how many slots each sidecar should aim at.
+//
+// A sidecar without any session is starving. It signals that by holding key 0 while it waits for a slot.
+
+const (
+	// LockSlot is the class of the advisory locks: keys from 1 are the slots, and key 0 is the starving signal.
+	LockSlot = 0x52530004
+
+	// NoSlotYet must begin every statement of a session that has no slot, so that listedSQL does not count it. Sidecars
+	// of different versions look for each other's mark, so the text cannot change.
+	NoSlotYet = "/* in the door */"
+
+	// StarvingWait is how long a starving sidecar waits for a slot. The others see its signal at their next probe.
+	StarvingWait = 1200 * time.Millisecond
+	// starvingPoll is how often it tries meanwhile.
+	starvingPoll = 15 * time.Millisecond
+	// starvingIdleTimeout is the idle_session_timeout of the session that signals.
+	starvingIdleTimeout = 5 * time.Second
+
+	// listedWait bounds the wait for sessions that have freed their slots to leave pg_stat_activity.
+	listedWait = 300 * time.Millisecond
+	// listedPause is the first pause of that wait. It doubles each time, because the view is expensive.
+	listedPause = 5 * time.Millisecond
+)
+
+// NoneStarvingSQL is a boolean expression that is false while a sidecar is starving.
+var NoneStarvingSQL = fmt.Sprintf("pg_try_advisory_xact_lock_shared(%d, 0)", LockSlot)
+
+// slotSQL takes the first free one of $3 slots, starting after $2, and returns its number; LIMIT ends the scan at the
+// first lock that it gets. It returns 0 if none is free, and -1 behind a connection pooler, where a session lock does
+// not belong to one client. It also turns on TCP keep-alives: by default, a server would keep the slots of a machine
+// that has vanished for two hours.
+const slotSQL = NoSlotYet + ` select case when pg_backend_pid() <> $1::int then -1 else coalesce((select case when
+set_config('tcp_keepalives_idle', '15', false) || set_config('tcp_keepalives_interval', '5', false)
+|| set_config('tcp_keepalives_count', '3', false) || set_config('tcp_user_timeout', '30000', false) is not null
+then n end from (select ($2::int + i) % $3::int + 1 as n from generate_series(0, $3::int - 1) i) as slots
+where pg_try_advisory_lock($4::int, n) limit 1), 0) end`
+
+// signalSQL raises the starving signal, and returns no row if another session has raised it. Other sidecars yield to
+// the signal, so it must not outlive a sidecar that is paused or gone: the server ends the session after $2 of
+// idleness. The first column is the former timeout, which unsignalSQL restores.
+const (
+	signalSQL = NoSlotYet + ` select current_setting('idle_session_timeout'),
+set_config('idle_session_timeout', $2, false) where pg_try_advisory_lock($1::int, 0)`
+	unsignalSQL = `select pg_advisory_unlock($1::int, 0), set_config('idle_session_timeout', $2, false)`
+)
+
+// listedSQL counts the sidecars' sessions in pg_stat_activity, except those without a slot. Their last statement is
+// none, pgx's check for a primary or a standby, or marked.
+const listedSQL = `select count(*) from pg_stat_activity
+where datname = current_database() and application_name = current_setting('application_name')
+and query not in ('', 'show transaction_read_only', 'select pg_is_in_recovery()')
+and query not like '` + NoSlotYet + `%'`
+
+// slots is what a pool knows of the server's slots.
+type slots struct {
+	count        int
+	denials      atomic.Uint64 // new sessions that found none free
+	behindPooler atomic.Bool   // the server cannot enforce the budget
+
+	mu    sync.Mutex
+	since time.Time // when the pool last went from no session to one
+}
+
+func (s *slots) gotFirst() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.since = time.Now()
+}
+
+func (s *slots) heldFor() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.since)
+}
+
+type slotWaitKey struct{}
+
+// withSlotWait makes a session that is opened under ctx wait for a slot if the pool is starving. A context is the only
+// way to pass that through pgxpool.
+func withSlotWait(ctx context.Context) context.Context {
+	return context.WithValue(ctx, slotWaitKey{}, true)
+}
+
+// takeSlot gives a new session a slot, or returns errNoSlot.
+func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
+	var wait time.Duration
+	if ctx.Value(slotWaitKey{}) != nil && p.Held() == 0 {
+		wait = StarvingWait
+	}
+	started := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout+wait)
+	defer cancel()
+	var signal starvingSignal
+	for {
+		got, err := p.trySlot(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if got {
+			break
+		}
+		if time.Since(started) >= wait {
+			p.slots.denials.Add(1)
+			return errNoSlot
+		}
+		if err := signal.raise(ctx, conn); err != nil {
+			return err
+		}
+		if err := sleep(ctx, starvingPoll); err != nil {
+			return err
+		}
+	}
+	if err := signal.lower(ctx, conn); err != nil {
+		return err
+	}
+	if p.Held() == 0 {
+		p.slots.gotFirst()
+	}
+	return nil
+}
+
+// trySlot reports whether the session may be used: it has got a slot, or is behind a pooler and cannot have one.
+func (p *Pool) trySlot(ctx context.Context, conn *pgx.Conn) (bool, error) {
+	var slot int
+	pid, count := int32(conn.PgConn().PID()), int32(p.slots.count)
+	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, pid, rand.N(count), count, int32(LockSlot)).Scan(&slot)
+	if err != nil {
+		return false, err
+	}
+	if slot < 0 && !p.slots.behindPooler.Swap(true) {
+		p.cfg.Log.Warn("a connection pooler stands before the shard: its sessions are counted by gossip only, "+
+			"which may exceed the budget for a while", "shard", p.cfg.Name)
+	}
+	return slot != 0, nil
+}
+
+// starvingSignal is one session's hold on key 0. Closing the session lowers it too.
+type starvingSignal struct {
+	raised      bool
+	idleTimeout string // the session's setting before the signal was raised
+}
+
+// raise raises the signal, unless this session or another one has done so.
+func (s *starvingSignal) raise(ctx context.Context, conn *pgx.Conn) error {
+	if s.raised {
+		return nil
+	}
+	row := conn.QueryRow(ctx, signalSQL, pgx.QueryExecModeExec, int32(LockSlot), milliseconds(starvingIdleTimeout))
+	err := row.Scan(&s.idleTimeout, nil)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	s.raised = err == nil
+	return err
+}
+
+func (s *starvingSignal) lower(ctx context.Context, conn *pgx.Conn) error {
+	if !s.raised {
+		return nil
+	}
+	_, err := conn.Exec(ctx, unsignalSQL, pgx.QueryExecModeExec, int32(LockSlot), s.idleTimeout)
+	return err
+}
+
+// awaitListed delays the return of a connect permit until the server lists no more sessions than there are slots.
+// Without it the server would have more processes than the budget:
+//
+//  1. Session A ends and frees its slot. Its process is still there for a moment.
+//  2. Session B takes that slot and returns its connect permit.
+//  3. Session C connects with that permit, while A is still listed.
+func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout)
+	defer cancel()
+	for started, pause := time.Now(), listedPause; ; pause *= 2 {
+		var listed int
+		if err := conn.QueryRow(ctx, listedSQL, pgx.QueryExecModeExec).Scan(&listed); err != nil {
+			return err
+		}
+		if listed <= p.slots.count || time.Since(started) > listedWait {
+			return nil
+		}
+		if err := sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-timer.C:
+		return nil
+	}
+}

@@ -1,0 +1,63 @@
+package origin
+
+import (
+	"context"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// Pass is the admission permit of one write to a shard. It is for one goroutine.
+type Pass struct {
+	pool   *pool
+	permit pgpool.Permit
+}
+
+// Admit waits until a write may use a session of the named shard, so that a write that is shed has cost no other work.
+// The caller must call Leave when it is done. The errors are shard.ErrOverloaded, *shard.DownError and that of ctx.
+func (f *Fleet) Admit(ctx context.Context, name string) (*Pass, error) {
+	p, err := f.pool(name)
+	if err != nil {
+		return nil, err
+	}
+	permit, err := p.sessions.Admit(ctx, pgpool.Request)
+	if err != nil {
+		return nil, err
+	}
+	return &Pass{pool: p, permit: permit}, nil
+}
+
+// Leave returns a pass that was not used. After Begin, Write or Leave it does nothing.
+func (s *Pass) Leave() { s.permit.Release() }
+
+// Write is Admit followed by Pass.Write.
+func (f *Fleet) Write(ctx context.Context, name string, v shard.View, op keyspace.Op,
+	beforeCommit func() (remember bool, err error)) (keyspace.Outcome, error) {
+	pass, err := f.Admit(ctx, name)
+	if err != nil {
+		return keyspace.Outcome{}, err
+	}
+	return pass.Write(ctx, v, op, beforeCommit)
+}
+
+// Write calls Begin, then beforeCommit, and ends the Tx by its result: Rollback after an error, CommitWithOutbox if
+// remember is set, and otherwise Commit. beforeCommit may be nil, and is called at most once.
+func (s *Pass) Write(ctx context.Context, v shard.View, op keyspace.Op,
+	beforeCommit func() (remember bool, err error)) (keyspace.Outcome, error) {
+	tx, err := s.Begin(ctx, v, op)
+	if err != nil {
+		return keyspace.Outcome{}, err
+	}
+	if beforeCommit == nil {
+		return tx.Commit()
+	}
+	defer tx.abort() // in case beforeCommit panics
+	switch remember, err := beforeCommit(); {
+	case err != nil:
+		return keyspace.Outcome{}, tx.Rollback(err)
+	case remember:
+		return tx.CommitWithOutbox()
+	}
+	return tx.Commit()
+}

@@ -1,0 +1,208 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// raceAttempts is how often a write that must end in a row is tried while others insert and delete that row.
+const raceAttempts = 4
+
+// ending is how the caller has decided to end a Tx.
+type ending uint8
+
+const (
+	endCommit ending = iota
+	endCommitWithOutbox
+	endRollback
+)
+
+// Tx is a write whose statement has been sent and which is not committed. It holds a session until one of Commit,
+// CommitWithOutbox and Rollback ends it; a further call returns pgx.ErrTxClosed. The caller must end it well within
+// WriteTimeout, since the shard ends a transaction that idles longer. It is for one goroutine.
+//
+// A Tx repeats its transaction in three cases, in which nothing has been written. If the caller has chosen the ending
+// by then, the repetition ends the same way.
+//
+//   - The statement was built or prepared for a table that has changed: once per session.
+//   - The session turns out to be dead before COMMIT is sent, or on a standby: once, on another session.
+//   - Another writer has inserted the row at the same time: up to raceAttempts transactions.
+type Tx struct {
+	write
+	ctx    context.Context // of Begin; it ends only the wait for a session
+	called time.Time       // when Begin was called
+	ended  bool
+
+	retriedSession bool
+
+	// Of the present session.
+	acquired         time.Time
+	retriedStatement bool
+	races            int // of the present statement
+}
+
+// Begin takes a session and sends BEGIN, the shard's fence for view v (promise P4) and the statement of op. It does not
+// wait for the answers, so the caller can work while the shard does, and a refusal by the shard is reported by the
+// method that ends the Tx. Nothing is visible before that.
+//
+// Begin uses up the pass. On error nothing is held and nothing is written; the errors are those of Tx.Commit. ctx ends
+// only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
+func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
+	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now()}
+	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
+		return nil, err
+	}
+	if err := t.start(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// Commit sends COMMIT and reads all answers, so that a write waits for the shard once.
+//
+// After these errors nothing is written: *shard.StaleViewError, shard.ErrNotOwner, shard.ErrFrozen,
+// shard.ErrOverloaded, shard.ErrLocked, *shard.BadRowError, *shard.DownError and that of Begin's context. The exception
+// is a *shard.DownError that wraps shard.ErrOutcomeUnknown: the connection broke after COMMIT was sent.
+func (t *Tx) Commit() (keyspace.Outcome, error) { return t.end(endCommit) }
+
+// CommitWithOutbox is Commit that also adds the row to the shard's outbox, in the same transaction. If the outbox does
+// not take it, nothing is written, and the error is ErrOutboxFull or wraps shard.ErrNotOwner.
+func (t *Tx) CommitWithOutbox() (keyspace.Outcome, error) { return t.end(endCommitWithOutbox) }
+
+// Rollback writes nothing. It returns reason, unless the write has failed at the shard: that error comes first.
+func (t *Tx) Rollback(reason error) error {
+	if _, err := t.end(endRollback); err != nil {
+		return err
+	}
+	return reason
+}
+
+// end finishes the transaction that has been sent, and repeats it as long as that is called for.
+func (t *Tx) end(how ending) (keyspace.Outcome, error) {
+	if t.ended {
+		return keyspace.Outcome{}, pgx.ErrTxClosed
+	}
+	t.ended = true
+	for {
+		err := t.finish(how)
+		switch {
+		case err != nil:
+			err = t.retry(err)
+		case how == endRollback, t.refused != nil:
+			t.release()
+			return keyspace.Outcome{}, t.refused
+		case !t.raced():
+			t.release()
+			return t.outcome, nil
+		default:
+			err = t.retryRace()
+		}
+		if err == nil {
+			err = t.start()
+		}
+		if err != nil {
+			return keyspace.Outcome{}, err
+		}
+	}
+}
+
+// abort ends a Tx that has not been ended, without reading the answers.
+func (t *Tx) abort() {
+	if !t.ended {
+		t.ended = true
+		t.cleanUp()
+		t.release()
+	}
+}
+
+// start builds the statement if there is none, and sends the transaction. On error the session has been released.
+func (t *Tx) start() error {
+	for {
+		if err := t.build(t.retriedStatement); err != nil {
+			if err := t.retrySession(err); err != nil {
+				return err
+			}
+			continue
+		}
+		err := t.send()
+		if err == nil {
+			return nil
+		}
+		if err := t.retry(err); err != nil {
+			return err
+		}
+	}
+}
+
+// retry handles the error of a transaction. Like retryRace and retrySession, it returns nil if the transaction is to be
+// started again. Otherwise it releases the session and returns the error for the caller.
+func (t *Tx) retry(err error) error {
+	// Once the statement has been executed, such an error comes from a deferred trigger at COMMIT.
+	if isOutdated(err) && !t.executed && !t.retriedStatement {
+		if err := unprepare(t.session.ctx, t.session.Conn()); err != nil {
+			return t.retrySession(err)
+		}
+		t.statement, t.retriedStatement, t.races = nil, true, 0
+		return nil
+	}
+	if stale, ok := errors.AsType[*shard.StaleViewError](translate(t.pool.name, err)); ok {
+		t.pool.word.mentioned(t.pool, stale.View, t.acquired)
+	}
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isBadRow(pg) && !errors.Is(err, shard.ErrOutcomeUnknown) {
+		err = t.badRow(t.session.ctx, t.session.Conn(), t.statement, pg)
+	}
+	return t.retrySession(err)
+}
+
+// retryRace handles a transaction that has committed without finding or inserting its row.
+func (t *Tx) retryRace() error {
+	if t.races++; t.races == raceAttempts {
+		const reason = "the row was neither found nor inserted (does a trigger of the table suppress it?)"
+		return t.retrySession(&shard.BadRowError{Reason: reason})
+	}
+	t.executed = false // it has changed nothing
+	return nil
+}
+
+// retrySession releases the session on which the write has failed with cause, and takes another one if that may help.
+func (t *Tx) retrySession(cause error) error {
+	err := t.pool.failure(cause, t.session.limit)
+	t.release()
+	// The second session gets only the time that is left, so that both together stay within Config.WriteBound.
+	left := t.pool.cfg.writeLimit() - time.Since(t.called)
+	if t.retriedSession || t.executed || !lostOnce(cause) || left <= Grace {
+		return err
+	}
+	t.retriedSession = true
+	permit, err := t.pool.sessions.Admit(t.ctx, pgpool.Request)
+	if err != nil {
+		return err
+	}
+	return t.acquire(&permit, left)
+}
+
+// acquire exchanges a permit for a session on which the write may take limit.
+func (t *Tx) acquire(permit *pgpool.Permit, limit time.Duration) error {
+	session, err := permit.Acquire(t.ctx, limit)
+	if err != nil {
+		return t.pool.acquireError(err, limit)
+	}
+	if t.session, err = t.pool.checkOut(t.ctx, session, limit); err != nil {
+		return err
+	}
+	t.acquired, t.statement, t.retriedStatement, t.races = time.Now(), nil, false, 0
+	return nil
+}
+
+func (t *Tx) release() {
+	since(t.pool.timings.write, t.acquired)
+	t.session.release()
+}
