@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -111,11 +112,7 @@ func (c Config) Validate() error {
 }
 
 // Row is what a read found.
-type Row struct {
-	Found bool
-	Body  []byte // the row as JSON
-	Err   error
-}
+type Row = rowroute.Row
 
 // Rows answers what a loop cannot answer from the cache. Its methods block, obey ctx, and are called from many goroutines.
 // It is an interface because floor 2 must not know PostgreSQL.

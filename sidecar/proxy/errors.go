@@ -6,28 +6,17 @@ import (
 	"fmt"
 
 	"ringside/cache"
+	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
 
 // CacheDownError says that a cache server could not be asked, or did not answer. Whether it ran the command is not known when Sent.
-type CacheDownError struct {
-	Server string
-	Err    error
-	Sent   bool
-}
-
-func (e *CacheDownError) Error() string { return fmt.Sprintf("cache server %s: %v", e.Server, e.Err) }
-func (e *CacheDownError) Unwrap() error { return e.Err }
+type CacheDownError = rowroute.CacheDownError
 
 // WrittenError says that a row's write is on the shard, or may be, but could not be acknowledged.
-type WrittenError struct{ Err error }
-
-func (e *WrittenError) Error() string {
-	return "the write may have been made but could not be acknowledged; read the row before you repeat it: " + e.Err.Error()
-}
-func (e *WrittenError) Unwrap() error { return e.Err }
+type WrittenError = rowroute.WrittenError
 
 var (
 	errNoCacheServer  = errors.New("no cache server owns this key: none is active with a weight above 0")
@@ -105,9 +94,9 @@ func writtenReply(w *WrittenError) (code, string) {
 	var shardDown *shard.DownError
 	switch {
 	case errors.As(w.Err, &cacheDown):
-		return codeCacheDown, fmt.Sprintf("%s %s %v", codeCacheDown, cacheDown.Server, &WrittenError{cacheDown.Err})
+		return codeCacheDown, fmt.Sprintf("%s %s %v", codeCacheDown, cacheDown.Server, &WrittenError{Err: cacheDown.Err})
 	case errors.As(w.Err, &shardDown):
-		return codeShardDown, fmt.Sprintf("%s %s %v", codeShardDown, shardDown.Shard, &WrittenError{shardDown.Err})
+		return codeShardDown, fmt.Sprintf("%s %s %v", codeShardDown, shardDown.Shard, &WrittenError{Err: shardDown.Err})
 	}
 	return say(codeErr, w)
 }

@@ -1,0 +1,98 @@
+package rowroute
+
+import (
+	"time"
+
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/sidecar/topology"
+)
+
+// Rule is the freshness rule of one sidecar. Its methods are safe for concurrent use and do not allocate.
+type Rule struct {
+	Topologies *topology.Holder
+	// ViewTTL is how long a shard's confirmation of its view lasts.
+	ViewTTL time.Duration
+	// ServeUnconfirmed keeps copies readable after the confirmation has expired (when_shard_unreachable: serve).
+	ServeUnconfirmed bool
+}
+
+// Place is where Rule found the copy of one row.
+type Place struct {
+	// View is the last view heard from the row's shard; zero if the shard was never heard.
+	View shard.View
+	// By is the topology of the view's epoch; nil if this sidecar cannot act by it.
+	By *topology.Topology
+	// Copy is the copy that readers use under View, and Flush the row's flush generation. Both are zero without By.
+	Copy  topology.Copy
+	Flush uint64
+	// Standing is the state of the shard's confirmation at the time of the lookup.
+	Standing shard.Standing
+
+	cacheVnode, shardVnode uint16
+	confirmation           *shard.Confirmation
+}
+
+// Locate fills p for row k, whose shard has confirmation c, and reports whether p.Copy may be served at the time now.
+// If it may not, the row has to be read from its shard.
+func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
+	current := x.Topology
+	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
+	p.cacheVnode, p.shardVnode, p.confirmation = k.CacheVnode, k.ShardVnode, c
+	switch p.By = r.governing(current, p.View.Epoch); {
+	case p.By == nil:
+		p.Copy, p.Flush = topology.Copy{}, 0
+	case p.By == current && p.View.Phase == shard.Done && x.packed != nil:
+		p.Copy, p.Flush = x.packed.copies.At(k.CacheVnode), x.packed.flushes.At(k.ShardVnode)
+	default:
+		p.Copy, p.Flush = p.By.ReadCopy(p.View, k.CacheVnode, k.ShardVnode), p.By.Flush(k.ShardVnode)
+	}
+	switch {
+	case p.Copy.IsNone():
+		return false
+	case p.Standing == shard.Expired:
+		// The shard may have reached the current topology unheard. Its writers then delete only the copies of that one.
+		return r.ServeUnconfirmed && current.Keeps(p.By, p.Copy, k.CacheVnode, k.ShardVnode)
+	}
+	return p.Standing == shard.Current
+}
+
+// Recheck reports whether an entry that was requested from p may still be served, now that it has arrived. The shard
+// may have moved on while the reply was delayed:
+//
+//  1. The reader sends GET to server A, which the shard's view names.
+//  2. The ring change ends on the shard, and writers stop deleting the copy on A.
+//  3. A write commits and is acknowledged.
+//  4. A, which was paused, runs the GET and returns the old row.
+func (r *Rule) Recheck(current *topology.Topology, p *Place) bool {
+	view, _ := p.confirmation.View()
+	if view.Same(p.View) {
+		return true
+	}
+	by := p.By
+	if view.Epoch != by.Epoch {
+		if by = r.governing(current, view.Epoch); by == nil {
+			return false
+		}
+	}
+	now := by.ReadCopy(view, p.cacheVnode, p.shardVnode)
+	if now.IsNone() || now.Generation != p.Copy.Generation || by.Flush(p.shardVnode) != p.Flush {
+		return false
+	}
+	was, is := p.Server(), &by.Caches[now.Server]
+	return is.Name == was.Name && is.RunID == was.RunID
+}
+
+// Server returns the cache server of p.Copy, which must not be none.
+func (p *Place) Server() *topology.Cache { return &p.By.Caches[p.Copy.Server] }
+
+// governing returns the topology by which a shard at the given epoch is served, or nil.
+func (r *Rule) governing(current *topology.Topology, epoch uint64) *topology.Topology {
+	switch {
+	case epoch == current.Epoch:
+		return current
+	case epoch > current.Epoch:
+		return nil // the caller chose the shard by an older map, so the row may be another shard's
+	}
+	return r.Topologies.At(epoch)
+}
