@@ -35,44 +35,8 @@ const (
 //
 // ctx bounds commit, together with Config.WriteTimeout. What follows a commit is done even if ctx has ended, in Config.CleanTimeout.
 func (c *Cache) Write(ctx context.Context, refs []Ref, commit func(ctx context.Context, poisoned func() error) error) error {
-	failpoint.At(failpoint.WriteBegins)
-	w := c.newWrite(ctx, refs)
-	defer w.close()
-
-	commitCtx, cancel := context.WithTimeout(ctx, c.cfg.WriteTimeout)
-	defer cancel()
-	err := commit(commitCtx, sync.OnceValue(func() error {
-		err := w.poison() // within Config.StepTimeout
-		failpoint.At(failpoint.Poisoned)
-		if err == nil {
-			err = context.Cause(commitCtx)
-		}
-		return err
-	}))
-
-	switch onCommit(err) {
-	case afterClean:
-		failpoint.At(failpoint.Cleaning)
-		err = w.clean()
-		failpoint.At(failpoint.Acknowledging)
-	case afterTry:
-		w.tryClean()
-		c.detach(refs)
-		c.metrics.writesRemembered.Inc()
-		return err
-	case afterLift:
-		failpoint.At(failpoint.Lifting)
-		w.lift()
-		c.metrics.writesFailed.Inc()
-		return err
-	}
-	c.detach(refs)
-	if err != nil {
-		c.metrics.writesUnknown.Inc()
-		return err
-	}
-	c.metrics.writes.Inc()
-	return nil
+	intent := c.BeginWrite(ctx, refs)
+	return intent.Finish(commit(intent.Context(), sync.OnceValue(intent.Poison)))
 }
 
 // Clean deletes entries as a writer does after its commit, without a transaction: for a write that is committed and cleaned whose row has meanwhile
