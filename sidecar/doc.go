@@ -1,12 +1,15 @@
-// Package sidecar puts one ringside process together: which part is given what, what starts and stops when, and what
-// happens to the topology.
+// Package sidecar wires one ringside process together. It holds no logic of its own.
 //
-// Run's order. First a topology: the catalog's, else the one kept on disk, else a new one made from the configuration. Then the
-// shards are set up, then gossip, pools and the feed run, and when the first topology is acted by everywhere here, clients are let in.
-// Stopping goes the other way round: no new clients, what is under way ends, gossip says goodbye, pools close.
+// New (wire.go) builds the components in the order of their dependencies, and each is complete when its constructor
+// returns. Run (run.go) starts them and stops them. Reload (reload.go) applies a changed configuration. The work is
+// done below:
 //
-// The feed is the only goroutine that changes the topology that this sidecar acts by, and the only one that brings shards to
-// it; see feed.go. Promises P3 and P4 rest on rows.go and on the shards' own fence, not on the feed being quick.
+//	internal/bootstrap  the first topology, and the set-up of the shards
+//	internal/feed       later topologies, and commits of changes
+//	internal/peers      the other sidecars
+//	internal/rows       reads, writes and invalidation of rows
+//	internal/reconcile  health of cache servers, and the phases of a ring change
+//	internal/operator   what operators ask for
 //
-// Only cmd and tests import this package.
+// Only programs and tests import this package.
 package sidecar

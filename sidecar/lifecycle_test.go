@@ -20,11 +20,17 @@ import (
 	"ringside/internal/realredis"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/operator"
+	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
 // patience bounds every wait of these tests.
 const patience = 60 * time.Second
+
+// testTiming shortens the fixed waits of a ring change.
+var testTiming = reconcile.Timing{MinChange: 200 * time.Millisecond, LostAfter: 500 * time.Millisecond}
 
 // cluster is a cluster without a catalog.
 type cluster struct {
@@ -56,11 +62,11 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 		join := ""
 		if i > 0 {
 			select {
-			case <-c.sidecars[0].gossip.Ready(): // clients are served before that
+			case <-c.sidecars[0].peers.Ready(): // clients are served before that
 			case <-time.After(patience):
 				t.Fatal("a1 does not gossip")
 			}
-			join = c.sidecars[0].gossip.Addr()
+			join = c.sidecars[0].peers.Addr()
 		}
 		dir := t.TempDir()
 		path := filepath.Join(dir, "ringside.yaml")
@@ -73,16 +79,19 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := New(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)))
+		with := defaultSeams()
+		with.timing = testTiming
+		with.watch = func(servers *cache.Servers, name string) reconcile.Watcher {
+			return &cutOff{servers.Watch(name), name, &c.cut[i]}
+		}
+		s, err := wire(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)), with)
 		if err != nil {
 			t.Fatal(err)
 		}
-		watch := s.prober.watch
-		s.prober.watch = func(server string) watcher { return &cutOff{watch(server), server, &c.cut[i]} }
 		c.sidecars = append(c.sidecars, s)
 		runUntilEnd(t, s)
 	}
-	c.eventually(t, "all sidecars know each other", func(s *Sidecar) bool { return s.members.Sidecars() == sidecars })
+	c.eventually(t, "all sidecars know each other", func(s *Sidecar) bool { return s.peers.Sidecars() == sidecars })
 }
 
 // testLog writes what a sidecar says to the test's own log.
@@ -120,7 +129,7 @@ func runUntilEnd(t *testing.T, s *Sidecar) {
 
 // cutOff is a watcher that does not reach the server named.
 type cutOff struct {
-	watcher
+	reconcile.Watcher
 	server string
 	from   *atomic.Pointer[string]
 }
@@ -129,7 +138,7 @@ func (c *cutOff) Look(ctx context.Context) (cache.Health, error) {
 	if from := c.from.Load(); from != nil && *from == c.server {
 		return cache.Health{}, errors.New("the network is cut")
 	}
-	return c.watcher.Look(ctx)
+	return c.Watcher.Look(ctx)
 }
 
 // eventually waits until all sidecars say so.
@@ -139,12 +148,26 @@ func (c *cluster) eventually(t *testing.T, what string, is func(s *Sidecar) bool
 	for _, s := range c.sidecars {
 		for !is(s) {
 			if time.Now().After(deadline) {
-				p := s.progress()
+				p := s.reporter.Progress()
 				t.Fatalf("%s: never %s: %+v", s.cfg.Name, what, p)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
+}
+
+// awaitPasses returns when each sidecar has probed all servers, and its reconciler has then had several chances to act.
+func (c *cluster) awaitPasses(t *testing.T) {
+	t.Helper()
+	c.eventually(t, "all servers are probed", func(s *Sidecar) bool { return s.prober.Probed(s.topology.Current()) })
+	before := map[*Sidecar]uint64{}
+	for _, s := range c.sidecars {
+		before[s] = s.ring.Passes()
+	}
+	c.eventually(t, "the reconciler has run", func(s *Sidecar) bool {
+		s.ring.Trigger.Wake()
+		return s.ring.Passes() >= before[s]+5
+	})
 }
 
 func server(s *Sidecar, name string) topology.Cache {
@@ -181,6 +204,7 @@ func keysOn(t *testing.T, r *realredis.Server) []string {
 
 // TestAServerThatDiesIsTakenOutAndComesBackEmpty guards P3: what a server brings back from its disk is never read.
 func TestAServerThatDiesIsTakenOutAndComesBackEmpty(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 3)
 	before := server(c.sidecars[0], "c2")
 	if before.RunID == "" || before.Gen != 1 {
@@ -220,6 +244,7 @@ func TestAServerThatDiesIsTakenOutAndComesBackEmpty(t *testing.T) {
 
 // TestAServerThatIsStartedAnewIsEmptiedBeforeItIsUsed: it is back before anybody votes.
 func TestAServerThatIsStartedAnewIsEmptiedBeforeItIsUsed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 2)
 	before := server(c.sidecars[0], "c1")
 	db := redis.NewClient(&redis.Options{Addr: c.redis[0].Addr()})
@@ -242,38 +267,40 @@ func TestAServerThatIsStartedAnewIsEmptiedBeforeItIsUsed(t *testing.T) {
 
 // TestOneSidecarsBadNetworkMovesNothing: one vote of three is no majority.
 func TestOneSidecarsBadNetworkMovesNothing(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, 2)
 	epoch := c.sidecars[0].topology.Current().Epoch
 	name := "c1"
 	c.cut[2].Store(&name)
 	c.eventually(t, "a3's vote is known", func(s *Sidecar) bool {
-		b := s.lifecycle.ballot(time.Now())
-		return len(b.against["c1"]) == 1
+		b := s.ring.Agreement.Tally(time.Now())
+		return len(b.Against["c1"]) == 1
 	})
-	time.Sleep(3 * time.Second) // nothing is to happen
+	c.awaitPasses(t)
 	c.eventually(t, "c1 stays", in("c1", topology.Active))
 	if now := c.sidecars[0].topology.Current().Epoch; now != epoch {
 		t.Errorf("epoch %d became %d", epoch, now)
 	}
 	c.cut[2].Store(nil)
 	c.eventually(t, "a3 takes its vote back", func(s *Sidecar) bool {
-		b := s.lifecycle.ballot(time.Now())
-		return len(b.against) == 0
+		b := s.ring.Agreement.Tally(time.Now())
+		return len(b.Against) == 0
 	})
 }
 
 // TestASidecarThatGossipDoesNotReachIsNoMajority: it knows of nobody else, but another cache server does.
 func TestASidecarThatGossipDoesNotReachIsNoMajority(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 2)
 	alone := &cluster{redis: c.redis}
 	alone.start(t, 1, "")
 	name := "c1"
 	alone.cut[0].Store(&name)
 	alone.eventually(t, "its votes are all that it knows", func(s *Sidecar) bool {
-		b := s.lifecycle.ballot(time.Now())
-		return b.agreed("c1")
+		b := s.ring.Agreement.Tally(time.Now())
+		return len(b.Against["c1"]) >= b.Needed()
 	})
-	time.Sleep(2 * time.Second) // nothing is to happen
+	alone.awaitPasses(t)
 	alone.eventually(t, "c1 stays", in("c1", topology.Active))
 	if now := alone.sidecars[0].topology.Current().Epoch; now != 1 {
 		t.Errorf("epoch 1 became %d", now)
@@ -282,6 +309,7 @@ func TestASidecarThatGossipDoesNotReachIsNoMajority(t *testing.T) {
 
 // TestAServerThatWasNeverMetKeepsItsKeys: it was not there when the cluster began, so nothing on it can be older than what was written.
 func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
+	t.Parallel()
 	r := realredis.T(t)
 	db := redis.NewClient(&redis.Options{Addr: r.Addr()})
 	defer db.Close()
@@ -310,24 +338,25 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 
 // TestChangesAtTheSameTimeAreBothMade: without a catalog two topologies of one epoch meet, and the one that loses is made anew.
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {
 		return s.topology.Current().Digest() == c.sidecars[0].topology.Current().Digest()
 	}
 	addrs := []string{realredis.T(t).Addr(), realredis.T(t).Addr()}
 	// Once, but for a machine that is very busy: as the error says, look, and try again if it is not there.
-	for err := errNotSpread; err != nil; {
+	for err := operator.ErrNotSpread; err != nil; {
 		var group errgroup.Group
 		for i, s := range c.sidecars {
 			add := admin.Change{Verb: admin.AddCache, Name: fmt.Sprintf("d%d", i+1), Addr: addrs[i], Weight: 1}
 			if s.topology.Current().CacheIndex(add.Name) < 0 {
 				group.Go(func() error {
-					_, err := s.operator.do(t.Context(), add)
+					_, err := s.caches.Change(t.Context(), add)
 					return err
 				})
 			}
 		}
-		if err = group.Wait(); err != nil && !errors.Is(err, errNotSpread) {
+		if err = group.Wait(); err != nil && !errors.Is(err, operator.ErrNotSpread) {
 			t.Fatal(err)
 		}
 		c.eventually(t, "all have the same", same)
@@ -341,20 +370,21 @@ func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
 
 // TestAChangeThatHasNotSpreadIsNoSuccess: another sidecar, which does not know of it, may be changing the ring too.
 func TestAChangeThatHasNotSpreadIsNoSuccess(t *testing.T) {
+	t.Parallel()
 	s := newCluster(t, 1, 2).sidecars[0]
-	operator := *s.operator
+	caches := *s.caches
 	want := admin.Change{Verb: admin.WeighCache, Name: "c1", Weight: 2}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	operator.agreed = func() bool {
+	caches.Unanimous = func() bool {
 		cancel() // the operator gives up once the change waits for the other sidecars
 		return false
 	}
-	if _, err := operator.do(ctx, want); !errors.Is(err, errNotSpread) || !holds(s.topology.Current(), want) {
+	if _, err := caches.Change(ctx, want); !errors.Is(err, operator.ErrNotSpread) || server(s, "c1").Weight != 2 {
 		t.Fatalf("not with all: %v", err)
 	}
-	operator.agreed = func() bool { return true }
-	done, err := operator.do(t.Context(), want)
+	caches.Unanimous = func() bool { return true }
+	done, err := caches.Change(t.Context(), want)
 	if err != nil || done.State != string(topology.Active) || done.Epoch != s.topology.Current().Epoch {
 		t.Errorf("asked for again when all have it: %+v, %v", done, err)
 	}
@@ -362,25 +392,27 @@ func TestAChangeThatHasNotSpreadIsNoSuccess(t *testing.T) {
 
 // TestAStoppingSidecarWithdrawsItsVotes: they would count until it is known to be gone.
 func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, 2)
 	name := "c1"
 	c.cut[0].Store(&name)
 	a2 := c.sidecars[1]
 	against := func() int {
-		b := a2.lifecycle.ballot(time.Now())
-		return len(b.against["c1"])
+		b := a2.ring.Agreement.Tally(time.Now())
+		return len(b.Against["c1"])
 	}
 	c.eventually(t, "a1 votes", func(*Sidecar) bool { return against() == 1 })
-	c.sidecars[0].prober.withdraw()
+	c.sidecars[0].prober.Withdraw()
 	c.eventually(t, "a1's vote is gone", func(*Sidecar) bool { return against() == 0 })
-	c.sidecars[0].prober.announce()
-	if len(c.sidecars[0].gossip.Members()[0].Votes) != 0 {
+	c.sidecars[0].prober.Retry("c1") // which gossips the votes again
+	if len(c.sidecars[0].peers.Members()[0].Votes) != 0 {
 		t.Error("a1 votes again")
 	}
 }
 
 // TestTheRightsThatAreAskedForAreEnough: those of docs/OPERATIONS.md, for all that happens to cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
+	t.Parallel()
 	c := &cluster{}
 	for range 3 {
 		r := realredis.T(t)
@@ -404,12 +436,12 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 		}
 	}
 	add := admin.Change{Verb: admin.AddCache, Name: "spare", Addr: spare.Addr(), Weight: 1, Flush: true}
-	if _, err := s.operator.do(t.Context(), add); err != nil {
+	if _, err := s.caches.Change(t.Context(), add); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually(t, "the spare has joined", in("spare", topology.Active))
 	c.eventually(t, "the change is done", settled)
-	if _, err := s.operator.do(t.Context(), admin.Change{Verb: admin.DrainCache, Name: "c1"}); err != nil {
+	if _, err := s.caches.Change(t.Context(), admin.Change{Verb: admin.DrainCache, Name: "c1"}); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually(t, "the change is done", settled)
@@ -422,15 +454,16 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 
 // TestASidecarWaitsForABusyCatalog: it is there, but does not answer in time as the sidecar starts.
 func TestASidecarWaitsForABusyCatalog(t *testing.T) {
+	t.Parallel()
 	pg := realpg.Alone(t, nil)
 	if err := pg.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	resume := time.AfterFunc(feedTimeout+feedTimeout/4, func() { _ = pg.Resume() }) // what fails shows below
+	resume := time.AfterFunc(feed.Timeout+feed.Timeout/4, func() { _ = pg.Resume() }) // what fails shows below
 	defer resume.Stop()
 	began := time.Now()
 	s := run(t, fmt.Sprintf("catalog: { dsn: %q }\ncaches: [{ name: c1, addr: %q }]\n", pg.DSN(), realredis.T(t).Addr()))
-	if took := time.Since(began); took < feedTimeout {
+	if took := time.Since(began); took < feed.Timeout {
 		t.Errorf("ready after %v, before the catalog could answer", took)
 	}
 	if got := s.topology.Current(); got == nil || got.CacheIndex("c1") < 0 {

@@ -2,20 +2,16 @@ package sidecar
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/shard/keyspace"
-	"ringside/shard/origin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/internal/peers"
+	"ringside/sidecar/internal/reconcile"
 )
-
-// reloadWithin bounds the look at the tables of new keyspaces.
-const reloadWithin = 10 * time.Second
 
 // reloadMetrics tell how the last reload ended: whoever asked for it, by a signal, gets no answer. The start counts as one that went well.
 type reloadMetrics struct {
@@ -68,24 +64,24 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 			added = append(added, ks)
 		}
 	}
-	if err := s.checkTables(ctx, next, added); err != nil {
+	if err := s.starter.CheckTables(ctx, next, added); err != nil {
 		return nil, err
 	}
-	if _, err := gossipKeys(next.Gossip.Keys); err != nil {
+	if _, err := peers.DecodeKeys(next.Gossip.Keys); err != nil {
 		return nil, next.At("gossip.keys", err)
 	}
-	if err := s.proxy.SetLimits(s.proxyConfig(next, s.version)); err != nil {
+	if err := s.proxy.SetLimits(proxyConfig(next, s.version)); err != nil {
 		return nil, next.At("limits", err)
 	}
 	// From here on nothing fails but what was looked at above.
-	s.prober.setPatience(patienceOf(next.Limits))
+	s.prober.SetDownAfter(reconcile.DownAfter(next.Limits))
 	if len(added) > 0 {
 		// First whoever follows the changes of others: until they know the new ones, rows of the shards are cached for a moment only.
-		s.foreign.setKeyspaces(next.Set().Keyspaces())
+		s.follower.SetKeyspaces(next.Set().Keyspaces())
 	}
 	known.Replace(next.Set())
 	if t := s.topology.Current(); t != nil && len(added) > 0 {
-		if err := s.foreign.apply(t, s.dsn); err != nil {
+		if err := s.follower.Apply(t, s.dsn); err != nil {
 			s.log.Error("following changes on the shards", "error", err)
 		}
 	}
@@ -97,38 +93,4 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 		}
 	}
 	return changed, nil
-}
-
-// checkTables looks whether keyspaces fit their tables on every shard that answers, as at the start.
-func (s *Sidecar) checkTables(ctx context.Context, cfg *config.Config, keyspaces []*keyspace.Keyspace) error {
-	t := s.topology.Current()
-	if len(keyspaces) == 0 {
-		return nil
-	}
-	if t == nil {
-		return errors.New("the sidecar is still starting: try again when it is ready")
-	}
-	ctx, cancel := context.WithTimeout(ctx, reloadWithin)
-	defer cancel()
-	for _, ks := range keyspaces {
-		for _, sh := range t.Shards {
-			err := s.fleet.CheckTable(ctx, sh.Name, ks)
-			if table, ok := errors.AsType[*origin.TableError](err); ok {
-				return cfg.At(keyspacePath(cfg, ks.Name), table)
-			} else if err != nil {
-				s.log.Warn("a table cannot be checked", "shard", sh.Name, "table", ks.Table, "error", err)
-			}
-		}
-	}
-	return nil
-}
-
-// keyspacePath is where a configuration speaks of the table of a keyspace.
-func keyspacePath(cfg *config.Config, name string) string {
-	for i := range cfg.Keyspaces {
-		if cfg.Keyspaces[i].Name == name {
-			return fmt.Sprintf("keyspaces[%d].table", i)
-		}
-	}
-	return "keyspaces"
 }

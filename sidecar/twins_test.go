@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/realpg"
 	"ringside/internal/realredis"
@@ -18,6 +17,7 @@ import (
 
 // TestAServerIsUsedUnderOneName: what is carried from one of two names to the other would be taken from both.
 func TestAServerIsUsedUnderOneName(t *testing.T) {
+	t.Parallel()
 	const keys = 200
 	c := newCluster(t, 1, 2)
 	s := c.sidecars[0]
@@ -26,7 +26,7 @@ func TestAServerIsUsedUnderOneName(t *testing.T) {
 	_, port, _ := net.SplitHostPort(spare.Addr())
 	alias := net.JoinHostPort("localhost", port)
 	// Both at once, so that nobody can see when they are added that they are one.
-	if err := s.feed.commit(t.Context(), s.topology.Current(), func() *topology.Topology {
+	if err := s.feed.Commit(t.Context(), s.topology.Current(), func() *topology.Topology {
 		next := s.topology.Current()
 		for name, addr := range map[string]string{"d1": spare.Addr(), "d2": alias} {
 			var err error
@@ -49,7 +49,7 @@ func TestAServerIsUsedUnderOneName(t *testing.T) {
 	})
 	other := map[string]string{"d1": "d2", "d2": "d1"}[joined]
 	c.eventually(t, "the change is done", settled)
-	time.Sleep(2 * time.Second) // nothing is to happen
+	c.awaitPasses(t)
 	c.eventually(t, "there is no other change", settled)
 	if state := server(s, other).State; state != topology.Joining {
 		t.Errorf("%s is %s", other, state)
@@ -57,20 +57,21 @@ func TestAServerIsUsedUnderOneName(t *testing.T) {
 	if lost := missing(t, s, keys); lost > 0 {
 		t.Errorf("%d of %d keys are lost", lost, keys)
 	}
-	if said := s.progress().Summary; !strings.Contains(said, other+" waits to be reached (the server at ") || !strings.Contains(said, " is "+joined+", which is in the ring already)") {
+	if said := s.reporter.Progress().Summary; !strings.Contains(said, other+" waits to be reached (the server at ") || !strings.Contains(said, " is "+joined+", which is in the ring already)") {
 		t.Errorf("why %s waits: %q", other, said)
 	}
-	_, err := s.operator.do(t.Context(), admin.Change{Verb: admin.AddCache, Name: "d3", Addr: net.JoinHostPort("LocalHost", port), Weight: 1, Flush: true})
+	_, err := s.caches.Change(t.Context(), admin.Change{Verb: admin.AddCache, Name: "d3", Addr: net.JoinHostPort("LocalHost", port), Weight: 1, Flush: true})
 	if refusal, ok := errors.AsType[*topology.Refusal](err); !ok || !strings.Contains(err.Error(), "which is in the ring already") {
 		t.Errorf("a third name: %v, %v", err, refusal)
 	}
-	if _, err := s.operator.do(t.Context(), admin.Change{Verb: admin.RemoveCache, Name: other}); err != nil {
+	if _, err := s.caches.Change(t.Context(), admin.Change{Verb: admin.RemoveCache, Name: other}); err != nil {
 		t.Errorf("the other name cannot be taken back: %v", err)
 	}
 }
 
 // TestAFirstRingOfOneServerWithTwoNamesIsRefused: with the place in the file.
 func TestAFirstRingOfOneServerWithTwoNamesIsRefused(t *testing.T) {
+	t.Parallel()
 	addr := realredis.T(t).Addr()
 	_, port, _ := net.SplitHostPort(addr)
 	for _, catalog := range []string{"", fmt.Sprintf("catalog: { dsn: %q }\n", realpg.T(t).Database(t))} {

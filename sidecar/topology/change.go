@@ -15,6 +15,9 @@ type Refusal struct {
 
 func (e *Refusal) Error() string { return e.Reason }
 
+// Refusef returns a *Refusal with the formatted reason.
+func Refusef(format string, args ...any) error { return refuse(format, args...) }
+
 func refuse(format string, args ...any) error { return &Refusal{Reason: fmt.Sprintf(format, args...)} }
 
 // The functions below are the life cycle of cache servers:

@@ -1,0 +1,37 @@
+package bootstrap
+
+import (
+	"context"
+	"time"
+
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/peers"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+// AwaitCluster delays the first clients briefly, until their requests can succeed. first is the result of Start.
+func (s *Starter) AwaitCluster(ctx context.Context, first *topology.Topology) {
+	if first.Undecided() && peers.HasSeeds(s.Config) { // a peer is about to send the ring
+		s.Feed.AwaitOther(ctx, first, feed.ForeignRingAfter)
+	}
+	s.awaitFleets(ctx)
+}
+
+// awaitShards waits a moment for the shards to confirm their views, and for the first probes, so that the first reads
+// can be hits.
+func (s *Starter) awaitFleets(ctx context.Context) {
+	deadline := time.Now().Add(2 * time.Second)
+	for _, sh := range s.Topology.Current().Shards {
+		for {
+			changed := s.Feed.Changed()
+			if v, _ := s.Fleet.Confirmation(sh.Name).View(); v.Epoch != 0 || ctx.Err() != nil || time.Now().After(deadline) {
+				break
+			}
+			feed.Await(ctx, changed, reconcile.PhaseTimeout(s.Config.ViewTTL))
+		}
+	}
+	for t := s.Topology.Current(); len(t.Shards) > 0 && !s.Health.Probed(t) && ctx.Err() == nil && time.Now().Before(deadline); {
+		time.Sleep(20 * time.Millisecond)
+	}
+}

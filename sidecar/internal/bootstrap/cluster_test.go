@@ -1,0 +1,40 @@
+package bootstrap
+
+import (
+	"testing"
+
+	"ringside/cache"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/topology"
+)
+
+func TestLineageWithoutACatalog(t *testing.T) {
+	marked := func(text string, onlookers ...cache.Onlooker) handover.Sight {
+		m, err := topology.ParseMarker(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return handover.Sight{Marker: m, Onlookers: onlookers}
+	}
+	for name, test := range map[string]struct {
+		c1, c2  handover.Sight
+		format  int
+		id      string
+		running bool
+	}{
+		"new servers":                {marked(""), marked(""), 2, "", false},
+		"another sidecar was first":  {marked(""), marked("1 id=a as=c2 of=us"), 2, "a", false},
+		"its ring has changed":       {marked("4 id=a as=c1 of=us"), marked(""), 2, "a", true},
+		"another label, or catalog":  {marked("1 id=a as=c1 of=them"), marked(""), 2, "", false},
+		"a marker of format 1":       {marked("4"), marked(""), 1, "", true},
+		"one has missed the upgrade": {marked("4"), marked("5 id=a as=c2 of=us"), 2, "a", true},
+		"a released sidecar probes":  {marked("", cache.Onlooker{Cluster: cache.NoID}), marked(""), 1, "", true},
+		"it has not probed yet":      {handover.Sight{Callers: true}, marked(""), 1, "", true},
+		"the marker was just lost":   {marked("", cache.Onlooker{Cluster: "a"}), handover.Sight{Callers: true}, 2, "a", true},
+	} {
+		l := clusterOfMarkers(map[string]handover.Sight{"c1": test.c1, "c2": test.c2}, "us")
+		if l.Format != test.format || l.ID != test.id || l.running != test.running {
+			t.Errorf("%s: %+v, running %v", name, l.Identity, l.running)
+		}
+	}
+}

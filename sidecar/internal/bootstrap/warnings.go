@@ -1,0 +1,55 @@
+package bootstrap
+
+import (
+	"fmt"
+
+	"ringside/sidecar/topology"
+)
+
+// warnOfDifferences tells the operator whose changes of the configuration have no effect: a topology that exists counts.
+func (s *Starter) warnOfDifferences(t *topology.Topology) {
+	configured := map[string]bool{}
+	for _, c := range s.Config.Caches {
+		configured["cache server "+c.Name] = true
+		if i := t.CacheIndex(c.Name); i < 0 || t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
+			s.Log.Warn("the configuration of a cache server is not the cluster's, which counts", "server", c.Name)
+		} else if mode := topology.Mode(c.PlainKeys); mode != topology.Auto && mode != t.Caches[i].PlainKeys {
+			cure := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)
+			if t.Format() == topology.Format1 {
+				cure = "ringside cluster upgrade"
+			}
+			s.Log.Warn("plain_keys of a cache server is not the cluster's, which counts", "server", c.Name, "cure", cure)
+		}
+	}
+	for _, sh := range s.Config.Shards {
+		configured["shard "+sh.Name] = true
+		if i := t.ShardIndex(sh.Name); i < 0 || t.Shards[i].Weight != uint32(sh.Weight) || t.Shards[i].MaxConnections != sh.MaxConnections {
+			s.Log.Warn("the configuration of a shard is not the cluster's, which counts", "shard", sh.Name)
+		}
+	}
+	for _, c := range t.Caches {
+		if !configured["cache server "+c.Name] {
+			s.Log.Info("the cluster has a cache server that the configuration does not list", "server", c.Name)
+		}
+	}
+	for _, sh := range t.Shards {
+		if !configured["shard "+sh.Name] {
+			s.Log.Info("the cluster has a shard that the configuration does not list", "shard", sh.Name)
+		}
+	}
+}
+
+// warnOfKeys tells the operator what becomes of the keys that were there before ringside.
+func (s *Starter) warnOfKeys(t *topology.Topology) {
+	var misplaced int64
+	for _, c := range t.Caches {
+		misplaced += c.Strays.Count
+		if c.Kept == topology.CameWithKeys && c.PlainKeys == topology.Disposable {
+			s.Log.Warn("a cache server came with keys, and plain_keys says disposable: it is emptied when it restarts", "server", c.Name)
+		}
+	}
+	if t.Unadopted() {
+		s.Log.Warn("keys lie on cache servers that do not own them: clients cannot read them, and the ring cannot change, "+
+			"until `ringside cache adopt` has carried them to their owners", "keys", misplaced)
+	}
+}

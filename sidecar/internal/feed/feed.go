@@ -1,0 +1,209 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"ringside/shard/catalog"
+	"ringside/sidecar/internal/peers"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// Timeout bounds one request to the catalog, a shard or a cache server.
+	Timeout = 2 * time.Second
+	// CommitTries is how often a caller of Commit should start over after a conflict.
+	CommitTries = 5
+
+	// pollInterval is how often the catalog is read without news, in case a hint was lost.
+	pollInterval = 5 * time.Second
+	// suspectInterval limits the reads of the catalog that Inbox.Suspect causes.
+	suspectInterval = 50 * time.Millisecond
+	// debounce turns a burst of wake-ups into one step.
+	debounce = 10 * time.Millisecond
+)
+
+// Deps is what a Feed works with.
+type Deps struct {
+	Inbox   *Inbox
+	History *History
+	Catalog *Catalog // nil: the cluster has none
+	Peers   *peers.Peers
+	// CheckFork says why this sidecar must not commit a change in a cluster without a catalog.
+	CheckFork func(ctx context.Context, from, next *topology.Topology) error
+	// BeforePublish opens the connections that t needs. AfterPublish has the front ends take the new topology.
+	BeforePublish func(t *topology.Topology)
+	AfterPublish  func()
+	// File keeps the topology for the next start.
+	File string
+	Log  *slog.Logger
+}
+
+// Feed keeps this sidecar's topology up to date and commits changes of it.
+type Feed struct {
+	*Inbox
+	deps Deps
+
+	publishing sync.Mutex // held while a topology takes effect, so that none is published after a newer one
+	polled     time.Time  // only Run uses it
+}
+
+// New returns a Feed. It does no I/O.
+func New(deps Deps) *Feed { return &Feed{Inbox: deps.Inbox, deps: deps} }
+
+// Catalog returns the cluster's catalog, or nil.
+func (f *Feed) Catalog() *Catalog { return f.deps.Catalog }
+
+// Run keeps the topology up to date until ctx ends.
+func (f *Feed) Run(ctx context.Context) error {
+	timer := time.NewTimer(pollInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-f.Wakeups():
+		case <-timer.C:
+		}
+		timer.Reset(f.step(ctx))
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(debounce):
+		}
+	}
+}
+
+// step acts on the news once, and returns the longest time until the next step.
+func (f *Feed) step(ctx context.Context) time.Duration {
+	next := pollInterval
+	suspected, pending := f.takeSuspicion(time.Since(f.polled) < suspectInterval)
+	if pending {
+		next = suspectInterval
+	}
+	if suspected || f.behind() || time.Since(f.polled) >= pollInterval {
+		f.polled = time.Now()
+		f.Refresh(ctx)
+		if f.behind() {
+			next = min(next, 500*time.Millisecond) // the source of the later topology did not answer
+		}
+	}
+	if f.deps.Catalog != nil && f.deps.History.FetchMissing(ctx) {
+		next = min(next, time.Second)
+	}
+	return next
+}
+
+// behind reports whether a peer, a cache server or a shard has a later topology than this sidecar.
+func (f *Feed) behind() bool {
+	t := f.topology.Current()
+	if f.deps.Catalog == nil {
+		return f.successor(t) != nil
+	}
+	if f.Heard() > t.Epoch {
+		return true
+	}
+	for i := range t.Shards {
+		if f.deps.History.epoch(t.Shards[i].Name) > t.Epoch {
+			return true
+		}
+	}
+	return false
+}
+
+// Refresh publishes the latest topology that is available.
+func (f *Feed) Refresh(ctx context.Context) {
+	best := f.topology.Current()
+	if f.deps.Catalog == nil {
+		if next := f.successor(best); next != nil {
+			f.Publish(next)
+		}
+		return
+	}
+	if t, err := f.deps.Catalog.Load(ctx, best); err != nil {
+		f.deps.Log.Warn("the catalog cannot be asked for the topology", "error", err)
+	} else if t != nil && t.Epoch > best.Epoch {
+		best = t
+	}
+	for _, sh := range best.Shards {
+		if f.deps.History.epoch(sh.Name) > best.Epoch {
+			if t := f.deps.History.copyOn(ctx, sh.Name); t != nil && t.Epoch > best.Epoch {
+				best = t
+			}
+		}
+	}
+	if best != f.topology.Current() {
+		f.Publish(best)
+	}
+}
+
+// Publish makes t this sidecar's topology, unless it has a later one. It does not write to the catalog.
+func (f *Feed) Publish(t *topology.Topology) {
+	f.publishing.Lock()
+	defer f.publishing.Unlock()
+	f.publishLocked(t)
+}
+
+func (f *Feed) publishLocked(t *topology.Topology) (published bool) {
+	now := f.topology.Current()
+	if now != nil && (f.deps.Catalog != nil && t.Epoch <= now.Epoch || !t.Supersedes(now)) {
+		return false
+	}
+	f.identity().follow(t, f.deps.Peers.SetCluster)
+	f.deps.BeforePublish(t)
+	f.publish(t)
+	f.deps.AfterPublish()
+	f.deps.Peers.SetTopology(t)
+	f.Notify()
+	f.deps.Log.Info("topology published", "epoch", t.Epoch, "digest", t.Digest(), "caches", len(t.Caches), "shards", len(t.Shards))
+	if err := topology.Save(f.deps.File, t); err != nil {
+		f.deps.Log.Warn("the topology is not kept for the next start", "error", err)
+	}
+	return true
+}
+
+func (f *Feed) identity() *Identity { return f.Inbox.deps.Identity }
+
+// NoteUpgrade tells the peers that this sidecar belongs to c, if c has a later format. A sidecar that missed an upgrade
+// learns of it from the cache servers' markers, because upgraded peers do not gossip with it until then.
+func (f *Feed) NoteUpgrade(c Cluster) { f.identity().raise(c, f.deps.Peers.SetCluster) }
+
+var errUndecided = &topology.Refusal{
+	Reason: "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it",
+}
+
+// Commit replaces the cluster's topology from by next. If the topology is no longer from, it returns
+// catalog.ErrConflict, and the caller has to decide again. Without a catalog the change spreads by gossip, and one of
+// two concurrent changes is lost: the caller has to check that its change has stayed.
+func (f *Feed) Commit(ctx context.Context, from, next *topology.Topology) error {
+	return f.CommitAs(ctx, 0, from, next)
+}
+
+// CommitAs is Commit for the driver of moves. It returns catalog.ErrDeposed if the driver's token is outdated.
+func (f *Feed) CommitAs(ctx context.Context, driver uint64, from, next *topology.Topology) error {
+	if from.Undecided() {
+		return errUndecided
+	}
+	if f.deps.Catalog != nil {
+		if err := f.deps.Catalog.swap(ctx, driver, from, next); err != nil {
+			if errors.Is(err, catalog.ErrConflict) {
+				f.Refresh(ctx)
+			}
+			return err
+		}
+		f.Publish(next)
+		return nil
+	}
+	if err := f.deps.CheckFork(ctx, from, next); err != nil {
+		return err
+	}
+	f.publishing.Lock()
+	defer f.publishing.Unlock()
+	if f.topology.Current() != from || !f.publishLocked(next) {
+		return catalog.ErrConflict
+	}
+	return nil
+}

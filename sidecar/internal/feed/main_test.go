@@ -1,0 +1,9 @@
+package feed_test
+
+import (
+	"testing"
+
+	"ringside/sidecar/internal/testrig"
+)
+
+func TestMain(m *testing.M) { testrig.Main(m) }

@@ -1,0 +1,196 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ringside/cache"
+	"ringside/membership"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+// changes does what operators ask for. The life cycle carries it out.
+type Caches struct {
+	Config   *config.Config
+	Topology *topology.Holder
+	Feed     *feed.Feed
+	Servers  *cache.Servers
+	Handover *handover.Carrier
+	Prober   *reconcile.Prober
+	Adopter  *Adopter
+	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
+	ServerConfig func(topology.Cache) cache.ServerConfig
+	Members      func() []membership.Member
+	// Unanimous reports whether all sidecars are known and have this sidecar's topology.
+	Unanimous func() bool
+}
+
+// do implements admin.Deps.Change.
+func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, error) {
+	next, err := c.plan(want)
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	c.Feed.Refresh(ctx) // decide by what counts, not by what was heard last
+	if t := c.Topology.Current(); reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
+		return admin.Changed{}, topology.Refusef("this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
+	} else if t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
+		if err := c.found(t); err != nil {
+			return admin.Changed{}, err
+		}
+	}
+	found, err := c.check(ctx, want, next)
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	t, err := c.commit(ctx, want, next)
+	if err == nil {
+		err = c.afterCommit(ctx, want, t, found)
+	}
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Warning: found.warning}
+	if i := t.CacheIndex(want.Name); i >= 0 {
+		changed.State = string(t.Caches[i].State)
+	} else if want.Name == "" {
+		changed.State = ""
+	}
+	return changed, nil
+}
+
+// found makes a new cluster of an undecided topology, since an operator gives it a server.
+func (c *Caches) found(t *topology.Topology) error {
+	next, err := topology.Found(topology.NewID(), t.Caches, t.Shards, false)
+	if err == nil {
+		c.Feed.Publish(next)
+	}
+	return err
+}
+
+// follow does what is to be done to servers once a change is committed as t. Nothing is deleted for one that was not.
+func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology.Topology, found checked) error {
+	order := handover.NoOrder
+	switch {
+	case want.Verb == admin.AdoptKeys:
+		return c.Adopter.begin(want.Flush)
+	case want.Verb == admin.UpgradeCluster:
+		for _, s := range t.Caches {
+			if s.RunID != "" {
+				_ = c.Handover.Mark(ctx, s.Name) // the life cycle marks a server that is away now
+			}
+		}
+	case want.Verb == admin.ClaimCache, want.Adopt:
+		order = handover.OrderClaim
+	case found.flush:
+		order = handover.OrderFlush
+	}
+	defer c.Prober.Retry(want.Name)
+	if order == handover.NoOrder {
+		return nil
+	}
+	_, err := c.Handover.Admit(ctx, want.Name, t.Epoch, order)
+	if _, rejected := errors.AsType[*handover.RejectedError](err); rejected {
+		return topology.Refusef("cache server %s: %v", want.Name, err)
+	}
+	return err
+}
+
+// plan checks what was asked for by itself. The error is an *admin.BadChangeError.
+func (c *Caches) plan(want admin.Change) (change, error) {
+	bad := func(err error) error { return &admin.BadChangeError{Reason: err.Error()} }
+	mode := topology.Mode(want.PlainKeys)
+	if !mode.Valid() && (mode != "" || want.Verb == admin.SetCache) {
+		return nil, bad(fmt.Errorf("plain_keys is %q: it must be auto, keep or disposable", mode))
+	}
+	switch want.Verb {
+	case admin.AdoptKeys:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			if c.Adopter.running() {
+				return nil, errAdopting
+			}
+			return topology.BeginAdoption(t)
+		}, nil
+	case admin.CancelChange:
+		return topology.Cancel, nil
+	case admin.UpgradeCluster:
+		return c.upgrade(), nil
+	case admin.AddCache:
+		if err := config.CheckName(want.Name); err != nil {
+			return nil, bad(fmt.Errorf("name %w", err))
+		}
+		if err := config.CheckAddr(want.Addr); err != nil {
+			return nil, bad(fmt.Errorf("addr %w", err))
+		}
+	}
+	// A server that is there has a name by any rule.
+	if want.Name == "" {
+		return nil, bad(errors.New("name is missing"))
+	}
+	if err := config.CheckWeight(want.Weight); err != nil {
+		return nil, bad(fmt.Errorf("weight %w", err))
+	}
+	switch want.Verb {
+	case admin.AddCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			server := topology.Cache{Name: want.Name, Addr: want.Addr, Weight: uint32(want.Weight), PlainKeys: mode}
+			if want.Adopt && t.Format() == topology.Format1 {
+				return nil, topology.Refusef("adopting keys needs cluster format 2: run `ringside cluster upgrade` first")
+			}
+			if mode == "" && t.Format() > topology.Format1 {
+				server.PlainKeys = topology.Mode(c.Config.PlainKeysOf(want.Name))
+			}
+			return topology.AddCache(t, server)
+		}, nil
+	case admin.SetCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.SetPlainKeys(t, want.Name, mode)
+		}, nil
+	case admin.ClaimCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			if t.CacheIndex(want.Name) < 0 {
+				return nil, &topology.Refusal{Unknown: true, Reason: "there is no cache server " + want.Name}
+			}
+			return t, nil // the life cycle takes it in when it has the marker
+		}, nil
+	case admin.DrainCache:
+		return func(t *topology.Topology) (*topology.Topology, error) { return topology.DrainCache(t, want.Name) }, nil
+	case admin.WeighCache:
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.WeighCache(t, want.Name, uint32(want.Weight))
+		}, nil
+	case admin.RemoveCache:
+		if want.LoseKeys {
+			return func(t *topology.Topology) (*topology.Topology, error) { return topology.LoseCache(t, want.Name) }, nil
+		}
+		return func(t *topology.Topology) (*topology.Topology, error) { return topology.RemoveCache(t, want.Name) }, nil
+	}
+	return nil, bad(fmt.Errorf("%q is nothing that can be done with a cache server", want.Verb))
+}
+
+// upgrade is the change to the newest format, with the modes of the configuration and what the servers say of
+// themselves.
+func (c *Caches) upgrade() change {
+	id := topology.NewID()
+	return func(t *topology.Topology) (*topology.Topology, error) {
+		modes, met := map[string]topology.Mode{}, map[string]topology.Process{}
+		for name, s := range c.Prober.Statuses() {
+			modes[name] = topology.Mode(c.Config.PlainKeysOf(name))
+			p := topology.Process{RunID: s.RunID}
+			if s.Kept != reconcile.KeptByConfiguration {
+				p.Kept = s.Kept
+			}
+			if len(t.Shards) > 0 && s.Usable && s.ReplacedGen == 0 {
+				p.ReplID = s.ReplID
+			}
+			met[name] = p
+		}
+		return topology.Upgrade(t, id, modes, met)
+	}
+}

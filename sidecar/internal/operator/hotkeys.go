@@ -1,0 +1,52 @@
+package operator
+
+import (
+	"time"
+
+	"ringside/ring"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/proxy"
+)
+
+// hotKeys implements admin.Deps.
+func (r *Reporter) HotKeys(n int) admin.HotKeys {
+	t, now := r.Topology.Current(), time.Now()
+	out := admin.HotKeys{Sidecar: r.Config.Name, HalfLife: proxy.HotHalfLife.Seconds()}
+	hasher := ring.NewHasher()
+	for _, h := range r.Proxy.HotKeys(n) {
+		k := admin.HotKey{Key: h.Key, Rate: h.Rate, AtLeast: h.AtLeast}
+		if i := t.CacheOf(hasher.Vnode(ring.CacheKey([]byte(h.Key)))); i != ring.None {
+			k.Cache = t.Caches[i].Name
+		}
+		out.Keys = append(out.Keys, k)
+	}
+	nameOf := func(i uint16) string {
+		if i == ring.None {
+			return ""
+		}
+		return t.Shards[i].Name
+	}
+	for _, h := range r.Heat.Keys.Top(n, now) {
+		vnode := hasher.Vnode([]byte(h.Key))
+		out.ShardKeys = append(out.ShardKeys, admin.HotShardKey{
+			ShardKey: h.Key, Vnode: vnode, Shard: nameOf(t.ShardOf([]byte(h.Key), vnode)), Override: t.Apart([]byte(h.Key)), Rate: h.Rate, AtLeast: h.AtLeast,
+		})
+	}
+	table := t.ShardTable()
+	shards := make([]admin.HotShard, len(t.Shards))
+	for i := range shards {
+		shards[i].Name = t.Shards[i].Name
+	}
+	for v, rate := range r.Heat.Vnodes.Rates(now) {
+		owner := table[v]
+		if owner != ring.None {
+			shards[owner].Vnodes++
+			shards[owner].Rate += rate
+		}
+		if rate > 0 {
+			out.Vnodes = append(out.Vnodes, admin.HotVnode{Vnode: uint16(v), Shard: nameOf(owner), Rate: rate})
+		}
+	}
+	out.Shards = shards
+	return out
+}

@@ -1,0 +1,248 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/ring"
+	"ringside/shard"
+	"ringside/shard/catalog"
+	"ringside/shard/mover"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/topology"
+)
+
+// request decides what is asked for by the topology that counts.
+func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Request, error) {
+	if err := s.requireShards(); err != nil {
+		return mover.Request{}, err
+	}
+	var open []catalog.Part // looked at before the topology: what is published meanwhile counts either way
+	if want.Key != "" {
+		if err := s.checkShardKey(want.Key); err != nil {
+			return mover.Request{}, err
+		}
+		journal, err := s.feed.Catalog().Get(ctx)
+		if err == nil {
+			open, err = journal.OpenParts(ctx)
+		}
+		if err != nil {
+			return mover.Request{}, err
+		}
+	}
+	s.feed.Refresh(ctx)
+	if want.Key != "" && want.To != "" {
+		if err := roomFor(s.topology.Current(), open, want.Key); err != nil {
+			return mover.Request{}, err
+		}
+	}
+	if want.ByLoad {
+		load, fixed := s.Heat.Load(s.topology.Current())
+		if load == nil {
+			return mover.Request{}, &topology.Refusal{Reason: "this sidecar has asked nothing of the shards lately, so it knows no load: ask another one, or later"}
+		}
+		return mover.Request{Load: load, Fixed: fixed}, nil
+	}
+	if want.To == "" {
+		return mover.Request{Key: want.Key}, nil
+	}
+	if s.topology.Current().ShardIndex(want.To) < 0 {
+		return mover.Request{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("there is no shard %s", want.To)}
+	}
+	if want.Key != "" {
+		return mover.Request{Key: want.Key, To: want.To}, nil
+	}
+	vnodes, err := mover.Vnodes(want.First, want.Last)
+	if err != nil {
+		return mover.Request{}, &admin.BadChangeError{Reason: err.Error()}
+	}
+	return mover.Request{To: want.To, Vnodes: vnodes}, nil
+}
+
+// roomFor refuses an override that would be one too many once all that are on their way are there: one that the shards have committed and no topology can take would never end,
+// and keep the views of its shards for ever. Pure.
+func roomFor(t *topology.Topology, open []catalog.Part, key string) error {
+	keys := map[string]bool{}
+	for _, o := range t.Overrides {
+		keys[o.ShardKey] = true
+	}
+	for _, p := range open {
+		if p.Key != "" && !p.Clear {
+			keys[p.Key] = true
+		}
+	}
+	if n := len(keys); !keys[key] && n >= topology.MaxOverrides {
+		return &topology.Refusal{Reason: fmt.Sprintf("there are %d overrides, those included that are being set, and may be no more: place whole vnodes instead", n)}
+	}
+	return nil
+}
+
+// divides refuses what is no shard key of any keyspace.
+func (s *Shards) checkShardKey(key string) error {
+	all := s.keyspaces.Keyspaces()
+	if len(all) == 0 {
+		return &topology.Refusal{Reason: "no keyspace has a table: there are no shard keys"}
+	}
+	for _, ks := range all {
+		if ks.IsShardKey([]byte(key)) {
+			return nil
+		}
+	}
+	return &admin.BadChangeError{Reason: fmt.Sprintf("%s is no shard key: no keyspace's shard_by field can have that value", shard.QuoteKey(key))}
+}
+
+func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePlan, error) {
+	request, err := s.request(ctx, want)
+	if err != nil {
+		return admin.MovePlan{}, err
+	}
+	p, err := s.mover.Plan(ctx, request)
+	if err != nil {
+		return admin.MovePlan{}, &topology.Refusal{Reason: err.Error()}
+	}
+	out := admin.MovePlan{Parts: len(p.Parts), Seconds: p.Took.Seconds(), Refused: p.Refused, Notes: p.Notes, Shards: planned(s.Heat, s.topology.Current(), p.Parts)}
+	rates := s.Heat.Vnodes.Rates(time.Now())
+	for _, part := range p.Parts {
+		at := slices.IndexFunc(out.Flows, func(f admin.MoveFlow) bool { return f.From == part.From && f.To == part.To })
+		if at < 0 {
+			at = len(out.Flows)
+			out.Flows = append(out.Flows, admin.MoveFlow{From: part.From, To: part.To})
+		}
+		f := &out.Flows[at]
+		for _, v := range part.Vnodes {
+			f.Load += rates[v]
+		}
+		f.Vnodes, f.Rows, f.Bytes = f.Vnodes+len(part.Vnodes), f.Rows+part.Rows, f.Bytes+part.Bytes
+		out.Vnodes, out.Rows, out.Bytes = out.Vnodes+len(part.Vnodes), out.Rows+part.Rows, out.Bytes+part.Bytes
+	}
+	return out, nil
+}
+
+func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveStarted, error) {
+	request, err := s.request(ctx, want)
+	if err != nil {
+		return admin.MoveStarted{}, err
+	}
+	id, p, err := s.mover.Start(ctx, request)
+	refused, isRefused := errors.AsType[*mover.RefusedError](err)
+	switch {
+	case isRefused:
+		return admin.MoveStarted{}, &topology.Refusal{Reason: "the move was not begun: " + refused.Error()}
+	case errors.Is(err, catalog.ErrConflict) && want.Key != "":
+		return admin.MoveStarted{}, &topology.Refusal{Reason: fmt.Sprintf("vnode %d, that of shard key %s, is being moved already, or a key of it is: wait until that is done, or cancel it", ring.NewHasher().Vnode([]byte(want.Key)), shard.QuoteKey(want.Key))}
+	case errors.Is(err, mover.ErrNothing):
+		return admin.MoveStarted{}, &topology.Refusal{Reason: "there is nothing to move: the shards have what was asked for"}
+	case errors.Is(err, catalog.ErrConflict):
+		return admin.MoveStarted{}, &topology.Refusal{Reason: "some of the vnodes are being moved already: wait until that is done, or cancel it"}
+	case err != nil && p.Parts == nil:
+		return admin.MoveStarted{}, &topology.Refusal{Reason: err.Error()}
+	case err != nil:
+		return admin.MoveStarted{}, err
+	}
+	out := admin.MoveStarted{ID: id, Parts: len(p.Parts)}
+	for _, part := range p.Parts {
+		out.Vnodes += len(part.Vnodes)
+		out.Rows += part.Rows
+	}
+	return out, nil
+}
+
+func (s *Shards) cancel(ctx context.Context, id int64) error {
+	if err := s.requireShards(); err != nil {
+		return err
+	}
+	journal, err := s.feed.Catalog().Get(ctx)
+	if err != nil {
+		return err
+	}
+	found, open, err := journal.CancelMove(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("there is no move %d", id)}
+	case !open:
+		return &topology.Refusal{Reason: fmt.Sprintf("move %d has ended already", id)}
+	}
+	s.mover.Wake()
+	return nil
+}
+
+// movesShown is of how many moves the parts are listed.
+const movesShown = 5
+
+func (s *Shards) moves(ctx context.Context, id int64) ([]admin.MovePart, error) {
+	if s.mover == nil {
+		return nil, nil
+	}
+	journal, err := s.feed.Catalog().Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts, err := journal.Parts(ctx, movesShown, id)
+	out := make([]admin.MovePart, len(parts))
+	for i, p := range parts {
+		out[i] = admin.MovePart{
+			ShardKey: p.Key, Clear: p.Clear, Move: p.Move, Part: p.ID, From: p.From, To: p.To, Vnodes: p.Count, State: string(p.State), Cancel: p.Cancel, Step: p.Step, Why: p.Why,
+			Rows: p.Rows, Bytes: p.Bytes, Copied: p.Copied, Sent: p.Sent, Changes: p.Changes, Deleted: p.Deleted, Rate: p.Rate, ETA: -1, Attempts: p.Attempts,
+			Blocked: float64(p.Blocked.Microseconds()) / 1000,
+		}
+		if out[i].ETA = -1; p.Rate > 0 && p.State == catalog.PartRunning {
+			out[i].ETA = max(0, float64(p.Rows-p.Copied)/p.Rate)
+		}
+		if !p.Started.IsZero() {
+			end := p.Ended
+			if end.IsZero() {
+				end = time.Now()
+			}
+			out[i].Seconds = max(0, end.Sub(p.Started).Seconds())
+		}
+	}
+	return out, err
+}
+
+func (s *Shards) verify(ctx context.Context) (admin.MoveVerification, error) {
+	if err := s.requireShards(); err != nil {
+		return admin.MoveVerification{}, err
+	}
+	s.feed.Refresh(ctx)
+	v := s.mover.Verify(ctx)
+	out := admin.MoveVerification{Epoch: v.Epoch, Faults: v.Faults}
+	for _, sh := range v.Shards {
+		out.Shards = append(out.Shards, admin.ShardVerified{Name: sh.Name, Vnodes: sh.Vnodes, Overrides: sh.Keys, Moving: sh.Moving, Rows: sh.Rows, Astray: sh.Astray})
+	}
+	return out, nil
+}
+
+// planned is what each shard has, and would have after a move.
+func planned(h *rows.Heat, t *topology.Topology, parts []catalog.NewPart) []admin.PlannedShard {
+	now := time.Now()
+	rates, fixed := h.Vnodes.Rates(now), h.OverrideLoad(t, now)
+	out := make([]admin.PlannedShard, len(t.Shards))
+	for i, s := range t.Shards {
+		out[i] = admin.PlannedShard{Name: s.Name, Weight: s.Weight, Load: fixed[i], LoadThen: fixed[i]}
+	}
+	then := slices.Clone(t.ShardTable())
+	for _, p := range parts {
+		if to := t.ShardIndex(p.To); p.Key == "" && to >= 0 {
+			for _, v := range p.Vnodes {
+				then[v] = uint16(to)
+			}
+		}
+	}
+	for v, owner := range t.ShardTable() { // added up, not taken off: what is left of sums of fractions is no load
+		if owner != ring.None {
+			out[owner].Vnodes++
+			out[owner].Load += rates[v]
+		}
+		if then[v] != ring.None {
+			out[then[v]].VnodesThen++
+			out[then[v]].LoadThen += rates[v]
+		}
+	}
+	return out
+}

@@ -1,0 +1,141 @@
+package operator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/sidecar/admin"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+// progress is what /changes shows.
+func (r *Reporter) Progress() admin.Progress {
+	t := r.Topology.Current()
+	if t == nil {
+		return admin.Progress{}
+	}
+	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: handovers(r.Handover.Progress())}
+	p.Cluster, p.Format, p.Cancelling, p.Adoption = t.ID(), t.Format(), t.Cancelling(), r.Adopter.progress()
+	for i, st := range reconcile.ShardStatuses(r.Fleet, t) {
+		shown := admin.ShardProgress{Name: t.Shards[i].Name, Epoch: st.View.Epoch, Done: st.Settled(t)}
+		if st.DownFor > 0 {
+			shown.Down = max(1, int64(st.DownFor.Seconds()))
+		}
+		if st.View.Epoch > 0 {
+			shown.Phase = st.View.Phase.String()
+		}
+		p.Shards = append(p.Shards, shown)
+	}
+	seen, b := r.Health.Statuses(), r.Agreement.Tally(time.Now())
+	for i := range t.Caches {
+		c := &t.Caches[i]
+		d := seen[c.Name]
+		if reconcile.Aliased(t, c, d.RunID) {
+			d.HealthyFor, d.Fault = 0, fmt.Sprintf("the server at %s is %s, which is in the ring already", c.Addr, t.Twin(c.Name, d.RunID))
+		}
+		mode, why := t.ModeOf(c)
+		if mode != topology.Keep && d.Keeps(t, c) {
+			mode, why = topology.Keep, d.Kept
+		}
+		p.Servers = append(p.Servers, admin.ServerProgress{
+			Weight: c.Weight, PlainKeys: mode, Because: string(why), Lacks: d.Lacks, Refused: d.Rejection != "" || d.Objected, Strays: c.Strays.Count, StrayNames: c.Strays.Names,
+			Name: c.Name, State: c.State, Well: d.HealthyFor > 0, Fault: d.Fault, Votes: slices.Clone(b.Against[c.Name]), Needed: b.Needed(),
+		})
+	}
+	p.Lost = r.Losses.list()
+	p.Summary, p.Problems = summary(p, t.FormerEpoch()), r.problems(t, p)
+	return p
+}
+
+func handovers(all []handover.Progress) []admin.HandoverProgress {
+	out := make([]admin.HandoverProgress, len(all))
+	for i, h := range all {
+		out[i] = admin.HandoverProgress{
+			From: h.From, Since: h.Since, Step: h.Step.String(), Done: h.Done,
+			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept, Dropped: h.TooBig, Strays: h.Strays.Count, Stopped: h.Stopped,
+		}
+		if h.Err != nil {
+			out[i].Fault = h.Err.Error()
+		}
+	}
+	return out
+}
+
+// summary says in one line what is under way, and what is wrong. former is the epoch before the change that is being carried out.
+func summary(p admin.Progress, former uint64) string {
+	var parts []string
+	for _, s := range p.Servers {
+		switch {
+		case s.Refused:
+			parts = append(parts, fmt.Sprintf("%s is not used (%s)", s.Name, s.Fault))
+		case len(s.Votes) > 0:
+			parts = append(parts, fmt.Sprintf("%s fails (votes: %d, needed: %d)", s.Name, len(s.Votes), s.Needed))
+		case s.State == topology.Joining && s.Well && p.Changing:
+			parts = append(parts, s.Name+" joins when the change before is done")
+		case s.State == topology.Joining && s.Well:
+			parts = append(parts, s.Name+" is being made ready")
+		case s.State == topology.Joining && s.Fault == "":
+			parts = append(parts, s.Name+" joins")
+		case s.State == topology.Joining:
+			parts = append(parts, fmt.Sprintf("%s waits to be reached (%s)", s.Name, s.Fault))
+		}
+	}
+	for _, h := range p.Handovers {
+		switch {
+		case h.Stopped:
+			parts = append(parts, fmt.Sprintf("keys from %s: stopped (%s)", h.From, h.Fault))
+		case h.Fault != "":
+			parts = append(parts, fmt.Sprintf("keys from %s: stuck (%s)", h.From, h.Fault))
+		case h.Step == topology.Handed.String():
+			parts = append(parts, fmt.Sprintf("keys from %s: %d carried", h.From, h.Carried))
+		case h.Step == topology.Open.String() && h.Carried > 0:
+			parts = append(parts, fmt.Sprintf("keys from %s: %d copied", h.From, h.Carried))
+		default:
+			parts = append(parts, fmt.Sprintf("keys from %s: %s", h.From, h.Step))
+		}
+	}
+	if p.Cancelling {
+		parts = append(parts, "the change is being taken back")
+	}
+	if a := p.Adoption; a != nil && !a.Done {
+		parts = append(parts, fmt.Sprintf("adopting: %d keys looked at, %d carried, %d deleted", a.Seen, a.Carried, a.Deleted))
+	}
+	for _, lost := range p.Lost {
+		if p.Changing && lost.Epoch > former && lost.Keys == 0 {
+			parts = append(parts, lost.From+" went down before all its plain keys were carried over: those are lost")
+		}
+	}
+	if p.Changing && len(p.Shards) > 0 {
+		parts = append(parts, rowsSummary(p.Shards))
+	}
+	if p.Changing && len(parts) == 0 {
+		parts = append(parts, "the last change is being finished")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// rowsSummary says how far the shards are, and for which ones the change waits although they are down.
+func rowsSummary(shards []admin.ShardProgress) string {
+	done := 0
+	var down []string
+	for _, s := range shards {
+		switch {
+		case s.Done:
+			done++
+		case s.Down > 0 && time.Duration(s.Down)*time.Second < reconcile.ShardDownTimeout:
+			down = append(down, s.Name)
+		}
+	}
+	text := fmt.Sprintf("rows: %d of %d shards done", done, len(shards))
+	switch n := len(down); {
+	case n == 1:
+		text += fmt.Sprintf(", waiting for %s, which is down; at most %v", down[0], reconcile.ShardDownTimeout)
+	case n > 1:
+		text += fmt.Sprintf(", waiting for %d that are down, such as %s; at most %v", n, down[0], reconcile.ShardDownTimeout)
+	}
+	return text
+}

@@ -1,0 +1,116 @@
+package operator
+
+import (
+	"context"
+
+	"ringside/membership"
+	"ringside/shard/origin"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/proxy"
+	"ringside/sidecar/topology"
+)
+
+// Reporter fills the answers of the admin API's read-only routes. Set the fields before use. Safe for concurrent use.
+type Reporter struct {
+	Config    *config.Config
+	Topology  *topology.Holder
+	Catalog   *feed.Catalog // nil: the cluster has none
+	Gossip    *membership.Gossip
+	Fleet     *origin.Fleet
+	Handover  *handover.Carrier
+	Health    *reconcile.Health
+	Agreement *reconcile.Agreement
+	Adopter   *Adopter
+	Losses    *Losses
+	Follower  *rows.Follower
+	Verifier  *rows.Verifier
+	Heat      *rows.Heat
+	Proxy     *proxy.Server
+}
+
+// list is what /members shows.
+func (r *Reporter) Members() []admin.Member {
+	all := r.Gossip.Members()
+	out := make([]admin.Member, len(all))
+	for i, x := range all {
+		out[i] = admin.Member{
+			Name: x.Name, Addr: x.Addr, Redis: x.Meta.Redis, Admin: x.Meta.Admin, Version: x.Meta.Version, Boot: x.Meta.Boot,
+			Epoch: x.Hint.Epoch, Digest: x.Hint.Digest, State: x.State.String(), Self: x.Self,
+		}
+	}
+	return out
+}
+
+// pools is what /pools shows.
+func (r *Reporter) Pools() []admin.Pool {
+	all := r.Fleet.Pools()
+	out := make([]admin.Pool, len(all))
+	for i, p := range all {
+		out[i] = admin.Pool{
+			Name: p.Name, Budget: p.Budget, Limit: p.Limit, InUse: p.InUse, Idle: p.Idle, Waiting: p.Waiting, OldestWaitMS: p.OldestWait.Milliseconds(),
+			Served: p.Served, Shed: p.ShedFull + p.ShedLate, State: "up", LastError: p.LastError,
+			Diagnosis: string(p.Diagnosis), Refused: p.Refused, SpareShed: p.SpareShed,
+		}
+		for _, x := range p.Replicas {
+			out[i].Replicas = append(out[i].Replicas, admin.Replica{
+				Name: x.Name, InUse: x.InUse, Idle: x.Idle, LastError: x.Fault,
+				Served: x.Loads.Served, Behind: x.Loads.Behind, Changed: x.Loads.Changed, Failed: x.Loads.Failed,
+			})
+		}
+		if !p.DownSince.IsZero() {
+			out[i].State = "down"
+		}
+	}
+	return out
+}
+
+// counts is what /history follows.
+func (r *Reporter) Counts() admin.Counts {
+	c := r.Proxy.Counts()
+	return admin.Counts{Requests: c.Requests, Errors: c.Errors, Hits: c.RowHits, Misses: c.RowMisses}
+}
+
+// shown is what /invalidation shows.
+func (r *Reporter) Invalidation() admin.Invalidation {
+	streams := r.Follower.Streams()
+	if streams == nil {
+		return admin.Invalidation{Mode: "off"}
+	}
+	out := admin.Invalidation{Mode: "wal"}
+	for _, st := range streams.State() {
+		f := admin.Following{
+			Name: st.Shard, State: string(st.Role), Follower: st.Follower, Degraded: st.Degraded, Reason: st.Reason, Left: st.Left,
+			Slot: st.Slot, WALStatus: st.WALStatus, RetainedBytes: st.RetainedBytes,
+		}
+		if st.Known {
+			ms := st.Lag.Milliseconds()
+			f.LagMS = &ms
+		}
+		if st.Slot != "" && st.SafeBytes >= 0 {
+			f.SafeBytes = &st.SafeBytes
+		}
+		out.Shards = append(out.Shards, f)
+	}
+	return out
+}
+
+// Verify compares a sample of n cached rows with their shards, for /verify.
+func (r *Reporter) Verify(ctx context.Context, n int) admin.Verification {
+	got := r.Verifier.Verify(ctx, n)
+	out := admin.Verification{
+		Epoch: got.Epoch, Seen: got.Seen, Complete: got.Complete, Checked: got.Fresh + got.Absent + got.Stale,
+		Fresh: got.Fresh, Absent: got.Absent, Stale: got.Stale, Changed: got.Changed, Superseded: got.Superseded,
+		Unchecked: got.Unchecked, TookMS: got.Took.Milliseconds(), Faults: got.Faults,
+	}
+	for _, e := range got.Entries[:min(len(got.Entries), admin.MaxStaleShown)] {
+		out.Entries = append(out.Entries, admin.StaleEntry{
+			Key: e.Key, Cache: e.Server, Shard: e.Shard, Entry: e.Name, AgeMS: e.Age.Milliseconds(), What: e.What,
+		})
+	}
+	return out
+}

@@ -1,0 +1,282 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"ringside/shard"
+	"ringside/shard/catalog"
+	"ringside/shard/keyspace"
+	"ringside/shard/mover"
+	"ringside/shard/origin"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/topology"
+)
+
+// shards does what operators ask for about shards and moves, and gives the mover what it needs of the sidecar.
+type Shards struct {
+	ShardDeps
+	topology  *topology.Holder
+	feed      *feed.Feed
+	keyspaces *keyspace.Set
+	mover     *mover.Mover // nil: there is no catalog, and so there are no shards
+	ring      atomic.Pointer[ringOf]
+}
+
+// ShardDeps is what Shards works with.
+type ShardDeps struct {
+	Caches *Caches // commits the changes
+	Fleet  *origin.Fleet
+	Heat   *rows.Heat
+	Boot   string // tells this process from other runs of the same sidecar
+	// DSN returns a shard's connection string, with this sidecar's password.
+	DSN func(topology.Shard) string
+	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
+	OwnsShard func(topology []byte) error
+}
+
+type ringOf struct {
+	of   *topology.Topology
+	ring mover.Ring
+}
+
+// NewShards returns a Shards with its mover. It does no I/O.
+func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Shards, error) {
+	cfg := deps.Caches.Config
+	s := &Shards{ShardDeps: deps, topology: deps.Caches.Topology, feed: deps.Caches.Feed, keyspaces: cfg.Set()}
+	if s.feed.Catalog() == nil {
+		return s, nil
+	}
+	tables := func() (all []string) {
+		for _, ks := range s.keyspaces.Keyspaces() {
+			all = append(all, ks.Table)
+		}
+		return all
+	}
+	var err error
+	s.mover, err = mover.New(mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL}, mover.Deps{
+		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: tables, Owns: deps.OwnsShard, Registerer: reg, Log: log,
+		Unfollowed: cfg.Invalidation == "off",
+		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
+		MaxSize:    func(name string) int64 { return int64(cfg.Shard(name).MaxSize) },
+		MaxWALRate: func(name string) int64 { return int64(cfg.Shard(name).MaxWALRate) },
+		Use: func(name string) mover.Use {
+			for _, p := range deps.Fleet.Pools() {
+				if p.Name == name {
+					return mover.Use{OldestWait: p.OldestWait, Served: p.Served, Held: p.Held}
+				}
+			}
+			return mover.Use{}
+		},
+	})
+	return s, err
+}
+
+// dsnOf returns how a shard of the present topology is reached.
+func (s *Shards) dsnOf(name string) (string, bool) {
+	t := s.topology.Current()
+	if i := t.ShardIndex(name); i >= 0 {
+		return s.DSN(t.Shards[i]), true
+	}
+	return "", false
+}
+
+// run moves what is to be moved, until ctx ends.
+func (s *Shards) Run(ctx context.Context) error {
+	if s.mover == nil {
+		return nil
+	}
+	return s.mover.Run(ctx)
+}
+
+// currentRing is what the mover needs of the present topology.
+func (s *Shards) currentRing() mover.Ring {
+	t := s.topology.Current()
+	if r := s.ring.Load(); r != nil && r.of == t {
+		return r.ring
+	}
+	r := mover.Ring{Epoch: t.Epoch, Settled: !t.Changing(), Owners: t.ShardTable(), Overrides: map[string]string{}}
+	for _, sh := range t.Shards {
+		r.Shards, r.Weights = append(r.Shards, sh.Name), append(r.Weights, sh.Weight)
+	}
+	for _, o := range t.Overrides {
+		r.Overrides[o.ShardKey] = o.Shard
+	}
+	s.ring.Store(&ringOf{t, r})
+	return r
+}
+
+// publish implements mover.Deps.
+func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) error {
+	s.feed.Refresh(ctx)
+	for range 2 * feed.CommitTries {
+		t := s.topology.Current()
+		var next *topology.Topology
+		var err error
+		switch {
+		case p.Key == "":
+			next, err = topology.GiveVnodes(t, p.Vnodes, p.To)
+		case p.Clear:
+			next, err = topology.ClearOverride(t, p.Key)
+		default:
+			next, err = topology.SetOverride(t, p.Key, p.To)
+		}
+		if err != nil || next == t {
+			return err
+		}
+		if err = s.feed.CommitAs(ctx, driver, t, next); !errors.Is(err, catalog.ErrConflict) {
+			return err
+		}
+	}
+	return errors.New("the ring is being changed by others again and again")
+}
+
+// functions are what the admin interface offers.
+func (s *Shards) Handlers() admin.Shards {
+	return admin.Shards{
+		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify, Add: s.add, Weigh: s.weigh, Remove: s.remove, Attach: s.attach,
+	}
+}
+
+var errNoName = &admin.BadChangeError{Reason: "name is missing"}
+
+var errNoCatalog = &topology.Refusal{Reason: "this cluster has no catalog, and so no shards"}
+
+func (s *Shards) requireShards() error {
+	if s.mover == nil || len(s.topology.Current().Shards) == 0 {
+		return errNoCatalog
+	}
+	return nil
+}
+
+func (s *Shards) weigh(ctx context.Context, name string, weight int64) (admin.Changed, error) {
+	if name == "" {
+		return admin.Changed{}, errNoName
+	}
+	if err := config.CheckWeight(weight); err != nil {
+		return admin.Changed{}, &admin.BadChangeError{Reason: fmt.Sprintf("weight %v", err)}
+	}
+	return s.change(ctx, name, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.WeighShard(t, name, uint32(weight))
+	})
+}
+
+func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error) {
+	if name == "" {
+		return admin.Changed{}, errNoName
+	}
+	if err := s.requireShards(); err != nil {
+		return admin.Changed{}, err
+	}
+	s.feed.Refresh(ctx)
+	journal, err := s.feed.Catalog().Get(ctx)
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	open, err := journal.OpenParts(ctx)
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	for _, p := range open {
+		if p.From == name || p.To == name {
+			return admin.Changed{}, &topology.Refusal{Reason: fmt.Sprintf("move %d goes from shard %s to shard %s: wait until it is done, or cancel it", p.Move, p.From, p.To)}
+		}
+	}
+	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.RemoveShard(t, name)
+	})
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	return admin.Changed{Epoch: t.Epoch, State: "gone"}, nil
+}
+
+// change makes a change of the shards.
+func (s *Shards) change(ctx context.Context, name string, next change) (admin.Changed, error) {
+	if err := s.requireShards(); err != nil {
+		return admin.Changed{}, err
+	}
+	s.feed.Refresh(ctx)
+	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, next)
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	return admin.Changed{Epoch: t.Epoch, State: string(t.Shards[t.ShardIndex(name)].State)}, nil
+}
+
+// add lets a shard join, if it can be one: it can be reached by this sidecar, and has the tables.
+func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
+	bad := func(format string, args ...any) (admin.Changed, error) {
+		return admin.Changed{}, &admin.BadChangeError{Reason: fmt.Sprintf(format, args...)}
+	}
+	if err := config.CheckName(want.Name); err != nil {
+		return bad("name %v", err)
+	}
+	if err := config.CheckDSN(want.DSN); err != nil {
+		return bad("dsn %v", err)
+	}
+	if err := config.CheckWeight(want.Weight); err != nil {
+		return bad("weight %v", err)
+	}
+	switch {
+	case config.DSN(want.DSN).HasPassword():
+		return bad("dsn carries a password, which must not travel: give each sidecar the whole dsn under shards: in its configuration, and leave the password out here")
+	case want.MaxConnections < 1 || want.MaxConnections > config.MaxConnections:
+		return bad("max_connections is %d: it must be from 1 to %d", want.MaxConnections, config.MaxConnections)
+	}
+	joining := topology.Shard{Name: want.Name, DSN: want.DSN, Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections)}
+	next := func(t *topology.Topology) (*topology.Topology, error) { return topology.AddShard(t, joining) }
+	if err := s.requireShards(); err != nil {
+		return admin.Changed{}, err
+	}
+	if _, err := next(s.topology.Current()); err != nil {
+		return admin.Changed{}, err // nothing of it is to be asked
+	}
+	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.keyspaces.Keyspaces()); err != nil {
+		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
+	}
+	return s.change(ctx, want.Name, next)
+}
+
+// attach attaches the table of a keyspace on every shard.
+func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, error) {
+	if err := s.requireShards(); err != nil {
+		return admin.Attached{}, err
+	}
+	by := ""
+	for _, ks := range s.keyspaces.Keyspaces() {
+		if ks.Table != table {
+			continue
+		}
+		if by == "" || by == ks.ShardBy {
+			by = ks.ShardBy
+			continue
+		}
+		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf("table %s stands behind keyspaces that divide it by different columns", table)}
+	}
+	if by == "" {
+		var all []string
+		for _, ks := range s.keyspaces.Keyspaces() {
+			all = append(all, ks.Table)
+		}
+		return admin.Attached{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("no keyspace has table %q: it must be one of %s", table, strings.Join(all, ", "))}
+	}
+	out := admin.Attached{Table: table}
+	for _, sh := range s.topology.Current().Shards {
+		if err := s.mover.Attach(ctx, sh.Name, table, by); err != nil {
+			return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf("%v (it is attached on %d of %d shards now)", err, len(out.Shards), len(s.topology.Current().Shards))}
+		}
+		out.Shards = append(out.Shards, sh.Name)
+	}
+	return out, nil
+}

@@ -1,0 +1,4 @@
+// Package peers is a sidecar's view of the other sidecars: which are alive, and which topology each has.
+//
+// It owns the gossip, and divides each shard's budget of sessions evenly among the live sidecars.
+package peers

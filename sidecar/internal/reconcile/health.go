@@ -1,0 +1,85 @@
+package reconcile
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+// Health holds the results of this sidecar's probes. The Prober writes them. Safe for concurrent use.
+type Health struct {
+	mu        sync.Mutex    // guards the following, and the records themselves
+	downAfter time.Duration // how long a server may be silent
+	records   map[string]*record
+}
+
+// NewHealth returns a Health without records.
+func NewHealth(downAfter time.Duration) *Health {
+	return &Health{downAfter: downAfter, records: map[string]*record{}}
+}
+
+// DownAfter returns how long a cache server may be silent. One probe gets half of that time, which has to cover a
+// connect timeout that the operator has raised.
+func DownAfter(l config.Limits) time.Duration {
+	if l.ConnectTimeout > config.Default().Limits.ConnectTimeout {
+		return max(l.CacheDownAfter, enoughFailures*l.ConnectTimeout)
+	}
+	return l.CacheDownAfter
+}
+
+// setPatience changes for how long a server may be silent. Any goroutine.
+func (h *Health) SetDownAfter(d time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.downAfter = d
+	for _, r := range h.records {
+		r.downAfter = d
+	}
+}
+
+// metElsewhere hears which process another connection of this sidecar has met at a server's address. If it is not the
+// watcher's, the address leads elsewhere by now, and the watcher dials anew. Any goroutine.
+func (h *Health) OnIncarnation(server, runID string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.records[server]; r != nil && r.runID != runID {
+		r.redial = true
+	}
+}
+
+// probed reports whether each server has been asked once.
+func (h *Health) Probed(t *topology.Topology) bool {
+	seen := h.Statuses()
+	return !slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return seen[c.Name].HealthyFor == 0 && seen[c.Name].Fault == "" })
+}
+
+// seen is how the servers stand with this sidecar now.
+func (h *Health) Statuses() map[string]Status {
+	now := time.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := make(map[string]Status, len(h.records))
+	for name, r := range h.records {
+		out[name] = r.status(now)
+	}
+	return out
+}
+
+// Confirms reports whether a cache server answers as the process that t names, and none has heard of a later topology.
+func (h *Health) Confirms(t *topology.Topology) bool {
+	statuses := h.Statuses()
+	if slices.ContainsFunc(MarkersOf(t, statuses), func(m topology.Marker) bool { return m.Epoch > t.Epoch }) {
+		return false
+	}
+	return slices.ContainsFunc(t.Caches, func(c topology.Cache) bool {
+		return statuses[c.Name].Usable && statuses[c.Name].RunID == c.RunID
+	})
+}
+
+// KeepsInFormat1 reports whether a server keeps its plain keys although t, being of format 1, cannot say so.
+func (h *Health) KeepsInFormat1(t *topology.Topology, server string) bool {
+	return t.Format() == topology.Format1 && h.Statuses()[server].Kept != ""
+}

@@ -1,0 +1,61 @@
+package reconcile
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+type healthMetrics struct {
+	up      *prometheus.GaugeVec
+	votes   *prometheus.GaugeVec
+	seconds *prometheus.HistogramVec
+}
+
+func newHealthMetrics(reg prometheus.Registerer) *healthMetrics {
+	label := []string{"server"}
+	m := &healthMetrics{
+		up: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "ringside_cache_server_up",
+			Help: "1 while this sidecar's own probes of a cache server go well."}, label),
+		votes: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "ringside_cache_server_votes",
+			Help: "Sidecars that vote against a cache server."}, label),
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "ringside_cache_probe_seconds",
+			Help:                        "Duration of this sidecar's probes of a cache server, failed ones included.",
+			Buckets:                     []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .2, .4},
+			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
+		}, label),
+	}
+	reg.MustRegister(m.up, m.votes, m.seconds)
+	return m
+}
+
+func (m *healthMetrics) forget(server string) {
+	m.up.DeleteLabelValues(server)
+	m.votes.DeleteLabelValues(server)
+	m.seconds.DeleteLabelValues(server)
+}
+
+type ringMetrics struct {
+	commits *prometheus.CounterVec
+	failed  prometheus.Counter
+}
+
+func newRingMetrics(reg prometheus.Registerer, changing func() bool) *ringMetrics {
+	m := &ringMetrics{
+		commits: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_ring_changes_total",
+			Help: "Changes of the topology that this sidecar has made, by what they were."}, []string{"change"}),
+		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_ring_change_failures_total",
+			Help: "Changes that this sidecar tried in vain: the catalog or a cache server could not be asked."}),
+	}
+	for _, what := range []string{"down", "return", "join", "adopt", "finish", "overtake", "keep"} {
+		m.commits.WithLabelValues(what) // from 0, so that the first one is seen as an increase
+	}
+	reg.MustRegister(m.commits, m.failed, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_ring_changing",
+		Help: "1 while a change of the cache servers is being carried out."}, func() float64 {
+		if changing() {
+			return 1
+		}
+		return 0
+	}))
+	return m
+}

@@ -1,0 +1,200 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"ringside/cache"
+	"ringside/internal/failpoint"
+	"ringside/internal/rowroute"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// ShardReconciler brings every shard to this sidecar's topology. All sidecars run one; a shard lets only one of them
+// make each step. Set the fields before Run.
+type ShardReconciler struct {
+	Name      string // of this sidecar; it marks the warmer's claims
+	ViewTTL   time.Duration
+	Topology  *topology.Holder
+	Inbox     *feed.Inbox
+	Fleet     *origin.Fleet
+	Cache     *cache.Cache
+	Servers   *cache.Servers
+	Keyspaces *keyspace.Set
+	// AllHave reports whether all live sidecars have reached the epoch.
+	AllHave func(epoch uint64) bool
+	Log     *slog.Logger
+}
+
+// PhaseTimeout is how long a shard may take over one phase when nothing is wrong.
+func PhaseTimeout(viewTTL time.Duration) time.Duration {
+	return rowroute.PhaseHold(viewTTL) + 2*shardResync
+}
+
+// Run runs one worker for each shard of the topology, until ctx ends.
+func (r *ShardReconciler) Run(ctx context.Context) error {
+	workers := map[string]context.CancelFunc{}
+	var group errgroup.Group
+	for ctx.Err() == nil {
+		changed := r.Inbox.Changed()
+		present := map[string]bool{}
+		for _, sh := range r.Topology.Current().Shards {
+			present[sh.Name] = true
+			if workers[sh.Name] != nil {
+				continue
+			}
+			working, cancel := context.WithCancel(ctx)
+			workers[sh.Name] = cancel
+			w := r.newWorker(sh.Name)
+			group.Go(func() error {
+				w.run(working)
+				return nil
+			})
+		}
+		for name, cancel := range workers {
+			if !present[name] {
+				cancel()
+				delete(workers, name)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+	for _, cancel := range workers {
+		cancel()
+	}
+	return group.Wait()
+}
+
+// shardWorker reconciles one shard.
+type shardWorker struct {
+	*ShardReconciler
+	shard  string
+	hold   time.Duration
+	warmer *warmer
+	log    *slog.Logger
+}
+
+func (r *ShardReconciler) newWorker(name string) *shardWorker {
+	log := r.Log.With("shard", name)
+	return &shardWorker{
+		ShardReconciler: r, shard: name, hold: rowroute.PhaseHold(r.ViewTTL), log: log,
+		warmer: &warmer{
+			shard: name, confirmation: r.Fleet.Confirmation(name), cache: r.Cache, servers: r.Servers, keyspaces: r.Keyspaces,
+			viewTTL: r.ViewTTL, token: r.Name, log: log,
+		},
+	}
+}
+
+const (
+	shardResync       = 250 * time.Millisecond // between looks while there is something to do
+	shardIdleResync   = time.Second            // while there is not: a new topology wakes it
+	shardRetry        = time.Second            // after a failure
+	shardWarnInterval = 30 * time.Second       // between two warnings that a shard cannot be set up
+	// UpgradeRetry is the pause after a schema upgrade of a shard was blocked by an open transaction.
+	UpgradeRetry = 2 * time.Second
+	// graceFor is how long a keeper waits for the other sidecars to get a topology before it begins with it on its shard. They could not use
+	// the cache for rows of the shard until they have it.
+	graceFor   = time.Second
+	gracePause = 20 * time.Millisecond
+)
+
+// run keeps the shard until ctx ends.
+func (w *shardWorker) run(ctx context.Context) {
+	var last shard.View
+	var newest uint64
+	var warned time.Time
+	since, known := time.Now(), time.Now()
+	for ctx.Err() == nil {
+		changed := w.Inbox.Changed()
+		view, _ := w.Fleet.Confirmation(w.shard).View()
+		t := w.Topology.Current()
+		if !view.Same(last) {
+			last, since = view, time.Now()
+		}
+		if t.Epoch != newest {
+			newest, known = t.Epoch, time.Now()
+		}
+		m := nextStep(observation{
+			view: view, unready: !w.Fleet.Installed(w.shard), seen: time.Since(since), warmed: w.warmer.isDone(view), by: w.Topology.At(view.Epoch),
+			now: t, heard: view.Epoch >= t.Epoch || w.AllHave(t.Epoch), known: time.Since(known),
+		}, w.hold)
+		pause := shardResync
+		switch {
+		case m.look > 0:
+			pause = min(pause, m.look)
+		case m == action{}:
+			pause = shardIdleResync
+		}
+		again, err := w.execute(ctx, view, time.Since(since), m)
+		switch {
+		case m.step == stepInstall && err != nil && ctx.Err() == nil:
+			if time.Since(warned) >= shardWarnInterval {
+				warned = time.Now()
+				w.log.Warn("a shard cannot be set up yet", "error", err)
+			}
+			pause = shardRetry
+			if errors.Is(err, shard.ErrLocked) {
+				pause = UpgradeRetry
+			}
+		case err != nil:
+			w.log.Debug("shard not kept", "error", err)
+			pause = shardRetry
+		case again:
+			continue
+		}
+		timer := time.NewTimer(pause)
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// act makes a move. again: there is more to do at once.
+func (w *shardWorker) execute(ctx context.Context, view shard.View, seen time.Duration, m action) (again bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*feed.Timeout)
+	defer cancel()
+	switch m.step {
+	case stepInstall:
+		err = InstallShard(ctx, w.Fleet, w.Topology.Current(), w.shard)
+	case stepLearn:
+		w.Inbox.Wake()
+	case stepWarm:
+		return w.warmer.step(ctx, w.Topology.At(view.Epoch), view, seen, w.hold)
+	case stepFollow, stepAdvance:
+		var body []byte
+		if m.t != nil {
+			body = m.t.Encode()
+		}
+		failpoint.At(failpoint.Advancing)
+		var now shard.View
+		if m.step == stepFollow {
+			now, err = w.Fleet.Follow(ctx, w.shard, view, m.view, body)
+		} else {
+			now, err = w.Fleet.Advance(ctx, w.shard, m.view, body)
+		}
+		if err == nil && !now.Less(m.view) { // else a cut-over holds it
+			failpoint.At(failpoint.Advanced)
+			w.log.Info("shard advanced", "view", m.view)
+		}
+	}
+	return false, err
+}
+
+// install sets a shard up if it is not.
+func InstallShard(ctx context.Context, fleet *origin.Fleet, t *topology.Topology, name string) error {
+	return fleet.Install(ctx, name, shard.View{Epoch: t.Epoch, Phase: shard.Done}, t.Encode(), t.Owned(name))
+}

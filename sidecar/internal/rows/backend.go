@@ -1,0 +1,75 @@
+package rows
+
+import (
+	"time"
+
+	"ringside/cache"
+	"ringside/internal/rowroute"
+	"ringside/ring"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// Backend is the two fleets, and what tells where a row is on them. Its methods are safe for concurrent use.
+type Backend struct {
+	Rule    *rowroute.Rule
+	Cache   *cache.Cache
+	Fleet   *origin.Fleet
+	Inbox   *feed.Inbox
+	History *feed.History
+}
+
+func (b *Backend) current() *topology.Topology { return b.Rule.Topologies.Current() }
+
+// location is where one row and its copies are, by the last view heard from its shard.
+type location struct {
+	source
+	current *topology.Topology // the topology that named the shard
+	copies  topology.Copies    // zero without By
+	carry   cache.Carry        // where a reader may copy the entry from instead of loading the row
+}
+
+// source is the part of a location that a load needs.
+type source struct {
+	rowroute.Place
+	shard string
+	ref   cache.Ref // the entry to read; it has no server while the cache must not be used
+}
+
+// locate finds a row on its shard by the map, or on the shard named to if that is not empty. The error is
+// shard.ErrNotOwner.
+func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {
+	index := rowroute.Index{Topology: b.current()}
+	t, i := index.Topology, index.Shard(k)
+	if to != "" {
+		i = ring.None // unless this topology has that shard
+		if at := t.ShardIndex(to); at >= 0 {
+			i = uint16(at)
+		}
+	}
+	if i == ring.None {
+		return location{}, shard.ErrNotOwner
+	}
+	loc := location{source: source{shard: t.Shards[i].Name}, current: t}
+	confirmation := b.Fleet.Confirmation(loc.shard)
+	servable := b.Rule.Locate(index, confirmation, k, time.Now(), &loc.Place)
+	if loc.By != nil {
+		loc.copies = loc.By.Copies(loc.View, k.CacheVnode, k.ShardVnode)
+	}
+	if !servable {
+		loc.ref = rowroute.Uncached(t, k)
+		return loc, nil
+	}
+	loc.ref = rowroute.Ref(loc.By, loc.Copy, k)
+	if !loc.copies.Carry.IsNone() && loc.Standing == shard.Current {
+		if view, asked := confirmation.View(); view.Same(loc.View) {
+			loc.carry = cache.Carry{
+				Ref: rowroute.Ref(loc.By, loc.copies.Carry, k), Shard: loc.shard, Epoch: view.Epoch, Until: asked.Add(b.Rule.ViewTTL),
+			}
+		}
+	}
+	return loc, nil
+}

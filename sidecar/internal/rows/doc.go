@@ -1,0 +1,9 @@
+// Package rows is the row service that a sidecar's front ends call: Read, Write and Invalidate. It knows no wire protocol.
+//
+// Read (read.go) loads what the cache lacks, and fills the cache under a lease. Write (write.go) shows the whole write
+// protocol in one function. Invalidate (invalidate.go) deletes the copies of rows that were changed by other means.
+// Package rowroute decides where a copy is and whether it may be served.
+//
+// Three background workers share the service's Backend: Follower invalidates what the write-ahead log reports, Outbox
+// retries the invalidations that writers could not make, and Verifier compares cached rows with the shards.
+package rows

@@ -1,0 +1,208 @@
+package rows
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/cache"
+	"ringside/internal/rowroute"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+)
+
+// write is one call of Service.Write.
+type write struct {
+	*Service
+	redirect
+	op keyspace.Op
+
+	// The following describe the last attempt.
+	out          keyspace.Outcome
+	reachedShard bool
+	committedAt  time.Time // taken just before COMMIT was sent
+}
+
+// attempt is the write protocol (promises P3 and P4). A nil result means: the write is committed, and no reader of any
+// sidecar can be given the row that it replaced. W is this writer, R a reader, and S the row's shard.
+func (w *write) attempt(ctx context.Context) error {
+	// Admit. The permit comes first, so that a write which is shed or whose shard is down leaves the cached copy to
+	// the readers.
+	permit, loc, err := w.admit(ctx)
+	if err != nil {
+		return err
+	}
+	defer permit.Leave()
+	w.reachedShard = true
+	w.cfg.Heat.Record(&w.op.Key)
+	entries := rowroute.Written(loc.By, &loc.copies, &w.op.Key)
+
+	// Poison and statement. They overlap to save a round trip: Begin only sends, and nothing of the statement is
+	// visible before COMMIT, which waits for the poison. Poison hides the entries and revokes the readers' leases.
+	// Without it:
+	//
+	//  1. W commits, and its sidecar dies before it deletes the entry.
+	//  2. R reads the old entry until its TTL ends, although S has the new row.
+	//
+	// The statement runs behind S's fence, which refuses it unless loc.View is S's view. Without the fence:
+	//
+	//  1. W looks up its entries, on server A, and stalls.
+	//  2. A ring change gives the row to server B, and R fills B with the old row.
+	//  3. W commits and deletes the entry on A only. R reads the old row from B.
+	intent := w.Cache.BeginWrite(ctx, entries)
+	tx, err := permit.Begin(intent.Context(), loc.View, w.op)
+	if err != nil {
+		return intent.Finish(err)
+	}
+	poisonErr := intent.Poison()
+
+	// Commit, only if all entries are poisoned or the same transaction records their invalidation as pending.
+	w.committedAt = time.Now()
+	switch {
+	case poisonErr == nil:
+		w.out, err = tx.Commit()
+	case w.mayEnqueue(poisonErr, &loc):
+		w.out, err = tx.CommitWithOutbox()
+		err = enqueueResult(err, poisonErr)
+	default:
+		err = tx.Rollback(poisonErr)
+	}
+
+	// Clean. Finish deletes whatever the entries hold, not just W's poison, because Redis may evict poison:
+	//
+	//  1. Redis evicts W's poison before W commits.
+	//  2. R misses, takes a lease, and loads the old row.
+	//  3. W commits.
+	//  4. R fills the entry. If W has cleaned by now, the lease is gone and the fill fails; if not, W deletes the fill.
+	err = intent.Finish(err)
+	if w.cfg.Outbox != nil && w.cfg.Outbox.complete(ctx, loc.shard, &w.op.Key, err) {
+		return nil // the copies are deleted, or every sidecar knows to bypass them
+	}
+	if err != nil {
+		return w.classify(err, &loc)
+	}
+
+	// Guard. The fence holds S's view only until COMMIT, so a slow writer has to look for new copies:
+	//
+	//  1. W commits, and stalls before it cleans. Its poison on server A is evicted.
+	//  2. R, which loaded before the commit, fills A with the old row.
+	//  3. A ring change begins, and the warmer copies that entry to server B.
+	//  4. W cleans A only. After the change, readers find the old row on B.
+	if err := w.guard(ctx, loc.shard, entries); err != nil {
+		return err
+	}
+
+	// Acknowledge.
+	return nil
+}
+
+// admit waits for a permit to use a session of the row's shard, and returns the location to write by. The caller
+// releases the permit.
+func (w *write) admit(ctx context.Context) (*origin.Pass, location, error) {
+	w.reachedShard = false
+	loc, err := w.locate(&w.op.Key, w.to)
+	if err != nil {
+		return nil, loc, err
+	}
+	// A shard that is down does not change its view, so waiting would not help.
+	if err := w.Fleet.Down(loc.shard); err != nil {
+		return nil, loc, err
+	}
+	permit, err := w.Fleet.Admit(ctx, loc.shard)
+	if err != nil {
+		return nil, loc, err
+	}
+	if loc, err = w.locateOn(loc.shard); err != nil { // the wait may have been long
+		permit.Leave()
+		return nil, loc, err
+	}
+	return permit, loc, nil
+}
+
+// locateOn returns the location to write by, provided that the row is still on the named shard and may be written.
+func (w *write) locateOn(name string) (location, error) {
+	k := &w.op.Key
+	loc, err := w.locate(k, w.to)
+	if err != nil {
+		return loc, err
+	}
+	if loc.shard != name {
+		return loc, &shard.StaleViewError{Shard: name, View: loc.View}
+	}
+	if loc.View == (shard.View{}) {
+		// The shard was never heard. If this guess is wrong, its fence refuses the write and reports its view.
+		loc.View, loc.By = shard.View{Epoch: loc.current.Epoch, Phase: shard.Done}, loc.current
+		loc.copies = loc.By.Copies(loc.View, k.CacheVnode, k.ShardVnode)
+	}
+	if loc.By == nil || loc.copies.Frozen {
+		return loc, &shard.StaleViewError{Shard: name, View: loc.View}
+	}
+	return loc, nil
+}
+
+// mayEnqueue reports whether a write whose poison failed may commit with a pending invalidation. A redirected write may
+// not: only sidecars whose map has the row on that shard would learn of the invalidation.
+func (w *write) mayEnqueue(poisonErr error, loc *location) bool {
+	return w.cfg.Outbox != nil && w.to == "" && isUnpoisoned(poisonErr) && !w.outdated(loc)
+}
+
+// classify turns the failure of a cache server into a retryable error where a later topology avoids that server.
+func (w *write) classify(err error, loc *location) error {
+	switch {
+	case !isUnpoisoned(err):
+		return err
+	case w.cfg.Outbox != nil && w.to != "": // the outbox can take the write once the map has caught up
+		return fmt.Errorf("%w by the map that is known here: %w", shard.ErrNotOwner, err)
+	case w.outdated(loc): // the server was replaced under the write; it did not fail
+		return &shard.StaleViewError{Shard: loc.shard, View: loc.View}
+	}
+	return err
+}
+
+// outdated reports whether a later attempt will find other entries than loc: the topology or the shard's view has
+// changed, or the shard is still at a topology with a server process that the current one has dropped.
+func (b *Backend) outdated(loc *location) bool {
+	view, _ := b.Fleet.Confirmation(loc.shard).View()
+	if b.current() != loc.current || !view.Same(loc.View) && view != (shard.View{}) {
+		return true
+	}
+	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
+		was := &loc.By.Caches[c.Server]
+		if i := loc.current.CacheIndex(was.Name); i < 0 || !was.SameCopies(&loc.current.Caches[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// guardRounds limits how often a slow writer asks its shard for the view.
+const guardRounds = 3
+
+// guard deletes the entries that later views have added to the cleaned ones. It has nothing to do within view_ttl of
+// the commit, because no entry reaches a new server sooner (rowroute.WarmAfter).
+func (w *write) guard(ctx context.Context, name string, cleaned []cache.Ref) error {
+	k, asOf := &w.op.Key, w.committedAt
+	for round := 0; time.Since(asOf) > w.Rule.ViewTTL; round++ {
+		if round == guardRounds {
+			return fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
+		}
+		ctx := context.WithoutCancel(ctx) // the write is committed
+		asOf = time.Now()
+		view, t, err := w.History.View(ctx, name)
+		if err != nil {
+			return &shard.DownError{Shard: name, Err: fmt.Errorf(
+				"%w: it took so long that its cached copies may be in other places by now, and the shard does not say: %w",
+				shard.ErrOutcomeUnknown, err)}
+		}
+		copies := t.Copies(view, k.CacheVnode, k.ShardVnode)
+		if added := without(rowroute.Written(t, &copies, k), cleaned); len(added) > 0 {
+			if err := w.Cache.Clean(ctx, added); err != nil {
+				return err
+			}
+			cleaned = slices.Concat(cleaned, added)
+		}
+	}
+	return nil
+}

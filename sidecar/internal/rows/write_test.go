@@ -1,0 +1,100 @@
+package rows
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/cache"
+	"ringside/internal/rowroute"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/sidecar/topology"
+)
+
+// Guards P4: a write that is committed and cannot be cleaned, because its cache server stands still, is reported as such, and is not made a second time
+// because the ring has changed meanwhile.
+func TestACommittedWriteIsNotTriedAgain(t *testing.T) {
+	c := newRowCluster(t, 2)
+	c.StepTimeout = 2 * time.Second // less than the server stands still
+	s := c.newSide(false)
+	c.Fill(50)
+	k := c.Key(7)
+	increment := keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1}
+	if out, err := s.Write(t.Context(), increment); err != nil || out.Value != 1 {
+		t.Fatalf("%+v %v", out, err)
+	}
+	p, err := s.locate(&k, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dsn := c.Shards[0].DSN
+	if p.shard != c.Shards[0].Name {
+		dsn = c.Shards[1].DSN
+	}
+	conn, err := pgx.Connect(t.Context(), dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close(t.Context()) }() // nothing is left to lose
+	if _, err := conn.Exec(t.Context(), "begin; select from users where id = 7 for update"); err != nil {
+		t.Fatal(err)
+	}
+	written := make(chan error)
+	go func() {
+		_, err := s.Write(t.Context(), increment)
+		written <- err
+	}()
+	c.Await("poison on the entry", func() bool {
+		entry, _ := c.Client(p.ref.Server).Get(t.Context(), p.ref.Name).Result()
+		return len(entry) > 0 && entry[0] == 'P'
+	})
+	server := c.Caches[p.ref.Server]
+	if err := server.Pause(); err != nil {
+		t.Fatal(err)
+	}
+	next, err := topology.WeighCache(c.Now, "c1", 3)
+	c.Change(next, err)
+	if _, err := conn.Exec(t.Context(), "commit"); err != nil {
+		t.Fatal(err)
+	}
+	resumed := time.AfterFunc(4*time.Second, func() {
+		if err := server.Resume(); err != nil {
+			t.Error(err)
+		}
+	})
+	defer resumed.Stop()
+	err = <-written
+	if _, ok := errors.AsType[*rowroute.WrittenError](err); !ok {
+		t.Errorf("the write was answered with %v", err)
+	}
+	var version int
+	if err := conn.QueryRow(t.Context(), "select version from users where id = 7").Scan(&version); err != nil || version != 2 {
+		t.Errorf("the row was raised to %d, want 2; %v", version, err)
+	}
+}
+
+// Guards P3: a writer commits before a ring change and cleans the former copy only after the warmer has copied it. It
+// deletes the new copy too, although readers do not use that one yet.
+func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
+	c := newRowCluster(t, 2)
+	s := c.newSide(false)
+	before, k := c.Now, c.rowOn("c2")
+	c.Change(topology.WeighCache(before, "c2", 0))
+	name := c.Now.Shards[c.Now.ShardOf(k.ShardKey, k.ShardVnode)].Name
+	copies := c.Now.Copies(c.Advance(name, shard.Preparing, before.Epoch), k.CacheVnode, k.ShardVnode)
+	entries := rowroute.Written(c.Now, &copies, &k)
+	if len(entries) != 2 {
+		t.Fatalf("the row has the entries %v, want a former and a new one", entries)
+	}
+	warmed := cache.AppendValue(nil, time.Now(), time.Now().Add(time.Hour), []byte("old"))
+	if err := c.Client(entries[1].Server).Set(t.Context(), entries[1].Name, warmed, time.Hour).Err(); err != nil {
+		t.Fatal(err)
+	}
+	late := &write{Service: s.Service, op: keyspace.Op{Key: k}, committedAt: time.Now().Add(-2 * c.ViewTTL)}
+	if err := late.guard(t.Context(), name, entries[:1]); err != nil || c.EntryAt(entries[1]) != nil {
+		t.Errorf("guard: %v; the entry in the new place is %q", err, c.EntryAt(entries[1]))
+	}
+}

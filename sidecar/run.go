@@ -1,0 +1,96 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// drainTimeout is how long a stopping sidecar lets clients have their replies.
+const drainTimeout = 10 * time.Second
+
+// Run serves until ctx ends and then stops gracefully. The error says why the sidecar could not start or go on; a stop
+// that ctx asked for is no error.
+func (s *Sidecar) Run(ctx context.Context) error {
+	defer s.closeClients()
+	// The background work has to outlive the clients, so it has a context of its own.
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	group, background := errgroup.WithContext(background)
+	start := func(run func(context.Context) error) { group.Go(func() error { return run(background) }) }
+
+	start(s.admin.Run) // first, so that a readiness probe can see how far the start is
+	t, err := s.starter.Start(ctx)
+	if err == nil {
+		start(s.fleet.Run)
+		err = s.starter.SetUpShards(ctx, t)
+	}
+	if err != nil {
+		stop()
+		ended := group.Wait()
+		if ctx.Err() != nil {
+			return ended // asked to stop during the start
+		}
+		return errors.Join(err, ended)
+	}
+	start(s.peers.Run)
+	start(s.feed.Run)
+	start(s.phases.Run)
+	start(s.prober.Run)
+	start(s.ring.Run)
+	start(s.handover.Run)
+	start(s.caches.Adopter.Run)
+	start(s.follower.Run)
+	start(s.shards.Run)
+	start(s.outbox.Run)
+	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })
+	s.starter.AwaitCluster(ctx, t)
+	start(s.proxy.Run)
+	start(s.announceReady)
+
+	select {
+	case <-ctx.Done():
+		s.drain(context.WithoutCancel(ctx))
+	case <-background.Done(): // a component has failed
+	}
+	stop()
+	return group.Wait()
+}
+
+func (s *Sidecar) announceReady(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-s.proxy.Ready():
+	}
+	close(s.ready)
+	s.log.Info("ready", "redis", s.proxy.Addr(), "admin", s.admin.Addr(), "gossip", s.cfg.Gossip.Listen, "name", s.cfg.Name)
+	return nil
+}
+
+// drain refuses new clients and waits for the requests under way.
+func (s *Sidecar) drain(ctx context.Context) {
+	s.stopping.Store(true)
+	s.log.Info("stopping: no new clients, what is under way is finished")
+	s.prober.Withdraw()
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	if err := s.proxy.Drain(ctx); err != nil {
+		s.log.Warn("not everything was finished", "error", err)
+	}
+}
+
+// closeClients closes the connections to all servers, after every component that uses them has ended.
+func (s *Sidecar) closeClients() {
+	s.cache.Close()
+	s.handover.Close()
+	if err := s.servers.Close(); err != nil {
+		s.log.Warn("closing the connections to cache servers", "error", err)
+	}
+	s.fleet.Close()
+	if s.catalog != nil {
+		s.catalog.Close()
+	}
+}

@@ -1,0 +1,65 @@
+package sidecar
+
+import (
+	"fmt"
+	"runtime"
+
+	"ringside/cache"
+	"ringside/shard/origin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/proxy"
+)
+
+// The functions of this file derive each component's settings from the configuration file.
+
+func serversConfig(cfg *config.Config, process string) cache.ServersConfig {
+	c := cache.DefaultServersConfig()
+	c.ConnectTimeout = max(c.ConnectTimeout, cfg.Limits.ConnectTimeout) // it bounds replies too
+	c.Watcher = process
+	return c
+}
+
+func cacheConfig(cfg *config.Config) cache.Config {
+	c := cache.DefaultConfig()
+	// A step may have to connect first. But a writer's transaction is open while it waits for a step, and the shard
+	// ends a transaction that takes too long.
+	c.StepTimeout = max(c.StepTimeout, min(cfg.Limits.ConnectTimeout, cfg.Limits.ShardWriteTimeout/3))
+	c.LeaseTTL = max(c.LeaseTTL, c.LoadTimeout+c.StepTimeout)
+	return c
+}
+
+func originConfig(cfg *config.Config) (origin.Config, error) {
+	l := cfg.Limits
+	c := origin.Config{
+		ViewTTL: cfg.ViewTTL, QueueLimit: l.ShardQueue, QueueWait: l.ShardQueueWait, ConnectTimeout: l.ShardConnectTimeout,
+		LoadTimeout: l.ShardReadTimeout, WriteTimeout: l.ShardWriteTimeout, LockTimeout: l.ShardLockTimeout,
+	}
+	if err := c.Validate(); err != nil {
+		return c, err
+	}
+	// Poison must outlive the transaction that it covers, or a reader could fill what a late commit replaces.
+	if poison, bound := cacheConfig(cfg).PoisonTTL, c.WithDefaults().WriteBound(); poison <= bound {
+		return c, fmt.Errorf("poison lives for %v, a write can last %v", poison, bound)
+	}
+	return c, nil
+}
+
+func proxyConfig(cfg *config.Config, version string) proxy.Config {
+	c := proxy.DefaultConfig()
+	c.Name, c.Version, c.Listen, c.Password, c.MaxClients = cfg.Name, version, cfg.Redis.Listen, string(cfg.Redis.Password), cfg.Redis.MaxClients
+	c.Loops = cfg.Loops
+	if c.Loops == 0 {
+		// One processor is left to misses, gossip and the collector; and fewer loops make larger batches, which cost less per request.
+		c.Loops = max(1, runtime.GOMAXPROCS(0)-1)
+	}
+	l := cfg.Limits
+	c.Limits.MaxBulk, c.Limits.MaxRequest = int(l.Value), int(l.Request)
+	c.OutputHard, c.InFlight, c.RowOps = int(l.Output), l.Pipeline, l.RowOperations
+	c.ClientIdle, c.UpstreamIdle = l.ClientIdle, l.UpstreamIdle
+	c.ConnectTimeout, c.ReplyTimeout, c.SweepTimeout, c.SlowFrom = l.ConnectTimeout, l.ReplyTimeout, l.SweepTimeout, l.SlowFrom
+	c.SlowLines = map[string]proxy.SlowLines{"masked": proxy.MaskedKeys, "keys": proxy.ShownKeys}[cfg.Log.SlowRequests]
+	c.UpstreamCalls, c.PrivateUpstreams = l.UpstreamRequests, l.PrivateConnections
+	c.OutputSoft = min(c.OutputSoft, c.OutputHard)
+	c.ViewTTL, c.ServeUnconfirmed = cfg.ViewTTL, cfg.WhenShardUnreachable == "serve"
+	return c
+}

@@ -1,0 +1,201 @@
+package sidecar
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"ringside/cache"
+	"ringside/internal/rowroute"
+	"ringside/shard/origin"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/bootstrap"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/operator"
+	"ringside/sidecar/internal/peers"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/proxy"
+	"ringside/sidecar/topology"
+)
+
+// seams are what tests replace in the wiring.
+type seams struct {
+	timing reconcile.Timing
+	watch  func(servers *cache.Servers, name string) reconcile.Watcher
+}
+
+func defaultSeams() seams {
+	return seams{
+		timing: reconcile.DefaultTiming(),
+		watch:  func(servers *cache.Servers, name string) reconcile.Watcher { return servers.Watch(name) },
+	}
+}
+
+// New puts the parts together. It opens no connection and no listener.
+func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error) {
+	return wire(cfg, version, log, defaultSeams())
+}
+
+// wire builds each component from those above it. Only the feed calls the other way: it reports each new topology to
+// beforePublish and afterPublish, and it publishes none before Run.
+func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Sidecar, error) {
+	access, err := newAccess(cfg)
+	if err != nil {
+		return nil, err
+	}
+	warnOfExposure(cfg, log)
+	warnOfSolitude(cfg, log)
+	random := make([]byte, 20)
+	_, _ = rand.Read(random) // never fails
+	process, boot := hex.EncodeToString(random), hex.EncodeToString(random[:8])
+	held := &topology.Holder{}
+	s := &Sidecar{
+		cfg: cfg, loaded: cfg, version: version, log: log, access: access, topology: held, ready: make(chan struct{}),
+	}
+
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		operator.NewStrayCollector(held))
+	registerIdentity(reg, version, s.epoch)
+	s.reloads = newReloadMetrics(reg)
+
+	// Shared state, which depends on no server.
+	identity := &feed.Identity{}
+	health := reconcile.NewHealth(reconcile.DownAfter(cfg.Limits))
+	trigger := reconcile.NewTrigger()
+	hasCatalog, hasSeeds, scope := cfg.Catalog.DSN != "", peers.HasSeeds(cfg), feed.Scope(cfg)
+	inbox := feed.NewInbox(feed.InboxDeps{
+		Topology: held, Identity: identity, HasCatalog: hasCatalog, HasSeeds: hasSeeds, Confirmed: health.Confirms, Log: log,
+	})
+
+	// The cache servers, the shards, the catalog and the other sidecars.
+	if s.servers, err = cache.NewServers(serversConfig(cfg, process), reg, log); err != nil {
+		return nil, err
+	}
+	s.servers.OnIncarnation(health.OnIncarnation)
+	if s.cache, err = cache.New(cacheConfig(cfg), s.servers, reg, log); err != nil {
+		return nil, err
+	}
+	originCfg, err := originConfig(cfg)
+	if err != nil {
+		return nil, err
+	}
+	s.fleet = origin.New(originCfg, reg, log)
+	s.fleet.GuardOwner(identity.OwnsShard)
+	s.fleet.OnView(inbox.OnView)
+	if hasCatalog {
+		s.catalog = feed.NewCatalog(string(cfg.Catalog.DSN), log)
+		s.fleet.GuardDoors(s.catalog.Admit)
+	}
+	s.peers, err = peers.New(cfg, version, boot, peers.Deps{
+		Topology: held, Fleet: s.fleet, Admit: identity.AdmitPeer, OnHint: inbox.OnHint, OnTopology: inbox.OnTopology,
+		OnChange: trigger.Wake, Registerer: reg, Log: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	// Where topologies come from.
+	agreement := &reconcile.Agreement{
+		Topology: held, Inbox: inbox, HasCatalog: hasCatalog, HasSeeds: hasSeeds,
+		Members: s.peers.Members, Agreed: s.peers.Agreed, Watching: s.servers.Watching, Log: log,
+	}
+	history := feed.NewHistory(inbox, s.fleet)
+	file := filepath.Join(cfg.DataDir, "topology")
+	s.feed = feed.New(feed.Deps{
+		Inbox: inbox, History: history, Catalog: s.catalog, Peers: s.peers, CheckFork: agreement.CheckFork,
+		BeforePublish: s.beforePublish, AfterPublish: s.afterPublish, File: file, Log: log,
+	})
+	s.handover, err = handover.New(handover.Deps{
+		Servers: s.servers, Current: held.Current, Changed: inbox.Changed, Decided: agreement.Final, Newer: inbox.OnEpoch,
+		Carried: func(topology.Handover) { trigger.Wake() }, Scope: scope,
+		Keeps: func(server string) bool { return health.KeepsInFormat1(held.Current(), server) },
+	}, handover.DefaultConfig(), reg, log)
+	if err != nil {
+		return nil, err
+	}
+	s.starter = &bootstrap.Starter{
+		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
+		Health: health, ServerConfig: s.serverConfig, Log: log,
+	}
+
+	// The reconcilers.
+	s.prober = reconcile.NewProber(health, reconcile.ProberDeps{
+		Topology: held, Servers: s.servers, Vote: s.peers.SetVotes, Changed: inbox.Changed, OnNews: trigger.Wake, Log: log,
+		Watch: func(server string) reconcile.Watcher { return with.watch(s.servers, server) },
+		Keeps: func(server string) bool { return cfg.PlainKeysOf(server) == string(topology.Keep) },
+	}, reg)
+	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
+		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,
+		Agreement: agreement, Fleet: s.fleet, Handover: s.handover, AllHave: s.peers.AllHave,
+		Bootstrap: s.starter.NewTopology, Log: log,
+	}, reg)
+	s.phases = &reconcile.ShardReconciler{
+		Name: cfg.Name, ViewTTL: cfg.ViewTTL, Topology: held, Inbox: inbox, Fleet: s.fleet, Cache: s.cache,
+		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Log: log,
+	}
+
+	// The row service.
+	backend := &rows.Backend{
+		Rule:  &rowroute.Rule{Topologies: held, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.WhenShardUnreachable == "serve"},
+		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history,
+	}
+	s.follower, err = rows.NewFollower(rows.FollowerConfig{
+		Sidecar: cfg.Name, Keyspaces: cfg.Set(), Off: cfg.Invalidation == "off", OwnsShard: identity.OwnsShard,
+	}, backend, s.feed, reg, log)
+	if err != nil {
+		return nil, err
+	}
+	s.outbox = rows.NewOutbox(backend, s.peers.Rank, reg, log) // a strict sidecar works off the others' writes too
+	s.verifier = rows.NewVerifier(backend, s.servers, cfg.Set(), reg, log)
+	heat := rows.NewHeat(held, proxy.HotHalfLife)
+	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
+	if cfg.Consistency == "bounded" {
+		rowsCfg.Outbox = s.outbox
+	}
+	service := rows.New(backend, rowsCfg)
+
+	// The Redis front end.
+	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
+		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
+		Credentials: access.of, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
+		Registerer: reg, Log: log,
+	}, process)
+	if err != nil {
+		return nil, err
+	}
+
+	// The admin API.
+	s.caches = &operator.Caches{
+		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
+		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: s.serverConfig,
+		Members: s.peers.Members, Unanimous: agreement.Unanimous,
+	}
+	s.shards, err = operator.NewShards(operator.ShardDeps{
+		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.dsn, OwnsShard: identity.OwnsShard,
+	}, reg, log)
+	if err != nil {
+		return nil, err
+	}
+	s.reporter = &operator.Reporter{
+		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
+		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{},
+		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy,
+	}
+	report := s.reporter
+	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
+		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
+		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
+		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys,
+		Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
+	})
+	return s, err
+}
