@@ -66,16 +66,16 @@ func (h *hold) wake(cl *client) {
 func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	g.keys = g.keys[:0]
 	switch {
-	case c.info.Name == "exec":
+	case c.commits:
 		if !cl.inMulti() || cl.session.tx.aborted || cl.session.watch != nil && cl.session.watch.moved {
 			return true, nil
 		}
 		if err := g.transactionKeys(cl.session.tx); err != nil {
 			return false, err
 		}
-	case cl.inMulti() && !c.immediate: // looked at when EXEC comes
+	case cl.inMulti() && c.inMulti != multiImmediate: // looked at when EXEC comes
 		return true, nil
-	case g.copiesFirst() && goesThroughKeys(c.info.Name):
+	case g.copiesFirst() && c.allKeys:
 		wait, held, err := g.lookAtAll(cl)
 		return g.decide(cl, nil, wait, held, err)
 	default:
@@ -86,15 +86,6 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	ok, err := g.admitKeys(cl, g.keys, nil)
 	clear(g.keys) // they alias the client's input
 	return ok, err
-}
-
-// goesThroughKeys reports whether a command is about all keys, and names none.
-func goesThroughKeys(name string) bool {
-	switch name {
-	case "scan", "keys", "dbsize", "randomkey", "flushdb", "flushall":
-		return true
-	}
-	return false
 }
 
 // commandKeys adds the keys of a command; false when one that is being carried over may read keys that cannot be told.
@@ -243,7 +234,7 @@ func (w *worker) forgetHold(cl *client) {
 
 // turnAway refuses a command that could not be admitted. A transaction is over with it.
 func (w *worker) turnAway(cl *client, c *command, err error) {
-	if c.info.Name == "exec" {
+	if c.commits {
 		w.drop(cl)
 	}
 	cl.refuse(w, err)

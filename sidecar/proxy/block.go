@@ -38,17 +38,28 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if !u.ready {
 		return w.await(cl, c, u)
 	}
-	t := &ownCall{blocking: c.info, vnode: vnode}
+	t := &ownCall{blocking: c, vnode: vnode}
 	for _, arg := range cmd.Args {
 		t.args = append(t.args, bytes.Clone(arg))
 	}
 	s.blocked, s.place, s.call = true, p, t
-	if u.grace = patience(c.info.Name, cmd.Args); u.grace > 0 {
+	if u.grace = c.patience(cmd.Args); u.grace > 0 {
 		t.deadline = w.now + int64(u.grace)
 	}
 	w.sendOwn(cl, c, cmd, u, t)
 	return true
 }
+
+// readStreams is XREAD and XREADGROUP, which block only with the option BLOCK.
+func (w *worker) readStreams(cl *client, c *command, cmd resp.Command) bool {
+	if asksToBlock(cmd.Args) {
+		return w.block(cl, c, cmd)
+	}
+	return w.together(cl, c, cmd)
+}
+
+// asksToBlock reports whether XREAD or XREADGROUP is to wait.
+func asksToBlock(args [][]byte) bool { return blockAt(args) > 0 }
 
 // passEOF tells the cache server that a client which may be waiting has shut down its writing side, by doing the same. Only the server knows whether it waits: then it
 // hangs up, and nothing is taken for nobody. Else what it has taken is on its way here, and the client gets that, and the replies to what it has sent behind.
@@ -86,8 +97,8 @@ func (t *ownCall) parted(replied bool) {
 }
 
 // patience returns how long a command may wait by its own words; negative: without end. What is no time the server will refuse.
-func patience(name string, args [][]byte) time.Duration {
-	at, unit := patienceAt(name, args)
+func (c *command) patience(args [][]byte) time.Duration {
+	at, unit := c.timeout(args)
 	t, err := strconv.ParseFloat(string(args[at]), 64)
 	switch {
 	case err != nil || math.IsNaN(t) || t < 0:
@@ -98,16 +109,12 @@ func patience(name string, args [][]byte) time.Duration {
 	return time.Duration(t * float64(unit))
 }
 
-// patienceAt returns which argument says how long a command may wait, and in what unit.
-func patienceAt(name string, args [][]byte) (at int, unit time.Duration) {
-	switch name {
-	case "blmpop", "bzmpop":
-		return 1, time.Second
-	case "xread", "xreadgroup":
-		return blockAt(args), time.Millisecond
-	}
-	return len(args) - 1, time.Second
-}
+// timeoutArg returns which argument says how long a command may wait, and in what unit.
+type timeoutArg func(args [][]byte) (at int, unit time.Duration)
+
+func firstArgument([][]byte) (int, time.Duration)     { return 1, time.Second }
+func lastArgument(args [][]byte) (int, time.Duration) { return len(args) - 1, time.Second }
+func blockOption(args [][]byte) (int, time.Duration)  { return blockAt(args), time.Millisecond }
 
 // blockAt returns which argument of XREAD or XREADGROUP says how long it may wait, the last one as in Redis; 0: it is not to wait. A group and
 // a consumer may be called like an option.

@@ -257,7 +257,7 @@ func TestAsksToBlock(t *testing.T) {
 		for _, a := range words(command) {
 			args = append(args, []byte(a))
 		}
-		if got := asksToBlock(resp.Lookup(args[0]), args); got != want {
+		if got := asksToBlock(args); got != want {
 			t.Errorf("%s: %v, want %v", command, got, want)
 		}
 	}
@@ -277,6 +277,7 @@ func TestConsumerCalledLikeAnOptionDelaysNobody(t *testing.T) {
 }
 
 func TestPatience(t *testing.T) {
+	commands := newCommands()
 	for _, c := range []struct {
 		command string
 		want    time.Duration
@@ -292,7 +293,7 @@ func TestPatience(t *testing.T) {
 		for _, a := range words(c.command) {
 			args = append(args, []byte(a))
 		}
-		if got := patience(strings.ToLower(string(args[0])), args); got != c.want {
+		if got := commands.list[resp.Lookup(args[0]).Index].patience(args); got != c.want {
 			t.Errorf("%s: %v, want %v", c.command, got, c.want)
 		}
 	}

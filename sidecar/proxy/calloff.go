@@ -88,7 +88,7 @@ func (t *ownCall) again(w *worker) {
 		t.give(w, err)
 	case u != nil:
 		args := t.remaining(w.now)
-		u.grace = patience(t.blocking.Name, args)
+		u.grace = t.blocking.patience(args)
 		t.sent = true
 		u.sendCommand(t.request, 0, args...)
 	}
@@ -101,7 +101,7 @@ func (t *ownCall) reroute(w *worker, cl *client) (*upstream, error) {
 	}
 	if w.gate != nil {
 		w.gate.keys = w.gate.keys[:0]
-		w.gate.commandKeys(t.blocking, t.args)
+		w.gate.commandKeys(t.blocking.info, t.args)
 		if ok, err := w.gate.admitKeys(cl, w.gate.keys, t); err != nil || !ok {
 			return nil, err
 		}
@@ -116,7 +116,7 @@ func (t *ownCall) reroute(w *worker, cl *client) (*upstream, error) {
 
 // wouldSkip reports whether a command means by $ what comes from now on: begun anew it could miss something.
 func (t *ownCall) wouldSkip() bool {
-	if t.blocking.Name != "xread" {
+	if !t.blocking.fromNow {
 		return false
 	}
 	for _, arg := range t.args {
@@ -132,7 +132,7 @@ func (t *ownCall) remaining(now int64) [][]byte {
 	if t.deadline == 0 {
 		return t.args
 	}
-	at, unit := patienceAt(t.blocking.Name, t.args)
+	at, unit := t.blocking.timeout(t.args)
 	left := max(time.Duration(t.deadline-now), time.Millisecond)
 	args := append([][]byte(nil), t.args...)
 	if unit == time.Millisecond {

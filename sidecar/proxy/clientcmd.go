@@ -10,25 +10,10 @@ import (
 
 const errBadName = resp.Refusal("ERR Client names cannot contain spaces, newlines or special characters.")
 
-// clientHandler returns the handler of a CLIENT subcommand, or nil.
-func clientHandler(name string) handler {
-	switch strings.TrimPrefix(name, "client|") {
-	case "id":
-		return answer(func(cl *client, _ resp.Command, dst []byte) []byte { return resp.AppendInt(dst, cl.id) })
-	case "getname":
-		return answer(clientGetName)
-	case "setname":
-		return answer(clientSetName)
-	case "info":
-		return answer(func(cl *client, _ resp.Command, dst []byte) []byte {
-			return resp.AppendVerbatim(dst, cl.proto, [3]byte{'t', 'x', 't'}, cl.describe()+"\n")
-		})
-	case "setinfo":
-		return answer(clientSetInfo)
-	case "no-evict", "no-touch":
-		return answer(clientSwitch)
-	}
-	return nil
+func clientID(cl *client, _ resp.Command, dst []byte) []byte { return resp.AppendInt(dst, cl.id) }
+
+func clientInfo(cl *client, _ resp.Command, dst []byte) []byte {
+	return resp.AppendVerbatim(dst, cl.proto, [3]byte{'t', 'x', 't'}, cl.describe()+"\n")
 }
 
 // clientSetInfo is CLIENT SETINFO, which Redis has since 7.2 and client libraries send on every connection.

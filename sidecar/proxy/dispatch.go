@@ -10,100 +10,6 @@ import (
 	"ringside/ring"
 )
 
-// command is what the proxy does with one command or subcommand.
-type command struct {
-	info  *resp.CommandInfo
-	index int // of its counters: info.Index
-	run   handler
-	// open: allowed before the client has given the password.
-	open bool
-	// row answers it for a key that is a row; nil: it makes no sense on a row.
-	row rowHandler
-	// sorts: it may read keys that it makes from patterns.
-	sorts bool
-	// scripts: it runs a script or function.
-	scripts bool
-	// databases: it may name another database.
-	databases bool
-	// immediate: it is not queued inside MULTI. atOnce: it is answered here also as part of a transaction.
-	immediate, atOnce bool
-	// listening: a client that is subscribed may use it in RESP2.
-	listening bool
-}
-
-// handler begins a request. It returns false, having done nothing, when the command must wait for earlier ones of this connection: it is
-// tried again when one of their writes has ended, and when all have.
-type handler func(w *worker, cl *client, c *command, cmd resp.Command) bool
-
-// commands is the command table with what this server does for each, by index.
-type commands struct{ list [resp.CommandCount]*command }
-
-func newCommands() *commands {
-	t := &commands{}
-	all := resp.Commands()
-	for i := range all {
-		t.add(&all[i])
-	}
-	return t
-}
-
-func (t *commands) add(info *resp.CommandInfo) {
-	c := &command{info: info, index: info.Index}
-	t.list[c.index] = c
-	c.run, c.open = localHandler(info.Name)
-	c.row = rowHandlerOf(info.Name)
-	switch info.Name {
-	case "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro":
-		c.scripts = true
-	}
-	c.databases = info.Name == "move" || info.Name == "copy"
-	c.sorts = info.Name == "sort" || info.Name == "sort_ro"
-	c.immediate, c.atOnce = isImmediate(info.Name), answersAtOnce(info.Name)
-	if c.run == nil {
-		c.run = sessionHandler(info.Name)
-	}
-	c.listening = isForListeners(info.Name)
-	if c.run == nil {
-		c.run = pubsubHandler(info.Name)
-	}
-	if c.run == nil {
-		c.run = fleetHandler(info.Name)
-	}
-	if c.run == nil {
-		c.run = ownHandler(info.Name)
-	}
-	if c.run == nil {
-		c.run = keyHandler(info)
-	}
-	for i := range info.Subcommands {
-		t.add(&info.Subcommands[i])
-	}
-}
-
-// keyHandler returns the handler of a command that is about keys, or one that refuses.
-func keyHandler(info *resp.CommandInfo) handler {
-	if info.Flags.Has(resp.FlagBlocking) && info.Name != "xread" && info.Name != "xreadgroup" {
-		return (*worker).block
-	}
-	switch info.Name {
-	case "mget":
-		return (*worker).mget
-	case "mset":
-		return (*worker).mset
-	case "del", "unlink", "exists", "touch":
-		return (*worker).countKeys
-	case "migrate", "move", "pfdebug":
-		return (*worker).refuse
-	}
-	switch info.Class {
-	case resp.ClassSingle:
-		return (*worker).single
-	case resp.ClassMulti:
-		return (*worker).together
-	}
-	return (*worker).refuse
-}
-
 // dispatch begins the request that cmd asks for; false: not now, see handler.
 func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 	info := resp.Lookup(cmd.Args[0])
@@ -119,11 +25,11 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 		info = sub
 	}
 	if !info.ArityOK(len(cmd.Args)) {
-		w.reject(cl, info, resp.WrongArity(info.Name))
+		w.reject(cl, w.commands.list[info.Index], resp.WrongArity(info.Name))
 		return true
 	}
 	c := w.commands.list[info.Index]
-	if !cl.authed && !c.open {
+	if !cl.authed && !c.beforeAuth {
 		cl.refuse(w, resp.Refusal("NOAUTH Authentication required."))
 		return true
 	}
@@ -185,9 +91,9 @@ func spoken(name string) string { return strings.ToUpper(strings.ReplaceAll(name
 
 // single sends a command about one key to the server that owns it, or answers for the row that the key names.
 func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
-	if asksToBlock(c.info, cmd.Args) {
-		return w.block(cl, c, cmd)
-	}
+	// Every hit passes through here, so the steps of placeKeys and forward are written out for one key: there is no
+	// list of key positions to build, no script to teach, and no call that the work does not need.
+
 	key := cmd.Args[c.info.First]
 	w.sample(key)
 	isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
@@ -235,14 +141,16 @@ func isOurs(name []byte) bool {
 // together sends a command about several keys to the one server that owns them all. Keys of different vnodes are refused even if they
 // lie on one server today: tomorrow they may not.
 func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
-	if asksToBlock(c.info, cmd.Args) {
-		return w.block(cl, c, cmd)
-	}
 	vnode, err := w.placeKeys(c, cmd, (*worker).senseless)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
 	}
+	return w.forward(cl, c, cmd, vnode)
+}
+
+// forward sends a command to one server once the connection is ready, after the script that the command needs.
+func (w *worker) forward(cl *client, c *command, cmd resp.Command, vnode uint16) bool {
 	_, u, err := w.owner(vnode, cl.proto)
 	if err != nil {
 		cl.refuse(w, err)
@@ -251,14 +159,17 @@ func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
 	if !u.ready {
 		return w.await(cl, c, u)
 	}
+	if c.teach != nil {
+		c.teach(w, u, cmd.Args)
+	}
 	w.pass(cl, c, cmd, u)
 	return true
 }
 
 // placeKeys returns the one vnode of all keys of a command. onRow makes the error for a key that is a row, which is in w.key.
 func (w *worker) placeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (uint16, error) {
-	if c.databases {
-		if err := checkDatabase(c, cmd.Args); err != nil {
+	if c.check != nil {
+		if err := c.check(c, cmd.Args); err != nil {
 			return 0, err
 		}
 	}
@@ -296,26 +207,25 @@ func (w *worker) placeKeys(c *command, cmd resp.Command, onRow func(*worker, *co
 	return vnode, nil
 }
 
-// asksToBlock reports whether XREAD or XREADGROUP is to wait.
-func asksToBlock(info *resp.CommandInfo, args [][]byte) bool {
-	return info.Flags.Has(resp.FlagBlocking) && blockAt(args) > 0
-}
-
 // senseless says that a command cannot be used on the row in w.key.
-func (w *worker) senseless(c *command) error { return w.doesNotApply(spoken(c.info.Name), c.info.Name) }
-
-// doesNotApply is senseless for what is called what; like is the command whose reason it shares.
-func (w *worker) doesNotApply(what, like string) error {
-	k := &w.key
-	return resp.Refusal(fmt.Sprintf("ERR %s does not apply to %s: it is a row of table %s%s", what, printable(k.Text), k.Keyspace.Table, whySenseless(like)))
+func (w *worker) senseless(c *command) error {
+	if c.expires {
+		return w.doesNotApply(spoken(c.info.Name), whyNoExpiry)
+	}
+	return w.doesNotApply(spoken(c.info.Name), whatRowsTake)
 }
 
-func whySenseless(name string) string {
-	switch name {
-	case "expire", "pexpire", "expireat", "pexpireat", "persist", "getex", "setex", "psetex":
-		return "; the life of its cached copy is the keyspace's ttl, and the row itself does not expire"
-	}
-	return "; rows take GET, MGET, EXISTS, TOUCH, STRLEN, TYPE, TTL, PTTL, HGETALL, HGET, HMGET, HEXISTS, HKEYS, HVALS, HLEN, SET, HSET, HMSET, HINCRBY, DEL and UNLINK"
+// The reasons that doesNotApply gives.
+const (
+	whyNoExpiry  = "the life of its cached copy is the keyspace's ttl, and the row itself does not expire"
+	whatRowsTake = "rows take GET, MGET, EXISTS, TOUCH, STRLEN, TYPE, TTL, PTTL, HGETALL, HGET, HMGET, HEXISTS, " +
+		"HKEYS, HVALS, HLEN, SET, HSET, HMSET, HINCRBY, DEL and UNLINK"
+)
+
+// doesNotApply refuses a command, or one form of it, on the row in w.key.
+func (w *worker) doesNotApply(what, why string) error {
+	key, table := printable(w.key.Text), w.key.Keyspace.Table
+	return resp.Refusal(fmt.Sprintf("ERR %s does not apply to %s: it is a row of table %s; %s", what, key, table, why))
 }
 
 // printable is a key as it may stand in an error reply.

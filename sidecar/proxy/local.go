@@ -16,49 +16,11 @@ import (
 // redisVersion is the version of Redis whose commands this server speaks.
 const redisVersion = "7.0.15"
 
-// localHandler returns the handler of a command that is answered here, and whether it is allowed before the password was given.
-func localHandler(name string) (h handler, open bool) {
-	switch name {
-	case "ping":
-		return answer(ping), false
-	case "echo":
-		return answer(echo), false
-	case "hello":
-		return (*worker).hello, true
-	case "auth":
-		return (*worker).auth, true
-	case "quit":
-		return (*worker).quit, true
-	case "reset":
-		return (*worker).reset, true
-	case "select":
-		return answer(selectDB), false
-	case "readonly", "readwrite":
-		return answer(ok), false
-	case "time":
-		return answer(clock), false
-	case "info":
-		return (*worker).info, false
-	case "role":
-		return answer(role), false
-	case "config|get":
-		return answer(configGet), false
-	case "command", "command|count", "command|info", "command|list", "command|getkeys", "command|getkeysandflags":
-		return answer(commandCommand), false
-	}
-	if strings.HasPrefix(name, "client|") {
-		return clientHandler(name), false
-	}
-	if strings.HasPrefix(name, "cluster|") || name == "cluster" {
-		return answer(func(_ *client, _ resp.Command, dst []byte) []byte {
-			return resp.AppendError(dst, "ERR This instance has cluster support disabled")
-		}), false
-	}
-	return nil, false
-}
+// replier appends the reply to a command that needs no cache server.
+type replier func(cl *client, cmd resp.Command, dst []byte) []byte
 
 // answer makes a handler of a function that appends the reply at once.
-func answer(reply func(cl *client, cmd resp.Command, dst []byte) []byte) handler {
+func answer(reply replier) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
 		if w.collecting {
 			w.collected = reply(cl, cmd, w.collected)
@@ -109,6 +71,21 @@ func role(_ *client, _ resp.Command, dst []byte) []byte {
 	dst = resp.AppendBulk(dst, "master")
 	dst = resp.AppendInt(dst, 0)
 	return resp.AppendArray(dst, 0)
+}
+
+// lastSave answers with the time of the start, as a Redis server does that never saves.
+func lastSave(cl *client, _ resp.Command, dst []byte) []byte {
+	return resp.AppendInt(dst, cl.worker.server.started.Unix())
+}
+
+func clusterDisabled(_ *client, _ resp.Command, dst []byte) []byte {
+	return resp.AppendError(dst, "ERR This instance has cluster support disabled")
+}
+
+func aclWhoAmI(_ *client, _ resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, "default") }
+
+func aclUsers(_ *client, _ resp.Command, dst []byte) []byte {
+	return resp.AppendBulk(resp.AppendArray(dst, 1), "default")
 }
 
 // permits compares a password in a time that does not depend on where it differs. There is one user, as in a Redis without an

@@ -21,8 +21,8 @@ func pausedCommands() *commands {
 	t := newCommands()
 	for _, c := range t.list {
 		switch {
-		case c.info.Flags.Has(resp.FlagWrite), c.info.Flags.Has(resp.FlagMayReplicate), c.info.Name == "exec",
-			c.scripts && !c.info.Flags.Has(resp.FlagReadonly):
+		case c.info.Flags.Has(resp.FlagWrite), c.info.Flags.Has(resp.FlagMayReplicate), c.commits,
+			c.teach != nil && !c.info.Flags.Has(resp.FlagReadonly):
 			c.run = func(*worker, *client, *command, resp.Command) bool { return false }
 		}
 	}

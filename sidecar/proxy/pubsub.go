@@ -8,25 +8,6 @@ import (
 	"ringside/resp"
 )
 
-// pubsubHandler returns the handler of a command about messages, or nil.
-func pubsubHandler(name string) handler {
-	for sc := range scope(scopes) {
-		switch name {
-		case subscribeWords[sc]:
-			return subscribe(sc)
-		case unsubscribeWords[sc]:
-			return unsubscribe(sc)
-		}
-	}
-	switch name {
-	case "publish", "spublish":
-		return (*worker).publish
-	case "pubsub|channels", "pubsub|shardchannels", "pubsub|numsub", "pubsub|shardnumsub", "pubsub|numpat":
-		return whenOpen((*worker).owners, (*worker).pubsub)
-	}
-	return nil
-}
-
 // pubsubCall asks all servers what is subscribed. All of them know all patterns; a channel is known where it lives.
 type pubsubCall struct {
 	request *request
@@ -36,8 +17,22 @@ type pubsubCall struct {
 	most    map[string]int64 // by channel, or "" for patterns: the largest count
 }
 
-// pubsub is PUBSUB.
+// pubsub is PUBSUB CHANNELS, SHARDCHANNELS and NUMPAT.
 func (w *worker) pubsub(cl *client, c *command, cmd resp.Command) bool {
+	return w.askPubSub(cl, c, cmd, nil)
+}
+
+// pubsubNumSub is PUBSUB NUMSUB and SHARDNUMSUB.
+func (w *worker) pubsubNumSub(cl *client, c *command, cmd resp.Command) bool {
+	names := []string{}
+	for _, a := range cmd.Args[2:] {
+		names = append(names, string(a))
+	}
+	return w.askPubSub(cl, c, cmd, names)
+}
+
+// askPubSub begins a pubsubCall. names is nil unless the reply is a count for each of them.
+func (w *worker) askPubSub(cl *client, c *command, cmd resp.Command, names []string) bool {
 	var ups []*upstream
 	for _, i := range w.route.owners {
 		u := w.route.upstreams[i][cl.proto-2]
@@ -51,13 +46,7 @@ func (w *worker) pubsub(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errNoCacheServer)
 		return true
 	}
-	t := &pubsubCall{waiting: len(ups), most: map[string]int64{}}
-	if c.info.Name == "pubsub|numsub" || c.info.Name == "pubsub|shardnumsub" {
-		t.names = []string{}
-		for _, a := range cmd.Args[2:] {
-			t.names = append(t.names, string(a))
-		}
-	}
+	t := &pubsubCall{names: names, waiting: len(ups), most: map[string]int64{}}
 	t.request = w.begin(cl, c, t)
 	for _, u := range ups {
 		u.sendCommand(t.request, 0, cmd.Args...)

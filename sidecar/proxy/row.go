@@ -12,47 +12,6 @@ import (
 // rowHandler begins a request on the row in w.key.
 type rowHandler func(w *worker, cl *client, c *command, cmd resp.Command) bool
 
-// rowHandlerOf returns what a command does on a row; nil when it makes no sense there.
-func rowHandlerOf(name string) rowHandler {
-	switch name {
-	case "get":
-		return reading(readGet)
-	case "exists":
-		return reading(readExists)
-	case "touch":
-		return reading(readExists)
-	case "strlen":
-		return reading(readStrlen)
-	case "type":
-		return reading(readType)
-	case "ttl":
-		return reading(readTTL)
-	case "pttl":
-		return reading(readPTTL)
-	case "hgetall":
-		return reading(readHGetAll)
-	case "hkeys":
-		return reading(readHKeys)
-	case "hvals":
-		return reading(readHVals)
-	case "hlen":
-		return reading(readHLen)
-	case "hget":
-		return reading(readHGet)
-	case "hmget":
-		return reading(readHMGet)
-	case "hexists":
-		return reading(readHExists)
-	case "set":
-		return (*worker).setRow
-	case "hset", "hmset":
-		return (*worker).hsetRow
-	case "hincrby":
-		return (*worker).incrementRow
-	}
-	return nil
-}
-
 // row begins the request of a command whose only key is the row in w.key.
 func (w *worker) row(cl *client, c *command, cmd resp.Command) bool {
 	if c.row == nil {

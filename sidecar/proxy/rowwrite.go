@@ -13,7 +13,7 @@ func (w *worker) setRow(cl *client, c *command, cmd resp.Command) bool {
 	op, err := setOp(w.key.Keyspace, cmd.Args)
 	if err != nil {
 		if err == errExpiry {
-			err = w.doesNotApply("SET with an expiry", "expire")
+			err = w.doesNotApply("SET with an expiry", whyNoExpiry)
 		}
 		cl.refuse(w, err)
 		return true
@@ -66,8 +66,18 @@ func setOp(ks *keyspace.Keyspace, args [][]byte) (keyspace.Op, error) {
 	return op, err
 }
 
-// hsetRow is HSET and HMSET on a row: an upsert of the columns given. The reply of HSET is the number of fields that are new.
+// hsetRow is HSET on a row. Its reply is the number of fields that are new.
 func (w *worker) hsetRow(cl *client, c *command, cmd resp.Command) bool {
+	return w.upsertPairs(cl, c, cmd, resp.AppendInt)
+}
+
+// hmsetRow is HMSET on a row.
+func (w *worker) hmsetRow(cl *client, c *command, cmd resp.Command) bool {
+	return w.upsertPairs(cl, c, cmd, func(dst []byte, _ int64) []byte { return resp.AppendSimple(dst, "OK") })
+}
+
+// upsertPairs upserts the columns that a command gives as field value pairs. reply is told how many fields are new.
+func (w *worker) upsertPairs(cl *client, c *command, cmd resp.Command, reply func([]byte, int64) []byte) bool {
 	pairs := cmd.Args[2:]
 	if len(pairs)%2 != 0 {
 		cl.refuse(w, resp.WrongArity(c.info.Name))
@@ -78,15 +88,12 @@ func (w *worker) hsetRow(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	withOK := c.info.Name == "hmset"
-	return w.write(cl, c, keyspace.Op{Kind: keyspace.Upsert, Columns: columns}, func(dst []byte, _ int, out keyspace.Outcome) []byte {
-		switch {
-		case withOK:
-			return resp.AppendSimple(dst, "OK")
-		case out.Inserted:
-			return resp.AppendInt(dst, int64(len(columns)))
+	op := keyspace.Op{Kind: keyspace.Upsert, Columns: columns}
+	return w.write(cl, c, op, func(dst []byte, _ int, out keyspace.Outcome) []byte {
+		if out.Inserted {
+			return reply(dst, int64(len(columns)))
 		}
-		return resp.AppendInt(dst, 0)
+		return reply(dst, 0)
 	})
 }
 

@@ -6,64 +6,13 @@ import (
 	"ringside/resp"
 )
 
-// scriptHandler returns the handler of a command about scripts or functions, or nil.
-func scriptHandler(name string) handler {
-	switch name {
-	case "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro":
-		return (*worker).runScript
-	case "script|load":
-		return whenOpen((*worker).owners, (*worker).scriptLoad)
-	case "script|exists":
-		return whenOpen((*worker).owners, (*worker).scriptExists)
-	case "script|flush":
-		return whenOpen((*worker).reachable, (*worker).scriptFlush)
-	case "script|kill", "function|kill":
-		return (*worker).killScript
-	case "function|load":
-		return whenOpen((*worker).owners, (*worker).functionLoad)
-	case "function|delete":
-		return whenOpen((*worker).reachable, (*worker).functionDelete)
-	case "function|flush":
-		return whenOpen((*worker).reachable, (*worker).functionFlush)
-	case "function|restore":
-		return whenOpen((*worker).owners, (*worker).functionRestore)
-	case "function|list", "function|dump", "function|stats", "function|help", "script|help":
-		return whenOpen((*worker).owners, (*worker).anyOne)
-	}
-	return nil
-}
+// teachEval sends nothing, since EVAL carries its script. It keeps the script: clients go on with EVALSHA, on any
+// server.
+func (w *worker) teachEval(_ *upstream, args [][]byte) { w.server.library.remember(args[1]) }
 
-// runScript runs a script or function on the server that owns all of its keys, which is taught it first if need be.
-func (w *worker) runScript(cl *client, c *command, cmd resp.Command) bool {
-	vnode, err := w.placeKeys(c, cmd, (*worker).senseless)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
-	_, u, err := w.owner(vnode, cl.proto)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
-	if !u.ready {
-		return w.await(cl, c, u)
-	}
-	w.teach(u, c, cmd)
-	w.pass(cl, c, cmd, u)
-	return true
-}
+func (w *worker) teachEvalSHA(u *upstream, args [][]byte) { w.teachScript(u, args[1]) }
 
-// teach makes sure that a server can run a script or function that this sidecar knows.
-func (w *worker) teach(u *upstream, c *command, cmd resp.Command) {
-	switch c.info.Name {
-	case "eval", "eval_ro":
-		w.server.library.remember(cmd.Args[1]) // clients go on with EVALSHA, on any server
-	case "evalsha", "evalsha_ro":
-		w.teachScript(u, cmd.Args[1])
-	case "fcall", "fcall_ro":
-		w.teachFunctions(u)
-	}
-}
+func (w *worker) teachFCall(u *upstream, _ [][]byte) { w.teachFunctions(u) }
 
 func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
 	servers, err := w.owners(cl.proto)

@@ -56,36 +56,10 @@ func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
 	if cl.onlyListens() {
 		return w.subscribed(cl, c, cmd)
 	}
-	if cl.session.tx != nil && !c.immediate {
+	if cl.session.tx != nil && c.inMulti != multiImmediate {
 		return w.queue(cl, c, cmd)
 	}
 	return c.run(w, cl, c, cmd)
-}
-
-// isImmediate reports whether a command is run when it comes, also inside MULTI.
-func isImmediate(name string) bool {
-	switch name {
-	case "multi", "exec", "discard", "watch", "quit", "reset":
-		return true
-	}
-	return false
-}
-
-// sessionHandler returns the handler of a command that is about the session, or nil.
-func sessionHandler(name string) handler {
-	switch name {
-	case "multi":
-		return (*worker).multi
-	case "exec":
-		return (*worker).exec
-	case "discard":
-		return (*worker).discard
-	case "watch":
-		return (*worker).watchKeys
-	case "unwatch":
-		return answer(unwatch)
-	}
-	return nil
 }
 
 // ownCall is the task of a request that goes by the client's own connection. The client's later commands, which may go by another, wait
@@ -98,7 +72,7 @@ type ownCall struct {
 	sent bool
 
 	// Of a command that may wait for data:
-	blocking  *resp.CommandInfo
+	blocking  *command
 	args      [][]byte
 	vnode     uint16
 	deadline  int64         // worker.now; 0: it waits without end

@@ -230,10 +230,19 @@ func (w *worker) mset(cl *client, c *command, cmd resp.Command) bool {
 	return true
 }
 
-// countKeys runs DEL, UNLINK, EXISTS and TOUCH, whose reply is a number of keys.
-func (w *worker) countKeys(cl *client, c *command, cmd resp.Command) bool {
+// deleteKeys is DEL and UNLINK.
+func (w *worker) deleteKeys(cl *client, c *command, cmd resp.Command) bool {
+	return w.countKeys(cl, c, cmd, true)
+}
+
+// findKeys is EXISTS and TOUCH.
+func (w *worker) findKeys(cl *client, c *command, cmd resp.Command) bool {
+	return w.countKeys(cl, c, cmd, false)
+}
+
+// countKeys runs a command whose reply is a number of keys; write: it deletes them.
+func (w *worker) countKeys(cl *client, c *command, cmd resp.Command, write bool) bool {
 	keys := cmd.Args[1:]
-	write := c.info.Name == "del" || c.info.Name == "unlink"
 	g := &w.groups
 	defer g.done()
 	var rows []joinRow

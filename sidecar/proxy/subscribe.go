@@ -203,41 +203,27 @@ func (w *worker) publish(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errOurChannel)
 		return true
 	}
-	_, u, err := w.owner(w.hasher.Vnode(ring.CacheKey(cmd.Args[1])), cl.proto)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
-	if !u.ready {
-		return w.await(cl, c, u)
-	}
-	w.pass(cl, c, cmd, u)
-	return true
+	return w.forward(cl, c, cmd, w.hasher.Vnode(ring.CacheKey(cmd.Args[1])))
 }
 
 // subscribed begins a request of a client that listens and speaks RESP2, in which it can do little else: a reply could be taken for a message.
 func (w *worker) subscribed(cl *client, c *command, cmd resp.Command) bool {
-	if c.info.Name == "ping" {
-		return answer(func(_ *client, cmd resp.Command, dst []byte) []byte {
-			text := []byte(nil)
-			switch len(cmd.Args) {
-			case 1:
-			case 2:
-				text = cmd.Args[1]
-			default:
-				return resp.AppendError(dst, string(resp.WrongArity("ping")))
-			}
-			return resp.AppendBulk(resp.AppendBulk(resp.AppendArray(dst, 2), "pong"), text)
-		})(w, cl, c, cmd)
-	}
-	if !c.listening {
-		w.reject(cl, c.info, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", c.info.Name)))
+	if c.subscribed == nil {
+		w.reject(cl, c, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", c.info.Name)))
 		return true
 	}
-	return c.run(w, cl, c, cmd)
+	return c.subscribed(w, cl, c, cmd)
 }
 
-// isForListeners reports whether a client that listens may use a command in RESP2.
-func isForListeners(name string) bool {
-	return slices.Contains(subscribeWords[:], name) || slices.Contains(unsubscribeWords[:], name) || name == "quit" || name == "reset"
+// pingSubscribed is PING of a client that is subscribed and speaks RESP2: the reply has the form of a message.
+func pingSubscribed(_ *client, cmd resp.Command, dst []byte) []byte {
+	var text []byte
+	switch len(cmd.Args) {
+	case 1:
+	case 2:
+		text = cmd.Args[1]
+	default:
+		return resp.AppendError(dst, string(resp.WrongArity("ping")))
+	}
+	return resp.AppendBulk(resp.AppendBulk(resp.AppendArray(dst, 2), "pong"), text)
 }

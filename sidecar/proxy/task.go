@@ -14,23 +14,6 @@ type task interface {
 	refused(w *worker, part int32, err error)
 }
 
-// fleetHandler returns the handler of a command that is about all cache servers, or nil.
-func fleetHandler(name string) handler {
-	switch name {
-	case "scan":
-		return whenOpen((*worker).owners, (*worker).scan)
-	case "keys":
-		return whenOpen((*worker).owners, (*worker).keys)
-	case "dbsize":
-		return whenOpen((*worker).owners, (*worker).dbSize)
-	case "randomkey":
-		return whenOpen((*worker).owners, (*worker).randomKey)
-	case "flushdb", "flushall":
-		return whenOpen((*worker).reachable, (*worker).flush)
-	}
-	return scriptHandler(name)
-}
-
 // begin begins the request of a task.
 func (w *worker) begin(cl *client, c *command, t task) *request {
 	r := w.newRequest(cl, c.index, kindTask)

@@ -76,11 +76,12 @@ const (
 func (tx *transaction) abort() { *tx = transaction{aborted: true} }
 
 // reject refuses a command that cannot even be begun, which calls off the transaction that it was to be part of.
-func (w *worker) reject(cl *client, info *resp.CommandInfo, err resp.Refusal) {
+// c is nil if the command is not known.
+func (w *worker) reject(cl *client, c *command, err resp.Refusal) {
 	if cl.inMulti() {
 		cl.session.tx.abort()
 	}
-	if info != nil && info.Name == "exec" {
+	if c != nil && c.commits {
 		w.drop(cl)
 		err = "EXECABORT Transaction discarded because of: " + err[len("ERR "):]
 	}
@@ -189,7 +190,7 @@ func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	if c.scripts {
+	if c.teach != nil {
 		s.tx.scripts = true
 	}
 	w.finish(w.newRequest(cl, c.index, kindAway), queuedReply)
@@ -203,7 +204,7 @@ func (w *worker) enqueue(s *session, c *command, cmd resp.Command) error {
 	switch {
 	case c.info.Flags.Has(resp.FlagNoMulti):
 		return errNotInMulti
-	case c.atOnce:
+	case c.inMulti == multiLocal:
 		if tx.aborted {
 			return nil
 		}
@@ -257,8 +258,12 @@ var errStrangeTransaction = errors.New("a queued command cannot be read again")
 func (w *worker) teachAll(u *upstream, tx *transaction) error {
 	all, err := tx.commands(&w.server.live().Limits)
 	for _, cmd := range all {
-		if info, e := resp.Resolve(cmd.Args); e == nil {
-			w.teach(u, w.commands.list[info.Index], cmd)
+		info, e := resp.Resolve(cmd.Args)
+		if e != nil {
+			continue
+		}
+		if teach := w.commands.list[info.Index].teach; teach != nil {
+			teach(w, u, cmd.Args)
 		}
 	}
 	return err
@@ -279,14 +284,13 @@ func (w *worker) boundTransaction(tx *transaction) error {
 
 // vnodeInMulti returns where a command of a transaction has to run.
 func (w *worker) vnodeInMulti(c *command, cmd resp.Command) (uint16, error) {
-	switch c.info.Name {
-	case "publish", "spublish": // a channel lives where a key of that name would
+	switch c.inMulti {
+	case multiByChannel: // a channel lives where a key of that name would
 		if isOurs(cmd.Args[1]) {
 			return 0, errOurChannel
 		}
 		return w.hasher.Vnode(ring.CacheKey(cmd.Args[1])), nil
-	}
-	if c.info.Class == resp.ClassOther || c.info.Name == "migrate" {
+	case multiRefused:
 		return 0, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI", spoken(c.info.Name)))
 	}
 	vnode, err := w.placeKeys(c, cmd, (*worker).rowInTransaction)
@@ -297,15 +301,4 @@ func (w *worker) vnodeInMulti(c *command, cmd resp.Command) (uint16, error) {
 func (w *worker) rowInTransaction(*command) error {
 	k := &w.key
 	return resp.Refusal(fmt.Sprintf("ERR %s cannot be used with MULTI or WATCH: it is a row of table %s", printable(k.Text), k.Keyspace.Table))
-}
-
-// answersAtOnce lists the commands that are answered here, without a wait, also as part of a transaction. Their handlers are made by answer.
-func answersAtOnce(name string) bool {
-	switch name {
-	case "ping", "echo", "select", "readonly", "readwrite", "time", "role", "unwatch", "config|get",
-		"command", "command|count", "command|info", "command|list", "command|getkeys", "command|getkeysandflags",
-		"client|id", "client|getname", "client|setname", "client|info", "client|setinfo", "client|no-evict", "client|no-touch":
-		return true
-	}
-	return false
 }

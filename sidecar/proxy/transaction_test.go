@@ -151,7 +151,7 @@ func TestEachCommandWithoutAKeyInATransaction(t *testing.T) {
 		for i := range all {
 			c := &all[i]
 			try(c.Subcommands)
-			if c.Class != resp.ClassOther || isImmediate(c.Name) {
+			if c.Class != resp.ClassOther || b.server.commands.list[c.Index].inMulti == multiImmediate {
 				continue
 			}
 			words := strings.Split(c.Name, "|")

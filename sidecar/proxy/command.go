@@ -1,0 +1,103 @@
+package proxy
+
+import "ringside/resp"
+
+// command is all that the proxy does with one command or subcommand: an entry of commandTable. The zero value of a
+// field is the usual treatment. Arity, flags and key positions are in info.
+type command struct {
+	info  *resp.CommandInfo // set by newCommands
+	index int               // of its counters: info.Index
+
+	// run begins the request. If the entry has none, the command goes to the server that owns its keys, or is refused
+	// if it has no keys.
+	run handler
+	// whyNot is the reason that a refusal of the command gives.
+	whyNot string
+	// beforeAuth allows the command before the client has given the password.
+	beforeAuth bool
+	// subscribed runs in place of run for a client that is subscribed and speaks RESP2; nil: the command is refused.
+	subscribed handler
+
+	// row answers for a key that is a row; nil: the command is refused on a row.
+	row rowHandler
+	// expires: the command sets or clears an expiry, which a refusal on a row explains.
+	expires bool
+
+	// inMulti is what happens to the command between MULTI and EXEC.
+	inMulti multiMode
+	// commits: the command runs the queued transaction. Its keys are the transaction's, and its refusal discards it.
+	commits bool
+
+	// check refuses a call before its keys are routed together, also inside MULTI; nil: there is nothing to check.
+	check func(c *command, args [][]byte) error
+	// sorts: the command may read keys that it makes from patterns.
+	sorts bool
+	// allKeys: the command is about all keys and names none, so any hand-over concerns it.
+	allKeys bool
+	// teach gives a server the script or function that the call needs; nil: the command runs none.
+	teach func(w *worker, u *upstream, args [][]byte)
+
+	// timeout finds the argument that limits a blocking command's wait; nil: the command never blocks.
+	timeout timeoutArg
+	// fromNow: the argument $ stands for entries that arrive from now on, so such a call cannot be sent again.
+	fromNow bool
+}
+
+// handler begins a request. It returns false, having done nothing, when the command must wait for earlier ones of this
+// connection: it is tried again when one of their writes has ended, and when all have.
+type handler func(w *worker, cl *client, c *command, cmd resp.Command) bool
+
+// multiMode is what happens to a command between MULTI and EXEC.
+type multiMode uint8
+
+const (
+	multiByKeys    multiMode = iota // queued for the server of its keys; newCommands refuses it if it has none
+	multiByChannel                  // queued for the server of its channel
+	multiLocal                      // queued, and answered by the proxy at EXEC; run must be made by answer
+	multiImmediate                  // not queued: it runs when it arrives
+	multiRefused
+)
+
+// commands has every command and subcommand of package resp, by index.
+type commands struct{ list [resp.CommandCount]*command }
+
+// newCommands joins commandTable with the commands of package resp.
+func newCommands() *commands {
+	t, entries := &commands{}, commandTable()
+	all := resp.Commands()
+	for i := range all {
+		container := entries[all[i].Name]
+		t.add(&all[i], container)
+		for j := range all[i].Subcommands {
+			sub := &all[i].Subcommands[j]
+			entry, ok := entries[sub.Name]
+			if !ok {
+				entry = container
+			}
+			t.add(sub, entry)
+		}
+	}
+	return t
+}
+
+// add completes an entry with what follows from the command's keys.
+func (t *commands) add(info *resp.CommandInfo, c command) {
+	c.info, c.index = info, info.Index
+	if c.run == nil {
+		switch info.Class {
+		case resp.ClassSingle:
+			c.run = (*worker).single
+		case resp.ClassMulti:
+			c.run = (*worker).together
+		default:
+			c.run = (*worker).refuse
+		}
+	}
+	if c.inMulti == multiByKeys && info.Class == resp.ClassOther {
+		c.inMulti = multiRefused
+	}
+	t.list[c.index] = &c
+}
+
+// asUsual is command.subscribed of a command that a subscription does not change.
+func asUsual(w *worker, cl *client, c *command, cmd resp.Command) bool { return c.run(w, cl, c, cmd) }

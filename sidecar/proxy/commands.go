@@ -1,0 +1,222 @@
+package proxy
+
+// commandTable has one entry for each command that the proxy treats specially, under its name in package resp. The
+// type command explains the fields.
+//
+// A command without an entry goes to the server that owns its keys, and is refused if it has no keys or if a key is a
+// row. A subcommand without an entry takes that of its container. RING is not a Redis command: see worker.unknown.
+func commandTable() map[string]command {
+	// onOwners and onReachable run a command about many servers once the connections to those servers are ready.
+	onOwners := func(run handler) handler { return whenOpen((*worker).owners, run) }
+	onReachable := func(run handler) handler { return whenOpen((*worker).reachable, run) }
+
+	return map[string]command{
+		// Commands on one key that also apply to a row.
+		"get":     {row: reading(readGet)},
+		"strlen":  {row: reading(readStrlen)},
+		"type":    {row: reading(readType)},
+		"ttl":     {row: reading(readTTL)},
+		"pttl":    {row: reading(readPTTL)},
+		"hgetall": {row: reading(readHGetAll)},
+		"hkeys":   {row: reading(readHKeys)},
+		"hvals":   {row: reading(readHVals)},
+		"hlen":    {row: reading(readHLen)},
+		"hget":    {row: reading(readHGet)},
+		"hmget":   {row: reading(readHMGet)},
+		"hexists": {row: reading(readHExists)},
+		"set":     {row: (*worker).setRow},
+		"hset":    {row: (*worker).hsetRow},
+		"hmset":   {row: (*worker).hmsetRow},
+		"hincrby": {row: (*worker).incrementRow},
+
+		// Commands that are split by server. All but MSET take rows among their keys.
+		"mget":   {run: (*worker).mget},
+		"mset":   {run: (*worker).mset},
+		"del":    {run: (*worker).deleteKeys},
+		"unlink": {run: (*worker).deleteKeys},
+		"exists": {run: (*worker).findKeys, row: reading(readExists)},
+		"touch":  {run: (*worker).findKeys, row: reading(readExists)},
+
+		// Expiry.
+		"expire":    {expires: true},
+		"pexpire":   {expires: true},
+		"expireat":  {expires: true},
+		"pexpireat": {expires: true},
+		"persist":   {expires: true},
+		"getex":     {expires: true},
+		"setex":     {expires: true},
+		"psetex":    {expires: true},
+
+		// Commands that can reach beyond the keys that they name.
+		"sort":    {sorts: true},
+		"sort_ro": {sorts: true},
+		"copy":    {check: checkCopy},
+		"move":    {run: (*worker).refuse, whyNot: whyOneDatabase, check: notOffered},
+		"migrate": {run: (*worker).refuse, whyNot: whyRingPlaces, inMulti: multiRefused},
+
+		// Blocking commands.
+		"blpop":      {run: (*worker).block, timeout: lastArgument},
+		"brpop":      {run: (*worker).block, timeout: lastArgument},
+		"brpoplpush": {run: (*worker).block, timeout: lastArgument},
+		"blmove":     {run: (*worker).block, timeout: lastArgument},
+		"bzpopmin":   {run: (*worker).block, timeout: lastArgument},
+		"bzpopmax":   {run: (*worker).block, timeout: lastArgument},
+		"blmpop":     {run: (*worker).block, timeout: firstArgument},
+		"bzmpop":     {run: (*worker).block, timeout: firstArgument},
+		"xread":      {run: (*worker).readStreams, timeout: blockOption, fromNow: true},
+		"xreadgroup": {run: (*worker).readStreams, timeout: blockOption},
+
+		// Commands about all keys.
+		"scan":      {run: onOwners((*worker).scan), allKeys: true},
+		"keys":      {run: onOwners((*worker).keys), allKeys: true},
+		"dbsize":    {run: onOwners((*worker).dbSize), allKeys: true},
+		"randomkey": {run: onOwners((*worker).randomKey), allKeys: true},
+		"flushdb":   {run: onReachable((*worker).flush), allKeys: true},
+		"flushall":  {run: onReachable((*worker).flush), allKeys: true},
+
+		// Transactions.
+		"multi":   {run: (*worker).multi, inMulti: multiImmediate},
+		"exec":    {run: (*worker).exec, inMulti: multiImmediate, commits: true},
+		"discard": {run: (*worker).discard, inMulti: multiImmediate},
+		"watch":   {run: (*worker).watchKeys, inMulti: multiImmediate},
+		"unwatch": local(unwatch),
+
+		// Scripts and functions.
+		"eval":             {teach: (*worker).teachEval},
+		"eval_ro":          {teach: (*worker).teachEval},
+		"evalsha":          {teach: (*worker).teachEvalSHA},
+		"evalsha_ro":       {teach: (*worker).teachEvalSHA},
+		"fcall":            {teach: (*worker).teachFCall},
+		"fcall_ro":         {teach: (*worker).teachFCall},
+		"script":           refused(whyScriptDebug),
+		"script|load":      {run: onOwners((*worker).scriptLoad)},
+		"script|exists":    {run: onOwners((*worker).scriptExists)},
+		"script|flush":     {run: onReachable((*worker).scriptFlush)},
+		"script|kill":      {run: (*worker).killScript},
+		"script|help":      {run: onOwners((*worker).anyOne)},
+		"function|load":    {run: onOwners((*worker).functionLoad)},
+		"function|restore": {run: onOwners((*worker).functionRestore)},
+		"function|delete":  {run: onReachable((*worker).functionDelete)},
+		"function|flush":   {run: onReachable((*worker).functionFlush)},
+		"function|kill":    {run: (*worker).killScript},
+		"function|list":    {run: onOwners((*worker).anyOne)},
+		"function|dump":    {run: onOwners((*worker).anyOne)},
+		"function|stats":   {run: onOwners((*worker).anyOne)},
+		"function|help":    {run: onOwners((*worker).anyOne)},
+
+		// Publish and subscribe.
+		"subscribe":            {run: subscribe(channelScope), subscribed: asUsual},
+		"psubscribe":           {run: subscribe(patternScope), subscribed: asUsual},
+		"ssubscribe":           {run: subscribe(shardScope), subscribed: asUsual},
+		"unsubscribe":          {run: unsubscribe(channelScope), subscribed: asUsual},
+		"punsubscribe":         {run: unsubscribe(patternScope), subscribed: asUsual},
+		"sunsubscribe":         {run: unsubscribe(shardScope), subscribed: asUsual},
+		"publish":              {run: (*worker).publish, inMulti: multiByChannel},
+		"spublish":             {run: (*worker).publish, inMulti: multiByChannel},
+		"pubsub|channels":      {run: onOwners((*worker).pubsub)},
+		"pubsub|shardchannels": {run: onOwners((*worker).pubsub)},
+		"pubsub|numpat":        {run: onOwners((*worker).pubsub)},
+		"pubsub|numsub":        {run: onOwners((*worker).pubsubNumSub)},
+		"pubsub|shardnumsub":   {run: onOwners((*worker).pubsubNumSub)},
+
+		// The connection.
+		"auth":      {run: (*worker).auth, beforeAuth: true},
+		"hello":     {run: (*worker).hello, beforeAuth: true},
+		"quit":      {run: (*worker).quit, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
+		"reset":     {run: (*worker).reset, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
+		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: answer(pingSubscribed)},
+		"echo":      local(echo),
+		"select":    local(selectDB),
+		"readonly":  local(ok),
+		"readwrite": local(ok),
+
+		"client":              refused(whyTracking),
+		"client|id":           local(clientID),
+		"client|getname":      local(clientGetName),
+		"client|setname":      local(clientSetName),
+		"client|info":         local(clientInfo),
+		"client|setinfo":      local(clientSetInfo),
+		"client|no-evict":     local(clientSwitch),
+		"client|no-touch":     local(clientSwitch),
+		"client|list":         {run: (*worker).clientList},
+		"client|kill":         {run: (*worker).clientKill},
+		"client|pause":        {run: (*worker).clientPause},
+		"client|unpause":      {run: (*worker).clientUnpause},
+		"client|unblock":      {run: (*worker).clientUnblock},
+		"client|reply":        {run: (*worker).clientReply},
+		"client|tracking":     {run: (*worker).clientTracking, whyNot: whyTracking},
+		"client|trackinginfo": {run: answer(clientTrackingInfo)},
+		"client|getredir":     {run: answer(clientGetRedir)},
+		"client|caching":      {run: answer(clientCaching)},
+
+		// The sidecar as a server.
+		"time":            local(clock),
+		"role":            local(role),
+		"info":            {run: (*worker).info},
+		"lastsave":        {run: answer(lastSave)},
+		"cluster":         {run: answer(clusterDisabled)},
+		"config":          refused(whyConfigFile),
+		"config|get":      local(configGet),
+		"acl":             refused(whyOneUser),
+		"acl|whoami":      {run: answer(aclWhoAmI)},
+		"acl|users":       {run: answer(aclUsers)},
+		"memory":          refused(whyOwnMemory),
+		"memory|usage":    {run: (*worker).single},
+		"slowlog|get":     {run: (*worker).slowlogGet},
+		"slowlog|len":     {run: (*worker).slowlogLen},
+		"slowlog|reset":   {run: (*worker).slowlogReset},
+		"latency":         refused(whyLatency),
+		"latency|latest":  {run: (*worker).latencyLatest},
+		"latency|history": {run: (*worker).latencyHistory},
+		"latency|reset":   {run: (*worker).latencyReset},
+		"latency|doctor":  {run: (*worker).latencyDoctor},
+
+		"command":                 local(commandCommand),
+		"command|count":           local(commandCommand),
+		"command|info":            local(commandCommand),
+		"command|list":            local(commandCommand),
+		"command|getkeys":         local(commandCommand),
+		"command|getkeysandflags": local(commandCommand),
+
+		// Commands that any Redis server answers alike.
+		"lolwut":       {run: (*worker).anyOne},
+		"acl|cat":      {run: (*worker).anyOne},
+		"acl|genpass":  {run: (*worker).anyOne},
+		"acl|help":     {run: (*worker).anyOne},
+		"client|help":  {run: (*worker).anyOne},
+		"command|docs": {run: (*worker).anyOne},
+		"command|help": {run: (*worker).anyOne},
+		"config|help":  {run: (*worker).anyOne},
+		"latency|help": {run: (*worker).anyOne},
+		"memory|help":  {run: (*worker).anyOne},
+		"object|help":  {run: (*worker).anyOne},
+		"slowlog|help": {run: (*worker).anyOne},
+		"xgroup|help":  {run: (*worker).anyOne},
+		"xinfo|help":   {run: (*worker).anyOne},
+
+		// Commands that make no sense in front of many servers.
+		"monitor":      refused(whyMonitor),
+		"debug":        refused(whyOneServer),
+		"pfdebug":      refused(whyOneServer),
+		"pfselftest":   refused(whyOneServer),
+		"replicaof":    refused(whyNoReplicas),
+		"slaveof":      refused(whyNoReplicas),
+		"sync":         refused(whyNoReplicas),
+		"psync":        refused(whyNoReplicas),
+		"replconf":     refused(whyNoReplicas),
+		"failover":     refused(whyNoReplicas),
+		"wait":         refused(whyNoReplicas),
+		"shutdown":     refused(whyShared),
+		"save":         refused(whyShared),
+		"bgsave":       refused(whyShared),
+		"bgrewriteaof": refused(whyShared),
+		"swapdb":       refused(whyOneDatabase),
+		"module":       refused(whyModules),
+	}
+}
+
+// local is the entry of a command that the proxy answers at once, also as part of a transaction.
+func local(reply replier) command { return command{run: answer(reply), inMulti: multiLocal} }
+
+// refused is the entry of a command that is not offered.
+func refused(why string) command { return command{run: (*worker).refuse, whyNot: why} }
