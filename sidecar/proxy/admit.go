@@ -108,8 +108,8 @@ func (g *gate) commandKeys(info *resp.CommandInfo, args [][]byte) bool {
 
 // carries reports whether a key may still be on a former owner that does not serve it any more.
 func (g *gate) carries(key []byte) bool {
-	n := g.worker.route.topology.HandoverOf(g.worker.hasher.Vnode(ring.CacheKey(key)))
-	return n >= 0 && g.handovers[n].step == topology.Handed && !g.copiesFirst()
+	from := g.worker.handoverOf(g.worker.route(key))
+	return from != nil && from.step == topology.Handed && !g.copiesFirst()
 }
 
 // transactionKeys adds the keys of all commands of a transaction.
@@ -174,28 +174,27 @@ func (g *gate) decide(cl *client, call *ownCall, wait, held bool, err error) (bo
 // it leaves in g.unsettled; held: that is known to be more than a handshake. An error says that there is no use in waiting.
 func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err error) {
 	w := g.worker
-	t := w.route.topology
+	t := w.routes.topology
 	g.unsettled = g.unsettled[:0]
 	for _, key := range keys {
 		if isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key); isRow || err != nil || checkPlain(key) != nil {
 			continue
 		}
-		vnode := w.hasher.Vnode(ring.CacheKey(key))
-		n := t.HandoverOf(vnode)
-		if n < 0 {
-			if i := t.PlainOf(vnode); w.now < w.lost.until && i != ring.None && t.Lost(vnode) {
+		to := w.route(key)
+		from := w.handoverOf(to)
+		if from == nil {
+			if i := w.finalOwner(to); w.now < w.lost.until && i != ring.None && t.Lost(to.vnode) {
 				return false, false, &CacheDownError{Server: t.Caches[i].Name, Err: errKeysLost}
 			}
 			continue
 		}
-		from := g.handovers[n]
 		if from.step == topology.Handed {
 			if !g.copiesFirst() && !h.hasSettled(from) && !from.isSettled(key) {
 				g.unsettled = append(g.unsettled, unsettled{from, key})
 			}
 			continue
 		}
-		u := w.route.upstreams[from.server][cl.proto-2]
+		u := w.routes.upstreams[from.server][cl.proto-2]
 		if err := u.room(); err != nil {
 			return false, false, err
 		}
@@ -213,7 +212,7 @@ func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
 		if from.step >= topology.Handed {
 			continue
 		}
-		u := g.worker.route.upstreams[from.server][cl.proto-2]
+		u := g.worker.routes.upstreams[from.server][cl.proto-2]
 		if err := u.room(); err != nil {
 			return false, false, err
 		}

@@ -17,11 +17,10 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if cl.owed > 0 {
 		return false
 	}
-	vnode, err := w.placeKeys(c, cmd, (*worker).senseless)
+	to, err := w.routeKeys(c, cmd, (*worker).senseless)
 	var p place
-	var server uint16
 	if err == nil {
-		p, server, err = w.placeOf(vnode)
+		p, err = w.placeOf(to)
 	}
 	s := cl.needSession()
 	if err == nil && s.watch != nil && s.watch.lost == nil {
@@ -29,7 +28,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	}
 	var u *upstream
 	if err == nil {
-		u, err = w.ownOf(cl, server)
+		u, err = w.ownOf(cl, to.server)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -38,7 +37,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if !u.ready {
 		return w.await(cl, c, u)
 	}
-	t := &ownCall{blocking: c, vnode: vnode}
+	t := &ownCall{blocking: c, vnode: to.vnode}
 	for _, arg := range cmd.Args {
 		t.args = append(t.args, bytes.Clone(arg))
 	}

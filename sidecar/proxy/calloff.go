@@ -106,12 +106,13 @@ func (t *ownCall) reroute(w *worker, cl *client) (*upstream, error) {
 			return nil, err
 		}
 	}
-	p, server, err := w.placeOf(t.vnode)
+	to := w.routeOf(t.vnode)
+	p, err := w.placeOf(to)
 	if err != nil {
 		return nil, err
 	}
 	cl.session.place = p
-	return w.ownOf(cl, server)
+	return w.ownOf(cl, to.server)
 }
 
 // wouldSkip reports whether a command means by $ what comes from now on: begun anew it could miss something.

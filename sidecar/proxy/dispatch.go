@@ -7,7 +7,6 @@ import (
 
 	"ringside/cache"
 	"ringside/resp"
-	"ringside/ring"
 )
 
 // dispatch begins the request that cmd asks for; false: not now, see handler.
@@ -91,7 +90,7 @@ func spoken(name string) string { return strings.ToUpper(strings.ReplaceAll(name
 
 // single sends a command about one key to the server that owns it, or answers for the row that the key names.
 func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
-	// Every hit passes through here, so the steps of placeKeys and forward are written out for one key: there is no
+	// Every hit passes through here, so the steps of routeKeys and forward are written out for one key: there is no
 	// list of key positions to build, no script to teach, and no call that the work does not need.
 
 	key := cmd.Args[c.info.First]
@@ -108,12 +107,12 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	vnode := w.hasher.Vnode(ring.CacheKey(key))
-	if c.sorts && w.sortsElsewhere(cmd.Args, vnode) {
+	to := w.route(key)
+	if c.sorts && w.sortsElsewhere(cmd.Args, to.vnode) {
 		cl.refuse(w, errSortPattern)
 		return true
 	}
-	_, u, err := w.owner(vnode, cl.proto)
+	u, err := w.owner(to, cl.proto)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -141,17 +140,17 @@ func isOurs(name []byte) bool {
 // together sends a command about several keys to the one server that owns them all. Keys of different vnodes are refused even if they
 // lie on one server today: tomorrow they may not.
 func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
-	vnode, err := w.placeKeys(c, cmd, (*worker).senseless)
+	to, err := w.routeKeys(c, cmd, (*worker).senseless)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
 	}
-	return w.forward(cl, c, cmd, vnode)
+	return w.forward(cl, c, cmd, to)
 }
 
 // forward sends a command to one server once the connection is ready, after the script that the command needs.
-func (w *worker) forward(cl *client, c *command, cmd resp.Command, vnode uint16) bool {
-	_, u, err := w.owner(vnode, cl.proto)
+func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) bool {
+	u, err := w.owner(to, cl.proto)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -166,22 +165,22 @@ func (w *worker) forward(cl *client, c *command, cmd resp.Command, vnode uint16)
 	return true
 }
 
-// placeKeys returns the one vnode of all keys of a command. onRow makes the error for a key that is a row, which is in w.key.
-func (w *worker) placeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (uint16, error) {
+// routeKeys returns the one route of all keys of a command. onRow makes the error for a key that is a row, which is in w.key.
+func (w *worker) routeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {
 	if c.check != nil {
 		if err := c.check(c, cmd.Args); err != nil {
-			return 0, err
+			return route{}, err
 		}
 	}
 	positions, err := c.info.Keys(cmd.Args, w.positions[:0])
 	w.positions = positions
 	if err != nil {
-		return 0, err
+		return route{}, err
 	}
 	if len(positions) == 0 {
-		return 0, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside: no key, no server", spoken(c.info.Name)))
+		return route{}, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside: no key, no server", spoken(c.info.Name)))
 	}
-	var vnode uint16
+	var all route
 	for i, p := range positions {
 		key := cmd.Args[p]
 		w.sample(key)
@@ -192,19 +191,19 @@ func (w *worker) placeKeys(c *command, cmd resp.Command, onRow func(*worker, *co
 		if err == nil {
 			err = checkPlain(key)
 		}
-		v := w.hasher.Vnode(ring.CacheKey(key))
-		if err == nil && i > 0 && v != vnode {
+		to := w.route(key)
+		if err == nil && i > 0 && to.vnode != all.vnode {
 			err = errCrossSlot
 		}
 		if err != nil {
-			return 0, err
+			return route{}, err
 		}
-		vnode = v
+		all = to
 	}
-	if c.sorts && w.sortsElsewhere(cmd.Args, vnode) {
-		return 0, errSortPattern
+	if c.sorts && w.sortsElsewhere(cmd.Args, all.vnode) {
+		return route{}, errSortPattern
 	}
-	return vnode, nil
+	return all, nil
 }
 
 // senseless says that a command cannot be used on the row in w.key.

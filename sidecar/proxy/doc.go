@@ -9,6 +9,9 @@
 //	                             +-- row, write -----> goroutine: Rows.Write --> back on the loop
 //	                             `-- about the connection or the ring: answered here
 //
+// One table says what the proxy does with each command (commands.go), and one function says where a plain key or a
+// channel goes (route.go).
+//
 // What it promises: replies come in the order of the requests, each to the connection that asked (a request holds its client, and
 // both outlive neither's connection); an upstream that timed out is closed and never reused, so no reply can be taken for another's;
 // "could not ask" is an error, never nil (P7); one bad command costs one error, only broken framing ends a connection (P8); every queue

@@ -70,13 +70,13 @@ func (e *everywhere) came(w *worker) {
 
 // owners returns the connections to all servers that own something, or still hold plain keys of others.
 func (w *worker) owners(proto int) ([]*upstream, error) {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		return nil, errNoTopology
 	}
 	var all []*upstream
-	for _, i := range w.route.owners {
-		all = append(all, w.route.upstreams[i][proto-2])
+	for _, i := range w.routes.owners {
+		all = append(all, w.routes.upstreams[i][proto-2])
 	}
 	if all == nil {
 		return nil, errNoCacheServer
@@ -87,14 +87,14 @@ func (w *worker) owners(proto int) ([]*upstream, error) {
 // reachable returns the connections to all servers that are in use, or have been until lately: what is to be gone must be gone there too when
 // they come to own something again. One that was given up is emptied before it owns anything.
 func (w *worker) reachable(proto int) ([]*upstream, error) {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		return nil, errNoTopology
 	}
 	var all []*upstream
 	for i := range t.Caches {
-		if t.Caches[i].Reachable() || slices.Contains(w.route.owners, uint16(i)) {
-			all = append(all, w.route.upstreams[i][proto-2])
+		if t.Caches[i].Reachable() || slices.Contains(w.routes.owners, uint16(i)) {
+			all = append(all, w.routes.upstreams[i][proto-2])
 		}
 	}
 	if all == nil {

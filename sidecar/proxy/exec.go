@@ -88,8 +88,7 @@ func (w *worker) execVia(cl *client) (*upstream, error) {
 	case s.watch == nil && s.tx.sent == 0:
 		return nil, nil
 	case s.watch == nil:
-		_, u, err := w.owner(s.tx.vnode, cl.proto)
-		return u, err
+		return w.owner(w.routeOf(s.tx.vnode), cl.proto)
 	case s.watch.lost != nil:
 		return nil, &CacheDownError{Server: s.watch.place.name, Err: fmt.Errorf("the connection that watched the keys is lost; nothing has run: %w", s.watch.lost)}
 	}

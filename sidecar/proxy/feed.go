@@ -31,7 +31,7 @@ const feedBeat = 10 * time.Second
 
 // feedOf returns the feed from a cache server.
 func (h *hub) feedOf(server uint16) *feed {
-	c := &h.worker.route.topology.Caches[server]
+	c := &h.worker.routes.topology.Caches[server]
 	key := upstreamKey{c.Name, c.Addr, 3}
 	f := h.feeds[key]
 	if f == nil {

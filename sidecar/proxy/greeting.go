@@ -123,7 +123,7 @@ func (u *upstream) wait(c call) {
 
 // epoch is that of the worker's topology, 0 before it has one.
 func (w *worker) epoch() uint64 {
-	if t := w.route.topology; t != nil {
+	if t := w.routes.topology; t != nil {
 		return t.Epoch
 	}
 	return 0
@@ -192,7 +192,7 @@ func (u *upstream) shake(step int32, frame []byte) error {
 		}
 		u.polling = false
 		// A sidecar of format 1 may only be behind: the marker gets its id when the cluster is upgraded.
-		if t := u.worker.route.topology; m.Cluster != "" && m.Cluster != t.ID() && (t.ID() != "" || m.Epoch <= t.Epoch) {
+		if t := u.worker.routes.topology; m.Cluster != "" && m.Cluster != t.ID() && (t.ID() != "" || m.Epoch <= t.Epoch) {
 			return errForeign
 		}
 		if epoch := u.worker.epoch(); m.Epoch > epoch && !u.ready {
@@ -234,15 +234,15 @@ func markerIn(frame []byte) (topology.Marker, error) {
 // names says why the process at the other end of a connection is not the one that the topology names; nil: it is.
 func (w *worker) names(u *upstream) error {
 	i := -1
-	if t := w.route.topology; t != nil {
+	if t := w.routes.topology; t != nil {
 		i = t.CacheIndex(u.name)
 	}
 	switch {
 	case i < 0:
 		return errGone
-	case w.route.topology.Caches[i].RunID == "":
+	case w.routes.topology.Caches[i].RunID == "":
 		return errNotNamed
-	case w.route.topology.Caches[i].RunID != u.runID:
+	case w.routes.topology.Caches[i].RunID != u.runID:
 		return errStranger
 	}
 	return nil

@@ -62,7 +62,7 @@ type lost struct {
 // openGate gives the worker the gate that its topology calls for, and none when it calls for none. What waits at the old gate has to be woken
 // once all else knows of the topology.
 func (w *worker) openGate() {
-	t, old := w.route.topology, w.gate
+	t, old := w.routes.topology, w.gate
 	if old != nil {
 		old.timer.Stop()
 	}
@@ -130,12 +130,12 @@ func (g *gate) owners(t *topology.Topology) []uint16 {
 
 // copiesFirst reports whether hand-overs copy all keys before they switch, as those of format 2 do. A new owner then
 // has copies that do not count before the switch, and a former owner has old values after it.
-func (g *gate) copiesFirst() bool { return g.worker.route.topology.Format() > topology.Format1 }
+func (g *gate) copiesFirst() bool { return g.worker.routes.topology.Format() > topology.Format1 }
 
-// counts reports whether a name of this vnode on the server of this index can be the key itself, rather than such a
+// counts reports whether a name of this route on the server of this index can be the key itself, rather than such a
 // copy or an old value. A hold sees only replies to what was sent before it: see lookAtAll.
-func (g *gate) counts(vnode uint16, server int) bool {
-	h := g.of(vnode)
+func (g *gate) counts(to route, server int) bool {
+	h := g.of(to)
 	switch {
 	case h == nil:
 		return true
@@ -145,15 +145,12 @@ func (g *gate) counts(vnode uint16, server int) bool {
 	return server == int(h.server)
 }
 
-// of returns the hand-over of a vnode, if there is one that copies first.
-func (g *gate) of(vnode uint16) *handover {
+// of returns the hand-over of a route, if there is one that copies first.
+func (g *gate) of(to route) *handover {
 	if g == nil || !g.copiesFirst() {
 		return nil
 	}
-	if n := g.worker.route.topology.HandoverOf(vnode); n >= 0 {
-		return g.handovers[n]
-	}
-	return nil
+	return g.worker.handoverOf(to)
 }
 
 // steps sums up how far such hand-overs are, and reports whether one of them is held.
@@ -212,7 +209,7 @@ func (g *gate) poll(h *handover) {
 
 // source returns the worker's connection to a former owner: one that is ready, if there is any.
 func (g *gate) source(h *handover) (*upstream, error) {
-	both := &g.worker.route.upstreams[h.server]
+	both := &g.worker.routes.upstreams[h.server]
 	u := both[0]
 	if !u.ready && both[1].ready {
 		u = both[1]
@@ -255,17 +252,17 @@ func (w *worker) reached(server string) {
 
 // routePlain works out anew which server each plain key is sent to, and who holds any.
 func (w *worker) routePlain() {
-	t := w.route.topology
+	t := w.routes.topology
 	if w.gate == nil || len(w.gate.handovers) == 0 {
-		w.route.placement = w.server.tablesOf(t).owners
+		w.routes.placement = w.server.tablesOf(t).owners
 	} else {
 		owners := w.gate.owners(t)
-		w.route.placement = packVnodes(func(v uint16) uint16 { return owners[v] })
+		w.routes.placement = packVnodes(func(v uint16) uint16 { return owners[v] })
 	}
-	w.route.owners = nil
+	w.routes.owners = nil
 	for i, n := range ring.Counts(t.PlainTable(), len(t.Caches)) {
 		if n > 0 || w.gate.handsOver(t.Caches[i].Name) {
-			w.route.owners = append(w.route.owners, uint16(i))
+			w.routes.owners = append(w.routes.owners, uint16(i))
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup 
 	if r.at.topology != nil {
 		server = r.at.copy.Server
 	}
-	if t := w.route.topology; t != nil {
+	if t := w.routes.topology; t != nil {
 		owner = t.ShardOf(key.ShardKey, key.ShardVnode)
 	}
 	for _, g := range m.groups {

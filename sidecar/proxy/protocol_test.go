@@ -15,7 +15,9 @@ import (
 // newWorkerForTest returns a worker without a loop: enough for decisions that send nothing.
 func newWorkerForTest(t testing.TB) *worker {
 	t.Helper()
-	return &worker{server: &Server{keyspaces: testKeyspaces(t)}, hasher: ring.NewHasher()}
+	w := &worker{server: &Server{keyspaces: testKeyspaces(t)}, hasher: ring.NewHasher()}
+	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
+	return w
 }
 
 // The same pipeline, cut in two at every byte, gets the same replies: encoded and inline commands mixed, rows and plain keys, several

@@ -34,8 +34,8 @@ func (w *worker) pubsubNumSub(cl *client, c *command, cmd resp.Command) bool {
 // askPubSub begins a pubsubCall. names is nil unless the reply is a count for each of them.
 func (w *worker) askPubSub(cl *client, c *command, cmd resp.Command, names []string) bool {
 	var ups []*upstream
-	for _, i := range w.route.owners {
-		u := w.route.upstreams[i][cl.proto-2]
+	for _, i := range w.routes.owners {
+		u := w.routes.upstreams[i][cl.proto-2]
 		if err := u.room(); err != nil {
 			cl.refuse(w, err)
 			return true

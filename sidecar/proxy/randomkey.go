@@ -31,13 +31,13 @@ const (
 )
 
 func (w *worker) randomKey(cl *client, c *command, _ resp.Command) bool {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		cl.refuse(w, errNoTopology)
 		return true
 	}
 	k := &randomKeyTask{proto: cl.proto}
-	for _, i := range w.route.owners {
+	for _, i := range w.routes.owners {
 		k.servers = append(k.servers, t.Caches[i].Name)
 	}
 	if len(k.servers) == 0 {
@@ -99,7 +99,7 @@ func (k *randomKeyTask) replied(w *worker, _ *upstream, part int32, frame []byte
 		}
 		k.sizes[part] = n
 	default:
-		server := w.route.topology.CacheIndex(k.servers[k.draws[part]])
+		server := w.routes.topology.CacheIndex(k.servers[k.draws[part]])
 		if name, ok := resp.BulkOf(frame); ok && w.shows(name, server) {
 			k.found[part] = append([]byte(nil), name...)
 		}
@@ -189,7 +189,7 @@ func (k *randomKeyTask) page(w *worker, frame []byte) {
 		w.endSweep(k.r, nil, errStrangeReply)
 		return
 	}
-	server := w.route.topology.CacheIndex(k.servers[(k.first+k.scanning-1)%len(k.servers)])
+	server := w.routes.topology.CacheIndex(k.servers[(k.first+k.scanning-1)%len(k.servers)])
 	var chosen []byte
 	for n := 1; ; {
 		element, more := names.Next()

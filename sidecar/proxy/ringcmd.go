@@ -10,7 +10,7 @@ import (
 // ring is RING LOOKUP key, RING NODES and RING INFO: what the admin endpoint shows, for those who have only a Redis client at hand.
 func (w *worker) ring(cl *client, cmd resp.Command) {
 	r := w.local(cl)
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		w.fail(r, errNoTopology)
 		return

@@ -28,49 +28,49 @@ type earlierRoute struct {
 // governing returns the topology of an epoch that is not the present one, and the upstreams by index of its cache servers; nil if it is not
 // known here. They are worked out once per present topology.
 func (w *worker) governing(epoch uint64) (*topology.Topology, [][2]*upstream) {
-	for i := range w.route.earlier {
-		if e := &w.route.earlier[i]; e.topology.Epoch == epoch {
+	for i := range w.routes.earlier {
+		if e := &w.routes.earlier[i]; e.topology.Epoch == epoch {
 			return e.topology, e.upstreams
 		}
 	}
 	t := w.server.deps.Topology.At(epoch)
-	if t == nil || w.route.topology == nil || epoch > w.route.topology.Epoch { // by a later map the row may be another shard's
+	if t == nil || w.routes.topology == nil || epoch > w.routes.topology.Epoch { // by a later map the row may be another shard's
 		return nil, nil
 	}
 	e := earlierRoute{topology: t, upstreams: make([][2]*upstream, len(t.Caches))}
 	for i := range t.Caches {
-		if at := w.route.topology.CacheIndex(t.Caches[i].Name); at >= 0 {
-			e.upstreams[i] = w.route.upstreams[at]
+		if at := w.routes.topology.CacheIndex(t.Caches[i].Name); at >= 0 {
+			e.upstreams[i] = w.routes.upstreams[at]
 		}
 	}
-	w.route.earlier = append(w.route.earlier, e)
+	w.routes.earlier = append(w.routes.earlier, e)
 	return e.topology, e.upstreams
 }
 
 // entry works out where the entry of a row is, by the topology that governs the row's shard, and whether the cache may be asked for it
 // (promise P3). The name is in w.name, the place in at.
 func (w *worker) entry(k *keyspace.Key, proto int, at *entryAt) (u *upstream, ok bool) {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil || k.Keyspace.TTL == 0 {
 		return nil, false
 	}
-	s := w.route.shards.at(k.ShardVnode)
+	s := w.routes.shards.at(k.ShardVnode)
 	if len(t.Overrides) > 0 && t.Apart(k.ShardKey) {
 		s = t.ShardOf(k.ShardKey, k.ShardVnode)
 	}
 	if s == ring.None {
 		return nil, false
 	}
-	confirmation := w.route.confirmations[s]
+	confirmation := w.routes.confirmations[s]
 	view, standing := confirmation.Trust(w.loop.Now(), w.server.cfg.ViewTTL, k.CacheVnode)
 	if standing >= shard.Unheard || standing == shard.Expired && !w.server.cfg.ServeUnconfirmed {
 		return nil, false
 	}
-	upstreams := w.route.upstreams
+	upstreams := w.routes.upstreams
 	var copy topology.Copy
 	var flush uint64
 	if view.Epoch == t.Epoch && view.Phase == shard.Done { // as nearly always
-		copy, flush = w.route.copies.at(k.CacheVnode), w.route.flushes.at(k.ShardVnode)
+		copy, flush = w.routes.copies.at(k.CacheVnode), w.routes.flushes.at(k.ShardVnode)
 	} else {
 		if view.Epoch != t.Epoch {
 			if t, upstreams = w.governing(view.Epoch); t == nil {
@@ -79,7 +79,7 @@ func (w *worker) entry(k *keyspace.Key, proto int, at *entryAt) (u *upstream, ok
 		}
 		copy, flush = t.ReadCopy(view, k.CacheVnode, k.ShardVnode), t.Flush(k.ShardVnode)
 	}
-	if copy.IsNone() || standing == shard.Expired && !w.route.topology.Keeps(t, copy, k.CacheVnode, k.ShardVnode) {
+	if copy.IsNone() || standing == shard.Expired && !w.routes.topology.Keeps(t, copy, k.CacheVnode, k.ShardVnode) {
 		return nil, false
 	}
 	u = upstreams[copy.Server][proto-2]

@@ -33,7 +33,7 @@ func (w *worker) scan(cl *client, c *command, cmd resp.Command) bool {
 		w.finish(r, appendPage(nil, 0, nil))
 		return true
 	}
-	t := &scanTask{plan: plan, at: at, server: w.route.topology.Caches[plan.passes[at.pass][at.place].index].Name}
+	t := &scanTask{plan: plan, at: at, server: w.routes.topology.Caches[plan.passes[at.pass][at.place].index].Name}
 	u, err := w.upstreamOf(t.server, cl.proto)
 	if err != nil {
 		cl.refuse(w, err)
@@ -53,11 +53,11 @@ func (w *worker) scan(cl *client, c *command, cmd resp.Command) bool {
 
 // scanPlan returns how the servers are scanned.
 func (w *worker) scanPlan() (*scanPlan, error) {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		return nil, errNoTopology
 	}
-	if w.route.scan == nil {
+	if w.routes.scan == nil {
 		p := &scanPlan{}
 		if since := lastChange(t); since > 0 {
 			p.change = changeOf(since)
@@ -65,21 +65,21 @@ func (w *worker) scanPlan() (*scanPlan, error) {
 		owned := ring.Counts(t.PlainTable(), len(t.Caches))
 		p.passes[passFormer] = w.scanOrder(func(i int) bool { return w.gate.handsOver(t.Caches[i].Name) })
 		p.passes[passOwners] = w.scanOrder(func(i int) bool { return owned[i] > 0 })
-		w.route.scan = p
+		w.routes.scan = p
 	}
-	if len(w.route.scan.passes[passOwners]) == 0 {
+	if len(w.routes.scan.passes[passOwners]) == 0 {
 		return nil, errNoCacheServer
 	}
-	return w.route.scan, nil
+	return w.routes.scan, nil
 }
 
 // scanOrder returns the order in which some of the servers are scanned.
 func (w *worker) scanOrder(which func(i int) bool) []scanServer {
 	var names []string
 	var index []int
-	for i := range w.route.topology.Caches {
+	for i := range w.routes.topology.Caches {
 		if which(i) {
-			names = append(names, w.route.topology.Caches[i].Name)
+			names = append(names, w.routes.topology.Caches[i].Name)
 			index = append(index, i)
 		}
 	}
@@ -92,11 +92,11 @@ func (w *worker) scanOrder(which func(i int) bool) []scanServer {
 
 // upstreamOf returns the worker's connection to a server of the topology, ready to be sent something.
 func (w *worker) upstreamOf(name string, proto int) (*upstream, error) {
-	i := w.route.topology.CacheIndex(name)
+	i := w.routes.topology.CacheIndex(name)
 	if i < 0 {
 		return nil, &CacheDownError{Server: name, Err: errGone}
 	}
-	u := w.route.upstreams[i][proto-2]
+	u := w.routes.upstreams[i][proto-2]
 	return u, u.room()
 }
 
@@ -106,15 +106,15 @@ func (w *worker) lists(name []byte, server int, asFormer bool) bool {
 	if checkPlain(name) != nil {
 		return false
 	}
-	t, vnode := w.route.topology, w.hasher.Vnode(ring.CacheKey(name))
+	to := w.route(name)
 	if asFormer {
-		if n := t.HandoverOf(vnode); n < 0 || server < 0 || t.Handovers[n].From != t.Caches[server].Name {
+		if h := w.handoverOf(to); h == nil || server < 0 || h.From != w.routes.topology.Caches[server].Name {
 			return false
 		}
-	} else if int(t.PlainOf(vnode)) != server {
+	} else if int(w.finalOwner(to)) != server {
 		return false
 	}
-	if !w.gate.counts(vnode, server) {
+	if !w.gate.counts(to, server) {
 		return false
 	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, name, &w.key)
@@ -145,7 +145,7 @@ func (t *scanTask) replied(w *worker, _ *upstream, _ int32, frame []byte) {
 		return
 	}
 	// A server that has left the topology meanwhile owns nothing any more.
-	index := w.route.topology.CacheIndex(t.server)
+	index := w.routes.topology.CacheIndex(t.server)
 	kept := make([][]byte, 0, names.Len())
 	for {
 		element, more := names.Next()

@@ -89,13 +89,13 @@ func (w *worker) scriptFlush(cl *client, c *command, cmd resp.Command) bool {
 // killScript is SCRIPT KILL and FUNCTION KILL. A server that runs a script answers nothing on the connection that it came by, so it is told
 // by one made for that.
 func (w *worker) killScript(cl *client, c *command, cmd resp.Command) bool {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		cl.refuse(w, errNoTopology)
 		return true
 	}
 	var servers []*upstream
-	for _, i := range w.route.owners {
+	for _, i := range w.routes.owners {
 		u := w.newUpstream(upstreamKey{t.Caches[i].Name, t.Caches[i].Addr, cl.proto})
 		u.retired, u.bare = true, true // closes when it has been answered
 		servers = append(servers, u)

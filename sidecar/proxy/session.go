@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/resp"
+	"ringside/ring"
 )
 
 // session is what a connection has that goes beyond one request and its reply: a transaction, watched keys, a command that waits for
@@ -159,19 +160,18 @@ func (cl *client) endSession(reason error) {
 	}
 }
 
-// placeOf returns where a vnode lives now.
-func (w *worker) placeOf(vnode uint16) (place, uint16, error) {
-	i, err := w.ownerOf(vnode)
-	if err != nil {
-		return place{}, 0, err
+// placeOf returns the place that a route leads to. Unlike a route, a place can be compared across topologies.
+func (w *worker) placeOf(to route) (place, error) {
+	if to.server == ring.None {
+		return place{}, w.noOwner()
 	}
-	c := &w.route.topology.Caches[i]
-	return place{vnode: vnode, name: c.Name, addr: c.Addr, runID: c.RunID}, i, nil
+	c := &w.routes.topology.Caches[to.server]
+	return place{vnode: to.vnode, name: c.Name, addr: c.Addr, runID: c.RunID}, nil
 }
 
 // stillAt reports whether a vnode lives at a place now.
 func (w *worker) stillAt(p place) bool {
-	now, _, err := w.placeOf(p.vnode)
+	now, err := w.placeOf(w.routeOf(p.vnode))
 	return err == nil && now == p
 }
 
@@ -196,7 +196,7 @@ func (w *worker) keysMoved() {
 // use, at most one for each client, and closed with the client, after a while without use, or when another server is wanted.
 func (w *worker) ownOf(cl *client, server uint16) (*upstream, error) {
 	s := cl.needSession()
-	c := &w.route.topology.Caches[server]
+	c := &w.routes.topology.Caches[server]
 	if u := s.own; u != nil {
 		if u.name == c.Name && u.addr == c.Addr && u.proto == cl.proto {
 			return u, u.room()

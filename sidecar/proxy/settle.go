@@ -178,7 +178,7 @@ func (g *gate) newOwner(s *settling) (uint16, error) {
 	if !slices.Contains(g.handovers, s.from) {
 		return 0, errRingChanged
 	}
-	i := w.route.topology.PlainOf(w.hasher.Vnode(ring.CacheKey(s.key)))
+	i := w.finalOwner(w.route(s.key))
 	if i == ring.None {
 		return 0, errNoCacheServer
 	}
@@ -190,7 +190,7 @@ func (g *gate) endLease(s *settling) {
 	i, err := g.newOwner(s)
 	var u *upstream
 	if err == nil {
-		u = g.worker.route.upstreams[i][0]
+		u = g.worker.routes.upstreams[i][0]
 		err = u.room()
 	}
 	if err != nil {
@@ -209,7 +209,7 @@ func (g *gate) carry(s *settling) {
 		g.settled(s, err)
 		return
 	}
-	to := w.route.topology.Caches[i].Name
+	to := w.routes.topology.Caches[i].Name
 	plain, from := w.server.deps.Plain, s.from.Handover
 	w.server.goroutines.Add(1)
 	go func() {

@@ -81,7 +81,7 @@ func (w *worker) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
 		shown = fmt.Sprintf("#%016x", maphash.Bytes(w.server.slowSeed, e.key)) // which nobody else can work out
 	}
 	attrs := []slog.Attr{slog.String("key", shown)}
-	if t := w.route.topology; t != nil {
+	if t := w.routes.topology; t != nil {
 		if l, err := t.Locate(w.server.keyspaces, e.key); err == nil {
 			attrs = append(attrs, slog.String("keyspace", l.Keyspace), slog.Int("cache_vnode", int(l.CacheVnode)), slog.String("cache", l.Cache))
 			if l.Shard != nil {

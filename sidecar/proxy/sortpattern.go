@@ -35,6 +35,7 @@ func (w *worker) patternStays(pattern []byte, vnode uint16) bool {
 	if star < 0 {
 		return true
 	}
-	tag := ring.CacheKey(pattern[:star])
-	return len(tag) < star && w.hasher.Vnode(tag) == vnode
+	fixed := pattern[:star]
+	hasTag := len(ring.CacheKey(fixed)) < len(fixed)
+	return hasTag && w.route(fixed).vnode == vnode
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"ringside/resp"
-	"ringside/ring"
 	"ringside/shard/keyspace"
 )
 
@@ -167,7 +166,7 @@ func (w *worker) group(cl *client, key []byte) error {
 	if err := checkPlain(key); err != nil {
 		return err
 	}
-	_, u, err := w.owner(w.hasher.Vnode(ring.CacheKey(key)), cl.proto)
+	u, err := w.owner(w.route(key), cl.proto)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"ringside/cache"
 	"ringside/resp"
-	"ringside/ring"
 )
 
 // errOurChannel refuses channels by which sidecars speak to each other. Patterns do not see them.
@@ -203,7 +202,7 @@ func (w *worker) publish(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errOurChannel)
 		return true
 	}
-	return w.forward(cl, c, cmd, w.hasher.Vnode(ring.CacheKey(cmd.Args[1])))
+	return w.forward(cl, c, cmd, w.route(cmd.Args[1]))
 }
 
 // subscribed begins a request of a client that listens and speaks RESP2, in which it can do little else: a reply could be taken for a message.

@@ -93,7 +93,7 @@ func (w *worker) flush(cl *client, c *command, cmd resp.Command) bool {
 }
 
 func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
-	t := w.route.topology
+	t := w.routes.topology
 	if t == nil {
 		cl.refuse(w, errNoTopology)
 		return true
@@ -103,7 +103,7 @@ func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
 	}
 	s.deadline = w.sweepDeadline()
 	s.r, s.proto = w.begin(cl, c, s), cl.proto
-	if len(w.route.owners) == 0 {
+	if len(w.routes.owners) == 0 {
 		s.fail(errNoCacheServer)
 		s.end(w)
 		return true
@@ -114,7 +114,7 @@ func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
 
 // plan begins the sweep, or begins it anew because keys are being handed over that were not when it was begun.
 func (s *sweep) plan(w *worker) {
-	s.change, s.count = lastChange(w.route.topology), 0
+	s.change, s.count = lastChange(w.routes.topology), 0
 	s.steps, _ = w.gate.steps()
 	switch {
 	case s.change == 0:
@@ -143,7 +143,7 @@ func lastChange(t *topology.Topology) (since uint64) {
 
 // start begins the present round.
 func (s *sweep) start(w *worker) {
-	t := w.route.topology
+	t := w.routes.topology
 	s.parts = s.parts[:0]
 	owned := ring.Counts(t.PlainTable(), len(t.Caches))
 	for i := range t.Caches {
@@ -223,7 +223,7 @@ func (s *sweep) replied(w *worker, u *upstream, part int32, frame []byte) {
 		s.over(w)
 	case s.kind != sweepFlush && s.r.client == nil:
 		s.over(w) // nobody waits for it any more
-	case w.route.topology.CacheIndex(s.parts[i].server) < 0:
+	case w.routes.topology.CacheIndex(s.parts[i].server) < 0:
 		s.over(w) // it owns nothing any more
 	case w.now > s.deadline:
 		s.fail(s.late(w))
@@ -240,7 +240,7 @@ func (s *sweep) refused(w *worker, _ int32, err error) {
 
 // take does what the sweep is for with the names of a slice.
 func (s *sweep) take(w *worker, u *upstream, part int, names resp.Elements) {
-	index := w.route.topology.CacheIndex(s.parts[part].server)
+	index := w.routes.topology.CacheIndex(s.parts[part].server)
 	var doomed [][]byte
 	for {
 		element, more := names.Next()
@@ -286,9 +286,9 @@ func (w *worker) mayFlush(name []byte, server int) bool {
 	if w.gate == nil {
 		return true
 	}
-	vnode := w.hasher.Vnode(ring.CacheKey(name))
-	h := w.gate.of(vnode)
-	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.gate.counts(vnode, server)
+	to := w.route(name)
+	h := w.gate.of(to)
+	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.gate.counts(to, server)
 }
 
 // outrun reports whether a flush has to go through the servers again: keys were held, or have changed their owner under
@@ -298,7 +298,7 @@ func (s *sweep) outrun(w *worker) bool {
 		return false
 	}
 	steps, held := w.gate.steps()
-	if !held && steps == s.steps && (s.change == 0 || w.route.topology.Format() == topology.Format1 || lastChange(w.route.topology) == s.change) {
+	if !held && steps == s.steps && (s.change == 0 || w.routes.topology.Format() == topology.Format1 || lastChange(w.routes.topology) == s.change) {
 		return false
 	}
 	if w.now > s.deadline {
@@ -358,7 +358,7 @@ func (s *sweep) fail(err error) {
 func (s *sweep) over(w *worker) {
 	switch s.open--; {
 	case s.open > 0:
-	case s.err == nil && (lastChange(w.route.topology) > s.change || s.outrun(w)):
+	case s.err == nil && (lastChange(w.routes.topology) > s.change || s.outrun(w)):
 		s.plan(w)
 	case len(s.rounds) == 1 || s.err != nil:
 		s.end(w)

@@ -92,7 +92,7 @@ func (h *hub) listen(cl *client, sc scope, name string) (*topic, error) {
 	t := h.topics[sc][name]
 	if t == nil {
 		t = &topic{scope: sc, name: name, listeners: map[*client]bool{}, at: map[*feed]*standing{}}
-		t.vnode = h.worker.hasher.Vnode(ring.CacheKey([]byte(name)))
+		t.vnode = h.worker.route([]byte(name)).vnode
 		h.topics[sc][name] = t
 	}
 	t.listeners[cl] = false
@@ -119,21 +119,21 @@ func (h *hub) unlisten(cl *client, t *topic) {
 func (h *hub) wanted(t *topic) ([]*feed, error) {
 	w := h.worker
 	if t.scope != patternScope {
-		i, err := w.ownerOf(t.vnode)
-		if err != nil {
-			return nil, err
+		to := w.routeOf(t.vnode)
+		if to.server == ring.None {
+			return nil, w.noOwner()
 		}
-		feeds := []*feed{h.feedOf(i)}
-		if to := w.route.topology.PlainOf(t.vnode); to != i && to != ring.None {
-			feeds = append(feeds, h.feedOf(to)) // it is handed over
+		feeds := []*feed{h.feedOf(to.server)}
+		if final := w.finalOwner(to); final != to.server && final != ring.None {
+			feeds = append(feeds, h.feedOf(final)) // it is handed over
 		}
 		return feeds, nil
 	}
-	if len(w.route.owners) == 0 {
+	if len(w.routes.owners) == 0 {
 		return nil, errNoCacheServer
 	}
 	var feeds []*feed
-	for _, i := range w.route.owners {
+	for _, i := range w.routes.owners {
 		feeds = append(feeds, h.feedOf(i))
 	}
 	return feeds, nil
@@ -219,7 +219,7 @@ func (h *hub) nameFeeds() {
 // callerAt is what a feed says of itself. It sends no keys, so it holds up no hand-over that it has heard of.
 func (h *hub) callerAt(server string) topology.Caller {
 	c := topology.Caller{Sidecar: h.worker.server.cfg.Name, Epoch: h.epoch}
-	for _, one := range h.worker.route.topology.Handovers {
+	for _, one := range h.worker.routes.topology.Handovers {
 		if one.From == server && one.Since <= h.epoch {
 			c.Held = append(c.Held, one.Since)
 		}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"ringside/resp"
-	"ringside/ring"
 )
 
 // A transaction is queued here and sent as one piece, MULTI ... EXEC, when EXEC comes. So it needs no connection of its own: on a shared
@@ -148,15 +147,14 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	if cl.owed > 0 {
 		return false
 	}
-	vnode, err := w.placeKeys(c, cmd, (*worker).rowInTransaction)
+	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
 	s := cl.needSession()
 	var p place
-	var server uint16
 	if err == nil && s.watch != nil && s.watch.lost != nil && !s.watch.moved {
 		err = &CacheDownError{Server: s.watch.place.name, Err: fmt.Errorf("the connection that watched earlier keys is lost: %w", s.watch.lost)}
 	}
 	if err == nil {
-		p, server, err = w.placeOf(vnode)
+		p, err = w.placeOf(to)
 	}
 	if err == nil && s.watch != nil {
 		if err = s.watch.fits(p); err == nil && s.watch.moved {
@@ -165,7 +163,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	}
 	var u *upstream
 	if err == nil {
-		u, err = w.ownOf(cl, server)
+		u, err = w.ownOf(cl, to.server)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -289,12 +287,12 @@ func (w *worker) vnodeInMulti(c *command, cmd resp.Command) (uint16, error) {
 		if isOurs(cmd.Args[1]) {
 			return 0, errOurChannel
 		}
-		return w.hasher.Vnode(ring.CacheKey(cmd.Args[1])), nil
+		return w.route(cmd.Args[1]).vnode, nil
 	case multiRefused:
 		return 0, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI", spoken(c.info.Name)))
 	}
-	vnode, err := w.placeKeys(c, cmd, (*worker).rowInTransaction)
-	return vnode, err
+	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
+	return to.vnode, err
 }
 
 // rowInTransaction says that the row in w.key cannot take part: it is on a shard, and its writes end before they are acknowledged.

@@ -46,7 +46,7 @@ func (w *worker) clientUnblock(cl *client, c *command, cmd resp.Command) bool {
 		}
 		return func() {
 			w.turn()
-			if found.number == 0 || w.route.topology.CacheIndex(found.server) < 0 {
+			if found.number == 0 || w.routes.topology.CacheIndex(found.server) < 0 {
 				w.finish(r, resp.AppendInt(nil, 0))
 				return
 			}

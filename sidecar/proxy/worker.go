@@ -24,7 +24,7 @@ type worker struct {
 	hasher    *ring.Hasher
 	now       int64 // nanoseconds since the server was made, by the loop's clock; set by turn
 
-	route     route
+	routes    routes
 	upstreams map[upstreamKey]*upstream
 	clients   map[int64]*client
 	stats     stats
@@ -52,8 +52,8 @@ type worker struct {
 	collected  []byte // that one, in the making
 }
 
-// route is what a worker needs of the topology, worked out once per topology.
-type route struct {
+// routes is what a worker needs of the topology, worked out once per topology.
+type routes struct {
 	topology *topology.Topology
 	// placement has the indexes of the cache servers that own the vnodes; ring.None before there is a topology.
 	placement vnodeTable[uint16]
@@ -83,7 +83,7 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
-	w.route.placement = packVnodes(func(uint16) uint16 { return ring.None })
+	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
 	w.watchIdle()
@@ -93,7 +93,7 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 // turn begins a turn's work: it takes the time and, when there is a new one, the topology.
 func (w *worker) turn() {
 	w.now = int64(w.loop.Now().Sub(w.server.started))
-	if t := w.server.deps.Topology.Current(); t != w.route.topology {
+	if t := w.server.deps.Topology.Current(); t != w.routes.topology {
 		w.adopt(t)
 	}
 }
@@ -103,7 +103,7 @@ func (w *worker) adopt(t *topology.Topology) {
 	w.unsettle()
 	used := map[upstreamKey]bool{}
 	tables := w.server.tablesOf(t)
-	r := route{
+	r := routes{
 		topology: t, flushes: tables.flushes, copies: tables.copies, shards: tables.shards,
 		upstreams: make([][2]*upstream, len(t.Caches)), confirmations: make([]*shard.Confirmation, len(t.Shards)),
 	}
@@ -128,7 +128,7 @@ func (w *worker) adopt(t *topology.Topology) {
 			u.retire()
 		}
 	}
-	w.route = r
+	w.routes = r
 	before := w.gate
 	w.openGate()
 	w.routePlain()
@@ -152,33 +152,6 @@ func (w *worker) newUpstream(key upstreamKey) *upstream {
 		u.trust = trust(key.name)
 	}
 	return u
-}
-
-// ownerOf returns the index of the cache server that owns a vnode.
-func (w *worker) ownerOf(vnode uint16) (uint16, error) {
-	i := w.route.placement.at(vnode)
-	if i == ring.None {
-		return 0, w.noOwner()
-	}
-	return i, nil
-}
-
-// noOwner says why nobody owns a vnode.
-func (w *worker) noOwner() error {
-	if w.route.topology == nil {
-		return errNoTopology
-	}
-	return errNoCacheServer
-}
-
-// owner returns the cache server that owns a vnode and the worker's connection to it in the client's protocol.
-func (w *worker) owner(vnode uint16, proto int) (uint16, *upstream, error) {
-	i := w.route.placement.at(vnode)
-	if i == ring.None {
-		return 0, nil, w.noOwner()
-	}
-	u := w.route.upstreams[i][proto-2]
-	return i, u, u.room()
 }
 
 // local begins a request that is answered at once.
