@@ -66,16 +66,16 @@ func (h *hold) wake(cl *client) {
 func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	g.keys = g.keys[:0]
 	switch {
-	case c.info.Name == "exec":
+	case c.commits:
 		if !cl.inMulti() || cl.session.tx.aborted || cl.session.watch != nil && cl.session.watch.moved {
 			return true, nil
 		}
 		if err := g.transactionKeys(cl.session.tx); err != nil {
 			return false, err
 		}
-	case cl.inMulti() && !c.immediate: // looked at when EXEC comes
+	case cl.inMulti() && c.inMulti != multiImmediate: // looked at when EXEC comes
 		return true, nil
-	case g.copiesFirst() && goesThroughKeys(c.info.Name):
+	case g.copiesFirst() && c.allKeys:
 		wait, held, err := g.lookAtAll(cl)
 		return g.decide(cl, nil, wait, held, err)
 	default:
@@ -86,15 +86,6 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	ok, err := g.admitKeys(cl, g.keys, nil)
 	clear(g.keys) // they alias the client's input
 	return ok, err
-}
-
-// goesThroughKeys reports whether a command is about all keys, and names none.
-func goesThroughKeys(name string) bool {
-	switch name {
-	case "scan", "keys", "dbsize", "randomkey", "flushdb", "flushall":
-		return true
-	}
-	return false
 }
 
 // commandKeys adds the keys of a command; false when one that is being carried over may read keys that cannot be told.
@@ -117,8 +108,8 @@ func (g *gate) commandKeys(info *resp.CommandInfo, args [][]byte) bool {
 
 // carries reports whether a key may still be on a former owner that does not serve it any more.
 func (g *gate) carries(key []byte) bool {
-	n := g.worker.route.topology.HandoverOf(g.worker.hasher.Vnode(ring.CacheKey(key)))
-	return n >= 0 && g.handovers[n].step == topology.Handed && !g.copiesFirst()
+	from := g.worker.handoverOf(g.worker.route(key))
+	return from != nil && from.step == topology.Handed && !g.copiesFirst()
 }
 
 // transactionKeys adds the keys of all commands of a transaction.
@@ -183,28 +174,27 @@ func (g *gate) decide(cl *client, call *ownCall, wait, held bool, err error) (bo
 // it leaves in g.unsettled; held: that is known to be more than a handshake. An error says that there is no use in waiting.
 func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err error) {
 	w := g.worker
-	t := w.route.topology
+	t := w.routes.topology
 	g.unsettled = g.unsettled[:0]
 	for _, key := range keys {
 		if isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key); isRow || err != nil || checkPlain(key) != nil {
 			continue
 		}
-		vnode := w.hasher.Vnode(ring.CacheKey(key))
-		n := t.HandoverOf(vnode)
-		if n < 0 {
-			if i := t.PlainOf(vnode); w.now < w.lost.until && i != ring.None && t.Lost(vnode) {
+		to := w.route(key)
+		from := w.handoverOf(to)
+		if from == nil {
+			if i := w.finalOwner(to); w.now < w.lost.until && i != ring.None && t.Lost(to.vnode) {
 				return false, false, &CacheDownError{Server: t.Caches[i].Name, Err: errKeysLost}
 			}
 			continue
 		}
-		from := g.handovers[n]
 		if from.step == topology.Handed {
 			if !g.copiesFirst() && !h.hasSettled(from) && !from.isSettled(key) {
 				g.unsettled = append(g.unsettled, unsettled{from, key})
 			}
 			continue
 		}
-		u := w.route.upstreams[from.server][cl.proto-2]
+		u := w.routes.upstreams[from.server][cl.proto-2]
 		if err := u.room(); err != nil {
 			return false, false, err
 		}
@@ -222,7 +212,7 @@ func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
 		if from.step >= topology.Handed {
 			continue
 		}
-		u := g.worker.route.upstreams[from.server][cl.proto-2]
+		u := g.worker.routes.upstreams[from.server][cl.proto-2]
 		if err := u.room(); err != nil {
 			return false, false, err
 		}
@@ -243,7 +233,7 @@ func (w *worker) forgetHold(cl *client) {
 
 // turnAway refuses a command that could not be admitted. A transaction is over with it.
 func (w *worker) turnAway(cl *client, c *command, err error) {
-	if c.info.Name == "exec" {
+	if c.commits {
 		w.drop(cl)
 	}
 	cl.refuse(w, err)

@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/resp"
+	"ringside/ring"
 )
 
 // session is what a connection has that goes beyond one request and its reply: a transaction, watched keys, a command that waits for
@@ -56,36 +57,10 @@ func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
 	if cl.onlyListens() {
 		return w.subscribed(cl, c, cmd)
 	}
-	if cl.session.tx != nil && !c.immediate {
+	if cl.session.tx != nil && c.inMulti != multiImmediate {
 		return w.queue(cl, c, cmd)
 	}
 	return c.run(w, cl, c, cmd)
-}
-
-// isImmediate reports whether a command is run when it comes, also inside MULTI.
-func isImmediate(name string) bool {
-	switch name {
-	case "multi", "exec", "discard", "watch", "quit", "reset":
-		return true
-	}
-	return false
-}
-
-// sessionHandler returns the handler of a command that is about the session, or nil.
-func sessionHandler(name string) handler {
-	switch name {
-	case "multi":
-		return (*worker).multi
-	case "exec":
-		return (*worker).exec
-	case "discard":
-		return (*worker).discard
-	case "watch":
-		return (*worker).watchKeys
-	case "unwatch":
-		return answer(unwatch)
-	}
-	return nil
 }
 
 // ownCall is the task of a request that goes by the client's own connection. The client's later commands, which may go by another, wait
@@ -98,7 +73,7 @@ type ownCall struct {
 	sent bool
 
 	// Of a command that may wait for data:
-	blocking  *resp.CommandInfo
+	blocking  *command
 	args      [][]byte
 	vnode     uint16
 	deadline  int64         // worker.now; 0: it waits without end
@@ -185,19 +160,18 @@ func (cl *client) endSession(reason error) {
 	}
 }
 
-// placeOf returns where a vnode lives now.
-func (w *worker) placeOf(vnode uint16) (place, uint16, error) {
-	i, err := w.ownerOf(vnode)
-	if err != nil {
-		return place{}, 0, err
+// placeOf returns the place that a route leads to. Unlike a route, a place can be compared across topologies.
+func (w *worker) placeOf(to route) (place, error) {
+	if to.server == ring.None {
+		return place{}, w.noOwner()
 	}
-	c := &w.route.topology.Caches[i]
-	return place{vnode: vnode, name: c.Name, addr: c.Addr, runID: c.RunID}, i, nil
+	c := &w.routes.topology.Caches[to.server]
+	return place{vnode: to.vnode, name: c.Name, addr: c.Addr, runID: c.RunID}, nil
 }
 
 // stillAt reports whether a vnode lives at a place now.
 func (w *worker) stillAt(p place) bool {
-	now, _, err := w.placeOf(p.vnode)
+	now, err := w.placeOf(w.routeOf(p.vnode))
 	return err == nil && now == p
 }
 
@@ -222,7 +196,7 @@ func (w *worker) keysMoved() {
 // use, at most one for each client, and closed with the client, after a while without use, or when another server is wanted.
 func (w *worker) ownOf(cl *client, server uint16) (*upstream, error) {
 	s := cl.needSession()
-	c := &w.route.topology.Caches[server]
+	c := &w.routes.topology.Caches[server]
 	if u := s.own; u != nil {
 		if u.name == c.Name && u.addr == c.Addr && u.proto == cl.proto {
 			return u, u.room()

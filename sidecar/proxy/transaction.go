@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"ringside/resp"
-	"ringside/ring"
 )
 
 // A transaction is queued here and sent as one piece, MULTI ... EXEC, when EXEC comes. So it needs no connection of its own: on a shared
@@ -76,11 +75,12 @@ const (
 func (tx *transaction) abort() { *tx = transaction{aborted: true} }
 
 // reject refuses a command that cannot even be begun, which calls off the transaction that it was to be part of.
-func (w *worker) reject(cl *client, info *resp.CommandInfo, err resp.Refusal) {
+// c is nil if the command is not known.
+func (w *worker) reject(cl *client, c *command, err resp.Refusal) {
 	if cl.inMulti() {
 		cl.session.tx.abort()
 	}
-	if info != nil && info.Name == "exec" {
+	if c != nil && c.commits {
 		w.drop(cl)
 		err = "EXECABORT Transaction discarded because of: " + err[len("ERR "):]
 	}
@@ -147,15 +147,14 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	if cl.owed > 0 {
 		return false
 	}
-	vnode, err := w.placeKeys(c, cmd, (*worker).rowInTransaction)
+	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
 	s := cl.needSession()
 	var p place
-	var server uint16
 	if err == nil && s.watch != nil && s.watch.lost != nil && !s.watch.moved {
 		err = &CacheDownError{Server: s.watch.place.name, Err: fmt.Errorf("the connection that watched earlier keys is lost: %w", s.watch.lost)}
 	}
 	if err == nil {
-		p, server, err = w.placeOf(vnode)
+		p, err = w.placeOf(to)
 	}
 	if err == nil && s.watch != nil {
 		if err = s.watch.fits(p); err == nil && s.watch.moved {
@@ -164,7 +163,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	}
 	var u *upstream
 	if err == nil {
-		u, err = w.ownOf(cl, server)
+		u, err = w.ownOf(cl, to.server)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -189,7 +188,7 @@ func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	if c.scripts {
+	if c.teach != nil {
 		s.tx.scripts = true
 	}
 	w.finish(w.newRequest(cl, c.index, kindAway), queuedReply)
@@ -203,7 +202,7 @@ func (w *worker) enqueue(s *session, c *command, cmd resp.Command) error {
 	switch {
 	case c.info.Flags.Has(resp.FlagNoMulti):
 		return errNotInMulti
-	case c.atOnce:
+	case c.inMulti == multiLocal:
 		if tx.aborted {
 			return nil
 		}
@@ -257,8 +256,12 @@ var errStrangeTransaction = errors.New("a queued command cannot be read again")
 func (w *worker) teachAll(u *upstream, tx *transaction) error {
 	all, err := tx.commands(&w.server.live().Limits)
 	for _, cmd := range all {
-		if info, e := resp.Resolve(cmd.Args); e == nil {
-			w.teach(u, w.commands.list[info.Index], cmd)
+		info, e := resp.Resolve(cmd.Args)
+		if e != nil {
+			continue
+		}
+		if teach := w.commands.list[info.Index].teach; teach != nil {
+			teach(w, u, cmd.Args)
 		}
 	}
 	return err
@@ -279,33 +282,21 @@ func (w *worker) boundTransaction(tx *transaction) error {
 
 // vnodeInMulti returns where a command of a transaction has to run.
 func (w *worker) vnodeInMulti(c *command, cmd resp.Command) (uint16, error) {
-	switch c.info.Name {
-	case "publish", "spublish": // a channel lives where a key of that name would
+	switch c.inMulti {
+	case multiByChannel: // a channel lives where a key of that name would
 		if isOurs(cmd.Args[1]) {
 			return 0, errOurChannel
 		}
-		return w.hasher.Vnode(ring.CacheKey(cmd.Args[1])), nil
-	}
-	if c.info.Class == resp.ClassOther || c.info.Name == "migrate" {
+		return w.route(cmd.Args[1]).vnode, nil
+	case multiRefused:
 		return 0, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI", spoken(c.info.Name)))
 	}
-	vnode, err := w.placeKeys(c, cmd, (*worker).rowInTransaction)
-	return vnode, err
+	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
+	return to.vnode, err
 }
 
 // rowInTransaction says that the row in w.key cannot take part: it is on a shard, and its writes end before they are acknowledged.
 func (w *worker) rowInTransaction(*command) error {
 	k := &w.key
 	return resp.Refusal(fmt.Sprintf("ERR %s cannot be used with MULTI or WATCH: it is a row of table %s", printable(k.Text), k.Keyspace.Table))
-}
-
-// answersAtOnce lists the commands that are answered here, without a wait, also as part of a transaction. Their handlers are made by answer.
-func answersAtOnce(name string) bool {
-	switch name {
-	case "ping", "echo", "select", "readonly", "readwrite", "time", "role", "unwatch", "config|get",
-		"command", "command|count", "command|info", "command|list", "command|getkeys", "command|getkeysandflags",
-		"client|id", "client|getname", "client|setname", "client|info", "client|setinfo", "client|no-evict", "client|no-touch":
-		return true
-	}
-	return false
 }
