@@ -21,7 +21,10 @@ import (
 	"ringside/internal/localcluster"
 )
 
-const operations = "../docs/OPERATIONS.md"
+const (
+	metricsReference = "../docs/METRICS.md"
+	runbook          = "../docs/OPERATIONS.md"
+)
 
 // checkMetrics looks at the metrics of real sidecars: how they are named, that all of them are explained, and that what the dashboard and the alerts ask for exists.
 func checkMetrics(t *testing.T, c *localcluster.Cluster) {
@@ -101,33 +104,30 @@ func checkNative(t *testing.T, s *localcluster.Sidecar) {
 	}
 }
 
-// checkExplained: each metric is in the table of OPERATIONS.md, and no other.
+// checkExplained: the reference lists each metric, and no other.
 func checkExplained(t *testing.T, names map[string]bool) {
 	t.Helper()
-	text, err := os.ReadFile(operations)
+	text, err := os.ReadFile(metricsReference)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(text), "\n## Metrics\n")
-	table, _, _ = strings.Cut(table, "\n## ")
 	explained := map[string]bool{}
-	for line := range strings.Lines(table) {
-		if cells := strings.Split(line, " | "); strings.HasPrefix(line, "| `") && cells[0] != "| `ringside_...`" {
-			for _, found := range regexp.MustCompile("`([a-z_]+)(?:\\{[^}]*\\})?`").FindAllStringSubmatch(cells[0], -1) {
-				explained["ringside_"+found[1]] = true
-			}
+	// An item of the list starts with the names that it explains, up to the first colon.
+	for _, item := range regexp.MustCompile(`(?m)^- [^:]+:`).FindAllString(string(text), -1) {
+		for _, found := range regexp.MustCompile("`([a-z_]+)[`{]").FindAllStringSubmatch(item, -1) {
+			explained["ringside_"+found[1]] = true
 		}
 	}
 	for name := range names {
 		if strings.HasPrefix(name, "ringside_") && !explained[name] {
-			t.Errorf("%s is not explained in %s", name, operations)
+			t.Errorf("%s is not explained in %s", name, metricsReference)
 		}
 	}
 	// There only while keys are handed over, and only for replicas (shard/origin looks for those).
 	occasional := []string{"ringside_handover_step", "ringside_shard_replica_up", "ringside_shard_replica_loads_total"}
 	for name := range explained {
 		if !names[name] && !slices.Contains(occasional, name) {
-			t.Errorf("%s explains %s, which no sidecar has", operations, name)
+			t.Errorf("%s explains %s, which no sidecar has", metricsReference, name)
 		}
 	}
 }
@@ -220,12 +220,12 @@ func exist(t *testing.T, where, text string, names map[string]bool) {
 // checkRunbook: each alert has a heading in OPERATIONS.md to which it leads, and no other alert has one.
 func checkRunbook(t *testing.T, alerts string) {
 	t.Helper()
-	text, err := os.ReadFile(operations)
+	text, err := os.ReadFile(runbook)
 	if err != nil {
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	for _, found := range regexp.MustCompile(`(?m)^#### (Ringside[A-Za-z]+)$`).FindAllStringSubmatch(string(text), -1) {
+	for _, found := range regexp.MustCompile(`(?m)^### (Ringside[A-Za-z]+)$`).FindAllStringSubmatch(string(text), -1) {
 		explained[found[1]] = true
 	}
 	if len(explained) < 20 {
@@ -234,7 +234,7 @@ func checkRunbook(t *testing.T, alerts string) {
 	for _, rule := range strings.Split(alerts, "- alert: ")[1:] {
 		name, rest, _ := strings.Cut(rule, "\n")
 		if !explained[name] {
-			t.Errorf("%s does not say what to do about %s", operations, name)
+			t.Errorf("%s does not say what to do about %s", runbook, name)
 		}
 		delete(explained, name)
 		for _, want := range []string{"runbook: docs/OPERATIONS.md#" + strings.ToLower(name) + "\n", "severity: ", "summary: "} {
@@ -244,6 +244,6 @@ func checkRunbook(t *testing.T, alerts string) {
 		}
 	}
 	for name := range explained {
-		t.Errorf("%s explains %s, which is no alert", operations, name)
+		t.Errorf("%s explains %s, which is no alert", runbook, name)
 	}
 }
