@@ -65,6 +65,11 @@ func (d Deps) validate() error {
 	return nil
 }
 
+// MemberList is the answer of /members: the sidecars that this one knows, itself included.
+type MemberList struct {
+	Members []Member `json:"members"`
+}
+
 // Member is one sidecar in the answer of /members.
 type Member struct {
 	Name    string `json:"name"`
@@ -77,6 +82,11 @@ type Member struct {
 	Digest  string `json:"digest"`
 	State   string `json:"state"`
 	Self    bool   `json:"self"`
+}
+
+// PoolList is the answer of /pools: this sidecar's own connections to the shards.
+type PoolList struct {
+	Shards []Pool `json:"shards"`
 }
 
 // Pool is one shard in the answer of /pools.

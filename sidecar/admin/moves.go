@@ -83,6 +83,16 @@ type MoveStarted struct {
 	Rows   int64 `json:"rows"` // about
 }
 
+// MoveCancelled is the answer of /moves/cancel.
+type MoveCancelled struct {
+	ID int64 `json:"id"`
+}
+
+// MoveList is the answer of /moves.
+type MoveList struct {
+	Moves []MovePart `json:"moves"`
+}
+
 // MovePart is one part of a move.
 type MovePart struct {
 	Move     int64   `json:"move"`
@@ -175,9 +185,7 @@ func (s *Server) newOrders() map[string]order {
 			if err := readOrder(body, &in); err != nil {
 				return nil, err
 			}
-			return struct {
-				ID int64 `json:"id"`
-			}{in.ID}, s.deps.Shards.Cancel(ctx, in.ID)
+			return MoveCancelled{in.ID}, s.deps.Shards.Cancel(ctx, in.ID)
 		}},
 		"/shards/add": {`{"name":"s3","dsn":"postgres://ringside@10.0.0.3/app","weight":1,"max_connections":64}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
 			in := NewShard{Weight: 1, MaxConnections: 64}
@@ -343,9 +351,7 @@ func (s *Server) serveMoves(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, http.StatusServiceUnavailable, "%v", err)
 		return
 	}
-	writeJSON(w, r, struct {
-		Moves []MovePart `json:"moves"`
-	}{append([]MovePart{}, parts...)})
+	writeJSON(w, r, MoveList{append([]MovePart{}, parts...)})
 }
 
 // serveMovePlan is /moves/plan?by=load, /moves/plan?vnodes=A-B&to=NAME, or /moves/plan?shard_key=KEY&to=NAME.

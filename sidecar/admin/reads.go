@@ -46,16 +46,12 @@ func (s *Server) serveLookup(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) serveMembers(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, r, struct {
-		Members []Member `json:"members"`
-	}{append([]Member{}, s.deps.Members()...)})
+	writeJSON(w, r, MemberList{append([]Member{}, s.deps.Members()...)})
 }
 
 // servePools shows this sidecar's own connections to the shards.
 func (s *Server) servePools(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, r, struct {
-		Shards []Pool `json:"shards"`
-	}{append([]Pool{}, s.deps.Pools()...)})
+	writeJSON(w, r, PoolList{append([]Pool{}, s.deps.Pools()...)})
 }
 
 // serveHealth says that the process lives, and nothing else: it must not be restarted for the troubles of others.

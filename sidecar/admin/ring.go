@@ -14,15 +14,21 @@ import (
 
 // ringAnswer is /ring as JSON. Its fields and their order are fixed: it is the same on every sidecar, byte for byte.
 type ringAnswer struct {
-	Epoch     uint64              `json:"epoch"`
-	Vnodes    int                 `json:"vnodes"`
-	Caches    []cacheAnswer       `json:"caches"`
-	Shards    []shardAnswer       `json:"shards"`
-	Overrides []topology.Override `json:"overrides"`
-	Owners    ownersAnswer        `json:"owners"`
+	Ring
+	Owners ownersAnswer `json:"owners"`
 }
 
-type cacheAnswer struct {
+// Ring is the answer of /ring without the tables of vnode owners.
+type Ring struct {
+	Epoch     uint64              `json:"epoch"`
+	Vnodes    int                 `json:"vnodes"`
+	Caches    []RingCache         `json:"caches"`
+	Shards    []RingShard         `json:"shards"`
+	Overrides []topology.Override `json:"overrides"`
+}
+
+// RingCache is one cache server in the answer of /ring.
+type RingCache struct {
 	Name   string         `json:"name"`
 	Addr   string         `json:"addr"`
 	Weight uint32         `json:"weight"`
@@ -35,7 +41,8 @@ type cacheAnswer struct {
 	Mode      topology.Mode `json:"plain_keys_mode,omitempty"`
 }
 
-type shardAnswer struct {
+// RingShard is one shard in the answer of /ring.
+type RingShard struct {
 	Name   string         `json:"name"`
 	Weight uint32         `json:"weight"`
 	State  topology.State `json:"state"`
@@ -51,15 +58,14 @@ type ownersAnswer struct {
 
 // newRingAnswer follows from t alone.
 func newRingAnswer(t *topology.Topology) ringAnswer {
-	a := ringAnswer{
+	a := Ring{
 		Epoch: t.Epoch, Vnodes: ring.Vnodes,
-		Caches: make([]cacheAnswer, len(t.Caches)), Shards: make([]shardAnswer, len(t.Shards)),
+		Caches: make([]RingCache, len(t.Caches)), Shards: make([]RingShard, len(t.Shards)),
 		Overrides: append([]topology.Override{}, t.Overrides...),
-		Owners:    ownersAnswer{encodeOwners(t.CacheTable()), encodeOwners(t.ShardTable())},
 	}
 	counts := ring.Counts(t.CacheTable(), len(t.Caches))
 	for i, c := range t.Caches {
-		a.Caches[i] = cacheAnswer{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i], Share: ring.Share(counts[i])}
+		a.Caches[i] = RingCache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i], Share: ring.Share(counts[i])}
 		if t.Format() > topology.Format1 {
 			a.Caches[i].PlainKeys, _ = t.ModeOf(&c)
 			a.Caches[i].Mode = cmp.Or(c.PlainKeys, topology.Auto)
@@ -67,9 +73,9 @@ func newRingAnswer(t *topology.Topology) ringAnswer {
 	}
 	counts = ring.Counts(t.ShardTable(), len(t.Shards))
 	for i, s := range t.Shards {
-		a.Shards[i] = shardAnswer{s.Name, s.Weight, s.State, counts[i], ring.Share(counts[i])}
+		a.Shards[i] = RingShard{s.Name, s.Weight, s.State, counts[i], ring.Share(counts[i])}
 	}
-	return a
+	return ringAnswer{a, ownersAnswer{encodeOwners(t.CacheTable()), encodeOwners(t.ShardTable())}}
 }
 
 func encodeOwners(table []uint16) string {
