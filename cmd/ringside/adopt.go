@@ -2,11 +2,11 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 
+	"ringside/internal/display"
 	"ringside/sidecar/admin"
 )
 
@@ -24,26 +24,18 @@ through that proxy first. The command always waits for the end. A key that two s
 // Run adopts the keys and waits for the end: only the sidecar that was asked knows the result.
 func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
 	c.Change.Wait = true
-	client, _, err := c.Change.post(ctx, env, "/caches/adopt", changeBody{Flush: c.Flush})
+	client, _, err := c.Change.request(ctx, env, admin.Change{Verb: admin.AdoptKeys, Flush: c.Flush})
 	if err != nil {
 		return err
 	}
-	var result *admin.Adoption
-	err = c.Change.poll(ctx, env, client, func(p *progressAnswer) (bool, error) {
-		if result = p.Adoption; result == nil {
-			return false, errors.New("the sidecar was restarted, and no key is lost: run the command again")
-		}
-		return result.Done, nil
-	})
+	wait, end := c.Change.waiting(env)
+	result, err := client.AwaitAdoption(ctx, wait)
+	end()
 	if err != nil {
 		return err
 	}
 	if c.Change.JSON {
-		body, err := json.Marshal(result)
-		if err == nil {
-			err = writeJSON(env.stdout, body)
-		}
-		return errors.Join(err, unadopted(result))
+		return errors.Join(encodeJSON(env.stdout, result), unadopted(result))
 	}
 	line := fmt.Sprintf("%d keys carried to their owners", result.Carried)
 	if c.Flush {
@@ -56,7 +48,7 @@ func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
 // unadopted says which keys did not arrive.
 func unadopted(a *admin.Adoption) error {
 	if a.Fault != "" {
-		return fmt.Errorf("not all keys were adopted, and none is lost: %s", printable(a.Fault))
+		return fmt.Errorf("not all keys were adopted, and none is lost: %s", display.Printable(a.Fault))
 	}
 	var left []string
 	for _, s := range a.Left {
@@ -66,5 +58,5 @@ func unadopted(a *admin.Adoption) error {
 		return nil
 	}
 	return fmt.Errorf("keys that two servers have were left alone: %s. Delete the wrong one of each with redis-cli and run the "+
-		"command again; --flush deletes the copies on the servers named here, and keeps those on the owners", printable(strings.Join(left, "; ")))
+		"command again; --flush deletes the copies on the servers named here, and keeps those on the owners", display.Printable(strings.Join(left, "; ")))
 }

@@ -19,6 +19,7 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/realredis"
+	"ringside/sidecar/admin"
 )
 
 // served is a real sidecar without a catalog, in front of real cache servers c1 to cn.
@@ -145,7 +146,7 @@ func TestCacheServersComeAndGo(t *testing.T) {
 	}
 
 	got = s.cache(t, "drain", "c1", "--wait", "--wait-limit=2m", "--json")
-	var answer changedAnswer
+	var answer admin.Changed
 	if err := json.Unmarshal([]byte(got.stdout), &answer); got.code != 0 || err != nil || answer.State != "draining" || answer.Epoch == 0 {
 		t.Fatalf("drain: %v", got)
 	}
@@ -225,38 +226,6 @@ func TestChangesNeedTheToken(t *testing.T) {
 	s.refused(t, s.admin+" refuses the token: the token is wrong", "drain", "c1", "--token", "other")
 	open := serve(t, 1, "")
 	open.refused(t, open.admin+" takes no changes: no admin.token is configured, so nothing can be changed: configure one and restart the sidecar", "drain", "c1")
-}
-
-func TestOutcomeOfAChange(t *testing.T) {
-	for _, test := range []struct {
-		verb, state string
-		changing    bool
-		done        bool
-		failed      string
-	}{
-		{"add", "joining", false, false, ""},
-		{"add", "active", true, false, ""},
-		{"add", "active", false, true, ""},
-		{"add", "down", false, false, ""},
-		{"add", gone, false, false, "somebody has removed it"},
-		{"add", "draining", false, false, "somebody drains it"},
-		{"drain", "draining", true, false, ""},
-		{"drain", "draining", false, true, ""},
-		{"drain", gone, false, true, ""},
-		{"drain", "active", false, false, "somebody has given it work again"},
-		{"weight", "active", true, false, ""},
-		{"weight", "active", false, true, ""},
-		{"weight", "joining", false, false, ""},
-		{"weight", "down", false, true, ""},
-		{"weight", "draining", false, false, "somebody drains it"},
-		{"weight", gone, false, false, "somebody has removed it"},
-		{"remove", gone, true, true, ""},
-		{"remove", "draining", false, false, ""},
-	} {
-		if done, failed := outcome(test.verb, test.state, test.changing); done != test.done || failed != test.failed {
-			t.Errorf("%s, %s, changing %v: %v %q", test.verb, test.state, test.changing, done, failed)
-		}
-	}
 }
 
 func TestProgressLine(t *testing.T) {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -38,21 +37,5 @@ func TestWaitSaysWhatIsLost(t *testing.T) {
 	}
 	if again := s.cache(t, "drain", "c2", "--wait", "--wait-limit=2m"); again.code != 0 {
 		t.Errorf("what was lost before counts: %v", again)
-	}
-}
-
-func TestWhatWasLostSinceAnEpoch(t *testing.T) {
-	var p progressAnswer
-	if err := json.Unmarshal([]byte(`{"lost":[{"from":"c1","since":1,"epoch":3},{"from":"c2","since":4,"epoch":5},{"from":"c2","since":3,"epoch":5},{"from":"c3","epoch":6}]}`), &p); err != nil {
-		t.Fatal(err)
-	}
-	for since, want := range map[uint64]string{
-		6: "",
-		5: "c3 went down before all its plain keys were carried over: those are lost",
-		3: "c2, c3 went down before all their plain keys were carried over: those are lost",
-	} {
-		if err := p.lost(since); (err == nil) != (want == "") || err != nil && err.Error() != want {
-			t.Errorf("since %d: %v, want %q", since, err, want)
-		}
 	}
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
+
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
 )
 
 type clusterCmd struct {
@@ -16,18 +18,19 @@ type clusterUpgradeCmd struct {
 
 // Run raises the format.
 func (c *clusterUpgradeCmd) Run(ctx context.Context, env *environment) error {
-	client, changed, err := c.Change.post(ctx, env, "/cluster/upgrade", changeBody{})
+	client, changed, err := c.Change.request(ctx, env, admin.Change{Verb: admin.UpgradeCluster})
 	if err != nil {
 		return err
 	}
-	var s statusAnswer
-	if err := client.decode(ctx, "/changes", &s); err != nil {
+	progress, err := client.Progress(ctx)
+	if err != nil {
 		return err
 	}
+	s := statusOf(progress.Value)
 	if c.Change.JSON {
-		return s.writeJSON(env)
+		return encodeJSON(env.stdout, s)
 	}
-	_, err = fmt.Fprintf(env.stdout, "cluster %s has format %d, epoch %d\n", printable(s.Cluster), s.Format, changed.Epoch)
+	_, err = fmt.Fprintf(env.stdout, "cluster %s has format %d, epoch %d\n", display.Printable(s.Cluster), s.Format, changed.Epoch)
 	return err
 }
 
@@ -36,8 +39,8 @@ type statusCmd struct {
 	JSON  bool       `name:"json" help:"Print the answer as JSON."`
 }
 
-// statusAnswer is what status needs of /changes.
-type statusAnswer struct {
+// clusterStatus is what status and cluster upgrade print.
+type clusterStatus struct {
 	Cluster  string   `json:"cluster"`
 	Format   int      `json:"format"`
 	Epoch    uint64   `json:"epoch"`
@@ -45,13 +48,11 @@ type statusAnswer struct {
 	Problems []string `json:"problems"`
 }
 
-func (s *statusAnswer) writeJSON(env *environment) error {
-	s.Problems = append([]string{}, s.Problems...)
-	body, err := json.Marshal(s)
-	if err != nil {
-		return err
+func statusOf(p admin.Progress) clusterStatus {
+	return clusterStatus{
+		Cluster: p.Cluster, Format: p.Format, Epoch: p.Epoch, Summary: p.Summary,
+		Problems: append([]string{}, p.Problems...), // [] in JSON, not null
 	}
-	return writeJSON(env.stdout, body)
 }
 
 // Run shows the cluster's identity and problems, and fails if there are any.
@@ -60,15 +61,16 @@ func (c *statusCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	var s statusAnswer
-	if err := client.decode(ctx, "/changes", &s); err != nil {
+	progress, err := client.Progress(ctx)
+	if err != nil {
 		return err
 	}
+	s := statusOf(progress.Value)
 	if s.Format == 0 {
 		return fmt.Errorf("the sidecar that was asked is of a build without `status`: ask another one with --admin")
 	}
 	if c.JSON {
-		err = s.writeJSON(env)
+		err = encodeJSON(env.stdout, s)
 	} else {
 		_, err = fmt.Fprint(env.stdout, s.text())
 	}
@@ -78,8 +80,8 @@ func (c *statusCmd) Run(ctx context.Context, env *environment) error {
 	return err
 }
 
-func (s *statusAnswer) text() string {
-	text := fmt.Sprintf("cluster %s, format %d, epoch %d\n", printable(s.Cluster), s.Format, s.Epoch)
+func (s *clusterStatus) text() string {
+	text := fmt.Sprintf("cluster %s, format %d, epoch %d\n", display.Printable(s.Cluster), s.Format, s.Epoch)
 	if s.Cluster == "" {
 		text = fmt.Sprintf("cluster without an id, format %d, epoch %d\n", s.Format, s.Epoch)
 	}
@@ -87,10 +89,10 @@ func (s *statusAnswer) text() string {
 		text += "`ringside cluster upgrade` gives it an id, and modes for plain keys\n"
 	}
 	if s.Summary != "" && len(s.Problems) == 0 {
-		text += "under way: " + printable(s.Summary) + "\n"
+		text += "under way: " + display.Printable(s.Summary) + "\n"
 	}
 	for _, problem := range s.Problems {
-		text += "- " + printable(problem) + "\n"
+		text += "- " + display.Printable(problem) + "\n"
 	}
 	if len(s.Problems) == 0 {
 		text += "all is well\n"

@@ -16,11 +16,11 @@ func (c *healthCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	path := "/healthz"
+	probe := client.Health
 	if c.Ready {
-		path = "/readyz"
+		probe = client.Ready
 	}
-	body, err := client.fetch(ctx, path, nil)
+	body, err := probe(ctx)
 	if err != nil {
 		return err
 	}

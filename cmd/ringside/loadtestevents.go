@@ -110,7 +110,7 @@ func (l *loaded) command(ctx context.Context, args []string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := client.fetch(ctx, "/healthz", nil); err == nil {
+		if _, err := client.Health(ctx); err == nil {
 			admin = addr
 			break
 		}

@@ -3,7 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/url"
+
+	"ringside/internal/display"
 )
 
 type lookupCmd struct {
@@ -12,41 +13,26 @@ type lookupCmd struct {
 	JSON  bool       `name:"json" help:"Print the answer as JSON."`
 }
 
-// lookupAnswer is /ring/lookup.
-type lookupAnswer struct {
-	Key        string  `json:"key"`
-	Keyspace   string  `json:"keyspace"`
-	CacheVnode int     `json:"cache_vnode"`
-	Cache      string  `json:"cache"`
-	ShardKey   *string `json:"shard_key"` // nil unless the key is a row
-	ShardVnode int     `json:"shard_vnode"`
-	Shard      string  `json:"shard"`
-	Epoch      uint64  `json:"epoch"`
-}
-
 func (c *lookupCmd) Run(ctx context.Context, env *environment) error {
 	client, err := c.Admin.client(env)
 	if err != nil {
 		return err
 	}
-	body, err := client.get(ctx, "/ring/lookup", url.Values{"key": {c.Key}})
+	answer, err := client.Lookup(ctx, c.Key)
+	if c.JSON && answer.JSON != nil {
+		return writeJSON(env.stdout, answer.JSON)
+	}
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		return writeJSON(env.stdout, body)
+	l := answer.Value
+	t := display.NewTable("key", display.Printable(c.Key))
+	t.Add("keyspace", l.Keyspace)
+	t.Add("cache", fmt.Sprintf("%s (vnode %d)", display.Printable(l.Cache), l.CacheVnode))
+	if l.ShardKey != nil && l.Shard != nil && l.ShardVnode != nil { // the key is a row
+		t.Add("shard", fmt.Sprintf("%s (vnode %d)", display.Printable(*l.Shard), *l.ShardVnode))
+		t.Add("shard key", *l.ShardKey)
 	}
-	var answer lookupAnswer
-	if err := decodeAnswer("/ring/lookup", body, &answer); err != nil {
-		return err
-	}
-	t := &table{heading: []string{"key", printable(c.Key)}}
-	t.add("keyspace", answer.Keyspace)
-	t.add("cache", fmt.Sprintf("%s (vnode %d)", printable(answer.Cache), answer.CacheVnode))
-	if answer.ShardKey != nil {
-		t.add("shard", fmt.Sprintf("%s (vnode %d)", printable(answer.Shard), answer.ShardVnode))
-		t.add("shard key", *answer.ShardKey)
-	}
-	t.add("epoch", answer.Epoch)
-	return t.writeTo(env.stdout)
+	t.Add("epoch", l.Epoch)
+	return display.WriteTables(env.stdout, t)
 }

@@ -62,7 +62,7 @@ const (
 	membersJSON = `{"members":[
 {"name":"a1","addr":"127.0.0.1:16201","redis":"127.0.0.1:16001","admin":"127.0.0.1:16101","version":"v1","boot":"b1","epoch":7,"digest":"0011","state":"alive","self":true},
 {"name":"a2","addr":"127.0.0.1:16202","redis":"","admin":"127.0.0.1:16102","version":"v1","boot":"b2","epoch":6,"digest":"0022","state":"suspect","self":false}]}`
-	poolsJSON = `{"shards":[{"name":"s1","limit":32,"in_use":3,"idle":5,"waiting":2,"oldest_wait_ms":12.4,"served":1000,"shed":1,"state":"up","last_error":"connection reset","diagnosis":"protecting"}]}`
+	poolsJSON = `{"shards":[{"name":"s1","limit":32,"in_use":3,"idle":5,"waiting":2,"oldest_wait_ms":12,"served":1000,"shed":1,"state":"up","last_error":"connection reset","diagnosis":"protecting"}]}`
 )
 
 // sidecar is a server that answers as the admin interface does.
@@ -341,7 +341,7 @@ func TestFailures(t *testing.T) {
 			"HOST answers /ring with something that is not JSON: is it the admin address of a sidecar?"},
 		{"another version", answering(t, 200, `{"epoch":"seven"}`), nil, nil,
 			"the answer to /ring is not understood (is the sidecar of another version?): " +
-				"json: cannot unmarshal string into Go struct field ringAnswer.epoch of type uint64"},
+				"json: cannot unmarshal string into Go struct field Ring.epoch of type uint64"},
 		{"no address", "", nil, nil, `--admin is "": it must be host:port or the URL of a sidecar's admin interface`},
 		{"another scheme", "redis://h:1", nil, nil, `--admin is "redis://h:1": it must be host:port or the URL of a sidecar's admin interface`},
 	} {

@@ -1,14 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/url"
-	"strconv"
-	"strings"
 	"time"
+
+	"ringside/internal/adminclient"
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
 )
 
 type moveCmd struct {
@@ -43,40 +43,14 @@ func (w whichFlags) check() error {
 	return nil
 }
 
-// shardsMayTake is how long a sidecar looks at the shards at most, beside what --timeout says.
-const shardsMayTake = 55 * time.Second
+func (w whichFlags) selection() adminclient.MoveSelection {
+	return adminclient.MoveSelection{Vnodes: w.Vnodes, To: w.To, By: w.By}
+}
 
 type movePlanCmd struct {
 	Admin adminFlags `embed:""`
 	Which whichFlags `embed:""`
 	JSON  bool       `name:"json" help:"Print the answer as JSON."`
-}
-
-// movePlanAnswer is /moves/plan.
-type movePlanAnswer struct {
-	Flows []struct {
-		From   string  `json:"from"`
-		To     string  `json:"to"`
-		Vnodes int     `json:"vnodes"`
-		Rows   int64   `json:"rows"`
-		Bytes  int64   `json:"bytes"`
-		Load   float64 `json:"load"`
-	} `json:"flows"`
-	Shards []struct {
-		Name       string  `json:"name"`
-		Weight     uint32  `json:"weight"`
-		Vnodes     int     `json:"vnodes"`
-		VnodesThen int     `json:"vnodes_then"`
-		Load       float64 `json:"load"`
-		LoadThen   float64 `json:"load_then"`
-	} `json:"shards"`
-	Parts   int      `json:"parts"`
-	Vnodes  int      `json:"vnodes"`
-	Rows    int64    `json:"rows"`
-	Bytes   int64    `json:"bytes"`
-	Seconds float64  `json:"seconds"`
-	Refused []string `json:"refused"`
-	Notes   []string `json:"notes"`
 }
 
 // Run shows the plan. It fails if the move would be refused.
@@ -88,25 +62,21 @@ func (c *movePlanCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	client.timeout += shardsMayTake
-	return showPlan(ctx, env, client, url.Values{"vnodes": {c.Which.Vnodes}, "to": {c.Which.To}, "by": {c.Which.By}}, c.JSON)
-}
-
-// showPlan shows what a request comes to.
-func showPlan(ctx context.Context, env *environment, client *adminClient, request url.Values, asJSON bool) error {
-	body, err := client.get(ctx, "/moves/plan", request)
+	plan, err := client.PlanMove(ctx, c.Which.selection())
 	if err != nil {
 		return err
 	}
-	var p movePlanAnswer
-	if err := decodeAnswer("/moves/plan", body, &p); err != nil {
-		return err
-	}
+	return showPlan(env, plan, "", c.JSON)
+}
+
+// showPlan prints a plan, and fails if the move would be refused. key is the shard key to move; empty for vnodes.
+func showPlan(env *environment, plan adminclient.Answer[admin.MovePlan], key string, asJSON bool) error {
+	p := plan.Value
 	if asJSON {
-		if err := writeJSON(env.stdout, body); err != nil {
+		if err := writeJSON(env.stdout, plan.JSON); err != nil {
 			return err
 		}
-	} else if err := p.print(env, request.Get("shard_key")); err != nil {
+	} else if err := printPlan(env, p, key); err != nil {
 		return err
 	}
 	if len(p.Refused) > 0 {
@@ -115,13 +85,12 @@ func showPlan(ctx context.Context, env *environment, client *adminClient, reques
 	return nil
 }
 
-// print shows it; key is the shard key that it is about, empty: vnodes.
-func (p *movePlanAnswer) print(env *environment, key string) error {
+func printPlan(env *environment, p admin.MovePlan, key string) error {
 	if p.Vnodes == 0 {
 		_, err := fmt.Fprintln(env.stdout, "nothing to move: the shards have what was asked for")
 		return err
 	}
-	flows := &table{heading: []string{"FROM", "TO", "VNODES", "LOAD/S", "ROWS (ABOUT)", "BYTES (ABOUT)"}}
+	flows := display.NewTable("FROM", "TO", "VNODES", "LOAD/S", "ROWS (ABOUT)", "BYTES (ABOUT)")
 	what := func(vnodes int) any {
 		if key != "" {
 			return "key " + shownKey(key)
@@ -129,22 +98,22 @@ func (p *movePlanAnswer) print(env *environment, key string) error {
 		return vnodes
 	}
 	for _, f := range p.Flows {
-		flows.add(f.From, f.To, what(f.Vnodes), fmt.Sprintf("%.1f", f.Load), f.Rows, bytesOf(f.Bytes))
+		flows.Add(f.From, f.To, what(f.Vnodes), fmt.Sprintf("%.1f", f.Load), f.Rows, bytesOf(f.Bytes))
 	}
-	flows.add("all", counted(p.Parts, "part"), what(p.Vnodes), "", p.Rows, fmt.Sprintf("%s, about %v", bytesOf(p.Bytes), seconds(p.Seconds)))
-	refused := &table{heading: []string{"REFUSED, BECAUSE"}}
+	flows.Add("all", display.Count(p.Parts, "part"), what(p.Vnodes), "", p.Rows, fmt.Sprintf("%s, about %v", bytesOf(p.Bytes), seconds(p.Seconds)))
+	refused := display.NewTable("REFUSED, BECAUSE")
 	for _, r := range p.Refused {
-		refused.add(reason(r))
+		refused.Add(display.OneLine(r))
 	}
-	notes := &table{heading: []string{"NOTE"}}
+	notes := display.NewTable("NOTE")
 	for _, n := range p.Notes {
-		notes.add(reason(n))
+		notes.Add(display.OneLine(n))
 	}
-	shards := &table{heading: []string{"SHARD", "WEIGHT", "VNODES", "THEN", "LOAD/S", "THEN"}}
+	shards := display.NewTable("SHARD", "WEIGHT", "VNODES", "THEN", "LOAD/S", "THEN")
 	for _, s := range p.Shards {
-		shards.add(s.Name, s.Weight, s.Vnodes, s.VnodesThen, fmt.Sprintf("%.1f", s.Load), fmt.Sprintf("%.1f", s.LoadThen))
+		shards.Add(s.Name, s.Weight, s.Vnodes, s.VnodesThen, fmt.Sprintf("%.1f", s.Load), fmt.Sprintf("%.1f", s.LoadThen))
 	}
-	return writeTables(env.stdout, flows, shards, refused, notes)
+	return display.WriteTables(env.stdout, flows, shards, refused, notes)
 }
 
 func bytesOf(n int64) string {
@@ -175,174 +144,30 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	request := map[string]string{}
-	if c.Which.To != "" {
-		request["vnodes"], request["to"] = c.Which.Vnodes, c.Which.To
-	} else {
-		request["by"] = c.Which.By
-	}
-	var started struct {
-		ID     int64 `json:"id"`
-		Parts  int   `json:"parts"`
-		Vnodes int   `json:"vnodes"`
-	}
-	asking := *client
-	asking.timeout += shardsMayTake
-	answer, err := order(ctx, &asking, "/moves/start", request, &started)
+	answer, err := client.StartMove(ctx, c.Which.selection())
 	if err != nil {
 		return err
 	}
+	started, body := answer.Value, answer.JSON
 	if !c.Change.JSON {
-		if _, err := fmt.Fprintf(env.stdout, "move %d: %s in %s\n", started.ID, counted(started.Vnodes, "vnode"), counted(started.Parts, "part")); err != nil {
+		vnodes, parts := display.Count(started.Vnodes, "vnode"), display.Count(started.Parts, "part")
+		if _, err := fmt.Fprintf(env.stdout, "move %d: %s in %s\n", started.ID, vnodes, parts); err != nil {
 			return err
 		}
 	}
 	if c.Change.Wait {
-		if answer, err = awaitMove(ctx, env, client, started.ID, c.Change.WaitLimit); err != nil {
+		wait, end := c.Change.waiting(env)
+		ended, err := client.AwaitMove(ctx, started.ID, wait)
+		end()
+		if err := cmp.Or(err, ended.Err); err != nil {
 			return err
 		}
+		body = ended.JSON
 	}
 	if c.Change.JSON {
-		return writeJSON(env.stdout, answer)
+		return writeJSON(env.stdout, body)
 	}
 	return nil
-}
-
-// order sends a change and decodes what came of it.
-func order(ctx context.Context, client *adminClient, path string, request, answer any) ([]byte, error) {
-	encoded, err := json.Marshal(request)
-	if err != nil {
-		return nil, err
-	}
-	body, err := client.post(ctx, path, encoded)
-	if err != nil {
-		return nil, err
-	}
-	return body, decodeAnswer(path, body, answer)
-}
-
-// movePart is one of /moves.
-type movePart struct {
-	Move     int64   `json:"move"`
-	Part     int64   `json:"part"`
-	From     string  `json:"from"`
-	To       string  `json:"to"`
-	Vnodes   int     `json:"vnodes"`
-	ShardKey string  `json:"shard_key"`
-	State    string  `json:"state"`
-	Cancel   bool    `json:"cancel"`
-	Step     string  `json:"step"`
-	Why      string  `json:"why"`
-	Rows     int64   `json:"rows"`
-	Copied   int64   `json:"copied"`
-	Sent     int64   `json:"sent"`
-	Changes  int64   `json:"changes"`
-	Rate     float64 `json:"rate"`
-	ETA      float64 `json:"eta_seconds"`
-	Attempts int     `json:"attempts"`
-	Blocked  float64 `json:"blocked_ms"`
-	Seconds  float64 `json:"seconds"`
-}
-
-type movesAnswer struct {
-	Moves []movePart `json:"moves"`
-}
-
-func (p *movePart) ended() bool {
-	return p.State == "done" || p.State == "cancelled" || p.State == "failed"
-}
-
-// awaitMove waits until a move has ended. The error says that not all of it was carried out.
-func awaitMove(ctx context.Context, env *environment, client *adminClient, id int64, limit time.Duration) ([]byte, error) {
-	show := newProgressLine(env.stderr)
-	defer show.end()
-	began, heard := time.Now(), time.Now()
-	for {
-		// By its number, since others may be begun and end meanwhile: only the latest are listed.
-		body, err := client.get(ctx, "/moves", url.Values{"id": {strconv.FormatInt(id, 10)}})
-		var answer movesAnswer
-		if err == nil {
-			err = decodeAnswer("/moves", body, &answer)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil, fmt.Errorf("interrupted; move %d goes on by itself: ringside move status", id)
-		case err != nil && time.Since(heard) > deafFor:
-			return nil, fmt.Errorf("move %d was begun, but it is not known how far it is: %w", id, err)
-		case err == nil:
-			heard = time.Now()
-			s := summarize(answer.Moves, id)
-			if s.parts == 0 {
-				return nil, fmt.Errorf("move %d is not listed any more (is the sidecar of an earlier version?): ringside move verify tells whether all rows are where they belong", id)
-			}
-			show.say(s.text)
-			if s.ended {
-				return body, s.err
-			}
-		}
-		if time.Since(began) > limit {
-			return nil, fmt.Errorf("move %d has not ended within %v, and goes on", id, limit)
-		}
-		timer := time.NewTimer(askEvery)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
-	}
-}
-
-// moveSummary says how far a move is.
-type moveSummary struct {
-	parts int
-	text  string
-	ended bool
-	err   error
-}
-
-func summarize(parts []movePart, id int64) moveSummary {
-	var all, done, failed, cancelled int
-	var copied, rows int64
-	var rate float64
-	var now, why []string
-	for _, p := range parts {
-		if p.Move != id {
-			continue
-		}
-		all++
-		rows, copied = rows+max(p.Rows, p.Copied), copied+p.Copied
-		switch p.State {
-		case "done":
-			done++
-		case "failed":
-			failed++
-			why = append(why, p.Why)
-		case "cancelled":
-			cancelled++
-		case "running":
-			rate += p.Rate
-			text := fmt.Sprintf("%s to %s: %s", p.From, p.To, p.Step)
-			if p.Why != "" {
-				text += " (" + p.Why + ")"
-			}
-			now = append(now, text)
-		}
-	}
-	s := moveSummary{parts: all, ended: all > 0 && done+failed+cancelled == all}
-	s.text = fmt.Sprintf("%d of %s done, %d of about %d rows copied", done, counted(all, "part"), copied, rows)
-	if rate > 0 {
-		s.text += fmt.Sprintf(", %.0f rows/s", rate)
-	}
-	if len(now) > 0 {
-		s.text += "; " + strings.Join(now, "; ")
-	}
-	switch {
-	case failed > 0:
-		s.err = fmt.Errorf("%d of %s called off: %s", failed, counted(all, "part"), printable(reason(why[0]).String()))
-	case cancelled > 0:
-		s.err = fmt.Errorf("%d of %s cancelled", cancelled, counted(all, "part"))
-	}
-	return s
 }
 
 type moveStatusCmd struct {
@@ -356,22 +181,21 @@ func (c *moveStatusCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	body, err := client.get(ctx, "/moves", nil)
-	if err != nil || c.JSON {
-		return errors.Join(err, writeIf(env, body, err == nil))
+	answer, err := client.Moves(ctx)
+	if c.JSON && answer.JSON != nil {
+		return writeJSON(env.stdout, answer.JSON)
 	}
-	var answer movesAnswer
-	if err := decodeAnswer("/moves", body, &answer); err != nil {
+	if err != nil {
 		return err
 	}
-	if len(answer.Moves) == 0 {
+	if len(answer.Value.Moves) == 0 {
 		_, err := fmt.Fprintln(env.stdout, "no moves")
 		return err
 	}
-	parts := &table{heading: []string{"MOVE", "PART", "FROM", "TO", "VNODES", "STATE", "STEP", "COPIED", "OF ABOUT", "ROWS/S", "ETA", "CHANGES", "ATTEMPTS", "BLOCKED", "TOOK", "WHY"}}
-	for _, p := range answer.Moves {
+	parts := display.NewTable("MOVE", "PART", "FROM", "TO", "VNODES", "STATE", "STEP", "COPIED", "OF ABOUT", "ROWS/S", "ETA", "CHANGES", "ATTEMPTS", "BLOCKED", "TOOK", "WHY")
+	for _, p := range answer.Value.Moves {
 		state, eta := p.State, "-"
-		if p.Cancel && !p.ended() {
+		if p.Cancel && !partEnded(p) {
 			state += ", cancelling"
 		}
 		if p.ETA >= 0 {
@@ -381,17 +205,14 @@ func (c *moveStatusCmd) Run(ctx context.Context, env *environment) error {
 		if p.ShardKey != "" {
 			what = "key " + shownKey(p.ShardKey)
 		}
-		parts.add(p.Move, p.Part, p.From, p.To, what, state, p.Step, p.Copied, p.Rows, fmt.Sprintf("%.0f", p.Rate), eta, p.Changes, p.Attempts,
-			fmt.Sprintf("%.0f ms", p.Blocked), seconds(p.Seconds), reason(p.Why))
+		parts.Add(p.Move, p.Part, p.From, p.To, what, state, p.Step, p.Copied, p.Rows, fmt.Sprintf("%.0f", p.Rate), eta, p.Changes, p.Attempts,
+			fmt.Sprintf("%.0f ms", p.Blocked), seconds(p.Seconds), display.OneLine(p.Why))
 	}
-	return writeTables(env.stdout, parts)
+	return display.WriteTables(env.stdout, parts)
 }
 
-func writeIf(env *environment, body []byte, ok bool) error {
-	if !ok {
-		return nil
-	}
-	return writeJSON(env.stdout, body)
+func partEnded(p admin.MovePart) bool {
+	return p.State == "done" || p.State == "cancelled" || p.State == "failed"
 }
 
 type moveCancelCmd struct {
@@ -405,30 +226,25 @@ func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	var answer struct {
-		ID int64 `json:"id"`
-	}
-	body, err := order(ctx, client, "/moves/cancel", map[string]int64{"id": c.ID}, &answer)
+	answer, err := client.CancelMove(ctx, c.ID)
 	if err != nil {
 		return err
 	}
 	if c.Change.Wait {
-		var ended []byte
-		if ended, err = awaitMove(ctx, env, client, c.ID, c.Change.WaitLimit); ended == nil {
+		wait, end := c.Change.waiting(env)
+		ended, err := client.AwaitMove(ctx, c.ID, wait) // ended.Err is no failure here: the user asked for it
+		end()
+		if err != nil {
 			return err
 		}
-		body = ended // that parts were cancelled is what was wanted
+		if c.Change.JSON {
+			return writeJSON(env.stdout, ended.JSON)
+		}
+		_, err = fmt.Fprintf(env.stdout, "move %d has ended: %s\n", c.ID, ended.Summary)
+		return err
 	}
 	if c.Change.JSON {
-		return writeJSON(env.stdout, body)
-	}
-	if c.Change.Wait {
-		var moves movesAnswer
-		if err := decodeAnswer("/moves", body, &moves); err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(env.stdout, "move %d has ended: %s\n", c.ID, summarize(moves.Moves, c.ID).text)
-		return err
+		return writeJSON(env.stdout, answer.JSON)
 	}
 	_, err = fmt.Fprintf(env.stdout, "move %d is being called off; parts that are committed stay where they are\n", c.ID)
 	return err
@@ -445,37 +261,23 @@ func (c *moveVerifyCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	client.timeout += shardsMayTake
-	body, err := client.get(ctx, "/moves/verify", nil)
+	answer, err := client.VerifyShards(ctx)
 	if err != nil {
 		return err
 	}
-	var v struct {
-		Shards []struct {
-			Name   string `json:"name"`
-			Vnodes int    `json:"vnodes"`
-			Keys   int    `json:"overrides"`
-			Moving int    `json:"moving"`
-			Rows   int64  `json:"rows"`
-			Astray int64  `json:"astray"`
-		} `json:"shards"`
-		Faults []string `json:"faults"`
-	}
-	if err := decodeAnswer("/moves/verify", body, &v); err != nil {
-		return err
-	}
+	v := answer.Value
 	if c.JSON {
-		err = writeJSON(env.stdout, body)
+		err = writeJSON(env.stdout, answer.JSON)
 	} else {
-		found := &table{heading: []string{"SHARD", "VNODES", "OVERRIDES", "MOVING", "ROWS", "ASTRAY"}}
+		found := display.NewTable("SHARD", "VNODES", "OVERRIDES", "MOVING", "ROWS", "ASTRAY")
 		for _, s := range v.Shards {
-			found.add(s.Name, s.Vnodes, s.Keys, s.Moving, s.Rows, s.Astray)
+			found.Add(s.Name, s.Vnodes, s.Overrides, s.Moving, s.Rows, s.Astray)
 		}
-		faults := &table{heading: []string{"FAULT"}}
+		faults := display.NewTable("FAULT")
 		for _, f := range v.Faults {
-			faults.add(reason(f))
+			faults.Add(display.OneLine(f))
 		}
-		err = writeTables(env.stdout, found, faults)
+		err = display.WriteTables(env.stdout, found, faults)
 	}
 	if err == nil && len(v.Faults) > 0 {
 		err = fmt.Errorf("the shards are not as the shard map says, or could not be looked at (faults: %d)", len(v.Faults))

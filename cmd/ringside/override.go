@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 
+	"ringside/internal/adminclient"
+	"ringside/internal/display"
 	"ringside/shard"
+	"ringside/sidecar/admin"
 )
 
 type overrideCmd struct {
@@ -53,36 +55,40 @@ func (f *changeFlags) override(ctx context.Context, env *environment, key, to st
 	if err != nil {
 		return err
 	}
-	client.timeout += shardsMayTake
 	if dry {
-		return showPlan(ctx, env, client, url.Values{"shard_key": {key}, "to": {to}}, f.JSON)
+		plan, err := client.PlanOverride(ctx, key, to)
+		if err != nil {
+			return err
+		}
+		return showPlan(env, plan, key, f.JSON)
 	}
-	path, request := "/overrides/clear", map[string]string{"shard_key": key}
-	if to != "" {
-		path = "/overrides/set"
-		request["shard"] = to
+	var started adminclient.Answer[admin.MoveStarted]
+	if to == "" {
+		started, err = client.ClearOverride(ctx, key)
+	} else {
+		started, err = client.SetOverride(ctx, key, to)
 	}
-	var started struct {
-		ID   int64 `json:"id"`
-		Rows int64 `json:"rows"`
-	}
-	answer, err := order(ctx, client, path, request, &started)
 	if err != nil {
 		return err
 	}
 	if !f.Wait {
 		if f.JSON {
-			return writeJSON(env.stdout, answer)
+			return writeJSON(env.stdout, started.JSON)
 		}
-		_, err := fmt.Fprintf(env.stdout, "move %d of about %d rows of shard key %s is begun: ringside move status\n", started.ID, started.Rows, shownKey(key))
+		_, err := fmt.Fprintf(env.stdout, "move %d of about %d rows of shard key %s is begun: ringside move status\n",
+			started.Value.ID, started.Value.Rows, shownKey(key))
 		return err
 	}
-	ended, err := awaitMove(ctx, env, client, started.ID, f.WaitLimit)
-	if ended != nil && f.JSON {
-		return errors.Join(writeJSON(env.stdout, ended), err)
-	}
-	if err != nil {
+	wait, end := f.waiting(env)
+	ended, err := client.AwaitOverride(ctx, started.Value.ID, wait)
+	end()
+	switch {
+	case err != nil:
 		return err
+	case f.JSON:
+		return errors.Join(writeJSON(env.stdout, ended.JSON), ended.Err)
+	case ended.Err != nil:
+		return ended.Err
 	}
 	_, err = fmt.Fprintf(env.stdout, "shard key %s is on %s\n", shownKey(key), placeOf(to))
 	return err
@@ -91,14 +97,14 @@ func (f *changeFlags) override(ctx context.Context, env *environment, key, to st
 // shownKey is a shard key for people: a long one is cut.
 func shownKey(key string) string {
 	if cut := shard.CutKey(key); cut != key {
-		return printable(cut) + "…"
+		return display.Printable(cut) + "…"
 	}
-	return printable(key)
+	return display.Printable(key)
 }
 
 func placeOf(name string) string {
 	if name == "" {
 		return "the shard of its vnode"
 	}
-	return "shard " + printable(name)
+	return "shard " + display.Printable(name)
 }

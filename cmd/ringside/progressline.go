@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"io"
 	"os"
+
+	"ringside/internal/display"
 )
 
 // progressLine says how far something is: in one line that is written over on a terminal, else in a line for each
@@ -34,7 +36,7 @@ func (p *progressLine) say(text string) {
 		line.WriteString("\r\x1b[K") // to the beginning of the line, and clear it
 	}
 	if text != "" {
-		line.WriteString(printable(reason(text).String()))
+		line.WriteString(display.Printable(display.OneLine(text)))
 	}
 	if !p.terminal {
 		if text == "" {

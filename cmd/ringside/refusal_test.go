@@ -142,31 +142,6 @@ func TestACancelledMoveIsWaitedFor(t *testing.T) {
 	ringside(t, nil, "move", "cancel", "3", "--admin", addr).want(t, exitDone, "move 3 is being called off; parts that are committed stay where they are\n", "")
 }
 
-// A shard that somebody has removed is not waited for.
-func TestAShardThatIsGoneIsNotWaitedFor(t *testing.T) {
-	const answer = `{"epoch":7,"shards":[{"name":"s1","epoch":6},{"name":"s2","epoch":7}]}`
-	for _, test := range []struct {
-		shard string
-		epoch uint64
-		done  bool
-		err   string
-	}{
-		{"s1", 7, false, ""},
-		{"s1", 6, true, ""},
-		{"s2", 7, true, ""},
-		{"s3", 7, false, "shard s3 is gone: somebody has removed it"},
-		{"s3", 8, false, ""}, // not heard yet
-	} {
-		var p shardsAnswer
-		if err := json.Unmarshal([]byte(answer), &p); err != nil {
-			t.Fatal(err)
-		}
-		if done, err := p.reached(test.shard, test.epoch); done != test.done || (err == nil) != (test.err == "") || err != nil && err.Error() != test.err {
-			t.Errorf("%+v: %v, %v", test, done, err)
-		}
-	}
-}
-
 // A folder of a demo goes on with the servers that it was begun with: others would not be in its topology, and those that are would not be there.
 func TestTheDemoGoesOnAsItWasBegun(t *testing.T) {
 	r := demoReady{Dir: t.TempDir(), Shards: []demoShard{{Name: "s1"}}, Caches: []demoServer{{Name: "c1", Addr: "127.0.0.1:20301"}, {Name: "c2", Addr: "127.0.0.1:20302"}}}

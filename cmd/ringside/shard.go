@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
-	"time"
+
+	"ringside/internal/adminclient"
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
 )
 
 type shardCmd struct {
@@ -32,8 +34,9 @@ type shardAddCmd struct {
 
 // Run adds the shard. With --wait it returns when the shard has been set up.
 func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
-	return c.Change.shard(ctx, env, "/shards/add", c.Name, map[string]any{
-		"name": c.Name, "dsn": c.DSN, "weight": c.Weight, "max_connections": c.MaxConnections,
+	shard := admin.NewShard{Name: c.Name, DSN: c.DSN, Weight: c.Weight, MaxConnections: c.MaxConnections}
+	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
+		return client.AddShard(ctx, shard)
 	})
 }
 
@@ -45,7 +48,9 @@ type shardWeightCmd struct {
 
 // Run gives the shard its weight.
 func (c *shardWeightCmd) Run(ctx context.Context, env *environment) error {
-	return c.Change.shard(ctx, env, "/shards/weight", c.Name, map[string]any{"name": c.Name, "weight": c.Weight})
+	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
+		return client.SetShardWeight(ctx, c.Name, c.Weight)
+	})
 }
 
 type shardRemoveCmd struct {
@@ -57,11 +62,17 @@ type shardRemoveCmd struct {
 // Run removes the shard. Its database stays as it is, but for the replication slot.
 func (c *shardRemoveCmd) Run(ctx context.Context, env *environment) error {
 	f := changeFlags{Admin: c.Admin, JSON: c.JSON}
-	return f.shard(ctx, env, "/shards/remove", c.Name, map[string]any{"name": c.Name})
+	return f.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
+		return client.RemoveShard(ctx, c.Name)
+	})
 }
 
-// shard makes a change of one shard.
-func (f *changeFlags) shard(ctx context.Context, env *environment, path, name string, request map[string]any) error {
+type shardChanged = adminclient.Answer[admin.Changed]
+
+// shard makes a change of one shard, waits for it if asked to, and prints the result.
+func (f *changeFlags) shard(
+	ctx context.Context, env *environment, name string, change func(*adminclient.Client) (shardChanged, error),
+) error {
 	if name == "" {
 		return misusef("NAME is empty")
 	}
@@ -69,71 +80,21 @@ func (f *changeFlags) shard(ctx context.Context, env *environment, path, name st
 	if err != nil {
 		return err
 	}
-	var changed changedAnswer
-	answer, err := order(ctx, client, path, request, &changed)
+	answer, err := change(client)
 	if err != nil {
 		return err
 	}
+	changed := answer.Value
 	if f.Wait {
-		if err := f.awaitShard(ctx, client, name, changed.Epoch); err != nil {
+		if err := client.AwaitShard(ctx, name, changed.Epoch, f.WaitLimit); err != nil {
 			return err
 		}
 	}
 	if f.JSON {
-		return writeJSON(env.stdout, answer)
+		return writeJSON(env.stdout, answer.JSON)
 	}
-	_, err = fmt.Fprintf(env.stdout, "shard %s is %s, epoch %d\n", printable(name), printable(changed.State), changed.Epoch)
+	_, err = fmt.Fprintf(env.stdout, "shard %s is %s, epoch %d\n", display.Printable(name), display.Printable(changed.State), changed.Epoch)
 	return err
-}
-
-// shardsAnswer is what is needed of /changes.
-type shardsAnswer struct {
-	Epoch  uint64 `json:"epoch"`
-	Shards []struct {
-		Name  string `json:"name"`
-		Epoch uint64 `json:"epoch"`
-	} `json:"shards"`
-}
-
-// reached reports whether a shard has come to an epoch; the error, that it never will.
-func (p *shardsAnswer) reached(name string, epoch uint64) (bool, error) {
-	for _, s := range p.Shards {
-		if s.Name == name {
-			return s.Epoch >= epoch, nil
-		}
-	}
-	if p.Epoch >= epoch {
-		return false, fmt.Errorf("shard %s is gone: somebody has removed it", name)
-	}
-	return false, nil // not heard yet by whoever answers
-}
-
-// awaitShard waits until a shard has come to an epoch.
-func (f *changeFlags) awaitShard(ctx context.Context, client *adminClient, name string, epoch uint64) error {
-	for began, heard := time.Now(), time.Now(); ; {
-		var p shardsAnswer
-		err := client.decode(ctx, "/changes", &p)
-		switch {
-		case ctx.Err() != nil:
-			return errors.New("interrupted; the change was committed")
-		case err != nil && time.Since(heard) > deafFor:
-			return fmt.Errorf("the change was committed, but it is not known whether shard %s has come to it: %w", name, err)
-		case err == nil:
-			heard = time.Now()
-			if done, err := p.reached(name, epoch); done || err != nil {
-				return err
-			}
-		}
-		if time.Since(began) > f.WaitLimit {
-			return fmt.Errorf("the change was committed, but shard %s has not come to it within %v", name, f.WaitLimit)
-		}
-		timer := time.NewTimer(askEvery)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
-	}
 }
 
 type shardAttachCmd struct {
@@ -148,17 +109,13 @@ func (c *shardAttachCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	client.timeout += shardsMayTake
-	var attached struct {
-		Shards []string `json:"shards"`
-	}
-	answer, err := order(ctx, client, "/shards/attach", map[string]any{"table": c.Table}, &attached)
+	answer, err := client.AttachTable(ctx, c.Table)
 	if err != nil {
 		return err
 	}
 	if c.JSON {
-		return writeJSON(env.stdout, answer)
+		return writeJSON(env.stdout, answer.JSON)
 	}
-	_, err = fmt.Fprintf(env.stdout, "table %s is attached on %s\n", printable(c.Table), printable(strings.Join(attached.Shards, ", ")))
+	_, err = fmt.Fprintf(env.stdout, "table %s is attached on %s\n", display.Printable(c.Table), display.Printable(strings.Join(answer.Value.Shards, ", ")))
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/ring"
 	"ringside/ring/simulate"
 )
@@ -115,23 +116,23 @@ func placeLarge() (largePlacement, error) {
 }
 
 func (s *simulation) print(env *environment) error {
-	t := &table{heading: []string{"CHANGE", "SCHEME", "MOVED", "LEAST POSSIBLE", "COLLATERAL", "BALANCE"}}
+	t := display.NewTable("CHANGE", "SCHEME", "MOVED", "LEAST POSSIBLE", "COLLATERAL", "BALANCE")
 	for _, r := range s.Results {
-		t.add(r.Change, r.Scheme, percent(r.Moved), percent(r.Least), percent(r.Collateral), fmt.Sprintf("%.3f", r.Balance))
+		t.Add(r.Change, r.Scheme, display.Percent(r.Moved), display.Percent(r.Least), display.Percent(r.Collateral), fmt.Sprintf("%.3f", r.Balance))
 	}
 	if _, err := fmt.Fprintf(env.stdout, "%d servers, %d keys\n\n", s.Servers, s.Keys); err != nil {
 		return err
 	}
-	if err := t.writeTo(env.stdout); err != nil {
+	if err := display.WriteTables(env.stdout, t); err != nil {
 		return err
 	}
 	e, l := s.Exercise, s.Large
-	share := func(n int) string { return percent(float64(n) / float64(e.IDs)) }
+	share := func(n int) string { return display.Percent(float64(n) / float64(e.IDs)) }
 	_, err := fmt.Fprintf(env.stdout, `
 The known exercise: %d ids by crc32, 2 servers become 3.
   modulo moves %d (%s); 16 buckets, of which 6 move: %d (%s); the least possible is %s.
 
 %d cache servers are placed in %.0f ms (%.1f MiB allocated); the fullest has %.3f of its fair share.
-`, e.IDs, e.Modulo, share(e.Modulo), e.Buckets, share(e.Buckets), percent(1.0/3), l.Servers, l.Seconds*1000, float64(l.Bytes)/(1<<20), l.Balance)
+`, e.IDs, e.Modulo, share(e.Modulo), e.Buckets, share(e.Buckets), display.Percent(1.0/3), l.Servers, l.Seconds*1000, float64(l.Bytes)/(1<<20), l.Balance)
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package top
 
 import (
 	"bytes"
@@ -14,20 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminal opens a pseudo terminal: what is behind it, and what a program takes for one.
-func terminal(t *testing.T) (behind, program *os.File) {
+// terminal opens a pseudo-terminal. The test types and reads at the controlling end; the program gets the other.
+func terminal(t *testing.T) (control, program *os.File) {
 	t.Helper()
-	behind, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	control, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = behind.Close() })
-	n, err := unix.IoctlGetInt(int(behind.Fd()), unix.TIOCGPTN)
+	t.Cleanup(func() { _ = control.Close() })
+	n, err := unix.IoctlGetInt(int(control.Fd()), unix.TIOCGPTN)
 	if err == nil {
-		err = unix.IoctlSetPointerInt(int(behind.Fd()), unix.TIOCSPTLCK, 0)
+		err = unix.IoctlSetPointerInt(int(control.Fd()), unix.TIOCSPTLCK, 0)
 	}
 	if err == nil {
-		err = unix.IoctlSetWinsize(int(behind.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 60})
+		err = unix.IoctlSetWinsize(int(control.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 60})
 	}
 	if err == nil {
 		program, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
@@ -36,16 +36,16 @@ func terminal(t *testing.T) (behind, program *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = program.Close() })
-	return behind, program
+	return control, program
 }
 
-// shown collects what a program draws.
-type shown struct {
+// recorder collects what a program draws.
+type recorder struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (s *shown) read(f *os.File) {
+func (s *recorder) read(f *os.File) {
 	part := make([]byte, 4096)
 	for {
 		n, err := f.Read(part)
@@ -58,33 +58,33 @@ func (s *shown) read(f *os.File) {
 	}
 }
 
-func (s *shown) String() string {
+func (s *recorder) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
 }
 
-// The live view is drawn on a real terminal, ends by q and by Ctrl-C with exit code 0, and gives the terminal back as it was.
+// The live view draws on a real terminal, ends without an error on q and on Ctrl-C, and restores the terminal.
 func TestTopOnATerminal(t *testing.T) {
 	addr := countingSidecar(t)
 	for how, key := range map[string]string{"q": "q", "Ctrl-C": "\x03"} {
 		t.Run(how, func(t *testing.T) {
-			behind, program := terminal(t)
+			control, program := terminal(t)
 			before, err := unix.IoctlGetTermios(int(program.Fd()), unix.TCGETS)
 			if err != nil {
 				t.Fatal(err)
 			}
-			var out shown
-			go out.read(behind)
-			cmd := exec.CommandContext(t.Context(), os.Args[0], "top", "--admin", addr, "--every", "100ms")
-			cmd.Env = append(os.Environ(), asProgram+"=1")
+			var out recorder
+			go out.read(control)
+			cmd := exec.CommandContext(t.Context(), os.Args[0])
+			cmd.Env = append(os.Environ(), drawEnv+"="+addr)
 			cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
 			// The second view has rates.
-			for begun := time.Now(); strings.Count(out.String(), fromTheTop) < 3; time.Sleep(10 * time.Millisecond) {
+			for begun := time.Now(); strings.Count(out.String(), cursorHome) < 3; time.Sleep(10 * time.Millisecond) {
 				if time.Since(begun) > 30*time.Second {
 					t.Fatalf("nothing was drawn: %q", out.String())
 				}
@@ -93,7 +93,7 @@ func TestTopOnATerminal(t *testing.T) {
 			if err != nil || now.Lflag&(unix.ICANON|unix.ECHO) != 0 {
 				t.Errorf("keys would not come at once: %x, %v", now.Lflag, err)
 			}
-			if _, err := behind.WriteString("x" + key); err != nil {
+			if _, err := control.WriteString("x" + key); err != nil {
 				t.Fatal(err)
 			}
 			if err := cmd.Wait(); err != nil {
@@ -111,8 +111,10 @@ func TestTopOnATerminal(t *testing.T) {
 			if !strings.HasPrefix(text, enterScreen) || !strings.Contains(text, "REQUESTS/S") || !strings.Contains(text, "c2     down") {
 				t.Errorf("it drew %q", text)
 			}
-			for line := range strings.SplitSeq(text[strings.LastIndex(text, fromTheTop)+len(fromTheTop):], "\r\n") {
-				if line = strings.NewReplacer(boldOn, "", boldOff, "", restOfLine, "", restOfAll, "", leaveScreen, "").Replace(line); len([]rune(line)) > 60 {
+			lastView := text[strings.LastIndex(text, cursorHome)+len(cursorHome):]
+			plain := strings.NewReplacer(boldOn, "", boldOff, "", clearLineEnd, "", clearScreenEnd, "", leaveScreen, "")
+			for line := range strings.SplitSeq(lastView, "\r\n") {
+				if line = plain.Replace(line); len([]rune(line)) > 60 {
 					t.Errorf("a line is longer than the terminal is wide: %q", line)
 				}
 			}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"strings"
+	"time"
+
+	"ringside/internal/adminclient"
+)
+
+// adminFlags are the flags of every subcommand that asks a sidecar.
+type adminFlags struct {
+	Admin   string        `default:"127.0.0.1:6381" placeholder:"HOST:PORT" help:"Admin address of any sidecar, or its URL (default: 127.0.0.1:6381)."`
+	Token   string        `placeholder:"TOKEN" help:"Token of the sidecar; better given as RINGSIDE_TOKEN, where others cannot see it."`
+	Timeout time.Duration `default:"10s" placeholder:"10s" help:"How long to wait for the answer (default: 10s)."`
+}
+
+// client checks the flags and returns a client of the sidecar that they name.
+func (f adminFlags) client(env *environment) (*adminclient.Client, error) {
+	base, ok := adminclient.ParseAddress(f.Admin)
+	if !ok {
+		return nil, misusef("--admin is %q: it must be host:port or the URL of a sidecar's admin interface", f.Admin)
+	}
+	if f.Timeout <= 0 {
+		return nil, misusef("--timeout is %v: it must be more than 0", f.Timeout)
+	}
+	token, from := f.Token, "--token"
+	if token == "" {
+		token, from = env.getenv("RINGSIDE_TOKEN"), "RINGSIDE_TOKEN"
+	}
+	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return nil, misusef("%s must be printable ASCII without spaces: is there a line break at its end?", from)
+	}
+	return adminclient.New(base, token, f.Timeout), nil
+}
+
+// changeFlags are the flags of every change.
+type changeFlags struct {
+	Admin     adminFlags    `embed:""`
+	JSON      bool          `name:"json" help:"Print the answer as JSON."`
+	Wait      bool          `help:"Return when the change is carried out, and show how far it is."`
+	WaitLimit time.Duration `default:"1h" placeholder:"1h" help:"How long to wait at most; the change goes on by itself (default: 1h)."`
+}
+
+// client checks the flags and returns a client of the sidecar that they name.
+func (f *changeFlags) client(env *environment) (*adminclient.Client, error) {
+	if f.Wait && f.WaitLimit <= 0 {
+		return nil, misusef("--wait-limit is %v: it must be more than 0", f.WaitLimit)
+	}
+	return f.Admin.client(env)
+}
+
+// waiting returns the options of a wait that shows its progress on stderr. The caller must call end before it prints
+// anything else.
+func (f *changeFlags) waiting(env *environment) (w adminclient.Wait, end func()) {
+	line := newProgressLine(env.stderr)
+	return adminclient.Wait{Limit: f.WaitLimit, Progress: line.say}, line.end
+}

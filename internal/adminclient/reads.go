@@ -1,0 +1,102 @@
+package adminclient
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
+)
+
+// Health returns the text of /healthz, which succeeds while the process runs.
+func (c *Client) Health(ctx context.Context) ([]byte, error) {
+	return c.do(ctx, http.MethodGet, "/healthz", nil, nil)
+}
+
+// Ready returns the text of /readyz, which succeeds while the sidecar can serve clients.
+func (c *Client) Ready(ctx context.Context) ([]byte, error) {
+	return c.do(ctx, http.MethodGet, "/readyz", nil, nil)
+}
+
+// Metrics returns the sidecar's metrics in the Prometheus text format.
+func (c *Client) Metrics(ctx context.Context) ([]byte, error) {
+	return c.do(ctx, http.MethodGet, "/metrics", nil, nil)
+}
+
+// Ring returns the cache servers, the shards and the overrides.
+func (c *Client) Ring(ctx context.Context) (Answer[admin.Ring], error) {
+	return get[admin.Ring](ctx, c, "/ring", nil)
+}
+
+// Lookup returns the cache server of a key and, for a row, its shard.
+func (c *Client) Lookup(ctx context.Context, key string) (Answer[topology.Location], error) {
+	return get[topology.Location](ctx, c, "/ring/lookup", url.Values{"key": {key}})
+}
+
+// Members returns the sidecars that this one knows, itself included.
+func (c *Client) Members(ctx context.Context) (Answer[admin.MemberList], error) {
+	return get[admin.MemberList](ctx, c, "/members", nil)
+}
+
+// Pools returns the state of the sidecar's own connections to the shards.
+func (c *Client) Pools(ctx context.Context) (Answer[admin.PoolList], error) {
+	return get[admin.PoolList](ctx, c, "/pools", nil)
+}
+
+// HotKeys returns the keys that the sidecar's clients have used most lately.
+func (c *Client) HotKeys(ctx context.Context) (Answer[admin.HotKeys], error) {
+	return get[admin.HotKeys](ctx, c, "/hotkeys", nil)
+}
+
+// Progress returns the cluster's identity, its problems and the changes in progress. Its Format is 0 if the sidecar's
+// build predates formats; such a build reports no weights, cancellations or adoptions.
+func (c *Client) Progress(ctx context.Context) (Answer[admin.Progress], error) {
+	return get[admin.Progress](ctx, c, "/changes", nil)
+}
+
+// cacheScanLimit covers the longest time that a sidecar spends on /verify.
+const cacheScanLimit = 50 * time.Second
+
+// VerifyCache compares a random sample of cached rows with their shards.
+func (c *Client) VerifyCache(ctx context.Context, sample int) (Answer[admin.Verification], error) {
+	query := url.Values{"sample": {strconv.Itoa(sample)}}
+	return get[admin.Verification](ctx, c.extended(cacheScanLimit), "/verify", query)
+}
+
+// RawNodes combines /members, /ring and /pools, without the tables of vnode owners. The parts stay undecoded, so they
+// keep the fields that this build does not know.
+type RawNodes struct {
+	Members json.RawMessage `json:"members"`
+	Epoch   json.RawMessage `json:"epoch"`
+	Caches  json.RawMessage `json:"caches"`
+	Shards  json.RawMessage `json:"shards"`
+	Pools   RawPools        `json:"pools"`
+}
+
+// RawPools is the undecoded answer of /pools.
+type RawPools struct {
+	Shards json.RawMessage `json:"shards"`
+}
+
+// RawNodes fetches the three routes.
+func (c *Client) RawNodes(ctx context.Context) (RawNodes, error) {
+	pools, err := get[RawPools](ctx, c, "/pools", nil)
+	if err != nil {
+		return RawNodes{}, err
+	}
+	ring, err := get[RawNodes](ctx, c, "/ring", nil)
+	if err != nil {
+		return RawNodes{}, err
+	}
+	members, err := get[RawNodes](ctx, c, "/members", nil)
+	if err != nil {
+		return RawNodes{}, err
+	}
+	nodes := ring.Value
+	nodes.Members, nodes.Pools = members.Value.Members, pools.Value
+	return nodes, nil
+}

@@ -1,0 +1,113 @@
+package top
+
+import (
+	"fmt"
+	"strings"
+
+	"ringside/internal/display"
+)
+
+// lines renders the view as text.
+func (v *view) lines() []string {
+	var b strings.Builder
+	_ = display.WriteTables(&b, // a strings.Builder does not fail
+		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.shardTable(),
+		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
+	writeRates(&b, "commands/s", v.Commands)
+	writeRates(&b, "errors/s", v.Errors)
+	return strings.Split(strings.TrimRight(b.String(), "\n"), "\n")
+}
+
+func (v *view) sidecarTable() *display.Table {
+	table := display.NewTable("SIDECAR", "EPOCH", "REQUESTS/S", "ERRORS/S", "HIT RATIO", "P50", "P99",
+		"CLIENTS", "WAITING", "ROWS UNDER WAY")
+	add := func(name, epoch string, t totals) {
+		hits := "-"
+		if t.HitRatio != nil {
+			hits = display.Percent(*t.HitRatio)
+		}
+		table.Add(name, epoch, formatRate(t.Requests), formatRate(t.Errors), hits, formatMS(t.P50), formatMS(t.P99),
+			int64(t.Clients), int64(t.Waiting), int64(t.RowOps))
+	}
+	for _, s := range v.Sidecars {
+		if s.Fault == "" {
+			add(s.Name, fmt.Sprint(int64(s.Epoch)), s.totals)
+		}
+	}
+	if len(v.Sidecars) > 1 {
+		add("all", "", v.All)
+	}
+	return table
+}
+
+func (v *view) faultTable() *display.Table {
+	table := display.NewTable("SIDECAR", "CANNOT BE ASKED")
+	for _, s := range v.Sidecars {
+		if s.Fault != "" {
+			table.Add(s.Name, display.OneLine(s.Fault))
+		}
+	}
+	return table
+}
+
+func (v *view) cacheTable() *display.Table {
+	table := display.NewTable("CACHE", "STATE", "VOTES", "PROBE P99", "READS WITHOUT IT/S")
+	for _, c := range v.Caches {
+		table.Add(c.Name, formatState(c.Up), int64(c.Votes), formatMS(c.Probe), formatRate(c.Degraded))
+	}
+	return table
+}
+
+func (v *view) shardTable() *display.Table {
+	table := display.NewTable("SHARD", "STATE", "REQUESTS/S", "LOAD P99", "WRITE P99",
+		"IN USE", "LIMIT", "WAITING", "OLDEST", "SHED/S", "OUTBOX")
+	for _, s := range v.Shards {
+		table.Add(s.Name, formatState(s.Up), formatRate(s.Requests), formatMS(s.Load), formatMS(s.Write),
+			int64(s.InUse), int64(s.Limit), int64(s.Waiting), formatMS(&s.Oldest), formatRate(s.Shed), int64(s.Outbox))
+	}
+	return table
+}
+
+func hotKeyTable(keyHeading, ownerHeading string, keys []hotKey) *display.Table {
+	table := display.NewTable(keyHeading, ownerHeading, "USES/S")
+	for _, k := range keys {
+		table.Add(k.Key, k.On, formatRate(k.Rate))
+	}
+	return table
+}
+
+// writeRates writes the rates on one line, after a blank one. It writes nothing if there are none.
+func writeRates(b *strings.Builder, title string, rates []namedRate) {
+	if len(rates) == 0 {
+		return
+	}
+	fmt.Fprintf(b, "\n%s  ", title)
+	for _, r := range rates {
+		fmt.Fprintf(b, "  %s %s", display.Printable(r.Name), formatRate(r.Rate))
+	}
+	b.WriteString("\n")
+}
+
+func formatState(up bool) string {
+	if up {
+		return "up"
+	}
+	return "down"
+}
+
+func formatRate(rate float64) string {
+	if rate > 0 && rate < 10 {
+		return fmt.Sprintf("%.1f", rate)
+	}
+	return fmt.Sprintf("%.0f", rate)
+}
+
+func formatMS(ms *float64) string {
+	switch {
+	case ms == nil:
+		return "-"
+	case *ms == 0 || *ms >= 100:
+		return fmt.Sprintf("%.0f ms", *ms)
+	}
+	return fmt.Sprintf("%.2g ms", *ms)
+}
