@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/vnodetable"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -257,7 +258,7 @@ func (w *worker) routePlain() {
 		w.routes.placement = w.server.tablesOf(t).owners
 	} else {
 		owners := w.gate.owners(t)
-		w.routes.placement = packVnodes(func(v uint16) uint16 { return owners[v] })
+		w.routes.placement = vnodetable.Pack(func(v uint16) uint16 { return owners[v] })
 	}
 	w.routes.owners = nil
 	for i, n := range ring.Counts(t.PlainTable(), len(t.Caches)) {

@@ -64,8 +64,8 @@ func (m *missing) add(w *worker, r *request, key keyspace.Key) {
 
 func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup {
 	server, owner := uint16(ring.None), uint16(ring.None)
-	if r.at.topology != nil {
-		server = r.at.copy.Server
+	if r.at.By != nil {
+		server = r.at.Copy.Server
 	}
 	if t := w.routes.topology; t != nil {
 		owner = t.ShardOf(key.ShardKey, key.ShardVnode)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/vnodetable"
 	"ringside/resp"
 	"ringside/ring"
 )
@@ -16,7 +17,7 @@ import (
 func newWorkerForTest(t testing.TB) *worker {
 	t.Helper()
 	w := &worker{server: &Server{keyspaces: testKeyspaces(t)}, hasher: ring.NewHasher()}
-	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
+	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
 	return w
 }
 

@@ -20,7 +20,7 @@ func (w *worker) route(key []byte) route { return w.routeOf(w.hasher.Vnode(ring.
 
 // routeOf returns where the plain keys and channels of a vnode go.
 func (w *worker) routeOf(vnode uint16) route {
-	return route{vnode: vnode, server: w.routes.placement.at(vnode)}
+	return route{vnode: vnode, server: w.routes.placement.At(vnode)}
 }
 
 // owner returns the worker's shared connection to the server of a route, in a client's protocol. An error says that

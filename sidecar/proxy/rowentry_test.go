@@ -7,6 +7,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/realredis"
+	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/sidecar/topology"
 )
@@ -173,7 +174,7 @@ func BenchmarkRowEntry(b *testing.B) {
 				}
 				b.ReportAllocs()
 				b.ResetTimer()
-				var at entryAt
+				var at rowroute.Place
 				for b.Loop() {
 					if _, ok := w.entry(&key, 2, &at); !ok {
 						b.Error("the cache may not be asked")

@@ -16,6 +16,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/evloop"
+	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -75,6 +76,7 @@ type Server struct {
 	sweeps         atomic.Int64 // commands under way that go through all names
 	draining       atomic.Bool
 	slowSeed       maphash.Seed
+	rule           rowroute.Rule
 	tables         atomic.Pointer[vnodeTables] // of the topology that was prepared last
 	writingSlow    atomic.Bool                 // a line about a slow request is being written
 }
@@ -92,6 +94,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 		cfg: cfg, deps: deps, keyspaces: deps.Keyspaces, commands: newCommands(), library: newLibrary(), pausedCommands: sync.OnceValue(pausedCommands), log: deps.Log, runID: runID,
 		started: time.Now(), hands: newHands(), slowSeed: maphash.MakeSeed(), ready: make(chan struct{}),
 	}
+	s.rule = rowroute.Rule{Topologies: deps.Topology, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.ServeUnconfirmed}
 	s.current.Store(&cfg)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	loopConfig := evloop.Config{ReadBuffer: readAtOnce}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard/keyspace"
 )
@@ -87,8 +88,8 @@ type join struct {
 type joinRow struct {
 	index  int // of the key
 	key    keyspace.Key
-	at     entryAt // MGET: where its entry was asked for
-	entry  []byte  // MGET: what the cache had; aliases a part
+	at     rowroute.Place // MGET: where its entry was asked for
+	entry  []byte         // MGET: what the cache had; aliases a part
 	usable bool
 	row    Row
 

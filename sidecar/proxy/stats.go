@@ -5,7 +5,7 @@ import (
 )
 
 // stats are the counts of one worker. They are plain numbers that only its loop touches; whoever wants them asks for a copy on the loop.
-// Counting in shared atomics would cost more than the rest of a hit's work (see docs/PERFORMANCE.md).
+// Counting in shared atomics would cost more than the rest of a hit's work.
 type stats struct {
 	commands []uint64 // by command.index; the last one: everything else
 	other    int

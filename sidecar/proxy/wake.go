@@ -1,7 +1,8 @@
 package proxy
 
 import (
-	"ringside/shard"
+	"ringside/internal/rowroute"
+	"ringside/internal/vnodetable"
 	"ringside/sidecar/topology"
 )
 
@@ -30,16 +31,10 @@ func (s *Server) tablesOf(t *topology.Topology) *vnodeTables {
 // vnodeTables are what loops look up in one topology. They are shared: read only.
 type vnodeTables struct {
 	topology *topology.Topology
-	owners   vnodeTable[uint16]        // of plain keys, once all are handed over
-	copies   vnodeTable[topology.Copy] // of the rows of a shard whose change is done
-	flushes  vnodeTable[uint64]
-	shards   vnodeTable[uint16] // overrides aside
+	owners   vnodetable.Table[uint16] // of plain keys, once all are handed over
+	rows     rowroute.Index
 }
 
 func newVnodeTables(t *topology.Topology) *vnodeTables {
-	return &vnodeTables{
-		topology: t, owners: packVnodes(t.PlainOf), flushes: packVnodes(t.Flush),
-		shards: packVnodes(func(v uint16) uint16 { return t.ShardTable()[v] }),
-		copies: packVnodes(func(v uint16) topology.Copy { return t.ReadCopy(shard.View{Epoch: t.Epoch, Phase: shard.Done}, v, 0) }),
-	}
+	return &vnodeTables{topology: t, owners: vnodetable.Pack(t.PlainOf), rows: rowroute.Pack(t)}
 }

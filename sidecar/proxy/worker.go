@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"ringside/internal/evloop"
+	"ringside/internal/rowroute"
+	"ringside/internal/vnodetable"
 	"ringside/resp"
 	"ringside/ring"
 	"ringside/shard"
@@ -56,11 +58,8 @@ type worker struct {
 type routes struct {
 	topology *topology.Topology
 	// placement has the indexes of the cache servers that own the vnodes; ring.None before there is a topology.
-	placement vnodeTable[uint16]
-	// copies are where the rows of a vnode are cached by a shard whose change is done, flushes the f of their entries' names.
-	copies  vnodeTable[topology.Copy]
-	flushes vnodeTable[uint64]
-	shards  vnodeTable[uint16] // overrides aside
+	placement vnodetable.Table[uint16]
+	rows      rowroute.Index
 	// upstreams by index of the cache server: for protocol 2 and 3.
 	upstreams [][2]*upstream
 	// confirmations by index of the shard.
@@ -83,7 +82,7 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
-	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
+	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
 	w.watchIdle()
@@ -104,7 +103,7 @@ func (w *worker) adopt(t *topology.Topology) {
 	used := map[upstreamKey]bool{}
 	tables := w.server.tablesOf(t)
 	r := routes{
-		topology: t, flushes: tables.flushes, copies: tables.copies, shards: tables.shards,
+		topology: t, rows: tables.rows,
 		upstreams: make([][2]*upstream, len(t.Caches)), confirmations: make([]*shard.Confirmation, len(t.Shards)),
 	}
 	for i := range t.Caches {
