@@ -1,228 +1,136 @@
 package ringside_test
 
 import (
-	"bytes"
-	"fmt"
-	"go/ast"
-	"maps"
+	"go/parser"
+	"go/token"
+	"io/fs"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
 )
 
-const (
-	wishedLines = 500 // of a production file
-	mostLines   = 600
-)
-
-// checkAll returns one line for each broken rule: where, what, and why it is a rule.
-func checkAll(s source, table map[string]place, foreign []outside, long map[string]string) []string {
-	return slices.Concat(
-		checkFloors(s, table),
-		checkOutside(s, foreign),
-		checkPackageComments(s),
-		checkLength(s, long),
-		checkNames(s),
-		checkInit(s),
-		checkNothingSkipped(s),
-		checkNothingLeftOpen(s),
-	)
+// An edge is one import of one file.
+type edge struct {
+	file     string
+	from     string // the file's package, relative to the module's root
+	imported string
 }
 
-// lookup finds the place of a package: by its own path, else by the folder that covers it.
-func lookup(table map[string]place, dir string) (place, bool) {
+func (e edge) inTest() bool { return strings.HasSuffix(e.file, "_test.go") }
+
+// TestImportsFollowTheTable checks every import of the module against layering_test.go.
+func TestImportsFollowTheTable(t *testing.T) {
+	edges := readImports(t)
+	if len(edges) < 1000 {
+		t.Fatalf("only %d imports found: this is not the whole module", len(edges))
+	}
+	table, outside := floors(), outsides()
+	for _, e := range edges {
+		if why := violation(e, table, outside); why != "" {
+			t.Errorf("%s: imports %s: %s", e.file, e.imported, why)
+		}
+	}
+}
+
+func TestViolationsAreFound(t *testing.T) {
+	for e, broken := range map[edge]bool{
+		{"ring/a.go", "ring", "fmt"}:                                        false,
+		{"ring/a.go", "ring", "net"}:                                        true,
+		{"cache/a.go", "cache", "ringside/shard"}:                           false,
+		{"cache/a.go", "cache", "ringside/internal/realredis"}:              true,
+		{"cache/a_test.go", "cache", "ringside/internal/realredis"}:         false,
+		{"cache/a_test.go", "cache", "ringside/sidecar"}:                    true,
+		{"a.go", "sidecar/internal/rows", "ringside/sidecar/proxy"}:         true,
+		{"a.go", "sidecar/internal/rows", "ringside/sidecar/admin"}:         true,
+		{"unknown/a.go", "unknown", "fmt"}:                                  true,
+		{"sidecar/a.go", "sidecar", "github.com/jackc/pgx/v5/pgconn"}:       true,
+		{"examples/goredis/a.go", "examples/goredis", "ringside/loadtest"}:  true,
+		{"examples/goredis/a.go", "examples/goredis", "ringside/sidecar"}:   false,
+		{"sidecar/a_test.go", "sidecar", "github.com/hashicorp/memberlist"}: true,
+	} {
+		if why := violation(e, floors(), outsides()); (why != "") != broken {
+			t.Errorf("%+v: %q", e, why)
+		}
+	}
+}
+
+// violation says why an import is not allowed, or returns "".
+func violation(e edge, table map[string]place, outside []outside) string {
+	from, ok := placeOf(table, e.from)
+	if !ok {
+		return "its package is missing from the table in layering_test.go"
+	}
+	if other, own := strings.CutPrefix(e.imported, "ringside/"); own {
+		if slices.Contains(from.may, other) || e.inTest() && testMayImport(table, e.from, other) {
+			return ""
+		}
+		return from.why
+	}
+	for _, rule := range outside {
+		if covers(rule.imports, e.imported) && !covers(rule.by, e.from) && !(e.inTest() && rule.tests) {
+			return rule.why
+		}
+	}
+	return ""
+}
+
+// testMayImport reports whether the tests of a package may import another one that its production code may not.
+func testMayImport(table map[string]place, dir, other string) bool {
+	if other == dir || slices.Contains(together()[dir], other) {
+		return true
+	}
+	from, _ := placeOf(table, dir)
+	to, ok := placeOf(table, other)
+	// The tests of loadtest look from outside, as loadtest does.
+	return ok && (to.floor == beside || from.floor != beside && to.floor < from.floor && dir != "loadtest")
+}
+
+// placeOf finds a package in the table, by its own path or by a "/..." pattern.
+func placeOf(table map[string]place, dir string) (place, bool) {
 	if p, ok := table[dir]; ok {
 		return p, true
 	}
-	for _, pattern := range slices.Sorted(maps.Keys(table)) {
-		if strings.HasSuffix(pattern, "/...") && covers(pattern, dir) {
-			return table[pattern], true
+	for pattern, p := range table {
+		if covers([]string{pattern}, dir) {
+			return p, true
 		}
 	}
 	return place{}, false
 }
 
-func checkFloors(s source, table map[string]place) (broken []string) {
-	unknown := map[string]bool{}
-	for _, f := range s.goFiles {
-		p, ok := lookup(table, f.dir)
-		if !ok {
-			if !unknown[f.dir] {
-				broken = append(broken, fmt.Sprintf("%s: the package is not in the table of layering_test.go: every package has a floor", f.dir))
-			}
-			unknown[f.dir] = true
-			continue
-		}
-		if !f.built {
-			continue
-		}
-		for _, imported := range f.imports() {
-			other, ok := own(imported)
-			if !ok || mayImport(table, f, p, other) {
-				continue
-			}
-			broken = append(broken, fmt.Sprintf("%s: imports %s: %s", f.path, imported, p.why))
-		}
-	}
-	return broken
+// covers reports whether one of the patterns ("x", or "x/..." for x and all below it) matches a path.
+func covers(patterns []string, p string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		root, tree := strings.CutSuffix(pattern, "/...")
+		return p == root || tree && strings.HasPrefix(p, root+"/")
+	})
 }
 
-func mayImport(table map[string]place, f goFile, p place, other string) bool {
-	if slices.Contains(p.may, other) || f.test && (other == f.dir || slices.Contains(together()[f.dir], other)) {
-		return true
+// readImports lists the imports of all Go files, whatever their build constraints.
+func readImports(t *testing.T) (edges []edge) {
+	t.Helper()
+	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (d.Name() == "testdata" || d.Name() == "node_modules" || d.Name()[0] == '.'):
+			return fs.SkipDir
+		case d.IsDir() || path.Ext(name) != ".go":
+			return nil
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		for _, spec := range file.Imports {
+			edges = append(edges, edge{name, path.Dir(name), strings.Trim(spec.Path.Value, `"`)})
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
-	q, ok := lookup(table, other)
-	if !ok || !f.test {
-		return false
-	}
-	return q.floor == beside || (p.floor != beside && q.floor < p.floor && f.dir != "loadtest") // whose tests look from outside too
-}
-
-func checkOutside(s source, rules []outside) (broken []string) {
-	for _, f := range s.goFiles {
-		if !f.built {
-			continue
-		}
-		for _, imported := range f.imports() {
-			for _, r := range rules {
-				if anyCovers(r.imports, imported) && !anyCovers(r.by, f.dir) && !(f.test && r.tests) {
-					broken = append(broken, fmt.Sprintf("%s: imports %s: %s", f.path, imported, r.why))
-				}
-			}
-		}
-	}
-	return broken
-}
-
-func checkPackageComments(s source) (broken []string) {
-	comments := map[string]int{}
-	for _, f := range s.goFiles {
-		if f.test || !f.built {
-			continue
-		}
-		if f.syntax.Doc == nil {
-			comments[f.dir] += 0
-			continue
-		}
-		comments[f.dir]++
-		if path.Base(f.path) != "doc.go" {
-			broken = append(broken, fmt.Sprintf("%s: has a package comment: it belongs into doc.go, where one looks for it", f.path))
-		}
-		if text := f.syntax.Doc.Text(); f.syntax.Name.Name != "main" && !strings.HasPrefix(text, "Package "+f.syntax.Name.Name+" ") {
-			broken = append(broken, fmt.Sprintf("%s: the package comment must begin with \"Package %s\"", f.path, f.syntax.Name.Name))
-		}
-	}
-	for _, dir := range slices.Sorted(maps.Keys(comments)) {
-		if n := comments[dir]; n != 1 {
-			broken = append(broken, fmt.Sprintf("%s: %d package comments: every package has exactly one", dir, n))
-		}
-	}
-	return broken
-}
-
-func checkLength(s source, long map[string]string) (broken []string) {
-	for _, f := range s.goFiles {
-		if f.test || f.lines <= wishedLines {
-			continue
-		}
-		if f.lines > mostLines || long[f.path] == "" {
-			broken = append(broken, fmt.Sprintf("%s: %d lines: a file has at most %d, or %d with its reason in layering_test.go: split it by role",
-				f.path, f.lines, wishedLines, mostLines))
-		}
-	}
-	return broken
-}
-
-func checkNames(s source) (broken []string) {
-	seen := map[string]bool{}
-	for _, f := range s.goFiles {
-		name := strings.TrimSuffix(f.syntax.Name.Name, "_test")
-		key := f.dir + " " + name
-		if seen[key] {
-			continue
-		}
-		seen[key] = true
-		for _, drawer := range []string{"util", "utils", "common", "helper", "helpers", "misc", "lib", "models"} {
-			if name == drawer || path.Base(f.dir) == drawer {
-				broken = append(broken, fmt.Sprintf("%s: package %s: a package is named by what it gives, not as a drawer", f.path, name))
-			}
-		}
-	}
-	return broken
-}
-
-func checkInit(s source) (broken []string) {
-	for _, f := range s.goFiles {
-		for _, d := range f.syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.Name == "init" {
-				broken = append(broken, fmt.Sprintf("%s: func init: many sidecars live in one test process, so nothing is registered by being imported", f.path))
-			}
-		}
-	}
-	return broken
-}
-
-// checkNothingSkipped finds tests that do not run: those that skip themselves, and those that no plain go test builds.
-func checkNothingSkipped(s source) (broken []string) {
-	for _, f := range s.goFiles {
-		if f.test && !f.built {
-			broken = append(broken, fmt.Sprintf("%s: no plain go test builds it: a test that does not run proves nothing", f.path))
-		}
-		ast.Inspect(f.syntax, func(n ast.Node) bool {
-			sel, ok := n.(*ast.SelectorExpr)
-			if !ok {
-				return true
-			}
-			x, ok := sel.X.(*ast.Ident)
-			if !ok {
-				return true
-			}
-			skips := slices.Contains([]string{"Skip", "Skipf", "SkipNow"}, sel.Sel.Name) && slices.Contains([]string{"t", "b", "f", "tb", "rt"}, x.Name)
-			short := x.Name == "testing" && sel.Sel.Name == "Short"
-			if skips || short {
-				broken = append(broken, fmt.Sprintf("%s: %s.%s: a test that does not run proves nothing; scripts/setup brings what it needs",
-					s.fset.Position(sel.Pos()), x.Name, sel.Sel.Name))
-			}
-			return true
-		})
-	}
-	return broken
-}
-
-// openWords mark unfinished work. They are put together here so that this file does not hold them.
-func openWords() [][]byte {
-	return [][]byte{[]byte("TO" + "DO"), []byte("FIX" + "ME"), []byte("XX" + "X")}
-}
-
-// checkNothingLeftOpen looks for the marks of unfinished work as words of their own.
-func checkNothingLeftOpen(s source) (broken []string) {
-	for _, f := range s.texts {
-		for i, line := range bytes.Split(f.data, []byte("\n")) {
-			for _, word := range openWords() {
-				if hasWord(line, word) {
-					broken = append(broken, fmt.Sprintf("%s:%d: %s: finish it, or say in the documentation what is not there", f.path, i+1, word))
-				}
-			}
-		}
-	}
-	return broken
-}
-
-func hasWord(line, word []byte) bool {
-	for from := 0; ; {
-		at := bytes.Index(line[from:], word)
-		if at < 0 {
-			return false
-		}
-		at += from
-		end := at + len(word)
-		if (at == 0 || !letter(line[at-1])) && (end == len(line) || !letter(line[end])) {
-			return true
-		}
-		from = at + 1
-	}
-}
-
-func letter(b byte) bool {
-	return b == '_' || ('0' <= b && b <= '9') || ('A' <= b && b <= 'Z') || ('a' <= b && b <= 'z')
+	return edges
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// figure is what placement must reach with so many servers of equal weight (P2; docs/ARCHITECTURE.md has the table), to the last digit
+// figure is what placement must reach with so many servers of equal weight (P2; docs/BENCHMARKS.md has the table), to the last digit
 // given. Movement is in units of the least that any balanced scheme could move; collateral is what moves between two servers that stay.
 type figure struct {
 	servers        int

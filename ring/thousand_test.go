@@ -9,7 +9,7 @@ import (
 )
 
 // TestFiguresOfAThousand: with 65 vnodes a server, balance still holds (I2), while what moves is no longer the least: a full server lets go of a vnode
-// whenever somebody who likes it better comes. The bounds are what was measured, with room; docs/ARCHITECTURE.md says where the ring is at home.
+// whenever somebody who likes it better comes. The bounds are what was measured, with room; docs/INTERNALS.md says where the ring is at home.
 func TestFiguresOfAThousand(t *testing.T) {
 	t.Parallel()
 	for _, most := range []uint32{1, 4} {

@@ -410,7 +410,7 @@ func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
 	}
 }
 
-// TestTheRightsThatAreAskedForAreEnough: those of docs/OPERATIONS.md, for all that happens to cache servers.
+// TestTheRightsThatAreAskedForAreEnough: those of docs/SERVERS.md, for all that happens to cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 	t.Parallel()
 	c := &cluster{}

@@ -83,7 +83,7 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveWipe:
 		return p.wipe(ctx)
 	case shard.MoveStuck:
-		p.holdUp(fmt.Sprintf("the two shards contradict each other (source %q, destination %q): see docs/RESHARDING.md", s.From.State, s.To.State))
+		p.holdUp(fmt.Sprintf("the two shards contradict each other (source %q, destination %q): see docs/SHARDS.md", s.From.State, s.To.State))
 		return sleep(ctx, 5*time.Second)
 	}
 	return nil

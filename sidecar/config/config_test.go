@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// designed is the example of docs/CONFIGURATION.md.
+// designed is a configuration that sets most keys.
 const designed = `
 name: app-1
 redis:   { listen: "127.0.0.1:6380", password: "env:RINGSIDE_PASSWORD", max_clients: 10000 }
