@@ -83,7 +83,8 @@ func (m *Permit) attempt(ctx context.Context, timeout time.Duration) (*Session, 
 			deadline = sooner
 		}
 	}
-	opening, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	// The connection will outlive this caller, so it takes neither the cancellation nor the values of ctx.
+	opening, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	conn, err := p.take(opening, m.class)
 	switch {
