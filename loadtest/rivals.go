@@ -49,6 +49,8 @@ func Twemproxy(ctx context.Context, plan Plan) (_ *Rival, err error) {
 			err = errors.Join(err, stop())
 		}
 	}()
+	// The buffers keep their default size. Smaller ones save copying only when many messages arrive in one read, and
+	// this load sends its requests one by one at a fixed rate.
 	o := twemproxy.Options{Dir: dir}
 	for range twemproxyServers {
 		s, err := realredis.Start(ctx, realredis.Options{})
@@ -63,7 +65,9 @@ func Twemproxy(ctx context.Context, plan Plan) (_ *Rival, err error) {
 		return nil, err
 	}
 	stops = append(stops, p.Kill)
-	return &Rival{Target: filled("twemproxy", p.Addr, plan, p.PID()), Stop: stop}, nil
+	target := filled("twemproxy", p.Addr, plan, p.PID())
+	target.Notes = []string{"settings: " + p.Settings}
+	return &Rival{Target: target, Stop: stop}, nil
 }
 
 // ErrNotInstalled says that a rival is not on this machine.
@@ -87,6 +91,7 @@ func Postgres(ctx context.Context, d Database, plan Plan) (*Rival, error) {
 	return &Rival{
 		Target: Target{
 			Name: "PostgreSQL alone", ShardReadsFrom: "the clients", MostClients: mostSessions,
+			Notes:  []string{"settings: pgx with prepared statements, one connection per client and shard"},
 			Client: func(context.Context, int) (Client, error) { return uncached{m.client()}, nil },
 		},
 		Stop: func() error { return nil },

@@ -103,6 +103,7 @@ func (c *shardClient) conn(ctx context.Context, id uint32) (*pgx.Conn, error) {
 		return nil, err
 	}
 	if c.conns[i] == nil || c.conns[i].IsClosed() {
+		// By default pgx prepares each statement once per connection, which is its fastest mode.
 		if c.conns[i], err = pgx.Connect(ctx, c.m.dsns[i]); err != nil {
 			return nil, fmt.Errorf("CONNECT %w", err)
 		}

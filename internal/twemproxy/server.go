@@ -1,7 +1,6 @@
 package twemproxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,24 +9,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"ringside/internal/childproc"
 )
 
-// Options of a proxy.
-type Options struct {
-	Servers  []string // host:port of the Redis servers
-	Dir      string   // for its files; must be there
-	MbufSize int      // size of its buffers, in bytes; 0: its own default
-	Hash     string   // its hash function for keys, such as fnv1a_64; empty: murmur
-}
-
 // Server is one nutcracker process.
 type Server struct {
 	*childproc.Process
 	Addr string // host:port
+	// Settings lists what affects the proxy's speed, for reports.
+	Settings string
 }
 
 // ErrNotInstalled says that there is no such program here.
@@ -44,13 +36,11 @@ func find() (string, error) {
 }
 
 const (
-	defaultMbuf = 16384
-	startLimit  = 20 * time.Second
-	askLimit    = 2 * time.Second
+	startLimit = 20 * time.Second
+	askLimit   = 2 * time.Second
 )
 
-// Start starts a proxy and returns when it answers. auto_eject_hosts is off: a server that is late must cost a proxy its time, not a part of its
-// keys. Whoever starts it stops it.
+// Start starts a proxy and returns when it answers. The caller must stop it.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	program, err := find()
 	if err != nil {
@@ -63,27 +53,17 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		}
 	}
 	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
-	var text strings.Builder
-	fmt.Fprintf(&text, "all:\n  listen: %s\n  hash: %s\n", addr, cmp.Or(o.Hash, "murmur"))
-	text.WriteString("  distribution: ketama\n  redis: true\n  auto_eject_hosts: false\n  backlog: 4096\n  servers:\n")
-	for i, s := range o.Servers {
-		fmt.Fprintf(&text, "   - %s:1 c%d\n", s, i+1)
-	}
 	name := filepath.Join(o.Dir, fmt.Sprintf("nutcracker%d", ports[0]))
-	if err := os.WriteFile(name+".yml", []byte(text.String()), 0o600); err != nil {
+	if err := os.WriteFile(name+".yml", []byte(o.config(addr)), 0o600); err != nil {
 		return nil, err
 	}
-	mbuf := o.MbufSize
-	if mbuf == 0 {
-		mbuf = defaultMbuf
-	}
-	proc, err := childproc.Start(childproc.Options{Path: program, Args: []string{
-		"-c", name + ".yml", "-m", strconv.Itoa(mbuf), "-a", "127.0.0.1", "-s", strconv.Itoa(ports[1]), "-o", "/dev/stderr", "-p", name + ".pid",
-	}})
+	proc, err := childproc.Start(childproc.Options{Path: program, Args: append(o.tuning(),
+		"-c", name+".yml", "-a", "127.0.0.1", "-s", strconv.Itoa(ports[1]), "-o", "/dev/stderr", "-p", name+".pid",
+	)})
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Process: proc, Addr: addr}
+	s := &Server{Process: proc, Addr: addr, Settings: o.settings()}
 	if err := s.await(ctx); err != nil {
 		return nil, errors.Join(err, proc.Kill())
 	}
