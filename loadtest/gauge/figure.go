@@ -39,6 +39,14 @@ type Figure struct {
 	High   float64 `json:"high"`
 	OK     bool    `json:"ok"`
 	Detail string  `json:"detail"` // what the ratio is made of
+	// Peer is the other program in the comparison, with its settings; empty if there is none.
+	Peer string `json:"peer,omitempty"`
+}
+
+// Against returns the figure with its Peer set.
+func (f Figure) Against(peer string) Figure {
+	f.Peer = peer
+	return f
 }
 
 func (f Figure) String() string {

@@ -73,6 +73,18 @@ func TestTheTableNamesWhatIsMissed(t *testing.T) {
 	}
 }
 
+func TestTheTableNamesEachPeerOnce(t *testing.T) {
+	get, set := Figure{Measure: "get"}, Figure{Measure: "set"}
+	r := Report{Figures: []Figure{get.Against("p -m 1"), get.Against("p -m 1"), set, set.Against("p -m 2")}}
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(text.String(), "\npeers and their settings:\n  get: p -m 1\n  set: p -m 2\n\n") {
+		t.Errorf("the table says:\n%s", text.String())
+	}
+}
+
 func TestOptions(t *testing.T) {
 	names := []string{"get1"}
 	good := Options{Rounds: 5, Scale: 1, Only: []string{"get1"}}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
@@ -50,8 +51,22 @@ func (r *Report) WriteText(w io.Writer) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	if peers := r.peers(); len(peers) > 0 {
+		fmt.Fprintf(w, "\npeers and their settings:\n  %s\n", strings.Join(peers, "\n  "))
+	}
 	_, err := fmt.Fprintf(w, "\n%d of %d figures missed\n", r.Missed(), len(r.Figures))
 	return err
+}
+
+// peers returns one line for each distinct peer of each measure.
+func (r *Report) peers() []string {
+	var lines []string
+	for _, f := range r.Figures {
+		if line := f.Measure + ": " + f.Peer; f.Peer != "" && !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
 
 // Machine says what it was measured on.
