@@ -5,6 +5,8 @@
 // both. A figure is the median of the rounds' ratios, printed with the lowest and the highest one. Processor time is that of the proxy
 // process alone.
 //
+// twemproxy runs at its best settings, which the report prints: see internal/twemproxy, and rival.go for its buffers.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. It speaks to the proxies over the wire only
 // and imports nothing of what serves, so that it cannot share a mistake with it and can measure any build: see --ringside and --before.
 package main

@@ -18,7 +18,7 @@ const (
 // idleClients measures what a client costs that has asked once and then says nothing. Each proxy is a fresh one, so that no memory is
 // left over from other measures.
 func idleClients(ctx context.Context, r *rig) ([]gauge.Figure, error) {
-	mine, err := r.startRingside(ctx, "ringside", r.ringside, r.addrs(), "")
+	mine, err := r.startRingside(ctx, "ringside", r.ringside, r.addrs, "")
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func idleClients(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err := mine.stop(); err != nil {
 		return nil, err
 	}
-	theirs, err := r.startTwemproxy(ctx)
+	theirs, err := r.startTwemproxy(ctx, idleMbuf)
 	if err != nil {
 		return nil, err
 	}
@@ -37,9 +37,9 @@ func idleClients(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []gauge.Figure{
+	return against(theirs,
 		gauge.Judge("KiB resident per idle client", gauge.Limit{Most: 2}, []float64{kib}, "%.2f : %.2f KiB", kib, rival),
-	}, theirs.stop()
+	), theirs.stop()
 }
 
 // idleMemory returns by how many KiB the process grows per client.

@@ -23,11 +23,22 @@ const (
 // largeValues compares GET of 1 MiB through both proxies.
 func largeValues(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	value := strings.Repeat("v", largeBytes)
+	requests := r.o.Scaled(largeClients*largeRequests) / largeClients
+	rival, err := r.rival(ctx, largeValueMbufs, func(p *proxy) (float64, error) {
+		if err := fillLarge(ctx, p.addr, value); err != nil {
+			return 0, err
+		}
+		t, err := largeTurn(ctx, p, requests, value)
+		return 1 / t.rate, err
+	})
+	if err != nil {
+		return nil, err
+	}
 	var a, b turns
 	sides := []struct {
 		*proxy
 		into *turns
-	}{{r.subject, &a}, {r.rival, &b}}
+	}{{r.subject, &a}, {rival, &b}}
 	for _, side := range sides {
 		if err := fillLarge(ctx, side.addr, value); err != nil {
 			return nil, err
@@ -36,7 +47,7 @@ func largeValues(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	for round := range 1 + r.o.Rounds {
 		for i := range sides {
 			side := sides[(i+round)%len(sides)]
-			t, err := largeTurn(ctx, side.proxy, r.o.Scaled(largeClients*largeRequests)/largeClients, value)
+			t, err := largeTurn(ctx, side.proxy, requests, value)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", side.name, err)
 			}
@@ -45,10 +56,11 @@ func largeValues(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			}
 		}
 	}
-	return []gauge.Figure{
-		gauge.Judge("throughput of 1 MiB values", gauge.Limit{Least: 1}, gauge.Ratios(a.rate, b.rate), "%.0f : %.0f MiB/s (twemproxy's mbuf-size: %d)", gauge.Median(a.rate), gauge.Median(b.rate), r.o.MbufSize),
+	return against(rival,
+		gauge.Judge("throughput of 1 MiB values", gauge.Limit{}, gauge.Ratios(a.rate, b.rate),
+			"%.0f : %.0f MiB/s", gauge.Median(a.rate), gauge.Median(b.rate)),
 		gauge.Judge("processor time of 1 MiB values", gauge.Limit{}, gauge.Ratios(a.processor, b.processor), "%.0f : %.0f us", gauge.Median(a.processor), gauge.Median(b.processor)),
-	}, nil
+	), nil
 }
 
 func fillLarge(ctx context.Context, addr, value string) error {

@@ -11,8 +11,8 @@ import (
 type options struct {
 	gauge.Options
 	Before   string `help:"Another ringside program, measured in the same rounds in place of twemproxy: what a change has brought." type:"path"`
-	MbufSize int    `default:"16384" help:"Size of twemproxy's buffers, in bytes; 16384 is its own default."`
-	BasePort int    `default:"18000" help:"First of the ports of the cluster that row hits are measured on."`
+	MbufSize int    `help:"Size of twemproxy's buffers, in bytes. Default: for each measure, the size that does best in a trial."`
+	BasePort int    `default:"18000" help:"First of the ports of the cluster that row hits are measured on; with --before, a second cluster begins 500 higher."`
 }
 
 func main() {
@@ -28,7 +28,7 @@ func main() {
 			for _, m := range measures() {
 				list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) { return m.run(ctx, r) }})
 			}
-			return list, "ringside : " + r.rival.name, r.stop, nil
+			return list, "ringside : " + r.rivalName(), r.stop, nil
 		},
 	}.Main()
 }

@@ -24,6 +24,17 @@ func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	defer func() { err = errors.Join(err, single.Stop()) }()
 	keys := numbered("key:", keyCount)
 	value := strings.Repeat("v", valueBytes)
+	rival, err := r.rival(ctx, mgetMbufs, func(p *proxy) (float64, error) {
+		a, err := newMGetAsker(ctx, p.addr, keys, value)
+		if err != nil {
+			return 0, err
+		}
+		defer a.conn.Hangup()
+		return a.median(mgetTurns)
+	})
+	if err != nil {
+		return nil, err
+	}
 	times := map[string][]float64{}
 	asked := []struct {
 		what, addr string
@@ -31,14 +42,11 @@ func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	}{
 		{"10k", r.subject.addr, keys}, {"10k on one server", single.Addr(), keys},
 		{"1k", r.subject.addr, keys[:1000]}, {"1k on one server", single.Addr(), keys[:1000]},
-		{"10k of the rival", r.rival.addr, keys},
+		{"10k of the rival", rival.addr, keys},
 	}
 	var askers []*asker
 	for _, a := range asked {
-		if err := fill(ctx, a.addr, value, keys); err != nil {
-			return nil, err
-		}
-		one, err := newAsker(ctx, a.addr, append([]string{"MGET"}, a.keys...), mgetReply(len(a.keys), value))
+		one, err := newMGetAsker(ctx, a.addr, a.keys, value)
 		if err != nil {
 			return nil, err
 		}
@@ -63,8 +71,16 @@ func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 		compare("time of 10,000 keys : on one server", gauge.Limit{Most: 2.5}, "10k", "10k on one server"),
 		compare("time of 10,000 keys : 1,000 keys", gauge.Limit{Most: 12}, "10k", "1k"),
 		compare("time of 1,000 keys : on one server", gauge.Limit{}, "1k", "1k on one server"),
-		compare("time of 10,000 keys : "+r.rival.name, gauge.Limit{}, "10k", "10k of the rival"),
+		compare("time of 10,000 keys : "+rival.name, gauge.Limit{}, "10k", "10k of the rival").Against(rival.settings),
 	}, nil
+}
+
+// newMGetAsker writes the value under each key, and returns an asker that reads them all with one MGET.
+func newMGetAsker(ctx context.Context, addr string, keys []string, value string) (*asker, error) {
+	if err := fill(ctx, addr, value, keys); err != nil {
+		return nil, err
+	}
+	return newAsker(ctx, addr, append([]string{"MGET"}, keys...), mgetReply(len(keys), value))
 }
 
 func mgetReply(n int, value string) []byte {

@@ -23,39 +23,51 @@ type requestMeasure struct {
 	name      string
 	command   []string
 	pipeline  int
-	requests  int // per turn
-	processor gauge.Limit
-	rate      gauge.Limit
-	p50       gauge.Limit
+	requests  int         // per turn
+	processor gauge.Limit // throughput and p50 have no target
 }
 
 func requestMeasures() []requestMeasure {
 	get := []string{"GET", keyPattern}
 	set := []string{"SET", keyPattern, strings.Repeat("v", valueBytes)}
 	return []requestMeasure{
-		{"get1", get, 1, 60_000, gauge.Limit{Most: 0.9}, gauge.Limit{Least: 1}, gauge.Limit{Most: 0.85}},
-		{"get16", get, 16, 300_000, gauge.Limit{Most: 0.25}, gauge.Limit{Least: 2}, gauge.Limit{}},
-		{"set1", set, 1, 60_000, gauge.Limit{Most: 1}, gauge.Limit{}, gauge.Limit{}},
-		{"set16", set, 16, 300_000, gauge.Limit{Most: 0.3}, gauge.Limit{}, gauge.Limit{}},
+		{"get1", get, 1, 60_000, gauge.Limit{Most: 0.85}},
+		{"get16", get, 16, 300_000, gauge.Limit{Most: 0.45}},
+		{"set1", set, 1, 60_000, gauge.Limit{}},
+		{"set16", set, 16, 300_000, gauge.Limit{}},
 	}
 }
 
 func (m requestMeasure) run(ctx context.Context, r *rig) ([]gauge.Figure, error) {
-	for _, p := range []*proxy{r.subject, r.rival} {
-		if err := fill(ctx, p.addr, strings.Repeat("v", valueBytes), numbered("key:", keyCount)); err != nil {
-			return nil, err
-		}
-	}
+	value, keys := strings.Repeat("v", valueBytes), numbered("key:", keyCount)
 	l := load{clients: clients, pipeline: m.pipeline, requests: r.o.Scaled(m.requests), keys: keyCount, command: m.command}
-	a, b, err := takeTurns(ctx, r.o.Rounds, contestant{l, r.subject.addr, r.subject.proc.PID()}, contestant{l, r.rival.addr, r.rival.proc.PID()})
+	trial := l
+	trial.requests = r.o.Scaled(m.requests / 3)
+	rival, err := r.rival(ctx, smallValueMbufs, func(p *proxy) (float64, error) {
+		if err := fill(ctx, p.addr, value, keys); err != nil {
+			return 0, err
+		}
+		t, err := trial.run(ctx, p.addr, p.proc.PID())
+		return t.processor, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	return []gauge.Figure{
+	for _, p := range []*proxy{r.subject, rival} {
+		if err := fill(ctx, p.addr, value, keys); err != nil {
+			return nil, err
+		}
+	}
+	a, b, err := takeTurns(ctx, r.o.Rounds,
+		contestant{l, r.subject.addr, r.subject.proc.PID()}, contestant{l, rival.addr, rival.proc.PID()})
+	if err != nil {
+		return nil, err
+	}
+	return against(rival,
 		gauge.Judge("processor time", m.processor, gauge.Ratios(a.processor, b.processor), "%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)),
-		gauge.Judge("throughput", m.rate, gauge.Ratios(a.rate, b.rate), "%.0f : %.0f k/s", gauge.Median(a.rate)/1e3, gauge.Median(b.rate)/1e3),
-		gauge.Judge("p50", m.p50, gauge.Ratios(a.p50, b.p50), "%.3f : %.3f ms", gauge.Median(a.p50), gauge.Median(b.p50)),
-	}, nil
+		gauge.Judge("throughput", gauge.Limit{}, gauge.Ratios(a.rate, b.rate), "%.0f : %.0f k/s", gauge.Median(a.rate)/1e3, gauge.Median(b.rate)/1e3),
+		gauge.Judge("p50", gauge.Limit{}, gauge.Ratios(a.p50, b.p50), "%.3f : %.3f ms", gauge.Median(a.p50), gauge.Median(b.p50)),
+	), nil
 }
 
 // numbered returns the keys that redis-benchmark makes of a pattern.

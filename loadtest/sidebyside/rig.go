@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,10 +24,11 @@ type rig struct {
 	dir      string
 	ringside string // the program
 
-	servers []*realredis.Server
-	proxies []*proxy // all that were started
-	subject *proxy   // what is measured
-	rival   *proxy   // what it is compared with
+	servers []*realredis.Server // all that were started
+	addrs   []string            // of the servers behind the subject and twemproxy
+	proxies []*proxy            // all that were started
+	subject *proxy              // what is measured
+	before  *proxy              // the program of --before; nil without that flag
 }
 
 // serverCount is how many redis-servers the keys lie on.
@@ -34,9 +36,10 @@ const serverCount = 3
 
 // proxy is one running proxy.
 type proxy struct {
-	name string
-	addr string
-	proc *childproc.Process
+	name     string
+	addr     string
+	proc     *childproc.Process
+	settings string // of a rival, for the report
 }
 
 func newRig(ctx context.Context, o options) (_ *rig, err error) {
@@ -56,22 +59,24 @@ func newRig(ctx context.Context, o options) (_ *rig, err error) {
 	if r.ringside, err = o.Build(ctx, dir); err != nil {
 		return nil, err
 	}
-	for range serverCount {
-		s, err := realredis.Start(ctx, realredis.Options{})
-		if err != nil {
-			return nil, err
-		}
-		r.servers = append(r.servers, s)
+	if r.addrs, err = r.startServers(ctx); err != nil {
+		return nil, err
 	}
-	if r.subject, err = r.startRingside(ctx, "ringside", r.ringside, r.addrs(), ""); err != nil {
+	if r.subject, err = r.startRingside(ctx, "ringside", r.ringside, r.addrs, ""); err != nil {
 		return nil, err
 	}
 	if o.Before != "" {
-		r.rival, err = r.startRingside(ctx, "before", o.Before, r.addrs(), "")
-	} else {
-		r.rival, err = r.startTwemproxy(ctx)
+		// A sidecar refuses the cache servers of another cluster, so this one gets its own.
+		own, err := r.startServers(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if r.before, err = r.startRingside(ctx, "before", o.Before, own, ""); err != nil {
+			return nil, err
+		}
+		r.before.settings = o.Before
 	}
-	return r, err
+	return r, nil
 }
 
 // stop ends everything, proxies first. It may be called again.
@@ -91,12 +96,17 @@ const stopGrace = 15 * time.Second
 
 func (p *proxy) stop() error { return p.proc.Stop(syscall.SIGTERM, stopGrace) }
 
-func (r *rig) addrs() []string {
-	var list []string
-	for _, s := range r.servers {
-		list = append(list, s.Addr())
+// startServers starts the redis-servers of one cluster and returns their addresses.
+func (r *rig) startServers(ctx context.Context) ([]string, error) {
+	var addrs []string
+	for range serverCount {
+		s, err := realredis.Start(ctx, realredis.Options{})
+		if err != nil {
+			return nil, err
+		}
+		r.servers, addrs = append(r.servers, s), append(addrs, s.Addr())
 	}
-	return list
+	return addrs, nil
 }
 
 // startRingside starts a sidecar that serves plain keys only: no catalog, no shards. It speaks TLS with the servers if it is given the file of
@@ -121,13 +131,14 @@ func (r *rig) startRingside(ctx context.Context, name, program string, servers [
 	return r.start(ctx, name, ports[0], childproc.Options{Path: program, Args: []string{"serve", "-c", file}})
 }
 
-// startTwemproxy starts nutcracker, with the same servers.
-func (r *rig) startTwemproxy(ctx context.Context) (*proxy, error) {
-	s, err := twemproxy.Start(ctx, twemproxy.Options{Servers: r.addrs(), Dir: r.dir, MbufSize: r.o.MbufSize})
+// startTwemproxy starts nutcracker, with the same servers. --mbuf-size overrides mbufSize.
+func (r *rig) startTwemproxy(ctx context.Context, mbufSize int) (*proxy, error) {
+	o := twemproxy.Options{Servers: r.addrs, Dir: r.dir, MbufSize: cmp.Or(r.o.MbufSize, mbufSize)}
+	s, err := twemproxy.Start(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{name: "twemproxy", addr: s.Addr, proc: s.Process}
+	p := &proxy{name: "twemproxy", addr: s.Addr, proc: s.Process, settings: s.Settings}
 	r.proxies = append(r.proxies, p)
 	return p, nil
 }

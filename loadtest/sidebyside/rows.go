@@ -22,12 +22,35 @@ const (
 	randomPart  = "__rand_int__"
 )
 
-// rowHits compares GET of a row that the cache holds with GET of a plain key, on the same sidecar of a cluster of its own, values
-// equally long.
+// clusterPorts is how many ports a cluster takes, from its base port on.
+const clusterPorts = 500
+
+// rowHits compares GET of a row that the cache holds with GET of a plain key, on the same sidecar of a cluster of its
+// own, values equally long. With --before it also compares the hits with those of that program, in a second cluster.
 func rowHits(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
+	ours, err := r.startRowCluster(ctx, r.ringside, r.o.BasePort)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, ours.Stop()) }()
+	list, err := r.compareGets(ctx, "plain GET", gauge.Limit{Most: 1.2}, gets{ours, rowPrefix}, gets{ours, plainPrefix})
+	if err != nil || r.before == nil {
+		return list, err
+	}
+	theirs, err := r.startRowCluster(ctx, r.o.Before, r.o.BasePort+clusterPorts)
+	if err != nil {
+		return list, err
+	}
+	defer func() { err = errors.Join(err, theirs.Stop()) }()
+	change, err := r.compareGets(ctx, "a hit before", gauge.Limit{}, gets{ours, rowPrefix}, gets{theirs, rowPrefix})
+	return append(list, against(r.before, change...)...), err
+}
+
+// startRowCluster starts a cluster with one sidecar, whose cache holds the rows and as many plain keys.
+func (r *rig) startRowCluster(ctx context.Context, program string, basePort int) (*localcluster.Cluster, error) {
 	o := localcluster.DefaultOptions()
-	o.Binary, o.Caches, o.Shards, o.Sidecars, o.Rows, o.BasePort = r.ringside, serverCount, 1, 1, 0, r.o.BasePort
-	o.Dir = filepath.Join(r.dir, "cluster")
+	o.Binary, o.Caches, o.Shards, o.Sidecars, o.Rows, o.BasePort = program, serverCount, 1, 1, 0, basePort
+	o.Dir = filepath.Join(r.dir, fmt.Sprint("cluster", basePort))
 	if err := openToAll(r.dir); err != nil {
 		return nil, err
 	}
@@ -35,29 +58,41 @@ func rowHits(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, cluster.Stop()) }()
-	sidecar := cluster.Sidecars[0]
-	size, err := fillRows(ctx, sidecar.Redis)
+	addr := cluster.Sidecars[0].Redis
+	size, err := fillRows(ctx, addr)
+	if err == nil {
+		err = fill(ctx, addr, strings.Repeat("v", size), numbered(plainPrefix, rowCount))
+	}
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, cluster.Stop())
 	}
-	if err := fill(ctx, sidecar.Redis, strings.Repeat("v", size), numbered(plainPrefix, rowCount)); err != nil {
-		return nil, err
-	}
+	return cluster, nil
+}
+
+// gets are GETs of the keys with one prefix, through the sidecar of a cluster.
+type gets struct {
+	cluster *localcluster.Cluster
+	prefix  string
+}
+
+// compareGets compares the processor time of hits with that of other GETs, without and with pipelining.
+func (r *rig) compareGets(ctx context.Context, name string, limit gauge.Limit, hits, other gets) ([]gauge.Figure, error) {
 	var list []gauge.Figure
-	for _, c := range []struct {
-		pipeline, requests int
-		limit              gauge.Limit
-	}{{1, 60_000, gauge.Limit{Most: 1.2}}, {16, 200_000, gauge.Limit{Most: 1.2}}} {
-		side := func(prefix string) contestant {
-			l := load{clients: clients, pipeline: c.pipeline, requests: r.o.Scaled(c.requests), keys: rowCount, command: []string{"GET", prefix + randomPart}}
+	for _, c := range []struct{ pipeline, requests int }{{1, 60_000}, {16, 200_000}} {
+		side := func(g gets) contestant {
+			l := load{
+				clients: clients, pipeline: c.pipeline, requests: r.o.Scaled(c.requests),
+				keys: rowCount, command: []string{"GET", g.prefix + randomPart},
+			}
+			sidecar := g.cluster.Sidecars[0]
 			return contestant{l, sidecar.Redis, sidecar.PID()}
 		}
-		a, b, err := takeTurns(ctx, r.o.Rounds, side(rowPrefix), side(plainPrefix))
+		a, b, err := takeTurns(ctx, r.o.Rounds, side(hits), side(other))
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, gauge.Judge(fmt.Sprintf("processor time of a hit : plain GET, P=%d", c.pipeline), c.limit, gauge.Ratios(a.processor, b.processor),
+		what := fmt.Sprintf("processor time of a hit : %s, P=%d", name, c.pipeline)
+		list = append(list, gauge.Judge(what, limit, gauge.Ratios(a.processor, b.processor),
 			"%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)))
 	}
 	return list, nil

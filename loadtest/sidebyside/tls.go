@@ -13,7 +13,8 @@ import (
 	"ringside/loadtest/gauge"
 )
 
-// overTLS compares a sidecar that speaks TLS with its cache servers with one that speaks plain TCP with the same servers.
+// overTLS compares a sidecar that speaks TLS with its cache servers with one that speaks plain TCP. Each has
+// its own servers, since a sidecar refuses those of another cluster.
 func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	authority, err := realredis.NewAuthority(r.dir, "authority")
 	if err != nil {
@@ -23,7 +24,11 @@ func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var plain, encrypted []string
+	plain, err := r.startServers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var encrypted []string
 	for range serverCount {
 		port, err := childproc.FreePort()
 		if err != nil {
@@ -36,7 +41,7 @@ func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, s.Stop()) }()
-		plain, encrypted = append(plain, s.Addr()), append(encrypted, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+		encrypted = append(encrypted, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	}
 	without, err := r.startRingside(ctx, "plain", r.ringside, plain, "")
 	if err != nil {
@@ -46,8 +51,10 @@ func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := fill(ctx, without.addr, strings.Repeat("v", valueBytes), numbered("key:", keyCount)); err != nil {
-		return nil, err
+	for _, p := range []*proxy{without, with} {
+		if err := fill(ctx, p.addr, strings.Repeat("v", valueBytes), numbered("key:", keyCount)); err != nil {
+			return nil, err
+		}
 	}
 	var list []gauge.Figure
 	for _, c := range []struct{ pipeline, requests int }{{1, 60_000}, {16, 300_000}} {
