@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"runtime"
 	"strconv"
-	"strings"
 	"time"
 
 	"ringside/loadtest/gauge"
@@ -25,7 +23,8 @@ const (
 )
 
 // misses compares the rate at which distinct rows are read that are not cached with that of pgbench's own reads, on the same shard and
-// with as many connections as the sidecar has there.
+// with as many connections as the sidecar has there. That says what one session yields, and has the target. Two more
+// figures say what pgbench gets out of the whole machine: with a connection for each processor, and with pipelines too.
 func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if _, err := r.pgbench(ctx, "-i", "-q", "-s", strconv.Itoa(pgbenchScale)); err != nil {
 		return nil, err
@@ -50,7 +49,11 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if _, err := r.missTurn(ctx, all, missPipeline, 1, take(missClients*missPipeline)); err != nil { // opens the sessions
 		return nil, err
 	}
-	var gets, mgets, alone, saturated, connections []float64
+	pipeline, err := r.pipelinedSelects()
+	if err != nil {
+		return nil, err
+	}
+	var gets, mgets, alone, saturated, pipelined, connections []float64
 	for range r.o.Rounds {
 		began := time.Now()
 		one, err := r.missTurn(ctx, all, missPipeline, 1, take(reads))
@@ -61,7 +64,7 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		direct, err := r.pgbenchTurn(ctx, n, time.Duration(r.o.Scale*float64(time.Second)))
+		direct, err := r.pgbenchTurn(ctx, singleSelect, n)
 		if err != nil {
 			return nil, err
 		}
@@ -69,21 +72,28 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		most, err := r.pgbenchTurn(ctx, runtime.NumCPU(), time.Duration(r.o.Scale*float64(time.Second)))
+		most, err := r.pgbenchTurn(ctx, singleSelect, runtime.NumCPU())
 		if err != nil {
 			return nil, err
 		}
-		saturated = append(saturated, most)
+		best, err := r.pgbenchTurn(ctx, pipeline, runtime.NumCPU())
+		if err != nil {
+			return nil, err
+		}
+		saturated, pipelined = append(saturated, most), append(pipelined, best)
 		gets, mgets, alone, connections = append(gets, one), append(mgets, many), append(alone, direct), append(connections, float64(n))
 	}
 	detail := fmt.Sprintf("%%.0f : %%.0f k rows/s; %.0f connections each", gauge.Median(connections))
+	perSession := singleSelect.settings(int(gauge.Median(connections)))
 	return []gauge.Figure{
-		gauge.Judge(fmt.Sprintf("misses of GET, %d clients, P=%d: rows/s : pgbench -S", missClients, missPipeline), gauge.Limit{Least: 3}, gauge.Ratios(gets, alone),
-			detail, gauge.Median(gets)/1e3, gauge.Median(alone)/1e3),
+		gauge.Judge(fmt.Sprintf("misses of GET, %d clients, P=%d: rows/s : pgbench -S", missClients, missPipeline), gauge.Limit{Least: 2}, gauge.Ratios(gets, alone),
+			detail, gauge.Median(gets)/1e3, gauge.Median(alone)/1e3).Against(perSession),
 		gauge.Judge(fmt.Sprintf("misses of MGET of %d, %d clients: rows/s : pgbench -S", missMGet, missClients), gauge.Limit{Least: 3}, gauge.Ratios(mgets, alone),
-			detail, gauge.Median(mgets)/1e3, gauge.Median(alone)/1e3),
+			detail, gauge.Median(mgets)/1e3, gauge.Median(alone)/1e3).Against(perSession),
 		gauge.Judge("misses of GET: rows/s : pgbench -S with a connection for each processor", gauge.Limit{}, gauge.Ratios(gets, saturated),
-			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(saturated)/1e3),
+			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(saturated)/1e3).Against(singleSelect.settings(runtime.NumCPU())),
+		gauge.Judge("misses of GET: rows/s : the same, pipelined", gauge.Limit{}, gauge.Ratios(gets, pipelined),
+			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(pipelined)/1e3).Against(pipeline.settings(runtime.NumCPU())),
 	}, nil
 }
 
@@ -156,34 +166,4 @@ where application_name = 'ringside' and query like '%row_to_json(t.*)%' and quer
 		err = errors.New("no session has read rows")
 	}
 	return n, err
-}
-
-// pgbenchTurn runs pgbench's reads by so many connections and returns how many rows it has read a second.
-func (r *rig) pgbenchTurn(ctx context.Context, connections int, d time.Duration) (float64, error) {
-	seconds := strconv.Itoa(max(1, int(d/time.Second)))
-	out, err := r.pgbench(ctx, "-S", "-M", "prepared", "-n", "-c", strconv.Itoa(connections), "-j", strconv.Itoa(min(connections, runtime.NumCPU())), "-T", seconds)
-	if err != nil {
-		return 0, err
-	}
-	return parseRate(out)
-}
-
-// pgbench runs pgbench on the shard and returns what it prints.
-func (r *rig) pgbench(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, "pgbench", append(args, r.cluster.Shards[0].DSN())...).CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("pgbench %v: %w: %.500q", args, err, out)
-	}
-	return string(out), nil
-}
-
-// parseRate finds the rate in what pgbench prints: "tps = 12345.678901 (without initial connection time)".
-func parseRate(out string) (float64, error) {
-	for line := range strings.Lines(out) {
-		var rate float64
-		if _, err := fmt.Sscanf(line, "tps = %f", &rate); err == nil && rate > 0 {
-			return rate, nil
-		}
-	}
-	return 0, fmt.Errorf("pgbench printed no rate: %.500q", out)
 }

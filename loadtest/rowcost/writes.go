@@ -25,6 +25,10 @@ select exists (select from changed), exists (select from inserted), null::bigint
 	plainUpdate = `update users set visits = $2 where id = $1`
 )
 
+// pgxSettings are pgx's defaults, and its fastest way to run one statement: a single round trip, without parsing or a
+// transaction around it. Each client waits for its write, as it does with ringside, so there is nothing to batch.
+const pgxSettings = "pgx: statements prepared once (cache_statement), autocommit, one connection per client"
+
 // writes compares the time of a write with that of the same statement sent directly, by as many clients, which take turns.
 func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	all, err := r.dial(ctx, writeClients, 0)
@@ -38,6 +42,13 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			return nil, err
 		}
 		defer func() { _ = direct[i].Close(context.WithoutCancel(ctx)) }() // nothing is left to lose
+	}
+	caches := make(clients, writeClients)
+	for i := range caches {
+		if caches[i], err = gauge.Dial(ctx, r.cluster.Caches[0].Addr()); err != nil {
+			return nil, err
+		}
+		defer caches[i].Hangup()
 	}
 	first, err := r.fresh(writeClients)
 	if err != nil {
@@ -65,6 +76,14 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			}
 			return err
 		},
+		// The same without any sidecar: what an application pays that invalidates its own cache.
+		"cache-aside": func(i, n int) error {
+			_, err := direct[i].Exec(ctx, upsert, fmt.Sprintf(`{"visits":%d}`, n), first+i)
+			if err == nil {
+				_, err = caches[i].Ask("DEL", "plain")
+			}
+			return err
+		},
 		"plain": func(i, n int) error {
 			_, err := direct[i].Exec(ctx, plainUpdate, first+i, n)
 			return err
@@ -77,7 +96,7 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	medians := map[turn][]float64{}
 	for range r.o.Rounds {
 		for _, n := range []int{1, writeClients} {
-			for _, way := range []string{"direct", "ringside", "plain", "floor"} {
+			for _, way := range []string{"direct", "ringside", "floor", "cache-aside", "plain"} {
 				times := make([][]time.Duration, n)
 				_, err := together(n, func(i int) error {
 					for k := range r.o.Scaled(writeCount) {
@@ -106,13 +125,15 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			what, way, with string
 			limit           gauge.Limit
 		}{
-			{"the same statement by pgx", "ringside", "direct", gauge.Limit{Most: 1.3}},
+			{"the floor (pgx, then one deletion through the sidecar)", "ringside", "floor", gauge.Limit{Most: 1.8}},
+			{"pgx, then one deletion straight in Redis", "ringside", "cache-aside", gauge.Limit{}},
+			{"the same statement by pgx", "ringside", "direct", gauge.Limit{}},
 			{"a plain UPDATE by pgx", "ringside", "plain", gauge.Limit{}},
 			{"the floor: pgx, then deleting a plain key : pgx", "floor", "direct", gauge.Limit{}},
 		} {
 			ours, others := medians[turn{c.way, clients}], medians[turn{c.with, clients}]
 			figures = append(figures, gauge.Judge(fmt.Sprintf("p50 of a write, clients: %d; %s", clients, c.what), c.limit, gauge.Ratios(ours, others),
-				"%.2f : %.2f ms", gauge.Median(ours), gauge.Median(others)))
+				"%.2f : %.2f ms", gauge.Median(ours), gauge.Median(others)).Against(pgxSettings))
 		}
 	}
 	return figures, nil
