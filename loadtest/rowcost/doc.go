@@ -1,4 +1,4 @@
-// Command rowcost measures what rows cost through ringside, beside PostgreSQL alone, and says which of the figures that docs/COHERENCE.md
+// Command rowcost measures what rows cost through ringside, beside PostgreSQL alone, and says which of the figures that docs/BENCHMARKS.md
 // gives are reached. `make bench` runs it.
 //
 // What is compared takes turns, round by round, on the same shard: a figure is the median of the rounds' ratios, printed with the lowest and the
