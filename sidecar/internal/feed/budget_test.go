@@ -19,8 +19,8 @@ import (
 	"ringside/shard/origin"
 )
 
-// budgetCluster is the shards' side of many sidecars: a fleet each, that opens its sessions by the catalog's door. What gossip does elsewhere the test does: it
-// tells each of them late how many there are.
+// budgetCluster simulates many sidecars on one shard. Each has a fleet that connects through the catalog's connect
+// semaphore. The test plays gossip: it tells each sidecar, with a delay, how many there are.
 type budgetCluster struct {
 	t       *testing.T
 	shard   origin.ShardConfig
@@ -29,16 +29,16 @@ type budgetCluster struct {
 	keys    []keyspace.Key
 
 	mu    sync.Mutex
-	sides map[*budgetSide]bool // those that gossip believes alive
+	sides map[*budgetSide]bool // the sidecars that gossip reports as alive
 }
 
 type budgetSide struct {
-	fleet  *origin.Fleet
-	link   *Catalog
-	stop   context.CancelFunc
-	ended  chan error
-	served atomic.Int64
-	shed   atomic.Int64
+	fleet   *origin.Fleet
+	catalog *Catalog
+	stop    context.CancelFunc
+	ended   chan error
+	served  atomic.Int64
+	shed    atomic.Int64
 }
 
 var budgetView = shard.View{Epoch: 3, Phase: shard.Done}
@@ -48,7 +48,9 @@ func newBudgetCluster(t *testing.T, budget int) *budgetCluster {
 	c := &budgetCluster{t: t, catalog: realpg.T(t).Database(t), sides: map[*budgetSide]bool{}}
 	c.shard = origin.ShardConfig{Name: "s1", DSN: realpg.T(t).Database(t), MaxConnections: budget}
 	conn := c.connect()
-	if _, err := conn.Exec(t.Context(), `create table users (id bigint primary key, name text); insert into users select n, 'u' from generate_series(1, 64) n`); err != nil {
+	const schema = `create table users (id bigint primary key, name text);
+		insert into users select n, 'u' from generate_series(1, 64) n`
+	if _, err := conn.Exec(t.Context(), schema); err != nil {
 		t.Fatal(err)
 	}
 	ks, err := keyspace.Compile(keyspace.Spec{Name: "user", Pattern: "user:{id:int}", Table: "users", TTL: time.Minute})
@@ -92,12 +94,12 @@ func (c *budgetCluster) connect() *pgx.Conn {
 	return conn
 }
 
-// start starts a sidecar, that believes to be alone until it hears of the others.
+// start starts a sidecar, which assumes that it is alone until it hears of the others.
 func (c *budgetCluster) start() *budgetSide {
-	s := &budgetSide{link: &Catalog{dsn: c.catalog, log: slog.New(slog.DiscardHandler)}, ended: make(chan error, 1)}
-	// As a sidecar does, it has the catalog before it begins; on a busy machine not all of them have it at the first try.
+	s := &budgetSide{catalog: &Catalog{dsn: c.catalog, log: slog.New(slog.DiscardHandler)}, ended: make(chan error, 1)}
+	// Like a sidecar, connect to the catalog first. On a busy machine that may take several tries.
 	for begun := time.Now(); ; {
-		_, err := s.link.Get(context.Background())
+		_, err := s.catalog.Get(context.Background())
 		if err == nil {
 			break
 		}
@@ -106,8 +108,8 @@ func (c *budgetCluster) start() *budgetSide {
 			break
 		}
 	}
-	s.fleet = origin.New(origin.Config{ConnectTimeout: 20 * time.Second}, nil, nil) // the machine is slower than a shard may be
-	s.fleet.GuardDoors(s.link.Admit)
+	s.fleet = origin.New(origin.Config{ConnectTimeout: 20 * time.Second}, nil, nil) // allow for a busy machine
+	s.fleet.GuardDoors(s.catalog.Admit)
 	s.fleet.SetLimit("s1", origin.Share(c.shard.MaxConnections, 1))
 	if err := s.fleet.Apply([]origin.ShardConfig{c.shard}); err != nil {
 		c.t.Error(err)
@@ -130,10 +132,10 @@ func (c *budgetCluster) end(s *budgetSide) {
 		c.t.Error(err)
 	}
 	s.fleet.Close()
-	s.link.Close()
+	s.catalog.Close()
 }
 
-// gossip tells the sidecars how many there are, each some time after the other, until ctx ends.
+// gossip tells the sidecars how many there are, one by one with random delays, until ctx ends.
 func (c *budgetCluster) gossip(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.mu.Lock()
@@ -160,20 +162,22 @@ func (c *budgetCluster) work(ctx context.Context, s *budgetSide, pause time.Dura
 			s.served.Add(1)
 		case errors.Is(err, shard.ErrOverloaded):
 			s.shed.Add(1)
-		case ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded): // a machine that is busy with other things
+		case ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded): // a busy machine may time out
 			c.t.Errorf("neither served nor shed: %v", err)
 		}
 		time.Sleep(pause)
 	}
 }
 
-// watch counts the sessions of the sidecars again and again until ctx ends, and returns the most. The server's list is not of one moment; who is on it twice
-// running was there between the two looks.
-func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed, looks int) {
+// watch polls the sidecars' sessions until ctx ends. pg_stat_activity is not a snapshot, so most, the peak number of
+// concurrent sessions, counts only those listed in two successive polls. listed is the longest single list.
+func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed, polls int) {
 	last := map[int32]bool{}
 	for ctx.Err() == nil {
 		var pids []int32
-		if err := conn.QueryRow(context.Background(), `select coalesce(array_agg(pid), '{}') from pg_stat_activity where application_name = 'ringside' and datname = current_database()`).Scan(&pids); err != nil {
+		const query = `select coalesce(array_agg(pid), '{}') from pg_stat_activity
+			where application_name = 'ringside' and datname = current_database()`
+		if err := conn.QueryRow(context.Background(), query).Scan(&pids); err != nil {
 			c.t.Error(err)
 			break
 		}
@@ -184,22 +188,22 @@ func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed
 				both++
 			}
 		}
-		most, listed, looks, last = max(most, both), max(listed, len(pids)), looks+1, now
+		most, listed, polls, last = max(most, both), max(listed, len(pids)), polls+1, now
 		time.Sleep(time.Millisecond)
 	}
-	return most, listed, looks
+	return most, listed, polls
 }
 
-// Guards P6: the sessions of all sidecars together never exceed the budget, while they start, all at once, believing to be alone, while some are started
-// again, and while there are more sidecars than sessions; and each of them gets its turn.
+// Guards P6: the sessions of all sidecars together never exceed the budget, and every sidecar is served. That holds
+// when all start at once and each assumes it is alone, when some restart, and with more sidecars than sessions.
 func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 	const budget, sidecars = 40, 40
 	c := newBudgetCluster(t, budget)
 	watcher := c.connect()
 	watching, stopWatching := context.WithCancel(context.Background())
-	var most, listed, looks int
+	var most, listed, polls int
 	var watch sync.WaitGroup
-	watch.Go(func() { most, listed, looks = c.watch(watching, watcher) })
+	watch.Go(func() { most, listed, polls = c.watch(watching, watcher) })
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var background sync.WaitGroup
@@ -263,8 +267,8 @@ func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 	background.Wait()
 	stopWatching()
 	watch.Wait()
-	t.Logf("%d sessions at a time at most, %d listed, in %d looks", most, listed, looks)
-	if most > budget || most < budget/2 || looks < 100 {
-		t.Errorf("%d sessions were seen at a time in %d looks, the budget is %d", most, looks, budget)
+	t.Logf("%d sessions at a time at most, %d listed, in %d looks", most, listed, polls)
+	if most > budget || most < budget/2 || polls < 100 {
+		t.Errorf("%d sessions were seen at a time in %d looks, the budget is %d", most, polls, budget)
 	}
 }

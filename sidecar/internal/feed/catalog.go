@@ -11,22 +11,23 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// catalogLink speaks to the catalog in topologies. The catalog may be down when the sidecar starts: it is opened when it can be.
+// Catalog reads and writes topologies in the cluster's catalog. It connects on first use, because the catalog may be
+// down when the sidecar starts. Safe for concurrent use.
 type Catalog struct {
 	dsn string
 	log *slog.Logger
 
 	mu      sync.Mutex
-	open    *catalog.Catalog                // nil: not opened yet
-	opened  atomic.Pointer[catalog.Catalog] // open, for who cannot wait for that
+	open    *catalog.Catalog                // guarded by mu; nil until connected
+	opened  atomic.Pointer[catalog.Catalog] // a copy of open, for callers that must not wait for mu
 	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
-	failed  atomic.Pointer[error]           // set while the last attempt to read the topology has failed
+	failed  atomic.Pointer[error]           // set while the last read of the topology has failed
 }
 
 // NewCatalog returns a Catalog that connects on first use.
 func NewCatalog(dsn string, log *slog.Logger) *Catalog { return &Catalog{dsn: dsn, log: log} }
 
-// problem says what keeps this sidecar from using the catalog, as of its last attempt to read it.
+// Problem returns what kept this sidecar from using the catalog at its last read, or nil.
 func (c *Catalog) Problem() error {
 	if err := c.failed.Load(); err != nil {
 		return fmt.Errorf("the catalog cannot be asked, so the ring cannot change: %w", *err)
@@ -34,7 +35,7 @@ func (c *Catalog) Problem() error {
 	return c.foreignError()
 }
 
-// foreignError says whose the catalog is, if it was another cluster's when it was last read.
+// foreignError returns an error if the catalog belonged to another cluster at the last read.
 func (c *Catalog) foreignError() error {
 	if err := c.foreign.Load(); err != nil {
 		return *err
@@ -42,7 +43,7 @@ func (c *Catalog) foreignError() error {
 	return nil
 }
 
-// get returns the catalog, unless it is another cluster's.
+// Get returns the connected catalog. It fails if the last read showed that the catalog belongs to another cluster.
 func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
 	if err := c.foreignError(); err != nil {
 		return nil, err
@@ -65,16 +66,18 @@ func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
 	return db, nil
 }
 
-// door implements origin.Door: the catalog keeps it. While the catalog cannot be asked, or is not open yet, the door is not guarded.
-func (c *Catalog) Admit(ctx context.Context, name string, width int) (leave func(), ok bool) {
+// Admit implements origin.Door, the cluster-wide connect semaphore, with locks in the catalog. It admits every caller
+// while the catalog is not connected, is unreachable or belongs to another cluster.
+func (c *Catalog) Admit(ctx context.Context, name string, width int) (release func(), ok bool) {
 	db := c.opened.Load()
 	if db == nil || c.foreignError() != nil {
 		return nil, true
 	}
-	leave, err := db.Enter(ctx, name, width)
-	return leave, err == nil || ctx.Err() == nil
+	release, err := db.Enter(ctx, name, width)
+	return release, err == nil || ctx.Err() == nil
 }
 
+// Close closes the connections to the catalog.
 func (c *Catalog) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,8 +88,8 @@ func (c *Catalog) Close() {
 	}
 }
 
-// load returns the catalog's topology, nil when it has none yet. known, which may be nil, is one of a little earlier:
-// the error says so if the catalog's is of another cluster.
+// Load returns the catalog's topology, or nil if it has none yet. known is a recent topology of this sidecar, or nil;
+// if the catalog's topology belongs to another cluster than known, Load fails.
 func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology.Topology, error) {
 	record, found, err := c.read(ctx)
 	if err != nil || !found {
@@ -103,23 +106,23 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 	return t, err
 }
 
-// read returns the catalog's record, and notes whether the catalog could be asked.
+// read returns the catalog's record, and keeps a failure for Problem.
 func (c *Catalog) read(ctx context.Context) (record catalog.Record, found bool, err error) {
-	within, cancel := context.WithTimeout(ctx, Timeout)
+	readCtx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	db, err := c.connect(within)
+	db, err := c.connect(readCtx)
 	if err == nil {
-		record, found, err = db.Load(within)
+		record, found, err = db.Load(readCtx)
 	}
 	if failure := err; failure == nil {
 		c.failed.Store(nil)
-	} else if ctx.Err() == nil { // a caller that gives up shows nothing of the catalog
+	} else if ctx.Err() == nil { // a cancelled read says nothing about the catalog
 		c.failed.Store(&failure)
 	}
 	return record, found, err
 }
 
-// decodeRecord returns known if that is what the record holds.
+// decodeRecord decodes and checks a record. It returns known itself if the record holds that topology.
 func decodeRecord(r catalog.Record, known *topology.Topology) (*topology.Topology, error) {
 	if known != nil && known.Epoch == r.Epoch && known.Digest().String() == r.Digest {
 		return known, nil
@@ -138,7 +141,7 @@ func recordOf(t *topology.Topology) catalog.Record {
 	return catalog.Record{Epoch: t.Epoch, Digest: t.Digest().String(), Body: t.Encode()}
 }
 
-// create offers t as the cluster's first topology and returns the one that was first.
+// Create stores t as the cluster's first topology, unless the catalog already has one, and returns the stored one.
 func (c *Catalog) Create(ctx context.Context, t *topology.Topology) (*topology.Topology, error) {
 	first := recordOf(t)
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
@@ -154,17 +157,19 @@ func (c *Catalog) Create(ctx context.Context, t *topology.Topology) (*topology.T
 	return decodeRecord(record, t)
 }
 
-// swap replaces from by to. The error is catalog.ErrConflict when somebody else was quicker. What is to be stored is made before the time begins to count,
-// and the catalog has all of its own time: a change that comes too late because the machine is busy would be tried again, and be too late again.
+// swap replaces the topology from by to. It returns catalog.ErrConflict if another sidecar has replaced from first.
+//
+// Encoding happens before any timeout starts, and the compare-and-swap has the catalog's full timeout to itself.
+// Otherwise a change that timed out on a busy machine would be retried, and time out again.
 func (c *Catalog) swap(ctx context.Context, driver uint64, from, to *topology.Topology) error {
 	next := recordOf(to)
-	opening, cancel := context.WithTimeout(ctx, Timeout)
+	openCtx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	// The epoch alone decides the swap, and another cluster's catalog may have the same one.
+	// The swap compares only epochs, and another cluster's catalog may be at the same one, so check the identity first.
 	if _, err := c.Load(ctx, from); err != nil {
 		return err
 	}
-	db, err := c.Get(opening)
+	db, err := c.Get(openCtx)
 	if err != nil {
 		return err
 	}

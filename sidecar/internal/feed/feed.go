@@ -158,7 +158,8 @@ func (f *Feed) publishLocked(t *topology.Topology) (published bool) {
 	f.deps.AfterPublish()
 	f.deps.Peers.SetTopology(t)
 	f.Notify()
-	f.deps.Log.Info("topology published", "epoch", t.Epoch, "digest", t.Digest(), "caches", len(t.Caches), "shards", len(t.Shards))
+	f.deps.Log.Info("topology published",
+		"epoch", t.Epoch, "digest", t.Digest(), "caches", len(t.Caches), "shards", len(t.Shards))
 	if err := topology.Save(f.deps.File, t); err != nil {
 		f.deps.Log.Warn("the topology is not kept for the next start", "error", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// A sidecar without a catalog that is alone hears of no topology but its own, and goes on with it.
+// A lone sidecar without a catalog hears of no other topology, and keeps its own.
 func TestSidecarAloneWithoutACatalogKeepsItsTopology(t *testing.T) {
 	own, err := topology.New(topology.Content{Epoch: 1, Params: ring.DefaultParams()})
 	if err != nil {
@@ -15,11 +15,11 @@ func TestSidecarAloneWithoutACatalogKeepsItsTopology(t *testing.T) {
 	}
 	f := New(Deps{Inbox: NewInbox(InboxDeps{Topology: &topology.Holder{}})})
 	f.topology.Publish(own)
-	f.step(t.Context()) // the first step asks: nothing was polled yet
+	f.step(t.Context()) // the first step always refreshes
 	if got := f.topology.Current(); got != own {
 		t.Errorf("the topology became %v, want the sidecar's own", got)
 	}
 	if f.behind() {
-		t.Error("the sidecar counts as behind although nobody told of another topology")
+		t.Error("the sidecar counts as behind although it has heard of no other topology")
 	}
 }

@@ -30,7 +30,8 @@ func (h *History) FetchMissing(ctx context.Context) (missing bool) {
 			continue
 		}
 		if _, _, err := h.View(ctx, name); err != nil {
-			h.inbox.deps.Log.Warn("the topology that governs a shard cannot be had from it", "shard", name, "epoch", epoch, "error", err)
+			h.inbox.deps.Log.Warn("the topology that governs a shard cannot be had from it",
+				"shard", name, "epoch", epoch, "error", err)
 			missing = true
 			continue
 		}

@@ -11,10 +11,10 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file decides what belongs to this sidecar's cluster: peers, their topologies, and shards. Cache servers are
-// judged in package handover, the catalog in cataloglink.go.
+// This file decides which peers and shards belong to this sidecar's cluster. The same question is answered for peers'
+// topologies in offer.go, for the catalog in catalog.go, and for cache servers in package handover.
 
-// badge is what a sidecar tells its peers of its cluster. The zero value is that of an undecided one.
+// Cluster is what a sidecar announces to its peers about its cluster. The zero value means undecided.
 type Cluster struct {
 	ID     string
 	Format uint8
@@ -27,19 +27,19 @@ func clusterOf(t *topology.Topology) Cluster {
 	return Cluster{ID: t.ID(), Format: uint8(t.Format())}
 }
 
-// admits says why a peer is of another cluster; nil: it may be of this one.
-func (b Cluster) admits(peer membership.Meta) error {
-	released := peer.NewestFormat == 0 // its build says nothing of formats
+// admits returns an error if the peer belongs to another cluster, and nil if it may belong to this one.
+func (c Cluster) admits(peer membership.Meta) error {
+	legacy := peer.NewestFormat == 0 // its build predates cluster formats
 	switch {
-	case b.Format == 0, !released && peer.Format == 0:
+	case c.Format == 0, !legacy && peer.Format == 0:
 		return nil // one of the two is about to learn its cluster, perhaps from the other
-	case released && b.Format > topology.Format1:
-		return fmt.Errorf("its build knows only cluster format 1, and this cluster has format %d", b.Format)
-	case peer.Cluster == b.ID:
+	case legacy && c.Format > topology.Format1:
+		return fmt.Errorf("its build knows only cluster format 1, and this cluster has format %d", c.Format)
+	case peer.Cluster == c.ID:
 		return nil
 	}
 	theirs := topology.Identity{Format: int(peer.Format), ID: peer.Cluster}
-	return fmt.Errorf("it is of %v, and this sidecar of %v", theirs, topology.Identity{Format: int(b.Format), ID: b.ID})
+	return fmt.Errorf("it is of %v, and this sidecar of %v", theirs, topology.Identity{Format: int(c.Format), ID: c.ID})
 }
 
 // Identity is the cluster that this sidecar belongs to. The zero value is undecided. Safe for concurrent use.
@@ -93,8 +93,9 @@ func (id *Identity) set(c Cluster, announce announcer) {
 	}
 }
 
-// scopeOf tells the markers of this cluster from those that a starting sidecar must not take its id from: a cluster
-// with a catalog has its id there, and sidecars with different gossip labels never are one cluster.
+// Scope returns the label by which a starting sidecar recognizes the cache servers' markers that it may take its
+// cluster id from. A cluster with a catalog takes its id from there, and sidecars with different gossip labels never
+// form one cluster.
 func Scope(cfg *config.Config) string {
 	if cfg.Catalog.DSN != "" {
 		return "catalog"
@@ -104,7 +105,7 @@ func Scope(cfg *config.Config) string {
 	return fmt.Sprintf("%08x", label.Sum32())
 }
 
-// watcherID is what a sidecar's watchers tell the cache servers of its cluster.
+// WatcherID returns the cluster id that this sidecar's watcher connections announce to the cache servers.
 func WatcherID(t *topology.Topology) string {
 	if t.Format() == topology.Format1 {
 		return cache.NoID
@@ -112,7 +113,8 @@ func WatcherID(t *topology.Topology) string {
 	return t.ID()
 }
 
-// slotID is the cluster's part in the names of replication slots. An upgraded cluster keeps the slots that it has.
+// SlotID returns the cluster's part of the names of replication slots. It is empty for an upgraded cluster, which keeps
+// its existing slots.
 func SlotID(t *topology.Topology) string {
 	if t.Identity().Upgraded > 0 {
 		return ""

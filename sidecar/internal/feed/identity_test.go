@@ -49,7 +49,7 @@ func TestWhichTopologiesAreTaken(t *testing.T) {
 		"our upgrade":                       {offer{own: old, theirs: up}, true},
 		"another's upgrade":                 {offer{own: old, theirs: upElsewhere}, false},
 		"an upgrade that our markers show":  {offer{own: old, theirs: upElsewhere, announced: Cluster{"u", 2}}, true},
-		"format 1, other servers":           {offer{own: old, theirs: oldElsewhere, settled: true}, false},
+		"format 1, other servers":           {offer{own: old, theirs: oldElsewhere, confirmed: true}, false},
 		"format 1, and ours were replaced":  {offer{own: old, theirs: oldElsewhere}, true},
 		"undecided, a common server":        {offer{own: undecided, theirs: a}, true},
 		"undecided, none":                   {offer{own: undecided, theirs: aElsewhere}, false},

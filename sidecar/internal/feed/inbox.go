@@ -136,7 +136,7 @@ func (in *Inbox) successor(t *topology.Topology) *topology.Topology {
 func (in *Inbox) refusal(theirs *topology.Topology) error {
 	own := in.topology.Current()
 	return offer{
-		own: own, theirs: theirs, announced: in.deps.Identity.cluster(), settled: in.deps.Confirmed(own),
+		own: own, theirs: theirs, announced: in.deps.Identity.cluster(), confirmed: in.deps.Confirmed(own),
 		waited: in.deps.HasSeeds && time.Since(in.Started()) >= ForeignRingAfter,
 	}.refusal()
 }

@@ -15,14 +15,14 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// adopter carries out `ringside cache adopt` on the sidecar that was asked. If that one stops, the topology stays
-// Unadopted, and the command is given again.
+// Adopter runs `ringside cache adopt` on the sidecar that received the command. If that sidecar stops, the topology
+// stays Unadopted, and the operator has to repeat the command.
 type Adopter struct {
 	adopt    func(ctx context.Context, flush bool, report func(handover.Adoption)) (handover.Adoption, error)
 	topology *topology.Holder
 	feed     *feed.Feed
 	log      *slog.Logger
-	requests chan bool // whether to flush; it has room for the one order that begin lets through
+	requests chan bool // the flush flag of a request; buffered for the one that begin admits
 
 	mu   sync.Mutex // guards last
 	last *admin.Adoption
@@ -39,7 +39,7 @@ func (a *Adopter) running() bool {
 	return last != nil && !last.Done
 }
 
-// begin has run start an adoption. The topology must be Unadopted.
+// begin asks Run to start an adoption. The topology must be Unadopted.
 func (a *Adopter) begin(flush bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,49 +53,53 @@ func (a *Adopter) begin(flush bool) error {
 
 var errAdopting = &topology.Refusal{Reason: "keys are being adopted already: /changes says how far it is"}
 
-// progress returns the last adoption of this sidecar; nil: there was none.
+// progress returns the state of this sidecar's last adoption, or nil.
 func (a *Adopter) progress() *admin.Adoption {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.last
 }
 
-func (a *Adopter) show(so handover.Adoption, done bool, err error) {
-	shown := &admin.Adoption{Done: done, Seen: so.Seen, Carried: so.Carried, Deleted: so.Deleted, Left: []admin.Strays{}}
-	for _, server := range slices.Sorted(maps.Keys(so.Left)) {
-		shown.Left = append(shown.Left, admin.Strays{Server: server, Count: so.Left[server].Count, Names: so.Left[server].Names})
+func (a *Adopter) setProgress(state handover.Adoption, done bool, err error) {
+	p := &admin.Adoption{Done: done, Seen: state.Seen, Carried: state.Carried, Deleted: state.Deleted, Left: []admin.Strays{}}
+	for _, server := range slices.Sorted(maps.Keys(state.Left)) {
+		left := state.Left[server]
+		p.Left = append(p.Left, admin.Strays{Server: server, Count: left.Count, Names: left.Names})
 	}
 	if err != nil {
-		shown.Fault = err.Error()
+		p.Fault = err.Error()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.last = shown
+	a.last = p
 }
 
-// run carries out the orders until ctx ends.
+// Run carries out the requested adoptions until ctx ends.
 func (a *Adopter) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case flush := <-a.requests:
-			result, err := a.adopt(ctx, flush, func(so handover.Adoption) { a.show(so, false, nil) })
+			result, err := a.adopt(ctx, flush, func(state handover.Adoption) { a.setProgress(state, false, nil) })
 			if err == nil {
 				err = a.end(ctx, result.Left)
 			}
-			if a.show(result, true, err); err != nil {
-				a.log.Warn("keys were not all adopted, and none is lost: run `ringside cache adopt` again", "carried", result.Carried, "error", err)
+			if a.setProgress(result, true, err); err != nil {
+				a.log.Warn("keys were not all adopted, and none is lost: run `ringside cache adopt` again",
+					"carried", result.Carried, "error", err)
 				continue
 			}
 			a.log.Info("keys were adopted", "carried", result.Carried, "deleted", result.Deleted)
 			for server, left := range result.Left {
-				a.log.Warn("keys are on two cache servers, and are left alone", "server", server, "keys", left.Count, "names", left.Names)
+				a.log.Warn("keys are on two cache servers, and are left alone",
+					"server", server, "keys", left.Count, "names", left.Names)
 			}
 		}
 	}
 }
 
+// end commits the end of the adoption, with the stray keys that are left on each server.
 func (a *Adopter) end(ctx context.Context, left map[string]topology.Strays) error {
 	for range feed.CommitTries {
 		t := a.topology.Current()

@@ -15,7 +15,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// changes does what operators ask for. The life cycle carries it out.
+// Caches checks and commits an operator's changes of the cache servers. The cache reconciler then carries them out. Set
+// the fields before use.
 type Caches struct {
 	Config   *config.Config
 	Topology *topology.Holder
@@ -31,32 +32,33 @@ type Caches struct {
 	Unanimous func() bool
 }
 
-// do implements admin.Deps.Change.
+// Change validates a request, checks it against the servers, and commits it. It implements admin.Deps.Change.
 func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, error) {
 	next, err := c.plan(want)
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	c.Feed.Refresh(ctx) // decide by what counts, not by what was heard last
+	c.Feed.Refresh(ctx) // decide by the latest topology
 	if t := c.Topology.Current(); reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
-		return admin.Changed{}, topology.Refusef("this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
+		return admin.Changed{}, topology.Refusef(
+			"this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
 	} else if t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
-		if err := c.found(t); err != nil {
+		if err := c.createCluster(t); err != nil {
 			return admin.Changed{}, err
 		}
 	}
-	found, err := c.check(ctx, want, next)
+	checked, err := c.check(ctx, want, next)
 	if err != nil {
 		return admin.Changed{}, err
 	}
 	t, err := c.commit(ctx, want, next)
 	if err == nil {
-		err = c.afterCommit(ctx, want, t, found)
+		err = c.afterCommit(ctx, want, t, checked)
 	}
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Warning: found.warning}
+	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Warning: checked.warning}
 	if i := t.CacheIndex(want.Name); i >= 0 {
 		changed.State = string(t.Caches[i].State)
 	} else if want.Name == "" {
@@ -65,8 +67,8 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 	return changed, nil
 }
 
-// found makes a new cluster of an undecided topology, since an operator gives it a server.
-func (c *Caches) found(t *topology.Topology) error {
+// createCluster turns an undecided topology into a new cluster, because an operator has given it a server.
+func (c *Caches) createCluster(t *topology.Topology) error {
 	next, err := topology.Found(topology.NewID(), t.Caches, t.Shards, false)
 	if err == nil {
 		c.Feed.Publish(next)
@@ -74,8 +76,8 @@ func (c *Caches) found(t *topology.Topology) error {
 	return err
 }
 
-// follow does what is to be done to servers once a change is committed as t. Nothing is deleted for one that was not.
-func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology.Topology, found checked) error {
+// afterCommit acts on the servers once the change is committed as t, so that a failed change deletes nothing.
+func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology.Topology, checked preflight) error {
 	order := handover.NoOrder
 	switch {
 	case want.Verb == admin.AdoptKeys:
@@ -83,12 +85,12 @@ func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology
 	case want.Verb == admin.UpgradeCluster:
 		for _, s := range t.Caches {
 			if s.RunID != "" {
-				_ = c.Handover.Mark(ctx, s.Name) // the life cycle marks a server that is away now
+				_ = c.Handover.Mark(ctx, s.Name) // the reconciler marks a server that is unreachable now
 			}
 		}
 	case want.Verb == admin.ClaimCache, want.Adopt:
 		order = handover.OrderClaim
-	case found.flush:
+	case checked.flush:
 		order = handover.OrderFlush
 	}
 	defer c.Prober.Retry(want.Name)
@@ -102,7 +104,7 @@ func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology
 	return err
 }
 
-// plan checks what was asked for by itself. The error is an *admin.BadChangeError.
+// plan validates a request on its own, and returns its change. The error is an *admin.BadChangeError.
 func (c *Caches) plan(want admin.Change) (change, error) {
 	bad := func(err error) error { return &admin.BadChangeError{Reason: err.Error()} }
 	mode := topology.Mode(want.PlainKeys)
@@ -129,7 +131,7 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 			return nil, bad(fmt.Errorf("addr %w", err))
 		}
 	}
-	// A server that is there has a name by any rule.
+	// The other verbs name an existing server, whose name need not pass CheckName.
 	if want.Name == "" {
 		return nil, bad(errors.New("name is missing"))
 	}
@@ -157,7 +159,7 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 			if t.CacheIndex(want.Name) < 0 {
 				return nil, &topology.Refusal{Unknown: true, Reason: "there is no cache server " + want.Name}
 			}
-			return t, nil // the life cycle takes it in when it has the marker
+			return t, nil // the reconciler admits the server once it has the marker
 		}, nil
 	case admin.DrainCache:
 		return func(t *topology.Topology) (*topology.Topology, error) { return topology.DrainCache(t, want.Name) }, nil
@@ -174,12 +176,12 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 	return nil, bad(fmt.Errorf("%q is nothing that can be done with a cache server", want.Verb))
 }
 
-// upgrade is the change to the newest format, with the modes of the configuration and what the servers say of
-// themselves.
+// upgrade returns the change to the newest format. It takes each server's mode from the configuration, and its process
+// from the last probe.
 func (c *Caches) upgrade() change {
 	id := topology.NewID()
 	return func(t *topology.Topology) (*topology.Topology, error) {
-		modes, met := map[string]topology.Mode{}, map[string]topology.Process{}
+		modes, processes := map[string]topology.Mode{}, map[string]topology.Process{}
 		for name, s := range c.Prober.Statuses() {
 			modes[name] = topology.Mode(c.Config.PlainKeysOf(name))
 			p := topology.Process{RunID: s.RunID}
@@ -189,8 +191,8 @@ func (c *Caches) upgrade() change {
 			if len(t.Shards) > 0 && s.Usable && s.ReplacedGen == 0 {
 				p.ReplID = s.ReplID
 			}
-			met[name] = p
+			processes[name] = p
 		}
-		return topology.Upgrade(t, id, modes, met)
+		return topology.Upgrade(t, id, modes, processes)
 	}
 }

@@ -16,13 +16,15 @@ import (
 // agreementTimeout is how long a change may take to spread by gossip. Gossip drops a sidecar that just died by then.
 const agreementTimeout = 8 * time.Second
 
-// errNotSpread is for a change that another sidecar may still displace without knowing of it.
-var ErrNotSpread = errors.New("the change is made here, but not all sidecars have it yet, and one that changes the ring too may displace it: look at the ring before you try again")
+// ErrNotSpread reports a change that has not reached all sidecars, so a concurrent change may still displace it.
+var ErrNotSpread = errors.New("the change is made here, but not all sidecars have it yet, " +
+	"and one that changes the ring too may displace it: look at the ring before you try again")
 
-// change makes the next topology, or refuses.
+// change returns the successor of t, t itself if there is nothing to do, or a refusal.
 type change func(t *topology.Topology) (*topology.Topology, error)
 
-// commit makes the change of whatever topology counts, and sees to it that it stays.
+// commit applies next to the current topology and commits the result, starting over after a conflict. Without a catalog
+// it also waits for the change to spread, and starts over if another change has displaced it.
 func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*topology.Topology, error) {
 	for range feed.CommitTries {
 		t := c.Topology.Current()
@@ -40,16 +42,17 @@ func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*t
 		case refused:
 			return nil, err
 		case err != nil:
-			return nil, fmt.Errorf("the catalog did not take the change, or did not say so (look at the ring before you try again): %w", err)
+			return nil, fmt.Errorf(
+				"the catalog did not take the change, or did not say so (look at the ring before you try again): %w", err)
 		}
 		if c.Feed.Catalog() != nil {
 			return to, nil
 		}
-		all := c.awaitAgreement(ctx)
+		agreed := c.awaitAgreement(ctx)
 		if to = c.Topology.Current(); !applied(to, want) {
 			continue // displaced
 		}
-		if !all {
+		if !agreed {
 			return nil, ErrNotSpread
 		}
 		return to, nil
@@ -57,8 +60,9 @@ func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*t
 	return nil, errors.New("the ring is being changed by others again and again: try again")
 }
 
-// spread waits until all sidecars that can be heard have the same topology, for a while, and reports whether they have. Where there is no
-// catalog, only then it is known whether another one of the same epoch has displaced the change: whatever they make next begins with it.
+// awaitAgreement waits at most agreementTimeout until all reachable sidecars have the same topology, and reports
+// whether they do. Without a catalog, only that shows whether another topology of the same epoch has displaced a
+// change, because every later change builds on the agreed one.
 func (c *Caches) awaitAgreement(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, agreementTimeout)
 	defer cancel()
@@ -74,7 +78,7 @@ func (c *Caches) awaitAgreement(ctx context.Context) bool {
 	return true
 }
 
-// holds reports whether t is as a change wanted it.
+// applied reports whether t contains the requested change.
 func applied(t *topology.Topology, want admin.Change) bool {
 	i := t.CacheIndex(want.Name)
 	switch want.Verb {
@@ -93,5 +97,5 @@ func applied(t *topology.Topology, want admin.Change) bool {
 	case admin.UpgradeCluster:
 		return t.Format() == topology.NewestFormat
 	}
-	return true // what it asked for may be over already
+	return true // the change may already be complete
 }

@@ -8,7 +8,7 @@ import (
 	"ringside/sidecar/proxy"
 )
 
-// hotKeys implements admin.Deps.
+// HotKeys returns this sidecar's n hottest keys and shard keys, and the load of each vnode and shard.
 func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	t, now := r.Topology.Current(), time.Now()
 	out := admin.HotKeys{Sidecar: r.Config.Name, HalfLife: proxy.HotHalfLife.Seconds()}
@@ -29,7 +29,8 @@ func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	for _, h := range r.Heat.Keys.Top(n, now) {
 		vnode := hasher.Vnode([]byte(h.Key))
 		out.ShardKeys = append(out.ShardKeys, admin.HotShardKey{
-			ShardKey: h.Key, Vnode: vnode, Shard: nameOf(t.ShardOf([]byte(h.Key), vnode)), Override: t.Apart([]byte(h.Key)), Rate: h.Rate, AtLeast: h.AtLeast,
+			ShardKey: h.Key, Vnode: vnode, Shard: nameOf(t.ShardOf([]byte(h.Key), vnode)),
+			Override: t.Apart([]byte(h.Key)), Rate: h.Rate, AtLeast: h.AtLeast,
 		})
 	}
 	table := t.ShardTable()

@@ -11,28 +11,30 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// losses remembers the hand-overs that were given up because their server was gone before all had been carried. Nothing in the topology says so later,
-// and whoever asked for the change is to be told. The zero value is empty; it is safe for concurrent use.
+// Losses records the hand-overs that were abandoned because their source was gone before all keys were migrated. The
+// topology does not always keep that, and the operator behind the change has to be told. The zero value is
+// empty. Safe for concurrent use.
 type Losses struct {
 	mu   sync.Mutex // guards the following
 	kept []admin.Loss
 }
 
-// keptLosses is how many are kept, the newest ones.
-const keptLosses = 16
+// maxLosses is how many of the newest losses are kept.
+const maxLosses = 16
 
-// note compares the topology that was acted by, nil if there was none, with the one that takes its place. driven is how far the hand-overs of was are.
-func (l *Losses) Note(was, is *topology.Topology, driven []handover.Progress, log *slog.Logger) {
+// Note records the losses between topology was, which is nil at the start, and its successor is. progress is the state
+// of the hand-overs of was.
+func (l *Losses) Note(was, is *topology.Topology, progress []handover.Progress, log *slog.Logger) {
 	if was == nil {
 		return
 	}
 	var found []admin.Loss
-	carried := reconcile.Completed(was, driven)
+	completed := reconcile.Completed(was, progress)
 	for _, h := range topology.LostHandovers(was, is) {
-		// Format 2 records the loss of a source that was given up. That of one which came back empty shows only here.
+		// Format 2 records the loss of a source that was given up, but not of one that came back empty.
 		at := is.CacheIndex(h.From)
 		recorded := is.Format() > topology.Format1 && (at < 0 || is.Caches[at].RunID == "")
-		if !recorded && !slices.Contains(carried, h) {
+		if !recorded && !slices.Contains(completed, h) {
 			found = append(found, admin.Loss{From: h.From, Since: h.Since, Epoch: is.Epoch})
 		}
 	}
@@ -53,10 +55,10 @@ func (l *Losses) add(loss admin.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.kept = append(l.kept, loss)
-	l.kept = slices.Clone(l.kept[max(0, len(l.kept)-keptLosses):])
+	l.kept = slices.Clone(l.kept[max(0, len(l.kept)-maxLosses):])
 }
 
-// list returns them, the oldest first.
+// list returns the losses, oldest first.
 func (l *Losses) list() []admin.Loss {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,12 +16,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// request decides what is asked for by the topology that counts.
+// request translates an operator's request into the mover's, by the latest topology.
 func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Request, error) {
 	if err := s.requireShards(); err != nil {
 		return mover.Request{}, err
 	}
-	var open []catalog.Part // looked at before the topology: what is published meanwhile counts either way
+	var open []catalog.Part // read before the topology, so that no override published in between is missed
 	if want.Key != "" {
 		if err := s.checkShardKey(want.Key); err != nil {
 			return mover.Request{}, err
@@ -36,14 +36,16 @@ func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Req
 	}
 	s.feed.Refresh(ctx)
 	if want.Key != "" && want.To != "" {
-		if err := roomFor(s.topology.Current(), open, want.Key); err != nil {
+		if err := checkOverrideLimit(s.topology.Current(), open, want.Key); err != nil {
 			return mover.Request{}, err
 		}
 	}
 	if want.ByLoad {
 		load, fixed := s.Heat.Load(s.topology.Current())
 		if load == nil {
-			return mover.Request{}, &topology.Refusal{Reason: "this sidecar has asked nothing of the shards lately, so it knows no load: ask another one, or later"}
+			return mover.Request{}, &topology.Refusal{
+				Reason: "this sidecar has asked nothing of the shards lately, so it knows no load: ask another one, or later",
+			}
 		}
 		return mover.Request{Load: load, Fixed: fixed}, nil
 	}
@@ -63,9 +65,10 @@ func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Req
 	return mover.Request{To: want.To, Vnodes: vnodes}, nil
 }
 
-// roomFor refuses an override that would be one too many once all that are on their way are there: one that the shards have committed and no topology can take would never end,
-// and keep the views of its shards for ever. Pure.
-func roomFor(t *topology.Topology, open []catalog.Part, key string) error {
+// checkOverrideLimit refuses an override that would exceed topology.MaxOverrides, counting those of the open parts. A
+// part that the shards have committed but no topology can take would never end, and would block its shards' views for
+// ever.
+func checkOverrideLimit(t *topology.Topology, open []catalog.Part, key string) error {
 	keys := map[string]bool{}
 	for _, o := range t.Overrides {
 		keys[o.ShardKey] = true
@@ -76,12 +79,13 @@ func roomFor(t *topology.Topology, open []catalog.Part, key string) error {
 		}
 	}
 	if n := len(keys); !keys[key] && n >= topology.MaxOverrides {
-		return &topology.Refusal{Reason: fmt.Sprintf("there are %d overrides, those included that are being set, and may be no more: place whole vnodes instead", n)}
+		return &topology.Refusal{Reason: fmt.Sprintf(
+			"there are %d overrides, those included that are being set, and may be no more: place whole vnodes instead", n)}
 	}
 	return nil
 }
 
-// divides refuses what is no shard key of any keyspace.
+// checkShardKey refuses a value that is not a shard key of any keyspace.
 func (s *Shards) checkShardKey(key string) error {
 	all := s.keyspaces.Keyspaces()
 	if len(all) == 0 {
@@ -92,7 +96,8 @@ func (s *Shards) checkShardKey(key string) error {
 			return nil
 		}
 	}
-	return &admin.BadChangeError{Reason: fmt.Sprintf("%s is no shard key: no keyspace's shard_by field can have that value", shard.QuoteKey(key))}
+	return &admin.BadChangeError{Reason: fmt.Sprintf(
+		"%s is no shard key: no keyspace's shard_by field can have that value", shard.QuoteKey(key))}
 }
 
 func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePlan, error) {
@@ -104,7 +109,10 @@ func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePl
 	if err != nil {
 		return admin.MovePlan{}, &topology.Refusal{Reason: err.Error()}
 	}
-	out := admin.MovePlan{Parts: len(p.Parts), Seconds: p.Took.Seconds(), Refused: p.Refused, Notes: p.Notes, Shards: planned(s.Heat, s.topology.Current(), p.Parts)}
+	out := admin.MovePlan{
+		Parts: len(p.Parts), Seconds: p.Took.Seconds(), Refused: p.Refused, Notes: p.Notes,
+		Shards: plannedShards(s.Heat, s.topology.Current(), p.Parts),
+	}
 	rates := s.Heat.Vnodes.Rates(time.Now())
 	for _, part := range p.Parts {
 		at := slices.IndexFunc(out.Flows, func(f admin.MoveFlow) bool { return f.From == part.From && f.To == part.To })
@@ -133,11 +141,15 @@ func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveS
 	case isRefused:
 		return admin.MoveStarted{}, &topology.Refusal{Reason: "the move was not begun: " + refused.Error()}
 	case errors.Is(err, catalog.ErrConflict) && want.Key != "":
-		return admin.MoveStarted{}, &topology.Refusal{Reason: fmt.Sprintf("vnode %d, that of shard key %s, is being moved already, or a key of it is: wait until that is done, or cancel it", ring.NewHasher().Vnode([]byte(want.Key)), shard.QuoteKey(want.Key))}
+		return admin.MoveStarted{}, &topology.Refusal{Reason: fmt.Sprintf(
+			"vnode %d, that of shard key %s, is being moved already, or a key of it is: wait until that is done, or cancel it",
+			ring.NewHasher().Vnode([]byte(want.Key)), shard.QuoteKey(want.Key))}
 	case errors.Is(err, mover.ErrNothing):
 		return admin.MoveStarted{}, &topology.Refusal{Reason: "there is nothing to move: the shards have what was asked for"}
 	case errors.Is(err, catalog.ErrConflict):
-		return admin.MoveStarted{}, &topology.Refusal{Reason: "some of the vnodes are being moved already: wait until that is done, or cancel it"}
+		return admin.MoveStarted{}, &topology.Refusal{
+			Reason: "some of the vnodes are being moved already: wait until that is done, or cancel it",
+		}
 	case err != nil && p.Parts == nil:
 		return admin.MoveStarted{}, &topology.Refusal{Reason: err.Error()}
 	case err != nil:
@@ -172,7 +184,7 @@ func (s *Shards) cancel(ctx context.Context, id int64) error {
 	return nil
 }
 
-// movesShown is of how many moves the parts are listed.
+// movesShown is the number of recent moves whose parts are listed.
 const movesShown = 5
 
 func (s *Shards) moves(ctx context.Context, id int64) ([]admin.MovePart, error) {
@@ -187,8 +199,10 @@ func (s *Shards) moves(ctx context.Context, id int64) ([]admin.MovePart, error) 
 	out := make([]admin.MovePart, len(parts))
 	for i, p := range parts {
 		out[i] = admin.MovePart{
-			ShardKey: p.Key, Clear: p.Clear, Move: p.Move, Part: p.ID, From: p.From, To: p.To, Vnodes: p.Count, State: string(p.State), Cancel: p.Cancel, Step: p.Step, Why: p.Why,
-			Rows: p.Rows, Bytes: p.Bytes, Copied: p.Copied, Sent: p.Sent, Changes: p.Changes, Deleted: p.Deleted, Rate: p.Rate, ETA: -1, Attempts: p.Attempts,
+			ShardKey: p.Key, Clear: p.Clear, Move: p.Move, Part: p.ID, From: p.From, To: p.To, Vnodes: p.Count,
+			State: string(p.State), Cancel: p.Cancel, Step: p.Step, Why: p.Why,
+			Rows: p.Rows, Bytes: p.Bytes, Copied: p.Copied, Sent: p.Sent, Changes: p.Changes,
+			Deleted: p.Deleted, Rate: p.Rate, ETA: -1, Attempts: p.Attempts,
 			Blocked: float64(p.Blocked.Microseconds()) / 1000,
 		}
 		if out[i].ETA = -1; p.Rate > 0 && p.State == catalog.PartRunning {
@@ -213,35 +227,37 @@ func (s *Shards) verify(ctx context.Context) (admin.MoveVerification, error) {
 	v := s.mover.Verify(ctx)
 	out := admin.MoveVerification{Epoch: v.Epoch, Faults: v.Faults}
 	for _, sh := range v.Shards {
-		out.Shards = append(out.Shards, admin.ShardVerified{Name: sh.Name, Vnodes: sh.Vnodes, Overrides: sh.Keys, Moving: sh.Moving, Rows: sh.Rows, Astray: sh.Astray})
+		out.Shards = append(out.Shards, admin.ShardVerified{
+			Name: sh.Name, Vnodes: sh.Vnodes, Overrides: sh.Keys, Moving: sh.Moving, Rows: sh.Rows, Astray: sh.Astray,
+		})
 	}
 	return out, nil
 }
 
-// planned is what each shard has, and would have after a move.
-func planned(h *rows.Heat, t *topology.Topology, parts []catalog.NewPart) []admin.PlannedShard {
+// plannedShards returns each shard's vnodes and load, now and after the parts have moved.
+func plannedShards(h *rows.Heat, t *topology.Topology, parts []catalog.NewPart) []admin.PlannedShard {
 	now := time.Now()
 	rates, fixed := h.Vnodes.Rates(now), h.OverrideLoad(t, now)
 	out := make([]admin.PlannedShard, len(t.Shards))
 	for i, s := range t.Shards {
 		out[i] = admin.PlannedShard{Name: s.Name, Weight: s.Weight, Load: fixed[i], LoadThen: fixed[i]}
 	}
-	then := slices.Clone(t.ShardTable())
+	after := slices.Clone(t.ShardTable())
 	for _, p := range parts {
 		if to := t.ShardIndex(p.To); p.Key == "" && to >= 0 {
 			for _, v := range p.Vnodes {
-				then[v] = uint16(to)
+				after[v] = uint16(to)
 			}
 		}
 	}
-	for v, owner := range t.ShardTable() { // added up, not taken off: what is left of sums of fractions is no load
+	for v, owner := range t.ShardTable() { // sum both anew: subtracting would leave rounding errors as load
 		if owner != ring.None {
 			out[owner].Vnodes++
 			out[owner].Load += rates[v]
 		}
-		if then[v] != ring.None {
-			out[then[v]].VnodesThen++
-			out[then[v]].LoadThen += rates[v]
+		if after[v] != ring.None {
+			out[after[v]].VnodesThen++
+			out[after[v]].LoadThen += rates[v]
 		}
 	}
 	return out

@@ -11,12 +11,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// problems lists what an operator has to see to, each with its cure where there is one.
+// problems lists what needs an operator's attention, each with its remedy if there is one.
 func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
-	seen := r.Health.Statuses()
-	all := ringProblems(t, p, seen)
+	statuses := r.Health.Statuses()
+	all := ringProblems(t, p, statuses)
 	if r.Catalog == nil {
-		all = append(all, lineageProblems(t, seen, feed.Scope(r.Config))...)
+		all = append(all, divergenceProblems(t, statuses, feed.Scope(r.Config))...)
 	} else if err := r.Catalog.Problem(); err != nil {
 		all = append(all, err.Error())
 	}
@@ -31,23 +31,24 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	return all
 }
 
-// lineageProblems are those of a sidecar without a catalog that has another topology than its cache servers know of.
-func lineageProblems(t *topology.Topology, seen map[string]reconcile.Status, scope string) []string {
-	const cure = "gossip.join must lead to the cluster's other sidecars, and another cluster needs servers of its own"
-	switch latest := topology.Latest(reconcile.MarkersOf(t, seen), t.ID()); {
-	case reconcile.AwaitsRing(t, seen, scope):
-		return []string{"the cache servers are used by another ring than that of this sidecar's file: " + cure}
+// divergenceProblems reports, in a cluster without a catalog, that this sidecar's topology differs from the one that
+// the cache servers know.
+func divergenceProblems(t *topology.Topology, statuses map[string]reconcile.Status, scope string) []string {
+	const remedy = "gossip.join must lead to the cluster's other sidecars, and another cluster needs servers of its own"
+	switch latest := topology.Latest(reconcile.MarkersOf(t, statuses), t.ID()); {
+	case reconcile.AwaitsRing(t, statuses, scope):
+		return []string{"the cache servers are used by another ring than that of this sidecar's file: " + remedy}
 	case latest.Epoch > t.Epoch:
 		return []string{fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys "+
-			"give errors: %s", latest.Epoch, t.Epoch, cure)}
+			"give errors: %s", latest.Epoch, t.Epoch, remedy)}
 	case t.RingLost():
 		return []string{reconcile.RingLost}
 	}
 	return nil
 }
 
-// ringProblems are those of the cache servers.
-func ringProblems(t *topology.Topology, p admin.Progress, seen map[string]reconcile.Status) []string {
+// ringProblems reports the problems of the cache servers and their hand-overs.
+func ringProblems(t *topology.Topology, p admin.Progress, statuses map[string]reconcile.Status) []string {
 	var all []string
 	if t.Undecided() {
 		all = append(all, "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it")
@@ -63,7 +64,7 @@ func ringProblems(t *topology.Topology, p admin.Progress, seen map[string]reconc
 					"`ringside cache remove %s --lose-keys` gives them up", c.Name)
 			}
 			all = append(all, text)
-		} else if server.Well && t.InUse(c) && seen[c.Name].RunID != c.RunID {
+		} else if server.Well && t.InUse(c) && statuses[c.Name].RunID != c.RunID {
 			all = append(all, fmt.Sprintf("cache server %s answers as a process that is not taken in yet: its plain keys "+
 				"give errors meanwhile. If that lasts, the log says why", c.Name))
 		} else if server.Lacks != "" {
@@ -79,13 +80,14 @@ func ringProblems(t *topology.Topology, p admin.Progress, seen map[string]reconc
 	}
 	for _, h := range p.Handovers {
 		if h.Stopped {
-			all = append(all, fmt.Sprintf("the hand-over from %s is stopped: %s. Mend that, or run `ringside cache cancel`", h.From, h.Fault))
+			all = append(all, fmt.Sprintf(
+				"the hand-over from %s is stopped: %s. Mend that, or run `ringside cache cancel`", h.From, h.Fault))
 		}
 	}
 	return all
 }
 
-// strayCollector shows the strays that the topology records.
+// strayCollector exports the numbers of stray keys that the topology records.
 type strayCollector struct {
 	topology *topology.Holder
 	desc     *prometheus.Desc
@@ -94,7 +96,8 @@ type strayCollector struct {
 // NewStrayCollector returns the metric ringside_cache_stray_keys.
 func NewStrayCollector(h *topology.Holder) prometheus.Collector {
 	return &strayCollector{h, prometheus.NewDesc("ringside_cache_stray_keys",
-		"Keys on a cache server that does not own them, as last counted: at the first start, by a hand-over or by an adoption.", []string{"server"}, nil)}
+		"Keys on a cache server that does not own them, as last counted: at the first start, by a hand-over or by an adoption.",
+		[]string{"server"}, nil)}
 }
 
 // Describe implements prometheus.Collector.

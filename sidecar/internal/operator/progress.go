@@ -12,7 +12,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// progress is what /changes shows.
+// Progress returns the state of the change under way and the cluster's problems, for /changes.
 func (r *Reporter) Progress() admin.Progress {
 	t := r.Topology.Current()
 	if t == nil {
@@ -21,29 +21,33 @@ func (r *Reporter) Progress() admin.Progress {
 	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: handovers(r.Handover.Progress())}
 	p.Cluster, p.Format, p.Cancelling, p.Adoption = t.ID(), t.Format(), t.Cancelling(), r.Adopter.progress()
 	for i, st := range reconcile.ShardStatuses(r.Fleet, t) {
-		shown := admin.ShardProgress{Name: t.Shards[i].Name, Epoch: st.View.Epoch, Done: st.Settled(t)}
+		sp := admin.ShardProgress{Name: t.Shards[i].Name, Epoch: st.View.Epoch, Done: st.Settled(t)}
 		if st.DownFor > 0 {
-			shown.Down = max(1, int64(st.DownFor.Seconds()))
+			sp.Down = max(1, int64(st.DownFor.Seconds()))
 		}
 		if st.View.Epoch > 0 {
-			shown.Phase = st.View.Phase.String()
+			sp.Phase = st.View.Phase.String()
 		}
-		p.Shards = append(p.Shards, shown)
+		p.Shards = append(p.Shards, sp)
 	}
-	seen, b := r.Health.Statuses(), r.Agreement.Tally(time.Now())
+	statuses, tally := r.Health.Statuses(), r.Agreement.Tally(time.Now())
 	for i := range t.Caches {
 		c := &t.Caches[i]
-		d := seen[c.Name]
-		if reconcile.Aliased(t, c, d.RunID) {
-			d.HealthyFor, d.Fault = 0, fmt.Sprintf("the server at %s is %s, which is in the ring already", c.Addr, t.Twin(c.Name, d.RunID))
+		status := statuses[c.Name]
+		if reconcile.Aliased(t, c, status.RunID) {
+			status.HealthyFor = 0
+			status.Fault = fmt.Sprintf("the server at %s is %s, which is in the ring already",
+				c.Addr, t.Twin(c.Name, status.RunID))
 		}
 		mode, why := t.ModeOf(c)
-		if mode != topology.Keep && d.Keeps(t, c) {
-			mode, why = topology.Keep, d.Kept
+		if mode != topology.Keep && status.Keeps(t, c) {
+			mode, why = topology.Keep, status.Kept
 		}
 		p.Servers = append(p.Servers, admin.ServerProgress{
-			Weight: c.Weight, PlainKeys: mode, Because: string(why), Lacks: d.Lacks, Refused: d.Rejection != "" || d.Objected, Strays: c.Strays.Count, StrayNames: c.Strays.Names,
-			Name: c.Name, State: c.State, Well: d.HealthyFor > 0, Fault: d.Fault, Votes: slices.Clone(b.Against[c.Name]), Needed: b.Needed(),
+			Weight: c.Weight, PlainKeys: mode, Because: string(why), Lacks: status.Lacks,
+			Refused: status.Rejection != "" || status.Objected, Strays: c.Strays.Count, StrayNames: c.Strays.Names,
+			Name: c.Name, State: c.State, Well: status.HealthyFor > 0, Fault: status.Fault,
+			Votes: slices.Clone(tally.Against[c.Name]), Needed: tally.Needed(),
 		})
 	}
 	p.Lost = r.Losses.list()
@@ -56,7 +60,8 @@ func handovers(all []handover.Progress) []admin.HandoverProgress {
 	for i, h := range all {
 		out[i] = admin.HandoverProgress{
 			From: h.From, Since: h.Since, Step: h.Step.String(), Done: h.Done,
-			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept, Dropped: h.TooBig, Strays: h.Strays.Count, Stopped: h.Stopped,
+			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept,
+			Dropped: h.TooBig, Strays: h.Strays.Count, Stopped: h.Stopped,
 		}
 		if h.Err != nil {
 			out[i].Fault = h.Err.Error()
@@ -65,7 +70,7 @@ func handovers(all []handover.Progress) []admin.HandoverProgress {
 	return out
 }
 
-// summary says in one line what is under way, and what is wrong. former is the epoch before the change that is being carried out.
+// summary describes in one line what is under way and what is wrong. former is the epoch before the change under way.
 func summary(p admin.Progress, former uint64) string {
 	var parts []string
 	for _, s := range p.Servers {
@@ -118,7 +123,7 @@ func summary(p admin.Progress, former uint64) string {
 	return strings.Join(parts, "; ")
 }
 
-// rowsSummary says how far the shards are, and for which ones the change waits although they are down.
+// rowsSummary describes how many shards are done, and which down shards the change still waits for.
 func rowsSummary(shards []admin.ShardProgress) string {
 	done := 0
 	var down []string

@@ -33,7 +33,7 @@ type Reporter struct {
 	Proxy     *proxy.Server
 }
 
-// list is what /members shows.
+// Members returns the sidecars that gossip knows, for /members.
 func (r *Reporter) Members() []admin.Member {
 	all := r.Gossip.Members()
 	out := make([]admin.Member, len(all))
@@ -46,14 +46,15 @@ func (r *Reporter) Members() []admin.Member {
 	return out
 }
 
-// pools is what /pools shows.
+// Pools returns the state of each shard's session pool, for /pools.
 func (r *Reporter) Pools() []admin.Pool {
 	all := r.Fleet.Pools()
 	out := make([]admin.Pool, len(all))
 	for i, p := range all {
 		out[i] = admin.Pool{
-			Name: p.Name, Budget: p.Budget, Limit: p.Limit, InUse: p.InUse, Idle: p.Idle, Waiting: p.Waiting, OldestWaitMS: p.OldestWait.Milliseconds(),
-			Served: p.Served, Shed: p.ShedFull + p.ShedLate, State: "up", LastError: p.LastError,
+			Name: p.Name, Budget: p.Budget, Limit: p.Limit, InUse: p.InUse, Idle: p.Idle, Waiting: p.Waiting,
+			OldestWaitMS: p.OldestWait.Milliseconds(), Served: p.Served, Shed: p.ShedFull + p.ShedLate,
+			State: "up", LastError: p.LastError,
 			Diagnosis: string(p.Diagnosis), Refused: p.Refused, SpareShed: p.SpareShed,
 		}
 		for _, x := range p.Replicas {
@@ -69,13 +70,13 @@ func (r *Reporter) Pools() []admin.Pool {
 	return out
 }
 
-// counts is what /history follows.
+// Counts returns the request counters that /history samples.
 func (r *Reporter) Counts() admin.Counts {
 	c := r.Proxy.Counts()
 	return admin.Counts{Requests: c.Requests, Errors: c.Errors, Hits: c.RowHits, Misses: c.RowMisses}
 }
 
-// shown is what /invalidation shows.
+// Invalidation returns how each shard's write-ahead log is followed, for /invalidation.
 func (r *Reporter) Invalidation() admin.Invalidation {
 	streams := r.Follower.Streams()
 	if streams == nil {
@@ -84,7 +85,8 @@ func (r *Reporter) Invalidation() admin.Invalidation {
 	out := admin.Invalidation{Mode: "wal"}
 	for _, st := range streams.State() {
 		f := admin.Following{
-			Name: st.Shard, State: string(st.Role), Follower: st.Follower, Degraded: st.Degraded, Reason: st.Reason, Left: st.Left,
+			Name: st.Shard, State: string(st.Role), Follower: st.Follower, Degraded: st.Degraded,
+			Reason: st.Reason, Left: st.Left,
 			Slot: st.Slot, WALStatus: st.WALStatus, RetainedBytes: st.RetainedBytes,
 		}
 		if st.Known {

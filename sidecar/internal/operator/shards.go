@@ -23,14 +23,14 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// shards does what operators ask for about shards and moves, and gives the mover what it needs of the sidecar.
+// Shards handles an operator's requests about shards and moves, and runs the mover. Safe for concurrent use.
 type Shards struct {
 	ShardDeps
 	topology  *topology.Holder
 	feed      *feed.Feed
 	keyspaces *keyspace.Set
-	mover     *mover.Mover // nil: there is no catalog, and so there are no shards
-	ring      atomic.Pointer[ringOf]
+	mover     *mover.Mover // nil without a catalog, which also means without shards
+	ring      atomic.Pointer[cachedRing]
 }
 
 // ShardDeps is what Shards works with.
@@ -45,9 +45,10 @@ type ShardDeps struct {
 	OwnsShard func(topology []byte) error
 }
 
-type ringOf struct {
-	of   *topology.Topology
-	ring mover.Ring
+// cachedRing is the result of currentRing for one topology.
+type cachedRing struct {
+	topology *topology.Topology
+	ring     mover.Ring
 }
 
 // NewShards returns a Shards with its mover. It does no I/O.
@@ -65,7 +66,8 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	}
 	var err error
 	s.mover, err = mover.New(mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL}, mover.Deps{
-		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: tables, Owns: deps.OwnsShard, Registerer: reg, Log: log,
+		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: tables,
+		Owns: deps.OwnsShard, Registerer: reg, Log: log,
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
 		MaxSize:    func(name string) int64 { return int64(cfg.Shard(name).MaxSize) },
@@ -82,7 +84,7 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	return s, err
 }
 
-// dsnOf returns how a shard of the present topology is reached.
+// dsnOf returns the connection string of a shard of the current topology.
 func (s *Shards) dsnOf(name string) (string, bool) {
 	t := s.topology.Current()
 	if i := t.ShardIndex(name); i >= 0 {
@@ -91,7 +93,7 @@ func (s *Shards) dsnOf(name string) (string, bool) {
 	return "", false
 }
 
-// run moves what is to be moved, until ctx ends.
+// Run runs the mover until ctx ends. Without a catalog it returns at once.
 func (s *Shards) Run(ctx context.Context) error {
 	if s.mover == nil {
 		return nil
@@ -99,10 +101,10 @@ func (s *Shards) Run(ctx context.Context) error {
 	return s.mover.Run(ctx)
 }
 
-// currentRing is what the mover needs of the present topology.
+// currentRing returns the mover's view of the current topology.
 func (s *Shards) currentRing() mover.Ring {
 	t := s.topology.Current()
-	if r := s.ring.Load(); r != nil && r.of == t {
+	if r := s.ring.Load(); r != nil && r.topology == t {
 		return r.ring
 	}
 	r := mover.Ring{Epoch: t.Epoch, Settled: !t.Changing(), Owners: t.ShardTable(), Overrides: map[string]string{}}
@@ -112,11 +114,11 @@ func (s *Shards) currentRing() mover.Ring {
 	for _, o := range t.Overrides {
 		r.Overrides[o.ShardKey] = o.Shard
 	}
-	s.ring.Store(&ringOf{t, r})
+	s.ring.Store(&cachedRing{t, r})
 	return r
 }
 
-// publish implements mover.Deps.
+// publish implements mover.Deps.Publish: it commits the topology in which part p has its new owner.
 func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) error {
 	s.feed.Refresh(ctx)
 	for range 2 * feed.CommitTries {
@@ -141,10 +143,11 @@ func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) 
 	return errors.New("the ring is being changed by others again and again")
 }
 
-// functions are what the admin interface offers.
+// Handlers returns the functions behind the admin API's routes for shards and moves.
 func (s *Shards) Handlers() admin.Shards {
 	return admin.Shards{
-		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify, Add: s.add, Weigh: s.weigh, Remove: s.remove, Attach: s.attach,
+		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify,
+		Add: s.add, Weigh: s.weigh, Remove: s.remove, Attach: s.attach,
 	}
 }
 
@@ -189,7 +192,8 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 	}
 	for _, p := range open {
 		if p.From == name || p.To == name {
-			return admin.Changed{}, &topology.Refusal{Reason: fmt.Sprintf("move %d goes from shard %s to shard %s: wait until it is done, or cancel it", p.Move, p.From, p.To)}
+			return admin.Changed{}, &topology.Refusal{Reason: fmt.Sprintf(
+				"move %d goes from shard %s to shard %s: wait until it is done, or cancel it", p.Move, p.From, p.To)}
 		}
 	}
 	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
@@ -201,7 +205,7 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 	return admin.Changed{Epoch: t.Epoch, State: "gone"}, nil
 }
 
-// change makes a change of the shards.
+// change commits a change after which the named shard still exists, and returns the shard's state.
 func (s *Shards) change(ctx context.Context, name string, next change) (admin.Changed, error) {
 	if err := s.requireShards(); err != nil {
 		return admin.Changed{}, err
@@ -214,7 +218,7 @@ func (s *Shards) change(ctx context.Context, name string, next change) (admin.Ch
 	return admin.Changed{Epoch: t.Epoch, State: string(t.Shards[t.ShardIndex(name)].State)}, nil
 }
 
-// add lets a shard join, if it can be one: it can be reached by this sidecar, and has the tables.
+// add adds a shard, provided that this sidecar can reach it and that it has the tables.
 func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
 	bad := func(format string, args ...any) (admin.Changed, error) {
 		return admin.Changed{}, &admin.BadChangeError{Reason: fmt.Sprintf(format, args...)}
@@ -230,17 +234,20 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 	}
 	switch {
 	case config.DSN(want.DSN).HasPassword():
-		return bad("dsn carries a password, which must not travel: give each sidecar the whole dsn under shards: in its configuration, and leave the password out here")
+		return bad("dsn carries a password, which must not travel: " +
+			"give each sidecar the whole dsn under shards: in its configuration, and leave the password out here")
 	case want.MaxConnections < 1 || want.MaxConnections > config.MaxConnections:
 		return bad("max_connections is %d: it must be from 1 to %d", want.MaxConnections, config.MaxConnections)
 	}
-	joining := topology.Shard{Name: want.Name, DSN: want.DSN, Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections)}
+	joining := topology.Shard{
+		Name: want.Name, DSN: want.DSN, Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections),
+	}
 	next := func(t *topology.Topology) (*topology.Topology, error) { return topology.AddShard(t, joining) }
 	if err := s.requireShards(); err != nil {
 		return admin.Changed{}, err
 	}
 	if _, err := next(s.topology.Current()); err != nil {
-		return admin.Changed{}, err // nothing of it is to be asked
+		return admin.Changed{}, err // do not connect to a shard that the topology refuses
 	}
 	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.keyspaces.Keyspaces()); err != nil {
 		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
@@ -253,28 +260,31 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 	if err := s.requireShards(); err != nil {
 		return admin.Attached{}, err
 	}
-	by := ""
+	column := ""
 	for _, ks := range s.keyspaces.Keyspaces() {
 		if ks.Table != table {
 			continue
 		}
-		if by == "" || by == ks.ShardBy {
-			by = ks.ShardBy
+		if column == "" || column == ks.ShardBy {
+			column = ks.ShardBy
 			continue
 		}
-		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf("table %s stands behind keyspaces that divide it by different columns", table)}
+		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
+			"table %s stands behind keyspaces that divide it by different columns", table)}
 	}
-	if by == "" {
+	if column == "" {
 		var all []string
 		for _, ks := range s.keyspaces.Keyspaces() {
 			all = append(all, ks.Table)
 		}
-		return admin.Attached{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("no keyspace has table %q: it must be one of %s", table, strings.Join(all, ", "))}
+		return admin.Attached{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf(
+			"no keyspace has table %q: it must be one of %s", table, strings.Join(all, ", "))}
 	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {
-		if err := s.mover.Attach(ctx, sh.Name, table, by); err != nil {
-			return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf("%v (it is attached on %d of %d shards now)", err, len(out.Shards), len(s.topology.Current().Shards))}
+		if err := s.mover.Attach(ctx, sh.Name, table, column); err != nil {
+			return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
+				"%v (it is attached on %d of %d shards now)", err, len(out.Shards), len(s.topology.Current().Shards))}
 		}
 		out.Shards = append(out.Shards, sh.Name)
 	}

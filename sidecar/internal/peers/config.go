@@ -31,7 +31,10 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	if g.Keys, err = DecodeKeys(cfg.Gossip.Keys); err != nil {
 		return g, err
 	}
-	g.Meta = membership.Meta{Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen, NewestFormat: topology.NewestFormat}
+	g.Meta = membership.Meta{
+		Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen,
+		NewestFormat: topology.NewestFormat,
+	}
 	return g, nil
 }
 
@@ -41,7 +44,7 @@ func DecodeKeys(secrets []config.Secret) ([][]byte, error) {
 	for i, k := range secrets {
 		key, err := base64.StdEncoding.DecodeString(string(k))
 		if err != nil {
-			return nil, fmt.Errorf("keys[%d] is not base64", i) // the error itself would show some of it
+			return nil, fmt.Errorf("keys[%d] is not base64", i) // err would reveal part of the key
 		}
 		keys = append(keys, key)
 	}

@@ -12,7 +12,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Guards P6: what a sidecar aims at on a shard that joins is its share from the beginning, whoever of all sidecars hears of it first.
+// Guards P6: a sidecar limits itself to its share of a joining shard from the start, whichever sidecar learns of the
+// shard first.
 func TestAShardThatJoinsIsSharedAtOnce(t *testing.T) {
 	gossips := make([]*membership.Gossip, 2)
 	for i := range gossips {
@@ -45,10 +46,12 @@ func TestAShardThatJoinsIsSharedAtOnce(t *testing.T) {
 	}
 	one := &topology.Topology{Shards: []topology.Shard{{Name: "s1", MaxConnections: 64}}}
 	two := &topology.Topology{Shards: append(slices.Clone(one.Shards), topology.Shard{Name: "s2", MaxConnections: 40})}
-	for _, next := range []*topology.Topology{one, two} { // as a sidecar takes them over
+	for _, next := range []*topology.Topology{one, two} { // in the order of publication
 		var shards []origin.ShardConfig
 		for _, s := range next.Shards {
-			shards = append(shards, origin.ShardConfig{Name: s.Name, DSN: "postgres://ringside@127.0.0.1:1/app", MaxConnections: s.MaxConnections})
+			shards = append(shards, origin.ShardConfig{
+				Name: s.Name, DSN: "postgres://ringside@127.0.0.1:1/app", MaxConnections: s.MaxConnections,
+			})
 		}
 		if err := fleet.Apply(shards); err != nil {
 			t.Fatal(err)
@@ -60,10 +63,11 @@ func TestAShardThatJoinsIsSharedAtOnce(t *testing.T) {
 			}
 			fleet.SetLimit(p.Name, 1)
 		}
-		m.ShareBudget(nil) // another sidecar is heard of before the topology is published
+		m.ShareBudget(nil) // the membership changes before the topology is published
 		for _, p := range fleet.Pools() {
 			if want := origin.Share(p.Budget, 2); p.Limit != want {
-				t.Errorf("of %d shards, once gossip has changed, %s: %d of %d, want %d", len(next.Shards), p.Name, p.Limit, p.Budget, want)
+				t.Errorf("of %d shards, once gossip has changed, %s: %d of %d, want %d",
+					len(next.Shards), p.Name, p.Limit, p.Budget, want)
 			}
 		}
 		holder.Publish(next)

@@ -67,7 +67,8 @@ func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {
 	if !loc.copies.Carry.IsNone() && loc.Standing == shard.Current {
 		if view, asked := confirmation.View(); view.Same(loc.View) {
 			loc.carry = cache.Carry{
-				Ref: rowroute.Ref(loc.By, loc.copies.Carry, k), Shard: loc.shard, Epoch: view.Epoch, Until: asked.Add(b.Rule.ViewTTL),
+				Ref: rowroute.Ref(loc.By, loc.copies.Carry, k), Shard: loc.shard,
+				Epoch: view.Epoch, Until: asked.Add(b.Rule.ViewTTL),
 			}
 		}
 	}

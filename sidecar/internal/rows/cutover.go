@@ -8,37 +8,41 @@ import (
 	"ringside/shard/origin"
 )
 
-// cutOvers lets those who wait for a cut-over of one shard ask it together.
+// cutOverPoll is how often a shard is asked whether its cut-over has ended.
+const cutOverPoll = 5 * time.Millisecond
+
+// cutOvers lets all requests that wait for a shard's cut-over share one poller.
 type cutOvers struct {
 	fleet   *origin.Fleet
 	mu      sync.Mutex
-	polling map[string]chan struct{} // by shard: closed when whoever asks has stopped
+	polling map[string]chan struct{} // by shard; closed when the poller stops
 }
 
 func newCutOvers(fleet *origin.Fleet) *cutOvers {
 	return &cutOvers{fleet: fleet, polling: map[string]chan struct{}{}}
 }
 
-// await returns when the shard's cut-over is over, or ctx, or cannot be asked about.
+// await returns when the shard's cut-over has ended, the shard cannot be asked, or ctx ends. The first caller polls;
+// the others return when it does, at the latest.
 func (c *cutOvers) await(ctx context.Context, name string) {
 	c.mu.Lock()
-	asking := c.polling[name]
-	if asking != nil {
+	done := c.polling[name]
+	if done != nil {
 		c.mu.Unlock()
 		select {
-		case <-asking:
+		case <-done:
 		case <-ctx.Done():
 		}
 		return
 	}
-	asking = make(chan struct{})
-	c.polling[name] = asking
+	done = make(chan struct{})
+	c.polling[name] = done
 	c.mu.Unlock()
 	defer func() {
 		c.mu.Lock()
 		delete(c.polling, name)
 		c.mu.Unlock()
-		close(asking)
+		close(done)
 	}()
 	tick := time.NewTicker(cutOverPoll)
 	defer tick.Stop()
@@ -48,7 +52,7 @@ func (c *cutOvers) await(ctx context.Context, name string) {
 			return
 		case <-tick.C:
 		}
-		if under, err := c.fleet.CuttingOver(ctx, name); err != nil || !under {
+		if active, err := c.fleet.CuttingOver(ctx, name); err != nil || !active {
 			return
 		}
 	}

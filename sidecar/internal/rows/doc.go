@@ -1,4 +1,5 @@
-// Package rows is the row service that a sidecar's front ends call: Read, Write and Invalidate. It knows no wire protocol.
+// Package rows is the row service that a sidecar's front ends call: Read, Write and Invalidate. It knows no wire
+// protocol.
 //
 // Read (read.go) loads what the cache lacks, and fills the cache under a lease. Write (write.go) shows the whole write
 // protocol in one function. Invalidate (invalidate.go) deletes the copies of rows that were changed by other means.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -18,21 +17,19 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// invalidation does what is to be done about rows that others have changed on their shards: psql, migrations, other services.
+// Follower invalidates the cached copies of the rows that the shards' write-ahead logs report as changed. It catches
+// the writes that bypass the sidecars: psql, migrations, other services.
 type Follower struct {
 	backend   *Backend
 	feed      *feed.Feed
 	keyspaces *keyspace.Set
 	log       *slog.Logger
-	followers *cdc.Followers // nil: the configuration says off
+	followers *cdc.Followers // nil if invalidation is off
 }
-
-// degradedTTL is how long rows of a shard are cached whose changes may be heard of late.
-const degradedTTL = time.Second
 
 // FollowerConfig says what a Follower follows.
 type FollowerConfig struct {
-	Sidecar   string // its name
+	Sidecar   string // this sidecar's name
 	Keyspaces *keyspace.Set
 	Off       bool // invalidation: off
 	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
@@ -40,7 +37,9 @@ type FollowerConfig struct {
 }
 
 // NewFollower returns a Follower without shards; Apply adds them. It commits flushes through topologies.
-func NewFollower(cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger) (*Follower, error) {
+func NewFollower(
+	cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger,
+) (*Follower, error) {
 	f := &Follower{backend: b, feed: topologies, keyspaces: cfg.Keyspaces, log: log}
 	if cfg.Off {
 		return f, nil
@@ -56,7 +55,7 @@ func NewFollower(cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prom
 // Streams returns the followers of the shards' write-ahead logs; nil if invalidation is off.
 func (f *Follower) Streams() *cdc.Followers { return f.followers }
 
-// apply makes the followed shards those of a topology.
+// Apply makes the Follower follow exactly the shards of t. dsn returns a shard's connection string.
 func (f *Follower) Apply(t *topology.Topology, dsn func(topology.Shard) string) error {
 	if f.followers == nil || len(f.keyspaces.Keyspaces()) == 0 {
 		return nil
@@ -68,14 +67,14 @@ func (f *Follower) Apply(t *topology.Topology, dsn func(topology.Shard) string) 
 	return f.followers.Apply(shards)
 }
 
-// setKeyspaces has the changes of other tables followed too.
+// SetKeyspaces replaces the keyspaces whose tables are followed.
 func (f *Follower) SetKeyspaces(all []*keyspace.Keyspace) {
 	if f.followers != nil {
 		f.followers.SetKeyspaces(all)
 	}
 }
 
-// run follows until ctx ends.
+// Run follows the shards until ctx ends. If invalidation is off, it returns at once.
 func (f *Follower) Run(ctx context.Context) error {
 	if f.followers == nil {
 		return nil
@@ -83,13 +82,13 @@ func (f *Follower) Run(ctx context.Context) error {
 	return f.followers.Run(ctx)
 }
 
-// degraded reports whether changes of the shard's rows may be heard of late.
+// Degraded reports whether changes of the shard's rows may be noticed late.
 func (f *Follower) Degraded(shardName string) bool {
 	return f.followers != nil && f.followers.Degraded(shardName)
 }
 
-// invalidate implements cdc.Deps. A cache server that cannot be reached is an error, and so the rows come again: until it can, or the shard has
-// come to a topology that does without it.
+// invalidate implements cdc.Deps.Invalidate. An unreachable cache server is an error, so package cdc delivers the rows
+// again until the server is back or the shard has reached a topology without it.
 func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 	t := f.backend.current()
 	hasher := ring.NewHasher()
@@ -111,8 +110,9 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 	return errors.Join(errs...)
 }
 
-// flush implements cdc.Deps: it raises the flush generation of the shard's vnodes, of all keyspaces. Once that is committed, the keepers carry it
-// out, whoever lives. A change that nobody can have filled an entry under yet serves for another flush too.
+// flush implements cdc.Deps.Flush. It raises the flush generation of the shard's vnodes, for all keyspaces. Once that
+// is committed, the shard reconcilers of any live sidecar carry it out. It commits nothing if a flush under way covers
+// this one.
 func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) error {
 	for range feed.CommitTries {
 		view, _, err := f.backend.History.View(ctx, name)
@@ -120,8 +120,9 @@ func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) er
 			return err
 		}
 		t := f.backend.current()
-		if covers(t, name, view) {
-			f.log.Info("what is cached of a shard's rows is to be flushed once more, which the change under way does", "shard", name, "reason", why)
+		if flushCovers(t, name, view) {
+			f.log.Info("what is cached of a shard's rows is to be flushed once more, which the change under way does",
+				"shard", name, "reason", why)
 			return nil
 		}
 		next, err := topology.RaiseFlush(t, name)
@@ -130,7 +131,8 @@ func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) er
 		}
 		switch err = f.feed.Commit(ctx, t, next); {
 		case err == nil:
-			f.log.Warn("what is cached of a shard's rows is flushed", "shard", name, "keyspace", keyspaceName, "reason", why, "epoch", next.Epoch)
+			f.log.Warn("what is cached of a shard's rows is flushed",
+				"shard", name, "keyspace", keyspaceName, "reason", why, "epoch", next.Epoch)
 			return nil
 		case !errors.Is(err, catalog.ErrConflict):
 			return err
@@ -139,14 +141,14 @@ func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) er
 	return errors.New("the ring is being changed by others again and again")
 }
 
-// covers decides whether t flushes the shard in a way that serves for changes made until now: the shard, whose view was asked for after them,
-// has not come to a phase yet in which entries are filled under the names that t gives them.
-func covers(t *topology.Topology, name string, view shard.View) bool {
-	held := t.Holding(name)
-	for _, vnode := range held {
+// flushCovers reports whether t already has a flush of the shard that covers all changes made before view was
+// requested. That is so while the shard has not reached a phase in which readers fill entries under t's names.
+func flushCovers(t *topology.Topology, name string, view shard.View) bool {
+	vnodes := t.Holding(name)
+	for _, vnode := range vnodes {
 		if at := t.Flush(vnode); at < view.Epoch || at == view.Epoch && view.Phase != shard.Preparing {
 			return false
 		}
 	}
-	return len(held) > 0
+	return len(vnodes) > 0
 }

@@ -15,8 +15,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// A flush serves for another one only while no entry can have been filled under its names.
-func TestCovers(t *testing.T) {
+// A flush covers a later one only while no entry can have been filled under its names.
+func TestFlushCovers(t *testing.T) {
 	first, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: "10.0.0.1:6379", Weight: 1, RunID: "r1", Gen: 1}},
 		[]topology.Shard{{Name: "s1", Weight: 1, MaxConnections: 8}, {Name: "s2", Weight: 1, MaxConnections: 8}})
 	if err != nil {
@@ -41,37 +41,20 @@ func TestCovers(t *testing.T) {
 		{flushed, "s2", shard.View{Epoch: 1, Phase: shard.Done}, false},
 		{flushed, "s9", shard.View{Epoch: 1, Phase: shard.Done}, false},
 	} {
-		if got := covers(c.t, c.name, c.view); got != c.want {
+		if got := flushCovers(c.t, c.name, c.view); got != c.want {
 			t.Errorf("epoch %d, %s at %v: %v", c.t.Epoch, c.name, c.view, got)
 		}
 	}
 }
 
-func TestLifetimes(t *testing.T) {
-	for _, c := range []struct {
-		ttl, negTTL         time.Duration
-		degraded            bool
-		wantTTL, wantNegTTL time.Duration
-	}{
-		{time.Minute, 5 * time.Second, false, time.Minute, 5 * time.Second},
-		{time.Minute, 5 * time.Second, true, time.Second, time.Second},
-		{500 * time.Millisecond, 0, true, 500 * time.Millisecond, 0},
-	} {
-		ttl, negTTL := lifetimes(&keyspace.Keyspace{TTL: c.ttl, NegativeTTL: c.negTTL}, c.degraded)
-		if ttl != c.wantTTL || negTTL != c.wantNegTTL {
-			t.Errorf("%+v: %v, %v", c, ttl, negTTL)
-		}
-	}
-}
-
-// TestChangedRowsAreDeletedWhereverTheyAre (P3): rows are changed on their shards past all sidecars, again and again, while changes of the ring and a
-// flush are carried out. Whatever phase the shards are in: once the sidecar that follows has deleted the entries, no reader sees an old row.
+// Guards P3: rows are changed repeatedly on their shards, bypassing the sidecars, during ring changes and a flush. In
+// every phase, no reader sees an old row once the follower has deleted the entries.
 func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 	c := newRowCluster(t, 2)
-	keeping, follows := c.newSide(true), c.newSide(false)
+	reconciling, following := c.newSide(true), c.newSide(false)
 	const n = 16
 	c.Fill(n)
-	v := &Follower{backend: follows.Backend, keyspaces: c.Keyspaces, log: slog.New(slog.DiscardHandler)}
+	v := &Follower{backend: following.Backend, keyspaces: c.Keyspaces, log: slog.New(slog.DiscardHandler)}
 	var keys []keyspace.Key
 	var changed []cdc.Key
 	for id := 1; id <= n; id++ {
@@ -84,7 +67,7 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = conn.Close(context.Background()) }() // nothing is left to lose
+		defer func() { _ = conn.Close(context.Background()) }() // the test is over
 		conns = append(conns, conn)
 	}
 	version := int64(0)
@@ -95,17 +78,18 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// The follower gives rows again until it succeeds.
+		// Like package cdc, deliver the rows again until the invalidation succeeds.
 		c.Await("the entries are deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
-		for side, s := range []*rowSide{keeping, follows, keeping} {
+		for side, s := range []*rowSide{reconciling, following, reconciling} {
 			for i, row := range s.read(t.Context(), keys) {
 				if got, err := testrig.VersionOf(row.Body); row.Err != nil || err != nil || got != version {
-					t.Fatalf("side %d reads %s as %s, %v; version %d is on the shard", side, keys[i].Text, row.Body, row.Err, version)
+					t.Fatalf("side %d reads %s as %s, %v; version %d is on the shard",
+						side, keys[i].Text, row.Body, row.Err, version)
 				}
 			}
 		}
 	}
-	carryOut := func(next *topology.Topology, err error) (rounds int) {
+	applyChange := func(next *topology.Topology, err error) (rounds int) {
 		t.Helper()
 		changeAndRead()
 		c.Change(next, err)
@@ -129,16 +113,16 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 		changeAndRead()
 		return rounds
 	}
-	t.Logf("rounds while c2 is drained: %d", carryOut(topology.WeighCache(c.Now, "c2", 0)))
-	t.Logf("rounds while it comes back: %d", carryOut(topology.WeighCache(c.Now, "c2", 1)))
-	t.Logf("rounds while s1 is flushed: %d", carryOut(topology.RaiseFlush(c.Now, "s1")))
+	t.Logf("rounds while c2 is drained: %d", applyChange(topology.WeighCache(c.Now, "c2", 0)))
+	t.Logf("rounds while it comes back: %d", applyChange(topology.WeighCache(c.Now, "c2", 1)))
+	t.Logf("rounds while s1 is flushed: %d", applyChange(topology.RaiseFlush(c.Now, "s1")))
 	if version < 10 {
 		t.Errorf("only %d changes were made", version)
 	}
 }
 
-// A cache server that cannot be reached is an error, so that the rows come again, until the topology does without it.
-func TestRowsOnALostServerComeAgain(t *testing.T) {
+// An unreachable cache server is an error, so that the rows are delivered again, until a topology drops the server.
+func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 	c := newRowCluster(t, 2)
 	s := c.newSide(true)
 	c.Fill(40)

@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// shardSampledOneIn is of how many rows that are read from shards, or written, one is counted.
-	shardSampledOneIn = 8
-	hotShardKeys      = 256
+	// heatSampleRate says that one in so many loads and writes is counted.
+	heatSampleRate = 8
+	// hotShardKeys is how many shard keys are tracked.
+	hotShardKeys = 256
 )
 
-// shardHeat knows which shard keys and vnodes give the shards work, by what this sidecar asks of them.
+// Heat estimates the load that shard keys and vnodes put on the shards, from this sidecar's requests. Safe for
+// concurrent use.
 type Heat struct {
 	topology *topology.Holder
 	Keys     *heat.Keys
-	Vnodes   *heat.Table // without shard keys that have overrides: they do not go with their vnode
+	Vnodes   *heat.Table // excludes shard keys with an override, which do not move with their vnode
 }
 
 // NewHeat returns an empty Heat whose counts halve every halfLife.
@@ -28,20 +30,21 @@ func NewHeat(t *topology.Holder, halfLife time.Duration) *Heat {
 	return &Heat{topology: t, Keys: heat.NewKeys(hotShardKeys, halfLife), Vnodes: heat.NewTable(ring.Vnodes, halfLife)}
 }
 
-// used takes note of a row that a shard is asked for, or to write. Safe for concurrent use; nil counts nothing.
+// Record counts a load or a write of row k. A nil Heat counts nothing.
 func (h *Heat) Record(k *keyspace.Key) {
-	if h == nil || rand.Uint32()%shardSampledOneIn != 0 {
+	if h == nil || rand.Uint32()%heatSampleRate != 0 {
 		return
 	}
 	now := time.Now()
-	h.Keys.Add(k.ShardKey, shardSampledOneIn, now)
+	h.Keys.Add(k.ShardKey, heatSampleRate, now)
 	if t := h.topology.Current(); t == nil || !t.Apart(k.ShardKey) {
-		h.Vnodes.Add(int(k.ShardVnode), shardSampledOneIn, now)
+		h.Vnodes.Add(int(k.ShardVnode), heatSampleRate, now)
 	}
 }
 
-// load is what each vnode costs its shard, in requests a second, and what each shard has besides by overrides; nil when nothing is known. What holds rows but
-// is not asked for counts a little, so that it is not all left to one shard.
+// Load returns, in requests per second, the load of each vnode and the load that each shard has from overrides. Both
+// are nil if no load on a vnode was recorded. Every vnode gets a tenth of the mean on top, so that a plan does not
+// leave all idle vnodes, which still hold rows, to one shard.
 func (h *Heat) Load(t *topology.Topology) (vnodes, fixed []float64) {
 	now := time.Now()
 	vnodes, fixed = h.Vnodes.Rates(now), h.OverrideLoad(t, now)
@@ -58,7 +61,7 @@ func (h *Heat) Load(t *topology.Topology) (vnodes, fixed []float64) {
 	return vnodes, fixed
 }
 
-// apart is what each shard has by overrides.
+// OverrideLoad returns, by index in t.Shards, the requests per second for shard keys that have an override.
 func (h *Heat) OverrideLoad(t *topology.Topology, now time.Time) []float64 {
 	out := make([]float64, len(t.Shards))
 	hasher := ring.NewHasher()

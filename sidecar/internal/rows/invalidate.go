@@ -15,69 +15,82 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// cleanRounds is how often the view of a shard may change under one batch before it is given back to be tried again.
+// invalidateRounds is how often Invalidate tries under a changing view before it returns an error.
 const invalidateRounds = 4
 
-// deleteCopies deletes the entries of rows of one shard, which are changed there and visible, wherever they count. What makes it sound is what makes a
-// writer's cleaning sound, but that no fence holds the shard's view: it is looked at again afterwards, and what it has added is cleaned too. An
-// entry can only have come to a further place if the phase after that view has been held for longer than viewTTL (carriesAfter). So a view that was
-// asked for less than viewTTL ago, at the end, has missed no such place.
+// Invalidate deletes the cached copies of rows of the named shard. The rows' changes must already be visible there.
 //
-// It returns, by key, whether the row's copies are gone for good: not while the ring changes in a way that leaves one which nobody can reach and
-// somebody may still be reading (topology.Copies.Frozen). With an error, which says what could not be done, some are not.
+// It works like a writer's clean step, but no fence holds the shard's view, so this can happen:
+//
+//  1. Invalidate reads the view, which names server A only, and stalls.
+//  2. A ring change begins, and the warmer copies the old entry from A to B.
+//  3. Invalidate deletes the entry on A. After the change, readers find the old row on B.
+//
+// Therefore it checks the view again afterwards, and deletes the entries that a later view has added. No entry reaches
+// a new server until the next phase has lasted longer than view_ttl (rowroute.WarmAfter), so a view that was requested
+// less than view_ttl before the end has missed none.
+//
+// gone says, by key, whether all copies of the row are deleted. It is false while a ring change leaves a copy that
+// writers cannot reach and readers may still use (topology.Copies.Frozen). An error says what could not be deleted;
+// gone may still be true for some keys.
 func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.Key) (gone []bool, err error) {
 	gone = make([]bool, len(keys))
-	done := make([][]cache.Ref, len(keys))
+	cleaned := make([][]cache.Ref, len(keys))
 	var failed cache.CleanError
 	for range invalidateRounds {
-		view, t, asked, err := b.view(ctx, name)
+		view, t, asked, err := b.recentView(ctx, name)
 		if err != nil {
 			return make([]bool, len(keys)), err
 		}
-		var more [][]cache.Ref
+		var added [][]cache.Ref
 		for i := range keys {
 			copies := t.Copies(view, keys[i].CacheVnode, keys[i].ShardVnode)
 			gone[i] = !copies.Frozen
-			if refs := without(rowroute.Written(t, &copies, &keys[i]), done[i]); len(refs) > 0 {
-				more = append(more, refs)
-				done[i] = append(done[i], refs...)
+			if refs := without(rowroute.Written(t, &copies, &keys[i]), cleaned[i]); len(refs) > 0 {
+				added = append(added, refs)
+				cleaned[i] = append(cleaned[i], refs...)
 			}
 		}
 		failpoint.At(failpoint.Forgetting)
-		if err := b.Cache.CleanMany(ctx, more); err != nil {
+		if err := b.Cache.CleanMany(ctx, added); err != nil {
 			clean, ok := errors.AsType[*cache.CleanError](err)
 			if !ok {
 				return make([]bool, len(keys)), err
 			}
 			failed.Refs, failed.Err = append(failed.Refs, clean.Refs...), clean.Err
 		}
-		if now, _ := b.Fleet.Confirmation(name).View(); !unchanged(view, now, time.Since(asked), b.Rule.ViewTTL) {
+		latest, _ := b.Fleet.Confirmation(name).View()
+		if !viewUnchanged(view, latest, time.Since(asked), b.Rule.ViewTTL) {
 			continue
 		}
 		if failed.Err == nil {
 			return gone, nil
 		}
 		for i := range keys {
-			gone[i] = gone[i] && !slices.ContainsFunc(failed.Refs, func(ref cache.Ref) bool { return slices.Contains(done[i], ref) })
+			ofRow := func(ref cache.Ref) bool { return slices.Contains(cleaned[i], ref) }
+			gone[i] = gone[i] && !slices.ContainsFunc(failed.Refs, ofRow)
 		}
 		return gone, &failed
 	}
-	return make([]bool, len(keys)), fmt.Errorf("the view of shard %s has changed %d times under the deletion of cached rows, or it took too long each time", name, invalidateRounds)
+	return make([]bool, len(keys)), fmt.Errorf(
+		"the view of shard %s has changed %d times under the deletion of cached rows, or it took too long each time",
+		name, invalidateRounds)
 }
 
-// stood decides whether a view can have been followed by no other one that adds places where rows are cached. now is the last one heard of, age
-// how long ago view was asked for.
-func unchanged(view, now shard.View, age, viewTTL time.Duration) bool {
-	return now.Same(view) && age <= viewTTL
+// viewUnchanged reports whether no later view can have put entries on further servers. latest is the last view heard
+// from the shard, and age the time since view was requested.
+func viewUnchanged(view, latest shard.View, age, viewTTL time.Duration) bool {
+	return latest.Same(view) && age <= viewTTL
 }
 
-// without returns those refs that are not among done, in their order.
-func without(refs, done []cache.Ref) []cache.Ref {
-	return slices.DeleteFunc(refs, func(r cache.Ref) bool { return slices.Contains(done, r) })
+// without removes the cleaned refs from refs, in place and keeping their order.
+func without(refs, cleaned []cache.Ref) []cache.Ref {
+	return slices.DeleteFunc(refs, func(r cache.Ref) bool { return slices.Contains(cleaned, r) })
 }
 
-// view returns the view of a shard, the topology that it is of, and when it was asked for: half of its time is still to come.
-func (b *Backend) view(ctx context.Context, name string) (shard.View, *topology.Topology, time.Time, error) {
+// recentView returns a shard's view, the topology of its epoch, and the time when the view was requested. It asks the
+// shard unless the last confirmation has half of view_ttl left.
+func (b *Backend) recentView(ctx context.Context, name string) (shard.View, *topology.Topology, time.Time, error) {
 	view, asked := b.Fleet.Confirmation(name).View()
 	if t := b.Rule.Topologies.At(view.Epoch); t != nil && time.Since(asked) <= b.Rule.ViewTTL/2 {
 		return view, t, asked, nil

@@ -11,37 +11,40 @@ import (
 	"ringside/shard/origin"
 )
 
-// loader is one of the ways of a fleet to load rows: Load, or LoadSpare.
-type loader func(ctx context.Context, shard string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]origin.Row, shard.View, error)
+// loader is Fleet.Load or Fleet.LoadSpare.
+type loader func(
+	ctx context.Context, shard string, ks *keyspace.Keyspace, keys []keyspace.Key,
+) ([]origin.Row, shard.View, error)
 
-// load reads rows from their shards, all shards at the same time and the rows of one table on one shard in one statement.
-func (s *Service) load(ctx context.Context, from loader, keys []keyspace.Key, origins []source, idx []int) []cache.Loaded {
+// load reads the rows at the indexes idx from their shards. The rows of one keyspace on one shard form a batch, which
+// takes one statement, and the batches run concurrently.
+func (s *Service) load(ctx context.Context, from loader, keys []keyspace.Key, sources []source, idx []int) []cache.Loaded {
 	type batch struct {
 		shard string
 		ks    *keyspace.Keyspace
 	}
 	out := make([]cache.Loaded, len(idx))
-	of := func(n int) batch { return batch{origins[idx[n]].shard, keys[idx[n]].Keyspace} }
+	batchOf := func(n int) batch { return batch{sources[idx[n]].shard, keys[idx[n]].Keyspace} }
 	n := 1
-	for n < len(idx) && of(n) == of(0) {
+	for n < len(idx) && batchOf(n) == batchOf(0) {
 		n++
 	}
-	if n == len(idx) { // as nearly always
-		s.loadSome(ctx, from, keys, origins, idx, out)
+	if n == len(idx) { // the common case: a single batch
+		s.loadBatch(ctx, from, keys, sources, idx, out)
 		return out
 	}
 	batches := map[batch][]int{} // positions in idx
 	for n := range idx {
-		batches[of(n)] = append(batches[of(n)], n)
+		batches[batchOf(n)] = append(batches[batchOf(n)], n)
 	}
 	var wg sync.WaitGroup
 	for _, members := range batches {
 		wg.Go(func() {
-			some, loaded := make([]int, len(members)), make([]cache.Loaded, len(members))
+			batchIdx, loaded := make([]int, len(members)), make([]cache.Loaded, len(members))
 			for m, n := range members {
-				some[m] = idx[n]
+				batchIdx[m] = idx[n]
 			}
-			s.loadSome(ctx, from, keys, origins, some, loaded)
+			s.loadBatch(ctx, from, keys, sources, batchIdx, loaded)
 			for m, n := range members {
 				out[n] = loaded[m]
 			}
@@ -51,14 +54,16 @@ func (s *Service) load(ctx context.Context, from loader, keys []keyspace.Key, or
 	return out
 }
 
-// loadSome reads rows of one table from one shard.
-func (s *Service) loadSome(ctx context.Context, from loader, keys []keyspace.Key, origins []source, idx []int, out []cache.Loaded) {
+// loadBatch reads rows of one keyspace from one shard into out.
+func (s *Service) loadBatch(
+	ctx context.Context, from loader, keys []keyspace.Key, sources []source, idx []int, out []cache.Loaded,
+) {
 	wanted := make([]keyspace.Key, len(idx))
 	for n, i := range idx {
 		wanted[n] = keys[i]
 		s.cfg.Heat.Record(&wanted[n])
 	}
-	found, view, err := from(ctx, origins[idx[0]].shard, wanted[0].Keyspace, wanted)
+	found, view, err := from(ctx, sources[idx[0]].shard, wanted[0].Keyspace, wanted)
 	if err != nil {
 		for n := range out {
 			out[n].Err = err
@@ -68,7 +73,10 @@ func (s *Service) loadSome(ctx context.Context, from loader, keys []keyspace.Key
 	t := s.Rule.Topologies.At(view.Epoch)
 	for n, i := range idx {
 		row := &found[n]
-		out[n] = cache.Loaded{Found: row.Found, Body: row.Body, Err: row.Err, MayFill: rowroute.MayFill(&origins[i].Place, origins[i].ref, &wanted[n], t, view)}
+		out[n] = cache.Loaded{
+			Found: row.Found, Body: row.Body, Err: row.Err,
+			MayFill: rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
+		}
 	}
 	if t == nil {
 		s.Inbox.Wake()

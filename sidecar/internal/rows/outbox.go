@@ -17,56 +17,59 @@ import (
 	"ringside/shard/origin"
 )
 
-// outbox makes writes possible while a cached copy of the row cannot be put out of reach (consistency: bounded). Such a write is remembered by
-// its shard in the same transaction, and from then on the shard withholds the row: whoever is told its view is told that too, and reads the row
-// from the shard. The write is acknowledged when the copy has been deleted, by whichever sidecar can, or when everybody has been told: after twice
-// viewTTL, as a phase of a change of the ring, nobody can be using the cache who has not. So promise P3 holds as it does for other writes. What is
-// remembered survives the sidecar that wrote it; any other one sees to it.
+const (
+	outboxPoll = 25 * time.Millisecond // between checks of the last confirmations while rows are withheld
+	outboxIdle = time.Second           // between checks while none are
+	// outboxStagger is how long a sidecar leaves a row to each sidecar of lower rank, so that they do not all delete
+	// the same copies at once.
+	outboxStagger  = 100 * time.Millisecond
+	outboxMaxRank  = 20 // sidecars of higher rank wait no longer
+	outboxBatch    = 256
+	outboxRetry    = 100 * time.Millisecond // after a failure; doubles with each further one
+	outboxMaxRetry = 2 * time.Second
+	outboxTimeout  = 3 * time.Second // of one batch
+)
+
+// Outbox lets writes succeed while a cached copy of the row cannot be poisoned or deleted (consistency: bounded).
+//
+// Such a write records a pending invalidation on its shard, in the same transaction. From then on the shard withholds
+// the row: it reports the row's vnode with each confirmation of its view, and sidecars read the row from the shard. The
+// write is acknowledged when some sidecar has deleted the copies, or after rowroute.PhaseHold, when no sidecar can
+// still be using the cache by an earlier confirmation. So promise P3 holds as it does for other writes.
+//
+// A pending invalidation outlives the sidecar that recorded it. Run carries it out, on any sidecar.
 type Outbox struct {
 	backend *Backend
-	rank    func() int // this sidecar's place among those that live, from 0
+	rank    func() int // this sidecar's position among the live ones, from 0
 	log     *slog.Logger
 	met     *outboxMetrics
 
-	wakeup chan struct{} // capacity 1: a shard withholds rows
+	wakeup chan struct{} // capacity 1; signals that a shard withholds rows
 
-	mu    sync.Mutex // guards the following
-	works map[string]*outboxState
+	mu     sync.Mutex // guards the following
+	states map[string]*outboxState
 }
 
 // NewOutbox returns an Outbox that the backend's fleet wakes. rank is this sidecar's position among the live ones.
 func NewOutbox(b *Backend, rank func() int, reg prometheus.Registerer, log *slog.Logger) *Outbox {
 	o := &Outbox{
-		backend: b, rank: rank, log: log, met: newOutboxMetrics(reg), wakeup: make(chan struct{}, 1), works: map[string]*outboxState{},
+		backend: b, rank: rank, log: log, met: newOutboxMetrics(reg),
+		wakeup: make(chan struct{}, 1), states: map[string]*outboxState{},
 	}
 	b.Fleet.OnWithheld(o.onWithheld)
 	return o
 }
 
-// outboxWork is what is known of the work on one shard's outbox here.
+// outboxState is this sidecar's progress on one shard's outbox.
 type outboxState struct {
 	busy     bool
 	failures int
-	next     time.Time // not before
+	next     time.Time // earliest start of the next batch
 }
-
-const (
-	outboxPoll = 25 * time.Millisecond // between two looks at what is remembered, while something is; without a question to anybody
-	outboxIdle = time.Second           // between two looks while nothing is
-	// outboxApart: rows are left to the sidecars before this one, in the order of their names, for so long each, so that not all do the same at once.
-	outboxStagger  = 100 * time.Millisecond
-	outboxMaxRank  = 20 // those further behind do not wait longer
-	outboxBatch    = 256
-	outboxRetry    = 100 * time.Millisecond // after a failure, doubled at each further one
-	outboxMaxRetry = 2 * time.Second
-	outboxTimeout  = 3 * time.Second // of one batch
-)
-
-var errStranded = errors.New("the ring is changing and leaves a copy that nobody can reach")
 
 type outboxMetrics struct {
 	cleaned, failed prometheus.Counter
-	waits           *prometheus.CounterVec // end
+	waits           *prometheus.CounterVec // by what ended the wait
 }
 
 func newOutboxMetrics(reg prometheus.Registerer) *outboxMetrics {
@@ -76,33 +79,36 @@ func newOutboxMetrics(reg prometheus.Registerer) *outboxMetrics {
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_outbox_failures_total",
 			Help: "Times that this sidecar could not delete all cached copies of rows of an outbox; they are tried again."}),
 		waits: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_outbox_waits_total",
-			Help: "Remembered writes that were acknowledged, by what ended their wait: the copies were gone (clean), or everybody knew (time)."}, []string{"end"}),
+			Help: "Remembered writes that were acknowledged, by what ended their wait: " +
+				"the copies were gone (clean), or everybody knew (time)."}, []string{"end"}),
 	}
 	for _, end := range []string{"clean", "time"} {
-		m.waits.WithLabelValues(end) // from 0, so that the first one is seen as an increase
+		m.waits.WithLabelValues(end) // export a 0, so that the first event shows as an increase
 	}
 	reg.MustRegister(m.cleaned, m.failed, m.waits)
 	return m
 }
 
-// remembered is what a write's transaction has come to. unpoisoned says why it was to be remembered; nil: it was not.
-func enqueueResult(err, unpoisoned error) error {
+// enqueueResult converts err, the result of a commit with a pending invalidation, to the result for Intent.Finish.
+// poisonErr is the failure that called for the outbox; if it is nil, err is returned unchanged.
+func enqueueResult(err, poisonErr error) error {
 	switch {
-	case unpoisoned == nil:
+	case poisonErr == nil:
 		return err
 	case err == nil:
 		return cache.ErrRemembered
 	}
-	if server, ok := errors.AsType[*cache.ServerError](unpoisoned); ok && errors.Is(err, origin.ErrOutboxFull) {
+	if server, ok := errors.AsType[*cache.ServerError](poisonErr); ok && errors.Is(err, origin.ErrOutboxFull) {
 		return &cache.ServerError{Server: server.Server, Err: fmt.Errorf("%w; and %w", server.Err, err)}
 	}
 	return err
 }
 
-// takes reports whether a write that ended with err is the outbox's to end, and ends it: it may be acknowledged then. Besides writes that are
-// remembered already these are those that were committed and could not be cleaned.
+// complete finishes a write that ended with err, if the outbox is responsible for it, and reports whether the write may
+// be acknowledged. That covers writes that committed with a pending invalidation, and committed writes whose clean step
+// failed, for which complete records one.
 func (o *Outbox) complete(ctx context.Context, name string, k *keyspace.Key, err error) bool {
-	ctx = context.WithoutCancel(ctx) // it is committed
+	ctx = context.WithoutCancel(ctx) // the write is committed
 	if _, unclean := errors.AsType[*cache.CleanError](err); unclean {
 		if err := o.backend.Fleet.Remember(ctx, name, k); err != nil {
 			o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
@@ -117,7 +123,8 @@ func (o *Outbox) complete(ctx context.Context, name string, k *keyspace.Key, err
 	return true
 }
 
-// await returns when a row that was remembered before since is not withheld any more, or everybody knows that it is.
+// await waits until the shard no longer withholds a vnode whose invalidation was recorded before since, or until every
+// sidecar must know that it does.
 func (o *Outbox) await(name string, vnode uint16, since time.Time) {
 	confirmation := o.backend.Fleet.Confirmation(name)
 	tick := time.NewTicker(outboxPoll)
@@ -137,7 +144,7 @@ func (o *Outbox) await(name string, vnode uint16, since time.Time) {
 	}
 }
 
-// onWithheld hears that a shard withholds rows. Any goroutine; it does not block.
+// onWithheld wakes Run. Any goroutine may call it, and it does not block.
 func (o *Outbox) onWithheld(string) {
 	select {
 	case o.wakeup <- struct{}{}:
@@ -145,7 +152,7 @@ func (o *Outbox) onWithheld(string) {
 	}
 }
 
-// run sees to the outboxes until ctx ends.
+// Run carries out the pending invalidations of all shards until ctx ends.
 func (o *Outbox) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -163,7 +170,7 @@ func (o *Outbox) Run(ctx context.Context) error {
 		pause := outboxIdle
 		for _, name := range o.shards() {
 			if withheld, _ := o.backend.Fleet.Confirmation(name).Withheld(); withheld.Len() > 0 {
-				wakeup, pause = nil, outboxPoll // whatever else is heard meanwhile
+				wakeup, pause = nil, outboxPoll // poll at a fixed rate, and ignore wake-ups meanwhile
 				if o.begin(name) {
 					workers.Go(func() { o.end(name, o.batch(ctx, name)) })
 				}
@@ -173,7 +180,7 @@ func (o *Outbox) Run(ctx context.Context) error {
 	}
 }
 
-// shards are the names of those that there are.
+// shards returns the names of the current topology's shards.
 func (o *Outbox) shards() []string {
 	t := o.backend.current()
 	if t == nil {
@@ -186,23 +193,23 @@ func (o *Outbox) shards() []string {
 	return names
 }
 
-// begin reports whether it is time to work on a shard's outbox, and nobody does.
+// begin claims a shard's outbox for one batch. It reports false if a batch is running here or the next one is not due.
 func (o *Outbox) begin(name string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	w := o.works[name]
-	if w == nil {
-		w = &outboxState{}
-		o.works[name] = w
+	state := o.states[name]
+	if state == nil {
+		state = &outboxState{}
+		o.states[name] = state
 	}
-	if w.busy || time.Now().Before(w.next) {
+	if state.busy || time.Now().Before(state.next) {
 		return false
 	}
-	w.busy = true
+	state.busy = true
 	return true
 }
 
-// end notes what a batch has come to.
+// end records the result of a batch and schedules the next one.
 func (o *Outbox) end(name string, b batchResult) {
 	if b.err != nil {
 		o.met.failed.Inc()
@@ -210,61 +217,65 @@ func (o *Outbox) end(name string, b batchResult) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	w := o.works[name]
-	w.busy = false
+	state := o.states[name]
+	state.busy = false
 	if b.err == nil || b.gone > 0 {
-		w.failures = 0
+		state.failures = 0
 	}
-	w.next = time.Now().Add(pauseAfter(b, w.failures, o.minAge()))
+	state.next = time.Now().Add(pauseAfter(b, state.failures, o.minAge()))
 	if b.err != nil {
-		w.failures++
+		state.failures++
 	}
 }
 
-// turn is how long a row must have been remembered before this sidecar sees to it.
+// minAge is how old a pending invalidation must be before this sidecar carries it out.
 func (o *Outbox) minAge() time.Duration {
 	return outboxStagger * time.Duration(min(o.rank(), outboxMaxRank))
 }
 
-// outboxDone is what a batch has come to.
+// batchResult counts the pending invalidations that a batch found, and those that it completed.
 type batchResult struct {
 	found, gone int
 	err         error
 }
 
-// pauseAfter decides how long a sidecar leaves an outbox alone after a batch, and failures before it: not at all while there is more that it can do.
-func pauseAfter(b batchResult, failures int, turn time.Duration) time.Duration {
+// pauseAfter returns the delay between batch b and the next one; failures counts the failed batches before b. There is
+// no delay while batches succeed and find work.
+func pauseAfter(b batchResult, failures int, minAge time.Duration) time.Duration {
 	switch {
 	case b.err != nil:
 		return min(outboxRetry<<min(failures, 10), outboxMaxRetry)
 	case b.found == 0:
-		return turn + outboxStagger
+		return minAge + outboxStagger
 	}
 	return 0
 }
 
-// batch deletes the cached copies of some rows, and has the shard forget those that are gone.
+var errCopyUnreachable = errors.New("the ring is changing and leaves a copy that nobody can reach")
+
+// batch deletes the cached copies of up to outboxBatch rows, and removes the completed rows from the shard's outbox.
 func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
 	ctx, cancel := context.WithTimeout(ctx, outboxTimeout)
 	defer cancel()
-	list, err := o.backend.Fleet.Outbox(ctx, name, o.minAge(), outboxBatch)
-	if err != nil || len(list) == 0 {
+	pending, err := o.backend.Fleet.Outbox(ctx, name, o.minAge(), outboxBatch)
+	if err != nil || len(pending) == 0 {
 		return batchResult{err: err}
 	}
-	b.found = len(list)
-	// What places the row is remembered with it. This sidecar need not have its keyspace: while a configuration is rolled out, not all do.
-	keys := make([]keyspace.Key, len(list))
-	for i, r := range list {
+	b.found = len(pending)
+	// The outbox stores each row's vnodes, so this sidecar does not need the row's keyspace. It may lack that while a
+	// configuration is rolled out.
+	keys := make([]keyspace.Key, len(pending))
+	for i, r := range pending {
 		keys[i] = keyspace.Key{Text: r.Key, CacheVnode: r.CacheVnode, ShardVnode: r.ShardVnode}
 	}
 	var gone []int64
-	var done []bool
-	done, b.err = o.backend.Invalidate(ctx, name, keys)
-	for i, ok := range done {
+	var deleted []bool
+	deleted, b.err = o.backend.Invalidate(ctx, name, keys)
+	for i, ok := range deleted {
 		if ok {
-			gone = append(gone, list[i].ID)
+			gone = append(gone, pending[i].ID)
 		} else if b.err == nil {
-			b.err = errStranded
+			b.err = errCopyUnreachable
 		}
 	}
 	if len(gone) == 0 {

@@ -22,13 +22,13 @@ import (
 	"ringside/sidecar/internal/testrig"
 )
 
-func TestWhatIsRemembered(t *testing.T) {
+func TestEnqueueResult(t *testing.T) {
 	unreachable := &cache.ServerError{Server: "c1", Err: errors.New("unreachable")}
 	down := &shard.DownError{Shard: "s1", Err: errors.New("gone")}
 	for _, c := range []struct {
-		what            string
-		err, unpoisoned error
-		is, is2         error
+		what           string
+		err, poisonErr error
+		is, is2        error
 	}{
 		{"all poisoned", nil, nil, nil, nil},
 		{"refused by the shard", down, nil, down, nil},
@@ -36,7 +36,7 @@ func TestWhatIsRemembered(t *testing.T) {
 		{"not poisoned, and the commit is lost", down, unreachable, down, nil},
 		{"not poisoned, no room", origin.ErrOutboxFull, unreachable, origin.ErrOutboxFull, unreachable.Err},
 	} {
-		got := enqueueResult(c.err, c.unpoisoned)
+		got := enqueueResult(c.err, c.poisonErr)
 		if !errors.Is(got, c.is) || c.is2 != nil && !errors.Is(got, c.is2) {
 			t.Errorf("%s: %v", c.what, got)
 		}
@@ -52,7 +52,7 @@ func TestPauseAfterABatch(t *testing.T) {
 		what     string
 		b        batchResult
 		failures int
-		turn     time.Duration
+		minAge   time.Duration
 		want     time.Duration
 	}{
 		{"there may be more", batchResult{found: 3, gone: 3}, 0, time.Second, 0},
@@ -61,21 +61,21 @@ func TestPauseAfterABatch(t *testing.T) {
 		{"the third", batchResult{found: 3, err: failed}, 2, 0, 4 * outboxRetry},
 		{"failing for ever", batchResult{found: 3, err: failed}, 1000, 0, outboxMaxRetry},
 	} {
-		if got := pauseAfter(c.b, c.failures, c.turn); got != c.want {
+		if got := pauseAfter(c.b, c.failures, c.minAge); got != c.want {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 	}
 }
 
-// bounded makes a sidecar's writes bounded. It sees to outboxes, as the sidecar of that rank, once work is called.
-func (c *rowCluster) bounded(s *rowSide, rank int) (work func()) {
+// enableOutbox makes a sidecar's writes bounded. The result starts its Outbox, which has the given rank.
+func (c *rowCluster) enableOutbox(s *rowSide, rank int) (startOutbox func()) {
 	s.cfg.Outbox = &Outbox{backend: s.Backend, rank: func() int { return rank }, log: slog.New(slog.DiscardHandler),
-		met: newOutboxMetrics(prometheus.NewRegistry()), works: map[string]*outboxState{}}
+		met: newOutboxMetrics(prometheus.NewRegistry()), states: map[string]*outboxState{}}
 	return func() { c.Go(s.cfg.Outbox.Run) }
 }
 
-// cutOff has a sidecar find nobody where a cache server is.
-func (c *rowCluster) cutOff(s *rowSide, server string) {
+// partition makes a cache server unreachable for one sidecar, by pointing it at a free port.
+func (c *rowCluster) partition(s *rowSide, server string) {
 	c.t.Helper()
 	port, err := childproc.FreePort()
 	if err != nil {
@@ -117,8 +117,8 @@ func (s *rowSide) version(t *testing.T, k keyspace.Key) int64 {
 	return v
 }
 
-// raise adds one to a row's version.
-func (s *rowSide) raise(t *testing.T, k keyspace.Key) (time.Duration, error) {
+// increment adds one to a row's version, and returns how long the write took.
+func (s *rowSide) increment(t *testing.T, k keyspace.Key) (time.Duration, error) {
 	t.Helper()
 	begun := time.Now()
 	_, err := s.Write(t.Context(), keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1})
@@ -133,20 +133,20 @@ func (c *rowCluster) isCached(k keyspace.Key) bool {
 	return err == nil && cache.Kind(entry) == cache.KindValue
 }
 
-// Guards P3 of bounded writes: one sidecar cannot reach the cache server that has the old copy, the other one can, and is never given it once the
-// write is acknowledged; neither while the copy is still there, nor afterwards.
+// Guards P3 for bounded writes. The writer's sidecar cannot reach the server with the old copy, and another sidecar
+// can. Once the write is acknowledged, that sidecar never serves the copy, before or after its deletion.
 func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	c := newRowCluster(t, 2)
 	a, b := c.newSide(true), c.newSide(true)
-	c.bounded(a, 0)()
-	work := c.bounded(b, 1)
+	c.enableOutbox(a, 0)()
+	startOutbox := c.enableOutbox(b, 1)
 	c.Fill(1000)
 	k := c.rowOn("c1")
 	for b.version(t, k) != 0 || !c.isCached(k) {
 	}
-	c.cutOff(a, "c1")
+	c.partition(a, "c1")
 
-	took, err := a.raise(t, k)
+	took, err := a.increment(t, k)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 		t.Error("another row cannot be read")
 	}
 
-	work()
+	startOutbox()
 	c.Await("the other sidecar deletes the copy", func() bool { return !c.isCached(k) })
 	c.Await("the row is cached again", func() bool {
 		if got := b.version(t, k); got != 1 {
@@ -176,9 +176,9 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	if p := b.Fleet.Pools(); p[0].Outbox+p[1].Outbox != 0 {
 		t.Errorf("%+v", p)
 	}
-	// From now on somebody deletes the copy while the write waits.
+	// From here on, b's outbox deletes the copy while the write waits.
 	for v := int64(2); v < 6; v++ {
-		took, err := a.raise(t, k)
+		took, err := a.increment(t, k)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -190,8 +190,8 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	}
 }
 
-// Guards P3 and P6: a strict write is refused, and so is a bounded one that cannot be remembered.
-func TestWhatCannotBeRememberedIsRefused(t *testing.T) {
+// Guards P3 and P6: a write that cannot poison is refused if it is strict, or if the shard's outbox is full.
+func TestAWriteThatCannotBeEnqueuedIsRefused(t *testing.T) {
 	c := newRowCluster(t, 2)
 	a := c.newSide(true)
 	c.Fill(1000)
@@ -199,10 +199,10 @@ func TestWhatCannotBeRememberedIsRefused(t *testing.T) {
 	if a.version(t, k) != 0 {
 		t.Fatal("not a new row")
 	}
-	c.cutOff(a, "c1")
+	c.partition(a, "c1")
 	refused := func(why string) {
 		t.Helper()
-		_, err := a.raise(t, k)
+		_, err := a.increment(t, k)
 		down, ok := errors.AsType[*rowroute.CacheDownError](err)
 		if !ok || down.Server != "c1" || !strings.Contains(err.Error(), why) {
 			t.Errorf("%v", err)
@@ -212,18 +212,20 @@ func TestWhatCannotBeRememberedIsRefused(t *testing.T) {
 		}
 	}
 	refused("")
-	c.bounded(a, 0)
+	c.enableOutbox(a, 0)
 	for _, sh := range c.Shards {
-		c.execute(sh.DSN, fmt.Sprintf(`insert into ringside.outbox (key, vnode, shard_vnode) select 'x', 0, 0 from generate_series(1, %d)`, origin.OutboxLimit))
+		c.execute(sh.DSN, fmt.Sprintf(
+			`insert into ringside.outbox (key, vnode, shard_vnode) select 'x', 0, 0 from generate_series(1, %d)`,
+			origin.OutboxLimit))
 	}
 	refused(origin.ErrOutboxFull.Error())
 }
 
-// TestABoundedWriteThatCannotBeCleanedIsRemembered: its server is lost between the poison and the clean.
-func TestABoundedWriteThatCannotBeCleanedIsRemembered(t *testing.T) {
+// A committed write whose server fails between poison and clean goes to the outbox. A failed write does not.
+func TestABoundedWriteThatCannotBeCleanedIsEnqueued(t *testing.T) {
 	c := newRowCluster(t, 2)
 	a := c.newSide(true)
-	c.bounded(a, 0)
+	c.enableOutbox(a, 0)
 	c.Fill(1000)
 	k := c.rowOn("c1")
 	if taken := a.cfg.Outbox.complete(t.Context(), "s1", &k, &cache.CleanError{Err: errors.New("unreachable")}); !taken {

@@ -9,29 +9,31 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// Read implements proxy.Rows.
+// Read reads the rows of keys. As results arrive it calls got, on the caller's goroutine, with their indexes; each
+// index is reported once. A row that its shard refuses is redirected, or read again by a later shard map, for about
+// Config.PhaseTimeout.
 func (s *Service) Read(ctx context.Context, keys []keyspace.Key, got func(at []int, rows []rowroute.Row)) {
 	out := make([]rowroute.Row, len(keys))
-	open := make([]int, len(keys))
+	pending := make([]int, len(keys))
 	for i := range keys {
-		open[i] = i
+		pending[i] = i
 	}
-	var redirects map[int]*redirect // of those that were not where the map has them
-	var waits context.Context       // bounds all the waits together
+	var redirects map[int]*redirect // by index, for the rows that a shard has refused
+	var waits context.Context       // bounds all waits together
 	for {
 		t := s.current()
-		open = s.readOnce(ctx, keys, open, redirects, out, got)
-		if len(open) == 0 {
+		pending = s.readOnce(ctx, keys, pending, redirects, out, got)
+		if len(pending) == 0 {
 			return
 		}
 		if redirects == nil {
 			redirects = map[int]*redirect{}
 		}
-		if s.followRedirects(ctx, open, redirects, out) {
+		if s.followRedirects(ctx, pending, redirects, out) {
 			continue
 		}
 		if waits != nil && waits.Err() != nil {
-			got(open, out)
+			got(pending, out)
 			return
 		}
 		if waits == nil {
@@ -44,31 +46,37 @@ func (s *Service) Read(ctx context.Context, keys []keyspace.Key, got func(at []i
 	}
 }
 
-// Refresh implements proxy.Rows. A shard that has requests waiting is left alone: what is cached still serves.
+// Refresh reloads the cached copy of a row in the background. It does nothing while requests wait for the row's shard,
+// because the present copy can still be served.
 func (s *Service) Refresh(k keyspace.Key) {
 	loc, err := s.locate(&k, "")
 	if err != nil || loc.ref.Server == "" || s.Fleet.Busy(loc.shard) {
 		return
 	}
 	ttl, negTTL := lifetimes(k.Keyspace, s.cfg.Degraded(loc.shard))
-	s.Cache.Refresh(cache.Item{Ref: loc.ref, TTL: ttl, NegTTL: negTTL}, func(ctx context.Context, idx []int) ([]cache.Loaded, error) {
+	item := cache.Item{Ref: loc.ref, TTL: ttl, NegTTL: negTTL}
+	s.Cache.Refresh(item, func(ctx context.Context, idx []int) ([]cache.Loaded, error) {
 		return s.load(ctx, s.Fleet.LoadSpare, []keyspace.Key{k}, []source{loc.source}, idx), nil
 	})
 }
 
-// readOnce reads the rows of the given indexes, and returns those that a newer topology may find elsewhere, which got has not been told.
-func (s *Service) readOnce(ctx context.Context, keys []keyspace.Key, open []int, redirects map[int]*redirect, out []rowroute.Row, got func(at []int, rows []rowroute.Row)) (moved []int) {
-	items, origins, index := make([]cache.Item, 0, len(open)), make([]source, 0, len(open)), make([]int, 0, len(open))
+// readOnce reads the rows at the pending indexes into out and reports them to got. It holds back, and returns, the
+// indexes of the rows that a later topology may find elsewhere.
+func (s *Service) readOnce(
+	ctx context.Context, keys []keyspace.Key, pending []int, redirects map[int]*redirect,
+	out []rowroute.Row, got func(at []int, rows []rowroute.Row),
+) (moved []int) {
+	items, sources, index := make([]cache.Item, 0, len(pending)), make([]source, 0, len(pending)), make([]int, 0, len(pending))
 	var refused []int
-	var served struct { // what holds for further rows of that table on that shard, which takes loads
+	var last struct { // the last shard and keyspace found to accept loads, so that a run of rows is checked once
 		shard       string
 		ks          *keyspace.Keyspace
 		ttl, negTTL time.Duration
 	}
-	for _, i := range open {
+	for _, i := range pending {
 		to := ""
-		if d := redirects[i]; d != nil {
-			to = d.to
+		if r := redirects[i]; r != nil {
+			to = r.to
 		}
 		loc, err := s.locate(&keys[i], to)
 		if err != nil {
@@ -76,56 +84,59 @@ func (s *Service) readOnce(ctx context.Context, keys []keyspace.Key, open []int,
 			moved = append(moved, i)
 			continue
 		}
-		if ks := keys[i].Keyspace; ks != served.ks || loc.shard != served.shard {
+		if ks := keys[i].Keyspace; ks != last.ks || loc.shard != last.shard {
 			err := s.Fleet.RefusesLoads(loc.shard, ks)
 			if err != nil && !s.Cache.Reads(loc.ref) {
 				out[i] = rowroute.Row{Err: err}
 				refused = append(refused, i)
 				continue
 			}
-			if served.shard, served.ks = loc.shard, ks; err != nil {
-				served.ks = nil
+			if last.shard, last.ks = loc.shard, ks; err != nil {
+				last.ks = nil
 			}
-			served.ttl, served.negTTL = lifetimes(ks, s.cfg.Degraded(loc.shard))
+			last.ttl, last.negTTL = lifetimes(ks, s.cfg.Degraded(loc.shard))
 		}
-		items = append(items, cache.Item{Ref: loc.ref, TTL: served.ttl, NegTTL: served.negTTL, Carry: loc.carry})
-		origins = append(origins, loc.source)
+		items = append(items, cache.Item{Ref: loc.ref, TTL: last.ttl, NegTTL: last.negTTL, Carry: loc.carry})
+		sources = append(sources, loc.source)
 		index = append(index, i)
 	}
-	if len(refused) > 0 { // before anything is asked of the cache for them
+	if len(refused) > 0 { // report them first, so that they do not wait for the cache
 		got(refused, out)
 	}
 	if len(items) == 0 {
 		return moved
 	}
-	// The load may outlive this call (another caller may have joined it), so it works on copies.
+	// Another caller may join the load, which then outlives this call, so the load gets copies of the keys.
 	wanted := make([]keyspace.Key, len(index))
 	for n, i := range index {
 		wanted[n] = keys[i]
 	}
 	keyspace.Unshare(wanted)
-	there := make([]int, 0, len(index))
+	ready := make([]int, 0, len(index))
 	s.Cache.ReadEach(ctx, items, func(ctx context.Context, idx []int) ([]cache.Loaded, error) {
-		return s.load(ctx, s.Fleet.Load, wanted, origins, idx), nil
+		return s.load(ctx, s.Fleet.Load, wanted, sources, idx), nil
 	}, func(at []int, results []cache.Result) {
-		there = there[:0]
+		ready = ready[:0]
 		for _, n := range at {
 			i := index[n]
 			out[i] = rowroute.Row{Found: results[n].Found, Body: results[n].Body, Err: publicError(results[n].Err)}
 			if isStale(results[n].Err) {
 				moved = append(moved, i)
 			} else {
-				there = append(there, i)
+				ready = append(ready, i)
 			}
 		}
-		if len(there) > 0 {
-			got(there, out)
+		if len(ready) > 0 {
+			got(ready, out)
 		}
 	})
 	return moved
 }
 
-// lifetimes decides how long a row, or its absence, is cached.
+// degradedTTL caps the lifetime of the entries of a shard whose changes may be noticed late.
+const degradedTTL = time.Second
+
+// lifetimes returns how long a row, and the absence of a row, is cached.
 func lifetimes(ks *keyspace.Keyspace, degraded bool) (ttl, negTTL time.Duration) {
 	if degraded {
 		return min(ks.TTL, degradedTTL), min(ks.NegativeTTL, degradedTTL)

@@ -10,77 +10,82 @@ import (
 )
 
 const (
-	// cutOverFor is how long requests wait in the sidecar for a cut-over to end, altogether; cutOverLook how often the shard is asked whether it has.
+	// cutOverWait is how long, in total, a request waits in the sidecar for cut-overs to end.
 	cutOverWait = 500 * time.Millisecond
-	cutOverPoll = 5 * time.Millisecond
-	// mostDetours is how many shards a row is followed to, one after the other, before the map is waited for.
+	// maxRedirects is how many redirects a request follows before it waits for a later shard map.
 	maxRedirects = 3
 )
 
-// detour is the way of one row that was not where the map has it: the shard that refuses says where it went. Nobody else need have heard: whether that shard has it is for
-// the shard to say, and which cached copies count follows from its view, as ever.
+// redirect tracks a request for a row that is not where the shard map says; the shard that refuses it names the new
+// owner. Following that is safe even if no other sidecar knows of the move: the new shard decides whether it owns the
+// row, and its view determines the valid cached copies, as always.
 type redirect struct {
-	to    string    // the shard to ask instead of the map's; empty: the map's
-	hops  int       // how many it was sent to
-	since time.Time // when it first met a cut-over; zero: it has not
+	to    string    // the shard to ask next; empty for the one in the map
+	hops  int       // redirects followed so far
+	since time.Time // when the request first met a cut-over; zero if it has not
 }
 
-// next decides where to go when err has refused the row. again: at once, after the cut-over that is under way on the shard await, if that is not empty, has ended. Else the map
-// must change. Pure.
-func (d *redirect) next(err error, now time.Time) (await string, again bool) {
+// next updates r for the result err of an attempt. If again is set, the caller retries by r.to: at once or, if
+// cutOverOn names a shard, when that shard's cut-over has ended. Otherwise only a later shard map can help. It does no
+// I/O.
+func (r *redirect) next(err error, now time.Time) (cutOverOn string, again bool) {
 	e, ok := errors.AsType[*shard.ElsewhereError](err)
 	switch {
 	case !ok:
-		d.to = ""
+		r.to = ""
 		return "", false
 	case e.CutOver:
-		if d.since.IsZero() {
-			d.since = now
+		if r.since.IsZero() {
+			r.since = now
 		}
-		if now.Sub(d.since) >= cutOverWait {
-			d.to = ""
+		if now.Sub(r.since) >= cutOverWait {
+			r.to = ""
 			return "", false
 		}
-		d.to = e.To
+		r.to = e.To
 		return e.Shard, true
-	case d.to != "" && e.To == "": // it was not given to that one after all
-		d.to = ""
-		return "", !d.since.IsZero()
-	case e.To != "" && d.hops < maxRedirects:
-		d.to = e.To
-		d.hops++
+	case r.to != "" && e.To == "": // the target does not own the row after all
+		r.to = ""
+		return "", !r.since.IsZero()
+	case e.To != "" && r.hops < maxRedirects:
+		r.to = e.To
+		r.hops++
 		return "", true
 	}
-	d.to = ""
+	r.to = ""
 	return "", false
 }
 
-// follow sends rows that were refused where the shards say. It reports whether one of them has another place to look at.
-func (s *Service) followRedirects(ctx context.Context, open []int, redirects map[int]*redirect, out []rowroute.Row) (again bool) {
-	waits := map[string]*redirect{}
-	for _, i := range open {
-		d := redirects[i]
-		if d == nil {
-			d = &redirect{}
-			redirects[i] = d
+// followRedirects advances the redirects of the refused rows and waits for the cut-overs that they have met. It reports
+// whether any of the rows should be read again at once.
+func (s *Service) followRedirects(
+	ctx context.Context, pending []int, redirects map[int]*redirect, out []rowroute.Row,
+) (again bool) {
+	byCutOver := map[string]*redirect{}
+	for _, i := range pending {
+		r := redirects[i]
+		if r == nil {
+			r = &redirect{}
+			redirects[i] = r
 		}
-		if await, next := d.next(out[i].Err, time.Now()); next {
-			waits[await] = d
+		if cutOverOn, next := r.next(out[i].Err, time.Now()); next {
+			byCutOver[cutOverOn] = r
 		}
 	}
-	for await, d := range waits {
-		s.beforeRedirect(ctx, d, await)
+	for cutOverOn, r := range byCutOver {
+		s.beforeRedirect(ctx, r, cutOverOn)
 	}
-	return len(waits) > 0 && ctx.Err() == nil
+	return len(byCutOver) > 0 && ctx.Err() == nil
 }
 
-// beforeDetour waits for the cut-over on a shard, if there is one; else a newer map is looked for, though it is not waited for.
-func (s *Service) beforeRedirect(ctx context.Context, d *redirect, await string) {
-	if await == "" {
+// beforeRedirect waits for the cut-over on the shard cutOverOn. If that is empty, it asks the feed to look for a later
+// shard map, and does not wait.
+func (s *Service) beforeRedirect(ctx context.Context, r *redirect, cutOverOn string) {
+	if cutOverOn == "" {
 		s.Inbox.Suspect()
 		return
 	}
-	ctx, cancel := context.WithDeadline(ctx, d.since.Add(cutOverWait))
+	ctx, cancel := context.WithDeadline(ctx, r.since.Add(cutOverWait))
 	defer cancel()
-	s.cutOvers.await(ctx, await)
+	s.cutOvers.await(ctx, cutOverOn)
 }

@@ -13,8 +13,8 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// Where a row that shards refuse is looked for, one refusal after the other.
-func TestDetours(t *testing.T) {
+// Each case is a sequence of refusals, with the shard that the request goes to after each.
+func TestRedirectNext(t *testing.T) {
 	moved := func(at, to string) error { return &shard.ElsewhereError{Shard: at, To: to, Err: shard.ErrNotOwner} }
 	frozen := &shard.ElsewhereError{Shard: "s1", To: "s2", CutOver: true, Err: shard.ErrFrozen}
 	closed := &shard.ElsewhereError{Shard: "s1", To: "s2", CutOver: true, Err: shard.ErrNotOwner}
@@ -25,20 +25,25 @@ func TestDetours(t *testing.T) {
 		again bool
 		to    string
 	}
+	toS2 := step{err: moved("s1", "s2"), again: true, to: "s2"}
+	awaitS1 := step{err: frozen, await: "s1", again: true, to: "s2"}
+	frozenOnS2 := &shard.ElsewhereError{Shard: "s2", To: "s3", CutOver: true, Err: shard.ErrFrozen}
 	for name, steps := range map[string][]step{
-		"no refusal":                {{err: nil}},
-		"another error":             {{err: errors.New("down")}},
-		"nobody knows":              {{err: shard.ErrNotOwner}},
-		"moved":                     {{err: moved("s1", "s2"), again: true, to: "s2"}},
-		"moved on":                  {{err: moved("s1", "s2"), again: true, to: "s2"}, {err: moved("s2", "s3"), again: true, to: "s3"}},
-		"not there":                 {{err: moved("s1", "s2"), again: true, to: "s2"}, {err: moved("s2", "")}},
-		"in a circle":               {{err: moved("s1", "s2"), again: true, to: "s2"}, {err: moved("s2", "s1"), again: true, to: "s1"}, {err: moved("s1", "s2"), again: true, to: "s2"}, {err: moved("s2", "s1")}},
-		"frozen, then committed":    {{err: frozen, await: "s1", again: true, to: "s2"}, {err: nil}},
-		"closed, then committed":    {{err: closed, await: "s1", again: true, to: "s2"}, {err: nil}},
-		"frozen, then thawed":       {{err: frozen, await: "s1", again: true, to: "s2"}, {err: moved("s2", ""), again: true}, {err: nil}},
-		"frozen for too long":       {{err: frozen, await: "s1", again: true, to: "s2"}, {err: frozen, after: cutOverWait - 1, await: "s1", again: true, to: "s2"}, {err: frozen, after: 1}},
-		"a view that is not known":  {{err: moved("s1", "s2"), again: true, to: "s2"}, {err: &shard.StaleViewError{Shard: "s2"}}},
-		"frozen where it was going": {{err: moved("s1", "s2"), again: true, to: "s2"}, {err: &shard.ElsewhereError{Shard: "s2", To: "s3", CutOver: true, Err: shard.ErrFrozen}, await: "s2", again: true, to: "s3"}},
+		"no refusal":             {{err: nil}},
+		"another error":          {{err: errors.New("down")}},
+		"no new owner named":     {{err: shard.ErrNotOwner}},
+		"moved":                  {toS2},
+		"moved on":               {toS2, {err: moved("s2", "s3"), again: true, to: "s3"}},
+		"not there":              {toS2, {err: moved("s2", "")}},
+		"in a circle":            {toS2, {err: moved("s2", "s1"), again: true, to: "s1"}, toS2, {err: moved("s2", "s1")}},
+		"frozen, then committed": {awaitS1, {err: nil}},
+		"closed, then committed": {{err: closed, await: "s1", again: true, to: "s2"}, {err: nil}},
+		"frozen, then thawed":    {awaitS1, {err: moved("s2", ""), again: true}, {err: nil}},
+		"frozen for too long": {
+			awaitS1, {err: frozen, after: cutOverWait - 1, await: "s1", again: true, to: "s2"}, {err: frozen, after: 1},
+		},
+		"a view that is not known":  {toS2, {err: &shard.StaleViewError{Shard: "s2"}}},
+		"frozen where it was going": {toS2, {err: frozenOnS2, await: "s2", again: true, to: "s3"}},
 	} {
 		var d redirect
 		now := time.Now()
@@ -55,7 +60,8 @@ func TestDetours(t *testing.T) {
 	}
 }
 
-// Guards P3 and P4: a row whose vnode moves to another shard is written and read there as soon as the cut-over is over, though the map is still the former one.
+// Guards P3 and P4: a row whose vnode moves is written and read on its new shard as soon as the cut-over has ended,
+// although the shard map is still the old one.
 func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	c := newRowCluster(t, 1)
 	s := c.newSide(false)
@@ -68,7 +74,7 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = conn.Close(context.Background()) }) // nothing is left to lose
+		t.Cleanup(func() { _ = conn.Close(context.Background()) }) // the test is over
 		conns[sh.Name] = conn
 	}
 	exec := func(name, sql string, args ...any) {
@@ -95,8 +101,8 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	}
 	n := int64(1)
 	write(n)
-	// soon does something while a write waits for it.
-	soon := func(do func()) {
+	// duringWrite runs do while a write waits for the cut-over.
+	duringWrite := func(do func()) {
 		t.Helper()
 		done := make(chan struct{})
 		time.AfterFunc(50*time.Millisecond, func() { do(); close(done) })
@@ -108,11 +114,13 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	exec(from, `update ringside.owner set move_id = 5 where vnode = $1`, int32(k.ShardVnode))
 	exec(from, `update ringside.view set cutover = 5`)
 	exec(to, `insert into ringside.part (id, side, peer, state, token) values (5, 'destination', $1, 'incoming', 1)`, from)
-	exec(to, `insert into ringside.owner (vnode, state, epoch, move_id) values ($1, 'incoming', 1, 5) on conflict (vnode) do update set state = 'incoming', move_id = 5`, int32(k.ShardVnode))
+	exec(to, `insert into ringside.owner (vnode, state, epoch, move_id) values ($1, 'incoming', 1, 5)
+		on conflict (vnode) do update set state = 'incoming', move_id = 5`, int32(k.ShardVnode))
 
-	soon(func() { exec(from, `update ringside.part set state = 'owned' where id = 5`) }) // thawed: it is written where it was
+	// The cut-over is abandoned, so the row is written on its old shard.
+	duringWrite(func() { exec(from, `update ringside.part set state = 'owned' where id = 5`) })
 	exec(from, `update ringside.part set state = 'frozen' where id = 5`)
-	soon(func() {
+	duringWrite(func() {
 		exec(from, `update ringside.part set state = 'closed' where id = 5`)
 		exec(to, `insert into users (id, version) values (7, 2)`)
 		exec(to, `update ringside.part set state = 'owned' where id = 5`)
@@ -120,7 +128,8 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	})
 	write(4) // the map is still the former one
 	var version int64
-	if err := conns[to].QueryRow(t.Context(), `select version from users where id = 7`).Scan(&version); err != nil || version != 4 {
+	err := conns[to].QueryRow(t.Context(), `select version from users where id = 7`).Scan(&version)
+	if err != nil || version != 4 {
 		t.Errorf("on %s it is %d, %v", to, version, err)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"ringside/cache"
 )
 
-// TestARowIsRefreshedWhereItCounts: by the shard's word, and not while its copies are to be avoided.
-func TestARowIsRefreshedWhereItCounts(t *testing.T) {
+// Refresh reloads the entry that the shard's view names, and does nothing while the shard withholds the row.
+func TestRefreshReloadsOnlyAServableCopy(t *testing.T) {
 	c := newRowCluster(t, 1)
 	a := c.newSide(false)
 	c.Fill(50)
@@ -36,7 +36,7 @@ func TestARowIsRefreshedWhereItCounts(t *testing.T) {
 		return err == nil && e.Kind == cache.KindValue && time.Since(e.WrittenAt) < time.Minute
 	}
 	age()
-	for _, sh := range c.Shards { // behind our back
+	for _, sh := range c.Shards { // bypass the sidecar
 		c.execute(sh.DSN, "update users set version = 5 where id = 7")
 	}
 	a.Refresh(k)

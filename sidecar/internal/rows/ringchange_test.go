@@ -42,8 +42,9 @@ func (c *rowCluster) readAll(s *rowSide, n int) {
 	}
 }
 
-// Guards P5: a server joins and is drained again, each as a planned change, while only a part of the cached rows is being read. Hardly any row
-// that changes servers is read from its shard because of that, neither while the change is carried out nor when all are read afterwards.
+// Guards P5: a server joins and is drained again, each as a planned change, while only some of the cached rows are
+// read. Hardly any row that changes servers is loaded from its shard, during the change or when all rows are read
+// afterwards.
 func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
 	c := newRowCluster(t, 3)
 	for range 2 {
@@ -97,8 +98,8 @@ func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
 	change("c4 is drained", next, err)
 }
 
-// Guards P3 and P4: while servers join, are drained and weighed, no write is refused, and no read through any sidecar returns an older
-// version than one that was acknowledged before.
+// Guards P3 and P4: while servers join, are drained and change weight, no write is refused, and no sidecar returns an
+// older version than one acknowledged before the read.
 func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 	c := newRowCluster(t, 3)
 	for range 2 {
@@ -132,7 +133,8 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 				row := s.read(context.Background(), []keyspace.Key{c.Key(id)})[0]
 				v, err := testrig.VersionOf(row.Body)
 				if row.Err != nil || err != nil || v < floor {
-					t.Errorf("user:%d: version %d of %q, %v, %v; %d was acknowledged before", id, v, row.Body, row.Err, err, floor)
+					t.Errorf("user:%d: version %d of %q, %v, %v; %d was acknowledged before",
+						id, v, row.Body, row.Err, err, floor)
 					return false
 				}
 				reads.Add(1)
@@ -142,7 +144,8 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 		}
 		loop(func() bool {
 			id := 1 + rand.IntN(rows)
-			out, err := s.Write(context.Background(), keyspace.Op{Kind: keyspace.Increment, Key: c.Key(id), Column: "version", Delta: 1})
+			op := keyspace.Op{Kind: keyspace.Increment, Key: c.Key(id), Column: "version", Delta: 1}
+			out, err := s.Write(context.Background(), op)
 			if err != nil {
 				t.Errorf("writing user:%d: %v", id, err)
 				return false
@@ -157,7 +160,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 	c4 := c.StartCache("c4")
 	next, err := topology.AddCache(c.Now, c4)
 	c.Change(next, err)
-	next, err = topology.Activate(c.Now, map[string]string{"c4": c4.RunID}) // before the shards have come to the one before
+	next, err = topology.Activate(c.Now, map[string]string{"c4": c4.RunID}) // the shards are still behind
 	c.Change(next, err)
 	c.Settle()
 	next, err = topology.WeighCache(c.Now, "c1", 3)
@@ -174,10 +177,11 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 	}
 }
 
-// A server that is to hand over rows dies in the middle: the shards stay in that phase until a topology does without it, and are then done soon.
+// If a server stops while it hands over rows, the shards stay in their phase until a topology drops it, and then
+// finish.
 func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
 	c := newRowCluster(t, 2)
-	c.StepTimeout = 2 * time.Second // less than the server stands still
+	c.StepTimeout = 2 * time.Second // shorter than the server's pause
 	s := c.newSide(true)
 	const rows = 200
 	c.Fill(rows)
@@ -222,7 +226,8 @@ func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
 	}
 }
 
-// A sidecar that was started while a shard is still at an earlier topology gets that from the shard, and serves the shard's rows by it.
+// A sidecar that starts while a shard is at an earlier topology fetches that topology from the shard, and serves the
+// shard's rows by it.
 func TestAnEarlierTopologyComesFromTheShard(t *testing.T) {
 	c := newRowCluster(t, 2)
 	first := c.newSide(false)
@@ -234,8 +239,10 @@ func TestAnEarlierTopologyComesFromTheShard(t *testing.T) {
 	}
 	was := c.Now
 	c.Now = next
-	second := c.newSide(false) // knows only the later one; nobody brings the shards to it
-	c.Await("the sidecar knows the topology that the shards are at", func() bool { return second.Rule.Topologies.At(was.Epoch) != nil })
+	second := c.newSide(false) // has only the later topology; no reconciler advances the shards
+	c.Await("the sidecar knows the topology that the shards are at", func() bool {
+		return second.Rule.Topologies.At(was.Epoch) != nil
+	})
 	c.Await("it has heard of both shards", func() bool {
 		for _, sh := range c.Shards {
 			if v, _ := second.Fleet.Confirmation(sh.Name).View(); v.Epoch != was.Epoch {
@@ -249,7 +256,8 @@ func TestAnEarlierTopologyComesFromTheShard(t *testing.T) {
 	if n := c.Count("ringside_cache_loads_total") - loads; n != 0 {
 		t.Errorf("%d of 50 rows were loaded", n)
 	}
-	if _, err := second.Write(t.Context(), keyspace.Op{Kind: keyspace.Increment, Key: c.Key(7), Column: "version", Delta: 1}); err != nil {
+	op := keyspace.Op{Kind: keyspace.Increment, Key: c.Key(7), Column: "version", Delta: 1}
+	if _, err := second.Write(t.Context(), op); err != nil {
 		t.Error(err)
 	}
 	row := first.read(t.Context(), []keyspace.Key{c.Key(7)})[0]
@@ -258,7 +266,7 @@ func TestAnEarlierTopologyComesFromTheShard(t *testing.T) {
 	}
 }
 
-// A write whose cleaning took so long that entries may be in further places cleans what its shard's view has added since.
+// A write that is so slow that entries may have reached new servers cleans the entries that later views have added.
 func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	c := newRowCluster(t, 2)
 	s := c.newSide(true)
@@ -300,13 +308,13 @@ func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	if err := late.guard(t.Context(), name, done); err != nil || there() {
 		t.Errorf("guard: %v; the entry in the new place is still there: %v", err, there())
 	}
-	// In time there is nothing to ask.
+	// A write within view_ttl does not ask the shard.
 	s.read(t.Context(), []keyspace.Key{k})
 	late.committedAt = time.Now()
 	if err := late.guard(t.Context(), name, done); err != nil || !there() {
 		t.Errorf("guard: %v; the entry in the new place is gone: %v", err, !there())
 	}
-	// A shard that does not say leaves the outcome unknown.
+	// If the shard cannot be asked, the outcome is unknown.
 	late.committedAt = time.Now().Add(-time.Minute)
 	if err := late.guard(t.Context(), "s9", done); publicError(err) == nil {
 		t.Error("a late write was acknowledged although its shard could not be asked")

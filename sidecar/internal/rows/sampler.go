@@ -8,28 +8,27 @@ import (
 	"ringside/sidecar/internal/feed"
 )
 
-// sampler verifies a few cached rows a second, for as long as the sidecar runs: it goes through one cache server after the other.
+// sampler verifies a few cached rows a second in the background. It scans the cache servers in turn.
 type sampler struct {
 	verifier *Verifier
-	rate     int // entries a second; 0: it does nothing
+	rate     int // entries per second; 0 turns it off
 
-	server string // the one that it is at
+	server string // the server being scanned
 	cursor uint64
 }
 
-const sampleEvery = time.Second
+const sampleInterval = time.Second
 
 // Run verifies up to rate entries a second until ctx ends. With rate 0 it returns at once.
 func (v *Verifier) Run(ctx context.Context, rate int) error {
 	return (&sampler{verifier: v, rate: rate}).run(ctx)
 }
 
-// run samples until ctx ends.
 func (s *sampler) run(ctx context.Context) error {
 	if s.rate == 0 {
 		return nil
 	}
-	tick := time.NewTicker(sampleEvery)
+	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -38,7 +37,7 @@ func (s *sampler) run(ctx context.Context) error {
 		case <-tick.C:
 		}
 		if len(s.verifier.keyspaces.Keyspaces()) == 0 {
-			continue // none yet: a reload may bring some
+			continue // a reload may add some
 		}
 		samples := s.next(ctx)
 		for len(samples) > 0 {
@@ -49,13 +48,13 @@ func (s *sampler) run(ctx context.Context) error {
 	}
 }
 
-// next takes at most rate of the next names of entries, at random.
+// next scans one page of entry names, and returns at most s.rate of them, chosen at random.
 func (s *sampler) next(ctx context.Context) []*sample {
 	t := s.verifier.backend.current()
 	at := t.CacheIndex(s.server)
 	if at < 0 || t.Caches[at].RunID == "" {
 		s.cursor = 0
-		if at = following(len(t.Caches), at, func(i int) bool { return t.Caches[i].RunID != "" }); at < 0 {
+		if at = nextUsable(len(t.Caches), at, func(i int) bool { return t.Caches[i].RunID != "" }); at < 0 {
 			return nil
 		}
 	}
@@ -65,9 +64,9 @@ func (s *sampler) next(ctx context.Context) []*sample {
 	defer cancel()
 	names, next, err := s.verifier.servers.Scan(ctx, c.Name, c.RunID, s.cursor)
 	if s.cursor = next; err != nil || next == 0 {
-		// One that cannot be asked is left for now.
+		// The scan has ended or failed: go on to the next server.
 		s.cursor = 0
-		if i := following(len(t.Caches), at, func(i int) bool { return t.Caches[i].RunID != "" }); i >= 0 {
+		if i := nextUsable(len(t.Caches), at, func(i int) bool { return t.Caches[i].RunID != "" }); i >= 0 {
 			s.server = t.Caches[i].Name
 		}
 	}
@@ -79,8 +78,8 @@ func (s *sampler) next(ctx context.Context) []*sample {
 	return samples
 }
 
-// following returns the first index after at, round in a circle of n, for which usable holds; -1: there is none.
-func following(n, at int, usable func(i int) bool) int {
+// nextUsable returns the first usable index after at, wrapping around at n, or -1.
+func nextUsable(n, at int, usable func(i int) bool) int {
 	for k := 1; k <= n; k++ {
 		if i := (at + k + n) % n; usable(i) {
 			return i

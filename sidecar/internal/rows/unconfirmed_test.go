@@ -13,27 +13,30 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Guards P3 of when_shard_unreachable: serve. A sidecar cannot ask the shards any more, and the ring changes: writers do not clean the former copies when
-// that has been carried out. It has the new topology, so it must not serve them, though it may go on with all the others.
+// Guards P3 for when_shard_unreachable: serve. A sidecar no longer hears from the shards, and the ring changes. Once
+// the change is done, writers do not clean the former copies. The sidecar has the new topology, so it must not serve
+// those copies, but it may serve all others.
 func TestACopyThatMayHaveBeenLeftBehindIsNotServed(t *testing.T) {
 	c := newRowCluster(t, 2)
 	a, b := c.newSide(true), c.newSide(false)
 	c.Fill(1000)
 	moving, staying := c.rowOn("c1"), c.rowOn("c2")
 
-	// Nobody asks this one's shards for their views, and what it loads once is all that it hears of them.
-	deaf := origin.New(origin.Config{ViewTTL: c.ViewTTL, LoadTimeout: 10 * time.Second, QueueWait: 10 * time.Second}, prometheus.NewRegistry(), nil)
-	t.Cleanup(deaf.Close)
-	if err := deaf.Apply(c.Shards); err != nil {
+	// This fleet is not run, so it does not poll the views: it learns them only from its loads.
+	cfg := origin.Config{ViewTTL: c.ViewTTL, LoadTimeout: 10 * time.Second, QueueWait: 10 * time.Second}
+	unpolled := origin.New(cfg, prometheus.NewRegistry(), nil)
+	t.Cleanup(unpolled.Close)
+	if err := unpolled.Apply(c.Shards); err != nil {
 		t.Fatal(err)
 	}
-	b.Fleet, b.Rule.ServeUnconfirmed = deaf, true
+	b.Fleet, b.Rule.ServeUnconfirmed = unpolled, true
 	keys := []keyspace.Key{moving, staying}
 	c.Await("both rows are cached, and the shards' words have expired", func() bool {
 		for i := range keys {
 			b.version(t, keys[i])
 			shardName := c.Now.Shards[c.Now.ShardOf(keys[i].ShardKey, keys[i].ShardVnode)].Name
-			if _, standing := deaf.Confirmation(shardName).Trust(time.Now(), c.ViewTTL, keys[i].CacheVnode); standing != shard.Expired {
+			_, standing := unpolled.Confirmation(shardName).Trust(time.Now(), c.ViewTTL, keys[i].CacheVnode)
+			if standing != shard.Expired {
 				return false
 			}
 		}
@@ -49,7 +52,7 @@ func TestACopyThatMayHaveBeenLeftBehindIsNotServed(t *testing.T) {
 		}
 		return true
 	})
-	if _, err := a.raise(t, moving); err != nil {
+	if _, err := a.increment(t, moving); err != nil {
 		t.Fatal(err)
 	}
 	if p, err := b.locate(&staying, ""); err != nil || p.ref.Server != "c2" {

@@ -16,31 +16,34 @@ import (
 	"ringside/shard/origin"
 )
 
-// verifier compares cached rows with the shards: the check, from outside the protocol, that the protocol holds. It changes nothing.
+const (
+	// verifyGrace is how long the entry of a changed row may remain: the lag after which a shard counts as degraded.
+	verifyGrace = 2 * time.Second
+	// verifyBatch is how many entries are compared at once.
+	verifyBatch = 64
+	// The verifier asks for a session every verifySessionRetry, and after verifySessionWait leaves the entries
+	// unchecked.
+	verifySessionWait, verifySessionRetry = 2 * time.Second, 20 * time.Millisecond
+)
+
+// Verifier compares cached rows with the shards, as an independent check of the cache protocol. It writes nothing.
 type Verifier struct {
 	backend   *Backend
 	servers   *cache.Servers
 	keyspaces *keyspace.Set
-	grace     time.Duration // a difference that is gone by then was a deletion under way
+	grace     time.Duration // a difference that is gone after this long was an invalidation in progress
 	met       *verifyMetrics
 	log       *slog.Logger
 }
 
 // NewVerifier returns a Verifier that reads entries through servers.
-func NewVerifier(b *Backend, servers *cache.Servers, keyspaces *keyspace.Set, reg prometheus.Registerer, log *slog.Logger) *Verifier {
-	return &Verifier{backend: b, servers: servers, keyspaces: keyspaces, grace: verifyGrace, met: newVerifyMetrics(reg), log: log}
+func NewVerifier(
+	b *Backend, servers *cache.Servers, keyspaces *keyspace.Set, reg prometheus.Registerer, log *slog.Logger,
+) *Verifier {
+	return &Verifier{
+		backend: b, servers: servers, keyspaces: keyspaces, grace: verifyGrace, met: newVerifyMetrics(reg), log: log,
+	}
 }
-
-const (
-	// verifyGrace is how long a changed row's entry may stay: no longer than a shard's changes may lag before it is degraded.
-	verifyGrace = 2 * time.Second
-	// verifyBatch is how many entries are compared at once.
-	verifyBatch = 64
-	// verifyPatience is how long a session is asked for, every verifyAgain, before entries are left unchecked.
-	verifySessionWait, verifySessionRetry = 2 * time.Second, 20 * time.Millisecond
-	// scanWithin bounds going through the names of entries.
-	scanTimeout = 15 * time.Second
-)
 
 type verifyMetrics struct {
 	verified, stale prometheus.Counter
@@ -54,7 +57,8 @@ func newVerifyMetrics(reg prometheus.Registerer) *verifyMetrics {
 		stale: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_stale_reads_total",
 			Help: "Cached rows that were found to be stale, and would have been read."}),
 		age: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "ringside_staleness_seconds",
-			Help: "Age of stale cached rows when they were found, since they were cached.", Buckets: []float64{1, 2, 5, 10, 30, 60, 300, 600, 3600, 86400},
+			Help:                        "Age of stale cached rows when they were found, since they were cached.",
+			Buckets:                     []float64{1, 2, 5, 10, 30, 60, 300, 600, 3600, 86400},
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}),
 	}
@@ -62,19 +66,19 @@ func newVerifyMetrics(reg prometheus.Registerer) *verifyMetrics {
 	return m
 }
 
-// finding is what the comparison of one entry has come to.
+// finding is the result of comparing one entry with its row.
 type finding uint8
 
 const (
-	unchecked   finding = iota // the shard or the cache server did not say
-	superseded                 // nobody reads the entry
-	overwritten                // it was written, or ended, meanwhile
+	unchecked   finding = iota // the shard or the cache server gave an error
+	superseded                 // readers do not use the entry
+	overwritten                // the entry was written or expired during the check
 	fresh
-	absentOK // there is no such row, as the entry says
+	absentOK // the entry rightly says that the row does not exist
 	differs
 )
 
-// specimen is an entry that is looked at.
+// sample is an entry under verification.
 type sample struct {
 	server, runID, name string
 
@@ -86,7 +90,8 @@ type sample struct {
 	row    origin.Row
 }
 
-// judge compares an entry, a value or an absence as it was before and after its row was read from the shard, with that row. Pure.
+// compareEntry compares an entry with its row. before and after are the entry as read before and after the row was
+// loaded; before is a value or an absence.
 func compareEntry(before, after []byte, row origin.Row) finding {
 	kind := cache.Kind(before)
 	switch {
@@ -102,32 +107,32 @@ func compareEntry(before, after []byte, row origin.Row) finding {
 	return differs
 }
 
-// look compares entries once. The samples' results are in them.
+// compareOnce compares each sample with its row, and stores the result in the sample.
 func (v *Verifier) compareOnce(ctx context.Context, samples []*sample) {
 	hasher := ring.NewHasher()
-	var counting []*sample
+	var live []*sample
 	for _, p := range samples {
 		p.found, p.fault = superseded, nil
-		if v.isRead(hasher, p) {
+		if v.isLive(hasher, p) {
 			p.found = unchecked
-			counting = append(counting, p)
+			live = append(live, p)
 		}
 	}
-	before, faults := v.entries(ctx, counting)
-	var open []*sample
-	for i, p := range counting {
+	before, faults := v.entries(ctx, live)
+	var filled []*sample
+	for i, p := range live {
 		p.before, p.fault = before[i], faults[i]
 		switch kind := cache.Kind(p.before); {
 		case p.fault != nil:
 		case kind == cache.KindValue, kind == cache.KindAbsent:
-			open = append(open, p)
+			filled = append(filled, p)
 		default:
 			p.found = overwritten
 		}
 	}
-	v.load(ctx, open)
-	after, faults := v.entries(ctx, open)
-	for i, p := range open {
+	v.load(ctx, filled)
+	after, faults := v.entries(ctx, filled)
+	for i, p := range filled {
 		if p.fault == nil {
 			p.fault = faults[i]
 		}
@@ -137,8 +142,8 @@ func (v *Verifier) compareOnce(ctx context.Context, samples []*sample) {
 	}
 }
 
-// counts reports whether readers look at an entry, and if so notes in p of which row it is.
-func (v *Verifier) isRead(hasher *ring.Hasher, p *sample) bool {
+// isLive reports whether readers use the entry of p. If they do, it has set p.key and p.place.
+func (v *Verifier) isLive(hasher *ring.Hasher, p *sample) bool {
 	_, _, key, ok := cache.ParseName(p.name)
 	if !ok {
 		return false
@@ -147,20 +152,20 @@ func (v *Verifier) isRead(hasher *ring.Hasher, p *sample) bool {
 	if isRow, err := v.keyspaces.Match(hasher, []byte(key), &k); err != nil || !isRow {
 		return false
 	}
-	where, err := v.backend.locate(&k, "")
-	p.key, p.place = k, where
-	return err == nil && where.ref.Server == p.server && where.ref.Name == p.name
+	loc, err := v.backend.locate(&k, "")
+	p.key, p.place = k, loc
+	return err == nil && loc.ref.Server == p.server && loc.ref.Name == p.name
 }
 
-// entries reads the entries of samples, those of one server together.
+// entries reads the entries of samples, with one request per server.
 func (v *Verifier) entries(ctx context.Context, samples []*sample) ([][]byte, []error) {
 	out, faults := make([][]byte, len(samples)), make([]error, len(samples))
 	type process struct{ server, runID string }
-	of := map[process][]int{}
+	groups := map[process][]int{}
 	for i, p := range samples {
-		of[process{p.server, p.runID}] = append(of[process{p.server, p.runID}], i)
+		groups[process{p.server, p.runID}] = append(groups[process{p.server, p.runID}], i)
 	}
-	for at, members := range of {
+	for at, members := range groups {
 		names := make([]string, len(members))
 		for m, i := range members {
 			names[m] = samples[i].name
@@ -183,17 +188,17 @@ func (v *Verifier) load(ctx context.Context, samples []*sample) {
 		shard string
 		ks    *keyspace.Keyspace
 	}
-	of := map[batch][]*sample{}
+	groups := map[batch][]*sample{}
 	for _, p := range samples {
 		b := batch{p.place.shard, p.key.Keyspace}
-		of[b] = append(of[b], p)
+		groups[b] = append(groups[b], p)
 	}
-	for b, members := range of {
+	for b, members := range groups {
 		keys := make([]keyspace.Key, len(members))
 		for i, p := range members {
 			keys[i] = p.key
 		}
-		found, err := v.loadBetweenRequests(ctx, b.shard, b.ks, keys)
+		found, err := v.loadSpare(ctx, b.shard, b.ks, keys)
 		for i, p := range members {
 			if p.fault = err; err == nil {
 				p.row = found[i]
@@ -202,25 +207,28 @@ func (v *Verifier) load(ctx context.Context, samples []*sample) {
 	}
 }
 
-// loadBetweenRequests reads rows in a moment in which requests leave a session. A sidecar has no more sessions than its requests need, so most moments may be none.
-func (v *Verifier) loadBetweenRequests(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]origin.Row, error) {
-	again := time.NewTicker(verifySessionRetry)
-	defer again.Stop()
+// loadSpare loads rows at low priority, and retries while client requests need the sessions. That may be most of the
+// time, because a sidecar opens no more sessions than its requests need.
+func (v *Verifier) loadSpare(
+	ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key,
+) ([]origin.Row, error) {
+	retry := time.NewTicker(verifySessionRetry)
+	defer retry.Stop()
 	for until := time.Now().Add(verifySessionWait); ; {
 		rows, _, err := v.backend.Fleet.LoadSpare(ctx, name, ks, keys)
 		if !errors.Is(err, shard.ErrOverloaded) || time.Now().After(until) {
 			return rows, err
 		}
 		select {
-		case <-again.C:
+		case <-retry.C:
 		case <-ctx.Done():
 			return nil, err
 		}
 	}
 }
 
-// compare looks at entries, at most verifyBatch, and at those that differ once more after a while: an entry that has not changed in all that time, and
-// differs from its row both times, is stale. What is stale is counted and told.
+// compare checks at most verifyBatch entries, and checks those that differ from their rows again after v.grace. An
+// entry is stale if it differs both times and has not changed in between. Stale entries are counted and logged.
 func (v *Verifier) compare(ctx context.Context, samples []*sample) {
 	v.compareOnce(ctx, samples)
 	var suspects []*sample
@@ -256,16 +264,16 @@ func (v *Verifier) compare(ctx context.Context, samples []*sample) {
 			v.met.verified.Inc()
 		}
 		if p.found != differs {
-			p.before, p.row = nil, origin.Row{} // there may be ten thousand
+			p.before, p.row = nil, origin.Row{} // free the bodies: Verify may hold ten thousand samples
 		}
 	}
 }
 
-// age is how long ago the entry was cached.
+// age returns how long ago the entry was cached.
 func (p *sample) age() time.Duration {
 	e, err := cache.Decode(p.before)
 	if err != nil {
-		return 0 // only values and absences are asked
+		return 0 // not reached: p.before is a value or an absence
 	}
 	return max(time.Since(e.WrittenAt), 0)
 }

@@ -9,7 +9,7 @@ import (
 	"ringside/shard/origin"
 )
 
-func TestJudge(t *testing.T) {
+func TestCompareEntry(t *testing.T) {
 	now := time.Now()
 	value := func(body string) []byte { return cache.AppendValue(nil, now, now, []byte(body)) }
 	absent := cache.AppendAbsent(nil, now, now)
@@ -39,7 +39,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestFollowing(t *testing.T) {
+func TestNextUsable(t *testing.T) {
 	for _, c := range []struct {
 		usable []bool
 		at     int
@@ -47,12 +47,12 @@ func TestFollowing(t *testing.T) {
 	}{
 		{[]bool{true, true, true}, 0, 1},
 		{[]bool{true, true, true}, 2, 0},
-		{[]bool{true, true, true}, -1, 0}, // none yet
+		{[]bool{true, true, true}, -1, 0}, // no server chosen yet
 		{[]bool{false, true, false}, 1, 1},
 		{[]bool{false, false}, 0, -1},
 		{nil, -1, -1},
 	} {
-		if got := following(len(c.usable), c.at, func(i int) bool { return c.usable[i] }); got != c.want {
+		if got := nextUsable(len(c.usable), c.at, func(i int) bool { return c.usable[i] }); got != c.want {
 			t.Errorf("after %d of %v: %d, want %d", c.at, c.usable, got, c.want)
 		}
 	}

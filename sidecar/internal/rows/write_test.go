@@ -14,11 +14,11 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Guards P4: a write that is committed and cannot be cleaned, because its cache server stands still, is reported as such, and is not made a second time
-// because the ring has changed meanwhile.
+// Guards P4: a committed write that cannot be cleaned, because its cache server is paused, is reported as such. It is
+// not repeated, although the ring has changed meanwhile.
 func TestACommittedWriteIsNotTriedAgain(t *testing.T) {
 	c := newRowCluster(t, 2)
-	c.StepTimeout = 2 * time.Second // less than the server stands still
+	c.StepTimeout = 2 * time.Second // shorter than the server's pause
 	s := c.newSide(false)
 	c.Fill(50)
 	k := c.Key(7)
@@ -38,7 +38,7 @@ func TestACommittedWriteIsNotTriedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = conn.Close(t.Context()) }() // nothing is left to lose
+	defer func() { _ = conn.Close(t.Context()) }() // the test is over
 	if _, err := conn.Exec(t.Context(), "begin; select from users where id = 7 for update"); err != nil {
 		t.Fatal(err)
 	}

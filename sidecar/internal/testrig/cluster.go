@@ -24,18 +24,17 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Cluster is the row side of some sidecars before real cache servers and shards. What catalog and gossip do elsewhere the test does: it makes
-// topologies and gives them to the sidecars when it likes.
+// Cluster is the row side of several sidecars, on real cache servers and shards.
 type Cluster struct {
 	t           *testing.T
 	Caches      map[string]*realredis.Server
 	Keyspaces   *keyspace.Set
 	ViewTTL     time.Duration
-	StepTimeout time.Duration // what a step of the cache may take
+	StepTimeout time.Duration // bounds one step of the cache protocol
 	Shards      []origin.ShardConfig
-	Now         *topology.Topology
+	Now         *topology.Topology // the cluster's current topology
 
-	mu    sync.Mutex // keepers look at sides
+	mu    sync.Mutex // guards Sides against AllHave, which reconcilers call
 	Sides []*Side
 }
 
@@ -54,11 +53,13 @@ type Side struct {
 // timeout bounds each wait.
 const timeout = 2 * time.Minute
 
-// New starts n cache servers, c1 to cn, and two shards, s1 and s2. Sidecars come with newSide.
+// New starts n cache servers, c1 to cn, and two shards, s1 and s2. NewSide adds sidecars.
 func New(t *testing.T, n int) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, Caches: map[string]*realredis.Server{}, ViewTTL: 500 * time.Millisecond, StepTimeout: 20 * time.Second}
-	ks, err := keyspace.Compile(keyspace.Spec{Name: "user", Pattern: "user:{id:int}", Table: "users", TTL: 10 * time.Minute, NegativeTTL: time.Minute})
+	ks, err := keyspace.Compile(keyspace.Spec{
+		Name: "user", Pattern: "user:{id:int}", Table: "users", TTL: 10 * time.Minute, NegativeTTL: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +83,7 @@ func New(t *testing.T, n int) *Cluster {
 	return c
 }
 
-// StartCache starts a cache server.
+// StartCache starts a cache server and returns its description. It does not change the topology.
 func (c *Cluster) StartCache(name string) topology.Cache {
 	c.t.Helper()
 	s := realredis.T(c.t)
@@ -90,6 +91,7 @@ func (c *Cluster) StartCache(name string) topology.Cache {
 	return topology.Cache{Name: name, Addr: s.Addr(), Weight: 1, RunID: c.runID(name)}
 }
 
+// Client returns a direct connection to a cache server, which is closed when the test ends.
 func (c *Cluster) Client(name string) *redis.Client {
 	client := redis.NewClient(&redis.Options{Addr: c.Caches[name].Addr(), Protocol: 2, DisableIdentity: true})
 	c.t.Cleanup(func() { _ = client.Close() })
@@ -105,7 +107,7 @@ func (c *Cluster) runID(name string) string {
 	return info["Server"]["run_id"]
 }
 
-// NewSide adds a sidecar that has the present topology. keepers: it keeps the shards.
+// NewSide adds a sidecar that has the current topology. It runs no reconciler.
 func (c *Cluster) NewSide() *Side {
 	t := c.t
 	t.Helper()
@@ -118,14 +120,18 @@ func (c *Cluster) NewSide() *Side {
 		t.Fatal(err)
 	}
 	cfg := cache.DefaultConfig()
-	cfg.StepTimeout, cfg.LeaseTTL, cfg.LeaseWait, cfg.LoadTimeout, cfg.ReadTimeout = c.StepTimeout, 2*time.Minute, 4*time.Second, time.Minute, 2*time.Minute
-	cfg.WriteTimeout, cfg.CleanTimeout, cfg.PoisonTTL = 20*time.Second, max(c.StepTimeout, cfg.CleanTimeout), 2*time.Minute
+	cfg.StepTimeout, cfg.LeaseTTL, cfg.LeaseWait = c.StepTimeout, 2*time.Minute, 4*time.Second
+	cfg.LoadTimeout, cfg.ReadTimeout = time.Minute, 2*time.Minute
+	cfg.WriteTimeout, cfg.PoisonTTL = 20*time.Second, 2*time.Minute
+	cfg.CleanTimeout = max(c.StepTimeout, cfg.CleanTimeout)
 	entries, err := cache.New(cfg, s.Servers, s.reg, log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	fleet := origin.New(origin.Config{ViewTTL: c.ViewTTL, ConnectTimeout: 10 * time.Second, LoadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, LockTimeout: 10 * time.Second,
-		QueueWait: 10 * time.Second, AdminTimeout: time.Minute}, s.reg, log)
+	fleet := origin.New(origin.Config{
+		ViewTTL: c.ViewTTL, ConnectTimeout: 10 * time.Second, LoadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second,
+		LockTimeout: 10 * time.Second, QueueWait: 10 * time.Second, AdminTimeout: time.Minute,
+	}, s.reg, log)
 	s.Topology, s.Cache, s.Fleet = &topology.Holder{}, entries, fleet
 	s.Inbox = feed.NewInbox(feed.InboxDeps{Topology: s.Topology, HasCatalog: true, Log: log})
 	s.History = feed.NewHistory(s.Inbox, fleet)
@@ -133,7 +139,7 @@ func (c *Cluster) NewSide() *Side {
 	if err := fleet.Apply(c.Shards); err != nil {
 		t.Fatal(err)
 	}
-	c.give(s, c.Now) // before the others' keepers look what it has
+	c.publish(s, c.Now) // before AllHave can see the sidecar
 	c.mu.Lock()
 	c.Sides = append(c.Sides, s)
 	s.Name = fmt.Sprint("side ", len(c.Sides))
@@ -146,7 +152,7 @@ func (c *Cluster) NewSide() *Side {
 	}
 	t.Cleanup(func() {
 		entries.Close()
-		_ = s.Servers.Close() // nothing is left to lose
+		_ = s.Servers.Close() // the test is over
 		fleet.Close()
 	})
 	c.Go(fleet.Run)
@@ -188,8 +194,8 @@ func (c *Cluster) AllHave(epoch uint64) bool {
 	return true
 }
 
-// give lets a sidecar have a topology.
-func (c *Cluster) give(s *Side, t *topology.Topology) {
+// publish makes t the topology of one sidecar.
+func (c *Cluster) publish(s *Side, t *topology.Topology) {
 	c.t.Helper()
 	configs := make([]cache.ServerConfig, len(t.Caches))
 	for i, x := range t.Caches {
@@ -202,7 +208,8 @@ func (c *Cluster) give(s *Side, t *topology.Topology) {
 	s.Inbox.Notify()
 }
 
-// Change makes a topology the cluster's: it takes its time from sidecar to sidecar.
+// Change makes next the cluster's topology, and publishes it to one sidecar after another with a delay. It fails the
+// test if err is not nil, so that it can take the results of a topology function.
 func (c *Cluster) Change(next *topology.Topology, err error) {
 	c.t.Helper()
 	if err != nil {
@@ -213,11 +220,12 @@ func (c *Cluster) Change(next *topology.Topology, err error) {
 		if i > 0 {
 			time.Sleep(50 * time.Millisecond)
 		}
-		c.give(s, next)
+		c.publish(s, next)
 	}
 }
 
-// Settle waits until all sidecars have heard that all shards are done with the present topology, and ends its hand-over.
+// Settle waits until all sidecars have heard that all shards are done with the current topology, and then finishes its
+// hand-overs.
 func (c *Cluster) Settle() {
 	c.t.Helper()
 	c.Await("all shards are done", func() bool {
@@ -237,6 +245,7 @@ func (c *Cluster) Settle() {
 	}
 }
 
+// Await polls ok until it holds. On timeout it fails the test, which names the condition by what.
 func (c *Cluster) Await(what string, ok func() bool) {
 	c.t.Helper()
 	for deadline := time.Now().Add(timeout); !ok(); time.Sleep(5 * time.Millisecond) {
@@ -246,7 +255,7 @@ func (c *Cluster) Await(what string, ok func() bool) {
 	}
 }
 
-// Key is row number id.
+// Key returns the key of the row with the given id.
 func (c *Cluster) Key(id int) keyspace.Key {
 	c.t.Helper()
 	var k keyspace.Key
@@ -257,7 +266,7 @@ func (c *Cluster) Key(id int) keyspace.Key {
 	return k
 }
 
-// Count is the value of a counter of all sidecars together.
+// Count returns the sum of a counter over all sidecars.
 func (c *Cluster) Count(name string) (n int) {
 	c.t.Helper()
 	for _, s := range c.Sides {
@@ -274,7 +283,7 @@ func (c *Cluster) Count(name string) (n int) {
 	return n
 }
 
-// Fill makes the table on both shards and n rows of version 0, each on the shard that owns it.
+// Fill creates the table on both shards, and inserts rows 1 to n with version 0, each on the shard that owns it.
 func (c *Cluster) Fill(n int) {
 	t := c.t
 	t.Helper()
@@ -297,14 +306,14 @@ where exists (select from ringside.owner o where o.vnode = ringside.vnode(i::tex
 	}
 }
 
-// versionOf reads the version that a row has.
+// VersionOf returns the version in a row's JSON.
 func VersionOf(body []byte) (v int64, err error) {
 	var id int64
 	_, err = fmt.Sscanf(string(body), `{"id":%d,"version":%d}`, &id, &v)
 	return v, err
 }
 
-// EntryAt is what a server has under a name; nil: nothing.
+// EntryAt returns the entry that r names, or nil.
 func (c *Cluster) EntryAt(r cache.Ref) []byte {
 	c.t.Helper()
 	all, err := c.Sides[0].Servers.Entries(c.t.Context(), r.Server, r.RunID, []string{r.Name})
@@ -314,11 +323,12 @@ func (c *Cluster) EntryAt(r cache.Ref) []byte {
 	return all[0]
 }
 
-// Advance brings a shard to a view of the present topology and waits until all sidecars have heard of it.
+// Advance takes a shard to a phase of the current topology, and waits until all sidecars have heard of it.
 func (c *Cluster) Advance(name string, phase shard.Phase, from uint64) shard.View {
 	c.t.Helper()
 	view := shard.View{Epoch: c.Now.Epoch, Phase: phase, From: from}
-	if _, err := c.Sides[0].Fleet.Advance(c.t.Context(), name, shard.View{Epoch: view.Epoch, Phase: phase}, c.Now.Encode()); err != nil {
+	target := shard.View{Epoch: view.Epoch, Phase: phase}
+	if _, err := c.Sides[0].Fleet.Advance(c.t.Context(), name, target, c.Now.Encode()); err != nil {
 		c.t.Fatal(err)
 	}
 	c.Await("the sidecars hear of "+view.String(), func() bool {

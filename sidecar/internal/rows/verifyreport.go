@@ -34,7 +34,7 @@ type StaleEntry struct {
 	What               string // differs, cached_absent or cached_row
 }
 
-// verify implements admin.Deps: it looks at sample entries, chosen at random of all that there are.
+// Verify compares a uniform random sample of at most n cached rows with their shards.
 func (v *Verifier) Verify(ctx context.Context, n int) Report {
 	begun := time.Now()
 	out := Report{Epoch: v.backend.current().Epoch}
@@ -77,7 +77,7 @@ func count(out *Report, p *sample) {
 	}
 }
 
-// maxFaults bounds how many different ones are told.
+// maxFaults limits the distinct errors in a Report.
 const maxFaults = 10
 
 func addFault(out *Report, err error) {
@@ -86,7 +86,11 @@ func addFault(out *Report, err error) {
 	}
 }
 
-// sample goes through the names of all entries and keeps n of those that count, each with the same chance: after a change of the ring most may not.
+// scanTimeout bounds the scan of all entry names.
+const scanTimeout = 15 * time.Second
+
+// pick scans the names of all entries and keeps n of the live ones by reservoir sampling. It filters before it samples,
+// because most entries may be superseded after a ring change.
 func (v *Verifier) pick(ctx context.Context, n int, out *Report) []*sample {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
@@ -97,7 +101,7 @@ func (v *Verifier) pick(ctx context.Context, n int, out *Report) []*sample {
 	for i := range t.Caches {
 		c := &t.Caches[i]
 		if c.RunID == "" {
-			continue // nobody reads there
+			continue // readers do not use this server
 		}
 		for cursor := uint64(0); ; {
 			names, next, err := v.servers.Scan(ctx, c.Name, c.RunID, cursor)
@@ -112,7 +116,7 @@ func (v *Verifier) pick(ctx context.Context, n int, out *Report) []*sample {
 				}
 				out.Seen++
 				p := &sample{server: c.Name, runID: c.RunID, name: name}
-				if !v.isRead(hasher, p) {
+				if !v.isLive(hasher, p) {
 					out.Superseded++
 				} else if len(kept) < n {
 					kept = append(kept, p)
@@ -128,7 +132,7 @@ func (v *Verifier) pick(ctx context.Context, n int, out *Report) []*sample {
 	return kept
 }
 
-// what says in a word how a stale entry is wrong.
+// what returns the value of StaleEntry.What.
 func (p *sample) what() string {
 	switch {
 	case cache.Kind(p.before) == cache.KindAbsent:
