@@ -3,7 +3,8 @@
 // Every reader of cached rows asks Rule: the event loops for a hit, the row service for a miss, and the verifier. A copy
 // may be served when all of this holds:
 //
-//  1. The row's shard confirmed its view less than view_ttl ago, and has no pending invalidation for the row.
+//  1. The row's shard confirmed its view less than view_ttl ago, and has no pending invalidation in the row's vnode.
+//     With Rule.ServeUnconfirmed an older confirmation will do, if the current topology keeps the copy where it is.
 //  2. The topology of that view's epoch is known here. It governs the shard's rows, even if a later one is current.
 //  3. That topology names the copy as the one to read in the view's phase.
 //

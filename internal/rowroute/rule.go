@@ -57,13 +57,13 @@ func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.
 	return p.Standing == shard.Current
 }
 
-// Recheck reports whether an entry that was requested from p may still be served, now that it has arrived. The shard
-// may have moved on while the reply was delayed:
+// Recheck reports whether an entry that was requested from p may still be served, now that it has arrived. Locate may
+// have judged by an expired confirmation, or by the clock of an event loop that then stalled:
 //
-//  1. The reader sends GET to server A, which the shard's view names.
-//  2. The ring change ends on the shard, and writers stop deleting the copy on A.
-//  3. A write commits and is acknowledged.
-//  4. A, which was paused, runs the GET and returns the old row.
+//  1. The ring change ends on the shard unheard, and writers stop deleting the copy on server A.
+//  2. A write commits and is acknowledged.
+//  3. A reader locates the row by the old view, and sends GET to A.
+//  4. The sidecar hears the new view before A's reply, and Recheck discards the old row.
 func (r *Rule) Recheck(current *topology.Topology, p *Place) bool {
 	view, _ := p.confirmation.View()
 	if view.Same(p.View) {

@@ -90,12 +90,9 @@ func newOutboxMetrics(reg prometheus.Registerer) *outboxMetrics {
 }
 
 // enqueueResult converts err, the result of a commit with a pending invalidation, to the result for Intent.Finish.
-// poisonErr is the failure that called for the outbox; if it is nil, err is returned unchanged.
+// poisonErr is the failure that called for the outbox.
 func enqueueResult(err, poisonErr error) error {
-	switch {
-	case poisonErr == nil:
-		return err
-	case err == nil:
+	if err == nil {
 		return cache.ErrRemembered
 	}
 	if server, ok := errors.AsType[*cache.ServerError](poisonErr); ok && errors.Is(err, origin.ErrOutboxFull) {

@@ -30,8 +30,6 @@ func TestEnqueueResult(t *testing.T) {
 		err, poisonErr error
 		is, is2        error
 	}{
-		{"all poisoned", nil, nil, nil, nil},
-		{"refused by the shard", down, nil, down, nil},
 		{"not poisoned", nil, unreachable, cache.ErrRemembered, nil},
 		{"not poisoned, and the commit is lost", down, unreachable, down, nil},
 		{"not poisoned, no room", origin.ErrOutboxFull, unreachable, origin.ErrOutboxFull, unreachable.Err},

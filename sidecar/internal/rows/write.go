@@ -44,7 +44,7 @@ func (w *write) attempt(ctx context.Context) error {
 	// Without it:
 	//
 	//  1. W commits, and its sidecar dies before it deletes the entry.
-	//  2. R reads the old entry until its TTL ends, although S has the new row.
+	//  2. R reads the old entry although S has the new row, until the WAL follower or the TTL removes it.
 	//
 	// The statement runs behind S's fence, which refuses it unless loc.View is S's view. Without the fence:
 	//
@@ -86,8 +86,8 @@ func (w *write) attempt(ctx context.Context) error {
 
 	// Guard. The fence holds S's view only until COMMIT, so a slow writer has to look for new copies:
 	//
-	//  1. W commits, and stalls before it cleans. Its poison on server A is evicted.
-	//  2. R, which loaded before the commit, fills A with the old row.
+	//  1. Server A evicts W's poison. R takes a lease there and loads the old row.
+	//  2. W commits, and stalls before it cleans. R fills A.
 	//  3. A ring change begins, and the warmer copies that entry to server B.
 	//  4. W cleans A only. After the change, readers find the old row on B.
 	if err := w.guard(ctx, loc.shard, entries); err != nil {
