@@ -51,9 +51,9 @@ shards:
   - name: s1                      # example
     dsn: "postgres://pg-1/app"    # example
     weight: 1
-    max_connections: 64           # for all sidecars together
+    max_connections: 64           # for all sidecars together: 1 to 10000
     max_size: 0                   # moves may not grow the database beyond this; 0 is unlimited
-    max_wal_rate: 64MiB           # WAL per second that a move may cause here
+    max_wal_rate: 64MiB           # WAL per second that a move may cause here: 1MiB to 64GiB
     replicas:                     # default: none. Standbys that load missed rows
       - "postgres://ringside@pg-1b:5432/app"
 
@@ -100,7 +100,8 @@ limits:
 
   connect_timeout: 500ms          # connecting to a cache server; then CACHEDOWN
   reply_timeout: 3s               # a cache server makes no progress; then CACHEDOWN
-  cache_down_after: 1.5s          # silence before this sidecar votes against a cache server
+  cache_down_after: 1.5s          # silence before this sidecar votes against a cache server;
+                                  # at least twice a connect_timeout that you have raised
   upstream_idle: 5m               # unused cache server connections are closed
   pipeline: 1024                  # one client's unanswered requests; then reading pauses
   sweep_timeout: 1m               # KEYS, DBSIZE and FLUSHALL
