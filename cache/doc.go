@@ -61,6 +61,7 @@
 //
 // # Imports
 //
-// Floor 1: it imports shard for the errors, go-redis, and nothing of the floors above or beside it. It never sees a topology, a
-// connection to PostgreSQL or a client's protocol, so that the protocol can be tested with a shard made of memory.
+// It imports shard for the errors, go-redis, and nothing of the floors above or beside it. It never sees a
+// topology, a connection to PostgreSQL or a client's protocol, so that the protocol can be tested with a shard made of
+// memory.
 package cache

@@ -26,5 +26,15 @@
 //
 // They are what promises P6 and P8 of docs/ARCHITECTURE.md stand on.
 //
+// # Alternatives that gain nothing
+//
+//   - Delaying output by one turn: each server's replies bring a turn of their own, so clients get as many sends, and
+//     larger batches to the servers save no CPU time.
+//   - Holding requests until the server has answered the previous ones, as in Nagle's algorithm: it lowers throughput.
+//   - Writing to servers before or after clients within a turn, and SCHED_BATCH: neither makes a measurable difference.
+//   - Reading more than 256 KiB at a time: it is no faster.
+//
+// # Imports
+//
 // It imports nothing of ringside: the proxy is tested on it, and it is tested on nothing but sockets.
 package evloop

@@ -45,5 +45,5 @@
 //
 // # Imports
 //
-// Floor 1: go-redis and nothing of this module.
+// It imports go-redis and nothing of this module.
 package keycopy

@@ -50,5 +50,6 @@
 //
 // # Imports
 //
-// Floor 1: shard/keyspace and pgx. It knows no cache, no ring and no topology: what is done about a change is a function that it is given.
+// It imports shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done about a
+// change is a function that it is given.
 package cdc

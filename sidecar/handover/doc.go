@@ -114,6 +114,6 @@
 //
 // # Imports
 //
-// Floor 2: it imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy and go-redis.
+// It imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy and go-redis.
 // It knows no client, no row and no shard.
 package handover
