@@ -15,12 +15,12 @@ func (s *Starter) AwaitCluster(ctx context.Context, first *topology.Topology) {
 	if first.Undecided() && peers.HasSeeds(s.Config) { // a peer is about to send the ring
 		s.Feed.AwaitOther(ctx, first, feed.ForeignRingAfter)
 	}
-	s.awaitFleets(ctx)
+	s.awaitShards(ctx)
 }
 
-// awaitShards waits a moment for the shards to confirm their views, and for the first probes, so that the first reads
+// awaitShards waits briefly for the shards to confirm their views, and for the first probes, so that the first reads
 // can be hits.
-func (s *Starter) awaitFleets(ctx context.Context) {
+func (s *Starter) awaitShards(ctx context.Context) {
 	deadline := time.Now().Add(2 * time.Second)
 	for _, sh := range s.Topology.Current().Shards {
 		for {
@@ -31,7 +31,8 @@ func (s *Starter) awaitFleets(ctx context.Context) {
 			feed.Await(ctx, changed, reconcile.PhaseTimeout(s.Config.ViewTTL))
 		}
 	}
-	for t := s.Topology.Current(); len(t.Shards) > 0 && !s.Health.Probed(t) && ctx.Err() == nil && time.Now().Before(deadline); {
+	t := s.Topology.Current()
+	for len(t.Shards) > 0 && !s.Health.Probed(t) && ctx.Err() == nil && time.Now().Before(deadline) {
 		time.Sleep(20 * time.Millisecond)
 	}
 }

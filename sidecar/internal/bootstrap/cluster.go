@@ -13,20 +13,20 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// lineage is the cluster that a first topology belongs to.
+// cluster identifies the cluster that a first topology belongs to.
 type cluster struct {
 	topology.Identity
-	// running: other sidecars serve the cluster already, by a topology that is about to replace this one.
+	// running says that other sidecars already serve the cluster, with a topology that is about to replace this one.
 	running bool
 }
 
-// lineageOf decides it for a sidecar without a catalog, by what the cache servers show. The id is empty where they
-// show none; then a new one is needed.
-func clusterOfMarkers(sights map[string]handover.Sight, scope string) cluster {
+// clusterOfMarkers identifies the cluster of a sidecar without a catalog, from the markers and connections on the cache
+// servers. The id is empty if they show none; a cluster of the newest format then needs a new one.
+func clusterOfMarkers(surveys map[string]handover.Sight, scope string) cluster {
 	var marked, watched cluster
-	called := false
-	for _, name := range slices.Sorted(maps.Keys(sights)) {
-		s := sights[name]
+	hasCallers := false
+	for _, name := range slices.Sorted(maps.Keys(surveys)) {
+		s := surveys[name]
 		if s.Marker.Cluster != "" && s.Marker.Scope != scope {
 			continue
 		}
@@ -38,7 +38,7 @@ func clusterOfMarkers(sights map[string]handover.Sight, scope string) cluster {
 			marked.Format = topology.Format1
 		}
 		marked.running = marked.running || running && s.Marker.Epoch > 0
-		called = called || s.Callers
+		hasCallers = hasCallers || s.Callers
 		for _, o := range s.Onlookers {
 			switch {
 			case s.Marker.Epoch > 0 || watched.Format != 0:
@@ -54,13 +54,14 @@ func clusterOfMarkers(sights map[string]handover.Sight, scope string) cluster {
 		return marked
 	case watched.Format != 0:
 		return watched
-	case called: // by a sidecar that has not probed yet; one of format 2 would have marked the server before
+	case hasCallers:
+		// A sidecar sends plain keys but has not probed yet. One of format 2 would have marked the server first.
 		return cluster{topology.Identity{Format: topology.Format1}, true}
 	}
 	return cluster{Identity: topology.Identity{Format: topology.NewestFormat}}
 }
 
-// takenShardError says that a shard of the configuration belongs to a cluster that the catalog does not hold.
+// foreignShardError says that a configured shard belongs to a cluster that the catalog does not hold.
 type foreignShardError struct {
 	shard   string
 	cluster topology.Identity
@@ -68,33 +69,41 @@ type foreignShardError struct {
 
 func (e *foreignShardError) Error() string {
 	return fmt.Sprintf("the catalog is empty, but the database of shard %s belongs to %v: name that cluster's catalog or "+
-		"restore it (docs/OPERATIONS.md, Disaster recovery); if the cluster is gone for good, drop the schema ringside there", e.shard, e.cluster)
+		"restore it (docs/OPERATIONS.md, Disaster recovery); if the cluster is gone for good, drop the schema ringside there",
+		e.shard, e.cluster)
 }
 
-// catalogLineage decides it for a sidecar whose catalog is empty. kept is the topology of its last start, or nil.
-func (s *Starter) clusterOfShards(ctx context.Context, sights map[string]handover.Sight, kept *topology.Topology) (cluster, error) {
+// clusterOfShards identifies the cluster of a sidecar whose catalog is empty, from the topologies stored on the shards.
+// saved is the topology from its last run, or nil.
+func (s *Starter) clusterOfShards(
+	ctx context.Context, surveys map[string]handover.Sight, saved *topology.Topology,
+) (cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
-	copies := make([][]byte, len(s.Config.Shards))
+	stored := make([][]byte, len(s.Config.Shards))
 	var wg sync.WaitGroup
 	for i, sh := range s.Config.Shards {
-		wg.Go(func() { copies[i], _ = origin.ReadTopology(ctx, string(sh.DSN)) }) // one that is down is checked when it is up
+		// A shard that is down is checked when it comes up.
+		wg.Go(func() { stored[i], _ = origin.ReadTopology(ctx, string(sh.DSN)) })
 	}
 	wg.Wait()
-	l := cluster{Identity: topology.Identity{Format: topology.NewestFormat, ID: topology.NewID()}}
-	for i, encoded := range copies {
+	cl := cluster{Identity: topology.Identity{Format: topology.NewestFormat, ID: topology.NewID()}}
+	for i, encoded := range stored {
 		switch theirs, err := topology.Identify(encoded); {
 		case err != nil:
 		case theirs.Format == topology.Format1:
-			l = cluster{Identity: topology.Identity{Format: topology.Format1}}
+			cl = cluster{Identity: topology.Identity{Format: topology.Format1}}
 		default:
-			return l, &foreignShardError{shard: s.Config.Shards[i].Name, cluster: theirs}
+			return cl, &foreignShardError{shard: s.Config.Shards[i].Name, cluster: theirs}
 		}
 	}
-	// Where all was wiped but the sidecars' data_dir, the others must not take the new catalog for another cluster's.
-	marked := slices.ContainsFunc(slices.Collect(maps.Values(sights)), func(s handover.Sight) bool { return s.Marker.Cluster != "" })
-	if kept != nil && !marked && l.ID != "" {
-		l.Format, l.ID = kept.Format(), kept.ID()
+	// If everything but the sidecars' data_dir was wiped, keep the saved identity. Otherwise the other sidecars would
+	// take the new catalog for another cluster's.
+	marked := slices.ContainsFunc(slices.Collect(maps.Values(surveys)), func(s handover.Sight) bool {
+		return s.Marker.Cluster != ""
+	})
+	if saved != nil && !marked && cl.ID != "" {
+		cl.Format, cl.ID = saved.Format(), saved.ID()
 	}
-	return l, nil
+	return cl, nil
 }

@@ -8,7 +8,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-func TestLineageWithoutACatalog(t *testing.T) {
+func TestClusterOfMarkers(t *testing.T) {
 	marked := func(text string, onlookers ...cache.Onlooker) handover.Sight {
 		m, err := topology.ParseMarker(text)
 		if err != nil {
@@ -32,9 +32,9 @@ func TestLineageWithoutACatalog(t *testing.T) {
 		"it has not probed yet":      {handover.Sight{Callers: true}, marked(""), 1, "", true},
 		"the marker was just lost":   {marked("", cache.Onlooker{Cluster: "a"}), handover.Sight{Callers: true}, 2, "a", true},
 	} {
-		l := clusterOfMarkers(map[string]handover.Sight{"c1": test.c1, "c2": test.c2}, "us")
-		if l.Format != test.format || l.ID != test.id || l.running != test.running {
-			t.Errorf("%s: %+v, running %v", name, l.Identity, l.running)
+		got := clusterOfMarkers(map[string]handover.Sight{"c1": test.c1, "c2": test.c2}, "us")
+		if got.Format != test.format || got.ID != test.id || got.running != test.running {
+			t.Errorf("%s: %+v, running %v", name, got.Identity, got.running)
 		}
 	}
 }

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// bootPatience is how long a sidecar that has nothing kept asks a catalog that is there and does not answer in time: many sidecars may start at once, or its
-	// server is starting itself. One that is not there, or refuses, is said at once.
+	// catalogWait is how long a sidecar without a saved topology retries a catalog that is reachable but slow: many
+	// sidecars may be starting at once, or PostgreSQL itself may be. An absent or refusing catalog fails at once.
 	catalogWait  = 30 * time.Second
 	catalogRetry = 500 * time.Millisecond
 )
 
-// Starter holds what the start of a sidecar works with. Set the fields before use.
+// Starter runs the steps of a sidecar's start. Set the fields before use.
 type Starter struct {
 	Config   *config.Config
 	Timing   reconcile.Timing
@@ -53,52 +53,56 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	return t, nil
 }
 
-// firstTopology finds the topology to begin with: the catalog's; if that cannot be asked, the one kept from the last time; if there is none
-// anywhere, a new one made from the configuration, unless another sidecar was quicker.
+// firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, the one saved by the
+// last run; if none exists, a new one from the configuration, unless another sidecar creates one first.
 func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error) {
-	kept, err := topology.LoadFile(s.File)
+	saved, err := topology.LoadFile(s.File)
 	if err != nil {
 		s.Log.Warn("the topology kept from the last time is of no use", "error", err)
 	}
-	if kept != nil && kept.Undecided() {
-		kept = nil
+	if saved != nil && saved.Undecided() {
+		saved = nil
 	}
 	if s.Feed.Catalog() == nil {
-		if kept != nil {
-			return kept, nil
+		if saved != nil {
+			return saved, nil
 		}
-		return s.bootstrap(ctx, nil)
+		return s.create(ctx, nil)
 	}
-	t, err := s.askCatalog(ctx, kept)
-	for began := time.Now(); err != nil && kept == nil && catalog.IsBusy(err) && time.Since(began) < catalogWait && ctx.Err() == nil; {
+	t, err := s.loadOrCreate(ctx, saved)
+	began := time.Now()
+	for err != nil && saved == nil && catalog.IsBusy(err) && time.Since(began) < catalogWait && ctx.Err() == nil {
 		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(catalogRetry):
 		}
-		t, err = s.askCatalog(ctx, kept)
+		t, err = s.loadOrCreate(ctx, saved)
 	}
-	if _, wrong := errors.AsType[config.Errors](err); err == nil || wrong {
+	if _, invalid := errors.AsType[config.Errors](err); err == nil || invalid {
 		return t, err
 	}
-	if taken, ok := errors.AsType[*foreignShardError](err); ok && (kept == nil || kept.ID() != taken.cluster.ID) {
-		return nil, s.Config.At(s.shardPath(taken.shard), taken)
+	if foreign, ok := errors.AsType[*foreignShardError](err); ok && (saved == nil || saved.ID() != foreign.cluster.ID) {
+		return nil, s.Config.At(s.shardPath(foreign.shard), foreign)
 	}
-	if kept != nil {
-		s.Log.Warn("the catalog cannot be asked: starting with the topology kept from the last time", "epoch", kept.Epoch, "error", err)
-		return kept, nil
+	if saved != nil {
+		s.Log.Warn("the catalog cannot be asked: starting with the topology kept from the last time",
+			"epoch", saved.Epoch, "error", err)
+		return saved, nil
 	}
-	return nil, s.Config.At("catalog.dsn", fmt.Errorf("the catalog cannot be asked and no topology is kept from an earlier start in %s: %w", s.Config.DataDir, err))
+	return nil, s.Config.At("catalog.dsn", fmt.Errorf(
+		"the catalog cannot be asked and no topology is kept from an earlier start in %s: %w", s.Config.DataDir, err))
 }
 
-// askCatalog returns the catalog's topology, which is made if there is none.
-func (s *Starter) askCatalog(ctx context.Context, kept *topology.Topology) (*topology.Topology, error) {
-	t, err := s.Feed.Catalog().Load(ctx, kept)
+// loadOrCreate returns the catalog's topology, and creates one if the catalog is empty.
+func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*topology.Topology, error) {
+	t, err := s.Feed.Catalog().Load(ctx, saved)
 	if err != nil || t != nil {
 		return t, err
 	}
-	if t, err = s.bootstrap(ctx, kept); err != nil {
-		if first, _ := s.Feed.Catalog().Load(ctx, kept); first != nil { // another sidecar has set the shards up meanwhile
+	if t, err = s.create(ctx, saved); err != nil {
+		// Another sidecar may have created the topology and set the shards up meanwhile.
+		if first, _ := s.Feed.Catalog().Load(ctx, saved); first != nil {
 			return first, nil
 		}
 		return nil, err
@@ -106,8 +110,9 @@ func (s *Starter) askCatalog(ctx context.Context, kept *topology.Topology) (*top
 	return s.Feed.Catalog().Create(ctx, t)
 }
 
-// markServers gives the servers of a topology the cluster's marker before clients write to them. Without a catalog the
-// first topology has done so, or it is not known yet whether it counts. What fails here, the life cycle does later.
+// markServers writes the cluster's marker to the servers of t before clients write to them. Without a catalog it does
+// nothing: either the servers were marked when t was created, or it is not known yet whether t will survive.
+// reconcile.CacheReconciler retries what fails here.
 func (s *Starter) markServers(ctx context.Context, t *topology.Topology) {
 	if s.Feed.Catalog() == nil {
 		return

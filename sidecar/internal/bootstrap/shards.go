@@ -15,8 +15,16 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// setUpShards installs what ringside needs on every shard and checks the tables. A shard that does not answer is left for its keeper; what is
-// wrong with one that does is an error that says where in the configuration its cause stands.
+const (
+	// setUpTimeout bounds each step on a shard during the start: reading its topology, setting it up, and checking
+	// its tables.
+	setUpTimeout = 5 * time.Second
+	// checkTimeout bounds CheckTables.
+	checkTimeout = 10 * time.Second
+)
+
+// SetUpShards installs ringside's schema on every shard and checks the tables. A shard that does not answer is left to
+// reconcile.ShardReconciler. A problem with one that answers is an error that points to its cause in the configuration.
 func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	errs := make([]error, len(t.Shards))
 	var wg sync.WaitGroup
@@ -27,13 +35,8 @@ func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	return config.Join(errs...)
 }
 
-const (
-	// setUpTime is how long the start waits for a shard to be set up, and then for its tables to be checked.
-	setUpTimeout = 5 * time.Second
-)
-
-// installAtStart is install, for as long as a transaction is in its way: the shard is well, and to be ready without it would have a rollout replace sidecars that serve
-// it by ones that cannot.
+// installAtStart calls reconcile.InstallShard until no open transaction blocks it. Such a shard is healthy, so becoming
+// ready without it would let a rollout replace sidecars that serve it with sidecars that cannot.
 func (s *Starter) installAtStart(ctx context.Context, t *topology.Topology, name string) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, setUpTimeout)
@@ -74,7 +77,7 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 	return config.Join(errs...)
 }
 
-// shardPath is where the configuration speaks of a shard; it may not, if the shard came later.
+// shardPath returns the configuration path of a shard's DSN, or that of the list if the shard was added later.
 func (s *Starter) shardPath(name string) string {
 	for i := range s.Config.Shards {
 		if s.Config.Shards[i].Name == name {
@@ -84,7 +87,8 @@ func (s *Starter) shardPath(name string) string {
 	return "shards"
 }
 
-// checkTables looks whether keyspaces fit their tables on every shard that answers, as at the start.
+// CheckTables checks, as at the start, that keyspaces fit their tables on every shard that answers. cfg is the
+// configuration that defines them.
 func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces []*keyspace.Keyspace) error {
 	t := s.Topology.Current()
 	if len(keyspaces) == 0 {
@@ -108,7 +112,7 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 	return nil
 }
 
-// keyspacePath is where a configuration speaks of the table of a keyspace.
+// keyspacePath returns the configuration path of a keyspace's table.
 func keyspacePath(cfg *config.Config, name string) string {
 	for i := range cfg.Keyspaces {
 		if cfg.Keyspaces[i].Name == name {
@@ -117,6 +121,3 @@ func keyspacePath(cfg *config.Config, name string) string {
 	}
 	return "keyspaces"
 }
-
-// checkTimeout bounds the look at the tables of new keyspaces.
-const checkTimeout = 10 * time.Second

@@ -6,7 +6,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// warnOfDifferences tells the operator whose changes of the configuration have no effect: a topology that exists counts.
+// warnOfDifferences logs where the configuration differs from t. An existing topology takes precedence, so such edits
+// of the configuration have no effect.
 func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	configured := map[string]bool{}
 	for _, c := range s.Config.Caches {
@@ -14,16 +15,17 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 		if i := t.CacheIndex(c.Name); i < 0 || t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
 			s.Log.Warn("the configuration of a cache server is not the cluster's, which counts", "server", c.Name)
 		} else if mode := topology.Mode(c.PlainKeys); mode != topology.Auto && mode != t.Caches[i].PlainKeys {
-			cure := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)
+			remedy := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)
 			if t.Format() == topology.Format1 {
-				cure = "ringside cluster upgrade"
+				remedy = "ringside cluster upgrade"
 			}
-			s.Log.Warn("plain_keys of a cache server is not the cluster's, which counts", "server", c.Name, "cure", cure)
+			s.Log.Warn("plain_keys of a cache server is not the cluster's, which counts", "server", c.Name, "cure", remedy)
 		}
 	}
 	for _, sh := range s.Config.Shards {
 		configured["shard "+sh.Name] = true
-		if i := t.ShardIndex(sh.Name); i < 0 || t.Shards[i].Weight != uint32(sh.Weight) || t.Shards[i].MaxConnections != sh.MaxConnections {
+		i := t.ShardIndex(sh.Name)
+		if i < 0 || t.Shards[i].Weight != uint32(sh.Weight) || t.Shards[i].MaxConnections != sh.MaxConnections {
 			s.Log.Warn("the configuration of a shard is not the cluster's, which counts", "shard", sh.Name)
 		}
 	}
@@ -39,7 +41,7 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	}
 }
 
-// warnOfKeys tells the operator what becomes of the keys that were there before ringside.
+// warnOfKeys logs what will happen to keys that were on the servers before ringside.
 func (s *Starter) warnOfKeys(t *topology.Topology) {
 	var misplaced int64
 	for _, c := range t.Caches {

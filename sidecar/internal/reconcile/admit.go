@@ -12,54 +12,59 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file is the loop of the life cycle that takes processes in: those that join, return, or were restarted.
+// This file is the CacheReconciler's admission loop. It admits the Redis processes that join, return or have restarted.
 
 const (
-	// prepareWithin bounds making servers ready, and the trial of a hand-over.
+	// admitTimeout bounds each of: marking servers, admitting them, and the trial of a hand-over.
 	admitTimeout = 15 * time.Second
-	// adoptEvery bounds how often one server gets a new generation: a server that is restarted again and again, or an
-	// address behind which several servers hide, must not drive the epoch.
-	adoptEvery = 3 * time.Second
+	// readmitInterval is the least time between two new generations of one server. A server in a restart loop, or an
+	// address that leads to several servers, must not keep raising the epoch.
+	readmitInterval = 3 * time.Second
 )
 
-// intake is what that loop remembers, by the name of a server.
+// admissionState is what the admission loop remembers between passes, by server name.
 type admissionState struct {
-	adopted map[string]time.Time
-	marked  map[string]string // the run_id of the process
+	adopted map[string]time.Time // when this sidecar last gave the server a new generation
+	marked  map[string]string    // the run_id of the process that this sidecar last marked
 }
 
-// prepare makes servers ready, and has them used.
-func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, in *admissionState) {
-	t, b, seen := r.Topology.Current(), r.Agreement.Tally(p.now), r.Prober.Statuses()
+// reconcileAdmission is one pass of the admission loop: it prepares servers and commits the topology that uses them.
+func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, state *admissionState) {
+	t, tally, statuses := r.Topology.Current(), r.Agreement.Tally(p.now), r.Prober.Statuses()
 	if t.Undecided() {
-		r.bootstrapAgain(ctx, p, t, seen)
+		r.bootstrapAgain(ctx, p, t, statuses)
 		return
 	}
 	if !r.Agreement.stable(ctx, p.now) {
 		return
 	}
-	r.mark(ctx, t, seen, in)
-	// A sidecar that has rejected a process votes against it, and so has no turn. It looks again by itself.
-	due := func(what, name string) bool {
-		return seen[name].retry || seen[name].Rejection == "" && myTurn(b.rank(r.Name, name), p.of(what, []string{name}), admitStagger)
+	r.markServers(ctx, t, statuses, state)
+	// A sidecar that has rejected a process votes against it, and so has no rank. It retries on its own schedule.
+	due := func(kind, name string) bool {
+		return statuses[name].retry ||
+			statuses[name].Rejection == "" && myTurn(tally.rank(r.Name, name), p.dueFor(kind, []string{name}), admitStagger)
 	}
-	names := slices.DeleteFunc(renewed(t, &b, seen), func(name string) bool { return p.now.Sub(in.adopted[name]) < adoptEvery || !due("adopt", name) })
-	if met := r.admitAll(ctx, p, t, names); r.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(met)), func() (*topology.Topology, error) { return topology.Readmit(t, met) }) {
-		for name := range met {
-			in.adopted[name] = time.Now()
+	names := slices.DeleteFunc(needNewGeneration(t, &tally, statuses), func(name string) bool {
+		return p.now.Sub(state.adopted[name]) < readmitInterval || !due("adopt", name)
+	})
+	admitted := r.admitAll(ctx, p, t, names)
+	readmit := func() (*topology.Topology, error) { return topology.Readmit(t, admitted) }
+	if r.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(admitted)), readmit) {
+		for name := range admitted {
+			state.adopted[name] = time.Now()
 		}
 		return
 	}
 	// A planned change waits until the one before it is done: see topology.Join.
 	if t.MayCarry() == nil && r.Topology.Current() == t {
-		r.join(ctx, p, t, slices.DeleteFunc(joinable(t, &b, seen), func(name string) bool { return !due("join", name) }))
+		r.join(ctx, p, t, slices.DeleteFunc(joinable(t, &tally, statuses), func(name string) bool { return !due("join", name) }))
 	}
 }
 
-// decide replaces an undecided topology when a cache server answers.
-func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *topology.Topology, seen map[string]Status) {
+// bootstrapAgain tries to replace an undecided topology once a cache server answers.
+func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *topology.Topology, statuses map[string]Status) {
 	names := namesOf(t, func(c *topology.Cache) bool {
-		s := seen[c.Name]
+		s := statuses[c.Name]
 		return s.Usable && (s.Rejection == "" || s.retry)
 	})
 	if len(names) == 0 {
@@ -67,47 +72,47 @@ func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *top
 	}
 	next, err := r.Bootstrap(ctx)
 	if err == nil && !next.Undecided() {
-		if r.Topology.Current() == t { // else a peer has told the ring meanwhile
+		if r.Topology.Current() == t { // otherwise a peer has sent the ring meanwhile
 			r.Feed.Publish(next)
 		}
 		return
 	}
-	if p.retry = retryAfter; err == nil && AwaitsRing(t, seen, r.Scope) {
+	if p.retry = retryAfter; err == nil && AwaitsRing(t, statuses, r.Scope) {
 		return
 	}
 	for _, name := range names {
-		m, _ := topology.ParseMarker(seen[name].marker) // one that cannot be read shows no owner
-		if why := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); why != nil {
-			r.reject(p, name, seen[name].RunID, why)
+		m, _ := topology.ParseMarker(statuses[name].marker) // an unreadable marker names no owner
+		if reason := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); reason != nil {
+			r.reject(p, name, statuses[name].RunID, reason)
 		}
 	}
 }
 
-// mark sees to it that the processes in use carry the cluster's marker.
-func (r *CacheReconciler) mark(ctx context.Context, t *topology.Topology, seen map[string]Status, in *admissionState) {
+// markServers ensures that the processes in use have the cluster's marker.
+func (r *CacheReconciler) markServers(ctx context.Context, t *topology.Topology, statuses map[string]Status, state *admissionState) {
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
 	for _, c := range t.Caches {
-		s := seen[c.Name]
-		m, _ := topology.ParseMarker(s.marker) // one that cannot be read is an objection
-		if !s.Usable || s.RunID != c.RunID || m.Epoch > 0 && m.Cluster == t.ID() && in.marked[c.Name] == c.RunID {
+		s := statuses[c.Name]
+		m, _ := topology.ParseMarker(s.marker) // the prober reports an unreadable marker
+		if !s.Usable || s.RunID != c.RunID || m.Epoch > 0 && m.Cluster == t.ID() && state.marked[c.Name] == c.RunID {
 			continue
 		}
 		if err := r.Handover.Mark(ctx, c.Name); err != nil {
 			r.Log.Debug("a cache server is not marked", "server", c.Name, "error", err)
 			continue
 		}
-		in.marked[c.Name] = c.RunID
+		state.marked[c.Name] = c.RunID
 	}
 }
 
-// join lets servers join if the hand-over to them passes its trial.
+// join activates joining servers, provided that the hand-over to them passes its trial.
 func (r *CacheReconciler) join(ctx context.Context, p *pending, t *topology.Topology, names []string) {
 	ready := r.admitAll(ctx, p, t, names)
 	next, err := topology.Join(t, ready)
 	if err == nil && next != t {
-		trying, cancel := context.WithTimeout(ctx, admitTimeout)
-		err = r.Handover.Try(trying, next, nil)
+		trialCtx, cancel := context.WithTimeout(ctx, admitTimeout)
+		err = r.Handover.Try(trialCtx, next, nil)
 		cancel()
 	}
 	if _, stopped := errors.AsType[*handover.StopError](err); stopped {
@@ -119,7 +124,7 @@ func (r *CacheReconciler) join(ctx context.Context, p *pending, t *topology.Topo
 	r.commit(ctx, p, t, "join", slices.Sorted(maps.Keys(ready)), func() (*topology.Topology, error) { return next, err })
 }
 
-// admitAll makes servers ready, all at the same time, and returns those that are.
+// admitAll prepares the named servers concurrently, and returns the processes that are ready for use.
 func (r *CacheReconciler) admitAll(ctx context.Context, p *pending, t *topology.Topology, names []string) map[string]topology.Process {
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
@@ -150,10 +155,10 @@ func (r *CacheReconciler) admitAll(ctx context.Context, p *pending, t *topology.
 	return ready
 }
 
-// reject makes a server fail on this sidecar for as long as that process is there and is not taken in.
-func (r *CacheReconciler) reject(p *pending, server, runID string, why error) {
-	if r.Prober.reject(server, runID, why.Error(), p.now) {
+// reject makes this sidecar treat a server as failing for as long as the process runID is there and is not admitted.
+func (r *CacheReconciler) reject(p *pending, server, runID string, reason error) {
+	if r.Prober.reject(server, runID, reason.Error(), p.now) {
 		r.met.failed.Inc()
-		r.Log.Warn("a cache server is not used, and nothing on it is changed", "server", server, "because", why)
+		r.Log.Warn("a cache server is not used, and nothing on it is changed", "server", server, "because", reason)
 	}
 }

@@ -13,8 +13,19 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Where there is no catalog, topologies of one epoch may be made by several sidecars at the same time, and what comes of each of them until all have the same is a
-// lineage of its own, of which one stays. This file says when it is known which: what is done by the others is undone with them, but for what was done to cache servers.
+// Without a catalog, several sidecars may each create a topology of the same epoch at the same time. Each one starts a
+// lineage of its own, and gossip lets only one lineage survive. The changes of the others are discarded with them,
+// except for what they did to cache servers. This file decides when the survivor is known.
+
+const (
+	// censusTimeout bounds asking the cache servers which sidecars probe them.
+	censusTimeout = 500 * time.Millisecond
+	// stableTimeout bounds how long a change waits for the sidecars to agree on the topology that it is based on.
+	stableTimeout = 5 * time.Second
+	// propagationTimeout bounds how long sidecars that lack a change delay its finish and, without a catalog, the
+	// migration of its plain keys.
+	propagationTimeout = 30 * time.Second
+)
 
 // Agreement answers what the live sidecars agree on. Set the exported fields before use. Safe for concurrent use.
 type Agreement struct {
@@ -22,7 +33,8 @@ type Agreement struct {
 	Inbox    *feed.Inbox
 	// HasCatalog says that the cluster has a catalog, HasSeeds that gossip.join names other sidecars.
 	HasCatalog, HasSeeds bool
-	Members              func() []membership.Member
+	// Members lists the sidecars that gossip knows, this one included.
+	Members func() []membership.Member
 	// Agreed reports whether all live sidecars have the same topology.
 	Agreed func() bool
 	// Watching lists the sidecars that probe a cache server, as that server sees them.
@@ -32,12 +44,13 @@ type Agreement struct {
 	disagreement disagreement
 }
 
-// discord measures for how long the sidecars have not all had the same topology. Safe for concurrent use.
+// disagreement measures how long the sidecars have had different topologies. Safe for concurrent use.
 type disagreement struct {
 	mu    sync.Mutex
-	since time.Time // zero: they had at the last look
+	since time.Time // zero if they agreed at the last observation
 }
 
+// observe records whether the sidecars agree now, and returns how long they have disagreed.
 func (d *disagreement) observe(now time.Time, agreed bool) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -51,32 +64,35 @@ func (d *disagreement) observe(now time.Time, agreed bool) time.Duration {
 	return now.Sub(d.since)
 }
 
-// calm reports whether it is known that the present topology counts, or has been waited for that for long enough. Where there is no catalog another one of its epoch, or a
-// later one, may be on its way, and what is decided by one that is displaced is decided in vain.
+// stable reports whether the current topology is known to survive, or the wait for that has timed out. Without a
+// catalog, a rival of the same or a later epoch may be on its way, and would discard any change based on this one.
 func (a *Agreement) stable(ctx context.Context, now time.Time) bool {
-	return a.counts(ctx, now, stableTimeout)
+	return a.settled(ctx, now, stableTimeout)
 }
 
-// firm is calm for what is not undone with the topology by which it was done: plain keys are taken from where they are. Who waits for it loses only time.
+// Final is like stable, with a longer timeout, for steps that are not undone when their topology is discarded: moving
+// plain keys off a server. Waiting longer costs only time.
 func (a *Agreement) Final(ctx context.Context) bool {
-	return a.counts(ctx, time.Now(), propagationTimeout)
+	return a.settled(ctx, time.Now(), propagationTimeout)
 }
 
-func (a *Agreement) counts(ctx context.Context, now time.Time, timeout time.Duration) bool {
+// settled reports whether the sidecars agree on the current topology, or have disagreed for at least timeout.
+func (a *Agreement) settled(ctx context.Context, now time.Time, timeout time.Duration) bool {
 	if a.HasCatalog {
 		return true
 	}
 	isolated, agreed := a.isolated(ctx, now), a.Agreed()
-	apart := a.disagreement.observe(now, isolated || agreed)
-	return decided(isolated, agreed, min(apart, now.Sub(a.Inbox.Published())), timeout)
+	disagreed := a.disagreement.observe(now, isolated || agreed)
+	return isSettled(isolated, agreed, min(disagreed, now.Sub(a.Inbox.Published())), timeout)
 }
 
-// decided is what that rests on: apart is for how long the sidecars have not agreed, timeout for how long they are given.
-func decided(isolated, agreed bool, apart, timeout time.Duration) bool {
-	return !isolated && (agreed || apart >= timeout)
+// isSettled is the decision behind settled. disagreed is how long the sidecars have had different topologies.
+func isSettled(isolated, agreed bool, disagreed, timeout time.Duration) bool {
+	return !isolated && (agreed || disagreed >= timeout)
 }
 
-// unanimous reports whether all sidecars have the same topology: a sidecar that has just started and has found none of those that it knows of has asked nobody.
+// Unanimous reports whether all sidecars have the same topology. It is false for a sidecar that has just started and
+// has not yet found the peers that may exist, since it has nothing to compare with.
 func (a *Agreement) Unanimous() bool { return a.unanimousAt(time.Now()) }
 
 func (a *Agreement) unanimousAt(now time.Time) bool {
@@ -85,18 +101,19 @@ func (a *Agreement) unanimousAt(now time.Time) bool {
 	return a.Agreed() && (a.HasCatalog || !a.isolated(ctx, now))
 }
 
-// isolated reports whether there may be sidecars of which gossip has not told this one yet, since it has only just started: the topology that it has kept may be an old one.
-// It is alone if the cache servers know of nobody else either.
+// isolated reports whether this sidecar has only just started and may have peers that gossip has not found yet. Its
+// saved topology may then be out of date. It is known to be alone once the cache servers see no other sidecar either.
 func (a *Agreement) isolated(ctx context.Context, now time.Time) bool {
-	if !a.HasSeeds || now.Sub(a.Inbox.Started()) >= deadVoterTTL || slices.ContainsFunc(a.Members(), func(m membership.Member) bool { return m.State == membership.Alive && !m.Self }) {
+	livePeer := func(m membership.Member) bool { return m.State == membership.Alive && !m.Self }
+	if !a.HasSeeds || now.Sub(a.Inbox.Started()) >= deadVoterTTL || slices.ContainsFunc(a.Members(), livePeer) {
 		return false
 	}
-	sidecars, asked := a.census(ctx, a.Topology.Current(), anyServer)
-	return len(asked) == 0 || sidecars > 1
+	sidecars, answered := a.census(ctx, a.Topology.Current(), anyServer)
+	return len(answered) == 0 || sidecars > 1
 }
 
-// forks refuses a change that would begin or extend a lineage beside that of the other sidecars. Markers compare epochs
-// only, so such a lineage could use a server that has handed its keys over:
+// CheckFork refuses a change that would begin or extend a lineage beside that of the other sidecars. Markers compare
+// epochs only, so such a lineage could use a server that has handed its keys over:
 //
 //  1. Sidecar A is cut off from gossip at epoch 5.
 //  2. The others drain server S in epoch 6, whose marker then shuts A out.
@@ -119,21 +136,25 @@ func (a *Agreement) CheckFork(ctx context.Context, from, next *topology.Topology
 
 func anyServer(*topology.Cache) bool { return true }
 
-// ballot counts the votes now. A sidecar that knows of others and has not found them yet is nobody's majority.
+// Tally counts the current votes. A sidecar that has seeds and has only just started is no majority by itself, since it
+// may not have found its peers yet.
 func (a *Agreement) Tally(now time.Time) Tally {
-	least := 1
+	minVoters := 1
 	if a.HasSeeds && now.Sub(a.Inbox.Started()) < deadVoterTTL {
-		least = 2
+		minVoters = 2
 	}
-	return countVotes(a.Members(), now, least)
+	return countVotes(a.Members(), now, minVoters)
 }
 
-// census counts the sidecars that look after some of the servers, by what those say.
-func (a *Agreement) census(ctx context.Context, t *topology.Topology, ask func(c *topology.Cache) bool) (sidecars int, asked []string) {
+// census asks the cache servers that match ask which sidecars probe them. It returns the number of distinct sidecars,
+// and the servers that answered.
+func (a *Agreement) census(
+	ctx context.Context, t *topology.Topology, ask func(c *topology.Cache) bool,
+) (sidecars int, answered []string) {
 	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards seen and asked
-	seen := map[string]bool{}
+	var mu sync.Mutex // guards distinct and answered
+	distinct := map[string]bool{}
 	var wg sync.WaitGroup
 	for i := range t.Caches {
 		name := t.Caches[i].Name
@@ -141,19 +162,19 @@ func (a *Agreement) census(ctx context.Context, t *topology.Topology, ask func(c
 			continue
 		}
 		wg.Go(func() {
-			who, err := a.Watching(ctx, name)
+			watchers, err := a.Watching(ctx, name)
 			if err != nil {
 				a.Log.Debug("a cache server does not tell who looks after it", "server", name, "error", err)
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			asked = append(asked, name)
-			for _, one := range who {
-				seen[one] = true
+			answered = append(answered, name)
+			for _, watcher := range watchers {
+				distinct[watcher] = true
 			}
 		})
 	}
 	wg.Wait()
-	return len(seen), asked
+	return len(distinct), answered
 }

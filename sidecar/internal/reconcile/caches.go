@@ -20,18 +20,19 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// lifecycle carries cache servers through their states: what health.go decides, it commits. Every sidecar runs one, and any of them can do
-// all of it; who acts first is agreed by their names (turn), and of two that act at the same time one is too late.
+// CacheReconciler moves cache servers through their states, by committing what the functions in votes.go decide. Every
+// sidecar runs one, and any of them can do all the work. Their names decide which acts first (myTurn); if two act at
+// once, only one change takes effect.
 //
-// Two loops, so that a server that is slow to be made ready does not keep another one in the ring that is gone:
+// It runs two loops, so that a server that is slow to admit does not keep a dead one in the ring:
 //
-//	judge:   in use -> down; down -> joining; what has been handed over is forgotten
-//	prepare: joining -> active; a server that is back or was started anew gets a new generation (intake.go)
+//   - reconcileRing: in use -> down, down -> joining, and dropping finished hand-overs.
+//   - reconcileAdmission: joining -> active, and a new generation for a server that is back or has restarted.
 type CacheReconciler struct {
 	CacheDeps
 	met        *ringMetrics
 	passes     [2]atomic.Uint64 // completed by reconcileRing and by reconcileAdmission
-	lastWarned time.Time        // of votes that are no majority; only reconcileRing uses it
+	lastWarned time.Time        // of a majority that the census denies; only reconcileRing uses it
 	lastCensus time.Time        // before an overtake; only reconcileRing uses it
 }
 
@@ -56,7 +57,7 @@ type CacheDeps struct {
 
 // Timing holds the waits of a ring change that do not follow from the configuration. Tests shorten them.
 type Timing struct {
-	// MinChange is the least time that a change stays in the topology, so that every sidecar sees what it lost.
+	// MinChange is the least time that a change stays in the topology, so that every sidecar sees what was lost.
 	MinChange time.Duration
 	// LostAfter is how long a sidecar without a catalog waits for a topology that only the cache servers know of.
 	LostAfter time.Duration
@@ -77,28 +78,22 @@ func NewCacheReconciler(deps CacheDeps, reg prometheus.Registerer) *CacheReconci
 func (r *CacheReconciler) Passes() uint64 { return min(r.passes[0].Load(), r.passes[1].Load()) }
 
 const (
-	// lookEvery is how often is looked without a reason, lookAtRest while there is nothing that time alone could make a reason: an idle sidecar has few causes to wake.
+	// resyncInterval is the time between passes when nothing wakes a loop. idleResyncInterval replaces it while nothing
+	// can become due by time alone, so that an idle sidecar seldom wakes.
 	resyncInterval     = 200 * time.Millisecond
 	idleResyncInterval = time.Second
-	retryAfter         = time.Second // a failure
-	// A sidecar whose turn it is to commit has commitApart until the next one does it; one that has to make servers ready before has prepareApart.
+	// retryAfter is the extra pause after a pass in which something failed.
+	retryAfter = time.Second
+	// commitStagger is how long a sidecar has to commit a change before the next in rank tries. admitStagger is the
+	// same for changes that need servers to be prepared first.
 	commitStagger = 300 * time.Millisecond
 	admitStagger  = time.Second
-	// censusWithin bounds the question who looks after the cache servers.
-	censusTimeout = 500 * time.Millisecond
-	// warnAgain is how long a warning that would be repeated all the time is not.
+
+	// warnInterval limits how often a persistent condition is logged.
 	warnInterval = time.Minute
-	// partlyAfter is how long those hand-overs that are done wait for others, so that a change ends in one step and not in many.
-	partialFinishAfter = time.Minute
-	// calmWithin bounds how long a change waits for sidecars that do not agree on the one before, where it might be displaced.
-	stableTimeout = 5 * time.Second
-	// hearWithin bounds how long sidecars that have not heard of a change keep it from being finished, and where it might be displaced plain keys from being carried.
-	propagationTimeout = 30 * time.Second
-	// shardPatience is how long a shard that is down keeps a change from being finished. It catches up by itself.
-	ShardDownTimeout = 30 * time.Second
 )
 
-// run carries on until ctx ends.
+// Run runs both loops until ctx ends.
 func (r *CacheReconciler) Run(ctx context.Context) error {
 	var group errgroup.Group
 	admission := NewTrigger()
@@ -110,10 +105,10 @@ func (r *CacheReconciler) Run(ctx context.Context) error {
 		})
 		return nil
 	})
-	in := &admissionState{adopted: map[string]time.Time{}, marked: map[string]string{}}
+	state := &admissionState{adopted: map[string]time.Time{}, marked: map[string]string{}}
 	group.Go(func() error {
 		r.loop(ctx, admission, func(ctx context.Context, p *pending) {
-			r.reconcileAdmission(ctx, p, in)
+			r.reconcileAdmission(ctx, p, state)
 			r.passes[1].Add(1)
 		})
 		return nil
@@ -121,6 +116,8 @@ func (r *CacheReconciler) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
+// loop calls step at each wake-up, topology change and resync, until ctx ends. After a failure it waits for the timer
+// alone, so that wake-ups cannot speed up the retries.
 func (r *CacheReconciler) loop(ctx context.Context, wake <-chan struct{}, step func(context.Context, *pending)) {
 	p := &pending{since: map[string]time.Time{}}
 	timer := time.NewTimer(resyncInterval)
@@ -151,92 +148,111 @@ func (r *CacheReconciler) loop(ctx context.Context, wake <-chan struct{}, step f
 	}
 }
 
-// atRest says whether only news can bring something to do.
+// idle reports whether nothing can become due without a new event.
 func (r *CacheReconciler) idle() bool {
-	b := r.Agreement.Tally(time.Now())
-	return idle(r.Topology.Current(), &b, r.Prober.Statuses())
+	tally := r.Agreement.Tally(time.Now())
+	return idle(r.Topology.Current(), &tally, r.Prober.Statuses())
 }
 
-// judge does what needs no cache server to be asked.
+// reconcileRing is one pass of the ring loop. It commits at most one change, of those that need no server to be
+// prepared.
 func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
-	t, b, seen := r.Topology.Current(), r.Agreement.Tally(p.now), r.Prober.Statuses()
+	t, tally, statuses := r.Topology.Current(), r.Agreement.Tally(p.now), r.Prober.Statuses()
 	for i := range t.Caches {
-		r.Prober.met.votes.WithLabelValues(t.Caches[i].Name).Set(float64(len(b.Against[t.Caches[i].Name])))
+		r.Prober.met.votes.WithLabelValues(t.Caches[i].Name).Set(float64(len(tally.Against[t.Caches[i].Name])))
 	}
 	if t.Undecided() {
 		return
 	}
-	r.Feed.NoteUpgrade(upgradeSeen(t, seen, len(b.live) == 1 && r.Feed.Catalog() == nil))
-	if names, rank := b.votedDown(r.Name, append(failing(t, &b), lingering(t, &b, seen)...)); len(names) > 0 && myTurn(rank, p.of("down", names), commitStagger) {
-		names, dead := r.confirmDown(ctx, t, &b, names)
+	r.Feed.NoteUpgrade(upgradeSeen(t, statuses, len(tally.live) == 1 && r.Feed.Catalog() == nil))
+	names, rank := tally.votedDown(r.Name, append(failing(t, &tally), deadHolders(t, &tally, statuses)...))
+	if len(names) > 0 && myTurn(rank, p.dueFor("down", names), commitStagger) {
+		names, dead := r.confirmDown(ctx, t, &tally, names)
 		dead = slices.DeleteFunc(dead, func(name string) bool {
 			c := &t.Caches[t.CacheIndex(name)]
-			return seen[name].Keeps(t, c) && t.InUse(c)
+			return statuses[name].Keeps(t, c) && t.InUse(c)
 		})
-		if len(names) > 0 && r.commit(ctx, p, t, "down", names, func() (*topology.Topology, error) { return topology.TakeOut(t, names, dead) }) {
+		takeOut := func() (*topology.Topology, error) { return topology.TakeOut(t, names, dead) }
+		if len(names) > 0 && r.commit(ctx, p, t, "down", names, takeOut) {
 			return
 		}
 	}
-	if !r.Agreement.stable(ctx, p.now) || r.overtake(ctx, t, &b, p) {
+	if !r.Agreement.stable(ctx, p.now) || r.overtake(ctx, t, &tally, p) {
 		return
 	}
-	if names := returning(t, &b, seen); len(names) > 0 && myTurn(b.rank(r.Name, names...), p.of("return", names), commitStagger) &&
-		r.commit(ctx, p, t, "return", names, func() (*topology.Topology, error) { return topology.Rejoin(t, names) }) {
+	back := returning(t, &tally, statuses)
+	rejoin := func() (*topology.Topology, error) { return topology.Rejoin(t, back) }
+	if len(back) > 0 && myTurn(tally.rank(r.Name, back...), p.dueFor("return", back), commitStagger) &&
+		r.commit(ctx, p, t, "return", back, rejoin) {
 		return
 	}
-	if reasons := newlyKept(t, seen); len(reasons) > 0 && myTurn(b.rank(r.Name), p.of("keep", nil), commitStagger) &&
-		r.commit(ctx, p, t, "keep", slices.Sorted(maps.Keys(reasons)), func() (*topology.Topology, error) { return topology.NoteKept(t, reasons) }) {
+	reasons := newlyKept(t, statuses)
+	noteKept := func() (*topology.Topology, error) { return topology.NoteKept(t, reasons) }
+	if len(reasons) > 0 && myTurn(tally.rank(r.Name), p.dueFor("keep", nil), commitStagger) &&
+		r.commit(ctx, p, t, "keep", slices.Sorted(maps.Keys(reasons)), noteKept) {
 		return
 	}
-	r.finish(ctx, t, &b, p)
+	r.finish(ctx, t, &tally, p)
 }
 
-// newlyKept lists why mode auto keeps the plain keys of servers, where the topology does not say so yet.
-func newlyKept(t *topology.Topology, seen map[string]Status) map[string]topology.KeepReason {
+// newlyKept returns, by server, the reasons for mode auto to keep plain keys that t does not record yet.
+func newlyKept(t *topology.Topology, statuses map[string]Status) map[string]topology.KeepReason {
 	reasons := map[string]topology.KeepReason{}
 	for _, c := range t.Caches {
-		if why := seen[c.Name].Kept; t.Format() > topology.Format1 && c.Kept == "" && c.RunID != "" && why != "" && why != KeptByConfiguration {
-			reasons[c.Name] = why
+		reason := statuses[c.Name].Kept
+		if t.Format() > topology.Format1 && c.Kept == "" && c.RunID != "" && reason != "" && reason != KeptByConfiguration {
+			reasons[c.Name] = reason
 		}
 	}
 	return reasons
 }
 
-// upgradeSeen returns the badge of the upgraded cluster, if the markers show that this sidecar has missed an upgrade. A
-// process that t names shows it; another one only to a sidecar that has nobody else to ask (alone).
-func upgradeSeen(t *topology.Topology, seen map[string]Status, alone bool) feed.Cluster {
+// upgradeSeen returns the identity of the upgraded cluster if the markers show that this sidecar has missed an upgrade.
+// Only the marker of a process that t names counts, unless the sidecar has no peer or catalog to ask (alone).
+func upgradeSeen(t *topology.Topology, statuses map[string]Status, alone bool) feed.Cluster {
 	for _, c := range t.Caches {
-		m, _ := topology.ParseMarker(seen[c.Name].marker) // one that cannot be read shows nothing
-		if m.Cluster != "" && m.Server == c.Name && m.Epoch > t.Epoch && (alone || seen[c.Name].RunID == c.RunID) {
+		m, _ := topology.ParseMarker(statuses[c.Name].marker) // an unreadable marker shows nothing
+		if m.Cluster != "" && m.Server == c.Name && m.Epoch > t.Epoch && (alone || statuses[c.Name].RunID == c.RunID) {
 			return feed.Cluster{ID: m.Cluster, Format: topology.Format2}
 		}
 	}
 	return feed.Cluster{}
 }
 
-// convicted returns those of the accused servers that are to go down, and those that are dead. That may cost their
-// plain keys, so two things are made sure of: that the server is still failing, since votes are as old as gossip is
-// slow; and that the votes are a majority also of the sidecars which the other servers see, since a sidecar that gossip
-// does not reach would be a majority by itself.
-func (r *CacheReconciler) confirmDown(ctx context.Context, t *topology.Topology, b *Tally, accused []string) (names, dead []string) {
-	names, dead = r.Prober.stillFailing(ctx, t, accused)
+// confirmDown returns the candidates that should go down, and those that are dead. Going down may cost a server its
+// plain keys, so two things are checked first:
+//
+//   - The server is still failing. Votes are as old as gossip is slow.
+//   - The votes are also a majority of the sidecars that the other servers see. A sidecar that is cut off from gossip
+//     would otherwise be a majority by itself.
+func (r *CacheReconciler) confirmDown(
+	ctx context.Context, t *topology.Topology, tally *Tally, candidates []string,
+) (names, dead []string) {
+	names, dead = r.Prober.stillFailing(ctx, t, candidates)
 	if len(names) == 0 {
 		return nil, nil
 	}
-	sidecars, asked := r.Agreement.census(ctx, t, func(c *topology.Cache) bool { return c.State == topology.Active && !slices.Contains(names, c.Name) })
-	if spared := b.withoutMajority(names, sidecars); len(spared) > 0 {
+	sidecars, answered := r.Agreement.census(ctx, t, func(c *topology.Cache) bool {
+		return c.State == topology.Active && !slices.Contains(names, c.Name)
+	})
+	if unconfirmed := tally.withoutMajority(names, sidecars); len(unconfirmed) > 0 {
 		if time.Since(r.lastWarned) >= warnInterval {
 			r.lastWarned = time.Now()
-			r.Log.Warn("most sidecars that gossip knows cannot use cache servers, but other cache servers see more sidecars: is this one cut off from gossip?",
-				"servers", spared, "sidecars", sidecars, "votes_of", b.voters, "asked", asked)
+			r.Log.Warn("most sidecars that gossip knows cannot use cache servers, "+
+				"but other cache servers see more sidecars: is this one cut off from gossip?",
+				"servers", unconfirmed, "sidecars", sidecars, "votes_of", tally.voters, "asked", answered)
 		}
-		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(spared, name) })
+		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(unconfirmed, name) })
 	}
 	return names, dead
 }
 
-// commit makes a change of the topology, if it is one. It reports whether it was made.
-func (r *CacheReconciler) commit(ctx context.Context, p *pending, t *topology.Topology, what string, servers []string, change func() (*topology.Topology, error)) bool {
+// commit commits the topology that change returns, unless that is t itself, and reports whether it did. kind labels the
+// change in metrics and logs.
+func (r *CacheReconciler) commit(
+	ctx context.Context, p *pending, t *topology.Topology, kind string, servers []string,
+	change func() (*topology.Topology, error),
+) bool {
 	next, err := change()
 	if err == nil && next == t {
 		return false
@@ -246,20 +262,21 @@ func (r *CacheReconciler) commit(ctx context.Context, p *pending, t *topology.To
 	}
 	switch {
 	case err == nil:
-		r.met.commits.WithLabelValues(what).Inc()
-		r.Log.Info("the ring was changed: "+describe(what), "servers", servers, "epoch", next.Epoch)
+		r.met.commits.WithLabelValues(kind).Inc()
+		r.Log.Info("the ring was changed: "+describe(kind), "servers", servers, "epoch", next.Epoch)
 		return true
 	case errors.Is(err, catalog.ErrConflict) || ctx.Err() != nil:
 	default:
 		p.retry = retryAfter
 		r.met.failed.Inc()
-		r.Log.Warn("the ring could not be changed: "+describe(what), "servers", servers, "error", err)
+		r.Log.Warn("the ring could not be changed: "+describe(kind), "servers", servers, "error", err)
 	}
 	return false
 }
 
-func describe(what string) string {
-	switch what {
+// describe returns the log text for a kind of change.
+func describe(kind string) string {
+	switch kind {
 	case "down":
 		return "most sidecars cannot use cache servers"
 	case "return":
@@ -273,7 +290,8 @@ func describe(what string) string {
 	case "finish":
 		return "what was handed over is done"
 	case "overtake":
-		return "cache servers knew of a later topology that no sidecar has: it is left behind, and what it may have left on them is counted"
+		return "cache servers knew of a later topology that no sidecar has: " +
+			"it is left behind, and what it may have left on them is counted"
 	}
-	return fmt.Sprintf("change %q", what)
+	return fmt.Sprintf("change %q", kind)
 }

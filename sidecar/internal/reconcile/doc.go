@@ -1,11 +1,11 @@
 // Package reconcile brings the cache servers and the shards to the state that the topology asks for.
 //
 // Every sidecar runs all of it, and any one of them is enough. Prober probes the cache servers, records the results in
-// Health, and gossips this sidecar's votes. CacheReconciler commits what follows from the votes: servers go down, return
-// and join, and finished hand-overs are dropped. ShardReconciler takes each shard through the phases of a ring change,
-// and warms the new servers with the entries of the former ones. Agreement tells when a cluster without a catalog has
-// settled on one topology.
+// Health, and gossips this sidecar's votes. CacheReconciler commits what follows from the votes: servers go down,
+// return and join, and finished hand-overs are dropped. ShardReconciler takes each shard through the phases of a ring
+// change, and warms the new servers with the entries of the former ones. Agreement tells when a cluster without a
+// catalog has settled on one topology.
 //
-// The decisions are pure functions (status.go, votes.go, phases.go). Sidecars act in the order of their names, each a
-// little later than the one before; if two act at once, the catalog or the shard refuses the second.
+// The decisions are pure functions (status.go, votes.go, tally.go, phases.go). Sidecars act in the order of their
+// names, each a little later than the one before; if two act at once, the catalog or the shard refuses the second.
 package reconcile

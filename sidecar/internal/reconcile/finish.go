@@ -11,34 +11,44 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// finish forgets what has been handed over.
-func (r *CacheReconciler) finish(ctx context.Context, t *topology.Topology, b *Tally, p *pending) {
+const (
+	// partialFinishAfter is how long finished hand-overs wait for the others, so that a change usually ends in one
+	// commit.
+	partialFinishAfter = time.Minute
+	// ShardDownTimeout is how long a shard that is down delays the finish of a change. It catches up when it is back.
+	ShardDownTimeout = 30 * time.Second
+)
+
+// finish drops finished hand-overs, and the former ring once no shard needs it, from the topology.
+func (r *CacheReconciler) finish(ctx context.Context, t *topology.Topology, tally *Tally, p *pending) {
 	if !t.Changing() {
 		return
 	}
-	published := p.now.Sub(r.Feed.Published())
+	age := p.now.Sub(r.Feed.Published())
 	outcomes := outcomesOf(t, r.Handover.Progress())
-	rows := rowsDone(t, ShardStatuses(r.Fleet, t), published, r.AllHave(t.Epoch), r.Timing.MinChange)
+	rows := rowsDone(t, ShardStatuses(r.Fleet, t), age, r.AllHave(t.Epoch), r.Timing.MinChange)
 	cancelled := slices.ContainsFunc(outcomes, func(o topology.Outcome) bool { return o.Cancelled })
-	due := cancelled || ending(len(t.Handovers), len(outcomes), rows, published)
+	due := cancelled || finishDue(len(t.Handovers), len(outcomes), rows, age)
 	if t.Ending() {
 		due = len(outcomes) == len(t.Handovers)
 	}
-	if !due || !myTurn(b.rank(r.Name), p.of("finish", nil), commitStagger) {
+	if !due || !myTurn(tally.rank(r.Name), p.dueFor("finish", nil), commitStagger) {
 		return
 	}
 	r.commit(ctx, p, t, "finish", nil, func() (*topology.Topology, error) { return topology.Conclude(t, outcomes, rows) })
 }
 
-// ending reports whether it is time to forget what is done: all of it at once, or some of it when the rest takes long.
-func ending(handovers, carried int, rows bool, published time.Duration) bool {
-	return carried == handovers && rows || carried > 0 && published >= partialFinishAfter
+// finishDue reports whether it is time to finish: everything at once, or only the finished hand-overs if the rest is
+// slow. rows is the result of rowsDone, and age is how long ago this sidecar published the topology.
+func finishDue(handovers, finished int, rows bool, age time.Duration) bool {
+	return finished == handovers && rows || finished > 0 && age >= partialFinishAfter
 }
 
-// carriedOf returns the hand-overs that are carried out: t's, if it is still what the progress is of.
-func Completed(t *topology.Topology, driven []handover.Progress) []topology.Handover {
+// Completed returns the hand-overs of t that progress shows as done and not cancelled. Progress that belongs to another
+// topology's hand-overs is ignored.
+func Completed(t *topology.Topology, progress []handover.Progress) []topology.Handover {
 	var out []topology.Handover
-	for _, o := range outcomesOf(t, driven) {
+	for _, o := range outcomesOf(t, progress) {
 		if !o.Cancelled {
 			out = append(out, o.Handover)
 		}
@@ -46,24 +56,25 @@ func Completed(t *topology.Topology, driven []handover.Progress) []topology.Hand
 	return out
 }
 
-// outcomesOf returns how those of t's hand-overs have ended that have.
-func outcomesOf(t *topology.Topology, driven []handover.Progress) []topology.Outcome {
+// outcomesOf returns the outcome of each hand-over of t that has ended.
+func outcomesOf(t *topology.Topology, progress []handover.Progress) []topology.Outcome {
 	var out []topology.Outcome
 	for _, h := range t.Handovers {
-		if i := slices.IndexFunc(driven, func(p handover.Progress) bool { return p.Done && p.From == h.From && p.Since == h.Since }); i >= 0 {
+		ended := func(p handover.Progress) bool { return p.Done && p.From == h.From && p.Since == h.Since }
+		if i := slices.IndexFunc(progress, ended); i >= 0 {
 			out = append(out, topology.Outcome{
-				Handover: h, Cancelled: driven[i].Step == topology.Cancelled,
-				Strays: driven[i].Strays, Dropped: driven[i].TooBig,
+				Handover: h, Cancelled: progress[i].Step == topology.Cancelled,
+				Strays: progress[i].Strays, Dropped: progress[i].TooBig,
 			})
 		}
 	}
 	return out
 }
 
-// standing is how far a shard is.
+// ShardStatus is how far a shard has come in a ring change, as this sidecar sees it.
 type ShardStatus struct {
 	View    shard.View
-	DownFor time.Duration // 0: it is up
+	DownFor time.Duration // 0 if the shard is up
 }
 
 // ShardStatuses returns the status of each shard of t.
@@ -82,10 +93,10 @@ func ShardStatuses(fleet *origin.Fleet, t *topology.Topology) []ShardStatus {
 	return out
 }
 
-// rowsDone reports whether nobody needs what the change replaced for rows any more, or to see what it has lost. published is for how long t has
-// been acted by here, heard whether all sidecars have it.
-func rowsDone(t *topology.Topology, shards []ShardStatus, published time.Duration, heard bool, minChange time.Duration) bool {
-	if published < minChange || !heard && published < propagationTimeout {
+// rowsDone reports whether the former ring can be dropped: no shard needs it for rows, and every sidecar has had time
+// to see what the change lost. age is how long ago this sidecar published t; allHave is whether all sidecars have t.
+func rowsDone(t *topology.Topology, shards []ShardStatus, age time.Duration, allHave bool, minChange time.Duration) bool {
+	if age < minChange || !allHave && age < propagationTimeout {
 		return false
 	}
 	for _, s := range shards {
@@ -96,7 +107,7 @@ func rowsDone(t *topology.Topology, shards []ShardStatus, published time.Duratio
 	return true
 }
 
-// settled reports whether a shard needs nothing any more of what t replaces.
+// Settled reports whether the shard no longer needs the ring that t replaces.
 func (s ShardStatus) Settled(t *topology.Topology) bool {
 	return s.View.Phase == shard.Done && s.View.Epoch > t.FormerEpoch()
 }

@@ -10,8 +10,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// changed is a topology in which c1 was drained: its keys and rows are being handed over.
-func changed(t *testing.T) *topology.Topology {
+// drainingTopology returns a topology in which c1 is draining: its keys and rows are being handed over.
+func drainingTopology(t *testing.T) *topology.Topology {
 	t.Helper()
 	top, err := topology.Bootstrap([]topology.Cache{
 		{Name: "c1", Addr: "h1:1", Weight: 1, RunID: "r1", Gen: 1}, {Name: "c2", Addr: "h2:1", Weight: 1, RunID: "r2", Gen: 1},
@@ -26,20 +26,22 @@ func changed(t *testing.T) *topology.Topology {
 }
 
 func TestRowsAreDone(t *testing.T) {
-	top := changed(t)
-	done, earlier, phase := shard.View{Epoch: 2, Phase: shard.Done}, shard.View{Epoch: 1, Phase: shard.Done}, shard.View{Epoch: 2, Phase: shard.Active}
+	top := drainingTopology(t)
 	const minChange = 3 * time.Second
+	earlier := shard.View{Epoch: 1, Phase: shard.Done}
+	active := shard.View{Epoch: 2, Phase: shard.Active}
+	done := shard.View{Epoch: 2, Phase: shard.Done}
 	later := shard.View{Epoch: 3, Phase: shard.Done}
 	for _, test := range []struct {
-		name      string
-		shards    []ShardStatus
-		published time.Duration
-		heard     bool
-		want      bool
+		name    string
+		shards  []ShardStatus
+		age     time.Duration
+		allHave bool
+		want    bool
 	}{
 		{"all", []ShardStatus{{done, 0}, {later, 0}}, time.Minute, true, true},
 		{"no shards", nil, time.Minute, true, true},
-		{"one in a phase", []ShardStatus{{done, 0}, {phase, 0}}, time.Minute, true, false},
+		{"one in a phase", []ShardStatus{{done, 0}, {active, 0}}, time.Minute, true, false},
 		{"one at the epoch before", []ShardStatus{{done, 0}, {earlier, 0}}, time.Minute, true, false},
 		{"one never heard", []ShardStatus{{done, 0}, {shard.View{}, 0}}, time.Minute, true, false},
 		{"one down for a moment", []ShardStatus{{done, 0}, {earlier, ShardDownTimeout - 1}}, time.Minute, true, false},
@@ -48,7 +50,7 @@ func TestRowsAreDone(t *testing.T) {
 		{"not heard by all", []ShardStatus{{done, 0}, {done, 0}}, propagationTimeout - 1, false, false},
 		{"not heard by some for long", []ShardStatus{{done, 0}, {done, 0}}, propagationTimeout, false, true},
 	} {
-		if got := rowsDone(top, test.shards, test.published, test.heard, minChange); got != test.want {
+		if got := rowsDone(top, test.shards, test.age, test.allHave, minChange); got != test.want {
 			t.Errorf("%s: %v", test.name, got)
 		}
 	}
@@ -56,10 +58,10 @@ func TestRowsAreDone(t *testing.T) {
 
 func TestAChangeEndsInOneStep(t *testing.T) {
 	for _, test := range []struct {
-		handovers, carried int
-		rows               bool
-		published          time.Duration
-		want               bool
+		handovers, finished int
+		rows                bool
+		age                 time.Duration
+		want                bool
 	}{
 		{0, 0, true, 0, true},
 		{0, 0, false, time.Hour, false},
@@ -70,41 +72,46 @@ func TestAChangeEndsInOneStep(t *testing.T) {
 		{2, 1, false, partialFinishAfter, true},
 		{2, 0, true, time.Hour, false},
 	} {
-		if got := ending(test.handovers, test.carried, test.rows, test.published); got != test.want {
+		if got := finishDue(test.handovers, test.finished, test.rows, test.age); got != test.want {
 			t.Errorf("%+v: %v", test, got)
 		}
 	}
-	top := changed(t)
+	top := drainingTopology(t)
 	h := top.Handovers[0]
 	for _, test := range []struct {
-		name   string
-		driven []handover.Progress
-		want   []topology.Handover
+		name     string
+		progress []handover.Progress
+		want     []topology.Handover
 	}{
 		{"nothing is known", nil, nil},
 		{"under way", []handover.Progress{{From: h.From, Since: h.Since}}, nil},
 		{"done", []handover.Progress{{From: "c2", Since: 1}, {From: h.From, Since: h.Since, Done: true}}, top.Handovers},
 		{"an earlier one is done", []handover.Progress{{From: h.From, Since: h.Since - 1, Done: true}}, nil},
 	} {
-		if got := Completed(top, test.driven); !slices.Equal(got, test.want) {
+		if got := Completed(top, test.progress); !slices.Equal(got, test.want) {
 			t.Errorf("%s: %+v", test.name, got)
 		}
 	}
 }
 
-func TestPendingForgetsWhatIsNotToBeDoneAnyMore(t *testing.T) {
+func TestPendingForgetsChangesThatAreNoLongerDue(t *testing.T) {
 	p := &pending{since: map[string]time.Time{}}
-	at := func(seconds int, what string, servers ...string) time.Duration {
+	at := func(seconds int, kind string, servers ...string) time.Duration {
 		p.begin(t0.Add(time.Duration(seconds) * time.Second))
 		defer p.end()
-		if what == "" {
+		if kind == "" {
 			return 0
 		}
-		return p.of(what, servers)
+		return p.dueFor(kind, servers)
 	}
-	for i, got := range []time.Duration{at(0, "down", "c1"), at(1, "down", "c1"), at(2, "down", "c1", "c2"), at(3, "down", "c1", "c2"), at(4, ""), at(5, "down", "c1", "c2"), at(7, "down", "c1", "c2")} {
+	for i, got := range []time.Duration{
+		at(0, "down", "c1"), at(1, "down", "c1"),
+		at(2, "down", "c1", "c2"), at(3, "down", "c1", "c2"),
+		at(4, ""),
+		at(5, "down", "c1", "c2"), at(7, "down", "c1", "c2"),
+	} {
 		if want := []time.Duration{0, 1, 0, 1, 0, 0, 2}[i] * time.Second; got != want {
-			t.Errorf("look %d: %v, want %v", i, got, want)
+			t.Errorf("pass %d: %v, want %v", i, got, want)
 		}
 	}
 }

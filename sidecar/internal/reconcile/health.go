@@ -25,12 +25,12 @@ func NewHealth(downAfter time.Duration) *Health {
 // connect timeout that the operator has raised.
 func DownAfter(l config.Limits) time.Duration {
 	if l.ConnectTimeout > config.Default().Limits.ConnectTimeout {
-		return max(l.CacheDownAfter, enoughFailures*l.ConnectTimeout)
+		return max(l.CacheDownAfter, minFailures*l.ConnectTimeout)
 	}
 	return l.CacheDownAfter
 }
 
-// setPatience changes for how long a server may be silent. Any goroutine.
+// SetDownAfter changes how long a server may be silent.
 func (h *Health) SetDownAfter(d time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -40,8 +40,8 @@ func (h *Health) SetDownAfter(d time.Duration) {
 	}
 }
 
-// metElsewhere hears which process another connection of this sidecar has met at a server's address. If it is not the
-// watcher's, the address leads elsewhere by now, and the watcher dials anew. Any goroutine.
+// OnIncarnation takes the run_id that another connection of this sidecar has found at a server's address. If the probes
+// see a different one, the address now leads to another process, and the next probe reconnects.
 func (h *Health) OnIncarnation(server, runID string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -50,13 +50,15 @@ func (h *Health) OnIncarnation(server, runID string) {
 	}
 }
 
-// probed reports whether each server has been asked once.
+// Probed reports whether every cache server of t has a probe result.
 func (h *Health) Probed(t *topology.Topology) bool {
-	seen := h.Statuses()
-	return !slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return seen[c.Name].HealthyFor == 0 && seen[c.Name].Fault == "" })
+	statuses := h.Statuses()
+	return !slices.ContainsFunc(t.Caches, func(c topology.Cache) bool {
+		return statuses[c.Name].HealthyFor == 0 && statuses[c.Name].Fault == ""
+	})
 }
 
-// seen is how the servers stand with this sidecar now.
+// Statuses returns the current status of each probed server, by name.
 func (h *Health) Statuses() map[string]Status {
 	now := time.Now()
 	h.mu.Lock()

@@ -7,22 +7,23 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// overtake makes a topology that is later than all that cache servers have heard of, if no sidecar has that one: whoever made it has died before he told anybody, or all have lost what they
-// had kept. Else nobody could use those servers for plain keys ever again. It reports whether it has.
-func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, b *Tally, p *pending) bool {
+// overtake commits a topology later than any that the cache servers know of, if no sidecar has the latest one: its
+// author died before gossiping it, or all sidecars have lost their saved copies. Otherwise the markers would bar those
+// servers from plain keys for ever. It reports whether it committed.
+func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, tally *Tally, p *pending) bool {
 	heard := r.Feed.Heard()
 	if r.Feed.Catalog() != nil || heard <= t.Epoch || !r.Agreement.Agreed() {
 		return false
 	}
-	waited := p.of("overtake", nil) - r.Timing.LostAfter
-	if waited < 0 || !myTurn(b.rank(r.Name), waited, commitStagger) || p.now.Sub(r.lastCensus) < r.Timing.LostAfter {
+	waited := p.dueFor("overtake", nil) - r.Timing.LostAfter
+	if waited < 0 || !myTurn(tally.rank(r.Name), waited, commitStagger) || p.now.Sub(r.lastCensus) < r.Timing.LostAfter {
 		return false
 	}
 	r.lastCensus = p.now
-	// Somebody whom gossip does not reach may have it.
-	if sidecars, asked := r.Agreement.census(ctx, t, anyServer); len(asked) == 0 || sidecars > len(b.live) {
+	// A sidecar that gossip does not reach may still have that topology.
+	if sidecars, answered := r.Agreement.census(ctx, t, anyServer); len(answered) == 0 || sidecars > len(tally.live) {
 		r.Log.Warn("cache servers know of a later topology, which a sidecar may have that gossip does not reach: it is waited for",
-			"epoch", t.Epoch, "theirs", heard, "sidecars", sidecars, "known", len(b.live), "asked", asked)
+			"epoch", t.Epoch, "theirs", heard, "sidecars", sidecars, "known", len(tally.live), "asked", answered)
 		return false
 	}
 	lost := topology.Latest(MarkersOf(t, r.Prober.Statuses()), t.ID())
@@ -32,23 +33,23 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, b 
 	return r.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Succeed(t, lost) })
 }
 
-// markersOf returns the markers that the probes have seen. One that cannot be read has no epoch.
-func MarkersOf(t *topology.Topology, seen map[string]Status) []topology.Marker {
+// MarkersOf returns the marker that the probes last saw on each server of t. An unreadable marker has epoch 0.
+func MarkersOf(t *topology.Topology, statuses map[string]Status) []topology.Marker {
 	markers := make([]topology.Marker, len(t.Caches))
 	for i, c := range t.Caches {
-		markers[i], _ = topology.ParseMarker(seen[c.Name].marker)
+		markers[i], _ = topology.ParseMarker(statuses[c.Name].marker)
 	}
 	return markers
 }
 
-// awaitsRing reports whether t is undecided because the servers of its scope are used by another ring than its own.
-func AwaitsRing(t *topology.Topology, seen map[string]Status, scope string) bool {
-	return t.Undecided() && slices.ContainsFunc(MarkersOf(t, seen), func(m topology.Marker) bool {
+// AwaitsRing reports whether t is undecided because servers of this scope are marked with a different ring.
+func AwaitsRing(t *topology.Topology, statuses map[string]Status, scope string) bool {
+	return t.Undecided() && slices.ContainsFunc(MarkersOf(t, statuses), func(m topology.Marker) bool {
 		return m.Scope == scope && m.OtherRing(t.Caches)
 	})
 }
 
-// ringLost is said in the log and by status.
+// RingLost tells the operator, in the log and in the status report, how to recover from the loss of the ring.
 const RingLost = "the cluster's ring was lost with the sidecars that had it, and this one differs: some plain keys " +
 	"cannot be read. Run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
 	"`ringside cache add NAME ADDR --adopt`"

@@ -6,27 +6,28 @@ import (
 	"time"
 )
 
-// pending remembers since when each thing has been to be done.
+// pending tracks how long each change has been due, across the passes of one loop. See myTurn.
 type pending struct {
-	now   time.Time
-	since map[string]time.Time
-	seen  map[string]bool
-	retry time.Duration // how long to wait because something failed
+	now   time.Time            // the start of this pass
+	since map[string]time.Time // when each change became due
+	due   map[string]bool      // the changes that are due in this pass
+	retry time.Duration        // the extra pause after this pass, if something failed
 }
 
-func (p *pending) begin(now time.Time) { p.now, p.seen, p.retry = now, map[string]bool{}, 0 }
+// begin starts a pass.
+func (p *pending) begin(now time.Time) { p.now, p.due, p.retry = now, map[string]bool{}, 0 }
 
-// of returns for how long what has been to be done to these servers.
-func (p *pending) of(what string, servers []string) time.Duration {
-	key := what + " " + strings.Join(servers, " ")
-	p.seen[key] = true
+// dueFor records that a change of the given kind is due for these servers, and returns how long it has been due.
+func (p *pending) dueFor(kind string, servers []string) time.Duration {
+	key := kind + " " + strings.Join(servers, " ")
+	p.due[key] = true
 	if p.since[key].IsZero() {
 		p.since[key] = p.now
 	}
 	return p.now.Sub(p.since[key])
 }
 
-// end forgets what is not to be done any more.
+// end ends a pass, and forgets the changes that were not due in it.
 func (p *pending) end() {
-	maps.DeleteFunc(p.since, func(key string, _ time.Time) bool { return !p.seen[key] })
+	maps.DeleteFunc(p.since, func(key string, _ time.Time) bool { return !p.due[key] })
 }

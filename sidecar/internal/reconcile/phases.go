@@ -8,88 +8,103 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// step is what a keeper does next.
+const (
+	// propagationGrace is how long a worker waits for the other sidecars to get a topology before it starts that
+	// change on its shard. They cannot use the cache for the shard's rows until they have it.
+	propagationGrace = time.Second
+	// gracePoll is the time between checks during that wait.
+	gracePoll = 20 * time.Millisecond
+)
+
+// step is the kind of action that a shardWorker takes next.
 type step uint8
 
 const (
 	stepNone    step = iota
-	stepInstall      // the shard was never heard, or could not be set up so far: it may lack the schema, or have an older one
-	stepLearn        // the topology that governs it is not known here
-	stepFollow       // raise its view to a topology that leaves its rows where they are
-	stepAdvance      // raise its view
-	stepWarm         // take over what the former owners of its rows hold, in phase Active close those then
+	stepInstall      // set the shard up: it has never answered, or its schema may be missing or old
+	stepLearn        // fetch the topology of the shard's view, which this sidecar lacks
+	stepFollow       // raise the view to a topology that moves none of the shard's entries
+	stepAdvance      // raise the view to the next phase or epoch
+	stepWarm         // copy entries from their former servers; in phase Active, then close those servers
 )
 
-// sight is what a keeper sees.
+// observation is what a shardWorker knows when it decides.
 type observation struct {
-	view    shard.View
-	unready bool               // this sidecar has not seen to its schema yet
-	seen    time.Duration      // how long the shard has been seen saying so
-	warmed  bool               // what the former owners of its rows hold has been taken over; in phase Active: and they have been closed
-	by      *topology.Topology // of the view's epoch; nil: not known here
-	now     *topology.Topology // the one to act by
-	heard   bool               // all sidecars have now
-	known   time.Duration      // how long it has been known here
+	view         shard.View
+	needsInstall bool               // this sidecar has not installed or checked the shard's schema yet
+	viewAge      time.Duration      // how long this sidecar has seen the shard report view
+	warmed       bool               // the entries are copied and, in phase Active, their former servers are closed
+	viewTopology *topology.Topology // the topology of the view's epoch; nil if this sidecar lacks it
+	target       *topology.Topology // this sidecar's current topology
+	allHave      bool               // all sidecars have target
+	targetAge    time.Duration      // how long this sidecar has had target
 }
 
-// move is what follows from a sight.
+// action is what a shardWorker does about an observation. The zero action means that the shard is up to date.
 type action struct {
-	step step
-	view shard.View         // stepAdvance, stepFollow: raise the shard to this
-	t    *topology.Topology // likewise: and give it this one; nil: it has it
-	look time.Duration      // look again then at the latest; 0: as usual
+	step    step
+	view    shard.View         // for stepAdvance and stepFollow: the view to raise the shard to
+	t       *topology.Topology // the topology to store with view; nil if the shard has it already
+	recheck time.Duration      // the longest wait before the next observation; 0 for the default
 }
 
-// nextStep decides. Pure.
+// nextStep decides what to do with a shard. hold is the least time that the shard stays in a phase.
 //
-// A shard in phase Done is brought to a later topology when all sidecars have it, or have had time enough to get it, since those that have not could not use the cache for
-// its rows: straight to Done if its rows stay where they are, else to Preparing. That is held, and
-// if former copies are handed over it lasts until they have been taken over, which begins when it has been held for long enough (carriesAfter); then
-// Active, which is held too and lasts until the rest has been taken over and the former owners are closed; then Done. A change that is under
-// way goes to its end first, unless a server that it needs has been lost meanwhile: then the shard begins the later topology at once, and its
-// rows that are changing hands are out of use until everybody has heard.
-func nextStep(s observation, hold time.Duration) action {
-	view := s.view
-	handsOver := view.Phase == shard.Active || view.Phase == shard.Preparing && s.by != nil && s.by.HandsOver(view.From)
+// A shard in phase Done starts on a later topology once all sidecars have it, or have had time to get it, because a
+// sidecar without it cannot use the cache for the shard's rows. If none of its entries change servers, it goes straight
+// to Done in the new epoch. Otherwise it goes through these phases:
+//
+//  1. Preparing. If former copies are handed over, warming starts after rowroute.WarmAfter, and the phase lasts
+//     until warming is complete.
+//  2. Active, only if former copies are handed over. It lasts until the remaining entries are copied and the former
+//     servers are closed.
+//  3. Done.
+//
+// A change in progress runs to its end before the next one starts, unless a server that it needs has been lost. Then
+// the shard starts on the later topology at once, and the entries that are changing servers are not used until all
+// sidecars have that topology.
+func nextStep(obs observation, hold time.Duration) action {
+	view := obs.view
+	handsOver := view.Phase == shard.Active || view.Phase == shard.Preparing && obs.viewTopology != nil && obs.viewTopology.HandsOver(view.From)
 	switch {
-	case view == shard.View{}, s.unready:
+	case view == shard.View{}, obs.needsInstall:
 		return action{step: stepInstall}
-	case s.by == nil:
+	case obs.viewTopology == nil:
 		return action{step: stepLearn}
 	case view.Phase == shard.Done:
-		return begin(s, hold)
-	case view.Epoch < s.now.Epoch && loses(s.by, s.now):
-		return action{step: stepAdvance, view: shard.View{Epoch: s.now.Epoch, Phase: shard.Preparing}, t: s.now}
-	case view.Phase == shard.Preparing && handsOver && s.seen < rowroute.WarmAfter(hold):
-		return action{look: rowroute.WarmAfter(hold) - s.seen}
-	case handsOver && !s.warmed:
+		return beginChange(obs, hold)
+	case view.Epoch < obs.target.Epoch && losesCopies(obs.viewTopology, obs.target):
+		return action{step: stepAdvance, view: shard.View{Epoch: obs.target.Epoch, Phase: shard.Preparing}, t: obs.target}
+	case view.Phase == shard.Preparing && handsOver && obs.viewAge < rowroute.WarmAfter(hold):
+		return action{recheck: rowroute.WarmAfter(hold) - obs.viewAge}
+	case handsOver && !obs.warmed:
 		return action{step: stepWarm}
-	case s.seen < hold:
-		return action{look: hold - s.seen}
+	case obs.viewAge < hold:
+		return action{recheck: hold - obs.viewAge}
 	case view.Phase == shard.Preparing && handsOver:
 		return action{step: stepAdvance, view: shard.View{Epoch: view.Epoch, Phase: shard.Active}}
 	}
 	return action{step: stepAdvance, view: shard.View{Epoch: view.Epoch, Phase: shard.Done}}
 }
 
-// begin decides for a shard that no change is under way on.
-func begin(s observation, hold time.Duration) action {
-	from := s.view.Epoch
-	if from >= s.now.Epoch {
+// beginChange is nextStep for a shard with no change in progress.
+func beginChange(obs observation, hold time.Duration) action {
+	from := obs.view.Epoch
+	if from >= obs.target.Epoch {
 		return action{}
 	}
-	changes := s.now.ChangesRows(from)
-	if !s.heard && (s.known < graceFor && changes || s.known < unchangedGrace(hold)) {
-		return action{look: gracePause}
+	changes := obs.target.ChangesRows(from)
+	if !obs.allHave && (obs.targetAge < propagationGrace && changes || obs.targetAge < unchangedGrace(hold)) {
+		return action{recheck: gracePoll}
 	}
 	if !changes {
-		return action{step: stepFollow, view: shard.View{Epoch: s.now.Epoch, Phase: shard.Done}, t: s.now}
+		return action{step: stepFollow, view: shard.View{Epoch: obs.target.Epoch, Phase: shard.Done}, t: obs.target}
 	}
-	return action{step: stepAdvance, view: shard.View{Epoch: s.now.Epoch, Phase: shard.Preparing}, t: s.now}
+	return action{step: stepAdvance, view: shard.View{Epoch: obs.target.Epoch, Phase: shard.Preparing}, t: obs.target}
 }
 
-// loses reports whether a later topology does without the copies of rows on a cache server that t uses.
-func loses(t, later *topology.Topology) bool {
+// losesCopies reports whether later gives up the copies of rows on a cache server that t uses.
+func losesCopies(t, later *topology.Topology) bool {
 	for i := range t.Caches {
 		if c := &t.Caches[i]; c.RunID != "" && c.State != topology.Down {
 			if at := later.CacheIndex(c.Name); at < 0 || !c.SameCopies(&later.Caches[at]) {
@@ -100,6 +115,8 @@ func loses(t, later *topology.Topology) bool {
 	return false
 }
 
-// unchangedGrace is graceFor where rows stay where they are, which after a move of vnodes is not put off for long: until the source has come to the new map, those
-// that have not heard of it do not see what the destination withholds (hold is 2 x view_ttl, for which a write that is remembered waits).
-func unchangedGrace(hold time.Duration) time.Duration { return min(graceFor, hold/8) }
+// unchangedGrace replaces propagationGrace for a topology that moves none of the shard's entries. It is short because
+// such a topology may follow a move of vnodes: until the source shard is at the new map, sidecars that lack the map do
+// not see the destination's pending invalidations. A write with a pending invalidation waits only for hold, which is
+// twice view_ttl.
+func unchangedGrace(hold time.Duration) time.Duration { return min(propagationGrace, hold/8) }

@@ -15,8 +15,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// prober asks every cache server of the topology again and again how it is, those that are down or joining too, each on a goroutine and a
-// connection of its own, so that a slow one delays nobody else's probes.
+// Prober probes every cache server of the topology, including those that are down or joining. Each server has its own
+// goroutine and connection, so that a slow one does not delay the probes of the others.
 type Prober struct {
 	*Health
 	ProberDeps
@@ -46,20 +46,20 @@ func NewProber(health *Health, deps ProberDeps, reg prometheus.Registerer) *Prob
 	return &Prober{Health: health, ProberDeps: deps, met: newHealthMetrics(reg)}
 }
 
-// watcher is a cache.Watcher; tests cut one off.
+// Watcher is the connection over which a server is probed. *cache.Watcher implements it; tests inject faults here.
 type Watcher interface {
 	Look(ctx context.Context) (cache.Health, error)
 	Facts() (cache.Facts, bool)
 	Close()
 }
 
-// run probes until ctx ends.
+// Run keeps one probe loop running for each cache server of the topology, until ctx ends.
 func (p *Prober) Run(ctx context.Context) error {
-	type watched struct {
+	type loop struct {
 		addr string
 		stop context.CancelFunc
 	}
-	running := map[string]watched{}
+	running := map[string]loop{}
 	var group errgroup.Group
 	for ctx.Err() == nil {
 		changed := p.Changed()
@@ -73,13 +73,13 @@ func (p *Prober) Run(ctx context.Context) error {
 				continue
 			}
 			if ok {
-				w.stop() // another server of the same name
+				w.stop() // the name has a new address
 			}
-			each, stop := context.WithCancel(ctx)
-			running[c.Name] = watched{c.Addr, stop}
-			r := p.begin(c.Name)
+			loopCtx, stop := context.WithCancel(ctx)
+			running[c.Name] = loop{c.Addr, stop}
+			r := p.addRecord(c.Name)
 			group.Go(func() error {
-				p.probeLoop(each, c.Name, r)
+				p.probeLoop(loopCtx, c.Name, r)
 				return nil
 			})
 		}
@@ -87,7 +87,7 @@ func (p *Prober) Run(ctx context.Context) error {
 			if !present[name] {
 				w.stop()
 				delete(running, name)
-				p.forget(name)
+				p.removeRecord(name)
 			}
 		}
 		p.publishVotes()
@@ -102,10 +102,12 @@ func (p *Prober) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// keptByConfiguration is a reason that only this sidecar has, and only in format 1.
+// KeptByConfiguration is the reason for keeping plain keys when this sidecar's configuration asks for it and the
+// topology, being of format 1, cannot record that. It is never committed.
 const KeptByConfiguration topology.KeepReason = "plain_keys: keep"
 
-func (p *Prober) begin(server string) *record {
+// addRecord starts a new record for a server, replacing any earlier one.
+func (p *Prober) addRecord(server string) *record {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := &record{downAfter: p.downAfter, lastHealthy: time.Now()}
@@ -116,66 +118,67 @@ func (p *Prober) begin(server string) *record {
 	return r
 }
 
-func (p *Prober) forget(server string) {
+func (p *Prober) removeRecord(server string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.records, server)
 	p.met.forget(server)
 }
 
-// keep probes one server until ctx ends.
+// probeLoop probes one server until ctx ends.
 func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 	w := p.Watch(server)
 	defer w.Close()
 	guard := roleGuard{run: func(ctx context.Context) { p.guardRole(ctx, server, r) }}
 	defer guard.stop()
-	timer := time.NewTimer(0) // no copy of a row is read before the first probe
+	timer := time.NewTimer(0) // probe at once: no copy of a row is read before the first probe
 	defer timer.Stop()
 	due := time.Now()
-	for apart := rand.N(ProbeInterval); ; apart = 0 { // so that sidecars that start together do not probe together
+	// The first interval is shortened at random, so that sidecars that start together do not probe together.
+	for jitter := rand.N(ProbeInterval); ; jitter = 0 {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
-		each, t := probe{due: due, began: time.Now()}, p.Topology.Current()
+		result, t := probe{due: due, began: time.Now()}, p.Topology.Current()
 		if i := t.CacheIndex(server); i >= 0 {
-			each.server = t.Caches[i]
+			result.server = t.Caches[i]
 		}
 		p.mu.Lock()
-		limit, redial := r.probeTimeout(), r.redial
-		each.alarms, r.redial = r.alarms, false
+		timeout, redial := r.probeTimeout(), r.redial
+		result.roleChanges, r.redial = r.roleChanges, false
 		p.mu.Unlock()
 		if redial {
 			w.Close()
 		}
-		within, cancel := context.WithTimeout(ctx, limit)
-		each.health, each.err = w.Look(within)
+		probeCtx, cancel := context.WithTimeout(ctx, timeout)
+		result.health, result.err = w.Look(probeCtx)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		each.ended = time.Now()
-		each.facts, each.learned = w.Facts()
-		if each.learned && each.facts.RunID == each.server.RunID && len(t.Shards) > 0 {
-			guard.follow(ctx, each.facts.RunID)
+		result.ended = time.Now()
+		result.facts, result.hasFacts = w.Facts()
+		if result.hasFacts && result.facts.RunID == result.server.RunID && len(t.Shards) > 0 {
+			guard.follow(ctx, result.facts.RunID)
 		}
-		due = each.began.Add(p.note(t, server, r, each) - apart)
-		if due.Before(each.ended) {
-			due = each.ended
+		due = result.began.Add(p.handleProbe(t, server, r, result) - jitter)
+		if due.Before(result.ended) {
+			due = result.ended
 		}
-		timer.Reset(due.Sub(each.ended))
+		timer.Reset(due.Sub(result.ended))
 	}
 }
 
-// stillFailing asks servers once more, over connections of their own, and returns those that are no better, and those
-// of them that are dead.
+// stillFailing probes the named servers once more, over new connections. It returns those that still fail, and those
+// among them that are dead.
 func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names []string) (still, dead []string) {
-	seen := p.Statuses()
+	statuses := p.Statuses()
 	p.mu.Lock()
-	patience := p.downAfter
+	downAfter := p.downAfter
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, patience/enoughFailures)
+	ctx, cancel := context.WithTimeout(ctx, downAfter/minFailures)
 	defer cancel()
 	failing, gone := make([]bool, len(names)), make([]bool, len(names))
 	var wg sync.WaitGroup
@@ -185,10 +188,11 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 			defer w.Close()
 			health, err := w.Look(ctx)
 			c := &t.Caches[t.CacheIndex(name)]
-			replaced := err == nil && health.RunID != c.RunID && (c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || seen[name].displaced(t, c))
+			replaced := err == nil && health.RunID != c.RunID &&
+				(c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || statuses[name].displaced(t, c))
 			failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
 			answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
-			gone[i] = replaced || seen[name].gone(t, c) && !answers
+			gone[i] = replaced || statuses[name].gone(t, c) && !answers
 		})
 	}
 	wg.Wait()
@@ -203,29 +207,29 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 	return still, dead
 }
 
-// note takes in a probe, tells what is news and returns the time until the next one, from when this one began.
-// t is the topology of that moment.
-func (p *Prober) note(t *topology.Topology, server string, r *record, each probe) time.Duration {
+// handleProbe records a probe and reports any change of status. It returns the time from the start of this probe to the
+// start of the next. t is the topology that was current when the probe began.
+func (p *Prober) handleProbe(t *topology.Topology, server string, r *record, result probe) time.Duration {
 	rows := len(t.Shards) > 0
 	p.mu.Lock()
-	before := r.status(each.ended)
-	r.note(each, rows)
+	before := r.status(result.ended)
+	r.update(result, rows)
 	current := p.records[server] == r
-	if each.learned && current {
-		if r.objection = objectionTo(t, &each.server, each.facts); rows {
-			p.updateTrust(r, each)
+	if result.hasFacts && current {
+		if r.objection = objectionTo(t, &result.server, result.facts); rows {
+			p.updateTrust(r, result)
 		}
 	}
-	if r.rejection.runID == each.server.RunID {
-		r.rejection = rejection{} // it was taken in
+	if r.rejection.runID == result.server.RunID {
+		r.rejection = rejection{} // the process has been admitted
 	}
-	after := r.status(each.ended)
-	pause := r.pause(each.ended)
+	after := r.status(result.ended)
+	pause := r.interval(result.ended)
 	p.mu.Unlock()
 	if !current {
 		return pause
 	}
-	p.met.seconds.WithLabelValues(server).Observe(each.ended.Sub(each.began).Seconds())
+	p.met.seconds.WithLabelValues(server).Observe(result.ended.Sub(result.began).Seconds())
 	up := 0.0
 	if after.HealthyFor > 0 {
 		up = 1
@@ -243,6 +247,7 @@ func (p *Prober) note(t *topology.Topology, server string, r *record, each probe
 	} else if after.Lacks != before.Lacks && after.Lacks != "" {
 		p.Log.Warn("a cache server lacks something that ringside needs", "server", server, "lacks", after.Lacks)
 	}
+	// HealthyFor grows with every probe; only whether it is zero makes a change of status.
 	if before.HealthyFor, after.HealthyFor = min(before.HealthyFor, 1), min(after.HealthyFor, 1); before != after {
 		p.publishVotes()
 		p.OnNews()
@@ -250,21 +255,25 @@ func (p *Prober) note(t *topology.Topology, server string, r *record, each probe
 	return pause
 }
 
-// reject notes why a process was not taken in, and reports whether that is news. began is when the caller began to
-// look at it: what an operator has done since may have removed the reason. Any goroutine.
-func (p *Prober) reject(server, runID, reason string, began time.Time) (news bool) {
+// reject records why a process was not admitted, and reports whether the rejection is new. Any goroutine may call it.
+// began is when the caller started to examine the process. A rejection that began before the last Retry is dropped:
+//
+//  1. The admission loop finds keys on a joining server.
+//  2. An operator has the server flushed, which calls Retry.
+//  3. The admission loop calls reject, for keys that are gone.
+func (p *Prober) reject(server, runID, reason string, began time.Time) (isNew bool) {
 	p.mu.Lock()
 	if r := p.records[server]; r != nil && !r.retriedAt.After(began) {
 		runID = cmp.Or(runID, r.runID)
-		news = r.rejection.runID != runID || r.rejection.reason == ""
+		isNew = r.rejection.runID != runID || r.rejection.reason == ""
 		r.rejection = rejection{runID: runID, reason: reason, at: time.Now(), marker: r.facts.Marker}
 	}
 	p.mu.Unlock()
 	p.publishVotes()
-	return news
+	return isNew
 }
 
-// pardon has a server that was rejected looked at again, since an operator has done something about it. Any goroutine.
+// Retry clears a server's rejection, because an operator has acted on its cause. Any goroutine may call it.
 func (p *Prober) Retry(server string) {
 	p.mu.Lock()
 	if r := p.records[server]; r != nil {
@@ -275,7 +284,7 @@ func (p *Prober) Retry(server string) {
 	p.OnNews()
 }
 
-// announce tells the others what this sidecar votes.
+// publishVotes gossips this sidecar's current votes, unless they have been withdrawn.
 func (p *Prober) publishVotes() {
 	votes := ownVotes(p.Topology.Current(), p.Statuses())
 	p.mu.Lock()
@@ -285,7 +294,7 @@ func (p *Prober) publishVotes() {
 	}
 }
 
-// withdraw takes this sidecar's votes back, for good.
+// Withdraw retracts this sidecar's votes permanently.
 func (p *Prober) Withdraw() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,9 +7,9 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// The life cycle and `cache add --flush` look at a joining server at the same time. If the former's finding that it
-// holds keys counted after the flush, --wait would fail for a server that is about to join.
-func TestARejectionFromBeforeAPardonDoesNotCount(t *testing.T) {
+// The admission loop and `cache add --flush` examine a joining server at the same time; see Prober.reject. If the stale
+// rejection counted, --wait would fail for a server that is about to join.
+func TestRejectionFromBeforeARetryIsDropped(t *testing.T) {
 	top, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: "127.0.0.1:1", Weight: 1, State: topology.Active}}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -24,9 +24,9 @@ func TestARejectionFromBeforeAPardonDoesNotCount(t *testing.T) {
 	before := time.Now().Add(-time.Second)
 	p.Retry("c1")
 	if p.reject("c1", "r1", "it holds keys", before) || p.Statuses()["c1"].Rejection != "" {
-		t.Error("a rejection from before the pardon counts")
+		t.Error("a rejection from before the retry counts")
 	}
 	if !p.reject("c1", "r1", "it holds keys", time.Now()) || p.Statuses()["c1"].Rejection == "" {
-		t.Error("a rejection from after the pardon does not count")
+		t.Error("a rejection from after the retry does not count")
 	}
 }

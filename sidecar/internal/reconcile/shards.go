@@ -51,11 +51,11 @@ func (r *ShardReconciler) Run(ctx context.Context) error {
 			if workers[sh.Name] != nil {
 				continue
 			}
-			working, cancel := context.WithCancel(ctx)
+			workerCtx, cancel := context.WithCancel(ctx)
 			workers[sh.Name] = cancel
 			w := r.newWorker(sh.Name)
 			group.Go(func() error {
-				w.run(working)
+				w.run(workerCtx)
 				return nil
 			})
 		}
@@ -97,50 +97,52 @@ func (r *ShardReconciler) newWorker(name string) *shardWorker {
 }
 
 const (
-	shardResync       = 250 * time.Millisecond // between looks while there is something to do
-	shardIdleResync   = time.Second            // while there is not: a new topology wakes it
+	shardResync       = 250 * time.Millisecond // between passes while a change is in progress
+	shardIdleResync   = time.Second            // between passes otherwise; a new topology wakes the worker
 	shardRetry        = time.Second            // after a failure
 	shardWarnInterval = 30 * time.Second       // between two warnings that a shard cannot be set up
 	// UpgradeRetry is the pause after a schema upgrade of a shard was blocked by an open transaction.
 	UpgradeRetry = 2 * time.Second
-	// graceFor is how long a keeper waits for the other sidecars to get a topology before it begins with it on its shard. They could not use
-	// the cache for rows of the shard until they have it.
-	graceFor   = time.Second
-	gracePause = 20 * time.Millisecond
 )
 
-// run keeps the shard until ctx ends.
+// run reconciles the shard until ctx ends.
 func (w *shardWorker) run(ctx context.Context) {
-	var last shard.View
-	var newest uint64
-	var warned time.Time
-	since, known := time.Now(), time.Now()
+	var lastView shard.View
+	var targetEpoch uint64
+	var lastWarned time.Time
+	viewSince, targetSince := time.Now(), time.Now()
 	for ctx.Err() == nil {
 		changed := w.Inbox.Changed()
 		view, _ := w.Fleet.Confirmation(w.shard).View()
 		t := w.Topology.Current()
-		if !view.Same(last) {
-			last, since = view, time.Now()
+		if !view.Same(lastView) {
+			lastView, viewSince = view, time.Now()
 		}
-		if t.Epoch != newest {
-			newest, known = t.Epoch, time.Now()
+		if t.Epoch != targetEpoch {
+			targetEpoch, targetSince = t.Epoch, time.Now()
 		}
-		m := nextStep(observation{
-			view: view, unready: !w.Fleet.Installed(w.shard), seen: time.Since(since), warmed: w.warmer.isDone(view), by: w.Topology.At(view.Epoch),
-			now: t, heard: view.Epoch >= t.Epoch || w.AllHave(t.Epoch), known: time.Since(known),
+		act := nextStep(observation{
+			view:         view,
+			needsInstall: !w.Fleet.Installed(w.shard),
+			viewAge:      time.Since(viewSince),
+			warmed:       w.warmer.isDone(view),
+			viewTopology: w.Topology.At(view.Epoch),
+			target:       t,
+			allHave:      view.Epoch >= t.Epoch || w.AllHave(t.Epoch),
+			targetAge:    time.Since(targetSince),
 		}, w.hold)
 		pause := shardResync
 		switch {
-		case m.look > 0:
-			pause = min(pause, m.look)
-		case m == action{}:
+		case act.recheck > 0:
+			pause = min(pause, act.recheck)
+		case act == action{}:
 			pause = shardIdleResync
 		}
-		again, err := w.execute(ctx, view, time.Since(since), m)
+		again, err := w.execute(ctx, view, time.Since(viewSince), act)
 		switch {
-		case m.step == stepInstall && err != nil && ctx.Err() == nil:
-			if time.Since(warned) >= shardWarnInterval {
-				warned = time.Now()
+		case act.step == stepInstall && err != nil && ctx.Err() == nil:
+			if time.Since(lastWarned) >= shardWarnInterval {
+				lastWarned = time.Now()
 				w.log.Warn("a shard cannot be set up yet", "error", err)
 			}
 			pause = shardRetry
@@ -163,38 +165,38 @@ func (w *shardWorker) run(ctx context.Context) {
 	}
 }
 
-// act makes a move. again: there is more to do at once.
-func (w *shardWorker) execute(ctx context.Context, view shard.View, seen time.Duration, m action) (again bool, err error) {
+// execute carries out an action, and reports whether there is more to do at once.
+func (w *shardWorker) execute(ctx context.Context, view shard.View, viewAge time.Duration, act action) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*feed.Timeout)
 	defer cancel()
-	switch m.step {
+	switch act.step {
 	case stepInstall:
 		err = InstallShard(ctx, w.Fleet, w.Topology.Current(), w.shard)
 	case stepLearn:
 		w.Inbox.Wake()
 	case stepWarm:
-		return w.warmer.step(ctx, w.Topology.At(view.Epoch), view, seen, w.hold)
+		return w.warmer.step(ctx, w.Topology.At(view.Epoch), view, viewAge, w.hold)
 	case stepFollow, stepAdvance:
 		var body []byte
-		if m.t != nil {
-			body = m.t.Encode()
+		if act.t != nil {
+			body = act.t.Encode()
 		}
 		failpoint.At(failpoint.Advancing)
-		var now shard.View
-		if m.step == stepFollow {
-			now, err = w.Fleet.Follow(ctx, w.shard, view, m.view, body)
+		var reached shard.View
+		if act.step == stepFollow {
+			reached, err = w.Fleet.Follow(ctx, w.shard, view, act.view, body)
 		} else {
-			now, err = w.Fleet.Advance(ctx, w.shard, m.view, body)
+			reached, err = w.Fleet.Advance(ctx, w.shard, act.view, body)
 		}
-		if err == nil && !now.Less(m.view) { // else a cut-over holds it
+		if err == nil && !reached.Less(act.view) { // otherwise a cut-over is holding the view back
 			failpoint.At(failpoint.Advanced)
-			w.log.Info("shard advanced", "view", m.view)
+			w.log.Info("shard advanced", "view", act.view)
 		}
 	}
 	return false, err
 }
 
-// install sets a shard up if it is not.
+// InstallShard sets a shard up with topology t, unless it is set up already.
 func InstallShard(ctx context.Context, fleet *origin.Fleet, t *topology.Topology, name string) error {
 	return fleet.Install(ctx, name, shard.View{Epoch: t.Epoch, Phase: shard.Done}, t.Encode(), t.Owned(name))
 }

@@ -9,64 +9,65 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// lives are topologies in the order in which they follow each other:
+// topologyHistory returns a sequence of topologies, by epoch:
 //
-//	1  c1, c2, c3           4  c4 active: takes rows from the others
-//	2  c1 was started anew  5  c4 down
-//	3  c4 is joining        6  c4 joining again
-func lives(t *testing.T) map[uint64]*topology.Topology {
+//	1  c1, c2, c3        4  c4 active: takes rows from the others
+//	2  c1 has restarted  5  c4 down
+//	3  c4 is joining     6  c4 joining again
+func topologyHistory(t *testing.T) map[uint64]*topology.Topology {
 	t.Helper()
 	var caches []topology.Cache
 	for _, name := range []string{"c1", "c2", "c3"} {
 		caches = append(caches, topology.Cache{Name: name, Addr: name + ":1", Weight: 1, RunID: "run " + name, Gen: 1})
 	}
 	all := map[uint64]*topology.Topology{}
-	now, err := topology.Bootstrap(caches, []topology.Shard{{Name: "s1", Weight: 1, MaxConnections: 4}})
+	top, err := topology.Bootstrap(caches, []topology.Shard{{Name: "s1", Weight: 1, MaxConnections: 4}})
 	step := func(next *topology.Topology, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-		now = next
-		all[now.Epoch] = now
+		top = next
+		all[top.Epoch] = top
 	}
-	step(now, err)
-	step(topology.AdoptRuns(now, map[string]string{"c1": "run c1 anew"}))
-	next, err := topology.Finish(now, now.Handovers, true)
+	step(top, err)
+	step(topology.AdoptRuns(top, map[string]string{"c1": "run c1 anew"}))
+	next, err := topology.Finish(top, top.Handovers, true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// As if it had been finished within epoch 2, so that the numbers above hold.
+	// Pretend that the change was finished within epoch 2, so that the epochs match the list above.
 	c := next.Content()
 	c.Epoch = 2
 	step(topology.New(c))
-	step(topology.AddCache(now, topology.Cache{Name: "c4", Addr: "c4:1", Weight: 1}))
-	step(topology.Activate(now, map[string]string{"c4": "run c4"}))
-	step(topology.MarkDown(now, []string{"c4"}))
-	step(topology.Rejoin(now, []string{"c4"}))
+	step(topology.AddCache(top, topology.Cache{Name: "c4", Addr: "c4:1", Weight: 1}))
+	step(topology.Activate(top, map[string]string{"c4": "run c4"}))
+	step(topology.MarkDown(top, []string{"c4"}))
+	step(topology.Rejoin(top, []string{"c4"}))
 	return all
 }
 
-func TestNextStepOfAKeeper(t *testing.T) {
+func TestNextStep(t *testing.T) {
 	const hold = 2 * time.Second
-	at := lives(t)
+	warmAfter := rowroute.WarmAfter(hold)
+	at := topologyHistory(t)
 	view := func(epoch uint64, p shard.Phase, from uint64) shard.View {
 		return shard.View{Epoch: epoch, Phase: p, From: from}
 	}
-	to := func(epoch uint64, p shard.Phase, given bool) action {
-		m := action{step: stepAdvance, view: shard.View{Epoch: epoch, Phase: p}}
-		if given {
-			m.t = at[epoch]
+	to := func(epoch uint64, p shard.Phase, withTopology bool) action {
+		act := action{step: stepAdvance, view: shard.View{Epoch: epoch, Phase: p}}
+		if withTopology {
+			act.t = at[epoch]
 		}
-		return m
+		return act
 	}
 	for _, c := range []struct {
 		name    string
 		view    shard.View
-		seen    time.Duration
-		now     uint64
-		heard   bool
-		carried bool
+		viewAge time.Duration
+		target  uint64
+		allHave bool
+		warmed  bool
 		want    action
 	}{
 		{"never heard", shard.View{}, time.Hour, 4, true, false, action{step: stepInstall}},
@@ -74,59 +75,65 @@ func TestNextStepOfAKeeper(t *testing.T) {
 		{"ahead, its topology is not known", view(9, shard.Done, 4), 0, 4, true, false, action{step: stepLearn}},
 		{"ahead and changing", view(9, shard.Preparing, 4), time.Hour, 4, true, false, action{step: stepLearn}},
 
-		{"its rows stay", view(2, shard.Done, 1), 0, 3, true, false, action{step: stepFollow, view: shard.View{Epoch: 3, Phase: shard.Done}, t: at[3]}},
-		{"its rows stay: the others have not heard yet", view(2, shard.Done, 1), 0, 3, false, false, action{look: gracePause}},
-		{"rows change: the others have not heard yet", view(3, shard.Done, 2), 0, 4, false, false, action{look: gracePause}},
+		{"its rows stay", view(2, shard.Done, 1), 0, 3, true, false,
+			action{step: stepFollow, view: shard.View{Epoch: 3, Phase: shard.Done}, t: at[3]}},
+		{"its rows stay: the others have not heard yet", view(2, shard.Done, 1), 0, 3, false, false, action{recheck: gracePoll}},
+		{"rows change: the others have not heard yet", view(3, shard.Done, 2), 0, 4, false, false, action{recheck: gracePoll}},
 		{"rows change", view(3, shard.Done, 2), 0, 4, true, false, to(4, shard.Preparing, true)},
 		{"behind one that moves nothing and one that does", view(2, shard.Done, 1), 0, 4, true, false, to(4, shard.Preparing, true)},
 		{"far behind", view(1, shard.Done, 0), 0, 4, true, false, to(4, shard.Preparing, true)},
 		{"the one between needs a server that was lost", view(3, shard.Done, 2), 0, 5, true, false, to(5, shard.Preparing, true)},
 
-		{"preparing, too early to carry", view(4, shard.Preparing, 3), rowroute.WarmAfter(hold) - 1, 4, true, false, action{look: 1}},
-		{"preparing, for long enough to carry", view(4, shard.Preparing, 3), rowroute.WarmAfter(hold), 4, true, false, action{step: stepWarm}},
-		{"preparing, held, not carried yet", view(4, shard.Preparing, 3), time.Hour, 4, true, false, action{step: stepWarm}},
-		{"preparing, carried, not held yet", view(4, shard.Preparing, 3), hold - 1, 4, true, true, action{look: 1}},
-		{"preparing, held and carried", view(4, shard.Preparing, 3), hold, 4, true, true, to(4, shard.Active, false)},
-		{"preparing, former copies are lost, not held yet", view(2, shard.Preparing, 1), hold - 1, 2, true, false, action{look: 1}},
+		{"preparing, too early to warm", view(4, shard.Preparing, 3), warmAfter - 1, 4, true, false, action{recheck: 1}},
+		{"preparing, for long enough to warm", view(4, shard.Preparing, 3), warmAfter, 4, true, false, action{step: stepWarm}},
+		{"preparing, held, not warmed yet", view(4, shard.Preparing, 3), time.Hour, 4, true, false, action{step: stepWarm}},
+		{"preparing, warmed, not held yet", view(4, shard.Preparing, 3), hold - 1, 4, true, true, action{recheck: 1}},
+		{"preparing, held and warmed", view(4, shard.Preparing, 3), hold, 4, true, true, to(4, shard.Active, false)},
+		{"preparing, former copies are lost, not held yet", view(2, shard.Preparing, 1), hold - 1, 2, true, false, action{recheck: 1}},
 		{"preparing, held, former copies are lost", view(2, shard.Preparing, 1), hold, 2, true, false, to(2, shard.Done, false)},
-		{"preparing, some former copies counted long ago", view(4, shard.Preparing, 1), rowroute.WarmAfter(hold), 4, true, false, action{step: stepWarm}},
+		{"preparing, some former copies counted long ago", view(4, shard.Preparing, 1), warmAfter, 4, true, false, action{step: stepWarm}},
 		{"preparing, held, no former copy ever counted here", view(4, shard.Preparing, 0), hold, 4, true, false, to(4, shard.Done, false)},
-		{"active: carry from the start", view(4, shard.Active, 3), 0, 4, true, false, action{step: stepWarm}},
+		{"active: warm from the start", view(4, shard.Active, 3), 0, 4, true, false, action{step: stepWarm}},
 		{"active, held: not before they are closed", view(4, shard.Active, 3), time.Hour, 4, true, false, action{step: stepWarm}},
-		{"active, carried and closed by another keeper, not held yet", view(4, shard.Active, 3), hold - 1, 4, true, true, action{look: 1}},
-		{"active, held, carried and closed", view(4, shard.Active, 3), hold, 4, true, true, to(4, shard.Done, false)},
+		{"active, warmed and closed by a peer, not held yet", view(4, shard.Active, 3), hold - 1, 4, true, true, action{recheck: 1}},
+		{"active, held, warmed and closed", view(4, shard.Active, 3), hold, 4, true, true, to(4, shard.Done, false)},
 
-		{"behind, but its own change first", view(2, shard.Preparing, 1), 0, 3, true, false, action{look: hold}},
+		{"behind, but its own change first", view(2, shard.Preparing, 1), 0, 3, true, false, action{recheck: hold}},
 		{"behind, its own phase held", view(2, shard.Preparing, 1), hold, 3, true, false, to(2, shard.Done, false)},
 		{"a server is lost while preparing", view(4, shard.Preparing, 3), 0, 5, false, false, to(5, shard.Preparing, true)},
 		{"a server is lost while active", view(4, shard.Active, 3), 0, 6, false, false, to(6, shard.Preparing, true)},
 		{"after that", view(5, shard.Preparing, 3), hold, 5, true, false, to(5, shard.Done, false)},
 	} {
-		s := observation{view: c.view, seen: c.seen, warmed: c.carried, by: at[c.view.Epoch], now: at[c.now], heard: c.heard}
-		if got := nextStep(s, hold); got != c.want {
+		obs := observation{
+			view: c.view, viewAge: c.viewAge, warmed: c.warmed,
+			viewTopology: at[c.view.Epoch], target: at[c.target], allHave: c.allHave,
+		}
+		if got := nextStep(obs, hold); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
-	// It was down when this sidecar started, and has the schema of an older one.
-	if got := nextStep(observation{view: view(4, shard.Done, 3), unready: true, by: at[4], now: at[4]}, hold); got != (action{step: stepInstall}) {
+	// The shard was down when this sidecar started, and has an older version's schema.
+	notInstalled := observation{view: view(4, shard.Done, 3), needsInstall: true, viewTopology: at[4], target: at[4]}
+	if got := nextStep(notInstalled, hold); got != (action{step: stepInstall}) {
 		t.Errorf("heard, but not set up from here: %+v", got)
 	}
 	for _, c := range []struct {
-		from, now uint64
-		known     time.Duration
-		waits     bool
+		from, target uint64
+		targetAge    time.Duration
+		waits        bool
 	}{
 		{2, 3, hold/8 - 1, true}, {2, 3, hold / 8, false}, // its rows stay
-		{3, 4, graceFor - 1, true}, {3, 4, graceFor, false},
+		{3, 4, propagationGrace - 1, true}, {3, 4, propagationGrace, false},
 	} {
-		s := observation{view: view(c.from, shard.Done, 1), by: at[c.from], now: at[c.now], known: c.known}
-		if got := nextStep(s, hold); (got == action{look: gracePause}) != c.waits {
-			t.Errorf("from %d to %d, known for %v: %+v", c.from, c.now, c.known, got)
+		obs := observation{view: view(c.from, shard.Done, 1), viewTopology: at[c.from], target: at[c.target], targetAge: c.targetAge}
+		if got := nextStep(obs, hold); (got == action{recheck: gracePoll}) != c.waits {
+			t.Errorf("from %d to %d, known for %v: %+v", c.from, c.target, c.targetAge, got)
 		}
 	}
 	for _, viewTTL := range []time.Duration{100 * time.Millisecond, time.Second, time.Minute} {
-		if after, hold := rowroute.WarmAfter(rowroute.PhaseHold(viewTTL)), rowroute.PhaseHold(viewTTL); after <= viewTTL*9/8 || after >= hold {
-			t.Errorf("with views that hold for %v entries are carried after %v of %v", viewTTL, after, hold)
+		after, hold := rowroute.WarmAfter(rowroute.PhaseHold(viewTTL)), rowroute.PhaseHold(viewTTL)
+		if after <= viewTTL*9/8 || after >= hold {
+			t.Errorf("with views that hold for %v entries are warmed after %v of %v", viewTTL, after, hold)
 		}
 	}
 }

@@ -10,86 +10,88 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file says what one sidecar's probes of a cache server come to. It is pure; health.go counts the votes of all.
+// This file turns one sidecar's probes of a cache server into a Status. It is pure. tally.go counts the votes of all
+// sidecars.
 
 const (
-	// probeEvery is the time from one probe of a server to the next.
+	// ProbeInterval is the time from one probe of a server to the next.
 	ProbeInterval = 200 * time.Millisecond
 	// A server that has failed for slowAfter is probed less often.
 	slowAfter         = 5 * time.Second
 	slowProbeInterval = time.Second
-	// A sidecar votes against a server after so many failures in a row, or after enoughFailures when it has been silent
-	// for as long as its patience is.
-	voteFailures   = 3
-	enoughFailures = 2
-	// tardy: a probe that began or ended so much later than it should says more of this machine than of the server.
+	// A sidecar votes against a server after voteFailures consecutive failures, or after minFailures if the server has
+	// not been healthy for record.downAfter.
+	voteFailures = 3
+	minFailures  = 2
+	// lateProbe is how late a probe may begin or end before its failure is blamed on this machine, not on the server.
 	lateProbe = 100 * time.Millisecond
-	// scriptSilence is how long a silent server is not taken for dead. Redis says nothing for the first 5 s of a script
-	// (busy-reply-threshold), and only then BUSY; from outside that cannot be told from a machine that hangs.
+	// scriptSilence is how long a silent server is still presumed alive. Redis does not reply during the first 5 s of a
+	// script (busy-reply-threshold), and only then says BUSY. From outside, that looks like a machine that hangs.
 	scriptSilence = 7 * time.Second
-	// refusingFor is how long a server may refuse writes before copies of rows are taken from it.
-	refusingFor = 5 * time.Second
-	// rejectedFor is after how long a process that was not taken in is looked at again without news.
-	rejectedFor = 10 * time.Second
+	// refusalGrace is how long a server may refuse writes before this sidecar votes to take the copies of rows off it.
+	refusalGrace = 5 * time.Second
+	// rejectionTTL is how long a rejection stands before admission is tried again, if nothing else changes.
+	rejectionTTL = 10 * time.Second
 )
 
-// probe is one question to a cache server and what came of it.
+// probe is one health check of a cache server, and its result.
 type probe struct {
 	due, began, ended time.Time
 	health            cache.Health
 	err               error
 
-	server  topology.Cache // as the topology had it when the probe began
-	alarms  int            // record.alarms by then
-	facts   cache.Facts
-	learned bool // the facts
+	server      topology.Cache // as the topology had it when the probe began
+	roleChanges int            // record.roleChanges when the probe began
+	facts       cache.Facts
+	hasFacts    bool // facts is valid
 }
 
-// metFullNewcomer reports whether the probe met a process that is full, and that the topology does not name. That is no
-// fault yet: a failing process is not taken in, and only after that can clients or ringside make room on it.
-func (p probe) metFullNewcomer() bool {
+// foundFullNewcomer reports whether the probe reached a process that is out of memory and that the topology does not
+// name. That must not count as a fault: a failing process is not admitted, and only after admission can clients or
+// ringside free memory on it.
+func (p probe) foundFullNewcomer() bool {
 	return p.health.Refuses == "OOM" && p.health.RunID != p.server.RunID
 }
 
-// rejection says why this sidecar has not taken a process in.
+// rejection records why this sidecar has not admitted a process.
 type rejection struct {
 	runID, reason string
 	at            time.Time
-	marker        string // that the server had; another one is a reason to look again
+	marker        string // the server's marker at the time; if it changes, admission is tried again
 }
 
-// record is what this sidecar's probes of one server have come to.
+// record is the state that this sidecar's probes of one server have built up. Health.mu guards it.
 type record struct {
 	downAfter    time.Duration // how long the server may be silent
-	runID        string        // of the process met last
-	failures     int           // in a row
-	lastHealthy  time.Time     // when the last probe that went well ended; before the first, when probing began
-	healthySince time.Time     // since when all have gone well, with the same process; zero: the last one has not
-	fault        string        // why the last one has not
+	runID        string        // of the process that answered last
+	failures     int           // consecutive
+	lastHealthy  time.Time     // the end of the last successful probe; before the first one, when probing began
+	healthySince time.Time     // the start of the run of successful probes of one process; zero after a failure
+	fault        string        // why the last probe failed
 	against      bool          // this sidecar votes against the server
 
-	lastHeard time.Time // when it last answered anything, errors too
-	alive     bool      // although it fails: it answers, or may be running a script
-	usable    bool      // the last probe met a master that ringside may use, even if it refuses writes for now
+	lastHeard time.Time // when the server last replied, even with an error
+	alive     bool      // the server replies or may be running a script, even if its probes fail
+	usable    bool      // the last probe reached a master that ringside may use, even if it refuses writes for now
 	busy      bool      // the last probe failed only because of a script, loading, or paused writes
 	facts     cache.Facts
-	objection string // what speaks against the process: it is unfit, or another cluster's
+	objection string // why the process must not be used: it is unfit, or belongs to another cluster
 	rejection rejection
-	retriedAt time.Time           // see prober.pardon
-	redial    bool                // see prober.metElsewhere
-	kept      topology.KeepReason // seen of a process that the topology named
+	retriedAt time.Time           // see Prober.Retry
+	redial    bool                // see Health.OnIncarnation
+	kept      topology.KeepReason // observed on a process that the topology named
 
-	// Of its data; see trust.go.
+	// The state of the server's data; see trust.go.
 	baseline    baseline
-	replicated  bool
-	replacedGen uint64 // the generation whose entries may have been replaced; 0: none
-	alarms      int
+	replicated  bool   // the server is known to have had replicas
+	replacedGen uint64 // the generation whose entries may have been replaced; 0 if none
+	roleChanges int    // how often the server's role may have changed
 }
 
-// note takes in a probe. rows: there are rows in the cluster.
-func (r *record) note(p probe, rows bool) {
-	fault := faultOf(p.health, p.err, rows && !p.metFullNewcomer())
-	r.noteLiveness(p)
+// update applies the result of a probe. rows says whether the cluster has shards.
+func (r *record) update(p probe, rows bool) {
+	fault := faultOf(p.health, p.err, rows && !p.foundFullNewcomer())
+	r.updateLiveness(p)
 	switch {
 	case fault == "":
 		if r.healthySince.IsZero() || r.runID != p.health.RunID {
@@ -97,19 +99,19 @@ func (r *record) note(p probe, rows bool) {
 		}
 		r.runID, r.failures, r.lastHealthy, r.fault, r.against = p.health.RunID, 0, p.ended, "", false
 	case p.began.Sub(p.due) > lateProbe || p.ended.Sub(p.began) > r.probeTimeout()+lateProbe:
-		// No vote may come of this; but neither may the server return by it.
+		// This machine was late, so the failure must not lead to a vote. Nor may it count towards the server's return.
 		r.healthySince = time.Time{}
 	default:
 		r.failures++
 		r.healthySince, r.fault = time.Time{}, fault
-		failing := r.failures >= voteFailures || r.failures >= enoughFailures && p.ended.Sub(r.lastHealthy) >= r.downAfter
-		// Most servers that are full are so for a moment, and rows can be written meanwhile.
-		r.against = r.against || failing && (!r.usable || p.ended.Sub(r.lastHealthy) >= refusingFor)
+		failing := r.failures >= voteFailures || r.failures >= minFailures && p.ended.Sub(r.lastHealthy) >= r.downAfter
+		// A server that is out of memory usually recovers in a moment, and rows can still be written meanwhile.
+		r.against = r.against || failing && (!r.usable || p.ended.Sub(r.lastHealthy) >= refusalGrace)
 	}
 }
 
-// hear takes in what a probe says beside whether it went well.
-func (r *record) noteLiveness(p probe) {
+// updateLiveness applies what a probe shows apart from success or failure: which process answers, and its facts.
+func (r *record) updateLiveness(p probe) {
 	if r.lastHeard.IsZero() {
 		r.lastHeard = r.lastHealthy
 	}
@@ -122,7 +124,7 @@ func (r *record) noteLiveness(p probe) {
 	}
 	r.busy = cache.Occupied(p.err)
 	r.alive = !replica && !isGone(p.err) && p.ended.Sub(r.lastHeard) < max(r.downAfter, scriptSilence)
-	if !p.learned {
+	if !p.hasFacts {
 		return
 	}
 	if r.facts = p.facts; r.kept == "" && p.facts.RunID == p.server.RunID {
@@ -130,22 +132,22 @@ func (r *record) noteLiveness(p probe) {
 	}
 }
 
-// isGone reports whether a probe failed because nothing is there, rather than by silence or by an answer.
+// isGone reports whether a probe failed because nothing is listening, rather than by a timeout or an error reply.
 func isGone(err error) bool {
 	timeout, ok := errors.AsType[net.Error](err)
 	return err != nil && !cache.Answered(err) && !(ok && timeout.Timeout())
 }
 
-// objectionTo says what speaks against using a process at all; empty: nothing. c is the server in t.
+// objectionTo returns why a process must not be used at all, or "" if it may be. c is the server's entry in t.
 func objectionTo(t *topology.Topology, c *topology.Cache, f cache.Facts) string {
 	if f.Unfit != "" {
 		return f.Unfit
 	}
 	if f.RunID != c.RunID {
-		return "" // whether it may be taken in is for handover.Carrier.Admit to say
+		return "" // handover.Carrier.Admit decides whether a new process may be used
 	}
 	m, err := topology.ParseMarker(f.Marker)
-	// In format 1 the id may be that of an upgrade which is on its way here.
+	// In format 1, the marker's id may come from an upgrade that has not reached this sidecar yet.
 	if err == nil && m.Cluster != "" && m.Cluster != t.ID() && (t.ID() != "" || m.Epoch <= t.Epoch) {
 		err = handover.Foreign(t.Identity(), c.Name, m, nil)
 	}
@@ -155,13 +157,12 @@ func objectionTo(t *topology.Topology, c *topology.Cache, f cache.Facts) string 
 	return ""
 }
 
-// within bounds one probe, connecting included: two that get no answer are enough.
-func (r *record) probeTimeout() time.Duration { return r.downAfter / enoughFailures }
+// probeTimeout bounds one probe, including the dial, so that minFailures unanswered probes add up to downAfter.
+func (r *record) probeTimeout() time.Duration { return r.downAfter / minFailures }
 
-// faultOf says what is wrong with a server; empty: nothing. One that answers but refuses to write keeps rows from being
-// written, since their entries cannot be put out of reach there. Where there are no rows, only a replica is wrong: what
-// does not fit into memory is refused to the application, as by Redis alone, and that is better than losing what is
-// there.
+// faultOf returns what is wrong with a server, or "" if nothing is. A server that refuses writes blocks writes of rows,
+// because their entries on it cannot be invalidated. In a cluster without rows, the only refusal that is a fault is a
+// replica's: a full server refuses the application's writes as plain Redis would, which is better than losing its keys.
 func faultOf(h cache.Health, err error, rows bool) string {
 	switch {
 	case err != nil:
@@ -174,30 +175,32 @@ func faultOf(h cache.Health, err error, rows bool) string {
 	return ""
 }
 
-// pause is the time until the next probe should begin, from when the last one did.
-func (r *record) pause(now time.Time) time.Duration {
+// interval returns the time from the start of the last probe to the start of the next.
+func (r *record) interval(now time.Time) time.Duration {
 	if r.failures > 0 && now.Sub(r.lastHealthy) >= slowAfter {
 		return slowProbeInterval
 	}
 	return ProbeInterval
 }
 
-// diagnosis is how a server is, by this sidecar's probes, at one moment.
+// Status is the state of a cache server at one moment, according to this sidecar's probes.
 type Status struct {
-	against    bool          // this sidecar votes against it
-	HealthyFor time.Duration // for how long it has been well; 0: it is not
-	RunID      string        // met last
-	Fault      string
+	HealthyFor  time.Duration       // how long the server has been healthy; 0 if it is not
+	RunID       string              // of the process that answered last
+	ReplID      string              // that process's master_replid
+	Usable      bool                // the last probe reached a master that ringside may use, even if it refuses writes
+	Fault       string              // why the server is not healthy
+	Objected    bool                // Fault is an objection: the process is unfit, or belongs to another cluster
+	Rejection   string              // why the process was not admitted
+	Lacks       string              // what the server lacks that ringside needs
+	Kept        topology.KeepReason // why its plain keys are to be kept
+	ReplacedGen uint64              // the generation whose entries may have been replaced; 0 if none
 
-	alive, Usable bool
-	busy          bool
-	Objected      bool // fault is an objection to the process
-	Kept          topology.KeepReason
-	marker, Lacks string
-	ReplID        string
-	ReplacedGen   uint64
-	Rejection     string // why the process was not taken in
-	retry         bool   // it is time to try that again
+	against bool   // this sidecar votes against the server
+	alive   bool   // see record.alive
+	busy    bool   // see record.busy
+	retry   bool   // it is time to try the rejected process again
+	marker  string // as last read from the server
 }
 
 func (r *record) status(now time.Time) Status {
@@ -215,28 +218,30 @@ func (r *record) status(now time.Time) Status {
 		s.HealthyFor, s.Usable, s.Objected, s.Fault = 0, false, true, r.objection
 	case r.rejection.reason != "" && r.rejection.runID == r.runID:
 		s.HealthyFor, s.Fault, s.Rejection = 0, r.rejection.reason, r.rejection.reason
-		s.retry = now.Sub(r.rejection.at) >= rejectedFor || r.rejection.marker != r.facts.Marker
+		s.retry = now.Sub(r.rejection.at) >= rejectionTTL || r.rejection.marker != r.facts.Marker
 	}
 	return s
 }
 
-// serves reports whether c answers: as the process that the topology names and that may be used, or that it is occupied
-// for now, which says nothing of the process.
+// Serves reports whether c answers: either as the usable process that the topology names, or with a reply that it is
+// busy, which does not identify the process.
 func (s Status) Serves(c *topology.Cache) bool {
 	return s.Usable && s.RunID == c.RunID || s.busy
 }
 
-// displaced reports whether another process is at the address of c than the one named, and will not be taken in.
+// displaced reports whether c's address leads to a process that the topology does not name and that will not be
+// admitted.
 func (s Status) displaced(t *topology.Topology, c *topology.Cache) bool {
 	return s.RunID != c.RunID && (s.Rejection != "" || s.Objected || s.HealthyFor > 0 && Aliased(t, c, s.RunID))
 }
 
 // gone reports whether the process that the topology names for c is dead, as far as this sidecar can tell.
 func (s Status) gone(t *topology.Topology, c *topology.Cache) bool {
-	return s.against && !s.alive || s.displaced(t, c) || s.HealthyFor > 0 && c.RunID != "" && s.RunID != c.RunID && c.State == topology.Draining && !t.InUse(c)
+	return s.against && !s.alive || s.displaced(t, c) ||
+		s.HealthyFor > 0 && c.RunID != "" && s.RunID != c.RunID && c.State == topology.Draining && !t.InUse(c)
 }
 
-// keeps reports whether c keeps its plain keys, by the topology or by what this sidecar has seen of it since.
+// Keeps reports whether c keeps its plain keys, according to t or to what this sidecar has observed since.
 func (s Status) Keeps(t *topology.Topology, c *topology.Cache) bool {
 	return t.KeepsPlainKeys(c) || c.PlainKeys == "" && s.Kept != ""
 }

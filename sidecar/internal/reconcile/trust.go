@@ -17,31 +17,31 @@ import (
 //  4. P is promoted again, or is read as it is.
 //
 // Steps 3 and 4 each change master_replid. So a server's entries are read only while it is a master with the replid of
-// its generation (cache.Trust), and the life cycle gives it a new generation otherwise. A blocked connection, which
+// its generation (cache.Trust); otherwise the CacheReconciler gives it a new generation. A blocked connection, which
 // Redis ends at the beginning of step 3, revokes the trust. Every server has one: Q may have been made from a backup,
 // or have come and gone between two probes. For a server that is known to have had replicas, trust is also a lease
 // that probes renew.
 
-// trustLease is for how long a probe vouches for a server that has had replicas.
+// trustLease is how long one probe keeps the trust of a server that has had replicas.
 const trustLease = 2 * time.Second
 
 // dataVerdict is what a probe shows of the data on a server.
 type dataVerdict uint8
 
 const (
-	dataUnknown  dataVerdict = iota // another process has answered than the one that the topology names
-	dataSound                       // it is what the generation began with, or no generation counts there
-	dataReplaced                    // it may be older
+	dataUnknown  dataVerdict = iota // the process that answered is not the one that the topology names
+	dataSound                       // the data continues what the generation began with, or the server has none
+	dataReplaced                    // the data may have been replaced by an older copy
 )
 
-// baseline is the replid that a sidecar has seen first for a generation. It stands in where the topology has none.
+// baseline is the first replid that this sidecar saw for a generation. It stands in where the topology records none.
 type baseline struct {
 	runID, replID string
 	gen           uint64
 }
 
-// judgeData compares what a probe has learned with c, the server as the topology had it before the probe began.
-func (b *baseline) judgeData(c *topology.Cache, f cache.Facts) dataVerdict {
+// checkData compares the facts from a probe with c, the server's entry in the topology from before the probe began.
+func (b *baseline) checkData(c *topology.Cache, f cache.Facts) dataVerdict {
 	switch {
 	case c.RunID == "":
 		return dataSound
@@ -50,7 +50,7 @@ func (b *baseline) judgeData(c *topology.Cache, f cache.Facts) dataVerdict {
 	case b.runID != c.RunID || b.gen != c.Gen:
 		*b = baseline{runID: c.RunID, replID: f.ReplID, gen: c.Gen}
 		if f.Replica {
-			b.replID = "" // no master has that
+			b.replID = "" // matches no master's replid
 		}
 	}
 	if want := c.ReplID; f.Replica || want != "" && f.ReplID != want || want == "" && f.ReplID != b.replID {
@@ -59,27 +59,27 @@ func (b *baseline) judgeData(c *topology.Cache, f cache.Facts) dataVerdict {
 	return dataSound
 }
 
-// vouch grants or revokes a server's trust by a probe. Called with mu held.
-func (p *Prober) updateTrust(r *record, each probe) {
-	verdict := r.baseline.judgeData(&each.server, each.facts)
+// updateTrust grants or revokes a server's trust according to a probe. The caller holds p.mu.
+func (p *Prober) updateTrust(r *record, result probe) {
+	verdict := r.baseline.checkData(&result.server, result.facts)
 	if verdict == dataUnknown {
 		return
 	}
-	r.replicated = r.replicated || each.facts.Replicated
+	r.replicated = r.replicated || result.facts.Replicated
 	if r.replacedGen = 0; verdict == dataReplaced {
-		r.replacedGen = each.server.Gen
+		r.replacedGen = result.server.Gen
 	}
-	switch trust := p.Servers.Trust(each.server.Name); {
-	case verdict == dataReplaced || r.objection != "" || each.alarms != r.alarms:
+	switch trust := p.Servers.Trust(result.server.Name); {
+	case verdict == dataReplaced || r.objection != "" || result.roleChanges != r.roleChanges:
 		trust.Revoke()
 	case r.replicated:
-		trust.Grant(each.began.Add(trustLease))
+		trust.Grant(result.began.Add(trustLease))
 	default:
 		trust.Grant(time.Time{})
 	}
 }
 
-// roleGuard runs one prober.guardRole for a server. It is for one goroutine.
+// roleGuard keeps one Prober.guardRole running for a server. Not safe for concurrent use.
 type roleGuard struct {
 	run     func(ctx context.Context)
 	runID   string // of the process that it was started for
@@ -87,7 +87,7 @@ type roleGuard struct {
 	running sync.WaitGroup
 }
 
-// follow starts the guard anew for each process: its connection would stay with the one that the address led to before.
+// follow restarts the guard when the process changes, since its connection would stay with the previous process.
 func (g *roleGuard) follow(ctx context.Context, runID string) {
 	if runID == g.runID {
 		return
@@ -109,7 +109,7 @@ func (g *roleGuard) stop() {
 func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
 	for p.Servers.AwaitRoleChange(ctx, server) && ctx.Err() == nil {
 		p.mu.Lock()
-		r.alarms++ // a probe that is under way may be older than this
+		r.roleChanges++ // a probe in flight may predate the change, and must not restore the trust
 		p.Servers.Trust(server).Revoke()
 		p.mu.Unlock()
 		select {
@@ -119,12 +119,12 @@ func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
 	}
 }
 
-// limitTrust brings the trust of all servers in line with next, which is about to be published after was (nil: none).
-// A server that is new to this sidecar has none before its first probe.
-func LimitTrust(trust func(server string) *cache.Trust, was, next *topology.Topology) {
+// LimitTrust brings the trust of all servers in line with next, which is about to replace prev (nil at the start). In a
+// cluster with shards, a server that is new to this sidecar is not trusted before its first probe.
+func LimitTrust(trust func(server string) *cache.Trust, prev, next *topology.Topology) {
 	for _, c := range next.Caches {
 		trust(c.Name).From(c.Gen)
-		if len(next.Shards) > 0 && (was == nil || was.CacheIndex(c.Name) < 0) {
+		if len(next.Shards) > 0 && (prev == nil || prev.CacheIndex(c.Name) < 0) {
 			trust(c.Name).Revoke()
 		}
 	}

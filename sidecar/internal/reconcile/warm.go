@@ -14,11 +14,15 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// carrier takes over the entries of a shard's rows from the servers that lose them. It goes through those servers twice. Late in phase
-// shard.Preparing, while readers still use the former copies: they hardly notice that the ring changes, since what they ask for afterwards
-// is in its new place already. And in phase shard.Active, for what has been filled meanwhile; readers take over themselves what they ask for before
-// the carrier comes to it. Then it closes the servers for the change.
-// One sidecar does it for one shard and server at a time, by a claim on that server; when it dies, another one begins anew.
+// warmer copies the entries of one shard's rows from the servers that lose them in a ring change to their new servers.
+// It scans each source twice:
+//
+//  1. Late in phase shard.Preparing, while readers still use the former copies. Readers then hardly notice the
+//     change, because what they ask for next is on its new server already.
+//  2. In phase shard.Active, for entries that were filled meanwhile. A reader that asks for an entry first copies it
+//     itself. The warmer then closes the source for this change.
+//
+// A claim on the source lets one sidecar at a time do this for a shard. If that sidecar dies, another starts over.
 type warmer struct {
 	shard        string
 	confirmation *shard.Confirmation // of the shard
@@ -29,38 +33,40 @@ type warmer struct {
 	token        string // tells this sidecar's claims from others'
 	log          *slog.Logger
 
-	// The following is about the change of view's epoch.
+	// The progress of warming in view; reset when the view changes.
 	view    shard.View
 	sources []source
 }
 
-// loser is a server that loses rows.
+// source is a server that loses entries in a ring change.
 type source struct {
-	name, runID string
-	cursor      uint64
-	scanned     bool // all of its entries have been seen to
-	copied      int
-	done        bool      // by whoever it was; in phase shard.Active: and it has been closed
-	failing     time.Time // since when it cannot be used; zero: it can
-	warned      bool
+	name, runID  string
+	cursor       uint64
+	scanned      bool // the scan is complete, or was given up after warmLimit
+	copied       int
+	done         bool      // any sidecar has finished this pass; in phase shard.Active, the server is also closed
+	failingSince time.Time // zero while the server works
+	warned       bool
 }
 
 const (
-	// carryBatch is how many rows are taken over at once. Few, because a server does nothing else meanwhile.
+	// warmBatch is how many entries are copied at once. It is small because a server does nothing else meanwhile.
 	warmBatch = 32
-	// carryRest is how long the servers are left alone between two batches, as a multiple of what one has taken; longestRest at most.
+	// The pause after a batch is warmRestFactor times the duration of the batch, and at most maxWarmRest.
 	warmRestFactor = 3
-	longestRest    = 15 * time.Millisecond
-	// carrySlice is how long a keeper does nothing but carry.
+	maxWarmRest    = 15 * time.Millisecond
+	// warmSlice is how long one step scans a source before the shardWorker observes the shard again.
 	warmSlice = 500 * time.Millisecond
-	// carryLimit is after how long in one phase the rest is left: to readers, and at last to be loaded.
+	// warmLimit is the time in one phase after which scanning stops. Readers copy the remaining entries, or in the end
+	// load the rows from the shard.
 	warmLimit = 10 * time.Minute
 	claimTTL  = 5 * time.Second
-	// failingFor is after how long it is said that a change waits for a server.
-	failingFor = 5 * time.Second
+	// sourceFailureGrace is how long a source may fail before it is skipped (Preparing) or a warning is logged
+	// (Active).
+	sourceFailureGrace = 5 * time.Second
 )
 
-// isDone reports whether all is known to be done that is to be done in the view's phase: see loser.done.
+// isDone reports whether all sources are known to be done for the phase of view.
 func (w *warmer) isDone(view shard.View) bool {
 	if !w.view.Same(view) {
 		return false
@@ -73,11 +79,15 @@ func (w *warmer) isDone(view shard.View) bool {
 	return true
 }
 
-// goOn does a slice of the work. view is one in phase Active, or in phase Preparing for longer than carriesAfter, which has been seen for so long; t is
-// that of its epoch. When all has been taken over and phase Active has been held, the servers are closed. more: there is more to do at once.
-// A server that cannot be used holds phase Active up, since others may still be able to take old entries over from it: until it is back, or a
-// topology does without it.
-func (w *warmer) step(ctx context.Context, t *topology.Topology, view shard.View, seen, hold time.Duration) (more bool, err error) {
+// step does one slice of the work, and reports whether there is more to do at once. view is in phase Active, or has
+// been in phase Preparing for rowroute.WarmAfter; viewAge is how long this sidecar has seen it, and t is the topology
+// of its epoch. The sources are closed once everything is copied and phase Active has lasted for hold.
+//
+// A failing source blocks phase Active until it is back or a topology drops it, because other sidecars may still be
+// able to copy old entries from it.
+func (w *warmer) step(
+	ctx context.Context, t *topology.Topology, view shard.View, viewAge, hold time.Duration,
+) (more bool, err error) {
 	if !w.view.Same(view) {
 		w.view, w.sources = view, nil
 		for _, name := range t.FormerOwners(view.From) {
@@ -89,24 +99,25 @@ func (w *warmer) step(ctx context.Context, t *topology.Topology, view shard.View
 		if src.done {
 			continue
 		}
-		again, e := w.warmFrom(ctx, t, src, seen, hold)
-		if e != nil {
-			err = e
+		again, srcErr := w.warmFrom(ctx, t, src, viewAge, hold)
+		if srcErr != nil {
+			err = srcErr
 		}
-		w.noteResult(src, e)
+		w.noteResult(src, srcErr)
 		more = more || again
 	}
 	return more && err == nil || w.isDone(view), err
 }
 
-// watch says once that the change waits for a server. In phase Preparing it does not wait for long: readers may do what is left.
+// noteResult tracks a source's failures. A source that keeps failing is skipped in phase Preparing, since readers can
+// copy what is left. In phase Active the change waits for it, which is logged once.
 func (w *warmer) noteResult(src *source, err error) {
 	switch {
 	case err == nil:
-		src.failing, src.warned = time.Time{}, false
-	case src.failing.IsZero():
-		src.failing = time.Now()
-	case time.Since(src.failing) <= failingFor:
+		src.failingSince, src.warned = time.Time{}, false
+	case src.failingSince.IsZero():
+		src.failingSince = time.Now()
+	case time.Since(src.failingSince) <= sourceFailureGrace:
 	case w.view.Phase == shard.Preparing:
 		src.done = true
 	case !src.warned:
@@ -115,11 +126,13 @@ func (w *warmer) noteResult(src *source, err error) {
 	}
 }
 
-// empty goes on with one server.
-func (w *warmer) warmFrom(ctx context.Context, t *topology.Topology, src *source, seen, hold time.Duration) (more bool, err error) {
+// warmFrom does one slice of the work for one source.
+func (w *warmer) warmFrom(
+	ctx context.Context, t *topology.Topology, src *source, viewAge, hold time.Duration,
+) (more bool, err error) {
 	for end := time.Now().Add(warmSlice); ; {
-		if _, ok := w.until(); !ok {
-			return false, nil // looked at again when there is a view to act by
+		if _, ok := w.viewExpiry(); !ok {
+			return false, nil // the worker tries again when it has a valid view
 		}
 		claim, err := w.servers.Claim(ctx, src.name, src.runID, w.shard, w.view.Epoch, w.token, claimTTL, w.view.Phase == shard.Active)
 		switch {
@@ -132,7 +145,7 @@ func (w *warmer) warmFrom(ctx context.Context, t *topology.Topology, src *source
 			return false, nil
 		}
 		failpoint.At(failpoint.Claimed)
-		if src.scanned = src.scanned || seen > warmLimit; src.scanned {
+		if src.scanned = src.scanned || viewAge > warmLimit; src.scanned {
 			break
 		}
 		if time.Now().After(end) {
@@ -145,7 +158,7 @@ func (w *warmer) warmFrom(ctx context.Context, t *topology.Topology, src *source
 	if w.view.Phase == shard.Preparing {
 		return false, w.finishFirstPass(ctx, src)
 	}
-	if seen < hold {
+	if viewAge < hold {
 		return false, nil
 	}
 	failpoint.At(failpoint.Closing)
@@ -158,7 +171,7 @@ func (w *warmer) warmFrom(ctx context.Context, t *topology.Topology, src *source
 	return false, nil
 }
 
-// pass ends the first time through a server.
+// finishFirstPass records on the source that the pass of phase Preparing is complete.
 func (w *warmer) finishFirstPass(ctx context.Context, src *source) error {
 	if err := w.servers.CarriedFrom(ctx, src.name, src.runID, w.shard, w.view.Epoch, w.token); err != nil {
 		return err
@@ -168,14 +181,14 @@ func (w *warmer) finishFirstPass(ctx context.Context, src *source) error {
 	return nil
 }
 
-// until is how long the view holds by which entries are taken over; false: it does not any more.
-func (w *warmer) until() (time.Time, bool) {
+// viewExpiry returns when the view that the warmer works by expires, and whether it is still current and valid.
+func (w *warmer) viewExpiry() (time.Time, bool) {
 	view, asked := w.confirmation.View()
 	until := asked.Add(w.viewTTL)
 	return until, view.Same(w.view) && time.Now().Before(until)
 }
 
-// scan looks at some entries of a server and takes over what the change takes from it.
+// scan reads the next page of a source's entries, and copies those that the change moves.
 func (w *warmer) scan(ctx context.Context, t *topology.Topology, src *source) error {
 	names, next, err := w.servers.Scan(ctx, src.name, src.runID, src.cursor)
 	if err != nil {
@@ -184,17 +197,17 @@ func (w *warmer) scan(ctx context.Context, t *topology.Topology, src *source) er
 	items := w.items(t, src.name, names)
 	for len(items) > 0 {
 		n := min(len(items), warmBatch)
-		until, ok := w.until()
+		until, ok := w.viewExpiry()
 		if !ok {
-			return nil // these names come again
+			return nil // the cursor has not moved, so this page is scanned again
 		}
 		for i := range items[:n] {
 			items[i].Carry.Until = until
 		}
-		begun := time.Now()
+		start := time.Now()
 		src.copied += w.cache.CarryOver(ctx, items[:n])
 		items = items[n:]
-		pause := time.NewTimer(min(warmRestFactor*time.Since(begun), longestRest))
+		pause := time.NewTimer(min(warmRestFactor*time.Since(start), maxWarmRest))
 		select {
 		case <-ctx.Done():
 			pause.Stop()
@@ -206,7 +219,8 @@ func (w *warmer) scan(ctx context.Context, t *topology.Topology, src *source) er
 	return nil
 }
 
-// items makes those names of entries that the change takes from a server into what is taken over. Without Carry.Until: it is never too late.
+// items returns the entries among names that the change moves off server. Carry.Until is left zero, which means no
+// deadline; the caller sets it for each batch.
 func (w *warmer) items(t *topology.Topology, server string, names []string) []cache.Item {
 	var items []cache.Item
 	hasher := ring.NewHasher()
@@ -216,20 +230,21 @@ func (w *warmer) items(t *topology.Topology, server string, names []string) []ca
 		if !ok {
 			continue
 		}
-		if isRow, err := w.keyspaces.Match(hasher, []byte(key), &k); !isRow || err != nil || flush != t.Flush(k.ShardVnode) {
+		isRow, err := w.keyspaces.Match(hasher, []byte(key), &k)
+		if !isRow || err != nil || flush != t.Flush(k.ShardVnode) {
 			continue
 		}
 		if s := t.ShardOf(k.ShardKey, k.ShardVnode); s == ring.None || t.Shards[s].Name != w.shard {
 			continue
 		}
 		copies := t.Copies(w.view, k.CacheVnode, k.ShardVnode)
-		was, is, moves := copies.Moves()
-		if !moves || was.Generation != generation || t.Caches[was.Server].Name != server {
+		from, to, moves := copies.Moves()
+		if !moves || from.Generation != generation || t.Caches[from.Server].Name != server {
 			continue
 		}
 		items = append(items, cache.Item{
-			Ref: rowroute.Ref(t, is, &k), TTL: k.Keyspace.TTL, NegTTL: k.Keyspace.NegativeTTL,
-			Carry: cache.Carry{Ref: rowroute.Ref(t, was, &k), Shard: w.shard, Epoch: w.view.Epoch},
+			Ref: rowroute.Ref(t, to, &k), TTL: k.Keyspace.TTL, NegTTL: k.Keyspace.NegativeTTL,
+			Carry: cache.Carry{Ref: rowroute.Ref(t, from, &k), Shard: w.shard, Epoch: w.view.Epoch},
 		})
 	}
 	return items

@@ -17,7 +17,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// warmCluster is the rig, with the test in the place of the shard reconcilers.
+// warmCluster is a test cluster in which the test plays the ShardReconciler.
 type warmCluster struct {
 	*testrig.Cluster
 	t *testing.T
@@ -48,14 +48,14 @@ func (s *warmSide) read(ctx context.Context, k keyspace.Key) (row rowroute.Row) 
 	return row
 }
 
-// moving are the rows of one shard that a change takes to another server, by their former and present entries.
-type moving struct {
-	key     keyspace.Key
-	was, is cache.Ref
+// movingRow is a row whose entry a change moves to another server.
+type movingRow struct {
+	key      keyspace.Key
+	from, to cache.Ref
 }
 
-// movingOf lists the moving ones of rows 1 to n of a shard.
-func (c *warmCluster) movingOf(name string, n int, before, after *topology.Topology) (all []moving) {
+// movingRows returns those of the rows 1 to n that are on the named shard and whose entries move.
+func (c *warmCluster) movingRows(name string, n int, before, after *topology.Topology) (all []movingRow) {
 	for id := 1; id <= n; id++ {
 		k := c.Key(id)
 		if after.Shards[after.ShardOf(k.ShardKey, k.ShardVnode)].Name != name {
@@ -63,14 +63,14 @@ func (c *warmCluster) movingOf(name string, n int, before, after *topology.Topol
 		}
 		view := shard.View{Epoch: after.Epoch, Phase: shard.Preparing, From: before.Epoch}
 		copies := after.Copies(view, k.CacheVnode, k.ShardVnode)
-		if was, is, moves := copies.Moves(); moves {
-			all = append(all, moving{k.Clone(), rowroute.Ref(after, was, &k), rowroute.Ref(after, is, &k)})
+		if from, to, moves := copies.Moves(); moves {
+			all = append(all, movingRow{k.Clone(), rowroute.Ref(after, from, &k), rowroute.Ref(after, to, &k)})
 		}
 	}
 	return all
 }
 
-// newWarmer is one of a sidecar without keepers.
+// newWarmer returns a warmer of sidecar s for the named shard.
 func (c *warmCluster) newWarmer(s *warmSide, name, token string) *warmer {
 	return &warmer{
 		shard: name, confirmation: s.Fleet.Confirmation(name), cache: s.Cache, servers: s.Servers, keyspaces: c.Keyspaces,
@@ -78,23 +78,24 @@ func (c *warmCluster) newWarmer(s *warmSide, name, token string) *warmer {
 	}
 }
 
-// warm has a warmer work until it is done, or has nothing to do although its view holds: on a busy machine a view may end before it is confirmed again.
-func (c *warmCluster) warm(k *warmer, view shard.View, seen time.Duration) bool {
+// warm steps w until it is done, or has nothing to do although its view is valid, and reports whether it is done. The
+// view is checked because on a busy machine it may expire before it is confirmed again.
+func (c *warmCluster) warm(w *warmer, view shard.View, viewAge time.Duration) bool {
 	c.t.Helper()
-	c.Await("the carrier has something to do, or nothing", func() bool {
-		more, err := k.step(c.t.Context(), c.Now, view, seen, rowroute.PhaseHold(c.ViewTTL))
+	c.Await("the warmer is done or idle", func() bool {
+		more, err := w.step(c.t.Context(), c.Now, view, viewAge, rowroute.PhaseHold(c.ViewTTL))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		_, holds := k.until()
-		return k.isDone(view) || holds && !more
+		_, valid := w.viewExpiry()
+		return w.isDone(view) || valid && !more
 	})
-	return k.isDone(view)
+	return w.isDone(view)
 }
 
-// Guards P3 and P5: entries are in their new places before anybody reads them there, once; what is written meanwhile is put out of reach in both places;
-// what is filled meanwhile in the former place is taken over before that is closed.
-func TestEntriesAreTakenOverBeforeTheyAreReadInTheirNewPlaces(t *testing.T) {
+// Guards P3 and P5. Each entry is copied once, before any reader looks for it on its new server. A write in between
+// invalidates both copies. An entry that is filled on the former server in between is copied before that is closed.
+func TestEntriesAreCopiedBeforeTheyAreReadOnTheirNewServers(t *testing.T) {
 	c := newWarmCluster(t, 2)
 	s, other := c.newSide(), c.newSide()
 	const n = 300
@@ -108,7 +109,7 @@ func TestEntriesAreTakenOverBeforeTheyAreReadInTheirNewPlaces(t *testing.T) {
 	next, err := topology.WeighCache(before, "c1", 3)
 	c.Change(next, err)
 	const name = "s1"
-	all := c.movingOf(name, n, before, c.Now)
+	all := c.movingRows(name, n, before, c.Now)
 	if len(all) < 10 {
 		t.Fatalf("%d rows move", len(all))
 	}
@@ -116,24 +117,26 @@ func TestEntriesAreTakenOverBeforeTheyAreReadInTheirNewPlaces(t *testing.T) {
 
 	first, second := c.newWarmer(s, name, "first"), c.newWarmer(other, name, "second")
 	if !c.warm(first, view, rowroute.WarmAfter(rowroute.PhaseHold(c.ViewTTL))) {
-		t.Fatal("the entries have not been taken over")
+		t.Fatal("the entries have not been copied")
 	}
 	for _, m := range all {
-		if was, is := c.EntryAt(m.was), c.EntryAt(m.is); was == nil || !bytes.Equal(was, is) {
-			t.Fatalf("%s: %q became %q", m.key.Text, was, is)
+		if from, to := c.EntryAt(m.from), c.EntryAt(m.to); from == nil || !bytes.Equal(from, to) {
+			t.Fatalf("%s: %q became %q", m.key.Text, from, to)
 		}
 	}
-	carried := c.Count("ringside_cache_carried_total")
-	if !c.warm(second, view, rowroute.WarmAfter(rowroute.PhaseHold(c.ViewTTL))) || carried != len(all) || c.Count("ringside_cache_carried_total") != carried {
-		t.Errorf("%d of %d carried, and %d by the next one", carried, len(all), c.Count("ringside_cache_carried_total")-carried)
+	copied := c.Count("ringside_cache_carried_total")
+	if !c.warm(second, view, rowroute.WarmAfter(rowroute.PhaseHold(c.ViewTTL))) ||
+		copied != len(all) || c.Count("ringside_cache_carried_total") != copied {
+		t.Errorf("%d of %d copied, and %d by the next one", copied, len(all), c.Count("ringside_cache_carried_total")-copied)
 	}
 
 	written := all[1]
-	if _, err := other.rows.Write(t.Context(), keyspace.Op{Kind: keyspace.Increment, Key: written.key, Column: "version", Delta: 1}); err != nil {
+	increment := keyspace.Op{Kind: keyspace.Increment, Key: written.key, Column: "version", Delta: 1}
+	if _, err := other.rows.Write(t.Context(), increment); err != nil {
 		t.Fatal(err)
 	}
-	if was, is := c.EntryAt(written.was), c.EntryAt(written.is); was != nil || is != nil {
-		t.Errorf("after a write there are %q and %q", was, is)
+	if from, to := c.EntryAt(written.from), c.EntryAt(written.to); from != nil || to != nil {
+		t.Errorf("after a write there are %q and %q", from, to)
 	}
 	read := func(s *warmSide) {
 		t.Helper()
@@ -143,16 +146,16 @@ func TestEntriesAreTakenOverBeforeTheyAreReadInTheirNewPlaces(t *testing.T) {
 		}
 	}
 	read(s)
-	if was, is := c.EntryAt(written.was), c.EntryAt(written.is); was == nil || is != nil {
-		t.Errorf("after a read there are %q and %q", was, is)
+	if from, to := c.EntryAt(written.from), c.EntryAt(written.to); from == nil || to != nil {
+		t.Errorf("after a read there are %q and %q", from, to)
 	}
 
 	view = c.Advance(name, shard.Active, before.Epoch)
 	if c.warm(second, view, 0) {
 		t.Error("it is closed before the phase has been held")
 	}
-	if was, is := c.EntryAt(written.was), c.EntryAt(written.is); was == nil || !bytes.Equal(was, is) {
-		t.Errorf("what was filled meanwhile: %q became %q", was, is)
+	if from, to := c.EntryAt(written.from), c.EntryAt(written.to); from == nil || !bytes.Equal(from, to) {
+		t.Errorf("what was filled meanwhile: %q became %q", from, to)
 	}
 	if !c.warm(second, view, rowroute.PhaseHold(c.ViewTTL)) || !c.warm(first, view, 0) {
 		t.Error("it is not closed")
@@ -169,7 +172,7 @@ func TestEntriesAreTakenOverBeforeTheyAreReadInTheirNewPlaces(t *testing.T) {
 	}
 }
 
-// A server that cannot be used does not keep a shard in phase preparing: readers may find what it holds later on.
+// A failing source does not keep a shard in phase Preparing, since readers can copy its entries later.
 func TestPreparingDoesNotWaitForAServerThatFails(t *testing.T) {
 	c := newWarmCluster(t, 2)
 	s := c.newSide()
@@ -180,31 +183,32 @@ func TestPreparingDoesNotWaitForAServerThatFails(t *testing.T) {
 	if err := c.Caches["c2"].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	k := c.newWarmer(s, "s1", "a")
-	// fail has the carrier meet the dead server, which has failed for so long already. Without a view that holds it asks nobody.
+	w := c.newWarmer(s, "s1", "a")
+	// fail steps the warmer until it hits the dead server, as if that had been failing for the given time already. It
+	// takes several steps if the view has expired, because the warmer then contacts no server.
 	fail := func(already time.Duration) {
 		t.Helper()
 		c.Await("a server that is dead is asked", func() bool {
-			for i := range k.sources {
-				k.sources[i].failing = time.Now().Add(-already)
+			for i := range w.sources {
+				w.sources[i].failingSince = time.Now().Add(-already)
 			}
-			_, err := k.step(t.Context(), c.Now, view, time.Hour, rowroute.PhaseHold(c.ViewTTL))
+			_, err := w.step(t.Context(), c.Now, view, time.Hour, rowroute.PhaseHold(c.ViewTTL))
 			return err != nil
 		})
 	}
 	fail(0)
-	if k.isDone(view) {
+	if w.isDone(view) {
 		t.Error("it is done at once")
 	}
-	fail(2 * failingFor)
-	if !k.isDone(view) {
+	fail(2 * sourceFailureGrace)
+	if !w.isDone(view) {
 		t.Error("it waits")
 	}
 	active := c.Advance("s1", shard.Active, before.Epoch)
 	view = active
 	fail(0)
-	fail(2 * failingFor)
-	if k.isDone(active) {
+	fail(2 * sourceFailureGrace)
+	if w.isDone(active) {
 		t.Error("phase active does not wait for it")
 	}
 }
