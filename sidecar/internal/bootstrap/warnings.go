@@ -47,7 +47,8 @@ func (s *Starter) warnOfKeys(t *topology.Topology) {
 	for _, c := range t.Caches {
 		misplaced += c.Strays.Count
 		if c.Kept == topology.CameWithKeys && c.PlainKeys == topology.Disposable {
-			s.Log.Warn("a cache server came with keys, and plain_keys says disposable: it is emptied when it restarts", "server", c.Name)
+			s.Log.Warn("a cache server came with keys, and plain_keys says disposable: it is emptied when it restarts",
+				"server", c.Name)
 		}
 	}
 	if t.Unadopted() {

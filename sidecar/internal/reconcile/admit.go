@@ -57,7 +57,8 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 	}
 	// A planned change waits until the one before it is done: see topology.Join.
 	if t.MayCarry() == nil && r.Topology.Current() == t {
-		r.join(ctx, p, t, slices.DeleteFunc(joinable(t, &tally, statuses), func(name string) bool { return !due("join", name) }))
+		joining := slices.DeleteFunc(joinable(t, &tally, statuses), func(name string) bool { return !due("join", name) })
+		r.join(ctx, p, t, joining)
 	}
 }
 
@@ -89,7 +90,9 @@ func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *top
 }
 
 // markServers ensures that the processes in use have the cluster's marker.
-func (r *CacheReconciler) markServers(ctx context.Context, t *topology.Topology, statuses map[string]Status, state *admissionState) {
+func (r *CacheReconciler) markServers(
+	ctx context.Context, t *topology.Topology, statuses map[string]Status, state *admissionState,
+) {
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
 	for _, c := range t.Caches {
@@ -125,7 +128,9 @@ func (r *CacheReconciler) join(ctx context.Context, p *pending, t *topology.Topo
 }
 
 // admitAll prepares the named servers concurrently, and returns the processes that are ready for use.
-func (r *CacheReconciler) admitAll(ctx context.Context, p *pending, t *topology.Topology, names []string) map[string]topology.Process {
+func (r *CacheReconciler) admitAll(
+	ctx context.Context, p *pending, t *topology.Topology, names []string,
+) map[string]topology.Process {
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards ready and p

@@ -44,26 +44,6 @@ type Agreement struct {
 	disagreement disagreement
 }
 
-// disagreement measures how long the sidecars have had different topologies. Safe for concurrent use.
-type disagreement struct {
-	mu    sync.Mutex
-	since time.Time // zero if they agreed at the last observation
-}
-
-// observe records whether the sidecars agree now, and returns how long they have disagreed.
-func (d *disagreement) observe(now time.Time, agreed bool) time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case agreed:
-		d.since = time.Time{}
-		return 0
-	case d.since.IsZero():
-		d.since = now
-	}
-	return now.Sub(d.since)
-}
-
 // stable reports whether the current topology is known to survive, or the wait for that has timed out. Without a
 // catalog, a rival of the same or a later epoch may be on its way, and would discard any change based on this one.
 func (a *Agreement) stable(ctx context.Context, now time.Time) bool {
@@ -134,8 +114,6 @@ func (a *Agreement) CheckFork(ctx context.Context, from, next *topology.Topology
 	return nil
 }
 
-func anyServer(*topology.Cache) bool { return true }
-
 // Tally counts the current votes. A sidecar that has seeds and has only just started is no majority by itself, since it
 // may not have found its peers yet.
 func (a *Agreement) Tally(now time.Time) Tally {
@@ -177,4 +155,26 @@ func (a *Agreement) census(
 	}
 	wg.Wait()
 	return len(distinct), answered
+}
+
+func anyServer(*topology.Cache) bool { return true }
+
+// disagreement measures how long the sidecars have had different topologies. Safe for concurrent use.
+type disagreement struct {
+	mu    sync.Mutex
+	since time.Time // zero if they agreed at the last observation
+}
+
+// observe records whether the sidecars agree now, and returns how long they have disagreed.
+func (d *disagreement) observe(now time.Time, agreed bool) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case agreed:
+		d.since = time.Time{}
+		return 0
+	case d.since.IsZero():
+		d.since = now
+	}
+	return now.Sub(d.since)
 }

@@ -33,7 +33,8 @@ func TestIsSettled(t *testing.T) {
 // A peer's newer topology is known of before it arrives. A change made in between would displace it, or be discarded.
 func TestStableWaitsForAPeersNewerTopology(t *testing.T) {
 	agreed := true
-	a := &Agreement{Inbox: feed.NewInbox(feed.InboxDeps{}), Agreed: func() bool { return agreed }} // nothing is published
+	// No topology is published.
+	a := &Agreement{Inbox: feed.NewInbox(feed.InboxDeps{}), Agreed: func() bool { return agreed }}
 	for _, step := range []struct {
 		after  time.Duration
 		agreed bool
@@ -71,7 +72,8 @@ func TestIsolatedSidecarIsNotUnanimous(t *testing.T) {
 	}{
 		{"there are no others", false, 0, nil, nil, errors.New("not to be asked"), true},
 		{"they were found", true, 0, []membership.Member{{Name: "a2"}}, nil, errors.New("not to be asked"), true},
-		{"they are known and dead", true, 0, []membership.Member{{Name: "a2", State: membership.Dead}}, []string{"1", "2"}, nil, false},
+		{"they are known and dead",
+			true, 0, []membership.Member{{Name: "a2", State: membership.Dead}}, []string{"1", "2"}, nil, false},
 		{"the servers see another one", true, 0, nil, []string{"1", "2"}, nil, false},
 		{"the servers see no other one", true, 0, nil, []string{"1"}, nil, true},
 		{"no server can be asked", true, 0, nil, nil, errors.New("no answer"), false},

@@ -20,6 +20,21 @@ import (
 	"ringside/sidecar/topology"
 )
 
+const (
+	// resyncInterval is the time between passes when nothing wakes a loop. idleResyncInterval replaces it while nothing
+	// can become due by time alone, so that an idle sidecar seldom wakes.
+	resyncInterval     = 200 * time.Millisecond
+	idleResyncInterval = time.Second
+	// retryAfter is the extra pause after a pass in which something failed.
+	retryAfter = time.Second
+	// commitStagger is how long a sidecar has to commit a change before the next in rank tries. admitStagger is the
+	// same for changes that need servers to be prepared first.
+	commitStagger = 300 * time.Millisecond
+	admitStagger  = time.Second
+	// warnInterval limits how often a persistent condition is logged.
+	warnInterval = time.Minute
+)
+
 // CacheReconciler moves cache servers through their states, by committing what the functions in votes.go decide. Every
 // sidecar runs one, and any of them can do all the work. Their names decide which acts first (myTurn); if two act at
 // once, only one change takes effect.
@@ -76,22 +91,6 @@ func NewCacheReconciler(deps CacheDeps, reg prometheus.Registerer) *CacheReconci
 
 // Passes returns how many passes both loops have completed.
 func (r *CacheReconciler) Passes() uint64 { return min(r.passes[0].Load(), r.passes[1].Load()) }
-
-const (
-	// resyncInterval is the time between passes when nothing wakes a loop. idleResyncInterval replaces it while nothing
-	// can become due by time alone, so that an idle sidecar seldom wakes.
-	resyncInterval     = 200 * time.Millisecond
-	idleResyncInterval = time.Second
-	// retryAfter is the extra pause after a pass in which something failed.
-	retryAfter = time.Second
-	// commitStagger is how long a sidecar has to commit a change before the next in rank tries. admitStagger is the
-	// same for changes that need servers to be prepared first.
-	commitStagger = 300 * time.Millisecond
-	admitStagger  = time.Second
-
-	// warnInterval limits how often a persistent condition is logged.
-	warnInterval = time.Minute
-)
 
 // Run runs both loops until ctx ends.
 func (r *CacheReconciler) Run(ctx context.Context) error {
@@ -154,8 +153,7 @@ func (r *CacheReconciler) idle() bool {
 	return idle(r.Topology.Current(), &tally, r.Prober.Statuses())
 }
 
-// reconcileRing is one pass of the ring loop. It commits at most one change, of those that need no server to be
-// prepared.
+// reconcileRing is one pass of the ring loop. It commits at most one change, and prepares no server.
 func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 	t, tally, statuses := r.Topology.Current(), r.Agreement.Tally(p.now), r.Prober.Statuses()
 	for i := range t.Caches {
@@ -195,34 +193,10 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 	r.finish(ctx, t, &tally, p)
 }
 
-// newlyKept returns, by server, the reasons for mode auto to keep plain keys that t does not record yet.
-func newlyKept(t *topology.Topology, statuses map[string]Status) map[string]topology.KeepReason {
-	reasons := map[string]topology.KeepReason{}
-	for _, c := range t.Caches {
-		reason := statuses[c.Name].Kept
-		if t.Format() > topology.Format1 && c.Kept == "" && c.RunID != "" && reason != "" && reason != KeptByConfiguration {
-			reasons[c.Name] = reason
-		}
-	}
-	return reasons
-}
-
-// upgradeSeen returns the identity of the upgraded cluster if the markers show that this sidecar has missed an upgrade.
-// Only the marker of a process that t names counts, unless the sidecar has no peer or catalog to ask (alone).
-func upgradeSeen(t *topology.Topology, statuses map[string]Status, alone bool) feed.Cluster {
-	for _, c := range t.Caches {
-		m, _ := topology.ParseMarker(statuses[c.Name].marker) // an unreadable marker shows nothing
-		if m.Cluster != "" && m.Server == c.Name && m.Epoch > t.Epoch && (alone || statuses[c.Name].RunID == c.RunID) {
-			return feed.Cluster{ID: m.Cluster, Format: topology.Format2}
-		}
-	}
-	return feed.Cluster{}
-}
-
 // confirmDown returns the candidates that should go down, and those that are dead. Going down may cost a server its
 // plain keys, so two things are checked first:
 //
-//   - The server is still failing. Votes are as old as gossip is slow.
+//   - The server is still failing. Gossiped votes may be out of date.
 //   - The votes are also a majority of the sidecars that the other servers see. A sidecar that is cut off from gossip
 //     would otherwise be a majority by itself.
 func (r *CacheReconciler) confirmDown(

@@ -2,10 +2,14 @@ package reconcile
 
 import (
 	"context"
-	"slices"
 
 	"ringside/sidecar/topology"
 )
+
+// RingLost tells the operator, in the log and in the status report, how to recover from the loss of the ring.
+const RingLost = "the cluster's ring was lost with the sidecars that had it, and this one differs: some plain keys " +
+	"cannot be read. Run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
+	"`ringside cache add NAME ADDR --adopt`"
 
 // overtake commits a topology later than any that the cache servers know of, if no sidecar has the latest one: its
 // author died before gossiping it, or all sidecars have lost their saved copies. Otherwise the markers would bar those
@@ -22,7 +26,8 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 	r.lastCensus = p.now
 	// A sidecar that gossip does not reach may still have that topology.
 	if sidecars, answered := r.Agreement.census(ctx, t, anyServer); len(answered) == 0 || sidecars > len(tally.live) {
-		r.Log.Warn("cache servers know of a later topology, which a sidecar may have that gossip does not reach: it is waited for",
+		r.Log.Warn("cache servers know of a later topology, which a sidecar may have that gossip does not reach: "+
+			"it is waited for",
 			"epoch", t.Epoch, "theirs", heard, "sidecars", sidecars, "known", len(tally.live), "asked", answered)
 		return false
 	}
@@ -32,24 +37,3 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 	}
 	return r.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Succeed(t, lost) })
 }
-
-// MarkersOf returns the marker that the probes last saw on each server of t. An unreadable marker has epoch 0.
-func MarkersOf(t *topology.Topology, statuses map[string]Status) []topology.Marker {
-	markers := make([]topology.Marker, len(t.Caches))
-	for i, c := range t.Caches {
-		markers[i], _ = topology.ParseMarker(statuses[c.Name].marker)
-	}
-	return markers
-}
-
-// AwaitsRing reports whether t is undecided because servers of this scope are marked with a different ring.
-func AwaitsRing(t *topology.Topology, statuses map[string]Status, scope string) bool {
-	return t.Undecided() && slices.ContainsFunc(MarkersOf(t, statuses), func(m topology.Marker) bool {
-		return m.Scope == scope && m.OtherRing(t.Caches)
-	})
-}
-
-// RingLost tells the operator, in the log and in the status report, how to recover from the loss of the ring.
-const RingLost = "the cluster's ring was lost with the sidecars that had it, and this one differs: some plain keys " +
-	"cannot be read. Run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
-	"`ringside cache add NAME ADDR --adopt`"

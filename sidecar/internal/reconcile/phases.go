@@ -51,8 +51,8 @@ type action struct {
 // nextStep decides what to do with a shard. hold is the least time that the shard stays in a phase.
 //
 // A shard in phase Done starts on a later topology once all sidecars have it, or have had time to get it, because a
-// sidecar without it cannot use the cache for the shard's rows. If none of its entries change servers, it goes straight
-// to Done in the new epoch. Otherwise it goes through these phases:
+// sidecar without it cannot use the cache for the shard's rows. If its entries all stay where they are, it goes
+// straight to Done in the new epoch. Otherwise it goes through these phases:
 //
 //  1. Preparing. If former copies are handed over, warming starts after rowroute.WarmAfter, and the phase lasts
 //     until warming is complete.
@@ -65,7 +65,8 @@ type action struct {
 // sidecars have that topology.
 func nextStep(obs observation, hold time.Duration) action {
 	view := obs.view
-	handsOver := view.Phase == shard.Active || view.Phase == shard.Preparing && obs.viewTopology != nil && obs.viewTopology.HandsOver(view.From)
+	handsOver := view.Phase == shard.Active ||
+		view.Phase == shard.Preparing && obs.viewTopology != nil && obs.viewTopology.HandsOver(view.From)
 	switch {
 	case view == shard.View{}, obs.needsInstall:
 		return action{step: stepInstall}

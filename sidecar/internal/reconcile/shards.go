@@ -18,6 +18,15 @@ import (
 	"ringside/sidecar/topology"
 )
 
+const (
+	shardResync       = 250 * time.Millisecond // between passes while a change is in progress
+	shardIdleResync   = time.Second            // between passes otherwise; a new topology wakes the worker
+	shardRetry        = time.Second            // after a failure
+	shardWarnInterval = 30 * time.Second       // between two warnings that a shard cannot be set up
+	// UpgradeRetry is the pause after a schema upgrade of a shard was blocked by an open transaction.
+	UpgradeRetry = 2 * time.Second
+)
+
 // ShardReconciler brings every shard to this sidecar's topology. All sidecars run one; a shard lets only one of them
 // make each step. Set the fields before Run.
 type ShardReconciler struct {
@@ -95,15 +104,6 @@ func (r *ShardReconciler) newWorker(name string) *shardWorker {
 		},
 	}
 }
-
-const (
-	shardResync       = 250 * time.Millisecond // between passes while a change is in progress
-	shardIdleResync   = time.Second            // between passes otherwise; a new topology wakes the worker
-	shardRetry        = time.Second            // after a failure
-	shardWarnInterval = 30 * time.Second       // between two warnings that a shard cannot be set up
-	// UpgradeRetry is the pause after a schema upgrade of a shard was blocked by an open transaction.
-	UpgradeRetry = 2 * time.Second
-)
 
 // run reconciles the shard until ctx ends.
 func (w *shardWorker) run(ctx context.Context) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"ringside/membership"
 	"ringside/sidecar/topology"
 )
 
@@ -16,10 +15,6 @@ import (
 
 // healthyToReturn is how long a server that is down must have been healthy before it returns.
 const healthyToReturn = time.Second
-
-// deadVoterTTL is how long a dead sidecar still counts as a voter that abstains, so that a sidecar that is cut off
-// from the others does not soon become a majority.
-const deadVoterTTL = time.Minute
 
 // Aliased reports whether runID, found at c's address, is the process of another server of t: the address was changed
 // by mistake, or one server has two names.
@@ -62,90 +57,6 @@ func ownVotes(t *topology.Topology, statuses map[string]Status) []string {
 	}
 	slices.Sort(votes)
 	return votes
-}
-
-// Tally is the count of all sidecars' votes against cache servers.
-type Tally struct {
-	live   []string // the live sidecars, sorted
-	voters int      // the size of the electorate
-	// Against lists, by server, the sidecars that vote against it.
-	Against map[string][]string
-}
-
-// countVotes counts the votes of the live members. Members that died recently count as abstaining, and the electorate
-// is at least minVoters.
-func countVotes(members []membership.Member, now time.Time, minVoters int) Tally {
-	tally := Tally{Against: map[string][]string{}}
-	for i := range members {
-		m := &members[i]
-		switch {
-		case m.State == membership.Dead && now.Sub(m.Since) < deadVoterTTL:
-			tally.voters++
-		case m.State == membership.Alive:
-			tally.voters++
-			tally.live = append(tally.live, m.Name)
-			for _, server := range m.Votes {
-				tally.Against[server] = append(tally.Against[server], m.Name)
-			}
-		}
-	}
-	slices.Sort(tally.live)
-	tally.voters = max(tally.voters, minVoters)
-	return tally
-}
-
-// Needed returns how many votes take a server down: more than half of the electorate.
-func (tally *Tally) Needed() int { return tally.voters/2 + 1 }
-
-// majority reports whether most sidecars vote against a server.
-func (tally *Tally) majority(server string) bool { return len(tally.Against[server]) >= tally.Needed() }
-
-// rank returns the position of self among the sidecars that can act for these servers: the live ones that vote against
-// none of them. It returns -1 if self is not among them.
-func (tally *Tally) rank(self string, servers ...string) int {
-	rank := 0
-	for _, name := range tally.live {
-		votesAgainst := slices.ContainsFunc(servers, func(s string) bool { return slices.Contains(tally.Against[s], name) })
-		switch {
-		case name == self && votesAgainst:
-			return -1
-		case name == self:
-			return rank
-		case !votesAgainst:
-			rank++
-		}
-	}
-	return -1
-}
-
-// voterRank returns the position of self among the sidecars that vote against a server, or -1. Only one of those takes
-// the server out of the ring, because its own vote is current, while gossiped votes are always a little old.
-func (tally *Tally) voterRank(self, server string) int {
-	return slices.Index(slices.Sorted(slices.Values(tally.Against[server])), self)
-}
-
-// votedDown returns those of the servers that self votes against, and its voterRank for the first of them.
-func (tally *Tally) votedDown(self string, servers []string) (names []string, rank int) {
-	for _, name := range servers {
-		if tally.voterRank(self, name) >= 0 {
-			names = append(names, name)
-		}
-	}
-	if len(names) == 0 {
-		return nil, -1
-	}
-	return names, tally.voterRank(self, names[0])
-}
-
-// withoutMajority returns those of the servers whose votes are no majority of the given number of sidecars.
-func (tally *Tally) withoutMajority(servers []string, sidecars int) []string {
-	var names []string
-	for _, name := range servers {
-		if 2*len(tally.Against[name]) <= sidecars {
-			names = append(names, name)
-		}
-	}
-	return names
 }
 
 // namesOf returns the names of the cache servers that match.
@@ -209,6 +120,18 @@ func joinable(t *topology.Topology, tally *Tally, statuses map[string]Status) []
 	})
 }
 
+// newlyKept returns, by server, the reasons for mode auto to keep plain keys that t does not record yet.
+func newlyKept(t *topology.Topology, statuses map[string]Status) map[string]topology.KeepReason {
+	reasons := map[string]topology.KeepReason{}
+	for _, c := range t.Caches {
+		reason := statuses[c.Name].Kept
+		if t.Format() > topology.Format1 && c.Kept == "" && c.RunID != "" && reason != "" && reason != KeptByConfiguration {
+			reasons[c.Name] = reason
+		}
+	}
+	return reasons
+}
+
 // idle reports whether every server is active, healthy and the process that the topology names, and no change is in
 // progress. Then nothing can become due by time alone.
 func idle(t *topology.Topology, tally *Tally, statuses map[string]Status) bool {
@@ -221,10 +144,4 @@ func idle(t *topology.Topology, tally *Tally, statuses map[string]Status) bool {
 		}
 	}
 	return !t.Changing()
-}
-
-// myTurn reports whether the sidecar of this rank should make a change that has been due for the given time. Rank 0
-// acts at once, and each further rank one stagger later, in case those before it cannot.
-func myTurn(rank int, dueFor, stagger time.Duration) bool {
-	return rank >= 0 && dueFor >= time.Duration(rank)*stagger
 }

@@ -14,6 +14,23 @@ import (
 	"ringside/sidecar/topology"
 )
 
+const (
+	// warmBatch is how many entries are copied at once. It is small because a server does nothing else meanwhile.
+	warmBatch = 32
+	// The pause after a batch is warmRestFactor times the duration of the batch, and at most maxWarmRest.
+	warmRestFactor = 3
+	maxWarmRest    = 15 * time.Millisecond
+	// warmSlice is how long one step scans a source before the shardWorker observes the shard again.
+	warmSlice = 500 * time.Millisecond
+	// warmLimit is the time in one phase after which scanning stops. Readers copy the remaining entries, or in the end
+	// load the rows from the shard.
+	warmLimit = 10 * time.Minute
+	claimTTL  = 5 * time.Second
+	// sourceFailureGrace is how long a source may fail before it is skipped (Preparing) or a warning is logged
+	// (Active).
+	sourceFailureGrace = 5 * time.Second
+)
+
 // warmer copies the entries of one shard's rows from the servers that lose them in a ring change to their new servers.
 // It scans each source twice:
 //
@@ -48,23 +65,6 @@ type source struct {
 	failingSince time.Time // zero while the server works
 	warned       bool
 }
-
-const (
-	// warmBatch is how many entries are copied at once. It is small because a server does nothing else meanwhile.
-	warmBatch = 32
-	// The pause after a batch is warmRestFactor times the duration of the batch, and at most maxWarmRest.
-	warmRestFactor = 3
-	maxWarmRest    = 15 * time.Millisecond
-	// warmSlice is how long one step scans a source before the shardWorker observes the shard again.
-	warmSlice = 500 * time.Millisecond
-	// warmLimit is the time in one phase after which scanning stops. Readers copy the remaining entries, or in the end
-	// load the rows from the shard.
-	warmLimit = 10 * time.Minute
-	claimTTL  = 5 * time.Second
-	// sourceFailureGrace is how long a source may fail before it is skipped (Preparing) or a warning is logged
-	// (Active).
-	sourceFailureGrace = 5 * time.Second
-)
 
 // isDone reports whether all sources are known to be done for the phase of view.
 func (w *warmer) isDone(view shard.View) bool {
@@ -122,7 +122,8 @@ func (w *warmer) noteResult(src *source, err error) {
 		src.done = true
 	case !src.warned:
 		src.warned = true
-		w.log.Warn("the change of the ring waits for a cache server that is to hand over rows", "server", src.name, "error", err)
+		w.log.Warn("the change of the ring waits for a cache server that is to hand over rows",
+			"server", src.name, "error", err)
 	}
 }
 
@@ -134,7 +135,8 @@ func (w *warmer) warmFrom(
 		if _, ok := w.viewExpiry(); !ok {
 			return false, nil // the worker tries again when it has a valid view
 		}
-		claim, err := w.servers.Claim(ctx, src.name, src.runID, w.shard, w.view.Epoch, w.token, claimTTL, w.view.Phase == shard.Active)
+		claim, err := w.servers.Claim(ctx, src.name, src.runID, w.shard, w.view.Epoch, w.token, claimTTL,
+			w.view.Phase == shard.Active)
 		switch {
 		case err != nil:
 			return false, err
@@ -177,7 +179,8 @@ func (w *warmer) finishFirstPass(ctx context.Context, src *source) error {
 		return err
 	}
 	src.done = true
-	w.log.Info("the rows of a cache server are where they will be read", "server", src.name, "epoch", w.view.Epoch, "carried", src.copied)
+	w.log.Info("the rows of a cache server are where they will be read",
+		"server", src.name, "epoch", w.view.Epoch, "carried", src.copied)
 	return nil
 }
 

@@ -77,25 +77,34 @@ func TestNextStep(t *testing.T) {
 
 		{"its rows stay", view(2, shard.Done, 1), 0, 3, true, false,
 			action{step: stepFollow, view: shard.View{Epoch: 3, Phase: shard.Done}, t: at[3]}},
-		{"its rows stay: the others have not heard yet", view(2, shard.Done, 1), 0, 3, false, false, action{recheck: gracePoll}},
+		{"its rows stay: the others have not heard yet",
+			view(2, shard.Done, 1), 0, 3, false, false, action{recheck: gracePoll}},
 		{"rows change: the others have not heard yet", view(3, shard.Done, 2), 0, 4, false, false, action{recheck: gracePoll}},
 		{"rows change", view(3, shard.Done, 2), 0, 4, true, false, to(4, shard.Preparing, true)},
-		{"behind one that moves nothing and one that does", view(2, shard.Done, 1), 0, 4, true, false, to(4, shard.Preparing, true)},
+		{"behind one that moves nothing and one that does",
+			view(2, shard.Done, 1), 0, 4, true, false, to(4, shard.Preparing, true)},
 		{"far behind", view(1, shard.Done, 0), 0, 4, true, false, to(4, shard.Preparing, true)},
-		{"the one between needs a server that was lost", view(3, shard.Done, 2), 0, 5, true, false, to(5, shard.Preparing, true)},
+		{"the one between needs a server that was lost",
+			view(3, shard.Done, 2), 0, 5, true, false, to(5, shard.Preparing, true)},
 
 		{"preparing, too early to warm", view(4, shard.Preparing, 3), warmAfter - 1, 4, true, false, action{recheck: 1}},
 		{"preparing, for long enough to warm", view(4, shard.Preparing, 3), warmAfter, 4, true, false, action{step: stepWarm}},
 		{"preparing, held, not warmed yet", view(4, shard.Preparing, 3), time.Hour, 4, true, false, action{step: stepWarm}},
 		{"preparing, warmed, not held yet", view(4, shard.Preparing, 3), hold - 1, 4, true, true, action{recheck: 1}},
 		{"preparing, held and warmed", view(4, shard.Preparing, 3), hold, 4, true, true, to(4, shard.Active, false)},
-		{"preparing, former copies are lost, not held yet", view(2, shard.Preparing, 1), hold - 1, 2, true, false, action{recheck: 1}},
-		{"preparing, held, former copies are lost", view(2, shard.Preparing, 1), hold, 2, true, false, to(2, shard.Done, false)},
-		{"preparing, some former copies counted long ago", view(4, shard.Preparing, 1), warmAfter, 4, true, false, action{step: stepWarm}},
-		{"preparing, held, no former copy ever counted here", view(4, shard.Preparing, 0), hold, 4, true, false, to(4, shard.Done, false)},
+		{"preparing, former copies are lost, not held yet",
+			view(2, shard.Preparing, 1), hold - 1, 2, true, false, action{recheck: 1}},
+		{"preparing, held, former copies are lost",
+			view(2, shard.Preparing, 1), hold, 2, true, false, to(2, shard.Done, false)},
+		{"preparing, some former copies counted long ago",
+			view(4, shard.Preparing, 1), warmAfter, 4, true, false, action{step: stepWarm}},
+		{"preparing, held, no former copy ever counted here",
+			view(4, shard.Preparing, 0), hold, 4, true, false, to(4, shard.Done, false)},
 		{"active: warm from the start", view(4, shard.Active, 3), 0, 4, true, false, action{step: stepWarm}},
-		{"active, held: not before they are closed", view(4, shard.Active, 3), time.Hour, 4, true, false, action{step: stepWarm}},
-		{"active, warmed and closed by a peer, not held yet", view(4, shard.Active, 3), hold - 1, 4, true, true, action{recheck: 1}},
+		{"active, held: not before they are closed",
+			view(4, shard.Active, 3), time.Hour, 4, true, false, action{step: stepWarm}},
+		{"active, warmed and closed by a peer, not held yet",
+			view(4, shard.Active, 3), hold - 1, 4, true, true, action{recheck: 1}},
 		{"active, held, warmed and closed", view(4, shard.Active, 3), hold, 4, true, true, to(4, shard.Done, false)},
 
 		{"behind, but its own change first", view(2, shard.Preparing, 1), 0, 3, true, false, action{recheck: hold}},
@@ -125,7 +134,9 @@ func TestNextStep(t *testing.T) {
 		{2, 3, hold/8 - 1, true}, {2, 3, hold / 8, false}, // its rows stay
 		{3, 4, propagationGrace - 1, true}, {3, 4, propagationGrace, false},
 	} {
-		obs := observation{view: view(c.from, shard.Done, 1), viewTopology: at[c.from], target: at[c.target], targetAge: c.targetAge}
+		obs := observation{
+			view: view(c.from, shard.Done, 1), viewTopology: at[c.from], target: at[c.target], targetAge: c.targetAge,
+		}
 		if got := nextStep(obs, hold); (got == action{recheck: gracePoll}) != c.waits {
 			t.Errorf("from %d to %d, known for %v: %+v", c.from, c.target, c.targetAge, got)
 		}

@@ -190,7 +190,9 @@ func (s *Starter) build(
 ) (*topology.Topology, error) {
 	shards := make([]topology.Shard, len(s.Config.Shards))
 	for i, sh := range s.Config.Shards {
-		shards[i] = topology.Shard{Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections}
+		shards[i] = topology.Shard{
+			Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections,
+		}
 	}
 	if cl.Format == topology.Format1 {
 		return topology.Bootstrap(caches, shards)
@@ -207,7 +209,7 @@ func (s *Starter) build(
 	errs := make([]error, len(caches))
 	var wg sync.WaitGroup
 	for i := range caches {
-		// After a change of the ring the configuration does not tell who owns a key.
+		// Once the ring has changed, the configuration no longer says which server owns a key.
 		if c := &caches[i]; c.Kept == topology.CameWithKeys && surveys[c.Name].Marker.Epoch <= 1 {
 			wg.Go(func() { c.Strays, errs[i] = s.Handover.Misplaced(ctx, s.ServerConfig(*c), t) })
 		}
