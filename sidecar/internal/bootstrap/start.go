@@ -1,0 +1,129 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"ringside/cache"
+	"ringside/shard/catalog"
+	"ringside/shard/origin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// catalogWait is how long a sidecar without a saved topology retries a catalog that is reachable but slow: many
+	// sidecars may be starting at once, or PostgreSQL itself may be. An absent or refusing catalog fails at once.
+	catalogWait  = 30 * time.Second
+	catalogRetry = 500 * time.Millisecond
+)
+
+// Starter runs the steps of a sidecar's start. Set the fields before use.
+type Starter struct {
+	Config   *config.Config
+	Timing   reconcile.Timing
+	File     string // where the feed saves the topology
+	Topology *topology.Holder
+	Feed     *feed.Feed
+	Fleet    *origin.Fleet
+	Handover *handover.Carrier
+	Health   *reconcile.Health
+	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
+	ServerConfig func(topology.Cache) cache.ServerConfig
+	Log          *slog.Logger
+}
+
+// Start publishes the first topology and returns it.
+func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
+	t, err := s.firstTopology(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.warnOfDifferences(t)
+	s.warnOfKeys(t)
+	s.Feed.Publish(t)
+	s.markServers(ctx, t)
+	return t, nil
+}
+
+// firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, the one saved by the
+// last run; if none exists, a new one from the configuration, unless another sidecar creates one first.
+func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error) {
+	saved, err := topology.LoadFile(s.File)
+	if err != nil {
+		s.Log.Warn("the topology kept from the last time is of no use", "error", err)
+	}
+	if saved != nil && saved.Undecided() {
+		saved = nil
+	}
+	if s.Feed.Catalog() == nil {
+		if saved != nil {
+			return saved, nil
+		}
+		return s.create(ctx, nil)
+	}
+	t, err := s.loadOrCreate(ctx, saved)
+	began := time.Now()
+	for err != nil && saved == nil && catalog.IsBusy(err) && time.Since(began) < catalogWait && ctx.Err() == nil {
+		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(catalogRetry):
+		}
+		t, err = s.loadOrCreate(ctx, saved)
+	}
+	if _, invalid := errors.AsType[config.Errors](err); err == nil || invalid {
+		return t, err
+	}
+	if foreign, ok := errors.AsType[*foreignShardError](err); ok && (saved == nil || saved.ID() != foreign.cluster.ID) {
+		return nil, s.Config.At(s.shardPath(foreign.shard), foreign)
+	}
+	if saved != nil {
+		s.Log.Warn("the catalog cannot be asked: starting with the topology kept from the last time",
+			"epoch", saved.Epoch, "error", err)
+		return saved, nil
+	}
+	return nil, s.Config.At("catalog.dsn", fmt.Errorf(
+		"the catalog cannot be asked and no topology is kept from an earlier start in %s: %w", s.Config.DataDir, err))
+}
+
+// loadOrCreate returns the catalog's topology, and creates one if the catalog is empty.
+func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*topology.Topology, error) {
+	t, err := s.Feed.Catalog().Load(ctx, saved)
+	if err != nil || t != nil {
+		return t, err
+	}
+	if t, err = s.create(ctx, saved); err != nil {
+		// Another sidecar may have created the topology and set the shards up meanwhile.
+		if first, _ := s.Feed.Catalog().Load(ctx, saved); first != nil {
+			return first, nil
+		}
+		return nil, err
+	}
+	return s.Feed.Catalog().Create(ctx, t)
+}
+
+// markServers writes the cluster's marker to the servers of t before clients write to them. Without a catalog it does
+// nothing: either the servers were marked when t was created, or it is not known yet whether t will survive.
+// reconcile.CacheReconciler retries what fails here.
+func (s *Starter) markServers(ctx context.Context, t *topology.Topology) {
+	if s.Feed.Catalog() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, feed.Timeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, c := range t.Caches {
+		if c.RunID != "" && c.State != topology.Down {
+			wg.Go(func() { _ = s.Handover.Mark(ctx, c.Name) })
+		}
+	}
+	wg.Wait()
+}
