@@ -30,10 +30,10 @@ const (
 var errKeysLost = errors.New("takes the place of a server that was lost with its keys, and begins in a moment")
 
 // late reports whether a command has waited as long as it may. One that had begun already waits as long as its own words say, if that is longer.
-func (h *hold) late(now int64) bool {
-	limit := holdFor
+func (h *hold) late(now int64, limits waits) bool {
+	limit := limits.hold
 	if h.missing > 0 || h.opening {
-		limit = settleFor
+		limit = limits.settle
 	}
 	until := h.since + int64(limit)
 	if h.call != nil {
@@ -143,7 +143,7 @@ func (g *gate) decide(cl *client, call *ownCall, wait, held bool, err error) (bo
 	case !wait && len(g.unsettled) == 0:
 		delete(g.waiting, cl)
 		return true, nil
-	case h != nil && h.late(w.now) && (!h.opening || !held):
+	case h != nil && h.late(w.now, w.waits) && (!h.opening || !held):
 		err = errHeld
 	}
 	if err != nil {

@@ -42,7 +42,7 @@ func (w *worker) await(cl *client, c *command, u *upstream) bool {
 	case o == nil:
 		o = &opening{since: w.now}
 		w.opening[cl] = o
-	case w.now-o.since >= int64(settleFor):
+	case w.now-o.since >= int64(w.waits.settle):
 		cl.restOwn()
 		w.turnAway(cl, c, errOpening)
 		return true
@@ -146,7 +146,7 @@ func (w *worker) reopen() {
 func (u *upstream) fallBehind(err *behindError) {
 	u.behind = err
 	if u.catchUp == nil {
-		u.catchUp = u.worker.loop.AfterFunc(settleFor, u.leftBehind)
+		u.catchUp = u.worker.loop.AfterFunc(u.worker.waits.settle, u.leftBehind)
 	}
 }
 

@@ -24,7 +24,7 @@ func (m *motion) ahead(server string, change func(*topology.Topology) (*topology
 
 // waitsForConnections is how many clients wait for a handshake.
 func (m *motion) waitsForConnections() (n int) {
-	for _, one := range collect(m.server, func(w *worker) int { return len(w.opening) }) {
+	for _, one := range onLoops(m.server, func(w *worker) int { return len(w.opening) }) {
 		n += one
 	}
 	return n
@@ -244,12 +244,12 @@ func TestHowLongCommandsWaitAtTheGate(t *testing.T) {
 		{hold{call: endless}, -1}, {hold{call: short}, 4999}, {hold{call: long}, 59_999}, {hold{call: short, missing: 1}, 2999},
 	} {
 		if c.last < 0 {
-			if c.h.late(1 << 62) {
+			if c.h.late(1<<62, defaultWaits()) {
 				t.Errorf("%d: it ends", i)
 			}
 			continue
 		}
-		if c.h.late(c.last*ms) || !c.h.late((c.last+1)*ms) {
+		if c.h.late(c.last*ms, defaultWaits()) || !c.h.late((c.last+1)*ms, defaultWaits()) {
 			t.Errorf("%d: it does not wait for %d ms", i, c.last)
 		}
 	}
@@ -273,7 +273,7 @@ func TestANewerTopologyThatDoesNotCome(t *testing.T) {
 		}
 		expects(t, wires[i], "after "+command, "+PONG\r\n")
 	}
-	if took := time.Since(begun); took < settleFor {
+	if took := time.Since(begun); took < defaultWaits().settle {
 		t.Errorf("refused after %v", took)
 	}
 	m.direct[0].want("EXISTS a", ":0\r\n")

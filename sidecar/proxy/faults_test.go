@@ -198,11 +198,13 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed.Close()
-	b := before(t, func(c *Config) { c.ReplyTimeout = 4 * time.Second }, s.addr, silent.Addr().String(), closed.Addr().String(), "no-such-host.invalid:6379", "not an address")
+	const noHost = "no-such-host..invalid" // with an empty label its look-up fails without a query to a name server
+	b := before(t, func(c *Config) { c.ReplyTimeout = 4 * time.Second },
+		s.addr, silent.Addr().String(), closed.Addr().String(), noHost+":6379", "not an address")
 	good := b.keyOn("c1", 0)
 	w := b.dial()
 	for server, want := range map[string]string{
-		"c2": "no reply in time", "c3": "dial tcp", "c4": "lookup no-such-host.invalid", "c5": "address not an address",
+		"c2": "no reply in time", "c3": "dial tcp", "c4": "lookup " + noHost, "c5": "address not an address",
 	} {
 		if got := w.do("GET " + b.keyOn(server, 0)); !strings.HasPrefix(got, "-CACHEDOWN "+server+" "+want) {
 			t.Errorf("%s: %q", server, got)
@@ -406,9 +408,7 @@ func TestWhatWaitsForAnAddressIsBounded(t *testing.T) {
 // Replies to requests that came together leave together, but not at the price of those that are there: one whose server does not answer holds up none
 // of those before it.
 func TestRepliesDoNotWaitForAPausedServer(t *testing.T) {
-	t.Parallel() // it waits
-	const timeout = 8 * time.Second
-	b := start(t, 2, func(c *Config) { c.ReplyTimeout = timeout })
+	b := start(t, 2, func(c *Config) { c.ReplyTimeout = time.Hour }) // no timeout lets the first replies go
 	stuck, fine := b.keyOn("c1", 0), b.keyOn("c2", 0)
 	w := b.dial()
 	w.want("SET "+stuck+" s", "+OK\r\n")
@@ -416,15 +416,11 @@ func TestRepliesDoNotWaitForAPausedServer(t *testing.T) {
 	if err := b.caches[0].Pause(); err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
 	w.send("GET "+fine, "GET "+fine, "GET "+stuck)
 	for range 2 {
 		if got := w.reply(); got != bulk("f") {
 			t.Errorf("%q, want %q", got, bulk("f"))
 		}
-	}
-	if took := time.Since(begun); took > timeout/2 {
-		t.Errorf("the replies before that of the paused server came after %v", took)
 	}
 	if err := b.caches[0].Resume(); err != nil {
 		t.Fatal(err)

@@ -47,10 +47,6 @@ const (
 	// The marker is asked for this often until all is handed, then as often as lookRarely says.
 	lookOften  = 25 * time.Millisecond
 	lookRarely = time.Second
-	// holdFor is how long a command waits for a hand-over to go on before it is refused.
-	holdFor = 5 * time.Second
-	// loseFor is how long keys whose server was lost are refused: by then nobody uses that server any more.
-	loseFor = time.Second
 )
 
 // lost is what a worker knows of servers that were lost with their keys.
@@ -67,7 +63,7 @@ func (w *worker) openGate() {
 		old.timer.Stop()
 	}
 	if losesKeys(w.lost.by, t) {
-		w.lost.until = w.now + int64(loseFor)
+		w.lost.until = w.now + int64(w.waits.lose)
 	}
 	w.lost.by = t
 	if len(t.Handovers) == 0 && w.lost.until <= w.now {
@@ -187,7 +183,7 @@ func (g *gate) tick() {
 		}
 	}
 	for cl, h := range g.waiting {
-		if h.late(w.now) {
+		if h.late(w.now, w.waits) {
 			h.wake(cl)
 		}
 	}

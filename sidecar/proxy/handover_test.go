@@ -50,7 +50,7 @@ func TestHandOverStepByStep(t *testing.T) {
 	}
 	next, err := topology.Finish(m.holder.Current(), []topology.Handover{m.h}, true)
 	m.follow(next, err)
-	for i, open := range collect(m.server, func(w *worker) bool { return w.gate != nil }) {
+	for i, open := range onLoops(m.server, func(w *worker) bool { return w.gate != nil }) {
 		if open {
 			t.Errorf("loop %d still has a gate", i)
 		}
@@ -91,6 +91,8 @@ func TestHeldTooLong(t *testing.T) {
 	m.drain("c1")
 	m.step(topology.Held)
 	m.rollCall(topology.Handed)
+	const hold = 200 * time.Millisecond
+	m.limitWaits(func(w *waits) { w.hold = hold })
 	begun := time.Now()
 	w.send("GET "+staying, "SET "+moving+" x", "GET "+staying, "MULTI", "SET "+moving+" x", "EXEC", "MGET "+staying+" "+moving, "PING")
 	held := "-" + string(errHeld) + "\r\n"
@@ -98,12 +100,13 @@ func TestHeldTooLong(t *testing.T) {
 		if got := w.reply(); got != want {
 			t.Errorf("reply %d: %q, want %q", i, got, want)
 		}
-		if took := time.Since(begun); i == 1 && took < holdFor {
+		if took := time.Since(begun); i == 1 && took < hold {
 			t.Errorf("refused after %v", took)
 		}
 	}
 	m.direct[0].want("EXISTS "+moving, ":0\r\n")
 	m.direct[1].want("EXISTS "+moving, ":0\r\n")
+	m.limitWaits(patiently)
 	m.step(topology.Handed)
 	w.want("SET "+moving+" x", "+OK\r\n")
 	if n := m.count("handover_waits_total", ""); n < 3 {
@@ -119,17 +122,21 @@ func TestAClientLeavesWhileItsCommandWaits(t *testing.T) {
 	m.drain("c1")
 	m.step(topology.Held)
 	m.rollCall(topology.Handed)
+	m.limitWaits(patiently)
 	w := m.dial()
 	w.send("SET "+moving+" x", "SET "+moving+" y")
-	waits := func() (n int) {
-		for _, one := range collect(m.server, func(w *worker) int { return len(w.gate.waiting) }) {
+	waiting := func() (n int) {
+		for _, one := range onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }) {
 			n += one
 		}
 		return n
 	}
-	eventually(t, "it waits", func() bool { return waits() == 1 })
+	eventually(t, "it waits", func() bool { return waiting() == 1 })
 	_ = w.conn.Close() // what a client does that has crashed
-	eventually(t, "it is forgotten", func() bool { return waits() == 0 })
+	// A client whose command waits is not read, so its end is noticed when the wait is over.
+	m.limitWaits(func(w *waits) { w.hold = 200 * time.Millisecond })
+	eventually(t, "it is forgotten", func() bool { return waiting() == 0 })
+	m.limitWaits(patiently)
 	m.step(topology.Handed)
 	m.dial().want("GET "+moving, "$-1\r\n")
 }
@@ -211,7 +218,22 @@ func TestARestartedServerServesNothingBeforeItIsNamed(t *testing.T) {
 	w.want("GET a", bulk("old"))
 }
 
-// Keys that went down with their server are refused for a moment, and then begin anew on another one.
+// Keys that went down with their server are refused at first, and other keys are not.
+func TestLostKeysAreRefused(t *testing.T) {
+	m := inMotion(t, 3, nil)
+	m.limitWaits(func(w *waits) { w.lose = time.Hour })
+	lost, other := m.keyOn("c1", 0), m.keyOn("c2", 0)
+	w := m.dial()
+	w.want("SET "+lost+" 1", "+OK\r\n")
+	w.want("SET "+other+" 2", "+OK\r\n")
+	m.follow(topology.MarkDown(m.holder.Current(), []string{"c1"}))
+	if got := w.do("GET " + lost); !strings.HasSuffix(got, errKeysLost.Error()+"\r\n") {
+		t.Errorf("%q", got)
+	}
+	w.want("GET "+other, bulk("2"))
+}
+
+// After a moment they begin anew on another server.
 func TestLostKeysBeginAnew(t *testing.T) {
 	m := inMotion(t, 3, nil)
 	lost, other := m.keyOn("c1", 0), m.keyOn("c2", 0)
@@ -221,17 +243,14 @@ func TestLostKeysBeginAnew(t *testing.T) {
 	begun := time.Now()
 	next, err := topology.MarkDown(m.holder.Current(), []string{"c1"})
 	m.follow(next, err)
-	if got := w.do("GET " + lost); !strings.HasSuffix(got, errKeysLost.Error()+"\r\n") && time.Since(begun) < loseFor {
-		t.Errorf("%q", got)
-	}
 	w.want("GET "+other, bulk("2"))
 	eventually(t, "it begins anew", func() bool { return w.do("GET "+lost) == "$-1\r\n" })
-	if took := time.Since(begun); took < loseFor {
+	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
 	w.want("SET "+lost+" 3", "+OK\r\n")
 	eventually(t, "there is no gate any more", func() bool {
-		return !slices.Contains(collect(m.server, func(w *worker) bool { return w.gate != nil }), true)
+		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate != nil }), true)
 	})
 }
 
@@ -247,7 +266,7 @@ func TestKeysLostByAnotherChangeOfTheSameEpochAreRefusedToo(t *testing.T) {
 	begun := time.Now()
 	m.follow(topology.MarkDown(base, []string{"c1", "c4"}))
 	eventually(t, "those of c1 do", func() bool { return w.do("GET "+second) == "$-1\r\n" })
-	if took := time.Since(begun); took < loseFor {
+	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
 }
@@ -262,20 +281,20 @@ func TestKeysLostInAHandOverAreRefusedToo(t *testing.T) {
 	begun := time.Now()
 	m.follow(topology.MarkDown(m.holder.Current(), []string{"c1"}))
 	eventually(t, "it begins anew", func() bool { return w.do("GET "+key) == "$-1\r\n" })
-	if took := time.Since(begun); took < loseFor {
+	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
 }
 
-// Clients count while all keys are handed over: nothing is lost, nothing counted twice, and nobody is refused anything who has not waited as long as
-// he may.
+// Clients count while all keys are handed over: nothing is lost, counted twice or refused.
 func TestNothingIsLostInAHandOver(t *testing.T) {
 	m := inMotion(t, 3, nil)
+	m.limitWaits(patiently)
 	const clients, keys = 16, 20
 	stop := make(chan struct{})
 	var all sync.WaitGroup
 	counts := make([][keys]int, clients)
-	var made, refused atomic.Int64
+	var made atomic.Int64
 	for i := range clients {
 		all.Go(func() {
 			w := m.dial()
@@ -297,11 +316,6 @@ func TestNothingIsLostInAHandOver(t *testing.T) {
 				}
 				for _, k := range sent {
 					got := w.reply()
-					// A command waits for the hold to end, or for its key to be carried, and each has a limit.
-					if strings.HasPrefix(got, "-"+string(errHeld)) && time.Since(begun) >= min(holdFor, settleFor) {
-						refused.Add(1)
-						continue
-					}
 					counts[i][k]++
 					made.Add(1)
 					if got != fmt.Sprintf(":%d\r\n", counts[i][k]) {
@@ -344,7 +358,7 @@ func TestNothingIsLostInAHandOver(t *testing.T) {
 			}
 		}
 	}
-	if n := m.count("plain_keys_carried_on_demand_total", ""); n == 0 || made.Load() < 1000 || 10*refused.Load() > made.Load() {
-		t.Errorf("%v keys were carried, %d INCRs made and %d refused", n, made.Load(), refused.Load())
+	if n := m.count("plain_keys_carried_on_demand_total", ""); n == 0 || made.Load() < 1000 {
+		t.Errorf("%v keys were carried and %d INCRs made", n, made.Load())
 	}
 }

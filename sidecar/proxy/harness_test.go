@@ -232,6 +232,31 @@ func startBefore(t testing.TB, caches []topology.Cache, change func(*Config)) *b
 	return b
 }
 
+// onLoops returns what ask says on each loop. Unlike collect it waits for a slow loop, which a check would skip.
+func onLoops[T any](s *Server, ask func(w *worker) T) []T {
+	var all []T
+	for _, w := range s.workers {
+		answer := make(chan T, 1)
+		if !w.loop.Submit(func() { answer <- ask(w) }) {
+			panic("a loop has ended")
+		}
+		all = append(all, <-answer)
+	}
+	return all
+}
+
+// limitWaits gives all loops the default waits with a change.
+func (b *bench) limitWaits(change func(*waits)) {
+	onLoops(b.server, func(w *worker) struct{} {
+		w.waits = defaultWaits()
+		change(&w.waits)
+		return struct{}{}
+	})
+}
+
+// patiently lets commands wait for a hand-over however slow the machine is.
+func patiently(w *waits) { w.hold, w.settle, w.carry = time.Hour, time.Hour, time.Hour }
+
 // onDemand carries keys by what the test has set.
 type onDemand struct{ b *bench }
 

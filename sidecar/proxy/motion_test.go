@@ -47,7 +47,7 @@ func (m *motion) follow(next *topology.Topology, err error) {
 	}
 	m.shards.confirmation.Confirm(shard.View{Epoch: next.Epoch, Phase: shard.Done}, time.Now().Add(time.Hour), nil)
 	m.holder.Publish(next)
-	collect(m.server, func(w *worker) struct{} { w.turn(); return struct{}{} })
+	onLoops(m.server, func(w *worker) struct{} { w.turn(); return struct{}{} })
 	if n := len(next.Handovers); n > 0 {
 		m.h = next.Handovers[n-1]
 	}

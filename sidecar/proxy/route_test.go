@@ -35,7 +35,7 @@ func TestRouteFollowsAHandOver(t *testing.T) {
 	becomes := func(when string, want seen) {
 		t.Helper()
 		eventually(t, when, func() bool {
-			for _, got := range collect(m.server, func(w *worker) seen {
+			for _, got := range onLoops(m.server, func(w *worker) seen {
 				w.turn()
 				to, caches := w.route([]byte(key)), w.routes.topology.Caches
 				return seen{caches[to.server].Name, caches[w.finalOwner(to)].Name, w.handoverOf(to) != nil}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"ringside/resp"
 	"ringside/ring"
@@ -56,10 +55,6 @@ type settler struct {
 }
 
 const (
-	// settleFor is how long a command waits for its keys before it is refused. What was begun goes on.
-	settleFor = 3 * time.Second
-	// carryFor bounds the carrying of one key.
-	carryFor = 5 * time.Second
 	// maxAsking and maxCarrying are how many keys a worker asks for, and has carried, at a time.
 	maxAsking   = 1024
 	maxCarrying = 32
@@ -210,13 +205,13 @@ func (g *gate) carry(s *settling) {
 		return
 	}
 	to := w.routes.topology.Caches[i].Name
-	plain, from := w.server.deps.Plain, s.from.Handover
+	plain, from, limit := w.server.deps.Plain, s.from.Handover, w.waits.carry
 	w.server.goroutines.Add(1)
 	go func() {
 		defer w.server.goroutines.Done()
 		err := errNoCarrier
 		if plain != nil {
-			ctx, cancel := context.WithTimeout(w.server.ctx, carryFor)
+			ctx, cancel := context.WithTimeout(w.server.ctx, limit)
 			err = plain.Carry(ctx, from, to, s.key)
 			cancel()
 		}

@@ -221,11 +221,14 @@ func TestACarrierTakesItsTime(t *testing.T) {
 	w.want("SET "+key+" v", "+OK\r\n")
 	m.drain("c1")
 	m.handOver()
+	const settle = 200 * time.Millisecond
+	m.limitWaits(func(w *waits) { patiently(w); w.settle = settle })
 	begun := time.Now()
 	w.want("GET "+key, "-"+string(errHeld)+"\r\n")
-	if took := time.Since(begun); took < settleFor {
+	if took := time.Since(begun); took < settle {
 		t.Errorf("refused after %v", took)
 	}
+	m.limitWaits(patiently)
 	w.send("GET " + key)
 	close(m.carrier.hold)
 	if got := w.reply(); got != bulk("v") {
@@ -240,11 +243,7 @@ func TestAHandOverIsHandedWhileKeysOfAnotherAreSettled(t *testing.T) {
 		{"EXISTS %s %s", ":2\r\n"},
 		{"DEL %s %s", ":2\r\n"},
 	} {
-		got := "-" + string(errHeld) + "\r\n"
-		for chance := 0; chance < 4 && got == "-"+string(errHeld)+"\r\n"; chance++ { // a busy machine may take longer than a command waits
-			got = overtaken(t, c.command)
-		}
-		if got != c.want {
+		if got := overtaken(t, c.command); got != c.want {
 			t.Errorf("%s: %q, want %q", c.command, got, c.want)
 		}
 	}
@@ -254,6 +253,7 @@ func TestAHandOverIsHandedWhileKeysOfAnotherAreSettled(t *testing.T) {
 func overtaken(t *testing.T, command string) string {
 	t.Helper()
 	m := inMotion(t, 3, nil)
+	m.limitWaits(patiently)
 	next, err := topology.WeighCache(m.holder.Current(), "c3", 3)
 	if err != nil {
 		t.Fatal(err)
@@ -278,7 +278,7 @@ func overtaken(t *testing.T, command string) string {
 	}
 	handed := func(want int) {
 		eventually(t, "the loops have heard of what is handed", func() bool {
-			return !slices.ContainsFunc(collect(m.server, func(w *worker) int {
+			return !slices.ContainsFunc(onLoops(m.server, func(w *worker) int {
 				n := 0
 				for _, h := range w.gate.handovers {
 					if h.step == topology.Handed {
@@ -293,7 +293,7 @@ func overtaken(t *testing.T, command string) string {
 	handed(1)
 	w.send(fmt.Sprintf(command, a, b))
 	eventually(t, "a key is being carried", func() bool {
-		return slices.Contains(collect(m.server, func(w *worker) int { return w.settler.carrying }), 1)
+		return slices.Contains(onLoops(m.server, func(w *worker) int { return w.settler.carrying }), 1)
 	})
 	handOver("c2")
 	handed(2)
@@ -333,13 +333,9 @@ func TestManyKeysAreSettledAtOnce(t *testing.T) {
 	}
 	m := handed(t, func(m *motion, w *wire) { w.want("MSET "+strings.Join(keys, " v ")+" v", "+OK\r\n") })
 	want := fmt.Sprintf("*%d\r\n", n) + strings.Repeat(bulk("v"), n)
-	w := m.dial()
-	eventually(t, "all are settled", func() bool { // on a busy machine not within settleFor
-		got := w.do("MGET " + strings.Join(keys, " "))
-		if got != want && !strings.HasPrefix(got, "-TRYAGAIN ") {
-			t.Fatalf("%.200q", got)
-		}
-		return got == want
-	})
+	m.limitWaits(patiently)
+	if got := m.dial().do("MGET " + strings.Join(keys, " ")); got != want {
+		t.Fatalf("%.200q", got)
+	}
 	m.direct[0].want("DBSIZE", ":1\r\n")
 }

@@ -169,7 +169,11 @@ func TestTLSRefused(t *testing.T) {
 		{"a client certificate", strict, strictAddr, trusting(t, a, a), "$-1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := beforeTLS(t, c.server, c.addr, Credentials{TLS: c.cfg}, nil)
+			b := beforeTLS(t, c.server, c.addr, Credentials{TLS: c.cfg}, func(cfg *Config) {
+				if c.addr == open.Addr() { // the server may take the greeting for half a command, and stay silent
+					cfg.ConnectTimeout = 3 * time.Second
+				}
+			})
 			w := b.dial()
 			for deadline := time.Now().Add(time.Minute); ; {
 				got := w.do("GET k")

@@ -45,7 +45,7 @@ func trickled(t *testing.T, try func() (steady bool, fault string)) {
 			t.Fatal(fault)
 		}
 	}
-	t.Log("the machine never kept up: nothing can be said")
+	t.Fatal("every attempt failed, and in none did the pieces come in time")
 }
 
 // A server that sends a long reply in pieces is not silent, also where the reply is gathered first.

@@ -14,6 +14,7 @@ type wire struct {
 	t    testing.TB
 	conn net.Conn
 	in   []byte
+	buf  []byte // of one read
 	scan resp.Scanner
 }
 
@@ -103,9 +104,11 @@ func (w *wire) tryReply() (string, error) {
 		if err := w.conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			return "", err
 		}
-		buf := make([]byte, max(64<<10, w.scan.Want()-len(w.in)))
-		n, err = w.conn.Read(buf)
-		w.in = append(w.in, buf[:n]...)
+		if w.buf == nil {
+			w.buf = make([]byte, 64<<10)
+		}
+		n, err = w.conn.Read(w.buf)
+		w.in = append(w.in, w.buf[:n]...)
 		if err != nil && n == 0 {
 			return "", err
 		}

@@ -39,6 +39,7 @@ type worker struct {
 	groups       groups       // of its keys by server
 	spare        spareParts
 
+	waits      waits
 	gate       *gate // while plain keys are handed over; nil: none are
 	lost       lost
 	settler    settler
@@ -80,7 +81,7 @@ type upstreamKey struct {
 
 func newWorker(s *Server, loop *evloop.Loop) *worker {
 	w := &worker{
-		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
+		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(), waits: defaultWaits(),
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
 	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
