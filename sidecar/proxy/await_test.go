@@ -77,6 +77,7 @@ func drainC1(t *topology.Topology) (*topology.Topology, error) { return topology
 // A connection that is made when its server knows of a newer ring than the sidecar has to wait until that has heard of it too. Nothing is refused,
 // everything runs once and in its order, wherever the keys are by then.
 func TestConnectionsWaitForTheNewerTopology(t *testing.T) {
+	t.Parallel()
 	nextEpoch := func(t *topology.Topology) (*topology.Topology, error) {
 		content := t.Content()
 		content.Epoch++
@@ -143,6 +144,7 @@ func TestConnectionsWaitForTheNewerTopology(t *testing.T) {
 
 // What has waited for a connection finds its keys elsewhere: with a server that is to be asked instead of the one that it was to go to.
 func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	tag := "{" + m.keyOn("c1", 0) + "}"
 	tagged(m.direct[0], tag)
@@ -168,7 +170,9 @@ func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
 
 // A client that leaves while it waits for a connection leaves nothing behind.
 func TestAClientLeavesWhileItWaitsForAConnection(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
+	m.limitWaits(func(w *waits) { *w = defaultWaits() })
 	key := m.keyOn("c1", 0)
 	next := m.ahead("c1", drainC1)
 	commands := []string{"LPUSH " + key + " x", "BLPOP " + key + " 0", "WATCH " + key}
@@ -189,6 +193,7 @@ func TestAClientLeavesWhileItWaitsForAConnection(t *testing.T) {
 
 // A connection that is in use goes on when its server says, in reply to a question, that there is a newer ring.
 func TestAConnectionInUseOutlivesANewerEpoch(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key := m.keyOn("c1", 0)
 	m.drain("c1")
@@ -216,6 +221,7 @@ func TestAConnectionInUseOutlivesANewerEpoch(t *testing.T) {
 
 // Keys that are watched may be handed over before others are watched too: EXEC fails, nothing else does.
 func TestWatchGoesOnAfterItsKeysHaveMoved(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	tag := "{" + m.keyOn("c1", 0) + "}"
 	w := m.dial()
@@ -257,7 +263,9 @@ func TestHowLongCommandsWaitAtTheGate(t *testing.T) {
 
 // What waits too long for its sidecar to hear of a newer ring is told to try again, as nothing of it has run.
 func TestANewerTopologyThatDoesNotCome(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 1, nil)
+	m.limitWaits(func(w *waits) { *w = defaultWaits() })
 	m.direct[0].want("SET "+topology.MarkerName+" 9", "+OK\r\n")
 	begun := time.Now()
 	commands := []string{"SET a 1", "GET a", "MGET a b", "WATCH a", "BLPOP l 1", "DBSIZE", "SCAN 0", "EVAL 'return 1' 1 a"}
@@ -297,6 +305,7 @@ func TestANewerTopologyThatDoesNotCome(t *testing.T) {
 
 // Clients of every kind go on while their connections are lost again and again and servers know of each change first.
 func TestNobodyIsRefusedWhileServersKnowFirst(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	const rounds = 5
 	for round := range rounds {

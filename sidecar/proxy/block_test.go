@@ -16,6 +16,7 @@ import (
 )
 
 func TestBlockingCommandsAnswerAsOneRedis(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	alikeConversations(t, b, realredis.T(t).Addr(), []string{
 		"BLPOP {t}l 0.01", "BRPOP {t}l {t}k 0.01", "BLMOVE {t}l {t}k LEFT RIGHT 0.01", "BRPOPLPUSH {t}l {t}k 0.01", "BLMPOP 0.01 1 {t}l LEFT",
@@ -98,6 +99,7 @@ func TestClientLeavesWhileBlocked(t *testing.T) {
 
 // TestHalfClosedClientGetsWhatNeedsNoWaiting: as in Redis its commands are carried out up to the first one that has to wait.
 func TestHalfClosedClientGetsWhatNeedsNoWaiting(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	other := b.dial()
 	popped := func(value string) string { return "*2\r\n" + bulk("l") + bulk(value) }
@@ -120,6 +122,7 @@ func TestHalfClosedClientGetsWhatNeedsNoWaiting(t *testing.T) {
 }
 
 func TestServerDiesUnderABlockedClient(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.send("BLPOP l 0", "PING")
@@ -155,6 +158,7 @@ func TestServerThatForgetsABlockedClient(t *testing.T) {
 }
 
 func TestRingChangesUnderABlockedClient(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	moved, kept := b.dial(), b.dial()
 	key, stays := b.keyOn("c1", 0), b.keyOn("c2", 0)
@@ -265,6 +269,7 @@ func TestAsksToBlock(t *testing.T) {
 
 // A group or a consumer may be called like an option: whoever waits by it waits alone.
 func TestConsumerCalledLikeAnOptionDelaysNobody(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	w, other := b.dial(), b.dial()
 	w.want("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n")

@@ -31,6 +31,7 @@ func idOf(t testing.TB, w *wire) string {
 }
 
 func TestClientList(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.do("HELLO 3 SETNAME asker")
@@ -75,6 +76,7 @@ func TestClientList(t *testing.T) {
 }
 
 func TestClientKill(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	victim := func() (*wire, string) { v := b.dial(); return v, idOf(t, v) }
@@ -314,6 +316,7 @@ func slowlogAndLatency(t *testing.T, b *bench, w *wire) (done bool) {
 }
 
 func TestWhatIsNotOffered(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	for _, c := range []string{
@@ -351,6 +354,7 @@ func TestWhatIsNotOffered(t *testing.T) {
 
 // COMMAND's subcommands answer as those of one Redis 7.0.
 func TestCommandAsksAnswerAsRedis(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	direct := realredis.T(t)
 	if !strings.Contains(textOf(t, dial(t, direct.Addr()).do("INFO server")), "redis_version:7.0.") {
@@ -378,7 +382,7 @@ func TestCommandAsksAnswerAsRedis(t *testing.T) {
 			}
 			g, _, err1 := resp.Decode([]byte(got))
 			v, _, err2 := resp.Decode([]byte(want))
-			if err1 != nil || err2 != nil || !strings.HasPrefix(c, "COMMAND LIST") && c != "COMMAND DOCS" || !slices.Equal(leaves(g, nil), leaves(v, nil)) {
+			if err1 != nil || err2 != nil || !strings.HasPrefix(c, "COMMAND LIST") && c != "COMMAND DOCS" || !slices.Equal(leaves(g), leaves(v)) {
 				t.Errorf("RESP%d %s:\n got %.600q\nwant %.600q", proto, c, got, want)
 			}
 		}

@@ -38,6 +38,7 @@ func (w *wire) rest() string {
 // A client that has sent everything and shut down its writing side gets every reply, also to what had not been parsed when its window
 // was full, and then the end.
 func TestHalfClosedClientGetsAllReplies(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.InFlight = 4 })
 	b.rows.set("user:1", `{"id":1}`)
 	const n = 3000
@@ -71,6 +72,7 @@ func TestHalfClosedClientGetsAllReplies(t *testing.T) {
 }
 
 func TestInlineFromNetcat(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.write("SET k \"a b\"\r\nGET k\nPING\r\n\r\nGET k")
@@ -81,6 +83,7 @@ func TestInlineFromNetcat(t *testing.T) {
 }
 
 func TestPipelinedQuit(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.send("SET k v", "GET k", "QUIT", "SET k other", "GET k")
@@ -91,6 +94,7 @@ func TestPipelinedQuit(t *testing.T) {
 }
 
 func TestBrokenFramingEndsTheConnectionAfterWhatIsOwed(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.write("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n*1\r\n+PING\r\n*1\r\n$4\r\nPING\r\n")
@@ -100,6 +104,7 @@ func TestBrokenFramingEndsTheConnectionAfterWhatIsOwed(t *testing.T) {
 }
 
 func TestAWebPageIsCutOff(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.write("POST / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n")
@@ -138,6 +143,7 @@ func TestHELLOWaitsForEarlierRequests(t *testing.T) {
 
 // A TTL asks its server two questions. When both are lost it is still one request.
 func TestTTLOfARowWhoseServerGoesAwayIsAnsweredOnce(t *testing.T) {
+	t.Parallel()
 	s := fake(t, func(args []string) string {
 		if args[0] == "PTTL" {
 			return closeIt
@@ -158,6 +164,7 @@ func TestTTLOfARowWhoseServerGoesAwayIsAnsweredOnce(t *testing.T) {
 
 // Another process than the one that the topology names is asked for nothing: rows come from their shard, plain keys from nowhere.
 func TestMGETFromAnotherIncarnation(t *testing.T) {
+	t.Parallel()
 	var asked atomic.Int64
 	s := fake(t, func(args []string) string {
 		if args[0] == "MGET" {
@@ -179,6 +186,7 @@ func TestMGETFromAnotherIncarnation(t *testing.T) {
 }
 
 func TestSORTByPatternsThatMayLieElsewhereIsRefused(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	w.want("RPUSH {t}l 1 2", ":2\r\n")

@@ -8,6 +8,7 @@ import (
 
 // TestCounts is what the history of a sidecar is made of.
 func TestCounts(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	b.put("user:1", `{"id":1}`, cache.KindValue)
 	w := b.dial()

@@ -14,6 +14,7 @@ import (
 // TestRandomCommandsAnswerAsOneRedis sends the same random commands of every data type to the proxy, before three servers, and to one
 // redis-server, and compares each reply.
 func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	direct := realredis.T(t)
 	const commands, batch = 4000, 100
@@ -77,20 +78,21 @@ func alike(command []string, got, want string) bool {
 	case "PTTL", "PEXPIRETIME":
 		return g.Int > 0 && w.Int > 0 && max(g.Int-w.Int, w.Int-g.Int) <= 3000
 	case "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SSCAN", "HSCAN", "ZSCAN", "HGETALL", "HKEYS", "HVALS", "SORT", "SORT_RO":
-		return slices.Equal(leaves(g, nil), leaves(w, nil))
+		return slices.Equal(leaves(g), leaves(w))
 	}
 	return false
 }
 
 // leaves returns the texts in a reply, sorted.
-func leaves(v resp.Value, dst []string) []string {
+func leaves(v resp.Value) []string { return slices.Sorted(slices.Values(appendLeaves(nil, v))) }
+
+func appendLeaves(dst []string, v resp.Value) []string {
 	if len(v.Elems) == 0 {
 		return append(dst, fmt.Sprint(v.Text, v.Int, v.Float, v.Null))
 	}
 	for _, e := range v.Elems {
-		dst = leaves(e, dst)
+		dst = appendLeaves(dst, e)
 	}
-	slices.Sort(dst)
 	return dst
 }
 

@@ -125,6 +125,7 @@ func before(t *testing.T, change func(*Config), addrs ...string) *bench {
 
 // A server that closes every connection is asked again after pauses that grow, and used again when it behaves.
 func TestReconnectBacksOff(t *testing.T) {
+	t.Parallel()
 	var bad atomic.Bool
 	var attempts atomic.Int64
 	bad.Store(true)
@@ -276,6 +277,7 @@ func TestUpstreamByNameAndPassword(t *testing.T) {
 
 // A connection is found to be lost just when the topology names the process that came after: that one is used at once.
 func TestConnectionLostWithAChangeOfTheTopology(t *testing.T) {
+	t.Parallel()
 	var run atomic.Value
 	run.Store(fakeRunID)
 	s := fake(t, func(args []string) string {

@@ -126,6 +126,7 @@ func TestPartsOfAnMGETThatFail(t *testing.T) {
 // Long MGETs of several clients at once, alone and in pipelines, come whole and each with its own values, though their parts use the same
 // buffers one after the other.
 func TestLongMGETsShareBuffers(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	setUp := b.dial()
 	const keys = 3000

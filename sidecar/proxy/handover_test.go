@@ -14,6 +14,7 @@ import (
 
 // While a hand-over is open the former owner serves, while it is held nobody, and then the new one. What waits keeps its order, and holds up nobody else.
 func TestHandOverStepByStep(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	moving, staying := m.keyOn("c1", 0), m.keyOn("c2", 0)
 	c1, c2 := m.direct[0], m.direct[1]
@@ -83,6 +84,7 @@ func TestTheFormerOwnerIsReachedFirst(t *testing.T) {
 
 // What waits too long for a held hand-over is refused, in its place.
 func TestHeldTooLong(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	moving, staying := m.keyOn("c1", 0), m.keyOn("c2", 0)
 	w := m.dial()
@@ -106,7 +108,7 @@ func TestHeldTooLong(t *testing.T) {
 	}
 	m.direct[0].want("EXISTS "+moving, ":0\r\n")
 	m.direct[1].want("EXISTS "+moving, ":0\r\n")
-	m.limitWaits(patiently)
+	m.liftWaits()
 	m.step(topology.Handed)
 	w.want("SET "+moving+" x", "+OK\r\n")
 	if n := m.count("handover_waits_total", ""); n < 3 {
@@ -116,13 +118,13 @@ func TestHeldTooLong(t *testing.T) {
 
 // A client that leaves while its command waits leaves nothing behind.
 func TestAClientLeavesWhileItsCommandWaits(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	moving := m.keyOn("c1", 0)
 	m.dial().want("GET "+moving, "$-1\r\n")
 	m.drain("c1")
 	m.step(topology.Held)
 	m.rollCall(topology.Handed)
-	m.limitWaits(patiently)
 	w := m.dial()
 	w.send("SET "+moving+" x", "SET "+moving+" y")
 	waiting := func() (n int) {
@@ -136,13 +138,14 @@ func TestAClientLeavesWhileItsCommandWaits(t *testing.T) {
 	// A client whose command waits is not read, so its end is noticed when the wait is over.
 	m.limitWaits(func(w *waits) { w.hold = 200 * time.Millisecond })
 	eventually(t, "it is forgotten", func() bool { return waiting() == 0 })
-	m.limitWaits(patiently)
+	m.liftWaits()
 	m.step(topology.Handed)
 	m.dial().want("GET "+moving, "$-1\r\n")
 }
 
 // A connection says by which epoch it sends keys, and each one open says so anew when that changes.
 func TestConnectionsSayTheirEpoch(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, func(c *Config) { c.Name = "app 1" })
 	key := m.keyOn("c1", 0)
 	for range 2 { // both loops
@@ -174,6 +177,7 @@ func TestConnectionsSayTheirEpoch(t *testing.T) {
 
 // A server whose marker cannot be read is not used.
 func TestABrokenMarkerIsRefused(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 1, nil)
 	w := m.dial()
 	w.want("SET a 1", "+OK\r\n")
@@ -189,6 +193,7 @@ func TestABrokenMarkerIsRefused(t *testing.T) {
 
 // A process that the topology does not name is asked for no plain key, whatever it has kept.
 func TestARestartedServerServesNothingBeforeItIsNamed(t *testing.T) {
+	t.Parallel()
 	b := persistent(t, 1, nil)
 	w := b.dial()
 	w.want("SET a old", "+OK\r\n")
@@ -220,6 +225,7 @@ func TestARestartedServerServesNothingBeforeItIsNamed(t *testing.T) {
 
 // Keys that went down with their server are refused at first, and other keys are not.
 func TestLostKeysAreRefused(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 3, nil)
 	m.limitWaits(func(w *waits) { w.lose = time.Hour })
 	lost, other := m.keyOn("c1", 0), m.keyOn("c2", 0)
@@ -235,6 +241,7 @@ func TestLostKeysAreRefused(t *testing.T) {
 
 // After a moment they begin anew on another server.
 func TestLostKeysBeginAnew(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 3, nil)
 	lost, other := m.keyOn("c1", 0), m.keyOn("c2", 0)
 	w := m.dial()
@@ -256,6 +263,7 @@ func TestLostKeysBeginAnew(t *testing.T) {
 
 // Without a catalog two changes of one epoch may both take servers out, and the one that stays takes out another one too: its keys are refused for as long.
 func TestKeysLostByAnotherChangeOfTheSameEpochAreRefusedToo(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 4, nil)
 	base := m.holder.Current()
 	first, second := m.keyOn("c4", 0), m.keyOn("c1", 0)
@@ -273,6 +281,7 @@ func TestKeysLostByAnotherChangeOfTheSameEpochAreRefusedToo(t *testing.T) {
 
 // So are those of a server that goes down while it hands them over.
 func TestKeysLostInAHandOverAreRefusedToo(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 3, nil)
 	key := m.keyOn("c1", 0)
 	w := m.dial()
@@ -289,7 +298,6 @@ func TestKeysLostInAHandOverAreRefusedToo(t *testing.T) {
 // Clients count while all keys are handed over: nothing is lost, counted twice or refused.
 func TestNothingIsLostInAHandOver(t *testing.T) {
 	m := inMotion(t, 3, nil)
-	m.limitWaits(patiently)
 	const clients, keys = 16, 20
 	stop := make(chan struct{})
 	var all sync.WaitGroup

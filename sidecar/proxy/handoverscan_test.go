@@ -12,6 +12,7 @@ import (
 
 // A scan shows every key that is there all the time, whenever its pages come while the keys are handed over, also if it was begun before.
 func TestScanMissesNothingThatIsHandedOver(t *testing.T) {
+	t.Parallel()
 	for _, begun := range []string{"before", "open", "handed"} {
 		t.Run(begun, func(t *testing.T) {
 			m := inMotion(t, 3, nil)
@@ -81,6 +82,7 @@ func (m *motion) fill(n int) {
 
 // Commands about all keys know of those that are on their way.
 func TestAllKeysInAHandOver(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 3, nil)
 	m.fill(300)
 	w := m.dial()

@@ -170,6 +170,7 @@ func about(word string) func(resp.Value) bool {
 }
 
 func TestHandshakes(t *testing.T) {
+	t.Parallel()
 	for _, withPassword := range []bool{false, true} {
 		name := "open"
 		if withPassword {
@@ -257,6 +258,7 @@ func onlyRESP2(v resp.Value) bool {
 }
 
 func TestAuthentication(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Password = "secret" })
 	b.rows.set("user:1", "{}")
 	const noAuth = "-NOAUTH Authentication required.\r\n"
@@ -307,6 +309,7 @@ func TestAuthentication(t *testing.T) {
 }
 
 func TestAUTHWithoutAPasswordConfigured(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	w.want("AUTH x", "-"+string(errNoPassword)+"\r\n")

@@ -245,17 +245,15 @@ func onLoops[T any](s *Server, ask func(w *worker) T) []T {
 	return all
 }
 
-// limitWaits gives all loops the default waits with a change.
+// limitWaits changes the waits of all loops.
 func (b *bench) limitWaits(change func(*waits)) {
-	onLoops(b.server, func(w *worker) struct{} {
-		w.waits = defaultWaits()
-		change(&w.waits)
-		return struct{}{}
-	})
+	onLoops(b.server, func(w *worker) struct{} { change(&w.waits); return struct{}{} })
 }
 
-// patiently lets commands wait for a hand-over however slow the machine is.
-func patiently(w *waits) { w.hold, w.settle, w.carry = time.Hour, time.Hour, time.Hour }
+// liftWaits lets commands wait for a hand-over however slow the machine is.
+func (b *bench) liftWaits() {
+	b.limitWaits(func(w *waits) { w.hold, w.settle, w.carry = time.Hour, time.Hour, time.Hour })
+}
 
 // onDemand carries keys by what the test has set.
 type onDemand struct{ b *bench }

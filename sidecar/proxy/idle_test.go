@@ -89,6 +89,7 @@ func TestUsedUpstreamsAreKept(t *testing.T) {
 
 // Requests that come just when a connection is closed get their replies by the next one: nothing is lost between the two.
 func TestRequestsWhileUpstreamsAreClosed(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, func(c *Config) { c.UpstreamIdle = 20 * time.Millisecond })
 	w := b.dial()
 	for i := range 60 {

@@ -12,6 +12,7 @@ import (
 
 // Whoever is ended by the size of a request finds the limit's name in the metrics; what is no matter of size is not counted there.
 func TestRequestLimitsAreCounted(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) {
 		c.Password, c.Limits = "pw", resp.Limits{MaxBulk: 1000, MaxElements: 20, MaxInline: 100, MaxRequest: 1500}
 	})
@@ -129,6 +130,7 @@ func TestLimitsAreToldAndCounted(t *testing.T) {
 
 // A client at its window is not read, and shows as such, until it has its replies.
 func TestClientsHeldBack(t *testing.T) {
+	t.Parallel()
 	release := make(chan struct{})
 	s := fake(t, func(args []string) string {
 		if args[0] == "GET" {
@@ -156,6 +158,7 @@ func TestClientsHeldBack(t *testing.T) {
 }
 
 func TestRowOperationsRefusedAreCounted(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.RowOps = 1 })
 	release := make(chan struct{})
 	b.rows.mu.Lock()

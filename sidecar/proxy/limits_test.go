@@ -40,6 +40,7 @@ func (b *bench) held() (sum evloop.Stats) {
 }
 
 func TestMaxClients(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.MaxClients = 3 })
 	var in []*wire
 	for range 3 {
@@ -65,6 +66,7 @@ func TestMaxClients(t *testing.T) {
 }
 
 func TestRequestLimits(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) {
 		c.Limits = resp.Limits{MaxBulk: 1000, MaxElements: 20, MaxInline: 100, MaxRequest: 3000}
 	})

@@ -11,6 +11,7 @@ import (
 // A cache server's refusal of the sidecar's login is the cache server's failure, whatever the command and however its connection is
 // shared: NOAUTH and WRONGPASS would tell the application that its own password is wrong.
 func TestUpstreamUsers(t *testing.T) {
+	t.Parallel()
 	s := realredis.T(t)
 	id := runIDAt(t, s.Addr())
 	direct := dial(t, s.Addr())

@@ -46,6 +46,7 @@ func TestMissesOfATurnAreReadTogether(t *testing.T) {
 
 // Reads that do not end keep no later miss of their server and shard waiting.
 func TestAMissGoesPastReadsThatAreStuck(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	stuck, released := make(chan struct{}), make(chan struct{})
 	defer close(released)
@@ -73,6 +74,7 @@ func TestAMissGoesPastReadsThatAreStuck(t *testing.T) {
 
 // Rows of different tables are not read together: what is read together comes together, and one of the tables may be locked.
 func TestMissesOfTwoKeyspacesAreReadApart(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	b.rows.mu.Lock()
 	b.rows.read = func(string) *Row { return &Row{} }

@@ -30,6 +30,7 @@ func inMotion(t testing.TB, n int, change func(*Config)) *motion {
 	t.Helper()
 	m := &motion{carrier: &testCarrier{wires: map[string]*wire{}}}
 	m.bench = start(t, n, change)
+	m.liftWaits() // a test of a limit sets it
 	m.plain.Store(m.carrier)
 	for i, s := range m.caches {
 		w := dial(t, s.Addr())

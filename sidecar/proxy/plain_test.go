@@ -7,6 +7,7 @@ import (
 )
 
 func TestPlainKeysBehaveAsOnOneRedis(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	for _, c := range [][2]string{
@@ -49,6 +50,7 @@ func TestPlainKeysBehaveAsOnOneRedis(t *testing.T) {
 }
 
 func TestPipelineKeepsTheOrderOfRequests(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	const n = 2000

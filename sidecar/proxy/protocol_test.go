@@ -66,6 +66,7 @@ func TestPipelineCutAtEveryByte(t *testing.T) {
 }
 
 func TestUnixSocket(t *testing.T) {
+	t.Parallel()
 	dir, err := os.MkdirTemp("", "rs") // t.TempDir may be too long a path for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -124,6 +125,7 @@ func TestPatternStays(t *testing.T) {
 
 // RING answers what the topology says, and is open to nobody who has not given the password (TestAuthentication).
 func TestRing(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	for command, wants := range map[string][]string{

@@ -39,6 +39,7 @@ func (w *wire) expect(replies ...string) {
 
 // TestSubscriptionsAnswerAsOneRedis compares with one Redis what one client sees; what is published comes back in the same order.
 func TestSubscriptionsAnswerAsOneRedis(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	direct := realredis.T(t)
 	for _, proto := range []int{2, 3} {
@@ -77,6 +78,7 @@ func TestSubscriptionsAnswerAsOneRedis(t *testing.T) {
 }
 
 func TestMessages(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	for _, proto := range []int{2, 3} {
 		w, second, other := b.dial(), b.dial(), b.dial()
@@ -136,6 +138,7 @@ func (w *wire) expectAnyOrder(replies ...string) {
 // TestChannelsOfSidecarsAreHidden: those by which they tell each other of fills.
 // Messages, and what is said of subscriptions, come also to a client that wants no replies, as from Redis.
 func TestMessagesWithoutReplies(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	direct := realredis.T(t)
 	for _, addr := range []string{b.addr, direct.Addr()} {
@@ -177,6 +180,7 @@ func TestMessagesWithoutReplies(t *testing.T) {
 }
 
 func TestChannelsOfSidecarsAreHidden(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w, other, direct, listening := b.dial(), b.dial(), dial(t, b.caches[0].Addr()), dial(t, b.caches[0].Addr())
 	listening.want("SUBSCRIBE rs:wake:x", event(2, "subscribe", "rs:wake:x", ":1"))
@@ -193,6 +197,7 @@ func TestChannelsOfSidecarsAreHidden(t *testing.T) {
 
 // TestManySubscribersShareAConnection: what a cache server sees does not grow with the clients.
 func TestManySubscribersShareAConnection(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	var all []*wire
 	for range 50 {
@@ -211,6 +216,7 @@ func TestManySubscribersShareAConnection(t *testing.T) {
 
 // TestServerIsLostAndMessagesComeAgain: what is published meanwhile is lost, nothing else.
 func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w, other, waiting := b.dial(), b.dial(), b.dial()
 	here, there := b.keyOn("c1", 0), b.keyOn("c2", 0)
@@ -299,6 +305,7 @@ func TestSubscribingToASilentServer(t *testing.T) {
 
 // TestServerRefusesASubscription: its reason is passed on, and those who may listen go on.
 func TestServerRefusesASubscription(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	dial(t, b.caches[0].Addr()).want("ACL SETUSER default resetchannels &ok*", "+OK\r\n")
 	may, mayNot := b.dial(), b.dial()
@@ -325,6 +332,7 @@ func TestDrainClosesSubscribers(t *testing.T) {
 }
 
 func TestSlowSubscriberIsCut(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.OutputMessages = 1 << 20 })
 	slow, other := b.dial(), b.dial()
 	slow.want("SUBSCRIBE news", event(2, "subscribe", "news", ":1"))
@@ -336,6 +344,7 @@ func TestSlowSubscriberIsCut(t *testing.T) {
 }
 
 func TestSubscriptionsAreBounded(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Subscriptions = 3 })
 	w := b.dial()
 	if got := w.do("SUBSCRIBE a b c d"); !strings.HasPrefix(got, "-ERR too many subscriptions") {
@@ -351,6 +360,7 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 
 // TestLargeRepliesAndMessagesDoNotMix: a value that is passed on in pieces must not have a message in its middle.
 func TestLargeRepliesAndMessagesDoNotMix(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w, other := b.dial(), b.dial()
 	value := strings.Repeat("v", 1<<20)

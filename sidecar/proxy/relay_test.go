@@ -24,6 +24,7 @@ func patterned(size, seed int) string {
 // Values on both sides of the limit from which they are passed on in pieces come whole and in order among others, also several of them in
 // one pipeline and from several servers.
 func TestLargeValuesComeWholeAndInOrder(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	sizes := []int{0, 1, 64 << 10, relayFrom - 100, relayFrom - 13, relayFrom - 12, relayFrom - 11, relayFrom, relayFrom + 1, 1 << 20, 3<<20 + 17}
 	setUp := b.dial()
@@ -68,6 +69,7 @@ func TestLargeValuesComeWholeAndInOrder(t *testing.T) {
 // A server that fails in the middle of a value costs the client that was given the first half its connection, and nobody else more than an
 // error; a client that leaves in the middle costs nobody anything.
 func TestServerFailsInTheMiddleOfAValue(t *testing.T) {
+	t.Parallel()
 	const size = 1 << 20
 	value := patterned(size, 1)
 	half := bulk(value)[:size/2]

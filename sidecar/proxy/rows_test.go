@@ -50,6 +50,7 @@ func (b *bench) putOf(key, body string, kind cache.EntryKind, written, soft time
 }
 
 func TestRowsAreAnsweredFromTheirEntry(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	const row = `{"id":7,"name":"Ann O","visits":3,"email":null}`
@@ -101,6 +102,7 @@ func TestRowsAreAnsweredFromTheirEntry(t *testing.T) {
 
 // TestHitsOfOldEntriesHaveThemRefreshed: the reply is the old value all the same.
 func TestHitsOfOldEntriesHaveThemRefreshed(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	now := time.Now()
 	b.putOf("user:1", `{"id":1}`, cache.KindValue, now.Add(-10*time.Minute), now.Add(-3*time.Minute))
@@ -123,6 +125,7 @@ func TestHitsOfOldEntriesHaveThemRefreshed(t *testing.T) {
 }
 
 func TestRowsThatTheCacheCannotAnswerAreAskedFor(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []cache.EntryKind{cache.KindLease, cache.KindPoison, cache.KindMalformed} {
 		t.Run(kind.String(), func(t *testing.T) {
 			b := start(t, 2, nil)
@@ -141,6 +144,7 @@ func TestRowsThatTheCacheCannotAnswerAreAskedFor(t *testing.T) {
 }
 
 func TestAnEntryCountsOnlyUnderAConfirmedViewAndTheNamedIncarnation(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, func(c *Config) { c.ServeUnconfirmed = false })
 	b.rows.set("user:7", `{"from":"shard"}`)
 	b.put("user:7", `{"from":"cache"}`, cache.KindValue)
@@ -175,6 +179,7 @@ func TestAnEntryCountsOnlyUnderAConfirmedViewAndTheNamedIncarnation(t *testing.T
 
 // P3 of when_shard_unreachable: serve. What a shard that cannot be asked may have left behind by now is not served.
 func TestWhatIsServedUnconfirmedStillCounts(t *testing.T) {
+	t.Parallel()
 	for drained, from := range []string{"cache", "shard"} { // the server that has nothing to do with the row, and the one that has its copy
 		b := start(t, 2, nil)
 		b.rows.set("user:7", `{"from":"shard"}`)
@@ -207,6 +212,7 @@ func TestWhatIsServedUnconfirmedStillCounts(t *testing.T) {
 }
 
 func TestAChangingRowIsKeptOutOfTheCache(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	b.rows.set("user:7", `{"from":"shard"}`)
 	b.put("user:7", `{"from":"cache"}`, cache.KindValue)
@@ -226,6 +232,7 @@ func TestAChangingRowIsKeptOutOfTheCache(t *testing.T) {
 }
 
 func TestWritesOfRows(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	for _, c := range [][2]string{
@@ -258,6 +265,7 @@ func TestWritesOfRows(t *testing.T) {
 }
 
 func TestErrorsOfRowsHaveTheirWord(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	for _, c := range []struct {
@@ -316,6 +324,7 @@ func TestProgramOrderOfOneConnection(t *testing.T) {
 }
 
 func TestMGETOfMixedKeysKeepsTheirOrder(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	var command, want strings.Builder

@@ -108,7 +108,8 @@ func (w *worker) lists(name []byte, server int, asFormer bool) bool {
 	}
 	to := w.route(name)
 	if asFormer {
-		if h := w.handoverOf(to); h == nil || server < 0 || h.From != w.routes.topology.Caches[server].Name {
+		h := w.handoverOf(to)
+		if h == nil || server < 0 || h.From != w.routes.topology.Caches[server].Name {
 			return false
 		}
 	} else if int(w.finalOwner(to)) != server {

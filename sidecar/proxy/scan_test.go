@@ -171,6 +171,7 @@ func fill(t testing.TB, b *bench, n int) []string {
 }
 
 func TestScanShowsThePlainKeysOfAllServers(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	keys := fill(t, b, 3000)
 	w := b.dial()
@@ -196,6 +197,7 @@ func TestScanShowsThePlainKeysOfAllServers(t *testing.T) {
 }
 
 func TestScanDuringAChangeOfTheTopology(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	fill(t, b, 3000)
 	before := b.holder.Current()
@@ -242,6 +244,7 @@ func withCaches(t testing.TB, topo *topology.Topology, change func([]topology.Ca
 }
 
 func TestScanOfAServerThatIsDown(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	fill(t, b, 300)
 	w := b.dial()

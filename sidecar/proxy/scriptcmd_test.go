@@ -44,6 +44,7 @@ func everyServer(t testing.TB, b *bench, check func(key string)) {
 
 // Whatever a script returns, it is its client's business only: on the connection by which it comes others wait too.
 func TestAnyReplyOfAScriptIsPassedOn(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	direct := dial(t, b.caches[0].Addr())
 	for _, proto := range []string{"2", "3"} {
@@ -94,6 +95,7 @@ func raw(w *wire, last string) string {
 }
 
 func TestScriptsRunOnEveryServer(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	b.adopts.Store(true)
 	w := b.dial()
@@ -191,6 +193,7 @@ func awaitServers(t testing.TB, b *bench, w *wire) {
 }
 
 func TestFunctionsRunOnEveryServer(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	b.adopts.Store(true)
 	w := b.dial()
@@ -281,6 +284,7 @@ func TestScriptKillReachesAServerThatRunsOne(t *testing.T) {
 }
 
 func TestScriptsOfAServerThatIsDown(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	if err := b.caches[1].Kill(); err != nil {

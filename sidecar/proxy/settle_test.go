@@ -22,6 +22,7 @@ func handed(t testing.TB, fill func(m *motion, w *wire)) *motion {
 
 // Keys of every type are read on their new owner as they were, with their life.
 func TestKeysOfEveryTypeAreCarriedWhenAskedFor(t *testing.T) {
+	t.Parallel()
 	var tag string
 	reads := [][2]string{
 		{"GET %s:string", bulk("x")}, {"LRANGE %s:list 0 -1", "*2\r\n" + bulk("a") + bulk("b")}, {"SMEMBERS %s:set", "*1\r\n" + bulk("m")},
@@ -57,6 +58,7 @@ func TestKeysOfEveryTypeAreCarriedWhenAskedFor(t *testing.T) {
 
 // Commands on several keys, on whatever server each of them is.
 func TestCommandsOnSeveralKeysInAHandOver(t *testing.T) {
+	t.Parallel()
 	var a, b, c, here string
 	m := handed(t, func(m *motion, w *wire) {
 		a, b, c, here = m.keyOn("c1", 0), m.keyOn("c1", 1), m.keyOn("c1", 2), m.keyOn("c2", 0)
@@ -82,6 +84,7 @@ func TestCommandsOnSeveralKeysInAHandOver(t *testing.T) {
 
 // A transaction is queued by one state of a hand-over and run by another.
 func TestTransactionsAcrossAHandOver(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key, tag := m.keyOn("c1", 0), "{"+m.keyOn("c1", 1)+"}"
 	w, watcher, other := m.dial(), m.dial(), m.dial()
@@ -126,6 +129,7 @@ func TestTransactionsAcrossAHandOver(t *testing.T) {
 
 // What waits for data goes on waiting where its keys are, and is called off only where it could miss something.
 func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key, stream := m.keyOn("c1", 0), m.keyOn("c1", 1)
 	blocked := map[string]*wire{}
@@ -167,6 +171,7 @@ func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
 
 // A key that cannot be carried is an error, not a key that is not there; and one that is being carried is carried once.
 func TestKeysThatCannotBeCarried(t *testing.T) {
+	t.Parallel()
 	var key, other string
 	m := handed(t, func(m *motion, w *wire) {
 		key, other = m.keyOn("c1", 0), m.keyOn("c1", 1)
@@ -204,6 +209,7 @@ func TestKeysThatCannotBeCarried(t *testing.T) {
 
 // A key is not used while somebody may still put there what he has read on the former owner: his lease is ended first.
 func TestSettlingEndsTheLease(t *testing.T) {
+	t.Parallel()
 	var key string
 	m := handed(t, func(m *motion, w *wire) { key = m.keyOn("c1", 0) })
 	m.direct[1].want("SET "+topology.CarryPrefix+key+" token", "+OK\r\n")
@@ -213,6 +219,7 @@ func TestSettlingEndsTheLease(t *testing.T) {
 
 // Commands wait for a carrier that takes its time, and are refused when it takes too long. The key is carried all the same.
 func TestACarrierTakesItsTime(t *testing.T) {
+	t.Parallel()
 	var key string
 	m := inMotion(t, 2, nil)
 	m.carrier.hold = make(chan struct{})
@@ -222,13 +229,13 @@ func TestACarrierTakesItsTime(t *testing.T) {
 	m.drain("c1")
 	m.handOver()
 	const settle = 200 * time.Millisecond
-	m.limitWaits(func(w *waits) { patiently(w); w.settle = settle })
+	m.limitWaits(func(w *waits) { w.settle = settle })
 	begun := time.Now()
 	w.want("GET "+key, "-"+string(errHeld)+"\r\n")
 	if took := time.Since(begun); took < settle {
 		t.Errorf("refused after %v", took)
 	}
-	m.limitWaits(patiently)
+	m.liftWaits()
 	w.send("GET " + key)
 	close(m.carrier.hold)
 	if got := w.reply(); got != bulk("v") {
@@ -238,6 +245,7 @@ func TestACarrierTakesItsTime(t *testing.T) {
 
 // A command on keys of two hand-overs: while a key of the one is being carried, the other one is handed, and its keys have to be settled too.
 func TestAHandOverIsHandedWhileKeysOfAnotherAreSettled(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ command, want string }{
 		{"MGET %s %s", "*2\r\n" + bulk("1") + bulk("2")},
 		{"EXISTS %s %s", ":2\r\n"},
@@ -253,7 +261,6 @@ func TestAHandOverIsHandedWhileKeysOfAnotherAreSettled(t *testing.T) {
 func overtaken(t *testing.T, command string) string {
 	t.Helper()
 	m := inMotion(t, 3, nil)
-	m.limitWaits(patiently)
 	next, err := topology.WeighCache(m.holder.Current(), "c3", 3)
 	if err != nil {
 		t.Fatal(err)
@@ -326,6 +333,7 @@ func TestWhatIsSettledIsBounded(t *testing.T) {
 
 // More keys in one command than are asked for at a time.
 func TestManyKeysAreSettledAtOnce(t *testing.T) {
+	t.Parallel()
 	const n = 3 * maxAsking
 	keys := make([]string, n)
 	for i := range keys {
@@ -333,7 +341,6 @@ func TestManyKeysAreSettledAtOnce(t *testing.T) {
 	}
 	m := handed(t, func(m *motion, w *wire) { w.want("MSET "+strings.Join(keys, " v ")+" v", "+OK\r\n") })
 	want := fmt.Sprintf("*%d\r\n", n) + strings.Repeat(bulk("v"), n)
-	m.limitWaits(patiently)
 	if got := m.dial().do("MGET " + strings.Join(keys, " ")); got != want {
 		t.Fatalf("%.200q", got)
 	}

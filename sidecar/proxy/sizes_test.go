@@ -10,6 +10,7 @@ import (
 // Sizes just around every power of two up to 1 MiB, where buffers end: of a value, of a key, of a whole pipeline of small commands, and of an argument that
 // begins somewhere in the middle of a buffer.
 func TestSizesAroundEveryPowerOfTwo(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	w := b.dial()
 	text := strings.Repeat("0123456789abcdef", 1<<16+1)

@@ -27,6 +27,7 @@ func keysOf(t testing.TB, w *wire, pattern string) []string {
 }
 
 func TestKeysAndDBSizeAreOfPlainKeys(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	w.want("DBSIZE", ":0\r\n")
@@ -48,6 +49,7 @@ func TestKeysAndDBSizeAreOfPlainKeys(t *testing.T) {
 
 // What a client sends behind a command that takes several steps begins after it.
 func TestSweepsKeepTheOrderOfAPipeline(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	for range 20 {
@@ -61,6 +63,7 @@ func TestSweepsKeepTheOrderOfAPipeline(t *testing.T) {
 }
 
 func TestFlushSparesEntriesOfRows(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	for _, flush := range []string{"FLUSHALL", "FLUSHDB", "FLUSHALL ASYNC", "flushdb sync"} {
@@ -84,6 +87,7 @@ func TestFlushSparesEntriesOfRows(t *testing.T) {
 }
 
 func TestFlushFailsWithAServer(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	fill(t, b, 300)
 	w := b.dial()
@@ -162,6 +166,7 @@ func TestSweepsAreBounded(t *testing.T) {
 }
 
 func TestRandomKey(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
 	w.want("RANDOMKEY", "$-1\r\n")

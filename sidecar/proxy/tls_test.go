@@ -62,6 +62,7 @@ func beforeTLS(t *testing.T, s *realredis.Server, addr string, cred Credentials,
 }
 
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--requirepass", "pw")
 	b := beforeTLSBehind(t, s, addr, "pw", Credentials{Password: "pw", TLS: trusting(t, a, a)})
@@ -106,6 +107,7 @@ func beforeTLSBehind(t *testing.T, s *realredis.Server, addr, password string, c
 
 // A row's entry is read by TLS too, and only once the server has said which process it is.
 func TestTLSRowHit(t *testing.T) {
+	t.Parallel()
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--tls-auth-clients", "no")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, nil)}, nil)
@@ -122,6 +124,7 @@ func TestTLSRowHit(t *testing.T) {
 
 // The cache server sees another address than we do of a connection that is encrypted, as of one behind a translation of addresses.
 func TestTLSClientUnblock(t *testing.T) {
+	t.Parallel()
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--tls-auth-clients", "no")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, nil)}, nil)
@@ -137,6 +140,7 @@ func TestTLSClientUnblock(t *testing.T) {
 
 // Whatever is wrong with a certificate, every request gets CACHEDOWN with the reason, at once and each time.
 func TestTLSRefused(t *testing.T) {
+	t.Parallel()
 	a, other := authority(t, "ca"), authority(t, "other")
 	open, openAddr := realredis.TLS(t, a, []string{"127.0.0.1", "localhost"}, "--tls-auth-clients", "no")
 	strict, strictAddr := realredis.TLS(t, a.In(t.TempDir()), []string{"127.0.0.1"})

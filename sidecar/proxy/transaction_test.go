@@ -77,6 +77,7 @@ func TestTransactionsAnswerAsOneRedis(t *testing.T) {
 
 // TestTransactionsInOnePipeline sends all before it reads anything.
 func TestTransactionsInOnePipeline(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, nil)
 	direct := realredis.T(t)
 	lines := []string{"DEL {t}a {t}b"}
@@ -100,6 +101,7 @@ func TestTransactionsInOnePipeline(t *testing.T) {
 }
 
 func TestWhatCannotBeInATransaction(t *testing.T) {
+	t.Parallel()
 	b := start(t, 3, func(c *Config) { c.QueuedCommands, c.QueuedBytes = 10, 1000 })
 	b.rows.set("user:1", "{}")
 	w := b.dial()
@@ -143,6 +145,7 @@ func TestWhatCannotBeInATransaction(t *testing.T) {
 // Each command without a key has one element in the reply to EXEC if it is queued, and nothing besides: else all that follows would be taken for the
 // reply to something else.
 func TestEachCommandWithoutAKeyInATransaction(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	w := b.dial()
 	queued := 0
@@ -236,6 +239,7 @@ func countByWatch(ctx context.Context, c *redis.Client, times int) error {
 }
 
 func TestServerLostAroundATransaction(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	other := b.dial()
 	t.Run("between WATCH and EXEC", func(t *testing.T) {
@@ -273,6 +277,7 @@ func TestServerLostAroundATransaction(t *testing.T) {
 }
 
 func TestServerLostDuringExec(t *testing.T) {
+	t.Parallel()
 	var sets atomic.Int64
 	s := fake(t, func(args []string) string {
 		switch args[0] {
@@ -303,6 +308,7 @@ func TestServerLostDuringExec(t *testing.T) {
 }
 
 func TestServerRefusesAtQueueing(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	admin := dial(t, b.caches[0].Addr())
 	admin.want("SET big x", "+OK\r\n")
@@ -318,6 +324,7 @@ func TestServerRefusesAtQueueing(t *testing.T) {
 
 // TestRingChangesAfterWatch moves the vnode of the watched key away, and away and back: what was written elsewhere was not watched.
 func TestRingChangesAfterWatch(t *testing.T) {
+	t.Parallel()
 	b := start(t, 2, nil)
 	key := b.keyOn("c1", 0)
 	w := b.dial()

@@ -55,6 +55,7 @@ func TestTrend(t *testing.T) {
 
 // When hardly any row is cached their entries are hardly asked for by the loop, until some are there, or rows cannot be read otherwise.
 func TestEntriesAreNotAskedForInVain(t *testing.T) {
+	t.Parallel()
 	b := start(t, 1, nil)
 	server := redis.NewClient(&redis.Options{Addr: b.caches[0].Addr()})
 	defer server.Close()

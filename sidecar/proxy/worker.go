@@ -81,10 +81,11 @@ type upstreamKey struct {
 
 func newWorker(s *Server, loop *evloop.Loop) *worker {
 	w := &worker{
-		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(), waits: defaultWaits(),
+		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
 	w.routes.placement = packVnodes(func(uint16) uint16 { return ring.None })
+	w.waits = defaultWaits()
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
 	w.watchIdle()
