@@ -30,6 +30,19 @@ func (m *motion) waitsForConnections() (n int) {
 	return n
 }
 
+// waitsForTopology is how many clients wait for a connection that has read a newer epoch than its worker's.
+func (m *motion) waitsForTopology() (n int) {
+	onLoops(m.server, func(w *worker) struct{} {
+		for _, o := range w.opening {
+			if o.upstream != nil && o.upstream.behind != nil {
+				n++
+			}
+		}
+		return struct{}{}
+	})
+	return n
+}
+
 // expects compares the replies that come by a connection.
 func expects(t *testing.T, w *wire, what string, want ...string) {
 	t.Helper()
@@ -153,7 +166,9 @@ func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
 	watches.send("WATCH "+tag+"w", "MULTI", "INCR "+tag+"w", "EXEC")
 	pops.send("BLPOP " + tag + "l 20")
 	gets.send("GET "+tag+"s", "SET "+tag+"s new")
-	eventually(t, "all wait", func() bool { return m.waitsForConnections() == 3 })
+	// A handshake still under way could read the marker before the next step and be answered after the new topology.
+	// A driver rules that out by its roll call, which this test leaves out.
+	eventually(t, "all wait for the newer topology", func() bool { return m.waitsForTopology() == 3 })
 	// By the time that the sidecar hears of the change, all has been handed over.
 	m.h = next.Handovers[0]
 	marker := topology.Marker{Epoch: next.Epoch, Steps: map[uint64]topology.Step{m.h.Since: topology.Handed}}
