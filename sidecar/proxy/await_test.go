@@ -24,9 +24,22 @@ func (m *motion) ahead(server string, change func(*topology.Topology) (*topology
 
 // waitsForConnections is how many clients wait for a handshake.
 func (m *motion) waitsForConnections() (n int) {
-	for _, one := range collect(m.server, func(w *worker) int { return len(w.opening) }) {
+	for _, one := range onLoops(m.server, func(w *worker) int { return len(w.opening) }) {
 		n += one
 	}
+	return n
+}
+
+// waitsForTopology is how many clients wait for a connection that has read a newer epoch than its worker's.
+func (m *motion) waitsForTopology() (n int) {
+	onLoops(m.server, func(w *worker) struct{} {
+		for _, o := range w.opening {
+			if o.upstream != nil && o.upstream.behind != nil {
+				n++
+			}
+		}
+		return struct{}{}
+	})
 	return n
 }
 
@@ -77,6 +90,7 @@ func drainC1(t *topology.Topology) (*topology.Topology, error) { return topology
 // A connection that is made when its server knows of a newer ring than the sidecar has to wait until that has heard of it too. Nothing is refused,
 // everything runs once and in its order, wherever the keys are by then.
 func TestConnectionsWaitForTheNewerTopology(t *testing.T) {
+	t.Parallel()
 	nextEpoch := func(t *topology.Topology) (*topology.Topology, error) {
 		content := t.Content()
 		content.Epoch++
@@ -143,6 +157,7 @@ func TestConnectionsWaitForTheNewerTopology(t *testing.T) {
 
 // What has waited for a connection finds its keys elsewhere: with a server that is to be asked instead of the one that it was to go to.
 func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	tag := "{" + m.keyOn("c1", 0) + "}"
 	tagged(m.direct[0], tag)
@@ -151,7 +166,9 @@ func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
 	watches.send("WATCH "+tag+"w", "MULTI", "INCR "+tag+"w", "EXEC")
 	pops.send("BLPOP " + tag + "l 20")
 	gets.send("GET "+tag+"s", "SET "+tag+"s new")
-	eventually(t, "all wait", func() bool { return m.waitsForConnections() == 3 })
+	// A handshake still under way could read the marker before the next step and be answered after the new topology.
+	// A driver rules that out by its roll call, which this test leaves out.
+	eventually(t, "all wait for the newer topology", func() bool { return m.waitsForTopology() == 3 })
 	// By the time that the sidecar hears of the change, all has been handed over.
 	m.h = next.Handovers[0]
 	marker := topology.Marker{Epoch: next.Epoch, Steps: map[uint64]topology.Step{m.h.Since: topology.Handed}}
@@ -168,7 +185,9 @@ func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
 
 // A client that leaves while it waits for a connection leaves nothing behind.
 func TestAClientLeavesWhileItWaitsForAConnection(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
+	m.limitWaits(func(w *waits) { *w = defaultWaits() })
 	key := m.keyOn("c1", 0)
 	next := m.ahead("c1", drainC1)
 	commands := []string{"LPUSH " + key + " x", "BLPOP " + key + " 0", "WATCH " + key}
@@ -189,6 +208,7 @@ func TestAClientLeavesWhileItWaitsForAConnection(t *testing.T) {
 
 // A connection that is in use goes on when its server says, in reply to a question, that there is a newer ring.
 func TestAConnectionInUseOutlivesANewerEpoch(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key := m.keyOn("c1", 0)
 	m.drain("c1")
@@ -216,6 +236,7 @@ func TestAConnectionInUseOutlivesANewerEpoch(t *testing.T) {
 
 // Keys that are watched may be handed over before others are watched too: EXEC fails, nothing else does.
 func TestWatchGoesOnAfterItsKeysHaveMoved(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	tag := "{" + m.keyOn("c1", 0) + "}"
 	w := m.dial()
@@ -244,12 +265,12 @@ func TestHowLongCommandsWaitAtTheGate(t *testing.T) {
 		{hold{call: endless}, -1}, {hold{call: short}, 4999}, {hold{call: long}, 59_999}, {hold{call: short, missing: 1}, 2999},
 	} {
 		if c.last < 0 {
-			if c.h.late(1 << 62) {
+			if c.h.late(1<<62, defaultWaits()) {
 				t.Errorf("%d: it ends", i)
 			}
 			continue
 		}
-		if c.h.late(c.last*ms) || !c.h.late((c.last+1)*ms) {
+		if c.h.late(c.last*ms, defaultWaits()) || !c.h.late((c.last+1)*ms, defaultWaits()) {
 			t.Errorf("%d: it does not wait for %d ms", i, c.last)
 		}
 	}
@@ -257,7 +278,9 @@ func TestHowLongCommandsWaitAtTheGate(t *testing.T) {
 
 // What waits too long for its sidecar to hear of a newer ring is told to try again, as nothing of it has run.
 func TestANewerTopologyThatDoesNotCome(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 1, nil)
+	m.limitWaits(func(w *waits) { *w = defaultWaits() })
 	m.direct[0].want("SET "+topology.MarkerName+" 9", "+OK\r\n")
 	begun := time.Now()
 	commands := []string{"SET a 1", "GET a", "MGET a b", "WATCH a", "BLPOP l 1", "DBSIZE", "SCAN 0", "EVAL 'return 1' 1 a"}
@@ -273,7 +296,7 @@ func TestANewerTopologyThatDoesNotCome(t *testing.T) {
 		}
 		expects(t, wires[i], "after "+command, "+PONG\r\n")
 	}
-	if took := time.Since(begun); took < settleFor {
+	if took := time.Since(begun); took < defaultWaits().settle {
 		t.Errorf("refused after %v", took)
 	}
 	m.direct[0].want("EXISTS a", ":0\r\n")
@@ -297,6 +320,7 @@ func TestANewerTopologyThatDoesNotCome(t *testing.T) {
 
 // Clients of every kind go on while their connections are lost again and again and servers know of each change first.
 func TestNobodyIsRefusedWhileServersKnowFirst(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	const rounds = 5
 	for round := range rounds {

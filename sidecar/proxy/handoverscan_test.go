@@ -12,6 +12,7 @@ import (
 
 // A scan shows every key that is there all the time, whenever its pages come while the keys are handed over, also if it was begun before.
 func TestScanMissesNothingThatIsHandedOver(t *testing.T) {
+	t.Parallel()
 	for _, begun := range []string{"before", "open", "handed"} {
 		t.Run(begun, func(t *testing.T) {
 			m := inMotion(t, 3, nil)
@@ -81,6 +82,7 @@ func (m *motion) fill(n int) {
 
 // Commands about all keys know of those that are on their way.
 func TestAllKeysInAHandOver(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 3, nil)
 	m.fill(300)
 	w := m.dial()
@@ -166,7 +168,7 @@ func TestMessagesFollowTheirChannel(t *testing.T) {
 	publish(0)
 	m.step(topology.Handed)
 	eventually(t, "publishers go to the new owner", func() bool {
-		return !slices.Contains(collect(m.server, func(w *worker) bool { return w.gate.handovers[0].step != topology.Handed }), true)
+		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate.handovers[0].step != topology.Handed }), true)
 	})
 	publish(1)
 	publish(0) // who has not heard of it yet

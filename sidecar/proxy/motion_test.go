@@ -30,6 +30,7 @@ func inMotion(t testing.TB, n int, change func(*Config)) *motion {
 	t.Helper()
 	m := &motion{carrier: &testCarrier{wires: map[string]*wire{}}}
 	m.bench = start(t, n, change)
+	m.liftWaits() // a test of a limit sets it
 	m.plain.Store(m.carrier)
 	for i, s := range m.caches {
 		w := dial(t, s.Addr())
@@ -47,7 +48,7 @@ func (m *motion) follow(next *topology.Topology, err error) {
 	}
 	m.shards.confirmation.Confirm(shard.View{Epoch: next.Epoch, Phase: shard.Done}, time.Now().Add(time.Hour), nil)
 	m.holder.Publish(next)
-	collect(m.server, func(w *worker) struct{} { w.turn(); return struct{}{} })
+	onLoops(m.server, func(w *worker) struct{} { w.turn(); return struct{}{} })
 	if n := len(next.Handovers); n > 0 {
 		m.h = next.Handovers[n-1]
 	}

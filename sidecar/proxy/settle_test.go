@@ -22,6 +22,7 @@ func handed(t testing.TB, fill func(m *motion, w *wire)) *motion {
 
 // Keys of every type are read on their new owner as they were, with their life.
 func TestKeysOfEveryTypeAreCarriedWhenAskedFor(t *testing.T) {
+	t.Parallel()
 	var tag string
 	reads := [][2]string{
 		{"GET %s:string", bulk("x")}, {"LRANGE %s:list 0 -1", "*2\r\n" + bulk("a") + bulk("b")}, {"SMEMBERS %s:set", "*1\r\n" + bulk("m")},
@@ -57,6 +58,7 @@ func TestKeysOfEveryTypeAreCarriedWhenAskedFor(t *testing.T) {
 
 // Commands on several keys, on whatever server each of them is.
 func TestCommandsOnSeveralKeysInAHandOver(t *testing.T) {
+	t.Parallel()
 	var a, b, c, here string
 	m := handed(t, func(m *motion, w *wire) {
 		a, b, c, here = m.keyOn("c1", 0), m.keyOn("c1", 1), m.keyOn("c1", 2), m.keyOn("c2", 0)
@@ -82,6 +84,7 @@ func TestCommandsOnSeveralKeysInAHandOver(t *testing.T) {
 
 // A transaction is queued by one state of a hand-over and run by another.
 func TestTransactionsAcrossAHandOver(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key, tag := m.keyOn("c1", 0), "{"+m.keyOn("c1", 1)+"}"
 	w, watcher, other := m.dial(), m.dial(), m.dial()
@@ -126,6 +129,7 @@ func TestTransactionsAcrossAHandOver(t *testing.T) {
 
 // What waits for data goes on waiting where its keys are, and is called off only where it could miss something.
 func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
+	t.Parallel()
 	m := inMotion(t, 2, nil)
 	key, stream := m.keyOn("c1", 0), m.keyOn("c1", 1)
 	blocked := map[string]*wire{}
@@ -167,6 +171,7 @@ func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
 
 // A key that cannot be carried is an error, not a key that is not there; and one that is being carried is carried once.
 func TestKeysThatCannotBeCarried(t *testing.T) {
+	t.Parallel()
 	var key, other string
 	m := handed(t, func(m *motion, w *wire) {
 		key, other = m.keyOn("c1", 0), m.keyOn("c1", 1)
@@ -204,6 +209,7 @@ func TestKeysThatCannotBeCarried(t *testing.T) {
 
 // A key is not used while somebody may still put there what he has read on the former owner: his lease is ended first.
 func TestSettlingEndsTheLease(t *testing.T) {
+	t.Parallel()
 	var key string
 	m := handed(t, func(m *motion, w *wire) { key = m.keyOn("c1", 0) })
 	m.direct[1].want("SET "+topology.CarryPrefix+key+" token", "+OK\r\n")
@@ -213,6 +219,7 @@ func TestSettlingEndsTheLease(t *testing.T) {
 
 // Commands wait for a carrier that takes its time, and are refused when it takes too long. The key is carried all the same.
 func TestACarrierTakesItsTime(t *testing.T) {
+	t.Parallel()
 	var key string
 	m := inMotion(t, 2, nil)
 	m.carrier.hold = make(chan struct{})
@@ -221,11 +228,14 @@ func TestACarrierTakesItsTime(t *testing.T) {
 	w.want("SET "+key+" v", "+OK\r\n")
 	m.drain("c1")
 	m.handOver()
+	const settle = 200 * time.Millisecond
+	m.limitWaits(func(w *waits) { w.settle = settle })
 	begun := time.Now()
 	w.want("GET "+key, "-"+string(errHeld)+"\r\n")
-	if took := time.Since(begun); took < settleFor {
+	if took := time.Since(begun); took < settle {
 		t.Errorf("refused after %v", took)
 	}
+	m.liftWaits()
 	w.send("GET " + key)
 	close(m.carrier.hold)
 	if got := w.reply(); got != bulk("v") {
@@ -235,16 +245,13 @@ func TestACarrierTakesItsTime(t *testing.T) {
 
 // A command on keys of two hand-overs: while a key of the one is being carried, the other one is handed, and its keys have to be settled too.
 func TestAHandOverIsHandedWhileKeysOfAnotherAreSettled(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ command, want string }{
 		{"MGET %s %s", "*2\r\n" + bulk("1") + bulk("2")},
 		{"EXISTS %s %s", ":2\r\n"},
 		{"DEL %s %s", ":2\r\n"},
 	} {
-		got := "-" + string(errHeld) + "\r\n"
-		for chance := 0; chance < 4 && got == "-"+string(errHeld)+"\r\n"; chance++ { // a busy machine may take longer than a command waits
-			got = overtaken(t, c.command)
-		}
-		if got != c.want {
+		if got := overtaken(t, c.command); got != c.want {
 			t.Errorf("%s: %q, want %q", c.command, got, c.want)
 		}
 	}
@@ -278,7 +285,7 @@ func overtaken(t *testing.T, command string) string {
 	}
 	handed := func(want int) {
 		eventually(t, "the loops have heard of what is handed", func() bool {
-			return !slices.ContainsFunc(collect(m.server, func(w *worker) int {
+			return !slices.ContainsFunc(onLoops(m.server, func(w *worker) int {
 				n := 0
 				for _, h := range w.gate.handovers {
 					if h.step == topology.Handed {
@@ -293,7 +300,7 @@ func overtaken(t *testing.T, command string) string {
 	handed(1)
 	w.send(fmt.Sprintf(command, a, b))
 	eventually(t, "a key is being carried", func() bool {
-		return slices.Contains(collect(m.server, func(w *worker) int { return w.settler.carrying }), 1)
+		return slices.Contains(onLoops(m.server, func(w *worker) int { return w.settler.carrying }), 1)
 	})
 	handOver("c2")
 	handed(2)
@@ -326,6 +333,7 @@ func TestWhatIsSettledIsBounded(t *testing.T) {
 
 // More keys in one command than are asked for at a time.
 func TestManyKeysAreSettledAtOnce(t *testing.T) {
+	t.Parallel()
 	const n = 3 * maxAsking
 	keys := make([]string, n)
 	for i := range keys {
@@ -333,13 +341,8 @@ func TestManyKeysAreSettledAtOnce(t *testing.T) {
 	}
 	m := handed(t, func(m *motion, w *wire) { w.want("MSET "+strings.Join(keys, " v ")+" v", "+OK\r\n") })
 	want := fmt.Sprintf("*%d\r\n", n) + strings.Repeat(bulk("v"), n)
-	w := m.dial()
-	eventually(t, "all are settled", func() bool { // on a busy machine not within settleFor
-		got := w.do("MGET " + strings.Join(keys, " "))
-		if got != want && !strings.HasPrefix(got, "-TRYAGAIN ") {
-			t.Fatalf("%.200q", got)
-		}
-		return got == want
-	})
+	if got := m.dial().do("MGET " + strings.Join(keys, " ")); got != want {
+		t.Fatalf("%.200q", got)
+	}
 	m.direct[0].want("DBSIZE", ":1\r\n")
 }

@@ -41,6 +41,7 @@ type worker struct {
 	groups       groups       // of its keys by server
 	spare        spareParts
 
+	waits      waits
 	gate       *gate // while plain keys are handed over; nil: none are
 	lost       lost
 	settler    settler
@@ -83,6 +84,7 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
+	w.waits = defaultWaits()
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
 	w.watchIdle()
