@@ -35,6 +35,8 @@ type Options struct {
 	CacheArgs map[string][]string
 	// MaxConnections is the budget of each shard.
 	MaxConnections int
+	// NegativeTTL is how long the absence of a user is cached.
+	NegativeTTL time.Duration
 	// Settings of the PostgreSQL servers beyond realpg's own.
 	Settings map[string]string
 	// Config is added to each sidecar's configuration.
@@ -47,7 +49,10 @@ type Options struct {
 
 // DefaultOptions are those of `ringside demo`.
 func DefaultOptions() Options {
-	return Options{Caches: 3, Shards: 2, Sidecars: 2, BasePort: 16000, Rows: 100_000, MaxConnections: 64}
+	return Options{
+		Caches: 3, Shards: 2, Sidecars: 2, BasePort: 16000, Rows: 100_000, MaxConnections: 64,
+		NegativeTTL: 5 * time.Second,
+	}
 }
 
 // most is the largest number of each kind that the ports leave room for.

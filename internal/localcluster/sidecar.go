@@ -85,7 +85,8 @@ func (s *Sidecar) Config() string {
 		fmt.Fprintf(&b, "  - { name: %s, dsn: %q, max_connections: %d%s }\n", x.Name, x.DSN(), c.o.MaxConnections, replicas)
 	}
 	b.WriteString("keyspaces:\n")
-	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, negative_ttl: 5s }\n")
+	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, ")
+	fmt.Fprintf(&b, "negative_ttl: %v }\n", c.o.NegativeTTL)
 	b.WriteString("  - { name: order, pattern: \"order:{tenant}:{id:int}\", shard_by: tenant, table: orders, ttl: 1m }\n")
 	b.WriteString(c.o.Config)
 	return b.String()
