@@ -10,23 +10,23 @@ import (
 	"time"
 )
 
+// everyFlap is a seed whose first eight steps pause, kill, add and drain a server, and add it while another is away.
+const everyFlap = 9
+
 // Guards P3 and P7 for any number of flaps: servers are paused, resumed, killed, started again, added and drained in a random order, again and again, under load, so that
 // what happens to one comes while the ring still moves because of another. No read, of a row or of a plain key, is ever older than what was acknowledged.
-// RINGSIDE_SEED repeats a schedule, RINGSIDE_FLAPS makes it longer.
+// The schedule is fixed; RINGSIDE_FLAPS asks for a fresh one of that length, and RINGSIDE_SEED repeats one.
 func TestMotionOfFlappingServers(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	if text := os.Getenv("RINGSIDE_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	flaps := 8
+	seed, flaps := uint64(everyFlap), 8
 	if text := os.Getenv("RINGSIDE_FLAPS"); text != "" {
 		var err error
 		if flaps, err = strconv.Atoi(text); err != nil {
 			t.Fatal(err)
 		}
+		seed = rand.Uint64()
+	}
+	if given, ok := givenSeed(t); ok {
+		seed = given
 	}
 	t.Logf("RINGSIDE_SEED=%d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))

@@ -48,17 +48,32 @@ func proofGoal(t *testing.T) (length time.Duration, reads, writes int64) {
 	return length, int64(200_000 * minutes), int64(10_000 * minutes)
 }
 
-func proofSeed(t *testing.T) uint64 {
+// proofSeeds returns the seeds to run. A seed also chooses the mode: an even one is strict, an odd one bounded with a
+// replica, and the log is followed if the remainder by 4 is 0 or 1. The short run has two fixed seeds, which between
+// them cover both values of both choices. The long run has a fresh one.
+func proofSeeds(t *testing.T) []uint64 {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano()) % 1_000_000
-	if text := os.Getenv("RINGSIDE_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
+	if seed, given := givenSeed(t); given {
+		return []uint64{seed}
 	}
-	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
-	return seed
+	if os.Getenv("RINGSIDE_PROOF") != "" {
+		return []uint64{rand.Uint64N(1_000_000)}
+	}
+	return []uint64{1, 2}
+}
+
+// givenSeed returns RINGSIDE_SEED, if it is set.
+func givenSeed(t *testing.T) (seed uint64, given bool) {
+	t.Helper()
+	text := os.Getenv("RINGSIDE_SEED")
+	if text == "" {
+		return 0, false
+	}
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("RINGSIDE_SEED: %v", err)
+	}
+	return seed, true
 }
 
 // Guards P3, P4, P7 and P8 for any mixture of failures: clients read and write rows through three sidecars while Redis servers, PostgreSQL servers and
@@ -67,8 +82,14 @@ func proofSeed(t *testing.T) uint64 {
 //
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 func TestProof(t *testing.T) {
+	for _, seed := range proofSeeds(t) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { prove(t, seed) })
+	}
+}
+
+func prove(t *testing.T, seed uint64) {
+	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
 	length, reads, writes := proofGoal(t)
-	seed := proofSeed(t)
 	var c *cluster
 	var r *rig
 	long := length > time.Minute
