@@ -28,30 +28,31 @@ const (
 	downFor = 2 * time.Second
 	// firstSecond is what clients of other servers are given to get over it.
 	firstSecond = time.Second
-	// recovery is how long after its return a server's keys may still be refused, on a machine that kept up meanwhile; recoverySlowly, on one that did not.
-	recovery       = (10 + 10*raceSlack) * time.Second
-	recoverySlowly = 2 * time.Minute
-	calm           = 1500 * time.Millisecond
+	// recoveryLimit bounds the wait for the last refusal after a server's return.
+	recoveryLimit = 2 * time.Minute
+	calm          = 1500 * time.Millisecond
 )
 
-// starved is the share of commands on living servers that may be shed although the machine kept up: with the race detector, which makes the program ten
-// times slower, a deadline (200 ms for a connection, 500 ms for a step) is missed now and then. What is shed while the machine had no processor for the
-// sidecars is not counted. Measured with processors to spare: none.
-const starved = 0.002 + raceSlack*0.008
+// collateral is what clients saw beyond the refusals that a dead server explains. Each such refusal is a missed
+// deadline, so these figures depend on the machine; BenchmarkServersDie holds them to their bounds.
+type collateral struct {
+	shed     float64       // the largest share of requests to living servers that was shed, in any incident or between
+	refused  int           // the other retryable errors that living servers caused
+	recovery time.Duration // the longest time from a server's return to the last refusal of its keys
+}
 
 // Guards P3, P4 and P7: servers are killed with SIGKILL while 100 clients read and write rows and plain keys through both sidecars. Whatever dies: no reply
 // is another's, none is nil for what could not be asked, none is older than what was acknowledged, no acknowledged write of a row is lost; keys on other
 // servers go on; and when the server is back all is well without a restart of anything else.
 func TestServersDie(t *testing.T) {
 	// Whoever is killed refuses connections, which is seen at once. One that only waits for its share of a busy machine must not look dead.
-	c := own(t, func(o *localcluster.Options) { o.Config = patient })
+	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
 	t.Run("under load", func(t *testing.T) { underLoad(t, c) })
 	t.Run("and the catalog with them", func(t *testing.T) { withoutTheCatalog(t, c) })
 }
 
-func underLoad(t *testing.T, c *cluster) {
+func underLoad(t testing.TB, c *cluster) (seen collateral) {
 	w := newWorkload(t, c)
-	m := watchMachine(t, c.Caches[0].PID(), c.Caches[1].PID(), c.Caches[2].PID(), c.Sidecars[0].PID(), c.Sidecars[1].PID())
 	w.run()
 	ended := false
 	defer func() {
@@ -73,13 +74,13 @@ func underLoad(t *testing.T, c *cluster) {
 			w.forget(i.server)
 		}
 		time.Sleep(downFor)
+		eventually(t, time.Minute, i.what+": its clients are refused while others are served", func() bool {
+			return w.isolates(&i)
+		})
 		if err := restart(); err != nil {
 			t.Fatal(err)
 		}
 		i.back = time.Now()
-		if i.side >= 0 {
-			m.watch(c.Sidecars[i.side].PID())
-		}
 		w.settle(i.back)
 		c.awaitWhole(t)
 		i.end = time.Now()
@@ -108,23 +109,24 @@ func underLoad(t *testing.T, c *cluster) {
 	w.end()
 	ended = true
 	for _, i := range all {
-		w.judge(t, m, i)
+		w.judge(t, i, &seen)
 	}
-	w.judgeQuiet(t, m, all)
+	w.judgeQuiet(t, all, &seen)
 	for _, wrong := range w.wrong {
 		t.Error(wrong)
 	}
 	w.readBack(t, c)
+	return seen
 }
 
 // entriesOfRows is how many entries of rows a cache server holds.
-func entriesOfRows(t *testing.T, s *localcluster.Cache) int {
+func entriesOfRows(t testing.TB, s *localcluster.Cache) int {
 	t.Helper()
 	return strings.Count(dial(t, s.Addr()).do(t, "KEYS", "rs:*:user:*"), "rs:")
 }
 
 // awaitWhole waits until every cache server is active for every sidecar.
-func (c *cluster) awaitWhole(t *testing.T) {
+func (c *cluster) awaitWhole(t testing.TB) {
 	t.Helper()
 	for _, s := range c.Sidecars {
 		eventually(t, 2*time.Minute, "all cache servers active on "+s.Name, func() bool {
@@ -137,7 +139,7 @@ func (c *cluster) awaitWhole(t *testing.T) {
 // settle waits until what was asked before is answered, and no error was seen for a while.
 func (w *workload) settle(since time.Time) {
 	w.await(since)
-	for time.Since(since) < recoverySlowly+calm {
+	for time.Since(since) < recoveryLimit+calm {
 		time.Sleep(100 * time.Millisecond)
 		last := since
 		w.mu.Lock()
@@ -172,15 +174,33 @@ func (i *incident) touches(e *event) bool {
 	return e.touches(i.server)
 }
 
-// judge looks at what happened between the death and the calm after it.
-func (w *workload) judge(t *testing.T, m *machine, i *incident) {
+// isolates reports whether, since the death, a request to the dead server was refused with one of the incident's codes
+// and a request to the others was served.
+func (w *workload) isolates(i *incident) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	refused, served := false, false
+	for n := range w.events {
+		switch e := &w.events[n]; {
+		case e.begun.Before(i.killed):
+		case i.touches(e):
+			refused = refused || slices.Contains(i.codes, e.code)
+		default:
+			served = served || e.code == ""
+		}
+	}
+	return refused && served
+}
+
+// judge looks at what happened between the death and the calm after it, and adds the incident's figures to seen.
+func (w *workload) judge(t testing.TB, i *incident, seen *collateral) {
 	t.Helper()
 	type side struct {
 		events, errors int
 		slowest        time.Duration
 	}
 	var on, off side
-	shed, excused := 0, 0
+	shed, refused := 0, 0 // on other servers, after the first second
 	codes := map[string]int{}
 	var last time.Time
 	examples := map[string]string{}
@@ -206,14 +226,14 @@ func (w *workload) judge(t *testing.T, m *machine, i *incident) {
 				continue
 			}
 			switch {
-			case e.maybeLater() && m.overworked(e.begun, ended):
-				excused++ // deadlines were missed, or a sidecar has not heard yet that the ring has changed
-				continue
 			case e.shed():
 				shed++
-				continue
+			case e.maybeLater():
+				refused++ // a deadline was missed, or a sidecar has not heard yet that the ring has changed
+			default:
+				t.Errorf("%s: %v after its death %s via sidecar %d was refused: %s",
+					i.what, e.begun.Sub(i.killed), describe(e), e.sidecar+1, e.text)
 			}
-			t.Errorf("%s: %v after its death %s via sidecar %d was refused: %s", i.what, e.begun.Sub(i.killed), describe(e), e.sidecar+1, e.text)
 			continue
 		}
 		codes[e.code]++
@@ -223,7 +243,8 @@ func (w *workload) judge(t *testing.T, m *machine, i *incident) {
 		}
 		switch {
 		case slices.Contains(i.codes, e.code):
-		case e.maybeLater() && m.overworked(e.begun, ended): // by the living server of a pipeline
+		case e.maybeLater():
+			seen.refused++ // by the living server of a pipeline
 		default:
 			t.Errorf("%s: %v after its death %s via sidecar %d was refused with the wrong word: %s", i.what, e.begun.Sub(i.killed), describe(e), e.sidecar+1, e.text)
 		}
@@ -234,24 +255,15 @@ func (w *workload) judge(t *testing.T, m *machine, i *incident) {
 	for _, code := range slices.Sorted(maps.Keys(examples)) {
 		t.Logf("    %s: %s", code, examples[code])
 	}
-	slow := m.share(i.killed, i.end)
-	t.Logf("    the machine was overworked for %.0f%% of the time; %d were shed, %d because of that", 100*slow, shed+excused, excused)
-	if on.errors == 0 {
-		t.Errorf("%s: nobody noticed", i.what)
+	if 5*(shed+refused) > off.events {
+		t.Errorf("%s: %d of %d on other servers were refused; at most a fifth may be", i.what, shed+refused, off.events)
 	}
-	if allowed := starved * float64(off.events); float64(shed) > allowed {
-		t.Errorf("%s: %d of %d on other servers were shed, at most %.0f may be", i.what, shed, off.events, allowed)
+	if last.Sub(i.back) > recoveryLimit {
+		t.Errorf("%s: still refused %v after its return; at most %v may be", i.what, last.Sub(i.back), recoveryLimit)
 	}
-	if allowed := 0.2 * float64(off.events); float64(excused) > allowed {
-		t.Errorf("%s: %d of %d on other servers were refused because the machine was overworked, at most %.0f may be", i.what, excused, off.events, allowed)
-	}
-	limit := recovery
-	if m.overworked(i.back, last) {
-		limit = recoverySlowly
-	}
-	if last.Sub(i.back) > limit {
-		t.Errorf("%s: still refused %v after its return; at most %v may be", i.what, last.Sub(i.back), limit)
-	}
+	seen.shed = max(seen.shed, float64(shed)/float64(off.events))
+	seen.refused += refused
+	seen.recovery = max(seen.recovery, last.Sub(i.back))
 }
 
 // shed reports whether a sidecar did not get through to a living cache server in its half second.
@@ -261,7 +273,7 @@ func (e *event) shed() bool {
 
 // maybeLater reports whether the client was told to try again, as it may be while a machine does not do what it should in time.
 func (e *event) maybeLater() bool {
-	return slices.Contains([]string{"CACHEDOWN", "SHARDDOWN", "OVERLOADED", "TRYAGAIN"}, e.code)
+	return retryable("-" + e.code)
 }
 
 func describe(e *event) string {
@@ -272,32 +284,31 @@ func describe(e *event) string {
 	return strings.Join(keys, " ")
 }
 
-// judgeQuiet looks at what happened while nothing was dead.
-func (w *workload) judgeQuiet(t *testing.T, m *machine, all []*incident) {
+// judgeQuiet looks at what happened while nothing was dead, and adds its figures to seen.
+func (w *workload) judgeQuiet(t testing.TB, all []*incident, seen *collateral) {
 	t.Helper()
-	shed, excused := 0, 0
+	shed, refused := 0, 0
 	for n := range w.events {
 		e := &w.events[n]
 		ended := e.begun.Add(e.took)
 		switch {
 		case e.code == "" || slices.ContainsFunc(all, func(i *incident) bool { return ended.After(i.killed) && e.begun.Before(i.end) }):
-		case e.maybeLater() && m.overworked(e.begun, ended):
-			excused++
 		case e.shed():
 			shed++
+		case e.maybeLater():
+			refused++
 		default:
 			t.Errorf("refused while all was well: %s: %s", describe(e), e.text)
 		}
 	}
-	t.Logf("%d commands and pipelines in all; while all was well %d were shed, %d because the machine was overworked; it kept a thread waiting for %v at worst",
-		len(w.events), shed+excused, excused, m.worst)
-	if allowed := starved * float64(len(w.events)); float64(shed) > allowed {
-		t.Errorf("%d were shed while all was well, at most %.0f may be", shed, allowed)
-	}
+	t.Logf("%d commands and pipelines in all; while all was well %d were shed and %d refused otherwise",
+		len(w.events), shed, refused)
+	seen.shed = max(seen.shed, float64(shed)/float64(len(w.events)))
+	seen.refused += refused
 }
 
 // readBack compares the end with what was acknowledged: on the shards, and through every sidecar.
-func (w *workload) readBack(t *testing.T, c *cluster) {
+func (w *workload) readBack(t testing.TB, c *cluster) {
 	t.Helper()
 	shards := map[string]*pgx.Conn{}
 	for _, s := range c.Shards {

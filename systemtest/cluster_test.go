@@ -51,6 +51,10 @@ const hold = "connect_timeout: 5s, shard_queue_wait: 2s, shard_connect_timeout: 
 // patient is for tests in which no server falls silent besides: one that only waits for its share of a busy machine must not look dead.
 const patient = "limits: { cache_down_after: 20s, " + hold + " }\n"
 
+// quickPhases shortens a change of the ring, which takes six times view_ttl. A view that expires on a busy machine
+// sends reads to the shards, so this is not for tests that count such reads.
+const quickPhases = "view_ttl: 400ms\n"
+
 // startCluster starts a cluster on ports that are free.
 func startCluster(program string, change func(*localcluster.Options)) (_ *cluster, err error) {
 	c := &cluster{}
@@ -119,21 +123,41 @@ func lastOf(b []byte) string {
 }
 
 // shared is the cluster of the tests that leave it as it was: three cache servers, two shards, two sidecars. Its shards log every statement.
-func shared(t *testing.T) *cluster {
+func shared(t testing.TB) *cluster {
+	t.Helper()
+	return startOnce(t, &suite.shared, logStatements)
+}
+
+// counting is like shared, but nothing ends the life of a cached entry while a test runs: absences are cached for as
+// long as rows, and no sidecar follows the log, since a follower that lags cuts the life of new entries to a second.
+func counting(t testing.TB) *cluster {
+	t.Helper()
+	return startOnce(t, &suite.counting, func(o *localcluster.Options) {
+		logStatements(o)
+		o.Config += "invalidation: off\n"
+		o.NegativeTTL = 10 * time.Minute
+	})
+}
+
+// logStatements makes a cluster whose loads can be counted: the shards log them, and the sampler adds none.
+func logStatements(o *localcluster.Options) {
+	o.Settings["log_statement"] = "all"
+	o.Config = patient + "verify_rate: 0\n"
+}
+
+// startOnce returns the cluster in slot, which is a field of suite, and starts it at the first call.
+func startOnce(t testing.TB, slot **cluster, change func(*localcluster.Options)) *cluster {
 	t.Helper()
 	path := program(t)
 	suite.Lock()
 	defer suite.Unlock()
-	if suite.shared == nil && suite.err == nil {
-		suite.shared, suite.err = startCluster(path, func(o *localcluster.Options) {
-			o.Settings["log_statement"] = "all"
-			o.Config = patient + "verify_rate: 0\n" // its tests count statements
-		})
+	if *slot == nil && suite.err == nil {
+		*slot, suite.err = startCluster(path, change)
 	}
 	if suite.err != nil {
 		t.Fatal(suite.err)
 	}
-	c := suite.shared
+	c := *slot
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the processes printed:\n%s", c.printed())
@@ -143,7 +167,7 @@ func shared(t *testing.T) *cluster {
 }
 
 // own starts a cluster for one test.
-func own(t *testing.T, change func(*localcluster.Options)) *cluster {
+func own(t testing.TB, change func(*localcluster.Options)) *cluster {
 	t.Helper()
 	c, err := startCluster(program(t), change)
 	if err != nil {
@@ -161,7 +185,7 @@ func own(t *testing.T, change func(*localcluster.Options)) *cluster {
 }
 
 // get asks a sidecar's admin address for JSON.
-func get(t *testing.T, s *localcluster.Sidecar, path string) []byte {
+func get(t testing.TB, s *localcluster.Sidecar, path string) []byte {
 	t.Helper()
 	body, err := tryGet(s, path)
 	if err != nil {
@@ -203,7 +227,7 @@ type location struct {
 	Epoch      uint64 `json:"epoch"`
 }
 
-func lookup(t *testing.T, s *localcluster.Sidecar, key string) location {
+func lookup(t testing.TB, s *localcluster.Sidecar, key string) location {
 	t.Helper()
 	var l location
 	if err := json.Unmarshal(get(t, s, "/ring/lookup?key="+url.QueryEscape(key)), &l); err != nil {
@@ -267,7 +291,7 @@ func state(s *localcluster.Sidecar, name string) string {
 }
 
 // shard returns the shard with that name.
-func (c *cluster) shard(t *testing.T, name string) *localcluster.Shard {
+func (c *cluster) shard(t testing.TB, name string) *localcluster.Shard {
 	t.Helper()
 	for _, s := range c.Shards {
 		if s.Name == name {
@@ -279,7 +303,7 @@ func (c *cluster) shard(t *testing.T, name string) *localcluster.Shard {
 }
 
 // sql opens a session of a shard.
-func sql(t *testing.T, dsn string) *pgx.Conn {
+func sql(t testing.TB, dsn string) *pgx.Conn {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), askLimit)
 	defer cancel()
@@ -296,7 +320,7 @@ func sql(t *testing.T, dsn string) *pgx.Conn {
 }
 
 // query returns the single value of a query as text; "<none>" when there is no row.
-func query(t *testing.T, conn *pgx.Conn, text string, args ...any) string {
+func query(t testing.TB, conn *pgx.Conn, text string, args ...any) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), askLimit)
 	defer cancel()
@@ -314,7 +338,7 @@ func query(t *testing.T, conn *pgx.Conn, text string, args ...any) string {
 }
 
 // execute runs a statement.
-func execute(t *testing.T, conn *pgx.Conn, text string, args ...any) {
+func execute(t testing.TB, conn *pgx.Conn, text string, args ...any) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), askLimit)
 	defer cancel()
@@ -324,7 +348,7 @@ func execute(t *testing.T, conn *pgx.Conn, text string, args ...any) {
 }
 
 // eventually fails unless f holds within the limit. It returns how long that took.
-func eventually(t *testing.T, limit time.Duration, what string, f func() bool) time.Duration {
+func eventually(t testing.TB, limit time.Duration, what string, f func() bool) time.Duration {
 	t.Helper()
 	begun := time.Now()
 	for !f() {
@@ -339,9 +363,9 @@ func eventually(t *testing.T, limit time.Duration, what string, f func() bool) t
 // shardLog is the file, in the folder log of each data directory, to which a shard logs.
 const shardLog = "shard.log"
 
-// loads counts the statements by which sidecars have read rows, on all shards of the shared cluster, up to now. A statement is logged before it is
+// loads counts the statements by which sidecars have read rows, on all shards of a cluster with logStatements, up to now. A statement is logged before it is
 // carried out, and a marker that is logged later shows that everything before it is in the file.
-func (c *cluster) loads(t *testing.T) int {
+func (c *cluster) loads(t testing.TB) int {
 	t.Helper()
 	if c.logs == nil {
 		c.logs = map[string]*statements{}
@@ -357,10 +381,10 @@ func (c *cluster) loads(t *testing.T) int {
 }
 
 // rowsRead is how many rows of tables the sidecars have asked the shards for.
-func (c *cluster) rowsRead(t *testing.T) int { return c.counted(t, "ringside_shard_load_keys_sum") }
+func (c *cluster) rowsRead(t testing.TB) int { return c.counted(t, "ringside_shard_load_keys_sum") }
 
 // counted is the sum of a counter over all sidecars.
-func (c *cluster) counted(t *testing.T, name string) (n int) {
+func (c *cluster) counted(t testing.TB, name string) (n int) {
 	t.Helper()
 	for _, s := range c.Sidecars {
 		n += counterOf(t, s, name)
@@ -369,7 +393,7 @@ func (c *cluster) counted(t *testing.T, name string) (n int) {
 }
 
 // counterOf is the sum of a sidecar's counter over all labels.
-func counterOf(t *testing.T, s *localcluster.Sidecar, name string) (n int) {
+func counterOf(t testing.TB, s *localcluster.Sidecar, name string) (n int) {
 	t.Helper()
 	for line := range strings.Lines(string(get(t, s, "/metrics"))) {
 		if rest, ok := strings.CutPrefix(line, name); !ok || rest[0] != ' ' && rest[0] != '{' {
@@ -385,7 +409,7 @@ func counterOf(t *testing.T, s *localcluster.Sidecar, name string) (n int) {
 }
 
 // read reads on up to a marker and returns the number of loads in the whole log.
-func (l *statements) read(t *testing.T, dsn, path string) int {
+func (l *statements) read(t testing.TB, dsn, path string) int {
 	t.Helper()
 	marker := fmt.Sprintf("marker-%d", rand.Int64())
 	conn, err := pgx.Connect(t.Context(), dsn)

@@ -2,7 +2,11 @@
 //
 // It holds tests only. They build cmd/ringside once, with the race detector when they run with it themselves, start clusters of it
 // through internal/localcluster, and speak to them over the wire. Nothing of the program is linked in: what is tested is what is shipped.
-// make test runs them without the detector, but for TestServersDie.
+// make test runs them without the detector.
+//
+// No test bounds a latency or a failover time, since a busy machine can break any such bound. A scenario that yields
+// one is a function of testing.TB: it checks correctness itself and returns its figures, which the benchmarks in
+// bench_test.go hold to their bounds (make bench).
 //
 // The tests of one file share one kind of question:
 //
@@ -23,5 +27,5 @@
 //	goredis_test.go   unchanged clients: go-redis
 //	node_test.go      unchanged clients of Node.js: ioredis, node-redis; their suites are in node/
 //
-// Tests that leave the cluster as they found it share one; each keeps to its own keys. Tests that kill start their own.
+// Tests that leave the cluster as they found it share one of two; each keeps to its own keys. Tests that kill start their own.
 package systemtest

@@ -40,7 +40,7 @@ func following(s *localcluster.Sidecar) map[string]followed {
 }
 
 // awaitFollowers waits until these sidecars know that each shard is followed.
-func (c *cluster) awaitFollowers(t *testing.T, sidecars ...*localcluster.Sidecar) time.Duration {
+func (c *cluster) awaitFollowers(t testing.TB, sidecars ...*localcluster.Sidecar) time.Duration {
 	t.Helper()
 	return eventually(t, time.Minute, "every shard is followed", func() bool {
 		for _, s := range sidecars {
@@ -62,7 +62,7 @@ type bystander struct {
 	conns   map[string]*pgx.Conn
 }
 
-func newBystander(t *testing.T, c *cluster) *bystander {
+func newBystander(t testing.TB, c *cluster) *bystander {
 	t.Helper()
 	b := &bystander{c: c, conns: map[string]*pgx.Conn{}}
 	for _, s := range c.Sidecars {
@@ -75,27 +75,37 @@ func newBystander(t *testing.T, c *cluster) *bystander {
 }
 
 // of returns the session on the shard that owns a row.
-func (b *bystander) of(t *testing.T, key string) *pgx.Conn {
+func (b *bystander) of(t testing.TB, key string) *pgx.Conn {
 	t.Helper()
 	return b.conns[lookup(t, b.c.Sidecars[0], key).Shard]
 }
 
 // sees waits until every reader reads want, and returns how long that took.
-func (b *bystander) sees(t *testing.T, want, key string) time.Duration {
+func (b *bystander) sees(t testing.TB, want, key string) time.Duration {
 	t.Helper()
 	begun := time.Now()
 	for _, r := range b.readers {
-		eventually(t, time.Minute, key+" is read as it is on the shard", func() bool { return r.do(t, "GET", key) == want })
+		r.awaitReply(t, want, "GET", key)
 	}
 	return time.Since(begun)
 }
 
 const userJSON = "select row_to_json(u)::text from users u where id = $1"
 
+// followedCluster starts a cluster and waits until its shards are followed. Rows and absences are cached for longer
+// than any wait of these tests, so a change that is seen was invalidated.
+func followedCluster(t testing.TB, config string) *cluster {
+	t.Helper()
+	c := own(t, func(o *localcluster.Options) {
+		o.Config, o.NegativeTTL = patient+"verify_rate: 20\n"+config, 10*time.Minute
+	})
+	t.Logf("followed after %v", c.awaitFollowers(t, c.Sidecars...))
+	return c
+}
+
 // What others change on the shards is seen through all sidecars, whatever they change and whatever happens to those who follow.
 func TestChangesOfOthersAreSeen(t *testing.T) {
-	c := own(t, func(o *localcluster.Options) { o.Config = patient + "verify_rate: 20\n" })
-	t.Logf("followed after %v", c.awaitFollowers(t, c.Sidecars...))
+	c := followedCluster(t, quickPhases)
 	b := newBystander(t, c)
 	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t) })
 	t.Run("insert and delete", func(t *testing.T) { b.insertsAndDeletes(t) })
@@ -112,11 +122,12 @@ func TestChangesOfOthersAreSeen(t *testing.T) {
 	t.Run("the follower is killed", func(t *testing.T) { b.killFollower(t) })
 }
 
-// oneAtATime measures how long a changed row is read as it was.
-func (b *bystander) oneAtATime(t *testing.T) {
+// oneAtATime returns how long an updated row is read as it was: the median and the 99th percentile.
+func (b *bystander) oneAtATime(t testing.TB) (p50, p99 time.Duration) {
+	const updates = 200
 	var took []time.Duration
-	m, begun := watchMachine(t), time.Now()
-	for i := range 200 {
+	before := b.c.counted(t, "ringside_cdc_invalidations_total")
+	for i := range updates {
 		id := 1000 + i
 		key := fmt.Sprintf("user:%d", id)
 		conn := b.of(t, key)
@@ -125,24 +136,22 @@ func (b *bystander) oneAtATime(t *testing.T) {
 		}
 		execute(t, conn, "update users set visits = $2 where id = $1", id, 100_000+i)
 		committed := time.Now()
-		reader := b.readers[i%len(b.readers)]
-		want := fmt.Sprintf(`"visits":%d,`, 100_000+i)
-		eventually(t, time.Minute, key+" is fresh", func() bool { return strings.Contains(reader.do(t, "GET", key), want) })
+		b.readers[i%len(b.readers)].awaitReply(t, strconv.Itoa(100_000+i), "HGET", key, "visits")
 		took = append(took, time.Since(committed))
 		b.sees(t, query(t, conn, userJSON, id), key)
 	}
 	slices.Sort(took)
-	p50, p99 := took[len(took)/2], took[len(took)*99/100]
+	p50, p99 = took[len(took)/2], took[len(took)*99/100]
 	t.Logf("from commit to the first fresh read: p50 %v, p99 %v, longest %v", p50, p99, took[len(took)-1])
-	if (p50 > 2*time.Second || p99 > 2*time.Second+raceSlack*8*time.Second) && !m.overworked(begun, time.Now()) {
-		t.Errorf("half of the changes are seen within %v, 99 in 100 within %v", p50, p99)
-	}
+	eventually(t, time.Minute, "the followers have invalidated each row", func() bool {
+		return b.c.counted(t, "ringside_cdc_invalidations_total")-before >= updates
+	})
+	return p50, p99
 }
 
-// insertsAndDeletes: that a row is missing is cached for 5 s; an INSERT voids that before.
-func (b *bystander) insertsAndDeletes(t *testing.T) {
+// insertsAndDeletes checks that an INSERT voids a cached absence, and returns the median of how long that takes.
+func (b *bystander) insertsAndDeletes(t testing.TB) time.Duration {
 	var all []time.Duration
-	m, begun := watchMachine(t), time.Now()
 	for i := range 20 {
 		id := 700_000 + i
 		key := fmt.Sprintf("user:%d", id)
@@ -156,14 +165,12 @@ func (b *bystander) insertsAndDeletes(t *testing.T) {
 		b.sees(t, "(nil)", key)
 	}
 	slices.Sort(all)
-	if median := all[len(all)/2]; median > 3*time.Second && !m.overworked(begun, time.Now()) { // each of them would be, without the INSERT's doing, after 5 s
-		t.Errorf("half of the rows that were inserted are seen after more than %v", median)
-	}
 	t.Logf("rows that were inserted are seen within %v", all[len(all)-1])
+	return all[len(all)/2]
 }
 
 // largeTransaction updates every user of each shard four times, in one transaction each.
-func (b *bystander) largeTransaction(t *testing.T) {
+func (b *bystander) largeTransaction(t testing.TB) {
 	b.readAll(t)
 	for name, conn := range b.conns {
 		execute(t, conn, "begin")
@@ -177,7 +184,7 @@ func (b *bystander) largeTransaction(t *testing.T) {
 }
 
 // readAll caches every user.
-func (b *bystander) readAll(t *testing.T) {
+func (b *bystander) readAll(t testing.TB) {
 	t.Helper()
 	for at := 1; at <= rows; at += 500 {
 		args := []string{"MGET"}
@@ -189,7 +196,7 @@ func (b *bystander) readAll(t *testing.T) {
 }
 
 // allFresh waits until every user is read as it is on its shard.
-func (b *bystander) allFresh(t *testing.T) time.Duration {
+func (b *bystander) allFresh(t testing.TB) time.Duration {
 	t.Helper()
 	want := map[string]string{}
 	begun := time.Now()
@@ -232,7 +239,7 @@ func (b *bystander) allFresh(t *testing.T) time.Duration {
 	return time.Since(begun)
 }
 
-func (b *bystander) truncate(t *testing.T) {
+func (b *bystander) truncate(t testing.TB) {
 	const key = "order:tenant1:7"
 	conn := b.of(t, key)
 	want := query(t, conn, "select row_to_json(o)::text from orders o where tenant = 'tenant1' and id = 7")
@@ -246,7 +253,7 @@ func (b *bystander) truncate(t *testing.T) {
 }
 
 // dropSlot: what is changed while nobody follows is seen too, since what was cached does not count any more.
-func (b *bystander) dropSlot(t *testing.T) {
+func (b *bystander) dropSlot(t testing.TB) {
 	b.readAll(t)
 	for name, conn := range b.conns {
 		eventually(t, time.Minute, "the slot of "+name+" is dropped", func() bool {
@@ -266,7 +273,8 @@ select pg_drop_replication_slot(slot_name) from pg_replication_slots where datab
 	b.sees(t, query(t, conn, userJSON, 77), key)
 }
 
-func (b *bystander) killFollower(t *testing.T) {
+// killFollower returns how long after the kill a change was seen, and another sidecar had caught up with the log.
+func (b *bystander) killFollower(t testing.TB) (fresh, followed time.Duration) {
 	const key = "user:78"
 	shard := lookup(t, b.c.Sidecars[0], key).Shard
 	var dead, heir *localcluster.Sidecar
@@ -287,21 +295,19 @@ func (b *bystander) killFollower(t *testing.T) {
 	conn := b.conns[shard]
 	execute(t, conn, "update users set visits = -2 where id = 78")
 	want := query(t, conn, userJSON, 78)
-	eventually(t, time.Minute, key+" is fresh", func() bool { return b.readers[reader].do(t, "GET", key) == want })
-	fresh := time.Since(killed)
-	m := watchMachine(t)
-	took := eventually(t, time.Minute, "the other sidecar follows", func() bool {
+	b.readers[reader].awaitReply(t, want, "GET", key)
+	fresh = time.Since(killed)
+	eventually(t, time.Minute, "the other sidecar follows", func() bool {
 		f := following(heir)[shard]
 		return f.State == "active" && f.LagMS != nil && !f.Degraded
 	})
-	t.Logf("a change made right after the kill is seen after %v; another sidecar follows within %v", fresh, time.Since(killed))
-	if took > 10*time.Second && !m.overworked(killed, time.Now()) {
-		t.Errorf("another sidecar follows after %v", took)
-	}
+	followed = time.Since(killed)
+	t.Logf("a change made right after the kill is seen after %v; another sidecar follows within %v", fresh, followed)
+	return fresh, followed
 }
 
 // metric is the value of a counter or gauge without labels.
-func metric(t *testing.T, s *localcluster.Sidecar, name string) float64 {
+func metric(t testing.TB, s *localcluster.Sidecar, name string) float64 {
 	t.Helper()
 	for line := range strings.Lines(string(get(t, s, "/metrics"))) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {

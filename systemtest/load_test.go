@@ -8,10 +8,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/localcluster"
 )
 
 // askTogether lets all connections send their command at the same moment and returns the replies.
-func askTogether(t *testing.T, conns []*wire, command func(i int) []string) []string {
+func askTogether(t testing.TB, conns []*wire, command func(i int) []string) []string {
 	t.Helper()
 	replies := make([]string, len(conns))
 	start := make(chan struct{})
@@ -32,79 +36,98 @@ func askTogether(t *testing.T, conns []*wire, command func(i int) []string) []st
 	return replies
 }
 
+// fallbacks counts the reads that missed one of the cache's fixed deadlines: for a round trip to the cache server, for
+// another sidecar's fill, for the load, or for their own lease. By design each of them can cost one more load.
+func (c *cluster) fallbacks(t testing.TB) int {
+	t.Helper()
+	return c.counted(t, "ringside_cache_degraded_reads_total") +
+		c.counted(t, "ringside_cache_lease_waits_timed_out_total") +
+		c.counted(t, "ringside_cache_load_errors_total") +
+		c.counted(t, "ringside_cache_fills_refused_total")
+}
+
 // Guards P5: fifty connections that read one cold row at once cost one query, through one sidecar and through two, for a row that is there and
 // for one that is not.
 func TestFiftyColdReadersCostOneQuery(t *testing.T) {
-	c := shared(t)
 	for _, through := range []int{1, 2} {
-		conns := make([]*wire, 50)
-		for i := range conns {
-			conns[i] = dial(t, c.Sidecars[i%through].Redis)
-		}
-		const rounds = 40
-		m, begun := watchMachine(t, c.Sidecars[0].PID(), c.Sidecars[1].PID()), time.Now()
-		before := c.loads(t)
-		costly := 0
-		for round := range rounds {
-			id := 2000 + 100*through + round
-			want := fmt.Sprintf(`{"id":%d,"name":"user %d",`, id, id)
-			if round%4 == 3 {
-				id, want = id+800000, "(nil)"
-			}
-			for i, reply := range askTogether(t, conns, func(int) []string { return []string{"GET", fmt.Sprintf("user:%d", id)} }) {
-				if !strings.HasPrefix(reply, want) {
-					t.Fatalf("connection %d: user:%d is %s", i, id, reply)
-				}
-			}
-			now := c.loads(t)
-			if now-before != 1 {
-				costly++
-				t.Logf("user:%d through %d sidecars: %d queries", id, through, now-before)
-			}
-			before = now
-		}
-		// Where nobody is given the processor, whoever loads a row loses its lease, and somebody else asks once more.
-		if costly > 0 && !m.overworked(begun, time.Now()) || costly > rounds/4 {
-			t.Errorf("through %d sidecars: %d of %d rows were not read exactly once", through, costly, rounds)
-		}
+		fiftyColdReaders(t, counting(t), through)
 	}
+}
+
+// fiftyColdReaders reads cold rows through so many sidecars, and returns how many of the rows cost more than one query.
+func fiftyColdReaders(t testing.TB, c *cluster, through int) (costly int) {
+	conns := make([]*wire, 50)
+	for i := range conns {
+		conns[i] = dial(t, c.Sidecars[i%through].Redis)
+	}
+	const rounds = 40
+	start, fallbacks := c.loads(t), c.fallbacks(t)
+	before := start
+	for round := range rounds {
+		id := 2000 + 100*through + round
+		want := fmt.Sprintf(`{"id":%d,"name":"user %d",`, id, id)
+		if round%4 == 3 {
+			id, want = id+800000, "(nil)"
+		}
+		get := []string{"GET", fmt.Sprintf("user:%d", id)}
+		for i, reply := range askTogether(t, conns, func(int) []string { return get }) {
+			if !strings.HasPrefix(reply, want) {
+				t.Fatalf("connection %d: user:%d is %s", i, id, reply)
+			}
+		}
+		now := c.loads(t)
+		switch {
+		case now == before:
+			t.Errorf("user:%d was not cold", id)
+		case now > before+1:
+			costly++
+			t.Logf("user:%d through %d sidecars: %d queries", id, through, now-before)
+		}
+		before = now
+	}
+	if fallbacks = c.fallbacks(t) - fallbacks; before-start > rounds+fallbacks || costly > rounds/4 {
+		t.Errorf("through %d sidecars: %d rows cost %d queries, %d of them more than one; %d reads fell back",
+			through, rounds, before-start, costly, fallbacks)
+	}
+	return costly
 }
 
 // Guards P5: a herd on many cold rows at once, through both sidecars. The shards count statements, of which one may bring several rows; the sidecars
 // count the rows.
-func TestAHerdReadsEachColdRowOnce(t *testing.T) {
-	c := shared(t)
+func TestAHerdReadsEachColdRowOnce(t *testing.T) { herd(t, counting(t)) }
+
+// herd returns how often a cold row was loaded, on average.
+func herd(t testing.TB, c *cluster) (loadsPerRow float64) {
 	const readers, cold = 400, 20
-	most := 21 // 1.05 for each row
-	m, begun := watchMachine(t, c.Sidecars[0].PID(), c.Sidecars[1].PID()), time.Now()
 	conns := make([]*wire, readers)
 	for i := range conns {
 		conns[i] = dial(t, c.Sidecars[i%2].Redis)
 	}
-	for id := 3000; id < 3000+cold; id++ { // whoever has read it before, it is cold now
-		conns[0].want(t, ":0", "HSET", fmt.Sprintf("user:%d", id), "visits", "1")
-	}
-	statements, rows := c.loads(t), c.rowsRead(t)
-	for i, reply := range askTogether(t, conns, func(i int) []string { return []string{"GET", fmt.Sprintf("user:%d", 3000+i/2%cold)} }) {
+	statements, rows, fallbacks := c.loads(t), c.rowsRead(t), c.fallbacks(t)
+	get := func(i int) []string { return []string{"GET", fmt.Sprintf("user:%d", 3000+i/2%cold)} }
+	for i, reply := range askTogether(t, conns, get) {
 		if want := fmt.Sprintf(`{"id":%d,`, 3000+i/2%cold); !strings.HasPrefix(reply, want) {
 			t.Fatalf("connection %d: %s", i, reply)
 		}
 	}
-	if m.overworked(begun, time.Now()) {
-		most = 2 * cold // whoever loads a row and is not given the processor loses its lease
+	statements, rows, fallbacks = c.loads(t)-statements, c.rowsRead(t)-rows, c.fallbacks(t)-fallbacks
+	if most := cold + min(fallbacks, cold); statements < 1 || statements > most || rows < cold || rows > most {
+		t.Errorf("%d readers of %d cold rows asked the shards for %d in %d statements; %d reads fell back",
+			readers, cold, rows, statements, fallbacks)
 	}
-	if n := c.loads(t) - statements; n < 1 || n > most {
-		t.Errorf("%d readers of %d cold rows made %d statements", readers, cold, n)
+	for id := 3000; id < 3000+cold; id++ { // a write leaves the row cold for the next run
+		conns[0].patiently(t, "HSET", fmt.Sprintf("user:%d", id), "visits", "1")
 	}
-	if n := c.rowsRead(t) - rows; n < cold || n > most {
-		t.Errorf("%d readers of %d cold rows asked the shards for %d", readers, cold, n)
-	}
+	return float64(max(statements, rows)) / cold
 }
 
 // Guards P6: with three sidecars and 200 writers at once the shards never have more sessions than their budget, although nothing moves for
 // a while; all writers are answered.
-func TestSessionsStayWithinTheBudget(t *testing.T) {
-	c := shared(t)
+func TestSessionsStayWithinTheBudget(t *testing.T) { sessionsUnderPressure(t, shared(t)) }
+
+// sessionsUnderPressure has writers pile up behind a table lock. It returns how many replies said that a server was
+// down, and the longest time for which a shard listed more sessions than its budget.
+func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.Duration) {
 	third := c.NewSidecar("a3", 3)
 	if err := third.Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -120,86 +143,132 @@ func TestSessionsStayWithinTheBudget(t *testing.T) {
 			return err == nil && all["a1"].State == "alive" && all["a2"].State == "alive" && all["a3"].State == "alive"
 		})
 	}
-	m := watchMachine(t, c.Sidecars[0].PID(), c.Sidecars[1].PID(), third.PID())
-	var counts [2]sessions
-	ctx, cancel := context.WithCancel(t.Context())
-	var watch sync.WaitGroup
-	for i, s := range c.Shards {
-		conn := sql(t, s.DSN())
-		watch.Go(func() {
-			for ctx.Err() == nil {
-				var n int64
-				if err := conn.QueryRow(context.Background(), "select count(*) from pg_stat_activity where application_name = 'ringside'").Scan(&n); err != nil {
-					t.Error(err)
-					return
-				}
-				counts[i].note(n, time.Now())
-			}
-		})
-	}
-	// As long as somebody holds the table, every write keeps its session: until there are many, but not for so long that the shard cuts them off.
-	begun := time.Now()
-	var holders sync.WaitGroup
-	for i, s := range c.Shards {
-		conn := sql(t, s.DSN())
-		execute(t, conn, "begin")
-		execute(t, conn, "lock table users in access exclusive mode")
-		holders.Go(func() {
-			for time.Since(begun) < 2*time.Second && (counts[i].most.Load() < manySessions || time.Since(begun) < 300*time.Millisecond) {
-				time.Sleep(10 * time.Millisecond)
-			}
-			if _, err := conn.Exec(context.Background(), "commit"); err != nil {
-				t.Error(err)
-			}
-		})
-	}
 	conns := make([]*wire, 200)
 	for i := range conns {
 		conns[i] = dial(t, append(c.Sidecars, third)[i%3].Redis)
 	}
-	shed := map[string]int{}
-	for i, reply := range askTogether(t, conns, func(i int) []string {
-		return []string{"HSET", fmt.Sprintf("user:%d", 2500+i), "name", fmt.Sprintf("user %d", 2500+i)}
-	}) {
-		word, _, _ := strings.Cut(reply, " ")
+	var counts []*sessions
+	var locks []*pgx.Conn
+	for _, s := range c.Shards {
+		counts = append(counts, watchSessions(t, s))
+		conn := sql(t, s.DSN())
+		defer func() { _, _ = conn.Exec(context.Background(), "rollback") }() // after a failure; the shards are shared
+		execute(t, conn, "begin")
+		execute(t, conn, "lock table users in access exclusive mode")
+		locks = append(locks, conn)
+	}
+
+	// A write keeps its session while it waits for the lock, and a writer that is refused tries again. So the pressure
+	// lasts until the locks are released, however long the sidecars take to open sessions.
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer cancel()
+	var downs atomic.Int64
+	for i, w := range conns {
+		writers.Go(func() { downs.Add(writeUntilDone(ctx, t, w, 2500+i)) })
+	}
+	for i, n := range counts {
+		eventually(t, time.Minute, "the pressure uses much of the budget of "+c.Shards[i].Name, func() bool {
+			return n.most.Load() >= manySessions
+		})
+	}
+	time.Sleep(300 * time.Millisecond) // for sessions beyond the budget, if the sidecars were to open any
+	for _, conn := range locks {
+		execute(t, conn, "commit")
+	}
+	writers.Wait()
+
+	for i, n := range counts {
+		name := c.Shards[i].Name
+		eventually(t, time.Minute, name+" lists no more sessions than its budget", func() bool {
+			return n.last.Load() <= budget
+		})
+		n.stop()
+		t.Logf("%s: at most %d sessions, %d waiting for the lock; over the budget for %v",
+			name, n.most.Load(), n.mostWaiting, n.over)
+		if n.mostWaiting > budget {
+			t.Errorf("%d sessions of %s waited for the lock at once; the budget is %d", n.mostWaiting, name, budget)
+		}
+		overBudget = max(overBudget, n.over)
+	}
+	return int(downs.Load()), overBudget
+}
+
+// writeUntilDone repeats a write of a user while it is refused with a retryable error. It returns how many of the
+// refusals said that a server was down.
+func writeUntilDone(ctx context.Context, t testing.TB, w *wire, id int) (down int64) {
+	for {
+		v, err := w.ask([]string{"HSET", fmt.Sprintf("user:%d", id), "name", fmt.Sprintf("user %d", id)})
+		if err != nil {
+			t.Errorf("user:%d: %v", id, err)
+			return down
+		}
+		reply := show(v[0])
 		switch {
 		case reply == ":0":
-		case word == "-OVERLOADED", word == "-TRYAGAIN", m.overworked(begun, time.Now()) && (word == "-SHARDDOWN" || word == "-CACHEDOWN"):
-			shed[word]++ // in a queue, or by the lock; or by a machine that does not do so much in the time there is
-		default:
-			t.Errorf("user:%d: %s", 2500+i, reply)
+			return down
+		case !retryable(reply), ctx.Err() != nil:
+			t.Errorf("user:%d: %s", id, reply)
+			return down
+		case strings.HasPrefix(reply, "-SHARDDOWN"), strings.HasPrefix(reply, "-CACHEDOWN"):
+			down++
 		}
-	}
-	holders.Wait()
-	cancel()
-	watch.Wait()
-	for i := range counts {
-		n := &counts[i]
-		t.Logf("s%d: at most %d sessions, for at most %v more than 64; shed: %v", i+1, n.most.Load(), n.over, shed)
-		if n.most.Load() < manySessions && !m.overworked(begun, time.Now()) {
-			t.Errorf("at most %d sessions of shard s%d: the pressure should have used more of the budget", n.most.Load(), i+1)
-		}
-		if n.over > time.Second && !m.overworked(begun, time.Now()) {
-			t.Errorf("more than 64 sessions of shard s%d for %v", i+1, n.over)
-		}
+		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// manySessions is how many of the 64 of a budget are used under pressure.
-const manySessions = 30 - 20*raceSlack
+const (
+	// budget is max_connections of each shard.
+	budget = 64
+	// manySessions is how much of the budget is used under pressure.
+	manySessions = 30
+)
 
-// sessions is what was counted of a shard's sessions. One that was closed is counted until the server has seen that, so there may be more than the budget
-// for a moment.
+// sessions is what was counted of a shard's sessions. The shard lists a closed session until its process has ended, so
+// the list can exceed the budget for a moment. Sessions that wait for a lock are all open, and never can.
 type sessions struct {
-	most  atomic.Int64
-	since time.Time // when more than the budget were counted first; zero: the last count was within it
-	over  time.Duration
+	stop       func() // ends the counting
+	last, most atomic.Int64
+
+	// The following may be read after stop.
+	mostWaiting int64
+	since       time.Time     // when the list came to exceed the budget; zero: the last count was within it
+	over        time.Duration // the longest time for which it did
 }
 
-func (s *sessions) note(n int64, now time.Time) {
-	s.most.Store(max(s.most.Load(), n))
+// watchSessions counts the sessions that sidecars have on a shard, until stop or the end of the test.
+func watchSessions(t testing.TB, shard *localcluster.Shard) *sessions {
+	t.Helper()
+	const count = `select count(*), count(*) filter (where wait_event_type = 'Lock')
+		from pg_stat_activity where application_name = 'ringside'`
+	conn := sql(t, shard.DSN())
+	ctx, cancel := context.WithCancel(t.Context())
+	var watch sync.WaitGroup
+	s := &sessions{stop: func() {
+		cancel()
+		watch.Wait()
+	}}
+	t.Cleanup(s.stop)
+	watch.Go(func() {
+		for ctx.Err() == nil {
+			var listed, waiting int64
+			if err := conn.QueryRow(context.Background(), count).Scan(&listed, &waiting); err != nil {
+				t.Error(err)
+				return
+			}
+			s.note(listed, waiting, time.Now())
+		}
+	})
+	return s
+}
+
+func (s *sessions) note(listed, waiting int64, now time.Time) {
+	s.last.Store(listed)
+	s.most.Store(max(s.most.Load(), listed))
+	s.mostWaiting = max(s.mostWaiting, waiting)
 	switch {
-	case n <= 64:
+	case listed <= budget:
 		s.since = time.Time{}
 	case s.since.IsZero():
 		s.since = now

@@ -19,11 +19,12 @@ import (
 // its TestMain both reach.
 var suite struct {
 	sync.Mutex
-	dir     string // of the program; removed at the end
-	program string
-	failing string // likewise, with the points of failure
-	shared  *cluster
-	err     error // why the program could not be built, or the shared cluster not started; once is enough
+	dir      string // of the program; removed at the end
+	program  string
+	failing  string // likewise, with the points of failure
+	shared   *cluster
+	counting *cluster
+	err      error // why the program could not be built, or a shared cluster not started; once is enough
 }
 
 type tests struct{ m *testing.M }
@@ -36,8 +37,10 @@ func (r tests) Run() int {
 	suite.Lock()
 	defer suite.Unlock()
 	var err error
-	if suite.shared != nil {
-		err = suite.shared.stop()
+	for _, c := range []*cluster{suite.shared, suite.counting} {
+		if c != nil {
+			err = errors.Join(err, c.stop())
+		}
 	}
 	if suite.dir != "" {
 		err = errors.Join(err, os.RemoveAll(suite.dir))
@@ -50,13 +53,13 @@ func (r tests) Run() int {
 }
 
 // program builds ringside, once, and returns its path.
-func program(t *testing.T) string { return built(t, &suite.program) }
+func program(t testing.TB) string { return built(t, &suite.program) }
 
 // failing is the program with its points of failure (package failpoint).
-func failing(t *testing.T) string { return built(t, &suite.failing, "-tags", "failpoint") }
+func failing(t testing.TB) string { return built(t, &suite.failing, "-tags", "failpoint") }
 
 // built builds the program to which path leads, once; which is one of suite's.
-func built(t *testing.T, path *string, args ...string) string {
+func built(t testing.TB, path *string, args ...string) string {
 	t.Helper()
 	suite.Lock()
 	defer suite.Unlock()

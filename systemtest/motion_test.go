@@ -15,7 +15,7 @@ import (
 )
 
 // command runs the program against the cluster's first sidecar and returns what it printed.
-func (c *cluster) command(t *testing.T, args ...string) string {
+func (c *cluster) command(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := c.tryCommand(args...)
 	if err != nil {
@@ -55,7 +55,7 @@ type steadyReads struct {
 	wrong []string
 }
 
-func readSteadily(t *testing.T, c *cluster, rows, perSecond int) *steadyReads {
+func readSteadily(t testing.TB, c *cluster, rows, perSecond int) *steadyReads {
 	t.Helper()
 	r := &steadyReads{stop: make(chan struct{})}
 	const conns = 20
@@ -113,7 +113,7 @@ func (r *steadyReads) lap() (reads int, p99 time.Duration) {
 
 // warm reads the first so many users until they stay cached. Once is not enough: what is read before somebody follows the shard's log is cached for a second only.
 // Nor is every row filled on a busy machine. A few may be read from the shards at any time, by the sampler.
-func (c *cluster) warm(t *testing.T, rows int) {
+func (c *cluster) warm(t testing.TB, rows int) {
 	t.Helper()
 	w := dial(t, c.Sidecars[0].Redis)
 	eventually(t, 2*time.Minute, "rows stay cached", func() bool {
@@ -144,11 +144,21 @@ func (c *cluster) warm(t *testing.T, rows int) {
 // Guards P2 and P5: while a cache server joins and is drained again, rows that were cached are read from the cache. What the shards have to read because of the change is
 // at most two in a hundred of the rows that move, where a router by modulo would read three quarters of all rows anew, and a plain ring all that move. Readers hardly
 // notice: nearly every row is where it is looked for at first, so that the 99th percentile is at most twice what it was.
-func TestMotionKeepsCachedRows(t *testing.T) {
+// BenchmarkRingChange holds these figures; the test shows that entries are migrated, and that every read is right.
+func TestMotionKeepsCachedRows(t *testing.T) { ringChanges(t) }
+
+// ringChangeCost is what a change of the ring costs a steady load of reads.
+type ringChangeCost struct {
+	slowdown float64 // the 99th percentile, as a multiple of that before
+	missed   float64 // the share of reads that did not find their row in the first place they looked
+	reloaded float64 // the share of the moved rows that were read from the shards
+}
+
+// ringChanges adds a cache server and drains it again. It returns the worse of the two changes for each figure.
+func ringChanges(t testing.TB) (worst ringChangeCost) {
 	const rows, perSecond = 50_000, 5000
 	c := own(t, func(o *localcluster.Options) { o.Rows, o.Config = rows, patient })
 	c.warm(t, rows)
-	m := watchMachine(t, c.Sidecars[0].PID(), c.Sidecars[1].PID())
 	load := readSteadily(t, c, rows, perSecond)
 	time.Sleep(3 * time.Second)
 	before := c.rowsRead(t)
@@ -183,14 +193,13 @@ func TestMotionKeepsCachedRows(t *testing.T) {
 		if 25*missed > reads {
 			t.Errorf("%s: %d of %d rows were not where they were looked for at first", change.what, missed, reads)
 		}
-		// Twice is what it should be; but a machine that others use as well may be slow now and was not before.
-		if p99 > 4*calm && p99 > 50*time.Millisecond && m.share(begun, time.Now()) < 0.01 {
-			t.Errorf("%s: the 99th percentile is %v, before it was %v", change.what, p99, calm)
-		}
 		// Two in a hundred is what it should be, and is on a machine that keeps up; where it stands still, views expire.
 		if 10*loaded > moved {
 			t.Errorf("%s: the shards read %d rows because of it", change.what, loaded)
 		}
+		worst.slowdown = max(worst.slowdown, float64(p99)/float64(calm))
+		worst.missed = max(worst.missed, float64(missed)/float64(reads))
+		worst.reloaded = max(worst.reloaded, float64(loaded)/float64(moved))
 	}
 	load.end()
 	for _, wrong := range load.wrong {
@@ -200,12 +209,17 @@ func TestMotionKeepsCachedRows(t *testing.T) {
 	for _, s := range c.Sidecars {
 		eventually(t, time.Minute, "c4 gone on "+s.Name, func() bool { state, _ := cacheState(s, "c4"); return state == "" })
 	}
+	return worst
 }
 
 // Guards P3 and P7: kill -9 of a Redis. Its rows are served by their shards at once, most sidecars agree that it is down, the others take its part over in
 // equal shares, and when it comes back it is emptied before anybody reads it.
-func TestMotionWhenAServerDies(t *testing.T) {
-	c := own(t, func(o *localcluster.Options) { o.Caches, o.Sidecars = 6, 3 })
+func TestMotionWhenAServerDies(t *testing.T) { cacheServerDies(t, quickPhases) }
+
+// cacheServerDies returns the longest read of a row of the dead server, and how long it took from then until the new
+// placement was in use for writes.
+func cacheServerDies(t testing.TB, config string) (slowest, failover time.Duration) {
+	c := own(t, func(o *localcluster.Options) { o.Caches, o.Sidecars, o.Config = 6, 3, unhurried+config })
 	victim := c.Caches[1]
 	var lost []string
 	for id := 1; len(lost) < 40; id++ {
@@ -233,11 +247,6 @@ func TestMotionWhenAServerDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	killed := time.Now()
-	m := watchMachine(t)
-	for _, s := range c.Sidecars {
-		m.watch(s.PID())
-	}
-	var slowest time.Duration
 	for n, key := range lost {
 		begun := time.Now()
 		if reply := conns[n%len(conns)].do(t, "GET", key); !strings.HasPrefix(reply, `{"id":`) {
@@ -246,9 +255,6 @@ func TestMotionWhenAServerDies(t *testing.T) {
 		slowest = max(slowest, time.Since(begun))
 	}
 	t.Logf("%d rows of the dead server were served within %v of its death, each within %v", len(lost), time.Since(killed).Round(time.Millisecond), slowest)
-	if slowest > time.Second && !m.overworked(killed, time.Now()) { // 50 ms is what it should be
-		t.Errorf("a row of the dead server took %v", slowest)
-	}
 	live := eventually(t, time.Minute, "the new placement on all sidecars", func() bool {
 		for _, s := range c.Sidecars {
 			if state, vnodes := cacheState(s, victim.Name); state != "down" || vnodes != 0 {
@@ -266,9 +272,6 @@ func TestMotionWhenAServerDies(t *testing.T) {
 		return true
 	})
 	t.Logf("live everywhere %v after the death, rows written %v later", live.Round(time.Millisecond), served.Round(time.Millisecond))
-	if total := live + served; total > 10*time.Second && !m.overworked(killed, time.Now()) { // 4 s is what it should be
-		t.Errorf("the new placement counted %v after the death", total)
-	}
 	if r, err = ringOf(c.Sidecars[1]); err != nil {
 		t.Fatal(err)
 	}
@@ -302,4 +305,5 @@ func TestMotionWhenAServerDies(t *testing.T) {
 	for n, key := range lost[:6] {
 		eventually(t, time.Minute, key+" as written", func() bool { return conns[n%len(conns)].do(t, "HGET", key, "name") == "after" })
 	}
+	return slowest, live + served
 }

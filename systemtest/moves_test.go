@@ -17,6 +17,7 @@ import (
 
 	"ringside/internal/localcluster"
 	"ringside/internal/realpg"
+	"ringside/resp"
 )
 
 // increments raises counters of rows through all sidecars, and reads them back through others, until end.
@@ -26,8 +27,8 @@ type increments struct {
 	before  int64
 	acked   []atomic.Int64
 	unknown atomic.Int64 // sent to a sidecar that was killed, or to a shard that did not answer in time
-	tried   atomic.Int64 // refused with TRYAGAIN, or because the machine was overworked
-	m       *machine
+	tried   atomic.Int64 // refused with a retryable error
+	failed  atomic.Int64 // reads and writes that got another error than TRYAGAIN
 	stop    chan struct{}
 	group   sync.WaitGroup
 
@@ -36,13 +37,9 @@ type increments struct {
 	slowest time.Duration
 }
 
-func increment(t *testing.T, c *cluster, from, n int) *increments {
+func increment(t testing.TB, c *cluster, from, n int) *increments {
 	x := &increments{c: c, from: from, acked: make([]atomic.Int64, n), stop: make(chan struct{})}
 	x.before, _ = x.sum(t)
-	x.m = watchMachine(t)
-	for _, s := range c.Sidecars {
-		x.m.watch(s.PID())
-	}
 	for i := range 8 {
 		x.group.Go(func() { x.run(i) })
 	}
@@ -77,20 +74,21 @@ func (x *increments) run(i int) {
 		key := "user:" + strconv.Itoa(x.from+1+at)
 		begun := time.Now()
 		v, err := w[0].ask([]string{"HINCRBY", key, "visits", "1"})
-		switch {
-		case err != nil:
+		if err != nil {
 			x.unknown.Add(1)
 			w[0].close()
 			w[0] = nil
 			continue
-		case strings.HasPrefix(show(v[0]), "-") && strings.Contains(show(v[0]), "may have been made") && x.m.overworked(begun, time.Now()):
+		}
+		switch reply := x.note(v[0]); {
+		case unknownOutcome(reply):
 			x.unknown.Add(1)
 			continue
-		case strings.HasPrefix(show(v[0]), "-TRYAGAIN"), strings.HasPrefix(show(v[0]), "-") && x.m.overworked(begun, time.Now()):
+		case retryable(reply):
 			x.tried.Add(1)
 			continue
-		case strings.HasPrefix(show(v[0]), "-"):
-			x.fault("HINCRBY %s: %s", key, show(v[0]))
+		case strings.HasPrefix(reply, "-"):
+			x.fault("HINCRBY %s: %s", key, reply)
 			continue
 		}
 		x.took(time.Since(begun))
@@ -100,15 +98,23 @@ func (x *increments) run(i int) {
 			w[1] = nil
 			continue
 		}
-		// Each counter begins at id mod 100.
-		got, err := strconv.ParseInt(show(v[0]), 10, 64)
-		if strings.HasPrefix(show(v[0]), "-") && x.m.overworked(begun, time.Now()) {
+		reply := x.note(v[0])
+		if retryable(reply) {
 			continue
 		}
-		if begunAt := int64((x.from + 1 + at) % 100); !strings.HasPrefix(show(v[0]), "-TRYAGAIN") && (err != nil || got < begunAt+least) {
-			x.fault("stale: %s is %s after %d were acknowledged", key, show(v[0]), least)
+		// Each counter begins at id mod 100.
+		if got, err := strconv.ParseInt(reply, 10, 64); err != nil || got < int64((x.from+1+at)%100)+least {
+			x.fault("stale: %s is %s after %d were acknowledged", key, reply, least)
 		}
 	}
+}
+
+// note counts a reply that is another error than TRYAGAIN, and returns it as show writes it.
+func (x *increments) note(v resp.Value) string {
+	if v.Kind == resp.KindError && !strings.HasPrefix(v.Text, "TRYAGAIN") {
+		x.failed.Add(1)
+	}
+	return show(v)
 }
 
 func (x *increments) fault(format string, args ...any) {
@@ -135,7 +141,7 @@ func (x *increments) end() {
 }
 
 // sum is what the shards hold of the counters, and in how many rows.
-func (x *increments) sum(t *testing.T) (sum, n int64) {
+func (x *increments) sum(t testing.TB) (sum, n int64) {
 	t.Helper()
 	for _, s := range x.c.Shards {
 		conn, err := pgx.Connect(t.Context(), s.DSN())
@@ -153,8 +159,8 @@ func (x *increments) sum(t *testing.T) (sum, n int64) {
 	return sum, n
 }
 
-// check compares the shards with what was acknowledged.
-func (x *increments) check(t *testing.T) {
+// check compares the shards with what was acknowledged, and wants every sidecar to take writes.
+func (x *increments) check(t testing.TB) {
 	t.Helper()
 	x.end()
 	var acked int64
@@ -168,6 +174,12 @@ func (x *increments) check(t *testing.T) {
 	for _, w := range x.wrong {
 		t.Error(w)
 	}
+	for _, s := range x.c.Sidecars {
+		reply := dial(t, s.Redis).patiently(t, "HINCRBY", "user:"+strconv.Itoa(x.from+1), "visits", "0")
+		if !strings.HasPrefix(reply, ":") {
+			t.Errorf("a write through %s at the end: %s", s.Name, reply)
+		}
+	}
 	if acked < 100 {
 		t.Errorf("only %d increments", acked)
 	}
@@ -175,7 +187,7 @@ func (x *increments) check(t *testing.T) {
 }
 
 // drivers are the sidecars that say that they drive moves.
-func (c *cluster) drivers(t *testing.T) (out []*localcluster.Sidecar) {
+func (c *cluster) drivers(t testing.TB) (out []*localcluster.Sidecar) {
 	for _, s := range c.Sidecars {
 		if body, err := tryGet(s, "/metrics"); err == nil && strings.Contains(string(body), "\nringside_move_driving 1") {
 			out = append(out, s)
@@ -192,8 +204,11 @@ func moving(s *localcluster.Sidecar) (bool, error) {
 
 // Promises P3 and P4, on the whole: while 8 writers raise counters through 3 sidecars, half of one shard's vnodes go to the other one and come back, and the
 // sidecar that drives is killed. A sidecar that was stopped meanwhile is sent on by the shard.
-func TestVnodesMoveUnderWriters(t *testing.T) {
-	c := own(t, func(o *localcluster.Options) { o.Sidecars = 3 })
+func TestVnodesMoveUnderWriters(t *testing.T) { vnodesMove(t, quickPhases) }
+
+// vnodesMove returns how many requests got another error than TRYAGAIN.
+func vnodesMove(t testing.TB, config string) (failed int64) {
+	c := own(t, func(o *localcluster.Options) { o.Sidecars, o.Config = 3, unhurried+config })
 	x := increment(t, c, 0, 2000)
 
 	plan := c.command(t, "move", "plan", "--vnodes", "0-32767", "--to", "s2")
@@ -240,10 +255,11 @@ func TestVnodesMoveUnderWriters(t *testing.T) {
 		t.Errorf("stale copies: %s", out)
 	}
 	c.stoppedSidecarIsSentOn(t)
+	return x.failed.Load()
 }
 
 // stoppedSidecarIsSentOn stops a sidecar, moves a vnode and a shard key, and lets the sidecar go on: the former owner refuses its first write of each, and it lands on the new one.
-func (c *cluster) stoppedSidecarIsSentOn(t *testing.T) {
+func (c *cluster) stoppedSidecarIsSentOn(t testing.TB) {
 	old := c.Sidecars[2]
 	type row struct {
 		id, was  int
@@ -297,8 +313,11 @@ func (c *cluster) stoppedSidecarIsSentOn(t *testing.T) {
 }
 
 // A shard joins, is given its share, is drained, and is empty then.
-func TestAShardJoinsAndIsDrained(t *testing.T) {
-	c := own(t, nil)
+func TestAShardJoinsAndIsDrained(t *testing.T) { shardJoinsAndIsDrained(t, quickPhases) }
+
+// shardJoinsAndIsDrained returns how many requests got another error than TRYAGAIN.
+func shardJoinsAndIsDrained(t testing.TB, config string) (failed int64) {
+	c := own(t, func(o *localcluster.Options) { o.Config = patient + config })
 	server := realpg.Alone(t, map[string]string{"wal_level": "logical"})
 	third := sql(t, server.DSN())
 	execute(t, third, "create table public.users (id bigint primary key, name text, email text, visits bigint, updated_at timestamptz)")
@@ -339,10 +358,11 @@ func TestAShardJoinsAndIsDrained(t *testing.T) {
 		t.Errorf("s3 was removed: %s", out)
 	}
 	eventually(t, time.Minute, "its slot is gone", func() bool { return query(t, third, "select count(*)::text from pg_replication_slots") == "0" })
+	return x.failed.Load()
 }
 
 // sharesAlike wants each sidecar to aim at its share of a shard's connections, and no more.
-func (c *cluster) sharesAlike(t *testing.T, name string) {
+func (c *cluster) sharesAlike(t testing.TB, name string) {
 	t.Helper()
 	for _, s := range c.Sidecars {
 		var pools struct {
@@ -370,7 +390,7 @@ func (c *cluster) sharesAlike(t *testing.T, name string) {
 }
 
 // keyHasItsOwnShard gives one tenant to a shard of weight 0, and takes it back.
-func (c *cluster) keyHasItsOwnShard(t *testing.T, third *pgx.Conn) {
+func (c *cluster) keyHasItsOwnShard(t testing.TB, third *pgx.Conn) {
 	l := lookup(t, c.Sidecars[0], "order:tenant7:7")
 	home := sql(t, c.shard(t, l.Shard).DSN())
 	const count = "select count(*)::text from orders where tenant = 'tenant7'"

@@ -235,7 +235,7 @@ func (p *plainKeys) check(t *testing.T, when string) {
 // reads an older value than the last acknowledged one, no counter loses a step, and nothing that was deleted comes back.
 func TestMotionKeepsPlainKeys(t *testing.T) {
 	const n = 100_000
-	c := own(t, func(o *localcluster.Options) { o.Config = patient })
+	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
 	p := newPlainKeys(t, c, n)
 	p.run(t)
 	time.Sleep(time.Second)

@@ -14,7 +14,7 @@ import (
 )
 
 // start runs the program until the end of the test.
-func start(t *testing.T, args ...string) *childproc.Process {
+func start(t testing.TB, args ...string) *childproc.Process {
 	t.Helper()
 	p, err := childproc.Start(childproc.Options{Path: program(t), Args: args})
 	if err != nil {
@@ -34,7 +34,7 @@ func start(t *testing.T, args ...string) *childproc.Process {
 }
 
 // exit waits for the end of a process and returns its exit code; -1 when a signal ended it.
-func exit(t *testing.T, p *childproc.Process, limit time.Duration) int {
+func exit(t testing.TB, p *childproc.Process, limit time.Duration) int {
 	t.Helper()
 	select {
 	case <-p.Done():
@@ -52,7 +52,7 @@ func exit(t *testing.T, p *childproc.Process, limit time.Duration) int {
 }
 
 // configFile writes a configuration and returns its path.
-func configFile(t *testing.T, text string) string {
+func configFile(t testing.TB, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "ringside.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -62,7 +62,7 @@ func configFile(t *testing.T, text string) string {
 }
 
 // freePorts returns n ports of 127.0.0.1.
-func freePorts(t *testing.T, n int) []int {
+func freePorts(t testing.TB, n int) []int {
 	t.Helper()
 	ports := make([]int, n)
 	for i := range ports {

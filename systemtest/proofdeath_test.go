@@ -62,14 +62,18 @@ func deathAfterCommit(t *testing.T, c *cluster, r *rig) (afterwards func(t *test
 	if err := r.heal(); err != nil {
 		t.Fatal(err)
 	}
-	for range 50 {
-		for _, w := range readers {
-			w.want(t, "after", "HGET", key, "name")
+	read := func(rounds int) {
+		for range rounds {
+			for _, w := range readers {
+				w.want(t, "after", "HGET", key, "name")
+			}
 		}
 	}
-	if kinds := entries(redis); kinds != "P" && time.Since(killed) < poisonLife {
+	read(2) // few, so that the poison is still young; one would be enough to replace it by a fill
+	if kinds := entries(redis); kinds != "P" {
 		t.Errorf("the row is cached as %q, want its writer's poison", kinds)
 	}
+	read(48)
 	if err := victim.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // Guards P4: a row is on the shard that the ring names and on no other, and reading it gives that row, byte for byte.
@@ -214,10 +213,9 @@ func TestDelRemovesTheRow(t *testing.T) {
 
 // A missing row is remembered too, and a write voids that memory at once.
 func TestAMissingRowCostsOneQuery(t *testing.T) {
-	c := shared(t)
+	c := counting(t)
 	a1, a2 := dial(t, c.Sidecars[0].Redis), dial(t, c.Sidecars[1].Redis)
-	before := c.loads(t)
-	begun := time.Now()
+	before, fallbacks := c.loads(t), c.fallbacks(t)
 	const missing = 20
 	for range 3 {
 		for i := range missing {
@@ -225,9 +223,8 @@ func TestAMissingRowCostsOneQuery(t *testing.T) {
 			a2.want(t, "(nil)", "GET", fmt.Sprintf("user:%d", 900000+i))
 		}
 	}
-	took := time.Since(begun)
-	if n := c.loads(t) - before; n != missing && took < 4*time.Second {
-		t.Errorf("%d missing rows read 6 times each in %v made %d statements", missing, took, n)
+	if n, most := c.loads(t)-before, missing+c.fallbacks(t)-fallbacks; n < missing || n > min(most, 2*missing) {
+		t.Errorf("%d missing rows read 6 times each made %d statements; %d reads fell back", missing, n, most-missing)
 	}
 	for i := range missing {
 		key := fmt.Sprintf("user:%d", 900000+i)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -16,7 +17,7 @@ import (
 	"ringside/internal/localcluster"
 )
 
-// stopping is a sidecar of the shared cluster with a write under way that waits for a row lock.
+// stopping is a further sidecar of a cluster, with a write under way that waits for a row lock.
 type stopping struct {
 	*localcluster.Sidecar
 	c       *cluster
@@ -27,9 +28,8 @@ type stopping struct {
 	idle    *wire
 }
 
-func newStopping(t *testing.T, i, id int) *stopping {
+func newStopping(t testing.TB, c *cluster, i, id int) *stopping {
 	t.Helper()
-	c := shared(t)
 	s := &stopping{Sidecar: c.NewSidecar(fmt.Sprintf("a%d", i), i), c: c, reply: make(chan string, 1)}
 	// A process of our own, so that its end can be seen.
 	s.process = start(t, "serve", "-c", configFile(t, s.Config()))
@@ -62,8 +62,11 @@ func newStopping(t *testing.T, i, id int) *stopping {
 }
 
 // A sidecar that is asked to end takes no new clients, answers what is under way, says goodbye to the others, and exits with 0.
-func TestAGracefulStopFinishesWhatIsUnderWay(t *testing.T) {
-	s := newStopping(t, 4, 3600)
+func TestAGracefulStopFinishesWhatIsUnderWay(t *testing.T) { gracefulStop(t, shared(t)) }
+
+// gracefulStop returns how long the sidecar took to exit once its last write could finish.
+func gracefulStop(t testing.TB, c *cluster) time.Duration {
+	s := newStopping(t, c, 4, 3600)
 	begun := time.Now()
 	if err := s.process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -88,7 +91,7 @@ func TestAGracefulStopFinishesWhatIsUnderWay(t *testing.T) {
 	if _, err := s.lock.Exec(ctx, "commit"); err != nil {
 		t.Fatal(err)
 	}
-	released, m := time.Now(), watchMachine(t, s.process.PID())
+	released := time.Now()
 	if reply := <-s.reply; reply != "OK" {
 		t.Errorf("the write under way was answered with %s", reply)
 	}
@@ -101,19 +104,20 @@ func TestAGracefulStopFinishesWhatIsUnderWay(t *testing.T) {
 		eventually(t, time.Minute, other.Name+" knows that it has left", func() bool { return state(other, s.Name) == "left" })
 	}
 	t.Logf("clients refused after %v; ended %v after the last reply, %v after the signal; known to all %v after that", refused, ended, released.Add(ended).Sub(begun), time.Since(released.Add(ended)))
-	if ended > 8*time.Second && !m.overworked(released, time.Now()) { // it waits 10 s at most, for what is under way
-		t.Errorf("it took %v to end with nothing under way", ended)
+	if strings.Contains(s.process.Output(), "not everything was finished") {
+		t.Errorf("it waited until the deadline for draining, with nothing under way: %s", s.process.Output())
 	}
 	if got := query(t, s.lock, "select name from users where id = 3600"); got != "written while stopping" {
 		t.Errorf("the row is %q", got)
 	}
 	dial(t, s.c.Sidecars[0].Redis).want(t, "written while stopping", "HGET", "user:3600", "name")
+	return ended
 }
 
 // A second signal ends it at once, whatever is under way. The shard may have the COMMIT of that write already, and carry it out when nobody waits for it any more,
 // even after a later write: here it is made to. Guards P3: whichever of the two the shard has in the end is what is read.
 func TestASecondSignalEndsAtOnce(t *testing.T) {
-	s := newStopping(t, 5, 3601)
+	s := newStopping(t, shared(t), 5, 3601)
 	for range 2 {
 		if err := s.process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)

@@ -3,6 +3,7 @@ package systemtest
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,7 +29,7 @@ func open(addr string) (*wire, error) {
 }
 
 // dial opens a connection that is closed at the end of the test.
-func dial(t *testing.T, addr string) *wire {
+func dial(t testing.TB, addr string) *wire {
 	t.Helper()
 	w, err := open(addr)
 	if err != nil {
@@ -82,7 +83,7 @@ func (w *wire) reply() (resp.Value, error) {
 }
 
 // do sends one command and returns its reply as show writes it.
-func (w *wire) do(t *testing.T, args ...string) string {
+func (w *wire) do(t testing.TB, args ...string) string {
 	t.Helper()
 	v, err := w.ask(args)
 	if err != nil {
@@ -92,17 +93,43 @@ func (w *wire) do(t *testing.T, args ...string) string {
 }
 
 // patiently is do for when nothing is down: what is refused for want of time is asked again.
-func (w *wire) patiently(t *testing.T, args ...string) (reply string) {
+func (w *wire) patiently(t testing.TB, args ...string) (reply string) {
 	t.Helper()
 	eventually(t, time.Minute, fmt.Sprintf("%q is not shed", args), func() bool {
 		reply = w.do(t, args...)
-		return !strings.HasPrefix(reply, "-OVERLOADED ") && !strings.HasPrefix(reply, "-CACHEDOWN ") && !strings.HasPrefix(reply, "-SHARDDOWN ") && !strings.HasPrefix(reply, "-TRYAGAIN ")
+		return !retryable(reply)
 	})
 	return reply
 }
 
+// awaitReply repeats a command until it is answered with exactly that. Its pauses grow with the time that has passed,
+// so that they add at most a tenth to a wait that is measured.
+func (w *wire) awaitReply(t testing.TB, reply string, args ...string) {
+	t.Helper()
+	for begun := time.Now(); ; time.Sleep(time.Since(begun) / 10) {
+		got := w.do(t, args...)
+		if got == reply {
+			return
+		}
+		if time.Since(begun) > time.Minute {
+			t.Fatalf("%q: still %s after a minute, want %s", args, got, reply)
+		}
+	}
+}
+
+// retryable reports whether a reply, as show writes it, is an error after which a client is told to try again.
+func retryable(reply string) bool {
+	word, _, _ := strings.Cut(reply, " ")
+	return slices.Contains([]string{"-TRYAGAIN", "-OVERLOADED", "-CACHEDOWN", "-SHARDDOWN"}, word)
+}
+
+// unknownOutcome reports whether a reply is the error for a write that the shard may have committed.
+func unknownOutcome(reply string) bool {
+	return strings.HasPrefix(reply, "-") && strings.Contains(reply, "may have been made")
+}
+
 // want fails unless the command is answered with exactly that.
-func (w *wire) want(t *testing.T, reply string, args ...string) {
+func (w *wire) want(t testing.TB, reply string, args ...string) {
 	t.Helper()
 	if got := w.do(t, args...); got != reply {
 		t.Errorf("%q: got %s, want %s", args, got, reply)

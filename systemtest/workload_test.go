@@ -77,7 +77,7 @@ const (
 	prompt = 10 * time.Millisecond
 )
 
-func newWorkload(t *testing.T, c *cluster) *workload {
+func newWorkload(t testing.TB, c *cluster) *workload {
 	t.Helper()
 	w := &workload{stop: make(chan struct{})}
 	w.pace.Store(int64(think))
