@@ -19,7 +19,7 @@ MOVE        ?=
 OVERLOAD    ?=
 ARGS        ?=
 
-.PHONY: build demo test vet lint fmt-check bench proof fuzz clean
+.PHONY: build demo test test-fast vet lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o bin/ringside ./cmd/ringside
@@ -33,6 +33,10 @@ test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and 
 	@scripts/setup race clients bench metrics page
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
+test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
+	@scripts/setup bench metrics page
+	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test-fast $(TESTFLAGS)
+
 vet: # both systems: what the other one builds must compile here too
 	GOOS=linux $(GO) vet ./...
 	GOOS=darwin $(GO) vet ./...
@@ -40,16 +44,22 @@ vet: # both systems: what the other one builds must compile here too
 	$(GO) -C examples/lint vet ./...
 	$(GO) -C systemtest/keys/testdata/asynq vet ./...
 
-lint: fmt-check vet
-	$(GO) run $(STATICCHECK) ./...
+lint: fmt-check vet staticcheck
 	@if command -v shellcheck >/dev/null; then shellcheck scripts/* .ci/run examples/*/*.sh; else echo 'lint: shellcheck is not installed; the scripts were not checked'; fi
 
 fmt-check:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 
-bench: ## BENCH='Lookup' chooses; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
+staticcheck: # tests too; the tag failpoint changes the files of one package only
+	$(GO) run $(STATICCHECK) ./...
+	$(GO) run $(STATICCHECK) -tags failpoint ./internal/failpoint
+	$(GO) -C examples/lint run $(STATICCHECK) ./...
+	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
+
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
 	@scripts/setup bench
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) ./...
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x ringside/systemtest)
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) $(TESTFLAGS) ./systemtest
 	$(GO) run ./loadtest/sidebyside $(SIDE)
 	$(GO) run ./loadtest/rowcost $(COST)
 	$(GO) run ./loadtest/movecost $(MOVE)
