@@ -74,14 +74,13 @@ func heap() uint64 {
 
 // A thousand sidecars come and go, one in forty without a word. Those who stay forget them all: no goroutine and less than 2 MiB are
 // left of them (2 KiB for each), and no table has any of them a short time after it may forget.
+// It takes RINGSIDE_LONG for the whole thousand; without it ten batches come and go.
 func TestThousandJoinsAndLeaves(t *testing.T) {
-	const total, batch, retained = 1000, 40 / crowded, 8 * time.Second
+	const batch, retained = 40 / crowded, 8 * time.Second
 	const allowance = 2 << 20
-	// A machine that is busy with other things is not kept longer than that, unless it is asked for the long tests.
-	const atLeast = 3 * batch
-	budget := 20 * time.Second
+	total := 10 * batch
 	if os.Getenv("RINGSIDE_LONG") != "" {
-		budget = 10 * time.Minute
+		total = 1000
 	}
 	a := pass(t, "stays-1", retained)
 	stay := []*passer{a, pass(t, "stays-2", retained, a.Addr())}
@@ -152,7 +151,7 @@ func TestThousandJoinsAndLeaves(t *testing.T) {
 
 	begun := time.Now()
 	passed := 0
-	for passed+batch <= total && (passed < atLeast || time.Since(begun) < budget) {
+	for passed+batch <= total {
 		round(passed)
 		passed += batch
 	}
