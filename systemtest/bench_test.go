@@ -50,14 +50,14 @@ func BenchmarkGracefulStop(b *testing.B) {
 // A change made past ringside is seen within a few milliseconds, and within two seconds when its follower dies.
 func BenchmarkInvalidation(b *testing.B) {
 	const (
-		fewMilliseconds = 10 * time.Millisecond
-		lagLimit        = 2 * time.Second // from which on a shard counts as degraded
+		usual    = 10 * time.Millisecond // "a few milliseconds"
+		lagLimit = 2 * time.Second       // from which on a shard counts as degraded
 	)
 	other := newBystander(b, followedCluster(b, ""))
 	p50, p99 := other.oneAtATime(b)
-	within(b, "update-p50", p50, fewMilliseconds)
+	within(b, "update-p50", p50, usual)
 	within(b, "update-p99", p99, lagLimit)
-	within(b, "insert-p50", other.insertsAndDeletes(b), fewMilliseconds)
+	within(b, "insert-p50", other.insertsAndDeletes(b), usual)
 	fresh, followed := other.killFollower(b)
 	within(b, "seen-after-kill", fresh, lagLimit)
 	within(b, "takeover", followed, 10*time.Second)

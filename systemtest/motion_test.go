@@ -216,7 +216,7 @@ func ringChanges(t testing.TB) (worst ringChangeCost) {
 // equal shares, and when it comes back it is emptied before anybody reads it.
 func TestMotionWhenAServerDies(t *testing.T) { cacheServerDies(t, quickPhases) }
 
-// cacheServerDies returns the longest read of a row of the dead server, and how long it took from then until the new
+// cacheServerDies returns the longest read of a row of the dead server, and how long after the death the new
 // placement was in use for writes.
 func cacheServerDies(t testing.TB, config string) (slowest, failover time.Duration) {
 	c := own(t, func(o *localcluster.Options) { o.Caches, o.Sidecars, o.Config = 6, 3, unhurried+config })
@@ -271,6 +271,7 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 		}
 		return true
 	})
+	failover = time.Since(killed)
 	t.Logf("live everywhere %v after the death, rows written %v later", live.Round(time.Millisecond), served.Round(time.Millisecond))
 	if r, err = ringOf(c.Sidecars[1]); err != nil {
 		t.Fatal(err)
@@ -305,5 +306,5 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 	for n, key := range lost[:6] {
 		eventually(t, time.Minute, key+" as written", func() bool { return conns[n%len(conns)].do(t, "HGET", key, "name") == "after" })
 	}
-	return slowest, live + served
+	return slowest, failover
 }
