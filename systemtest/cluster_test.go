@@ -363,8 +363,9 @@ func eventually(t testing.TB, limit time.Duration, what string, f func() bool) t
 // shardLog is the file, in the folder log of each data directory, to which a shard logs.
 const shardLog = "shard.log"
 
-// loads counts the statements by which sidecars have read rows, on all shards of a cluster with logStatements, up to now. A statement is logged before it is
-// carried out, and a marker that is logged later shows that everything before it is in the file.
+// loads counts the statements by which sidecars have read rows so far, on all shards of a cluster with logStatements.
+// A statement is logged before it is carried out, and a marker that is logged later shows that everything before it is
+// in the file.
 func (c *cluster) loads(t testing.TB) int {
 	t.Helper()
 	if c.logs == nil {

@@ -27,5 +27,6 @@
 //	goredis_test.go   unchanged clients: go-redis
 //	node_test.go      unchanged clients of Node.js: ioredis, node-redis; their suites are in node/
 //
-// Tests that leave the cluster as they found it share one of two; each keeps to its own keys. Tests that kill start their own.
+// Tests that leave the cluster as they found it share one of two; each keeps to its own keys. Tests that kill
+// start their own.
 package systemtest
