@@ -4,7 +4,7 @@ GO          ?= go
 VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 REVISION    ?= $(shell git describe --always --abbrev=12 --exclude='*' --dirty=+ 2>/dev/null)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# What the compiler knows of how the program is used: docs/PERFORMANCE.md. Without it (off) a first build takes half as long.
+# What the compiler knows of how the program is used: CONTRIBUTING.md. Without it (off) a first build takes half as long.
 PROFILE     ?= cmd/ringside/serve.pgo
 TESTFLAGS   ?=
 TIMEOUT     ?= 20m

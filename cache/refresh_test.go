@@ -187,26 +187,34 @@ func TestAFailedRefreshKeepsTheValue(t *testing.T) {
 	}
 }
 
-// TestAHotRowNeverMisses: it is read all the time, and lives two seconds.
-func TestAHotRowNeverMisses(t *testing.T) {
-	t.Parallel() // it waits
-	s, reg := newSidecar(t, testConfig(), realredis.T(t)), new(row)
+// hotLife is the TTL of the row that readHotRow reads.
+const hotLife = 2 * time.Second
+
+// readHotRow reads one row every millisecond until it has been refreshed twice, and returns the number of misses.
+func readHotRow(tb testing.TB) (misses float64) {
+	s, reg := newSidecar(tb, patient(), realredis.T(tb)), new(row)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
-	const life = 2 * time.Second
-	stalls := 0.0 // a time without reads, or too short for a refresh, that the machine is to blame for
-	for end, last := time.Now().Add(3*life), time.Now(); last.Before(end); time.Sleep(time.Millisecond) {
-		v, err := s.Read(ctxb, ref, life, 0, reg.loader)
-		wantVersion(t, v, err, 0)
-		now := time.Now()
-		if now.Sub(last) > life/40 {
-			stalls++
+	for deadline := time.Now().Add(time.Minute); testutil.ToFloat64(s.metrics.refreshes) < 2; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			tb.Fatalf("%v refreshes in a minute", testutil.ToFloat64(s.metrics.refreshes))
 		}
-		last = now
+		v, err := s.Read(ctxb, ref, hotLife, 0, reg.loader)
+		wantVersion(tb, v, err, 0)
 	}
-	misses, refreshes := testutil.ToFloat64(s.metrics.misses), testutil.ToFloat64(s.metrics.refreshes)
-	t.Logf("%v misses, %v refreshes", misses, refreshes)
-	if misses > 1+stalls || refreshes+stalls < 2 {
-		t.Errorf("%v misses, %v refreshes, %v stalls", misses, refreshes, stalls)
+	return testutil.ToFloat64(s.metrics.misses)
+}
+
+func TestAHotRowIsRefreshedRepeatedly(t *testing.T) {
+	t.Parallel() // it waits
+	readHotRow(t)
+}
+
+// BenchmarkAHotRowNeverMisses bounds a time: each refresh ends before the entry expires.
+func BenchmarkAHotRowNeverMisses(b *testing.B) {
+	for b.Loop() {
+		if misses := readHotRow(b); misses != 1 {
+			b.Errorf("%v misses, want only the first", misses)
+		}
 	}
 }
 

@@ -20,38 +20,35 @@ const slowTable = usersTable + `; insert into users select n, 'u' from generate_
 create function dawdle() returns trigger language plpgsql as 'begin perform pg_sleep(0.04); return new; end';
 create trigger dawdle before update on users for each row execute function dawdle()`
 
-// storm offers so many writes a second for a while, whether they are served or not. It returns how many were, how many were shed, and the longest that it took
-// to say so.
-func (f *fixture) storm(keys []keyspace.Key, rate int, lasting time.Duration) (served, shed int64, slowest time.Duration) {
-	var ok, no, worst atomic.Int64
+// storm offers count writes at rate a second, whether they are served or not, and returns how many were served and shed.
+func (f *fixture) storm(keys []keyspace.Key, rate, count int) (served, shed int64) {
+	var ok, no atomic.Int64
 	var callers sync.WaitGroup
 	begun := time.Now()
-	for n := 0; time.Since(begun) < lasting; n++ {
+	for n := range count {
 		if ahead := time.Duration(n)*time.Second/time.Duration(rate) - time.Since(begun); ahead > 0 {
 			time.Sleep(ahead)
 		}
 		op := upsert(f.t, keys[n%len(keys)], `{"name":"v"}`)
 		callers.Go(func() {
-			came := time.Now()
 			_, err := f.Write(context.Background(), "s1", at, op, nil)
 			switch {
 			case err == nil:
 				ok.Add(1)
 			case errors.Is(err, shard.ErrOverloaded):
 				no.Add(1)
-				for took, seen := int64(time.Since(came)), worst.Load(); took > seen && !worst.CompareAndSwap(seen, took); seen = worst.Load() {
-				}
 			default:
 				f.t.Errorf("neither served nor shed: %v", err)
 			}
 		})
 	}
 	callers.Wait()
-	return ok.Load(), no.Load(), time.Duration(worst.Load())
+	return ok.Load(), no.Load()
 }
 
-// Guards P6: beyond its capacity a shard goes on serving what it can, the rest is told so in time, and when the load ends all is well at once.
-func TestOverloadCostsNoCapacity(t *testing.T) {
+// Guards P6: beyond its capacity a shard goes on serving and sheds the rest, and after the load it serves every write.
+// The program loadtest/overload bounds the throughput and the time to a refusal.
+func TestOverloadIsShedAndEnds(t *testing.T) {
 	f := newFixture(t, Config{QueueLimit: 64, QueueWait: 200 * time.Millisecond, WriteTimeout: plenty}, slowTable)
 	f.SetLimit("s1", 5) // four for requests
 	f.run()
@@ -60,44 +57,23 @@ func TestOverloadCostsNoCapacity(t *testing.T) {
 	for n := range 64 {
 		keys = append(keys, key(t, ks, fmt.Sprintf("user:%d", n+1)))
 	}
-	// What four callers, who ask one after the other, are served in a second is the capacity. It is as good as the machine is just now.
-	capacity := func() float64 {
-		var n atomic.Int64
-		var callers sync.WaitGroup
-		begun := time.Now()
-		for i := range 4 {
-			callers.Go(func() {
-				for time.Since(begun) < time.Second {
-					if _, err := f.Write(context.Background(), "s1", at, upsert(t, keys[i], `{"name":"v"}`), nil); err == nil {
-						n.Add(1)
-					}
-				}
-			})
-		}
-		callers.Wait()
-		return float64(n.Load()) / time.Since(begun).Seconds()
+	const capacity = 100 // writes a second, at most: four sessions, 40 ms each
+	write := func() error {
+		_, err := f.Write(t.Context(), "s1", at, upsert(t, keys[0], `{"name":"v"}`), nil)
+		return err
 	}
-	const best = 100 // writes a second by four sessions, of 40 ms each: no machine does more
+	eventually(t, "the shard is used", func() bool { return write() == nil })
 	for _, times := range []int{2, 5} {
-		// What others do on this machine meanwhile can spoil a comparison, though not each time.
-		for chance := 1; ; chance++ {
-			before := capacity()
-			begun := time.Now()
-			served, shed, slowest := f.storm(keys, best*times, 1500*time.Millisecond)
-			took := time.Since(begun)
-			if err := f.Refuses("s1"); err != nil && f.Pools()[0].Waiting == 0 {
-				t.Errorf("%d times: nobody waits any more, and yet: %v", times, err)
-			}
-			after := capacity()
-			could := min(before, after) * took.Seconds()
-			result := fmt.Sprintf("%d times the capacity (%.0f/s before, %.0f/s afterwards): %d served (%.0f%%) and %d shed, after %v at most", times, before, after, served, 100*float64(served)/could, shed, slowest)
-			t.Log(result)
-			if float64(served) >= 0.8*could && shed > 0 && slowest <= 3*time.Second && after >= before/3 {
-				break
-			}
-			if chance == 6 {
-				t.Error(result)
-				break
+		served, shed := f.storm(keys, times*capacity, times*capacity*3/2)
+		if served == 0 || shed == 0 {
+			t.Errorf("%d times the capacity: %d served and %d shed", times, served, shed)
+		}
+		if err := f.Refuses("s1"); err != nil {
+			t.Errorf("%d times the capacity: no write waits any more, and yet: %v", times, err)
+		}
+		for range 5 {
+			if err := write(); err != nil {
+				t.Errorf("after %d times the capacity: %v", times, err)
 			}
 		}
 	}

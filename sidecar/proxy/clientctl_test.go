@@ -357,10 +357,8 @@ func TestCommandAsksAnswerAsRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 1, nil)
 	direct := realredis.T(t)
-	if !strings.Contains(textOf(t, dial(t, direct.Addr()).do("INFO server")), "redis_version:7.0.") {
-		t.Log("the texts are of Redis 7.0, the server is not: nothing to compare")
-		return
-	}
+	// The proxy's flags and texts are those of Redis 7.0. Other versions agree with it only on the positions of keys.
+	sameVersion := strings.Contains(textOf(t, dial(t, direct.Addr()).do("INFO server")), "redis_version:7.0.")
 	for proto := 2; proto <= 3; proto++ {
 		ours, theirs := b.dial(), dial(t, direct.Addr())
 		for _, w := range []*wire{ours, theirs} {
@@ -376,6 +374,12 @@ func TestCommandAsksAnswerAsRedis(t *testing.T) {
 			"COMMAND LIST FILTERBY PATTERN xr*", "COMMAND LIST FILTERBY ACLCAT hyperloglog", "COMMAND LIST FILTERBY ACLCAT scripting", "COMMAND LIST FILTERBY PATTERN *|help",
 			"COMMAND DOCS get", "COMMAND DOCS set zadd nosuch", "COMMAND DOCS nosuch", "COMMAND DOCS",
 		} {
+			if !sameVersion {
+				if !strings.HasPrefix(c, "COMMAND GETKEYS") {
+					continue
+				}
+				c = strings.Replace(c, "ANDFLAGS", "", 1)
+			}
 			got, want := ours.do(c), theirs.do(c)
 			if got == want {
 				continue
