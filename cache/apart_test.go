@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 )
 
 // TestRowsWithoutAServerAreNotMixed guards P7 where a cache server is out of use and its rows are read without one: what is loaded for one
@@ -65,6 +66,7 @@ func TestRowsWithoutAServerAreNotMixed(t *testing.T) {
 
 // TestBusyIsNotDown guards P6: a writer that got no connection in time is told that too much is under way here, not that the server is gone.
 func TestBusyIsNotDown(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	r := realredis.T(t)
 	cfg := testConfig()

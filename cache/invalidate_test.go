@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 )
 
 // TestCleanKeepsToTheProcessThatIsNamed: an entry is said to be gone only when that process has been asked, not the one that was named before.
 func TestCleanKeepsToTheProcessThatIsNamed(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	r := realredis.T(t)
 	cfg := testConfig()

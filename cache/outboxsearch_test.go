@@ -5,6 +5,8 @@ package cache
 import (
 	"fmt"
 	"testing"
+
+	"ringside/internal/testtier"
 )
 
 // An exhaustive search through writes that could not put a copy out of reach (consistency: bounded), in a small model: one row, the server X that has its
@@ -217,6 +219,7 @@ func (m *outboxModel) read(s *outboxState, k int, next func(func(*outboxState)),
 }
 
 func TestSearchOfBoundedWrites(t *testing.T) {
+	testtier.Slow(t)
 	all := outboxRules{true, true, true, true, true, true}
 	found, states := (&outboxModel{all, newModel(t, true)}).search()
 	if found != "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/shard"
 )
 
@@ -95,6 +96,7 @@ func TestOverlappingWritesOfOneRow(t *testing.T) {
 
 // TestEachWriterEndsByItself by the server's clock: the entry lives as long as its last writer, and those whose time is over are dropped.
 func TestEachWriterEndsByItself(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	r := realredis.T(t)
 	db := admin(t, r)

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 )
 
 // told collects what OnIncarnation was told.
@@ -104,6 +105,7 @@ func TestAReturnedServerIsNotUsedUntilItIsNamed(t *testing.T) {
 
 // TestCleanStaysWithTheProcessThatWasPoisoned: another process named meanwhile says nothing about what the poisoned one holds.
 func TestCleanStaysWithTheProcessThatWasPoisoned(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	r := realredis.T(t)
 	cfg := testConfig()

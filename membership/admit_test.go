@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"ringside/internal/testtier"
 )
 
 // picky is a node that admits only peers with its own cluster id. These tests guard invariant I6.
@@ -174,6 +176,7 @@ func TestUpgradeDropsNoMember(t *testing.T) {
 }
 
 func TestLastingRefusalExpelsAndHeals(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	a := preparePicky(t, "a1", "")
 	a.grace = 0
@@ -199,6 +202,7 @@ func TestRestartIntoTheNewFormat(t *testing.T) {
 }
 
 func TestForeignSidecarInPlaceOfADeadMember(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	a := startPicky(t, "a1", ourID)
 	b, c := startPicky(t, "a2", ourID, seeds(a.Addr())), startPicky(t, "a3", ourID, seeds(a.Addr()))

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/testtier"
 )
 
 // remembered counts everything that is kept about others, by where.
@@ -76,6 +78,7 @@ func heap() uint64 {
 // left of them (2 KiB for each), and no table has any of them a short time after it may forget.
 // It takes RINGSIDE_LONG for the whole thousand; without it ten batches come and go.
 func TestThousandJoinsAndLeaves(t *testing.T) {
+	testtier.Slow(t)
 	const batch, retained = 40 / crowded, 8 * time.Second
 	const allowance = 2 << 20
 	total := 10 * batch

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/testtier"
 )
 
 func TestHintReachesAll(t *testing.T) {
@@ -244,6 +246,7 @@ func TestNameTaken(t *testing.T) {
 }
 
 func TestPartitionHeals(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	nodes := startCluster(t, 4, rejoinEvery(time.Second))
 	left, right := nodes[:2], nodes[2:]

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"testing"
+
+	"ringside/internal/testtier"
 )
 
 // figure is what placement must reach with so many servers of equal weight (P2; docs/BENCHMARKS.md has the table), to the last digit
@@ -112,6 +114,7 @@ func changes(t *testing.T, set string, servers int, most uint32) map[string]chan
 }
 
 func TestFiguresOfBalance(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := 0.0
@@ -132,6 +135,7 @@ func TestFiguresOfBalance(t *testing.T) {
 }
 
 func TestFiguresOfMovement(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := make(map[string]change)
@@ -167,6 +171,7 @@ func TestFiguresOfMovement(t *testing.T) {
 // TestFiguresOfWeights: unequal weights 1 to 4 keep to each server's own cap and move hardly more. The least possible is a smaller number
 // here where a light server changes, so the ratios are a little wider.
 func TestFiguresOfWeights(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, f := range []struct {
 		servers                   int

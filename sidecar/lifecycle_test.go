@@ -18,6 +18,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/realpg"
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
@@ -204,6 +205,7 @@ func keysOn(t *testing.T, r *realredis.Server) []string {
 
 // TestAServerThatDiesIsTakenOutAndComesBackEmpty guards P3: what a server brings back from its disk is never read.
 func TestAServerThatDiesIsTakenOutAndComesBackEmpty(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	before := server(c.sidecars[0], "c2")
@@ -338,6 +340,7 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 
 // TestChangesAtTheSameTimeAreBothMade: without a catalog two topologies of one epoch meet, and the one that loses is made anew.
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {
@@ -412,6 +415,7 @@ func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
 
 // TestTheRightsThatAreAskedForAreEnough: those of docs/SERVERS.md, for all that happens to cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := &cluster{}
 	for range 3 {
@@ -454,6 +458,7 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 
 // TestASidecarWaitsForABusyCatalog: it is there, but does not answer in time as the sidecar starts.
 func TestASidecarWaitsForABusyCatalog(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	pg := realpg.Alone(t, nil)
 	if err := pg.Pause(); err != nil {

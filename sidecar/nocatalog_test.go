@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/topology"
@@ -53,6 +54,7 @@ func missing(t *testing.T, s *Sidecar, keys int) int {
 
 // TestChangesAtTheSameTimeLoseNoKeys: of two topologies of one epoch one is displaced, and nothing may have been carried by it before that is known.
 func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const keys = 500
 	c := newCluster(t, 2, 3)

@@ -11,12 +11,14 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
 
 // TestAServerIsUsedUnderOneName: what is carried from one of two names to the other would be taken from both.
 func TestAServerIsUsedUnderOneName(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const keys = 200
 	c := newCluster(t, 1, 2)

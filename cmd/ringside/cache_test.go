@@ -19,6 +19,7 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/sidecar/admin"
 )
 
@@ -114,6 +115,7 @@ func (s *served) refused(t *testing.T, want string, args ...string) {
 }
 
 func TestCacheServersComeAndGo(t *testing.T) {
+	testtier.Slow(t)
 	s := serve(t, 2, "secret")
 	client := redis.NewClient(&redis.Options{Addr: s.redis})
 	defer client.Close()

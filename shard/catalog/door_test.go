@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 )
 
 // Guards P6: never more inside than there are tickets, whichever sidecar they are of, and everybody comes in.
@@ -116,6 +117,7 @@ func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
 
 // Guards P6: a catalog that stands still holds up the sessions of shards once, not each time that it might be back; and its doors are guarded again when it is.
 func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	server := realpg.Alone(t, nil)
 	c, inside := open(t, server.DSN()), open(t, server.DSN())

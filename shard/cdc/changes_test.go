@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard/keyspace"
 )
 
@@ -193,6 +194,7 @@ func TestTenThousandRowsInOneTransaction(t *testing.T) {
 
 // P6: a transaction of any size takes a bounded amount of memory, and a server that waits for us keeps the connection.
 func TestReadingStopsWhileNothingCanBeHandedOut(t *testing.T) {
+	testtier.Slow(t)
 	b := newBed(t)
 	cfg := quick()
 	cfg.BatchKeys, cfg.PendingKeys = 50, 200

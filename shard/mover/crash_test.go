@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -61,6 +62,7 @@ func short(c *Config) { c.Lease = 400 * time.Millisecond }
 
 // Promise P4: the driver dies after each step, and another one takes over; then the same for a move that is called off.
 func TestTheDriverDiesAfterEachStep(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 1000
 	r := newRig(t, rows)
@@ -83,6 +85,7 @@ func TestTheDriverDiesAfterEachStep(t *testing.T) {
 
 // What a driver has copied counts, also if it died before it could tell the journal, and if the next one only calls the move off.
 func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newRig(t, 1000)
 	for _, want := range []catalog.PartState{catalog.PartCancelled, catalog.PartDone} {
@@ -120,6 +123,7 @@ func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
 }
 
 func TestTheDriverDiesWhileItCallsOff(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 1000
 	r := newRig(t, rows)
@@ -167,6 +171,7 @@ func TestTheSourceDiesAfterEachStep(t *testing.T) { serverDies(t, "s1") }
 func TestTheDestinationDiesAfterEachStep(t *testing.T) { serverDies(t, "s2") }
 
 func serverDies(t *testing.T, name string) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 500
 	shared := realpg.T(t)
@@ -235,6 +240,7 @@ func serverDies(t *testing.T, name string) {
 
 // A driver that was stopped before it commits goes on after another one has finished the move and moved all back: nothing that it does counts.
 func TestAStoppedDriverGoesOn(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, at := range []shard.MoveStep{shard.MoveCapture, shard.MoveFreeze, shard.MoveClose} {
 		t.Run(at.String(), func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"ringside/internal/testtier"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -69,6 +70,7 @@ func (r *rig) holds(key, want string, events int) {
 // Promises P3 and P4: shard keys move under writers, with the rows of all tables that they have; their vnodes move to where they are, and away from there, and they
 // stay.
 func TestShardKeysMoveUnderWriters(t *testing.T) {
+	testtier.Slow(t)
 	const rows, events = 200, 3000
 	r := newKeyRig(t, rows, events)
 	w := r.write(4, rows)
@@ -111,6 +113,7 @@ func TestShardKeysMoveUnderWriters(t *testing.T) {
 
 // Promise P4: the driver of a key's move dies after each step that is another one for keys, and a second one takes over; then the same when the key's override ends, and when one begins where it is.
 func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)
@@ -154,6 +157,7 @@ func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
 
 // Promise P4: a key's move is called off in the middle of the cut-over, and leaves nothing behind.
 func TestAKeysMoveIsCalledOff(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -112,6 +113,7 @@ func (w *wire) forward(to, from net.Conn, letGo <-chan struct{}) {
 
 // Promise P4: a commit whose connection was lost reaches the destination when the driver has looked again. There are never two owners.
 func TestACommitThatComesLate(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 300
 	r := newRig(t, rows)
@@ -150,6 +152,7 @@ func TestACommitThatComesLate(t *testing.T) {
 
 // A destination that stands still in the cut-over, its connections open, does not keep writers waiting: the source is thawed, and the move goes on when it is back.
 func TestADestinationThatStandsStill(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 300
 	shared, mortal := realpg.T(t), realpg.Alone(t, nil)
@@ -192,6 +195,7 @@ func TestADestinationThatStandsStill(t *testing.T) {
 
 // The source dies right after the commit, and stays away: the map says who owns the vnodes all the same, and the destination's view is let go. When it is back, it is cleaned up.
 func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 300
 	shared, mortal := realpg.T(t), realpg.Alone(t, nil)
@@ -237,6 +241,7 @@ func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
 
 // One of the shards dies right before the cut-over, and stays away: the view of the other one is let go, so that the ring can change there, whoever drives the move by then.
 func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		dies, stays string
@@ -287,6 +292,7 @@ func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
 
 // Promise P4: a destination loses what it had taken last, after it was compared, as a standby would that is promoted. The driver's session ends with that: all is compared again.
 func TestADestinationThatLosesItsLastChanges(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 3000
 	r := newRig(t, rows)
@@ -327,6 +333,7 @@ func TestADestinationThatLosesItsLastChanges(t *testing.T) {
 
 // What was begun on the shards is called off there, also if the journal could not be told that it was begun.
 func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	id := r.request("s1", "s2", some(), 1)
@@ -354,6 +361,7 @@ func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
 
 // A part to a shard that was removed in the very moment when the move was begun waits, says why, can be called off, and keeps nobody else waiting.
 func TestAPartToAShardThatIsGone(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	gone := r.request("s1", "s9", some(), 4)
@@ -382,6 +390,7 @@ func TestAPartToAShardThatIsGone(t *testing.T) {
 
 // A driver is lost in the middle of a COPY, and its server does not hear of it. Another one takes over all the same.
 func TestADriverThatIsLostInACopy(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newRig(t, 300)
 	wire := newWire(t, r.dsn["s2"])

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/testtier"
 	"ringside/ring"
 	"ringside/shard/catalog"
 )
@@ -90,6 +91,7 @@ func TestCut(t *testing.T) {
 
 // Each thing that speaks against a move is said before it is begun, all at once, and nothing is written down.
 func TestPreflight(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newRig(t, 10)
 	m := r.mover("a", nil)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
@@ -132,6 +133,7 @@ func hotTenantExercise(r *rig) (took time.Duration) {
 
 // What an override does for a hot tenant, and what it does not: alone it takes the heat elsewhere; the shard must be the tenant's alone.
 func TestTheHotTenant(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	hotTenantExercise(newTenantRig(t, 10_000))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard/catalog"
 )
 
@@ -89,6 +90,7 @@ func TestRestsOfPartsAddUp(t *testing.T) {
 
 // Copying takes at least as long as its log may, and the status says why.
 func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rate = 128 << 10
 	others := realpg.T(t)

@@ -14,6 +14,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -123,6 +124,7 @@ func TestCallsSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // A server that hangs is found out, and costs its callers no more than their time limit.
 func TestAShardThatHangs(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	server, f := crashing(t, Config{LoadTimeout: 2 * time.Second, ConnectTimeout: 2 * time.Second},
 		usersTable, `insert into users values (1, 'a')`)
@@ -317,6 +319,7 @@ func TestAPausedWriterCannotCommitLate(t *testing.T) {
 
 // A slow statement ends by the server's own limit, and the connection lives.
 func TestASlowStatementKeepsItsConnection(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	// Long enough for the tables to be attached within it on a busy machine.
 	f := newFixture(t, Config{LoadTimeout: 700 * time.Millisecond, WriteTimeout: 700 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)

@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -39,6 +40,7 @@ func (p *pool) address(t *testing.T, port *atomic.Int64) {
 // Guards P3 and P4: no answer comes from a standby, whichever way a session came to it, and callers do not notice as long as there is a primary. When the
 // primary dies, the other host of the DSN is the shard as soon as it is promoted, with all that was acknowledged.
 func TestFailoverToAStandby(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	primary := realpg.Alone(t, nil)
 	standby := primary.Standby(t)

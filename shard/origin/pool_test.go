@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -30,6 +31,7 @@ func (f *fixture) sessions() int {
 
 // Guards P6: however many callers, there are never more sessions than the limit, the poller's included; and all are served.
 func TestSessionsNeverExceedTheLimit(t *testing.T) {
+	testtier.Slow(t)
 	f := newFixture(t, Config{QueueLimit: 1000, QueueWait: plenty, ViewTTL: 10 * time.Second}, usersTable, `insert into users select n, 'u' from generate_series(1, 200) n`)
 	ks := users(t)
 	for _, limit := range []int{5, 1, 8} {
@@ -88,6 +90,7 @@ func TestSessionsNeverExceedTheLimit(t *testing.T) {
 
 // Guards P6: a full queue and a long wait are refused, nothing is sent, and saturation is not taken for the shard being down.
 func TestQueueFullAndQueueWait(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	f := newFixture(t, Config{QueueLimit: 2, QueueWait: 4 * time.Second}, usersTable, `insert into users values (1, 'a')`)
 	f.SetLimit("s1", 2) // one for the poller, one for requests

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -83,6 +84,7 @@ func (r *replicated) on(s *realpg.Server, sql string) {
 
 // Guards P3 and P7: a load has all that was committed before it, and does not fail, whatever becomes of a replica.
 func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newReplicated(t, Config{LoadTimeout: 8 * time.Second})
 	// At this level the snapshot would be older than the wait for the mark.
@@ -145,6 +147,7 @@ func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
 
 // Guards P3: what is no standby of the shard as it is now serves nothing, however far its log goes, and the operator is told why.
 func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	r := newReplicated(t, Config{})
 	r.exec(`create role reader login in role pg_read_all_data`)

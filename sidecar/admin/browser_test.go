@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/realbrowser"
+	"ringside/internal/testtier"
 	"ringside/sidecar/topology"
 )
 
@@ -188,6 +189,7 @@ const (
 
 // TestPageInABrowser looks at the page as people do.
 func TestPageInABrowser(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	top := overridden(t)
 	s := newSetup(t, top)
@@ -297,6 +299,7 @@ func TestPageInABrowser(t *testing.T) {
 
 // TestPageThatLostItsSidecar: what is shown is old, and says so; the sidecar is asked again, and found.
 func TestPageThatLostItsSidecar(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	s := newSetup(t, small(t))
 	first := s.server(t)

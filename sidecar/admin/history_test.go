@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/testtier"
 )
 
 // TestHistory is the buffer as a table: what is seen and when, and what is told of it.
@@ -102,6 +104,7 @@ func TestHistoryForgets(t *testing.T) {
 
 // TestRecords: a server that runs takes samples by itself.
 func TestRecords(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	s := newSetup(t, small(t))
 	counted := make(chan struct{}, 10)

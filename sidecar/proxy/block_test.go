@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -51,6 +52,7 @@ func (b *bench) waits(server, n int) {
 
 // TestBlockedClientKeepsItsOrder: what comes before is over, what comes behind has not begun, others go on.
 func TestBlockedClientKeepsItsOrder(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ReplyTimeout = 5 * time.Second })
 	w, other := b.dial(), b.dial()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/testtier"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -63,6 +64,7 @@ func TestRequestLimitsAreCounted(t *testing.T) {
 
 // Every other limit of the data plane, reached once: what the client is told, and what is counted.
 func TestLimitsAreToldAndCounted(t *testing.T) {
+	testtier.Slow(t)
 	mute := func(t *testing.T) string {
 		return fake(t, func(args []string) string {
 			if args[0] == "GET" {

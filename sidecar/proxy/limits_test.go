@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ringside/internal/evloop"
+	"ringside/internal/testtier"
 	"ringside/resp"
 	"ringside/shard"
 )
@@ -278,6 +279,7 @@ func TestIdleClientsAreCheap(t *testing.T) {
 }
 
 func TestFullQueuesShed(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	s := fake(t, func(args []string) string {
 		if args[0] == "GET" {

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -246,6 +247,7 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 }
 
 func TestSubscriptionsFollowTheRing(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 2, nil)
 	w, other := b.dial(), b.dial()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/testtier"
 	"ringside/resp"
 )
 
@@ -50,6 +51,7 @@ func trickled(t *testing.T, try func() (steady bool, fault string)) {
 
 // A server that sends a long reply in pieces is not silent, also where the reply is gathered first.
 func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	reply := "*1\r\n" + bulk(strings.Repeat("x", 300_000))
 	steady := make(chan bool, 1)
@@ -73,6 +75,7 @@ func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
 
 // A server that takes a long request slowly is not silent either.
 func TestLongRequestIsTakenSlowly(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()          // it waits
 	const size = 48 << 20 // more than the kernel's buffers
 	s := fake(t, func([]string) string { return "" })
@@ -95,6 +98,7 @@ func TestLongRequestIsTakenSlowly(t *testing.T) {
 
 // A client that sends a long value in pieces is not idle.
 func TestLongRequestInPiecesIsNoIdleness(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ClientIdle = trickleLimit })
 	request := string(resp.AppendCommandString(nil, "SET", "k", strings.Repeat("x", 300_000)))

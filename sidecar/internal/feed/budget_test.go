@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/testtier"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -197,6 +198,7 @@ func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed
 // Guards P6: the sessions of all sidecars together never exceed the budget, and every sidecar is served. That holds
 // when all start at once and each assumes it is alone, when some restart, and with more sidecars than sessions.
 func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
+	testtier.Slow(t)
 	const budget, sidecars = 40, 40
 	c := newBudgetCluster(t, budget)
 	watcher := c.connect()
