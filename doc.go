@@ -1,5 +1,5 @@
-// Package ringside is the root of the module. It holds no code, only this map of the packages and the tests that keep it
-// true.
+// Package ringside is the root of the module. It holds no code, only this map of the packages and the tests that keep
+// it true.
 //
 // Ringside is a sidecar: it runs beside each application pod, speaks the Redis protocol to the application, and stands
 // between it and two fleets on one ring, Redis servers that cache and PostgreSQL shards that own the data.

@@ -11,7 +11,8 @@ import (
 )
 
 // TestFiguresOfAThousand: with 65 vnodes a server, balance still holds (I2), while what moves is no longer the least: a full server lets go of a vnode
-// whenever somebody who likes it better comes. The bounds are what was measured, with room; docs/INTERNALS.md says where the ring is at home.
+// whenever a server that ranks it higher joins. The bounds are what was measured, with room; docs/INTERNALS.md says
+// where the ring is at home.
 func TestFiguresOfAThousand(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

@@ -116,7 +116,8 @@ caches:
 	}
 }
 
-// What the configuration takes, the sidecar can start with: a write of the longest kind is over before its mark on the cached row expires.
+// What the configuration takes, the sidecar can start with: a write of the longest kind is over before its mark on the
+// cached row expires.
 func TestTheLongestWriteThatTheConfigurationTakes(t *testing.T) {
 	for _, limits := range []string{"shard_queue_wait: 3.749s", "shard_queue_wait: 1.749s, shard_read_timeout: 4s", "shard_queue_wait: 10s, shard_read_timeout: 1s, shard_write_timeout: 1s"} {
 		cfg := load(t, t.TempDir(), "limits: { "+limits+" }\n")

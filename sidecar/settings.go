@@ -49,7 +49,8 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.Name, c.Version, c.Listen, c.Password, c.MaxClients = cfg.Name, version, cfg.Redis.Listen, string(cfg.Redis.Password), cfg.Redis.MaxClients
 	c.Loops = cfg.Loops
 	if c.Loops == 0 {
-		// One processor is left to misses, gossip and the collector; and fewer loops make larger batches, which cost less per request.
+		// One processor is left to misses, gossip and the collector; and fewer loops make larger batches, which cost
+		// less per request.
 		c.Loops = max(1, runtime.GOMAXPROCS(0)-1)
 	}
 	l := cfg.Limits

@@ -10,7 +10,7 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// Guards P6: whoever needs a session that takes long to be opened is told in time that he is not served.
+// Guards P6: a request whose session takes long to open is shed in time.
 func TestASessionThatIsLongInComingIsNotWaitedFor(t *testing.T) {
 	t.Parallel()
 	dsn := newFixture(t, Config{}, usersTable).dsn
@@ -38,7 +38,8 @@ func TestASessionThatIsLongInComingIsNotWaitedFor(t *testing.T) {
 	}
 }
 
-// Guards P4: a write that was admitted and went on late, because its sidecar stood still, is carried out or refused by what the shard says.
+// Guards P4: a write that was admitted and went on late, because its sidecar stood still, is carried out or refused by
+// what the shard says.
 func TestAnAdmittedWriteMayBeLate(t *testing.T) {
 	t.Parallel()
 	const wait = 500 * time.Millisecond // the machine may be slow

@@ -13,8 +13,9 @@ const (
 	LockStripe = 0x52530002
 	// LockSchema, key 0: held exclusively while the schema "ringside" is installed or upgraded.
 	LockSchema = 0x52530003
-	// LockSeat, key from 1: held exclusively by a session of a sidecar for as long as it lives (see internal/pgpool); it is not taken behind a pooler. Key 0: by a
-	// session that waits for one of those. 0x52530005 is the catalog's (see package catalog).
+	// LockSeat, key from 1: held exclusively by a session of a sidecar for as long as it lives (see internal/pgpool);
+	// it is not taken behind a pooler. Key 0: by a session that waits for one of those. 0x52530005 is the catalog's
+	// (see package catalog).
 	LockSeat = pgpool.LockSlot
 
 	// LockStripes is the number of stripes.

@@ -21,7 +21,8 @@ const slowTable = usersTable + `; insert into users select n, 'u' from generate_
 create function dawdle() returns trigger language plpgsql as 'begin perform pg_sleep(0.04); return new; end';
 create trigger dawdle before update on users for each row execute function dawdle()`
 
-// storm offers count writes at rate a second, whether they are served or not, and returns how many were served and shed.
+// storm offers count writes at rate a second, whether they are served or not, and returns how many were served and
+// shed.
 func (f *fixture) storm(keys []keyspace.Key, rate, count int) (served, shed int64) {
 	var ok, no atomic.Int64
 	var callers sync.WaitGroup

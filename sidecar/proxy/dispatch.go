@@ -165,7 +165,8 @@ func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) boo
 	return true
 }
 
-// routeKeys returns the one route of all keys of a command. onRow makes the error for a key that is a row, which is in w.key.
+// routeKeys returns the one route of all keys of a command. onRow makes the error for a key that is a row, which is in
+// w.key.
 func (w *worker) routeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {
 	if c.check != nil {
 		if err := c.check(c, cmd.Args); err != nil {

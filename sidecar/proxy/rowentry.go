@@ -17,7 +17,8 @@ type earlierRoute struct {
 	upstreams [][2]*upstream
 }
 
-// earlierUpstreams returns the connections by index of the cache servers in t. It builds them once per pair of topologies.
+// earlierUpstreams returns the connections by index of the cache servers in t. It builds them once per pair of
+// topologies.
 func (w *worker) earlierUpstreams(t *topology.Topology) [][2]*upstream {
 	for _, e := range w.routes.earlier {
 		if e.topology == t {

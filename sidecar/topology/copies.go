@@ -126,8 +126,8 @@ func (t *Topology) ReadCopy(view shard.View, vnode, shardVnode uint16) Copy {
 	return t.present(vnode)
 }
 
-// Copies returns which cached copies of a row count while its shard has this view, which must be of t's epoch (promise P3; see section "A ring
-// change" of docs/ARCHITECTURE.md). vnode is the row's cache vnode.
+// Copies returns which cached copies of a row count while its shard has this view, which must be of t's epoch (promise
+// P3; see section "A ring change" of docs/ARCHITECTURE.md). vnode is the row's cache vnode.
 func (t *Topology) Copies(view shard.View, vnode, shardVnode uint16) Copies {
 	now := t.present(vnode)
 	var c Copies
