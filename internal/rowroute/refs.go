@@ -35,6 +35,24 @@ func Written(t *topology.Topology, copies *topology.Copies, k *keyspace.Key) []c
 	return refs
 }
 
+// Abandoned lists the entry of row k that readers used under topology before, if its server is still in use under t.
+// It matters while t freezes the row (topology.Copies.Frozen): writers wait then, but other programs do not, and a
+// sidecar that has not heard the shard's new view goes on reading that entry. before may be nil.
+func Abandoned(before, t *topology.Topology, k *keyspace.Key) []cache.Ref {
+	if before == nil {
+		return nil
+	}
+	c := before.ReadCopy(shard.View{Epoch: before.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode)
+	if c.IsNone() {
+		return nil
+	}
+	was := &before.Caches[c.Server]
+	if i := t.CacheIndex(was.Name); i < 0 || was.RunID == "" || !was.SameCopies(&t.Caches[i]) {
+		return nil
+	}
+	return []cache.Ref{Ref(before, c, k)}
+}
+
 // MayFill reports whether a reader may store a loaded row in entry ref, which it located at p. The shard had the given
 // view during the load; t is the topology of that view, or nil if unknown. The reader may fill only an entry that
 // writers delete under that view, whichever view the reader began by.

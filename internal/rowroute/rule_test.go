@@ -2,9 +2,11 @@ package rowroute
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"ringside/cache"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -163,6 +165,32 @@ func TestWhichEntryMayBeFilled(t *testing.T) {
 		}
 		if MayFill(&p, Uncached(d.after, &d.moving), &d.moving, by, test.loaded) {
 			t.Errorf("located at %v, loaded at %v: an uncached row may be filled", test.located, test.loaded)
+		}
+	}
+}
+
+// Guards P3: a flush abandons an entry that can be deleted; a lost server abandons one that cannot.
+func TestWhichEntryIsAbandoned(t *testing.T) {
+	d := newDrain(t)
+	flushed, err := topology.RaiseFlush(d.before, d.before.Shards[d.before.ShardOf(d.moving.ShardKey, d.moving.ShardVnode)].Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lost, err := topology.MarkDown(d.before, []string{"c1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	entry := Ref(d.before, d.before.ReadCopy(first, d.moving.CacheVnode, d.moving.ShardVnode), &d.moving)
+	for name, test := range map[string]struct {
+		before, t *topology.Topology
+		want      []cache.Ref
+	}{
+		"a flush":                         {d.before, flushed, []cache.Ref{entry}},
+		"a lost server":                   {d.before, lost, nil},
+		"the earlier topology is unknown": {nil, flushed, nil},
+	} {
+		if got := Abandoned(test.before, test.t, &d.moving); !slices.Equal(got, test.want) {
+			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/rowroute"
 	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/cdc"
@@ -145,5 +146,32 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 	c.Await("the rest is deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
 	if err := v.invalidate(t.Context(), []cdc.Key{{Text: []byte("nobody's")}}); err != nil {
 		t.Errorf("a row that no key names: %v", err)
+	}
+}
+
+// Guards P3: while a flush begins, a sidecar that has not heard the shard's new view still reads the entries of the
+// previous one, so the follower deletes those too.
+func TestChangedRowsAreDeletedWhileAFlushBegins(t *testing.T) {
+	c := newRowCluster(t, 1)
+	s := c.newSide(false)
+	c.Fill(10)
+	before, k := c.Now, c.Key(7)
+	c.Await("the row is cached", func() bool { return s.version(t, k) == 0 && c.isCached(k) })
+	entry := rowroute.Ref(before, before.ReadCopy(shard.View{Epoch: before.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode), &k)
+	name := before.Shards[before.ShardOf(k.ShardKey, k.ShardVnode)].Name
+	c.Change(topology.RaiseFlush(before, name))
+	c.Advance(name, shard.Preparing, before.Epoch)
+
+	var gone []bool
+	c.Await("the row is invalidated", func() bool {
+		var err error
+		gone, err = s.Invalidate(t.Context(), name, []keyspace.Key{k})
+		return err == nil
+	})
+	if left := c.EntryAt(entry); left != nil {
+		t.Errorf("the entry of the previous view is still %q", left)
+	}
+	if gone[0] {
+		t.Error("the copies count as gone before all sidecars can have heard the new view")
 	}
 }

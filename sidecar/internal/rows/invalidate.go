@@ -46,7 +46,11 @@ func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.K
 		for i := range keys {
 			copies := t.Copies(view, keys[i].CacheVnode, keys[i].ShardVnode)
 			gone[i] = !copies.Frozen
-			if refs := without(rowroute.Written(t, &copies, &keys[i]), cleaned[i]); len(refs) > 0 {
+			refs := rowroute.Written(t, &copies, &keys[i])
+			if copies.Frozen {
+				refs = rowroute.Abandoned(b.Rule.Topologies.At(view.From), t, &keys[i])
+			}
+			if refs = without(refs, cleaned[i]); len(refs) > 0 {
 				added = append(added, refs)
 				cleaned[i] = append(cleaned[i], refs...)
 			}
