@@ -55,7 +55,7 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 	t.Helper()
 	c.cut = make([]atomic.Pointer[string], sidecars)
 	// A server that only waits for its share of a busy machine must not look dead; one that is dead refuses connections.
-	text := more + "limits: { cache_down_after: 20s }\ncaches:\n"
+	text := more + "limits: { cache_down_after: 20s, connect_timeout: 10s }\ncaches:\n"
 	for i := range c.redis {
 		text += fmt.Sprintf("  - { name: c%d, addr: %q }\n", i+1, c.redis[i].Addr())
 	}

@@ -4,12 +4,18 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"ringside/resp"
 )
 
 func TestPlainKeysBehaveAsOnOneRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 3, nil)
 	w := b.dial()
+	began := time.Now()
+	w.want("SET b x EX 100", "+OK\r\n")
+	wantTTL(t, w, "b", 100*time.Second, began)
 	for _, c := range [][2]string{
 		{"PING", "+PONG\r\n"},
 		{"PING 'a b'", bulk("a b")},
@@ -18,8 +24,6 @@ func TestPlainKeysBehaveAsOnOneRedis(t *testing.T) {
 		{"GET a", bulk("1")},
 		{"GET nothing", "$-1\r\n"},
 		{"INCR a", ":2\r\n"},
-		{"SET b x EX 100", "+OK\r\n"},
-		{"TTL b", ":100\r\n"},
 		{"LPUSH l 1 2 3", ":3\r\n"},
 		{"LRANGE l 0 -1", "*3\r\n" + bulk("3") + bulk("2") + bulk("1")},
 		{"OBJECT ENCODING a", bulk("int")},
@@ -77,5 +81,15 @@ func TestPipelineKeepsTheOrderOfRequests(t *testing.T) {
 				t.Fatalf("MGET %d: %q", i, got)
 			}
 		}
+	}
+}
+
+// wantTTL checks the TTL of a key that was given the full one at some time after began.
+func wantTTL(t *testing.T, w *wire, key string, full time.Duration, began time.Time) {
+	t.Helper()
+	reply := w.do("TTL " + key)
+	seconds, ok := resp.IntOf([]byte(reply))
+	if got := time.Duration(seconds) * time.Second; !ok || got > full || got < full-time.Since(began)-time.Second/2 {
+		t.Errorf("TTL %s: %q after %v, of %v", key, reply, time.Since(began), full)
 	}
 }

@@ -43,7 +43,7 @@ func (b *bench) putOf(key, body string, kind cache.EntryKind, written, soft time
 	name := cache.AppendName(nil, t.Generation(l.CacheVnode), t.Flush(*l.ShardVnode), []byte(key))
 	server := dial(b.t, b.caches[t.CacheIndex(l.Cache)].Addr())
 	// Not by send, to which a quote among the entry's bytes would mean something.
-	server.write(string(resp.AppendCommand(nil, []byte("SET"), name, entry, []byte("PX"), []byte("5000"))))
+	server.write(string(resp.AppendCommand(nil, []byte("SET"), name, entry, []byte("PX"), []byte("3600000"))))
 	if got := server.reply(); got != "+OK\r\n" {
 		b.t.Fatalf("storing an entry: %q", got)
 	}
@@ -51,6 +51,7 @@ func (b *bench) putOf(key, body string, kind cache.EntryKind, written, soft time
 
 func TestRowsAreAnsweredFromTheirEntry(t *testing.T) {
 	t.Parallel()
+	began := time.Now()
 	b := start(t, 3, nil)
 	w := b.dial()
 	const row = `{"id":7,"name":"Ann O","visits":3,"email":null}`
@@ -67,7 +68,6 @@ func TestRowsAreAnsweredFromTheirEntry(t *testing.T) {
 		{"EXISTS user:8", ":0\r\n"},
 		{"TYPE user:7", "+string\r\n"},
 		{"TYPE user:8", "+none\r\n"},
-		{"TTL user:7", ":5\r\n"},
 		{"TTL user:8", ":-2\r\n"},
 		{"TTL user:9", ":-1\r\n"},
 		{"HGETALL user:7", "*6\r\n" + bulk("id") + bulk("7") + bulk("name") + bulk("Ann O") + bulk("visits") + bulk("3")},
@@ -85,6 +85,7 @@ func TestRowsAreAnsweredFromTheirEntry(t *testing.T) {
 	} {
 		w.want(c[0], c[1])
 	}
+	wantTTL(t, w, "user:7", time.Hour, began)
 	if n := b.rows.asked(); n != 0 {
 		t.Errorf("%d reads went past the cache", n)
 	}
