@@ -35,22 +35,31 @@ func Written(t *topology.Topology, copies *topology.Copies, k *keyspace.Key) []c
 	return refs
 }
 
-// Abandoned lists the entry of row k that readers used under topology before, if its server is still in use under t.
-// It matters while t freezes the row (topology.Copies.Frozen): writers wait then, but other programs do not, and a
-// sidecar that has not heard the shard's new view goes on reading that entry. before may be nil.
-func Abandoned(before, t *topology.Topology, k *keyspace.Key) []cache.Ref {
-	if before == nil {
-		return nil
+// Frozen lists the entries to delete when another program changes row k while topology t freezes it
+// (topology.Copies.Frozen). That view names no entry, because writers wait it out. Other programs do not wait, and
+// other sidecars may be one view behind or ahead:
+//
+//  1. The shard ends the freeze, and a reader fills the row's new entry.
+//  2. Another program changes the row.
+//  3. The follower has not heard the new view yet. Had it deleted nothing, the entry would be stale until its TTL ends.
+//
+// before is the topology that the shard came from, or nil if unknown. Its entry is left out if t has lost that server.
+func Frozen(before, t *topology.Topology, k *keyspace.Key) []cache.Ref {
+	var refs []cache.Ref
+	for _, by := range []*topology.Topology{before, t} {
+		if by == nil {
+			continue
+		}
+		c := by.ReadCopy(shard.View{Epoch: by.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode)
+		if c.IsNone() {
+			continue
+		}
+		server := &by.Caches[c.Server]
+		if i := t.CacheIndex(server.Name); i >= 0 && server.RunID != "" && server.SameCopies(&t.Caches[i]) {
+			refs = append(refs, Ref(by, c, k))
+		}
 	}
-	c := before.ReadCopy(shard.View{Epoch: before.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode)
-	if c.IsNone() {
-		return nil
-	}
-	was := &before.Caches[c.Server]
-	if i := t.CacheIndex(was.Name); i < 0 || was.RunID == "" || !was.SameCopies(&t.Caches[i]) {
-		return nil
-	}
-	return []cache.Ref{Ref(before, c, k)}
+	return refs
 }
 
 // MayFill reports whether a reader may store a loaded row in entry ref, which it located at p. The shard had the given

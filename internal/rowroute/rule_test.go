@@ -169,8 +169,8 @@ func TestWhichEntryMayBeFilled(t *testing.T) {
 	}
 }
 
-// Guards P3: a flush abandons an entry that can be deleted; a lost server abandons one that cannot.
-func TestWhichEntryIsAbandoned(t *testing.T) {
+// Guards P3: the entries before and after a freeze are deleted, except on a server that is lost.
+func TestWhichEntriesOfAFrozenRowAreDeleted(t *testing.T) {
 	d := newDrain(t)
 	flushed, err := topology.RaiseFlush(d.before, d.before.Shards[d.before.ShardOf(d.moving.ShardKey, d.moving.ShardVnode)].Name)
 	if err != nil {
@@ -180,16 +180,19 @@ func TestWhichEntryIsAbandoned(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry := Ref(d.before, d.before.ReadCopy(first, d.moving.CacheVnode, d.moving.ShardVnode), &d.moving)
+	entry := func(by *topology.Topology) cache.Ref {
+		view := shard.View{Epoch: by.Epoch, Phase: shard.Done}
+		return Ref(by, by.ReadCopy(view, d.moving.CacheVnode, d.moving.ShardVnode), &d.moving)
+	}
 	for name, test := range map[string]struct {
 		before, t *topology.Topology
 		want      []cache.Ref
 	}{
-		"a flush":                         {d.before, flushed, []cache.Ref{entry}},
-		"a lost server":                   {d.before, lost, nil},
-		"the earlier topology is unknown": {nil, flushed, nil},
+		"a flush":                         {d.before, flushed, []cache.Ref{entry(d.before), entry(flushed)}},
+		"a lost server":                   {d.before, lost, []cache.Ref{entry(lost)}},
+		"the earlier topology is unknown": {nil, flushed, []cache.Ref{entry(flushed)}},
 	} {
-		if got := Abandoned(test.before, test.t, &d.moving); !slices.Equal(got, test.want) {
+		if got := Frozen(test.before, test.t, &d.moving); !slices.Equal(got, test.want) {
 			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
 	}

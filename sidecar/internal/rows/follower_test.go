@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/cache"
 	"ringside/internal/rowroute"
 	"ringside/internal/testtier"
 	"ringside/shard"
@@ -149,29 +150,48 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 	}
 }
 
-// Guards P3: while a flush begins, a sidecar that has not heard the shard's new view still reads the entries of the
-// previous one, so the follower deletes those too.
-func TestChangedRowsAreDeletedWhileAFlushBegins(t *testing.T) {
-	c := newRowCluster(t, 1)
-	s := c.newSide(false)
-	c.Fill(10)
-	before, k := c.Now, c.Key(7)
-	c.Await("the row is cached", func() bool { return s.version(t, k) == 0 && c.isCached(k) })
-	entry := rowroute.Ref(before, before.ReadCopy(shard.View{Epoch: before.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode), &k)
-	name := before.Shards[before.ShardOf(k.ShardKey, k.ShardVnode)].Name
-	c.Change(topology.RaiseFlush(before, name))
-	c.Advance(name, shard.Preparing, before.Epoch)
+// Guards P3: the follower is at a view that freezes the row, while other sidecars may be at the view before it or at
+// the one after it. It deletes the entries of both.
+func TestChangedRowsAreDeletedWhileTheyAreFrozen(t *testing.T) {
+	for what, lost := range map[string]bool{"a flush": false, "a lost server": true} {
+		t.Run(what, func(t *testing.T) {
+			c := newRowCluster(t, 2)
+			s := c.newSide(false)
+			before, k := c.Now, c.rowOn("c1")
+			name := before.Shards[before.ShardOf(k.ShardKey, k.ShardVnode)].Name
+			var readable []*topology.Topology
+			if lost {
+				c.Change(topology.MarkDown(before, []string{"c1"}))
+			} else {
+				c.Change(topology.RaiseFlush(before, name))
+				readable = append(readable, before)
+			}
+			c.Advance(name, shard.Preparing, before.Epoch)
+			var entries []cache.Ref
+			for _, by := range append(readable, c.Now) {
+				view := shard.View{Epoch: by.Epoch, Phase: shard.Done}
+				ref := rowroute.Ref(by, by.ReadCopy(view, k.CacheVnode, k.ShardVnode), &k)
+				old := cache.AppendValue(nil, time.Now(), time.Now().Add(time.Hour), []byte("old"))
+				if err := c.Client(ref.Server).Set(t.Context(), ref.Name, old, time.Hour).Err(); err != nil {
+					t.Fatal(err)
+				}
+				entries = append(entries, ref)
+			}
 
-	var gone []bool
-	c.Await("the row is invalidated", func() bool {
-		var err error
-		gone, err = s.Invalidate(t.Context(), name, []keyspace.Key{k})
-		return err == nil
-	})
-	if left := c.EntryAt(entry); left != nil {
-		t.Errorf("the entry of the previous view is still %q", left)
-	}
-	if gone[0] {
-		t.Error("the copies count as gone before all sidecars can have heard the new view")
+			var gone []bool
+			c.Await("the row is invalidated", func() bool {
+				var err error
+				gone, err = s.Invalidate(t.Context(), name, []keyspace.Key{k})
+				return err == nil
+			})
+			for _, ref := range entries {
+				if left := c.EntryAt(ref); left != nil {
+					t.Errorf("%s on %s is still %q", ref.Name, ref.Server, left)
+				}
+			}
+			if gone[0] {
+				t.Error("the copies count as gone before all sidecars can have heard the new view")
+			}
+		})
 	}
 }

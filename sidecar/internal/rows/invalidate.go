@@ -28,7 +28,8 @@ const invalidateRounds = 4
 //
 // Therefore it checks the view again afterwards, and deletes the entries that a later view has added. No entry reaches
 // a new server until the next phase has lasted longer than view_ttl (rowroute.WarmAfter), so a view that was requested
-// less than view_ttl before the end has missed none.
+// less than view_ttl before the end has missed none. The end of a freeze has no such delay, which rowroute.Frozen
+// covers.
 //
 // gone says, by key, whether all copies of the row are deleted. It is false while a ring change leaves a copy that
 // writers cannot reach and readers may still use (topology.Copies.Frozen). An error says what could not be deleted;
@@ -48,7 +49,7 @@ func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.K
 			gone[i] = !copies.Frozen
 			refs := rowroute.Written(t, &copies, &keys[i])
 			if copies.Frozen {
-				refs = rowroute.Abandoned(b.Rule.Topologies.At(view.From), t, &keys[i])
+				refs = rowroute.Frozen(b.Rule.Topologies.At(view.From), t, &keys[i])
 			}
 			if refs = without(refs, cleaned[i]); len(refs) > 0 {
 				added = append(added, refs)
