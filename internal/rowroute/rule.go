@@ -19,18 +19,26 @@ type Rule struct {
 
 // Place is where Rule found the copy of one row.
 type Place struct {
+	Target
 	// View is the last view heard from the row's shard; zero if the shard was never heard.
 	View shard.View
-	// By is the topology of the view's epoch; nil if this sidecar cannot act by it.
-	By *topology.Topology
-	// Copy is the copy that readers use under View, and Flush the row's flush generation. Both are zero without By.
-	Copy  topology.Copy
+	// Flush is the row's flush generation; zero without By.
 	Flush uint64
 	// Standing is the state of the shard's confirmation at the time of the lookup.
 	Standing shard.Standing
+}
 
-	cacheVnode, shardVnode uint16
+// Target is the part of a Place that a reader keeps until the entry arrives. It is small, because every request that
+// waits on an event loop holds one.
+type Target struct {
+	// By is the topology of the view's epoch; nil if this sidecar cannot act by it.
+	By *topology.Topology
+	// Copy is the copy that readers use under the view; none without By.
+	Copy topology.Copy
+
 	confirmation           *shard.Confirmation
+	cacheVnode, shardVnode uint16
+	phase                  shard.Phase
 }
 
 // Locate fills p for row k, whose shard has confirmation c, and reports whether p.Copy may be served at the time now.
@@ -38,7 +46,7 @@ type Place struct {
 func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
 	current := x.Topology
 	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
-	p.cacheVnode, p.shardVnode, p.confirmation = k.CacheVnode, k.ShardVnode, c
+	p.confirmation, p.cacheVnode, p.shardVnode, p.phase = c, k.CacheVnode, k.ShardVnode, p.View.Phase
 	switch p.By = r.governing(current, p.View.Epoch); {
 	case p.By == nil:
 		p.Copy, p.Flush = topology.Copy{}, 0
@@ -64,19 +72,18 @@ func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.
 //  2. A write commits and is acknowledged.
 //  3. A reader locates the row by the old view, and sends GET to A.
 //  4. The sidecar hears the new view before A's reply, and Recheck discards the old row.
-func (r *Rule) Recheck(current *topology.Topology, p *Place) bool {
+func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 	view, _ := p.confirmation.View()
-	if view.Same(p.View) {
-		return true
-	}
 	by := p.By
 	if view.Epoch != by.Epoch {
 		if by = r.governing(current, view.Epoch); by == nil {
 			return false
 		}
+	} else if view.Phase == p.phase {
+		return true
 	}
 	now := by.ReadCopy(view, p.cacheVnode, p.shardVnode)
-	if now.IsNone() || now.Generation != p.Copy.Generation || by.Flush(p.shardVnode) != p.Flush {
+	if now.IsNone() || now.Generation != p.Copy.Generation || by.Flush(p.shardVnode) != p.By.Flush(p.shardVnode) {
 		return false
 	}
 	was, is := p.Server(), &by.Caches[now.Server]
@@ -84,7 +91,7 @@ func (r *Rule) Recheck(current *topology.Topology, p *Place) bool {
 }
 
 // Server returns the cache server of p.Copy, which must not be none.
-func (p *Place) Server() *topology.Cache { return &p.By.Caches[p.Copy.Server] }
+func (p *Target) Server() *topology.Cache { return &p.By.Caches[p.Copy.Server] }
 
 // governing returns the topology by which a shard at the given epoch is served, or nil.
 func (r *Rule) governing(current *topology.Topology, epoch uint64) *topology.Topology {

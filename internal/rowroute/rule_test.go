@@ -135,7 +135,7 @@ func TestAnEntryIsRecheckedWhenItArrives(t *testing.T) {
 		if c.Forget(); test.then != (shard.View{}) {
 			c.Confirm(test.then, asked, nil)
 		}
-		if got := rule.Recheck(d.after, &p); got != test.want {
+		if got := rule.Recheck(d.after, &p.Target); got != test.want {
 			t.Errorf("%s, asked for at %v, arrived at %v: %v", test.key.Text, test.asked, test.then, got)
 		}
 	}
@@ -205,7 +205,7 @@ func TestTheRuleAllocatesNothing(t *testing.T) {
 		c := confirmed(view, nil)
 		var p Place
 		allocations := testing.AllocsPerRun(100, func() {
-			if !rule.Locate(index, c, &d.moving, asked, &p) || !rule.Recheck(d.after, &p) {
+			if !rule.Locate(index, c, &d.moving, asked, &p) || !rule.Recheck(d.after, &p.Target) {
 				t.Fatalf("not served at %v", view)
 			}
 		})

@@ -35,7 +35,7 @@ type request struct {
 type details struct {
 	key      []byte // kindRow, kindWrite: the row's key, canonical
 	keyspace *keyspace.Keyspace
-	at       rowroute.Place // where the entry was asked for
+	at       rowroute.Target // where the entry was asked for
 	// When the request went to a goroutine for its row, and came back: worker.now; 0: it did not.
 	left, back int64
 	read       rowRead
@@ -124,7 +124,7 @@ func (w *worker) release(r *request) {
 		return
 	}
 	if r.kind == kindRow && d.read == readGet { // as nearly all are: the rest is not set
-		d.at = rowroute.Place{}
+		d.at = rowroute.Target{}
 	} else {
 		*d = details{key: d.key}
 	}

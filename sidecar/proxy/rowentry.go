@@ -36,31 +36,30 @@ func (w *worker) earlierUpstreams(t *topology.Topology) [][2]*upstream {
 }
 
 // entry returns the connection on which to ask for a row's entry, if rowroute.Rule allows the cache to be used and that
-// connection can take a request. It leaves the entry's name in w.name and its place in at, which is zero
-// if not ok.
-func (w *worker) entry(k *keyspace.Key, proto int, at *rowroute.Place) (u *upstream, ok bool) {
+// connection can take a request. It leaves the entry's name in w.name and its place in at.
+func (w *worker) entry(k *keyspace.Key, proto int, at *rowroute.Target) (u *upstream, ok bool) {
 	t := w.routes.topology
 	if t == nil || k.Keyspace.TTL == 0 {
 		return nil, false
 	}
+	var p rowroute.Place
 	s := w.routes.rows.Shard(k)
-	if s == ring.None || !w.server.rule.Locate(w.routes.rows, w.routes.confirmations[s], k, w.loop.Now(), at) {
-		*at = rowroute.Place{}
+	if s == ring.None || !w.server.rule.Locate(w.routes.rows, w.routes.confirmations[s], k, w.loop.Now(), &p) {
 		return nil, false
 	}
 	upstreams := w.routes.upstreams
-	if at.By != t {
-		upstreams = w.earlierUpstreams(at.By)
+	if p.By != t {
+		upstreams = w.earlierUpstreams(p.By)
 	}
-	u = upstreams[at.Copy.Server][proto-2]
-	if u == nil || u.room() != nil || u.doubted || u.behind != nil || u.runID != "" && !u.entryUsable(at.Server().RunID) {
-		*at = rowroute.Place{}
+	u = upstreams[p.Copy.Server][proto-2]
+	if u == nil || u.room() != nil || u.doubted || u.behind != nil || u.runID != "" && !u.entryUsable(p.Server().RunID) {
 		return nil, false
 	}
-	if at.Standing == shard.Expired {
+	if p.Standing == shard.Expired {
 		w.stats.unconfirmed++
 	}
-	w.nameEntry(at.Copy.Generation, at.Flush, k.Text)
+	w.nameEntry(p.Copy.Generation, p.Flush, k.Text)
+	*at = p.Target
 	return u, true
 }
 
@@ -81,7 +80,7 @@ func (w *worker) nameEntry(generation, flush uint64, key []byte) {
 
 // trusted reports whether an entry that came by u may be served: the process at the other end is the one that the
 // topology names, its data has not been replaced, and the place is still the one to read.
-func (w *worker) trusted(u *upstream, at *rowroute.Place) bool {
+func (w *worker) trusted(u *upstream, at *rowroute.Target) bool {
 	return u.entryUsable(at.Server().RunID) && u.trust.Allows(at.Copy.Generation, w.loop.Now()) &&
 		w.server.rule.Recheck(w.routes.topology, at)
 }

@@ -174,7 +174,7 @@ func BenchmarkRowEntry(b *testing.B) {
 				}
 				b.ReportAllocs()
 				b.ResetTimer()
-				var at rowroute.Place
+				var at rowroute.Target
 				for b.Loop() {
 					if _, ok := w.entry(&key, 2, &at); !ok {
 						b.Error("the cache may not be asked")

@@ -88,7 +88,7 @@ type join struct {
 type joinRow struct {
 	index  int // of the key
 	key    keyspace.Key
-	at     rowroute.Place // MGET: where its entry was asked for
+	at     rowroute.Target // MGET: where its entry was asked for
 	entry  []byte         // MGET: what the cache had; aliases a part
 	usable bool
 	row    Row
