@@ -63,8 +63,12 @@ func (m requestMeasure) run(ctx context.Context, r *rig) ([]gauge.Figure, error)
 	if err != nil {
 		return nil, err
 	}
+	target := m.processor
+	if r.before != nil {
+		target = gauge.Limit{} // the targets are ratios to twemproxy
+	}
 	return against(rival,
-		gauge.Judge("processor time", m.processor, gauge.Ratios(a.processor, b.processor), "%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)),
+		gauge.Judge("processor time", target, gauge.Ratios(a.processor, b.processor), "%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)),
 		gauge.Judge("throughput", gauge.Limit{}, gauge.Ratios(a.rate, b.rate), "%.0f : %.0f k/s", gauge.Median(a.rate)/1e3, gauge.Median(b.rate)/1e3),
 		gauge.Judge("p50", gauge.Limit{}, gauge.Ratios(a.p50, b.p50), "%.3f : %.3f ms", gauge.Median(a.p50), gauge.Median(b.p50)),
 	), nil
