@@ -89,7 +89,7 @@ type joinRow struct {
 	index  int // of the key
 	key    keyspace.Key
 	at     rowroute.Target // MGET: where its entry was asked for
-	entry  []byte         // MGET: what the cache had; aliases a part
+	entry  []byte          // MGET: what the cache had; aliases a part
 	usable bool
 	row    Row
 
