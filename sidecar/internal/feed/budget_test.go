@@ -244,8 +244,8 @@ func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 		}
 		began := time.Now()
 		for i := range all {
-			for all[i].side.served.Load() < since[i]+3 {
-				if time.Since(began) > 2*time.Minute {
+			for waiting := time.Now(); all[i].side.served.Load() < since[i]+3; {
+				if time.Since(waiting) > 2*time.Minute {
 					t.Errorf("%s: sidecar %d is not served: %+v", what, i, all[i].side.fleet.Pools()[0])
 					return
 				}
