@@ -14,7 +14,7 @@ import (
 type fakeServer struct {
 	addr    string
 	trickle func(c net.Conn)
-	slow    time.Duration // it reads 64 KiB in that time
+	slow    int // it takes trickleFor to read the first so many bytes of a request, and reads the rest at once
 
 	mu    sync.Mutex
 	conns map[net.Conn]bool
@@ -75,16 +75,23 @@ func (s *fakeServer) serve(c net.Conn, answer func(args []string) string) {
 		s.mu.Unlock()
 	}()
 	var parser resp.Parser
-	var in []byte
+	in := make([]byte, 0, 2*s.slow)
 	buf := make([]byte, 64<<10)
+	var began time.Time // of the request being read
+	if tcp, ok := c.(*net.TCPConn); ok && s.slow > 0 {
+		_ = tcp.SetReadBuffer(1 << 20) // if that fails, the kernel only buffers more
+	}
 	for {
 		n, err := c.Read(buf)
 		if err != nil {
 			return
 		}
+		if len(in) == 0 {
+			began = time.Now()
+		}
 		in = append(in, buf[:n]...)
-		if s.slow > 0 {
-			time.Sleep(s.slow)
+		if len(in) < s.slow {
+			time.Sleep(time.Until(began.Add(trickleFor * time.Duration(len(in)) / time.Duration(s.slow))))
 		}
 		var out []byte
 		for {

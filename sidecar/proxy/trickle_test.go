@@ -76,10 +76,10 @@ func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
 // A server that takes a long request slowly is not silent either.
 func TestLongRequestIsTakenSlowly(t *testing.T) {
 	testtier.Slow(t)
-	t.Parallel()          // it waits
-	const size = 48 << 20 // more than the kernel's buffers
+	// Not parallel: the copying of the request must not wait for other tests' work.
+	const size = 24 << 20
 	s := fake(t, func([]string) string { return "" })
-	s.slow = trickleFor * (64 << 10) / size
+	s.slow = size - 8<<20 // the kernel's buffers hold less than the rest, so the proxy writes all that time
 	b := before(t, func(c *Config) { c.ReplyTimeout = trickleLimit }, s.addr)
 	w := b.dial()
 	request := string(resp.AppendCommandString(nil, "SET", "k", strings.Repeat("x", size)))
