@@ -14,10 +14,10 @@ import (
 type fakeServer struct {
 	addr    string
 	trickle func(c net.Conn)
-	slow    int // it takes trickleFor to read the first so many bytes of a request, and reads the rest at once
 
 	mu    sync.Mutex
 	conns map[net.Conn]bool
+	slow  int // it takes trickleFor to read the first so many bytes of a request, and reads the rest at once
 }
 
 // fakeRunID is the incarnation that a fake server says it is.
@@ -75,10 +75,13 @@ func (s *fakeServer) serve(c net.Conn, answer func(args []string) string) {
 		s.mu.Unlock()
 	}()
 	var parser resp.Parser
-	in := make([]byte, 0, 2*s.slow)
+	s.mu.Lock()
+	slow := s.slow
+	s.mu.Unlock()
+	in := make([]byte, 0, 2*slow)
 	buf := make([]byte, 64<<10)
 	var began time.Time // of the request being read
-	if tcp, ok := c.(*net.TCPConn); ok && s.slow > 0 {
+	if tcp, ok := c.(*net.TCPConn); ok && slow > 0 {
 		_ = tcp.SetReadBuffer(1 << 20) // if that fails, the kernel only buffers more
 	}
 	for {
@@ -90,8 +93,8 @@ func (s *fakeServer) serve(c net.Conn, answer func(args []string) string) {
 			began = time.Now()
 		}
 		in = append(in, buf[:n]...)
-		if len(in) < s.slow {
-			time.Sleep(time.Until(began.Add(trickleFor * time.Duration(len(in)) / time.Duration(s.slow))))
+		if len(in) < slow {
+			time.Sleep(time.Until(began.Add(trickleFor * time.Duration(len(in)) / time.Duration(slow))))
 		}
 		var out []byte
 		for {

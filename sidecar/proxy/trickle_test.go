@@ -79,7 +79,9 @@ func TestLongRequestIsTakenSlowly(t *testing.T) {
 	// Not parallel: the copying of the request must not wait for other tests' work.
 	const size = 24 << 20
 	s := fake(t, func([]string) string { return "" })
+	s.mu.Lock()
 	s.slow = size - 8<<20 // the kernel's buffers hold less than the rest, so the proxy writes all that time
+	s.mu.Unlock()
 	b := before(t, func(c *Config) { c.ReplyTimeout = trickleLimit }, s.addr)
 	w := b.dial()
 	request := string(resp.AppendCommandString(nil, "SET", "k", strings.Repeat("x", size)))
