@@ -120,9 +120,18 @@ type Deps struct {
 	// Unfollowed: nobody reads from the shards' logs what others change, nor flushes what is owed for it. The TTL is the bound of what is cached.
 	Unfollowed bool
 	// Tables returns those of the keyspaces: name or schema.name, unquoted. Each must be attached.
-	Tables     func() []string
+	Tables func() []string
+	// Sharded returns every table that must move with the vnodes, read afresh from the catalog. nil: only Tables.
+	Sharded    func(ctx context.Context) ([]Placement, error)
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
+}
+
+// Placement is a sharded table and its shard key. A table is listed once for each column that is claimed for it, so
+// that a keyspace that disagrees with the catalog is noticed.
+type Placement struct {
+	Table  string // name or schema.name, unquoted
+	Column string // unquoted; empty: any
 }
 
 // Use is how requests use a shard.

@@ -89,8 +89,8 @@ func (c *pager) piece(ctx context.Context, s *side, t *table, vnodes []uint16) (
 	var vnode uint16
 	var upTo string
 	// The literal is made outside: the server would make one of each row that it skips.
-	err := s.conn.QueryRow(ctx, fmt.Sprintf(`select ringside_vnode, %s from (select * from %s where %s%s%s order by ringside_vnode, %s offset %d limit 1) as ringside_last`,
-		t.keyLiteral(), t.Name, inOrder(vnodes), c.scope.also(t), bounds, t.order(), c.size-1)).Scan(&vnode, &upTo)
+	err := s.conn.QueryRow(ctx, fmt.Sprintf(`select %s, %s from (select * from %s where %s%s%s order by ringside_vnode, %s offset %d limit 1) as ringside_last`,
+		t.vnode(), t.keyLiteral(), t.Name, inOrder(vnodes), c.scope.also(t), bounds, t.order(), c.size-1)).Scan(&vnode, &upTo)
 	switch {
 	case err == nil:
 		bounds += fmt.Sprintf(" and (ringside_vnode, %s) <= (%d, %s)", t.order(), vnode, upTo)

@@ -18,6 +18,7 @@ type Request struct {
 	Load   []float64 // without To and Key: balance this load of the vnodes, instead of their number
 	Fixed  []float64 // with Load: what each shard has besides, in the order of Ring.Shards
 	Key    string    // this shard key: to To, by an override; without To its override ends
+	Rate   int       // rows a second, for the whole move; 0: the pace adapts to the load of the shards
 }
 
 const (

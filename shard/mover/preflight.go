@@ -354,28 +354,8 @@ func (f *shardFacts) refusals(name string, keyspaces []string, leaving, coming [
 		}
 	}
 	for _, t := range f.tables {
-		switch {
-		case len(t.Key) == 0:
-			refuse("table %s has no primary key", t.Name)
-		case t.Kind != "r":
-			refuse("table %s is not an ordinary table: partitioned and foreign tables cannot be moved", t.Name)
-		case t.Heirs:
-			refuse("other tables inherit from table %s: it cannot be moved", t.Name)
-		case !t.Guarded:
-			refuse("changes of table %s would not all be noted: its trigger was switched off, or its primary key changed since it was attached: %s", t.Name, t.attaching(keyspaces))
-		case t.Secured:
-			refuse("row security hides rows of table %s from the role that this sidecar is there", t.Name)
-		case !t.May:
-			refuse("the role that this sidecar is there may not read, insert and delete in table %s", t.Name)
-		case len(t.Stubborn) > 0 || t.muted() && len(t.Replica) > 0:
-			refuse("table %s has triggers or rules that cannot be kept from firing (enable always, or enable replica): %s", t.Name, strings.Join(append(slices.Clone(t.Stubborn), t.Replica...), ", "))
-		case t.muted() && !t.Mute:
-			refuse("table %s has triggers or foreign keys, which the mover must keep from firing: grant set on parameter session_replication_role to its role", t.Name)
-		}
-		for _, k := range t.Foreign {
-			if !k.Together {
-				refuse("foreign key %s joins table %s and %s across shard keys: it cannot hold once rows are on different shards", k.Name, t.Name, k.Other)
-			}
+		for _, why := range t.refusals(keyspaces) {
+			refuse("%s", why)
 		}
 	}
 	if f.busy > 0 {
@@ -392,6 +372,35 @@ func (f *shardFacts) refusals(name string, keyspaces []string, leaving, coming [
 	}
 	if f.old != "" && len(leaving) > 0 {
 		refuse("a transaction that has written is open for long (%s): the cut-over would wait for it", f.old)
+	}
+	return out
+}
+
+// refusals says why the rows of a table cannot be moved, without naming the shard. Pure.
+func (t *table) refusals(keyspaces []string) (out []string) {
+	refuse := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	switch {
+	case len(t.Key) == 0:
+		refuse("table %s has no primary key", t.Name)
+	case t.Kind != "r":
+		refuse("table %s is not an ordinary table: partitioned and foreign tables cannot be moved", t.Name)
+	case t.Heirs:
+		refuse("other tables inherit from table %s: it cannot be moved", t.Name)
+	case !t.Guarded:
+		refuse("changes of table %s would not all be noted: its trigger was switched off, or its primary key changed since it was attached: %s", t.Name, t.attaching(keyspaces))
+	case t.Secured:
+		refuse("row security hides rows of table %s from the role that this sidecar is there", t.Name)
+	case !t.May:
+		refuse("the role that this sidecar is there may not read, insert and delete in table %s", t.Name)
+	case len(t.Stubborn) > 0 || t.muted() && len(t.Replica) > 0:
+		refuse("table %s has triggers or rules that cannot be kept from firing (enable always, or enable replica): %s", t.Name, strings.Join(append(slices.Clone(t.Stubborn), t.Replica...), ", "))
+	case t.muted() && !t.Mute:
+		refuse("table %s has triggers or foreign keys, which the mover must keep from firing: grant set on parameter session_replication_role to its role", t.Name)
+	}
+	for _, k := range t.Foreign {
+		if !k.Together {
+			refuse("foreign key %s joins table %s and %s across shard keys: it cannot hold once rows are on different shards", k.Name, t.Name, k.Other)
+		}
 	}
 	return out
 }

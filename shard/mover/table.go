@@ -167,6 +167,9 @@ func differing(a, b []column) string {
 	return strings.Join(names, ", ")
 }
 
+// vnode is the SQL expression of a row's vnode, as the table's index has it.
+func (t *table) vnode() string { return "ringside_vnode" }
+
 // columns lists what is copied: all that the database does not compute itself.
 func (t *table) columns() string {
 	var names []string
