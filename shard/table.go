@@ -1,0 +1,22 @@
+package shard
+
+// ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
+const ownRelations = `'{catalog,cdc,change,driver,forwarding,key_ownership,move,move_part,outbox,override,owner,` +
+	`owner_changed,owner_summary,ownership,part,schema_version,sharded_table,view}'::pg_catalog.name[]`
+
+// ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or
+// null if there is none. param is an SQL expression for that text, "name" or "schema.name" without quotes, such as $1.
+//
+// A name without a schema is looked up along the role's search_path. The result is never one of ringside's own
+// relations, although the default path of a role named ringside has their schema first. An application's table that
+// was created in that schema is still found, unless the path names another one before it.
+func ResolveTableSQL(param string) string {
+	return `(select rs_c.oid::pg_catalog.regclass
+from (select pg_catalog.string_to_array((` + param + `)::pg_catalog.text, '.')::pg_catalog.name[]) as rs_t(parts)
+join pg_catalog.pg_class rs_c on rs_c.relname = rs_t.parts[pg_catalog.cardinality(rs_t.parts)]
+join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_c.relnamespace
+where case pg_catalog.cardinality(rs_t.parts) when 2 then rs_n.nspname = rs_t.parts[1]
+	else rs_n.nspname = any (pg_catalog.current_schemas(false)) or rs_n.nspname = 'ringside' end
+and not (rs_n.nspname = 'ringside' and rs_c.relname = any (` + ownRelations + `))
+order by pg_catalog.array_position(pg_catalog.current_schemas(false), rs_n.nspname) limit 1)`
+}
