@@ -1,7 +1,9 @@
 package realpg
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,8 +25,18 @@ func places() []string {
 	}
 }
 
-// binaries finds the directory that holds initdb and postgres: PATH first, else the newest version installed.
-func binaries() (dir string, err error) {
+// BinVar is the environment variable that names the directory of the server's programs, and so chooses the version.
+const BinVar = "RINGSIDE_POSTGRES_BIN"
+
+// binaries finds the directory that holds initdb and postgres: the one that BinVar names, else the one in PATH, else
+// that of the newest version installed.
+func binaries(ctx context.Context, a account) (dir string, err error) {
+	if named := os.Getenv(BinVar); named != "" {
+		if err := checkNamed(ctx, named, a); err != nil {
+			return "", fmt.Errorf("%s=%s: %w", BinVar, named, err)
+		}
+		return named, nil
+	}
 	if initdb, err := exec.LookPath("initdb"); err == nil {
 		if dir := filepath.Dir(initdb); complete(dir) {
 			return dir, nil
@@ -42,6 +54,21 @@ func binaries() (dir string, err error) {
 		return "", errors.New("the PostgreSQL server (initdb, postgres) is not installed: run scripts/setup")
 	}
 	return slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) }), nil
+}
+
+// checkNamed says why the account cannot use the programs in dir. A wrong name must not fall back to another
+// installation: a run would pass on a version that it never met.
+func checkNamed(ctx context.Context, dir string, a account) error {
+	if !filepath.IsAbs(dir) {
+		return errors.New("the path must be absolute, since the tests of each package run in a directory of their own")
+	}
+	if !complete(dir) {
+		return errors.New("no programs initdb and postgres are there: name the directory bin of an installation")
+	}
+	if err := a.run(ctx, filepath.Join(dir, "postgres"), "/", "--version"); err != nil {
+		return fmt.Errorf("the server's user (postgres, if we are root) must be able to run these programs: %w", err)
+	}
+	return nil
 }
 
 func complete(dir string) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -61,7 +62,7 @@ const TemplatesVar = "RINGSIDE_PG_TEMPLATES"
 
 // copied makes in dir what initdb makes. The first one who needs it makes the template; of several at a time one does.
 func copied(ctx context.Context, bin, dir string, a account, durable bool) error {
-	template := filepath.Join(os.Getenv(TemplatesVar), "data")
+	template := filepath.Join(os.Getenv(TemplatesVar), templateName(bin))
 	if _, err := os.Stat(filepath.Join(template, "PG_VERSION")); errors.Is(err, fs.ErrNotExist) {
 		if err := makeTemplate(ctx, bin, template, a); err != nil {
 			return err
@@ -74,6 +75,11 @@ func copied(ctx context.Context, bin, dir string, a account, durable bool) error
 		return err
 	}
 	return a.run(ctx, cp, dir, "-R", "-p", template+"/.", dir)
+}
+
+// templateName differs by installation, since a server opens only what the initdb of its own version has made.
+func templateName(bin string) string {
+	return fmt.Sprintf("data-%08x", crc32.ChecksumIEEE([]byte(bin)))
 }
 
 func makeTemplate(ctx context.Context, bin, template string, a account) error {

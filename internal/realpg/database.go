@@ -47,11 +47,61 @@ func (s *Server) admin(ctx context.Context, f func(context.Context, *pgx.Conn) e
 // the sessions and replication slots that are left in it.
 func (s *Server) Database(t TB) string {
 	t.Helper()
-	name := "test_" + strconv.FormatInt(s.databases.Add(1), 10)
-	if err := s.admin(context.Background(), func(ctx context.Context, c *pgx.Conn) error {
-		_, err := c.Exec(ctx, "CREATE DATABASE "+name+" OWNER ringside")
+	name := s.nextName()
+	s.createDatabase(t, name, "OWNER ringside")
+	return s.dsn("ringside", name)
+}
+
+// OwnedOptions say how an Owned database differs from the plainest one.
+type OwnedOptions struct {
+	Replication bool   // the owner may read the write-ahead log, which invalidation and moves need
+	With        string // more options of CREATE DATABASE, such as "ENCODING 'LATIN1' TEMPLATE template0"
+}
+
+// Owned is a database as a managed service hands it out: its owner may log in and is no superuser.
+type Owned struct {
+	Name         string // of the database
+	Owner        string // the role that owns the database
+	Other        string // a role that may log in, and has only the rights of PUBLIC
+	DSN          string // as Owner
+	OtherDSN     string // as Other
+	SuperuserDSN string // as postgres
+}
+
+// OwnedDatabase is Database with an owner that is no superuser. The two roles are this database's own, so a test may
+// alter them; they stay until the server ends.
+func (s *Server) OwnedDatabase(t TB, o OwnedOptions) Owned {
+	t.Helper()
+	name := s.nextName()
+	owner, other := name+"_owner", name+"_other"
+	rights := "LOGIN"
+	if o.Replication {
+		rights += " REPLICATION"
+	}
+	if err := s.exec("CREATE ROLE " + owner + " " + rights + "; CREATE ROLE " + other + " LOGIN"); err != nil {
+		t.Fatalf("create the roles of %s: %v", name, err)
+	}
+	s.createDatabase(t, name, "OWNER "+owner+" "+o.With)
+	return Owned{
+		Name: name, Owner: owner, Other: other,
+		DSN: s.dsn(owner, name), OtherDSN: s.dsn(other, name), SuperuserDSN: s.dsn("postgres", name),
+	}
+}
+
+func (s *Server) nextName() string { return "test_" + strconv.FormatInt(s.databases.Add(1), 10) }
+
+// exec runs statements as the superuser.
+func (s *Server) exec(statements string) error {
+	return s.admin(context.Background(), func(ctx context.Context, c *pgx.Conn) error {
+		_, err := c.Exec(ctx, statements)
 		return err
-	}); err != nil {
+	})
+}
+
+// createDatabase creates a database that is dropped when the test ends.
+func (s *Server) createDatabase(t TB, name, options string) {
+	t.Helper()
+	if err := s.exec("CREATE DATABASE " + name + " " + options); err != nil {
 		t.Fatalf("create database %s: %v", name, err)
 	}
 	t.Cleanup(func() {
@@ -62,7 +112,6 @@ func (s *Server) Database(t TB) string {
 			t.Errorf("drop database %s: %v", name, err)
 		}
 	})
-	return s.dsn("ringside", name)
 }
 
 // drop drops a database. A replication slot keeps it alive, and a session a slot, so both go first.

@@ -4,6 +4,9 @@
 // database "app" that ringside owns; local connections need no password. wal_level is logical. It can be killed as a machine
 // crash would, paused with all its sessions, and restarted under the same address. It ends with the program (see childproc, C1).
 //
+// The variable RINGSIDE_POSTGRES_BIN chooses the installation, and so the version. A superuser hides every missing
+// right, so tests of what ringside does in a user's database take an OwnedDatabase.
+//
 // Invariants:
 //
 //	R1  Start and Restart return only when this very postmaster accepts connections: its own postmaster.pid says so, so that a

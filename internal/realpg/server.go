@@ -64,10 +64,10 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 }
 
 func (s *Server) create(ctx context.Context, o Options) (err error) {
-	if s.bin, err = binaries(); err != nil {
+	if s.account, err = serverAccount(); err != nil {
 		return err
 	}
-	if s.account, err = serverAccount(); err != nil {
+	if s.bin, err = binaries(ctx, s.account); err != nil {
 		return err
 	}
 	if s.dir, err = filepath.Abs(o.Dir); err != nil {

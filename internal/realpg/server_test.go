@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -90,6 +92,68 @@ func TestDatabasesAreApartAndDropped(t *testing.T) {
 	}
 	if left := text(t, admin, "SELECT count(*)::text FROM pg_replication_slots"); left != "0" {
 		t.Error("its replication slot is still there")
+	}
+}
+
+func TestTheOwnerOfAnOwnedDatabaseIsNoSuperuser(t *testing.T) {
+	const rights = `SELECT format('%s superuser=%s replication=%s create=%s', rolname, rolsuper, rolreplication,
+		has_database_privilege(current_database(), 'CREATE')) FROM pg_roles WHERE rolname = current_user`
+	plain := T(t).OwnedDatabase(t, OwnedOptions{With: "ENCODING 'LATIN1' TEMPLATE template0"})
+	replicating := T(t).OwnedDatabase(t, OwnedOptions{Replication: true})
+	for dsn, want := range map[string]string{
+		plain.DSN:          plain.Owner + " superuser=f replication=f create=t",
+		plain.OtherDSN:     plain.Other + " superuser=f replication=f create=f",
+		plain.SuperuserDSN: "postgres superuser=t replication=t create=t",
+		replicating.DSN:    replicating.Owner + " superuser=f replication=t create=t",
+	} {
+		if got := text(t, connect(t, dsn), rights); got != want {
+			t.Errorf("%s: %s, want %s", dsn, got, want)
+		}
+	}
+	if got := text(t, connect(t, plain.DSN), "SHOW server_encoding"); got != "LATIN1" {
+		t.Errorf("the encoding is %s", got)
+	}
+}
+
+func TestProgramsAreOfTheServersVersion(t *testing.T) {
+	s := T(t)
+	want := text(t, connect(t, s.DSN()), "SELECT (current_setting('server_version_num')::int / 10000)::text")
+	if got := strconv.Itoa(s.Version(t)); got != want {
+		t.Errorf("version %s, want %s", got, want)
+	}
+	for _, name := range []string{"psql", "pg_dump"} {
+		said, err := exec.Command(s.Program(t, name), "--version").Output()
+		if err != nil || !strings.Contains(string(said), "(PostgreSQL) "+want) {
+			t.Errorf("%s: %q, %v; want version %s", name, said, err, want)
+		}
+	}
+}
+
+func TestTheVariableChoosesThePrograms(t *testing.T) {
+	installation := func(exit string) string {
+		dir := openFolder(t)
+		for _, name := range []string{"initdb", "postgres"} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\nexit "+exit+"\n"), 0o755); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return dir
+	}
+	good := installation("0")
+	t.Setenv(BinVar, good)
+	if got, err := binaries(t.Context(), account{}); got != good || err != nil {
+		t.Errorf("%q, %v; want %q", got, err, good)
+	}
+	for dir, want := range map[string]string{
+		"bin":             "must be absolute",
+		t.TempDir():       "no programs initdb and postgres",
+		installation("1"): "must be able to run these programs",
+	} {
+		t.Setenv(BinVar, dir)
+		_, err := Start(t.Context(), Options{})
+		if err == nil || !strings.Contains(err.Error(), BinVar+"="+dir) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want the variable and %q", dir, err, want)
+		}
 	}
 }
 
@@ -306,7 +370,8 @@ func TestServersOfOneTemplate(t *testing.T) {
 		t.Cleanup(func() { _ = s.Stop() })
 		execute(t, connect(t, s.DSN()), "CREATE TABLE mine (id int)")
 	}
-	if names, err := os.ReadDir(os.Getenv(TemplatesVar)); err != nil || len(names) != 1 || names[0].Name() != "data" {
+	names, err := os.ReadDir(os.Getenv(TemplatesVar))
+	if err != nil || len(names) != 1 || names[0].Name() != templateName(servers[0].Programs()) {
 		t.Errorf("%v, %v", names, err)
 	}
 }

@@ -101,16 +101,13 @@ func (s *Server) Standby(t TB) *Server {
 			t.Errorf("stop the standby: %v", err)
 		}
 	})
-	beside, err := filepath.EvalSymlinks(filepath.Join(s.bin, "postgres")) // in PATH may be a link to it alone
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
+	var err error
 	if standby.root, err = s.account.temp(); err != nil {
 		t.Fatalf("%v", err)
 	}
 	standby.dir = filepath.Join(standby.root, "data")
 	if err = s.account.own(standby.root); err == nil {
-		err = s.account.run(context.Background(), filepath.Join(filepath.Dir(beside), "pg_basebackup"), standby.root,
+		err = s.account.run(context.Background(), s.Program(t, "pg_basebackup"), standby.root,
 			"--pgdata", standby.dir, "--dbname", s.AdminDSN(), "--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
 	}
 	if err == nil {
@@ -120,6 +117,30 @@ func (s *Server) Standby(t TB) *Server {
 		t.Fatalf("a standby: %v", err)
 	}
 	return standby
+}
+
+// Program is the path of a program of the server's own version, such as psql or pg_dump.
+func (s *Server) Program(t TB, name string) string {
+	t.Helper()
+	postgres, err := filepath.EvalSymlinks(filepath.Join(s.bin, "postgres")) // in PATH may be a link to it alone
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	path := filepath.Join(filepath.Dir(postgres), name)
+	if _, err := os.Stat(path); err != nil {
+		t.Fatalf("PostgreSQL's %s is not installed beside its server: %v", name, err)
+	}
+	return path
+}
+
+// Version is the server's major version, for a test whose right value depends on it.
+func (s *Server) Version(t TB) int {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(s.dir, "PG_VERSION"))
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	return version(string(text))
 }
 
 // testSettings give up what only a crash of the machine could lose. synchronous_commit stays on: a commit that was
