@@ -50,8 +50,9 @@ caches:
 shards:
   - name: s1                      # example
     dsn: "postgres://pg-1/app"    # example
+    direct_dsn: "postgres://pg-1:5433/app" # default: dsn. The server itself, where dsn names a transaction pooler
     weight: 1
-    max_connections: 64           # for all sidecars together: 1 to 10000
+    max_connections: 64           # for all sidecars together: 1 to 10000. Later: ringside shard set
     max_size: 0                   # moves may not grow the database beyond this; 0 is unlimited
     max_wal_rate: 64MiB           # WAL per second that a move may cause here: 1MiB to 64GiB
     replicas:                     # default: none. Standbys that load missed rows
@@ -62,6 +63,7 @@ keyspaces:                        # must be the same on every sidecar
     pattern: "user:{id:int}"      # example
     table: users                  # example; or schema.table
     value: row                    # what GET and SET use: the row as JSON, or a named column
+    sharded: true                 # false: all rows stay on the home shard, and shard_by is not needed
     shard_by: id                  # default: the pattern's only field
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"

@@ -11,7 +11,8 @@ import (
 // Changed returns what differs between the configuration that is in use and one that is to take its place while the sidecar runs: the paths of its values,
 // such as "limits.pipeline". The error names what cannot be changed so, at its place in next; it is one line, and nothing of next may be used then.
 //
-// What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and log.slow_requests; and of the keyspaces ttl and negative_ttl.
+// What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and log.slow_requests; and of the keyspaces ttl and negative_ttl,
+// and sharded, which the caller must check against the cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) Changed(next *Config) ([]string, error) {
 	var all []string
@@ -92,7 +93,7 @@ func changedKeyspaces(before, next []Keyspace) (changed, refused []string) {
 		var fields []string
 		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(k), &fields)
 		for _, f := range fields {
-			if f == path+".ttl" || f == path+".negative_ttl" {
+			if f == path+".ttl" || f == path+".negative_ttl" || f == path+".sharded" {
 				changed = append(changed, f)
 			} else {
 				refused = append(refused, f)

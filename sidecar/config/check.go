@@ -260,6 +260,12 @@ func (c *Config) checkShards(d *decoder) {
 		names.add(path+".name", s.Name, false)
 		checkConnection(d, path+".dsn", s.DSN)
 		dsns.add(path+".dsn", string(s.DSN), true)
+		if at := path + ".direct_dsn"; d.has(at) {
+			checkConnection(d, at, s.DirectDSN)
+			if s.DirectDSN != s.DSN {
+				dsns.add(at, string(s.DirectDSN), true)
+			}
+		}
 		checkRange(d, path+".weight", s.Weight, 0, MaxWeight)
 		weighted = weighted || s.Weight > 0 || d.failed[path+".weight"]
 		checkRange(d, path+".max_connections", s.MaxConnections, 1, MaxConnections)

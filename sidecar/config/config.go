@@ -146,6 +146,9 @@ type Shard struct {
 	MaxWALRate Size `yaml:"max_wal_rate"`
 	// Replicas are physical standbys that read missed rows in its place while they keep up. Default: none.
 	Replicas []DSN `yaml:"replicas"`
+	// DirectDSN names the server itself where DSN names a transaction pooler. Following the write-ahead log, moves and
+	// changes of the schema use it, since they need a session of their own. Default: DSN.
+	DirectDSN DSN `yaml:"direct_dsn"`
 }
 
 // Shard returns what the file says of a shard: the defaults of one that it does not list.
@@ -169,6 +172,8 @@ type Keyspace struct {
 	ShardBy     string        `yaml:"shard_by"`
 	TTL         time.Duration `yaml:"ttl"`
 	NegativeTTL time.Duration `yaml:"negative_ttl"` // default 0: absences are not cached
+	// Sharded false leaves all rows of the table on the home shard. Default true.
+	Sharded bool `yaml:"sharded"`
 }
 
 // Limits bound what one client, and all together, may ask of this sidecar.
@@ -231,7 +236,7 @@ func Default() *Config {
 func (c *Cache) setDefaults() { c.Weight = 1 }
 func (s *Shard) setDefaults() { s.Weight, s.MaxConnections, s.MaxWALRate = 1, 64, 64*mib }
 func (k *Keyspace) setDefaults() {
-	k.Value = keyspace.WholeRow
+	k.Value, k.Sharded = keyspace.WholeRow, true
 }
 
 // Set returns the compiled keyspaces.

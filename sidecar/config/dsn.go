@@ -2,6 +2,7 @@ package config
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -11,18 +12,15 @@ func CheckDSN(dsn string) error { return checkDSN(dsn) }
 
 // HasPassword reports whether the connection string carries a password.
 func (d DSN) HasPassword() bool {
-	if !uriScheme.MatchString(string(d)) {
-		return slices.ContainsFunc(keyValue.FindAllString(string(d), -1), func(setting string) bool {
-			key, _, _ := strings.Cut(setting, "=")
-			return strings.Contains(strings.ToLower(key), "password")
-		})
+	dsn := string(d)
+	if !uriScheme.MatchString(dsn) {
+		return slices.ContainsFunc(keyValue.FindAllString(dsn, -1), isSecret)
 	}
-	u, err := parseURI(string(d))
-	if err != nil {
+	if _, err := parseURI(dsn); err != nil {
 		return true // it would not have passed the checks; trust nothing of it
 	}
-	_, has := u.User.Password()
-	return has || strings.Contains(strings.ToLower(u.RawQuery), "password")
+	u := splitURI(dsn)
+	return strings.Contains(u.login, ":") || slices.ContainsFunc(u.query, isSecretParameter)
 }
 
 // Bare returns the connection string without its passwords: what may stand in the topology, which travels.
@@ -30,27 +28,113 @@ func (d DSN) Bare() string {
 	dsn := string(d)
 	if !uriScheme.MatchString(dsn) {
 		return strings.TrimSpace(keyValue.ReplaceAllStringFunc(dsn, func(setting string) string {
-			key, _, _ := strings.Cut(setting, "=")
-			if strings.Contains(strings.ToLower(key), "password") {
+			if isSecret(setting) {
 				return ""
 			}
 			return setting
 		}))
 	}
-	u, err := parseURI(dsn)
-	if err != nil {
+	if _, err := parseURI(dsn); err != nil {
 		return "" // it would not have passed the checks; show nothing
 	}
-	if u.User != nil {
-		u.User = url.User(u.User.Username())
+	u := splitURI(dsn)
+	if user, _, ok := strings.Cut(u.login, ":"); ok {
+		u.login = user + "@"
 	}
-	var kept []string
-	for _, pair := range strings.Split(u.RawQuery, "&") {
-		key, _, _ := strings.Cut(pair, "=")
-		if pair != "" && !strings.Contains(strings.ToLower(key), "password") {
-			kept = append(kept, pair)
+	u.query = slices.DeleteFunc(u.query, isSecretParameter)
+	return u.String()
+}
+
+// maskDSN masks passwords. Of a text that it does not understand, it shows nothing.
+func maskDSN(dsn string) string {
+	switch {
+	case dsn == "":
+		return ""
+	case uriScheme.MatchString(dsn):
+		return maskURI(dsn)
+	case checkKeyValues(dsn) == nil:
+		return keyValue.ReplaceAllStringFunc(dsn, func(setting string) string {
+			if isSecret(setting) {
+				return maskValue(setting)
+			}
+			return setting
+		})
+	}
+	return masked
+}
+
+// maskURI masks the secret parameters, and all between the first colon and the last @: a password with an unescaped /
+// or @ reaches further than the driver reads it.
+func maskURI(dsn string) string {
+	u := splitURI(dsn)
+	for i, parameter := range u.query {
+		if isSecretParameter(parameter) {
+			u.query[i] = maskValue(parameter)
 		}
 	}
-	u.RawQuery = strings.Join(kept, "&")
-	return u.String()
+	rest := strings.TrimPrefix(u.String(), u.scheme)
+	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
+		if user, _, ok := strings.Cut(rest[:at], ":"); ok {
+			rest = user + ":" + masked + rest[at:]
+		}
+	}
+	return u.scheme + rest
+}
+
+func maskValue(setting string) string {
+	key, _, _ := strings.Cut(setting, "=")
+	return key + "=" + masked
+}
+
+// secretKey matches the key of a setting that holds a password. The last three are libpq's, from version 18.
+var secretKey = regexp.MustCompile(`(?i)(password\w*|pwd|oauth_client_secret|scram_client_key|scram_server_key)\s*=`)
+
+// isSecret reports whether key=value holds a password. It looks at the value too, because a slip can put the password
+// there: "host= password=x" and .NET's "Host=h;Password=x" are each one setting.
+func isSecret(setting string) bool { return secretKey.MatchString(setting) }
+
+// isSecretParameter is isSecret for a parameter of a URI, whose key may be percent-encoded as well as its value.
+func isSecretParameter(parameter string) bool {
+	decoded, err := url.PathUnescape(parameter)
+	return err != nil || isSecret(decoded)
+}
+
+// uri is a connection URI in its parts, none of them decoded.
+type uri struct {
+	scheme   string   // with its "://"
+	login    string   // "user@", "user:password@", or empty
+	location string   // hosts, ports and database
+	query    []string // each key=value
+}
+
+// splitURI splits where libpq and the driver do, which is not where net/url does: # means nothing to them, and only a /
+// ends the search for the @ of the login.
+func splitURI(dsn string) uri {
+	u := uri{scheme: uriScheme.FindString(dsn)}
+	rest := dsn[len(u.scheme):]
+	end := loginEnd(rest)
+	u.login = rest[:end]
+	location, query, _ := strings.Cut(rest[end:], "?")
+	u.location = location
+	u.query = strings.FieldsFunc(query, func(r rune) bool { return r == '&' })
+	return u
+}
+
+// loginEnd returns the length of the login, with its @, in a URI without its scheme.
+func loginEnd(rest string) int {
+	authority, _, _ := strings.Cut(rest, "/")
+	login, after, found := strings.Cut(authority, "@")
+	if _, query, _ := strings.Cut(login, "?"); !found || isSecret(query) {
+		return 0 // in "host?password=a@b" the @ was meant as part of the password
+	}
+	hosts, _, _ := strings.Cut(after, "?")
+	return len(login) + 1 + strings.LastIndexByte(hosts, '@') + 1 // no host has an @: it is the login's
+}
+
+func (u uri) String() string {
+	text := u.scheme + u.login + u.location
+	if len(u.query) > 0 {
+		text += "?" + strings.Join(u.query, "&")
+	}
+	return text
 }

@@ -32,3 +32,35 @@ func TestBareDropsPasswords(t *testing.T) {
 		}
 	}
 }
+
+func TestNoSpellingOfAPasswordIsShownOrShared(t *testing.T) {
+	for _, c := range []struct{ dsn, shown, bare string }{
+		{"postgres://u@h/app?pass%77ord=hush", "postgres://u@h/app?pass%77ord=***", "postgres://u@h/app"},
+		{"postgres://h/app?%70%61%73%73%77%6F%72%64=hush", "postgres://h/app?%70%61%73%73%77%6F%72%64=***", "postgres://h/app"},
+		{"postgres://h/app?a=1&ssl%70assword=hush", "postgres://h/app?a=1&ssl%70assword=***", "postgres://h/app?a=1"},
+		{"postgres://h/app?PassWord=hush", "postgres://h/app?PassWord=***", "postgres://h/app"},
+		{"postgres://h/app? password =hush", "postgres://h/app? password =***", "postgres://h/app"},
+		{"postgres://h/app?password=x#hush", "postgres://h/app?password=***", "postgres://h/app"},
+		{"postgres://h/app?a=1#2&password=hush", "postgres://h/app?a=1#2&password=***", "postgres://h/app?a=1#2"},
+		{"postgres://h:5432/app?password=x@hush", "postgres://h:5432/app?password=***", "postgres://h:5432/app"},
+		{"postgres://h?password=x@hush", "postgres://h?password=***", "postgres://h"},
+		{"postgres://h/app?oauth_client_secret=hush", "postgres://h/app?oauth_client_secret=***", "postgres://h/app"},
+		{"postgres://u:1?hush@h/app", "postgres://u:***@h/app", "postgres://u@h/app"},
+		{"postgres://u:1#hush@h/app", "postgres://u:***@h/app", "postgres://u@h/app"},
+		{"postgres://u:x@hush@h/app", "postgres://u:***@h/app", "postgres://u@h/app"},
+		{"host=h SSLPassword = 'x hush'", "host=h SSLPassword =***", "host=h"},
+		{"user=u host= password=hush", "user=u host=***", "user=u"},
+		{"Host=h;Username=u;Password=hush;Database=app", "Host=***", ""},
+	} {
+		d := DSN(c.dsn)
+		if err := CheckDSN(c.dsn); err != nil || !d.HasPassword() {
+			t.Errorf("%s: check: %v; has a password: %v", c.dsn, err, d.HasPassword())
+		}
+		if d.String() != c.shown || d.Bare() != c.bare {
+			t.Errorf("%s is shown as %q and shared as %q, want %q and %q", c.dsn, d, d.Bare(), c.shown, c.bare)
+		}
+		if DSN(c.bare).HasPassword() {
+			t.Errorf("%s has a password", c.bare)
+		}
+	}
+}

@@ -40,52 +40,10 @@ func (d DSN) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(d.String())) }
 func (d DSN) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
 var (
-	uriScheme   = regexp.MustCompile(`^postgres(ql)?://`)
-	uriPassword = regexp.MustCompile(`(?i)([?&](?:ssl)?password=)[^&]*`)
+	uriScheme = regexp.MustCompile(`^postgres(ql)?://`)
 	// keyValue is one setting of the other form: key = value, or key = 'quoted \' value'.
 	keyValue = regexp.MustCompile(`([A-Za-z_]+)\s*=\s*('(?:[^'\\]|\\.)*'|(?:[^\s'\\]|\\.)*)`)
 )
-
-// maskDSN masks passwords. Of a text that it does not understand, it shows nothing.
-func maskDSN(dsn string) string {
-	switch {
-	case dsn == "":
-		return ""
-	case uriScheme.MatchString(dsn):
-		return maskURI(dsn)
-	case checkKeyValues(dsn) == nil:
-		return keyValue.ReplaceAllStringFunc(dsn, func(setting string) string {
-			key, _, _ := strings.Cut(setting, "=")
-			if strings.Contains(strings.ToLower(key), "password") {
-				return key + "=" + masked
-			}
-			return setting
-		})
-	}
-	return masked
-}
-
-// maskURI masks what stands between the first colon and the @ of the authority. When the URI cannot be taken apart for certain (an
-// unescaped / ? # or @ in the password), everything up to the last @ counts as the password.
-func maskURI(dsn string) string {
-	scheme := uriScheme.FindString(dsn)
-	rest := dsn[len(scheme):]
-	authority := rest
-	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
-		authority = rest[:end]
-	}
-	_, err := parseURI(dsn)
-	at := strings.LastIndexByte(authority, '@')
-	if err != nil || at < 0 || strings.Count(rest, "@") > 1 {
-		at = strings.LastIndexByte(rest, '@')
-	}
-	if at >= 0 {
-		if user, _, ok := strings.Cut(rest[:at], ":"); ok {
-			rest = user + ":" + masked + rest[at:]
-		}
-	}
-	return scheme + uriPassword.ReplaceAllString(rest, "${1}"+masked)
-}
 
 // parseURI takes a connection URI apart. Unlike other URIs it may list several hosts, each with its own port or none: u.Host is the whole list.
 func parseURI(dsn string) (u *url.URL, err error) {
