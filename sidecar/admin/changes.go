@@ -219,6 +219,9 @@ func (s *Server) serveChange(w http.ResponseWriter, r *http.Request, verb Verb) 
 	send(w, r, http.StatusOK, typeJSON, encodeJSON(changed))
 }
 
+// errNotOffered answers a route whose optional function is missing from Deps.
+var errNotOffered = errors.New("this sidecar does not offer that")
+
 func statusOf(err error) int {
 	var bad *BadChangeError
 	var refusal *topology.Refusal
@@ -229,6 +232,8 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	case errors.As(err, &refusal):
 		return http.StatusConflict
+	case errors.Is(err, errNotOffered):
+		return http.StatusNotImplemented
 	}
 	return http.StatusServiceUnavailable
 }

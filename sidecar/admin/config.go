@@ -51,6 +51,8 @@ type Deps struct {
 	Verify       func(ctx context.Context, sample int) Verification
 	// Shards is about shards and moves between them.
 	Shards Shards
+	// Tables is about the placement of tables, and flushes. It may be left empty.
+	Tables Tables
 	// HotKeys returns the n keys of each kind that were used most lately.
 	HotKeys  func(n int) HotKeys
 	Gatherer prometheus.Gatherer

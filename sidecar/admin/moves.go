@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type Shards struct {
 	Remove func(ctx context.Context, name string) (Changed, error)
 	Weigh  func(ctx context.Context, name string, weight int64) (Changed, error)
 	Attach func(ctx context.Context, table string) (Attached, error)
+	// Set changes a shard's settings. It may be nil; its route then answers 501.
+	Set func(ctx context.Context, want ShardSettings) (Changed, error)
 }
 
 func (s Shards) complete() bool {
@@ -38,6 +41,20 @@ type MoveRequest struct {
 	First, Last int // with To
 	Key         string
 	ByLoad      bool // without the others: the weights ask for shares of the load, as far as this sidecar knows it, not of the vnodes
+	Rate        int  // rows a second to copy; 0: the mover adapts its pace to the load of the shards
+}
+
+// maxMoveRate is the largest MoveRequest.Rate that makes sense; more is a slip of the keyboard.
+const maxMoveRate = 100_000_000
+
+// at returns the request with its Rate.
+func (m MoveRequest) at(rate int64) (MoveRequest, error) {
+	if rate < 0 || rate > maxMoveRate {
+		return MoveRequest{}, &BadChangeError{Reason: fmt.Sprintf(
+			"rate is %d: it must be from 1 to %d rows a second, or 0 for a pace that adapts", rate, maxMoveRate)}
+	}
+	m.Rate = int(rate)
+	return m, nil
 }
 
 // MovePlan is what a request comes to. Nothing was changed.
@@ -143,6 +160,13 @@ type NewShard struct {
 	DSN            string `json:"dsn"`
 	Weight         int64  `json:"weight"`
 	MaxConnections int64  `json:"max_connections"`
+	DirectDSN      string `json:"direct_dsn,omitempty"` // the server itself, where DSN names a transaction pooler
+}
+
+// ShardSettings are the new settings of a shard.
+type ShardSettings struct {
+	Name           string `json:"name"`
+	MaxConnections int64  `json:"max_connections"` // of all sidecars together
 }
 
 // Attached says on which shards a table was attached.
@@ -170,11 +194,17 @@ type order struct {
 func (s *Server) newOrders() map[string]order {
 	return map[string]order{
 		"/moves/start": {`{"vnodes":"0-1023","to":"s2"} or {}`, changeWithin + moveVerifyLimit/2, func(ctx context.Context, body []byte) (any, error) {
-			var in struct{ Vnodes, To, By string }
+			var in struct {
+				Vnodes, To, By string
+				Rate           int64
+			}
 			if err := readOrder(body, &in); err != nil {
 				return nil, err
 			}
 			want, err := requestOf(in.Vnodes, in.To, "", in.By)
+			if err == nil {
+				want, err = want.at(in.Rate)
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -207,6 +237,7 @@ func (s *Server) newOrders() map[string]order {
 			}
 			return s.deps.Shards.Weigh(ctx, in.Name, *in.Weight)
 		}},
+		"/shards/set": {`{"name":"s3","max_connections":128}`, changeWithin, s.setShard},
 		"/overrides/set": {`{"shard_key":"acme","shard":"s3"}`, changeWithin + moveVerifyLimit/2, func(ctx context.Context, body []byte) (any, error) {
 			var in struct {
 				ShardKey string `json:"shard_key"`
@@ -247,6 +278,22 @@ func (s *Server) newOrders() map[string]order {
 			return s.deps.Shards.Attach(ctx, in.Table)
 		}},
 	}
+}
+
+func (s *Server) setShard(ctx context.Context, body []byte) (any, error) {
+	var in struct {
+		Name           string
+		MaxConnections *int64 `json:"max_connections"`
+	}
+	switch err := readOrder(body, &in); {
+	case err != nil:
+		return nil, err
+	case in.MaxConnections == nil:
+		return nil, &bodyError{"max_connections is missing"}
+	case s.deps.Shards.Set == nil:
+		return nil, errNotOffered
+	}
+	return s.deps.Shards.Set(ctx, ShardSettings{Name: in.Name, MaxConnections: *in.MaxConnections})
 }
 
 func readOrder(body []byte, into any) error {
@@ -315,7 +362,9 @@ func (s *Server) serveOrder(w http.ResponseWriter, r *http.Request, o order) {
 		writeError(w, r, statusOf(err), "%v", err)
 		return
 	}
-	s.log.Info("changed by an operator", "change", r.URL.Path, "from", r.RemoteAddr)
+	if _, unchanged := answer.(dryRun); !unchanged {
+		s.log.Info("changed by an operator", "change", r.URL.Path, "from", r.RemoteAddr)
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, r, http.StatusOK, typeJSON, encodeJSON(answer))
 }
@@ -355,6 +404,7 @@ func (s *Server) serveMoves(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveMovePlan is /moves/plan?by=load, /moves/plan?vnodes=A-B&to=NAME, or /moves/plan?shard_key=KEY&to=NAME.
+// Each may have &rate=ROWS.
 func (s *Server) serveMovePlan(w http.ResponseWriter, r *http.Request) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -362,6 +412,9 @@ func (s *Server) serveMovePlan(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	want, err := requestOf(query.Get("vnodes"), query.Get("to"), query.Get("shard_key"), query.Get("by"))
+	if err == nil {
+		want, err = withRate(want, query.Get("rate"))
+	}
 	if err != nil {
 		writeError(w, r, http.StatusBadRequest, "%v", err)
 		return
@@ -372,6 +425,15 @@ func (s *Server) serveMovePlan(w http.ResponseWriter, r *http.Request) {
 		p.Shards = append([]PlannedShard{}, p.Shards...)
 		return p, err
 	})
+}
+
+// withRate adds the rate of a query, which may be empty, to a request.
+func withRate(want MoveRequest, text string) (MoveRequest, error) {
+	rate, err := strconv.ParseInt(cmp.Or(text, "0"), 10, 64)
+	if err != nil {
+		return MoveRequest{}, fmt.Errorf("rate is %q: it must be a whole number of rows a second", text)
+	}
+	return want.at(rate)
 }
 
 // serveMoveVerify is /moves/verify.

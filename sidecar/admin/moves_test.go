@@ -74,7 +74,7 @@ func TestOrders(t *testing.T) {
 		{"/overrides/set", "{\"shard_key\":\"\xff\",\"shard\":\"s2\"}", 400, "", "the body is not UTF-8: write such as"},
 		{"/moves/cancel", `{"id":7}`, 200, "cancel 7", `{"id":7}`},
 		{"/moves/cancel", `{"id":8}`, 404, "cancel 8", "no move 8"},
-		{"/shards/add", `{"name":"s3","dsn":"d"}`, 200, "add {Name:s3 DSN:d Weight:1 MaxConnections:64}", `{"epoch":9,"state":"active"}`},
+		{"/shards/add", `{"name":"s3","dsn":"d"}`, 200, "add {Name:s3 DSN:d Weight:1 MaxConnections:64 DirectDSN:}", `{"epoch":9,"state":"active"}`},
 		{"/shards/weight", `{"name":"s3"}`, 400, "", "weight is missing"},
 		{"/shards/weight", `{"name":"s3","weight":0}`, 409, "weigh s3 0", "no"},
 		{"/shards/attach", `{"table":"users"}`, 200, "attach users", `{"table":"users","shards":["s1"]}`},

@@ -32,6 +32,7 @@ func (s *Server) newRoutes() routes {
 		movesPath:       http.HandlerFunc(s.serveMoves),
 		movePlanPath:    http.HandlerFunc(s.serveMovePlan),
 		moveVerifyPath:  http.HandlerFunc(s.serveMoveVerify),
+		tablesPath:      http.HandlerFunc(s.serveTables),
 		changesPath:     http.HandlerFunc(s.serveChanges),
 		"/invalidation": http.HandlerFunc(s.serveInvalidation),
 		verifyPath:      http.HandlerFunc(s.serveVerify),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -56,6 +57,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: deps, log: deps.Log.With("component", "admin"), page: p, ready: make(chan struct{}), previews: newPreviews()}
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
+	maps.Copy(s.orders, s.tableOrders())
 	return s, nil
 }
 

@@ -1,0 +1,157 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Tables does what operators ask for about tables and their cached rows. The functions are called by many goroutines;
+// each ends within ctx. Their errors are a *BadChangeError, a *topology.Refusal, or say why it could not be done now.
+// The route of a function that is nil answers 501.
+type Tables struct {
+	List func(ctx context.Context) (TableList, error)
+	// Shard and Detach return once the change is committed. The work goes on in the background; List shows it.
+	Shard func(ctx context.Context, want TableRequest) (TableChange, error)
+	// Detach of a table that is still being sharded cancels the sharding.
+	Detach func(ctx context.Context, want TableRequest) (TableChange, error)
+	// Flush returns once no sidecar can serve a copy of the keyspace's rows that is older than the call.
+	Flush func(ctx context.Context, keyspace string) (Changed, error)
+}
+
+// The kinds of a Table.
+const (
+	TableHome    = "home"    // all rows are on the home shard
+	TableSharded = "sharded" // each row is on the shard that owns the vnode of Column
+)
+
+// The states of a Table.
+const (
+	TableReady        = "ready"
+	TablePreparing    = "preparing"    // the shards get its index and triggers
+	TableDistributing = "distributing" // its rows are copied from the home shard to their owners
+	TableCleaning     = "cleaning"     // the home shard deletes the rows that it does not own
+	TableDetaching    = "detaching"
+	TableUnguarded    = "unguarded" // a keyspace's table that is sharded, but cannot move yet
+)
+
+// TableList is the answer of /tables.
+type TableList struct {
+	Home   string  `json:"home"` // the home shard
+	Tables []Table `json:"tables"`
+}
+
+// Table is how the rows of one table are placed.
+type Table struct {
+	Name      string   `json:"name"` // with its schema
+	Kind      string   `json:"kind"`
+	Column    string   `json:"column"` // the shard key; empty for a home table
+	State     string   `json:"state"`
+	Keyspaces []string `json:"keyspaces"`
+	Rows      int64    `json:"rows"`   // an estimate
+	Copied    int64    `json:"copied"` // rows, while it is distributed
+	ToCopy    int64    `json:"to_copy"`
+	// Problem says what work under way waits for. Of a home table that is ready, it says why sharding was called off.
+	Problem string `json:"problem"`
+}
+
+// TableRequest names a table to shard or to detach.
+type TableRequest struct {
+	Table  string `json:"table"`             // name or schema.name
+	Column string `json:"column,omitempty"`  // to shard by
+	DryRun bool   `json:"dry_run,omitempty"` // check and say what would be done; change nothing
+}
+
+// TableChange is what came of a TableRequest that was accepted.
+type TableChange struct {
+	Table Table    `json:"table"`
+	Steps []string `json:"steps"` // what is done, or would be, in order
+	Notes []string `json:"notes"` // what the operator should know
+	Epoch uint64   `json:"epoch"`
+}
+
+const (
+	tablesPath = "/tables"
+	// tableWithin bounds a request that visits every shard or waits for every sidecar. It is less than answerWithin.
+	tableWithin = 50 * time.Second
+)
+
+// tableOrders are the changes of tables, by path.
+func (s *Server) tableOrders() map[string]order {
+	return map[string]order{
+		"/tables/shard":  {`{"table":"users","column":"id","dry_run":false}`, tableWithin, s.shardTable},
+		"/tables/detach": {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
+		"/flush":         {`{"keyspace":"user"}`, tableWithin, s.flush},
+	}
+}
+
+func (s *Server) shardTable(ctx context.Context, body []byte) (any, error) {
+	var want TableRequest
+	if err := readOrder(body, &want); err != nil {
+		return nil, err
+	}
+	if want.Column == "" {
+		return nil, &bodyError{"column is missing"}
+	}
+	return changeTable(ctx, want, s.deps.Tables.Shard)
+}
+
+func (s *Server) detachTable(ctx context.Context, body []byte) (any, error) {
+	var want TableRequest
+	if err := readOrder(body, &want); err != nil {
+		return nil, err
+	}
+	if want.Column != "" {
+		return nil, &bodyError{"detach has no column"}
+	}
+	return changeTable(ctx, want, s.deps.Tables.Detach)
+}
+
+func changeTable(
+	ctx context.Context, want TableRequest, do func(context.Context, TableRequest) (TableChange, error),
+) (any, error) {
+	switch {
+	case want.Table == "":
+		return nil, &bodyError{"table is missing"}
+	case do == nil:
+		return nil, errNotOffered
+	}
+	c, err := do(ctx, want)
+	c.Table.Keyspaces = append([]string{}, c.Table.Keyspaces...) // [] in JSON, not null
+	c.Steps, c.Notes = append([]string{}, c.Steps...), append([]string{}, c.Notes...)
+	if want.DryRun {
+		return dryRun{c}, err
+	}
+	return c, err
+}
+
+// dryRun is the answer of an order that has changed nothing, and so is not logged as a change.
+type dryRun struct{ TableChange }
+
+func (s *Server) flush(ctx context.Context, body []byte) (any, error) {
+	var in struct{ Keyspace string }
+	switch err := readOrder(body, &in); {
+	case err != nil:
+		return nil, err
+	case in.Keyspace == "":
+		return nil, &bodyError{"keyspace is missing"}
+	case s.deps.Tables.Flush == nil:
+		return nil, errNotOffered
+	}
+	return s.deps.Tables.Flush(ctx, in.Keyspace)
+}
+
+// serveTables is /tables.
+func (s *Server) serveTables(w http.ResponseWriter, r *http.Request) {
+	s.serveShards(w, r, tableWithin, func(ctx context.Context) (any, error) {
+		if s.deps.Tables.List == nil {
+			return nil, errNotOffered
+		}
+		list, err := s.deps.Tables.List(ctx)
+		list.Tables = append([]Table{}, list.Tables...)
+		for i := range list.Tables {
+			list.Tables[i].Keyspaces = append([]string{}, list.Tables[i].Keyspaces...)
+		}
+		return list, err
+	})
+}
