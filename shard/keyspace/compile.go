@@ -17,6 +17,7 @@ type Spec struct {
 	ShardBy     string        // a field of Pattern; may be empty if Pattern has one field
 	TTL         time.Duration // at least a millisecond
 	NegativeTTL time.Duration // 0, or at least a millisecond
+	Home        bool          // the table is not to be sharded; ShardBy may then be empty with several fields too
 }
 
 // SpecError is one fault of a Spec. Field is the faulty field by its name in the configuration ("pattern", "shard_by", ...), so
@@ -38,7 +39,7 @@ const minTTL = time.Millisecond
 func Compile(s Spec) (*Keyspace, error) {
 	k := &Keyspace{
 		Name: s.Name, Pattern: s.Pattern, Table: s.Table, Value: s.Value, ShardBy: s.ShardBy,
-		TTL: s.TTL, NegativeTTL: s.NegativeTTL,
+		TTL: s.TTL, NegativeTTL: s.NegativeTTL, Home: s.Home,
 	}
 	if k.Value == "" {
 		k.Value = WholeRow
@@ -80,7 +81,7 @@ func (k *Keyspace) chooseShardBy() error {
 		names[i] = f.Name
 	}
 	if k.ShardBy == "" {
-		if len(names) > 1 {
+		if len(names) > 1 && !k.Home {
 			return fmt.Errorf("is missing: the pattern has several fields, choose one of %s", strings.Join(names, ", "))
 		}
 		k.ShardBy = names[0]

@@ -28,6 +28,8 @@ type Keyspace struct {
 	TTL         time.Duration // life of a cached row
 	NegativeTTL time.Duration // life of a cached absence; 0: absences are not cached
 	Fields      []Field       // in the order of the pattern; together they are the table's key
+	// Home asks that the table stay whole on the home shard. Requests are routed by what the cluster has recorded.
+	Home bool
 
 	literals []string // what stands before each field; one more for what follows the last
 	shardBy  int      // index into Fields
@@ -42,4 +44,8 @@ type Key struct {
 
 	CacheVnode uint16 // vnode of the cache key (the {tag}, else the whole key)
 	ShardVnode uint16 // vnode of the shard key
+
+	// Home tells a shard that the row is of a home table, so that the owner of ShardVnode does not matter. Match leaves
+	// it false; the caller that chooses the shard sets it.
+	Home bool
 }

@@ -63,7 +63,10 @@ func (s *Set) Replace(next *Set) {
 
 // spec is what the keyspace was made of.
 func (k *Keyspace) spec() Spec {
-	return Spec{Name: k.Name, Pattern: k.Pattern, Table: k.Table, Value: k.Value, ShardBy: k.ShardBy, TTL: k.TTL, NegativeTTL: k.NegativeTTL}
+	return Spec{
+		Name: k.Name, Pattern: k.Pattern, Table: k.Table, Value: k.Value, ShardBy: k.ShardBy,
+		TTL: k.TTL, NegativeTTL: k.NegativeTTL, Home: k.Home,
+	}
 }
 
 // Keyspaces returns the keyspaces in the order given to NewSet. The caller must not change the slice.

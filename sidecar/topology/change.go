@@ -242,6 +242,9 @@ func RaiseFlush(t *Topology, shardName string) (*Topology, error) {
 			flush[v] = next.Epoch
 		}
 		next.Flush = Each(flush)
+		if shardName == t.Home() {
+			next.flushHomeTables()
+		}
 	})
 }
 

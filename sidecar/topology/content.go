@@ -43,6 +43,10 @@ type Content struct {
 	Unadopted bool   `json:"unadopted,omitempty"` // see Topology.Unadopted
 	RingLost  bool   `json:"ring_lost,omitempty"` // see Topology.RingLost
 	Losses    []Loss `json:"losses,omitempty"`    // see Topology.Losses
+
+	Home    string          `json:"home,omitempty"`    // see Topology.Home
+	Tables  []Table         `json:"tables,omitempty"`  // sorted by name
+	Flushes []KeyspaceFlush `json:"flushes,omitempty"` // see FlushKeyspace
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -135,6 +139,8 @@ func (c Content) clone() Content {
 	c.Handovers = slices.Clone(c.Handovers)
 	c.Undo = slices.Clone(c.Undo)
 	c.Losses = slices.Clone(c.Losses)
+	c.Tables = slices.Clone(c.Tables)
+	c.Flushes = slices.Clone(c.Flushes)
 	return c
 }
 
@@ -177,6 +183,9 @@ func (c Content) check() error {
 		if !names[o.Shard] {
 			return fmt.Errorf("override of %q names unknown shard %q", o.ShardKey, o.Shard)
 		}
+	}
+	if err := c.checkTables(names); err != nil {
+		return err
 	}
 	for what, p := range map[string]PerVnode{"shard_map": c.ShardMap, "appointed": c.Appointed, "flush": c.Flush, "handing": c.Handing} {
 		if err := p.check(what); err != nil {

@@ -61,12 +61,13 @@ const (
 	stranded              // its former copy cannot be reached, or is not known
 )
 
-// stageOf is the one decision about what a view means for a row of these vnodes, the cache's and the shard's. The view must be of t's epoch.
-func (t *Topology) stageOf(view shard.View, vnode, shardVnode uint16) stage {
+// stageOf is the one decision about what a view means for a row of this cache vnode and flush generation. The
+// view must be of t's epoch.
+func (t *Topology) stageOf(view shard.View, vnode uint16, flush uint64) stage {
 	if view.Phase == shard.Done {
 		return settled
 	}
-	flushed := t.flush[shardVnode] > view.From // what was cached may be wrong: nothing is taken over
+	flushed := flush > view.From // what was cached may be wrong: nothing is taken over
 	if t.since(vnode) <= view.From && !flushed {
 		return settled
 	}
@@ -101,8 +102,13 @@ func (t *Topology) present(vnode uint16) Copy {
 // Keeps reports whether a copy of a row that counts by t or an earlier topology, was, is still the one that counts when t has been carried out on the row's
 // shard: then its writers clean it, however far that is.
 func (t *Topology) Keeps(was *Topology, c Copy, vnode, shardVnode uint16) bool {
-	now := t.present(vnode)
-	if now.IsNone() || now.Generation != c.Generation || t.Flush(shardVnode) != was.Flush(shardVnode) {
+	return t.KeepsRow(was, c, Row{CacheVnode: vnode, ShardVnode: shardVnode})
+}
+
+// KeepsRow is Keeps for a row of any table.
+func (t *Topology) KeepsRow(was *Topology, c Copy, r Row) bool {
+	now := t.present(r.CacheVnode)
+	if now.IsNone() || now.Generation != c.Generation || t.RowFlush(r) != was.RowFlush(r) {
 		return false
 	}
 	a, b := &was.Caches[c.Server], &t.Caches[now.Server]
@@ -115,7 +121,13 @@ func (t *Topology) formerCopy(vnode uint16) Copy {
 
 // ReadCopy is Copies(view, vnode, shardVnode).Read, for event loops: a few comparisons.
 func (t *Topology) ReadCopy(view shard.View, vnode, shardVnode uint16) Copy {
-	switch t.stageOf(view, vnode, shardVnode) {
+	return t.RowReadCopy(view, Row{CacheVnode: vnode, ShardVnode: shardVnode})
+}
+
+// RowReadCopy is ReadCopy for a row of any table.
+func (t *Topology) RowReadCopy(view shard.View, r Row) Copy {
+	vnode := r.CacheVnode
+	switch t.stageOf(view, vnode, t.RowFlush(r)) {
 	case handing:
 		if view.Phase == shard.Preparing {
 			return t.formerCopy(vnode)
@@ -129,9 +141,15 @@ func (t *Topology) ReadCopy(view shard.View, vnode, shardVnode uint16) Copy {
 // Copies returns which cached copies of a row count while its shard has this view, which must be of t's epoch (promise
 // P3; see section "A ring change" of docs/ARCHITECTURE.md). vnode is the row's cache vnode.
 func (t *Topology) Copies(view shard.View, vnode, shardVnode uint16) Copies {
+	return t.RowCopies(view, Row{CacheVnode: vnode, ShardVnode: shardVnode})
+}
+
+// RowCopies is Copies for a row of any table.
+func (t *Topology) RowCopies(view shard.View, r Row) Copies {
+	vnode := r.CacheVnode
 	now := t.present(vnode)
 	var c Copies
-	switch t.stageOf(view, vnode, shardVnode) {
+	switch t.stageOf(view, vnode, t.RowFlush(r)) {
 	case settled:
 		c.Read = now
 		c.clean(now)
@@ -160,7 +178,7 @@ func (t *Topology) HandsOver(from uint64) bool {
 
 // ChangesRows reports whether any rows change hands for a shard that comes from the given epoch.
 func (t *Topology) ChangesRows(from uint64) bool {
-	return t.anyVnode(func(v uint16) bool { return t.since(v) > from || t.flush[v] > from })
+	return t.flushesTables(from) || t.anyVnode(func(v uint16) bool { return t.since(v) > from || t.flush[v] > from })
 }
 
 func (t *Topology) anyVnode(is func(v uint16) bool) bool {

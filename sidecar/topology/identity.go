@@ -111,9 +111,13 @@ func (t *Topology) SharesServer(other *Topology) bool {
 }
 
 // Found is Bootstrap in the newest format. An empty id makes an Undecided topology. unadopted says that keys were
-// found on servers that do not own them.
+// found on servers that do not own them. The first of shards is the home shard.
 func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology, error) {
-	return bootstrap(Content{Format: NewestFormat, ID: id, Unadopted: unadopted}, caches, shards)
+	c := Content{Format: NewestFormat, ID: id, Unadopted: unadopted}
+	if len(shards) > 0 {
+		c.Home = shards[0].Name
+	}
+	return bootstrap(c, caches, shards)
 }
 
 // Upgrade raises a cluster to the newest format and gives it an id. modes and met are by the name of a server: what

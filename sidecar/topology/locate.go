@@ -36,7 +36,7 @@ func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error)
 	}
 	l.Cache = t.ownerName(l.CacheVnode)
 	shardKey, vnode, name := string(k.ShardKey), k.ShardVnode, ""
-	if i := t.ShardOf(k.ShardKey, k.ShardVnode); i != ring.None {
+	if i := t.RowShard(&k); i != ring.None {
 		name = t.Shards[i].Name
 	}
 	l.Keyspace, l.ShardKey, l.ShardVnode, l.Shard = k.Keyspace.Name, &shardKey, &vnode, &name

@@ -27,7 +27,15 @@ func AddShard(t *Topology, s Shard) (*Topology, error) {
 	if len(t.Shards) == 0 {
 		return nil, refuse("this cluster has no shards: it was begun without")
 	}
+	if s.DirectDSN != "" {
+		if err := t.needsFormat2("a direct dsn that all sidecars share"); err != nil {
+			return nil, err
+		}
+	}
 	return t.next(func(next *Content) {
+		if t.Format() >= Format2 {
+			next.Home = t.Home() // which a shard with an earlier name must not become
+		}
 		s.State = Active
 		at, _ := slices.BinarySearchFunc(next.Shards, s.Name, func(other Shard, name string) int { return strings.Compare(other.Name, name) })
 		next.Shards = slices.Insert(next.Shards, at, s)
@@ -55,6 +63,15 @@ func WeighShard(t *Topology, name string, weight uint32) (*Topology, error) {
 		return nil, refuse("shard %s is the last one with a weight: nobody could own its rows", name)
 	}
 	return t.next(func(next *Content) { next.Shards[at].Weight = weight })
+}
+
+// SetShardConnections gives a shard another budget of sessions.
+func SetShardConnections(t *Topology, name string, n int) (*Topology, error) {
+	at := t.ShardIndex(name)
+	if at < 0 {
+		return nil, &Refusal{Unknown: true, Reason: fmt.Sprintf("there is no shard %s", name)}
+	}
+	return t.next(func(next *Content) { next.Shards[at].MaxConnections = n })
 }
 
 // GiveVnodes makes the shard map give vnodes to a shard, which owns them by its own word already.
@@ -117,6 +134,10 @@ func RemoveShard(t *Topology, name string) (*Topology, error) {
 	}
 	return t.next(func(next *Content) {
 		next.Shards = slices.Delete(next.Shards, at, at+1)
+		if name == t.Home() {
+			next.Home = ""
+			next.flushHomeTables()
+		}
 		owners := slices.Clone(t.shardOf)
 		for v, i := range owners {
 			if i != ring.None && int(i) > at {

@@ -55,6 +55,8 @@ type Shard struct {
 	Weight         uint32 `json:"weight"`
 	State          State  `json:"state"`
 	MaxConnections int    `json:"max_connections"`
+	// DirectDSN names the server itself where DSN names a pooler. It is of format 2, and carries no password either.
+	DirectDSN string `json:"direct_dsn,omitempty"`
 }
 
 // Override places one shard key on a shard of its own choice.
@@ -72,20 +74,23 @@ type Topology struct {
 	Overrides []Override // sorted by shard key
 	Handovers []Handover
 
-	content   Content
-	body      []byte // canonical JSON
-	digest    Digest
-	encoded   func() []byte
-	cacheOf   []uint16 // vnode -> index into Caches
-	plainOf   []uint16 // likewise, for plain keys
-	shardOf   []uint16 // vnode -> index into Shards
-	appointed []uint64
-	flush     []uint64
-	former    *former  // nil: nothing is being handed over
-	handing   []uint64 // by vnode: number of its hand-over, from 1; nil: none
-	overrides map[string]uint16
-	placement *ring.Placement
-	plain     *ring.Placement
+	content     Content
+	body        []byte // canonical JSON
+	digest      Digest
+	encoded     func() []byte
+	cacheOf     []uint16 // vnode -> index into Caches
+	plainOf     []uint16 // likewise, for plain keys
+	shardOf     []uint16 // vnode -> index into Shards
+	appointed   []uint64
+	flush       []uint64
+	former      *former  // nil: nothing is being handed over
+	handing     []uint64 // by vnode: number of its hand-over, from 1; nil: none
+	overrides   map[string]uint16
+	home        uint16            // index into Shards, or ring.None
+	tables      map[string]*Table // by each name that a keyspace may give
+	exceptional map[string]*Table // those of tables that have a flush generation, which all home tables have
+	placement   *ring.Placement
+	plain       *ring.Placement
 }
 
 // New works out everything that follows from content and checks it. The error names the fault.
@@ -129,6 +134,7 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 			t.overrides[o.ShardKey] = uint16(t.ShardIndex(o.Shard))
 		}
 	}
+	t.indexTables()
 	t.body, t.digest = c.encode()
 	t.encoded = sync.OnceValue(t.compress)
 	return t, nil
