@@ -58,8 +58,8 @@ staticcheck: # tests too; the tag failpoint changes the files of one package onl
 
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
 	@scripts/setup bench
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x ringside/systemtest)
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) $(TESTFLAGS) ./systemtest
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest)
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest
 	$(GO) run ./loadtest/sidebyside $(SIDE)
 	$(GO) run ./loadtest/rowcost $(COST)
 	$(GO) run ./loadtest/movecost $(MOVE)

@@ -111,6 +111,8 @@ func floors() map[string]place {
 			"it compares two builds from outside, and must link neither"},
 		"systemtest/servers": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "resp"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"systemtest/guest": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/testtier"},
+			"it asks the real program from outside, and must not link what it tests"},
 		"systemtest/keys": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realredis", "internal/realpg", "internal/twemproxy", "resp"},
 			"it asks the real program from outside, and must not link what it tests"},
 		"internal/display": {0, nil, pure},

@@ -109,6 +109,18 @@ func (c *Cluster) Catalog() string { return c.Shards[0].DSN() }
 
 // Start starts the cluster and returns when every part answers and the tables are loaded. What it has started is stopped again if it fails.
 func Start(ctx context.Context, o Options) (*Cluster, error) {
+	c, err := StartServers(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.startSidecars(ctx); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
+}
+
+// StartServers is the first half of Start: the servers run, and there is no table and no sidecar yet.
+func StartServers(ctx context.Context, o Options) (*Cluster, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -119,20 +131,13 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 		o.Shards, o.Rows = 0, 0
 	}
 	c := &Cluster{o: o, Dir: o.Dir}
-	if err := c.start(ctx); err != nil {
+	if err := c.startServers(ctx); err != nil {
 		return nil, errors.Join(err, c.Stop())
 	}
 	return c, nil
 }
 
-func (c *Cluster) start(ctx context.Context) error {
-	if err := c.makeDir(); err != nil {
-		return err
-	}
-	c.say("starting %d cache servers and %d shards in %s", c.o.Caches, c.o.Shards, c.Dir)
-	if err := c.startServers(ctx); err != nil {
-		return err
-	}
+func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.createTables(ctx); err != nil {
 		return err
 	}
@@ -193,6 +198,10 @@ func (c *Cluster) makeToken() error {
 }
 
 func (c *Cluster) startServers(ctx context.Context) error {
+	if err := c.makeDir(); err != nil {
+		return err
+	}
+	c.say("starting %d cache servers and %d shards in %s", c.o.Caches, c.o.Shards, c.Dir)
 	c.Caches = make([]*Cache, c.o.Caches)
 	c.Shards = make([]*Shard, c.o.Shards)
 	c.Spares = make([]*Cache, 1)

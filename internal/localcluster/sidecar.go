@@ -29,6 +29,8 @@ type Sidecar struct {
 	Join []string
 	// Pprof has it serve /debug/pprof/ after its next start.
 	Pprof bool
+	// Extra is added to its configuration at its next start or reload: the cluster's Config, unless a test changes it.
+	Extra string
 
 	cluster *Cluster
 	proc    *childproc.Process
@@ -41,7 +43,7 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	}
 	s := &Sidecar{
 		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200),
-		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, cluster: c,
+		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, Extra: c.o.Config, cluster: c,
 	}
 	if i != 1 {
 		s.Join = []string{c.NewSidecar("a1", 1).Gossip}
@@ -74,7 +76,7 @@ func (s *Sidecar) Config() string {
 		fmt.Fprintf(&b, "  - { name: %s, addr: %q }\n", x.Name, x.Addr())
 	}
 	if c.o.CachesOnly {
-		return b.String() + c.o.Config
+		return b.String() + s.Extra
 	}
 	b.WriteString("shards:\n")
 	for _, x := range c.Shards {
@@ -88,8 +90,18 @@ func (s *Sidecar) Config() string {
 	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, ")
 	fmt.Fprintf(&b, "negative_ttl: %v }\n", c.o.NegativeTTL)
 	b.WriteString("  - { name: order, pattern: \"order:{tenant}:{id:int}\", shard_by: tenant, table: orders, ttl: 1m }\n")
-	b.WriteString(c.o.Config)
+	b.WriteString(s.Extra)
 	return b.String()
+}
+
+func (s *Sidecar) writeConfig() error { return os.WriteFile(s.ConfigFile, []byte(s.Config()), 0o600) }
+
+// Reload writes the configuration and tells the process to read it. It does not wait.
+func (s *Sidecar) Reload() error {
+	if err := s.writeConfig(); err != nil {
+		return err
+	}
+	return s.Signal(syscall.SIGHUP)
 }
 
 // startLimit bounds the start of a sidecar.
@@ -97,7 +109,7 @@ const startLimit = 30 * time.Second
 
 // Launch writes the configuration and starts the process. It does not wait: the sidecar may never become ready.
 func (s *Sidecar) Launch() error {
-	if err := os.WriteFile(s.ConfigFile, []byte(s.Config()), 0o600); err != nil {
+	if err := s.writeConfig(); err != nil {
 		return err
 	}
 	// SIGTERM, so that a sidecar whose demo was killed says goodbye.

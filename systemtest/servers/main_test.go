@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -35,7 +34,8 @@ func (r tests) Run() int {
 	if err == nil {
 		binary = filepath.Join(dir, "ringside")
 		// The testing package parses the command line later, so an explicit -parallel wins.
-		if err = errors.Join(flag.Set("test.parallel", defaultParallel), build()); err == nil {
+		err = errors.Join(flag.Set("test.parallel", defaultParallel), localcluster.Build(moduleRoot, binary))
+		if err == nil {
 			code = r.m.Run()
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -47,16 +47,7 @@ func (r tests) Run() int {
 	return code
 }
 
-func build() error {
-	cmd := exec.Command("go", "build", "-pgo=off", "-buildvcs=false", "-ldflags=-w", "-o", binary, "./cmd/ringside")
-	cmd.Dir = moduleRoot
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
-}
-
-// TestSourcesAreInputs keeps go test from reusing a result after the program has changed. It cannot be part of build,
+// TestSourcesAreInputs keeps go test from reusing a result after the program has changed. It cannot be part of Run,
 // since go test records only the files that are looked at while tests run.
 func TestSourcesAreInputs(t *testing.T) {
 	if err := localcluster.LookAtSources(moduleRoot); err != nil {

@@ -1,0 +1,9 @@
+// Package guest shows that ringside is a safe guest in a database that it does not own: tables that are migrated,
+// sharded and moved, and servers with settings of their own.
+//
+// It holds tests only. They build the program, run it as a role that is no superuser, and look from outside as an
+// application, an operator and the database's owner do. Each test has a cluster of its own. Its shards are databases
+// of one PostgreSQL server, which all tests share unless they ask for their own.
+//
+// cluster_test.go, database_test.go and sidecar_test.go are the rig.
+package guest

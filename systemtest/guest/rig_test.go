@@ -1,0 +1,26 @@
+package guest
+
+import "testing"
+
+// The rig itself: rows are served for an owner that is no superuser, and a keyspace can be added.
+func TestAPlainOwnerIsServed(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{
+		schema: `create table users (id bigint primary key, name text); create table items (like users including all);
+			insert into users values (1, 'Ada'); insert into items values (1, 'lamp')`,
+		keyspaces: []string{keyspace("user", "user:{id:int}", "users", "value: name")},
+		sidecars:  2,
+	})
+	c.awaitFollowing()
+	c.first().want("Ada", "GET", "user:1")
+	c.exec("update users set name = 'Grace'")
+	c.sidecars[1].await("Grace", "GET", "user:1")
+
+	c.plan.keyspaces = append(c.plan.keyspaces, keyspace("item", "item:{id:int}", "items", "value: name"))
+	c.reload()
+	c.first().want("lamp", "GET", "item:1")
+	c.first().mustRun("status")
+	if got := c.databases[0].query("select current_setting('is_superuser')"); got != "off" {
+		t.Errorf("is_superuser is %s", got)
+	}
+}
