@@ -33,6 +33,7 @@ type follower struct {
 	mu       sync.Mutex // guards the following
 	role     Role
 	reason   string // of the role
+	advice   string // what to do about reason
 	trouble  string // what hinders following, while the role stays
 	asOf     time.Time
 	complete bool // nothing is owed, and the follower knows our keyspaces
@@ -110,6 +111,9 @@ func (e *unreachableError) Unwrap() error { return e.err }
 // conclude draws the conclusions of an error and returns the pause until the next attempt.
 func (f *follower) conclude(err error) time.Duration {
 	s, advice := judge(err, false)
+	f.mu.Lock()
+	f.advice = advice
+	f.mu.Unlock()
 	unready, notReady := errors.AsType[*notReadyError](err)
 	_, unreachable := errors.AsType[*unreachableError](err)
 	switch {

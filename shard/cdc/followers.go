@@ -148,6 +148,7 @@ type State struct {
 	Shard    string
 	Role     Role
 	Reason   string // what is wrong, "" if nothing is
+	Advice   string // what an operator can do about Reason, if anything
 	Follower string // the sidecar that follows, by the shard's own word
 	// Lag: all changes that were visible that long ago have been handed out. Known says whether that is known.
 	Lag      time.Duration
@@ -155,6 +156,8 @@ type State struct {
 	Degraded bool
 	// Left are the keyspaces that cannot be followed, with the reason: their TTL is the bound. Only an active sidecar knows.
 	Left map[string]string
+	// Unfollowed counts the keyspaces whose TTL is the bound: those that are Left, or all while the shard is Off.
+	Unfollowed int
 
 	Slot          string // "" while there is none
 	WALStatus     string // of the slot: reserved, extended, unreserved or lost
@@ -226,7 +229,13 @@ func (f *follower) snapshot(now time.Time) State {
 	if slot := f.heard.slot; slot != nil {
 		s.Slot, s.WALStatus, s.RetainedBytes, s.SafeBytes = f.slot, slot.walStatus, slot.retained, slot.safe
 	}
-	s.Reason = cmp.Or(s.Reason, f.trouble)
+	s.Reason, s.Unfollowed = cmp.Or(s.Reason, f.trouble), len(s.Left)
+	if f.reason != "" {
+		s.Advice = f.advice
+	}
+	if s.Role == Off {
+		s.Unfollowed = len(f.known)
+	}
 	return s
 }
 

@@ -11,7 +11,7 @@ type metrics struct {
 	states func() []State
 	vecs   map[string]*prometheus.CounterVec
 
-	lag, active, degraded, off, retained, safe *prometheus.Desc
+	lag, active, degraded, off, unfollowed, retained, safe *prometheus.Desc
 }
 
 // counters are one shard's children.
@@ -42,6 +42,8 @@ func newMetrics(reg prometheus.Registerer, states func() []State) *metrics {
 		active:   desc("active", "1 while this sidecar follows the shard's changes."),
 		degraded: desc("degraded", "1 while changes of the shard may be handed out too late, or not at all."),
 		off:      desc("off", "1 while the shard's settings do not allow to follow its changes: the TTL is the bound."),
+		unfollowed: desc("unfollowed_keyspaces",
+			"Keyspaces whose changes on the shard are not followed: their TTL is the bound."),
 		retained: desc("slot_retained_bytes", "Bytes of write-ahead log that the replication slot keeps."),
 		safe:     desc("slot_safe_bytes", "Bytes of log that may be written before the slot can be lost. Absent without a limit."),
 	}
@@ -82,7 +84,7 @@ func (m *metrics) forget(shard string) {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.lag, m.active, m.degraded, m.off, m.retained, m.safe} {
+	for _, d := range []*prometheus.Desc{m.lag, m.active, m.degraded, m.off, m.unfollowed, m.retained, m.safe} {
 		ch <- d
 	}
 }
@@ -103,6 +105,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		flag(m.active, s.Role == Active)
 		flag(m.degraded, s.Degraded)
 		flag(m.off, s.Role == Off)
+		gauge(m.unfollowed, float64(s.Unfollowed))
 		if s.Known {
 			gauge(m.lag, s.Lag.Seconds())
 		}

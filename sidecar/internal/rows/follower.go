@@ -87,6 +87,19 @@ func (f *Follower) Degraded(shardName string) bool {
 	return f.followers != nil && f.followers.Degraded(shardName)
 }
 
+// Problems returns one line, with cause and cure, for each shard and each keyspace whose changes are not followed as
+// they should be. It is empty if all is well, and if invalidation is off.
+func (f *Follower) Problems() []string {
+	if f.followers == nil {
+		return nil
+	}
+	var lines []string
+	for _, state := range f.followers.State() {
+		lines = append(lines, state.Problems()...)
+	}
+	return lines
+}
+
 // invalidate implements cdc.Deps.Invalidate. An unreachable cache server is an error, so package cdc delivers the rows
 // again until the server is back or the shard has reached a topology without it.
 func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
@@ -120,6 +133,9 @@ func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) er
 			return err
 		}
 		t := f.backend.current()
+		if t.ShardIndex(name) >= 0 && len(t.Holding(name)) == 0 {
+			return nil // no row of the shard is cached
+		}
 		if flushCovers(t, name, view) {
 			f.log.Info("what is cached of a shard's rows is to be flushed once more, which the change under way does",
 				"shard", name, "reason", why)
