@@ -146,7 +146,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The row service.
 	backend := &rows.Backend{
 		Rule:  &rowroute.Rule{Topologies: held, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.WhenShardUnreachable == "serve"},
-		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history,
+		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history, Keyspaces: cfg.Set(),
 	}
 	s.follower, err = rows.NewFollower(rows.FollowerConfig{
 		Sidecar: cfg.Name, Keyspaces: cfg.Set(), Off: cfg.Invalidation == "off", OwnsShard: identity.OwnsShard,

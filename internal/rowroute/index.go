@@ -32,8 +32,8 @@ func Pack(t *topology.Topology) Index {
 
 // Shard returns the index in Topology.Shards of the shard that owns a row, or ring.None.
 func (x Index) Shard(k *keyspace.Key) uint16 {
-	if t := x.Topology; x.packed == nil || len(t.Overrides) > 0 && t.Apart(k.ShardKey) {
-		return t.ShardOf(k.ShardKey, k.ShardVnode)
+	if t := x.Topology; x.packed == nil || len(t.Overrides) > 0 && t.Apart(k.ShardKey) || t.OnHome(k.Keyspace) {
+		return t.RowShard(k)
 	}
 	return x.packed.shards.At(k.ShardVnode)
 }

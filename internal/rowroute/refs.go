@@ -23,7 +23,7 @@ func Uncached(t *topology.Topology, k *keyspace.Key) cache.Ref {
 
 func entryName(generation uint64, t *topology.Topology, k *keyspace.Key) string {
 	var buf [128]byte // most names fit, and then only the string is allocated
-	return string(cache.AppendName(buf[:0], generation, t.Flush(k.ShardVnode), k.Text))
+	return string(cache.AppendName(buf[:0], generation, t.RowFlush(topology.RowOf(k)), k.Text))
 }
 
 // Written lists the entries that a writer of row k poisons and deletes, the former owner's first.
@@ -50,7 +50,7 @@ func Frozen(before, t *topology.Topology, k *keyspace.Key) []cache.Ref {
 		if by == nil {
 			continue
 		}
-		c := by.ReadCopy(shard.View{Epoch: by.Epoch, Phase: shard.Done}, k.CacheVnode, k.ShardVnode)
+		c := by.RowReadCopy(shard.View{Epoch: by.Epoch, Phase: shard.Done}, topology.RowOf(k))
 		if c.IsNone() {
 			continue
 		}
@@ -69,7 +69,7 @@ func MayFill(p *Place, ref cache.Ref, k *keyspace.Key, t *topology.Topology, vie
 	if t == nil || ref.Server == "" {
 		return false
 	}
-	copies := t.Copies(view, k.CacheVnode, k.ShardVnode)
+	copies := t.RowCopies(view, topology.RowOf(k))
 	if t == p.By { // the common case: equal copies have equal names, so none has to be built
 		return copies.Cleaned(p.Copy)
 	}

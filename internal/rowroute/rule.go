@@ -36,9 +36,9 @@ type Target struct {
 	// Copy is the copy that readers use under the view; none without By.
 	Copy topology.Copy
 
-	confirmation           *shard.Confirmation
-	cacheVnode, shardVnode uint16
-	phase                  shard.Phase
+	confirmation *shard.Confirmation
+	row          topology.Row
+	phase        shard.Phase
 }
 
 // Locate fills p for row k, whose shard has confirmation c, and reports whether p.Copy may be served at the time now.
@@ -46,21 +46,21 @@ type Target struct {
 func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
 	current := x.Topology
 	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
-	p.confirmation, p.cacheVnode, p.shardVnode, p.phase = c, k.CacheVnode, k.ShardVnode, p.View.Phase
-	switch p.By = r.governing(current, p.View.Epoch); {
+	p.confirmation, p.row, p.phase = c, topology.RowOf(k), p.View.Phase
+	switch p.By = r.governing(current, p.View.Epoch, k.Keyspace); {
 	case p.By == nil:
 		p.Copy, p.Flush = topology.Copy{}, 0
 	case p.By == current && p.View.Phase == shard.Done && x.packed != nil:
-		p.Copy, p.Flush = x.packed.copies.At(k.CacheVnode), x.packed.flushes.At(k.ShardVnode)
+		p.Copy, p.Flush = x.packed.copies.At(k.CacheVnode), current.RowFlushFrom(k.Keyspace, x.packed.flushes.At(k.ShardVnode))
 	default:
-		p.Copy, p.Flush = p.By.ReadCopy(p.View, k.CacheVnode, k.ShardVnode), p.By.Flush(k.ShardVnode)
+		p.Copy, p.Flush = p.By.RowReadCopy(p.View, p.row), p.By.RowFlush(p.row)
 	}
 	switch {
 	case p.Copy.IsNone():
 		return false
 	case p.Standing == shard.Expired:
 		// The shard may have reached the current topology unheard. Its writers then delete only the copies of that one.
-		return r.ServeUnconfirmed && current.Keeps(p.By, p.Copy, k.CacheVnode, k.ShardVnode)
+		return r.ServeUnconfirmed && current.KeepsRow(p.By, p.Copy, p.row)
 	}
 	return p.Standing == shard.Current
 }
@@ -76,14 +76,14 @@ func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 	view, _ := p.confirmation.View()
 	by := p.By
 	if view.Epoch != by.Epoch {
-		if by = r.governing(current, view.Epoch); by == nil {
+		if by = r.governing(current, view.Epoch, p.row.Keyspace); by == nil {
 			return false
 		}
 	} else if view.Phase == p.phase {
 		return true
 	}
-	now := by.ReadCopy(view, p.cacheVnode, p.shardVnode)
-	if now.IsNone() || now.Generation != p.Copy.Generation || by.Flush(p.shardVnode) != p.By.Flush(p.shardVnode) {
+	now := by.RowReadCopy(view, p.row)
+	if now.IsNone() || now.Generation != p.Copy.Generation || by.RowFlush(p.row) != p.By.RowFlush(p.row) {
 		return false
 	}
 	was, is := p.Server(), &by.Caches[now.Server]
@@ -93,13 +93,17 @@ func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 // Server returns the cache server of p.Copy, which must not be none.
 func (p *Target) Server() *topology.Cache { return &p.By.Caches[p.Copy.Server] }
 
-// governing returns the topology by which a shard at the given epoch is served, or nil.
-func (r *Rule) governing(current *topology.Topology, epoch uint64) *topology.Topology {
+// governing returns the topology by which a shard at the given epoch serves the rows of ks, or nil.
+func (r *Rule) governing(current *topology.Topology, epoch uint64, ks *keyspace.Keyspace) *topology.Topology {
 	switch {
 	case epoch == current.Epoch:
 		return current
 	case epoch > current.Epoch:
 		return nil // the caller chose the shard by an older map, so the row may be another shard's
 	}
-	return r.Topologies.At(epoch)
+	t := r.Topologies.At(epoch)
+	if t != nil && t.OnHome(ks) != current.OnHome(ks) {
+		return nil // under t, the writers of the row go to another shard, and act by that one's view
+	}
+	return t
 }

@@ -147,6 +147,7 @@ func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (lo
 		}
 		n++
 		clear(into[:common]) // the same in all rows: pgx skips them from now on
+		own = own || keys[place-1].Home
 		switch {
 		case own:
 			got.rows[place-1] = Row{Found: body != nil, Body: body}

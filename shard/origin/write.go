@@ -29,6 +29,11 @@ const fenceSQL = `select pg_is_in_recovery(), exists (select from ringside.outbo
 select from ringside.view v, ringside.owner o where v.epoch = $3 and v.phase = $4 and o.vnode = $1::int and o.state = 'owned' and o.move_id is null and not o.overrides)
 then set_config('ringside.fenced', $1::int::text, true) is null else ringside.fence($1::int, $2, $3, $4) is null end`
 
+// homeFenceSQL is fenceSQL for a row of a home table, whose vnode may be any shard's. ringside.fence looks at the view
+// first, so it raises the error for another one. The guard of a table that is being sharded still looks at the owner.
+const homeFenceSQL = `select pg_is_in_recovery(), exists (select from ringside.outbox), case when exists (
+select from ringside.view v where v.epoch = $3 and v.phase = $4) then true else ringside.fence($1::int, $2, $3, $4) is null end`
+
 // unfencedSQL is fenceSQL without the fence, and goes with limitsSQL: what comes of that is tested.
 const unfencedSQL = `select pg_is_in_recovery(), exists (select from ringside.outbox), $1::int + length($2::text) + $3::bigint + $4::int`
 
@@ -186,6 +191,9 @@ func (w *write) fence() (lock, fence query) {
 	k := &w.op.Key
 	lock = query{lockSQL, []any{milliseconds(w.pool.cfg.WriteTimeout), milliseconds(w.pool.cfg.LockTimeout), int32(k.ShardVnode) % LockStripes}}
 	fence = query{fenceSQL, []any{int32(k.ShardVnode), string(k.ShardKey), int64(w.view.Epoch), int32(w.view.Phase)}}
+	if k.Home {
+		fence.sql = homeFenceSQL
+	}
 	if failpoint.Without(failpoint.Fence) {
 		lock.sql, lock.args, fence.sql = limitsSQL, lock.args[:2], unfencedSQL
 	}

@@ -68,7 +68,7 @@ func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup 
 		server = r.at.Copy.Server
 	}
 	if t := w.routes.topology; t != nil {
-		owner = t.ShardOf(key.ShardKey, key.ShardVnode)
+		owner = t.RowShard(key)
 	}
 	for _, g := range m.groups {
 		if g.keyspace == key.Keyspace && g.cache == server && g.shard == owner {

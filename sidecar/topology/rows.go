@@ -36,6 +36,13 @@ func (t *Topology) OnHome(ks *keyspace.Keyspace) bool {
 	return table != nil && table.Kind == HomeTable
 }
 
+// Switching reports whether writes of a keyspace must wait, because other sidecars may still read its rows from the
+// home shard, which does not see writes on their new owners.
+func (t *Topology) Switching(ks *keyspace.Keyspace) bool {
+	table := t.exception(ks)
+	return table != nil && table.Step == TableSwitching
+}
+
 // RowShard returns the index in Shards of the shard that has a row, or ring.None.
 func (t *Topology) RowShard(k *keyspace.Key) uint16 {
 	if t.OnHome(k.Keyspace) {

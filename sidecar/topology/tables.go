@@ -48,9 +48,11 @@ type Table struct {
 	// Flush is the epoch in which it was last flushed. It is never 0 in a home table.
 	Flush uint64 `json:"flush,omitempty"`
 
-	Step    TableStep `json:"step,omitempty"`
-	Begun   uint64    `json:"begun,omitempty"`   // the epoch in which the last change began, which identifies it
-	Failure string    `json:"failure,omitempty"` // why the last change was called off
+	Step  TableStep `json:"step,omitempty"`
+	Begun uint64    `json:"begun,omitempty"` // the epoch in which the last change began, which identifies it
+	// Guarded says that the table had its guard before the change, so that cancelling must leave it.
+	Guarded bool   `json:"guarded,omitempty"`
+	Failure string `json:"failure,omitempty"` // why the last change was called off
 }
 
 // Home returns the name of the home shard, which has the rows of every table that is not sharded. It is empty in a
@@ -63,10 +65,7 @@ func (t *Topology) Home() string {
 }
 
 // HomeOwnsAll reports whether no row of a sharded table belongs on another shard than the home shard.
-func (t *Topology) HomeOwnsAll() bool {
-	return !slices.ContainsFunc(t.shardOf, func(i uint16) bool { return i != t.home }) &&
-		!slices.ContainsFunc(t.Overrides, func(o Override) bool { return o.Shard != t.Home() })
-}
+func (t *Topology) HomeOwnsAll() bool { return t.homeOwnsAll }
 
 // Tables returns the recorded tables, sorted by name. The slice is shared: read only.
 func (t *Topology) Tables() []Table { return t.content.Tables }
@@ -86,7 +85,7 @@ func (t *Topology) ChangingTable() *Table {
 // Misplaces returns an error if ks would look for its rows on other shards than those that have them.
 func (t *Topology) Misplaces(ks *keyspace.Keyspace) error {
 	table := t.tables[ks.Table]
-	if table == nil || table.Kind != ShardedTable || table.Column == ks.ShardBy || len(t.Shards) == 1 {
+	if table == nil || table.Kind != ShardedTable || table.Column == ks.ShardBy || t.homeOwnsAll {
 		return nil
 	}
 	return fmt.Errorf("table %s is sharded by %s, and keyspace %s looks for rows by %s: its pattern must have the "+
@@ -166,6 +165,8 @@ func (t *Topology) indexTables() {
 	if t.home = ring.None; len(t.Shards) > 0 {
 		t.home = uint16(t.ShardIndex(cmp.Or(t.content.Home, t.Shards[0].Name)))
 	}
+	t.homeOwnsAll = !slices.ContainsFunc(t.shardOf, func(i uint16) bool { return i != t.home }) &&
+		!slices.ContainsFunc(t.Overrides, func(o Override) bool { return o.Shard != t.Home() })
 	t.tables = map[string]*Table{}
 	for i := range t.content.Tables {
 		table := &t.content.Tables[i]

@@ -86,7 +86,8 @@ type Topology struct {
 	former      *former  // nil: nothing is being handed over
 	handing     []uint64 // by vnode: number of its hand-over, from 1; nil: none
 	overrides   map[string]uint16
-	home        uint16            // index into Shards, or ring.None
+	home        uint16 // index into Shards, or ring.None
+	homeOwnsAll bool
 	tables      map[string]*Table // by each name that a keyspace may give
 	exceptional map[string]*Table // those of tables that have a flush generation, which all home tables have
 	placement   *ring.Placement

@@ -234,13 +234,13 @@ func (w *warmer) items(t *topology.Topology, server string, names []string) []ca
 			continue
 		}
 		isRow, err := w.keyspaces.Match(hasher, []byte(key), &k)
-		if !isRow || err != nil || flush != t.Flush(k.ShardVnode) {
+		if !isRow || err != nil || flush != t.RowFlush(topology.RowOf(&k)) {
 			continue
 		}
-		if s := t.ShardOf(k.ShardKey, k.ShardVnode); s == ring.None || t.Shards[s].Name != w.shard {
+		if s := t.RowShard(&k); s == ring.None || t.Shards[s].Name != w.shard {
 			continue
 		}
-		copies := t.Copies(w.view, k.CacheVnode, k.ShardVnode)
+		copies := t.RowCopies(w.view, topology.RowOf(&k))
 		from, to, moves := copies.Moves()
 		if !moves || from.Generation != generation || t.Caches[from.Server].Name != server {
 			continue

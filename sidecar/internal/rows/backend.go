@@ -15,11 +15,12 @@ import (
 
 // Backend is the two fleets, and what tells where a row is on them. Its methods are safe for concurrent use.
 type Backend struct {
-	Rule    *rowroute.Rule
-	Cache   *cache.Cache
-	Fleet   *origin.Fleet
-	Inbox   *feed.Inbox
-	History *feed.History
+	Rule      *rowroute.Rule
+	Cache     *cache.Cache
+	Fleet     *origin.Fleet
+	Inbox     *feed.Inbox
+	History   *feed.History
+	Keyspaces *keyspace.Set
 }
 
 func (b *Backend) current() *topology.Topology { return b.Rule.Topologies.Current() }
@@ -27,24 +28,28 @@ func (b *Backend) current() *topology.Topology { return b.Rule.Topologies.Curren
 // location is where one row and its copies are, by the last view heard from its shard.
 type location struct {
 	source
-	current *topology.Topology // the topology that named the shard
-	copies  topology.Copies    // zero without By
-	carry   cache.Carry        // where a reader may copy the entry from instead of loading the row
+	copies topology.Copies // zero without By
+	carry  cache.Carry     // where a reader may copy the entry from instead of loading the row
 }
 
 // source is the part of a location that a load needs.
 type source struct {
 	rowroute.Place
-	shard string
-	ref   cache.Ref // the entry to read; it has no server while the cache must not be used
+	current *topology.Topology // the topology that named the shard
+	shard   string
+	ref     cache.Ref // the entry to read; it has no server while the cache must not be used
 }
 
-// locate finds a row on its shard by the map, or on the shard named to if that is not empty. The error is
-// shard.ErrNotOwner.
+// locate finds a row on its shard by the map, or on the shard named to if that is not empty, and sets k.Home. The error
+// is shard.ErrNotOwner or a *shard.BadRowError.
 func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {
 	index := rowroute.Index{Topology: b.current()}
 	t, i := index.Topology, index.Shard(k)
-	if to != "" {
+	if err := t.Misplaces(k.Keyspace); err != nil {
+		return location{}, &shard.BadRowError{Reason: err.Error()}
+	}
+	// While a home table is being distributed, its guard names owners that do not have the rows yet.
+	if k.Home = t.OnHome(k.Keyspace); to != "" && !k.Home {
 		i = ring.None // unless this topology has that shard
 		if at := t.ShardIndex(to); at >= 0 {
 			i = uint16(at)
@@ -53,11 +58,11 @@ func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {
 	if i == ring.None {
 		return location{}, shard.ErrNotOwner
 	}
-	loc := location{source: source{shard: t.Shards[i].Name}, current: t}
+	loc := location{source: source{shard: t.Shards[i].Name, current: t}}
 	confirmation := b.Fleet.Confirmation(loc.shard)
 	servable := b.Rule.Locate(index, confirmation, k, time.Now(), &loc.Place)
 	if loc.By != nil {
-		loc.copies = loc.By.Copies(loc.View, k.CacheVnode, k.ShardVnode)
+		loc.copies = loc.By.RowCopies(loc.View, topology.RowOf(k))
 	}
 	if !servable {
 		loc.ref = rowroute.Uncached(t, k)

@@ -38,7 +38,7 @@ func (c *rowCluster) newSide(reconciles bool) *rowSide {
 	side := c.NewSide()
 	backend := &Backend{
 		Rule:  &rowroute.Rule{Topologies: side.Topology, ViewTTL: c.ViewTTL},
-		Cache: side.Cache, Fleet: side.Fleet, Inbox: side.Inbox, History: side.History,
+		Cache: side.Cache, Fleet: side.Fleet, Inbox: side.Inbox, History: side.History, Keyspaces: c.Keyspaces,
 	}
 	s := &rowSide{servers: side.Servers, Service: New(backend, Config{
 		PhaseTimeout: rowroute.PhaseHold(c.ViewTTL) + 2*time.Second, Degraded: func(string) bool { return false },

@@ -111,7 +111,7 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 		if isRow, err := f.keyspaces.Match(hasher, changed[i].Text, &k); err != nil || !isRow {
 			continue // no key names that row, so it is not cached
 		}
-		if s := t.ShardOf(k.ShardKey, k.ShardVnode); s != ring.None {
+		if s := t.RowShard(&k); s != ring.None {
 			byShard[t.Shards[s].Name] = append(byShard[t.Shards[s].Name], k)
 		}
 	}

@@ -30,9 +30,9 @@ func NewHeat(t *topology.Holder, halfLife time.Duration) *Heat {
 	return &Heat{topology: t, Keys: heat.NewKeys(hotShardKeys, halfLife), Vnodes: heat.NewTable(ring.Vnodes, halfLife)}
 }
 
-// Record counts a load or a write of row k. A nil Heat counts nothing.
+// Record counts a load or a write of row k. A nil Heat counts nothing, and neither does a row that cannot move.
 func (h *Heat) Record(k *keyspace.Key) {
-	if h == nil || rand.Uint32()%heatSampleRate != 0 {
+	if h == nil || k.Home || rand.Uint32()%heatSampleRate != 0 {
 		return
 	}
 	now := time.Now()

@@ -45,7 +45,7 @@ func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.K
 		}
 		var added [][]cache.Ref
 		for i := range keys {
-			copies := t.Copies(view, keys[i].CacheVnode, keys[i].ShardVnode)
+			copies := t.RowCopies(view, topology.RowOf(&keys[i]))
 			gone[i] = !copies.Frozen
 			refs := rowroute.Written(t, &copies, &keys[i])
 			if copies.Frozen {

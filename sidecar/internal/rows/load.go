@@ -9,6 +9,7 @@ import (
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/topology"
 )
 
 // loader is Fleet.Load or Fleet.LoadSpare.
@@ -73,6 +74,10 @@ func (s *Service) loadBatch(
 	t := s.Rule.Topologies.At(view.Epoch)
 	for n, i := range idx {
 		row := &found[n]
+		if row.Err == nil && misrouted(sources[i].current, t, view, &wanted[n], row.Found) {
+			out[n].Err = &shard.StaleViewError{Shard: sources[i].shard, View: view}
+			continue
+		}
 		out[n] = cache.Loaded{
 			Found: row.Found, Body: row.Body, Err: row.Err,
 			MayFill: rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
@@ -81,4 +86,20 @@ func (s *Service) loadBatch(
 	if t == nil {
 		s.Inbox.Wake()
 	}
+}
+
+// misrouted reports whether a shard's answer may be wrong because the row's table has changed its kind since topology
+// by, which chose the shard. t is the topology of the shard's view, or nil if unknown. The shard cannot tell by itself:
+//
+//  1. A sidecar sends the load of a row of a home table to the home shard, and stalls.
+//  2. The table is sharded, and the home shard deletes the row, which another shard owns.
+//  3. The load asks for no owner, and finds no row.
+func misrouted(by, t *topology.Topology, view shard.View, k *keyspace.Key, found bool) bool {
+	switch {
+	case view.Epoch <= by.Epoch || by.Format() == topology.Format1:
+		return false
+	case t != nil:
+		return t.OnHome(k.Keyspace) != k.Home
+	}
+	return k.Home || !found // a table becomes a home table only while no other shard has a row of it
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,8 +14,10 @@ import (
 	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/internal/rowroute"
+	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/topology"
 )
 
 const (
@@ -259,17 +262,12 @@ func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
 		return batchResult{err: err}
 	}
 	b.found = len(pending)
-	// The outbox stores each row's vnodes, so this sidecar does not need the row's keyspace. It may lack that while a
-	// configuration is rolled out.
-	keys := make([]keyspace.Key, len(pending))
-	for i, r := range pending {
-		keys[i] = keyspace.Key{Text: r.Key, CacheVnode: r.CacheVnode, ShardVnode: r.ShardVnode}
-	}
+	keys, ends := o.backend.pendingKeys(pending)
 	var gone []int64
 	var deleted []bool
 	deleted, b.err = o.backend.Invalidate(ctx, name, keys)
-	for i, ok := range deleted {
-		if ok {
+	for i, start := 0, 0; i < len(pending); i, start = i+1, ends[i] {
+		if !slices.Contains(deleted[start:ends[i]], false) {
 			gone = append(gone, pending[i].ID)
 		} else if b.err == nil {
 			b.err = errCopyUnreachable
@@ -288,4 +286,29 @@ func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
 	o.met.cleaned.Add(float64(len(gone)))
 	o.backend.Fleet.Poke(name)
 	return b
+}
+
+// pendingKeys returns the keys to invalidate for rows of an outbox; those of row i end before index ends[i]. This
+// sidecar may lack a row's keyspace while a configuration is rolled out. The row then gets one key for each flush
+// generation that it may have.
+func (b *Backend) pendingKeys(pending []origin.Remembered) (keys []keyspace.Key, ends []int) {
+	t, hasher := b.current(), ring.NewHasher()
+	for _, r := range pending {
+		var k keyspace.Key
+		var candidates []*keyspace.Keyspace
+		if known, _ := b.Keyspaces.Match(hasher, r.Key, &k); known {
+			candidates = []*keyspace.Keyspace{k.Keyspace}
+		} else {
+			candidates = t.StandIns()
+		}
+		seen := map[uint64]bool{}
+		for _, ks := range candidates {
+			k := keyspace.Key{Keyspace: ks, Text: r.Key, CacheVnode: r.CacheVnode, ShardVnode: r.ShardVnode}
+			if flush := t.RowFlush(topology.RowOf(&k)); !seen[flush] {
+				keys, seen[flush] = append(keys, k), true
+			}
+		}
+		ends = append(ends, len(keys))
+	}
+	return keys, ends
 }

@@ -80,8 +80,11 @@ func (s *Service) readOnce(
 		}
 		loc, err := s.locate(&keys[i], to)
 		if err != nil {
-			out[i] = rowroute.Row{Err: err}
-			moved = append(moved, i)
+			if out[i] = (rowroute.Row{Err: err}); isStale(err) {
+				moved = append(moved, i)
+			} else {
+				refused = append(refused, i)
+			}
 			continue
 		}
 		if ks := keys[i].Keyspace; ks != last.ks || loc.shard != last.shard {

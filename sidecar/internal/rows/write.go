@@ -11,6 +11,7 @@ import (
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/topology"
 )
 
 // write is one call of Service.Write.
@@ -134,9 +135,9 @@ func (w *write) locateOn(name string) (location, error) {
 	if loc.View == (shard.View{}) {
 		// The shard was never heard. If this guess is wrong, its fence refuses the write and reports its view.
 		loc.View, loc.By = shard.View{Epoch: loc.current.Epoch, Phase: shard.Done}, loc.current
-		loc.copies = loc.By.Copies(loc.View, k.CacheVnode, k.ShardVnode)
+		loc.copies = loc.By.RowCopies(loc.View, topology.RowOf(k))
 	}
-	if loc.By == nil || loc.copies.Frozen {
+	if loc.By == nil || loc.copies.Frozen || loc.current.Switching(k.Keyspace) {
 		return loc, &shard.StaleViewError{Shard: name, View: loc.View}
 	}
 	return loc, nil
@@ -196,7 +197,7 @@ func (w *write) guard(ctx context.Context, name string, cleaned []cache.Ref) err
 				"%w: it took so long that its cached copies may be in other places by now, and the shard does not say: %w",
 				shard.ErrOutcomeUnknown, err)}
 		}
-		copies := t.Copies(view, k.CacheVnode, k.ShardVnode)
+		copies := t.RowCopies(view, topology.RowOf(k))
 		if added := without(rowroute.Written(t, &copies, k), cleaned); len(added) > 0 {
 			if err := w.Cache.Clean(ctx, added); err != nil {
 				return err

@@ -58,7 +58,7 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 // blocks nor allocates, so an event loop may call it.
 func (s *Service) Refuses(k *keyspace.Key) error {
 	t := s.current()
-	i := t.ShardOf(k.ShardKey, k.ShardVnode)
+	i := t.RowShard(k)
 	if i == ring.None {
 		return nil
 	}
