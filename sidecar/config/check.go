@@ -299,6 +299,7 @@ func (c *Config) checkKeyspaces(d *decoder) {
 		names.add(path+".name", k.Name, false)
 		one, err := keyspace.Compile(keyspace.Spec{
 			Name: k.Name, Pattern: k.Pattern, Table: k.Table, Value: k.Value, ShardBy: k.ShardBy, TTL: k.TTL, NegativeTTL: k.NegativeTTL,
+			Home: !k.Sharded,
 		})
 		if err != nil {
 			reportSpec(d, path, err)

@@ -317,3 +317,43 @@ func TestLoad(t *testing.T) {
 		t.Errorf("a file that is too long: %v", err)
 	}
 }
+
+func TestHomeKeyspacesAndDirectDSNs(t *testing.T) {
+	load := func(shard, keyspace string) (*Config, error) {
+		text := "name: a1\ndata_dir: /d\ncatalog: { dsn: host=c }\nshards:\n- { name: s1, dsn: host=pooler" + shard + " }\n" +
+			"keyspaces:\n- { name: line, pattern: 'l:{sale}:{n}', table: lines, ttl: 1m" + keyspace + " }\n"
+		return parse("f", []byte(text), machine{getenv: func(string) string { return "host=pg password=hush" }})
+	}
+	home, err := load(", direct_dsn: 'env:DIRECT'", ", sharded: false")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := string(home.Shard("s1").DirectDSN); got != "host=pg password=hush" || !home.Set().ByName("line").Home {
+		t.Errorf("direct_dsn is %q, the keyspace %+v", got, *home.Set().ByName("line"))
+	}
+	if shown := string(home.Masked()); !strings.Contains(shown, "direct_dsn: host=pg password=***") {
+		t.Errorf("shown as\n%s", shown)
+	}
+
+	sharded, err := load(", direct_dsn: 'env:DIRECT'", ", shard_by: sale")
+	if err != nil {
+		t.Fatal(err)
+	}
+	changed, err := home.Changed(sharded)
+	if err != nil || strings.Join(changed, " ") != "keyspaces[0].sharded" || sharded.Set().ByName("line").Home {
+		t.Errorf("a reload changes %q: %v", changed, err)
+	}
+
+	for _, c := range []struct{ shard, keyspace, want string }{
+		{"", "", "keyspaces[0].shard_by is missing"},
+		{"", ", shard_by: n, sharded: never", "keyspaces[0].sharded must be true or false"},
+		{", direct_dsn: hush", ", shard_by: n", "shards[0].direct_dsn must be a PostgreSQL connection string"},
+		{", direct_dsn: ''", ", shard_by: n", "shards[0].direct_dsn is missing"},
+		{" }\n- { name: s2, dsn: host=b, direct_dsn: host=pooler", ", shard_by: n", "is the same as shards[0].dsn"},
+	} {
+		_, err := load(c.shard, c.keyspace)
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
