@@ -24,6 +24,21 @@ func (g *Gossip) SetCluster(id string, format uint8) {
 	g.wake(g.announceNow)
 }
 
+// SetKeyspacesDigest changes Meta.Keyspaces of this sidecar; at most 16 bytes count. Members shows the change at once,
+// and the peers see it soon. Any goroutine may call it, before or during Run; it never blocks.
+func (g *Gossip) SetKeyspacesDigest(digest string) {
+	digest = digest[:min(len(digest), maxKeyspaces)]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	meta := &g.tab.members[g.cfg.Name].meta
+	if g.stopped || meta.Keyspaces == digest {
+		return
+	}
+	meta.Keyspaces = digest
+	g.changed()
+	g.wake(g.announceNow)
+}
+
 // announce gives memberlist our meta whenever it has changed, until ctx ends.
 func (g *Gossip) announce(ctx context.Context, ml *memberlist.Memberlist) error {
 	for {
@@ -35,7 +50,8 @@ func (g *Gossip) announce(ctx context.Context, ml *memberlist.Memberlist) error 
 		g.mu.Lock()
 		wanted, announced := g.tab.ownMeta(), g.announced
 		g.mu.Unlock()
-		if wanted.Cluster == announced.Cluster && wanted.Format == announced.Format {
+		if wanted.Cluster == announced.Cluster && wanted.Format == announced.Format &&
+			wanted.Keyspaces == announced.Keyspaces {
 			continue
 		}
 		_ = ml.UpdateNode(time.Nanosecond) // queues its message; the error says that it did not wait

@@ -19,8 +19,17 @@ func TestMetaExtendsTheReleasedLayout(t *testing.T) {
 	if err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
 		t.Fatalf("%q, %v", b, err)
 	}
+	withoutDigest, digestAt := m, len(b)-1
+	m.Keyspaces = otherID
+	if b, err = m.encode(); err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
+		t.Fatalf("%q, %v", b, err)
+	}
 	for n := len(released); n < len(b); n++ {
-		if got := decodeMeta(b[:n]); got != old {
+		want := old
+		if n >= digestAt {
+			want = withoutDigest
+		}
+		if got := decodeMeta(b[:n]); got != want {
 			t.Errorf("of %d bytes: %+v", n, got)
 		}
 	}
@@ -57,4 +66,19 @@ func TestSetClusterReachesPeers(t *testing.T) {
 		}
 	}
 	eventually(t, time.Minute, "the last meta is seen", func() bool { return shows(b, ourID, 199) })
+}
+
+func TestTheDigestOfTheKeyspacesReachesPeers(t *testing.T) {
+	t.Parallel()
+	a := start(t, "a1", func(_ *node, c *Config) { c.Meta.Keyspaces = ourID })
+	b := start(t, "a2", seeds(a.Addr()))
+	shows := func(digest string) func() bool {
+		return func() bool {
+			m, _ := b.member("a1")
+			return m.State == Alive && m.Meta.Keyspaces == digest
+		}
+	}
+	eventually(t, time.Minute, "the first digest is seen", shows(ourID))
+	a.SetKeyspacesDigest(otherID)
+	eventually(t, time.Minute, "the changed digest is seen", shows(otherID))
 }

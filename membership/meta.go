@@ -8,8 +8,9 @@ import (
 
 // Sizes. memberlist panics on node meta above 512 bytes, and meta lies in every alive message.
 const (
-	maxMeta      = 256 // up to the admin address; the cluster id and the formats take 19 more at most
+	maxMeta      = 256 // up to the admin address; what follows takes 36 more at most
 	maxClusterID = 16
+	maxKeyspaces = 16
 	maxName      = 128
 	maxBoot      = 32
 	maxMetaField = 112 // a Unix socket's path has at most 108
@@ -32,6 +33,9 @@ type Meta struct {
 	// Format is the cluster's format as the sidecar runs it, NewestFormat the newest that its build knows. Both are 0
 	// for a build that knows no formats. SetCluster changes Cluster and Format.
 	Format, NewestFormat uint8
+	// Keyspaces is a digest of the sidecar's keyspaces, of at most 16 bytes; empty for a build that sends none.
+	// SetKeyspacesDigest changes it.
+	Keyspaces string
 }
 
 // Layout of node meta (version 1):
@@ -41,6 +45,7 @@ type Meta struct {
 //	..     started, unix milliseconds, 8 bytes big endian
 //	..     length and bytes of: version, redis, admin
 //	..     length and bytes of the cluster id, then format and newest format, 1 byte each; older builds omit all three
+//	..     length and bytes of the digest of the keyspaces; older builds omit it
 //
 // Later versions append fields or change what follows boot; boot stays first in every version, since records are matched by it.
 const metaVersion = 1
@@ -67,7 +72,11 @@ func (m Meta) encode() ([]byte, error) {
 	if len(m.Cluster) > maxClusterID {
 		return nil, fmt.Errorf("gossip: cluster id %q is longer than %d bytes", m.Cluster, maxClusterID)
 	}
-	return append(appendString(b, m.Cluster), m.Format, m.NewestFormat), nil
+	if len(m.Keyspaces) > maxKeyspaces {
+		return nil, fmt.Errorf("gossip: digest of the keyspaces %q is longer than %d bytes", m.Keyspaces, maxKeyspaces)
+	}
+	b = append(appendString(b, m.Cluster), m.Format, m.NewestFormat)
+	return appendString(b, m.Keyspaces), nil
 }
 
 // decodeMeta reads what it can: of a version that it does not know it takes the boot id alone, of garbage nothing.
@@ -93,8 +102,12 @@ func decodeMeta(b []byte) Meta {
 	}
 	m.Version, m.Redis, m.Admin = v, redis, admin
 	cluster, format, newest := r.string(maxClusterID), r.byte(), r.byte()
-	if !r.bad {
-		m.Cluster, m.Format, m.NewestFormat = cluster, format, newest
+	if r.bad {
+		return m
+	}
+	m.Cluster, m.Format, m.NewestFormat = cluster, format, newest
+	if keyspaces := r.string(maxKeyspaces); !r.bad {
+		m.Keyspaces = keyspaces
 	}
 	return m
 }

@@ -188,7 +188,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{},
-		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy,
+		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}
 	report := s.reporter
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{

@@ -84,6 +84,8 @@ type Member struct {
 	Digest  string `json:"digest"`
 	State   string `json:"state"`
 	Self    bool   `json:"self"`
+	// Keyspaces is a digest of its keyspaces, which must be the same on all sidecars. Empty: its build sends none.
+	Keyspaces string `json:"keyspaces"`
 }
 
 // PoolList is the answer of /pools: this sidecar's own connections to the shards.

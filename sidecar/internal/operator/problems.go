@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -28,7 +29,21 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	for _, x := range r.Gossip.Refused() {
 		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", x.Name, x.Addr, x.Reason))
 	}
+	if others := r.KeyspacesDiffer(); len(others) > 0 {
+		all = append(all, keyspacesProblem(r.Config.Name, others))
+	}
 	return all
+}
+
+// keyspacesProblem reports the sidecars whose keyspaces differ from those of self. It names the first few.
+func keyspacesProblem(self string, others []string) string {
+	const shown = 10
+	names := strings.Join(others[:min(len(others), shown)], ", ")
+	if len(others) > shown {
+		names += fmt.Sprintf(" and %d more", len(others)-shown)
+	}
+	return fmt.Sprintf("the keyspaces of %s differ from those of %s, so one key may name different things: give all "+
+		"sidecars the same name, pattern, table, value and shard_by, and reload or restart them", names, self)
 }
 
 // divergenceProblems reports, in a cluster without a catalog, that this sidecar's topology differs from the one that

@@ -31,6 +31,8 @@ type Reporter struct {
 	Verifier  *rows.Verifier
 	Heat      *rows.Heat
 	Proxy     *proxy.Server
+	// KeyspacesDiffer names the live sidecars whose keyspaces differ from this one's.
+	KeyspacesDiffer func() []string
 }
 
 // Members returns the sidecars that gossip knows, for /members.
@@ -41,6 +43,7 @@ func (r *Reporter) Members() []admin.Member {
 		out[i] = admin.Member{
 			Name: x.Name, Addr: x.Addr, Redis: x.Meta.Redis, Admin: x.Meta.Admin, Version: x.Meta.Version, Boot: x.Meta.Boot,
 			Epoch: x.Hint.Epoch, Digest: x.Hint.Digest, State: x.State.String(), Self: x.Self,
+			Keyspaces: x.Meta.Keyspaces,
 		}
 	}
 	return out

@@ -33,7 +33,7 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	}
 	g.Meta = membership.Meta{
 		Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen,
-		NewestFormat: topology.NewestFormat,
+		NewestFormat: topology.NewestFormat, Keyspaces: keyspacesDigest(cfg.Set().Keyspaces()),
 	}
 	return g, nil
 }

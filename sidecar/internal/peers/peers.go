@@ -55,6 +55,7 @@ func New(cfg *config.Config, version, boot string, deps Deps) (*Peers, error) {
 			deps.OnChange()
 		},
 	}, deps.Registerer, deps.Log)
+	deps.Registerer.MustRegister(p.keyspacesGauge())
 	return p, nil
 }
 
