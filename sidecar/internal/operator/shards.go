@@ -1,11 +1,11 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -84,11 +84,17 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	return s, err
 }
 
-// dsnOf returns the connection string of a shard of the current topology.
+// directDSN returns the connection string that reaches a shard's server past its pooler, if it has one. The file goes
+// before the topology, because only the file has passwords.
+func (s *Shards) directDSN(sh topology.Shard) string {
+	return cmp.Or(string(s.Caches.Config.Shard(sh.Name).DirectDSN), sh.DirectDSN, s.DSN(sh))
+}
+
+// dsnOf returns the mover's connection string for a shard of the current topology.
 func (s *Shards) dsnOf(name string) (string, bool) {
 	t := s.topology.Current()
 	if i := t.ShardIndex(name); i >= 0 {
-		return s.DSN(t.Shards[i]), true
+		return s.directDSN(t.Shards[i]), true
 	}
 	return "", false
 }
@@ -147,7 +153,7 @@ func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) 
 func (s *Shards) Handlers() admin.Shards {
 	return admin.Shards{
 		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify,
-		Add: s.add, Weigh: s.weigh, Remove: s.remove, Attach: s.attach,
+		Add: s.add, Weigh: s.weigh, Set: s.set, Remove: s.remove, Attach: s.attach,
 	}
 }
 
@@ -171,6 +177,18 @@ func (s *Shards) weigh(ctx context.Context, name string, weight int64) (admin.Ch
 	}
 	return s.change(ctx, name, func(t *topology.Topology) (*topology.Topology, error) {
 		return topology.WeighShard(t, name, uint32(weight))
+	})
+}
+
+func (s *Shards) set(ctx context.Context, want admin.ShardSettings) (admin.Changed, error) {
+	if want.Name == "" {
+		return admin.Changed{}, errNoName
+	}
+	if err := checkBudget(want.MaxConnections); err != nil {
+		return admin.Changed{}, err
+	}
+	return s.change(ctx, want.Name, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.SetShardConnections(t, want.Name, int(want.MaxConnections))
 	})
 }
 
@@ -220,27 +238,12 @@ func (s *Shards) change(ctx context.Context, name string, next change) (admin.Ch
 
 // add adds a shard, provided that this sidecar can reach it and that it has the tables.
 func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
-	bad := func(format string, args ...any) (admin.Changed, error) {
-		return admin.Changed{}, &admin.BadChangeError{Reason: fmt.Sprintf(format, args...)}
-	}
-	if err := config.CheckName(want.Name); err != nil {
-		return bad("name %v", err)
-	}
-	if err := config.CheckDSN(want.DSN); err != nil {
-		return bad("dsn %v", err)
-	}
-	if err := config.CheckWeight(want.Weight); err != nil {
-		return bad("weight %v", err)
-	}
-	switch {
-	case config.DSN(want.DSN).HasPassword():
-		return bad("dsn carries a password, which must not travel: " +
-			"give each sidecar the whole dsn under shards: in its configuration, and leave the password out here")
-	case want.MaxConnections < 1 || want.MaxConnections > config.MaxConnections:
-		return bad("max_connections is %d: it must be from 1 to %d", want.MaxConnections, config.MaxConnections)
+	if err := checkNewShard(want); err != nil {
+		return admin.Changed{}, err
 	}
 	joining := topology.Shard{
-		Name: want.Name, DSN: want.DSN, Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections),
+		Name: want.Name, DSN: want.DSN, DirectDSN: want.DirectDSN,
+		Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections),
 	}
 	next := func(t *topology.Topology) (*topology.Topology, error) { return topology.AddShard(t, joining) }
 	if err := s.requireShards(); err != nil {
@@ -249,7 +252,7 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 	if _, err := next(s.topology.Current()); err != nil {
 		return admin.Changed{}, err // do not connect to a shard that the topology refuses
 	}
-	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.keyspaces.Keyspaces()); err != nil {
+	if err := s.mover.Admit(ctx, want.Name, s.directDSN(joining), s.keyspaces.Keyspaces()); err != nil {
 		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
 	}
 	return s.change(ctx, want.Name, next)
@@ -260,25 +263,9 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 	if err := s.requireShards(); err != nil {
 		return admin.Attached{}, err
 	}
-	column := ""
-	for _, ks := range s.keyspaces.Keyspaces() {
-		if ks.Table != table {
-			continue
-		}
-		if column == "" || column == ks.ShardBy {
-			column = ks.ShardBy
-			continue
-		}
-		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
-			"table %s stands behind keyspaces that divide it by different columns", table)}
-	}
-	if column == "" {
-		var all []string
-		for _, ks := range s.keyspaces.Keyspaces() {
-			all = append(all, ks.Table)
-		}
-		return admin.Attached{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf(
-			"no keyspace has table %q: it must be one of %s", table, strings.Join(all, ", "))}
+	column, err := attachColumn(s.keyspaces.Keyspaces(), table)
+	if err != nil {
+		return admin.Attached{}, err
 	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {
