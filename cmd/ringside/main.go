@@ -28,12 +28,14 @@ type cli struct {
 	Lookup      lookupCmd      `cmd:"" help:"Say where a key lives."`
 	Cache       cacheCmd       `cmd:"" help:"Add, drain, weigh and remove cache servers while everything runs."`
 	Cluster     clusterCmd     `cmd:"" help:"Upgrade the format of the cluster."`
-	Shard       shardCmd       `cmd:"" help:"Add, weigh and remove shards, and attach tables."`
+	Shard       shardCmd       `cmd:"" help:"Add, weigh and remove shards, and set their budgets."`
+	Table       tableCmd       `cmd:"" help:"Shard, detach and list tables."`
+	Flush       flushCmd       `cmd:"" help:"Invalidate all cached rows of a keyspace."`
 	Move        moveCmd        `cmd:"" help:"Move vnodes between shards while everything runs."`
 	Override    overrideCmd    `cmd:"" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
 	Verify      verifyCmd      `cmd:"" help:"Compare what is cached with the shards."`
 	Status      statusCmd      `cmd:"" help:"Say which cluster this is and what is wrong with it: exit 0 or 1."`
-	Nodes       nodesCmd       `cmd:"" help:"List the sidecars, cache servers and shards of the cluster."`
+	Nodes       nodesCmd       `cmd:"" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
 	Top         topCmd         `cmd:"" help:"Show live what sidecars do: requests, hit ratio, latency, queues, hot keys, per shard and cache server."`
 	Simulate    simulateCmd    `cmd:"" help:"Show on paper what changes of the fleet move, next to other schemes."`
 	Loadtest    loadtestCmd    `cmd:"" help:"Load a cluster, check every value that is read, and report latency, hits and errors second by second."`

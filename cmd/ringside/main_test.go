@@ -60,7 +60,7 @@ const (
 "shards":[{"name":"s1","weight":2,"state":"active","vnodes":65536,"share":1}],
 "overrides":[{"shard_key":"big\ntenant","shard":"s1"}],"owners":{"cache":"AAAA","shard":"AAAA"}}`
 	membersJSON = `{"members":[
-{"name":"a1","addr":"127.0.0.1:16201","redis":"127.0.0.1:16001","admin":"127.0.0.1:16101","version":"v1","boot":"b1","epoch":7,"digest":"0011","state":"alive","self":true},
+{"name":"a1","addr":"127.0.0.1:16201","redis":"127.0.0.1:16001","admin":"127.0.0.1:16101","version":"v1","boot":"b1","epoch":7,"digest":"0011","state":"alive","self":true,"keyspaces":"aa55"},
 {"name":"a2","addr":"127.0.0.1:16202","redis":"","admin":"127.0.0.1:16102","version":"v1","boot":"b2","epoch":6,"digest":"0022","state":"suspect","self":false}]}`
 	poolsJSON = `{"shards":[{"name":"s1","limit":32,"in_use":3,"idle":5,"waiting":2,"oldest_wait_ms":12,"served":1000,"shed":1,"state":"up","last_error":"connection reset","diagnosis":"protecting"}]}`
 )
@@ -80,6 +80,7 @@ func fakeSidecar(t *testing.T) *httptest.Server {
 	answer("/ring", ringJSON)
 	answer("/members", membersJSON)
 	answer("/pools", poolsJSON)
+	answer("/changes", `{"epoch":7,"problems":["shard s1: wal_level is replica:\nset it to logical"]}`)
 	answer("/healthz", "ok")
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not ready: no topology yet\nmore", http.StatusServiceUnavailable)
@@ -144,9 +145,9 @@ epoch     7
 
 func TestNodes(t *testing.T) {
 	admin := "--admin=" + fakeSidecar(t).Listener.Addr().String()
-	ringside(t, nil, "nodes", admin).want(t, 0, `SIDECAR  STATE    REDIS            ADMIN            GOSSIP           VERSION  EPOCH  DIGEST
-a1 *     alive    127.0.0.1:16001  127.0.0.1:16101  127.0.0.1:16201  v1       7      0011
-a2       suspect  -                127.0.0.1:16102  127.0.0.1:16202  v1       6      0022
+	ringside(t, nil, "nodes", admin).want(t, 0, `SIDECAR  STATE    REDIS            ADMIN            GOSSIP           VERSION  EPOCH  DIGEST  KEYSPACES
+a1 *     alive    127.0.0.1:16001  127.0.0.1:16101  127.0.0.1:16201  v1       7      0011    aa55
+a2       suspect  -                127.0.0.1:16102  127.0.0.1:16202  v1       6      0022    -
 
 CACHE    ADDRESS          STATE     WEIGHT  VNODES  SHARE
 c1       127.0.0.1:16301  active    1       43690   66.67%
@@ -157,22 +158,27 @@ s1     active  2       65536   100.00%
 
 CONNECTIONS TO  STATE  LIMIT  IN USE  IDLE  WAITING  OLDEST  SERVED  SHED  DIAGNOSIS   LAST ERROR
 s1              up     32     3       5     2        12ms    1000    1     protecting  connection reset
+
+PROBLEM
+shard s1: wal_level is replica: set it to logical
 `, "")
 
 	got := ringside(t, nil, "nodes", admin, "--json")
 	var all struct {
-		Epoch   int              `json:"epoch"`
-		Members []map[string]any `json:"members"`
-		Caches  []map[string]any `json:"caches"`
-		Shards  []map[string]any `json:"shards"`
-		Pools   struct {
+		Epoch    int              `json:"epoch"`
+		Problems []string         `json:"problems"`
+		Members  []map[string]any `json:"members"`
+		Caches   []map[string]any `json:"caches"`
+		Shards   []map[string]any `json:"shards"`
+		Pools    struct {
 			Shards []map[string]any `json:"shards"`
 		} `json:"pools"`
 	}
 	if err := json.Unmarshal([]byte(got.stdout), &all); err != nil || got.code != 0 || strings.Count(got.stdout, "\n") != 1 {
 		t.Fatalf("%v: %v", err, got)
 	}
-	if all.Epoch != 7 || len(all.Members) != 2 || len(all.Caches) != 2 || len(all.Shards) != 1 || all.Pools.Shards[0]["served"] != 1000.0 {
+	if all.Epoch != 7 || len(all.Members) != 2 || len(all.Caches) != 2 || len(all.Shards) != 1 || all.Pools.Shards[0]["served"] != 1000.0 ||
+		len(all.Problems) != 1 || all.Members[0]["keyspaces"] != "aa55" {
 		t.Errorf("got %v", got)
 	}
 }

@@ -26,11 +26,12 @@ func (c *moveCmd) Help() string {
 Example: ringside shard weight s1 0; ringside move plan; ringside move start --wait`
 }
 
-// whichFlags say what is to be moved.
+// whichFlags say what is to be moved, and how fast.
 type whichFlags struct {
 	Vnodes string `placeholder:"A-B" help:"Vnodes to move, with --to."`
 	To     string `placeholder:"NAME" help:"The shard to move them to."`
 	By     string `enum:"vnodes,load" default:"vnodes" placeholder:"load" help:"What the weights divide: vnodes, or the load of the shards as the sidecar that is asked knows it (default: vnodes)."`
+	Rate   int64  `placeholder:"ROWS" help:"Rows to copy a second (default: a pace that adapts to the load of the shards)."`
 }
 
 func (w whichFlags) check() error {
@@ -40,11 +41,14 @@ func (w whichFlags) check() error {
 	if w.By == "load" && w.To != "" {
 		return misusef("--by load is about what the weights ask for; --vnodes and --to do not go with it")
 	}
+	if w.Rate < 0 {
+		return misusef("--rate is %d: it must be a positive number of rows a second", w.Rate)
+	}
 	return nil
 }
 
 func (w whichFlags) selection() adminclient.MoveSelection {
-	return adminclient.MoveSelection{Vnodes: w.Vnodes, To: w.To, By: w.By}
+	return adminclient.MoveSelection{Vnodes: w.Vnodes, To: w.To, By: w.By, Rate: w.Rate}
 }
 
 type movePlanCmd struct {

@@ -36,13 +36,17 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	sidecars := display.NewTable("SIDECAR", "STATE", "REDIS", "ADMIN", "GOSSIP", "VERSION", "EPOCH", "DIGEST")
+	progress, err := client.Progress(ctx)
+	if err != nil {
+		return err
+	}
+	sidecars := display.NewTable("SIDECAR", "STATE", "REDIS", "ADMIN", "GOSSIP", "VERSION", "EPOCH", "DIGEST", "KEYSPACES")
 	for _, m := range members.Value.Members {
 		name := m.Name
 		if m.Self {
 			name += " *" // the one that answers
 		}
-		sidecars.Add(name, m.State, m.Redis, m.Admin, m.Addr, m.Version, m.Epoch, m.Digest)
+		sidecars.Add(name, m.State, m.Redis, m.Admin, m.Addr, m.Version, m.Epoch, m.Digest, m.Keyspaces)
 	}
 	connections := display.NewTable("CONNECTIONS TO", "STATE", "LIMIT", "IN USE", "IDLE", "WAITING", "OLDEST", "SERVED", "SHED", "DIAGNOSIS", "LAST ERROR")
 	replicas := display.NewTable("REPLICA", "IN USE", "IDLE", "SERVED", "BEHIND", "FAILED", "LAST ERROR")
@@ -53,6 +57,10 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 			replicas.Add(r.Name, r.InUse, r.Idle, r.Served, r.Behind, r.Failed, display.OneLine(r.LastError))
 		}
 	}
+	problems := display.NewTable("PROBLEM")
+	for _, p := range progress.Value.Problems {
+		problems.Add(display.OneLine(p))
+	}
 	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches), shardTable(ring.Value.Shards),
-		connections, replicas)
+		connections, replicas, problems)
 }

@@ -13,15 +13,16 @@ import (
 type shardCmd struct {
 	Add    shardAddCmd    `cmd:"" help:"Let a PostgreSQL database become a shard. It owns nothing until vnodes are moved to it."`
 	Weight shardWeightCmd `cmd:"" help:"Give a shard another weight; 0 drains it. Moves carry it out: ringside move start."`
+	Set    shardSetCmd    `cmd:"" help:"Change how many connections all sidecars together may open to a shard."`
 	Remove shardRemoveCmd `cmd:"" help:"Forget a shard that has weight 0, and owns nothing any more."`
-	Attach shardAttachCmd `cmd:"" help:"Give the table of a keyspace, on every shard, what it needs to be moved."`
+	Attach shardAttachCmd `cmd:"" help:"Give the table of a keyspace, on every shard, what it needs to be moved. It adds a column; ringside table shard does not."`
 }
 
 // Help is shown by ringside shard --help.
 func (c *shardCmd) Help() string {
 	return `Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
 
-Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --wait; ringside shard attach users; ringside move start --wait`
+Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --wait; ringside table shard users --by id --wait; ringside move start --wait`
 }
 
 type shardAddCmd struct {
@@ -29,12 +30,15 @@ type shardAddCmd struct {
 	DSN            string      `arg:"" help:"Its connection string, without a password: that belongs into the configuration of each sidecar."`
 	Weight         int64       `default:"1" placeholder:"1" help:"Its share of the rows is weight / sum of all weights, once they have moved (default: 1)."`
 	MaxConnections int64       `default:"64" placeholder:"64" help:"How many connections all sidecars together may open to it (default: 64)."`
+	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"The server itself, without a password, where DSN names a transaction pooler."`
 	Change         changeFlags `embed:""`
 }
 
 // Run adds the shard. With --wait it returns when the shard has been set up.
 func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
-	shard := admin.NewShard{Name: c.Name, DSN: c.DSN, Weight: c.Weight, MaxConnections: c.MaxConnections}
+	shard := admin.NewShard{
+		Name: c.Name, DSN: c.DSN, DirectDSN: c.DirectDSN, Weight: c.Weight, MaxConnections: c.MaxConnections,
+	}
 	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
 		return client.AddShard(ctx, shard)
 	})
@@ -50,6 +54,23 @@ type shardWeightCmd struct {
 func (c *shardWeightCmd) Run(ctx context.Context, env *environment) error {
 	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
 		return client.SetShardWeight(ctx, c.Name, c.Weight)
+	})
+}
+
+type shardSetCmd struct {
+	Name           string      `arg:"" help:"Its name."`
+	MaxConnections int64       `required:"" placeholder:"N" help:"Its new budget, for all sidecars together."`
+	Change         changeFlags `embed:""`
+}
+
+// Run changes the shard's budget. With --wait it returns when every live sidecar acts by it.
+func (c *shardSetCmd) Run(ctx context.Context, env *environment) error {
+	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
+		answer, err := client.SetShard(ctx, admin.ShardSettings{Name: c.Name, MaxConnections: c.MaxConnections})
+		if err == nil && c.Change.Wait {
+			err = client.AwaitSidecars(ctx, answer.Value.Epoch, c.Change.WaitLimit)
+		}
+		return answer, err
 	})
 }
 

@@ -14,11 +14,16 @@ type MoveSelection struct {
 	Vnodes string `json:"vnodes,omitempty"` // "A-B", or one number
 	To     string `json:"to,omitempty"`     // the destination of Vnodes
 	By     string `json:"by,omitempty"`     // without a range, what the weights divide: "vnodes" or "load"
+	Rate   int64  `json:"rate,omitempty"`   // rows a second; 0: the pace adapts
 }
 
 // PlanMove returns what StartMove would do. It changes nothing.
 func (c *Client) PlanMove(ctx context.Context, s MoveSelection) (Answer[admin.MovePlan], error) {
-	return c.plan(ctx, url.Values{"vnodes": {s.Vnodes}, "to": {s.To}, "by": {s.By}})
+	query := url.Values{"vnodes": {s.Vnodes}, "to": {s.To}, "by": {s.By}}
+	if s.Rate != 0 {
+		query.Set("rate", strconv.FormatInt(s.Rate, 10))
+	}
+	return c.plan(ctx, query)
 }
 
 // PlanOverride returns what SetOverride would do or, if shard is empty, ClearOverride. It changes nothing.

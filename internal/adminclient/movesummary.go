@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/display"
@@ -21,7 +22,7 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	var all, done, cancelled int
 	var copied, rows int64
 	var rate float64
-	var running, failures []string
+	var running, waiting, failures []string
 	for _, p := range parts {
 		if p.Move != id {
 			continue
@@ -35,6 +36,10 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 			failures = append(failures, p.Why)
 		case "cancelled":
 			cancelled++
+		case "waiting":
+			if p.Why != "" && !slices.Contains(waiting, p.Why) {
+				waiting = append(waiting, p.Why)
+			}
 		case "running":
 			rate += p.Rate
 			text := fmt.Sprintf("%s to %s: %s", p.From, p.To, p.Step)
@@ -52,6 +57,9 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	}
 	if len(running) > 0 {
 		s.text += "; " + strings.Join(running, "; ")
+	}
+	if len(waiting) > 0 {
+		s.text += "; waiting: " + strings.Join(waiting, "; ")
 	}
 	switch {
 	case len(failures) > 0:

@@ -67,14 +67,15 @@ func (c *Client) VerifyCache(ctx context.Context, sample int) (Answer[admin.Veri
 	return get[admin.Verification](ctx, c.extended(cacheScanLimit), "/verify", query)
 }
 
-// RawNodes combines /members, /ring and /pools, without the tables of vnode owners. The parts stay undecoded, so they
-// keep the fields that this build does not know.
+// RawNodes combines /members, /ring, /pools and the problems of /changes, without the tables of vnode owners. The parts
+// stay undecoded, so they keep the fields that this build does not know.
 type RawNodes struct {
-	Members json.RawMessage `json:"members"`
-	Epoch   json.RawMessage `json:"epoch"`
-	Caches  json.RawMessage `json:"caches"`
-	Shards  json.RawMessage `json:"shards"`
-	Pools   RawPools        `json:"pools"`
+	Members  json.RawMessage `json:"members"`
+	Epoch    json.RawMessage `json:"epoch"`
+	Caches   json.RawMessage `json:"caches"`
+	Shards   json.RawMessage `json:"shards"`
+	Pools    RawPools        `json:"pools"`
+	Problems []string        `json:"problems"`
 }
 
 // RawPools is the undecoded answer of /pools.
@@ -82,7 +83,7 @@ type RawPools struct {
 	Shards json.RawMessage `json:"shards"`
 }
 
-// RawNodes fetches the three routes.
+// RawNodes fetches the four routes.
 func (c *Client) RawNodes(ctx context.Context) (RawNodes, error) {
 	pools, err := get[RawPools](ctx, c, "/pools", nil)
 	if err != nil {
@@ -96,7 +97,12 @@ func (c *Client) RawNodes(ctx context.Context) (RawNodes, error) {
 	if err != nil {
 		return RawNodes{}, err
 	}
+	progress, err := c.Progress(ctx)
+	if err != nil {
+		return RawNodes{}, err
+	}
 	nodes := ring.Value
+	nodes.Problems = append([]string{}, progress.Value.Problems...) // [] in JSON, not null
 	nodes.Members, nodes.Pools = members.Value.Members, pools.Value
 	return nodes, nil
 }

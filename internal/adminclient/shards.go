@@ -1,11 +1,14 @@
 package adminclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/sidecar/admin"
 )
 
@@ -24,6 +27,11 @@ func (c *Client) SetShardWeight(ctx context.Context, name string, weight int64) 
 		Weight int64  `json:"weight"`
 	}
 	return post[admin.Changed](ctx, c, "/shards/weight", request{name, weight})
+}
+
+// SetShard changes the settings of a shard.
+func (c *Client) SetShard(ctx context.Context, want admin.ShardSettings) (Answer[admin.Changed], error) {
+	return post[admin.Changed](ctx, c, "/shards/set", want)
 }
 
 // RemoveShard removes a shard that has weight 0 and owns nothing.
@@ -48,6 +56,31 @@ func (c *Client) AwaitShard(ctx context.Context, name string, epoch uint64, limi
 		},
 		expired: func(admin.Progress) error {
 			return fmt.Errorf("the change was committed, but shard %s has not come to it within %v", name, limit)
+		},
+	}.run(ctx, c, limit)
+}
+
+// AwaitSidecars waits, for at most limit, until every live sidecar has reached an epoch.
+func (c *Client) AwaitSidecars(ctx context.Context, epoch uint64, limit time.Duration) error {
+	var behind []string
+	return poller[admin.MemberList]{
+		fetch: c.Members,
+		done: func(a Answer[admin.MemberList]) (bool, error) {
+			behind = nil
+			for _, m := range a.Value.Members {
+				if m.State == "alive" && m.Epoch < epoch {
+					behind = append(behind, display.Printable(m.Name))
+				}
+			}
+			return len(behind) == 0, nil
+		},
+		interrupted: errors.New("interrupted; the change was committed"),
+		unreachable: func(cause error) error {
+			return fmt.Errorf("the change was committed, but it is not known whether all sidecars have it: %w", cause)
+		},
+		expired: func(admin.MemberList) error {
+			return fmt.Errorf("the change was committed, but has not reached all sidecars within %v (behind: %s)",
+				limit, cmp.Or(strings.Join(behind, ", "), "not known"))
 		},
 	}.run(ctx, c, limit)
 }

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"ringside/internal/adminclient"
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
+)
+
+type tableCmd struct {
+	Shard  tableShardCmd  `cmd:"" help:"Spread the rows of a table over the shards, by one column. It adds no column."`
+	Detach tableDetachCmd `cmd:"" help:"Make a sharded table a home table again, or cancel its sharding."`
+	List   tableListCmd   `cmd:"" help:"Show how the rows of each table are placed, and the work under way."`
+}
+
+// Help is shown by ringside table --help.
+func (c *tableCmd) Help() string {
+	return `A table is a home table, with all its rows on the first shard, until it is sharded. ` +
+		`Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
+
+Example: ringside table shard orders --by tenant --wait; ringside table list`
+}
+
+// tableFlags are the argument and the flags of a change of one table.
+type tableFlags struct {
+	Table  string      `arg:"" help:"The table: name, or schema.name."`
+	DryRun bool        `help:"Check it and show the steps; change nothing."`
+	Change changeFlags `embed:""`
+}
+
+type tableShardCmd struct {
+	By    string     `required:"" placeholder:"COLUMN" help:"The column whose value decides the shard of a row."`
+	Flags tableFlags `embed:""`
+}
+
+// Run begins to shard the table. With --wait it returns when the table is ready.
+func (c *tableShardCmd) Run(ctx context.Context, env *environment) error {
+	if c.By == "" {
+		return misusef("--by is empty")
+	}
+	return c.Flags.run(ctx, env, admin.TableSharded, c.By)
+}
+
+type tableDetachCmd struct {
+	Flags tableFlags `embed:""`
+}
+
+// Run begins to detach the table. With --wait it returns when the table is a home table.
+func (c *tableDetachCmd) Run(ctx context.Context, env *environment) error {
+	return c.Flags.run(ctx, env, admin.TableHome, "")
+}
+
+// run asks for the table to become of the given kind, waits for that if asked to, and prints the result.
+func (f *tableFlags) run(ctx context.Context, env *environment, kind, column string) error {
+	if f.Table == "" {
+		return misusef("TABLE is empty")
+	}
+	client, err := f.Change.client(env)
+	if err != nil {
+		return err
+	}
+	request := client.DetachTable
+	if kind == admin.TableSharded {
+		request = client.ShardTable
+	}
+	answer, err := request(ctx, admin.TableRequest{Table: f.Table, Column: column, DryRun: f.DryRun})
+	if err != nil {
+		return err
+	}
+	change, waits := answer.Value, f.Change.Wait && !f.DryRun
+	if !f.Change.JSON {
+		if err := printSteps(env, change); err != nil {
+			return err
+		}
+	}
+	if waits {
+		wait, end := f.Change.waiting(env)
+		change.Table, err = client.AwaitTable(ctx, change, kind, wait)
+		end()
+		if err != nil {
+			return err
+		}
+	}
+	switch {
+	case f.Change.JSON && waits:
+		return encodeJSON(env.stdout, change)
+	case f.Change.JSON:
+		return writeJSON(env.stdout, answer.JSON)
+	case f.DryRun:
+		_, err = fmt.Fprintln(env.stdout, "dry run: nothing was changed")
+	default:
+		_, err = fmt.Fprintln(env.stdout, display.Printable(display.OneLine(tableOutcome(change.Table))))
+	}
+	return err
+}
+
+func printSteps(env *environment, change admin.TableChange) error {
+	var text strings.Builder
+	for i, step := range change.Steps {
+		fmt.Fprintf(&text, "%d. %s\n", i+1, display.Printable(display.OneLine(step)))
+	}
+	for _, note := range change.Notes {
+		fmt.Fprintf(&text, "note: %s\n", display.Printable(display.OneLine(note)))
+	}
+	_, err := fmt.Fprint(env.stdout, text.String())
+	return err
+}
+
+func tableOutcome(t admin.Table) string {
+	switch {
+	case t.State != admin.TableReady:
+		return adminclient.TableProgress(t) + "; ringside table list shows how far it is"
+	case t.Kind == admin.TableSharded:
+		return fmt.Sprintf("table %s is sharded by %s", t.Name, t.Column)
+	}
+	return fmt.Sprintf("table %s is a %s table", t.Name, t.Kind)
+}
+
+type tableListCmd struct {
+	DryRun bool        `help:"Accepted as by the other table commands; a list changes nothing."`
+	Change changeFlags `embed:""`
+}
+
+// Help is shown by ringside table list --help.
+func (c *tableListCmd) Help() string {
+	return "With --wait it prints the list once no table has work under way."
+}
+
+// Run prints the tables.
+func (c *tableListCmd) Run(ctx context.Context, env *environment) error {
+	client, err := c.Change.client(env)
+	if err != nil {
+		return err
+	}
+	// The first request is made alone, so that a wrong address or token fails at once and is not retried.
+	answer, err := client.Tables(ctx)
+	if err == nil && c.Change.Wait {
+		wait, end := c.Change.waiting(env)
+		answer, err = client.AwaitTables(ctx, wait)
+		end()
+	}
+	if err != nil {
+		return err
+	}
+	if c.Change.JSON {
+		return writeJSON(env.stdout, answer.JSON)
+	}
+	return printTables(env, answer.Value)
+}
+
+func printTables(env *environment, list admin.TableList) error {
+	tables := display.NewTable("TABLE", "KIND", "BY", "STATE", "ROWS (ABOUT)", "COPIED", "KEYSPACES", "PROBLEM")
+	for _, t := range list.Tables {
+		copied := ""
+		if t.State == admin.TableDistributing {
+			copied = fmt.Sprintf("%d of %d", t.Copied, max(t.ToCopy, t.Copied))
+		}
+		keyspaces := strings.Join(t.Keyspaces, ",")
+		tables.Add(t.Name, t.Kind, t.Column, t.State, t.Rows, copied, keyspaces, display.OneLine(t.Problem))
+	}
+	if err := display.WriteTables(env.stdout, tables); err != nil {
+		return err
+	}
+	others := "\nevery other table"
+	if len(list.Tables) == 0 {
+		others = "every table"
+	}
+	_, err := fmt.Fprintf(env.stdout, "%s has all its rows on the home shard, %s\n", others, display.Printable(list.Home))
+	return err
+}
