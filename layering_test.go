@@ -44,6 +44,7 @@ func floors() map[string]place {
 	}
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
+		"sidecar/internal/tables",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -82,6 +83,10 @@ func floors() map[string]place {
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/rowroute", "sidecar/internal/feed",
 		}, "it works in the background and knows no client and no operator"},
+		"sidecar/internal/tables": {5, []string{
+			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
+			"sidecar/internal/feed",
+		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/bootstrap": {6, slices.Concat(serving, services), "it runs before the front ends"},
 		"sidecar/internal/operator":  {6, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{

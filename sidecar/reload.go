@@ -60,7 +60,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	known := s.cfg.Set()
 	var added []*keyspace.Keyspace
 	for _, ks := range next.Set().Keyspaces() {
-		if known.ByName(ks.Name) == nil {
+		if was := known.ByName(ks.Name); was == nil || was.Home != ks.Home {
 			added = append(added, ks)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )
@@ -122,9 +123,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
+	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: s.dsn, Log: log}
 	s.starter = &bootstrap.Starter{
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
-		Health: health, ServerConfig: s.serverConfig, Log: log,
+		Health: health, Tables: registry, ServerConfig: s.serverConfig, Log: log,
 	}
 
 	// The reconcilers.

@@ -46,7 +46,7 @@ type Content struct {
 
 	Home    string          `json:"home,omitempty"`    // see Topology.Home
 	Tables  []Table         `json:"tables,omitempty"`  // sorted by name
-	Flushes []KeyspaceFlush `json:"flushes,omitempty"` // see FlushKeyspace
+	Flushes []KeyspaceFlush `json:"flushes,omitempty"` // see FlushKeyspaces
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.

@@ -80,16 +80,18 @@ func (t *Topology) KeyspaceFlush(name string) uint64 {
 	return 0
 }
 
-// FlushKeyspace makes all that is cached of a keyspace useless, on every shard. Format 1 has no place to record a
-// keyspace, so there it flushes all of them.
-func FlushKeyspace(t *Topology, name string) (*Topology, error) {
+// FlushKeyspaces makes all that is cached of the named keyspaces useless, on every shard. Format 1 has no place to
+// record a keyspace, so there it flushes all of them.
+func FlushKeyspaces(t *Topology, names ...string) (*Topology, error) {
 	return t.next(func(next *Content) {
 		if t.Format() == Format1 {
 			next.Flush = Same(next.Epoch)
 			return
 		}
-		next.Flushes = slices.DeleteFunc(next.Flushes, func(f KeyspaceFlush) bool { return f.Keyspace == name })
-		next.Flushes = append(next.Flushes, KeyspaceFlush{name, next.Epoch})
+		for _, name := range names {
+			next.Flushes = slices.DeleteFunc(next.Flushes, func(f KeyspaceFlush) bool { return f.Keyspace == name })
+			next.Flushes = append(next.Flushes, KeyspaceFlush{name, next.Epoch})
+		}
 	})
 }
 

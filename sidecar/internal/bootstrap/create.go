@@ -193,6 +193,9 @@ func (s *Starter) build(
 		shards[i] = topology.Shard{
 			Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections,
 		}
+		if cl.Format > topology.Format1 && sh.DirectDSN != "" {
+			shards[i].DirectDSN = sh.DirectDSN.Bare()
+		}
 	}
 	if cl.Format == topology.Format1 {
 		return topology.Bootstrap(caches, shards)

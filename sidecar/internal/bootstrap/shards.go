@@ -12,6 +12,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -32,7 +33,27 @@ func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 		wg.Go(func() { errs[i] = s.setUpShard(ctx, t, t.Shards[i].Name) })
 	}
 	wg.Wait()
-	return config.Join(errs...)
+	if err := config.Join(errs...); err != nil {
+		return err
+	}
+	return s.registerTables(ctx)
+}
+
+// registerTables records the tables of the keyspaces, and warns of keyspaces that differ from the records.
+func (s *Starter) registerTables(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err := s.Tables.Register(ctx, s.Config.Set().Keyspaces())
+	if refused, ok := errors.AsType[*tables.KeyspaceError](err); ok {
+		return s.Config.At(keyspacePath(s.Config, refused.Keyspace), refused)
+	}
+	if err != nil {
+		s.Log.Warn("tables cannot be recorded yet", "error", err)
+	}
+	for _, problem := range s.Tables.Problems() {
+		s.Log.Warn(problem)
+	}
+	return nil
 }
 
 // installAtStart calls reconcile.InstallShard until no open transaction blocks it. Such a shard is healthy, so becoming
@@ -67,6 +88,9 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 	defer cancel()
 	var errs []error
 	for _, ks := range s.Config.Set().Keyspaces() {
+		if !serves(t, name, ks) {
+			continue
+		}
 		err := s.Fleet.CheckTable(ctx, name, ks)
 		if table, ok := errors.AsType[*origin.TableError](err); ok {
 			errs = append(errs, s.Config.At(keyspacePath(s.Config, ks.Name), table))
@@ -75,6 +99,11 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 		}
 	}
 	return config.Join(errs...)
+}
+
+// serves reports whether the named shard needs the table of ks. Only the home shard needs a home table.
+func serves(t *topology.Topology, name string, ks *keyspace.Keyspace) bool {
+	return name == t.Home() || !t.OnHome(ks) && (!ks.Home || t.Table(ks.Table) != nil)
 }
 
 // shardPath returns the configuration path of a shard's DSN, or that of the list if the shard was added later.
@@ -87,8 +116,8 @@ func (s *Starter) shardPath(name string) string {
 	return "shards"
 }
 
-// CheckTables checks, as at the start, that keyspaces fit their tables on every shard that answers. cfg is the
-// configuration that defines them.
+// CheckTables checks, as at the start, that keyspaces fit their tables on every shard that answers, and records
+// those tables. cfg is the configuration that defines the keyspaces.
 func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces []*keyspace.Keyspace) error {
 	t := s.Topology.Current()
 	if len(keyspaces) == 0 {
@@ -101,6 +130,9 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 	defer cancel()
 	for _, ks := range keyspaces {
 		for _, sh := range t.Shards {
+			if !serves(t, sh.Name, ks) {
+				continue
+			}
 			err := s.Fleet.CheckTable(ctx, sh.Name, ks)
 			if table, ok := errors.AsType[*origin.TableError](err); ok {
 				return cfg.At(keyspacePath(cfg, ks.Name), table)
@@ -109,7 +141,11 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 			}
 		}
 	}
-	return nil
+	err := s.Tables.Admit(ctx, keyspaces)
+	if refused, ok := errors.AsType[*tables.KeyspaceError](err); ok {
+		return cfg.At(keyspacePath(cfg, refused.Keyspace), refused)
+	}
+	return err
 }
 
 // keyspacePath returns the configuration path of a keyspace's table.

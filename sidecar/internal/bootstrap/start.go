@@ -15,6 +15,7 @@ import (
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -35,6 +36,7 @@ type Starter struct {
 	Fleet    *origin.Fleet
 	Handover *handover.Carrier
 	Health   *reconcile.Health
+	Tables   *tables.Registry
 	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
 	ServerConfig func(topology.Cache) cache.ServerConfig
 	Log          *slog.Logger
@@ -106,6 +108,11 @@ func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*
 			return first, nil
 		}
 		return nil, err
+	}
+	if t.RecordsTables() == nil {
+		if t, err = s.Tables.Found(ctx, t); err != nil {
+			return nil, err
+		}
 	}
 	return s.Feed.Catalog().Create(ctx, t)
 }

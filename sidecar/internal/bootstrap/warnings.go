@@ -24,9 +24,13 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	}
 	for _, sh := range s.Config.Shards {
 		configured["shard "+sh.Name] = true
-		i := t.ShardIndex(sh.Name)
-		if i < 0 || t.Shards[i].Weight != uint32(sh.Weight) || t.Shards[i].MaxConnections != sh.MaxConnections {
-			s.Log.Warn("the configuration of a shard is not the cluster's, which counts", "shard", sh.Name)
+		const differs = "the configuration of a shard is not the cluster's, which counts"
+		switch i := t.ShardIndex(sh.Name); {
+		case i >= 0 && t.Shards[i].MaxConnections != sh.MaxConnections:
+			s.Log.Warn(differs, "shard", sh.Name, "max_connections", t.Shards[i].MaxConnections, "cure",
+				fmt.Sprintf("ringside shard set %s --max-connections %d, or change the file", sh.Name, sh.MaxConnections))
+		case i < 0 || t.Shards[i].Weight != uint32(sh.Weight):
+			s.Log.Warn(differs, "shard", sh.Name)
 		}
 	}
 	for _, c := range t.Caches {

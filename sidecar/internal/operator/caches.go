@@ -193,6 +193,15 @@ func (c *Caches) upgrade() change {
 			}
 			processes[name] = p
 		}
-		return topology.Upgrade(t, id, modes, processes)
+		next, err := topology.Upgrade(t, id, modes, processes)
+		if err != nil || next == t {
+			return next, err
+		}
+		for _, sh := range c.Config.Shards { // the topology has them by name, so only the file knows the first
+			if t.ShardIndex(sh.Name) >= 0 {
+				return topology.WithHome(next, sh.Name)
+			}
+		}
+		return next, nil
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/ring"
-	"ringside/shard"
-	"ringside/shard/catalog"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/feed"
@@ -123,48 +121,10 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 	return errors.Join(errs...)
 }
 
-// flush implements cdc.Deps.Flush. It raises the flush generation of the shard's vnodes, for all keyspaces. Once that
-// is committed, the shard reconcilers of any live sidecar carry it out. It commits nothing if a flush under way covers
-// this one.
+// flush implements cdc.Deps.Flush.
 func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) error {
-	for range feed.CommitTries {
-		view, _, err := f.backend.History.View(ctx, name)
-		if err != nil {
-			return err
-		}
-		t := f.backend.current()
-		if t.ShardIndex(name) >= 0 && len(t.Holding(name)) == 0 {
-			return nil // no row of the shard is cached
-		}
-		if flushCovers(t, name, view) {
-			f.log.Info("what is cached of a shard's rows is to be flushed once more, which the change under way does",
-				"shard", name, "reason", why)
-			return nil
-		}
-		next, err := topology.RaiseFlush(t, name)
-		if err != nil {
-			return err
-		}
-		switch err = f.feed.Commit(ctx, t, next); {
-		case err == nil:
-			f.log.Warn("what is cached of a shard's rows is flushed",
-				"shard", name, "keyspace", keyspaceName, "reason", why, "epoch", next.Epoch)
-			return nil
-		case !errors.Is(err, catalog.ErrConflict):
-			return err
-		}
+	if keyspaceName == "" {
+		return f.flushKeyspaces(ctx, name, nil, why)
 	}
-	return errors.New("the ring is being changed by others again and again")
-}
-
-// flushCovers reports whether t already has a flush of the shard that covers all changes made before view was
-// requested. That is so while the shard has not reached a phase in which readers fill entries under t's names.
-func flushCovers(t *topology.Topology, name string, view shard.View) bool {
-	vnodes := t.Holding(name)
-	for _, vnode := range vnodes {
-		if at := t.Flush(vnode); at < view.Epoch || at == view.Epoch && view.Phase != shard.Preparing {
-			return false
-		}
-	}
-	return len(vnodes) > 0
+	return f.flushKeyspaces(ctx, name, []string{keyspaceName}, why)
 }

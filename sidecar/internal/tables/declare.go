@@ -1,0 +1,85 @@
+package tables
+
+import (
+	"fmt"
+	"slices"
+
+	"ringside/shard/keyspace"
+	"ringside/sidecar/topology"
+)
+
+// situation is what decides the record of a keyspace's table.
+type situation struct {
+	record      *topology.Table // nil: none yet
+	survey      Survey
+	homeOwnsAll bool
+	moving      bool // a move is open
+	// served says that the keyspace may have been served without a record, and so as that of a sharded table.
+	served bool
+}
+
+// declare returns the record that the table of ks should have. A keyspace gets what it asks for unless that would put
+// rows out of reach.
+func declare(ks *keyspace.Keyspace, s situation) topology.Table {
+	if s.record == nil {
+		return declareFirst(ks, s)
+	}
+	table, guardedBy := *s.record, s.survey.GuardedBy
+	table.Visible = s.survey.Visible
+	switch {
+	case table.Step != "" || table.Kind == topology.HomeTable:
+	case guardedBy != "":
+		table.Column = guardedBy // the column may have been renamed
+	case ks.Home && s.homeOwnsAll && !s.moving:
+		table.Kind, table.Column = topology.HomeTable, ""
+	case ks.Home:
+	case s.homeOwnsAll, !slices.Contains(s.survey.Columns, table.Column), !s.survey.HasRows && s.survey.onlyOnHome():
+		table.Column = ks.ShardBy
+	}
+	return table
+}
+
+func declareFirst(ks *keyspace.Keyspace, s situation) topology.Table {
+	table := topology.Table{Name: s.survey.Name, Visible: s.survey.Visible, Kind: topology.ShardedTable}
+	switch {
+	case s.survey.GuardedBy != "":
+		table.Column = s.survey.GuardedBy
+	case ks.Home, !s.served && s.survey.onlyOnHome() && (s.survey.Astray || s.moving):
+		table.Kind = topology.HomeTable
+	default:
+		table.Column = ks.ShardBy
+	}
+	return table
+}
+
+// agrees reports whether a record is what ks asks for, so that the shards need not be asked.
+func agrees(table *topology.Table, ks *keyspace.Keyspace) bool {
+	switch {
+	case table == nil:
+		return false
+	case ks.Home:
+		return table.Kind == topology.HomeTable
+	}
+	return table.Kind == topology.ShardedTable && table.Column == ks.ShardBy
+}
+
+// Disagreement says how ks differs from the record of its table, and what to do; it is empty if they agree.
+func Disagreement(t *topology.Topology, ks *keyspace.Keyspace) string {
+	table := t.Table(ks.Table)
+	if err := t.Misplaces(ks); err != nil {
+		return fmt.Sprintf("%v. Until then its commands are refused", err)
+	}
+	switch {
+	case table == nil || table.Step != "" || agrees(table, ks):
+		return ""
+	case table.Kind == topology.HomeTable:
+		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a home table: "+
+			"give the keyspace `sharded: false`, or run `ringside table shard %[3]s --by %[4]s`",
+			ks.Name, t.Home(), table.Name, ks.ShardBy)
+	case ks.Home:
+		return fmt.Sprintf("keyspace %s says `sharded: false`, but table %s is sharded by %s, and is served so: "+
+			"remove that setting, or run `ringside table detach %[2]s`", ks.Name, table.Name, table.Column)
+	}
+	return fmt.Sprintf("table %s is sharded by %s, and keyspace %s by %s: its rows cannot move while they differ",
+		table.Name, table.Column, ks.Name, ks.ShardBy)
+}

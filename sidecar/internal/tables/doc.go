@@ -1,0 +1,15 @@
+// Package tables keeps the cluster's records of its tables (topology.Table) and the shards in step.
+//
+// A Registry records the table of each keyspace before the keyspace is served. A Reconciler carries out the changes
+// that operators have recorded: sharding a table, which includes distributing its rows, and detaching it.
+//
+// # Invariants
+//
+//	T1  Requests are routed by the record, never by a sidecar's file, so all sidecars look for a row on one shard.
+//	T2  A table and vnodes never move at the same time. Each side records its intent first and then looks for the other's.
+//	T3  The guard on the home shard refuses writes of the rows that are being copied, so the copies stay exact.
+//	T4  No shard commits copied rows until all have taken theirs and the record says topology.TableCommitting. Until then
+//	    the change can be cancelled, and afterwards it only goes forward.
+//	T5  No sidecar writes a row on its new owner while another can still read it from the home shard.
+//	T6  The home shard deletes rows only after each of their owners has confirmed that it committed them.
+package tables

@@ -1,0 +1,198 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"ringside/shard/catalog"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// Registry reads and changes the records of tables. Set the fields before use. Safe for concurrent use.
+type Registry struct {
+	Topology  *topology.Holder
+	Feed      *feed.Feed
+	Keyspaces *keyspace.Set // that this sidecar serves
+	// DSN returns a shard's connection string, with this sidecar's password.
+	DSN func(topology.Shard) string
+	Log *slog.Logger
+}
+
+// KeyspaceError says that a keyspace cannot be served as it is configured.
+type KeyspaceError struct {
+	Keyspace string
+	Err      error
+}
+
+func (e *KeyspaceError) Error() string { return e.Err.Error() }
+func (e *KeyspaceError) Unwrap() error { return e.Err }
+
+// Found returns a cluster's first topology with the records of this sidecar's keyspaces. If the home shard does not
+// answer, it returns t, and Register has to record them.
+func (r *Registry) Found(ctx context.Context, t *topology.Topology) (*topology.Topology, error) {
+	records, err := r.declareAll(ctx, t, r.Keyspaces.Keyspaces(), situation{})
+	if err != nil || len(records) == 0 {
+		return t, nil
+	}
+	return topology.WithTables(t, records)
+}
+
+// Register records the tables of keyspaces that are about to be served. A keyspace of a sharded table can be served
+// without its record, so the error is a *KeyspaceError only for one that asks for a home table.
+func (r *Registry) Register(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
+	err := r.register(ctx, keyspaces, false)
+	t := r.Topology.Current()
+	for _, ks := range keyspaces {
+		if !ks.Home || t.Table(ks.Table) != nil {
+			continue
+		}
+		if refusal := t.RecordsTables(); refusal != nil {
+			err = refusal
+		} else if err == nil {
+			err = fmt.Errorf("shard %s has no such table", t.Home())
+		}
+		return &KeyspaceError{ks.Name, fmt.Errorf("table %s cannot be recorded as a home table: %w", ks.Table, err)}
+	}
+	return err
+}
+
+// Admit is Register for the keyspaces that a reload adds or changes. It returns a *KeyspaceError too for one that
+// contradicts the record of its table, or whose rows an open move would leave behind.
+func (r *Registry) Admit(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
+	t := r.Topology.Current()
+	if len(keyspaces) == 0 || t == nil || len(t.Shards) == 0 {
+		return nil
+	}
+	if err := r.Register(ctx, keyspaces); err != nil {
+		if _, refused := errors.AsType[*KeyspaceError](err); refused {
+			return err
+		}
+		r.Log.Warn("tables cannot be recorded yet", "error", err)
+	}
+	t = r.Topology.Current()
+	for _, ks := range keyspaces {
+		switch table := t.Table(ks.Table); {
+		case table == nil:
+			if err := r.checkUnrecorded(ctx, t, ks); err != nil {
+				return &KeyspaceError{ks.Name, err}
+			}
+		case t.Misplaces(ks) != nil:
+			return &KeyspaceError{ks.Name, t.Misplaces(ks)}
+		case ks.Home && table.Kind != topology.HomeTable:
+			return &KeyspaceError{ks.Name, fmt.Errorf(
+				"table %s is sharded by %s: run `ringside table detach %[1]s` first", table.Name, table.Column)}
+		}
+	}
+	return nil
+}
+
+// checkUnrecorded refuses a keyspace without a record while a move is open that does not carry its table. The driver
+// of the move may never learn of the keyspace.
+func (r *Registry) checkUnrecorded(ctx context.Context, t *topology.Topology, ks *keyspace.Keyspace) error {
+	if moving, _ := r.Moving(ctx); !moving { // no move gets on without the catalog
+		return nil
+	}
+	surveys, err := r.Survey(ctx, t, []origin.TableQuery{{Table: ks.Table}})
+	if err == nil && surveys[0].GuardedBy == ks.ShardBy {
+		return nil
+	}
+	return fmt.Errorf("a move is under way that would leave the rows of table %s behind: reload when it has ended", ks.Table)
+}
+
+// register commits the records that keyspaces call for. See situation.served.
+func (r *Registry) register(ctx context.Context, keyspaces []*keyspace.Keyspace, served bool) error {
+	for range feed.CommitTries {
+		t := r.Topology.Current()
+		if t.RecordsTables() != nil || len(t.Shards) == 0 || len(pending(t, keyspaces)) == 0 {
+			return nil
+		}
+		moving, err := r.Moving(ctx)
+		if err != nil {
+			return err
+		}
+		records, err := r.declareAll(ctx, t, keyspaces, situation{moving: moving, served: served})
+		if err != nil {
+			return err
+		}
+		if err := r.commit(ctx, t, records...); !errors.Is(err, catalog.ErrConflict) {
+			return err
+		}
+	}
+	return errBusy
+}
+
+var errBusy = errors.New("the ring is being changed by others again and again")
+
+// pending returns the keyspaces that differ from the records of their tables. It leaves out those of a table that
+// another keyspace agrees with: two keyspaces must not take turns in changing one record.
+func pending(t *topology.Topology, keyspaces []*keyspace.Keyspace) []*keyspace.Keyspace {
+	return slices.DeleteFunc(slices.Clone(keyspaces), func(ks *keyspace.Keyspace) bool {
+		table := t.Table(ks.Table)
+		return slices.ContainsFunc(keyspaces, func(other *keyspace.Keyspace) bool {
+			return t.Table(other.Table) == table && agrees(table, other)
+		})
+	})
+}
+
+// declareAll returns the records for the pending keyspaces. The first keyspace of a table decides.
+func (r *Registry) declareAll(
+	ctx context.Context, t *topology.Topology, keyspaces []*keyspace.Keyspace, s situation,
+) ([]topology.Table, error) {
+	keyspaces = pending(t, keyspaces)
+	if len(keyspaces) == 0 || len(t.Shards) == 0 {
+		return nil, nil
+	}
+	queries := make([]origin.TableQuery, len(keyspaces))
+	for i, ks := range keyspaces {
+		queries[i] = origin.TableQuery{Table: ks.Table, Sample: ks.ShardBy}
+	}
+	surveys, err := r.Survey(ctx, t, queries)
+	if err != nil {
+		return nil, err
+	}
+	var records []topology.Table
+	for i, ks := range keyspaces {
+		name := surveys[i].Name
+		if name == "" || slices.ContainsFunc(records, func(table topology.Table) bool { return table.Name == name }) {
+			continue
+		}
+		s.record, s.survey, s.homeOwnsAll = t.Table(name), surveys[i], t.HomeOwnsAll()
+		records = append(records, declare(ks, s))
+	}
+	return records, nil
+}
+
+// commit replaces t by a topology with these records. The error is catalog.ErrConflict if t was replaced first.
+func (r *Registry) commit(ctx context.Context, t *topology.Topology, records ...topology.Table) error {
+	next, err := topology.SetTables(t, records...)
+	if err != nil || next == t {
+		return err
+	}
+	return r.Feed.Commit(ctx, t, next)
+}
+
+// Moving reports whether a move of vnodes or of a shard key is open.
+func (r *Registry) Moving(ctx context.Context) (bool, error) {
+	journal, err := r.Feed.Catalog().Get(ctx)
+	if err != nil {
+		return false, err
+	}
+	return journal.AnyOpen(ctx)
+}
+
+// Problems lists this sidecar's keyspaces that differ from the records of their tables, each with the cure.
+func (r *Registry) Problems() []string {
+	var all []string
+	for _, ks := range r.Keyspaces.Keyspaces() {
+		if text := Disagreement(r.Topology.Current(), ks); text != "" {
+			all = append(all, text)
+		}
+	}
+	return all
+}

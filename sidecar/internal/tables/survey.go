@@ -1,0 +1,84 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"ringside/ring"
+	"ringside/shard/origin"
+	"ringside/sidecar/topology"
+)
+
+// Survey is what the shards say of one table.
+type Survey struct {
+	origin.TableFacts // on the home shard, but Estimate counts all shards
+
+	Elsewhere []string // the other shards that have rows of it
+	Missing   []string // the other shards that lack it
+	Unguarded []string // the shards that have it without a guard
+	// Astray says that the home shard has rows whose shard keys, by the column that was asked about, others own. It
+	// comes from a sample, so false proves nothing.
+	Astray bool
+	// Err is set if some of the other shards did not answer.
+	Err error
+}
+
+// Survey asks all shards of t about tables. It fails if the home shard does not answer.
+func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []origin.TableQuery) ([]Survey, error) {
+	unsampled := make([]origin.TableQuery, len(queries))
+	for i, q := range queries {
+		unsampled[i].Table = q.Table
+	}
+	home := t.ShardIndex(t.Home())
+	answers, errs := make([][]origin.TableFacts, len(t.Shards)), make([]error, len(t.Shards))
+	var wg sync.WaitGroup
+	for i, sh := range t.Shards {
+		asked := unsampled
+		if i == home && !t.HomeOwnsAll() {
+			asked = queries
+		}
+		wg.Go(func() {
+			if answers[i], errs[i] = origin.InspectTables(ctx, r.DSN(sh), asked); errs[i] != nil {
+				errs[i] = fmt.Errorf("shard %s: %w", sh.Name, errs[i])
+			}
+		})
+	}
+	wg.Wait()
+	if errs[home] != nil {
+		return nil, errs[home]
+	}
+	hasher := ring.NewHasher()
+	surveys := make([]Survey, len(queries))
+	for n := range surveys {
+		s := &surveys[n]
+		s.TableFacts, s.Err = answers[home][n], errors.Join(errs...)
+		s.Astray = slices.ContainsFunc(s.Sample, func(key string) bool {
+			return int(t.ShardOf([]byte(key), hasher.Vnode([]byte(key)))) != home
+		})
+		for i, sh := range t.Shards {
+			if errs[i] == nil {
+				s.add(sh.Name, answers[i][n], i == home)
+			}
+		}
+	}
+	return surveys, nil
+}
+
+func (s *Survey) add(shard string, f origin.TableFacts, isHome bool) {
+	if f.Name != "" && f.GuardedBy == "" {
+		s.Unguarded = append(s.Unguarded, shard)
+	}
+	switch {
+	case isHome:
+	case f.Name == "":
+		s.Missing = append(s.Missing, shard)
+	case f.HasRows:
+		s.Elsewhere, s.Estimate = append(s.Elsewhere, shard), s.Estimate+f.Estimate
+	}
+}
+
+// onlyOnHome reports whether it is known that no other shard has a row of the table.
+func (s *Survey) onlyOnHome() bool { return s.Err == nil && len(s.Elsewhere) == 0 }
