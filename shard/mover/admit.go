@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -53,23 +52,6 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 	})
 }
 
-// Attach gives a table on one shard what it needs to be moved: see ringside.attach. It rewrites the table the first time; meanwhile nobody else can use it.
-func (m *Mover) Attach(ctx context.Context, name, table, shardBy string) error {
-	return onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, `set statement_timeout = 0`) // ctx bounds it
-		if err == nil {
-			_, err = conn.Exec(ctx, `select ringside.attach(to_regclass($1), $2)`, quoteTable(table), shardBy)
-		}
-		switch code(err) {
-		case "42883", "3F000":
-			return errors.New("it has not been set up for ringside yet: try again in a moment")
-		case "55P03":
-			return fmt.Errorf("table %s is in use: no moment was found to change it: %w", table, err)
-		}
-		return err
-	})
-}
-
 // quoteTable quotes a table's name as keyspaces give it: name or schema.name, unquoted.
 func quoteTable(name string) string { return pgx.Identifier(strings.Split(name, ".")).Sanitize() }
 
@@ -79,11 +61,7 @@ func onShard(ctx context.Context, name string, deps Deps, do func(ctx context.Co
 	if err != nil {
 		return err
 	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = conn.Close(ctx) // nothing is left to lose
-	}()
+	defer hangUp(ctx, conn)
 	if err := do(ctx, conn); err != nil {
 		return fmt.Errorf("shard %s: %w", name, err)
 	}

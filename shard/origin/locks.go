@@ -3,8 +3,8 @@ package origin
 import "ringside/internal/pgpool"
 
 // Advisory locks on a shard, in PostgreSQL's two-integer key space so that they never meet an application's 64-bit keys. This is the
-// one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat are transaction locks: a session lock would
-// outlive its transaction behind a connection pooler.
+// one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat and LockTable are
+// transaction locks: a session lock would outlive its transaction behind a connection pooler.
 const (
 	// LockGlobal, key 0: every writer holds it shared until its transaction ends. Whoever changes ringside.view holds it exclusively, but for Follow.
 	LockGlobal = 0x52530001
@@ -17,6 +17,8 @@ const (
 	// it is not taken behind a pooler. Key 0: by a session that waits for one of those. 0x52530005 is the catalog's
 	// (see package catalog).
 	LockSeat = pgpool.LockSlot
+	// LockTable, key the table's oid: held exclusively by the direct session that shards, attaches or detaches a table.
+	LockTable = 0x52530010
 
 	// LockStripes is the number of stripes.
 	LockStripes = 64

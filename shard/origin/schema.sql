@@ -125,58 +125,6 @@ begin
 	end if;
 end $$;
 
--- attach(table, shard_by) gives a table its vnode: a stored generated column ringside_vnode of the shard key's text, and an index on
--- (ringside_vnode, primary key) by which rows are found and moved. Rewrites the table. Triggers then refuse every write of a vnode that this shard does
--- not own, whoever it comes from, and note what is changed while it is moved away. May be repeated.
-create or replace function ringside.attach(tbl regclass, shard_by name) returns void
-language plpgsql volatile as $$
-declare
-	key_num int;
-	gen_num int;
-	keys text;
-	key_names text[];
-begin
-	select a.attnum into key_num from pg_catalog.pg_attribute a
-		where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0 and not a.attisdropped;
-	if not found then
-		raise exception 'table % has no column %', tbl, shard_by using errcode = '42703';
-	end if;
-	-- Texts are sorted alike on every shard, whatever its collation is: pages of rows that move are ranges of this index.
-	select string_agg(pg_catalog.quote_ident(a.attname) || case when a.attcollation <> 0 then ' collate "C"' else '' end, ', ' order by k.i), array_agg(a.attname::text order by k.i) into keys, key_names
-		from pg_catalog.pg_index x
-		cross join lateral pg_catalog.unnest(x.indkey::smallint[]) with ordinality as k(num, i)
-		join pg_catalog.pg_attribute a on a.attrelid = x.indrelid and a.attnum = k.num
-		where x.indrelid = tbl and x.indisprimary and k.i <= x.indnkeyatts;
-	if keys is null then
-		raise exception 'table % has no primary key', tbl using errcode = '42704';
-	end if;
-
-	select a.attnum into gen_num from pg_catalog.pg_attribute a
-		where a.attrelid = tbl and a.attname = 'ringside_vnode' and not a.attisdropped;
-	if not found then
-		execute pg_catalog.format(
-			'alter table %s add column ringside_vnode int generated always as (ringside.vnode(%I::text)) stored', tbl, shard_by);
-	elsif not exists (
-		select from pg_catalog.pg_attrdef d
-		join pg_catalog.pg_depend fn on fn.classid = 'pg_catalog.pg_attrdef'::regclass and fn.objid = d.oid
-			and fn.refclassid = 'pg_catalog.pg_proc'::regclass and fn.refobjid = 'ringside.vnode(text)'::regprocedure
-		join pg_catalog.pg_depend col on col.classid = 'pg_catalog.pg_attrdef'::regclass and col.objid = d.oid
-			and col.refclassid = 'pg_catalog.pg_class'::regclass and col.refobjid = tbl and col.refobjsubid = key_num
-		where d.adrelid = tbl and d.adnum = gen_num
-	) then
-		raise exception 'column ringside_vnode of table % is not ringside.vnode(%::text)', tbl, shard_by using errcode = '42P16';
-	end if;
-
-	if not exists (
-		select from pg_catalog.pg_index x
-		join pg_catalog.pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[0]
-		where x.indrelid = tbl and a.attname = 'ringside_vnode' and x.indisvalid and x.indpred is null
-	) then
-		execute pg_catalog.format('create index on %s (ringside_vnode, %s)', tbl, keys);
-	end if;
-	perform ringside.guarded(tbl, key_names);
-end $$;
-
 -- How changes made by others are followed from the write-ahead log (package cdc); one row. The follower writes it, everybody reads it.
 create table if not exists ringside.cdc (
 	one       boolean primary key default true check (one),

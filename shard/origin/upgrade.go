@@ -2,8 +2,9 @@ package origin
 
 import (
 	"context"
-	_ "embed" // the schema
+	"embed"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,9 @@ import (
 const (
 	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
 	// out, and they keep what older ones need.
-	schemaVersion = 10
+	schemaVersion = 11
+	// summaryVersion is the version that brought summary.sql, which locks ringside.owner against moves.
+	summaryVersion = 10
 	// baseVersion is the version in which schema.sql or moves.sql were changed last. They are run only on a shard before it: they lock what every request reads.
 	baseVersion = 9
 )
@@ -28,6 +31,36 @@ var schemaSQL string
 //
 //go:embed moves.sql
 var movesSQL string
+
+// scripts are run last, in the order of their names, on every shard before schemaVersion. That shard may be in use:
+// they replace functions and add objects, and take no lock that a request or a backup holds or needs.
+//
+//go:embed sql/*.sql
+var scripts embed.FS
+
+// upgradeScript returns the statements that bring a shard from a version, 0 for none, to schemaVersion.
+func upgradeScript(version int) (string, error) {
+	var script strings.Builder
+	if version < baseVersion {
+		script.WriteString(schemaSQL + movesSQL)
+	}
+	if version < summaryVersion {
+		script.WriteString(summarySQL)
+	}
+	names, err := fs.Glob(scripts, "sql/*.sql") // sorted
+	if err != nil {
+		return "", err
+	}
+	for _, name := range names {
+		text, err := scripts.ReadFile(name)
+		if err != nil {
+			return "", err
+		}
+		script.Write(text)
+		script.WriteByte('\n')
+	}
+	return script.String(), nil
+}
 
 // installSchema installs what the shard lacks of the schema. tx holds LockSchema.
 func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
@@ -52,9 +85,9 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	script := summarySQL
-	if version < baseVersion {
-		script = schemaSQL + movesSQL + script
+	script, err := upgradeScript(version)
+	if err != nil {
+		return err
 	}
 	if 0 < version && version < baseVersion {
 		if err := p.standBack(ctx, tx); err != nil {

@@ -86,7 +86,7 @@ func TestAShardIsReadBeforeItsUpgrade(t *testing.T) {
 
 // Who changes these files must raise baseVersion, or no shard that is in use gets the change.
 func TestTheBaseIsThatOfItsVersion(t *testing.T) {
-	const version, sum = 9, 0x9920e521
+	const version, sum = 9, 0xa2418625
 	if got := crc32.ChecksumIEEE([]byte(schemaSQL + movesSQL)); got != sum || baseVersion != version {
 		t.Errorf("schema.sql and moves.sql have the sum %#x at version %d: if more than a comment has changed, raise baseVersion and schemaVersion; then note both here", got, baseVersion)
 	}

@@ -1,0 +1,175 @@
+-- Putting the guard on a table and taking it off. These functions run as their caller, which must own the table. They
+-- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts.
+
+-- check_table(table, column) raises why a table cannot be sharded by a column. It changes nothing.
+create or replace function ringside.check_table(tbl regclass, shard_by name) returns void
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+declare
+	c pg_class := (select x from pg_class x where x.oid = tbl);
+	stored boolean := ringside.has_column(tbl, 'ringside_vnode');
+	present name := coalesce(
+		(select s.shard_by from ringside.sharded_table s where s.tbl = check_table.tbl), ringside.stored_from(tbl));
+	unfit text := ringside.unfit_column(tbl, shard_by);
+begin
+	if c.relkind not in ('r', 'p') or c.relpersistence = 't' then
+		raise exception '% is not a permanent table: only those can be sharded', tbl using errcode = '42809';
+	elsif c.relispartition and not (stored and present is not null and ringside.guard_root(tbl) = tbl) then
+		raise exception 'table % is a partition: shard table % instead', tbl, pg_partition_root(tbl)
+			using errcode = '42809';
+	elsif c.relkind = 'r' and not stored and exists (
+		select from pg_inherits h where tbl in (h.inhrelid, h.inhparent)) then
+		raise exception 'table % takes part in inheritance: use declarative partitions, or end it by NO INHERIT', tbl
+			using errcode = '42809';
+	elsif not exists (select from pg_attribute a where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0) then
+		raise exception 'table % has no column %', tbl, shard_by using errcode = '42703';
+	elsif ringside.index_key(tbl) is null then
+		raise exception 'table % has no primary key: add one, since rows are moved by it', tbl using errcode = '42704';
+	elsif present <> shard_by then
+		raise exception 'table % is sharded by column % already, not by %: detach it first', tbl, present, shard_by
+			using errcode = '42P16';
+	elsif stored and ringside.stored_from(tbl) is null then
+		raise exception 'column ringside_vnode of table % is not ringside.vnode(%::text): rename or drop it',
+			tbl, shard_by using errcode = '42P16';
+	elsif not stored and unfit is not null then
+		raise exception 'column % of table % %', shard_by, tbl, unfit using errcode = '42804';
+	end if;
+end $$;
+
+-- guard_truncation(table) puts the trigger for TRUNCATE on one table. Partitions do not get it from their parent.
+create or replace function ringside.guard_truncation(tbl regclass) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+begin
+	if not exists (select from pg_trigger t
+		where t.tgrelid = tbl and t.tgname = 'ringside_guard_truncate' and t.tgenabled = 'A') then
+		execute format('create or replace trigger ringside_guard_truncate before truncate on %s
+			for each statement execute function ringside.guard_truncate()', tbl);
+		execute format('alter table only %s enable always trigger ringside_guard_truncate', tbl);
+	end if;
+end $$;
+
+-- has_guard(table, arguments) says that the row trigger has those arguments, and fires always in every partition.
+create or replace function ringside.has_guard(tbl regclass, arguments text[]) returns boolean
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	select not exists (select from ringside.table_tree(tbl) p(rel) where not exists (
+		select from pg_trigger t
+		where t.tgrelid = p.rel and t.tgname = 'ringside_guard' and t.tgenabled = 'A'
+			and t.tgfoid = 'ringside.guard()'::regprocedure and t.tgargs = (
+				select string_agg(convert_to(a.word, getdatabaseencoding()) || decode('00', 'hex'), '' order by a.n)
+				from unnest(arguments) with ordinality as a(word, n))))
+$$;
+
+-- guarded(table, arguments) puts the triggers on a table and its partitions, so that they fire in every session.
+-- What is right already is neither changed nor locked.
+create or replace function ringside.guarded(tbl regclass, keys text[]) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	rel regclass;
+begin
+	if not ringside.has_guard(tbl, keys) then
+		execute format('create or replace trigger ringside_guard after insert or update or delete on %s for each row
+			when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'')
+			execute function ringside.guard(%s)', tbl, (select string_agg(quote_literal(k), ', ') from unnest(keys) k));
+		for rel in select ringside.table_tree(tbl) loop
+			execute format('alter table only %s enable always trigger ringside_guard', rel);
+		end loop;
+	end if;
+	perform ringside.guard_truncation(p.rel) from ringside.table_tree(tbl) p(rel);
+end $$;
+
+-- guard_arguments(table, column) gives the arguments of a table's row trigger: see 11-tables.sql.
+create or replace function ringside.guard_arguments(tbl regclass, shard_by name) returns text[]
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	select case when ringside.has_column(tbl, 'ringside_vnode') then ringside.key_columns(tbl)
+		else array['', shard_by::text] end
+$$;
+
+-- guard_table(table, column) puts the guard on a table, or repairs it. It adds no column and builds no index.
+create or replace function ringside.guard_table(tbl regclass, shard_by name) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	owner regrole := (select c.relowner from pg_class c where c.oid = tbl);
+begin
+	perform ringside.check_table(tbl, shard_by);
+	perform ringside.guarded(tbl, ringside.guard_arguments(tbl, shard_by));
+	-- ALTER COLUMN TYPE parses the definition of the vnode index again, as the table's owner.
+	if not has_schema_privilege(owner::oid, 'ringside', 'usage') then
+		perform pg_advisory_xact_lock(x'52530003'::int, 0); -- of two grants at once, one would fail
+		execute format('grant usage on schema ringside to %s', owner);
+	end if;
+end $$;
+
+-- attach(table, column) shards a table by a stored generated column ringside_vnode, with an index on that and the
+-- primary key. It rewrites the table the first time. It may be repeated.
+create or replace function ringside.attach(tbl regclass, shard_by name) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	present name;
+begin
+	if not exists (select from pg_attribute a where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0) then
+		raise exception 'table % has no column %', tbl, shard_by using errcode = '42703';
+	end if;
+	if ringside.index_key(tbl) is null then
+		raise exception 'table % has no primary key', tbl using errcode = '42704';
+	end if;
+	if not ringside.has_column(tbl, 'ringside_vnode') then
+		-- A call that is still running may be adding the column, so look again with the lock.
+		execute format('lock table %s in access exclusive mode', tbl);
+	end if;
+	if not ringside.has_column(tbl, 'ringside_vnode') then
+		present := (select s.shard_by from ringside.sharded_table s where s.tbl = attach.tbl);
+		if present <> shard_by then
+			raise exception 'table % is sharded by column % already, not by %: detach it first', tbl, present, shard_by
+				using errcode = '42P16';
+		end if;
+		execute format('alter table %s add column ringside_vnode int
+			generated always as (ringside.vnode(%I::text)) stored', tbl, shard_by);
+	elsif ringside.stored_from(tbl) is distinct from shard_by then
+		raise exception 'column ringside_vnode of table % is not ringside.vnode(%::text)', tbl, shard_by
+			using errcode = '42P16';
+	end if;
+	if not exists (select from ringside.vnode_indexes(tbl) i where i.shard_by is null and i.fits) then
+		execute format('create index on %s (ringside_vnode, %s)', tbl, ringside.index_key(tbl));
+	end if;
+	perform ringside.guarded(tbl, ringside.key_columns(tbl));
+end $$;
+
+-- vnode_column_used(table) says that something of the application depends on the column ringside_vnode. DROP COLUMN
+-- would fail for a view, and take an index or a constraint along without a word.
+create or replace function ringside.vnode_column_used(tbl regclass) returns boolean
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	select exists (
+		select from ringside.table_tree(tbl) p(rel)
+		join pg_attribute a on a.attrelid = p.rel and a.attname = 'ringside_vnode'
+		join pg_depend d on d.refclassid = 'pg_class'::regclass and d.refobjid = p.rel and d.refobjsubid = a.attnum
+		where (d.classid, d.objid) not in (
+			select 'pg_attrdef'::regclass, f.oid from pg_attrdef f where f.adrelid = p.rel and f.adnum = a.attnum
+			union all
+			select 'pg_class'::regclass, i.idx from ringside.vnode_indexes(p.rel) i where i.fits or i.own))
+$$;
+
+-- detach(table) takes the triggers and ringside's indexes off a table, and the column ringside_vnode unless it is used.
+create or replace function ringside.detach(tbl regclass) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	statement text;
+begin
+	if ringside.guard_root(tbl) <> tbl then
+		raise exception 'table % is a partition: detach table % instead', tbl, ringside.guard_root(tbl)
+			using errcode = '42809';
+	end if;
+	for statement in
+		select format('drop trigger %I on %s', t.tgname, p.rel)
+		from ringside.table_tree(tbl) p(rel) join pg_trigger t on t.tgrelid = p.rel
+		where t.tgname in ('ringside_guard', 'ringside_guard_truncate') and t.tgparentid = 0
+		union all
+		select format('drop index %s', i.idx)
+		from ringside.table_tree(tbl) p(rel) cross join lateral ringside.vnode_indexes(p.rel) i
+		join pg_class c on c.oid = i.idx
+		where not c.relispartition and (i.own or i.shard_by is null and i.fits and c.relname ~ 'ringside.*_idx[0-9]*$')
+	loop
+		execute statement;
+	end loop;
+	if ringside.stored_from(tbl) is not null and not ringside.vnode_column_used(tbl) then
+		execute format('alter table %s drop column ringside_vnode', tbl);
+	end if;
+end $$;
