@@ -71,6 +71,7 @@ case "$*" in
 		nodejs) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "node")+` ;;
 		npm) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "npm")+` ;;
 		prometheus) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "promtool")+` ;;
+		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
 		nutcracker) mkdir -p "$SETUP_ROOT"/usr/sbin
 			cp `+filepath.Join(m.bin, "id")+` "$SETUP_ROOT"/usr/sbin/nutcracker ;;
 		esac
@@ -129,6 +130,9 @@ func TestSetupInstallsOnceAndIsThenQuiet(t *testing.T) {
 	}
 	if out, status := m.setup("clients"); status != 0 || !strings.Contains(out, "install nodejs npm\n") {
 		t.Errorf("clients: status %d, %q", status, out)
+	}
+	if out, status := m.setup("pooler"); status != 0 || !strings.Contains(out, "install pgbouncer\n") {
+		t.Errorf("pooler: status %d, %q", status, out)
 	}
 	if out, status := m.setup("metrics"); status != 0 || !strings.Contains(out, "install prometheus\n") {
 		t.Errorf("metrics: status %d, %q", status, out)
@@ -239,7 +243,7 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, bench, page and metrics`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, bench, page, metrics and pooler`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }
