@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -15,8 +16,8 @@ import (
 
 // ConnectSemaphore admits at most width callers of the whole cluster at a time to connect to the named server. It keeps
 // sessions that have no slot yet within the budget. ok is false if ctx ended first. Otherwise the caller must call
-// release, unless it is nil: the semaphore is unavailable then and admits everyone, so the server may briefly see more
-// sessions than the budget.
+// release, unless it is nil: the semaphore is unavailable then and admits every pool that has not been refused lately,
+// so the server may briefly see more sessions than the budget.
 type ConnectSemaphore func(ctx context.Context, name string, width int) (release func(), ok bool)
 
 const (
@@ -33,17 +34,19 @@ const (
 
 // errNoCancel keeps pgx from opening a connection to cancel the statement of a session that it abandons. The server
 // ends that statement by its own timeout. It would have to start a process for each such connection: dozens when it
-// recovers from a stall, just when it has the least time. Behind a pooler it may have no timeout, so pgx may cancel.
+// recovers from a stall, just when it has the least time. Behind a pooler a probe has no timeout, so pgx may cancel.
 var errNoCancel = errors.New("the server ends the statement by itself")
 
 // beforeConnect implements pgxpool.Config.BeforeConnect. cc belongs to one connection.
 func (p *Pool) beforeConnect(_ context.Context, cc *pgx.ConnConfig) error {
 	started := time.Now()
 	var connected atomic.Bool // afterwards, pgx dials only to cancel a statement
-	cc.AfterConnect = func(_ context.Context, conn *pgconn.PgConn) error {
+	translateIfShared(cc)
+	finish := cc.AfterConnect
+	cc.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		connected.Store(true)
 		conn.CustomData()[startedKey] = started
-		return nil
+		return finish(ctx, conn)
 	}
 	extendConnectTimeout(cc, p.cfg.Patience)
 	dial := cc.DialFunc
@@ -51,7 +54,7 @@ func (p *Pool) beforeConnect(_ context.Context, cc *pgx.ConnConfig) error {
 		switch {
 		case connected.Load() && !p.slots.behindPooler.Load():
 			return nil, errNoCancel
-		case connected.Load(), p.cfg.Semaphore == nil:
+		case connected.Load(), p.cfg.Semaphore == nil, p.slots.behindPooler.Load():
 			return dial(ctx, network, addr)
 		case p.silent.has(addr):
 			return p.dialThenPermit(ctx, dial, network, addr)
@@ -94,12 +97,17 @@ func (p *Pool) dialThenPermit(ctx context.Context, dial pgconn.DialFunc, network
 	return &gatedConn{Conn: conn, closing: &p.closing, release: release}, nil
 }
 
-// connectPermit waits for the connect semaphore. release is nil while the semaphore is unavailable.
+// connectPermit waits for the connect semaphore. release is nil while the semaphore is unavailable, and the pool's own
+// backoff stands in for it.
 func (p *Pool) connectPermit(ctx context.Context) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectPermitWait)
 	defer cancel()
-	release, ok := p.cfg.Semaphore(ctx, p.cfg.Name, ConnectPermits(p.cfg.Budget))
+	release, ok := p.cfg.Semaphore(ctx, p.cfg.Name, ConnectPermits(p.Budget()))
 	if !ok {
+		p.backoff.refused(time.Now(), rand.Float64())
+		return nil, ErrNoConnectPermit
+	}
+	if release == nil && sleep(ctx, p.backoff.left(time.Now())) != nil {
 		return nil, ErrNoConnectPermit
 	}
 	return release, nil
@@ -112,12 +120,18 @@ func (p *Pool) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	}
-	if err := p.takeSlot(ctx, conn); err != nil {
-		return err
+	l := linkOf(conn.PgConn())
+	p.setPooled(l.shared)
+	if !l.shared { // the pooler's other clients would inherit the lock
+		if err := p.takeSlot(ctx, conn); err != nil {
+			return err
+		}
 	}
 	if gated, ok := underTLS(conn.PgConn().Conn()).(*gatedConn); ok {
-		if err := p.awaitListed(ctx, conn); err != nil {
-			return err
+		if !l.proxied { // a proxy decides by itself when the server's processes end
+			if err := p.awaitListed(ctx, conn); err != nil {
+				return err
+			}
 		}
 		gated.releasePermit()
 	}
@@ -134,6 +148,12 @@ type gatedConn struct {
 	release  func() // may be nil
 	released atomic.Bool
 	closed   atomic.Bool
+}
+
+// admittedWithoutPermit reports whether conn was opened while the connect semaphore was unavailable.
+func admittedWithoutPermit(conn *pgx.Conn) bool {
+	gated, ok := underTLS(conn.PgConn().Conn()).(*gatedConn)
+	return ok && gated.release == nil
 }
 
 func (c *gatedConn) releasePermit() {

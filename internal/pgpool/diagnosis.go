@@ -1,12 +1,6 @@
 package pgpool
 
-import (
-	"context"
-	"sync"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-)
+import "time"
 
 // Diagnosis names the reason why requests wait for a server's sessions, which tells an operator what to do.
 type Diagnosis string
@@ -31,19 +25,7 @@ const (
 	longTransaction = 5 * time.Second
 	// recent is how long a shed request or a sample of the activity stays relevant.
 	recent = 10 * time.Second
-
-	sampleInterval = time.Second
-	sampleTimeout  = 500 * time.Millisecond
 )
-
-// Activity is a sample of what the sessions of a database are doing, those of other programs included.
-type Activity struct {
-	At      time.Time     // zero if there has been no sample
-	Working int           // executing a statement
-	Locked  int           // waiting for a lock
-	Idle    int           // idle in a transaction
-	Oldest  time.Duration // age of the oldest transaction that may block others: it has written, or is idle
-}
 
 // Symptoms are the input of Diagnose.
 type Symptoms struct {
@@ -78,51 +60,4 @@ func Diagnose(s Symptoms, now time.Time) Diagnosis {
 
 func congested(waiting int, lastShed, now time.Time) bool {
 	return waiting != 0 || !lastShed.IsZero() && now.Sub(lastShed) < recent
-}
-
-const activitySQL = `select count(*) filter (where state = 'active' and wait_event_type is distinct from 'Lock'),
-count(*) filter (where state = 'active' and wait_event_type = 'Lock'),
-count(*) filter (where state like 'idle in transaction%'),
-coalesce(extract(epoch from clock_timestamp() - min(xact_start)
-	filter (where state like 'idle in transaction%' or backend_xid is not null)), 0)::float8
-from pg_stat_activity
-where datname = current_database() and backend_type = 'client backend' and pid <> pg_backend_pid()`
-
-// SampleActivity updates Stats.Activity over conn, at most once per second and only while the pool is congested.
-// waitingUpstream counts the requests in the caller's own queues. A failure keeps the previous sample.
-func (m *Monitor) SampleActivity(ctx context.Context, conn *pgx.Conn, waitingUpstream int) {
-	p, now := m.pool, time.Now()
-	if now.Sub(p.activity.get().At) < sampleInterval {
-		return
-	}
-	if queue := p.admission.stats(now); !congested(queue.Waiting+waitingUpstream, queue.LastShed, now) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
-	defer cancel()
-	a := Activity{At: now}
-	var oldest float64
-	if conn.QueryRow(ctx, activitySQL).Scan(&a.Working, &a.Locked, &a.Idle, &oldest) != nil {
-		return
-	}
-	a.Oldest = time.Duration(oldest * float64(time.Second))
-	p.activity.set(a)
-}
-
-// lastActivity holds the latest sample.
-type lastActivity struct {
-	mu     sync.Mutex
-	sample Activity
-}
-
-func (l *lastActivity) get() Activity {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.sample
-}
-
-func (l *lastActivity) set(a Activity) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.sample = a
 }

@@ -22,11 +22,12 @@ var (
 	errPermitSpent = errors.New("the permit has been used or released")
 )
 
-// IsNoSlot reports whether a session could not be opened because there are too many: for the budget, or for the
-// server's own max_connections.
+// IsNoSlot reports whether a session could not be opened because there are too many: for the budget, for the
+// server's own max_connections, or for a pooler's max_client_conn.
 func IsNoSlot(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && pg.Code == codeTooManyConnections || errors.Is(err, errNoSlot)
+	return ok && pg.Code == codeTooManyConnections || errors.Is(err, errNoSlot) ||
+		poolerSays(err, "no more connections allowed")
 }
 
 // IsTimeout reports whether pgx or a context ran out of time.

@@ -2,16 +2,24 @@ package pgpool
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 const (
 	noCeiling = -1
 	// ceilingLife is how long, on average, a pool that was denied a slot makes do with the sessions that it has.
 	ceilingLife = 500 * time.Millisecond
+	// pooledLimit is the least limit behind a transaction pooler, where a session costs the server nothing: one for the
+	// Monitor, and enough for the callers that a slow statement does not hold up all of them. It is small because the
+	// pooler's queue sheds nothing.
+	pooledLimit = 4
 )
 
 // limiter holds the two bounds on a pool's size. The limit is this sidecar's share of the budget, as gossip estimates
@@ -20,7 +28,7 @@ const (
 // With a limit of 2 or more, one session is set aside for the Monitor, so that a full queue cannot delay its probes.
 type limiter struct {
 	share   atomic.Int32 // as given to SetShare
-	limit   atomic.Int32 // share, kept between 1 and the number of slots
+	limit   atomic.Int32 // the result of limitOf
 	surplus atomic.Int32 // sessions to close: the next ones that are released
 
 	resizing sync.Mutex // serializes changes of the size; taken before mu and admission.mu
@@ -35,17 +43,77 @@ type limiter struct {
 // may hold one session and takes turns with other sidecars. Idle sessions beyond the limit are closed at once, and
 // those in use when they are released.
 func (p *Pool) SetShare(n int) {
-	l := &p.limiter
-	l.resizing.Lock()
-	defer l.resizing.Unlock()
-	l.share.Store(int32(n))
-	limit := int32(min(max(n, 1), p.slots.count))
-	if l.limit.Swap(limit) == limit {
+	p.limiter.resizing.Lock()
+	defer p.limiter.resizing.Unlock()
+	p.limiter.share.Store(int32(n))
+	p.applyLimit()
+}
+
+// SetBudget sets how many sessions all sidecars together may have on the server. No caller fails because of it: a
+// session whose slot is beyond the new budget is closed when it is idle.
+func (p *Pool) SetBudget(n int) {
+	p.limiter.resizing.Lock()
+	defer p.limiter.resizing.Unlock()
+	if was := p.slots.budget.Swap(int32(n)); n < int(was) {
+		p.closeIdle(p.slots.abolished)
+	}
+	p.applyLimit()
+}
+
+// Budget returns what SetBudget has set.
+func (p *Pool) Budget() int { return int(p.slots.budget.Load()) }
+
+// setPooled records whether the DSN leads to a transaction pooler.
+func (p *Pool) setPooled(pooled bool) {
+	if p.slots.behindPooler.Swap(pooled) == pooled {
+		return
+	}
+	if pooled {
+		p.cfg.Log.Info("the dsn leads to a transaction pooler, whose pool size is the budget", "shard", p.cfg.Name)
+	}
+	p.limiter.resizing.Lock()
+	defer p.limiter.resizing.Unlock()
+	p.applyLimit()
+}
+
+// limitOf decides how many sessions a pool may hold. share is a result of Share.
+func limitOf(share, slots int, pooled bool) int {
+	if pooled {
+		return max(min(share, slots), pooledLimit)
+	}
+	return min(max(share, 1), slots)
+}
+
+// applyLimit follows a change of the inputs of limitOf. The caller holds limiter.resizing.
+func (p *Pool) applyLimit() {
+	limit := int32(limitOf(int(p.limiter.share.Load()), p.slots.count(), p.slots.behindPooler.Load()))
+	if p.limiter.limit.Swap(limit) == limit {
 		return
 	}
 	p.resizeAdmission()
 	p.closeSessions(p.overLimit())
 	p.cfg.WakeMonitor() // it may have gained or lost the right to a session of its own
+}
+
+// Shortfall is how many sidecars have no session at any time, because they outnumber the slots. It is 0 behind a
+// transaction pooler, and until a connection attempt has shown whether there is one.
+func (p *Pool) Shortfall() int {
+	if p.slots.behindPooler.Load() || !p.slots.contested.Load() {
+		return 0
+	}
+	return max(-int(p.limiter.share.Load()), 0)
+}
+
+// ShortfallWarning describes a Shortfall and its cure, and is empty if there is none.
+func (p *Pool) ShortfallWarning() string {
+	short, slots := p.Shortfall(), p.slots.count()
+	if short == 0 {
+		return ""
+	}
+	primary, _, _ := strings.Cut(p.cfg.Name, "/") // a replica has its primary's budget
+	return fmt.Sprintf("%d sidecars take turns at %d connection slots, so requests fail with OVERLOADED: raise the "+
+		"budget (ringside shard set %s --max-connections N), or put a transaction pooler in front of the server",
+		slots+short, slots, primary)
 }
 
 // Limit is how many sessions the pool may hold: at least 1.
@@ -66,8 +134,13 @@ func (p *Pool) closeSessions(n int32) {
 	if n == 0 {
 		return
 	}
+	p.closeIdle(func(*pgx.Conn) bool { return p.limiter.takeSurplus() })
+}
+
+// closeIdle closes the idle sessions for which unwanted is true.
+func (p *Pool) closeIdle(unwanted func(*pgx.Conn) bool) {
 	for _, c := range p.db.AcquireAllIdle(context.Background()) { // it does not block
-		if p.limiter.takeSurplus() {
+		if unwanted(c.Conn()) {
 			discard(c)
 		}
 		c.Release()

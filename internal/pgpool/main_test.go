@@ -22,7 +22,12 @@ const plenty = time.Minute
 // newPool returns a pool that may use its whole budget, with generous values for the fields that cfg leaves zero.
 func newPool(t *testing.T, dsn string, cfg Config) *Pool {
 	t.Helper()
-	conf, err := Configure(dsn, Options{ApplicationName: "pooled", ConnectTimeout: plenty})
+	return newPoolWith(t, dsn, Options{ApplicationName: "pooled", ConnectTimeout: plenty}, cfg)
+}
+
+func newPoolWith(t *testing.T, dsn string, o Options, cfg Config) *Pool {
+	t.Helper()
+	conf, err := Configure(dsn, o)
 	if err != nil {
 		t.Fatal(err)
 	}

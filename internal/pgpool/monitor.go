@@ -18,20 +18,25 @@ import (
 //  3. Yield, if a sidecar is starving.
 //  4. Maintain.
 //
+// Behind a transaction pooler a probe is one statement for the server too: it runs without the pool's settings. So it
+// must name tables with their schema, depend on no format, and end with its context.
+//
 // A pool has at most one Monitor at a time. It is not safe for concurrent use.
 type Monitor struct {
 	pool *Pool
 	conn *pgxpool.Conn // the reserved session, or nil
+
+	warned bool // of the present shortfall
 }
 
 // NewMonitor returns the Monitor of p. Its Release must be called before p is closed.
 func NewMonitor(p *Pool) *Monitor { return &Monitor{pool: p} }
 
-// MustShare reports whether the pool may have, or has got, only one session. The Monitor then must not keep it from the
-// callers, so MustShare releases the reserved session.
+// MustShare reports whether the pool may have, has got, or at rest needs only one session. The Monitor then must not
+// keep it from the callers, so MustShare releases the reserved session.
 func (m *Monitor) MustShare() bool {
 	p := m.pool
-	share := p.Limit() < 2 || p.limiter.deniedRecently() && p.Held() < 2
+	share := p.Limit() < 2 || p.limiter.deniedRecently() && p.Held() < 2 || p.atRest()
 	if share {
 		m.Release()
 		p.raiseCeiling()
@@ -58,6 +63,7 @@ func (m *Monitor) Reserve(ctx context.Context) error {
 		return err
 	}
 	m.conn = conn
+	omitPrelude(conn.Conn(), true)
 	m.pool.reserved.Store(true)
 	return nil
 }
@@ -83,6 +89,7 @@ func (m *Monitor) Borrow(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
+	omitPrelude(conn.Conn(), true)
 	return &Session{pool: p, conn: conn, started: started}, nil
 }
 
@@ -91,7 +98,7 @@ func (m *Monitor) Yield() {
 	p := m.pool
 	held := p.Held()
 	switch {
-	case !shouldYield(held, int(p.limiter.share.Load()), p.slots.count, p.slots.heldFor(), rand.Float64()):
+	case !shouldYield(held, int(p.limiter.share.Load()), p.slots.count(), p.slots.heldFor(), rand.Float64()):
 	case held == 1 && m.conn != nil:
 		discard(m.conn)
 		m.Release()
@@ -102,8 +109,26 @@ func (m *Monitor) Yield() {
 	}
 }
 
-// Maintain brings the pool's size in line with its limit and with the sessions that the probe has gained.
+// Maintain brings the pool's size in line with its limit, with its use, and with the sessions that the probe has gained.
 func (m *Monitor) Maintain() {
-	m.pool.raiseCeiling()
-	m.pool.trim()
+	p := m.pool
+	if m.conn != nil && p.slots.abolished(m.conn.Conn()) {
+		m.Release()
+	}
+	p.raiseCeiling()
+	p.trim()
+	if m.conn == nil && p.Held() > 1 && p.atRest() {
+		kept := 0
+		p.closeIdle(func(*pgx.Conn) bool { kept++; return kept > 1 })
+	}
+	m.warnOfShortfall()
+}
+
+// warnOfShortfall logs when sidecars begin to outnumber the slots.
+func (m *Monitor) warnOfShortfall() {
+	warning := m.pool.ShortfallWarning()
+	if warning != "" && !m.warned {
+		m.pool.cfg.Log.Warn(warning, "shard", m.pool.cfg.Name)
+	}
+	m.warned = warning != ""
 }

@@ -12,13 +12,17 @@ import (
 	"ringside/shard"
 )
 
-const connLifetimeJitter = 6 * time.Minute
+const (
+	connLifetimeJitter = 6 * time.Minute
+	// maxPoolSize is given to pgxpool, whose bound cannot change. The admission keeps the pool within its limit.
+	maxPoolSize = 1 << 15
+)
 
 // Config describes a Pool. It has no defaults: only the fields that say so may be zero.
 type Config struct {
 	// Name identifies the server in errors, in the log and to the connect semaphore.
 	Name string
-	// Budget is how many sessions all sidecars together may have on the server.
+	// Budget is the initial value of what Pool.SetBudget sets.
 	Budget int
 	// Share is the initial value of what Pool.SetShare sets.
 	Share int
@@ -51,6 +55,8 @@ type Pool struct {
 	admission *admission
 	limiter   limiter
 	slots     slots
+	backoff   backoff
+	rest      rest
 	silent    silentAddrs
 	activity  lastActivity
 	closing   closing
@@ -70,14 +76,15 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 		cfg:            cfg,
 		admission:      newAdmission(cfg.Name, cfg.QueueLimit, cfg.QueueWait, 1),
 		limiter:        limiter{ceiling: noCeiling},
-		slots:          slots{count: Slots(cfg.Budget)},
 		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 	}
+	p.rest.created = time.Now()
+	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable
 	conf.MaxConnLifetimeJitter = connLifetimeJitter
 	conf.BeforeConnect, conf.AfterConnect = p.beforeConnect, p.afterConnect
 	var err error
-	if p.db, err = newPgxPool(conf, cfg.Budget); err != nil {
+	if p.db, err = newPgxPool(conf, maxPoolSize); err != nil {
 		return nil, err
 	}
 	p.SetShare(cfg.Share)

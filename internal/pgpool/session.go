@@ -40,6 +40,7 @@ type Permit struct {
 // given to Refuse, or that of ctx.
 func (p *Pool) Admit(ctx context.Context, c Class) (Permit, error) {
 	arrived := time.Now()
+	p.rest.used(arrived)
 	if err := p.admission.enter(ctx, c); err != nil {
 		return Permit{spent: true}, err
 	}
@@ -165,7 +166,8 @@ func (s *Session) Release() {
 // putBack returns conn to pgxpool. If it was held under a permit, that is returned once the session is idle or gone: a
 // broken connection counts until pgx has cleaned it up.
 func (p *Pool) putBack(conn *pgxpool.Conn, hasPermit bool) {
-	if !conn.Conn().IsClosed() && p.limiter.takeSurplus() {
+	omitPrelude(conn.Conn(), false)
+	if !conn.Conn().IsClosed() && (p.limiter.takeSurplus() || p.slots.abolished(conn.Conn())) {
 		discard(conn)
 	}
 	if conn.Conn().IsClosed() {

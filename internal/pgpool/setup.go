@@ -3,12 +3,9 @@ package pgpool
 import (
 	"context"
 	"fmt"
-	"maps"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"ringside/internal/failpoint"
@@ -18,8 +15,10 @@ import (
 // Settings that all pools share.
 const (
 	connLifetime = time.Hour
-	connIdleTime = 5 * time.Minute
+	connIdleTime = time.Minute
 	pingTimeout  = 500 * time.Millisecond
+	// pingAfter is how long a connection of an unbudgeted pool may have been idle to be used without a ping.
+	pingAfter = 10 * time.Second
 )
 
 // Options say how a component's connections differ from what their DSN asks for. A zero field changes nothing.
@@ -29,6 +28,9 @@ type Options struct {
 	Standby bool
 	// Replication makes it a logical replication connection.
 	Replication bool
+	// OwnSession makes connecting fail with ErrPooler behind a transaction pooler. A connection outside of a pool needs
+	// it if it prepares statements or relies on its settings: only a pool's connections are translated for a pooler.
+	OwnSession bool
 
 	// ApplicationName is what pg_stat_activity shows, unless the DSN has a name of its own.
 	ApplicationName string
@@ -48,12 +50,18 @@ type Options struct {
 	StatementTimeout, LockTimeout, IdleInTransactionTimeout time.Duration
 	// UTF8 sets client_encoding, whatever the default of the database or the role is.
 	UTF8 bool
+	// FixedFormats fixes the time zone and the other settings by which values become text and are read from it.
+	FixedFormats bool
 	// Settings are further run-time parameters. They replace those of the DSN.
 	Settings map[string]string
 }
 
 // Configure parses a DSN and applies o. It does not touch the network. The result is for New or NewUnbudgeted, and its
 // ConnConfig for a single connection. The DSN may have pgxpool's settings in either case.
+//
+// The settings are applied after connecting, by ValidateConnect and AfterConnect, which the caller must not replace.
+// Every session also gets read committed as its default, no transaction_timeout, and ringside's schema last on its
+// search_path.
 //
 // The error begins with "dsn" and shows no secret. It leaves out the parser's message, which quotes the DSN: in a
 // malformed one, any part may be the password.
@@ -64,6 +72,7 @@ func Configure(dsn string, o Options) (*pgxpool.Config, error) {
 	}
 	o.applyDialing(conf.ConnConfig)
 	o.applyParameters(conf.ConnConfig.RuntimeParams)
+	(&handshake{options: o, settings: o.settings()}).install(&conf.ConnConfig.Config)
 	return conf, nil
 }
 
@@ -74,10 +83,6 @@ func CheckDSN(dsn string) error {
 }
 
 func (o Options) applyDialing(cc *pgx.ConnConfig) {
-	cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	if o.Standby {
-		cc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsStandby
-	}
 	dsnIsShorter := cc.ConnectTimeout > 0 && cc.ConnectTimeout < o.ConnectTimeout
 	if o.ConnectTimeout > 0 && (o.ForceConnectTimeout || !dsnIsShorter) {
 		cc.ConnectTimeout = o.ConnectTimeout
@@ -90,6 +95,7 @@ func (o Options) applyDialing(cc *pgx.ConnConfig) {
 	}
 }
 
+// applyParameters sets the start-up parameters. Poolers pass on only a few.
 func (o Options) applyParameters(params map[string]string) {
 	if o.ApplicationName != "" && (o.ForceApplicationName || params["application_name"] == "") {
 		params["application_name"] = o.ApplicationName
@@ -100,19 +106,7 @@ func (o Options) applyParameters(params map[string]string) {
 	if o.UTF8 {
 		params["client_encoding"] = "UTF8"
 	}
-	for name, timeout := range map[string]time.Duration{
-		"statement_timeout":                   o.StatementTimeout,
-		"lock_timeout":                        o.LockTimeout,
-		"idle_in_transaction_session_timeout": o.IdleInTransactionTimeout,
-	} {
-		if timeout != 0 {
-			params[name] = milliseconds(timeout)
-		}
-	}
-	maps.Copy(params, o.Settings)
 }
-
-func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
 // NewUnbudgeted returns a plain pool of at most size connections, without admission or slots, for a database that has
 // no connection budget. It opens no connection and takes ownership of conf. The connect timeout grows with patience,
@@ -120,17 +114,22 @@ func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseco
 func NewUnbudgeted(conf *pgxpool.Config, size int, patience *shard.Patience) (*pgxpool.Pool, error) {
 	conf.BeforeConnect = func(_ context.Context, cc *pgx.ConnConfig) error {
 		extendConnectTimeout(cc, patience)
+		translateIfShared(cc)
 		return nil
 	}
 	conf.AfterConnect = func(context.Context, *pgx.Conn) error {
 		patience.Answered()
 		return nil
 	}
+	// pgxpool would ping a connection that has been idle for a second, which doubles the statements of a slow poll.
+	conf.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool {
+		return p.IdleDuration > pingAfter || peek(p.Conn) != socketQuiet
+	}
 	return newPgxPool(conf, size)
 }
 
 func newPgxPool(conf *pgxpool.Config, size int) (*pgxpool.Pool, error) {
-	conf.MaxConns = int32(min(size, 1<<15))
+	conf.MaxConns = int32(size)
 	conf.MinConns, conf.MinIdleConns = 0, 0 // pgxpool would open them in the background, bypassing admission
 	conf.MaxConnLifetime, conf.MaxConnIdleTime = connLifetime, connIdleTime
 	conf.PingTimeout = pingTimeout

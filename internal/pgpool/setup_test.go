@@ -40,15 +40,12 @@ func TestConfigure(t *testing.T) {
 		{name: "forced timeout", dsn: "connect_timeout=1",
 			options: Options{ConnectTimeout: 3 * second, ForceConnectTimeout: true}, timeout: 3 * second},
 
-		{name: "server timeouts", dsn: "statement_timeout=1",
-			options: Options{StatementTimeout: 2 * second, LockTimeout: second / 2, IdleInTransactionTimeout: second},
-			params: params{
-				"statement_timeout": "2000", "lock_timeout": "500", "idle_in_transaction_session_timeout": "1000",
-			}},
+		{name: "timeouts are no start-up parameters",
+			options: Options{StatementTimeout: 2 * second, LockTimeout: second / 2, IdleInTransactionTimeout: second}},
 		{name: "replication", dsn: "client_encoding=latin1", options: Options{Replication: true, UTF8: true},
 			params: params{"replication": "database", "client_encoding": "UTF8"}},
-		{name: "settings", dsn: "jit=on search_path=app", options: Options{Settings: params{"jit": "off"}},
-			params: params{"jit": "off", "search_path": "app"}},
+		{name: "nor are other settings", dsn: "search_path=app",
+			options: Options{FixedFormats: true, Settings: params{"jit": "off"}}, params: params{"search_path": "app"}},
 	} {
 		conf, err := Configure("host=127.0.0.1 "+c.dsn, c.options)
 		if err != nil {

@@ -28,8 +28,10 @@ const (
 
 	// StarvingWait is how long a starving sidecar waits for a slot. The others see its signal at their next probe.
 	StarvingWait = 1200 * time.Millisecond
-	// starvingPoll is how often it tries meanwhile.
+	// starvingPoll is the first pause between its tries.
 	starvingPoll = 15 * time.Millisecond
+	// lastStarvingPoll is the longest that this pause grows to.
+	lastStarvingPoll = 120 * time.Millisecond
 	// starvingIdleTimeout is the idle_session_timeout of the session that signals.
 	starvingIdleTimeout = 5 * time.Second
 
@@ -42,15 +44,14 @@ const (
 // NoneStarvingSQL is a boolean expression that is false while a sidecar is starving.
 var NoneStarvingSQL = fmt.Sprintf("pg_try_advisory_xact_lock_shared(%d, 0)", LockSlot)
 
-// slotSQL takes the first free one of $3 slots, starting after $2, and returns its number; LIMIT ends the scan at the
-// first lock that it gets. It returns 0 if none is free, and -1 behind a connection pooler, where a session lock does
-// not belong to one client. It also turns on TCP keep-alives: by default, a server would keep the slots of a machine
-// that has vanished for two hours.
-const slotSQL = NoSlotYet + ` select case when pg_backend_pid() <> $1::int then -1 else coalesce((select case when
+// slotSQL takes the first free one of $2 slots, starting after $1, and returns its number; LIMIT ends the scan at the
+// first lock that it gets. It returns 0 if none is free. It also turns on TCP keep-alives: by default, a server would
+// keep the slots of a machine that has vanished for two hours.
+const slotSQL = NoSlotYet + ` select coalesce((select case when
 set_config('tcp_keepalives_idle', '15', false) || set_config('tcp_keepalives_interval', '5', false)
 || set_config('tcp_keepalives_count', '3', false) || set_config('tcp_user_timeout', '30000', false) is not null
-then n end from (select ($2::int + i) % $3::int + 1 as n from generate_series(0, $3::int - 1) i) as slots
-where pg_try_advisory_lock($4::int, n) limit 1), 0) end`
+then n end from (select ($1::int + i) % $2::int + 1 as n from generate_series(0, $2::int - 1) i) as slots
+where pg_try_advisory_lock($3::int, n) limit 1), 0)`
 
 // signalSQL raises the starving signal, and returns no row if another session has raised it. Other sidecars yield to
 // the signal, so it must not outlive a sidecar that is paused or gone: the server ends the session after $2 of
@@ -70,13 +71,19 @@ and query not like '` + NoSlotYet + `%'`
 
 // slots is what a pool knows of the server's slots.
 type slots struct {
-	count        int
+	budget       atomic.Int32
 	denials      atomic.Uint64 // new sessions that found none free
-	behindPooler atomic.Bool   // the server cannot enforce the budget
+	contested    atomic.Bool   // a session has tried to take one
+	behindPooler atomic.Bool   // the last new session was a shared one: the pooler is the budget
 
 	mu    sync.Mutex
 	since time.Time // when the pool last went from no session to one
 }
+
+func (s *slots) count() int { return Slots(int(s.budget.Load())) }
+
+// abolished reports whether conn holds a slot that the budget has no more.
+func (s *slots) abolished(conn *pgx.Conn) bool { return linkOf(conn.PgConn()).slot > s.count() }
 
 func (s *slots) gotFirst() {
 	s.mu.Lock()
@@ -100,6 +107,7 @@ func withSlotWait(ctx context.Context) context.Context {
 
 // takeSlot gives a new session a slot, or returns errNoSlot.
 func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
+	p.slots.contested.Store(true)
 	var wait time.Duration
 	if ctx.Value(slotWaitKey{}) != nil && p.Held() == 0 {
 		wait = StarvingWait
@@ -108,7 +116,7 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout+wait)
 	defer cancel()
 	var signal starvingSignal
-	for {
+	for pause := starvingPoll; ; pause = min(2*pause, lastStarvingPoll) {
 		got, err := p.trySlot(ctx, conn)
 		if err != nil {
 			return err
@@ -116,17 +124,23 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 		if got {
 			break
 		}
-		if time.Since(started) >= wait {
+		waits := time.Since(started) < wait
+		if waits {
+			if err := signal.raise(ctx, conn); err != nil {
+				return err
+			}
+		}
+		// While the semaphore admits everyone, only the session that signals may wait: all others would do so at once.
+		if !waits || !signal.raised && admittedWithoutPermit(conn) {
 			p.slots.denials.Add(1)
+			p.backoff.refused(time.Now(), rand.Float64())
 			return errNoSlot
 		}
-		if err := signal.raise(ctx, conn); err != nil {
-			return err
-		}
-		if err := sleep(ctx, starvingPoll); err != nil {
+		if err := sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
 			return err
 		}
 	}
+	p.backoff.reset()
 	if err := signal.lower(ctx, conn); err != nil {
 		return err
 	}
@@ -136,19 +150,11 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// trySlot reports whether the session may be used: it has got a slot, or is behind a pooler and cannot have one.
+// trySlot reports whether the session has got a slot.
 func (p *Pool) trySlot(ctx context.Context, conn *pgx.Conn) (bool, error) {
-	var slot int
-	pid, count := int32(conn.PgConn().PID()), int32(p.slots.count)
-	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, pid, rand.N(count), count, int32(LockSlot)).Scan(&slot)
-	if err != nil {
-		return false, err
-	}
-	if slot < 0 && !p.slots.behindPooler.Swap(true) {
-		p.cfg.Log.Warn("a connection pooler stands before the shard: its sessions are counted by gossip only, "+
-			"which may exceed the budget for a while", "shard", p.cfg.Name)
-	}
-	return slot != 0, nil
+	l, count := linkOf(conn.PgConn()), int32(p.slots.count())
+	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, rand.N(count), count, int32(LockSlot)).Scan(&l.slot)
+	return l.slot != 0, err
 }
 
 // starvingSignal is one session's hold on key 0. Closing the session lowers it too.
@@ -193,7 +199,7 @@ func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
 		if err := conn.QueryRow(ctx, listedSQL, pgx.QueryExecModeExec).Scan(&listed); err != nil {
 			return err
 		}
-		if listed <= p.slots.count || time.Since(started) > listedWait {
+		if listed <= p.slots.count() || time.Since(started) > listedWait {
 			return nil
 		}
 		if err := sleep(ctx, pause); err != nil {

@@ -4,30 +4,47 @@ import (
 	"crypto/tls"
 	"net"
 	"syscall"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // Severed reports whether the connection is known to be dead: the server has closed it, and nothing is left to read. It
 // costs one system call and consumes no data.
-func (s *Session) Severed() bool {
-	conn := underTLS(s.Conn().PgConn().Conn())
+func (s *Session) Severed() bool { return peek(s.Conn()) == socketClosed }
+
+// socketState is what a read from a socket would find.
+type socketState uint8
+
+const (
+	socketQuiet socketState = iota // nothing, or the connection is not a socket
+	socketReadable
+	socketClosed
+)
+
+func peek(c *pgx.Conn) socketState {
+	conn := underTLS(c.PgConn().Conn())
 	if gated, ok := conn.(*gatedConn); ok {
 		conn = gated.Conn
 	}
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
-		return false
+		return socketQuiet
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
-		return true // closed on this side
+		return socketClosed // on this side
 	}
-	dead := false
-	err = raw.Control(func(fd uintptr) {
+	state := socketClosed
+	_ = raw.Control(func(fd uintptr) { // it fails if the socket is closed on this side
 		var next [1]byte
-		n, _, err := syscall.Recvfrom(int(fd), next[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
-		dead = n == 0 && err == nil || err != nil && err != syscall.EAGAIN && err != syscall.EINTR
+		switch n, _, err := syscall.Recvfrom(int(fd), next[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT); {
+		case err == syscall.EAGAIN, err == syscall.EINTR:
+			state = socketQuiet
+		case err == nil && n > 0:
+			state = socketReadable
+		}
 	})
-	return dead || err != nil
+	return state
 }
 
 // underTLS returns the connection that the dialer made.

@@ -9,6 +9,7 @@ type Stats struct {
 	Open     int      // sessions that are idle, in use, or being opened or closed
 	Idle     int      // sessions that no caller holds
 	NoSlot   uint64   // new sessions that found no free slot
+	Pooled   bool     // the DSN leads to a transaction pooler
 	Activity Activity // the last sample
 }
 
@@ -40,7 +41,8 @@ func (p *Pool) Stats(now time.Time) Stats {
 		Open:       int(db.TotalConns()),
 		Idle:       int(db.IdleConns()),
 		NoSlot:     p.slots.denials.Load(),
-		Activity:   p.activity.get(),
+		Pooled:     p.slots.behindPooler.Load(),
+		Activity:   p.activity.current(now),
 	}
 }
 
