@@ -66,6 +66,8 @@ type Catalog struct {
 	cancel context.CancelFunc
 	doors  doors
 
+	backoffs backoffs
+
 	patience shard.Patience
 }
 
@@ -113,17 +115,24 @@ func (c *Catalog) Close() {
 
 // Load returns the topology; found is false when none has been created yet.
 func (c *Catalog) Load(ctx context.Context) (r Record, found bool, err error) {
+	return c.LoadUnless(ctx, 0, "")
+}
+
+// LoadUnless is Load for a caller that has the topology with that epoch and digest. If the catalog holds the same one,
+// the server neither reads nor sends it, and the record has no Body.
+func (c *Catalog) LoadUnless(ctx context.Context, epoch uint64, digest string) (r Record, found bool, err error) {
 	err = c.call(ctx, "load", true, func(ctx context.Context) error {
-		r, found, err = c.load(ctx)
+		r, found, err = c.load(ctx, epoch, digest)
 		return err
 	})
 	return r, found, err
 }
 
-func (c *Catalog) load(ctx context.Context) (Record, bool, error) {
+func (c *Catalog) load(ctx context.Context, knownEpoch uint64, knownDigest string) (Record, bool, error) {
 	var r Record
 	var epoch int64
-	err := c.db.QueryRow(ctx, `select epoch, digest, topology from ringside.catalog`).Scan(&epoch, &r.Digest, &r.Body)
+	const sql = `select epoch, digest, case when (epoch, digest) <> ($1, $2) then topology end from ringside.catalog`
+	err := c.db.QueryRow(ctx, sql, int64(knownEpoch), knownDigest).Scan(&epoch, &r.Digest, &r.Body)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return Record{}, false, nil
@@ -154,7 +163,7 @@ func (c *Catalog) Create(ctx context.Context, first Record) (r Record, created b
 				return nil
 			}
 			var found bool
-			if r, found, err = c.load(ctx); err != nil || found {
+			if r, found, err = c.load(ctx, 0, ""); err != nil || found {
 				return err
 			}
 		}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
-	"math/rand/v2"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"ringside/internal/pgpool"
 )
 
 // maxDoor is the largest number of tickets of one door.
@@ -22,13 +23,10 @@ const (
 	// doorCall bounds one statement about a ticket: a catalog that is merely slow must not let everybody in.
 	doorCall = 2 * time.Second
 	// doorShut is how long a catalog that could not be asked for a ticket is not asked again, at least.
-	doorShut  = 3 * time.Second
-	firstLook = 10 * time.Millisecond // between two attempts to get a ticket
+	doorShut = 3 * time.Second
 	// ticketLife is how long a ticket outlasts the last word of the sidecar that holds it: one that stands still, or whose machine is gone without a word, must not keep a door shut.
 	// It is longer than a session may take to be opened, also one that a server is given eight times as long for.
 	ticketLife = 30 * time.Second
-	// lastLook is long enough that a hundred who wait do not keep the catalog from its work, and that many find a free ticket soon all the same.
-	lastLook = 160 * time.Millisecond
 )
 
 // errNoDoor says that tickets cannot be had at all: they would be nobody's behind a connection pooler, or the catalog did not answer a moment ago.
@@ -48,8 +46,9 @@ type doors struct {
 }
 
 // doorSQL takes the first of these locks that is free. The server ends a session that holds one when it has been idle for so long.
-const doorSQL = `select current_setting('idle_session_timeout'), case when pg_backend_pid() <> $1::int then -1 else coalesce((
-select case when set_config('idle_session_timeout', $4, false) <> '' then n end from unnest($3::int[]) n where pg_try_advisory_lock($2::int, n) limit 1), 0) end`
+const doorSQL = `select current_setting('idle_session_timeout'), coalesce((
+select case when set_config('idle_session_timeout', $3, false) <> '' then n end
+from unnest($2::int[]) n where pg_try_advisory_lock($1::int, n) limit 1), 0)`
 
 // leaveSQL gives a lock back. $3 is how long the session may be idle from now on.
 const leaveSQL = `select pg_advisory_unlock($1::int, $2::int), set_config('idle_session_timeout', $3, false)`
@@ -57,7 +56,10 @@ const leaveSQL = `select pg_advisory_unlock($1::int, $2::int), set_config('idle_
 // Enter takes one of the tickets, at most 8, of the door with that name: so many callers of the whole cluster at a time. It waits until ctx ends for one that is free.
 // The caller must call leave, from any goroutine. The error is ctx's if none came free; after any other one the catalog gives no tickets now.
 func (c *Catalog) Enter(ctx context.Context, door string, tickets int) (leave func(), err error) {
-	for pause := firstLook; ; pause = min(2*pause, lastLook) {
+	for {
+		if err := c.backoffs.await(ctx, door); err != nil {
+			return nil, err
+		}
 		got := make(chan answer, 1)
 		go func() {
 			key, err := c.ticket(ctx, door, tickets)
@@ -68,6 +70,7 @@ func (c *Catalog) Enter(ctx context.Context, door string, tickets int) (leave fu
 			if a.err != nil {
 				return nil, a.err
 			}
+			c.backoffs.note(door, a.key != 0)
 			if a.key != 0 {
 				return func() { c.giveBack(a.key) }, nil
 			}
@@ -78,13 +81,6 @@ func (c *Catalog) Enter(ctx context.Context, door string, tickets int) (leave fu
 				}
 			}()
 			return nil, ctx.Err()
-		}
-		timer := time.NewTimer(pause/2 + rand.N(pause))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return nil, ctx.Err()
-		case <-timer.C:
 		}
 	}
 }
@@ -134,12 +130,17 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 			c.shutDoors(err)
 			return 0, errors.Join(errNoDoor, err)
 		}
+		if pgpool.Shared(conn.Conn()) { // the pooler's other clients would inherit the lock
+			conn.Release()
+			c.shutDoors(nil)
+			return 0, errNoDoor
+		}
 		d.conn, d.held = conn, map[int32]bool{}
 	}
 	var key int32
 	var idle string
-	err := d.conn.QueryRow(call, doorSQL, pgx.QueryExecModeExec, int32(d.conn.Conn().PgConn().PID()), int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
-	if err != nil || key < 0 {
+	err := d.conn.QueryRow(call, doorSQL, pgx.QueryExecModeExec, int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
+	if err != nil {
 		c.shutDoors(err)
 		d.drop(err)
 		return 0, errors.Join(errNoDoor, err)

@@ -143,7 +143,7 @@ func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
 	if err := resume(); err != nil {
 		t.Fatal(err)
 	}
-	for begun := time.Now(); ; time.Sleep(firstLook) {
+	for begun := time.Now(); ; time.Sleep(firstPause) {
 		leave, err := c.Enter(t.Context(), "s1", 1)
 		if err == nil {
 			leave()

@@ -66,8 +66,9 @@ func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
 	return db, nil
 }
 
-// Admit implements origin.Door, the cluster-wide connect semaphore, with locks in the catalog. It admits every caller
-// while the catalog is not connected, is unreachable or belongs to another cluster.
+// Admit implements origin.Door, the cluster-wide connect semaphore, with locks in the catalog. It gives no permit, and
+// leaves the pace to the caller, while the catalog is not connected, is unreachable or slow, is behind a transaction
+// pooler, or belongs to another cluster.
 func (c *Catalog) Admit(ctx context.Context, name string, width int) (release func(), ok bool) {
 	db := c.opened.Load()
 	if db == nil || c.foreignError() != nil {
@@ -91,7 +92,7 @@ func (c *Catalog) Close() {
 // Load returns the catalog's topology, or nil if it has none yet. known is a recent topology of this sidecar, or nil;
 // if the catalog's topology belongs to another cluster than known, Load fails.
 func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology.Topology, error) {
-	record, found, err := c.read(ctx)
+	record, found, err := c.read(ctx, known)
 	if err != nil || !found {
 		return nil, err
 	}
@@ -106,13 +107,18 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 	return t, err
 }
 
-// read returns the catalog's record, and keeps a failure for Problem.
-func (c *Catalog) read(ctx context.Context) (record catalog.Record, found bool, err error) {
+// read returns the catalog's record, without its body if that is known, and keeps a failure for Problem.
+func (c *Catalog) read(ctx context.Context, known *topology.Topology) (record catalog.Record, found bool, err error) {
+	var epoch uint64
+	var digest string
+	if known != nil {
+		epoch, digest = known.Epoch, known.Digest().String()
+	}
 	readCtx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	db, err := c.connect(readCtx)
 	if err == nil {
-		record, found, err = db.Load(readCtx)
+		record, found, err = db.LoadUnless(readCtx, epoch, digest)
 	}
 	if failure := err; failure == nil {
 		c.failed.Store(nil)

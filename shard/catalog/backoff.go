@@ -1,0 +1,69 @@
+package catalog
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// The pause between two attempts to get a ticket of one door lies between these, before jitter.
+	firstPause = 10 * time.Millisecond
+	lastPause  = 2 * time.Second
+	// forgetAfter is how long after a pause has ended the next refusal counts as the first.
+	forgetAfter = 2 * lastPause
+)
+
+// backoff spaces the attempts at one door. It outlives a call of Enter, whose callers give up after a second and come
+// again at once: a thousand waiting sidecars must not keep the catalog from its work.
+type backoff struct {
+	pause time.Duration
+	until time.Time
+}
+
+// after returns the state after an attempt. random lies in [0, 1). A success only halves the pause: otherwise the
+// sidecar that has just had its turn would ask far more often than those that wait for theirs.
+func (b backoff) after(success bool, now time.Time, random float64) backoff {
+	if now.Sub(b.until) > forgetAfter {
+		b.pause = 0
+	}
+	if success {
+		return backoff{pause: b.pause / 2, until: now}
+	}
+	pause := min(max(2*b.pause, firstPause), lastPause)
+	return backoff{pause: pause, until: now.Add(time.Duration(float64(pause) * (0.5 + random)))}
+}
+
+// backoffs holds the backoff of each door by its name.
+type backoffs struct {
+	mu sync.Mutex
+	of map[string]backoff
+}
+
+func (s *backoffs) note(door string, success bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.of == nil {
+		s.of = map[string]backoff{}
+	}
+	s.of[door] = s.of[door].after(success, time.Now(), rand.Float64())
+}
+
+// await returns when the next attempt is due, or with the error of ctx.
+func (s *backoffs) await(ctx context.Context, door string) error {
+	s.mu.Lock()
+	left := time.Until(s.of[door].until)
+	s.mu.Unlock()
+	if left <= 0 {
+		return nil
+	}
+	timer := time.NewTimer(left)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-timer.C:
+		return nil
+	}
+}
