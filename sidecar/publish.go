@@ -33,7 +33,7 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 	if err := s.fleet.Apply(shards); err != nil {
 		s.log.Error("connections to shards", "error", err)
 	}
-	if err := s.follower.Apply(t, s.dsn); err != nil {
+	if err := s.follower.Apply(t, s.directDSN); err != nil {
 		s.log.Error("following changes on the shards", "error", err)
 	}
 	s.peers.ShareBudget(t)
@@ -46,6 +46,12 @@ func (s *Sidecar) afterPublish() { s.proxy.Wake() }
 // dsn returns a shard's connection string. The topology's has no password, so the configuration's comes first.
 func (s *Sidecar) dsn(sh topology.Shard) string {
 	return cmp.Or(string(s.cfg.Shard(sh.Name).DSN), sh.DSN)
+}
+
+// directDSN returns the connection string for work that needs a session of its own on a shard's server, which a
+// transaction pooler does not give. It is dsn unless the shard has a direct_dsn.
+func (s *Sidecar) directDSN(sh topology.Shard) string {
+	return cmp.Or(string(s.cfg.Shard(sh.Name).DirectDSN), sh.DirectDSN, s.dsn(sh))
 }
 
 func (s *Sidecar) serverConfig(c topology.Cache) cache.ServerConfig {

@@ -89,6 +89,7 @@ func (p *pool) failure(err error, limit time.Duration) error {
 	err = translate(p.name, tookLonger(p.name, limit, err))
 	if errors.Is(err, shard.ErrLocked) {
 		p.locked.Add(1)
+		p.sessions.NoteLockTimeout()
 	}
 	return err
 }

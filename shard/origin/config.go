@@ -122,8 +122,9 @@ func (s ShardConfig) role() string {
 	return "shard"
 }
 
-func (s ShardConfig) equal(other ShardConfig) bool {
-	return s.Name == other.Name && s.DSN == other.DSN && s.MaxConnections == other.MaxConnections && slices.Equal(s.Replicas, other.Replicas)
+// sameServers reports whether the connections that were opened for s serve other too.
+func (s ShardConfig) sameServers(other ShardConfig) bool {
+	return s.Name == other.Name && s.DSN == other.DSN && slices.Equal(s.Replicas, other.Replicas)
 }
 
 // Validate reports what is wrong with s, naming the shard and printing no secret. It does not touch the network.

@@ -22,6 +22,9 @@ const (
 // Activity is a sample of what the sessions of a shard's database are doing, those of other programs included.
 type Activity = pgpool.Activity
 
+// Process is a session of a shard's server.
+type Process = pgpool.Process
+
 // Diagnose explains the state of one pool. It is pure.
 func Diagnose(s PoolStats, now time.Time) Diagnosis {
 	return pgpool.Diagnose(pgpool.Symptoms{

@@ -94,8 +94,9 @@ func (f *Fleet) GuardDoors(door Door) {
 }
 
 // Apply makes the fleet consist of exactly these shards. Connections are opened when they are needed, so Apply never waits for the network.
-// If a shard is invalid nothing changes, and the error names it without its secrets. A shard whose DSN, replicas or budget changed
-// gets new connections; those of its former pool end with the operations that use them.
+// If a shard is invalid nothing changes, and the error names it without its secrets.
+// A shard whose DSN or replicas changed gets new connections; those of its former pool end with the operations that use
+// them. A changed budget takes effect in the pool as it is, and no request fails because of it.
 func (f *Fleet) Apply(shards []ShardConfig) error {
 	var errs []error
 	wanted := map[string]ShardConfig{}
@@ -118,14 +119,10 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 	}
 	fresh := map[string]*pool{}
 	for name, s := range wanted {
-		if old := f.pools[name]; old != nil && old.conf.equal(s) {
+		if old := f.pools[name]; old != nil && old.conf.sameServers(s) {
 			continue
 		}
-		limit, ok := f.limits[name]
-		if !ok {
-			limit = Seats(s.MaxConnections)
-		}
-		p, err := newPool(s, f.cfg, limit, f.wordLocked(name), f.metrics.timings(name), f.door, f.owns, f.log)
+		p, err := newPool(s, f.cfg, f.limitLocked(s), f.wordLocked(name), f.metrics.timings(name), f.door, f.owns, f.log)
 		if err != nil {
 			for _, made := range fresh {
 				made.close()
@@ -153,6 +150,12 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		f.pools[name] = p
 		p.word.listen(p)
 	}
+	for name, p := range f.pools {
+		if budget := wanted[name].MaxConnections; budget != p.sessions.Budget() {
+			p.setBudget(budget)
+			p.setLimit(f.limitLocked(wanted[name]))
+		}
+	}
 	current := maps.Clone(f.pools)
 	f.current.Store(&current)
 	select {
@@ -160,6 +163,14 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 	default:
 	}
 	return nil
+}
+
+// limitLocked is what SetLimit has set for the shard, or else all its slots.
+func (f *Fleet) limitLocked(s ShardConfig) int {
+	if limit, ok := f.limits[s.Name]; ok {
+		return limit
+	}
+	return Seats(s.MaxConnections)
 }
 
 // Run asks every shard for its view, more often than every ViewTTL/2, until ctx ends. It returns nil then, after all its pollers have ended.
@@ -320,6 +331,11 @@ type PoolStats struct {
 	Outbox     int           // rows whose cached copies are still to be deleted, by the shard's last word
 	OldestRow  time.Duration // how long the first of them had waited then
 	Replicas   []ReplicaStats
+
+	Pooled     bool   // the DSN leads to a transaction pooler, whose pool size is the budget
+	Shortfall  int    // sidecars that have no session at any time, because they outnumber the slots
+	Warning    string // says that, and the cure; empty without a Shortfall
+	SetupError string // what an operator must mend in the shard's database, role or DSN; empty if nothing is known
 }
 
 // Pools returns a snapshot of every pool, by name.

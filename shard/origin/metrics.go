@@ -15,6 +15,8 @@ type metrics struct {
 	limit, inUse, idle, waiting, oldest, up, served, shed, spare, refused, locked, outbox, outboxOldest *prometheus.Desc
 
 	replicaUp, replicaLoads *prometheus.Desc
+
+	pooled, shortfall, setupError *prometheus.Desc
 }
 
 func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
@@ -51,6 +53,9 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 	m.outboxOldest = desc("outbox_oldest_seconds", "How long the first of those rows has waited.")
 	m.replicaUp = desc("replica_up", "1 while a replica can be reached and kept up with the last load.", "replica")
 	m.replicaLoads = desc("replica_loads_total", "Statements that were meant for a replica, by outcome; all but those served went to the primary.", "replica", "outcome")
+	m.pooled = desc("pooled", "1 if the dsn leads to a transaction pooler, whose pool size is the budget.")
+	m.shortfall = desc("slots_short", "Sidecars that have no session at any time, because they outnumber the slots.")
+	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must mend.")
 	reg.MustRegister(m, m.seconds, m.batch)
 	return m
 }
@@ -72,7 +77,10 @@ func (m *metrics) forget(shard string) {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.limit, m.inUse, m.idle, m.waiting, m.oldest, m.up, m.served, m.shed, m.spare, m.refused, m.locked, m.outbox, m.outboxOldest, m.replicaUp, m.replicaLoads} {
+	for _, d := range []*prometheus.Desc{
+		m.limit, m.inUse, m.idle, m.waiting, m.oldest, m.up, m.served, m.shed, m.spare, m.refused, m.locked,
+		m.outbox, m.outboxOldest, m.replicaUp, m.replicaLoads, m.pooled, m.shortfall, m.setupError,
+	} {
 		ch <- d
 	}
 }
@@ -86,16 +94,15 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		counter := func(d *prometheus.Desc, v uint64, labels ...string) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), append([]string{p.Name}, labels...)...)
 		}
-		up := 1.0
-		if !p.DownSince.IsZero() {
-			up = 0
-		}
 		gauge(m.limit, float64(p.Limit))
 		gauge(m.inUse, float64(p.InUse))
 		gauge(m.idle, float64(p.Idle))
 		gauge(m.waiting, float64(p.Waiting))
 		gauge(m.oldest, p.OldestWait.Seconds())
-		gauge(m.up, up)
+		gauge(m.up, oneIf(p.DownSince.IsZero()))
+		gauge(m.pooled, oneIf(p.Pooled))
+		gauge(m.shortfall, float64(p.Shortfall))
+		gauge(m.setupError, oneIf(p.SetupError != ""))
 		gauge(m.outbox, float64(p.Outbox))
 		gauge(m.outboxOldest, p.OldestRow.Seconds())
 		counter(m.served, p.Served)
@@ -106,17 +113,20 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		counter(m.refused, p.Refused)
 		counter(m.locked, p.Locked)
 		for _, r := range p.Replicas {
-			up := 1.0
-			if r.Fault != "" {
-				up = 0
-			}
-			gauge(m.replicaUp, up, r.Name)
+			gauge(m.replicaUp, oneIf(r.Fault == ""), r.Name)
 			counter(m.replicaLoads, r.Loads.Served, r.Name, "served")
 			counter(m.replicaLoads, r.Loads.Behind, r.Name, "behind")
 			counter(m.replicaLoads, r.Loads.Changed, r.Name, "changed")
 			counter(m.replicaLoads, r.Loads.Failed, r.Name, "failed")
 		}
 	}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 // since observes the time that passed since start.

@@ -18,10 +18,10 @@ import (
 )
 
 // pool is one shard under one DSN: its sessions, and what this sidecar knows of its rows and its health. When the DSN
-// or the budget changes, another pool takes its place.
+// or the replicas change, another pool takes its place.
 type pool struct {
 	name     string
-	conf     ShardConfig
+	conf     ShardConfig // its MaxConnections is the initial budget; sessions has the present one
 	cfg      Config
 	sessions *pgpool.Pool
 	word     *word
@@ -39,8 +39,10 @@ type pool struct {
 
 	state struct {
 		sync.Mutex
-		downSince time.Time
-		lastError string
+		downSince     time.Time
+		lastError     string
+		misconfigured bool   // lastError is a set-up error
+		installError  string // see noteInstall
 	}
 	tables struct {
 		sync.Mutex
@@ -90,6 +92,7 @@ func (p *pool) connectionOptions() pgpool.Options {
 		LockTimeout:              p.cfg.LockTimeout,
 		IdleInTransactionTimeout: p.cfg.WriteTimeout,
 		UTF8:                     true,
+		FixedFormats:             true,
 	}
 }
 
@@ -120,6 +123,14 @@ func (p *pool) setLimit(n int) {
 	p.sessions.SetShare(n)
 }
 
+// setBudget changes the budget of the shard and of each of its replicas.
+func (p *pool) setBudget(n int) {
+	for _, r := range p.replicas {
+		r.pool.setBudget(n)
+	}
+	p.sessions.SetBudget(n)
+}
+
 // conclude does what an error asks of the pool.
 func (p *pool) conclude(err error) {
 	r := react(err)
@@ -146,7 +157,7 @@ func (p *pool) markDown(err error) {
 	if first {
 		p.state.downSince = time.Now()
 	}
-	p.state.lastError = err.Error()
+	p.state.lastError, p.state.misconfigured = err.Error(), isMisconfigured(err)
 	p.state.Unlock()
 	p.sessions.Refuse(err)
 	if first {
@@ -159,7 +170,7 @@ func (p *pool) markDown(err error) {
 func (p *pool) markUp() {
 	p.state.Lock()
 	since := p.state.downSince
-	p.state.downSince, p.state.lastError = time.Time{}, ""
+	p.state.downSince, p.state.lastError, p.state.misconfigured = time.Time{}, "", false
 	p.state.Unlock()
 	if !since.IsZero() {
 		p.sessions.Resume()
@@ -171,11 +182,13 @@ func (p *pool) markUp() {
 func (p *pool) markWrong(err error) {
 	p.state.Lock()
 	changed := p.state.lastError != err.Error()
-	p.state.lastError = err.Error()
+	p.state.lastError, p.state.misconfigured = err.Error(), isMisconfigured(err)
 	p.state.Unlock()
 	switch {
 	case changed && p.conf.standby:
 		p.log.Warn("replica is not used", "shard", p.name, "error", err)
+	case changed && errors.Is(err, errNotSetUp) && !p.installed.Load(): // Install is yet to come, and reports its own errors
+		p.log.Debug("shard is not set up yet", "shard", p.name)
 	case changed:
 		p.log.Warn("shard did not say its view", "shard", p.name, "error", err)
 	}
@@ -202,7 +215,8 @@ func (p *pool) stats(now time.Time) PoolStats {
 	of := p.sessions.Stats(now)
 	loads, oldest := p.queuedLoads(now)
 	s := PoolStats{
-		Name: p.name, Limit: of.Limit, Budget: p.conf.MaxConnections,
+		Name: p.name, Limit: of.Limit, Budget: p.sessions.Budget(),
+		Pooled: of.Pooled, Shortfall: p.sessions.Shortfall(), Warning: p.sessions.ShortfallWarning(),
 		InUse: of.InUse, Idle: of.Idle, Refused: of.NoSlot, Locked: p.locked.Load(),
 		Waiting: of.Waiting + loads, OldestWait: max(of.OldestWait, oldest), Served: of.Served, Held: of.Held,
 		ShedFull: of.ShedFull, ShedLate: of.ShedLate, LastShed: of.LastShed,
@@ -216,6 +230,9 @@ func (p *pool) stats(now time.Time) PoolStats {
 	p.state.Lock()
 	defer p.state.Unlock()
 	s.DownSince, s.LastError = p.state.downSince, p.state.lastError
+	if s.SetupError = p.state.installError; p.state.misconfigured {
+		s.SetupError = s.LastError
+	}
 	s.Diagnosis = Diagnose(s, now)
 	return s
 }

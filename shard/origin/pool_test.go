@@ -288,8 +288,8 @@ func TestMetrics(t *testing.T) {
 		}
 		return n
 	}
-	if n := count(); n != 19 {
-		t.Errorf("%d series, want 19", n)
+	if n := count(); n != 22 {
+		t.Errorf("%d series, want 22", n)
 	}
 	if err := f.Apply(nil); err != nil {
 		t.Fatal(err)

@@ -9,10 +9,11 @@ import (
 // replica is how far it has replayed.
 type position struct {
 	database string // the server's system identifier, which its standbys share, and the database's name
-	format   string // the settings by which a row becomes text
 	timeline int64  // of a replica the one that it receives; see notStreaming and concealed
 	lsn      int64  // in bytes
 }
+
+const codeNoPrivilege = "42501"
 
 // What a replica has in place of a timeline.
 const (
@@ -20,10 +21,8 @@ const (
 	concealed    = -1
 )
 
-// identitySQL is the database and the format of a position.
-const identitySQL = `(select system_identifier from pg_control_system()) || '/' || current_database(),
-format('TimeZone=%s DateStyle=%s IntervalStyle=%s bytea_output=%s extra_float_digits=%s', current_setting('TimeZone'), current_setting('DateStyle'),
-current_setting('IntervalStyle'), current_setting('bytea_output'), current_setting('extra_float_digits'))`
+// identitySQL is the database of a position.
+const identitySQL = `(select system_identifier from pg_control_system()) || '/' || current_database()`
 
 // markSQL is the position of a primary, and fails on a standby. It is where the log is inserted, not up to where it is flushed: with synchronous_commit = off, which any
 // transaction may choose, a commit is seen before it is flushed. The name of a file of the log begins with its timeline.
@@ -36,7 +35,7 @@ coalesce(pg_last_wal_replay_lsn() - '0/0', 0)::bigint`
 
 // columns is where markSQL or replayedSQL are scanned to, and more behind them.
 func (p *position) columns(more ...any) []any {
-	return append([]any{&p.database, &p.format, &p.timeline, &p.lsn}, more...)
+	return append([]any{&p.database, &p.timeline, &p.lsn}, more...)
 }
 
 var (
@@ -44,6 +43,20 @@ var (
 	errNotStreaming = errors.New("is no standby that streams from a primary")
 	errConcealed    = errors.New("does not tell this role which timeline it follows: grant pg_read_all_stats to the role")
 )
+
+// explainPosition adds the cure to the error of markSQL or replayedSQL, if the server does not let this role run them.
+// Managed services revoke or replace such functions, so only trying shows whether replicas can be used.
+func explainPosition(err error) error {
+	switch c := code(err); {
+	case c == codeNoPrivilege:
+		return fmt.Errorf("this role may not read the position in the write-ahead log: "+
+			"grant it what the server names, or take replicas out of the configuration: %w", err)
+	case c == codeFeature, inClass(c, "42"):
+		return fmt.Errorf("this server does not report its position in the write-ahead log, "+
+			"so replicas cannot be used: take them out of the configuration: %w", err)
+	}
+	return err
+}
 
 // follows says why a replica at this position is of no use, wherever the primary is; nil: it may be. Pure.
 func (p position) follows() error {
@@ -69,8 +82,6 @@ func (p position) covers(mark position, earlier int64) error {
 		return fmt.Errorf("follows timeline %d, and the primary is on %d", p.timeline, mark.timeline)
 	case earlier > mark.lsn:
 		return errors.New("has replayed more than the primary has written: it follows a copy of the shard")
-	case p.format != mark.format:
-		return fmt.Errorf("would show rows otherwise: it has %s, the primary %s", p.format, mark.format)
 	case p.lsn < mark.lsn:
 		return errBehind
 	}

@@ -91,7 +91,7 @@ func (p *pool) addReplicas(limit int) error {
 func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, err error) {
 	var at position
 	calm := true
-	if err = conn.QueryRow(ctx, replicaAskSQL).Scan(at.columns(&calm)...); err == nil {
+	if err = explainPosition(conn.QueryRow(ctx, replicaAskSQL).Scan(at.columns(&calm)...)); err == nil {
 		err = at.follows()
 	}
 	if err != nil {
@@ -147,7 +147,7 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 	case answer == nil || pgpool.IsTimeout(answer) || code(answer) == codeQueryCanceled:
 		return nil, shard.View{}, err // the primary has no session, or no time: it would have none for the rows either
 	default:
-		r.note(fmt.Errorf("the primary does not say where its log ends: %w", answer))
+		r.note(fmt.Errorf("the primary does not say where its log ends: %w", explainPosition(answer)))
 	}
 	return p.loadNow(ctx, pgpool.Batch, ks, keys, sent)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"ringside/internal/realpg"
+	"ringside/internal/realpgbouncer"
 	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -156,8 +157,26 @@ func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
 	r.exec(`grant pg_read_all_stats to reader`)
 	r.awaitServed()
 
-	r.use(r.primary.DSN(), r.standby.DSN()+"&timezone=Asia/Tokyo")
-	r.awaitFault("TimeZone=Asia/Tokyo")
+	r.exec(`revoke execute on function pg_last_wal_replay_lsn from public`)
+	r.use(r.primary.DSN(), strings.Replace(r.standby.DSN(), "ringside@", "reader@", 1)+"&application_name=anew")
+	eventually(t, "the missing right is named", func() bool {
+		return strings.Contains(r.replica().Fault, "permission denied for function pg_last_wal_replay_lsn")
+	})
+	r.awaitFault("grant it what the server names")
+	r.exec(`grant execute on function pg_last_wal_replay_lsn to reader`)
+	r.awaitServed()
+
+	// The defaults of a replica do not matter. A standby refuses every query at this level.
+	r.exec(`alter role reader set default_transaction_isolation = serializable`)
+	r.exec(`alter role reader set timezone = 'Asia/Tokyo'`)
+	r.change()
+	r.awaitServed()
+	reader := strings.Replace(r.standby.DSN(), "ringside@", "reader@", 1)
+	for _, dsn := range []string{reader, realpgbouncer.Start(t, reader, realpgbouncer.Options{}).DSN()} {
+		r.use(r.primary.DSN(), dsn)
+		r.awaitServed()
+	}
+
 	r.use(r.primary.DSN(), r.primary.DSN())
 	r.awaitFault("not in hot standby")
 
