@@ -30,11 +30,11 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@exec bin/ringside demo $(ARGS)
 
 test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
-	@scripts/setup race clients bench metrics page
+	@scripts/setup race clients bench metrics page pooler
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
 test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
-	@scripts/setup bench metrics page
+	@scripts/setup bench metrics page pooler
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test-fast $(TESTFLAGS)
 
 vet: # both systems: what the other one builds must compile here too
@@ -57,7 +57,7 @@ staticcheck: # tests too; the tag failpoint changes the files of one package onl
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
-	@scripts/setup bench
+	@scripts/setup bench pooler
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest
 	$(GO) run ./loadtest/sidebyside $(SIDE)
