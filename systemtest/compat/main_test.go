@@ -25,7 +25,7 @@ func (r tests) Run() int {
 	var err error
 	code := 1
 	if scratch, err = publicTempDir(); err == nil {
-		if err = shareInitdb(); err == nil {
+		if err = errors.Join(shareInitdb(), chooseReleasesPostgres()); err == nil {
 			code = r.m.Run()
 		}
 		err = errors.Join(err, os.RemoveAll(scratch))
@@ -44,6 +44,16 @@ func shareInitdb() error {
 	}
 	dir := filepath.Join(scratch, "templates")
 	return errors.Join(os.Mkdir(dir, 0o755), os.Setenv(realpg.TemplatesVar, dir))
+}
+
+// chooseReleasesPostgres gives the release's demo the version that realpg.BinVar names, since the two builds open each
+// other's data. The release does not know that variable, and looks in PATH.
+func chooseReleasesPostgres() error {
+	dir := os.Getenv(realpg.BinVar)
+	if dir == "" {
+		return nil
+	}
+	return os.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 }
 
 // publicTempDir makes a folder that PostgreSQL can enter when it runs as another user, unlike that of t.TempDir.
