@@ -2,6 +2,7 @@ package guest
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -166,4 +167,23 @@ func (c *cluster) eventually(check func() error) {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+// repeat runs each step again and again on a goroutine of its own, until the test calls stop, or ends.
+func (c *cluster) repeat(pause time.Duration, steps ...func()) (stop func()) {
+	stopped, cancel := context.WithCancel(c.Context())
+	var group sync.WaitGroup
+	for _, step := range steps {
+		group.Go(func() {
+			for ; stopped.Err() == nil; time.Sleep(pause) {
+				step()
+			}
+		})
+	}
+	stop = func() {
+		cancel()
+		group.Wait()
+	}
+	c.Cleanup(stop)
+	return stop
 }

@@ -73,3 +73,12 @@ func (c *cluster) exec(statements string) {
 		d.exec(statements)
 	}
 }
+
+// usersAndItems are two tables of one shape, with a keyspace each.
+const usersAndItems = `create table users (id bigint primary key, name text);
+	create table items (like users including all)`
+
+var (
+	userNames = keyspace("user", "user:{id:int}", "users", "value: name")
+	itemNames = keyspace("item", "item:{id:int}", "items", "value: name")
+)

@@ -6,9 +6,9 @@ import "testing"
 func TestAPlainOwnerIsServed(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{
-		schema: `create table users (id bigint primary key, name text); create table items (like users including all);
+		schema: usersAndItems + `;
 			insert into users values (1, 'Ada'); insert into items values (1, 'lamp')`,
-		keyspaces: []string{keyspace("user", "user:{id:int}", "users", "value: name")},
+		keyspaces: []string{userNames},
 		sidecars:  2,
 	})
 	c.awaitFollowing()
@@ -16,7 +16,7 @@ func TestAPlainOwnerIsServed(t *testing.T) {
 	c.exec("update users set name = 'Grace'")
 	c.sidecars[1].await("Grace", "GET", "user:1")
 
-	c.plan.keyspaces = append(c.plan.keyspaces, keyspace("item", "item:{id:int}", "items", "value: name"))
+	c.plan.keyspaces = append(c.plan.keyspaces, itemNames)
 	c.reload()
 	c.first().want("lamp", "GET", "item:1")
 	c.first().mustRun("status")

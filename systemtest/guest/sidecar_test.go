@@ -27,7 +27,7 @@ type sidecar struct {
 }
 
 func newSidecar(c *cluster, process *localcluster.Sidecar, token string) *sidecar {
-	options := &redis.Options{Addr: process.Redis, Protocol: 2, MaxRetries: -1, ReadTimeout: waitLimit}
+	options := &redis.Options{Addr: process.Redis, Protocol: 2, MaxRetries: -1, ReadTimeout: waitLimit, PoolSize: 100}
 	s := &sidecar{Sidecar: process, c: c, token: token, client: redis.NewClient(options)}
 	c.Cleanup(func() {
 		_ = s.client.Close() // no reply is wanted any more
@@ -128,6 +128,25 @@ func (s *sidecar) await(reply string, command ...any) {
 	})
 }
 
+// cached reads a row, and says why its copy may end before waitLimit; nil if it lasts, or its absence is cached.
+func (s *sidecar) cached(key string) error {
+	s.c.Helper()
+	s.do("GET", key)
+	const absent = -2
+	if life := decode[float64](s.c, s.do("TTL", key)); life != absent && life < 2*waitLimit.Seconds() {
+		return fmt.Errorf("the copy of %s has %v s to live", key, life)
+	}
+	return nil
+}
+
+// numbered returns the keys name:1 to name:n.
+func numbered(name string, n int) (keys []string) {
+	for id := 1; id <= n; id++ {
+		keys = append(keys, fmt.Sprintf("%s:%d", name, id))
+	}
+	return keys
+}
+
 // An outcome is how a command of the program ended.
 type outcome struct {
 	code           int // -1: it did not start, or did not end within waitLimit
@@ -154,6 +173,14 @@ func (s *sidecar) mustRun(args ...string) string {
 		s.c.Fatalf("ringside %s: exit %d\n%s%s", strings.Join(args, " "), o.code, o.stdout, o.stderr)
 	}
 	return o.stdout
+}
+
+// wantRefusal fails unless a command ends with exit 1 and an error that has these words.
+func (s *sidecar) wantRefusal(args []string, words string) {
+	s.c.Helper()
+	if o := s.run(args...); o.code != 1 || !strings.Contains(o.stderr, words) {
+		s.c.Errorf("ringside %s: %+v, want exit 1 with %q", strings.Join(args, " "), o, words)
+	}
 }
 
 // get returns the body of a page of the admin address, such as /metrics.
