@@ -4,56 +4,127 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/shard/origin"
 )
 
-// Admit looks at a database that is to become a shard: whether it can be reached, is no other shard's or cluster's, and
-// has the tables of the keyspaces. What it finds can change at once, but the mistakes that operators make do not.
+// Admit looks at a database that is to become a shard, and changes nothing. It fails unless the database can be
+// reached, is new enough, is no other shard's or cluster's, lets the role install the schema, and has the tables of the
+// sharded keyspaces. What it finds can change at once, but the mistakes that operators make do not.
 func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspace.Keyspace) error {
-	deps := m.deps
-	deps.DSN = func(string) (string, bool) { return dsn, true } // the topology does not have it yet
-	return onShard(ctx, name, deps, func(ctx context.Context, conn *pgx.Conn) error {
+	return onShard(ctx, name, m.candidate(dsn), func(ctx context.Context, conn *pgx.Conn) error {
 		var version int
-		var installed, may bool
-		err := conn.QueryRow(ctx, `select current_setting('server_version_num')::int, to_regclass('ringside.view') is not null,
-	to_regnamespace('ringside') is not null or has_database_privilege(current_database(), 'create')`).Scan(&version, &installed, &may)
-		switch {
-		case err != nil:
+		var hasSchema, installed bool
+		err := conn.QueryRow(ctx, `select current_setting('server_version_num')::int,
+	pg_catalog.to_regnamespace('ringside') is not null,
+	exists (select from pg_catalog.pg_tables where schemaname = 'ringside' and tablename = 'view')`).
+			Scan(&version, &hasSchema, &installed)
+		if err != nil {
 			return err
-		case version < 150000:
-			return errors.New("it runs a PostgreSQL before 15")
-		case !may:
-			return errors.New("the role may not create the schema ringside there: grant create on the database, or create the schema for it")
+		}
+		if err := origin.CheckVersion(name, version); err != nil {
+			return err
 		}
 		if installed {
-			var holds string
-			err := conn.QueryRow(ctx, `select shard from ringside.view`).Scan(&holds)
-			if err == nil && holds != name {
-				return fmt.Errorf("it is the database of shard %s", holds)
-			}
-			if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-				return err
-			}
+			err = checkShardName(ctx, conn, name)
+		} else {
+			err = tryInstalling(ctx, conn, hasSchema)
 		}
-		for _, ks := range keyspaces {
-			var there bool
-			if err := conn.QueryRow(ctx, `select to_regclass($1) is not null`, quoteTable(ks.Table)).Scan(&there); err != nil {
-				return err
-			}
-			if !there {
-				return fmt.Errorf("it has no table %s (keyspace %s): create it as it is on the other shards (pg_dump --schema-only)", ks.Table, ks.Name)
-			}
+		if err != nil {
+			return err
 		}
-		return nil
+		return checkKeyspaceTables(ctx, conn, keyspaces)
 	})
 }
 
-// quoteTable quotes a table's name as keyspaces give it: name or schema.name, unquoted.
-func quoteTable(name string) string { return pgx.Identifier(strings.Split(name, ".")).Sanitize() }
+// AdmitWarnings says what will not work on a database that Admit has taken, each with its cure.
+func (m *Mover) AdmitWarnings(ctx context.Context, name, dsn string) (warnings []string, err error) {
+	other, theirs := m.encodingOfShards(ctx, name)
+	err = onShard(ctx, name, m.candidate(dsn), func(ctx context.Context, conn *pgx.Conn) error {
+		warnings, err = origin.Warnings(ctx, conn)
+		if its := serverEncoding(conn); theirs != "" && its != theirs {
+			warnings = append(warnings, fmt.Sprintf("its encoding is %s, and that of shard %s is %s: a row with a "+
+				"character that one of them lacks can be neither written nor moved there; create the database with "+
+				"encoding %[3]s", its, other, theirs))
+		}
+		return err
+	})
+	return warnings, err
+}
+
+// candidate is what onShard needs for a database that the topology does not have yet.
+func (m *Mover) candidate(dsn string) Deps {
+	return Deps{Owns: m.deps.Owns, DSN: func(string) (string, bool) { return dsn, true }}
+}
+
+func checkShardName(ctx context.Context, conn *pgx.Conn, name string) error {
+	var holds string
+	err := conn.QueryRow(ctx, `select shard from ringside.view`).Scan(&holds)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return nil
+	case err == nil && holds != name:
+		return fmt.Errorf("it is the database of shard %s", holds)
+	}
+	return err
+}
+
+// tryInstalling begins as the installation does, and rolls back. Managed services grant and withhold rights in ways
+// that the catalogs do not show.
+func tryInstalling(ctx context.Context, conn *pgx.Conn, hasSchema bool) error {
+	sql := `create table ringside.trial ()`
+	if !hasSchema {
+		sql = `create schema ringside; ` + sql
+	}
+	_, err := conn.Exec(ctx, `begin; `+sql)
+	_, rolledBack := conn.Exec(ctx, `rollback`)
+	switch code(err) {
+	case "42501":
+		return fmt.Errorf("the role may not create the schema ringside there, or tables in it: grant create on the "+
+			"database, or create the schema for it: %w", err)
+	case "25006":
+		return errors.New("it is read-only: name the primary")
+	}
+	return errors.Join(err, rolledBack)
+}
+
+func checkKeyspaceTables(ctx context.Context, conn *pgx.Conn, keyspaces []*keyspace.Keyspace) error {
+	for _, ks := range keyspaces {
+		if ks.Home {
+			continue
+		}
+		var there bool
+		err := conn.QueryRow(ctx, `select `+shard.ResolveTableSQL("$1")+` is not null`, ks.Table).Scan(&there)
+		if err != nil {
+			return err
+		}
+		if !there {
+			return fmt.Errorf("it has no table %s (keyspace %s): create it as it is on the other shards "+
+				"(pg_dump --schema-only)", ks.Table, ks.Name)
+		}
+	}
+	return nil
+}
+
+// encodingOfShards returns the first shard other than the named one that can be reached, and its encoding.
+func (m *Mover) encodingOfShards(ctx context.Context, but string) (name, encoding string) {
+	for _, name := range m.deps.Ring().Shards {
+		if name == but {
+			continue
+		}
+		if conn, err := dial(ctx, name, m.deps.DSN); err == nil {
+			defer hangUp(ctx, conn)
+			return name, serverEncoding(conn)
+		}
+	}
+	return "", ""
+}
+
+func serverEncoding(conn *pgx.Conn) string { return conn.PgConn().ParameterStatus("server_encoding") }
 
 // onShard runs do with a session on a shard.
 func onShard(ctx context.Context, name string, deps Deps, do func(ctx context.Context, conn *pgx.Conn) error) error {
@@ -62,8 +133,9 @@ func onShard(ctx context.Context, name string, deps Deps, do func(ctx context.Co
 		return err
 	}
 	defer hangUp(ctx, conn)
-	if err := do(ctx, conn); err != nil {
-		return fmt.Errorf("shard %s: %w", name, err)
+	err = do(ctx, conn)
+	if _, named := errors.AsType[*origin.VersionError](err); err == nil || named {
+		return err
 	}
-	return nil
+	return fmt.Errorf("shard %s: %w", name, err)
 }

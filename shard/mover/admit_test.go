@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -43,5 +44,40 @@ func TestAdmitAndAttachTakeWhatPoolsTake(t *testing.T) {
 	}
 	if err := m.Attach(t.Context(), "s9", ks.Table, ks.ShardBy); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAdmitTakesWhatCanWork(t *testing.T) {
+	t.Parallel()
+	server := realpg.T(t)
+	s := newSoleShard(t, server, ``)
+	s.deps.Ring = func() Ring { return Ring{Shards: []string{"s1"}} }
+	db := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})
+	of := func(table string, home bool) []*keyspace.Keyspace {
+		ks, err := keyspace.Compile(
+			keyspace.Spec{Name: "k", Pattern: "k:{id:int}", Table: table, Home: home, TTL: time.Minute})
+		s.must(err)
+		return []*keyspace.Keyspace{ks}
+	}
+	for _, c := range []struct {
+		name, dsn string
+		keyspaces []*keyspace.Keyspace
+		want      string
+	}{
+		{"s2", db.DSN, of("settings", true), ""},
+		{"s2", db.DSN, of("settings", false), "no table settings"},
+		{"s2", db.OtherDSN, nil, "may not create the schema"},
+		{"s2", s.DSN, nil, "database of shard s1"},
+		{"s1", s.DSN, of("ringside.part", false), "no table ringside.part"},
+	} {
+		err := s.Admit(t.Context(), c.name, c.dsn, c.keyspaces)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.dsn, err, c.want)
+		}
+	}
+	s.in(s.session(db.DSN, ``), `create schema ringside`) // Admit has left none
+	warnings, err := s.AdmitWarnings(t.Context(), "s2", db.DSN)
+	if want := "its encoding is LATIN1, and that of shard s1 is UTF8"; !strings.Contains(strings.Join(warnings, ""), want) {
+		t.Errorf("%q, %v, want %q", warnings, err, want)
 	}
 }

@@ -23,6 +23,7 @@ const installAttempts = 3
 // The error is a *WrongShardError when the database was installed as another shard, and wraps shard.ErrLocked when a transaction of somebody else is in the way of an
 // upgrade: nothing has changed then, and the call may be repeated. The role must own the schema, or be allowed to create it.
 // It wraps a *ForeignShardError when the database belongs to another cluster: see GuardOwner.
+// It is a *VersionError when the server is too old. What the operator should know of the database is logged.
 func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology []byte, owned []uint16) error {
 	p, err := f.pool(name)
 	if err != nil {
@@ -30,7 +31,11 @@ func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology
 	}
 	for attempt := 1; ; attempt++ {
 		err = p.runAdmin(allowBlank(ctx), func(ctx context.Context, conn *pgx.Conn) error {
-			return p.install(ctx, conn, v, topology, owned)
+			if err := p.install(ctx, conn, v, topology, owned); err != nil {
+				return err
+			}
+			p.warnOfDatabase(ctx, conn)
+			return nil
 		})
 		// Somebody who takes no lock, such as a migration tool, may create the schema in the same moment.
 		raced := code(err) == codeUniqueViolation || code(err) == codeDuplicateSchema
@@ -38,6 +43,10 @@ func (f *Fleet) Install(ctx context.Context, name string, v shard.View, topology
 			break
 		}
 	}
+	if old, ok := errors.AsType[*VersionError](err); ok {
+		err = old // the shard is not down: waiting does not help
+	}
+	p.noteInstall(err)
 	if err == nil {
 		p.installed.Store(true)
 		p.askNow()
@@ -57,6 +66,13 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 		return err
 	}
 	defer rollback(tx.Conn())
+	var server int
+	if err := tx.QueryRow(ctx, `select current_setting('server_version_num')::int`).Scan(&server); err != nil {
+		return err
+	}
+	if err := CheckVersion(p.name, server); err != nil {
+		return err
+	}
 	if _, err := tx.Exec(ctx, `select pg_advisory_xact_lock($1, 0)`, int32(LockSchema)); err != nil {
 		return err
 	}

@@ -24,6 +24,9 @@ const (
 	baseVersion = 9
 )
 
+// codeNotPermitted is the server's insufficient_privilege.
+const codeNotPermitted = "42501"
+
 //go:embed schema.sql
 var schemaSQL string
 
@@ -78,6 +81,10 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	if version >= schemaVersion {
+		// This is for backups. Rows are served without it, so a role that may not do it goes on.
+		if err := execApart(ctx, tx, `select ringside.adopt_forwarding_object()`); err != nil {
+			p.log.Debug("the grant on the large object was not checked", "shard", p.name, "error", err)
+		}
 		return nil
 	}
 	if !exists { // "if not exists" would ask for the right to create even where there is nothing to create
@@ -85,14 +92,42 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	script, err := upgradeScript(version)
+	switch {
+	case version == 0:
+		err = p.keepSearchPath(ctx, tx)
+	case version < baseVersion:
+		err = p.standBack(ctx, tx)
+	default:
+		_, err = tx.Exec(ctx, `select set_config('lock_timeout', $1, true)`, milliseconds(queuedTime))
+	}
 	if err != nil {
 		return err
 	}
-	if 0 < version && version < baseVersion {
-		if err := p.standBack(ctx, tx); err != nil {
-			return err
-		}
+	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return upgrade(ctx, tx, version) })
+	switch {
+	case code(err) == codeLockNotAvailable:
+		return fmt.Errorf("shard %s: the upgrade to version %d: %w: %w", p.name, schemaVersion, shard.ErrLocked, err)
+	case code(err) == codeNotPermitted && version >= summaryVersion:
+		// Another role has installed the schema. It has all that reads and writes need, so they are served.
+		p.log.Warn("the role may not upgrade the schema ringside: tables cannot be sharded or moved, until a sidecar "+
+			"is started as the role that owns that schema's objects", "shard", p.name, "version", version, "error", err)
+		return nil
+	}
+	return err
+}
+
+// execApart runs a statement in a savepoint, so that tx survives its failure.
+func execApart(ctx context.Context, tx pgx.Tx, sql string) error {
+	return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, sql)
+		return err
+	})
+}
+
+func upgrade(ctx context.Context, tx pgx.Tx, from int) error {
+	script, err := upgradeScript(from)
+	if err != nil {
+		return err
 	}
 	// A script of many statements goes by the simple protocol. It holds no parameters.
 	if _, err := tx.Conn().PgConn().Exec(ctx, script).ReadAll(); err != nil {

@@ -89,8 +89,15 @@ begin
 		|| pg_catalog.convert_to(coalesce(pg_catalog.array_to_string(names, E'\n'), '') || E'\n\n' || coalesce(keys, '') || E'\n\n', 'UTF8'));
 end $$;
 
--- Before version 11 the object has no comment.
-select ringside.mark_forwarding_object(f.lo)
-from ringside.forwarding f join pg_catalog.pg_largeobject_metadata m on m.oid = f.lo
-where pg_catalog.pg_has_role(m.lomowner, 'usage') and pg_catalog.obj_description(f.lo, 'pg_largeobject') is null;
+-- adopt_forwarding_object(unmarked) gives the grant to an object that a restore without privileges has left without;
+-- with unmarked, also to one that has no comment, as before version 11.
+create or replace function ringside.adopt_forwarding_object(unmarked boolean default false) returns void
+language sql volatile as $$
+	select ringside.mark_forwarding_object(f.lo)
+	from ringside.forwarding f join pg_catalog.pg_largeobject_metadata m on m.oid = f.lo
+	where pg_catalog.pg_has_role(m.lomowner, 'usage') and case when f.lo = ringside.forwarding_object()
+		then m.lomacl is null else unmarked and pg_catalog.obj_description(f.lo, 'pg_largeobject') is null end
+$$;
+
+select ringside.adopt_forwarding_object(true);
 select ringside.forward() where ringside.forwarding_object() is null;

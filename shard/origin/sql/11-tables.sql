@@ -171,3 +171,5 @@ cross join lateral (select case when g.computed
 	then ringside.shard_column(g.tbl, pg_catalog.convert_from(
 		pg_catalog.btrim(g.tgargs, pg_catalog.decode('00', 'hex')), pg_catalog.getdatabaseencoding()))
 	else ringside.stored_from(g.tbl) end) as s(shard_by);
+-- The owners of tables read it through ringside.attach. It shows nothing that the system catalogs do not.
+grant select on ringside.sharded_table to public;

@@ -1,5 +1,6 @@
 -- Putting the guard on a table and taking it off. These functions run as their caller, which must own the table. They
--- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts.
+-- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts. Those that
+-- run DDL keep the caller's search path, on which the application's event triggers and index functions may rely.
 
 -- check_table(table, column) raises why a table cannot be sharded by a column. It changes nothing.
 create or replace function ringside.check_table(tbl regclass, shard_by name) returns void
@@ -37,13 +38,13 @@ end $$;
 
 -- guard_truncation(table) puts the trigger for TRUNCATE on one table. Partitions do not get it from their parent.
 create or replace function ringside.guard_truncation(tbl regclass) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 begin
-	if not exists (select from pg_trigger t
+	if not exists (select from pg_catalog.pg_trigger t
 		where t.tgrelid = tbl and t.tgname = 'ringside_guard_truncate' and t.tgenabled = 'A') then
-		execute format('create or replace trigger ringside_guard_truncate before truncate on %s
+		execute pg_catalog.format('create or replace trigger ringside_guard_truncate before truncate on %s
 			for each statement execute function ringside.guard_truncate()', tbl);
-		execute format('alter table only %s enable always trigger ringside_guard_truncate', tbl);
+		execute pg_catalog.format('alter table only %s enable always trigger ringside_guard_truncate', tbl);
 	end if;
 end $$;
 
@@ -61,16 +62,18 @@ $$;
 -- guarded(table, arguments) puts the triggers on a table and its partitions, so that they fire in every session.
 -- What is right already is neither changed nor locked.
 create or replace function ringside.guarded(tbl regclass, keys text[]) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 declare
 	rel regclass;
 begin
 	if not ringside.has_guard(tbl, keys) then
-		execute format('create or replace trigger ringside_guard after insert or update or delete on %s for each row
+		execute pg_catalog.format('create or replace trigger ringside_guard
+			after insert or update or delete on %s for each row
 			when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'')
-			execute function ringside.guard(%s)', tbl, (select string_agg(quote_literal(k), ', ') from unnest(keys) k));
+			execute function ringside.guard(%s)',
+			tbl, (select pg_catalog.string_agg(pg_catalog.quote_literal(k), ', ') from pg_catalog.unnest(keys) k));
 		for rel in select ringside.table_tree(tbl) loop
-			execute format('alter table only %s enable always trigger ringside_guard', rel);
+			execute pg_catalog.format('alter table only %s enable always trigger ringside_guard', rel);
 		end loop;
 	end if;
 	perform ringside.guard_truncation(p.rel) from ringside.table_tree(tbl) p(rel);
@@ -85,27 +88,28 @@ $$;
 
 -- guard_table(table, column) puts the guard on a table, or repairs it. It adds no column and builds no index.
 create or replace function ringside.guard_table(tbl regclass, shard_by name) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 declare
-	owner regrole := (select c.relowner from pg_class c where c.oid = tbl);
+	owner regrole := (select c.relowner from pg_catalog.pg_class c where c.oid = tbl);
 begin
 	perform ringside.check_table(tbl, shard_by);
 	perform ringside.guarded(tbl, ringside.guard_arguments(tbl, shard_by));
 	-- ALTER COLUMN TYPE parses the definition of the vnode index again, as the table's owner.
-	if not has_schema_privilege(owner::oid, 'ringside', 'usage') then
-		perform pg_advisory_xact_lock(x'52530003'::int, 0); -- of two grants at once, one would fail
-		execute format('grant usage on schema ringside to %s', owner);
+	if not pg_catalog.has_schema_privilege(owner::oid, 'ringside', 'usage') then
+		perform pg_catalog.pg_advisory_xact_lock(x'52530003'::int, 0); -- of two grants at once, one would fail
+		execute pg_catalog.format('grant usage on schema ringside to %s', owner);
 	end if;
 end $$;
 
 -- attach(table, column) shards a table by a stored generated column ringside_vnode, with an index on that and the
 -- primary key. It rewrites the table the first time. It may be repeated.
 create or replace function ringside.attach(tbl regclass, shard_by name) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 declare
 	present name;
 begin
-	if not exists (select from pg_attribute a where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0) then
+	if not exists (select from pg_catalog.pg_attribute a
+		where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0) then
 		raise exception 'table % has no column %', tbl, shard_by using errcode = '42703';
 	end if;
 	if ringside.index_key(tbl) is null then
@@ -113,7 +117,7 @@ begin
 	end if;
 	if not ringside.has_column(tbl, 'ringside_vnode') then
 		-- A call that is still running may be adding the column, so look again with the lock.
-		execute format('lock table %s in access exclusive mode', tbl);
+		execute pg_catalog.format('lock table %s in access exclusive mode', tbl);
 	end if;
 	if not ringside.has_column(tbl, 'ringside_vnode') then
 		present := (select s.shard_by from ringside.sharded_table s where s.tbl = attach.tbl);
@@ -121,14 +125,14 @@ begin
 			raise exception 'table % is sharded by column % already, not by %: detach it first', tbl, present, shard_by
 				using errcode = '42P16';
 		end if;
-		execute format('alter table %s add column ringside_vnode int
+		execute pg_catalog.format('alter table %s add column ringside_vnode int
 			generated always as (ringside.vnode(%I::text)) stored', tbl, shard_by);
 	elsif ringside.stored_from(tbl) is distinct from shard_by then
 		raise exception 'column ringside_vnode of table % is not ringside.vnode(%::text)', tbl, shard_by
 			using errcode = '42P16';
 	end if;
 	if not exists (select from ringside.vnode_indexes(tbl) i where i.shard_by is null and i.fits) then
-		execute format('create index on %s (ringside_vnode, %s)', tbl, ringside.index_key(tbl));
+		execute pg_catalog.format('create index on %s (ringside_vnode, %s)', tbl, ringside.index_key(tbl));
 	end if;
 	perform ringside.guarded(tbl, ringside.key_columns(tbl));
 end $$;
@@ -149,7 +153,7 @@ $$;
 
 -- detach(table) takes the triggers and ringside's indexes off a table, and the column ringside_vnode unless it is used.
 create or replace function ringside.detach(tbl regclass) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 declare
 	statement text;
 begin
@@ -158,18 +162,18 @@ begin
 			using errcode = '42809';
 	end if;
 	for statement in
-		select format('drop trigger %I on %s', t.tgname, p.rel)
-		from ringside.table_tree(tbl) p(rel) join pg_trigger t on t.tgrelid = p.rel
+		select pg_catalog.format('drop trigger %I on %s', t.tgname, p.rel)
+		from ringside.table_tree(tbl) p(rel) join pg_catalog.pg_trigger t on t.tgrelid = p.rel
 		where t.tgname in ('ringside_guard', 'ringside_guard_truncate') and t.tgparentid = 0
 		union all
-		select format('drop index %s', i.idx)
+		select pg_catalog.format('drop index %s', i.idx)
 		from ringside.table_tree(tbl) p(rel) cross join lateral ringside.vnode_indexes(p.rel) i
-		join pg_class c on c.oid = i.idx
+		join pg_catalog.pg_class c on c.oid = i.idx
 		where not c.relispartition and (i.own or i.shard_by is null and i.fits and c.relname ~ 'ringside.*_idx[0-9]*$')
 	loop
 		execute statement;
 	end loop;
 	if ringside.stored_from(tbl) is not null and not ringside.vnode_column_used(tbl) then
-		execute format('alter table %s drop column ringside_vnode', tbl);
+		execute pg_catalog.format('alter table %s drop column ringside_vnode', tbl);
 	end if;
 end $$;

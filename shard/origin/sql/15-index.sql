@@ -50,7 +50,7 @@ end $$;
 -- INDEX attaches. The caller has locked the table. If a partition has come that lacks the index it does nothing, since
 -- that index would be built under the lock.
 create or replace function ringside.index_parent(tbl regclass, shard_by name) returns void
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile as $$
 begin
 	if not ringside.has_index(tbl, shard_by) and not exists (select from ringside.unindexed(tbl, shard_by)) then
 		execute 'create index ' || ringside.index_definition(tbl, shard_by);
