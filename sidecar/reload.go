@@ -80,6 +80,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 		s.follower.SetKeyspaces(next.Set().Keyspaces())
 	}
 	known.Replace(next.Set())
+	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	if t := s.topology.Current(); t != nil && len(added) > 0 {
 		if err := s.follower.Apply(t, s.dsn); err != nil {
 			s.log.Error("following changes on the shards", "error", err)

@@ -183,20 +183,21 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
 		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.dsn, OwnsShard: identity.OwnsShard,
+		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}, reg, log)
 	if err != nil {
 		return nil, err
 	}
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
-		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{},
+		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}
 	report := s.reporter
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
-		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys,
+		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
 		Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err

@@ -41,7 +41,15 @@ func (m *Mover) Attach(ctx context.Context, name, table, shardBy string) error {
 // DetachTable takes the guard and the vnode index off a table on one shard, and the column ringside_vnode if it has
 // one that nothing else depends on. No row is changed. It may be repeated, and succeeds for a table that is gone.
 func (m *Mover) DetachTable(ctx context.Context, shard, table string) error {
-	err := m.alter(ctx, shard, table, func(t *tableSession) error {
+	return onShard(ctx, shard, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
+		return detachTable(ctx, conn, table, nil)
+	})
+}
+
+// detachTable is DetachTable on a session. See Sharding.Waiting.
+func detachTable(ctx context.Context, conn *pgx.Conn, table string, waiting func(string)) error {
+	err := alterTable(ctx, conn, table, waiting, func(t *tableSession) error {
+		t.patience = tablePatience
 		var left bool
 		err := t.conn.QueryRow(ctx, `select exists (select from ringside.table_tree($1::oid) p(rel)
 	where exists (select from ringside.vnode_indexes(p.rel) i where i.own) or exists (select from pg_catalog.pg_trigger g

@@ -23,19 +23,22 @@ type TableQuery struct {
 
 // TableFacts is what one database says of a table. The zero value means that it has no such table.
 type TableFacts struct {
-	Name      string // schema.name, unquoted
-	Visible   bool   // its name without the schema leads to it too
-	Root      string // of its partition tree, which may be the table itself
-	GuardedBy string // the shard key of the guard on Root; empty: there is no guard
-	Columns   []string
-	Estimate  int64 // of its rows
-	HasRows   bool
-	Sample    []string // the texts of some values of TableQuery.Sample
+	Name        string // schema.name, unquoted
+	Visible     bool   // its name without the schema leads to it too
+	Root        string // of its partition tree, which may be the table itself
+	GuardedBy   string // the shard key of the guard on Root; empty: there is no guard
+	Columns     []string
+	ForeignKeys []string // from it or to it
+	Estimate    int64    // of its rows
+	HasRows     bool
+	Sample      []string // the texts of some values of TableQuery.Sample
 }
 
 var inspectSQL = `select n.nspname || '.' || c.relname, c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `,
 	rn.nspname || '.' || r.relname, r.oid::bigint, pg_catalog.format('%I.%I', n.nspname, c.relname),
 	array(select a.attname::text from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped),
+	array(select k.conname::text from pg_catalog.pg_constraint k
+		where k.contype = 'f' and k.conparentid = 0 and c.oid in (k.conrelid, k.confrelid) order by 1),
 	(select coalesce(sum(greatest(l.reltuples, 0)), 0)::bigint from pg_catalog.pg_class l
 		where l.relkind = 'r' and (l.oid = c.oid or l.oid in (select relid from pg_catalog.pg_partition_tree(c.oid)))),
 	pg_catalog.to_regclass('ringside.sharded_table') is not null
@@ -74,7 +77,8 @@ func inspectTable(ctx context.Context, conn *pgx.Conn, q TableQuery) (f TableFac
 	var root int64
 	var quoted string
 	var installed bool
-	err = conn.QueryRow(ctx, inspectSQL, q.Table).Scan(&f.Name, &f.Visible, &f.Root, &root, &quoted, &f.Columns, &f.Estimate, &installed)
+	err = conn.QueryRow(ctx, inspectSQL, q.Table).
+		Scan(&f.Name, &f.Visible, &f.Root, &root, &quoted, &f.Columns, &f.ForeignKeys, &f.Estimate, &installed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return TableFacts{}, nil
 	}

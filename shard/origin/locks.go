@@ -19,6 +19,8 @@ const (
 	LockSeat = pgpool.LockSlot
 	// LockTable, key the table's oid: held exclusively by the direct session that shards, attaches or detaches a table.
 	LockTable = 0x52530010
+	// LockTableWork, key 0: held exclusively, on every shard, by the sidecar that carries out a change of a table.
+	LockTableWork = 0x52530011
 
 	// LockStripes is the number of stripes.
 	LockStripes = 64

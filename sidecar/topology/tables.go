@@ -74,12 +74,15 @@ func (t *Topology) Tables() []Table { return t.content.Tables }
 // shared: read only.
 func (t *Topology) Table(name string) *Table { return t.tables[name] }
 
-// ChangingTable returns a table whose change is under way, or nil.
+// ChangingTable returns the table whose change began first among those under way, or nil.
 func (t *Topology) ChangingTable() *Table {
-	if i := slices.IndexFunc(t.content.Tables, func(table Table) bool { return table.Step != "" }); i >= 0 {
-		return &t.content.Tables[i]
+	var first *Table
+	for i := range t.content.Tables {
+		if table := &t.content.Tables[i]; table.Step != "" && (first == nil || table.Begun < first.Begun) {
+			first = table
+		}
 	}
-	return nil
+	return first
 }
 
 // Misplaces returns an error if ks would look for its rows on other shards than those that have them.

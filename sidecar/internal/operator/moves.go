@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"ringside/ring"
 	"ringside/shard"
@@ -13,6 +15,7 @@ import (
 	"ringside/shard/mover"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -35,6 +38,9 @@ func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Req
 		}
 	}
 	s.feed.Refresh(ctx)
+	if err := s.requireNoTableChange(); err != nil {
+		return mover.Request{}, err
+	}
 	if want.Key != "" && want.To != "" {
 		if err := checkOverrideLimit(s.topology.Current(), open, want.Key); err != nil {
 			return mover.Request{}, err
@@ -87,6 +93,13 @@ func checkOverrideLimit(t *topology.Topology, open []catalog.Part, key string) e
 
 // checkShardKey refuses a value that is not a shard key of any keyspace.
 func (s *Shards) checkShardKey(key string) error {
+	for _, table := range s.topology.Current().Tables() {
+		if table.Kind == topology.ShardedTable && len(tables.KeyspacesOf(s.keyspaces, table.Name, table.Visible)) == 0 {
+			if utf8.ValidString(key) && !strings.ContainsRune(key, 0) {
+				return nil // no pattern says what its keys look like
+			}
+		}
+	}
 	all := s.keyspaces.Keyspaces()
 	if len(all) == 0 {
 		return &topology.Refusal{Reason: "no keyspace has a table: there are no shard keys"}
@@ -153,6 +166,9 @@ func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveS
 	case err != nil && p.Parts == nil:
 		return admin.MoveStarted{}, &topology.Refusal{Reason: err.Error()}
 	case err != nil:
+		return admin.MoveStarted{}, err
+	}
+	if err := s.yieldToTableChange(ctx, id); err != nil {
 		return admin.MoveStarted{}, err
 	}
 	out := admin.MoveStarted{ID: id, Parts: len(p.Parts)}

@@ -29,6 +29,7 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	for _, x := range r.Gossip.Refused() {
 		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", x.Name, x.Addr, x.Reason))
 	}
+	all = append(all, r.Tables.Problems()...)
 	if others := r.KeyspacesDiffer(); len(others) > 0 {
 		all = append(all, keyspacesProblem(r.Config.Name, others))
 	}

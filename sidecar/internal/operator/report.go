@@ -11,6 +11,7 @@ import (
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )
@@ -28,6 +29,7 @@ type Reporter struct {
 	Adopter   *Adopter
 	Losses    *Losses
 	Follower  *rows.Follower
+	Tables    *tables.Registry
 	Verifier  *rows.Verifier
 	Heat      *rows.Heat
 	Proxy     *proxy.Server

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -20,6 +21,7 @@ import (
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -29,7 +31,8 @@ type Shards struct {
 	topology  *topology.Holder
 	feed      *feed.Feed
 	keyspaces *keyspace.Set
-	mover     *mover.Mover // nil without a catalog, which also means without shards
+	mover     *mover.Mover       // nil without a catalog, which also means without shards
+	tables    *tables.Reconciler // likewise
 	ring      atomic.Pointer[cachedRing]
 }
 
@@ -38,11 +41,16 @@ type ShardDeps struct {
 	Caches *Caches // commits the changes
 	Fleet  *origin.Fleet
 	Heat   *rows.Heat
+	Tables *tables.Registry
 	Boot   string // tells this process from other runs of the same sidecar
 	// DSN returns a shard's connection string, with this sidecar's password.
 	DSN func(topology.Shard) string
 	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
 	OwnsShard func(topology []byte) error
+	// Rank returns this sidecar's position among the live ones, from 0.
+	Rank func() int
+	// KeyspacesDiffer returns the live sidecars that have other keyspaces.
+	KeyspacesDiffer func() []string
 }
 
 // cachedRing is the result of currentRing for one topology.
@@ -58,16 +66,16 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	if s.feed.Catalog() == nil {
 		return s, nil
 	}
-	tables := func() (all []string) {
-		for _, ks := range s.keyspaces.Keyspaces() {
+	ofKeyspaces := func() (all []string) {
+		for _, ks := range s.shardedKeyspaces() {
 			all = append(all, ks.Table)
 		}
 		return all
 	}
 	var err error
 	s.mover, err = mover.New(mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL}, mover.Deps{
-		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: tables,
-		Owns: deps.OwnsShard, Registerer: reg, Log: log,
+		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: ofKeyspaces,
+		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
 		MaxSize:    func(name string) int64 { return int64(cfg.Shard(name).MaxSize) },
@@ -81,7 +89,13 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 			return mover.Use{}
 		},
 	})
+	s.tables = &tables.Reconciler{Registry: deps.Tables, Mover: s.mover, Rank: deps.Rank}
 	return s, err
+}
+
+// shardedKeyspaces returns the keyspaces whose tables every shard needs.
+func (s *Shards) shardedKeyspaces() []*keyspace.Keyspace {
+	return tables.Sharded(s.topology.Current(), s.keyspaces.Keyspaces())
 }
 
 // directDSN returns the connection string that reaches a shard's server past its pooler, if it has one. The file goes
@@ -99,12 +113,15 @@ func (s *Shards) dsnOf(name string) (string, bool) {
 	return "", false
 }
 
-// Run runs the mover until ctx ends. Without a catalog it returns at once.
+// Run carries out moves and changes of tables until ctx ends. Without a catalog it returns at once.
 func (s *Shards) Run(ctx context.Context) error {
 	if s.mover == nil {
 		return nil
 	}
-	return s.mover.Run(ctx)
+	var group errgroup.Group
+	group.Go(func() error { return s.mover.Run(ctx) })
+	group.Go(func() error { return s.tables.Run(ctx) })
+	return group.Wait()
 }
 
 // currentRing returns the mover's view of the current topology.
@@ -215,6 +232,15 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 		}
 	}
 	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
+		for _, ks := range s.keyspaces.Keyspaces() {
+			if name == t.Home() && t.OnHome(ks) {
+				return nil, &topology.Refusal{Reason: fmt.Sprintf("shard %s is the home shard, and has all rows of keyspace %s: "+
+					"run `ringside table shard %s --by %s` first", name, ks.Name, ks.Table, ks.ShardBy)}
+			}
+		}
+		if err := s.requireNoTableChange(); err != nil {
+			return nil, err
+		}
 		return topology.RemoveShard(t, name)
 	})
 	if err != nil {
@@ -252,7 +278,7 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 	if _, err := next(s.topology.Current()); err != nil {
 		return admin.Changed{}, err // do not connect to a shard that the topology refuses
 	}
-	if err := s.mover.Admit(ctx, want.Name, s.directDSN(joining), s.keyspaces.Keyspaces()); err != nil {
+	if err := s.mover.Admit(ctx, want.Name, s.directDSN(joining), s.shardedKeyspaces()); err != nil {
 		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
 	}
 	return s.change(ctx, want.Name, next)
@@ -266,6 +292,10 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 	column, err := attachColumn(s.keyspaces.Keyspaces(), table)
 	if err != nil {
 		return admin.Attached{}, err
+	}
+	if record := s.topology.Current().Table(table); record != nil && (record.Kind == topology.HomeTable || record.Step != "") {
+		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
+			"table %s is a home table, or is being changed: run `ringside table shard %[1]s --by %s`", table, column)}
 	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {

@@ -177,6 +177,15 @@ func (r *Registry) commit(ctx context.Context, t *topology.Topology, records ...
 	return r.Feed.Commit(ctx, t, next)
 }
 
+// Latest publishes the catalog's topology. Unlike Feed.Refresh it fails if the catalog cannot be read.
+func (r *Registry) Latest(ctx context.Context) error {
+	t, err := r.Feed.Catalog().Load(ctx, r.Topology.Current())
+	if err == nil && t != nil {
+		r.Feed.Publish(t)
+	}
+	return err
+}
+
 // Moving reports whether a move of vnodes or of a shard key is open.
 func (r *Registry) Moving(ctx context.Context) (bool, error) {
 	journal, err := r.Feed.Catalog().Get(ctx)

@@ -17,8 +17,6 @@ type Survey struct {
 	origin.TableFacts // on the home shard, but Estimate counts all shards
 
 	Elsewhere []string // the other shards that have rows of it
-	Missing   []string // the other shards that lack it
-	Unguarded []string // the shards that have it without a guard
 	// Astray says that the home shard has rows whose shard keys, by the column that was asked about, others own. It
 	// comes from a sample, so false proves nothing.
 	Astray bool
@@ -59,25 +57,12 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 			return int(t.ShardOf([]byte(key), hasher.Vnode([]byte(key)))) != home
 		})
 		for i, sh := range t.Shards {
-			if errs[i] == nil {
-				s.add(sh.Name, answers[i][n], i == home)
+			if i != home && errs[i] == nil && answers[i][n].HasRows {
+				s.Elsewhere, s.Estimate = append(s.Elsewhere, sh.Name), s.Estimate+answers[i][n].Estimate
 			}
 		}
 	}
 	return surveys, nil
-}
-
-func (s *Survey) add(shard string, f origin.TableFacts, isHome bool) {
-	if f.Name != "" && f.GuardedBy == "" {
-		s.Unguarded = append(s.Unguarded, shard)
-	}
-	switch {
-	case isHome:
-	case f.Name == "":
-		s.Missing = append(s.Missing, shard)
-	case f.HasRows:
-		s.Elsewhere, s.Estimate = append(s.Elsewhere, shard), s.Estimate+f.Estimate
-	}
 }
 
 // onlyOnHome reports whether it is known that no other shard has a row of the table.

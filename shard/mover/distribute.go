@@ -1,0 +1,294 @@
+package mover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/ring"
+	"ringside/shard/cdc"
+)
+
+// This file distributes a table: it brings the rows on the home shard to the shards that own them. Unlike a move it
+// needs no log of changes, because the home shard's guard refuses every write of those rows. Each owner takes its rows in
+// one transaction, so that a distribution which fails leaves nothing behind, whatever other rows the owner has.
+
+const (
+	// distributionPage is about how many rows one statement handles.
+	distributionPage = 10_000
+	// maxPageVnodes keeps the list in a statement short enough for the planner.
+	maxPageVnodes = 2048
+)
+
+// beginDistributionSQL marks a transaction as the mover's. An owner's transaction idles while the others take a page.
+const beginDistributionSQL = `begin isolation level read committed; set local enable_seqscan = off;
+set local idle_in_transaction_session_timeout = '5min';
+select set_config('ringside.mover', 'on', true), pg_logical_emit_message(true, '` + cdc.MoverOrigin + `', '')`
+
+// portion is some of the home shard's rows that one other shard owns.
+type portion struct {
+	owner string
+	rows  scope
+}
+
+// portions divides the rows that the home shard does not own, by the given number of vnodes. It alternates between the
+// owners, so that none of their transactions idles for long.
+func portions(r Ring, home string, vnodes int) []portion {
+	var all []portion
+	keys := slices.Sorted(maps.Keys(r.Overrides))
+	for first := 0; first < ring.Vnodes; first += vnodes {
+		byOwner := map[string][]uint16{}
+		for v := first; v < min(first+vnodes, ring.Vnodes); v++ {
+			if owner := r.owner(uint16(v)); owner != home && owner != "" {
+				byOwner[owner] = append(byOwner[owner], uint16(v))
+			}
+		}
+		for _, owner := range slices.Sorted(maps.Keys(byOwner)) {
+			all = append(all, portion{owner, scope{vnodes: byOwner[owner], without: keys}})
+		}
+	}
+	hasher := ring.NewHasher()
+	for _, key := range keys {
+		if owner := r.Overrides[key]; owner != home {
+			all = append(all, portion{owner, scope{vnodes: []uint16{hasher.Vnode([]byte(key))}, key: key}})
+		}
+	}
+	return all
+}
+
+func (p portion) where(t *table) string {
+	return fmt.Sprintf("%s = any(%s)%s", t.vnode(), numbers(p.rows.vnodes), p.rows.also(t))
+}
+
+// source describes the table on the home shard, and divides the rows that others own.
+func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
+	t, err := w.describe(ctx, w.Home)
+	if err != nil {
+		return nil, nil, err
+	}
+	vnodes := min(max(distributionPage*ring.Vnodes/max(t.Rows, 1), 1), maxPageVnodes)
+	return t, portions(w.mover.deps.Ring(), w.Home, int(vnodes)), nil
+}
+
+func (w *TableWork) describe(ctx context.Context, name string) (*table, error) {
+	tables, err := describe(ctx, w.conns[name])
+	if err != nil {
+		return nil, onShardError(name, err)
+	}
+	i := slices.IndexFunc(tables, func(t table) bool { return t.Schema+"."+t.Relation == w.Table })
+	if i < 0 {
+		return nil, onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
+	}
+	return &tables[i], nil
+}
+
+// anyAstray reports whether the home shard has a row that another shard owns.
+func (w *TableWork) anyAstray(ctx context.Context) (astray bool, err error) {
+	t, all, err := w.source(ctx)
+	if err != nil {
+		return false, err
+	}
+	err = pgx.BeginTxFunc(ctx, w.conns[w.Home], pgx.TxOptions{BeginQuery: beginDistributionSQL}, func(tx pgx.Tx) error {
+		for _, p := range all {
+			sql := fmt.Sprintf(`select exists (select from %s where %s)`, t.Name, p.where(t))
+			if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&astray); err != nil || astray {
+				return err
+			}
+		}
+		return nil
+	})
+	return astray, onShardError(w.Home, err)
+}
+
+// Copy brings the rows to the owners that have not committed them, and leaves their transactions open for Commit. The
+// error wraps a *TableError if waiting cannot help.
+func (w *TableWork) Copy(ctx context.Context) error {
+	t, all, err := w.source(ctx)
+	if err != nil {
+		return err
+	}
+	share := 0
+	for _, p := range all {
+		share += len(p.rows.vnodes)
+	}
+	due, err := w.outstanding(ctx, all)
+	if err != nil {
+		return err
+	}
+	for _, name := range due {
+		if err := w.beginCopy(ctx, t, name); err != nil {
+			return err
+		}
+	}
+	var copied int64
+	var noted time.Time
+	for _, p := range all {
+		if w.copies[p.owner] == nil {
+			continue
+		}
+		n, err := w.copyPortion(ctx, t, p)
+		if err != nil {
+			return err
+		}
+		if copied += n; time.Since(noted) >= reportEvery {
+			noted = time.Now()
+			if err := w.noteProgress(ctx, copied, max(copied, t.Rows*int64(share)/ring.Vnodes)); err != nil {
+				return err
+			}
+		}
+	}
+	return w.noteProgress(ctx, copied, copied)
+}
+
+// outstanding lists the owners of portions that have not committed their rows.
+func (w *TableWork) outstanding(ctx context.Context, all []portion) ([]string, error) {
+	var due []string
+	for _, name := range w.others {
+		if !slices.ContainsFunc(all, func(p portion) bool { return p.owner == name }) {
+			continue
+		}
+		var arrived bool
+		const sql = `select exists (select from ringside.table_change where tbl = $1 and begun = $2 and arrived)`
+		if err := w.conns[name].QueryRow(ctx, sql, w.Table, int64(w.Begun)).Scan(&arrived); err != nil {
+			return nil, onShardError(name, err)
+		}
+		if !arrived {
+			due = append(due, name)
+		}
+	}
+	return due, nil
+}
+
+// beginCopy checks that the named shard can take the rows of t, and begins its transaction.
+func (w *TableWork) beginCopy(ctx context.Context, t *table, name string) error {
+	there, err := w.describe(ctx, name)
+	if err != nil {
+		return err
+	}
+	reasons := slices.Concat(t.refusals(nil), there.refusals(nil))
+	if differs := sameTables([]table{*t}, []table{*there}, w.Home, name); differs != "" {
+		reasons = append(reasons, differs)
+	}
+	if slices.Sort(reasons); len(reasons) > 0 {
+		return &TableError{Reason: strings.Join(slices.Compact(reasons), "; ")}
+	}
+	if w.copies[name], err = w.begin(ctx, there, name); err != nil {
+		return err
+	}
+	_, err = w.copies[name].Exec(ctx, `insert into ringside.table_change (tbl, begun, arrived) values ($1, $2, true)
+on conflict (tbl) do update set begun = $2, arrived = true`, w.Table, int64(w.Begun))
+	return onShardError(name, err)
+}
+
+func (w *TableWork) begin(ctx context.Context, t *table, name string) (pgx.Tx, error) {
+	sql := beginDistributionSQL
+	if t.muted() {
+		sql += "; " + mute
+	}
+	tx, err := w.conns[name].BeginTx(ctx, pgx.TxOptions{BeginQuery: sql})
+	return tx, onShardError(name, err)
+}
+
+// copyPortion copies a portion, and compares what this transaction has written with the home shard's rows.
+func (w *TableWork) copyPortion(ctx context.Context, t *table, p portion) (rows int64, err error) {
+	home, tx, where := w.conns[w.Home], w.copies[p.owner], p.where(t)
+	rows, _, err = stream(ctx, home.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, t.columns(), t.Name, where),
+		tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, t.Name, t.columns()))
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isPermanent(pg.Code) {
+		return 0, &TableError{Reason: strings.TrimSpace(fmt.Sprintf(
+			"shard %s does not take a row of table %s: %s. %s", p.owner, t.Name, pg.Message, pg.Detail))}
+	}
+	if err != nil {
+		return 0, fmt.Errorf("copying from shard %s to shard %s: %w", w.Home, p.owner, err)
+	}
+	type sum struct {
+		rows int64
+		hash string
+	}
+	var sent, got sum
+	sql := fmt.Sprintf(`select %s from %s where %s`, t.checksum(), t.Name, where)
+	if err := home.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&sent.rows, &sent.hash); err != nil {
+		return 0, onShardError(w.Home, err)
+	}
+	sql += ` and xmin = pg_catalog.pg_current_xact_id()::xid`
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&got.rows, &got.hash); err != nil {
+		return 0, onShardError(p.owner, err)
+	}
+	if sent != got {
+		return 0, &TableError{Reason: fmt.Sprintf(
+			"rows of table %s differ on shard %s from those on shard %s: find what bypasses the triggers", t.Name, p.owner, w.Home)}
+	}
+	return rows, nil
+}
+
+// isPermanent reports whether an SQLSTATE is of the classes for bad data, violated constraints, and missing objects or
+// rights.
+func isPermanent(code string) bool {
+	return strings.HasPrefix(code, "22") || strings.HasPrefix(code, "23") || strings.HasPrefix(code, "42")
+}
+
+func (w *TableWork) noteProgress(ctx context.Context, copied, toCopy int64) error {
+	_, err := w.conns[w.Home].Exec(ctx, `insert into ringside.table_change (tbl, begun, copied, to_copy) values ($1, $2, $3, $4)
+on conflict (tbl) do update set begun = $2, copied = $3, to_copy = $4, waiting = ''`, w.Table, int64(w.Begun), copied, toCopy)
+	return onShardError(w.Home, err)
+}
+
+// Commit makes every owner commit its rows. It copies them first if the transactions of Copy were lost.
+func (w *TableWork) Commit(ctx context.Context) error {
+	if len(w.copies) == 0 {
+		if err := w.Copy(ctx); err != nil {
+			return err
+		}
+	}
+	for name, tx := range w.copies {
+		if err := tx.Commit(ctx); err != nil {
+			return onShardError(name, err)
+		}
+	}
+	clear(w.copies)
+	return nil
+}
+
+// Clean deletes the rows that the home shard has given away, unless an owner has lost them since.
+func (w *TableWork) Clean(ctx context.Context) error {
+	astray, err := w.anyAstray(ctx)
+	if gone, ok := errors.AsType[*TableError](err); ok {
+		w.mover.log.Warn("rows that other shards own may remain on the home shard", "shard", w.Home, "reason", gone)
+		return nil
+	}
+	if err != nil || !astray {
+		return err
+	}
+	t, all, err := w.source(ctx)
+	if err != nil {
+		return err
+	}
+	due, err := w.outstanding(ctx, all)
+	if err != nil {
+		return err
+	}
+	if len(due) > 0 {
+		return fmt.Errorf("shard %s has lost the rows that it committed, as after the promotion of a lagging standby. "+
+			"Shard %s keeps its copies until that shard is restored", due[0], w.Home)
+	}
+	for _, p := range all {
+		tx, err := w.begin(ctx, t, w.Home)
+		if err != nil {
+			return err
+		}
+		if _, err = tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s`, t.Name, p.where(t))); err == nil {
+			err = tx.Commit(ctx)
+		}
+		if err != nil {
+			return onShardError(w.Home, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"ringside/shard"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// flushPoll is the longest time between two looks at the shards' views while a flush is carried out.
+const flushPoll = 100 * time.Millisecond
+
+// flush puts the cached copies of a keyspace's rows out of reach, and returns when no sidecar can serve them.
+func (s *Shards) flush(ctx context.Context, name string) (admin.Changed, error) {
+	if err := s.requireShards(); err != nil {
+		return admin.Changed{}, err
+	}
+	if s.keyspaces.ByName(name) == nil {
+		var names []string
+		for _, ks := range s.keyspaces.Keyspaces() {
+			names = append(names, ks.Name)
+		}
+		return admin.Changed{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf(
+			"there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))}
+	}
+	s.feed.Refresh(ctx)
+	t, err := s.Caches.commit(ctx, admin.Change{}, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.FlushKeyspaces(t, name)
+	})
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	for _, sh := range t.Shards {
+		if err := s.awaitEpoch(ctx, sh.Name, t.Epoch); err != nil {
+			return admin.Changed{}, err
+		}
+	}
+	return admin.Changed{Epoch: t.Epoch, State: "flushed"}, nil
+}
+
+// awaitEpoch waits until a shard has finished the change of an epoch, which outlasts all confirmations of earlier ones.
+func (s *Shards) awaitEpoch(ctx context.Context, name string, epoch uint64) error {
+	for {
+		changed := s.feed.Inbox.Changed()
+		view, _ := s.Fleet.Confirmation(name).View()
+		if view.Epoch >= epoch && view.Phase == shard.Done || s.topology.Current().ShardIndex(name) < 0 {
+			return nil
+		}
+		if err := cmp.Or(s.Fleet.Down(name), ctx.Err()); err != nil {
+			return fmt.Errorf("the flush is recorded as epoch %d, and shard %s has yet to carry it out: %w", epoch, name, err)
+		}
+		feed.Await(ctx, changed, flushPoll)
+	}
+}

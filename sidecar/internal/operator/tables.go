@@ -1,0 +1,181 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"ringside/shard/keyspace"
+	"ringside/shard/mover"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/tables"
+	"ringside/sidecar/topology"
+)
+
+// TableHandlers returns the functions behind the admin API's routes for tables.
+func (s *Shards) TableHandlers() admin.Tables {
+	return admin.Tables{List: s.listTables, Shard: s.shardTable, Detach: s.detachTable, Flush: s.flush}
+}
+
+func (s *Shards) shardTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
+	if err := s.requireSameKeyspaces(); err != nil {
+		return admin.TableChange{}, err
+	}
+	return s.tableChange(s.tables.Shard(ctx, want.Table, want.Column, want.DryRun))
+}
+
+func (s *Shards) detachTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
+	if err := s.requireSameKeyspaces(); err != nil {
+		return admin.TableChange{}, err
+	}
+	return s.tableChange(s.tables.Detach(ctx, want.Table, want.DryRun))
+}
+
+// requireSameKeyspaces refuses a request that is checked against this sidecar's keyspaces, if others have other ones.
+func (s *Shards) requireSameKeyspaces() error {
+	if others := s.KeyspacesDiffer(); len(others) > 0 {
+		return &topology.Refusal{Reason: keyspacesProblem(s.Caches.Config.Name, others)}
+	}
+	return s.requireShards()
+}
+
+func (s *Shards) tableChange(p tables.Plan, err error) (admin.TableChange, error) {
+	if err != nil {
+		return admin.TableChange{}, err
+	}
+	table := describeTable(p.Table, tableOnShards{rows: p.Rows}, s.keyspaces)
+	return admin.TableChange{Table: table, Steps: p.Steps, Notes: p.Notes, Epoch: p.Epoch}, nil
+}
+
+// tableOnShards is what the shards say of one table.
+type tableOnShards struct {
+	home      mover.ListedTable // zero if the home shard lacks it
+	rows      int64
+	immovable []string // the shards that lack it, or its guard, or its index
+	silent    error    // of a shard that did not answer
+}
+
+func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
+	if err := s.requireShards(); err != nil {
+		return admin.TableList{}, err
+	}
+	t := s.topology.Current() // before the shards are asked, so that a change that has ended there is complete
+	lists, errs := make([]map[string]mover.ListedTable, len(t.Shards)), make([]error, len(t.Shards))
+	var wg sync.WaitGroup
+	for i, sh := range t.Shards {
+		wg.Go(func() { lists[i], errs[i] = s.mover.ListTables(ctx, sh.Name) })
+	}
+	wg.Wait()
+	home := t.ShardIndex(t.Home())
+	records := map[string]topology.Table{}
+	for name, listed := range lists[home] {
+		records[name] = tables.Implied(name, listed.Visible, listed.Column, s.keyspaces)
+	}
+	for _, table := range t.Tables() {
+		if _, exists := records[table.Name]; exists || table.Kind == topology.ShardedTable || table.Step != "" {
+			records[table.Name] = table
+		}
+	}
+	out := admin.TableList{Home: t.Home()}
+	for _, name := range slices.Sorted(maps.Keys(records)) {
+		on := tableOnShards{home: lists[home][name], silent: cmp.Or(errs...)}
+		for i, sh := range t.Shards {
+			if i == home || records[name].Kind == topology.ShardedTable {
+				on.rows += lists[i][name].Rows
+			}
+			if errs[i] == nil && !lists[i][name].Movable {
+				on.immovable = append(on.immovable, sh.Name)
+			}
+		}
+		out.Tables = append(out.Tables, describeTable(records[name], on, s.keyspaces))
+	}
+	if t.ChangingTable() == nil {
+		return out, errs[home]
+	}
+	return out, nil // the list says what the change waits for
+}
+
+var tableStates = map[topology.TableStep]string{
+	"":                       admin.TableReady,
+	topology.TablePreparing:  admin.TablePreparing,
+	topology.TableCopying:    admin.TableDistributing,
+	topology.TableCommitting: admin.TableDistributing,
+	topology.TableSwitching:  admin.TableDistributing,
+	topology.TableCleaning:   admin.TableCleaning,
+	topology.TableCancelling: admin.TableDetaching,
+	topology.TableDetaching:  admin.TableDetaching,
+}
+
+func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.Set) admin.Table {
+	out := admin.Table{
+		Name: table.Name, Kind: string(table.Kind), Column: table.Column, State: tableStates[table.Step],
+		Rows: on.rows, Problem: table.Failure,
+	}
+	for _, ks := range tables.KeyspacesOf(keyspaces, table.Name, table.Visible) {
+		out.Keyspaces = append(out.Keyspaces, ks.Name)
+	}
+	switch {
+	case table.Step != "":
+		if uint64(on.home.Begun) == table.Begun {
+			out.Copied, out.ToCopy, out.Problem = on.home.Copied, on.home.ToCopy, on.home.Waiting
+		}
+		if on.silent != nil {
+			out.Problem = on.silent.Error()
+		}
+	case table.Kind == topology.HomeTable:
+	case table.Failure != "" && table.Guarded: // its rows were not distributed
+		out.State = admin.TableUnguarded
+	case len(on.immovable) > 0:
+		out.State = admin.TableUnguarded
+		cure := fmt.Sprintf("it cannot move until `ringside table shard %s --by %s` has run", table.Name, table.Column)
+		if on.home.Name == "" {
+			cure = fmt.Sprintf("it was dropped or renamed: run `ringside table detach %s`", table.Name)
+		}
+		out.Problem = cmp.Or(out.Problem, cure)
+	}
+	return out
+}
+
+// placements implements mover.Deps.Sharded.
+func (s *Shards) placements(ctx context.Context) ([]mover.Placement, error) {
+	if err := s.Tables.Latest(ctx); err != nil {
+		return nil, err
+	}
+	t := s.topology.Current()
+	if t.RecordsTables() != nil { // another sidecar's keyspace may have a table that nothing here tells of
+		if err := s.requireSameKeyspaces(); err != nil {
+			return nil, err
+		}
+	}
+	return tables.Placements(t, s.keyspaces.Keyspaces()), nil
+}
+
+// requireNoTableChange refuses a move while a table is being sharded or detached.
+func (s *Shards) requireNoTableChange() error {
+	if table := s.topology.Current().ChangingTable(); table != nil {
+		return &topology.Refusal{Reason: fmt.Sprintf(
+			"table %s is being changed: wait until that has ended (ringside table list --wait)", table.Name)}
+	}
+	return nil
+}
+
+// yieldToTableChange cancels a move that has just been created if a change of a table was recorded meanwhile, or may
+// have been. That change may have looked for moves already:
+//
+//  1. A request to move finds no change of a table.
+//  2. A change is recorded, finds no open move, and divides the table's rows by the shard map.
+//  3. The move is created.
+func (s *Shards) yieldToTableChange(ctx context.Context, move int64) error {
+	err := s.Tables.Latest(ctx)
+	if err == nil {
+		err = s.requireNoTableChange()
+	}
+	if err != nil {
+		return errors.Join(err, s.cancel(context.WithoutCancel(ctx), move))
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package tables
+
+import (
+	"slices"
+
+	"ringside/shard/keyspace"
+	"ringside/shard/mover"
+	"ringside/sidecar/topology"
+)
+
+// Placements lists the tables that must move with the vnodes: those that t records as sharded, and those of keyspaces
+// that are not served from the home shard.
+func Placements(t *topology.Topology, keyspaces []*keyspace.Keyspace) []mover.Placement {
+	var all []mover.Placement
+	for _, table := range t.Tables() {
+		if table.Kind == topology.ShardedTable {
+			all = append(all, mover.Placement{Table: table.Name, Column: table.Column})
+		}
+	}
+	for _, ks := range Sharded(t, keyspaces) {
+		all = append(all, mover.Placement{Table: ks.Table, Column: ks.ShardBy})
+	}
+	return all
+}
+
+// Sharded returns the keyspaces whose rows t places by their vnodes.
+func Sharded(t *topology.Topology, keyspaces []*keyspace.Keyspace) []*keyspace.Keyspace {
+	return slices.DeleteFunc(slices.Clone(keyspaces), t.OnHome)
+}

@@ -1,0 +1,216 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/shard"
+	"ringside/shard/catalog"
+	"ringside/shard/keyspace"
+	"ringside/shard/mover"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// retryPause is the pause after a step has failed, for the first of the sidecars. Each later one waits that much
+	// longer, also before its first attempt, so that a large fleet does not dial the shards all at once.
+	retryPause = time.Second
+	// registerPause is the time between two attempts to record the tables of keyspaces that are served already.
+	registerPause = 5 * time.Second
+	// viewPoll is how often the home shard is asked whether it has switched.
+	viewPoll = 50 * time.Millisecond
+)
+
+// Reconciler carries out the changes of tables, the oldest first. Every sidecar runs one, and the shards let one of them
+// work at a time. Set the fields before Run.
+type Reconciler struct {
+	*Registry
+	Mover *mover.Mover
+	// Rank returns this sidecar's position among the live ones, from 0.
+	Rank func() int
+}
+
+// Run works until ctx ends.
+func (r *Reconciler) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		changed, t := r.Feed.Inbox.Changed(), r.Topology.Current()
+		if t.ChangingTable() == nil {
+			r.recordUnrecorded(ctx, t)
+			feed.Await(ctx, changed, registerPause)
+			continue
+		}
+		feed.Await(ctx, nil, time.Duration(r.Rank())*retryPause)
+		if table := r.Topology.Current().ChangingTable(); table != nil && !r.drive(ctx, *table) {
+			feed.Await(ctx, nil, retryPause)
+		}
+	}
+	return nil
+}
+
+// recordUnrecorded makes up for what the start could not record: a server was down, or the cluster had format 1.
+func (r *Reconciler) recordUnrecorded(ctx context.Context, t *topology.Topology) {
+	unrecorded := slices.DeleteFunc(slices.Clone(r.Keyspaces.Keyspaces()), func(ks *keyspace.Keyspace) bool {
+		return t.Table(ks.Table) != nil
+	})
+	if err := r.register(ctx, unrecorded, true); err != nil {
+		r.Log.Debug("tables not recorded", "error", err)
+	}
+}
+
+// drive carries a change on until it has ended, and reports whether it has. A failure is noted for operators.
+func (r *Reconciler) drive(ctx context.Context, table topology.Table) (ended bool) {
+	change := mover.TableChange{Table: table.Name, Column: table.Column, Home: r.Topology.Current().Home(), Begun: table.Begun}
+	work, err := r.Mover.BeginTableWork(ctx, change)
+	if err == nil {
+		err = r.steps(ctx, work)
+		work.Close(ctx)
+	}
+	switch {
+	case err == nil, errors.Is(err, errSuperseded):
+		return true
+	case !errors.Is(err, mover.ErrTableWorkTaken) && ctx.Err() == nil:
+		r.Log.Warn("the change of a table waits", "table", table.Name, "error", err)
+		r.Mover.NoteWaiting(ctx, change, err.Error())
+	}
+	return false
+}
+
+// errSuperseded says that the record is not the one that a step began with, or that the sessions must be opened anew.
+var errSuperseded = errors.New("the table's record has changed")
+
+func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
+	if err := r.checkAlone(ctx); err != nil {
+		return err
+	}
+	for {
+		table := *r.Topology.Current().Table(work.Table)
+		if table.Step == "" || table.Begun != work.Begun {
+			return nil
+		}
+		r.Mover.NoteWaiting(ctx, work.TableChange, "")
+		stepCtx, stop := r.while(ctx, table)
+		next, err := r.step(stepCtx, work, table)
+		superseded := errors.Is(context.Cause(stepCtx), errSuperseded)
+		stop()
+		refusal, refused := errors.AsType[*mover.TableError](err)
+		switch {
+		case superseded:
+			return errSuperseded
+		case refused && cancellable(table.Step):
+			r.Log.Warn("the sharding of a table is called off", "table", table.Name, "reason", err)
+			return cmp.Or(r.advance(ctx, table, cancelled(table, refusal.Reason)), errSuperseded)
+		case err != nil:
+			return err
+		}
+		if err := r.advance(ctx, table, next); err != nil {
+			return err
+		}
+		r.Log.Info("the change of a table has advanced", "table", next.Name, "kind", next.Kind, "step", cmp.Or(next.Step, "done"))
+	}
+}
+
+// checkAlone fails while a move is open, and otherwise makes sure that this sidecar has the latest record and shard map.
+// A move that is created later finds the record and cancels itself (T2).
+func (r *Reconciler) checkAlone(ctx context.Context) error {
+	moving, err := r.Moving(ctx)
+	if err != nil {
+		return err
+	}
+	if moving {
+		return errors.New("it waits for a move: see `ringside move status`")
+	}
+	return r.Latest(ctx)
+}
+
+// while returns a context that ends with errSuperseded when the change reaches another step, as by a cancellation.
+func (r *Reconciler) while(ctx context.Context, table topology.Table) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for ctx.Err() == nil {
+			changed := r.Feed.Inbox.Changed()
+			if !sameStep(r.Topology.Current(), table) {
+				cancel(errSuperseded)
+			}
+			feed.Await(ctx, changed, registerPause)
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+func sameStep(t *topology.Topology, table topology.Table) bool {
+	now := t.Table(table.Name)
+	return now.Step == table.Step && now.Begun == table.Begun
+}
+
+// advance replaces the record from by next, unless an operator has cancelled the change meanwhile.
+func (r *Reconciler) advance(ctx context.Context, from, next topology.Table) error {
+	for range feed.CommitTries {
+		t := r.Topology.Current()
+		if !sameStep(t, from) {
+			return errSuperseded
+		}
+		if err := r.commit(ctx, t, next); !errors.Is(err, catalog.ErrConflict) {
+			return err
+		}
+	}
+	return errBusy
+}
+
+// step does the work of the table's step, and returns the record that follows.
+func (r *Reconciler) step(ctx context.Context, work *mover.TableWork, table topology.Table) (topology.Table, error) {
+	var err error
+	switch table.Step {
+	case topology.TablePreparing:
+		var astray bool
+		astray, err = work.Prepare(ctx)
+		return prepared(table, astray, r.Topology.Current().HomeOwnsAll()), err
+	case topology.TableCopying:
+		err = work.Copy(ctx)
+	case topology.TableCommitting:
+		err = work.Commit(ctx)
+	case topology.TableSwitching:
+		err = awaitSwitch(ctx, work, table.Flush)
+	case topology.TableCleaning:
+		err = work.Clean(ctx)
+	case topology.TableCancelling:
+		if !table.Guarded {
+			err = work.Detach(ctx)
+		}
+	case topology.TableDetaching:
+		return r.detach(ctx, work, table)
+	default:
+		err = fmt.Errorf("its step %q is that of a newer build", table.Step)
+	}
+	return following(table), err
+}
+
+// awaitSwitch waits until the home shard has carried out the flush of the given epoch. All confirmations of its earlier
+// views have expired by then, and its answers make every sidecar fetch that epoch (T5).
+func awaitSwitch(ctx context.Context, work *mover.TableWork, epoch uint64) error {
+	for {
+		view, err := work.HomeView(ctx)
+		if err != nil || view.Epoch >= epoch && view.Phase == shard.Done {
+			return err
+		}
+		feed.Await(ctx, nil, viewPoll)
+	}
+}
+
+// detach checks again what the request was checked for, because a move may have run since.
+func (r *Reconciler) detach(ctx context.Context, work *mover.TableWork, table topology.Table) (topology.Table, error) {
+	t := r.Topology.Current()
+	s, err := r.surveyOne(ctx, t, table.Name, "")
+	if err != nil {
+		return table, err
+	}
+	if reason := detachRefusal(t, table, s, r.keyspacesOf(s)); reason != "" {
+		table.Step, table.Failure = "", reason
+		return table, nil
+	}
+	return following(table), work.Detach(ctx)
+}
