@@ -92,7 +92,6 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		if table.Step == "" || table.Begun != work.Begun {
 			return nil
 		}
-		r.Mover.NoteWaiting(ctx, work.TableChange, "")
 		stepCtx, stop := r.while(ctx, table)
 		next, err := r.step(stepCtx, work, table)
 		superseded := errors.Is(context.Cause(stepCtx), errSuperseded)
@@ -110,6 +109,7 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		if err := r.advance(ctx, table, next); err != nil {
 			return err
 		}
+		r.Mover.NoteWaiting(ctx, work.TableChange, "")
 		r.Log.Info("the change of a table has advanced", "table", next.Name, "kind", next.Kind, "step", cmp.Or(next.Step, "done"))
 	}
 }
