@@ -138,6 +138,7 @@ func (k *Keyspace) parsePattern() error {
 		if next := k.literals[i+1]; next != "" && f.Type.mayContain(next[0]) {
 			return fmt.Errorf("has %q after {%s:%s}, whose values may contain it: write another separator, such as : or /", next[:1], f.Name, f.Type)
 		}
+		k.innerText = k.innerText || f.Type == Text && k.literals[i+1] != ""
 	}
 	return nil
 }

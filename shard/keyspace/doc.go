@@ -6,7 +6,8 @@
 // It keeps these invariants, by which other packages keep promises P3 and P8:
 //
 //	I1  A row has exactly one key, its canonical one: equal typed values never come from two keys. Another spelling of a
-//	    row's key ("user:042") is a *BadKeyError, never a second name of the row and never a plain key.
+//	    row's key ("user:042") is a *BadKeyError, never a second name of the row and never a plain key. So is the key
+//	    that a row would have if its text field could contain the separator after it.
 //	I2  At most one keyspace of a Set claims a key, as a row or as a bad spelling of one. NewSet refuses patterns for which
 //	    that would not hold.
 //	I3  A key is a row only if its text could be one: whatever client libraries probe with stays plain.

@@ -31,8 +31,9 @@ type Keyspace struct {
 	// Home asks that the table stay whole on the home shard. Requests are routed by what the cluster has recorded.
 	Home bool
 
-	literals []string // what stands before each field; one more for what follows the last
-	shardBy  int      // index into Fields
+	literals  []string // what stands before each field; one more for what follows the last
+	innerText bool     // a text field is followed by a separator
+	shardBy   int      // index into Fields
 }
 
 // Key is one key of a table keyspace, taken apart. Its slices alias the bytes that were matched; Clone detaches it.

@@ -39,6 +39,10 @@ func (s *Set) Match(h *ring.Hasher, key []byte, into *Key) (matched bool, err er
 			continue
 		}
 		mine, reason := k.split(key, into)
+		if !mine && k.innerText {
+			reason = k.hiddenSeparator(key)
+			mine = reason != ""
+		}
 		switch {
 		case !mine:
 			continue // another keyspace with the same first literal may claim it

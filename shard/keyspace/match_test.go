@@ -29,6 +29,8 @@ func testSet(t testing.TB) *Set {
 func TestMatch(t *testing.T) {
 	const uuid = "0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0"
 	const intRule = "write a whole number, digits only, no leading zero"
+	const separatorRule = ", the separator that follows it, so no key names such a row: " +
+		"give the pattern another separator, or a plain key another prefix"
 	const uuidRule = `write ` + uuid
 	for _, test := range []struct {
 		key  string
@@ -38,7 +40,7 @@ func TestMatch(t *testing.T) {
 		{"", ""}, {"x", ""}, {"use", ""}, {"user", ""}, {"User:42", ""}, {" user:42", ""},
 		{"user:abc", ""}, {"user:42a", ""}, {"user:42:cart", ""}, {"user:1e5", ""}, {"user:0x10", ""}, {"user:-", ""}, {"user:.", ""},
 		{"user:٣", ""}, {"user:42\n", ""}, {"user:42\x00", ""},
-		{"order:acme", ""}, {"order:acme:x", ""}, {"order::x", ""}, {"order:acme:1:2", ""}, {"order:a:b:1", ""},
+		{"order:acme", ""}, {"order:acme:x", ""}, {"order::x", ""}, {"order:acme:1:items", ""}, {"order:a:b:01", ""},
 		{"doc:xyz", ""}, {"doc:" + uuid + "0", ""}, {"doc:" + uuid[1:], ""}, {"doc:" + strings.Repeat("-", 70), ""},
 		{"doc:urn:uuid:", ""}, {"doc:" + strings.Repeat("g", 32), ""},
 		{"user:42:profile:", ""}, {"user:42:profil", ""}, {"s:a:1", ""},
@@ -77,7 +79,13 @@ func TestMatch(t *testing.T) {
 		{"order:a\xffb:7", `! field tenant is not valid UTF-8`},
 		{"order:a\x00b:7", `! field tenant contains a NUL byte, which PostgreSQL cannot store`},
 		{"order:a\x00b:x", ""},
-		{"s:a::1", "long a,1 a"}, {"s:a:b::1", "long a:b,1 a:b"}, {"s:a:::1", ""}, {"s:::1", `! field name is empty`},
+		{"s:a::1", "long a,1 a"}, {"s:a:b::1", "long a:b,1 a:b"}, {"s:::1", `! field name is empty`},
+
+		// A text with its separator in it.
+		{"order:urn:acme:1", `! field tenant contains ":"` + separatorRule},
+		{"order:acme:1:2", `! field tenant contains ":"` + separatorRule},
+		{"order::a:1", `! field tenant contains ":"` + separatorRule},
+		{"s:a:::1", `! field name contains "::"` + separatorRule},
 
 		// A tag in the key places it on the cache servers, not on the shards.
 		{"order:{acme}:7", "order {acme},7 {acme}"}, {"page:a{b}c", "page a{b}c a{b}c"},
