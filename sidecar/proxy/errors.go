@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"ringside/cache"
 	"ringside/internal/rowroute"
@@ -45,8 +46,21 @@ const (
 	codeBadRow     code = "BADROW"
 )
 
-// errorReply is the one table from Go errors to error replies.
+// maxErrorLen bounds an error reply, which may quote a client's input or the message of an application's trigger.
+const maxErrorLen = 1024
+
+// errorReply returns the error reply for err.
 func errorReply(err error) (code, string) {
+	c, text := fullErrorReply(err)
+	if len(text) > maxErrorLen {
+		const mark = "..."
+		text = strings.ToValidUTF8(text[:maxErrorLen-len(mark)], "") + mark
+	}
+	return c, text
+}
+
+// fullErrorReply is the one table from Go errors to error replies.
+func fullErrorReply(err error) (code, string) {
 	var (
 		refusal   resp.Refusal
 		badKey    *keyspace.BadKeyError
