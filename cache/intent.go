@@ -22,6 +22,9 @@ func (c *Cache) BeginWrite(ctx context.Context, refs []Ref) Intent {
 	return in
 }
 
+// Add pins the servers of further entries, of the same row under another key. Call it before Poison.
+func (in Intent) Add(refs []Ref) { in.write.pin(refs) }
+
 // Context bounds the transaction by Config.WriteTimeout, so that it cannot outlive its poison.
 func (in Intent) Context() context.Context { return in.ctx }
 

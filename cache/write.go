@@ -63,11 +63,18 @@ type write struct {
 }
 
 func (c *Cache) newWrite(ctx context.Context, refs []Ref) *write {
-	w := &write{c: c, ctx: context.WithoutCancel(ctx), refs: refs, pinned: make([]*server, len(refs)), absent: make([]error, len(refs)), ours: make([]bool, len(refs)), token: c.tokens.next()}
-	for i, r := range refs {
-		w.pinned[i], w.absent[i] = c.servers.of(r)
-	}
+	w := &write{c: c, ctx: context.WithoutCancel(ctx), token: c.tokens.next()}
+	w.pin(refs)
 	return w
+}
+
+// pin adds entries, with the servers that they are on.
+func (w *write) pin(refs []Ref) {
+	for _, r := range refs {
+		srv, err := w.c.servers.of(r)
+		w.refs, w.ours = append(w.refs, r), append(w.ours, false)
+		w.pinned, w.absent = append(w.pinned, srv), append(w.absent, err)
+	}
 }
 
 // step is one of the scripts that work on our place in the poison.

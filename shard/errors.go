@@ -52,8 +52,9 @@ type DownError struct {
 func (e *DownError) Error() string { return fmt.Sprintf("shard %s: %v", e.Shard, e.Err) }
 func (e *DownError) Unwrap() error { return e.Err }
 
-// BadRowError says that a value given for a row cannot be stored: the JSON is broken, a column is unknown, a value does not fit its
-// column or a constraint refuses it. Column is empty when the fault is not in one column. Nothing was written.
+// BadRowError says that a row cannot be written or read, and that trying again will not help: the JSON is broken, a
+// column is unknown, a value does not fit its column, a constraint or a trigger refuses it, or the table is missing or
+// closed to the role. Column is empty when the fault is not in one column. Nothing was written.
 type BadRowError struct {
 	Column string
 	Reason string

@@ -89,6 +89,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
+	originCfg.Keyspaces = cfg.Set()
 	s.fleet = origin.New(originCfg, reg, log)
 	s.fleet.GuardOwner(identity.OwnsShard)
 	s.fleet.OnView(inbox.OnView)

@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,19 +15,65 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// isBadRow reports whether the server refused the values of a write: data exceptions, constraints, limits of the table and its indexes, a column that is not there or may not
-// be written, or a trigger of the application that raised, by whatever code.
-func isBadRow(err *pgconn.PgError) bool {
+// blame says what has to change for a load or a write to succeed that has failed.
+type blame uint8
+
+const (
+	blameTime  blame = iota // nothing: the error may pass, or says where to go instead
+	blameTable              // the table, or the role's rights on it
+	blameRow                // the values, or the application's trigger, rule or type that refuses them
+)
+
+// blameFor classifies an error of the server.
+func blameFor(err *pgconn.PgError) blame {
+	if err.SeverityUnlocalized != "ERROR" || len(err.Code) < 2 {
+		return blameTime
+	}
+	class := err.Code[:2]
+	switch {
+	case class == classOurs, class == "40", err.Code == codeLockNotAvailable:
+		return blameTime // a trigger may raise these too, to have the write repeated
+	case isRaised(err):
+		return blameRow
+	}
 	switch err.Code {
-	case codeUndefinedColumn, codeMismatch, codeCannotCoerce, codeGenerated:
-		return true
+	case codeUndefinedColumn, codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeInternal:
+		return blameRow
+	case codeDuplicateStatement:
+		return blameTime
 	}
-	switch class := err.Code[:min(len(err.Code), 2)]; class {
+	switch class {
+	case "08", "25", "26", "34", "53", "57", "58", "72", "F0": // the connection, the session or the server
+		return blameTime
 	case "09", "21", "22", "23", "27", "44", "54", "P0":
-		return true
-	default:
-		return len(class) == 2 && err.SeverityUnlocalized == "ERROR" && class != classOurs && !slices.Contains(serverClasses, class)
+		return blameRow
 	}
+	if err.Where != "" || !slices.Contains(serverClasses, class) {
+		return blameRow
+	}
+	return blameTable
+}
+
+// lasting returns the server's error if err is one that will not pass by waiting, and nil otherwise. t is the
+// description of the table after the error. An object that is not found may be one of ringside's own, on a shard that is
+// about to be set up or upgraded.
+func (p *pool) lasting(t *table, err error) *pgconn.PgError {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || blameFor(pg) == blameTime || errors.Is(err, shard.ErrOutcomeUnknown) {
+		return nil
+	}
+	switch pg.Code {
+	case codeUndefinedSchema, codeUndefinedTable, codeUndefinedColumn, codeUndefinedFunction:
+		if pg.Where == "" && !(t.setUp && p.installed.Load()) {
+			return nil
+		}
+	}
+	return pg
+}
+
+// serverRefusal is refusal in the words of the server.
+func (p *pool) serverRefusal(t *table, pg *pgconn.PgError) error {
+	return p.refusal(t, fmt.Sprintf("%s (SQLSTATE %s)", pg.Message, pg.Code))
 }
 
 // serverClasses are the classes of SQLSTATEs that PostgreSQL itself uses; any other one is the application's.
@@ -35,8 +82,34 @@ var serverClasses = strings.Fields("00 01 02 03 08 09 0A 0B 0F 0L 0P 0Z 10 20 21
 // keyDetail is how PostgreSQL names the column of a unique or foreign key of one column: Key (email)=(...) already exists.
 var keyDetail = regexp.MustCompile(`^Key \(("?)([^",()]+)"?\)=`)
 
-// badRow turns such a refusal into the error for the client, and finds out which column is at fault when PostgreSQL did not say. The
-// transaction was rolled back.
+// explain turns the error of a transaction, which was rolled back, into a *shard.BadRowError if it will not pass.
+func (w *write) explain(err error) error {
+	t := w.statement.table
+	switch verdictOf(err) {
+	case verdictOutdated:
+		return fmt.Errorf("shard %s: table %s is being altered again and again: %w", w.pool.name, t.name, shard.ErrLocked)
+	case verdictHidden:
+		return w.pool.refusal(t, reasonHidden)
+	case verdictRekeyed:
+		return w.pool.refusal(t, reasonRekeyed)
+	case verdictUnwritten:
+		if t.secured {
+			return w.pool.refusal(t, reasonForbidden)
+		}
+		return w.pool.refusal(t, reasonSuppressed)
+	}
+	switch pg := w.pool.lasting(t, err); {
+	case pg == nil:
+		return err
+	case blameFor(pg) == blameTable, pg.Code == codeFeature && t.rules:
+		return w.pool.serverRefusal(t, pg)
+	default:
+		return w.badRow(w.session.ctx, w.session.Conn(), w.statement, pg)
+	}
+}
+
+// badRow is the error for values that the server has refused. It finds out which column is at fault when PostgreSQL did
+// not say.
 func (w *write) badRow(ctx context.Context, conn *pgx.Conn, s *statement, pg *pgconn.PgError) error {
 	bad := &shard.BadRowError{Column: pg.ColumnName, Reason: pg.Message}
 	if w.op.Kind == keyspace.Increment && pg.Code == codeOutOfRange {
@@ -74,13 +147,13 @@ func constraintColumn(ctx context.Context, conn *pgx.Conn, table, constraint str
 func faultyColumn(ctx context.Context, conn *pgx.Conn, s *statement) string {
 	sql := "select json_populate_record(" + s.table.empty() + ", $1::json) is null"
 	for _, c := range s.given {
-		record, err := recordOf([]keyspace.Column{c})
+		record, err := recordOf([]assignment{c})
 		if err != nil {
 			return c.Name
 		}
 		var ignored bool
 		err = conn.QueryRow(ctx, sql, record).Scan(&ignored)
-		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isBadRow(pg) {
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && blameFor(pg) == blameRow {
 			return c.Name
 		}
 		if err != nil {

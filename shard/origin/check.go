@@ -2,7 +2,6 @@ package origin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +14,9 @@ import (
 
 // CheckTable reports whether the keyspace's table on that shard can stand behind it: it and its columns exist, the fields of the pattern
 // are exactly a primary key or a unique key without NULLs, and the types of those columns give every row exactly one key.
+// A keyspace that is not among Config.Keyspaces yet must also name rows like those that share its table. What only limits
+// a keyspace is no error, but is logged and listed by Problems.
+//
 // The error is a *TableError when the table or the configuration must change, anything else when the shard could not be asked.
 func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspace) error {
 	p, err := f.pool(name)
@@ -33,35 +35,25 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 	return err
 }
 
-const relationSQL = `select c.relkind::text, has_table_privilege(c.oid, 'select')
-from pg_catalog.pg_class c where c.oid = pg_catalog.to_regclass($1)`
-
 // uniqueSQL lists the keys that ON CONFLICT accepts: unique, whole, over plain columns, checked at once.
 const uniqueSQL = `select (x.indkey::int2[])[0:x.indnkeyatts - 1] from pg_catalog.pg_index x
-where x.indrelid = pg_catalog.to_regclass($1) and x.indisunique and x.indisvalid and x.indimmediate
+where x.indrelid = $1 and x.indisunique and x.indisvalid and x.indimmediate
 	and x.indpred is null and x.indexprs is null`
 
 func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace) (*TableError, error) {
 	fault := func(column, format string, args ...any) (*TableError, error) {
 		return &TableError{Shard: p.name, Keyspace: ks.Name, Table: ks.Table, Column: column, Reason: fmt.Sprintf(format, args...)}, nil
 	}
-	quoted := quoteTable(ks.Table)
-	var kind string
-	var readable bool
-	err := conn.QueryRow(ctx, relationSQL, quoted).Scan(&kind, &readable)
+	t, err := p.describe(ctx, conn, ks.Table, true)
 	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return fault("", "the table does not exist")
 	case err != nil:
 		return nil, err
-	case kind != "r" && kind != "p":
+	case !t.exists():
+		return fault("", "%s", reasonMissing)
+	case t.kind != "r" && t.kind != "p":
 		return fault("", "it is not a table but a view, a foreign table or the like, which has no key")
-	case !readable:
-		return fault("", "the role of the dsn may not select from it")
-	}
-	t, err := p.table(ctx, conn, ks.Table, true)
-	if err != nil {
-		return nil, err
+	case !t.readable:
+		return fault("", "%s", reasonUnreadable)
 	}
 
 	var key []int16
@@ -73,9 +65,9 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 		if reason := unfit(field, c); reason != "" {
 			return fault(field.Name, "%s", reason)
 		}
-		key = append(key, c.num)
+		key = append(key, c.Num)
 	}
-	rows, err := conn.Query(ctx, uniqueSQL, quoted)
+	rows, err := conn.Query(ctx, uniqueSQL, t.oid)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +86,12 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 	if _, ok := t.columns[ks.Value]; ks.Value != keyspace.WholeRow && !ok {
 		return fault(ks.Value, "the keyspace's value names it, but the table has no such column")
 	}
+	// Once added, the keyspace might become the primary one, and limit those that clients are using.
+	if t.family.isSecondary(ks) && p.cfg.Keyspaces.ByName(ks.Name) == nil {
+		return fault("", "keyspace %s names the same rows by other key columns or another shard key, so only one of "+
+			"the two could be cached and written: give both the same fields and shard_by, or restart the sidecar "+
+			"to accept that", t.family.primary.Name)
+	}
 	return nil, nil
 }
 
@@ -101,26 +99,26 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 // row several keys, each with a cached copy and a shard of its own.
 func unfit(field keyspace.Field, c column) string {
 	switch {
-	case !c.notNull:
+	case !c.NotNull:
 		return "it is part of the key and must be NOT NULL"
-	case c.generated:
+	case c.Generated:
 		return "it is part of the key and must not be computed by the database"
 	}
 	switch field.Type {
 	case keyspace.Int:
 		if !c.isInteger() {
-			return fmt.Sprintf("its type is %s, but the pattern says int (smallint, integer or bigint)", c.shown)
+			return fmt.Sprintf("its type is %s, but the pattern says int (smallint, integer or bigint)", c.Shown)
 		}
 	case keyspace.UUID:
-		if c.base != "uuid" {
-			return fmt.Sprintf("its type is %s, but the pattern says uuid", c.shown)
+		if c.Base != "uuid" {
+			return fmt.Sprintf("its type is %s, but the pattern says uuid", c.Shown)
 		}
 	default:
-		if c.base != "text" && c.base != "varchar" {
+		if c.Base != "text" && c.Base != "varchar" {
 			return fmt.Sprintf("its type is %s, but the pattern says text (text or character varying; "+
-				"for integers and uuids write {%s:int} or {%s:uuid})", c.shown, field.Name, field.Name)
+				"for integers and uuids write {%s:int} or {%s:uuid})", c.Shown, field.Name, field.Name)
 		}
-		if !c.deterministic {
+		if !c.Deterministic {
 			return "its collation takes different texts for equal, so that one row would have several keys"
 		}
 	}

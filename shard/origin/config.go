@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/pgpool"
+	"ringside/shard/keyspace"
 )
 
 // Config holds the limits of a Fleet. The zero value of a field means its default.
@@ -32,6 +33,8 @@ type Config struct {
 	AdminTimeout time.Duration
 	// ApplicationName is what the shard's pg_stat_activity shows. Default "ringside".
 	ApplicationName string
+	// Keyspaces are those that are served. With them the Fleet knows which keyspaces share a table. May be nil.
+	Keyspaces *keyspace.Set
 }
 
 // Grace is how much longer than the server's own time limit a caller waits, so that the server ends the statement and the

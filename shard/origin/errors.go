@@ -32,6 +32,7 @@ const (
 	codeUndefinedColumn    = "42703"
 	codeUndefinedTable     = "42P01"
 	codeUndefinedFunction  = "42883"
+	codeUndefinedObject    = "42704"
 	codeUndefinedSchema    = "3F000"
 	codeMismatch           = "42804"
 	codeCannotCoerce       = "42846"
@@ -42,6 +43,11 @@ const (
 	codeDeadlock           = "40P01"
 	codeSerialization      = "40001"
 	codeQueryCanceled      = "57014"
+	codeInvalidText        = "22P02"
+	codeBadBytes           = "22021" // not valid in an encoding
+	codeUntranslatable     = "22P05" // a character that an encoding lacks
+	codeInternal           = "XX000"
+	codeDuplicateStatement = "42P05"
 	codeOutOfRange         = "22003"
 	codeUniqueViolation    = "23505"
 	codeCheckViolation     = "23514"
@@ -108,8 +114,8 @@ func code(err error) string {
 	return ""
 }
 
-// translate turns an error of pgx into the vocabulary of package shard. Errors that are already in it pass. It does not look for
-// bad rows: only a write can be the client's fault (see badRow).
+// translate turns an error of pgx into the vocabulary of package shard. Errors that are already in it pass. Loads and
+// writes have sorted out the errors that will not pass by then (see blame).
 func translate(name string, err error) error {
 	if err == nil || isTranslated(err) {
 		return err
@@ -212,7 +218,10 @@ func isConnectFailure(err error) bool {
 }
 
 // isBetween reports whether an error may be the word of a connection pooler that has lost the server: the server itself may have gone further by then.
-func isBetween(err *pgconn.PgError) bool { return strings.HasPrefix(err.Code, "08") }
+func isBetween(err *pgconn.PgError) bool { return strings.HasPrefix(err.Code, "08") && !isRaised(err) }
+
+// isRaised reports whether an error comes from PL/pgSQL's RAISE, which may give it any code.
+func isRaised(err *pgconn.PgError) bool { return err.Routine == "exec_stmt_raise" }
 
 // isLost reports whether the connection broke, other than by our running out of patience.
 func isLost(err error) bool {

@@ -2,12 +2,12 @@ package origin
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgpool"
 	"ringside/shard"
@@ -18,7 +18,11 @@ import (
 type Row struct {
 	Found bool
 	Body  []byte // row_to_json of the row, byte for byte as the shard wrote it; nil unless Found
-	Err   error  // wraps shard.ErrNotOwner when this shard may not answer for the key's vnode; then nothing is known of the row
+	// Err says that nothing is known of the row. It wraps shard.ErrNotOwner when this shard may not answer for the
+	// key's vnode, and is a *shard.BadRowError when this row cannot be read although others can.
+	Err error
+	// Uncacheable says that writers of the row do not invalidate it under this key, so the answer must not be cached.
+	Uncacheable bool
 }
 
 // Load reads the rows of keys, all of one keyspace and believed to be on the named shard, in one statement: the shard's view, the
@@ -26,7 +30,8 @@ type Row struct {
 // Calls that wait for the shard at the same time share a statement.
 // The answer has one Row for each key, in the order of keys.
 //
-// A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, *shard.DownError, ctx's own.
+// A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, *shard.DownError, ctx's own,
+// and *shard.BadRowError for what will not pass by waiting, such as a missing table or right.
 func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, shard.View, error) {
 	p, err := f.pool(name)
 	if err != nil || len(keys) == 0 {
@@ -35,7 +40,9 @@ func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, ke
 	if err := p.sessions.Refusal(); err != nil {
 		return nil, shard.View{}, err
 	}
-	return p.batcher(ks).load(ctx, keys)
+	rows, view, err := p.batcher(ks).load(ctx, keys)
+	f.restrict(p, ks, keys, rows)
+	return rows, view, err
 }
 
 // LoadSpare is Load, by the primary, for work that nobody waits for: it is refused with shard.ErrOverloaded at once while requests wait or have more than half of the sessions.
@@ -47,7 +54,9 @@ func (f *Fleet) LoadSpare(ctx context.Context, name string, ks *keyspace.Keyspac
 	if n, _ := p.queuedLoads(time.Now()); n > 0 {
 		return nil, shard.View{}, p.sessions.ShedBackground()
 	}
-	return p.loadNow(ctx, pgpool.Background, ks, keys, func() {})
+	rows, view, err := p.loadNow(ctx, pgpool.Background, ks, keys, func() {})
+	f.restrict(p, ks, keys, rows)
+	return rows, view, err
 }
 
 // loadNow is one statement of one or more calls of Load. ctx bounds the wait for a session; sent is called when there is one.
@@ -68,23 +77,17 @@ func (p *pool) loadNow(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspac
 // loadOnce is one statement: keyed looks at overrides too. asunder says that it makes a difference: of the answer to a plain statement that it
 // may, of a keyed one that it does.
 func (p *pool) loadOnce(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool, sent func()) (_ []Row, _ shard.View, asunder bool, _ error) {
-	sql, args, err := p.loadStatement(ks, keys, keyed)
-	if err != nil {
-		return nil, shard.View{}, false, err
-	}
 	var got loaded
-	once := func(ctx context.Context, conn *pgx.Conn) error {
+	once := func(ctx context.Context, conn *pgx.Conn) (err error) {
 		asked := time.Now()
-		result, err := conn.Query(ctx, sql, args...)
-		if err == nil {
-			got, err = scanLoad(result, p.name, keys, keyed)
-		}
+		got, err = p.query(ctx, conn, ks, keys, keyed)
 		since(p.timings.load, asked)
 		switch {
 		case err != nil:
 			return err
 		case got.standby:
 			return &shard.DownError{Shard: p.name, Err: errReadOnly}
+		case got.unasked:
 		case !got.isSetUp:
 			return &shard.DownError{Shard: p.name, Err: errNotSetUp}
 		case got.withholds:
@@ -95,11 +98,9 @@ func (p *pool) loadOnce(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspa
 		return nil
 	}
 	var first error
-	err = p.run(ctx, c, func(ctx context.Context, conn *pgx.Conn) error {
+	err := p.run(ctx, c, func(ctx context.Context, conn *pgx.Conn) error {
 		sent()
-		if first = once(ctx, conn); code(first) == codeFeature || code(first) == codeNoStatement {
-			first = once(ctx, conn) // the statement is prepared anew
-		}
+		first = once(ctx, conn)
 		return first
 	})
 	if lostOnce(first) {
@@ -113,6 +114,66 @@ func (p *pool) loadOnce(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspa
 	return got.rows, got.view, got.asunder, nil
 }
 
+// query loads rows on a session, by the table as it is. An error that will not pass becomes a *shard.BadRowError.
+func (p *pool) query(
+	ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool,
+) (loaded, error) {
+	var former *table
+	for rebuilds := 0; ; rebuilds++ {
+		t, err := p.table(ctx, conn, ks.Table, former != nil)
+		if err != nil {
+			return loaded{}, err
+		}
+		got, err := p.queryApart(ctx, conn, t, ks, keys, keyed)
+		settled := rebuilds == mostRebuilds || former != nil && former.stamp == t.stamp
+		if outdated := isOutdated(err) || got.hides && !t.secured; outdated && !settled {
+			former = t
+			continue
+		}
+		if pg := p.lasting(t, err); pg != nil {
+			err = p.serverRefusal(t, pg)
+		}
+		return got, err
+	}
+}
+
+// queryApart sends the statement. A key that the database's encoding cannot hold, or a row that is not UTF-8, fails it
+// for all keys, which may be those of many clients. So it is then sent for each half of them, until that key is alone.
+func (p *pool) queryApart(
+	ctx context.Context, conn *pgx.Conn, t *table, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool,
+) (loaded, error) {
+	sql, args, err := p.loadStatement(t, ks, keys, keyed)
+	if err != nil {
+		return loaded{}, err
+	}
+	var got loaded
+	result, err := conn.Query(ctx, sql, args...)
+	if err == nil {
+		got, err = p.scanLoad(result, t, keys, keyed)
+	}
+	if !isEncodingError(err) {
+		return got, err
+	}
+	if len(keys) == 1 {
+		pg, _ := errors.AsType[*pgconn.PgError](err)
+		reason := "the key or the row does not fit both UTF-8 and the database's encoding: " + pg.Message
+		return loaded{rows: []Row{{Err: p.refusal(t, reason)}}, unasked: true}, nil
+	}
+	first, err := p.queryApart(ctx, conn, t, ks, keys[:len(keys)/2], keyed)
+	if err != nil {
+		return loaded{}, err
+	}
+	second, err := p.queryApart(ctx, conn, t, ks, keys[len(keys)/2:], keyed)
+	if err != nil {
+		return loaded{}, err
+	}
+	return first.join(second), nil
+}
+
+func isEncodingError(err error) bool {
+	return code(err) == codeBadBytes || code(err) == codeUntranslatable
+}
+
 // loaded is the answer to a loadStatement.
 type loaded struct {
 	rows      []Row
@@ -122,11 +183,32 @@ type loaded struct {
 	withholds bool // the shard withholds rows
 	asunder   bool // see loadOnce
 
+	hides   bool // row security may hide rows
+	unasked bool // every row has failed, so the shard has said nothing of itself
+
 	unsummarized bool // the summary of owners is void, and should be made anew
 }
 
-// scanLoad reads the answer of the named shard, or of a replica of it.
-func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (loaded, error) {
+// join appends the answer of a later statement on the same session. An answer has one view, so if the view has changed
+// in between, the earlier rows are given up, and their readers try again.
+func (l loaded) join(later loaded) loaded {
+	if later.unasked {
+		l.rows = append(l.rows, later.rows...)
+		return l
+	}
+	if !l.unasked && l.view != later.view {
+		for i := range l.rows {
+			l.rows[i] = Row{Err: fmt.Errorf("its view has changed during the load: %w", shard.ErrNotOwner)}
+		}
+	}
+	later.rows = append(l.rows, later.rows...)
+	later.asunder, later.hides = l.asunder || later.asunder, l.hides || later.hides
+	later.withholds = l.withholds || later.withholds
+	return later
+}
+
+// scanLoad reads the answer of the shard, or of a replica of it.
+func (p *pool) scanLoad(result pgx.Rows, t *table, keys []keyspace.Key, keyed bool) (loaded, error) {
 	got := loaded{rows: make([]Row, len(keys))}
 	var v viewRow
 	var own, overrides bool
@@ -135,7 +217,7 @@ func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (lo
 	var body []byte
 	n := 0
 	// What comes with each row of many is scanned without an allocation but the body's.
-	into := []any{&v.epoch, &v.phase, &v.previous, &got.isSetUp, &got.standby, &got.withholds, &got.unsummarized}
+	into := []any{&v.epoch, &v.phase, &v.previous, &got.isSetUp, &got.standby, &got.withholds, &got.hides, &got.unsummarized}
 	common := len(into)
 	into = append(into, &place, &body, &own)
 	if keyed {
@@ -152,7 +234,10 @@ func scanLoad(result pgx.Rows, name string, keys []keyspace.Key, keyed bool) (lo
 		case own:
 			got.rows[place-1] = Row{Found: body != nil, Body: body}
 		case keyed:
-			got.rows[place-1] = answer(name, keys[place-1].ShardVnode, state, to, body)
+			got.rows[place-1] = answer(p.name, keys[place-1].ShardVnode, state, to, body)
+		}
+		if row := &got.rows[place-1]; got.hides && !row.Found && row.Err == nil {
+			row.Err = p.refusal(t, reasonHidden)
 		}
 		got.asunder = got.asunder || overrides || !keyed && !own
 		return nil
@@ -182,156 +267,4 @@ func answer(name string, vnode uint16, state, to *string, body []byte) Row {
 		e.To = *to
 	}
 	return Row{Err: e}
-}
-
-// loadStatement builds the statement for one key, or for many: the same for every batch of that keyspace, since the keys
-// travel as arrays. What an override says of a key counts before what is said of its vnode: keyed asks for both. row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
-// shows its new columns at once; t.*, since t alone would be a column of that name if there is one.
-func (p *pool) loadStatement(ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
-	if len(keys) == 1 {
-		return loadOne(p.name, ks, keys[0], keyed)
-	}
-	// A shard that was down when this sidecar started is in use before it is upgraded, and may have no summary.
-	return loadMany(p.name, ks, keys, keyed, p.installed.Load())
-}
-
-// before is what each row of an answer begins with.
-const before = `select coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0), v.epoch is not null, pg_is_in_recovery(), exists (select from ringside.outbox)`
-
-// The plain statement only says whether a row's vnode is this shard's, as it nearly always is, and has no overrides: that is ringside.ownership, which looks at the
-// moves of all vnodes, without a look for those that have none. If it is not, the keyed one says who owns the row, and where to it has moved.
-const (
-	ownedByVnode = `coalesce(not o.overrides and case when o.move_id is null then o.state else coalesce((select m.state from ringside.part m where m.id = o.move_id), o.state) end = 'owned', false)`
-	ownedByKey   = `false, h.shard_key is not null or coalesce(o.overrides, false), coalesce(h.state, o.state), case when h.shard_key is null then o.moved_to else h.moved_to end`
-
-	ownedBySummary = `case when get_bit(` + plainVnodes + `, k.vnode) = 1 then true else coalesce((select ` + ownedByVnode + ` from ringside.owner o where o.vnode = k.vnode), false) end`
-
-	vnodeOwner = "\nleft join ringside.owner o on o.vnode = "
-	keyOwner   = "\nleft join ringside.ownership o on o.vnode = "
-)
-
-func loadOne(name string, ks *keyspace.Keyspace, key keyspace.Key, keyed bool) (string, []any, error) {
-	args := []any{name, int32(key.ShardVnode)}
-	owned, home := ownedByVnode, vnodeOwner+"$2"
-	if keyed {
-		args = append(args, string(key.ShardKey))
-		owned, home = ownedByKey, keyOwner+"$2\nleft join ringside.key_ownership h on h.shard_key = $3"
-	}
-	match, args, err := matchKey(args, "t", ks, key)
-	if err != nil {
-		return "", nil, err
-	}
-	return before + `, false, 1::bigint, row_to_json(t.*)::text, ` + owned + ` from (values (1)) as one
-left join ringside.view v on v.shard = $1` + home + `
-left join ` + quoteTable(ks.Table) + ` t on ` + match, args, nil
-}
-
-func loadMany(name string, ks *keyspace.Keyspace, keys []keyspace.Key, keyed, hasSummary bool) (string, []any, error) {
-	vnodes := make(intArray, 0, 8*len(keys))
-	for i := range keys {
-		vnodes = vnodes.with(int64(keys[i].ShardVnode))
-	}
-	args := []any{name, vnodes.text()}
-	var arrays, names, match strings.Builder
-	owned, home, wanted := ownedBySummary, "", summaryWanted
-	if !hasSummary {
-		owned, home, wanted = ownedByVnode, vnodeOwner+"k.vnode", "false"
-	}
-	if keyed {
-		shardKeys := make([]string, len(keys))
-		for i, k := range keys {
-			shardKeys[i] = string(k.ShardKey)
-		}
-		args = append(args, shardKeys)
-		arrays.WriteString(", $3::text[]")
-		names.WriteString(", shard_key")
-		owned, home = ownedByKey, keyOwner+"k.vnode\nleft join ringside.key_ownership h on h.shard_key = k.shard_key"
-	}
-	for i, field := range ks.Fields {
-		array, typ, cast, err := keyArray(ks, keys, i)
-		if err != nil {
-			return "", nil, err
-		}
-		args = append(args, array)
-		fmt.Fprintf(&arrays, ", $%d::%s", len(args), typ)
-		fmt.Fprintf(&names, ", f%d", i)
-		if i > 0 {
-			match.WriteString(" and ")
-		}
-		fmt.Fprintf(&match, "t.%s = k.f%d%s", quote(field.Name), i, cast)
-	}
-	return before + `, ` + wanted + `, k.place, row_to_json(t.*)::text, ` + owned + `
-from unnest($2::int[]` + arrays.String() + `) with ordinality as k(vnode` + names.String() + `, place)
-left join ringside.view v on v.shard = $1` + home + `
-left join ` + quoteTable(ks.Table) + ` t on ` + match.String(), args, nil
-}
-
-// intArray is an array of numbers as PostgreSQL reads it. pgx would put each number of a slice on the heap, twice.
-type intArray []byte
-
-func (a intArray) with(n int64) intArray {
-	a = append(a, ',')
-	return strconv.AppendInt(a, n, 10)
-}
-
-func (a intArray) text() string { return "{" + string(a[min(1, len(a)):]) + "}" }
-
-// keyArray gathers one field of all keys, with the type of the array and the cast of its elements.
-func keyArray(ks *keyspace.Keyspace, keys []keyspace.Key, field int) (array any, typ, cast string, err error) {
-	if ks.Fields[field].Type == keyspace.Int {
-		ints := make(intArray, 0, 12*len(keys))
-		for i := range keys {
-			n, err := keyInt(ks, &keys[i], field)
-			if err != nil {
-				return nil, "", "", err
-			}
-			ints = ints.with(n)
-		}
-		return ints.text(), "bigint[]", "", nil
-	}
-	texts := make([]string, len(keys))
-	for i, k := range keys {
-		texts[i] = string(k.Values[field])
-	}
-	if ks.Fields[field].Type == keyspace.UUID {
-		cast = "::uuid"
-	}
-	return texts, "text[]", cast, nil
-}
-
-// matchKey returns the condition that finds a key's row, appending its values to args.
-func matchKey(args []any, alias string, ks *keyspace.Keyspace, key keyspace.Key) (string, []any, error) {
-	var b strings.Builder
-	for i, field := range ks.Fields {
-		value, cast, err := keyValue(ks, key, i)
-		if err != nil {
-			return "", nil, err
-		}
-		args = append(args, value)
-		if i > 0 {
-			b.WriteString(" and ")
-		}
-		fmt.Fprintf(&b, "%s.%s = $%d%s", alias, quote(field.Name), len(args), cast)
-	}
-	return b.String(), args, nil
-}
-
-// keyValue returns one field of a key as a parameter, with its cast.
-func keyValue(ks *keyspace.Keyspace, key keyspace.Key, field int) (value any, cast string, err error) {
-	switch ks.Fields[field].Type {
-	case keyspace.Int:
-		n, err := keyInt(ks, &key, field)
-		return n, "::bigint", err
-	case keyspace.UUID:
-		return string(key.Values[field]), "::text::uuid", nil
-	}
-	return string(key.Values[field]), "::text", nil
-}
-
-func keyInt(ks *keyspace.Keyspace, key *keyspace.Key, field int) (int64, error) {
-	n, err := strconv.ParseInt(string(key.Values[field]), 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("key %q of keyspace %s: field %s is not an integer", key.Text, ks.Name, ks.Fields[field].Name)
-	}
-	return n, nil
 }

@@ -183,6 +183,7 @@ func TestLoadIsOneStatement(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	f.pools["s1"].knownTable("users").renewing.Store(true) // its description is not fetched again, however slow the test is
 	executed := func() int { return strings.Count(log.String(), "LOG:  execute") }
 	marker := 0
 	mark := func() { // what the server logs reaches us through a pipe, in order

@@ -43,8 +43,17 @@ where p.id in ((select move_id from ringside.owner where vnode = $3), (select mo
 
 var errArriving = fmt.Errorf("%w by every sidecar's map yet", shard.ErrNotOwner)
 
-// remember adds a row to the outbox, in the session's transaction, which has passed the fence or done likewise. After an error it must not be committed.
-func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
+// remember adds a row to the outbox under its key and its aliases, in the session's transaction, which has passed the
+// fence or done likewise. After an error the transaction must not be committed.
+func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key, aliases []keyspace.Key) error {
+	err := rememberKey(ctx, conn, k)
+	for i := 0; err == nil && i < len(aliases); i++ {
+		err = rememberKey(ctx, conn, &aliases[i])
+	}
+	return err
+}
+
+func rememberKey(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
 	var done, arriving bool
 	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), OutboxLimit, string(k.ShardKey)).Scan(&done, &arriving)
 	switch {
@@ -64,7 +73,7 @@ var ownedSQL = fmt.Sprintf(`select pg_advisory_xact_lock_shared(%d, 0), pg_advis
 // since, or has only just come; after any other one the row may or may not be remembered.
 func (f *Fleet) Remember(ctx context.Context, name string, k *keyspace.Key) error {
 	return f.onOutbox(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
-		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, ownedSQL, int32(k.ShardVnode)%LockStripes); err != nil {
 				return err
 			}
@@ -77,7 +86,7 @@ func (f *Fleet) Remember(ctx context.Context, name string, k *keyspace.Key) erro
 			if err != nil {
 				return err
 			}
-			return remember(ctx, conn, k)
+			return rememberKey(ctx, conn, k)
 		})
 	})
 }

@@ -12,6 +12,7 @@ import (
 type Pass struct {
 	pool   *pool
 	permit pgpool.Permit
+	turn   *rowQueue // nil unless AdmitRow has made it
 }
 
 // Admit waits until a write may use a session of the named shard, so that a write that is shed has cost no other work.
@@ -28,16 +29,42 @@ func (f *Fleet) Admit(ctx context.Context, name string) (*Pass, error) {
 	return &Pass{pool: p, permit: permit}, nil
 }
 
-// Leave returns a pass that was not used. After Begin, Write or Leave it does nothing.
-func (s *Pass) Leave() { s.permit.Release() }
+// AdmitRow is Admit for a write of row k. It first waits behind the other writes of that row in this sidecar, of which
+// only a few may hold sessions. If those make no progress for LockTimeout, the error is shard.ErrLocked.
+func (f *Fleet) AdmitRow(ctx context.Context, name string, k *keyspace.Key) (*Pass, error) {
+	p, err := f.pool(name)
+	if err != nil {
+		return nil, err
+	}
+	turn, err := p.awaitTurn(ctx, k.Text)
+	if err != nil {
+		return nil, err
+	}
+	permit, err := p.sessions.Admit(ctx, pgpool.Request)
+	if err != nil {
+		p.endTurn(turn)
+		return nil, err
+	}
+	return &Pass{pool: p, permit: permit, turn: turn}, nil
+}
 
-// Write is Admit followed by Pass.Write.
+// Leave returns the permit if it was not used, and lets the next write of the row go on. It may be called repeatedly.
+func (s *Pass) Leave() {
+	s.permit.Release()
+	if s.turn != nil {
+		s.pool.endTurn(s.turn)
+		s.turn = nil
+	}
+}
+
+// Write is AdmitRow followed by Pass.Write.
 func (f *Fleet) Write(ctx context.Context, name string, v shard.View, op keyspace.Op,
 	beforeCommit func() (remember bool, err error)) (keyspace.Outcome, error) {
-	pass, err := f.Admit(ctx, name)
+	pass, err := f.AdmitRow(ctx, name, &op.Key)
 	if err != nil {
 		return keyspace.Outcome{}, err
 	}
+	defer pass.Leave()
 	return pass.Write(ctx, v, op, beforeCommit)
 }
 

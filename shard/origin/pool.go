@@ -49,6 +49,7 @@ type pool struct {
 		byName map[string]*table
 	}
 	batchers  batchers
+	rowQueues rowQueues
 	summary   summary
 	installed atomic.Bool // see Fleet.Installed
 	keyed     atomic.Bool // loads look at overrides of single shard keys

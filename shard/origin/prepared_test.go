@@ -81,11 +81,12 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 		}
 	}
 	everywhere(func(c *pgpool.Session) {
-		if _, err := fetchTable(t.Context(), c.Conn(), "users"); err != nil {
+		described, err := fetchTable(t.Context(), c.Conn(), "users", nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		for n := 1; n <= 2; n++ {
-			sql, args, err := f.pools["s1"].loadStatement(ks, keys[:n], false)
+			sql, args, err := f.pools["s1"].loadStatement(described, ks, keys[:n], false)
 			if err == nil {
 				_, err = c.Conn().Exec(t.Context(), sql, args...)
 			}
@@ -144,13 +145,8 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 	if bad, ok := errors.AsType[*shard.BadRowError](err); !ok || bad.Column != "extra" || bad.Reason != "hash value is not an integer" {
 		t.Errorf("int to text: %v", err)
 	}
-	// Where no statement fails, what is known of the table is old soon.
+	// This change makes no statement fail by itself.
 	f.exec(`alter table users alter column length drop expression`)
-	p.tables.Lock()
-	known := *p.tables.byName["users"]
-	known.asked = known.asked.Add(-tableLife)
-	p.tables.byName["users"] = &known
-	p.tables.Unlock()
 	write("no longer computed", upsert(t, keys[0], `{"length":77}`))
 	if got := f.text(`select length::text from users where id = 1`); got != "77" {
 		t.Errorf("a column that is not computed any more holds %s", got)

@@ -125,9 +125,13 @@ func (p *pool) loadAnywhere(ctx context.Context, ks *keyspace.Keyspace, keys []k
 	}
 	var mark position
 	var view viewRow
+	var t *table
 	var answer error
 	err := p.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
 		sent()
+		if t, answer = p.describe(ctx, conn, ks.Table, false); answer != nil {
+			return answer
+		}
 		asked := time.Now()
 		answer = conn.QueryRow(ctx, `select `+markSQL+`, coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0)
 from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Scan(mark.columns(&view.epoch, &view.phase, &view.previous)...)
@@ -138,8 +142,9 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 	})
 	ctx = context.WithoutCancel(ctx) // it bounds the wait for the first session
 	switch {
+	case err == nil && !t.exists(): // the primary says so
 	case err == nil:
-		rows, err := r.load(ctx, p, mark, replayed, view.view(), ks, keys)
+		rows, err := r.load(ctx, p, mark, replayed, view.view(), t, ks, keys)
 		r.note(err)
 		if err == nil {
 			return rows, view.view(), nil
@@ -156,9 +161,9 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 //
 // The statements are one transaction, so that no pooler sends them to different servers, and one round trip. Under READ COMMITTED the snapshot of the rows is
 // younger than the look at the position; in one statement, or at a higher level, it would be older.
-func (r *replica) load(ctx context.Context, primary *pool, mark position, earlier int64, view shard.View, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, error) {
+func (r *replica) load(ctx context.Context, primary *pool, mark position, earlier int64, view shard.View, t *table, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, error) {
 	keyed := primary.keyed.Load()
-	sql, args, err := primary.loadStatement(ks, keys, keyed)
+	sql, args, err := primary.loadStatement(t, ks, keys, keyed)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +177,7 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 	batch.Queue(awaitSQL, mark.lsn, replayLooks)
 	batch.Queue(`select ` + replayedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(at.columns()...) })
 	batch.Queue(sql, args...).Query(func(result pgx.Rows) (err error) {
-		got, err = scanLoad(result, primary.name, keys, keyed)
+		got, err = primary.scanLoad(result, t, keys, keyed)
 		primary.summary.heard(got.unsummarized)
 		return err
 	})
@@ -186,6 +191,8 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 		err = at.covers(mark, earlier)
 	}
 	switch {
+	case isEncodingError(err): // the fault of one key, which the primary finds
+		return nil, errUnusual
 	case err != nil:
 		return nil, err
 	case !got.isSetUp, got.view != view, got.asunder && !keyed, slices.ContainsFunc(got.rows, func(row Row) bool { return row.Err != nil }):

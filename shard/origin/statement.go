@@ -10,12 +10,11 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// statement is one write as SQL. It returns one row: whether a row was changed or removed, whether one was inserted, and the new value of an
-// incremented column.
+// statement is one write as SQL. It returns one row: its verdict, and the new value of an incremented column.
 type statement struct {
 	sql   string
 	args  []any
-	given []keyspace.Column // the columns it stores, for finding the one at fault
+	given []assignment // the columns that it stores
 	op    keyspace.Op
 	table *table
 }
@@ -40,34 +39,29 @@ func newStatement(t *table, op keyspace.Op) (*statement, error) {
 			return nil, err
 		}
 	}
-	record, err := recordOf(s.given)
-	if err != nil {
+	b := builder{table: t, key: op.Key, value: "null"}
+	if err := b.takeColumns(s.given); err != nil {
 		return nil, err
-	}
-	b := builder{table: t, ks: op.Key.Keyspace, key: op.Key}
-	if len(s.given) > 0 {
-		b.args = append(b.args, record)
 	}
 	if err := b.takeKey(); err != nil {
 		return nil, err
 	}
 	switch op.Kind {
 	case keyspace.Upsert:
-		s.sql = `with changed as (` + b.update(s.given) + `), inserted as (` + b.insert(s.given, "select from changed") + `)
-select exists (select from changed), exists (select from inserted), null::bigint`
+		b.update()
+		b.insert()
 	case keyspace.Insert:
-		// The row is looked for first: an existing one answers before the columns that a new one would need are missed.
-		s.sql = `with inserted as (` + b.insert(s.given, "select from "+t.quoted+" t where "+b.match) + `)
-select false, exists (select from inserted), null::bigint`
+		// An existing row answers before the columns that a new one would need are missed.
+		b.find(verdictUnapplied)
+		b.insert()
 	case keyspace.Update:
-		s.sql = `with changed as (` + b.update(s.given) + `) select exists (select from changed), false, null::bigint`
+		b.update()
 	case keyspace.Delete:
-		s.sql = `with removed as (delete from ` + t.quoted + ` as t where ` + b.match + ` returning 1)
-select exists (select from removed), false, null::bigint`
+		b.delete()
 	default:
 		return nil, fmt.Errorf("unknown kind of write %d", op.Kind)
 	}
-	s.args = b.args
+	s.sql, s.args = b.finish()
 	return s, nil
 }
 
@@ -92,24 +86,25 @@ func newIncrement(t *table, op keyspace.Op) (*statement, error) {
 		return nil, unknownColumn(op.Column)
 	case isKeyColumn(op.Key.Keyspace, op.Column):
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "is part of the key and cannot change"}
-	case c.generated, c.numbered:
+	case c.Generated, c.Numbered:
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "is computed by the database and cannot be written"}
 	case !c.isInteger():
 		return nil, &shard.BadRowError{Column: op.Column, Reason: "hash value is not an integer"}
 	}
-	b := builder{table: t, ks: op.Key.Keyspace, key: op.Key, args: []any{op.Delta}}
+	col := quote(op.Column)
+	sum := "coalesce(t." + col + ", 0) + $1::bigint"
+	b := builder{
+		table: t, key: op.Key, args: []any{op.Delta}, value: "t." + col,
+		names: []string{col}, inserted: []string{"$1::bigint"}, updated: []string{sum},
+	}
 	if err := b.takeKey(); err != nil {
 		return nil, err
 	}
-	col := quote(op.Column)
-	sql := `with changed as (
-update ` + t.quoted + ` as t set ` + col + ` = coalesce(t.` + col + `, 0) + $1::bigint where ` + b.match + ` returning t.` + col + `::bigint as value
-), inserted as (
-insert into ` + t.quoted + ` (` + b.keyNames + `, ` + col + `) overriding system value select ` + b.keyValues + `, $1::bigint
-where not exists (select from changed) on conflict (` + b.keyNames + `) do nothing returning ` + col + `::bigint as value
-)
-select exists (select from changed), exists (select from inserted), coalesce((select value from changed), (select value from inserted))`
-	return &statement{sql: sql, args: b.args, op: op, table: t}, nil
+	b.update()
+	b.insert()
+	s := &statement{op: op, table: t}
+	s.sql, s.args = b.finish()
+	return s, nil
 }
 
 // take checks the columns given and keeps those that are to be stored.
@@ -132,41 +127,16 @@ func (s *statement) take(given []keyspace.Column) error {
 			}
 			continue
 		}
-		if known.generated || known.numbered {
+		if known.Generated || known.Numbered {
 			continue
 		}
-		if c.Text && known.isJSON() {
-			if err := unwrap(&c); err != nil {
-				return err
-			}
+		a, err := known.assign(c)
+		if err != nil {
+			return err
 		}
-		if c.Text && known.nested {
-			c = asRead(c)
-		}
-		s.given = append(s.given, c)
+		s.given = append(s.given, a)
 	}
 	return nil
-}
-
-// unwrap makes the document out of the text that stands for it.
-func unwrap(c *keyspace.Column) error {
-	var text string
-	if err := json.Unmarshal(c.Value, &text); err != nil {
-		return &shard.BadRowError{Column: c.Name, Reason: "its value is not valid JSON"}
-	}
-	if !json.Valid([]byte(text)) {
-		return &shard.BadRowError{Column: c.Name, Reason: "holds JSON, and the text given is none"}
-	}
-	c.Value = json.RawMessage(text)
-	return nil
-}
-
-// asRead takes the text of an array or a composite as HGET gives it, which is JSON. Any other is left to be read as PostgreSQL writes them; {} is its empty array.
-func asRead(c keyspace.Column) keyspace.Column {
-	if doc := c; unwrap(&doc) == nil && (doc.Value[0] == '[' || bytes.HasPrefix(doc.Value, []byte(`{"`))) {
-		return doc
-	}
-	return c
 }
 
 // sameKey reports whether a JSON value says the same as a key's canonical text.
@@ -197,7 +167,7 @@ func keyField(ks *keyspace.Keyspace, column string) int {
 func isKeyColumn(ks *keyspace.Keyspace, column string) bool { return keyField(ks, column) >= 0 }
 
 // recordOf makes one JSON object of columns, their values as they were written.
-func recordOf(columns []keyspace.Column) ([]byte, error) {
+func recordOf(columns []assignment) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
 	for i, c := range columns {
@@ -214,69 +184,4 @@ func recordOf(columns []keyspace.Column) ([]byte, error) {
 	}
 	b.WriteByte('}')
 	return b.Bytes(), nil
-}
-
-// builder puts the parts of a write together. When there are columns, the record is parameter 1.
-type builder struct {
-	table *table
-	ks    *keyspace.Keyspace
-	key   keyspace.Key
-	args  []any
-
-	match     string // condition on alias t
-	keyNames  string // "a", "b"
-	keyValues string // $2::bigint, $3::text
-}
-
-func (b *builder) takeKey() error {
-	first := len(b.args) + 1
-	match, args, err := matchKey(b.args, "t", b.ks, b.key)
-	if err != nil {
-		return err
-	}
-	b.match, b.args = match, args
-	var names, values []string
-	for i, f := range b.ks.Fields {
-		_, cast, err := keyValue(b.ks, b.key, i)
-		if err != nil {
-			return err
-		}
-		names = append(names, quote(f.Name))
-		values = append(values, fmt.Sprintf("$%d%s", first+i, cast))
-	}
-	b.keyNames, b.keyValues = strings.Join(names, ", "), strings.Join(values, ", ")
-	return nil
-}
-
-// record is the given values as a row of the table.
-func (b *builder) record() string {
-	return "json_populate_record(" + b.table.empty() + ", $1::json) as given"
-}
-
-// update changes the given columns of the row; without columns it finds the row.
-func (b *builder) update(given []keyspace.Column) string {
-	if len(given) == 0 {
-		return "select 1 from " + b.table.quoted + " t where " + b.match
-	}
-	set := make([]string, len(given))
-	for i, c := range given {
-		set[i] = quote(c.Name) + " = given." + quote(c.Name)
-	}
-	return "update " + b.table.quoted + " as t set " + strings.Join(set, ", ") +
-		" from " + b.record() + " where " + b.match + " returning 1"
-}
-
-// insert adds the row unless the query "unless" finds something or somebody else is adding it right now. The latter inserts
-// nothing, so that the statement can be repeated with a snapshot that shows the other's row.
-func (b *builder) insert(given []keyspace.Column, unless string) string {
-	names, values, from := b.keyNames, b.keyValues, ""
-	for _, c := range given {
-		names += ", " + quote(c.Name)
-		values += ", given." + quote(c.Name)
-	}
-	if len(given) > 0 {
-		from = " from " + b.record()
-	}
-	return "insert into " + b.table.quoted + " (" + names + ") overriding system value select " + values + from +
-		" where not exists (" + unless + ") on conflict (" + b.keyNames + ") do nothing returning 1"
 }

@@ -6,15 +6,18 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
 
-// raceAttempts is how often a write that must end in a row is tried while others insert and delete that row.
-const raceAttempts = 4
+const (
+	// raceAttempts is how often a write is tried while others insert and delete its row.
+	raceAttempts = 4
+	// mostRebuilds is how many migrations a write outlasts on one session.
+	mostRebuilds = 8
+)
 
 // ending is how the caller has decided to end a Tx.
 type ending uint8
@@ -32,7 +35,7 @@ const (
 // A Tx repeats its transaction in three cases, in which nothing has been written. If the caller has chosen the ending
 // by then, the repetition ends the same way.
 //
-//   - The statement was built or prepared for a table that has changed: once per session.
+//   - The statement was built or prepared for a table that has changed: up to mostRebuilds times per session.
 //   - The session turns out to be dead before COMMIT is sent, or on a standby: once, on another session.
 //   - Another writer has inserted the row at the same time: up to raceAttempts transactions.
 type Tx struct {
@@ -40,13 +43,14 @@ type Tx struct {
 	ctx    context.Context // of Begin; it ends only the wait for a session
 	called time.Time       // when Begin was called
 	ended  bool
+	turn   *rowQueue // of the pass; may be nil
 
 	retriedSession bool
 
 	// Of the present session.
-	acquired         time.Time
-	retriedStatement bool
-	races            int // of the present statement
+	acquired time.Time
+	rebuilds int
+	races    int // of the present statement
 }
 
 // Begin takes a session and sends BEGIN, the shard's fence for view v (promise P4) and the statement of op. It does not
@@ -56,15 +60,20 @@ type Tx struct {
 // Begin uses up the pass. On error nothing is held and nothing is written; the errors are those of Tx.Commit. ctx ends
 // only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
 func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
-	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now()}
+	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now(), turn: s.turn}
 	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
 		return nil, err
 	}
 	if err := t.start(); err != nil {
 		return nil, err
 	}
+	t.aliases = t.statement.table.family.aliases(&t.op.Key)
 	return t, nil
 }
+
+// Aliases returns the keys that the row has in other keyspaces on its table. The caller must invalidate their copies
+// like those of the written key; CommitWithOutbox adds them to the outbox too.
+func (t *Tx) Aliases() []keyspace.Key { return t.aliases }
 
 // Commit sends COMMIT and reads all answers, so that a write waits for the shard once.
 //
@@ -93,19 +102,17 @@ func (t *Tx) end(how ending) (keyspace.Outcome, error) {
 	t.ended = true
 	for {
 		err := t.finish(how)
-		switch {
-		case err != nil:
-			err = t.retry(err)
-		case how == endRollback, t.refused != nil:
-			t.release()
-			return keyspace.Outcome{}, t.refused
-		case !t.raced():
-			t.release()
-			return t.outcome, nil
-		default:
-			err = t.retryRace()
-		}
 		if err == nil {
+			t.release()
+			if how == endRollback || t.refused != nil {
+				return keyspace.Outcome{}, t.refused
+			}
+			if t.turn != nil {
+				t.turn.commits.Add(1)
+			}
+			return t.outcome, nil
+		}
+		if err = t.retry(err); err == nil {
 			err = t.start()
 		}
 		if err != nil {
@@ -126,7 +133,7 @@ func (t *Tx) abort() {
 // start builds the statement if there is none, and sends the transaction. On error the session has been released.
 func (t *Tx) start() error {
 	for {
-		if err := t.build(t.retriedStatement); err != nil {
+		if err := t.build(t.rebuilds > 0); err != nil {
 			if err := t.retrySession(err); err != nil {
 				return err
 			}
@@ -142,34 +149,28 @@ func (t *Tx) start() error {
 	}
 }
 
-// retry handles the error of a transaction. Like retryRace and retrySession, it returns nil if the transaction is to be
-// started again. Otherwise it releases the session and returns the error for the caller.
+// retry handles the error of a transaction. Like retrySession, it returns nil if the transaction is to be started again.
+// Otherwise it releases the session and returns the error for the caller.
 func (t *Tx) retry(err error) error {
-	// Once the statement has been executed, such an error comes from a deferred trigger at COMMIT.
-	if isOutdated(err) && !t.executed && !t.retriedStatement {
+	switch judged := verdictOf(err); {
+	case t.executed: // the error comes from the outbox, or from a deferred trigger at COMMIT
+	case judged == verdictUnwritten && t.races+1 < raceAttempts:
+		t.races++
+		return nil
+	case judged == verdictOutdated && t.rebuilds < mostRebuilds:
+		t.statement, t.rebuilds, t.races = nil, t.rebuilds+1, 0
+		return nil
+	case isOutdated(err) && !t.settled && t.rebuilds < mostRebuilds:
 		if err := unprepare(t.session.ctx, t.session.Conn()); err != nil {
 			return t.retrySession(err)
 		}
-		t.statement, t.retriedStatement, t.races = nil, true, 0
+		t.statement, t.rebuilds, t.races = nil, t.rebuilds+1, 0
 		return nil
 	}
 	if stale, ok := errors.AsType[*shard.StaleViewError](translate(t.pool.name, err)); ok {
 		t.pool.word.mentioned(t.pool, stale.View, t.acquired)
 	}
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isBadRow(pg) && !errors.Is(err, shard.ErrOutcomeUnknown) {
-		err = t.badRow(t.session.ctx, t.session.Conn(), t.statement, pg)
-	}
-	return t.retrySession(err)
-}
-
-// retryRace handles a transaction that has committed without finding or inserting its row.
-func (t *Tx) retryRace() error {
-	if t.races++; t.races == raceAttempts {
-		const reason = "the row was neither found nor inserted (does a trigger of the table suppress it?)"
-		return t.retrySession(&shard.BadRowError{Reason: reason})
-	}
-	t.executed = false // it has changed nothing
-	return nil
+	return t.retrySession(t.explain(err))
 }
 
 // retrySession releases the session on which the write has failed with cause, and takes another one if that may help.
@@ -198,7 +199,7 @@ func (t *Tx) acquire(permit *pgpool.Permit, limit time.Duration) error {
 	if t.session, err = t.pool.checkOut(t.ctx, session, limit); err != nil {
 		return err
 	}
-	t.acquired, t.statement, t.retriedStatement, t.races = time.Now(), nil, false, 0
+	t.acquired, t.statement, t.rebuilds, t.races = time.Now(), nil, 0, 0
 	return nil
 }
 

@@ -49,7 +49,10 @@ type write struct {
 	op   keyspace.Op
 
 	session   checkout
-	statement *statement // nil until build
+	statement *statement     // nil until build
+	stamp     string         // of the table that the last statement was built for
+	settled   bool           // the last refresh has found the table as it was
+	aliases   []keyspace.Key // the row's keys in other keyspaces
 
 	// Of the transaction that has been sent.
 	pipeline *pipeline
@@ -64,10 +67,11 @@ type write struct {
 // isOutdated reports whether an error may come of a statement that was built or prepared for the table as it was before.
 func isOutdated(err error) bool {
 	switch code(err) {
-	case codeUndefinedColumn, codeUndefinedTable, codeUndefinedFunction, codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeNoStatement:
+	case codeUndefinedColumn, codeUndefinedTable, codeUndefinedFunction, codeUndefinedSchema, codeUndefinedObject,
+		codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeNoStatement:
 		return true
 	}
-	return false
+	return verdictOf(err) == verdictOutdated
 }
 
 // build builds the statement, unless there is one. refresh fetches the table's columns anew, which build also does
@@ -78,10 +82,13 @@ func (w *write) build(refresh bool) error {
 		if err != nil {
 			return err
 		}
+		if ks := w.op.Key.Keyspace; t.family.isSecondary(ks) {
+			return w.pool.refusal(t, t.family.whySecondary(ks))
+		}
 		s, err := newStatement(t, w.op)
 		switch {
 		case err == nil:
-			w.statement = s
+			w.statement, w.settled, w.stamp = s, refresh && t.stamp == w.stamp, t.stamp
 		case refresh:
 			return err
 		}
@@ -163,7 +170,7 @@ func (w *write) commitAtOnce() error {
 func (w *write) commitWithOutbox() error {
 	ctx, conn := w.session.ctx, w.session.Conn()
 	failpoint.At(failpoint.Remembering)
-	switch err := remember(ctx, conn, &w.op.Key); {
+	switch err := remember(ctx, conn, &w.op.Key, w.aliases); {
 	case errors.Is(err, ErrOutboxFull), errors.Is(err, errArriving):
 		w.refused = err
 		return nil
@@ -215,12 +222,12 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 		return false, &shard.DownError{Shard: w.pool.name, Err: errReadOnly}
 	}
 	failpoint.At(failpoint.Fenced)
-	var changed, inserted bool
+	var judged string
 	var value *int64
-	if err := p.row(&changed, &inserted, &value); err != nil {
+	if err := p.row(&judged, &value); err != nil {
 		return false, err
 	}
-	w.outcome = keyspace.Outcome{Applied: changed || inserted, Inserted: inserted}
+	w.outcome = keyspace.Outcome{Applied: verdict(judged) != verdictUnapplied, Inserted: verdict(judged) == verdictInserted}
 	if value != nil {
 		w.outcome.Value = *value
 	}
@@ -251,12 +258,6 @@ func (w *write) committed(tag pgconn.CommandTag, err error) error {
 	}
 	failpoint.At(failpoint.Committed)
 	return nil
-}
-
-// raced reports whether a write that must end in a row found none and inserted none: somebody else inserted it at the same time. A
-// repetition in the same transaction sees that row.
-func (w *write) raced() bool {
-	return !w.outcome.Applied && (w.op.Kind == keyspace.Upsert || w.op.Kind == keyspace.Increment)
 }
 
 const rollbackTimeout = 500 * time.Millisecond

@@ -251,7 +251,7 @@ func TestWriteSeesAChangedTable(t *testing.T) {
 	}
 	f.exec(`drop table users`)
 	_, err = f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), nil)
-	if _, ok := errors.AsType[*shard.DownError](err); !ok || !strings.Contains(err.Error(), "does not exist") {
+	if _, ok := errors.AsType[*shard.BadRowError](err); !ok || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -80,7 +80,7 @@ func (s *Service) loadBatch(
 		}
 		out[n] = cache.Loaded{
 			Found: row.Found, Body: row.Body, Err: row.Err,
-			MayFill: rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
+			MayFill: !row.Uncacheable && rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
 		}
 	}
 	if t == nil {

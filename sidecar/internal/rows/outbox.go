@@ -106,20 +106,24 @@ func enqueueResult(err, poisonErr error) error {
 
 // complete finishes a write that ended with err, if the outbox is responsible for it, and reports whether the write may
 // be acknowledged. That covers writes that committed with a pending invalidation, and committed writes whose clean step
-// failed, for which complete records one.
-func (o *Outbox) complete(ctx context.Context, name string, k *keyspace.Key, err error) bool {
+// failed, for which complete records one. keys are the row's, in all keyspaces.
+func (o *Outbox) complete(ctx context.Context, name string, keys []keyspace.Key, err error) bool {
 	ctx = context.WithoutCancel(ctx) // the write is committed
 	if _, unclean := errors.AsType[*cache.CleanError](err); unclean {
-		if err := o.backend.Fleet.Remember(ctx, name, k); err != nil {
-			o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
-			return false
+		for i := range keys {
+			if err := o.backend.Fleet.Remember(ctx, name, &keys[i]); err != nil {
+				o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
+				return false
+			}
 		}
 	} else if !errors.Is(err, cache.ErrRemembered) {
 		return false
 	}
 	since := time.Now()
 	failpoint.At(failpoint.Remembered)
-	o.await(name, k.CacheVnode, since)
+	for i := range keys {
+		o.await(name, keys[i].CacheVnode, since)
+	}
 	return true
 }
 

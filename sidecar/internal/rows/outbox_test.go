@@ -228,10 +228,10 @@ func TestABoundedWriteThatCannotBeCleanedIsEnqueued(t *testing.T) {
 	c.enableOutbox(a, 0)
 	c.Fill(1000)
 	k := c.rowOn("c1")
-	if taken := a.cfg.Outbox.complete(t.Context(), "s1", &k, &cache.CleanError{Err: errors.New("unreachable")}); !taken {
+	if taken := a.cfg.Outbox.complete(t.Context(), "s1", []keyspace.Key{k}, &cache.CleanError{Err: errors.New("unreachable")}); !taken {
 		t.Error("it is not remembered")
 	}
-	if taken := a.cfg.Outbox.complete(t.Context(), "s1", &k, &shard.DownError{Shard: "s1", Err: errors.New("gone")}); taken {
+	if taken := a.cfg.Outbox.complete(t.Context(), "s1", []keyspace.Key{k}, &shard.DownError{Shard: "s1", Err: errors.New("gone")}); taken {
 		t.Error("a failed write is remembered")
 	}
 	if p := a.Fleet.Pools()[0]; p.Outbox != 1 {

@@ -21,6 +21,8 @@ type write struct {
 	op keyspace.Op
 
 	// The following describe the last attempt.
+	aliases      []keyspace.Key // the row's keys in other keyspaces
+	entries      []cache.Ref    // of the key and its aliases
 	out          keyspace.Outcome
 	reachedShard bool
 	committedAt  time.Time // taken just before COMMIT was sent
@@ -38,7 +40,7 @@ func (w *write) attempt(ctx context.Context) error {
 	defer permit.Leave()
 	w.reachedShard = true
 	w.cfg.Heat.Record(&w.op.Key)
-	entries := rowroute.Written(loc.By, &loc.copies, &w.op.Key)
+	w.entries = rowroute.Written(loc.By, &loc.copies, &w.op.Key)
 
 	// Poison and statement. They overlap to save a round trip: Begin only sends, and nothing of the statement is
 	// visible before COMMIT, which waits for the poison. Poison hides the entries and revokes the readers' leases.
@@ -52,11 +54,18 @@ func (w *write) attempt(ctx context.Context) error {
 	//  1. W looks up its entries, on server A, and stalls.
 	//  2. A ring change gives the row to server B, and R fills B with the old row.
 	//  3. W commits and deletes the entry on A only. R reads the old row from B.
-	intent := w.Cache.BeginWrite(ctx, entries)
+	intent := w.Cache.BeginWrite(ctx, w.entries)
 	tx, err := permit.Begin(intent.Context(), loc.View, w.op)
 	if err != nil {
 		return intent.Finish(err)
 	}
+	w.aliases = tx.Aliases()
+	aliased, err := w.aliasEntries(&loc)
+	if err != nil {
+		return intent.Finish(tx.Rollback(err))
+	}
+	intent.Add(aliased)
+	w.entries = append(w.entries, aliased...)
 	poisonErr := intent.Poison()
 
 	// Commit, only if all entries are poisoned or the same transaction records their invalidation as pending.
@@ -70,6 +79,7 @@ func (w *write) attempt(ctx context.Context) error {
 	default:
 		err = tx.Rollback(poisonErr)
 	}
+	permit.Leave() // the next write of the row need not wait for the clean step
 
 	// Clean. Finish deletes whatever the entries hold, not just W's poison, because Redis may evict poison:
 	//
@@ -78,7 +88,7 @@ func (w *write) attempt(ctx context.Context) error {
 	//  3. W commits.
 	//  4. R fills the entry. If W has cleaned by now, the lease is gone and the fill fails; if not, W deletes the fill.
 	err = intent.Finish(err)
-	if w.cfg.Outbox != nil && w.cfg.Outbox.complete(ctx, loc.shard, &w.op.Key, err) {
+	if err != nil && w.cfg.Outbox != nil && w.cfg.Outbox.complete(ctx, loc.shard, w.keys(), err) {
 		return nil // the copies are deleted, or every sidecar knows to bypass them
 	}
 	if err != nil {
@@ -91,7 +101,7 @@ func (w *write) attempt(ctx context.Context) error {
 	//  2. W commits, and stalls before it cleans. R fills A.
 	//  3. A ring change begins, and the warmer copies that entry to server B.
 	//  4. W cleans A only. After the change, readers find the old row on B.
-	if err := w.guard(ctx, loc.shard, entries); err != nil {
+	if err := w.guard(ctx, loc.shard, w.entries); err != nil {
 		return err
 	}
 
@@ -111,7 +121,7 @@ func (w *write) admit(ctx context.Context) (*origin.Pass, location, error) {
 	if err := w.Fleet.Down(loc.shard); err != nil {
 		return nil, loc, err
 	}
-	permit, err := w.Fleet.Admit(ctx, loc.shard)
+	permit, err := w.Fleet.AdmitRow(ctx, loc.shard, &w.op.Key)
 	if err != nil {
 		return nil, loc, err
 	}
@@ -143,10 +153,27 @@ func (w *write) locateOn(name string) (location, error) {
 	return loc, nil
 }
 
+// keys returns the written key and its aliases.
+func (w *write) keys() []keyspace.Key { return append([]keyspace.Key{w.op.Key}, w.aliases...) }
+
+// aliasEntries returns the entries that other keyspaces have for the row, under the view of loc.
+func (w *write) aliasEntries(loc *location) ([]cache.Ref, error) {
+	var entries []cache.Ref
+	for i := range w.aliases {
+		k := &w.aliases[i]
+		copies := loc.By.RowCopies(loc.View, topology.RowOf(k))
+		if copies.Frozen {
+			return nil, &shard.StaleViewError{Shard: loc.shard, View: loc.View}
+		}
+		entries = append(entries, rowroute.Written(loc.By, &copies, k)...)
+	}
+	return entries, nil
+}
+
 // mayEnqueue reports whether a write whose poison failed may commit with a pending invalidation. A redirected write may
 // not: only sidecars whose map has the row on that shard would learn of the invalidation.
 func (w *write) mayEnqueue(poisonErr error, loc *location) bool {
-	return w.cfg.Outbox != nil && w.to == "" && isUnpoisoned(poisonErr) && !w.outdated(loc)
+	return w.cfg.Outbox != nil && w.to == "" && isUnpoisoned(poisonErr) && !w.outdated(loc, w.entries)
 }
 
 // classify turns the failure of a cache server into a retryable error where a later topology avoids that server.
@@ -156,7 +183,7 @@ func (w *write) classify(err error, loc *location) error {
 		return err
 	case w.cfg.Outbox != nil && w.to != "": // the outbox can take the write once the map has caught up
 		return fmt.Errorf("%w by the map that is known here: %w", shard.ErrNotOwner, err)
-	case w.outdated(loc): // the server was replaced under the write; it did not fail
+	case w.outdated(loc, w.entries): // the server was replaced under the write; it did not fail
 		return &shard.StaleViewError{Shard: loc.shard, View: loc.View}
 	}
 	return err
@@ -164,13 +191,13 @@ func (w *write) classify(err error, loc *location) error {
 
 // outdated reports whether a later attempt will find other entries than loc: the topology or the shard's view has
 // changed, or the shard is still at a topology with a server process that the current one has dropped.
-func (b *Backend) outdated(loc *location) bool {
+func (b *Backend) outdated(loc *location, entries []cache.Ref) bool {
 	view, _ := b.Fleet.Confirmation(loc.shard).View()
 	if b.current() != loc.current || !view.Same(loc.View) && view != (shard.View{}) {
 		return true
 	}
-	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
-		was := &loc.By.Caches[c.Server]
+	for _, entry := range entries {
+		was := &loc.By.Caches[loc.By.CacheIndex(entry.Server)]
 		if i := loc.current.CacheIndex(was.Name); i < 0 || !was.SameCopies(&loc.current.Caches[i]) {
 			return true
 		}
@@ -184,7 +211,7 @@ const guardRounds = 3
 // guard deletes the entries that later views have added to the cleaned ones. It has nothing to do within view_ttl of
 // the commit, because no entry reaches a new server sooner (rowroute.WarmAfter).
 func (w *write) guard(ctx context.Context, name string, cleaned []cache.Ref) error {
-	k, asOf := &w.op.Key, w.committedAt
+	asOf := w.committedAt
 	for round := 0; time.Since(asOf) > w.Rule.ViewTTL; round++ {
 		if round == guardRounds {
 			return fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
@@ -197,8 +224,12 @@ func (w *write) guard(ctx context.Context, name string, cleaned []cache.Ref) err
 				"%w: it took so long that its cached copies may be in other places by now, and the shard does not say: %w",
 				shard.ErrOutcomeUnknown, err)}
 		}
-		copies := t.RowCopies(view, topology.RowOf(k))
-		if added := without(rowroute.Written(t, &copies, k), cleaned); len(added) > 0 {
+		var entries []cache.Ref
+		for _, k := range w.keys() {
+			copies := t.RowCopies(view, topology.RowOf(&k))
+			entries = append(entries, rowroute.Written(t, &copies, &k)...)
+		}
+		if added := without(entries, cleaned); len(added) > 0 {
 			if err := w.Cache.Clean(ctx, added); err != nil {
 				return err
 			}

@@ -1,0 +1,185 @@
+package origin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// table is what a shard's catalog said of the table that a keyspace names. Only renewing changes.
+type table struct {
+	name     string // as keyspaces give it
+	asked    time.Time
+	renewing atomic.Bool // a request is fetching the successor, and the others need not
+	setUp    bool        // the database has ringside's schema
+
+	// The following are zero if there is no such table.
+	oid      uint32
+	quoted   string // with its schema, as it stands in a statement
+	regclass string // the same as a constant, which PostgreSQL resolves anew whenever the table has changed
+	stamp    string // see stampSQL
+	kind     string // pg_class.relkind
+	columns  map[string]column
+	rules    bool // it has rewrite rules
+
+	// For the role of the dsn.
+	readable, updatable bool
+	secured             bool // row security applies
+	hides               bool // and its policies may hide rows
+
+	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
+	family family
+}
+
+// stampSQL is an expression whose text changes when the relation is replaced, one of its columns is added, dropped or
+// altered in any way, or row security begins or ends to apply. It costs one index scan of the catalog.
+func stampSQL(relation string) string {
+	return `pg_catalog.concat(` + relation + `::oid, pg_catalog.row_security_active(` + relation + `), array(
+select a.xmin from pg_catalog.pg_attribute a where a.attrelid = ` + relation + ` and a.attnum > 0 order by a.attnum))`
+}
+
+// hidesSQL is an expression that tells whether row security may hide rows of the relation from the role. It hides none
+// if a permissive policy is plainly true and no restrictive one is anything else.
+func hidesSQL(relation string) string {
+	return `case when pg_catalog.row_security_active(` + relation + `) then (
+select not coalesce(bool_or(permissive and admits_all) and bool_and(permissive or admits_all), false) from (
+	select p.polpermissive as permissive,
+		coalesce(pg_catalog.pg_get_expr(p.polqual, p.polrelid) = 'true', not p.polpermissive) as admits_all
+	from pg_catalog.pg_policy p where p.polrelid = ` + relation + ` and p.polcmd in ('r', '*') and exists (
+		select from pg_catalog.unnest(p.polroles) as r(id)
+		where case when r.id = 0 then true else pg_catalog.pg_has_role(r.id, 'usage') end)
+) as policy) else false end`
+}
+
+// mayHideSQL is hidesSQL for a statement on t. The policies are left out unless t says that they apply, since every
+// subquery costs time even if it does not run.
+func (t *table) mayHideSQL() string {
+	if t.secured {
+		return hidesSQL(t.regclass)
+	}
+	return `pg_catalog.row_security_active(` + t.regclass + `)`
+}
+
+// tableSQL describes the table $1 in one snapshot, and tells which of the tables $2 have the same root.
+var tableSQL = `select exists (select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
+	where n.nspname = 'ringside' and v.relname = 'view'), (
+select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigint, 'kind', c.relkind,
+	'quoted', q.name, 'literal', pg_catalog.quote_literal(q.name), 'stamp', ` + stampSQL("c.oid") + `,
+	'rules', exists (select from pg_catalog.pg_rewrite r where r.ev_class = c.oid and r.ev_type <> '1'),
+	'readable', pg_catalog.has_table_privilege(c.oid, 'select'),
+	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
+	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
+	'columns', (` + columnsSQL + `),
+	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
+		join pg_catalog.pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
+		where k.conrelid = root.id and k.contype = 'p'),
+	'related', array(select o.name from (
+			select u.name, ` + shard.ResolveTableSQL("u.name") + ` as id
+			from pg_catalog.unnest($2::text[]) as u(name) offset 0
+		) as o where coalesce(pg_catalog.pg_partition_root(o.id), o.id) = root.id))::text
+from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace,
+	lateral (select pg_catalog.format('%I.%I', n.nspname, c.relname)) as q(name),
+	lateral (select coalesce(pg_catalog.pg_partition_root(c.oid)::oid, c.oid)) as root(id)
+where c.oid = ` + shard.ResolveTableSQL("$1") + `)`
+
+// description is the answer to tableSQL.
+type description struct {
+	OID, Root                                  uint32
+	Kind, Quoted, Literal, Stamp               string
+	Rules, Readable, Updatable, Secured, Hides bool
+	Columns                                    map[string]column
+	PrimaryKey, Related                        []string
+}
+
+// fetchTable asks the shard about a table. among are the keyspaces that are served.
+func fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace) (*table, error) {
+	t := &table{name: name, asked: time.Now(), among: among}
+	tables := make([]string, len(among))
+	for i, ks := range among {
+		tables[i] = ks.Table
+	}
+	var answer []byte
+	// The statement is not prepared, because it is also sent when a session has lost its prepared statements.
+	err := conn.QueryRow(ctx, tableSQL, pgx.QueryExecModeExec, name, tables).Scan(&t.setUp, &answer)
+	if err != nil || answer == nil {
+		return t, err
+	}
+	var d description
+	if err := json.Unmarshal(answer, &d); err != nil {
+		return nil, fmt.Errorf("the description of table %s: %w", name, err)
+	}
+	t.oid, t.quoted, t.regclass, t.stamp = d.OID, d.Quoted, d.Literal+"::pg_catalog.regclass", d.Stamp
+	t.kind, t.columns, t.rules = d.Kind, d.Columns, d.Rules
+	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
+	t.family, err = fetchFamily(ctx, conn, &d, among)
+	return t, err
+}
+
+func (t *table) exists() bool { return t.oid != 0 }
+
+// tableLife is how long a description is used. Statements notice by themselves that it is outdated, except where the
+// name has come to mean a table earlier in the search_path, or the table has become a partition of another keyspace's.
+const tableLife = 2 * time.Second
+
+// describe returns the description of a table, which may not exist. It asks the shard the first time, every tableLife,
+// when the keyspaces have changed, and with refresh.
+func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
+	known, among := p.knownTable(name), p.keyspaces()
+	if !refresh && known != nil && known.exists() && slices.Equal(known.among, among) {
+		if time.Since(known.asked) < tableLife || !known.renewing.CompareAndSwap(false, true) {
+			return known, nil
+		}
+		defer known.renewing.Store(false)
+	}
+	t, err := fetchTable(ctx, conn, name, among)
+	if err != nil {
+		return nil, err
+	}
+	p.tables.Lock()
+	known = p.tables.byName[name]
+	isLatest := known == nil || !t.asked.Before(known.asked)
+	if isLatest {
+		p.tables.byName[name] = t
+	}
+	p.tables.Unlock()
+	if isLatest {
+		p.logProblems(known, t)
+	}
+	return t, nil
+}
+
+// table is describe for a load or a write, which needs the table to exist.
+func (p *pool) table(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
+	t, err := p.describe(ctx, conn, name, refresh)
+	switch {
+	case err != nil:
+		return nil, err
+	case t.exists():
+		return t, nil
+	case !t.setUp:
+		return nil, &shard.DownError{Shard: p.name, Err: errNotSetUp}
+	}
+	return nil, p.refusal(t, reasonMissing)
+}
+
+// knownTable returns the last description of a table, or nil.
+func (p *pool) knownTable(name string) *table {
+	p.tables.Lock()
+	defer p.tables.Unlock()
+	return p.tables.byName[name]
+}
+
+func (p *pool) keyspaces() []*keyspace.Keyspace {
+	if p.cfg.Keyspaces == nil {
+		return nil
+	}
+	return p.cfg.Keyspaces.Keyspaces()
+}
