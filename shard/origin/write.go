@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -126,19 +127,33 @@ func (w *write) send() error {
 	return nil
 }
 
-// finish ends the transaction that has been sent.
+// finish ends the transaction that has been sent. Behind a transaction pooler COMMIT waits for the answers, which show
+// that the transaction has begun and is under its time limits. Otherwise (promise P3):
+//
+//  1. The pooler has no free server connection, and queues the whole transaction.
+//  2. The sidecar gives up, and the poison expires. A reader caches the old row.
+//  3. The pooler passes the transaction on, and it commits.
 func (w *write) finish(how ending) error {
 	defer w.cleanUp()
-	if how == endCommit {
+	conn := w.session.Conn()
+	if how == endCommit && !pgpool.Shared(conn) {
 		return w.commitAtOnce()
 	}
-	if _, err := w.answers(w.pipeline); err != nil {
+	withholds, err := w.answers(w.pipeline)
+	if err != nil {
 		return err
 	}
 	if err := w.pipeline.Close(); err != nil || how == endRollback {
 		return err
 	}
-	return w.commitWithOutbox()
+	if how == endCommitWithOutbox {
+		return w.commitWithOutbox()
+	}
+	failpoint.At(failpoint.Committing)
+	if err = w.committed(conn.Exec(w.session.ctx, commitSQL)); err == nil && !withholds {
+		w.pool.word.repeated(w.pool, w.view, w.sent)
+	}
+	return err
 }
 
 // commitAtOnce sends COMMIT without waiting for the answers to the statements before it. If one of them has failed, the
