@@ -15,9 +15,10 @@ type Following struct {
 	Follower string `json:"follower"` // the sidecar that follows, by the shard's word; empty: nobody did yet
 	// LagMS is how long ago all changes that were visible then had been dealt with; null: nobody knows.
 	LagMS    *int64 `json:"lag_ms"`
-	Degraded bool   `json:"degraded"` // changes may be heard of late, so rows are cached for a moment only
-	Reason   string `json:"reason"`   // what is wrong; empty: nothing
-	// Left are keyspaces that cannot be followed, with the reason: their ttl is the bound. Only the active sidecar knows.
+	Degraded bool   `json:"degraded"`         // changes may be heard of late, so rows are cached for a moment only
+	Reason   string `json:"reason"`           // what is wrong; empty: nothing
+	Advice   string `json:"advice,omitempty"` // the cure for Reason
+	// Left are keyspaces that cannot be followed, with the reason: their ttl is the bound.
 	Left map[string]string `json:"left,omitempty"`
 
 	Slot          string `json:"slot"`       // empty: there is none

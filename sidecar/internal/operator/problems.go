@@ -26,6 +26,7 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 			all = append(all, fmt.Sprintf("shard %s is down: %s", pool.Name, pool.LastError))
 		}
 	}
+	all = append(all, r.Follower.Problems()...)
 	for _, x := range r.Gossip.Refused() {
 		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", x.Name, x.Addr, x.Reason))
 	}

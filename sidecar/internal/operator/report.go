@@ -91,7 +91,7 @@ func (r *Reporter) Invalidation() admin.Invalidation {
 	for _, st := range streams.State() {
 		f := admin.Following{
 			Name: st.Shard, State: string(st.Role), Follower: st.Follower, Degraded: st.Degraded,
-			Reason: st.Reason, Left: st.Left,
+			Reason: st.Reason, Advice: st.Advice, Left: st.Left,
 			Slot: st.Slot, WALStatus: st.WALStatus, RetainedBytes: st.RetainedBytes,
 		}
 		if st.Known {
