@@ -183,7 +183,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Members: s.peers.Members, Unanimous: agreement.Unanimous,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
-		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.dsn, OwnsShard: identity.OwnsShard,
+		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.directDSN, OwnsShard: identity.OwnsShard,
 		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}, reg, log)
 	if err != nil {

@@ -50,9 +50,13 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 	}
 	connections := display.NewTable("CONNECTIONS TO", "STATE", "LIMIT", "IN USE", "IDLE", "WAITING", "OLDEST", "SERVED", "SHED", "DIAGNOSIS", "LAST ERROR")
 	replicas := display.NewTable("REPLICA", "IN USE", "IDLE", "SERVED", "BEHIND", "FAILED", "LAST ERROR")
+	blockers := display.NewTable("BLOCKER ON", "PID", "USER", "APPLICATION", "TRANSACTION AGE")
 	for _, p := range pools.Value.Shards {
 		oldest := time.Duration(p.OldestWaitMS) * time.Millisecond
 		connections.Add(p.Name, p.State, p.Limit, p.InUse, p.Idle, p.Waiting, oldest, p.Served, p.Shed, p.Diagnosis, display.OneLine(p.LastError))
+		if b := p.Blocker; b != nil {
+			blockers.Add(p.Name, b.PID, b.User, b.Application, seconds(b.Seconds))
+		}
 		for _, r := range p.Replicas {
 			replicas.Add(r.Name, r.InUse, r.Idle, r.Served, r.Behind, r.Failed, display.OneLine(r.LastError))
 		}
@@ -62,5 +66,5 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 		problems.Add(display.OneLine(p))
 	}
 	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches), shardTable(ring.Value.Shards),
-		connections, replicas, problems)
+		connections, replicas, blockers, problems)
 }

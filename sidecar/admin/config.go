@@ -110,7 +110,20 @@ type Pool struct {
 	Refused      uint64 `json:"refused"`    // sessions for which the budget of the whole cluster had no room
 	SpareShed    uint64 `json:"spare_shed"` // work that nobody waits for
 
+	SetupError string   `json:"setup_error"` // what an operator must mend in the shard's database, role or DSN
+	Pooled     bool     `json:"pooled"`      // the DSN leads to a transaction pooler
+	SlotsShort int      `json:"slots_short"` // by how many the sidecars outnumber the connection slots
+	Blocker    *Blocker `json:"blocker,omitempty"`
+
 	Replicas []Replica `json:"replicas,omitempty"`
+}
+
+// Blocker is the session of a shard's server that others wait for, or else the one with a long transaction.
+type Blocker struct {
+	PID         int     `json:"pid"`
+	User        string  `json:"user"`
+	Application string  `json:"application"`
+	Seconds     float64 `json:"seconds"` // the age of its transaction
 }
 
 // Replica is one standby of a shard in the answer of /pools. It counts statements; all but those that it served went to the primary.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
@@ -22,9 +23,7 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 		all = append(all, err.Error())
 	}
 	for _, pool := range r.Fleet.Pools() {
-		if !pool.DownSince.IsZero() {
-			all = append(all, fmt.Sprintf("shard %s is down: %s", pool.Name, pool.LastError))
-		}
+		all = append(all, poolProblems(pool)...)
 	}
 	all = append(all, r.Follower.Problems()...)
 	for _, x := range r.Gossip.Refused() {
@@ -33,6 +32,22 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	all = append(all, r.Tables.Problems()...)
 	if others := r.KeyspacesDiffer(); len(others) > 0 {
 		all = append(all, keyspacesProblem(r.Config.Name, others))
+	}
+	return all
+}
+
+// poolProblems reports what keeps this sidecar from using a shard in full.
+func poolProblems(p origin.PoolStats) []string {
+	var all []string
+	down := !p.DownSince.IsZero()
+	if down {
+		all = append(all, fmt.Sprintf("shard %s is down: %s", p.Name, p.LastError))
+	}
+	if p.SetupError != "" && (!down || p.SetupError != p.LastError) {
+		all = append(all, fmt.Sprintf("the set-up of shard %s fails: %s", p.Name, p.SetupError))
+	}
+	if p.Warning != "" {
+		all = append(all, fmt.Sprintf("shard %s: %s", p.Name, p.Warning))
 	}
 	return all
 }

@@ -61,6 +61,10 @@ func (r *Reporter) Pools() []admin.Pool {
 			OldestWaitMS: p.OldestWait.Milliseconds(), Served: p.Served, Shed: p.ShedFull + p.ShedLate,
 			State: "up", LastError: p.LastError,
 			Diagnosis: string(p.Diagnosis), Refused: p.Refused, SpareShed: p.SpareShed,
+			SetupError: p.SetupError, Pooled: p.Pooled, SlotsShort: p.Shortfall,
+		}
+		if b := p.Activity.Blocker; b.PID != 0 {
+			out[i].Blocker = &admin.Blocker{PID: b.PID, User: b.User, Application: b.Application, Seconds: b.Age.Seconds()}
 		}
 		for _, x := range p.Replicas {
 			out[i].Replicas = append(out[i].Replicas, admin.Replica{

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ type ShardDeps struct {
 	Heat   *rows.Heat
 	Tables *tables.Registry
 	Boot   string // tells this process from other runs of the same sidecar
-	// DSN returns a shard's connection string, with this sidecar's password.
+	// DSN returns the connection string of a shard's server itself, past any pooler, with this sidecar's password.
 	DSN func(topology.Shard) string
 	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
 	OwnsShard func(topology []byte) error
@@ -98,17 +97,11 @@ func (s *Shards) shardedKeyspaces() []*keyspace.Keyspace {
 	return tables.Sharded(s.topology.Current(), s.keyspaces.Keyspaces())
 }
 
-// directDSN returns the connection string that reaches a shard's server past its pooler, if it has one. The file goes
-// before the topology, because only the file has passwords.
-func (s *Shards) directDSN(sh topology.Shard) string {
-	return cmp.Or(string(s.Caches.Config.Shard(sh.Name).DirectDSN), sh.DirectDSN, s.DSN(sh))
-}
-
 // dsnOf returns the mover's connection string for a shard of the current topology.
 func (s *Shards) dsnOf(name string) (string, bool) {
 	t := s.topology.Current()
 	if i := t.ShardIndex(name); i >= 0 {
-		return s.directDSN(t.Shards[i]), true
+		return s.DSN(t.Shards[i]), true
 	}
 	return "", false
 }
@@ -278,7 +271,7 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 	if _, err := next(s.topology.Current()); err != nil {
 		return admin.Changed{}, err // do not connect to a shard that the topology refuses
 	}
-	if err := s.mover.Admit(ctx, want.Name, s.directDSN(joining), s.shardedKeyspaces()); err != nil {
+	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.shardedKeyspaces()); err != nil {
 		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
 	}
 	return s.change(ctx, want.Name, next)
