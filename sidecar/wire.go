@@ -91,6 +91,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	originCfg.Keyspaces = cfg.Set()
 	s.fleet = origin.New(originCfg, reg, log)
+	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
 	s.fleet.GuardOwner(identity.OwnsShard)
 	s.fleet.OnView(inbox.OnView)
 	if hasCatalog {

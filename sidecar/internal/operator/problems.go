@@ -25,6 +25,9 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	for _, pool := range r.Fleet.Pools() {
 		all = append(all, poolProblems(pool)...)
 	}
+	for _, problem := range r.Fleet.Problems() {
+		all = append(all, problem.Error())
+	}
 	all = append(all, r.Follower.Problems()...)
 	for _, x := range r.Gossip.Refused() {
 		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", x.Name, x.Addr, x.Reason))
