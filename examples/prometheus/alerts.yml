@@ -70,6 +70,13 @@ groups:
         annotations:
           summary: Sidecars act by different topologies.
           runbook: docs/OPERATIONS.md#ringsideepochsdiffer
+      - alert: RingsideKeyspacesDiffer
+        expr: max(ringside_gossip_keyspaces_differ) > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "Sidecars have different keyspaces, so one key may name different things."
+          runbook: docs/OPERATIONS.md#ringsidekeyspacesdiffer
       - alert: RingsideConfigRefused
         expr: ringside_config_last_reload_successful == 0
         for: 1m
@@ -155,6 +162,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach the shard {{ $labels.shard }}, which others can."
           runbook: docs/OPERATIONS.md#ringsideshardcutoff
+      - alert: RingsideShardSetup
+        expr: max by (shard) (ringside_shard_setup_error) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The database, role or dsn of the shard {{ $labels.shard }} has a fault that will not pass."
+          runbook: docs/OPERATIONS.md#ringsideshardsetup
+      - alert: RingsideTableRefused
+        expr: max by (shard) (ringside_shard_table_errors) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A keyspace's table cannot be served on the shard {{ $labels.shard }}."
+          runbook: docs/OPERATIONS.md#ringsidetablerefused
       - alert: RingsideShardQueue
         expr: avg_over_time(ringside_shard_queue_oldest_seconds[5m]) > 0.1
         for: 5m
@@ -169,6 +190,13 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the connections to the shard {{ $labels.shard }} are in use."
           runbook: docs/OPERATIONS.md#ringsideshardsessions
+      - alert: RingsideSlotsShort
+        expr: max by (shard) (ringside_shard_slots_short) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The sidecars outnumber the connection slots of the shard {{ $labels.shard }}."
+          runbook: docs/OPERATIONS.md#ringsideslotsshort
       - alert: RingsideOutbox
         expr: max by (shard) (ringside_shard_outbox_oldest_seconds) > 60
         for: 2m
@@ -191,6 +219,13 @@ groups:
         annotations:
           summary: "Nobody follows what others change on the shard {{ $labels.shard }}: its rows are cached for 1 s at most."
           runbook: docs/OPERATIONS.md#ringsideinvalidationlate
+      - alert: RingsideKeyspaceNotFollowed
+        expr: max by (shard) (ringside_cdc_unfollowed_keyspaces) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Changes that others make on the shard {{ $labels.shard }} are not followed: cached rows may be as old as their ttl."
+          runbook: docs/OPERATIONS.md#ringsidekeyspacenotfollowed
       - alert: RingsideSlotKeepsLog
         expr: max by (shard) (ringside_cdc_slot_retained_bytes) > 1e9 or min by (shard) (ringside_cdc_slot_safe_bytes) < 2e8
         for: 5m

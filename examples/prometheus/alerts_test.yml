@@ -76,3 +76,61 @@ tests:
       - { series: 'ringside_row_misses_total{instance="a"}', values: "0+100x200" }
     alert_rule_test:
       - { eval_time: 45m, alertname: RingsideHitRatioLow, exp_alerts: [] }
+  - name: keyspaces may differ while a reload goes through the sidecars, but not for long
+    interval: 15s
+    input_series:
+      - { series: 'ringside_gossip_keyspaces_differ{instance="a"}', values: "0x4 1x60" }
+      - { series: 'ringside_gossip_keyspaces_differ{instance="b"}', values: "0x4 1x60" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: RingsideKeyspacesDiffer, exp_alerts: [] }
+      - eval_time: 14m
+        alertname: RingsideKeyspacesDiffer
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Sidecars have different keyspaces, so one key may name different things."
+              runbook: docs/OPERATIONS.md#ringsidekeyspacesdiffer
+  - name: a lasting fault of a shard that one sidecar sees is heard; one that passes within a minute is not
+    interval: 15s
+    input_series:
+      - { series: 'ringside_shard_setup_error{instance="a",shard="s1"}', values: "1x60" }
+      - { series: 'ringside_shard_setup_error{instance="b",shard="s1"}', values: "0x60" }
+      - { series: 'ringside_shard_setup_error{instance="a",shard="s2"}', values: "0x53 1x2 0x4" }
+      - { series: 'ringside_shard_table_errors{instance="a",shard="s1"}', values: "1x60" }
+      - { series: 'ringside_shard_table_errors{instance="b",shard="s1"}', values: "0x60" }
+      - { series: 'ringside_shard_table_errors{instance="a",shard="s2"}', values: "0x53 1x2 0x4" }
+      - { series: 'ringside_shard_slots_short{instance="a",shard="s1"}', values: "1x60" }
+      - { series: 'ringside_shard_slots_short{instance="b",shard="s1"}', values: "0x60" }
+      - { series: 'ringside_shard_slots_short{instance="a",shard="s2"}', values: "0x53 1x2 0x4" }
+      - { series: 'ringside_cdc_unfollowed_keyspaces{instance="a",shard="s1"}', values: "1x60" }
+      - { series: 'ringside_cdc_unfollowed_keyspaces{instance="b",shard="s1"}', values: "0x60" }
+      - { series: 'ringside_cdc_unfollowed_keyspaces{instance="a",shard="s2"}', values: "0x53 1x2 0x4" }
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: RingsideShardSetup
+        exp_alerts:
+          - exp_labels: { severity: critical, shard: s1 }
+            exp_annotations:
+              summary: "The database, role or dsn of the shard s1 has a fault that will not pass."
+              runbook: docs/OPERATIONS.md#ringsideshardsetup
+      - eval_time: 14m
+        alertname: RingsideTableRefused
+        exp_alerts:
+          - exp_labels: { severity: critical, shard: s1 }
+            exp_annotations:
+              summary: "A keyspace's table cannot be served on the shard s1."
+              runbook: docs/OPERATIONS.md#ringsidetablerefused
+      - eval_time: 14m
+        alertname: RingsideSlotsShort
+        exp_alerts:
+          - exp_labels: { severity: warning, shard: s1 }
+            exp_annotations:
+              summary: "The sidecars outnumber the connection slots of the shard s1."
+              runbook: docs/OPERATIONS.md#ringsideslotsshort
+      - eval_time: 14m
+        alertname: RingsideKeyspaceNotFollowed
+        exp_alerts:
+          - exp_labels: { severity: warning, shard: s1 }
+            exp_annotations:
+              summary: "Changes that others make on the shard s1 are not followed: cached rows may be as old as their ttl."
+              runbook: docs/OPERATIONS.md#ringsidekeyspacenotfollowed
