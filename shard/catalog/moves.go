@@ -43,6 +43,7 @@ type Part struct {
 	Count    int // of its vnodes, also where these were not read
 	ID, Move int64
 	Cancel   bool // the operator has asked for it
+	Pace     int  // rows a second that the operator has set for the whole move; 0: none
 	State    PartState
 	Progress
 	Created, Started, Ended time.Time // zero: not yet
@@ -73,7 +74,8 @@ insert into ringside.driver default values on conflict do nothing;
 create table if not exists ringside.move (
 	id         bigint generated always as identity primary key,
 	cancel     boolean not null default false,
-	created_at timestamptz not null default now()
+	created_at timestamptz not null default now(),
+	pace       bigint not null default 0 -- rows a second; see setPace
 );
 create table if not exists ringside.move_part (
 	id          bigint generated always as identity primary key,
@@ -108,6 +110,28 @@ func (c *Catalog) CreateMove(ctx context.Context, parts []NewPart) (id int64, er
 
 // CreateMoveAfter is CreateMove with parts whose ids are greater than after: shards remember those of parts that this journal may not know of, since it was lost or restored.
 func (c *Catalog) CreateMoveAfter(ctx context.Context, after int64, parts []NewPart) (id int64, err error) {
+	return c.CreatePacedMove(ctx, after, 0, parts)
+}
+
+// setPace stores the rate of a move. The column is added by the first move that needs it, so that a role which may not
+// alter the catalog's tables goes on working without it.
+func setPace(ctx context.Context, tx pgx.Tx, move int64, rate int) error {
+	const addColumn = `alter table ringside.move add column if not exists pace bigint not null default 0`
+	var there bool
+	if err := tx.QueryRow(ctx, `select to_jsonb(m) ? 'pace' from ringside.move m where id = $1`, move).Scan(&there); err != nil {
+		return err
+	}
+	if !there {
+		if _, err := tx.Exec(ctx, addColumn); err != nil {
+			return fmt.Errorf("a rate needs a new column; as the owner of the catalog's tables run `%s`: %w", addColumn, err)
+		}
+	}
+	_, err := tx.Exec(ctx, `update ringside.move set pace = $2 where id = $1`, move, rate)
+	return err
+}
+
+// CreatePacedMove is CreateMoveAfter for a move of rate rows a second, which every driver reads as Part.Pace; 0: none.
+func (c *Catalog) CreatePacedMove(ctx context.Context, after int64, rate int, parts []NewPart) (id int64, err error) {
 	if len(parts) == 0 {
 		return 0, errors.New("catalog: a move without parts")
 	}
@@ -118,6 +142,11 @@ func (c *Catalog) CreateMoveAfter(ctx context.Context, after int64, parts []NewP
 			}
 			if err := tx.QueryRow(ctx, `insert into ringside.move default values returning id`).Scan(&id); err != nil {
 				return err
+			}
+			if rate > 0 {
+				if err := setPace(ctx, tx, id, rate); err != nil {
+					return err
+				}
 			}
 			// Compared here: PostgreSQL, which takes arrays for short, would compare each vnode with each.
 			open, err := tx.Query(ctx, `select vnodes from ringside.move_part where state in ('waiting', 'running')`)
@@ -202,7 +231,8 @@ func (c *Catalog) parts(ctx context.Context, vnodes, which string, args ...any) 
 	err = c.call(ctx, "read the moves", true, func(ctx context.Context) error {
 		parts = nil
 		rows, err := c.db.Query(ctx, `select p.id, p.move, p.source, p.destination, cardinality(p.vnodes), case when `+vnodes+` then p.vnodes else '{}' end, p.shard_key, p.clear, p.rows, p.bytes, m.cancel, p.state, p.step, p.why, p.copied, p.sent,
-	p.changes, p.deleted, p.rate, p.attempts, p.blocked, m.created_at, coalesce(p.started_at, 'epoch'), coalesce(p.ended_at, 'epoch')
+	p.changes, p.deleted, p.rate, p.attempts, p.blocked, m.created_at, coalesce(p.started_at, 'epoch'), coalesce(p.ended_at, 'epoch'),
+	coalesce((to_jsonb(m) ->> 'pace')::bigint, 0)
 from ringside.move_part p join ringside.move m on m.id = p.move `+which, args...)
 		if err != nil {
 			return err
@@ -218,7 +248,7 @@ func scanPart(row pgx.CollectableRow) (Part, error) {
 	var vnodes []int32
 	var blocked int64
 	err := row.Scan(&p.ID, &p.Move, &p.From, &p.To, &p.Count, &vnodes, &p.Key, &p.Clear, &p.Rows, &p.Bytes, &p.Cancel, &p.State, &p.Step, &p.Why, &p.Copied, &p.Sent,
-		&p.Changes, &p.Deleted, &p.Rate, &p.Attempts, &blocked, &p.Created, &p.Started, &p.Ended)
+		&p.Changes, &p.Deleted, &p.Rate, &p.Attempts, &blocked, &p.Created, &p.Started, &p.Ended, &p.Pace)
 	p.Blocked = time.Duration(blocked) * time.Microsecond
 	for _, at := range []*time.Time{&p.Started, &p.Ended} {
 		if at.Unix() == 0 {
