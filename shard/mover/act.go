@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,11 +18,8 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	if p.atHome() {
 		return p.actAtHome(ctx, step)
 	}
-	if step >= shard.MoveExpect && step <= shard.MoveCommit {
-		if !p.turn.take(ctx, p) { // parts are copied and cut over one after another
-			p.holdUp("another part is being copied")
-			return shard.ErrMoveState
-		}
+	if !p.takeTurn(ctx, step) {
+		return shard.ErrMoveState
 	}
 	switch step {
 	case shard.MoveWait:
@@ -49,13 +47,20 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveCompare:
 		return p.within(ctx, p.compareAll)
 	case shard.MoveHold:
-		return p.hold(ctx)
-	case shard.MoveFreeze:
-		if err := p.within(ctx, p.polish); err != nil {
+		if err := p.within(ctx, p.checkSequences); err != nil {
 			return err
 		}
-		if !p.compared {
-			return shard.ErrMoveState
+		return p.hold(ctx)
+	case shard.MoveFreeze:
+		err := p.within(ctx, p.polish)
+		if err == nil {
+			err = p.readSharded(ctx)
+		}
+		if why, ok := errors.AsType[*putOff](err); ok {
+			return cmpErr(p.later(ctx, why), shard.ErrMoveState)
+		}
+		if err != nil || !p.compared {
+			return cmpErr(err, shard.ErrMoveState)
 		}
 		return p.freeze(ctx)
 	case shard.MoveSettle:
@@ -83,7 +88,8 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveWipe:
 		return p.wipe(ctx)
 	case shard.MoveStuck:
-		p.holdUp(fmt.Sprintf("the two shards contradict each other (source %q, destination %q): see docs/SHARDS.md", s.From.State, s.To.State))
+		p.holdUp(fmt.Sprintf("the two shards contradict each other (shard %s says %q, shard %s says %q), so one has lost commits: "+
+			"see \"If something fails\" in docs/SHARDS.md", p.spec.From, s.From.State, p.spec.To, s.To.State))
 		return sleep(ctx, 5*time.Second)
 	}
 	return nil
@@ -113,26 +119,7 @@ func (p *part) describeTables(ctx context.Context) error {
 	if p.tables != nil {
 		return nil
 	}
-	both, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) { return describe(ctx, s.conn) })
-	if err != nil {
-		return err
-	}
-	if what := sameTables(both[0], both[1], p.spec.From, p.spec.To); what != "" {
-		return fmt.Errorf("%w: %s", errTables, what)
-	}
-	for i, name := range []string{p.spec.From, p.spec.To} {
-		if what := unguarded(both[i], name, p.deps.Tables()); what != "" {
-			return fmt.Errorf("%w: %s", errTables, what)
-		}
-	}
-	for i := range both[0] {
-		both[0][i].Triggers, both[0][i].Foreign = both[1][i].Triggers, both[1][i].Foreign // it is there that they would fire
-	}
-	p.tables = both[0]
-	if p.tables == nil {
-		p.tables = []table{}
-	}
-	return nil
+	return p.checkTables(ctx)
 }
 
 // expect makes what is moved incoming on the destination.
@@ -188,7 +175,7 @@ func (p *part) copy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.copier = newPager(at, p.tables, &p.scope)
+		p.copier = p.pager(at, p.tables, &p.scope, copying)
 	}
 	for begun := time.Now(); time.Since(begun) < copyFor; {
 		if err := p.breathe(ctx); err != nil {
@@ -226,10 +213,10 @@ func (p *part) copy(ctx context.Context) error {
 		})
 		p.met.rows.Add(float64(rows))
 		p.met.bytes.Add(float64(bytes))
-		if err := logged(); err != nil {
+		if err := logged(bytes); err != nil {
 			return err
 		}
-		if err := p.rest(ctx, time.Since(begun)); err != nil {
+		if err := p.afterPage(ctx, copying, rows, time.Since(begun)); err != nil {
 			return err
 		}
 	}
@@ -251,13 +238,14 @@ func (p *part) hold(ctx context.Context) error {
 	and not ($4 and exists (select from ringside.cdc where flush_due <> '{}'))
 	and not ($4 and $3 and exists (select from ringside.cdc c join pg_catalog.pg_replication_slots r on r.slot_name = c.slot join ringside.part p on p.id = $1
 		where coalesce(c.beat, '-infinity') < p.changed_at and p.changed_at <= clock_timestamp()))`, s.part, int64(r.Epoch), s.source, !p.deps.Unfollowed)
-			if err == nil && tag.RowsAffected() == 0 {
-				err = errNotNow
+			if err != nil || tag.RowsAffected() > 0 {
+				return err
 			}
-			return err
+			facts, err := s.viewFacts(ctx, tx)
+			return cmpErr(err, &putOff{facts.obstacle(s.shard, r.Epoch, s.source, !p.deps.Unfollowed)})
 		})
-		if errors.Is(err, errNotNow) {
-			p.holdUp(fmt.Sprintf("shard %s is changing its view, owes a flush, or another cut-over is not over; or what others have changed there before the move is still to be read from its log", s.shard))
+		if why, ok := errors.AsType[*putOff](err); ok {
+			p.holdUp(why.Error())
 			p.next = time.Now().Add(p.cfg.Retry)
 			return p.unpin(ctx)
 		}
@@ -269,7 +257,7 @@ func (p *part) hold(ctx context.Context) error {
 	return nil
 }
 
-var errNotNow = errors.New("not now")
+var errNotNow = errors.New("a shard's view was not held, or a session was lost, since the rows were compared")
 
 // errOwed: those who read by the new map would not be told to keep away from the copies.
 var errOwed = errors.New("cached copies of its rows are still to be deleted (the shard's outbox)")
@@ -300,15 +288,17 @@ func (p *part) freeze(ctx context.Context) error {
 		locked = time.Now()
 	}, func(ctx context.Context, tx pgx.Tx) error {
 		p.frozen = locked
-		var held, owed bool
-		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $2), exists (select from ringside.outbox where shard_vnode `+listed+`)`,
-			numbersOf(p.spec.Vnodes), p.spec.ID).Scan(&held, &owed)
+		var held bool
+		var owed int64
+		var oldest time.Duration
+		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $2), count(*), coalesce(clock_timestamp() - min(at), '0')
+from ringside.outbox where shard_vnode `+listed, numbersOf(p.spec.Vnodes), p.spec.ID).Scan(&held, &owed, &oldest)
 		switch {
 		case err != nil:
 		case !held:
 			err = errNotNow
-		case owed:
-			err = errOwed
+		case owed > 0:
+			err = p.outboxReason(owed, oldest)
 		}
 		return err
 	})
@@ -332,7 +322,7 @@ func (p *part) freeze(ctx context.Context) error {
 func (p *part) later(ctx context.Context, why error) error {
 	p.pause = min(max(2*p.pause, p.cfg.Retry), 16*p.cfg.Retry)
 	p.next = time.Now().Add(p.pause)
-	p.holdUp(fmt.Sprintf("the cut-over is tried again: %v", why))
+	p.setBack(fmt.Sprintf("the cut-over is tried again: %v", why))
 	p.met.attempts.WithLabelValues("put off").Inc()
 	return p.unpin(ctx)
 }
@@ -342,10 +332,13 @@ func (p *part) settleInTime(ctx context.Context) error {
 	ctx, cancel := p.bounded(ctx)
 	defer cancel()
 	err := p.within(ctx, p.settle)
-	switch {
+	switch why, later := errors.AsType[*putOff](err); {
 	case err == nil:
 		p.settled = true
-	case errors.Is(err, errLate), code(err) == "57014":
+	case later:
+		p.undone = why
+		fallthrough
+	case code(err) == "57014":
 		p.frozen = time.Now().Add(-p.cfg.Block) // late, whatever the clocks say
 		return nil
 	}
@@ -366,7 +359,7 @@ func (p *part) commit(ctx context.Context) error {
 	if err == nil {
 		blocked := time.Since(p.frozen)
 		p.frozen = time.Time{}
-		p.count(func(g *gauge) { g.blocked = blocked })
+		p.count(func(g *gauge) { g.blocked, g.setback = blocked, "" })
 		p.met.blocked.Observe(blocked.Seconds())
 		p.met.attempts.WithLabelValues("committed").Inc()
 		p.log.Info("vnodes have changed their shard", "vnodes", len(p.spec.Vnodes), "blocked", blocked.Round(time.Millisecond))
@@ -384,7 +377,9 @@ func (p *part) thaw(ctx context.Context) error {
 		p.count(func(g *gauge) { g.blocked = time.Since(p.frozen) })
 	}
 	p.frozen, p.settled, p.committing = time.Time{}, false, false
-	return p.later(ctx, errLate)
+	why := cmpErr(p.undone, p.tooSlow())
+	p.undone = nil
+	return p.later(ctx, why)
 }
 
 // restore makes the vnodes the source's own again.
@@ -421,13 +416,14 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 	defer cancel()
 	tables, err := describe(asked, s.conn)
 	if err != nil {
-		return err
+		return s.blame(err)
 	}
+	tables = slices.DeleteFunc(tables, func(t table) bool { return t.ShardBy == "" || len(t.Key) == 0 })
 	local := p.scope
 	if local.without, err = apart(asked, s.conn, p.spec.Vnodes); err != nil { // the same on both, once they are known there
 		return err
 	}
-	pages := newPager(cursor{}, tables, &local)
+	pages := p.pager(cursor{}, tables, &local, checking)
 	for {
 		begun := time.Now()
 		next, ok, err := pages.plan(ctx, s)
@@ -445,7 +441,7 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 					return err
 				}
 			}
-			tag, err := tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s and %s`, next.table.Name, next.where, local.mine(next.table, s.part)))
+			tag, err := tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s and %s`, next.table.Name, next.where, local.enlisted(next, s.part)))
 			n = tag.RowsAffected()
 			return err
 		})
@@ -456,7 +452,7 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 		if s.source {
 			p.count(func(g *gauge) { g.deleted += n })
 		}
-		if err := p.rest(ctx, time.Since(begun)); err != nil {
+		if err := p.afterPage(ctx, checking, n, time.Since(begun)); err != nil {
 			return err
 		}
 	}

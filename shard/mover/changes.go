@@ -2,6 +2,7 @@ package mover
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -35,7 +36,7 @@ func readChanges(ctx context.Context, from *side, tables []table, limit int) (no
 	n := noted{keys: map[int]map[string]struct{}{}}
 	rows, err := from.conn.Query(ctx, `select c.seq, c.tbl::oid::bigint, c.key::text from ringside.change c where c.part = $1 order by c.seq limit $2`, from.part, limit)
 	if err != nil {
-		return n, err
+		return n, from.blame(err)
 	}
 	var seq, oid int64
 	var key string
@@ -47,7 +48,8 @@ func readChanges(ctx context.Context, from *side, tables []table, limit int) (no
 			}
 		}
 		if at < 0 {
-			return errTables
+			return fmt.Errorf("%w: shard %s has a change of a table that was not copied, or had no primary key just then: start the move again",
+				errTables, from.shard)
 		}
 		if n.keys[at] == nil {
 			n.keys[at] = map[string]struct{}{}
@@ -155,5 +157,7 @@ func (p *part) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
+	p.holdUp(fmt.Sprintf("the rows change on shard %s about as fast as the changes are applied: "+
+		"lessen the writes, or %s and move fewer vnodes at a time", p.spec.From, p.cancelling()))
 	return nil
 }

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,15 +22,23 @@ type sum struct {
 type differError struct{ table, where string }
 
 func (e *differError) Error() string {
-	return fmt.Sprintf("the rows of table %s differ between the shards (%s): the move was called off", e.table, e.where)
+	return fmt.Sprintf("the rows of table %s differ between the shards (%s): the move was called off; "+
+		"start it again once no migration, and no write with the triggers disabled, is under way", e.table, e.where)
 }
 
 // compareAll compares all rows, page by page, while writes go on. What differs may be a change that is on its way, so it is looked at again after that was
 // applied; what still differs is remembered to be compared when nothing can change. From its beginning on, changed rows are remembered too (I5).
 func (p *part) compareAll(ctx context.Context) error {
-	p.touched, p.doubtful = map[touch]struct{}{}, nil
-	for pages := newPager(cursor{}, p.tables, &p.scope); ; {
-		if err := p.breathe(ctx); err != nil {
+	if err := p.stampTables(ctx); err != nil {
+		return err
+	}
+	p.touched, p.doubtful = nil, nil
+	if err := p.catchUp(ctx); err != nil { // a page without pending changes is compared once
+		return err
+	}
+	p.touched = map[touch]struct{}{}
+	for pages := p.pager(cursor{}, p.tables, &p.scope, checking); ; {
+		if err := p.breathe(ctx); err != nil || p.cancel.Load() {
 			return err
 		}
 		begun := time.Now()
@@ -46,6 +55,7 @@ func (p *part) compareAll(ctx context.Context) error {
 			return err
 		}
 		pages.taken(next, time.Since(start), p.page())
+		rows := differ.rows
 		for round := 0; len(differ.vnodes) > 0 && round < 4; round++ {
 			if err := p.catchUp(ctx); err != nil {
 				return err
@@ -57,7 +67,7 @@ func (p *part) compareAll(ctx context.Context) error {
 		if len(differ.vnodes) > 0 {
 			p.doubtful = append(p.doubtful, differ)
 		}
-		if err := p.rest(ctx, time.Since(begun)); err != nil {
+		if err := p.afterPage(ctx, checking, rows, time.Since(begun)); err != nil {
 			return err
 		}
 	}
@@ -65,15 +75,41 @@ func (p *part) compareAll(ctx context.Context) error {
 		return err
 	}
 	p.compared = p.touched != nil // else too much has changed meanwhile to compare it while writes wait
+	if !p.compared {
+		p.setBack(fmt.Sprintf("more than %d rows changed on shard %s during the comparison, so it is repeated: "+
+			"lessen the writes, or %s and move fewer vnodes at a time", maxTouched, p.spec.From, p.cancelling()))
+	}
 	return nil
 }
 
 // differing returns what of a page differs: what it has of some of its vnodes.
 func (p *part) differing(ctx context.Context, of page) (page, error) {
-	sql := fmt.Sprintf(`select ringside_vnode, %s from %s where %s group by 1`, of.table.checksum(), of.table.Name, of.where)
-	sums, err := onBoth(ctx, p, func(ctx context.Context, s *side) (map[uint16]sum, error) {
+	if !of.table.Stored { // the vnodes of rows are computed only where something differs
+		whole, err := p.sums(ctx, of, "0")
+		if of.rows = whole[0][0].rows; err != nil || whole[0][0] == whole[1][0] {
+			return of.only(nil), err
+		}
+	}
+	sums, err := p.sums(ctx, of, of.table.vnode())
+	if err != nil {
+		return page{}, err
+	}
+	var vnodes []uint16
+	of.rows = 0
+	for _, v := range of.vnodes {
+		if of.rows += sums[0][v].rows; sums[0][v] != sums[1][v] {
+			vnodes = append(vnodes, v)
+		}
+	}
+	return of.only(vnodes), nil
+}
+
+// sums returns the checksums of a page's rows on both shards, by the value of an expression.
+func (p *part) sums(ctx context.Context, of page, by string) ([2]map[uint16]sum, error) {
+	sql := fmt.Sprintf(`select %s, %s from %s where %s group by 1`, by, of.table.checksum(), of.table.Name, of.where)
+	return onBoth(ctx, p, func(ctx context.Context, s *side) (map[uint16]sum, error) {
 		out := map[uint16]sum{}
-		rows, err := s.conn.Query(ctx, sql)
+		rows, err := s.conn.Query(ctx, sql, pgx.QueryExecModeExec) // no page comes twice, so none is prepared
 		if err != nil {
 			return nil, err
 		}
@@ -85,16 +121,6 @@ func (p *part) differing(ctx context.Context, of page) (page, error) {
 		})
 		return out, err
 	})
-	if err != nil {
-		return page{}, err
-	}
-	var vnodes []uint16
-	for _, v := range of.vnodes {
-		if sums[0][v] != sums[1][v] {
-			vnodes = append(vnodes, v)
-		}
-	}
-	return of.only(vnodes), nil
 }
 
 // onBoth asks both shards at the same time, each for one answer.
@@ -105,25 +131,22 @@ func onBoth[T any](ctx context.Context, p *part, ask func(ctx context.Context, s
 	go func() {
 		var err error
 		answers[1], err = ask(ctx, p.to)
-		done <- err
+		done <- p.to.blame(err)
 	}()
 	answers[0], err = ask(ctx, p.from)
-	if other := <-done; err == nil {
-		err = other
-	}
-	return answers, err
+	return answers, cmp.Or(p.from.blame(err), <-done)
 }
 
 // polish leaves little to be done while writers wait: tables are looked at, what has been noted is applied, and of the rows that have changed since all were compared those that are equal by now
 // need not be compared again, unless they change once more.
-func (p *part) polish(ctx context.Context) (err error) {
-	if p.prints, err = onBoth(ctx, p, fingerprint); err == nil {
-		err = p.checkTables(ctx)
+func (p *part) polish(ctx context.Context) error {
+	if err := p.checkStamps(ctx); err != nil {
+		return err
 	}
-	if err == nil {
-		err = p.catchUp(ctx)
+	if err := p.checkTables(ctx); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := p.catchUp(ctx); err != nil {
 		return err
 	}
 	changed := p.touched
@@ -244,71 +267,23 @@ func (s *side) timed(ctx context.Context, limit time.Duration, do func(ctx conte
 
 // settle applies the last changes after the freeze, when no more can come, and compares.
 func (p *part) settle(ctx context.Context) error {
+	if err := p.checkStamps(ctx); err != nil {
+		return err
+	}
 	// No more come, and whoever thaws the source applies them again: they need not be struck.
 	last, err := readChanges(ctx, p.from, p.tables, maxTouched)
 	switch {
 	case err != nil:
 		return err
 	case len(last.seqs) == maxTouched:
-		return errLate // too many for the time that is left
+		return &putOff{fmt.Sprintf("%d changes were noted just before the freeze: lessen the writes on shard %s", maxTouched, p.spec.From)}
 	case len(last.seqs) > 0:
 		if err := p.apply(ctx, last, shard.MoveSettle); err != nil {
 			return err
 		}
-	}
-	prints, err := onBoth(ctx, p, fingerprint)
-	if err == nil && prints != p.prints {
-		err = p.checkTables(ctx)
-	}
-	if err != nil {
-		return err
 	}
 	if err := p.compareChanged(ctx); err != nil {
 		return err
 	}
 	return p.awaitStandbys(ctx)
 }
-
-// checkTables looks whether what was copied is all there is, and what it was.
-func (p *part) checkTables(ctx context.Context) error {
-	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) { return describe(ctx, s.conn) })
-	if err != nil {
-		return err
-	}
-	for i, name := range []string{p.spec.From, p.spec.To} {
-		if what := sameTables(p.tables, now[i], "of before", name); what != "" {
-			return fmt.Errorf("%w: %s", errTables, what)
-		}
-		if what := unguarded(now[i], name, p.deps.Tables()); what != "" {
-			return fmt.Errorf("%w: %s", errTables, what)
-		}
-	}
-	return nil
-}
-
-// awaitStandbys waits until standbys of the source that might be promoted know that it is frozen. Else one of them could take writes after the commit.
-func (p *part) awaitStandbys(ctx context.Context) error {
-	var lsn string
-	var any bool
-	err := p.from.conn.QueryRow(ctx, `select pg_current_wal_insert_lsn()::text, exists (select from pg_stat_replication r `+physical+`)`).Scan(&lsn, &any)
-	if err != nil || !any {
-		return err
-	}
-	for {
-		var behind bool
-		err := p.from.conn.QueryRow(ctx, `select coalesce(bool_or(r.replay_lsn < $1::pg_lsn), false) from pg_stat_replication r `+physical, lsn).Scan(&behind)
-		if err != nil || !behind {
-			return err
-		}
-		if p.late() {
-			return errLate
-		}
-		if err := sleep(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
-}
-
-// physical leaves out those that follow changes of rows.
-const physical = `where r.state = 'streaming' and r.replay_lsn is not null
-	and not exists (select from pg_replication_slots l where l.active_pid = r.pid and l.slot_type = 'logical')`

@@ -102,7 +102,7 @@ func stream(ctx context.Context, from *pgconn.PgConn, out string, to *pgconn.PgC
 	tag, err := to.CopyFrom(ctx, r, in)
 	r.CloseWithError(io.ErrClosedPipe) // if the destination has refused, the source is not to wait for it
 	if readErr := <-read; readErr != nil && (err == nil || code(readErr) != "") {
-		err = readErr
+		err = &sourceError{readErr}
 	}
 	return tag.RowsAffected(), counted.n, err
 }

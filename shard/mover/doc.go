@@ -25,7 +25,15 @@
 //	I8  No row is in the source's outbox when it is frozen: whoever reads by the new map is not told by the source to keep away from a cached copy.
 //	I9  The owner of a vnode has a row in ringside.override for each key of it that an override places, and no other; such keys do not go with the vnode. A key and
 //	    its vnode are not in moves at the same time (KeyClaim of package shard).
+//	I10 No table was altered on either shard between the beginning of that comparison and the freeze, and every table that must move is guarded by the
+//	    column that its rows are looked up by (recheck.go).
 //
-// Connections: of its own, one to each shard for each part under way, two parts at a time; text by COPY straight from one shard to the other, so any type of column
+// # Pace
+//
+// Without a rate a part rests after each page for as long as requests suffer from it (throttle.go). A rate replaces that
+// (pace.go). Either way it waits while a standby lags or requests queue, and every wait has a reason with a cure in the
+// journal (reasons.go).
+//
+// Connections: of its own, one to each shard for each part under way, three parts at a time, four with a rate; text by COPY straight from one shard to the other, so any type of column
 // will do.
 package mover

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ringside/shard"
@@ -17,18 +18,21 @@ import (
 
 // Mover is a sidecar's part in moving vnodes. Create it with New, then call Run once; everything else may be called at any time, by any goroutine.
 type Mover struct {
-	cfg    Config
-	deps   Deps
-	met    *metrics
-	log    *slog.Logger
-	wakeup chan struct{}
-	toll   toll
-	after  func(step shard.MoveStep) error // tests
+	cfg     Config
+	deps    Deps
+	met     *metrics
+	log     *slog.Logger
+	wakeup  chan struct{}
+	toll    toll
+	failure atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
+	after   func(step shard.MoveStep) error // tests
 }
 
 const (
 	partsAtOnce = 3
-	reportEvery = 500 * time.Millisecond
+	// pacedPartsAtOnce leaves a move with a rate a part to copy while others are cut over and wait out their grace.
+	pacedPartsAtOnce = 4
+	reportEvery      = 500 * time.Millisecond
 )
 
 // New does no I/O.
@@ -55,6 +59,9 @@ func (m *Mover) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := m.attend(ctx); err != nil && ctx.Err() == nil {
 			m.log.Warn("moves cannot be looked after", "error", err)
+			m.failure.Store(new(err.Error()))
+		} else {
+			m.failure.Store(nil)
 		}
 		timer := time.NewTimer(m.cfg.Look*3/4 + rand.N(m.cfg.Look/2))
 		select {
@@ -65,6 +72,21 @@ func (m *Mover) Run(ctx context.Context) error {
 		timer.Stop()
 	}
 	return nil
+}
+
+// Explain gives a reason to open parts that no driver reports one for.
+func (m *Mover) Explain(parts []catalog.Part) {
+	failure := m.failure.Load()
+	ahead := slices.IndexFunc(parts, func(p catalog.Part) bool { return p.State == catalog.PartRunning })
+	for i := range parts {
+		switch p := &parts[i]; {
+		case p.State.Ended() || p.Why != "":
+		case failure != nil:
+			p.Why = "this sidecar cannot drive moves: " + *failure
+		case p.State == catalog.PartWaiting && ahead >= 0 && parts[ahead].Move != p.Move:
+			p.Why = fmt.Sprintf("move %d goes first", parts[ahead].Move)
+		}
+	}
 }
 
 // attend drives as long as there is something to move and nobody else does.
@@ -82,6 +104,7 @@ func (m *Mover) attend(ctx context.Context) error {
 	if err != nil || !ok {
 		return err
 	}
+	m.failure.Store(nil)
 	m.log.Info("this sidecar drives the moves now", "token", token)
 	m.met.driving.Set(1)
 	defer m.met.driving.Set(0)
@@ -137,6 +160,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 	}
 	under := map[int64]*running{}
 	turn := newTurn()
+	paces := map[int64]*pace{} // by move
 	ctx, stop := context.WithCancel(ctx)
 	defer func() {
 		stop()
@@ -163,7 +187,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				if err := journal.Report(ctx, token, spec.ID, catalog.PartCancelled, spec.Progress); err != nil {
 					return err
 				}
-			case len(under) < partsAtOnce:
+			case len(under) < partsAtOnce || len(under) < pacedPartsAtOnce && spec.Pace > 0:
 				// What is still waiting in the journal has not been begun on any shard: only so it can be called off without asking them.
 				if spec.State == catalog.PartWaiting {
 					state := catalog.PartRunning
@@ -179,6 +203,10 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				}
 				quiet = false
 				p := m.newPart(spec, token, turn)
+				if spec.Pace > 0 && paces[spec.Move] == nil {
+					paces[spec.Move] = newPace(spec.Pace)
+				}
+				p.pace = paces[spec.Move]
 				r := &running{p, make(chan error, 1)}
 				under[spec.ID] = r
 				go func() {
@@ -224,7 +252,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 func (m *Mover) unknown(p catalog.Part) string {
 	for _, name := range []string{p.From, p.To} {
 		if _, ok := m.deps.DSN(name); !ok {
-			return fmt.Sprintf("shard %s is not in the topology", name)
+			return fmt.Sprintf("shard %s is not in the topology: add it again, or run ringside move cancel %d", name, p.Move)
 		}
 	}
 	return ""

@@ -2,20 +2,22 @@ package mover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 )
 
 const (
 	firstPage = 250 // rows
 	minPage   = 100
 	maxPage   = 50_000
-	// maxSpan is how many vnodes a page has at most.
+	// worthwhilePage is the size below which a page is mostly its fixed cost: a dozen round trips and a commit. A smaller
+	// one is hardly shorter, and each is followed by a rest.
+	worthwhilePage = 500
+	// minSpan and maxSpan bound how many vnodes are searched for a page. The planner's time grows with their list.
+	minSpan = 512
 	maxSpan = 8192
 )
 
@@ -39,10 +41,14 @@ type pager struct {
 	vnodes []uint16 // of the part, in order
 	at     int      // index in tables
 	size   int      // rows of the next page
+	most   int      // rows of any page
+	span   int      // vnodes that are searched for the next page
+	// longest is how long a page may take for the sake of being worthwhile.
+	longest time.Duration
 }
 
 func newPager(at cursor, tables []table, s *scope) *pager {
-	c := &pager{cursor: at, tables: tables, scope: s, vnodes: slices.Sorted(slices.Values(s.vnodes)), size: firstPage}
+	c := &pager{cursor: at, tables: tables, scope: s, vnodes: slices.Sorted(slices.Values(s.vnodes)), size: firstPage, most: maxPage, span: maxSpan}
 	for c.at < len(tables) && tables[c.at].Name < at.Table {
 		c.at++
 	}
@@ -56,6 +62,7 @@ type page struct {
 	vnodes []uint16 // whose rows these are; of the first and the last one perhaps not all
 	where  string
 	next   cursor
+	rows   int64 // on the source, once they were compared
 }
 
 // plan finds the next page. ok is false when there is none.
@@ -70,7 +77,7 @@ func (c *pager) plan(ctx context.Context, s *side) (p page, ok bool, err error) 
 			c.After = "" // it is of a vnode before
 		}
 		if first < len(c.vnodes) {
-			p, err = c.piece(ctx, s, t, c.vnodes[first:min(first+maxSpan, len(c.vnodes))])
+			p, err = c.piece(ctx, s, t, c.vnodes[first:min(first+c.span, len(c.vnodes))])
 			return p, err == nil, err
 		}
 	}
@@ -82,40 +89,53 @@ func (c *pager) piece(ctx context.Context, s *side, t *table, vnodes []uint16) (
 	p := page{at: c.at, table: t, vnodes: vnodes, next: cursor{Table: t.Name, Vnode: int(vnodes[len(vnodes)-1]) + 1}}
 	bounds := ""
 	if c.After != "" {
-		bounds = fmt.Sprintf(" and (ringside_vnode, %s) > (%d, %s)", t.order(), c.Vnode, c.After)
+		bounds = fmt.Sprintf(" and (%s, %s) > (%d, %s)", t.vnode(), t.order(), c.Vnode, c.After)
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 	defer cancel()
-	var vnode uint16
-	var upTo string
-	// The literal is made outside: the server would make one of each row that it skips.
-	err := s.conn.QueryRow(ctx, fmt.Sprintf(`select %s, %s from (select * from %s where %s%s%s order by ringside_vnode, %s offset %d limit 1) as ringside_last`,
-		t.vnode(), t.keyLiteral(), t.Name, inOrder(vnodes), c.scope.also(t), bounds, t.order(), c.size-1)).Scan(&vnode, &upTo)
-	switch {
-	case err == nil:
-		bounds += fmt.Sprintf(" and (ringside_vnode, %s) <= (%d, %s)", t.order(), vnode, upTo)
-		p.next = cursor{Table: t.Name, Vnode: int(vnode), After: upTo}
-		n, _ := slices.BinarySearch(vnodes, vnode)
-		p.vnodes = vnodes[:n+1]
-	case !errors.Is(err, pgx.ErrNoRows):
-		return page{}, err
+	// Until the table is analyzed the planner knows nothing of an expression's values. It expects few rows, and would
+	// read and sort all those of the vnodes for each page.
+	last, err := rowWith(ctx, s.conn, "enable_sort = off", t.lastOf(t.inOrder(vnodes)+c.scope.also(t)+bounds, c.size))
+	if err != nil {
+		return page{}, s.blame(err)
 	}
-	p.where = within(p.vnodes) + c.scope.also(t) + bounds
+	if last != nil {
+		vnode, err := strconv.ParseUint(last[0], 10, 16)
+		if err != nil {
+			return page{}, err
+		}
+		bounds += fmt.Sprintf(" and (%s, %s) <= (%d, %s)", t.vnode(), t.order(), vnode, last[1])
+		p.next = cursor{Table: t.Name, Vnode: int(vnode), After: last[1]}
+		n, _ := slices.BinarySearch(vnodes, uint16(vnode))
+		p.vnodes = vnodes[:n+1]
+	}
+	p.where = t.within(p.vnodes) + c.scope.also(t) + bounds
 	return p, nil
+}
+
+// lastOf is the query for the vnode and the key of the last row of a page. It asks for the index's columns alone, so
+// that the server can take the vnode from there. The key's literal is made outside: the server would make one of each
+// row that it skips.
+func (t *table) lastOf(where string, size int) string {
+	return fmt.Sprintf(`select ringside_at, %s from (select %s as ringside_at, %s from %s where %s order by 1, %s offset %d limit 1) as ringside_last`,
+		t.keyLiteral(), t.vnode(), t.key(), t.Name, where, t.order(), size-1)
 }
 
 // taken moves the cursor past a page that is done, and adapts the size of the next one to how long that took.
 func (c *pager) taken(p page, took, want time.Duration) {
 	c.cursor = p.next
-	factor := min(max(float64(want)/float64(max(took, time.Millisecond)), 0.5), 2)
-	c.size = min(max(int(float64(c.size)*factor), minPage), maxPage)
+	c.span = min(max(4*len(p.vnodes), minSpan), maxSpan)
+	took = max(took, time.Millisecond)
+	size := int(float64(c.size) * min(max(float64(want)/float64(took), 0.5), 2))
+	worthwhile := min(int(float64(c.size)*float64(c.longest)/float64(took)), worthwhilePage)
+	c.size = min(max(size, worthwhile, minPage), c.most)
 }
 
 // only is what a page has of some of its vnodes.
 func (p page) only(vnodes []uint16) page {
 	p.vnodes = vnodes
 	if len(vnodes) > 0 {
-		p.where = within(vnodes) + " and " + p.where
+		p.where = p.table.within(vnodes) + " and " + p.where
 	}
 	return p
 }
@@ -139,19 +159,21 @@ const pagesTogether = 64
 
 // inOrder is within for who wants rows in the order of the index, and only what is in that. Of a list the planner weighs each number, and rather sorts all their rows than to read the index
 // until there are enough; where they are half of what lies between them or more, it is not told that a list is about that column.
-func inOrder(vnodes []uint16) string {
+func (t *table) inOrder(vnodes []uint16) string {
 	if first, last := vnodes[0], vnodes[len(vnodes)-1]; 2*len(vnodes) < int(last)-int(first)+1 {
-		return within(vnodes)
+		return t.within(vnodes)
 	}
-	return strings.Replace(within(vnodes), "ringside_vnode = any", "ringside_vnode + 0 = any", 1)
+	return t.vnodeAmong(vnodes, " + 0")
 }
 
 // within is the condition that a row's vnode is one of these, in order, of which there is one at least.
-func within(vnodes []uint16) string {
+func (t *table) within(vnodes []uint16) string { return t.vnodeAmong(vnodes, "") }
+
+func (t *table) vnodeAmong(vnodes []uint16, disguise string) string {
 	first, last := vnodes[0], vnodes[len(vnodes)-1]
-	between := fmt.Sprintf("ringside_vnode between %d and %d", first, last)
+	between := fmt.Sprintf("%s between %d and %d", t.vnode(), first, last)
 	if int(last)-int(first)+1 == len(vnodes) {
 		return between
 	}
-	return between + " and ringside_vnode = any(" + numbers(vnodes) + ")"
+	return between + " and " + t.vnode() + disguise + " = any(" + numbers(vnodes) + ")"
 }

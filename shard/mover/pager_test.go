@@ -96,7 +96,7 @@ func TestRowsAreNotJoinedWithTheirOwners(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := slices.IndexFunc(tables, func(x table) bool { return x.Name == "public.wide" })
-	rows, err := r.sql["s1"].Query(t.Context(), `explain delete from wide where `+within(some)+` and `+(&scope{vnodes: some}).mine(&tables[at], 1))
+	rows, err := r.sql["s1"].Query(t.Context(), `explain delete from wide where `+tables[at].within(some)+` and `+(&scope{vnodes: some}).mine(&tables[at], 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,8 +120,28 @@ func TestPagesTakeAsLongAsTheyMay(t *testing.T) {
 	}{
 		{1000, want, 1000}, {1000, want / 2, 2000}, {1000, want / 50, 2000}, {1000, 2 * want, 500}, {1000, time.Minute, 500}, {150, time.Minute, minPage}, {40_000, want / 2, maxPage}, {1000, 0, 2000},
 	} {
-		p := pager{size: c.size}
+		p := pager{size: c.size, most: maxPage}
 		if p.taken(page{}, c.took, want); p.size != c.next {
+			t.Errorf("%d rows took %v: %d next, want %d", c.size, c.took, p.size, c.next)
+		}
+	}
+}
+
+// However short pages are to be, they do not shrink to their fixed cost, unless their rows are so large that they must.
+func TestPagesStayWorthwhile(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		size, most int
+		took       time.Duration
+		next       int
+	}{
+		{firstPage, maxPage, 10 * ms, worthwhilePage},
+		{worthwhilePage, maxPage, 30 * ms, worthwhilePage},
+		{worthwhilePage, maxPage, time.Second, worthwhilePage / 2},
+		{25, 25, ms, 25},
+	} {
+		p := pager{size: c.size, most: c.most, longest: 100 * ms}
+		if p.taken(page{}, c.took, 3*ms); p.size != c.next {
 			t.Errorf("%d rows took %v: %d next, want %d", c.size, c.took, p.size, c.next)
 		}
 	}

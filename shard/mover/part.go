@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,22 +29,24 @@ type part struct {
 	after    func(step shard.MoveStep) error // tests: called after each step; an error ends the driver as a crash would
 	cancel   atomic.Bool                     // the operator has asked for it
 	turn     *turn
-	hasTurn  bool
+	pace     *pace // nil: it adapts to the load
 
-	scope    scope
-	tables   []table   // as the source describes them, with the destination's triggers; nil: not looked at yet
-	prints   [2]string // fingerprints of both shards' tables when they were last found to be those
-	copier   *pager
-	recalled bool // the sums of the destination's copyNote
-	toll     *toll
-	looked   Use // how the shards had been used when that was last looked at
-	lookedAt time.Time
-	collided int // attempts that have met a value that must be unique, since it last got on
-	sessions int // on both shards together, when what it knows of their rows was learned
-	compared bool
-	touched  map[touch]struct{} // changed since it began to compare; nil: not remembered
-	doubtful []page
-	held     bool
+	scope     scope
+	tables    []table     // as the source describes them, with the destination's triggers; nil: not looked at yet
+	described [2][]table  // as each shard describes them
+	stamped   [2]stamps   // before all rows were compared
+	sharded   []Placement // as the catalog last had them
+	copier    *pager
+	recalled  bool // the sums of the destination's copyNote
+	toll      *toll
+	looked    Use // how the shards had been used when that was last looked at
+	lookedAt  time.Time
+	collided  int // attempts that have met a value that must be unique, since it last got on
+	sessions  int // on both shards together, when what it knows of their rows was learned
+	compared  bool
+	touched   map[touch]struct{} // changed since it began to compare; nil: not remembered
+	doubtful  []page
+	held      bool
 	// loose: no shard can be keeping its view for this part, not even on behalf of a driver that died or was cut off between one shard and the other.
 	loose   bool
 	lone    bool // one shard cannot be asked, and the other one keeps its view no more
@@ -54,6 +57,7 @@ type part struct {
 	published  bool      // by this driver: what it believes of the map may be old
 	next       time.Time // no attempt at a cut-over before that
 	pause      time.Duration
+	undone     error // why the freeze is to be undone, if not for lack of time
 	fault      error // why it is called off, besides the operator
 	release    release
 	aged       time.Time // when the grace period is over
@@ -65,7 +69,8 @@ type part struct {
 // gauge is what is shown of a part.
 type gauge struct {
 	step         shard.MoveStep
-	why          string
+	why          string // what holds up this step
+	setback      string // why steps are being repeated; shown while there is no why
 	copied, sent int64
 	changes      int64
 	deleted      int64
@@ -99,13 +104,15 @@ func (p *part) progress() (catalog.PartState, catalog.Progress) {
 		state = g.finished
 	}
 	return state, catalog.Progress{
-		Step: g.step.String(), Why: g.why, Copied: g.copied, Sent: g.sent, Changes: g.changes, Deleted: g.deleted, Rate: g.rate, Attempts: g.attempts, Blocked: g.blocked,
+		Step: g.step.String(), Why: cmp.Or(g.why, g.setback), Copied: g.copied, Sent: g.sent, Changes: g.changes, Deleted: g.deleted, Rate: g.rate, Attempts: g.attempts, Blocked: g.blocked,
 	}
 }
 
 var (
 	// errTables: what is attached has changed since it was looked at.
 	errTables = errors.New("tables were attached or changed during the move")
+	// errSequence: the sequences have come too close since the plan.
+	errSequence = errors.New("ids would be given twice")
 	// errLate: the block of writes has lasted its time.
 	errLate = errors.New("writes were blocked for as long as is allowed")
 	// errNotOwned: the shard does not own what it should, or owns what it should not.
@@ -121,7 +128,7 @@ const (
 func (p *part) run(ctx context.Context) (ended bool, err error) {
 	defer p.from.close()
 	defer p.to.close()
-	defer p.turn.leave(p)
+	defer p.leaveTurns()
 	for ctx.Err() == nil {
 		step, err := p.once(ctx)
 		switch {
@@ -136,7 +143,7 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 			continue
 		case ctx.Err() != nil:
 		default:
-			p.trouble(step, err)
+			p.trouble(ctx, step, err)
 			if p.late() && !p.committing {
 				// The destination may be out of reach. This driver has not committed, and by its token nobody else can have.
 				if err := p.thaw(ctx); err == nil || p.frozen.IsZero() {
@@ -148,7 +155,6 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 			case errors.Is(err, errBusy): // each attempt keeps writers waiting
 				p.pause = min(max(2*p.pause, p.cfg.Retry), 16*p.cfg.Retry)
 				pause = p.pause
-				p.holdUp(p.busy(ctx))
 			case !p.frozen.IsZero():
 				pause = glance
 			}
@@ -229,7 +235,7 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 		return s, lost[0]
 	case lost[0] != nil:
 		p.from.close() // it may be of no use
-		p.holdUp(fmt.Sprintf("the source cannot be asked: %v", lost[0]))
+		p.holdUp(fmt.Sprintf("the source cannot be asked: %v: the rows have moved; bring it back so that its copies can be deleted", lost[0]))
 		s.Lost = true
 	default:
 		p.lone = false
@@ -283,11 +289,13 @@ func (p *part) ready(r Ring) bool {
 		return false
 	}
 	why := ""
-	switch a, b := p.viewOf(p.spec.From), p.viewOf(p.spec.To); {
-	case !r.Settled:
-		why = "the ring of cache servers is changing"
-	case a.Epoch != r.Epoch || !a.Same(b) || a.Phase != shard.Done:
-		why = fmt.Sprintf("the shards are at views %v and %v, the topology at %d", a, b, r.Epoch)
+	for _, name := range []string{p.spec.To, p.spec.From} {
+		if v := p.viewOf(name); v.Epoch != r.Epoch || v.Phase != shard.Done {
+			why = behind(name, v.Epoch, r.Epoch)
+		}
+	}
+	if !r.Settled {
+		why = "the ring of cache servers is changing: ringside ring shows what that change waits for"
 	}
 	if why != "" {
 		p.holdUp(why)
@@ -306,6 +314,11 @@ func (p *part) viewOf(name string) shard.View {
 
 func (p *part) holdUp(why string) {
 	p.count(func(g *gauge) { g.why = why })
+}
+
+// setBack says why the part repeats steps. Unlike holdUp it outlasts the step.
+func (p *part) setBack(why string) {
+	p.count(func(g *gauge) { g.why, g.setback = "", why })
 }
 
 // late reports whether writers have been kept waiting for as long as is allowed.
@@ -333,20 +346,23 @@ func (p *part) bounded(ctx context.Context) (context.Context, context.CancelFunc
 }
 
 // trouble takes note of an error of a step. Some call the move off, the others are tried again.
-func (p *part) trouble(step shard.MoveStep, err error) {
-	p.holdUp(err.Error())
+func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
 	if collides(err) {
 		p.collided++
 	}
-	if differ, ok := errors.AsType[*differError](err); ok || errors.Is(err, errTables) || errors.Is(err, errNotOwned) || hopeless(err) || collides(err) && p.collided > mostCollisions {
-		if p.fault == nil {
-			p.fault = err
-			if ok {
-				p.fault = differ
-			}
-		}
+	_, differ := errors.AsType[*differError](err)
+	fatal := differ || errors.Is(err, errTables) || errors.Is(err, errSequence) || errors.Is(err, errNotOwned) ||
+		hopeless(err) || collides(err) && p.collided > mostCollisions
+	switch {
+	case fatal && step <= shard.MoveCommit && p.fault == nil:
+		p.fault = detailed(err)
+		p.setBack(p.fault.Error())
 		p.log.Error("the move is called off", "step", step, "error", err)
 		return
+	case errors.Is(err, errBusy):
+		p.holdUp(p.busy(ctx))
+	default:
+		p.holdUp(p.retrying(ctx, step, err))
 	}
 	p.log.Warn("a step of a move failed, it will be tried again", "step", step, "error", err)
 	p.copier = nil // what it believes of the destination may be wrong
@@ -354,22 +370,6 @@ func (p *part) trouble(step shard.MoveStep, err error) {
 		p.from.close()
 		p.to.close()
 	}
-}
-
-// openSQL lists transactions that have written in this database, as far as the role may see them. A prepared one belongs to no process, and stays open until somebody ends it.
-const openSQL = `select format('process %s', a.pid) as who, a.xact_start as since from pg_stat_activity a
-	where a.datname = current_database() and a.backend_xid is not null and a.pid <> pg_backend_pid()
-	union all select format('prepared transaction %L', x.gid), x.prepared from pg_prepared_xacts x where x.database = current_database()`
-
-// busy says who holds the lock that the source's barrier waits for.
-func (p *part) busy(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, overdue)
-	defer cancel()
-	var who string
-	if p.from.conn == nil || p.from.conn.QueryRow(ctx, `select coalesce((select format(': %s, for %s', w.who, date_trunc('second', now() - w.since)) from (`+openSQL+`) w order by w.since limit 1), '')`).Scan(&who) != nil {
-		who = "" // the session is mended in the next step
-	}
-	return errBusy.Error() + who
 }
 
 // hopeless reports whether the database refuses what is asked for, and will again.
@@ -390,7 +390,7 @@ const mostCollisions = 10
 // finish tells how the part has ended.
 func (p *part) finish() {
 	p.count(func(g *gauge) {
-		g.step = shard.MoveDone
+		g.step, g.setback = shard.MoveDone, ""
 		switch {
 		case p.fault != nil && !p.release.done:
 			g.finished, g.why = catalog.PartFailed, p.fault.Error()

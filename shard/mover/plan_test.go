@@ -113,8 +113,8 @@ func TestPreflight(t *testing.T) {
 		{"ringside shard attach counters", on("s2", `drop trigger ringside_guard on counters`), on("s2", `select ringside.attach('counters', 'id')`)},
 		{"inherit from table public.counters", on("s1", `create table heirs () inherits (counters)`), on("s1", `drop table heirs`)},
 		{"shard s1: changes of table public.counters would not all be noted", on("s1", `alter table counters disable trigger all; alter table counters enable trigger all`), on("s1", `select ringside.attach('counters', 'id')`)},
-		{"shard s2: changes of table public.counters would not all be noted", on("s1 s2", `alter table counters drop constraint counters_pkey, add primary key (n, id)`),
-			on("s1 s2", `alter table counters drop constraint counters_pkey, add primary key (id)`)},
+		{"another primary key on shard s2", on("s2", `alter table counters drop constraint counters_pkey, add primary key (n, id)`),
+			on("s2", `alter table counters drop constraint counters_pkey, add primary key (id)`)},
 		{"cannot be kept from firing (enable always, or enable replica): soft", on("s2", `create rule soft as on delete to counters do instead update counters set n = -1 where id = old.id; alter table counters enable always rule soft`),
 			on("s2", `drop rule soft on counters`)},
 		{"has no primary key", on("s1", `alter table counters drop constraint counters_pkey`), on("s1", `alter table counters add primary key (id)`)},
@@ -197,8 +197,10 @@ func (r *rig) script(on map[string]string) {
 // An old transaction and a role without rights are refused too.
 func TestPreflightOfRoles(t *testing.T) {
 	t.Parallel()
-	facts := shardFacts{version: schemaVersion, ringside: true, tables: []table{{Name: "public.users", Schema: "public", Relation: "users", Guarded: true, Kind: "r", Key: []column{{Name: "id"}}, May: true, Mute: true}}}
-	if got := facts.refusals("s1", []string{"users"}, []uint16{1}, nil); len(got) != 0 {
+	facts := shardFacts{version: schemaVersion, ringside: true, required: []requirement{{Placement{"users", "id"}, 1, "public.users"}}}
+	facts.tables = []table{{OID: 1, Name: "public.users", Schema: "public", Relation: "users", ShardBy: "id", ShardColumn: "id", Indexed: true,
+		Guarded: true, Kind: "r", Key: []column{{Name: "id"}}, May: true, Mute: true}}
+	if got := facts.refusals([]string{"users"}, []uint16{1}, nil); len(got) != 0 {
 		t.Fatalf("nothing speaks against it: %q", got)
 	}
 	for want, change := range map[string]func(f *shardFacts, t *table){
@@ -207,22 +209,21 @@ func TestPreflightOfRoles(t *testing.T) {
 		"may not change what belongs":     func(f *shardFacts, _ *table) { f.ringside = false },
 		"may not read, insert and delete": func(_ *shardFacts, t *table) { t.May = false },
 		"row security":                    func(_ *shardFacts, t *table) { t.Secured = true },
-		"not an ordinary table":           func(_ *shardFacts, t *table) { t.Kind = "p" },
+		"not an ordinary table":           func(_ *shardFacts, t *table) { t.Kind = "f" },
 		"inherit from table public.users": func(_ *shardFacts, t *table) { t.Heirs = true },
 		"would not all be noted":          func(_ *shardFacts, t *table) { t.Guarded = false },
 		"cannot be kept from firing (enable always, or enable replica): x": func(_ *shardFacts, t *table) { t.Triggers, t.Stubborn = []string{"x"}, []string{"x"} },
 		"cannot be kept from firing (enable always, or enable replica): y": func(_ *shardFacts, t *table) { t.Triggers, t.Replica = []string{"x"}, []string{"y"} },
-		"session_replication_role":           func(_ *shardFacts, t *table) { t.Mute, t.Triggers = false, []string{"x"} },
-		"ringside shard attach other.orders": func(f *shardFacts, _ *table) {},
+		"session_replication_role": func(_ *shardFacts, t *table) { t.Mute, t.Triggers = false, []string{"x"} },
+		"no valid index":           func(_ *shardFacts, t *table) { t.Indexed = false },
+		"ringside shard attach other.orders": func(f *shardFacts, _ *table) {
+			f.required = []requirement{{Placement{Table: "other.orders"}, 2, "other.orders"}}
+		},
 	} {
 		f, table := facts, facts.tables[0]
 		change(&f, &table)
 		f.tables = append(f.tables[:0:0], table)
-		keyspaces := []string{"users", "public.users"}
-		if strings.Contains(want, "orders") {
-			keyspaces = append(keyspaces, "other.orders")
-		}
-		if got := f.refusals("s1", keyspaces, []uint16{1}, nil); len(got) != 1 || !strings.Contains(got[0], want) || !strings.HasPrefix(got[0], "shard s1: ") {
+		if got := f.refusals([]string{"users"}, []uint16{1}, nil); len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -230,11 +231,10 @@ func TestPreflightOfRoles(t *testing.T) {
 
 // A table is attached again by the name that its keyspace has for it.
 func TestHowATableIsAttachedAgain(t *testing.T) {
-	app := table{Name: "app.users", Schema: "app", Relation: "users", ShardBy: "id"}
+	app := table{Name: "app.users", Schema: "app", Relation: "users", ShardColumn: "id"}
 	for want, keyspaces := range map[string][]string{
-		"ringside shard attach app.users":           {"orders", "public.users", "app.users"},
-		"ringside shard attach users":               {"users"},
-		"select ringside.attach('app.users', 'id')": {"orders"},
+		"ringside table shard app.users --by id (in format 1: ringside shard attach app.users)": {"orders", "public.users", "app.users"},
+		"ringside table shard users --by id (in format 1: ringside shard attach users)":         {"users"},
 	} {
 		if got := app.attaching(keyspaces); got != want {
 			t.Errorf("%q: %s, want %s", keyspaces, got, want)

@@ -37,11 +37,12 @@ const (
 
 // shardFacts is what one shard says before a move.
 type shardFacts struct {
-	tables []table
-	owned  int    // vnodes
-	busy   int    // of the vnodes asked about, those that are in another move
-	taken  int    // of them, those that the shard owns
-	rows   string // a table that holds rows of them
+	tables   []table
+	required []requirement
+	owned    int    // vnodes
+	busy     int    // of the vnodes asked about, those that are in another move
+	taken    int    // of them, those that the shard owns
+	rows     string // a table that holds rows of them
 	// held and heldBytes are what the shard has of the shard key asked about; owns whether it is its own.
 	held, heldBytes int64
 	owns            bool
@@ -52,20 +53,28 @@ type shardFacts struct {
 	ringside        bool  // the role may change what belongs to ringside
 }
 
-// schemaVersion is the first that keeps a source from the epochs of the former map (ringside.view.least_epoch).
-const schemaVersion = 9
+// schemaVersion is the first that has the view ringside.sharded_table.
+const schemaVersion = 11
 
 // Plan works out what a request comes to, and what speaks against it.
 func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Preflight)
 	defer cancel()
+	if want.Rate < 0 {
+		return Plan{}, fmt.Errorf("a rate of %d rows a second: it must be above 0", want.Rate)
+	}
 	r := m.deps.Ring()
 	list, err := flows(r, want)
 	err = cmp.Or(m.keyMoves(ctx, want.Key), err) // what is refused of a key may be so because it is on its way
 	if err != nil {
 		return Plan{}, err
 	}
+	sharded, err := m.deps.sharded(ctx)
+	if err != nil {
+		return Plan{}, err
+	}
 	var p Plan
+	var reasons shardReasons
 	leaving, coming := map[string][]uint16{}, map[string][]uint16{}
 	for _, f := range list {
 		if f.From == f.To { // nothing is copied
@@ -81,14 +90,14 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 		if leaving[name] == nil && coming[name] == nil {
 			continue
 		}
-		f, err := m.facts(ctx, name, leaving[name], coming[name], want.Key)
+		f, err := m.facts(ctx, name, m.deps.withKeyspaces(sharded), leaving[name], coming[name], want.Key)
 		if err != nil {
 			p.Refused = append(p.Refused, fmt.Sprintf("it cannot be looked at: %v", err))
 			continue
 		}
 		facts[name] = f
 		p.after = max(p.after, f.last)
-		p.Refused = append(p.Refused, f.refusals(name, m.deps.Tables(), leaving[name], coming[name])...)
+		reasons.add(name, f.refusals(m.deps.keyspaceTables(), leaving[name], coming[name]))
 		var e estimate
 		for _, t := range f.tables {
 			e.rows += float64(t.Rows)
@@ -98,16 +107,12 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 			holds[name] = estimate{e.rows / n, e.bytes / n}
 		}
 	}
+	p.Refused = append(p.Refused, reasons.list()...)
 	for _, f := range list {
-		a, okA := facts[f.From]
-		b, okB := facts[f.To]
-		if okA && okB {
-			if what := sameTables(a.tables, b.tables, f.From, f.To); what != "" {
-				p.Refused = append(p.Refused, what)
-			}
-			if f.From != f.To {
-				p.Notes = append(p.Notes, collisions(b.tables)...)
-			}
+		a, b := facts[f.From], facts[f.To]
+		if f.From != f.To && a.version >= schemaVersion && b.version >= schemaVersion {
+			found := m.judgeFlow(ctx, f, a, b)
+			p.Refused, p.Notes = append(p.Refused, found.refused...), append(p.Notes, found.notes...)
 		}
 	}
 	if !r.Settled {
@@ -150,9 +155,69 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	}
 	slices.Sort(p.Notes)
 	p.Notes = slices.Compact(p.Notes)
-	p.Refused = slices.Compact(p.Refused)
-	p.Took = time.Duration(float64(rows)/expectedRate*float64(time.Second)) + time.Duration(len(p.Parts))*expectedPart
+	p.Refused = distinct(p.Refused)
+	p.Took = duration(rows, len(p.Parts), want.Rate)
 	return p, nil
+}
+
+// duration estimates how long a move takes. With a rate, a part is compared and cut over while the next one is copied,
+// so only the last one adds to the time of copying. Pure.
+func duration(rows int64, parts, rate int) time.Duration {
+	if rate == 0 || parts == 0 {
+		return timeFor(rows, expectedRate) + time.Duration(parts)*expectedPart
+	}
+	last := 2*timeFor(rows/int64(parts), min(rate, fastest)*checkFactor) + 2*expectedPart
+	return max(timeFor(rows, rate)+last, duration(rows, parts, 0))
+}
+
+// findings are what a check adds to a plan.
+type findings struct{ refused, notes []string }
+
+func (f *findings) add(more findings) {
+	f.refused, f.notes = append(f.refused, more.refused...), append(f.notes, more.notes...)
+}
+
+// judgeFlow checks what depends on both shards of a flow.
+func (m *Mover) judgeFlow(ctx context.Context, flow catalog.NewPart, from, to shardFacts) (found findings) {
+	// A required table that one shard has not attached is refused already.
+	source, destination := from.attachedAlsoOn(&to), to.attachedAlsoOn(&from)
+	if found.refused = differences(source, destination, flow.From, flow.To); len(found.refused) > 0 {
+		return found
+	}
+	for i := range destination {
+		found.notes = append(found.notes, destination[i].notes()...)
+	}
+	err := onShard(ctx, flow.From, m.deps, func(ctx context.Context, a *pgx.Conn) error {
+		return onShard(ctx, flow.To, m.deps, func(ctx context.Context, b *pgx.Conn) error {
+			r := route{from: a, to: b, source: flow.From, destination: flow.To, scope: &scope{vnodes: flow.Vnodes, key: flow.Key}}
+			for i := range source {
+				partitions, err := r.judgePartitions(ctx, &source[i])
+				if err != nil {
+					return err
+				}
+				sequences, err := r.judgeSequences(ctx, &source[i], m.deps)
+				if err != nil {
+					return err
+				}
+				found.add(partitions)
+				found.add(sequences)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		found.refused = append(found.refused, fmt.Sprintf("it cannot be looked at: %v", err))
+	}
+	return found
+}
+
+// attachedAlsoOn returns the shard's tables without those that another shard is required to attach and has not. Pure.
+func (f *shardFacts) attachedAlsoOn(other *shardFacts) []table {
+	return slices.DeleteFunc(slices.Clone(f.tables), func(t table) bool {
+		required := slices.ContainsFunc(f.required, func(r requirement) bool { return r.oid == t.OID })
+		lacking := slices.ContainsFunc(other.required, func(r requirement) bool { return r.among(other.tables) == nil })
+		return required && lacking && tableNamed(other.tables, t.Name) == nil
+	})
 }
 
 // keyMoves says that a shard key is being moved by its override already, or its override is about to end.
@@ -178,19 +243,6 @@ func (m *Mover) keyMoves(ctx context.Context, key string) error {
 		}
 	}
 	return nil
-}
-
-// collisions warns of what each shard keeps unique by itself. It is no reason to refuse: the application may see to it that they never meet. Pure.
-func collisions(tables []table) (notes []string) {
-	for _, t := range tables {
-		if len(t.Local) > 0 {
-			notes = append(notes, fmt.Sprintf("table %s: %s does not include the shard key: the move fails if both shards have one value", t.Name, strings.Join(t.Local, ", ")))
-		}
-		if len(t.Sequences) > 0 {
-			notes = append(notes, fmt.Sprintf("table %s: sequence %s does not move: it must not come to numbers that another shard has given", t.Name, strings.Join(t.Sequences, ", ")))
-		}
-	}
-	return notes
 }
 
 // room says how much disk a move needs at a shard, whose database has a size, and why it is refused if there is a limit (0: none) and that is too little. Copying
@@ -240,16 +292,21 @@ func (m *Mover) Start(ctx context.Context, want Request) (id int64, p Plan, err 
 	if err != nil {
 		return 0, p, err
 	}
-	if id, err = journal.CreateMoveAfter(ctx, p.after, p.Parts); err == nil {
+	if id, err = journal.CreatePacedMove(ctx, p.after, want.Rate, p.Parts); err == nil {
 		m.Wake()
 	}
 	return id, p, err
 }
 
-func (m *Mover) facts(ctx context.Context, name string, leaving, coming []uint16, key string) (f shardFacts, err error) {
+func (m *Mover) facts(
+	ctx context.Context, name string, placements []Placement, leaving, coming []uint16, key string,
+) (f shardFacts, err error) {
 	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		f, err = look(ctx, conn, name, leaving, coming)
-		if err == nil && key != "" && f.version >= schemaVersion {
+		if err != nil || f.version < schemaVersion {
+			return err
+		}
+		if f.required, err = resolve(ctx, conn, placements); err == nil && key != "" {
 			err = f.lookAtKey(ctx, conn, key)
 		}
 		return err
@@ -299,10 +356,13 @@ func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint1
 	sorted := slices.Sorted(slices.Values(vnodes))
 	for i := range tables {
 		t := &tables[i]
+		if !t.searchable() {
+			continue
+		}
 		for some := range slices.Chunk(sorted, vnodesAtOnce) {
 			begun, there := time.Now(), false
 			err := conn.QueryRow(ctx, fmt.Sprintf(`select exists (select from %s where %s and (%s::text collate "C") not in (select shard_key from ringside.override where vnode = any($1)))`,
-				t.Name, within(some), t.ShardBy), pgx.QueryExecModeExec, numbersOf(some)).Scan(&there)
+				t.Name, t.within(some), t.ShardBy), pgx.QueryExecModeExec, numbersOf(some)).Scan(&there)
 			if err != nil || there {
 				return t.Name, err
 			}
@@ -322,7 +382,11 @@ func (f *shardFacts) lookAtKey(ctx context.Context, conn *pgx.Conn, key string) 
 	for i := range f.tables {
 		var n, all int64
 		t := &f.tables[i]
-		err := conn.QueryRow(ctx, fmt.Sprintf(`select count(*), greatest(%d, count(*)) from %s where ringside_vnode = %d%s`, t.Rows, t.Name, vnode, s.also(t))).Scan(&n, &all)
+		if !t.searchable() {
+			continue
+		}
+		err := conn.QueryRow(ctx, fmt.Sprintf(`select count(*), greatest(%d, count(*)) from %s where %s = %d%s`,
+			t.Rows, t.Name, t.vnode(), vnode, s.also(t))).Scan(&n, &all)
 		if err != nil {
 			return err
 		}
@@ -333,93 +397,6 @@ func (f *shardFacts) lookAtKey(ctx context.Context, conn *pgx.Conn, key string) 
 	}
 	return conn.QueryRow(ctx, `select coalesce((select state from ringside.override where shard_key = $1), (select state from ringside.owner where vnode = $2)) is not distinct from 'owned'`,
 		key, int32(vnode)).Scan(&f.owns)
-}
-
-// refusals says what on one shard speaks against the move. Pure.
-func (f *shardFacts) refusals(name string, keyspaces []string, leaving, coming []uint16) (out []string) {
-	refuse := func(format string, args ...any) {
-		out = append(out, fmt.Sprintf("shard %s: ", name)+fmt.Sprintf(format, args...))
-	}
-	if f.version < schemaVersion {
-		refuse("its schema is of version %d: restart a sidecar of this version, or let its role change the schema", f.version)
-		return out
-	}
-	if !f.ringside {
-		refuse("the role that this sidecar is there may not change what belongs to ringside: it must be the one that installed it, or a member of that")
-	}
-	for _, ks := range keyspaces {
-		attached := slices.ContainsFunc(f.tables, func(t table) bool { return t.is(ks) })
-		if !attached {
-			refuse("table %s of a keyspace is not attached: ringside shard attach %s", ks, ks)
-		}
-	}
-	for _, t := range f.tables {
-		for _, why := range t.refusals(keyspaces) {
-			refuse("%s", why)
-		}
-	}
-	if f.busy > 0 {
-		refuse("%d of the vnodes are in another move that has not been cleaned up", f.busy)
-	}
-	if len(coming) > 0 && f.taken > 0 {
-		refuse("it owns %d of the vnodes already, although the shard map gives them to others", f.taken)
-	}
-	if f.owns && len(coming) > 0 {
-		refuse("it owns the shard key already, although the map places it elsewhere")
-	}
-	if f.rows != "" && len(coming) > 0 {
-		refuse("table %s holds rows of what is to come already: they would be lost; look at them, then delete them", f.rows)
-	}
-	if f.old != "" && len(leaving) > 0 {
-		refuse("a transaction that has written is open for long (%s): the cut-over would wait for it", f.old)
-	}
-	return out
-}
-
-// refusals says why the rows of a table cannot be moved, without naming the shard. Pure.
-func (t *table) refusals(keyspaces []string) (out []string) {
-	refuse := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	switch {
-	case len(t.Key) == 0:
-		refuse("table %s has no primary key", t.Name)
-	case t.Kind != "r":
-		refuse("table %s is not an ordinary table: partitioned and foreign tables cannot be moved", t.Name)
-	case t.Heirs:
-		refuse("other tables inherit from table %s: it cannot be moved", t.Name)
-	case !t.Guarded:
-		refuse("changes of table %s would not all be noted: its trigger was switched off, or its primary key changed since it was attached: %s", t.Name, t.attaching(keyspaces))
-	case t.Secured:
-		refuse("row security hides rows of table %s from the role that this sidecar is there", t.Name)
-	case !t.May:
-		refuse("the role that this sidecar is there may not read, insert and delete in table %s", t.Name)
-	case len(t.Stubborn) > 0 || t.muted() && len(t.Replica) > 0:
-		refuse("table %s has triggers or rules that cannot be kept from firing (enable always, or enable replica): %s", t.Name, strings.Join(append(slices.Clone(t.Stubborn), t.Replica...), ", "))
-	case t.muted() && !t.Mute:
-		refuse("table %s has triggers or foreign keys, which the mover must keep from firing: grant set on parameter session_replication_role to its role", t.Name)
-	}
-	for _, k := range t.Foreign {
-		if !k.Together {
-			refuse("foreign key %s joins table %s and %s across shard keys: it cannot hold once rows are on different shards", k.Name, t.Name, k.Other)
-		}
-	}
-	return out
-}
-
-// is reports whether it is the table that a keyspace names.
-func (t *table) is(keyspace string) bool {
-	schema, name, both := strings.Cut(keyspace, ".")
-	if !both {
-		return t.Relation == keyspace
-	}
-	return t.Schema == schema && t.Relation == name
-}
-
-// attaching is how an operator attaches it again.
-func (t *table) attaching(keyspaces []string) string {
-	if i := slices.IndexFunc(keyspaces, t.is); i >= 0 {
-		return "ringside shard attach " + keyspaces[i]
-	}
-	return fmt.Sprintf("select ringside.attach('%s', '%s')", t.Name, t.ShardBy) // it stands behind no keyspace any more
 }
 
 // Vnodes lists those from a to b.

@@ -50,6 +50,10 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 		return nil
 	case lost:
 		return sleep(ctx, afterError)
+	case r.come.IsZero() && time.Since(r.began) > 2*p.cfg.ViewTTL:
+		p.holdUp(behind(p.spec.From, p.viewOf(p.spec.From).Epoch, r.epoch))
+	default:
+		p.holdUp("")
 	}
 	return sleep(ctx, glance)
 }

@@ -124,11 +124,12 @@ func TestAUniqueValueThatBothShardsHave(t *testing.T) {
 	r.moveKey(m, "theirs", "s2")
 	r.exec("s1", `insert into accounts (name) values ('ours')`)
 	r.exec("s2", `insert into accounts (name) values ('theirs')`)
+	r.exec("s2", `alter sequence accounts_id_seq restart 1000000`)
 	id, plan, err := m.Start(t.Context(), Request{Key: "ours", To: "s2"})
 	if notes := strings.Join(plan.Notes, "\n"); err != nil || !strings.Contains(notes, ": accounts_pkey does not include the shard key") || !strings.Contains(notes, "sequence accounts_id_seq") {
 		t.Fatalf("%s, %v", notes, err)
 	}
-	if p := r.await(id)[0]; p.State != catalog.PartFailed || !strings.Contains(p.Why, "accounts_pkey") {
+	if p := r.await(id)[0]; p.State != catalog.PartFailed || !strings.Contains(p.Why, "accounts_pkey") || !strings.Contains(p.Why, "(id)=(1)") {
 		t.Errorf("%s: %+v", p.State, p.Progress)
 	}
 	for name, want := range map[string]string{"s1": "ours", "s2": "theirs"} {

@@ -20,7 +20,7 @@ type scope struct {
 	known   bool     // without was read
 }
 
-// also is what a condition on ringside_vnode needs besides.
+// also is what a condition on the vnode needs besides.
 func (s *scope) also(t *table) string {
 	by := fmt.Sprintf(` and (%s::text collate "C")`, t.ShardBy)
 	switch {
@@ -40,9 +40,25 @@ func (s *scope) also(t *table) string {
 // the part's vnodes the planner, which takes it for short until the table of owners is analyzed, has gone through all rows for each of thousands of them.
 func (s *scope) mine(t *table, part int64) string {
 	if s.key != "" {
-		return fmt.Sprintf("ringside_vnode = (select k.vnode from ringside.override k where k.move_id = %d)", part) + s.also(t)
+		return fmt.Sprintf("%s = (select k.vnode from ringside.override k where k.move_id = %d)", t.vnode(), part) + s.also(t)
 	}
-	return fmt.Sprintf("(select o.move_id from ringside.owner o where o.vnode = ringside_vnode) = %d", part) + s.also(t)
+	vnode := t.vnodeOf(t.Name + ".") // ringside.owner may have a column of the shard key's name
+	return fmt.Sprintf("(select o.move_id from ringside.owner o where o.vnode = %s) = %d", vnode, part) + s.also(t)
+}
+
+// enlisted is mine for the rows of a page, which are of the part's vnodes already. It is decided once for all of them,
+// so that no row's vnode is computed.
+func (s *scope) enlisted(p page, part int64) string {
+	if s.key != "" {
+		return s.mine(p.table, part)
+	}
+	return fmt.Sprintf("(select count(*) from ringside.owner o where o.vnode between %d and %d and o.move_id = %d) = %d",
+		p.vnodes[0], p.vnodes[len(p.vnodes)-1], part, len(p.vnodes))
+}
+
+// all is the condition that a row is in the scope, on any shard.
+func (s *scope) all(t *table) string {
+	return t.within(slices.Sorted(slices.Values(s.vnodes))) + s.also(t)
 }
 
 // listed is the condition that a vnode is one of the thousands in a statement's first parameter. Of "= any($1)" the planner would weigh each, for 20 ms and more, though
@@ -96,7 +112,7 @@ func (p *part) expectVnodes(ctx context.Context, tx pgx.Tx) error {
 	coalesce(array_agg(case state when 'moved' then coalesce(moved_to, '') else $2 end order by shard_key), '{}') from ringside.override where vnode `+listed,
 		numbersOf(p.spec.Vnodes), p.spec.From).Scan(&keys, &of, &at)
 	if err != nil {
-		return err
+		return p.from.blame(err)
 	}
 	n, err := p.piecemeal(ctx, tx, p.spec.Vnodes, `insert into ringside.owner as o (vnode, state, epoch, move_id, token, overrides) select n, 'incoming', $3, $2, $4, n = any($5) from unnest($1::int[]) n
 on conflict (vnode) do update set state = 'incoming', epoch = $3, move_id = $2, token = $4, moved_to = null, overrides = excluded.overrides
@@ -158,8 +174,8 @@ func (p *part) empty(ctx context.Context, tx pgx.Tx, s scope) error {
 		t := &p.tables[i]
 		var rows bool
 		// In the order of the index, so that it is used: the planner would rather read the whole table, in which it expects to find such rows soon.
-		err := tx.QueryRow(ctx, fmt.Sprintf(`select count(*) > 0 from (select from %s where %s%s order by ringside_vnode limit 1) x`,
-			t.Name, within(slices.Sorted(slices.Values(p.spec.Vnodes))), s.also(t))).Scan(&rows)
+		err := tx.QueryRow(ctx, fmt.Sprintf(`select count(*) > 0 from (select from %s where %s order by %s limit 1) x`,
+			t.Name, s.all(t), t.vnode())).Scan(&rows)
 		if err == nil && rows {
 			err = fmt.Errorf("%w: table %s on shard %s holds rows of them already", errNotOwned, t.Name, p.spec.To)
 		}
@@ -189,7 +205,7 @@ func (p *part) enlistVnodes(ctx context.Context, tx pgx.Tx) error {
 	}
 	there, err := apart(ctx, p.to.conn, p.spec.Vnodes)
 	if err != nil {
-		return err
+		return p.to.blame(err)
 	}
 	var busy bool
 	if err := tx.QueryRow(ctx, `select exists (select from ringside.override where vnode `+listed+` and move_id is not null)`, numbersOf(p.spec.Vnodes)).Scan(&busy); err != nil {

@@ -52,6 +52,7 @@ type side struct {
 	served   uint64    // requests of this sidecar when they were last counted
 	counted  time.Time
 	alone    bool      // nobody else uses it, as far as that tells
+	noLSN    bool      // the server does not tell the position of its log
 	logPaid  time.Time // until then the log of the last page is more than its rate allows
 }
 
@@ -66,6 +67,7 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 		ForceApplicationName:     true,
 		ConnectTimeout:           connectTimeout,
 		ForceConnectTimeout:      true,
+		OwnSession:               true,
 		NoFailpoints:             true,
 		StatementTimeout:         stepTimeout,
 		LockTimeout:              5 * time.Second,
@@ -75,7 +77,8 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 			// The text formats, as ringside.noted_key sets them.
 			"timezone": "UTC", "datestyle": "ISO, YMD", "intervalstyle": "postgres",
 			"extra_float_digits": "1", "bytea_output": "hex", "lc_monetary": "C",
-			"jit": "off", // compiling a statement takes longer than a page may
+			"row_security": "off", // a policy that would hide a row raises an error instead
+			"jit":          "off", // compiling a statement takes longer than a page may
 		},
 	})
 	if err != nil {
@@ -85,7 +88,7 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
 	if err != nil {
-		return nil, fmt.Errorf("shard %s: %w", name, err)
+		return nil, &shardError{name, err}
 	}
 	return conn, nil
 }
@@ -121,7 +124,7 @@ func (s *side) open(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_ = conn.Close(ctx) // it is of no use
-		return fmt.Errorf("shard %s: what was begun there before is not over: %w", s.shard, err)
+		return &shardError{s.shard, fmt.Errorf("what was begun there before is not over: %w", err)}
 	}
 	s.conn = conn
 	s.sessions++
@@ -166,7 +169,8 @@ func (s *side) look(ctx context.Context) (shard.MoveRow, error) {
 	if err := s.open(ctx); err != nil {
 		return shard.MoveRow{}, err
 	}
-	return readRow(ctx, s.conn, s.part, "")
+	row, err := readRow(ctx, s.conn, s.part, "")
+	return row, s.blame(err)
 }
 
 // querier is a session or a transaction.
@@ -264,15 +268,17 @@ func (s *side) barrier(ctx context.Context, step shard.MoveStep, got func(), do 
 }
 
 // transaction runs do in a transaction that everybody can tell from those of others (I7).
-func (s *side) transaction(ctx context.Context, limit time.Duration, do func(ctx context.Context, tx pgx.Tx) error) error {
+func (s *side) transaction(ctx context.Context, limit time.Duration, do func(ctx context.Context, tx pgx.Tx) error) (err error) {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
+	defer func() { err = s.blame(err) }()
 	ctx, cancel := context.WithTimeout(ctx, limit+overdue)
 	defer cancel()
-	// One round trip: pages and cut-overs are made of them.
+	// One round trip: pages and cut-overs are made of them. The other shard acts on each commit, so it must be durable.
 	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: fmt.Sprintf(`begin isolation level read committed; select set_config('statement_timeout', '%s', true),
-	set_config('ringside.mover', 'on', true), pg_logical_emit_message(true, '%s', '')`, milliseconds(limit), cdc.MoverOrigin)})
+	set_config('ringside.mover', 'on', true), pg_logical_emit_message(true, '%s', ''),
+	case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'local', true) end`, milliseconds(limit), cdc.MoverOrigin)})
 	if err != nil {
 		return err
 	}
@@ -330,6 +336,19 @@ func cmpErr(err, otherwise error) error {
 func (s *side) unpin(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `update ringside.view set cutover = null where cutover = $1`, s.part)
 	return err
+}
+
+// rowWith returns the first row of a query as texts, or nil, with a setting changed for that query alone. The session
+// must be outside a transaction.
+func rowWith(ctx context.Context, conn *pgx.Conn, setting, query string) (row []string, err error) {
+	results, err := conn.PgConn().Exec(ctx, "set local "+setting+"; "+query).ReadAll()
+	if err != nil || len(results[1].Rows) == 0 {
+		return nil, err
+	}
+	for _, value := range results[1].Rows[0] {
+		row = append(row, string(value))
+	}
+	return row, nil
 }
 
 func code(err error) string {

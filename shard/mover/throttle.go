@@ -12,9 +12,12 @@ func (p *part) breathe(ctx context.Context) error {
 	if !p.frozen.IsZero() {
 		return nil
 	}
-	for {
+	for waited := false; ; waited = true {
 		why, err := p.burden(ctx)
 		if err != nil || why == "" {
+			if waited {
+				p.holdUp("")
+			}
 			return err
 		}
 		p.holdUp(why)
@@ -37,7 +40,8 @@ func (p *part) burden(ctx context.Context) (string, error) {
 	for _, s := range []*side{p.from, p.to} {
 		use := p.deps.Use(s.shard)
 		if use.OldestWait > p.cfg.QueueLimit {
-			return fmt.Sprintf("requests wait %v for a connection to shard %s", use.OldestWait.Round(time.Millisecond), s.shard), nil
+			return fmt.Sprintf("requests wait %v for a connection to shard %s: lessen its load, "+
+				"or run ringside shard set %[2]s --max-connections N", use.OldestWait.Round(time.Millisecond), s.shard), nil
 		}
 		if time.Now().Before(s.logPaid) {
 			return fmt.Sprintf("the log of shard %s may grow by %s a second (max_wal_rate)", s.shard, size(p.deps.MaxWALRate(s.shard))), nil
@@ -48,15 +52,15 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		if err := s.open(ctx); err != nil {
 			return "", err
 		}
-		var lag int64
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 		defer cancel()
-		err := s.conn.QueryRow(ctx, `select coalesce(max(pg_wal_lsn_diff(pg_current_wal_lsn(), r.replay_lsn)), 0)::bigint from pg_stat_replication r `+physical).Scan(&lag)
+		last, end, ok, err := s.slowest(ctx)
 		if err != nil {
 			return "", err
 		}
-		if lag > p.cfg.LagLimit {
-			return fmt.Sprintf("a standby of shard %s lags by %d MiB", s.shard, lag>>20), nil
+		if lag := end - last.Flushed; ok && lag > p.cfg.LagLimit {
+			return fmt.Sprintf("standby %s of shard %s lags by %s: if it does not catch up, repair or disconnect it",
+				last.Name, s.shard, size(lag)), nil
 		}
 		s.measured = time.Now()
 	}
@@ -65,30 +69,35 @@ func (p *part) burden(ctx context.Context) (string, error) {
 
 // meterLog is called before a page is written to a shard, and what it returns after it: then the next one waits until the log has grown no faster than it may. Archives and
 // readers of the log have no lag that could be looked at. What others log counts only while the page is written, so they slow a move and never stop it.
-func (p *part) meterLog(ctx context.Context, s *side) (written func() error, err error) {
+func (p *part) meterLog(ctx context.Context, s *side) (written func(bytes int64) error, err error) {
 	var rate int64
 	if p.deps.MaxWALRate != nil {
 		rate = p.deps.MaxWALRate(s.shard)
 	}
 	if rate == 0 {
-		return func() error { return nil }, nil
+		return func(int64) error { return nil }, nil
 	}
-	end := func() (lsn int64, err error) {
+	end := func() (int64, bool, error) {
 		ctx, cancel := p.bounded(ctx)
 		defer cancel()
-		err = s.conn.QueryRow(ctx, `select (pg_current_wal_insert_lsn() - '0/0')::bigint`).Scan(&lsn)
-		return lsn, err
+		return s.position(ctx, "pg_current_wal_insert_lsn")
 	}
 	begun := time.Now()
-	before, err := end()
-	return func() error {
-		after, err := end()
+	before, _, err := end()
+	return func(bytes int64) error {
+		after, ok, err := end()
+		if !ok {
+			before, after = 0, logPerByte*bytes
+		}
 		if err == nil {
 			s.logPaid = begun.Add(time.Duration(float64(after-before) / float64(rate) * float64(time.Second)))
 		}
 		return err
 	}, err
 }
+
+// logPerByte is about how much log a copied byte makes, with its indexes, for a server that does not tell.
+const logPerByte = 4
 
 // usedFrom is how many requests of this sidecar a second make a shard one that is in use.
 const usedFrom = 2
@@ -105,7 +114,8 @@ func (s *side) counts(served uint64, now time.Time) {
 }
 
 // gently reports whether others use one of the shards, or may: then a part of the time is theirs alone, in short turns.
-func (p *part) gently() bool { return !p.from.alone || !p.to.alone }
+// An operator's rate overrules that.
+func (p *part) gently() bool { return p.pace == nil && (!p.from.alone || !p.to.alone) }
 
 // page is about how long one page is to take: the more requests suffer, the less, since one that meets a page may wait for all of it.
 func (p *part) page() time.Duration {

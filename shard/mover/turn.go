@@ -2,11 +2,18 @@ package mover
 
 import (
 	"context"
+	"fmt"
+	"sync/atomic"
 	"time"
+
+	"ringside/shard"
 )
 
-// turn lets one part at a time be copied and cut over, so that those that have changed their shard can be tidied up meanwhile.
-type turn struct{ token chan struct{} }
+// turn lets one part at a time do something, so that the others can be prepared or tidied up meanwhile.
+type turn struct {
+	token  chan struct{}
+	holder atomic.Pointer[part]
+}
 
 func newTurn() *turn {
 	t := &turn{token: make(chan struct{}, 1)}
@@ -14,26 +21,57 @@ func newTurn() *turn {
 	return t
 }
 
-// take waits for the turn for a moment; whoever has it keeps it.
+// take waits for the turn for a moment; a part that has it keeps it.
 func (t *turn) take(ctx context.Context, p *part) bool {
-	if p.hasTurn {
+	if t.holder.Load() == p {
 		return true
 	}
 	timer := time.NewTimer(glance)
 	defer timer.Stop()
 	select {
 	case <-t.token:
-		p.hasTurn = true
+		t.holder.Store(p)
+		p.holdUp("")
+		return true
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	return p.hasTurn
+	if ahead := t.holder.Load(); ahead != nil {
+		p.holdUp(fmt.Sprintf("part %d of move %d goes first", ahead.spec.ID, ahead.spec.Move))
+	}
+	return false
 }
 
 // leave gives the turn to another part, if this one has it.
 func (t *turn) leave(p *part) {
-	if p.hasTurn {
-		p.hasTurn = false
+	if t.holder.CompareAndSwap(p, nil) {
 		t.token <- struct{}{}
+	}
+}
+
+// takeTurn reports whether the part may make a step now. Parts are copied and cut over one after another. A move with
+// a rate copies its next part during a cut-over, or it could not keep that rate.
+func (p *part) takeTurn(ctx context.Context, step shard.MoveStep) bool {
+	switch {
+	case step >= shard.MoveCancel:
+		p.leaveTurns()
+		return true
+	case step < shard.MoveExpect || step > shard.MoveCommit:
+		return true
+	case p.pace == nil:
+		return p.turn.take(ctx, p)
+	case step < shard.MoveCapture:
+		return true
+	case step <= shard.MoveCopied:
+		return p.pace.copier.take(ctx, p)
+	}
+	p.pace.copier.leave(p)
+	return p.turn.take(ctx, p)
+}
+
+func (p *part) leaveTurns() {
+	p.turn.leave(p)
+	if p.pace != nil {
+		p.pace.copier.leave(p)
 	}
 }

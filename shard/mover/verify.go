@@ -24,12 +24,12 @@ type VerifiedShard struct {
 	Name   string
 	Keys   int   // shard keys that it owns by overrides
 	Vnodes int   // that it owns
-	Rows   int64 // of attached tables
+	Rows   int64 // of sharded tables
 	Astray int64 // of them, those of vnodes that it does not own, and that no move under way accounts for
 	Moving int   // vnodes, and shard keys, that are being moved, from it or to it
 }
 
-// Verify compares the shards with the map, within ctx. It reads an index of each attached table as a whole.
+// Verify compares the shards with the map, within ctx. It reads each sharded table as a whole, attached or not.
 func (m *Mover) Verify(ctx context.Context) Verification {
 	r := m.deps.Ring()
 	v := Verification{Epoch: r.Epoch}
@@ -37,19 +37,24 @@ func (m *Mover) Verify(ctx context.Context) Verification {
 	moving := make([]bool, ring.Vnodes)
 	keys := map[string][]verifiedKey{} // by shard
 	whole := true
+	sharded, err := m.deps.sharded(ctx)
+	if err != nil {
+		v.Faults = append(v.Faults, fmt.Sprintf("not all could be looked at: %v", err))
+	}
+	placements := m.deps.withKeyspaces(sharded)
 	for i, name := range r.Shards {
-		owned, underWay, apart, found, err := m.verifyShard(ctx, name)
+		found, err := m.verifyShard(ctx, name, placements)
 		if err != nil {
 			v.Faults = append(v.Faults, fmt.Sprintf("not all could be looked at: %v", err))
 			whole = false
 			continue
 		}
-		keys[name] = apart
+		keys[name] = found.keys
 		strangers := 0
-		for _, n := range underWay {
+		for _, n := range found.moving {
 			moving[n] = true
 		}
-		for _, n := range owned {
+		for _, n := range found.owned {
 			owners[n]++
 			if int(r.Owners[n]) != i && !moving[n] {
 				strangers++
@@ -58,10 +63,8 @@ func (m *Mover) Verify(ctx context.Context) Verification {
 		if strangers > 0 {
 			v.Faults = append(v.Faults, fmt.Sprintf("shard %s owns %d vnodes that the shard map gives to others", name, strangers))
 		}
-		if found.Astray > 0 {
-			v.Faults = append(v.Faults, fmt.Sprintf("shard %s holds %d rows of vnodes, or shard keys, that it does not own", name, found.Astray))
-		}
-		v.Shards = append(v.Shards, found)
+		v.Faults = append(v.Faults, found.faults...)
+		v.Shards = append(v.Shards, found.VerifiedShard)
 	}
 	nobody, several := 0, 0
 	for n, count := range owners {
@@ -122,53 +125,124 @@ func keyFaults(r Ring, keys map[string][]verifiedKey, moving []bool) (faults []s
 	return faults
 }
 
-func (m *Mover) verifyShard(ctx context.Context, name string) (owned, moving []int32, keys []verifiedKey, found VerifiedShard, err error) {
+// inspection is what was found on one shard, in one snapshot.
+type inspection struct {
+	VerifiedShard
+	owned, moving []int32 // vnodes
+	keys          []verifiedKey
+	faults        []string // of its tables
+}
+
+func (m *Mover) verifyShard(ctx context.Context, name string, placements []Placement) (found inspection, err error) {
 	found.Name = name
 	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, `set local statement_timeout = 0`); err != nil { // ctx bounds it
 				return err
 			}
-			err := tx.QueryRow(ctx, `select coalesce(array_agg(vnode) filter (where state in ('owned', 'frozen', 'closed')), '{}'),
-	coalesce(array_agg(vnode) filter (where move_id is not null), '{}') from ringside.ownership`).Scan(&owned, &moving)
-			if err != nil {
+			if err := found.readOwners(ctx, tx); err != nil {
 				return err
 			}
-			rows, err := tx.Query(ctx, `select shard_key, vnode, state, move_id is not null from ringside.key_ownership order by 1`)
-			if err != nil {
-				return err
-			}
-			if keys, err = pgx.CollectRows(rows, pgx.RowToStructByPos[verifiedKey]); err != nil {
-				return err
-			}
-			tables, err := describe(ctx, conn)
-			if err != nil {
-				return err
-			}
-			for i := range tables {
-				var rows, astray int64
-				err := tx.QueryRow(ctx, `select coalesce(sum(n), 0)::bigint, coalesce(sum(n) filter (where
-	case when k.shard_key is null then o.vnode is null or o.state not in ('owned', 'frozen', 'closed') and o.move_id is null
-	else k.state not in ('owned', 'frozen', 'closed') and k.move_id is null end), 0)::bigint
-from (select r.ringside_vnode, x.shard_key, count(*) as n from `+tables[i].Name+` r
-	left join ringside.override x on x.vnode = r.ringside_vnode and x.shard_key = (r.`+tables[i].ShardBy+`::text collate "C") group by 1, 2) t
-left join ringside.ownership o on o.vnode = t.ringside_vnode left join ringside.key_ownership k on k.shard_key = t.shard_key`).Scan(&rows, &astray)
-				if err != nil {
-					return err
-				}
-				found.Rows, found.Astray = found.Rows+rows, found.Astray+astray
-			}
-			return nil
+			return found.countTables(ctx, conn, placements)
 		})
 	})
-	found.Vnodes, found.Moving = len(owned), len(moving)
-	for _, k := range keys {
+	return found, err
+}
+
+func (f *inspection) readOwners(ctx context.Context, tx pgx.Tx) error {
+	err := tx.QueryRow(ctx, `select coalesce(array_agg(vnode) filter (where state in ('owned', 'frozen', 'closed')), '{}'),
+	coalesce(array_agg(vnode) filter (where move_id is not null), '{}') from ringside.ownership`).Scan(&f.owned, &f.moving)
+	if err != nil {
+		return err
+	}
+	rows, err := tx.Query(ctx, `select shard_key, vnode, state, move_id is not null from ringside.key_ownership order by 1`)
+	if err != nil {
+		return err
+	}
+	f.keys, err = pgx.CollectRows(rows, pgx.RowToStructByPos[verifiedKey])
+	f.Vnodes, f.Moving = len(f.owned), len(f.moving)
+	for _, k := range f.keys {
 		if k.State == "owned" {
-			found.Keys++
+			f.Keys++
 		}
 		if k.Moving {
-			found.Moving++
+			f.Moving++
 		}
 	}
-	return owned, moving, keys, found, err
+	return err
+}
+
+// countTables counts the rows of each table that is guarded or ought to be, by the column that they are looked up by.
+func (f *inspection) countTables(ctx context.Context, conn *pgx.Conn, placements []Placement) error {
+	tables, err := describe(ctx, conn)
+	if err != nil {
+		return err
+	}
+	required, err := resolve(ctx, conn, placements)
+	if err != nil {
+		return err
+	}
+	counted := map[int64]bool{}
+	for _, r := range required {
+		why := r.unmet(tables)
+		if why == "" {
+			continue
+		}
+		// A shard may lack a table until it gets rows, and a table need not be attached until its rows move.
+		if r.oid == 0 && f.Vnodes+f.Keys > 0 || r.among(tables) != nil {
+			f.faults = append(f.faults, fmt.Sprintf("shard %s: %s", f.Name, why))
+		}
+		if r.oid == 0 || counted[r.oid] {
+			continue
+		}
+		counted[r.oid] = true
+		if r.Column == "" {
+			err = f.countUnplaced(ctx, conn, r)
+		} else {
+			err = f.count(ctx, conn, &table{Name: r.name, ShardBy: pgx.Identifier{r.Column}.Sanitize()})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for i := range tables {
+		switch t := &tables[i]; {
+		case counted[t.OID]:
+		case t.ShardBy == "":
+			f.faults = append(f.faults, fmt.Sprintf("shard %s: table %s has lost its shard key: run %s", f.Name, t.Name, t.attaching(nil)))
+		default:
+			if err := f.count(ctx, conn, t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (f *inspection) count(ctx context.Context, conn *pgx.Conn, t *table) error {
+	var rows, astray int64
+	err := conn.QueryRow(ctx, `select coalesce(sum(n), 0)::bigint, coalesce(sum(n) filter (where
+	case when k.shard_key is null then o.vnode is null or o.state not in ('owned', 'frozen', 'closed') and o.move_id is null
+	else k.state not in ('owned', 'frozen', 'closed') and k.move_id is null end), 0)::bigint
+from (select `+t.vnodeOf("r.")+` as vnode, x.shard_key, count(*) as n from `+t.Name+` r
+	left join ringside.override x on x.shard_key = (r.`+t.ShardBy+`::text collate "C") group by 1, 2) t
+left join ringside.ownership o on o.vnode = t.vnode left join ringside.key_ownership k on k.shard_key = t.shard_key`).Scan(&rows, &astray)
+	f.Rows, f.Astray = f.Rows+rows, f.Astray+astray
+	if astray > 0 {
+		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s that are out of reach: it does not own their %s",
+			f.Name, astray, t.Name, t.ShardBy))
+	}
+	return err
+}
+
+// countUnplaced counts the rows of a table whose shard key is not known. Only a shard that owns everything is sure to own them.
+func (f *inspection) countUnplaced(ctx context.Context, conn *pgx.Conn, r requirement) error {
+	var rows int64
+	err := conn.QueryRow(ctx, `select count(*) from `+r.name).Scan(&rows)
+	f.Rows += rows
+	if rows > 0 && (f.Vnodes < ring.Vnodes || len(f.keys) > f.Keys) {
+		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s, which is not attached, so they may be out of reach: run %s",
+			f.Name, rows, r.name, shardCommand(r.Table, "")))
+	}
+	return err
 }

@@ -53,22 +53,22 @@ func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Req
 				Reason: "this sidecar has asked nothing of the shards lately, so it knows no load: ask another one, or later",
 			}
 		}
-		return mover.Request{Load: load, Fixed: fixed}, nil
+		return mover.Request{Load: load, Fixed: fixed, Rate: want.Rate}, nil
 	}
 	if want.To == "" {
-		return mover.Request{Key: want.Key}, nil
+		return mover.Request{Key: want.Key, Rate: want.Rate}, nil
 	}
 	if s.topology.Current().ShardIndex(want.To) < 0 {
 		return mover.Request{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("there is no shard %s", want.To)}
 	}
 	if want.Key != "" {
-		return mover.Request{Key: want.Key, To: want.To}, nil
+		return mover.Request{Key: want.Key, To: want.To, Rate: want.Rate}, nil
 	}
 	vnodes, err := mover.Vnodes(want.First, want.Last)
 	if err != nil {
 		return mover.Request{}, &admin.BadChangeError{Reason: err.Error()}
 	}
-	return mover.Request{To: want.To, Vnodes: vnodes}, nil
+	return mover.Request{To: want.To, Vnodes: vnodes, Rate: want.Rate}, nil
 }
 
 // checkOverrideLimit refuses an override that would exceed topology.MaxOverrides, counting those of the open parts. A
@@ -212,6 +212,7 @@ func (s *Shards) moves(ctx context.Context, id int64) ([]admin.MovePart, error) 
 		return nil, err
 	}
 	parts, err := journal.Parts(ctx, movesShown, id)
+	s.mover.Explain(parts)
 	out := make([]admin.MovePart, len(parts))
 	for i, p := range parts {
 		out[i] = admin.MovePart{

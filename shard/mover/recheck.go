@@ -1,0 +1,207 @@
+package mover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// What the plan has checked can change during a move, and DDL changes rows without any trigger noting it (I10):
+//
+//  1. The driver compares all rows.
+//  2. A migration rewrites a table on the source, or updates rows while the guard is disabled.
+//  3. The driver freezes the source, finds no noted change, and commits the rows of step 1.
+//
+// So the definitions are stamped before step 1, and the stamps are compared in the freeze. Nothing has to be stored
+// for another driver: it compares all rows itself, after a stamp of its own.
+
+// guardedSQL lists the guarded tables and their partitions. It takes no lock on them, so it never waits for DDL.
+const guardedSQL = `
+with recursive guarded (root, oid) as (
+	select g.tgrelid, g.tgrelid from pg_catalog.pg_trigger g where g.tgname = 'ringside_guard' and g.tgparentid = 0
+	union all select m.root, h.inhrelid from guarded m join pg_catalog.pg_inherits h on h.inhparent = m.oid
+)`
+
+// stampsSQL digests the catalog rows that define each table by their xmin, which also shows a change that was undone.
+// VACUUM and ANALYZE update pg_class in place, and leave its xmin alone.
+const stampsSQL = guardedSQL + `
+select m.root::regclass::text, pg_catalog.md5(string_agg(row(c.oid, c.xmin, c.relfilenode,
+	array(select g.xmin from pg_catalog.pg_trigger g where g.tgrelid = c.oid order by g.oid),
+	array(select r.xmin from pg_catalog.pg_rewrite r where r.ev_class = c.oid order by r.oid),
+	array(select x.indexrelid from pg_catalog.pg_index x where x.indrelid = c.oid and x.indisprimary),
+	array(select row(a.xmin, array(select e.xmin from pg_catalog.pg_type y
+			join pg_catalog.pg_enum e on e.enumtypid in (y.oid, y.typelem, y.typbasetype)
+			where y.oid = a.atttypid order by e.oid))::text
+		from pg_catalog.pg_attribute a where a.attrelid = c.oid and c.oid = m.root and a.attnum > 0 order by a.attnum)
+	)::text, ',' order by c.oid))
+from guarded m join pg_catalog.pg_class c on c.oid = m.oid group by m.root`
+
+// alteringSQL names a transaction that holds a lock which DDL takes on such a table. What it changes is not visible yet.
+const alteringSQL = guardedSQL + `
+select coalesce('process ' || l.pid, 'a prepared transaction'), m.oid::regclass::text
+from pg_catalog.pg_locks l join guarded m on m.oid = l.relation
+where l.locktype = 'relation' and l.granted and l.mode in ('ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+	and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = current_database())
+	and not exists (select from pg_catalog.pg_stat_progress_vacuum v where v.pid = l.pid)
+limit 1`
+
+// stamps are those of one shard's tables, by name.
+type stamps map[string]string
+
+func (s *side) stamps(ctx context.Context) (stamps, error) {
+	rows, err := s.conn.Query(ctx, stampsSQL)
+	if err != nil {
+		return nil, err
+	}
+	out := stamps{}
+	var name, stamp string
+	_, err = pgx.ForEachRow(rows, []any{&name, &stamp}, func() error {
+		out[name] = stamp
+		return nil
+	})
+	return out, err
+}
+
+// changed returns a table that was altered, added or removed; empty: none was. Pure.
+func (before stamps) changed(now stamps) string {
+	for _, of := range []stamps{before, now} {
+		for _, name := range slices.Sorted(maps.Keys(of)) {
+			if before[name] != now[name] {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// stampTables begins the time in which no table may be altered, and checks the tables as they are at its beginning.
+func (p *part) stampTables(ctx context.Context) (err error) {
+	if p.stamped, err = onBoth(ctx, p, func(ctx context.Context, s *side) (stamps, error) { return s.stamps(ctx) }); err != nil {
+		return err
+	}
+	return p.checkTables(ctx)
+}
+
+// checkStamps is the check of the tables that is cheap enough for the freeze. If one was altered since all rows were
+// compared, the cut-over is put off and they are compared again.
+func (p *part) checkStamps(ctx context.Context) error {
+	placements := p.deps.withKeyspaces(p.sharded)
+	type sight struct {
+		stamps   stamps
+		required []requirement
+	}
+	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) (x sight, err error) {
+		// Locks come first: a transaction that ends between the two statements shows in the stamps.
+		var holder, table string
+		if err = s.conn.QueryRow(ctx, alteringSQL).Scan(&holder, &table); err == nil {
+			return x, &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it", holder, table, s.shard)}
+		} else if !errors.Is(err, pgx.ErrNoRows) {
+			return x, err
+		}
+		if x.stamps, err = s.stamps(ctx); err == nil {
+			x.required, err = resolve(ctx, s.conn, placements)
+		}
+		return x, err
+	})
+	if err != nil {
+		return err
+	}
+	for i, s := range []*side{p.from, p.to} {
+		if name := p.stamped[i].changed(now[i].stamps); name != "" {
+			p.compared = false
+			return &putOff{fmt.Sprintf("table %s was altered on shard %s, so all rows are compared again: "+
+				"hold migrations back until the move is done", name, s.shard)}
+		}
+		for _, r := range now[i].required {
+			if why := r.unmet(p.described[i]); why != "" {
+				return fmt.Errorf("%w: shard %s: %s", errTables, s.shard, why)
+			}
+		}
+	}
+	return nil
+}
+
+// checkTables describes the tables on both shards, and checks what the plan has checked of them, and that they are the
+// ones that were copied.
+func (p *part) checkTables(ctx context.Context) error {
+	placements := p.deps.withKeyspaces(p.sharded)
+	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) {
+		tables, err := describe(ctx, s.conn)
+		if err != nil {
+			return nil, err
+		}
+		required, err := resolve(ctx, s.conn, placements)
+		if why := unmovable(tables, required, p.deps.keyspaceTables()); err == nil && len(why) > 0 {
+			err = fmt.Errorf("%w: shard %s: %s", errTables, s.shard, strings.Join(why, "; "))
+		}
+		return tables, err
+	})
+	if err != nil {
+		return err
+	}
+	what := sameTables(now[0], now[1], p.spec.From, p.spec.To)
+	if what == "" && p.tables != nil {
+		what = sinceCopied(p.tables, now[0])
+	}
+	if what != "" {
+		return fmt.Errorf("%w: %s", errTables, what)
+	}
+	p.described, p.tables = now, append([]table{}, now[0]...)
+	for i := range p.tables {
+		p.tables[i].Triggers, p.tables[i].Foreign = now[1][i].Triggers, now[1][i].Foreign // it is there that they would fire
+	}
+	return nil
+}
+
+// sinceCopied says how tables are no longer those whose rows were copied; empty: they are. Pure.
+func sinceCopied(copied, now []table) string {
+	const again = ": start the move again"
+	for i := range now {
+		switch t, was := &now[i], tableNamed(copied, now[i].Name); {
+		case was == nil:
+			return "table " + t.Name + " was sharded meanwhile" + again
+		case was.OID != t.OID:
+			return "table " + t.Name + " was replaced" + again
+		case was.difference(t, "", "") != "":
+			return "the columns or the keys of table " + t.Name + " were altered" + again
+		}
+	}
+	for i := range copied {
+		if tableNamed(now, copied[i].Name) == nil {
+			return "table " + copied[i].Name + " was detached, renamed or dropped" + again
+		}
+	}
+	return ""
+}
+
+// readSharded reads the sharded tables from the catalog, which must not happen while writes wait.
+func (p *part) readSharded(ctx context.Context) (err error) {
+	ctx, cancel := p.bounded(ctx)
+	defer cancel()
+	if p.sharded, err = p.deps.sharded(ctx); err != nil {
+		return &putOff{err.Error()}
+	}
+	return nil
+}
+
+// checkSequences judges the sequences as the plan has: the source has drawn values since.
+func (p *part) checkSequences(ctx context.Context) error {
+	ctx, cancel := p.bounded(ctx)
+	defer cancel()
+	r := route{from: p.from.conn, to: p.to.conn, source: p.spec.From, destination: p.spec.To, scope: &p.scope}
+	for i := range p.tables {
+		found, err := r.judgeSequences(ctx, &p.tables[i], p.deps)
+		if err != nil {
+			return err
+		}
+		if len(found.refused) > 0 {
+			return fmt.Errorf("%w: %s", errSequence, found.refused[0])
+		}
+	}
+	return nil
+}

@@ -1,0 +1,69 @@
+package mover
+
+import (
+	"math"
+	"regexp"
+	"testing"
+
+	"ringside/internal/testtier"
+)
+
+func TestHeadroom(t *testing.T) {
+	at := func(next, increment int64) sequence {
+		return sequence{Next: next, Increment: increment, Max: math.MaxInt64}
+	}
+	for name, c := range map[string]struct {
+		a, b   sequence
+		values uint64
+		meet   bool
+	}{
+		"alike":             {at(5, 1), at(5, 1), 0, true},
+		"ranges":            {at(1_000_000, 1), at(10, 1), 999_990, true},
+		"bounded ranges":    {sequence{Next: 10, Increment: 1, Max: 999}, at(1000, 1), 990, false},
+		"interleaved":       {at(1001, 64), at(1002, 64), 0, false},
+		"one residue":       {at(1, 64), at(129, 64), 2, true},
+		"other increments":  {at(1, 4), at(3, 6), 0, true},
+		"odd and even":      {at(1, 4), at(2, 6), 0, false},
+		"the whole of int8": {at(math.MinInt64, 1), at(math.MaxInt64, 1), math.MaxUint64, true},
+	} {
+		if values, meet := headroom(c.a, c.b); values != c.values || meet != c.meet {
+			t.Errorf("%s: %d, %t, want %d, %t", name, values, meet, c.values, c.meet)
+		}
+	}
+}
+
+// Sequences refuse a move only where ids would clash, and the SQL of the refusal cures it.
+func TestSequencesAreFollowed(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	r := newPlainRig(t, 0)
+	m, ask := r.mover("a", nil), Request{To: "s2", Vnodes: every(8)}
+	const drawn = `insert into x (owner) select generate_series(1, 200)`
+	cure := regexp.MustCompile("on shard (s.) run `([^`]*)`")
+	for _, c := range []struct {
+		name, columns, by, s1, s2 string
+		refused, note             string
+	}{
+		{"a default", `id int primary key default nextval('s')`, "owner", drawn, ``, "sequence s of column id would give", ""},
+		{"an identity", `id int generated always as identity primary key`, "owner", drawn, ``, "sequence x_id_seq of column id would give", ""},
+		{"both at the same value", `id serial primary key`, "owner", drawn, `select setval('x_id_seq', 200)`, "(next: 201)", ""},
+		{"ids that arrive", `id serial, primary key (owner, id)`, "owner", drawn, ``, "which a row of shard s1 has", ""},
+		{"unique for each shard key", `id serial, primary key (owner, id)`, "owner", drawn, `select setval('x_id_seq', 200)`, "", "the same values"},
+		{"the shard key", `id bigserial primary key`, "id", drawn, ``, "", "sequence x_id_seq"},
+		{"never used", `id serial primary key`, "owner", `insert into x select n, n from generate_series(1, 200) n`, ``, "", "sequence x_id_seq"},
+		{"ranges", `id serial primary key`, "owner", drawn, `alter sequence x_id_seq restart 1000000`, "", "after 999799 more"},
+		{"not unique", `id serial, primary key (owner)`, "owner", drawn, ``, "", "sequence x_id_seq"},
+		{"computed", `id bigint primary key default nextval('s') * 8 + 1`, "owner", drawn, ``, "", "sequence s of column id does not move"},
+	} {
+		t.Log(c.name)
+		r.both(`drop table if exists x; drop sequence if exists s; create sequence s; create table x (` + c.columns + `, owner int not null)`)
+		r.shardTable("x", c.by)
+		r.script(map[string]string{"s1": c.s1, "s2": c.s2})
+		for _, refusal := range r.wantPlan(m, ask, c.refused, c.note).Refused {
+			for _, step := range cure.FindAllStringSubmatch(refusal, -1) {
+				r.exec(step[1], step[2])
+			}
+			r.wantPlan(m, ask, "")
+		}
+	}
+}
