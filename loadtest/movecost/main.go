@@ -20,6 +20,8 @@ type options struct {
 	gauge.Options
 	BasePort int     `default:"17500" help:"First of the ports of the cluster."`
 	Rate     float64 `default:"4000" help:"Requests a second; one in twenty writes."`
+	PaceLoad float64 `default:"2000" help:"Requests a second beside a move that has a rate."`
+	Pace     int     `default:"5000" help:"Rows a second that such a move is to keep."`
 }
 
 const (
@@ -31,13 +33,13 @@ const (
 func main() {
 	var o options
 	gauge.Suite{
-		Name: "movecost", About: "Measures what a move of vnodes costs whoever reads and writes meanwhile.", Flags: &o, Options: &o.Options, Names: []string{"move"},
+		Name: "movecost", About: "Measures what a move of vnodes costs whoever reads and writes meanwhile.", Flags: &o, Options: &o.Options, Names: []string{"move", "rate"},
 		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
 			r, err := newRig(ctx, o, log)
 			if err != nil {
 				return nil, "", nil, err
 			}
-			return []gauge.Measure{{Name: "move", Run: r.move}}, "during a move : without one", r.stop, nil
+			return []gauge.Measure{{Name: "move", Run: r.move}, {Name: "rate", Run: r.rate}}, "during a move : without one", r.stop, nil
 		},
 	}.Main()
 }
@@ -51,6 +53,7 @@ type rig struct {
 	cluster *localcluster.Cluster
 	plan    loadtest.Plan
 	target  loadtest.Target
+	moved   int // how often the first half of the vnodes has changed its shard
 }
 
 func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
@@ -89,8 +92,9 @@ func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
 }
 
 // moves has the program move vnodes, and waits until all of it is done.
-func (r *rig) moves(ctx context.Context, vnodes, to string) error {
-	command := exec.CommandContext(ctx, r.program, "move", "start", "--vnodes", vnodes, "--to", to, "--wait", "--admin", r.cluster.Sidecars[0].Admin)
+func (r *rig) moves(ctx context.Context, vnodes, to string, flags ...string) error {
+	args := []string{"move", "start", "--vnodes", vnodes, "--to", to, "--wait", "--admin", r.cluster.Sidecars[0].Admin}
+	command := exec.CommandContext(ctx, r.program, append(args, flags...)...)
 	command.Env = append(os.Environ(), "RINGSIDE_TOKEN="+r.cluster.Token)
 	if out, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("moving vnodes %s to shard %s: %w: %s", vnodes, to, err, strings.TrimSpace(string(out)))
@@ -98,10 +102,16 @@ func (r *rig) moves(ctx context.Context, vnodes, to string) error {
 	return nil
 }
 
+// nextShard returns the shard that the first half of the vnodes goes to next.
+func (r *rig) nextShard() string {
+	r.moved++
+	return [2]string{"s2", "s1"}[r.moved%2]
+}
+
 // turn is one load for so long, or until the move is done if there is one.
-func (r *rig) turn(ctx context.Context, long time.Duration, move func(context.Context) error) (*loadtest.Result, error) {
+func (r *rig) turn(ctx context.Context, load float64, long time.Duration, move func(context.Context) error) (*loadtest.Result, error) {
 	plan := r.plan
-	plan.Duration = long
+	plan.Rate, plan.Duration = load, long
 	var events []loadtest.Event
 	if move != nil {
 		events = []loadtest.Event{{Name: "move", Do: move, Last: true}}
@@ -125,13 +135,13 @@ func (r *rig) turn(ctx context.Context, long time.Duration, move func(context.Co
 func (r *rig) move(ctx context.Context) ([]gauge.Figure, error) {
 	var before, during, worst, failed, took []float64
 	for round := range r.o.Rounds {
-		to := [2]string{"s1", "s2"}[round%2]
-		moving, err := r.turn(ctx, moveWithin, func(ctx context.Context) error { return r.moves(ctx, "0-32767", to) })
+		to := r.nextShard()
+		moving, err := r.turn(ctx, r.o.Rate, moveWithin, func(ctx context.Context) error { return r.moves(ctx, "0-32767", to) })
 		if err != nil {
 			return nil, err
 		}
 		long := moving.Events[0].Until - moving.Events[0].At
-		quiet, err := r.turn(ctx, long, nil)
+		quiet, err := r.turn(ctx, r.o.Rate, long, nil)
 		if err != nil {
 			return nil, err
 		}
