@@ -1,8 +1,9 @@
 package shard
 
 // ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
-const ownRelations = `'{catalog,cdc,change,driver,forwarding,key_ownership,move,move_part,outbox,override,owner,` +
-	`owner_changed,owner_summary,ownership,part,schema_version,sharded_table,table_change,view}'::pg_catalog.name[]`
+const ownRelations = `'{catalog,cdc,change,driver,fingerprint,forwarding,key_ownership,move,move_part,outbox,` +
+	`override,owner,owner_changed,owner_summary,ownership,part,schema_version,sharded_table,table_change,view,` +
+	`watcher}'::pg_catalog.name[]`
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or
 // null if there is none. param is an SQL expression for that text, "name" or "schema.name" without quotes, such as $1.

@@ -82,7 +82,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	known.Replace(next.Set())
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	if t := s.topology.Current(); t != nil && len(added) > 0 {
-		if err := s.follower.Apply(t, s.dsn); err != nil {
+		if err := s.follower.Apply(t, s.directDSN); err != nil {
 			s.log.Error("following changes on the shards", "error", err)
 		}
 	}

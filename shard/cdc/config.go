@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// Publication is the name of the publication on every shard. Its tables are those of the keyspaces, each with the columns of its replica identity.
+	// Publication is the name of the publication on every shard. Its tables are those of the keyspaces.
 	Publication = "ringside"
 	// MoverOrigin marks what the mover writes, which changes no row: a transaction is ignored if it was written under the replication origin of that
 	// name, or if it began with pg_logical_emit_message(true, MoverOrigin, ...), which needs no privilege.
@@ -22,7 +22,8 @@ const (
 	heartbeatPrefix = "ringside"
 	outputPlugin    = "pgoutput"
 
-	oldestServer = 150000 // column lists of publications
+	oldestServer       = 150000 // whose log is followed
+	publishesGenerated = 180000 // the first version that can publish generated columns
 )
 
 // Key names a row that was changed. Its slices are the receiver's to keep, not to change.
@@ -32,15 +33,19 @@ type Key struct {
 	ShardKey []byte // canonical text of the shard_by field
 }
 
-// Deps is what is done about changes. Calls for one shard come one at a time, from a goroutine of that shard.
+// Deps is what is done about changes. Calls for one shard come one at a time.
 type Deps struct {
 	// Invalidate deletes the entries of these rows, at most Config.BatchKeys, from every server that may hold one, whatever they are but the poison of
 	// living writers. Every change of them is visible on the shard before the call. After an error the same rows are given again, until it returns
 	// nil; only then the log is acknowledged. It must end soon after ctx.
 	Invalidate func(ctx context.Context, keys []Key) error
-	// Flush makes all entries useless that a keyspace has for rows of a shard; an empty keyspace stands for all. It is called after a TRUNCATE, and
-	// when changes may have been missed. why is for logs. After an error it is called again.
+	// Flush makes all entries useless that a keyspace has for rows of a shard; an empty keyspace stands for all. It is called after a TRUNCATE, a
+	// migration or a promotion, and when changes may have been missed. why is for logs. After an error it is called
+	// again.
 	Flush func(ctx context.Context, shard, keyspace, why string) error
+	// FlushKeyspaces, if it is not nil, is called in place of Flush, once for all keyspaces that are due together. No
+	// keyspaces stand for all.
+	FlushKeyspaces func(ctx context.Context, shard string, keyspaces []string, why string) error
 	// Owns is given the shard's copy of the topology, if it has one, whenever a session is opened there. An error says
 	// that the database belongs to another cluster: the shard is Down, and nothing else is read, published or dropped
 	// there. Calls for one shard may overlap. nil: no check.
@@ -52,6 +57,13 @@ type Config struct {
 	Sidecar   string               // this sidecar's name, shown to the others as the follower
 	Keyspaces []*keyspace.Keyspace // all table keyspaces
 
+	// Polled says that the caller asks each shard Followers.Probe with its polls. Then only the sidecar that holds a
+	// shard's lease has sessions there. Otherwise each sidecar keeps one.
+	Polled bool
+	// NoLog says that this sidecar follows no log. It still flushes after migrations and promotions, and it drops a
+	// slot and a publication that no other sidecar uses.
+	NoLog bool
+
 	// LagLimit is by how much following may lag before the shard counts as degraded, at least Beat + Look. Default 2 s.
 	LagLimit time.Duration
 	// Beat is how often the follower marks the log and measures how long the mark takes to come by. Default 1 s.
@@ -60,7 +72,7 @@ type Config struct {
 	Look time.Duration
 	// OffRetry is how often a shard is asked that cannot be followed because of its settings. Default 1 min.
 	OffRetry time.Duration
-	// Check is how often the follower compares the publication with the tables. Default 5 s.
+	// Check is how often the tables are compared with their fingerprints and the publication. Default 1 s.
 	Check time.Duration
 	// CallTimeout bounds a statement, and the opening of a connection. Default 5 s.
 	CallTimeout time.Duration
@@ -85,7 +97,7 @@ func (c Config) WithDefaults() Config {
 	duration(&c.Beat, time.Second)
 	duration(&c.Look, 500*time.Millisecond)
 	duration(&c.OffRetry, time.Minute)
-	duration(&c.Check, 5*time.Second)
+	duration(&c.Check, time.Second)
 	duration(&c.CallTimeout, 5*time.Second)
 	duration(&c.SlotWait, 10*time.Second)
 	duration(&c.InvalidateTimeout, 10*time.Second)
@@ -125,15 +137,20 @@ func (c Config) Validate() error {
 // pieceKeys is how many rows of a transaction are gathered before they are passed on.
 func (c Config) pieceKeys() int { return max(1, c.BatchKeys/2) }
 
+// leaseLength is how long a lease lasts that is neither renewed, every Check, nor kept by a stream.
+func (c Config) leaseLength() time.Duration { return 2*c.Check + 3*time.Second }
+
 // Shard is one shard to follow.
 type Shard struct {
 	Name string
-	// DSN is a PostgreSQL connection string, URI or key=value, as the pools use it. It may hold a password and is never printed. Its role must be
+	// DSN is a PostgreSQL connection string, URI or key=value, that leads to the server itself. It may hold a password and is never printed. Its role must be
 	// allowed to replicate, and own the tables unless the publication has them.
 	DSN string
 	// Cluster is the cluster id in the name of the shard's slot (ClusterSlotName); empty gives SlotName. All sidecars
 	// must give the same. A change makes a new slot and flushes; only running followers drop the old slot.
 	Cluster string
+	// Secondary says that this is not the home shard, so that it need not have the table of every keyspace.
+	Secondary bool
 }
 
 func (s Shard) slot() string { return ClusterSlotName(s.Cluster, s.Name) }

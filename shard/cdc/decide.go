@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgpool"
 )
 
 // SlotName returns the name of a shard's replication slot. Slots are named by lower-case letters, digits and _ only; a shard whose name has others,
@@ -45,6 +47,8 @@ type slotInfo struct {
 	plugin, database string
 	temporary        bool
 	active           bool
+	process          int    // the walsender that reads it; 0: none
+	invalidated      string // why it is lost, from PostgreSQL 17 on
 	walStatus        string // reserved, extended, unreserved or lost
 	retained         int64  // bytes of log that it keeps
 	safe             int64  // bytes that may still be written before it can be lost; -1: no limit
@@ -80,10 +84,8 @@ const (
 // none; why explains all but follow and create. Pure.
 func decide(past history, now server, slot *slotInfo, seen LSN) (p plan, why string) {
 	switch {
-	case slot != nil && slot.database != now.database:
-		return refuse, fmt.Sprintf("it belongs to the database %q: two shards of one name on one server cannot both be followed", slot.database)
-	case slot != nil && (slot.plugin != outputPlugin || slot.temporary):
-		return refuse, fmt.Sprintf("it is not a permanent slot of the plugin %s", outputPlugin)
+	case slot.unusable(now.database) != "":
+		return refuse, slot.unusable(now.database)
 	case slot != nil && slot.active:
 		return standBy, "another sidecar follows"
 	case past.slot != "" && past.system != now.system:
@@ -96,10 +98,75 @@ func decide(past history, now server, slot *slotInfo, seen LSN) (p plan, why str
 		return create, ""
 	case slot == nil:
 		return replace, "the replication slot is gone"
+	case slot.invalidated == "idle_timeout":
+		return replace, "the replication slot was invalidated: it was not read for idle_replication_slot_timeout"
+	case slot.invalidated != "" && slot.invalidated != "wal_removed":
+		return replace, "the replication slot was invalidated: " + slot.invalidated
 	case slot.walStatus == "lost":
 		return replace, "the replication slot was invalidated: the server needed the space of its log (max_slot_wal_keep_size)"
 	}
 	return follow, ""
+}
+
+// unusable says why a slot is not ours to touch; "" if it is, or if s is nil. Pure.
+func (s *slotInfo) unusable(database string) string {
+	switch {
+	case s == nil:
+		return ""
+	case s.plugin != outputPlugin || s.temporary:
+		return "it is not a permanent slot of the plugin " + outputPlugin
+	case s.database != database:
+		return fmt.Sprintf("it belongs to the database %q: two shards of one name on one server cannot both be followed",
+			s.database)
+	}
+	return ""
+}
+
+func slotRefusal(slot, why string) error {
+	return &settingError{
+		what:   fmt.Sprintf("the replication slot %s cannot be used: %s", slot, why),
+		advice: "drop that slot if it is not in use, or move the rows to a shard of another name",
+	}
+}
+
+// hindrance returns the *settingError that keeps a shard from being followed, as far as a look shows one. Pure.
+func hindrance(version int, slot string, s sight) error {
+	switch {
+	case version < oldestServer:
+		return &settingError{
+			what: fmt.Sprintf("the server is PostgreSQL %d, and following changes, adding shards and moving rows need 15",
+				version/10000),
+			advice: "upgrade the server", always: true,
+		}
+	case s.walLevel != "logical":
+		return &settingError{
+			what:   "wal_level of the server is " + s.walLevel,
+			advice: "set wal_level = logical and max_slot_wal_keep_size, and restart the server", always: true,
+		}
+	case s.slot.unusable(s.database) != "":
+		return slotRefusal(slot, s.slot.unusable(s.database))
+	}
+	return nil
+}
+
+// recurrence counts the errors with which the server ends the stream at one position.
+type recurrence struct {
+	at    LSN
+	count int
+}
+
+// note counts an error after the position at, and reports whether it is taken to be for good, as when a value has no
+// form in UTF-8. A broken connection and an operator's intervention (class 57) say nothing about the log.
+func (r *recurrence) note(err error, at LSN) bool {
+	const forGood = 3
+	if c := code(err); c == "" || strings.HasPrefix(c, "57") {
+		return false
+	}
+	if at != r.at {
+		*r = recurrence{at: at}
+	}
+	r.count++
+	return r.count >= forGood
 }
 
 // sort of an error while a shard was looked at or followed.
@@ -113,20 +180,23 @@ const (
 )
 
 const (
-	codeUndefinedObject  = "42704" // no such slot, no such publication
-	codePrivilege        = "42501"
-	codeInUse            = "55006" // the slot is active
-	codePrerequisite     = "55000" // the slot was invalidated
-	codeUndefinedFile    = "58P01" // a piece of the log is gone
-	codeConfigLimit      = "53400" // all replication slots are in use
-	codeTooMany          = "53300" // all senders, or connections, are in use
-	codeAuthorization    = "28000" // no line in pg_hba.conf
-	codePassword         = "28P01"
-	codeDuplicate        = "42710" // somebody has just made the same slot or publication
-	codeUnique           = "23505" // likewise, at the same moment
-	codeLockNotAvailable = "55P03"
-	codeUndefinedTable   = "42P01"
-	codeUndefinedSchema  = "3F000"
+	codeUndefinedObject   = "42704" // no such slot, no such publication
+	codePrivilege         = "42501"
+	codeInUse             = "55006" // the slot is active
+	codePrerequisite      = "55000" // the slot was invalidated
+	codeUndefinedFile     = "58P01" // a piece of the log is gone
+	codeConfigLimit       = "53400" // all replication slots are in use
+	codeTooMany           = "53300" // all senders, or connections, are in use
+	codeAuthorization     = "28000" // no line in pg_hba.conf
+	codePassword          = "28P01"
+	codeDuplicate         = "42710" // somebody has just made the same slot or publication
+	codeUnique            = "23505" // likewise, at the same moment
+	codeLockNotAvailable  = "55P03"
+	codeUndefinedTable    = "42P01"
+	codeUndefinedSchema   = "3F000"
+	codeUndefinedFunction = "42883"
+	codeUnsupported       = "0A000"
+	codeCanceled          = "57014"
 )
 
 func code(err error) string {
@@ -145,6 +215,9 @@ func judge(err error, following bool) (s sort, advice string) {
 	if set, ok := errors.AsType[*settingError](err); ok {
 		return setting, set.advice
 	}
+	if pgpool.NeedsDirectDSN(err) {
+		return setting, "the log cannot be read through a pooler: give the shard a direct_dsn"
+	}
 	switch code(err) {
 	case codeInUse, codeDuplicate, codeUnique:
 		return taken, ""
@@ -159,7 +232,7 @@ func judge(err error, following bool) (s sort, advice string) {
 	case codeTooMany:
 		return setting, "raise max_wal_senders or max_connections"
 	case codeAuthorization, codePassword:
-		return setting, "let the role of the dsn connect for replication in pg_hba.conf"
+		return setting, "let the role of the dsn connect to the database in pg_hba.conf, and check its password"
 	}
 	return passing, ""
 }

@@ -47,6 +47,7 @@ func TestDecide(t *testing.T) {
 		{"the rows were restored elsewhere", past, server{"8000", 1, 1000, "app"}, nil, 0, replace},
 		{"the disk was restored from before", past, now, &good, 1001, replace},
 		{"the slot of another database", history{}, now, slot(func(s *slotInfo) { s.database = "other" }), 0, refuse},
+		{"the slot of another database, in use", history{}, now, slot(func(s *slotInfo) { s.database, s.active = "other", true }), 0, refuse},
 		{"another plugin", history{}, now, slot(func(s *slotInfo) { s.plugin = "wal2json" }), 0, refuse},
 		{"a physical slot", history{}, now, slot(func(s *slotInfo) { s.plugin, s.database = "", "" }), 0, refuse},
 		{"a temporary slot", history{}, now, slot(func(s *slotInfo) { s.temporary = true }), 0, refuse},
@@ -277,42 +278,73 @@ func TestAlterAndCovers(t *testing.T) {
 	mail := compile(t, keyspace.Spec{Name: "mail", Pattern: "mail:{address}", Table: "users"})
 	order := compile(t, keyspace.Spec{Name: "order", Pattern: "o:{t}:{id:int}", ShardBy: "t", Table: "orders"})
 	all := []*keyspace.Keyspace{user, mail, order}
-	relations := map[string]relation{
-		"users":  {oid: 1, name: tableName{"public", "users"}, kind: "r", persistence: "p", columns: []string{"id"}, named: []string{"id"}},
-		"orders": {oid: 2, name: tableName{"public", "orders"}, kind: "p", persistence: "p", columns: []string{"id", "t"}, named: []string{"id", "t"}},
+	users, orders := tableName{"public", "users"}, tableName{"public", "orders"}
+	good := func() survey {
+		return survey{version: 150000,
+			relations: map[string]relation{
+				"users":  {oid: 1, name: users, kind: "r", persistence: "p", named: []string{"id"}},
+				"orders": {oid: 2, name: orders, kind: "p", persistence: "p", named: []string{"id", "t"}},
+			},
+			publication: publication{exists: true, complete: true, tables: map[uint32]published{1: {name: users}, 2: {name: orders}}},
+		}
 	}
-	good := publication{exists: true, complete: true, tables: map[uint32]published{1: {columns: []string{"id"}}, 2: {columns: []string{"id", "t"}}}}
-	with := func(change func(*publication)) publication {
-		p := good
-		p.tables = map[uint32]published{1: good.tables[1], 2: good.tables[2]}
-		change(&p)
-		return p
-	}
-	const set = `ALTER PUBLICATION ringside SET TABLE "public"."orders" ("id", "t"), "public"."users" ("id")`
-	const options = `publish = 'insert, update, delete, truncate', publish_via_partition_root = true`
+	const (
+		addUsers   = `ALTER PUBLICATION ringside ADD TABLE ONLY "public"."users"`
+		addOrders  = `ALTER PUBLICATION ringside ADD TABLE ONLY "public"."orders"`
+		dropUsers  = `ALTER PUBLICATION ringside DROP TABLE ONLY "public"."users"`
+		dropOrders = `ALTER PUBLICATION ringside DROP TABLE ONLY "public"."orders"`
+		options    = `publish = 'insert, update, delete, truncate', publish_via_partition_root = true`
+	)
+	type names = []string
 	for _, c := range []struct {
-		name       string
-		p          publication
-		statements []string
-		touched    []string
-		left       []string
+		name   string
+		change func(*survey)
+		steps  []step
+		left   names
 	}{
-		{"as it should be", good, nil, nil, []string{"mail"}},
-		{"none", publication{}, []string{`CREATE PUBLICATION ringside FOR TABLE "public"."orders" ("id", "t"), "public"."users" ("id") WITH (` + options + `)`}, []string{"user", "order"}, []string{"mail", "order", "user"}},
-		{"a table lacks", with(func(p *publication) { delete(p.tables, 2) }), []string{set}, []string{"order"}, []string{"mail", "order"}},
-		{"a table too many", with(func(p *publication) { p.tables[9] = published{} }), []string{set}, nil, []string{"mail"}},
-		{"a column lacks", with(func(p *publication) { p.tables[2] = published{columns: []string{"id"}} }), []string{set}, []string{"order"}, []string{"mail", "order"}},
-		{"all columns", with(func(p *publication) { p.tables[1] = published{} }), []string{set}, []string{"user"}, []string{"mail"}},
-		{"a row filter", with(func(p *publication) { p.tables[1] = published{columns: []string{"id"}, filtered: true} }), []string{set}, []string{"user"}, []string{"mail", "user"}},
-		{"no truncates", with(func(p *publication) { p.complete = false }), []string{"ALTER PUBLICATION ringside SET (" + options + ")", set}, []string{"user", "order"}, []string{"mail", "order", "user"}},
-		{"for all tables", publication{exists: true, complete: true, allTables: true}, nil, nil, []string{"mail"}},
+		{"as it should be", func(*survey) {}, nil, names{"mail"}},
+		{"none", func(v *survey) { v.publication = publication{} }, []step{
+			{cover, "CREATE PUBLICATION ringside WITH (" + options + ")", nil},
+			{cover, addUsers, names{"user"}}, {cover, addOrders, names{"order"}},
+		}, names{"mail", "order", "user"}},
+		{"a table lacks", func(v *survey) { delete(v.publication.tables, 2) },
+			[]step{{cover, addOrders, names{"order"}}}, names{"mail", "order"}},
+		{"a table too many", func(v *survey) { v.publication.tables[9] = published{name: tableName{"a", "b"}} },
+			[]step{{relax, `ALTER PUBLICATION ringside DROP TABLE ONLY "a"."b"`, nil}}, names{"mail"}},
+		{"a column lacks", func(v *survey) { v.publication.tables[2] = published{name: orders, columns: names{"id"}} },
+			[]step{{relax, dropOrders + "; " + addOrders, names{"order"}}}, names{"mail", "order"}},
+		{"a column list", func(v *survey) { v.publication.tables[1] = published{name: users, columns: names{"id"}} },
+			[]step{{relax, dropUsers + "; " + addUsers, nil}}, names{"mail"}},
+		{"a row filter", func(v *survey) { v.publication.tables[1] = published{name: users, filtered: true} },
+			[]step{{relax, dropUsers + "; " + addUsers, names{"user"}}}, names{"mail", "user"}},
+		{"no truncates", func(v *survey) { v.publication.complete = false },
+			[]step{{cover, "ALTER PUBLICATION ringside SET (" + options + ")", names{"user", "order"}}}, names{"mail", "order", "user"}},
+		{"for all tables", func(v *survey) { v.publication = publication{exists: true, complete: true, allTables: true} },
+			nil, names{"mail"}},
+		{"made before 18", func(v *survey) { v.version = 180000 },
+			[]step{{unblock, "ALTER PUBLICATION ringside SET (publish_generated_columns = stored)", nil}}, names{"mail"}},
+		{"what blocks writes goes first", func(v *survey) {
+			delete(v.publication.tables, 1)
+			v.relations["orders"] = relation{oid: 2, name: orders, kind: "r", persistence: "p", keyless: true}
+		}, []step{{unblock, dropOrders, nil}, {cover, addUsers, names{"user"}}}, names{"mail", "order", "user"}},
+		{"a virtual column in the identity", func(v *survey) {
+			r := v.relations["orders"]
+			r.full, r.virtual = true, names{"v"}
+			v.relations["orders"] = r
+		}, []step{{unblock, dropOrders, nil}}, names{"mail", "order"}},
+		{"a generated key that is not sent", func(v *survey) {
+			r := v.relations["orders"]
+			r.unsent = names{"t"}
+			v.relations["orders"] = r
+		}, []step{{relax, dropOrders, nil}}, names{"mail", "order"}},
 	} {
-		statements, touched := c.p.alter(all, relations)
-		if !slices.Equal(statements, c.statements) || !slices.Equal(touched, c.touched) {
-			t.Errorf("%s: %q, of %q; want %q, of %q", c.name, statements, touched, c.statements, c.touched)
+		v := good()
+		c.change(&v)
+		if steps := v.steps(all); !reflect.DeepEqual(steps, c.steps) {
+			t.Errorf("%s: %v, want %v", c.name, steps, c.steps)
 		}
 		var left []string
-		covers := c.p.covers(all, relations)
+		covers := v.covers(all)
 		for name := range covers.left {
 			left = append(left, name)
 		}

@@ -1,9 +1,11 @@
 // Package cdc tells what rows were changed on the shards by anybody (psql, migrations, other services), from the write-ahead log of each shard:
 // logical decoding by pgoutput, one replication slot per shard, from PostgreSQL 15 on.
 //
-// Every sidecar runs Followers. Of all, one at a time has a shard's slot (START_REPLICATION refuses the others: that is the election); it hands out
-// the keys of changed rows, and only deletes are ever made of them, so that a change may be handed out twice and in any order. The others look every
-// Config.Look whether the slot is free, and what the follower says about itself in the one row of ringside.cdc.
+// Every sidecar runs Followers. One at a time holds a shard's lease, the row of ringside.watcher, and only that one has
+// sessions there (term). It reads the slot and hands out the keys of changed rows. Only deletes are ever made of them,
+// so a change may be handed out twice and in any order. The others learn how the shard is followed, and claim the lease
+// when it is free, with a question that is part of the view's poll (Followers.Probe). The lease saves sessions and
+// nothing else: START_REPLICATION admits one reader, which may also be a sidecar of a version that takes no lease.
 //
 // # Invariants, on which promise P3 rests for changes made by others
 //
@@ -22,12 +24,26 @@
 // (survey.marks). Then entries of that table are flushed twice: at once, and when all transactions have ended that may have changed it before it was
 // published. For a shard or a table that is followed for the first time nothing is flushed: what was cached until then has its TTL as the bound.
 //
+// # Migrations and promotions
+//
+// The log says nothing of definitions. So the holder of the lease takes a fingerprint of each keyspace's table every
+// Config.Check (relationSQL), flushes the keyspaces whose fingerprint is not the one in ringside.fingerprint, and then
+// stores it there. The server's timeline is the fingerprint of all keyspaces. None of this needs the log.
+//
+// # Doing no harm (P9)
+//
+// The stream is never a synchronous standby: see confirm.go. Tables are published without column lists, one in each
+// transaction, with short waits for their locks. PostgreSQL refuses to update a published table that has no replica
+// identity, or a virtual column in it; such a table is taken out within Config.Check, if a sidecar runs.
+//
+// The slot is dropped when its shard is removed, when the only sidecars left have no use for it (Config.NoLog, or no
+// keyspaces), and on hosts of the DSN that have become standbys. It stays when all sidecars stop.
+//
 // # Bounds (P6)
 //
 // A transaction is handed out in pieces while it is read, each row once per piece. At most Config.PendingKeys rows of a shard wait, then reading stops,
-// and the server with it. Then the log grows: max_slot_wal_keep_size decides when the slot is given up rather than the disk. Beside the pools each
-// sidecar has one session on every shard, and the follower a replication connection. A slot is never dropped because nobody follows any more: who
-// gives a shard up drops it (ClusterSlotName) and the publication.
+// and the server with it. Then the log grows: max_slot_wal_keep_size decides when the slot is given up rather than the disk. Beside the pools
+// the holder of the lease has one session on the shard, and a replication connection.
 // A follower that stops without its machine telling holds the slot for 5 s (senderTimeout).
 //
 // # Lag
@@ -44,12 +60,10 @@
 //
 // # What it does not see
 //
-// Definitions: a column that is added with a default, a partition that is detached, dropped or truncated by its own name. Whoever changes such
-// things flushes. When a published table gets another replica identity (another primary key, or FULL), PostgreSQL refuses to update it until the
-// publication has followed, within Config.Check: whoever does that takes the table out of the publication in the same transaction.
+// A definition that is changed and changed back between two fingerprints, and the tables behind a view.
 //
 // # Imports
 //
-// It imports shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done about a
+// It imports shard, shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done about a
 // change is a function that it is given.
 package cdc

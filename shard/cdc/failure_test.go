@@ -146,7 +146,10 @@ func TestPublicationDropped(t *testing.T) {
 	b.awaitRole(f, Active)
 	b.script("drop publication " + Publication)
 	b.script("insert into users values (1, 'missed', '')")
-	eventually(t, "everything is flushed", func() bool { return slices.Contains(s.flushes(), "") })
+	// From 18 on the server skips what it cannot decode, and the marks show which keyspaces that concerns.
+	eventually(t, "everything is flushed", func() bool {
+		return slices.Contains(s.flushes(), "") || includes(s.flushes(), []string{"doc", "order", "order2", "user"})
+	})
 	eventually(t, "changes are followed again", func() bool {
 		n := time.Now().UnixNano()
 		b.exec("insert into users (id) values ($1)", n)
@@ -326,9 +329,7 @@ func TestWhoHasLostTheSlotDoesNotSayThatItFollows(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer site.close()
-	if _, failed, err := site.publish(t.Context(), testKeyspaces(t), false, nil, cfg.CallTimeout); failed != nil || err != nil {
-		t.Fatal(failed, err)
-	}
+	b.script("create publication " + Publication)
 	take := func(first bool) (*stream, server) {
 		t.Helper()
 		s, err := openStream(t.Context(), here, cfg)

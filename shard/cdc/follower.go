@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,10 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/shard"
 	"ringside/shard/keyspace"
 )
 
-// follower follows one shard, or looks whether somebody does.
+// follower is this sidecar's part in following one shard: it waits for the shard's lease, holds it for a term, and
+// knows how the shard is followed in either case.
 type follower struct {
 	shard    Shard
 	cfg      Config
@@ -22,31 +25,57 @@ type follower struct {
 	counts   *counters
 	log      *slog.Logger
 	slot     string
-	outdated atomic.Bool // another one with other keyspaces is to take its place
-	removed  atomic.Bool // the shard is one no more, or has another slot
-	known    []string    // the keyspaces, as describe gives them
-	seen     LSN         // the highest position that was acknowledged here
-	broken   string      // why the slot cannot be read on from; "": it can
-	failures int         // in a row
-	warned   bool        // of max_slot_wal_keep_size
+	token    string // stands for this process in the lease
+	asker    *asker
+	known    []string      // the keyspaces, as describe gives them
+	outdated atomic.Bool   // another one with other keyspaces is to take its place
+	removed  atomic.Bool   // the shard is one no more
+	renamed  atomic.Bool   // the shard has another slot
+	won      chan struct{} // capacity 1: a question has got the lease
+	calls    sync.Mutex    // held during a call of Deps.Invalidate or Deps.Flush
 
-	mu       sync.Mutex // guards the following
-	role     Role
-	reason   string // of the role
-	advice   string // what to do about reason
-	trouble  string // what hinders following, while the role stays
-	asOf     time.Time
-	complete bool // nothing is owed, and the follower knows our keyspaces
-	heard    sight
-	left     map[string]string
-	acked    LSN
-	logged   string
-	walSaid  string // the last wal_status that was logged
+	// These belong to the goroutine that follows.
+	seen     LSN    // the highest position that was acknowledged here
+	broken   string // why the slot cannot be read on from; "": it can
+	stuck    recurrence
+	failures int  // in a row
+	warned   bool // of max_slot_wal_keep_size
+
+	mu        sync.Mutex // guards the following
+	stage     stage
+	role      Role
+	reason    string // of the role
+	advice    string // what to do about reason
+	failure   string // why this sidecar's last term ended
+	trouble   string // what hinders following, by the shard's state
+	hindrance string // why the last call of Deps failed
+	hazard    string // see State.Hazard
+	asOf      time.Time
+	wellAt    time.Time // when the shard was last seen not to be degraded, or the follower was made
+	complete  bool      // nothing is owed, and the follower knows our keyspaces
+	heard     sight
+	heardAt   time.Time // when heard was asked for
+	left      map[string]string
+	acked     LSN
+	logged    string
+	walSaid   string // the last wal_status that was logged
+	allSaid   bool   // the publication for all tables was warned of
 }
+
+// stage is where a follower stands with the lease.
+type stage uint8
+
+const (
+	resting  stage = iota // it only looks
+	claiming              // each of its questions claims the lease
+	holding
+)
 
 func newFollower(s Shard, cfg Config, deps Deps, counts *counters, log *slog.Logger) *follower {
 	f := &follower{
 		shard: s, cfg: cfg, deps: deps, counts: counts, log: log.With("shard", s.Name), slot: s.slot(), role: Starting,
+		asker: &asker{shard: s.Name, slot: s.slot()}, won: make(chan struct{}, 1), stage: claiming,
+		wellAt: time.Now(),
 	}
 	for _, ks := range cfg.Keyspaces {
 		f.known = append(f.known, describe(ks))
@@ -60,257 +89,175 @@ func describe(ks *keyspace.Keyspace) string {
 	return fmt.Sprintf("%s %s %s %s", ks.Name, ks.Table, ks.Pattern, ks.ShardBy)
 }
 
+// passive reports whether this sidecar has no use for the shard's log.
+func (f *follower) passive() bool { return f.cfg.NoLog || len(f.cfg.Keyspaces) == 0 }
+
 // run returns when ctx has ended.
 func (f *follower) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		err := f.attend(ctx)
+	for {
+		err := f.awaitLease(ctx)
+		if err == nil {
+			err = f.hold(ctx)
+		}
 		if ctx.Err() != nil {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		f.setStage(resting)
+		if sleep(ctx, f.afterTerm(err)) != nil {
 			return
-		case <-time.After(jitter(f.conclude(err), rand.N[time.Duration])):
 		}
+		f.setStage(claiming)
 	}
 }
 
-// leave drops the slot of a shard that was removed: read by nobody, it would keep the log of a server that may hold other shards. Every sidecar tries, since one that
-// hears of the removal late still reads the slot, or has made a new one. If the shard is added again meanwhile, its follower finds the slot lost, which is safe.
-func (f *follower) leave(ctx context.Context) {
-	st, err := f.openOwned(ctx)
-	if errors.Is(err, errForeign) {
-		return // a slot of that name is the other cluster's
-	}
-	if err == nil {
-		defer st.close()
-		err = st.abandonSlot(ctx, f.cfg.Look)
-	}
-	if err != nil && code(err) != codeInUse && ctx.Err() == nil {
-		f.log.Warn("the slot of a removed shard may be left, and keep its server's log", "error", err, "todo", fmt.Sprintf("select pg_drop_replication_slot('%s')", f.slot))
-	}
-}
-
-// retryMost is the longest pause after errors that keep coming.
-const retryMost = 30 * time.Second
-
-// lasting is how long a session must have followed for its end not to count as one more failure.
-const lasting = time.Minute
-
-var (
-	errTaken   = errors.New("another sidecar follows")
-	errChanged = errors.New("the tables or the publication have changed")
-)
-
-// unreachableError says that the shard itself could not be asked.
-type unreachableError struct{ err error }
-
-func (e *unreachableError) Error() string { return e.err.Error() }
-func (e *unreachableError) Unwrap() error { return e.err }
-
-// conclude draws the conclusions of an error and returns the pause until the next attempt.
-func (f *follower) conclude(err error) time.Duration {
-	s, advice := judge(err, false)
+func (f *follower) setStage(s stage) {
 	f.mu.Lock()
-	f.advice = advice
-	f.mu.Unlock()
-	unready, notReady := errors.AsType[*notReadyError](err)
-	_, unreachable := errors.AsType[*unreachableError](err)
+	defer f.mu.Unlock()
+	f.stage = s
+}
+
+// sleep waits for about d. Its error is that of ctx.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(jitter(d, rand.N[time.Duration])):
+	}
+	return ctx.Err()
+}
+
+// afterTerm draws the conclusions of what ended a term, and returns the pause until the lease is claimed again.
+func (f *follower) afterTerm(err error) time.Duration {
 	switch {
-	case errors.Is(err, errChanged):
-		return 0
-	case notReady:
-		f.become(Down, unready.what)
+	case errors.Is(err, errRetired):
+		return f.cfg.OffRetry
+	case errors.Is(err, errDeposed):
+		f.become(StandBy, "", "")
+		return f.cfg.Look
+	}
+	f.mu.Lock()
+	f.failure = err.Error()
+	f.mu.Unlock()
+	f.become(Down, err.Error(), "")
+	if _, unready := errors.AsType[*notReadyError](err); unready {
 		return 2 * f.cfg.Look
-	case unreachable: // below
-	case f.broken != "":
-		// The next attempt makes a new slot. If that breaks as well, something is wrong that a new slot does not cure.
-		f.failures++
-		f.say(slog.LevelWarn, "the change stream cannot be read on: a new slot will be made, and cached rows flushed", "error", err)
-		return min(f.cfg.Look<<min(f.failures-1, 8), retryMost)
-	case s == setting:
-		f.mu.Lock()
-		set, always := errors.AsType[*settingError](err)
-		off := always && set.always || f.heard.past.slot == ""
-		f.mu.Unlock()
-		if off {
-			f.become(Off, err.Error())
-			f.say(slog.LevelWarn, "changes made by others are not followed: cached rows may be as old as their TTL", "error", err, "todo", advice)
-			return f.cfg.OffRetry
-		}
-		f.become(StandBy, err.Error())
-		f.say(slog.LevelError, "changes made by others are not followed at present", "error", err, "todo", advice)
-		return 4 * f.cfg.Look
 	}
-	role := Down
-	if !unreachable {
-		role = StandBy
-	}
-	f.become(role, err.Error())
 	f.say(slog.LevelWarn, "changes made by others cannot be followed at present", "error", err)
 	return f.cfg.Look
 }
 
-// attend keeps a session on the shard: it looks whether somebody follows, and follows if nobody does. It returns the error that ended it.
-func (f *follower) attend(ctx context.Context) error {
-	site, err := f.openOwned(ctx)
-	if _, old := errors.AsType[*settingError](err); err != nil && !old {
-		return &unreachableError{err}
+// awaitLease returns nil once this sidecar has the lease. Unless Config.Polled, it asks over a session of its own.
+func (f *follower) awaitLease(ctx context.Context) error {
+	if f.cfg.Polled {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-f.won:
+			return nil
+		}
 	}
+	site, err := f.openOwned(ctx)
 	if err != nil {
 		return err
 	}
 	defer site.close()
 	for {
 		asked := time.Now()
-		seen, err := site.look(ctx)
+		seen, err := site.ask(ctx, f.claim())
 		if err != nil {
-			return &unreachableError{err}
+			return err
 		}
-		f.hear(seen, asked)
-		if seen.walLevel != "logical" {
-			return &settingError{"wal_level of the server is " + seen.walLevel, "set wal_level = logical and max_slot_wal_keep_size, and restart the server", true}
+		if f.standBy(seen, asked) {
+			return nil
 		}
-		if seen.slot == nil || !seen.slot.active || f.broken != "" {
-			err := f.lead(ctx, site, seen)
-			if s, _ := judge(err, false); s != taken && !errors.Is(err, errTaken) {
-				return err
-			}
-			f.broken = "" // whoever follows now can read it
-		}
-		f.become(StandBy, "")
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(jitter(f.cfg.Look, rand.N[time.Duration])):
+		if err := sleep(ctx, f.cfg.Look); err != nil {
+			return err
 		}
 	}
 }
 
-// lead tries to become the follower, and follows until something ends it.
-func (f *follower) lead(ctx context.Context, site *site, seen sight) error {
-	v, failed, err := site.publish(ctx, f.cfg.Keyspaces, seen.past.slot != "", seen.keyspaces, f.cfg.CallTimeout/2)
-	if err != nil {
-		return err
-	}
-	stream, err := openStream(ctx, f.shard, f.cfg)
-	if err != nil {
-		return err
-	}
-	defer stream.close()
-	now, started, err := stream.identify(ctx)
-	if err != nil {
-		return err
-	}
-	if started != site.started {
-		return errors.New("the dsn leads to different servers")
-	}
-	if seen, err = site.look(ctx); err != nil {
-		return err
-	}
-	p, why := decide(seen.past, now, seen.slot, f.seen)
-	if p == follow && f.broken != "" {
-		p, why = replace, f.broken
-	}
-	switch p {
-	case standBy:
-		return errTaken
-	case refuse:
-		return &settingError{what: fmt.Sprintf("the replication slot %s cannot be used: %s", f.slot, why), advice: "rename the shard, or drop the slot"}
-	case replace:
-		f.log.Warn("changes may have been missed: a new replication slot is made, then cached rows are flushed", "why", why)
-		if err := f.replaceSlot(ctx, site, seen, why); err != nil {
-			return err
-		}
-		if err := f.rehear(ctx, site); err != nil {
-			return err
-		}
-	}
-	if p == create || p == replace {
-		if err := stream.createSlot(ctx, f.cfg.SlotWait); err != nil {
-			return err
-		}
-		f.broken, f.seen = "", 0
-	}
-	if err := stream.start(ctx); err != nil {
-		return f.streamFault(err)
-	}
-	if err := site.takeOver(ctx, now, f.cfg.Sidecar, slices.Concat(f.known, v.marks(f.cfg.Keyspaces)), stream.process); err != nil {
-		return err
-	}
-	if err := f.rehear(ctx, site); err != nil {
-		return err
-	}
-	f.tell(v, failed, seen.keep)
-	begun := time.Now()
-	// Whoever is not allowed to publish a table is not the next time either; others may have kept it locked for a moment.
-	err = newSession(f, site, stream, v, failed != nil && code(failed) != codePrivilege).run(ctx)
-	if time.Since(begun) > lasting {
-		f.failures = 0
-	}
+// claim returns the request for the lease that the next question is to carry.
+func (f *follower) claim() claim {
 	f.mu.Lock()
-	f.left, f.acked = nil, 0
-	f.mu.Unlock()
-	return f.streamFault(err)
+	defer f.mu.Unlock()
+	if f.stage != claiming || len(f.cfg.Keyspaces) == 0 && !f.heard.leftovers() {
+		return claim{}
+	}
+	return claim{token: f.token, sidecar: f.cfg.Sidecar, follows: !f.passive(), lease: f.cfg.leaseLength()}
 }
 
-// replaceSlot drops what is left of the slot, after it has been written down that a flush is owed.
-func (f *follower) replaceSlot(ctx context.Context, site *site, seen sight, why string) error {
-	limited, cancel := site.bounded(ctx)
-	defer cancel()
-	if err := oweFlush(limited, site.conn, []string{allKeyspaces}, why); err != nil {
-		return err
-	}
-	if seen.slot == nil {
+// probe implements Followers.Probe.
+func (f *follower) probe() *shard.Probe {
+	f.mu.Lock()
+	stage := f.stage
+	f.mu.Unlock()
+	if stage == holding {
 		return nil
 	}
-	return site.dropSlot(ctx)
+	q, asked := f.asker.question(f.claim()), time.Now()
+	return &shard.Probe{SQL: q.sql, Args: q.args, Answer: func(value string, err error) {
+		seen, err := q.read(value, err)
+		if err != nil {
+			f.unheard(err)
+		} else if f.standBy(seen, asked) {
+			poke(f.won)
+		}
+	}}
 }
 
-// streamFault notes whether the slot has to be replaced.
-func (f *follower) streamFault(err error) error {
-	if s, _ := judge(err, true); s == broken {
-		f.broken = err.Error()
-	}
-	return err
-}
-
-// tell logs once how the shard is followed from now on.
-func (f *follower) tell(v survey, failed error, keep string) {
-	f.counts.takeovers.Inc()
-	c := v.publication.covers(f.cfg.Keyspaces, v.relations)
+// unheard notes that a poll has failed. The poller logs that.
+func (f *follower) unheard(err error) {
 	f.mu.Lock()
-	f.left = c.left
-	f.mu.Unlock()
-	f.become(Active, "")
-	f.log.Info("following the shard's changes", "slot", f.slot, "tables", len(c.byName))
-	for name, why := range c.left {
-		f.log.Warn("changes of a keyspace are not followed: its TTL is the bound", "keyspace", name, "why", why)
-	}
-	if failed != nil {
-		f.log.Warn("the publication is not what it should be: let the owner of the tables alter it", "error", failed)
-	}
-	if keep == "-1" && !f.warned {
-		f.warned = true
-		f.log.Warn("max_slot_wal_keep_size is -1: a follower that stays away could fill the server's disk; set it, to a tenth of the disk or so")
+	defer f.mu.Unlock()
+	if f.stage != holding {
+		f.role, f.reason, f.advice = Down, err.Error(), ""
 	}
 }
 
-// rehear learns what the shard says after we have changed it.
-func (f *follower) rehear(ctx context.Context, site *site) error {
-	asked := time.Now()
-	seen, err := site.look(ctx)
-	if err == nil {
-		f.hear(seen, asked)
+// standBy takes in what a sidecar without the lease hears, and reports whether it has just got the lease.
+func (f *follower) standBy(s sight, asked time.Time) (won bool) {
+	f.hear(s, asked)
+	f.mu.Lock()
+	if f.stage == holding {
+		f.mu.Unlock()
+		return false
 	}
-	return err
+	if won = s.won && f.stage == claiming; won {
+		f.stage = holding
+	}
+	if s.streamed() {
+		f.failure = ""
+	}
+	f.left, f.hazard = s.report.Left, s.report.Hazard
+	if !s.report.Off {
+		f.role, f.reason, f.advice = StandBy, cmp.Or(s.report.Reason, f.failure), s.report.Advice
+	}
+	f.mu.Unlock()
+	if s.report.Off {
+		f.turnOff(s.report.Reason, s.report.Advice)
+	}
+	return won
+}
+
+// report returns what the other sidecars are to know while this one holds the lease.
+func (f *follower) report() report {
+	if f.passive() {
+		return report{}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return report{
+		Off: f.role == Off, Reason: cmp.Or(f.reason, f.hindrance), Advice: f.advice, Hazard: f.hazard, Left: f.left,
+	}
 }
 
 // hear takes in what the shard says. asked is when it was asked.
 func (f *follower) hear(s sight, asked time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.heard = s
+	if asked.Before(f.heardAt) {
+		return
+	}
+	f.heard, f.heardAt = s, asked
 	f.complete, f.trouble = false, ""
 	switch {
 	case s.past.slot != "" && (s.slot == nil || s.slot.walStatus == "lost"):
@@ -325,13 +272,58 @@ func (f *follower) hear(s sight, asked time.Time) {
 	if s.aged {
 		f.asOf = later(f.asOf, asked.Add(-s.age))
 	}
-	if s.slot == nil || s.slot.walStatus == f.walSaid {
+	if !degraded(f.role, f.asOf, asked, f.complete, f.cfg.LagLimit) {
+		f.wellAt = asked
+	}
+	if s.slot == nil || s.slot.database != s.database || s.slot.walStatus == f.walSaid {
 		return
 	}
 	f.walSaid = s.slot.walStatus
 	if level, text := walAlarm(s.slot.walStatus); text != "" {
-		f.log.Log(context.Background(), level, text, "slot", f.slot, "wal_status", s.slot.walStatus, "retained_bytes", s.slot.retained, "safe_bytes", s.slot.safe)
+		f.log.Log(context.Background(), level, text, "slot", f.slot, "wal_status", s.slot.walStatus,
+			"retained_bytes", s.slot.retained, "safe_bytes", s.slot.safe)
 	}
+}
+
+// notePublication takes in what the publication covers and what harm it can do, and logs what is new. following says
+// that this sidecar is about to read the slot; while no sidecar does, what is covered means nothing.
+func (f *follower) notePublication(o outcome, following bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if o.hazard != "" && o.hazard != f.hazard {
+		f.log.Warn("the publication can block writes or migrations", "todo", o.hazard, "error", o.failed)
+	}
+	f.hazard = o.hazard
+	if len(o.publication.others) > 0 && !f.allSaid {
+		f.allSaid = true
+		f.log.Warn("a publication for all tables has ringside's tables too: a subscriber that lacks them stops",
+			"publications", o.publication.others,
+			"todo", "publish FOR TABLES IN SCHEMA instead, or create the tables of the schema ringside on the subscriber")
+	}
+	if f.passive() || !following && (f.role != StandBy || !f.heard.streamed()) {
+		return
+	}
+	left := o.covers(f.cfg.Keyspaces).left
+	for _, ks := range f.cfg.Keyspaces {
+		if f.shard.Secondary && o.relations[ks.Table].oid == 0 {
+			delete(left, ks.Name)
+		}
+	}
+	for name, why := range left {
+		if why != f.left[name] {
+			f.log.Warn("changes of a keyspace are not followed: its TTL is the bound", "keyspace", name, "why", why)
+		}
+	}
+	if following && o.failed != nil {
+		f.log.Warn("the publication is not what it should be", "error", o.failed)
+	}
+	f.left = left
+}
+
+func (f *follower) everFollowed() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.heard.past.slot != ""
 }
 
 // walAlarm says how bad the wal_status of a slot is; "" if it is not.
@@ -358,13 +350,22 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-func (f *follower) become(r Role, reason string) {
+func (f *follower) become(r Role, reason, advice string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if reason == "" {
-		f.logged = ""
+		f.logged, f.failure = "", ""
 	}
-	f.role, f.reason = r, reason
+	f.role, f.reason, f.advice = r, reason, advice
+}
+
+// turnOff makes the shard Off, and says so once.
+func (f *follower) turnOff(reason, advice string) {
+	f.become(Off, reason, advice)
+	if !f.passive() {
+		f.say(slog.LevelWarn, "changes made by others are not followed: cached rows may be as old as their TTL",
+			"error", reason, "todo", advice)
+	}
 }
 
 // say logs an error, unless it is the one that was logged last.

@@ -3,7 +3,9 @@ package cdc
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/pgpool"
+	"ringside/shard"
 	"ringside/shard/keyspace"
 )
 
@@ -24,6 +27,7 @@ type Followers struct {
 	deps    Deps
 	log     *slog.Logger
 	metrics *metrics
+	token   string // see follower
 
 	mu      sync.Mutex // guards the following
 	wanted  map[string]Shard
@@ -41,7 +45,7 @@ func New(cfg Config, deps Deps, reg prometheus.Registerer, log *slog.Logger) *Fo
 		reg = prometheus.NewRegistry()
 	}
 	f := &Followers{
-		cfg: cfg.WithDefaults(), deps: deps, log: log,
+		cfg: cfg.WithDefaults(), deps: deps, log: log, token: rand.Text(),
 		wanted: map[string]Shard{}, running: map[string]*follower{}, changed: make(chan struct{}, 1),
 	}
 	f.metrics = newMetrics(reg, f.State)
@@ -100,7 +104,8 @@ func (f *Followers) Run(ctx context.Context) error {
 		f.mu.Lock()
 		for name, r := range f.running {
 			if s, ok := f.wanted[name]; !ok || s != r.shard || r.outdated.Load() {
-				r.removed.Store(!ok || s.slot() != r.slot) // no follower would read the old slot again
+				r.removed.Store(!ok)
+				r.renamed.Store(ok && s.slot() != r.slot)
 				stops[name]()
 				delete(f.running, name)
 				if !ok {
@@ -111,13 +116,14 @@ func (f *Followers) Run(ctx context.Context) error {
 		for name, s := range f.wanted {
 			if f.running[name] == nil {
 				r := newFollower(s, f.cfg, f.deps, f.metrics.forShard(name), f.log)
+				r.token = f.token
 				own, stop := context.WithCancel(ctx)
 				f.running[name], stops[name] = r, stop
 				followers.Go(func() {
 					defer stop()
 					r.run(own)
-					if r.removed.Load() {
-						r.leave(ctx)
+					if r.removed.Load() || r.renamed.Load() { // no follower would read the slot again
+						r.leave(ctx, r.removed.Load())
 					}
 				})
 			}
@@ -129,6 +135,15 @@ func (f *Followers) Run(ctx context.Context) error {
 		case <-f.changed:
 		}
 	}
+}
+
+// Probe returns the question to ask with the next poll of a shard, for Config.Polled; nil if there is none. The answer
+// tells how the shard is followed, and gives this sidecar the shard's lease if that is free. It does not block.
+func (f *Followers) Probe(name string) *shard.Probe {
+	if r := f.follower(name); r != nil && r.cfg.Polled {
+		return r.probe()
+	}
+	return nil
 }
 
 // Role is what this sidecar is to a shard's changes.
@@ -154,10 +169,15 @@ type State struct {
 	Lag      time.Duration
 	Known    bool
 	Degraded bool
-	// Left are the keyspaces that cannot be followed, with the reason: their TTL is the bound. Only an active sidecar knows.
+	// DegradedFor is about how long the shard has been Degraded.
+	DegradedFor time.Duration
+	// Left are the keyspaces that cannot be followed, with the reason: their TTL is the bound.
 	Left map[string]string
 	// Unfollowed counts the keyspaces whose TTL is the bound: those that are Left, or all while the shard is Off.
 	Unfollowed int
+	// Hazard is the statements that the owner of the publication must run, because it can block writes or migrations
+	// and the sidecar could not alter it; "" if there are none.
+	Hazard string
 
 	Slot          string // "" while there is none
 	WALStatus     string // of the slot: reserved, extended, unreserved or lost
@@ -171,7 +191,9 @@ func (f *Followers) State() []State {
 	f.mu.Lock()
 	running := make([]*follower, 0, len(f.running))
 	for _, r := range f.running {
-		running = append(running, r)
+		if !r.passive() {
+			running = append(running, r)
+		}
 	}
 	f.mu.Unlock()
 	states := make([]State, 0, len(running))
@@ -186,7 +208,7 @@ func (f *Followers) State() []State {
 // Lag returns how long ago all changes of the shard that were visible then had been handed out, by whoever follows it. known is false while
 // nobody can say, and for a shard that is not followed.
 func (f *Followers) Lag(shard string) (lag time.Duration, known bool) {
-	if r := f.follower(shard); r != nil {
+	if r := f.follower(shard); r != nil && !r.passive() {
 		s := r.snapshot(time.Now())
 		return s.Lag, s.Known
 	}
@@ -220,21 +242,32 @@ func (f *follower) snapshot(now time.Time) State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := State{
-		Shard: f.shard.Name, Role: f.role, Reason: f.reason, Follower: f.heard.follower, Left: f.left, Acknowledged: f.acked,
+		Shard: f.shard.Name, Role: f.role, Reason: f.reason, Follower: f.heard.follower, Acknowledged: f.acked,
+		Advice: f.advice, Hazard: f.hazard,
 		Degraded: f.outdated.Load() || degraded(f.role, f.asOf, now, f.complete, f.cfg.LagLimit),
 	}
 	if !f.asOf.IsZero() {
 		s.Lag, s.Known = max(now.Sub(f.asOf), 0), true
 	}
-	if slot := f.heard.slot; slot != nil {
+	if slot := f.heard.slot; slot != nil && slot.database == f.heard.database {
 		s.Slot, s.WALStatus, s.RetainedBytes, s.SafeBytes = f.slot, slot.walStatus, slot.retained, slot.safe
 	}
-	s.Reason, s.Unfollowed = cmp.Or(s.Reason, f.trouble), len(s.Left)
-	if f.reason != "" {
-		s.Advice = f.advice
+	if s.Degraded {
+		s.DegradedFor = now.Sub(f.wellAt)
 	}
-	if s.Role == Off {
+	s.Reason = cmp.Or(s.Reason, f.hindrance, f.trouble)
+	switch {
+	case s.Role == Off:
 		s.Unfollowed = len(f.known)
+	case len(f.left) > 0:
+		s.Left, s.Unfollowed = f.left, len(f.left)
+	}
+	switch {
+	case !s.Degraded || s.Reason != "" || s.Role == Starting:
+	case s.Known && s.Lag > f.cfg.LagLimit:
+		s.Reason = fmt.Sprintf("following lags by more than %v", f.cfg.LagLimit)
+	default:
+		s.Reason = "following has not begun yet"
 	}
 	return s
 }
@@ -242,5 +275,5 @@ func (f *follower) snapshot(now time.Time) State {
 func (f *follower) degraded(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.outdated.Load() || degraded(f.role, f.asOf, now, f.complete, f.cfg.LagLimit)
+	return f.outdated.Load() || !f.passive() && degraded(f.role, f.asOf, now, f.complete, f.cfg.LagLimit)
 }

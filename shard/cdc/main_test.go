@@ -79,6 +79,16 @@ func newBed(t testing.TB) *bed {
 	return bedAt(t, realpg.T(t).Database(t))
 }
 
+// ownedBed is a bed whose role is no superuser, but may replicate. admin is the same bed as a superuser.
+func ownedBed(t testing.TB, server *realpg.Server, with string) (b, admin *bed) {
+	t.Helper()
+	db := server.OwnedDatabase(t, realpg.OwnedOptions{Replication: true, With: with})
+	b = bedAt(t, db.DSN)
+	admin = &bed{t: t, dsn: db.SuperuserDSN, name: b.name}
+	admin.sql = admin.connect()
+	return b, admin
+}
+
 func bedAt(t testing.TB, dsn string) *bed {
 	t.Helper()
 	u, err := url.Parse(dsn)
@@ -87,9 +97,13 @@ func bedAt(t testing.TB, dsn string) *bed {
 	}
 	b := &bed{t: t, dsn: dsn, name: strings.TrimPrefix(u.Path, "/")} // slots have names of the whole server, as databases have
 	b.sql = b.connect()
-	schema, err := os.ReadFile("../origin/schema.sql")
-	if err != nil {
-		t.Fatal(err)
+	var schema []byte
+	for _, file := range []string{"../origin/schema.sql", "../origin/sql/30-watcher.sql"} {
+		script, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		schema = append(schema, script...)
 	}
 	b.script("set synchronous_commit = local; create schema ringside;" + string(schema) + "set search_path = public;" + testTables)
 	b.exec("insert into ringside.view (shard, epoch, phase) values ($1, 1, 3)", b.name)
@@ -140,6 +154,7 @@ type sink struct {
 	keys    []string
 	at      map[string]time.Time // when a key was handed out last
 	flushed []string             // shard/keyspace
+	changed []string             // keyspaces that were flushed for their fingerprints, which are not among flushed
 	largest int                  // batch
 	calls   int                  // of Invalidate
 	fail    func() error         // asked at each Invalidate; nil: never fails
@@ -174,7 +189,11 @@ func (s *sink) deps() Deps {
 		Flush: func(ctx context.Context, shard, keyspace, why string) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.flushed = append(s.flushed, keyspace)
+			if why == whyMigrated || why == whyPromoted {
+				s.changed = append(s.changed, keyspace)
+			} else {
+				s.flushed = append(s.flushed, keyspace)
+			}
 			return ctx.Err()
 		},
 	}
@@ -213,6 +232,16 @@ func (s *sink) flushes() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.flushed)
+}
+
+// migrated returns the keyspaces that were flushed for their fingerprints since the last call, sorted, each once.
+func (s *sink) migrated() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	names := s.changed
+	s.changed = nil
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // follow runs Followers of the bed until the returned function is called, or the test ends.

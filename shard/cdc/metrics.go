@@ -55,7 +55,7 @@ func newMetrics(reg prometheus.Registerer, states func() []State) *metrics {
 		"changes_total":       {"Changes read from the log, by kind.", []string{"shard", "kind"}},
 		"invalidations_total": {"Rows handed out for invalidation.", []string{"shard"}},
 		"failures_total":      {"Calls to invalidate or flush that failed, and were made again.", []string{"shard"}},
-		"flushes_total":       {"Flushes, after a TRUNCATE or because changes may have been missed.", []string{"shard"}},
+		"flushes_total":       {"Flushes, after a TRUNCATE or a migration, or because changes may have been missed.", []string{"shard"}},
 		"takeovers_total":     {"How often this sidecar began to follow the shard.", []string{"shard"}},
 	} {
 		m.vecs[name] = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_cdc_" + name, Help: v.help}, v.labels)

@@ -14,8 +14,12 @@ var errForeign = errors.New("the database belongs to another cluster")
 // own, because lead uses it only if it comes from the site's server.
 func (f *follower) openOwned(ctx context.Context) (*site, error) {
 	st, err := openSite(ctx, f.shard, f.cfg)
-	if err != nil || f.deps.Owns == nil {
-		return st, err
+	if err != nil {
+		return nil, err
+	}
+	st.asker = f.asker
+	if f.deps.Owns == nil {
+		return st, nil
 	}
 	if err := st.checkOwner(ctx, f.deps.Owns); err != nil {
 		st.close()
@@ -25,8 +29,8 @@ func (f *follower) openOwned(ctx context.Context) (*site, error) {
 }
 
 func (s *site) checkOwner(ctx context.Context, owns func(topology []byte) error) error {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
+	ctx, done := s.bounded(ctx)
+	defer done()
 	var topology []byte
 	err := s.conn.QueryRow(ctx, `select topology from ringside.view`).Scan(&topology)
 	if errors.Is(err, pgx.ErrNoRows) || code(err) == codeUndefinedTable || code(err) == codeUndefinedSchema {

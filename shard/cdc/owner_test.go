@@ -45,7 +45,7 @@ func TestOnlyOurOwnSlotIsDropped(t *testing.T) {
 	f := newFollower(Shard{Name: b.name, DSN: b.dsn}, quick().WithDefaults(), Deps{Owns: ownsOurs}, nil, log)
 	for _, c := range []struct{ topology, left string }{{"theirs", SlotName(b.name)}, {"ours", ""}} {
 		b.exec(`update ringside.view set topology = $1`, []byte(c.topology))
-		f.leave(t.Context())
+		f.leave(t.Context(), true)
 		if got := b.slots(); got != c.left {
 			t.Errorf("the database is %s: slots %q are left", c.topology, got)
 		}
@@ -56,7 +56,8 @@ func TestSessionOfABlankDatabaseFollowsNothing(t *testing.T) {
 	t.Parallel()
 	b := newBed(t)
 	b.exec(`delete from ringside.view`)
-	f := &follower{shard: Shard{Name: b.name, DSN: b.dsn}, cfg: quick().WithDefaults(), deps: Deps{Owns: ownsOurs}}
+	log := slog.New(slog.DiscardHandler)
+	f := newFollower(Shard{Name: b.name, DSN: b.dsn}, quick().WithDefaults(), Deps{Owns: ownsOurs}, nil, log)
 	site, err := f.openOwned(t.Context())
 	if err != nil {
 		t.Fatal(err)

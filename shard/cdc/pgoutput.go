@@ -267,14 +267,14 @@ func decodeFrame(data []byte) (any, error) {
 	return nil, &malformedError{fmt.Sprintf("a frame %q of %d bytes", data[0], len(data))}
 }
 
-// appendStatus appends a whole CopyData message that acknowledges everything before lsn. All three positions are given, since a zero one would
-// count as acknowledged as well. The server answers with a keepalive.
-func appendStatus(b []byte, lsn LSN, microseconds int64) []byte {
+// appendStatus appends a whole CopyData message that says how far the log is written, and how far flushed and applied;
+// 0 says nothing. The server answers with a keepalive.
+func appendStatus(b []byte, written, flushed LSN, microseconds int64) []byte {
 	const body = 1 + 3*8 + 8 + 1
 	b = append(b, 'd')
 	b = binary.BigEndian.AppendUint32(b, 4+body)
 	b = append(b, 'r')
-	for range 3 { // written, flushed, applied
+	for _, lsn := range [...]LSN{written, flushed, flushed} {
 		b = binary.BigEndian.AppendUint64(b, uint64(lsn))
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(microseconds)) // since 2000

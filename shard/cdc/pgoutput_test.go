@@ -132,7 +132,7 @@ func TestDecodeFrame(t *testing.T) {
 		}
 	}
 	want := join('d', u32(4+34), 'r', u64(5), u64(5), u64(5), u64(8), byte(1))
-	if got := appendStatus(nil, 5, 8); !slices.Equal(got, want) {
+	if got := appendStatus(nil, 5, 5, 8); !slices.Equal(got, want) {
 		t.Errorf("status %q, want %q", got, want)
 	}
 }

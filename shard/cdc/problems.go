@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
+
+// degradedAWhile is how long a shard is degraded before that is a problem. A start, a change of follower and a flush
+// take less.
+const degradedAWhile = 10 * time.Second
 
 // Problems returns what an operator must know of s, one line each, with the cause and, where there is one, the cure.
 func (s State) Problems() []string {
@@ -19,11 +24,14 @@ func (s State) Problems() []string {
 	switch {
 	case s.Role == Off:
 		add("changes made by others are not followed, so cached rows may be as old as their ttl: %s", why)
-	case s.Degraded && s.Role != Starting && why != "":
+	case s.DegradedFor > degradedAWhile && why != "":
 		add("changes made by others may be noticed late, so rows are cached only briefly: %s", why)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Left)) {
 		add("changes of keyspace %s are not followed, so its cached rows may be as old as their ttl: %s", name, s.Left[name])
+	}
+	if s.Hazard != "" {
+		add("the publication %s can block writes or migrations: let its owner run %s", Publication, s.Hazard)
 	}
 	return lines
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -23,27 +22,21 @@ const (
 	// gather is the least time from one hand-out to the next: each costs a question to the shard, and a round trip to each cache server concerned. A change
 	// that comes after a while of quiet waits for nothing.
 	gather = 4 * time.Millisecond
-	// failedPause is the first pause after a failed Invalidate or Flush. It doubles up to failedMost.
-	failedPause = 100 * time.Millisecond
-	failedMost  = 2 * time.Second
 	// watchEvery is how often the slot itself is looked at.
 	watchEvery = 5 * time.Second
-	// lockedFor is how long altering the publication may keep changes from being handed out, while others have locked a table.
-	lockedFor = 100 * time.Millisecond
 	// silence is how long a heartbeat may be under way while nothing at all comes from the server.
 	silence = 30 * time.Second
 )
 
-// session is one time of following: from taking the slot until something fails. Three goroutines: one reads and takes apart, one hands out and owns
-// the queue and the session on the shard, one acknowledges.
+// session is one time of following: from taking the slot until something fails. Three goroutines: one reads and takes
+// apart, one hands out and owns the queue, one acknowledges.
 type session struct {
-	*follower
-	site     *site
-	stream   *stream
-	survey   string // what the publication was made for
-	unmade   bool   // it is not what it should be, and may be yet
-	assemble *assembler
-	token    string
+	*term
+	stream    *stream
+	signature string // of the survey that it was begun for
+	unmade    bool   // the publication is not what it should be, and may be yet
+	assemble  *assembler
+	beatToken string // begins the content of its heartbeats
 
 	items     chan item
 	acked     atomic.Uint64
@@ -62,17 +55,17 @@ type session struct {
 		local  time.Time // when the last one was sent
 		server time.Time // the same by the server's clock
 	}
-	owed    due    // what the shard wanted flushed when it was last looked at
-	barrier uint64 // 0: what is owed has to be flushed. Else it was, and once more when all transactions before this id have ended
+	confirmed LSN           // to the slot
+	catchUp   time.Duration // from begun until the first heartbeat came by; 0: it has not
 }
 
-func newSession(f *follower, site *site, stream *stream, v survey, unmade bool) *session {
+// newSession returns the session of a stream that was opened at begun.
+func newSession(t *term, stream *stream, o outcome, begun time.Time) *session {
 	s := &session{
-		follower: f, site: site, stream: stream, survey: v.fingerprint(), unmade: unmade, token: rand.Text() + ":",
-		items: make(chan item, itemsAhead), answerNow: make(chan struct{}, 1),
+		term: t, stream: stream, signature: o.signature(), unmade: o.failed != nil, beatToken: rand.Text() + ":",
+		begun: begun, items: make(chan item, itemsAhead), answerNow: make(chan struct{}, 1),
 	}
-	s.assemble = newAssembler(v.publication.covers(f.cfg.Keyspaces, v.relations), f.cfg.pieceKeys(), s.token, f.counts)
-	s.begun = time.Now()
+	s.assemble = newAssembler(o.covers(t.cfg.Keyspaces), t.cfg.pieceKeys(), s.beatToken, t.counts)
 	return s
 }
 
@@ -92,8 +85,12 @@ func (s *session) run(ctx context.Context) error {
 	group.Go(func() error { return s.handOut(ctx) })
 	group.Go(func() error { return s.acknowledge(ctx) })
 	err := group.Wait()
-	_ = s.stream.acknowledge(LSN(s.acked.Load()), time.Now()) // else the next follower is given it once more
-	s.seen = max(s.seen, LSN(s.acked.Load()))
+	_ = s.confirm(ctx) // else the next follower is given it once more
+	acked := LSN(s.acked.Load())
+	if acked > s.confirmed {
+		s.unconfirmed = acked
+	}
+	s.seen = max(s.seen, acked)
 	return err
 }
 
@@ -110,7 +107,7 @@ func (s *session) read(ctx context.Context) error {
 	for {
 		frame, err := s.stream.receive()
 		if err != nil {
-			return errors.Join(ctx.Err(), err)
+			return &streamError{errors.Join(ctx.Err(), err)}
 		}
 		s.heardAt.Store(int64(time.Since(s.begun)))
 		var it item
@@ -145,7 +142,7 @@ func poke(c chan struct{}) {
 	}
 }
 
-// acknowledge tells the server regularly what it may forget. It goes on while reading has stopped, or the server would give us up.
+// acknowledge tells the server regularly how far we are. It goes on while reading has stopped, or the server would give us up.
 func (s *session) acknowledge(ctx context.Context) error {
 	tick := time.NewTicker(statusEvery)
 	defer tick.Stop()
@@ -164,16 +161,15 @@ func (s *session) acknowledge(ctx context.Context) error {
 
 // handOut hands out what was read, as soon as it is visible.
 func (s *session) handOut(ctx context.Context) error {
-	if err := s.watch(ctx); err != nil {
+	if err := s.watchSlot(ctx); err != nil {
 		return err
 	}
 	if err := s.beat(ctx); err != nil {
 		return err
 	}
-	beat, watch, check := time.NewTicker(s.cfg.Beat), time.NewTicker(watchEvery), time.NewTicker(s.cfg.Check)
+	beat, watch := time.NewTicker(s.cfg.Beat), time.NewTicker(watchEvery)
 	defer beat.Stop()
 	defer watch.Stop()
-	defer check.Stop()
 	retry := time.NewTimer(time.Hour)
 	defer retry.Stop()
 	for {
@@ -194,13 +190,11 @@ func (s *session) handOut(ctx context.Context) error {
 		case <-retry.C:
 			err = s.deliver(ctx)
 		case <-beat.C:
-			if err = s.beat(ctx); err == nil {
-				err = s.settleDebt(ctx)
-			}
+			err = s.tick(ctx)
 		case <-watch.C:
-			err = s.watch(ctx)
-		case <-check.C:
-			err = s.check(ctx)
+			err = s.watchSlot(ctx)
+		case v := <-s.toSession:
+			err = s.check(ctx, v)
 		}
 		if err != nil {
 			return err
@@ -213,6 +207,17 @@ func (s *session) handOut(ctx context.Context) error {
 			retry.Reset(s.blocked)
 		}
 	}
+}
+
+// tick does what is due every Config.Beat.
+func (s *session) tick(ctx context.Context) error {
+	if err := s.confirm(ctx); err != nil {
+		return err
+	}
+	if err := s.beat(ctx); err != nil {
+		return err
+	}
+	return s.settleDebt(ctx)
 }
 
 // takeMore takes what has been read meanwhile, so that many small transactions share a batch.
@@ -268,66 +273,23 @@ func (s *session) deliver(ctx context.Context) error {
 
 // invalidate hands out one batch, as often as it takes.
 func (s *session) invalidate(ctx context.Context, b batch) error {
+	var names []string
 	for _, ks := range b.flush {
-		if err := s.flush(ctx, ks.Name, "table "+ks.Table+" was truncated"); err != nil {
-			return err
-		}
+		names = append(names, ks.Name)
+	}
+	if err := s.flush(ctx, names, "the table was truncated, or a changed row cannot be named"); err != nil {
+		return err
 	}
 	if len(b.keys) == 0 {
 		return nil
 	}
-	err := s.insist(ctx, "invalidate", func() error {
-		limited, cancel := context.WithTimeout(ctx, s.cfg.InvalidateTimeout)
-		defer cancel()
-		return s.deps.Invalidate(limited, b.keys)
+	err := s.insist(ctx, "invalidate", s.cfg.InvalidateTimeout, func(ctx context.Context) error {
+		return s.deps.Invalidate(ctx, b.keys)
 	})
 	if err == nil {
 		s.counts.invalidated.Add(float64(len(b.keys)))
 	}
 	return err
-}
-
-// flush flushes one keyspace, or all of them if it has no name.
-func (s *session) flush(ctx context.Context, name, why string) error {
-	s.log.Warn("flushing cached rows", "keyspace", name, "why", why)
-	s.counts.flushed.Inc()
-	return s.insist(ctx, "flush", func() error {
-		limited, cancel := context.WithTimeout(ctx, s.cfg.FlushTimeout)
-		defer cancel()
-		return s.deps.Flush(limited, s.shard.Name, name, why)
-	})
-}
-
-// insist repeats a call until it succeeds or ctx ends: nothing behind it may be handed out or acknowledged before.
-func (s *session) insist(ctx context.Context, what string, call func() error) error {
-	for pause := failedPause; ; pause = min(2*pause, failedMost) {
-		err := call()
-		if err == nil {
-			if pause > failedPause {
-				s.hindered("")
-				s.say(slog.LevelInfo, "changes are handed out again")
-			}
-			return nil
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		s.counts.failed.Inc()
-		s.hindered(what + ": " + err.Error())
-		s.say(slog.LevelWarn, "changes could not be handed out; trying again", "step", what, "error", err)
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
-		}
-	}
-}
-
-// hindered shows, until the shard is looked at again, what keeps changes from being handed out.
-func (s *session) hindered(by string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.trouble = by
 }
 
 // beat sends a heartbeat through the log, unless the last one is still under way.
@@ -341,7 +303,7 @@ func (s *session) beat(ctx context.Context) error {
 		return nil
 	}
 	local := time.Now()
-	server, err := s.site.mark(ctx, s.token+strconv.FormatUint(s.beats.sent+1, 10))
+	server, err := s.site.mark(ctx, s.beatToken+strconv.FormatUint(s.beats.sent+1, 10))
 	if err != nil {
 		return err
 	}
@@ -353,21 +315,25 @@ func (s *session) beat(ctx context.Context) error {
 // beatPassed notes that all before the heartbeat has been handed out, and lets the others know.
 func (s *session) beatPassed(ctx context.Context, number uint64) error {
 	s.beats.passed = number
+	if s.catchUp == 0 {
+		s.catchUp = time.Since(s.begun)
+	}
 	s.mu.Lock()
 	s.asOf = later(s.asOf, s.beats.local)
+	if s.complete {
+		s.wellAt = later(s.wellAt, s.beats.local)
+	}
 	s.follower.acked = s.queue.acked
 	s.mu.Unlock()
 	return s.site.passed(ctx, s.beats.server, s.queue.acked)
 }
 
-// watch looks at the slot, and at what is owed.
-func (s *session) watch(ctx context.Context) error {
-	asked := time.Now()
-	seen, err := s.site.look(ctx)
+// watchSlot looks at the slot, and at what is owed.
+func (s *session) watchSlot(ctx context.Context) error {
+	seen, err := s.look(ctx)
 	if err != nil {
 		return err
 	}
-	s.hear(seen, asked)
 	if seen.due.seq != s.owed.seq {
 		s.owed, s.barrier = seen.due, 0
 	}
@@ -387,21 +353,15 @@ func (s *session) settleDebt(ctx context.Context) error {
 	if s.barrier != 0 && now.xmin < s.barrier {
 		return nil
 	}
-	all := slices.Contains(s.owed.keyspaces, allKeyspaces)
-	for _, name := range s.owed.keyspaces {
-		if name == allKeyspaces {
-			name = ""
-		} else if all && s.barrier == 0 {
-			continue
-		}
-		if name == "" && s.barrier != 0 {
-			continue // the slot was made when all of them had ended
-		}
-		if err := s.flush(ctx, name, s.owed.why); err != nil {
-			return err
-		}
+	names := s.owed.keyspaces
+	named := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == allKeyspaces })
+	if s.barrier != 0 {
+		names = named // a new slot was made when all of those transactions had ended
 	}
-	if s.barrier == 0 && now.xmin < now.xmax && slices.ContainsFunc(s.owed.keyspaces, func(n string) bool { return n != allKeyspaces }) {
+	if err := s.flush(ctx, names, s.owed.why); err != nil {
+		return err
+	}
+	if s.barrier == 0 && now.xmin < now.xmax && len(named) > 0 {
 		s.barrier = now.xmax
 		return nil
 	}
@@ -409,17 +369,19 @@ func (s *session) settleDebt(ctx context.Context) error {
 		return err
 	}
 	s.owed.keyspaces, s.barrier = nil, 0
-	return s.rehear(ctx, s.site)
+	_, err = s.look(ctx)
+	return err
 }
 
 // check ends the session when the tables are not those that are followed: it begins anew with those.
-func (s *session) check(ctx context.Context) error {
-	v, err := s.site.survey(ctx, s.cfg.Keyspaces)
-	if err == nil && v.fingerprint() == s.survey && s.unmade {
-		v, _, err = s.site.publish(ctx, s.cfg.Keyspaces, true, nil, lockedFor)
+func (s *session) check(ctx context.Context, v survey) error {
+	if v.signature() == s.signature && s.unmade {
+		if err := s.publisher.publish(ctx, true, nil, func(o outcome) { v = o.survey }); err != nil {
+			return err
+		}
 	}
-	if err == nil && v.fingerprint() != s.survey {
+	if v.signature() != s.signature {
 		return errChanged
 	}
-	return err
+	return nil
 }

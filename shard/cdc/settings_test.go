@@ -55,20 +55,26 @@ func (b *bed) asRole(role string) string {
 func TestPrivileges(t *testing.T) {
 	server := realpg.Alone(t, nil)
 	b := bedAt(t, server.DSN())
-	b.script(`create role app login; grant usage on schema ringside to app; grant select on ringside.view to app; grant select, update on ringside.cdc to app`)
+	b.script(`create role app login; grant usage on schema ringside to app; grant select on ringside.view to app; grant select, update on ringside.cdc to app;
+grant all on ringside.watcher, ringside.fingerprint to app`)
 	var s sink
 	plain := *b
 	plain.dsn = b.asRole("app")
 	f, _ := plain.follow(quick(), &s)
-	if state := b.awaitRole(f, Off); !strings.Contains(state.Reason, "create the publication") {
+	if state := b.awaitRole(f, Off); !strings.Contains(state.Advice, "alter role ... replication") {
 		t.Errorf("state %+v", state)
 	}
-	b.script(`create publication ringside for table users (id), orders (tenant, id) with (publish_via_partition_root = true)`)
-	eventually(t, "the lack of the next privilege shows", func() bool { return strings.Contains(f.State()[0].Reason, "replication role") })
 	b.script(`alter role app replication`)
+	eventually(t, "the lack of the next privilege shows", func() bool {
+		return strings.Contains(f.State()[0].Reason, "create the publication")
+	})
+	b.script(`create publication ringside for table users (id), orders (tenant, id) with (publish_via_partition_root = true)`)
 	state := b.awaitRole(f, Active)
 	if why := state.Left["doc"]; !strings.Contains(why, "lacks the table") || len(state.Left) != 1 {
 		t.Errorf("left are %v", state.Left)
+	}
+	if !strings.Contains(state.Hazard, `ADD TABLE ONLY "public"."users"`) {
+		t.Errorf("the column lists that the role may not remove are not told of: %q", state.Hazard)
 	}
 	b.script("insert into users values (1, '', ''); insert into docs values (gen_random_uuid(), '')")
 	b.probe(&s)

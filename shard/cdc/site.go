@@ -2,13 +2,12 @@ package cdc
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"net"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgpool"
 )
@@ -20,139 +19,146 @@ const LagSQL = `select follower, case when flush_due = '{}' and beat <= clock_ti
 // application is the application_name of a follower's connections.
 const application = "ringside changes"
 
-// site is a session on the shard, for all that is not the stream. It is not safe for concurrent use.
+// site is a session on the shard, for all that is not the stream. It is safe for concurrent use: statements take turns.
 type site struct {
-	conn    *pgx.Conn
-	shard   string
-	slot    string
-	timeout time.Duration
-	started string // when the server was started: tells whether the stream comes from the same one
-	blank   bool   // the database was no shard when its owner was checked
+	asker    *asker
+	slot     string
+	timeout  time.Duration
+	version  int    // server_version_num
+	started  string // when the server was started: tells whether the stream comes from the same one
+	timeline string // see readTimeline
+	blank    bool   // the database was no shard when its owner was checked
+	pooled   bool   // a transaction pooler stands before the server: its tables can be watched, its log not followed
+	ended    chan struct{}
+
+	turn sync.Mutex // guards conn; see bounded
+	conn *pgx.Conn
 }
 
-// openSite connects and makes sure that this is the shard's primary. It costs one session beside the budget of the pools.
+// openSite connects and makes sure that this is the shard's primary. It costs one session beside the budget of the
+// pools. When ctx ends, statements have closeTimeout left, which is for the last words of a follower that stops.
 func openSite(ctx context.Context, s Shard, cfg Config) (*site, error) {
+	limited, cancel := context.WithTimeout(ctx, cfg.CallTimeout)
+	defer cancel()
+	conn, err := connectSite(limited, s, cfg, true)
+	pooled := pgpool.NeedsDirectDSN(err)
+	if pooled {
+		conn, err = connectSite(limited, s, cfg, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	st := &site{
+		conn: conn, asker: &asker{shard: s.Name, slot: s.slot()}, slot: s.slot(), timeout: cfg.CallTimeout,
+		pooled: pooled, ended: make(chan struct{}),
+	}
+	go st.abortAfter(ctx, conn.PgConn().Conn())
+	err = conn.QueryRow(limited, `select `+startedSQL+`, pg_catalog.current_setting('server_version_num')::int`).
+		Scan(&st.started, &st.version)
+	if err == nil {
+		st.timeline, err = st.readTimeline(limited)
+	}
+	if err != nil {
+		st.close()
+		return nil, err
+	}
+	return st, nil
+}
+
+func connectSite(ctx context.Context, s Shard, cfg Config, ownSession bool) (*pgx.Conn, error) {
 	cc, err := s.configure(pgpool.Options{
+		OwnSession:       ownSession,
 		ApplicationName:  application,
 		StatementTimeout: cfg.CallTimeout,
 		LockTimeout:      cfg.CallTimeout / 2,
+		UTF8:             true,
 		Settings: map[string]string{
 			// A synchronous standby that does not answer must not hold up the heartbeat.
-			"synchronous_commit": "local",
-			// The session is idle for as long as the cache servers do not answer.
+			"synchronous_commit":   "local",
 			"idle_session_timeout": "0",
+			"plan_cache_mode":      "force_generic_plan", // planning the survey costs more than running it
 		},
 	})
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, cfg.CallTimeout)
-	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, cc)
-	if err != nil {
-		return nil, err
+	if !ownSession {
+		cc.DefaultQueryExecMode = pgx.QueryExecModeExec // prepares nothing
 	}
-	st := &site{conn: conn, shard: s.Name, slot: s.slot(), timeout: cfg.CallTimeout}
-	var version int
-	if err := conn.QueryRow(ctx, `select pg_catalog.pg_postmaster_start_time()::text, current_setting('server_version_num')::int`).Scan(&st.started, &version); err != nil {
-		st.close()
-		return nil, err
+	return pgx.ConnectConfig(ctx, cc)
+}
+
+// startedSQL is when the server was started, in a form that no setting changes.
+const startedSQL = `extract(epoch from pg_catalog.pg_postmaster_start_time())::text`
+
+// abortAfter closes the socket closeTimeout after ctx has ended. It returns when the site is closed, at the latest.
+func (s *site) abortAfter(ctx context.Context, socket net.Conn) {
+	select {
+	case <-s.ended:
+		return
+	case <-ctx.Done():
 	}
-	if version < oldestServer {
-		st.close()
-		return nil, &settingError{"the server is older than PostgreSQL 15", "upgrade it", true}
+	select {
+	case <-s.ended:
+	case <-time.After(closeTimeout):
+		_ = socket.Close() // the statement under way reports it
 	}
-	return st, nil
 }
 
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
+// close must be called once, when no statement is under way.
 func (s *site) close() {
+	defer close(s.ended)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_ = s.conn.Close(ctx) // nothing is left to lose
 }
 
-// bounded returns the context of one statement. The server's own limit comes a little earlier.
-func (s *site) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.timeout+s.timeout/4)
+// closed reports whether the connection has broken.
+func (s *site) closed() bool {
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	return s.conn.IsClosed()
 }
 
-// sight is what the shard says about how it is followed.
-type sight struct {
-	past      history
-	follower  string
-	keyspaces []string // those that the follower knows, each as describe gives it, and its marks
-	age       time.Duration
-	aged      bool // age is known
-	due       due
-	slot      *slotInfo // nil: there is none
-	walLevel  string
-	keep      string // max_slot_wal_keep_size
+// bounded takes the connection, until done is called, and returns the context of one statement. The server's own limit
+// comes a little earlier. The end of ctx does not cancel it, since that would close the connection for all goroutines.
+func (s *site) bounded(ctx context.Context) (_ context.Context, done func()) {
+	s.turn.Lock()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout+s.timeout/4)
+	return ctx, func() {
+		cancel()
+		s.turn.Unlock()
+	}
 }
-
-// due is what must be flushed before the shard can be said to be followed. It is written down before the reason for it goes away, so that it
-// survives whoever was to do it.
-type due struct {
-	keyspaces []string // by name; allKeyspaces stands for all
-	why       string
-	seq       int64 // rises whenever something is added
-}
-
-const allKeyspaces = "*"
-
-const lookSQL = `
-select c.slot, c.system_id, c.timeline, c.follower, c.keyspaces, c.flush_due, c.flush_why, c.flush_seq,
-	case when c.flush_due = '{}' then extract(epoch from clock_timestamp() - c.beat)::float8 end,
-	s.slot_name is not null, coalesce(s.plugin::text, ''), coalesce(s.database::text, ''), coalesce(s.temporary, false), coalesce(s.active, false),
-	coalesce(s.wal_status, ''), coalesce(pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_lsn(), s.restart_lsn), 0)::int8, coalesce(s.safe_wal_size, -1),
-	current_setting('wal_level'), current_setting('max_slot_wal_keep_size'), (select v.shard from ringside.view v)
-from ringside.cdc c left join pg_catalog.pg_replication_slots s on s.slot_name = $1::text`
-
-var errNotInstalled = &notReadyError{"the schema ringside is not installed there, or is older than this sidecar"}
 
 // look asks how the shard is followed. The error is a *notReadyError when the shard is not installed, or is another.
-func (s *site) look(ctx context.Context) (sight, error) {
+func (s *site) look(ctx context.Context) (sight, error) { return s.ask(ctx, claim{}) }
+
+// ask is look with a request for the lease.
+func (s *site) ask(ctx context.Context, c claim) (sight, error) {
 	if s.blank { // any cluster may have installed it since: the next session checks
 		return sight{}, errNotInstalled
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
-	var v sight
-	var age *float64
-	var exists bool
-	var slot slotInfo
-	var shard *string
-	err := s.conn.QueryRow(ctx, lookSQL, s.slot).Scan(&v.past.slot, &v.past.system, &v.past.timeline, &v.follower, &v.keyspaces,
-		&v.due.keyspaces, &v.due.why, &v.due.seq, &age, &exists, &slot.plugin, &slot.database, &slot.temporary, &slot.active,
-		&slot.walStatus, &slot.retained, &slot.safe, &v.walLevel, &v.keep, &shard)
-	switch {
-	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedTable, code(err) == codeUndefinedSchema, err == nil && shard == nil:
-		return v, errNotInstalled
-	case err != nil:
-		return v, err
-	case *shard != s.shard:
-		return v, &notReadyError{fmt.Sprintf("the database is that of shard %q", *shard)}
+	ctx, done := s.bounded(ctx)
+	defer done()
+	q := s.asker.question(c)
+	args := make([]any, len(q.args))
+	for i, arg := range q.args {
+		args[i] = arg
 	}
-	if age != nil && *age >= 0 { // else the server's clock has been set back since, and nothing is known
-		v.age, v.aged = time.Duration(*age*float64(time.Second)), true
-	}
-	if exists {
-		v.slot = &slot
-	}
-	return v, nil
+	var answer string
+	err := s.conn.QueryRow(ctx, `select coalesce(`+q.sql+`, '')`, args...).Scan(&answer)
+	return q.read(answer, err)
 }
 
-// oweFlush writes down what must be flushed.
-func oweFlush(ctx context.Context, db execer, keyspaces []string, why string) error {
-	_, err := db.Exec(ctx, `update ringside.cdc set flush_why = $2, flush_seq = flush_seq + 1,
-	flush_due = (select array_agg(distinct x order by x) from unnest(flush_due || $1::text[]) x)`, keyspaces, why)
-	return err
-}
+// oweSQL writes down that the keyspaces $1 must be flushed, and why.
+const oweSQL = `update ringside.cdc set flush_why = $2, flush_seq = flush_seq + 1,
+	flush_due = (select array_agg(distinct x order by x) from unnest(flush_due || $1::text[]) x)`
 
-// execer is a session or a transaction.
-type execer interface {
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+func (s *site) owe(ctx context.Context, keyspaces []string, why string) error {
+	return s.exec(ctx, oweSQL, keyspaces, why)
 }
 
 // paid strikes out what was flushed, unless something has been added meanwhile.
@@ -162,11 +168,11 @@ func (s *site) paid(ctx context.Context, d due) error {
 
 // takeOver writes down who follows which slot of which server. It is called with the slot in hand, by the server's process of that id. Whoever
 // was paused, and has lost it since, must not say so any more: the one that follows by now may know other keyspaces. The error is errTaken then.
-func (s *site) takeOver(ctx context.Context, now server, sidecar string, keyspaces []string, process string) error {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
+func (s *site) takeOver(ctx context.Context, now server, sidecar string, keyspaces []string, process int) error {
+	ctx, done := s.bounded(ctx)
+	defer done()
 	tag, err := s.conn.Exec(ctx, `update ringside.cdc set slot = $1, system_id = $2, timeline = $3, follower = $4, keyspaces = $5
-where exists (select from pg_catalog.pg_replication_slots where slot_name = $1::text and active_pid::text = $6)`,
+where exists (select from pg_catalog.pg_replication_slots where slot_name = $1::text and active_pid = $6)`,
 		s.slot, now.system, now.timeline, sidecar, keyspaces, process)
 	if err == nil && tag.RowsAffected() == 0 {
 		err = errTaken
@@ -176,8 +182,8 @@ where exists (select from pg_catalog.pg_replication_slots where slot_name = $1::
 
 // mark puts a heartbeat into the log and returns the server's time right before. Whatever was visible at that time stands before it in the log.
 func (s *site) mark(ctx context.Context, content string) (time.Time, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
+	ctx, done := s.bounded(ctx)
+	defer done()
 	var at time.Time
 	// The time is taken in a row that is made before the message is.
 	err := s.conn.QueryRow(ctx, `select t.at, pg_catalog.pg_logical_emit_message(true, $1, $2)::text
@@ -192,8 +198,8 @@ func (s *site) passed(ctx context.Context, at time.Time, acked LSN) error {
 }
 
 func (s *site) snapshot(ctx context.Context) (snapshot, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
+	ctx, done := s.bounded(ctx)
+	defer done()
 	var text string
 	if err := s.conn.QueryRow(ctx, `select pg_catalog.pg_current_snapshot()::text`).Scan(&text); err != nil {
 		return snapshot{}, err
@@ -201,32 +207,9 @@ func (s *site) snapshot(ctx context.Context) (snapshot, error) {
 	return parseSnapshot(text)
 }
 
-func (s *site) dropSlot(ctx context.Context) error {
-	return s.exec(ctx, `select pg_catalog.pg_drop_replication_slot($1)`, s.slot)
-}
-
-// abandonSlot drops the slot if this database has it. The server takes a moment to see that a stream has ended, so a slot that is in use is tried again after each pause, for as long
-// as a call may take.
-func (s *site) abandonSlot(ctx context.Context, pause time.Duration) error {
-	for begun := time.Now(); ; {
-		err := s.exec(ctx, `select pg_catalog.pg_drop_replication_slot(slot_name) from pg_catalog.pg_replication_slots where slot_name = $1::text and database = current_database()`, s.slot)
-		if code(err) == codeUndefinedObject {
-			return nil // another sidecar was faster
-		}
-		if code(err) != codeInUse || time.Since(begun) > s.timeout {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
-		}
-	}
-}
-
 func (s *site) exec(ctx context.Context, sql string, args ...any) error {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
+	ctx, done := s.bounded(ctx)
+	defer done()
 	_, err := s.conn.Exec(ctx, sql, args...)
 	return err
 }

@@ -21,15 +21,17 @@ const (
 	senderTimeout = 5 * time.Second
 	statusEvery   = time.Second
 	writeTimeout  = 5 * time.Second
+	// advanceTimeout bounds the advancing of a slot, which reads the log from the slot's restart position.
+	advanceTimeout = 10 * time.Minute
 )
 
 // stream is a replication connection, outside of the pools and of their budget: it takes one of the server's max_wal_senders. One goroutine may
-// receive while another one sends.
+// receive while others send.
 type stream struct {
 	conn    *pgconn.PgConn
 	slot    string
 	timeout time.Duration
-	process string // the server's id of its process, as identify learned it
+	process int // the server's id of its process, as identify learned it
 }
 
 func openStream(ctx context.Context, s Shard, cfg Config) (*stream, error) {
@@ -53,8 +55,22 @@ func openStream(ctx context.Context, s Shard, cfg Config) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream{conn: conn, slot: s.slot(), timeout: cfg.CallTimeout}, nil
+	st := &stream{conn: conn, slot: s.slot(), timeout: cfg.CallTimeout}
+	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
+		// Nothing is converted there. As UTF8, one value that is no UTF-8 would make the server end the stream.
+		if _, err := conn.Exec(ctx, "SET client_encoding = 'SQL_ASCII'").ReadAll(); err != nil {
+			st.close()
+			return nil, err
+		}
+	}
+	return st, nil
 }
+
+// streamError is an error of reading the slot, as opposed to one of the session beside it.
+type streamError struct{ err error }
+
+func (e *streamError) Error() string { return e.err.Error() }
+func (e *streamError) Unwrap() error { return e.err }
 
 func (s *stream) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -75,12 +91,12 @@ func (s *stream) identify(ctx context.Context) (now server, started string, err 
 	if now.flushed, err = parseLSN(row[2]); err != nil {
 		return now, "", err
 	}
-	row, err = s.row(ctx, "select pg_catalog.pg_postmaster_start_time()::text, pg_catalog.pg_backend_pid()", 2)
+	row, err = s.row(ctx, "select "+startedSQL+", pg_catalog.pg_backend_pid()", 2)
 	if err != nil {
 		return now, "", err
 	}
-	s.process = row[1]
-	return now, row[0], nil
+	s.process, err = strconv.Atoi(row[1])
+	return now, row[0], err
 }
 
 // row runs a command that answers with one row.
@@ -117,6 +133,15 @@ func (s *stream) createSlot(ctx context.Context, wait time.Duration) error {
 	if code(err) == codeLockNotAvailable || isTimeout(err) {
 		return fmt.Errorf("a slot can be made only when the transactions that are under way have ended, and one has not within %v: %w", wait, err)
 	}
+	return err
+}
+
+// advance lets the slot forget everything before lsn. It must come before start.
+func (s *stream) advance(ctx context.Context, lsn LSN) error {
+	ctx, cancel := context.WithTimeout(ctx, advanceTimeout)
+	defer cancel()
+	_, err := s.conn.Exec(ctx, fmt.Sprintf(`select pg_catalog.pg_replication_slot_advance(slot_name, '%[1]s')
+from pg_catalog.pg_replication_slots where slot_name = '%[2]s' and confirmed_flush_lsn < '%[1]s'`, lsn, s.slot)).ReadAll()
 	return err
 }
 
@@ -174,14 +199,26 @@ func (s *stream) receive() (any, error) {
 	}
 }
 
-// acknowledge lets the server forget everything before lsn, and shows that we are alive.
+// acknowledge shows that we are alive and have dealt with everything before lsn, which a server that shuts down waits
+// for. It does not move the slot: see confirm.go.
 func (s *stream) acknowledge(lsn LSN, now time.Time) error {
+	return s.send(appendStatus(nil, lsn, 0, serverTime(now)), now)
+}
+
+// confirm lets the slot forget everything before lsn, and takes the flush position back at once.
+func (s *stream) confirm(lsn LSN, now time.Time) error {
+	return s.send(appendStatus(appendStatus(nil, lsn, lsn, serverTime(now)), lsn, 0, serverTime(now)), now)
+}
+
+// serverTime returns the microseconds since 2000.
+func serverTime(t time.Time) int64 { return t.UnixMicro() - 946684800*1e6 }
+
+func (s *stream) send(messages []byte, now time.Time) error {
 	conn := s.conn.Conn()
 	if err := conn.SetWriteDeadline(now.Add(writeTimeout)); err != nil {
 		return err
 	}
-	const since2000 = 946684800 * 1e6
-	_, err := conn.Write(appendStatus(nil, lsn, now.UnixMicro()-since2000))
+	_, err := conn.Write(messages)
 	if errors.Is(err, net.ErrClosed) {
 		return errEnded
 	}

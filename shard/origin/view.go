@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -24,6 +25,7 @@ const (
 type word struct {
 	name         string
 	confirmation shard.Confirmation
+	prober       atomic.Pointer[prober] // see Fleet.SetProbe
 
 	mu      sync.Mutex                      // taken for every answer: what a pool says after it was replaced must not count
 	speaker *pool                           // whose answers count
@@ -107,9 +109,11 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// askSQL asks also whether nobody waits for a seat.
-var askSQL = `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on', o.n, o.oldest, o.vnodes,
-` + pgpool.NoneStarvingSQL + ` from ringside.view v, ` + outboxSQL
+// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, and for the value of probe.
+func askSQL(probe string) string {
+	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, coalesce(` + probe + `, '') from ringside.view v, ` + outboxSQL
+}
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
 // while the shard is down the only one that asks.
@@ -148,12 +152,13 @@ func (p *pool) watch(ctx context.Context) {
 			failures++
 		}
 		p.judge(err)
+		poller.failProbe(err)
 		if poller.crowded {
 			poller.monitor.Yield()
 		}
 		poller.monitor.Maintain()
 		answered = time.Now()
-		timer.Reset(max(time.Until(asked.Add(nextQuestion(p.cfg.ViewTTL, failures, rand.Float64()))), minPause))
+		timer.Reset(max(time.Until(asked.Add(nextQuestion(poller.span(), failures, rand.Float64()))), minPause))
 	}
 }
 
@@ -200,6 +205,8 @@ type poller struct {
 	monitor *pgpool.Monitor
 
 	crowded bool // by the last answer: a sidecar without any session waits for one
+
+	probeAfter time.Time // a probe has failed: polls carry none until then
 }
 
 func newPoller(p *pool) *poller { return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions)} }
@@ -209,10 +216,11 @@ func (q *poller) ask(ctx context.Context, asked time.Time) error {
 	p := q.pool
 	q.crowded = false
 	sharing := q.monitor.MustShare()
+	start := time.Now()
 	if sharing && p.sessions.Held() > 0 {
+		defer since(p.timings.poll, start)
 		return q.askShared(ctx)
 	}
-	start := time.Now()
 	if own := q.monitor.Conn(); own != nil {
 		err := q.question(ctx, own, asked)
 		if err == nil || !own.IsClosed() && !errors.Is(err, errReadOnly) {
@@ -294,7 +302,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var v viewRow
 	var box outboxRow
 	var readOnly, calm bool
-	err := conn.QueryRow(ctx, askSQL).Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm)
+	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
+		err = conn.QueryRow(ctx, askSQL(probe), args...).
+			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm, &value)
+		return value, err
+	})
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
 		return &shard.DownError{Shard: p.name, Err: errNotSetUp}

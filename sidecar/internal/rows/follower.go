@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/ring"
+	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/feed"
@@ -22,7 +24,8 @@ type Follower struct {
 	feed      *feed.Feed
 	keyspaces *keyspace.Set
 	log       *slog.Logger
-	followers *cdc.Followers // nil if invalidation is off
+	off       bool // invalidation: off
+	followers *cdc.Followers
 }
 
 // FollowerConfig says what a Follower follows.
@@ -38,59 +41,54 @@ type FollowerConfig struct {
 func NewFollower(
 	cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger,
 ) (*Follower, error) {
-	f := &Follower{backend: b, feed: topologies, keyspaces: cfg.Keyspaces, log: log}
-	if cfg.Off {
-		return f, nil
-	}
-	streams := cdc.Config{Sidecar: cfg.Sidecar, Keyspaces: cfg.Keyspaces.Keyspaces()}
+	f := &Follower{backend: b, feed: topologies, keyspaces: cfg.Keyspaces, log: log, off: cfg.Off}
+	streams := cdc.Config{Sidecar: cfg.Sidecar, Keyspaces: cfg.Keyspaces.Keyspaces(), Polled: true, NoLog: cfg.Off}
 	if err := streams.Validate(); err != nil {
 		return nil, fmt.Errorf("following changes: %w", err)
 	}
-	f.followers = cdc.New(streams, cdc.Deps{Invalidate: f.invalidate, Flush: f.flush, Owns: cfg.OwnsShard}, reg, log)
+	if cfg.Off {
+		reg = nil // its metrics are of following the log
+	}
+	deps := cdc.Deps{Invalidate: f.invalidate, FlushKeyspaces: f.flushKeyspaces, Owns: cfg.OwnsShard}
+	f.followers = cdc.New(streams, deps, reg, log)
 	return f, nil
 }
 
 // Streams returns the followers of the shards' write-ahead logs; nil if invalidation is off.
-func (f *Follower) Streams() *cdc.Followers { return f.followers }
-
-// Apply makes the Follower follow exactly the shards of t. dsn returns a shard's connection string.
-func (f *Follower) Apply(t *topology.Topology, dsn func(topology.Shard) string) error {
-	if f.followers == nil || len(f.keyspaces.Keyspaces()) == 0 {
+func (f *Follower) Streams() *cdc.Followers {
+	if f.off {
 		return nil
+	}
+	return f.followers
+}
+
+// Apply makes the Follower follow exactly the shards of t. dsn returns a shard's direct connection string.
+func (f *Follower) Apply(t *topology.Topology, dsn func(topology.Shard) string) error {
+	var every time.Duration
+	if !f.off && len(f.keyspaces.Keyspaces()) > 0 {
+		every = cdc.Config{}.WithDefaults().Look // or the lag that the polls show would exceed its limit
 	}
 	shards := make([]cdc.Shard, len(t.Shards))
 	for i, sh := range t.Shards {
-		shards[i] = cdc.Shard{Name: sh.Name, DSN: dsn(sh), Cluster: feed.SlotID(t)}
+		shards[i] = cdc.Shard{Name: sh.Name, DSN: dsn(sh), Cluster: feed.SlotID(t), Secondary: sh.Name != t.Home()}
+		f.backend.Fleet.SetProbe(sh.Name, every, func() *shard.Probe { return f.followers.Probe(sh.Name) })
 	}
 	return f.followers.Apply(shards)
 }
 
 // SetKeyspaces replaces the keyspaces whose tables are followed.
-func (f *Follower) SetKeyspaces(all []*keyspace.Keyspace) {
-	if f.followers != nil {
-		f.followers.SetKeyspaces(all)
-	}
-}
+func (f *Follower) SetKeyspaces(all []*keyspace.Keyspace) { f.followers.SetKeyspaces(all) }
 
-// Run follows the shards until ctx ends. If invalidation is off, it returns at once.
-func (f *Follower) Run(ctx context.Context) error {
-	if f.followers == nil {
-		return nil
-	}
-	return f.followers.Run(ctx)
-}
+// Run follows the shards until ctx ends. If invalidation is off, it reads no log, but still flushes after migrations
+// and promotions.
+func (f *Follower) Run(ctx context.Context) error { return f.followers.Run(ctx) }
 
 // Degraded reports whether changes of the shard's rows may be noticed late.
-func (f *Follower) Degraded(shardName string) bool {
-	return f.followers != nil && f.followers.Degraded(shardName)
-}
+func (f *Follower) Degraded(shardName string) bool { return !f.off && f.followers.Degraded(shardName) }
 
 // Problems returns one line, with cause and cure, for each shard and each keyspace whose changes are not followed as
 // they should be. It is empty if all is well, and if invalidation is off.
 func (f *Follower) Problems() []string {
-	if f.followers == nil {
-		return nil
-	}
 	var lines []string
 	for _, state := range f.followers.State() {
 		lines = append(lines, state.Problems()...)
@@ -119,12 +117,4 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// flush implements cdc.Deps.Flush.
-func (f *Follower) flush(ctx context.Context, name, keyspaceName, why string) error {
-	if keyspaceName == "" {
-		return f.flushKeyspaces(ctx, name, nil, why)
-	}
-	return f.flushKeyspaces(ctx, name, []string{keyspaceName}, why)
 }

@@ -1,0 +1,165 @@
+package cdc
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+// sight is what the shard says about how it is followed.
+type sight struct {
+	past      history
+	follower  string
+	keyspaces []string // those that the follower knows, each as describe gives it, and its marks
+	age       time.Duration
+	aged      bool // age is known
+	due       due
+	slot      *slotInfo // nil: there is none
+	published bool      // the publication exists
+	database  string
+	walLevel  string
+	keep      string // max_slot_wal_keep_size
+	report    report // of the holder of the lease
+	won       bool   // the question claimed the lease, and got it
+}
+
+// streamed reports whether a sidecar reads the shard's slot.
+func (s sight) streamed() bool {
+	return s.slot != nil && s.slot.active && s.slot.database == s.database
+}
+
+// leftovers reports whether the database has a slot or a publication of ringside.
+func (s sight) leftovers() bool {
+	return s.published || s.slot != nil && s.slot.database == s.database
+}
+
+// due is what must be flushed before the shard can be said to be followed. It is written down before the reason for it
+// goes away, so that it survives the sidecar that was to do it.
+type due struct {
+	keyspaces []string // by name; allKeyspaces stands for all
+	why       string
+	seq       int64 // rises whenever something is added
+}
+
+const allKeyspaces = "*"
+
+// sightSQL is a scalar expression for a sightJSON. retained is an expression for the bytes that the slot s keeps.
+func sightSQL(retained string) string {
+	return `(select pg_catalog.row_to_json(x)::text from (select v.shard, pg_catalog.current_database() as database,
+	c.slot as past, c.system_id as system, c.timeline, c.follower, c.keyspaces,
+	c.flush_due as due, c.flush_why as why, c.flush_seq as seq,
+	case when c.flush_due = '{}' then extract(epoch from pg_catalog.clock_timestamp() - c.beat)::float8 end as age,
+	pg_catalog.to_json(s) as slot, ` + retained + ` as retained,
+	exists (select from pg_catalog.pg_publication where pubname = '` + Publication + `') as published,
+	pg_catalog.current_setting('wal_level') as level, pg_catalog.current_setting('max_slot_wal_keep_size') as keep,
+	(select w.report from ringside.watcher w) as report,
+	case when $3::text <> '' and v.shard = $2::text
+		then ringside.claim_watch($3::text, $4::text, $5::text::boolean, $6::text::interval) end as won
+from ringside.view v, ringside.cdc c left join pg_catalog.pg_replication_slots s on s.slot_name = $1::text) x)`
+}
+
+var (
+	unmeasuredSQL = sightSQL(`0`)
+	measuredSQL   = sightSQL(`pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_lsn(), s.restart_lsn)::int8`)
+)
+
+type sightJSON struct {
+	Shard, Database, Past, System, Follower, Why, Level, Keep string
+	Timeline, Seq, Retained                                   int64
+	Keyspaces, Due                                            []string
+	Age                                                       *float64
+	Published, Won                                            bool
+	Report                                                    report
+	// Slot is the whole row, since its columns depend on the server's version.
+	Slot *struct {
+		Plugin, Database  string
+		Temporary, Active bool
+		Process           int    `json:"active_pid"`
+		WALStatus         string `json:"wal_status"`
+		Safe              *int64 `json:"safe_wal_size"`
+		Invalidated       string `json:"invalidation_reason"`
+	}
+}
+
+// asker puts the question for a sight and reads its answer. It is safe for concurrent use.
+type asker struct {
+	shard, slot string
+	// Aurora raises an error in pg_current_wal_lsn unless wal_level is logical, and a role may lack the right to call
+	// it. So a statement names it only after that level was seen, and until the server refuses it.
+	logical, refused atomic.Bool
+}
+
+// claim is a request for the shard's lease. The zero value requests nothing.
+type claim struct {
+	token, sidecar string
+	follows        bool // the sidecar wants to follow the log
+	lease          time.Duration
+}
+
+// question is one use of an asker.
+type question struct {
+	asker *asker
+	sql   string
+	args  []string
+}
+
+func (a *asker) question(c claim) question {
+	q := question{a, unmeasuredSQL, []string{
+		a.slot, a.shard, c.token, c.sidecar, strconv.FormatBool(c.follows), milliseconds(c.lease) + " ms",
+	}}
+	if a.logical.Load() && !a.refused.Load() {
+		q.sql = measuredSQL
+	}
+	return q
+}
+
+var errNotInstalled = &notReadyError{"the schema ringside is not installed there, or is older than this sidecar"}
+
+// read turns the outcome of the question into a sight. The error is a *notReadyError when the shard is not installed,
+// or is another.
+func (q question) read(answer string, err error) (sight, error) {
+	if err != nil {
+		q.asker.logical.Store(false)
+	}
+	switch c := code(err); {
+	case c == codeUndefinedTable, c == codeUndefinedSchema, c == codeUndefinedFunction, err == nil && answer == "":
+		return sight{}, errNotInstalled
+	case q.sql == measuredSQL && (c == codePrivilege || c == codeUnsupported):
+		q.asker.refused.Store(true)
+		return sight{}, err
+	case err != nil:
+		return sight{}, err
+	}
+	var j sightJSON
+	if err := json.Unmarshal([]byte(answer), &j); err != nil {
+		return sight{}, err
+	}
+	if j.Shard != q.asker.shard {
+		return sight{}, &notReadyError{fmt.Sprintf("the database is that of shard %q", j.Shard)}
+	}
+	q.asker.logical.Store(j.Level == "logical")
+	return j.sight(), nil
+}
+
+func (j sightJSON) sight() sight {
+	v := sight{
+		past: history{j.Past, j.System, j.Timeline}, follower: j.Follower, keyspaces: j.Keyspaces,
+		due: due{j.Due, j.Why, j.Seq}, published: j.Published, database: j.Database, walLevel: j.Level, keep: j.Keep,
+		report: j.Report, won: j.Won,
+	}
+	if j.Age != nil && *j.Age >= 0 { // else the server's clock has been set back since, and nothing is known
+		v.age, v.aged = time.Duration(*j.Age*float64(time.Second)), true
+	}
+	if s := j.Slot; s != nil {
+		v.slot = &slotInfo{
+			plugin: s.Plugin, database: s.Database, temporary: s.Temporary, active: s.Active, process: s.Process,
+			walStatus: s.WALStatus, invalidated: s.Invalidated, retained: j.Retained, safe: -1,
+		}
+		if s.Safe != nil {
+			v.slot.safe = *s.Safe
+		}
+	}
+	return v
+}
