@@ -23,6 +23,8 @@ type builder struct {
 	match               string   // the condition that finds the key's row
 	keyNames, keyValues []string // "a", "b" and $2::bigint, $3::text
 
+	assumptions []string // what the statement relies on that would not make it fail by itself, as conditions
+
 	queries []string // of the WITH clause
 	steps   []string // their names
 	inserts bool
@@ -43,8 +45,27 @@ func (b *builder) takeColumns(given []assignment) error {
 		b.names = append(b.names, quote(a.Name))
 		b.inserted = append(b.inserted, "given."+quote(a.Name))
 		b.updated = append(b.updated, a.sql())
+		b.assumeType(a.Name)
 	}
 	return nil
+}
+
+// assumeType notes that the column's type has decided how a value is passed. The check reads no catalog: PostgreSQL
+// analyses a prepared statement anew when its table has changed.
+func (b *builder) assumeType(name string) {
+	b.assumptions = append(b.assumptions, fmt.Sprintf("pg_typeof((null::%s).%s)::oid = '%d'",
+		b.table.quoted, quote(name), b.table.columns[name].Type))
+}
+
+// assumeComputed notes that given columns were left out because the database computes them.
+func (b *builder) assumeComputed(names []string) {
+	if len(names) == 0 {
+		return
+	}
+	b.args = append(b.args, names)
+	b.assumptions = append(b.assumptions, fmt.Sprintf(`(select count(*) from pg_catalog.pg_attribute a
+where a.attrelid = %s and a.attname = any ($%d::text[]::name[]) and (a.attgenerated <> '' or a.attidentity = 'a')) = %d`,
+		b.table.regclass, len(b.args), len(names)))
 }
 
 func (b *builder) takeKey() error {
@@ -113,8 +134,8 @@ func (b *builder) insert() {
 		" returning "+b.result(either(b.match, verdictInserted, verdictRekeyed)))
 }
 
-// finish returns the statement. PostgreSQL runs a step when its result is first needed, so the table's stamp is
-// compared before any of them, and after the table's lock was granted: no migration can come between the two.
+// finish returns the statement. PostgreSQL runs a step when its result is first needed, so the assumptions are
+// checked before any step, and after the table's lock was granted: no migration can come between the two.
 func (b *builder) finish() (sql string, args []any) {
 	var verdicts, values []string
 	for _, step := range b.steps {
@@ -131,10 +152,10 @@ func (b *builder) finish() (sql string, args []any) {
 	if b.value == "null" {
 		values = []string{"null::bigint"}
 	}
-	args = append(b.args, b.table.stamp)
-	return fmt.Sprintf("with %s\nselect (case when %s <> $%d::text then %s else coalesce(%s, %s) end)::int::text, coalesce(%s)",
-		strings.Join(b.queries, ",\n"), stampSQL(b.table.regclass), len(args), verdictOutdated.sql(),
-		list(verdicts), otherwise, list(values)), args
+	secured := fmt.Sprintf("row_security_active(%s) = %t", b.table.regclass, b.table.secured)
+	return fmt.Sprintf("with %s\nselect (case when %s then coalesce(%s, %s) else %s end)::int::text, coalesce(%s)",
+		strings.Join(b.queries, ",\n"), strings.Join(append(b.assumptions, secured), " and "),
+		list(verdicts), otherwise, verdictOutdated.sql(), list(values)), b.args
 }
 
 func (b *builder) step(name, query string) {

@@ -13,6 +13,7 @@ import (
 // column is one column of a table, decoded from the answer to columnsSQL. A domain counts as its base type.
 type column struct {
 	Num           int16
+	Type          uint32 // its own oid, also of a domain
 	Base          string // pg_type.typname of the base type
 	Shown         string // the type as PostgreSQL writes it
 	NotNull       bool
@@ -34,7 +35,8 @@ with recursive base as (
 	from base b join pg_catalog.pg_type t on t.oid = b.type where t.typtype = 'd'
 )
 select pg_catalog.json_object_agg(a.attname, pg_catalog.json_build_object(
-	'num', a.attnum, 'base', t.typname, 'shown', pg_catalog.format_type(a.atttypid, a.atttypmod),
+	'num', a.attnum, 'type', a.atttypid::bigint,
+	'base', t.typname, 'shown', pg_catalog.format_type(a.atttypid, a.atttypmod),
 	'notNull', a.attnotnull, 'generated', a.attgenerated <> '', 'numbered', a.attidentity = 'a',
 	'nested', t.typcategory in ('A', 'C') or t.typname <> 'jsonb' and exists (
 		select from pg_catalog.pg_cast k where k.castsource = t.oid and k.casttarget = 'pg_catalog.json'::regtype),

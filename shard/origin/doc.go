@@ -10,7 +10,8 @@
 //     failed.
 //   - P6: sessions of all sidecars together never exceed a shard's budget, nor those of one its limit; requests that wait are bounded in number and in time, and what is over
 //     the bound, or would wait in vain, is refused before anything is sent.
-//   - P7: a shard that could not be asked is a *shard.DownError, never an absent row.
+//   - P7: a shard that could not be asked is a *shard.DownError, never an absent row. Neither is a row that row security may
+//     hide. What will not pass by waiting is a *shard.BadRowError (badrow.go).
 //
 // Invariants:
 //
@@ -18,6 +19,9 @@
 //     own time limit, since a cancelled statement costs the connection just when connections are scarce.
 //   - The advisory locks come first, the ownership is read afterwards in a statement of its own: in one statement the snapshot
 //     would be older than the lock and still show the former owner.
+//   - A write checks what it assumes of its table, and judges its result, inside its own statement (builder.go). So it is
+//     committed only if it has done what its caller is told.
+//   - Keyspaces on one table invalidate each other, or are neither cached nor written (family.go).
 //   - Only the view poller declares a shard down, and only because it cannot connect, is refused, or finds the database of another
 //     shard or cluster. Waiting too long in our own queue
 //     is saturation and never counts as down.

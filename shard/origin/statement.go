@@ -12,11 +12,12 @@ import (
 
 // statement is one write as SQL. It returns one row: its verdict, and the new value of an incremented column.
 type statement struct {
-	sql   string
-	args  []any
-	given []assignment // the columns that it stores
-	op    keyspace.Op
-	table *table
+	sql      string
+	args     []any
+	given    []assignment // the columns that it stores
+	computed []string     // the given columns that it leaves to the database
+	op       keyspace.Op
+	table    *table
 }
 
 func unknownColumn(name string) error {
@@ -46,6 +47,7 @@ func newStatement(t *table, op keyspace.Op) (*statement, error) {
 	if err := b.takeKey(); err != nil {
 		return nil, err
 	}
+	b.assumeComputed(s.computed)
 	switch op.Kind {
 	case keyspace.Upsert:
 		b.update()
@@ -100,6 +102,7 @@ func newIncrement(t *table, op keyspace.Op) (*statement, error) {
 	if err := b.takeKey(); err != nil {
 		return nil, err
 	}
+	b.assumeType(op.Column)
 	b.update()
 	b.insert()
 	s := &statement{op: op, table: t}
@@ -128,6 +131,7 @@ func (s *statement) take(given []keyspace.Column) error {
 			continue
 		}
 		if known.Generated || known.Numbered {
+			s.computed = append(s.computed, c.Name)
 			continue
 		}
 		a, err := known.assign(c)

@@ -18,6 +18,7 @@ import (
 type table struct {
 	name     string // as keyspaces give it
 	asked    time.Time
+	epoch    uint64      // of the last view that was heard from the shard by then
 	renewing atomic.Bool // a request is fetching the successor, and the others need not
 	setUp    bool        // the database has ringside's schema
 
@@ -25,7 +26,7 @@ type table struct {
 	oid      uint32
 	quoted   string // with its schema, as it stands in a statement
 	regclass string // the same as a constant, which PostgreSQL resolves anew whenever the table has changed
-	stamp    string // see stampSQL
+	stamp    string // changes with the oid, with any column, and with secured
 	kind     string // pg_class.relkind
 	columns  map[string]column
 	rules    bool // it has rewrite rules
@@ -37,13 +38,6 @@ type table struct {
 
 	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
 	family family
-}
-
-// stampSQL is an expression whose text changes when the relation is replaced, one of its columns is added, dropped or
-// altered in any way, or row security begins or ends to apply. It costs one index scan of the catalog.
-func stampSQL(relation string) string {
-	return `pg_catalog.concat(` + relation + `::oid, pg_catalog.row_security_active(` + relation + `), array(
-select a.xmin from pg_catalog.pg_attribute a where a.attrelid = ` + relation + ` and a.attnum > 0 order by a.attnum))`
 }
 
 // hidesSQL is an expression that tells whether row security may hide rows of the relation from the role. It hides none
@@ -72,7 +66,9 @@ func (t *table) mayHideSQL() string {
 var tableSQL = `select exists (select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
 	where n.nspname = 'ringside' and v.relname = 'view'), (
 select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigint, 'kind', c.relkind,
-	'quoted', q.name, 'literal', pg_catalog.quote_literal(q.name), 'stamp', ` + stampSQL("c.oid") + `,
+	'quoted', q.name, 'literal', pg_catalog.quote_literal(q.name),
+	'stamp', pg_catalog.concat(c.oid, pg_catalog.row_security_active(c.oid), array(
+		select a.xmin from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 order by a.attnum)),
 	'rules', exists (select from pg_catalog.pg_rewrite r where r.ev_class = c.oid and r.ev_type <> '1'),
 	'readable', pg_catalog.has_table_privilege(c.oid, 'select'),
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
@@ -125,15 +121,17 @@ func fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keysp
 
 func (t *table) exists() bool { return t.oid != 0 }
 
-// tableLife is how long a description is used. Statements notice by themselves that it is outdated, except where the
-// name has come to mean a table earlier in the search_path, or the table has become a partition of another keyspace's.
-const tableLife = 2 * time.Second
+// tableLife is how long a description is used at most. Statements notice by themselves that it is outdated, except where
+// the name has come to mean a table earlier in the search_path, or the table has become a partition of another
+// keyspace's. Where migrations are watched, a flush follows these, and its new epoch ends the description sooner.
+const tableLife = 10 * time.Second
 
 // describe returns the description of a table, which may not exist. It asks the shard the first time, every tableLife,
-// when the keyspaces have changed, and with refresh.
+// when the keyspaces or the shard's epoch have changed, and with refresh.
 func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
 	known, among := p.knownTable(name), p.keyspaces()
-	if !refresh && known != nil && known.exists() && slices.Equal(known.among, among) {
+	view, _ := p.word.confirmation.View()
+	if !refresh && known != nil && known.exists() && known.epoch >= view.Epoch && slices.Equal(known.among, among) {
 		if time.Since(known.asked) < tableLife || !known.renewing.CompareAndSwap(false, true) {
 			return known, nil
 		}
@@ -143,6 +141,7 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 	if err != nil {
 		return nil, err
 	}
+	t.epoch = view.Epoch
 	p.tables.Lock()
 	known = p.tables.byName[name]
 	isLatest := known == nil || !t.asked.Before(known.asked)

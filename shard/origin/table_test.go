@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/realpgbouncer"
 	"ringside/shard"
 )
 
@@ -50,6 +51,9 @@ func TestTheFirstRequestAfterAMigrationGoesByTheNewTable(t *testing.T) {
 		{`alter table m rename more to less`, `SET m:1 {"less":"y"}`, "less", "y"},
 		{`alter table m rename to old; create table m (id bigint primary key, n int, less jsonb); insert into m values (1)`,
 			`HSET m:1 less [1]`, "jsonb_typeof(less)", "array"},
+		{`create domain needed as int not null; alter table m add must needed default 1`, `SET m:1 {"n":6}`, "n", "6"},
+		{`alter table m add k int`, `INCR m:1 k`, "k", "1"},
+		{`alter table m drop k, add k int generated always as (n + 1) stored`, `SET m:1 {"k":9}`, "k", "6"},
 		{`alter table m set schema "o'dd \ ""name"""`, `SET m:1 {"n":5}`, "n", "5"},
 		{`alter table m set schema public`, `GET m:1`, "n", "5"},
 	} {
@@ -62,6 +66,8 @@ func TestTheFirstRequestAfterAMigrationGoesByTheNewTable(t *testing.T) {
 		f.wantSQL(`select `+c.column+`::text from m`, c.want)
 		f.want(`GET m:1`, f.text(`select row_to_json(m)::text from m`))
 	}
+	f.exec(`alter table m drop k, alter n type numeric using 0.5`)
+	f.want(`INCR m:1 n`, "BADROW not an integer")
 }
 
 // The statement was built, and sent, before the migration committed.
@@ -87,7 +93,8 @@ func TestANameComesToMeanATableEarlierInThePath(t *testing.T) {
 		`do $$ begin execute format('alter database %I set search_path = app, public', current_database()); end $$`)
 	f.want(`GET m:1`, "nil")
 	f.exec(`create table app.m (id bigint primary key); insert into app.m values (1)`)
-	eventually(t, "the other table is read", func() bool { return f.do(`GET m:1`) == `{"id":1}` })
+	f.Confirmation("s1").Learn(shard.View{Epoch: at.Epoch + 1, Phase: shard.Done}) // that of the flush
+	f.want(`GET m:1`, `{"id":1}`)
 }
 
 func TestRowSecurityNeverMakesARowAbsent(t *testing.T) {
@@ -234,4 +241,52 @@ func TestRememberSeesAnOwnerThatChangedWhileItWaited(t *testing.T) {
 	if err := <-result; !errors.Is(err, shard.ErrNotOwner) {
 		t.Errorf("got %v", err)
 	}
+}
+
+// Each way to the shard gets the same values, whatever the database's settings are.
+func TestValuesDoNotDependOnTheDatabasesSettings(t *testing.T) {
+	t.Parallel()
+	direct := newRowFixture(t, Config{}, "", []string{"r:{id:int} r"},
+		`create table r (id int primary key, f float8, at timestamptz, span interval, days daterange, b bytea, doc text)`,
+		`do $$ declare s text; begin foreach s in array array['timezone = ''Asia/Tokyo''', 'datestyle = ''SQL, DMY''',
+	'intervalstyle = sql_standard', 'extra_float_digits = 0', 'bytea_output = escape',
+	'default_transaction_isolation = serializable'] loop
+	execute format('alter database %I set %s', current_database(), s); end loop; end $$`)
+	pooler := realpgbouncer.Start(t, direct.dsn, realpgbouncer.Options{Mode: realpgbouncer.Transaction})
+	pooled := rowFixture{&fixture{t: t, sql: direct.sql}, direct.set}
+	pooled.Fleet = newFleet(t, Config{Keyspaces: direct.set}, ShardConfig{Name: "s1", DSN: pooler.DSN(), MaxConnections: 9})
+	const given = `{"f":0.30000000000000004,"at":"2026-01-02 03:00:00","span":"-1 days +02:00:00",` +
+		`"days":"[2026-01-02,2026-03-04)","b":"\\x00ff"}`
+	const read = `{"id":1,"f":0.30000000000000004,"at":"2026-01-02T03:00:00+00:00","span":"-1 days +02:00:00",` +
+		`"days":"[2026-01-02,2026-03-04)","b":"\\x00ff","doc":null}`
+	for _, f := range []rowFixture{direct, pooled} {
+		f.want(`SET r:1 `+given, "inserted")
+		f.want(`GET r:1`, read)
+		f.want(`SET r:1 `+read, "changed")
+		if got := f.get("r:1", "r:2"); got[0] != read || got[1] != "nil" {
+			t.Errorf("written back: %q", got)
+		}
+		f.exec(`alter table r alter doc type jsonb using null`)
+		f.want(`HSET r:1 doc [1]`, "changed")
+		f.wantSQL(`select jsonb_typeof(doc) from r`, "array")
+		f.want(`HSET r:1 f x`, `BADROW column "f"`)
+		f.want(`DEL r:1`, "changed")
+		f.exec(`alter table r alter doc type text`)
+	}
+}
+
+// Guards P3: a transaction that a pooler has queued does not commit after its writer has given up.
+func TestAWriteThatAPoolerHoldsBackIsNotCommittedLater(t *testing.T) {
+	t.Parallel()
+	direct := newRowFixture(t, Config{}, "", []string{"r:{id:int} r"}, `create table r (id int primary key, n int)`)
+	pooler := realpgbouncer.Start(t, direct.dsn, realpgbouncer.Options{Mode: realpgbouncer.Transaction, PoolSize: 1})
+	f := rowFixture{&fixture{t: t, sql: connect(t, pooler.DSN())}, direct.set}
+	f.Fleet = newFleet(t, Config{WriteTimeout: time.Second}, ShardConfig{Name: "s1", DSN: pooler.DSN(), MaxConnections: 9})
+	eventually(t, "the statements are prepared", func() bool { return f.do(`SET r:1 {"n":1}`) == "changed" })
+	f.exec(`begin`) // takes the pooler's only server connection
+	if got := f.do(`SET r:1 {"n":2}`); !strings.Contains(got, "no answer") || strings.Contains(got, "unknown") {
+		t.Errorf("got %s, want it known to have failed", got)
+	}
+	f.exec(`commit`)
+	f.wantSQL(`select n::text from r`, "1")
 }

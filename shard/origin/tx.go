@@ -157,12 +157,11 @@ func (t *Tx) retry(err error) error {
 	case judged == verdictUnwritten && t.races+1 < raceAttempts:
 		t.races++
 		return nil
-	case judged == verdictOutdated && t.rebuilds < mostRebuilds:
-		t.statement, t.rebuilds, t.races = nil, t.rebuilds+1, 0
-		return nil
-	case isOutdated(err) && !t.settled && t.rebuilds < mostRebuilds:
-		if err := unprepare(t.session.ctx, t.session.Conn()); err != nil {
-			return t.retrySession(err)
+	case isOutdated(err) && (!t.settled || judged == verdictOutdated) && t.rebuilds < mostRebuilds:
+		if code(err) == codeFeature || code(err) == codeNoStatement {
+			if err := unprepare(t.session.ctx, t.session.Conn()); err != nil {
+				return t.retrySession(err)
+			}
 		}
 		t.statement, t.rebuilds, t.races = nil, t.rebuilds+1, 0
 		return nil

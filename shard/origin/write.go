@@ -72,7 +72,9 @@ func isOutdated(err error) bool {
 		codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeNoStatement:
 		return true
 	}
-	return verdictOf(err) == verdictOutdated
+	// A new column's domain may refuse the NULL of table.empty.
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pg.DataTypeName != "" || verdictOf(err) == verdictOutdated
 }
 
 // build builds the statement, unless there is one. refresh fetches the table's columns anew, which build also does

@@ -37,6 +37,7 @@ func TestErrorReplies(t *testing.T) {
 		{wrap(resp.Refusal("ERR x")), codeErr, "ERR x"},
 		{&keyspace.BadKeyError{Key: "user:01", Keyspace: whole, Reason: "write user:1"}, codeBadKey, ""},
 		{&shard.BadRowError{Column: "c", Reason: "is wrong"}, codeBadRow, `BADROW column "c": is wrong`},
+		{&shard.BadRowError{Reason: "x" + strings.Repeat("é", 50_000)}, codeBadRow, "BADROW x" + strings.Repeat("é", 506) + "..."},
 		{shard.ErrOverloaded, codeOverloaded, ""},
 		{wrap(errManyRequests), codeOverloaded, ""},
 		{errManyRowOps, codeOverloaded, ""},

@@ -130,7 +130,7 @@ func (c *Cluster) NewSide() *Side {
 	}
 	fleet := origin.New(origin.Config{
 		ViewTTL: c.ViewTTL, ConnectTimeout: 10 * time.Second, LoadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second,
-		LockTimeout: 10 * time.Second, QueueWait: 10 * time.Second, AdminTimeout: time.Minute,
+		LockTimeout: 10 * time.Second, QueueWait: 10 * time.Second, AdminTimeout: time.Minute, Keyspaces: c.Keyspaces,
 	}, s.reg, log)
 	s.Topology, s.Cache, s.Fleet = &topology.Holder{}, entries, fleet
 	s.Inbox = feed.NewInbox(feed.InboxDeps{Topology: s.Topology, HasCatalog: true, Log: log})
