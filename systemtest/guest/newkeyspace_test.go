@@ -2,7 +2,6 @@ package guest
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"ringside/internal/testtier"
@@ -12,19 +11,6 @@ import (
 func (c *cluster) addShard() {
 	c.Helper()
 	c.first().mustRun("shard", "add", "s2", c.databases[1].DSN, "--max-connections", "16", "--wait")
-}
-
-// wantSpread fails unless the rows of a table are on both shards, each row once and where the shard map says.
-func (c *cluster) wantSpread(table string, rows int) {
-	c.Helper()
-	var counts []int
-	for _, d := range c.databases {
-		counts = append(counts, decode[int](c, d.query("select count(*)::text from "+table)))
-	}
-	if counts[0]+counts[1] != rows || slices.Contains(counts, 0) {
-		c.Errorf("the shards have %v rows of %s, want %d on the two together", counts, table, rows)
-	}
-	c.first().mustRun("move", "verify")
 }
 
 // The flush that a new keyspace asks of a shard without vnodes must count as done, since a cut-over waits for it.

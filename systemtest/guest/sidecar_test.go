@@ -175,14 +175,6 @@ func (s *sidecar) mustRun(args ...string) string {
 	return o.stdout
 }
 
-// wantRefusal fails unless a command ends with exit 1 and an error that has these words.
-func (s *sidecar) wantRefusal(args []string, words string) {
-	s.c.Helper()
-	if o := s.run(args...); o.code != 1 || !strings.Contains(o.stderr, words) {
-		s.c.Errorf("ringside %s: %+v, want exit 1 with %q", strings.Join(args, " "), o, words)
-	}
-}
-
 // get returns the body of a page of the admin address, such as /metrics.
 func (s *sidecar) get(path string) string {
 	s.c.Helper()
