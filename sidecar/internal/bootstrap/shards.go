@@ -80,6 +80,9 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 	if wrong, ok := errors.AsType[*origin.WrongShardError](err); ok {
 		return s.Config.At(s.shardPath(name), wrong)
 	}
+	if old, ok := errors.AsType[*origin.VersionError](err); ok {
+		return s.Config.At(s.shardPath(name), old)
+	}
 	if err != nil {
 		s.Log.Warn("a shard cannot be set up yet", "shard", name, "error", err)
 		return nil
