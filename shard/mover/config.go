@@ -132,6 +132,8 @@ type Deps struct {
 type Placement struct {
 	Table  string // name or schema.name, unquoted
 	Column string // unquoted; empty: any
+	// Home says the opposite: the table is served from the home shard, so its rows must not move.
+	Home bool
 }
 
 // Use is how requests use a shard.

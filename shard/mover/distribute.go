@@ -63,10 +63,6 @@ func portions(r Ring, home string, vnodes int) []portion {
 	return all
 }
 
-func (p portion) where(t *table) string {
-	return fmt.Sprintf("%s = any(%s)%s", t.vnode(), numbers(p.rows.vnodes), p.rows.also(t))
-}
-
 // source describes the table on the home shard, and divides the rows that others own.
 func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
 	t, err := w.describe(ctx, w.Home)
@@ -97,7 +93,7 @@ func (w *TableWork) anyAstray(ctx context.Context) (astray bool, err error) {
 	}
 	err = pgx.BeginTxFunc(ctx, w.conns[w.Home], pgx.TxOptions{BeginQuery: beginDistributionSQL}, func(tx pgx.Tx) error {
 		for _, p := range all {
-			sql := fmt.Sprintf(`select exists (select from %s where %s)`, t.Name, p.where(t))
+			sql := fmt.Sprintf(`select exists (select from %s where %s)`, t.Name, p.rows.all(t))
 			if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&astray); err != nil || astray {
 				return err
 			}
@@ -179,12 +175,27 @@ func (w *TableWork) beginCopy(ctx context.Context, t *table, name string) error 
 	if slices.Sort(reasons); len(reasons) > 0 {
 		return &TableError{Reason: strings.Join(slices.Compact(reasons), "; ")}
 	}
+	if err := w.checkSequences(ctx, t, name); err != nil {
+		return err
+	}
 	if w.copies[name], err = w.begin(ctx, there, name); err != nil {
 		return err
 	}
 	_, err = w.copies[name].Exec(ctx, `insert into ringside.table_change (tbl, begun, arrived) values ($1, $2, true)
 on conflict (tbl) do update set begun = $2, arrived = true`, w.Table, int64(w.Begun))
 	return onShardError(name, err)
+}
+
+// checkSequences refuses a distribution after which the named shard would give ids twice, as a move's plan does.
+func (w *TableWork) checkSequences(ctx context.Context, t *table, name string) error {
+	all := portions(w.mover.deps.Ring(), w.Home, ring.Vnodes)
+	rows := all[slices.IndexFunc(all, func(p portion) bool { return p.owner == name })].rows
+	r := route{from: w.conns[w.Home], to: w.conns[name], source: w.Home, destination: name, scope: &rows}
+	found, err := r.judgeSequences(ctx, t, w.mover.deps)
+	if err == nil && len(found.refused) > 0 {
+		return &TableError{Reason: strings.Join(found.refused, "; ")}
+	}
+	return err
 }
 
 func (w *TableWork) begin(ctx context.Context, t *table, name string) (pgx.Tx, error) {
@@ -198,7 +209,7 @@ func (w *TableWork) begin(ctx context.Context, t *table, name string) (pgx.Tx, e
 
 // copyPortion copies a portion, and compares what this transaction has written with the home shard's rows.
 func (w *TableWork) copyPortion(ctx context.Context, t *table, p portion) (rows int64, err error) {
-	home, tx, where := w.conns[w.Home], w.copies[p.owner], p.where(t)
+	home, tx, where := w.conns[w.Home], w.copies[p.owner], p.rows.all(t)
 	rows, _, err = stream(ctx, home.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, t.columns(), t.Name, where),
 		tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, t.Name, t.columns()))
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isPermanent(pg.Code) {
@@ -283,7 +294,7 @@ func (w *TableWork) Clean(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err = tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s`, t.Name, p.where(t))); err == nil {
+		if _, err = tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s`, t.Name, p.rows.all(t))); err == nil {
 			err = tx.Commit(ctx)
 		}
 		if err != nil {

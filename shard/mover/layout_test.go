@@ -200,11 +200,11 @@ func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
 	var placed []Placement
 	m.deps.Sharded = func(context.Context) ([]Placement, error) { return placed, nil }
 	for placement, want := range map[Placement]string{
-		{"notes", "author"}:    "",
-		{"notes", "id"}:        "shard s1, shard s2: table notes is attached by column author, but its rows are looked up by id",
-		{"part", "id"}:         "ringside table shard part --by id",
-		{"app.counters", "id"}: "table app.counters is not attached",
-		{"gone", "id"}:         "ringside table detach gone",
+		{Table: "notes", Column: "author"}:    "",
+		{Table: "notes", Column: "id"}:        "shard s1, shard s2: table notes is attached by column author, but its rows are looked up by id",
+		{Table: "part", Column: "id"}:         "ringside table shard part --by id",
+		{Table: "app.counters", Column: "id"}: "table app.counters is not attached",
+		{Table: "gone", Column: "id"}:         "ringside table detach gone",
 	} {
 		placed = []Placement{placement, placement}
 		r.wantPlan(m, ask, want)
@@ -254,7 +254,7 @@ func TestVerifyFindsRowsOutOfReach(t *testing.T) {
 	r.shardTable("notes", "author")
 	r.exec("s1", `insert into notes select n, n + 1000 from generate_series(1, 200) n; insert into late select generate_series(1, 200)`)
 	m := r.mover("a", nil)
-	placed := []Placement{{"late", "id"}}
+	placed := []Placement{{Table: "late", Column: "id"}}
 	m.deps.Sharded = func(context.Context) ([]Placement, error) { return placed, nil }
 	if v := m.Verify(t.Context()); len(v.Faults) > 0 || v.Shards[0].Rows != 400 {
 		t.Errorf("while one shard owns all: %+v", v)
@@ -276,7 +276,7 @@ func TestVerifyFindsRowsOutOfReach(t *testing.T) {
 		}
 	}
 	wantFaults(count("s1", "late", "= 0"))
-	placed = []Placement{{"notes", "id"}}
+	placed = []Placement{{Table: "notes", Column: "id"}}
 	wantFaults("attached by column author", count("s1", "notes", "= 0"), "attached by column author", count("s2", "notes", "<> 0"))
 	placed, m.deps.Tables = nil, func() []string { return []string{"late"} }
 	wantFaults("shard s1 holds 200 rows of table public.late, which is not attached")

@@ -197,7 +197,7 @@ func (r *rig) script(on map[string]string) {
 // An old transaction and a role without rights are refused too.
 func TestPreflightOfRoles(t *testing.T) {
 	t.Parallel()
-	facts := shardFacts{version: schemaVersion, ringside: true, required: []requirement{{Placement{"users", "id"}, 1, "public.users"}}}
+	facts := shardFacts{version: schemaVersion, ringside: true, required: []requirement{{Placement: Placement{Table: "users", Column: "id"}, oid: 1, name: "public.users"}}}
 	facts.tables = []table{{OID: 1, Name: "public.users", Schema: "public", Relation: "users", ShardBy: "id", ShardColumn: "id", Indexed: true,
 		Guarded: true, Kind: "r", Key: []column{{Name: "id"}}, May: true, Mute: true}}
 	if got := facts.refusals([]string{"users"}, []uint16{1}, nil); len(got) != 0 {
@@ -217,7 +217,7 @@ func TestPreflightOfRoles(t *testing.T) {
 		"session_replication_role": func(_ *shardFacts, t *table) { t.Mute, t.Triggers = false, []string{"x"} },
 		"no valid index":           func(_ *shardFacts, t *table) { t.Indexed = false },
 		"ringside shard attach other.orders": func(f *shardFacts, _ *table) {
-			f.required = []requirement{{Placement{Table: "other.orders"}, 2, "other.orders"}}
+			f.required = []requirement{{Placement: Placement{Table: "other.orders"}, oid: 2, name: "other.orders"}}
 		},
 	} {
 		f, table := facts, facts.tables[0]

@@ -47,8 +47,8 @@ func TestTheCommitPointChecksAgain(t *testing.T) {
 		{"a keyspace added in the freeze", shard.MoveFreeze, func(d *Deps) {
 			d.Tables = func() []string { return []string{"counters", "late"} }
 		}, false, "table late is not attached", ""},
-		{"a table added to the catalog", shard.MoveHold, func(*Deps) { placed = []Placement{{"late", "id"}} }, false, "ringside table shard late --by id", ""},
-		{"another shard key", shard.MoveHold, func(*Deps) { placed = []Placement{{"events", "n"}} }, false, "looked up by n", ""},
+		{"a table added to the catalog", shard.MoveHold, func(*Deps) { placed = []Placement{{Table: "late", Column: "id"}} }, false, "ringside table shard late --by id", ""},
+		{"another shard key", shard.MoveHold, func(*Deps) { placed = []Placement{{Table: "events", Column: "n"}} }, false, "looked up by n", ""},
 	} {
 		placed = nil
 		r.exec("s1", `delete from events; `+eventsRows)

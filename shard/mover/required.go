@@ -41,13 +41,16 @@ func (d Deps) withKeyspaces(sharded []Placement) []Placement {
 // requirement is a Placement as one shard resolves it.
 type requirement struct {
 	Placement
-	oid  int64  // 0: the shard has no such table
-	name string // quoted, with its schema
+	oid     int64  // 0: the shard has no such table
+	name    string // quoted, with its schema
+	guarded bool
 }
 
-var resolveSQL = `select coalesce(c.oid::bigint, 0), coalesce(pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname), '')
+// resolveSQL gives a partition's guarded root in its place.
+var resolveSQL = `select coalesce(c.oid::bigint, 0), coalesce(pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname), ''),
+	exists (select from pg_catalog.pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_guard')
 from pg_catalog.unnest($1::text[]) with ordinality as w(name, i)
-left join pg_catalog.pg_class c on c.oid = ` + shard.ResolveTableSQL("w.name") + `
+left join pg_catalog.pg_class c on c.oid = ringside.guard_root(` + shard.ResolveTableSQL("w.name") + `)
 left join pg_catalog.pg_namespace n on n.oid = c.relnamespace order by w.i`
 
 // resolve finds the tables of placements on a shard, as the row statements do.
@@ -61,7 +64,7 @@ func resolve(ctx context.Context, conn *pgx.Conn, placements []Placement) ([]req
 		return nil, err
 	}
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r requirement, err error) {
-		err = row.Scan(&r.oid, &r.name)
+		err = row.Scan(&r.oid, &r.name, &r.guarded)
 		return r, err
 	})
 	if err != nil {
@@ -70,14 +73,14 @@ func resolve(ctx context.Context, conn *pgx.Conn, placements []Placement) ([]req
 	for i := range all {
 		all[i].Placement = placements[i]
 	}
-	return essential(all), nil
+	return essential(slices.DeleteFunc(all, func(r requirement) bool { return r.Home && !r.guarded })), nil
 }
 
 // essential leaves out each requirement that an earlier one implies. Pure.
 func essential(all []requirement) (out []requirement) {
 	for _, r := range all {
 		implies := func(o requirement) bool {
-			return o.oid == r.oid && (r.oid != 0 || o.Table == r.Table) && (r.Column == "" || o.Column == r.Column)
+			return o.oid == r.oid && o.Home == r.Home && (r.oid != 0 || o.Table == r.Table) && (r.Column == "" || o.Column == r.Column)
 		}
 		if !slices.ContainsFunc(out, implies) {
 			out = append(out, r)
@@ -97,6 +100,9 @@ func (r requirement) among(tables []table) *table {
 // unmet says why a move would put rows of the table out of reach; empty: it would not. Pure.
 func (r requirement) unmet(tables []table) string {
 	switch t := r.among(tables); {
+	case r.Home:
+		return fmt.Sprintf("table %s is a home table, but it is attached, so its rows would be moved out of reach: "+
+			"run ringside table detach %[1]s, or %s", r.Table, shardCommand(r.Table, ""))
 	case r.oid == 0:
 		return fmt.Sprintf("table %s does not exist: create it as it is on the other shards, or run ringside table detach %[1]s",
 			r.Table)

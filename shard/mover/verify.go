@@ -192,7 +192,7 @@ func (f *inspection) countTables(ctx context.Context, conn *pgx.Conn, placements
 		if r.oid == 0 && f.Vnodes+f.Keys > 0 || r.among(tables) != nil {
 			f.faults = append(f.faults, fmt.Sprintf("shard %s: %s", f.Name, why))
 		}
-		if r.oid == 0 || counted[r.oid] {
+		if r.oid == 0 || r.Home || counted[r.oid] {
 			continue
 		}
 		counted[r.oid] = true

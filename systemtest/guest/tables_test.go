@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"ringside/internal/testtier"
 )
 
 // listedTable is a line of `table list`.
@@ -33,8 +35,8 @@ func (s *sidecar) wantTable(name, kind, state string) {
 	}
 }
 
-// wantRefusal fails unless a command ends with an error that has all the parts.
-func (s *sidecar) wantRefusal(command string, parts ...string) {
+// wantFailure fails unless a command ends with an error that has all the parts.
+func (s *sidecar) wantFailure(command string, parts ...string) {
 	s.c.Helper()
 	o := s.run(strings.Fields(command)...)
 	if o.code != 1 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(o.stdout+o.stderr, part) }) {
@@ -51,15 +53,6 @@ func (c *cluster) rowCounts(table string) (counts []int) {
 		counts = append(counts, n)
 	}
 	return counts
-}
-
-// wantSpread fails unless two shards have n rows between them, each on its owner, and both have some.
-func (c *cluster) wantSpread(table string, n int) {
-	c.Helper()
-	if got := c.rowCounts(table); got[0]+got[1] != n || got[0] == 0 || got[1] == 0 {
-		c.Fatalf("the shards have %v rows of %s, want %d on both together", got, table, n)
-	}
-	c.first().mustRun("move", "verify")
 }
 
 const counters = `create table counters (id bigint primary key, n bigint not null default 0)`
@@ -112,6 +105,7 @@ func (c *cluster) countUp(n int) (stop func()) {
 
 // Guards P3 and P4 while a home table becomes a sharded one.
 func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const rows = 5000
 	home := keyspace("counter", "counter:{id:int}", "counters", "sharded: false")
@@ -140,7 +134,7 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 	for id := 101; id <= 120; id++ {
 		a.want(fmt.Sprintf(`{"id":%d,"n":5}`, id), "GET", fmt.Sprint("counter:", id))
 	}
-	a.wantRefusal("table detach counters", "shard s2 has rows", "weight 0")
+	a.wantFailure("table detach counters", "shard s2 has rows", "weight 0")
 
 	// Back to one shard, and out.
 	a.mustRun("shard", "weight", "s2", "0")
@@ -153,11 +147,12 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 		t.Errorf("%s triggers and indexes are left", got)
 	}
 	a.want("5", "HGET", "counter:101", "n")
-	a.wantRefusal("shard remove s1", "home shard")
+	a.wantFailure("shard remove s1", "home shard")
 }
 
 // A keyspace asks for a sharded table, but half of the rows would be out of reach then.
 func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 40)
 	a := c.first()
@@ -167,11 +162,12 @@ func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
 	if o := a.run("nodes"); !strings.Contains(o.stdout+o.stderr, "ringside table shard public.counters --by id") {
 		t.Errorf("nodes does not give the cure:\n%s%s", o.stdout, o.stderr)
 	}
-	a.wantRefusal("shard attach counters", "table shard")
+	a.wantFailure("shard attach counters", "table shard")
 }
 
 // Rows that were loaded into the home shard after the keyspace was declared join those that the owners have.
 func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 0)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
@@ -182,7 +178,7 @@ func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
 	home.exec("insert into counters select generate_series(21, 1000) union select " + doubled)
 	before := c.rowCounts("counters")
 
-	a.wantRefusal("table shard counters --by id --wait", "called off", "(id)=("+doubled+")")
+	a.wantFailure("table shard counters --by id --wait", "called off", "(id)=("+doubled+")")
 	if got := c.rowCounts("counters"); !slices.Equal(got, before) {
 		t.Fatalf("the shards have %v rows, and had %v", got, before)
 	}
@@ -197,6 +193,7 @@ func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
 
 // Each step is held up by a lock, and the sidecars are killed in it.
 func TestADistributionOutlivesItsSidecars(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{ownServer: true}, 3000)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
@@ -223,7 +220,7 @@ func TestADistributionOutlivesItsSidecars(t *testing.T) {
 	writer := hold(home, "update counters set n = 1 where id = 1")
 	a.mustRun("table", "shard", "counters", "--by", "id")
 	await("preparing", "shard s1: it waits for process")
-	a.wantRefusal("move start --vnodes 0-9 --to s2", "table public.counters is being changed")
+	a.wantFailure("move start --vnodes 0-9 --to s2", "table public.counters is being changed")
 	a.mustRun("table", "detach", "counters")
 	writer()
 	await("ready", "")
@@ -236,7 +233,7 @@ func TestADistributionOutlivesItsSidecars(t *testing.T) {
 	restart()
 	copying()
 	await("cleaning", "")
-	a.wantRefusal("table detach counters", "committed")
+	a.wantFailure("table detach counters", "committed")
 	restart()
 	cleaning()
 	await("ready", "")
@@ -245,6 +242,7 @@ func TestADistributionOutlivesItsSidecars(t *testing.T) {
 }
 
 func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: counters + `;
 		create table notes (id bigint primary key, counter bigint not null references counters);
@@ -254,11 +252,11 @@ func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
 	c.databases[0].exec("insert into counters select generate_series(1, 100)")
 	a := c.first()
 	a.start()
-	a.wantRefusal("table shard nothing --by id", "no table nothing")
-	a.wantRefusal("table shard counters --by nothing", "nothing")
-	a.wantRefusal("table shard log --by line", "primary key")
-	a.wantRefusal("table shard counters --by id", "notes_counter_fkey")
-	a.wantRefusal("table shard notes --by counter", "keyspace note", "shard_by")
+	a.wantFailure("table shard nothing --by id", "no table nothing")
+	a.wantFailure("table shard counters --by nothing", "nothing")
+	a.wantFailure("table shard log --by line", "primary key")
+	a.wantFailure("table shard counters --by id", "notes_counter_fkey")
+	a.wantFailure("table shard notes --by counter", "keyspace note", "shard_by")
 	for _, name := range []string{"public.counters", "public.log", "public.notes"} {
 		a.wantTable(name, "home", "ready")
 	}
@@ -266,6 +264,7 @@ func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
 
 // A home table needs to exist on the home shard only, and stays there when vnodes move.
 func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: counters, spares: 1, keyspaces: []string{
 		keyspace("counter", "counter:{id:int}", "counters"),
@@ -291,5 +290,28 @@ func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
 	// A guard that was put on it by hand would have a move take its rows away from the home shard.
 	c.databases[1].exec(`create table films (id int primary key, title text)`)
 	c.exec(`select ringside.attach('films', 'id')`)
-	a.wantRefusal("move start --vnodes 0-65535 --to s1", "films", "home table")
+	a.wantFailure("move start --vnodes 0-65535 --to s1", "films", "home table")
+}
+
+func TestAPartitionedTableIsDistributedAndItsOverridesAreKept(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := prepare(t, plan{shards: 2, schema: `
+		create table events (tenant text, id int, primary key (tenant, id)) partition by range (id);
+		create table early partition of events for values from (0) to (10);
+		create table late partition of events default`})
+	c.databases[0].exec("insert into events select 'tenant' || n, i from generate_series(1, 50) n, generate_series(1, 20) i")
+	a := c.first()
+	a.start()
+	c.exec("create table pins (tenant text primary key)")
+	a.mustRun("table", "shard", "pins", "--by", "tenant", "--wait")
+	const ownedAtHome = `select min(tenant) from events, ringside.owner o where o.vnode = ringside.vnode(tenant)`
+	pinned := c.databases[0].query(ownedAtHome)
+	a.mustRun("override", "set", pinned, "s2", "--wait")
+
+	a.mustRun("table", "shard", "events", "--by", "tenant", "--wait")
+	c.wantSpread("events", 1000)
+	if got := c.databases[1].query("select count(*)::text from late where tenant = $1", pinned); got != "11" {
+		t.Errorf("s2 has %s late rows of %s, want 11", got, pinned)
+	}
 }

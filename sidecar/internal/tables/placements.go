@@ -8,14 +8,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Placements lists the tables that must move with the vnodes: those that t records as sharded, and those of keyspaces
-// that are not served from the home shard.
+// Placements lists what a move has to know of tables: those that t records, and those of keyspaces that are not served
+// from the home shard.
 func Placements(t *topology.Topology, keyspaces []*keyspace.Keyspace) []mover.Placement {
 	var all []mover.Placement
 	for _, table := range t.Tables() {
-		if table.Kind == topology.ShardedTable {
-			all = append(all, mover.Placement{Table: table.Name, Column: table.Column})
-		}
+		all = append(all, mover.Placement{Table: table.Name, Column: table.Column, Home: table.Kind == topology.HomeTable})
 	}
 	for _, ks := range Sharded(t, keyspaces) {
 		all = append(all, mover.Placement{Table: ks.Table, Column: ks.ShardBy})
