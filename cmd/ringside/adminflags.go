@@ -1,10 +1,13 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
 	"ringside/internal/adminclient"
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
 )
 
 // adminFlags are the flags of every subcommand that asks a sidecar.
@@ -54,4 +57,11 @@ func (f *changeFlags) client(env *environment) (*adminclient.Client, error) {
 func (f *changeFlags) waiting(env *environment) (w adminclient.Wait, end func()) {
 	line := newProgressLine(env.stderr)
 	return adminclient.Wait{Limit: f.WaitLimit, Progress: line.say}, line.end
+}
+
+// warn prints the warning of a change, if it has one.
+func warn(env *environment, changed admin.Changed) {
+	if changed.Warning != "" {
+		fmt.Fprintf(env.stderr, "ringside: warning: %s\n", display.Printable(display.OneLine(changed.Warning)))
+	}
 }

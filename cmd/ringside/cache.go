@@ -124,9 +124,7 @@ func (f *changeFlags) request(
 		return nil, admin.Changed{}, err
 	}
 	changed, err := client.Change(ctx, change)
-	if warning := changed.Value.Warning; warning != "" {
-		fmt.Fprintf(env.stderr, "ringside: warning: %s\n", display.Printable(warning))
-	}
+	warn(env, changed.Value)
 	return client, changed.Value, err
 }
 

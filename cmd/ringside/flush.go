@@ -32,12 +32,10 @@ func (c *flushCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
+	changed := answer.Value
+	warn(env, changed)
 	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
-	}
-	changed := answer.Value
-	if changed.Warning != "" {
-		fmt.Fprintf(env.stderr, "ringside: %s\n", display.Printable(display.OneLine(changed.Warning)))
 	}
 	_, err = fmt.Fprintf(env.stdout, "keyspace %s is flushed, epoch %d\n", display.Printable(c.Keyspace), changed.Epoch)
 	return err

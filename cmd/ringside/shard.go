@@ -106,6 +106,7 @@ func (f *changeFlags) shard(
 		return err
 	}
 	changed := answer.Value
+	warn(env, changed)
 	if f.Wait {
 		if err := client.AwaitShard(ctx, name, changed.Epoch, f.WaitLimit); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -274,7 +275,13 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.shardedKeyspaces()); err != nil {
 		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
 	}
-	return s.change(ctx, want.Name, next)
+	warnings, err := s.mover.AdmitWarnings(ctx, want.Name, s.DSN(joining))
+	if err != nil {
+		warnings = append(warnings, fmt.Sprintf("its settings could not all be checked: %v", err))
+	}
+	changed, err := s.change(ctx, want.Name, next)
+	changed.Warning = strings.Join(warnings, "; ")
+	return changed, err
 }
 
 // attach attaches the table of a keyspace on every shard.
