@@ -75,6 +75,10 @@ func (t *term) dropLeftovers(ctx context.Context) {
 	if err == nil {
 		err = t.site.dropPublication(ctx)
 	}
+	if err == nil { // a debt holds up moves, and the next follower flushes all anyway
+		err = t.site.exec(ctx, `update ringside.cdc set flush_due = '{}', flush_why = '' where flush_due <> '{}'
+and slot <> '' and not exists (select from pg_catalog.pg_replication_slots where slot_name = $1::text)`, t.slot)
+	}
 	switch {
 	case err == nil:
 		t.say(slog.LevelInfo, "no sidecar follows the shard's log: its replication slot is dropped", "slot", t.slot)
@@ -183,13 +187,18 @@ func (s *site) abandonSlot(ctx context.Context, pause time.Duration) error {
 
 func (s *site) dropSlot(ctx context.Context) error { return s.exec(ctx, dropSlotSQL, s.slot) }
 
-// dropPublication drops the publication, unless an operator has made it: then it has another owner, or all tables.
+// dropPublication drops the publication, unless the database is another shard's, or an operator has made the
+// publication: then it has another owner, or all tables.
 func (s *site) dropPublication(ctx context.Context) error {
 	ctx, done := s.bounded(ctx)
 	defer done()
 	var ours bool
 	err := s.conn.QueryRow(ctx, `select exists (select from pg_catalog.pg_publication
-where pubname = $1 and not puballtables and pg_catalog.pg_get_userbyid(pubowner) = current_user)`, Publication).Scan(&ours)
+where pubname = $1 and not puballtables and pg_catalog.pg_get_userbyid(pubowner) = current_user)
+and not exists (select from ringside.view where shard <> $2)`, Publication, s.asker.shard).Scan(&ours)
+	if code(err) == codeUndefinedTable {
+		return nil // the database is no shard
+	}
 	if err != nil || !ours {
 		return err
 	}

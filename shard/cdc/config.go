@@ -39,9 +39,9 @@ type Deps struct {
 	// living writers. Every change of them is visible on the shard before the call. After an error the same rows are given again, until it returns
 	// nil; only then the log is acknowledged. It must end soon after ctx.
 	Invalidate func(ctx context.Context, keys []Key) error
-	// Flush makes all entries useless that a keyspace has for rows of a shard; an empty keyspace stands for all. It is called after a TRUNCATE, a
-	// migration or a promotion, and when changes may have been missed. why is for logs. After an error it is called
-	// again.
+	// Flush makes all entries useless that a keyspace has for rows of a shard; an empty keyspace stands for all. It is
+	// called after a TRUNCATE, a migration or a promotion, and when changes may have been missed. why is for logs.
+	// After an error it is called again.
 	Flush func(ctx context.Context, shard, keyspace, why string) error
 	// FlushKeyspaces, if it is not nil, is called in place of Flush, once for all keyspaces that are due together. No
 	// keyspaces stand for all.
@@ -143,8 +143,9 @@ func (c Config) leaseLength() time.Duration { return 2*c.Check + 3*time.Second }
 // Shard is one shard to follow.
 type Shard struct {
 	Name string
-	// DSN is a PostgreSQL connection string, URI or key=value, that leads to the server itself. It may hold a password and is never printed. Its role must be
-	// allowed to replicate, and own the tables unless the publication has them.
+	// DSN is a PostgreSQL connection string, URI or key=value. Through a pooler, tables are watched but the log is not
+	// followed. It may hold a password and is never printed. Its role must be allowed to replicate, and own the tables
+	// unless the publication has them.
 	DSN string
 	// Cluster is the cluster id in the name of the shard's slot (ClusterSlotName); empty gives SlotName. All sidecars
 	// must give the same. A change makes a new slot and flushes; only running followers drop the old slot.

@@ -358,3 +358,48 @@ func TestAlterAndCovers(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyASlotWasLost(t *testing.T) {
+	for reason, want := range map[string]string{
+		"": "max_slot_wal_keep_size", "wal_removed": "max_slot_wal_keep_size",
+		"idle_timeout": "idle_replication_slot_timeout", "rows_removed": "rows_removed",
+	} {
+		slot := &slotInfo{plugin: outputPlugin, walStatus: "lost", invalidated: reason}
+		if p, why := decide(history{}, server{}, slot, 0); p != replace || !strings.Contains(why, want) {
+			t.Errorf("%q: %d, %s", reason, p, why)
+		}
+	}
+}
+
+func TestHindrance(t *testing.T) {
+	for _, c := range []struct {
+		version int
+		seen    sight
+		want    string
+	}{
+		{150000, sight{walLevel: "logical"}, "<nil>"},
+		{140012, sight{walLevel: "logical"}, "PostgreSQL 14"},
+		{180000, sight{walLevel: "replica"}, "wal_level"},
+		{150000, sight{walLevel: "logical", slot: &slotInfo{plugin: outputPlugin, database: "b", active: true}}, `database "b"`},
+	} {
+		if got := fmt.Sprint(hindrance(c.version, "ringside_s1", c.seen)); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}
+
+func TestRecurrence(t *testing.T) {
+	var r recurrence
+	bad, shutdown := &pgconn.PgError{Code: "22P05"}, &pgconn.PgError{Code: "57P01"}
+	for i, c := range []struct {
+		err  error
+		at   LSN
+		want bool
+	}{
+		{bad, 1, false}, {bad, 1, false}, {bad, 2, false}, {shutdown, 2, false}, {errEnded, 2, false}, {bad, 2, false}, {bad, 2, true},
+	} {
+		if got := r.note(c.err, c.at); got != c.want {
+			t.Errorf("error %d: %v", i, got)
+		}
+	}
+}

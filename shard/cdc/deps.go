@@ -42,7 +42,9 @@ func (f *follower) flush(ctx context.Context, names []string, why string) error 
 }
 
 // insist repeats a call of Deps until it succeeds or ctx ends: nothing behind it may be acknowledged before.
-func (f *follower) insist(ctx context.Context, what string, limit time.Duration, call func(context.Context) error) error {
+func (f *follower) insist(
+	ctx context.Context, what string, limit time.Duration, call func(context.Context) error,
+) error {
 	once := func() error {
 		f.calls.Lock()
 		defer f.calls.Unlock()

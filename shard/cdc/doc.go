@@ -41,9 +41,10 @@
 //
 // # Bounds (P6)
 //
-// A transaction is handed out in pieces while it is read, each row once per piece. At most Config.PendingKeys rows of a shard wait, then reading stops,
-// and the server with it. Then the log grows: max_slot_wal_keep_size decides when the slot is given up rather than the disk. Beside the pools
-// the holder of the lease has one session on the shard, and a replication connection.
+// A transaction is handed out in pieces while it is read, each row once per piece. At most Config.PendingKeys rows of a
+// shard wait, then reading stops, and the server with it. Then the log grows: max_slot_wal_keep_size decides when the
+// slot is given up rather than the disk. Beside the pools, the holder of the lease has one session on the shard and a
+// replication connection.
 // A follower that stops without its machine telling holds the slot for 5 s (senderTimeout).
 //
 // # Lag
@@ -64,6 +65,6 @@
 //
 // # Imports
 //
-// It imports shard, shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done about a
-// change is a function that it is given.
+// It imports shard, shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done
+// about a change is a function that it is given.
 package cdc

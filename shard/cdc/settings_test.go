@@ -364,3 +364,25 @@ func TestTheSlotGoesWithItsShard(t *testing.T) {
 	}
 	eventually(t, "the slot is gone", func() bool { return slots() == "0" })
 }
+
+// A managed service may refuse the functions that tell positions in the log, and a database may limit transactions.
+func TestFollowedDespiteOddRightsAndLimits(t *testing.T) {
+	t.Parallel()
+	server := realpg.T(t)
+	b, admin := ownedBed(t, server, "")
+	admin.script("revoke execute on function pg_current_wal_lsn from public")
+	admin.script("alter database " + b.name + " set default_transaction_isolation = serializable")
+	if server.Version(t) >= 17 {
+		admin.script("alter database " + b.name + " set transaction_timeout = '500ms'")
+	}
+	var s sink
+	f, _ := b.follow(quick(), &s)
+	b.awaitRole(f, Active)
+	const sender = "select active_pid from pg_replication_slots where database = current_database()"
+	before := b.text(sender)
+	b.script("insert into users select n, repeat('x', 100) from generate_series(1, 60000) n")
+	b.probe(&s)
+	if after := b.text(sender); after != before || s.distinct() != 60001 {
+		t.Errorf("%d rows were handed out, by process %s after %s", s.distinct(), after, before)
+	}
+}

@@ -141,7 +141,8 @@ func (s *stream) advance(ctx context.Context, lsn LSN) error {
 	ctx, cancel := context.WithTimeout(ctx, advanceTimeout)
 	defer cancel()
 	_, err := s.conn.Exec(ctx, fmt.Sprintf(`select pg_catalog.pg_replication_slot_advance(slot_name, '%[1]s')
-from pg_catalog.pg_replication_slots where slot_name = '%[2]s' and confirmed_flush_lsn < '%[1]s'`, lsn, s.slot)).ReadAll()
+from pg_catalog.pg_replication_slots
+where slot_name = '%[2]s' and confirmed_flush_lsn < '%[1]s'`, lsn, s.slot)).ReadAll()
 	return err
 }
 

@@ -45,7 +45,7 @@ type term struct {
 	resuming    bool   // the last session ended only to begin again
 	unconfirmed LSN    // acknowledged, but not yet confirmed to the slot; 0: nothing
 	owed        due    // what the shard wanted flushed when it was last looked at
-	barrier     uint64 // 0: what is owed has to be flushed. Else it was, and will be again once all before this id have ended
+	barrier     uint64 // 0: what is owed has to be flushed. Else it is again, once all before this id have ended
 	toldOfSync  bool
 }
 
