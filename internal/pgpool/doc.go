@@ -25,13 +25,21 @@
 //
 // The owner of a pool runs one goroutine that probes the server through a Monitor.
 //
+// # Settings and poolers
+//
+// A new connection first asks the server for its process and its defaults (handshake.go). If that process is not the
+// one that the connection was told, there is a proxy, and a second connection shows whether it shares sessions between
+// clients (pooler.go). A session of one's own gets its settings once (settings.go), and takes a slot. A shared one
+// gets no state at all: a translator (translate.go) applies the settings to each transaction and keeps the prepared
+// statements, and steps 3 and 4 are left out, because the pooler is the budget.
+//
 // # Invariants
 //
 // These keep promise P6.
 //
 //   - The sessions of all sidecars together stay within the budget, because the server arbitrates the slots. The
-//     exceptions are a connection pooler in front of the server, and a moment of overshoot while the connect semaphore
-//     is unavailable.
+//     exceptions are a transaction pooler in front of the server, the second connection to a proxy, and a moment of
+//     overshoot after the budget is lowered or while the connect semaphore is unavailable (backoff.go).
 //   - The sessions of one pool stay within its limit: a permit is returned only when its session is idle again or gone.
 //   - Waiting requests are bounded in number and in time. A request that is shed has sent nothing.
 //   - Cancelling a caller's context ends its wait in the queue and nothing else. Cancelling a connection attempt or a

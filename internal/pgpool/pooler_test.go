@@ -110,7 +110,7 @@ func TestAPoolersOtherClientsInheritNothing(t *testing.T) {
 	}
 	state := func() string {
 		return text(t, other.QueryRow(ctx, `select concat_ws(' ', (`+settingsSQL+`), pg_backend_pid(),
-(select string_agg(name || '=' || setting, ' ' order by name) from pg_settings where source = 'session'),
+(select md5(string_agg(name || '=' || setting, ' ' order by name)) from pg_settings),
 (select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()),
 (select string_agg(name, ' ') from pg_prepared_statements))`))
 	}
