@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/localcluster"
 	"ringside/loadtest/gauge"
 	"ringside/resp"
 )
@@ -88,12 +89,14 @@ type pending struct {
 	read bool
 }
 
-// gather connects a crew to sidecars.
-func (r *rig) gather(ctx context.Context) (*crew, error) {
+// gather connects a crew to all sidecars.
+func (r *rig) gather(ctx context.Context) (*crew, error) { return r.gatherAt(ctx, r.cluster.Sidecars) }
+
+func (r *rig) gatherAt(ctx context.Context, sidecars []*localcluster.Sidecar) (*crew, error) {
 	c := &crew{came: time.Now()}
-	for i, s := range r.cluster.Sidecars {
+	for i, s := range sidecars {
 		for shard := range shardCount {
-			n := len(r.cluster.Sidecars)
+			n := len(sidecars)
 			l := &line{crew: c, addr: s.Redis, shard: shard, rows: r.rows[shard], step: n, next: i, count: i, due: float64(i) / float64(n)}
 			c.lines = append(c.lines, l)
 			for range firstWires {

@@ -5,6 +5,9 @@
 // takes as long as on a shard that waits for its disks (--row-time). What the shards can do is measured on the same machine, by the same generator and in the same
 // round: by clients that always have something waiting, before and after. Then more is offered, whether it is served or not: half of it writes, half misses.
 //
+// The measure "pooler" comes last. It starts all sidecars anew in this process, behind a PgBouncer in transaction mode
+// with 8 server connections for each shard, finds what the shards can do through it, and offers half of that.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The first sidecar is a process
 // of its own, the others run in this one, or are processes too (--processes); all are asked over the wire only.
 package main

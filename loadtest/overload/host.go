@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -25,6 +26,7 @@ type host struct {
 	processes bool
 	log       io.Writer
 	running   map[string]*tenant // those in this process, by name
+	rewrite   *strings.Replacer  // changes their configuration; may be nil
 }
 
 // tenant is a sidecar in this process.
@@ -70,7 +72,11 @@ func (h *host) take(ctx context.Context, s *localcluster.Sidecar, t *tenant) err
 }
 
 func (h *host) create(s *localcluster.Sidecar) (*sidecar.Sidecar, error) {
-	if err := os.WriteFile(s.ConfigFile, []byte(s.Config()), 0o600); err != nil {
+	text := s.Config()
+	if h.rewrite != nil {
+		text = h.rewrite.Replace(text)
+	}
+	if err := os.WriteFile(s.ConfigFile, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
 	cfg, err := config.Load(s.ConfigFile, os.Getenv)

@@ -58,7 +58,7 @@ type measure struct {
 }
 
 func measures() []measure {
-	return []measure{{"load", overload}, {"pause", pause}, {"sessions", sessions}}
+	return []measure{{"load", overload}, {"pause", pause}, {"sessions", sessions}, {"pooler", pooled}}
 }
 
 func names() []string {
