@@ -52,7 +52,8 @@ func detachTable(ctx context.Context, conn *pgx.Conn, table string, waiting func
 		t.patience = tablePatience
 		var left bool
 		err := t.conn.QueryRow(ctx, `select exists (select from ringside.table_tree($1::oid) p(rel)
-	where exists (select from ringside.vnode_indexes(p.rel) i where i.own) or exists (select from pg_catalog.pg_trigger g
+	where exists (select from ringside.vnode_indexes(p.rel) i where i.own) or exists (
+		select from pg_catalog.pg_trigger g
 		where g.tgrelid = p.rel and g.tgname in ('ringside_guard', 'ringside_guard_truncate')))
 	or ringside.stored_from($1::oid) is not null`, t.oid).Scan(&left)
 		if err != nil || !left {

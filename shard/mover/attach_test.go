@@ -80,7 +80,8 @@ select ringside.attach('T', 'id'); `+c.use, "T", table))
 	}
 	s.must(s.Attach(t.Context(), "s1", "events", "tenant"))
 	s.wantState("events", "tenant t t t")
-	if err := s.DetachTable(t.Context(), "s1", "events_1"); err == nil || !strings.Contains(err.Error(), "is a partition") {
+	err := s.DetachTable(t.Context(), "s1", "events_1")
+	if err == nil || !strings.Contains(err.Error(), "is a partition") {
 		t.Errorf("of a partition: %v", err)
 	}
 	s.must(s.DetachTable(t.Context(), "s1", "events"))

@@ -180,8 +180,8 @@ where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1`, t.oid).Scan(&tab
 	case err != nil:
 		return err
 	}
-	return &TableError{Reason: fmt.Sprintf("table %s belongs to role %s, and only its owner may change its indexes and "+
-		"triggers: run \"grant %[2]s to %s\", or make %[3]s the owner", table, owner, role)}
+	return &TableError{Reason: fmt.Sprintf("table %s belongs to role %s, and only its owner may change its indexes "+
+		"and triggers: run \"grant %[2]s to %s\", or make %[3]s the owner", table, owner, role)}
 }
 
 // asTableError turns what the functions of the schema ringside raise about a table into a *TableError.

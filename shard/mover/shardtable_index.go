@@ -24,7 +24,7 @@ func (t *tableSession) index(ctx context.Context, column string, state TableStat
 		}
 	}
 	if !state.Indexed {
-		// The planner knows nothing of an index's expression until then, and might read the table for each page of a move.
+		// Without statistics of the index's expression, each page of a move might read the whole table.
 		if err := t.concurrently(ctx, `analyze `+t.name); err != nil {
 			return err
 		}

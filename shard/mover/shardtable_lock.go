@@ -44,7 +44,8 @@ func alterTable(
 	t.waiting = waiting
 	var restore string
 	err = conn.QueryRow(ctx,
-		`select pg_catalog.string_agg(pg_catalog.format('set %s = %s;', name, setting), ' ') `+timeLimitsSQL).Scan(&restore)
+		`select pg_catalog.string_agg(pg_catalog.format('set %s = %s;', name, setting), ' ') `+timeLimitsSQL).
+		Scan(&restore)
 	if err == nil {
 		err = t.lock(ctx)
 	}
@@ -70,7 +71,8 @@ func (t *tableSession) lock(ctx context.Context) error {
 		var holders []int32
 		err := t.conn.QueryRow(ctx, `select pg_catalog.pg_try_advisory_lock($1::int, $2::oid::int), array(
 	select l.pid from pg_catalog.pg_locks l where l.locktype = 'advisory' and l.granted and l.database = `+databaseSQL+`
-		and (l.classid, l.objid, l.objsubid) = ($1::int::oid, $2::oid, 2))`, origin.LockTable, t.oid).Scan(&got, &holders)
+		and (l.classid, l.objid, l.objsubid) = ($1::int::oid, $2::oid, 2))`, origin.LockTable, t.oid).
+			Scan(&got, &holders)
 		if err != nil {
 			return err
 		}
@@ -115,8 +117,8 @@ const (
 	holdersSQL = `select distinct l.virtualtransaction, coalesce(l.pid, 0), l.mode = 'ShareUpdateExclusiveLock'
 	and exists (select from pg_catalog.pg_stat_activity a where a.pid = l.pid and a.usesysid is null)
 from pg_catalog.pg_locks l
-where l.database = ` + databaseSQL + ` and l.relation in (select r::oid from ringside.table_tree($1::oid) r) and l.granted
-	and l.mode <> 'SIReadLock' and ($2 or l.mode not in ('AccessShareLock', 'RowShareLock'))
+where l.database = ` + databaseSQL + ` and l.relation in (select r::oid from ringside.table_tree($1::oid) r)
+	and l.granted and l.mode <> 'SIReadLock' and ($2 or l.mode not in ('AccessShareLock', 'RowShareLock'))
 	and l.pid is distinct from pg_catalog.pg_backend_pid()`
 )
 
@@ -137,7 +139,8 @@ func (t *tableSession) briefly(ctx context.Context, r relation, mode lockMode, s
 		}
 		inTheWay := lasting(before, holders)
 		if len(inTheWay) == 0 {
-			err := t.attempt(ctx, r, mode, slices.ContainsFunc(holders, func(h holder) bool { return h.Autovacuum }), sql)
+			autovacuum := slices.ContainsFunc(holders, func(h holder) bool { return h.Autovacuum })
+			err := t.attempt(ctx, r, mode, autovacuum, sql)
 			if err == nil {
 				t.report("")
 			}
@@ -184,7 +187,9 @@ set local statement_timeout = 0; set local lock_timeout = %[1]s; %[4]s; commit`,
 
 // lasting returns the holders of both lists that an attempt would wait for in vain. Pure.
 func lasting(before, now []holder) []holder {
-	return slices.DeleteFunc(slices.Clone(now), func(h holder) bool { return h.Autovacuum || !slices.Contains(before, h) })
+	return slices.DeleteFunc(slices.Clone(now), func(h holder) bool {
+		return h.Autovacuum || !slices.Contains(before, h)
+	})
 }
 
 func holderPIDs(holders []holder) []int32 {

@@ -21,12 +21,16 @@ type soleShard struct {
 	*Mover
 	realpg.Owned
 	t    *testing.T
+	ctx  context.Context // ends if the test hangs
 	conn *pgx.Conn
 }
 
 func newSoleShard(t *testing.T, server *realpg.Server, schema string) *soleShard {
 	t.Helper()
 	s := &soleShard{t: t, Owned: server.OwnedDatabase(t, realpg.OwnedOptions{})}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	s.ctx = ctx
 	s.Mover = &Mover{deps: Deps{DSN: func(string) (string, bool) { return s.DSN, true }}}
 	fleet := origin.New(origin.Config{ConnectTimeout: time.Minute, AdminTimeout: time.Minute}, nil, nil)
 	defer fleet.Close()
@@ -126,13 +130,16 @@ create table "App"."a ""long"" table with a name that uses all 63 bytes: äöü�
 			`"App"."a ""long"" table with a name that uses all 63 bytes: äöüäö"`, `Te "x"`},
 	} {
 		before := s.objects(c.quoted)
+		reader := s.session(s.DSN, `begin; lock table `+c.quoted+` in access share mode`) // no step waits for it
 		done := make(chan error)
 		for range 2 {
-			go func() { done <- s.ShardTable(t.Context(), "s1", c.table, c.column) }()
+			go func() { done <- s.ShardTable(s.ctx, "s1", c.table, c.column) }()
 		}
 		s.must(errors.Join(<-done, <-done))
+		s.in(reader, `commit`)
 		s.wantState(c.quoted, c.column+" f t t")
-		s.want(`select max((select count(*) from pg_index where indrelid = r)) from ringside.table_tree('`+c.quoted+`') r`, "2")
+		s.want(`select max((select count(*) from pg_index where indrelid = r))
+from ringside.table_tree('`+c.quoted+`') r`, "2")
 		state, err := Sharding{Table: c.table, Column: c.column}.Check(t.Context(), s.conn)
 		if err != nil || !state.Guarded || !state.Indexed || state.Stored || state.Partitioned != (c.table == "events") {
 			t.Errorf("%s: %+v, %v", c.table, state, err)
@@ -153,16 +160,18 @@ func TestShardTableRepairs(t *testing.T) {
 create table stored (id int primary key, n int not null); select ringside.attach('stored', 'id')`)
 	s.must(s.ShardTable(t.Context(), "s1", "events", "tenant"))
 	s.must(s.ShardTable(t.Context(), "s1", "users", "id"))
-	for _, c := range []struct{ table, column, migration, broken, indexes string }{
-		{"users", "id", `alter table users disable trigger all; alter table users enable trigger all`, "id f f t", "2"},
-		{"users", "id", `alter table users drop constraint users_pkey, add primary key (n, id)`, "id f t f", "2"},
-		{"users", "uid", `alter table users rename id to uid`, "uid f t t", "2"},
-		{"users", "uid", `alter table users drop n, add primary key (uid)`, "uid f t f", "2"},
-		{"events", "tenant", `alter table events_2a disable trigger ringside_guard`, "tenant f f t", "2"},
-		{"events", "tenant", `create table events_3 partition of events default`, "tenant f t t", "2"},
-		{"events", "tenant", `alter table events drop constraint events_pkey, add primary key (tenant, day)`, "tenant f t f", "2"},
-		{"stored", "id", `alter table stored disable trigger all`, "id t f t", "2"},
-		{"stored", "id", `drop index stored_ringside_vnode_id_idx`, "id t t f", "2"},
+	for _, c := range []struct{ table, column, migration, broken string }{
+		{"users", "id", `alter table users disable trigger all; alter table users enable trigger all`,
+			"id f f t"},
+		{"users", "id", `alter table users drop constraint users_pkey, add primary key (n, id)`, "id f t f"},
+		{"users", "uid", `alter table users rename id to uid`, "uid f t t"},
+		{"users", "uid", `alter table users drop n, add primary key (uid)`, "uid f t f"},
+		{"events", "tenant", `alter table events_2a disable trigger ringside_guard`, "tenant f f t"},
+		{"events", "tenant", `create table events_3 partition of events default`, "tenant f t t"},
+		{"events", "tenant", `alter table events drop constraint events_pkey, add primary key (tenant, day)`,
+			"tenant f t f"},
+		{"stored", "id", `alter table stored disable trigger all`, "id t f t"},
+		{"stored", "id", `drop index stored_ringside_vnode_id_idx`, "id t t f"},
 	} {
 		s.in(s.conn, c.migration)
 		s.wantState(c.table, c.broken)
@@ -170,7 +179,7 @@ create table stored (id int primary key, n int not null); select ringside.attach
 		s.wantState(c.table, c.broken[:len(c.column)+2]+" t t")
 		s.want(`select string_agg(distinct concat((select count(*) from pg_index where indrelid = r), ' ',
 	(select count(*) from pg_trigger where tgrelid = r and tgenabled = 'A')), ', ')
-from ringside.table_tree('`+c.table+`') r`, c.indexes+" 2")
+from ringside.table_tree('`+c.table+`') r`, "2 2")
 	}
 }
 
@@ -181,7 +190,8 @@ create table odd (id int primary key, maybe int, at timestamptz not null, n nume
 create table parent (id int primary key); create table heir () inherits (parent);
 create table users (id int primary key, n int not null); select ringside.guard_table('users', 'id');
 create table stored (id int primary key, n int not null); select ringside.attach('stored', 'id');
-create table own (id int primary key, ringside_vnode int); create schema closed; create table closed.t (id int primary key);
+create table own (id int primary key, ringside_vnode int);
+create schema closed; create table closed.t (id int primary key);
 revoke create on schema closed from current_user; grant create on schema public to public`)
 	s.session(s.OtherDSN, `create table theirs (id int primary key)`)
 	for _, c := range []struct{ table, column, want string }{
@@ -233,7 +243,7 @@ func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
 		open := s.session(s.DSN, pass+`begin; `+fmt.Sprintf(c.write, 2*i))
 		process := fmt.Sprint("process ", open.PgConn().PID())
 		// An attempt is given up, as by a kill. Of an index it leaves an invalid one.
-		ctx, cancel := context.WithCancel(t.Context())
+		ctx, cancel := context.WithCancel(s.ctx)
 		work := Sharding{Table: c.table, Column: c.column, Waiting: func(what string) {
 			if what == process {
 				cancel()
@@ -247,7 +257,7 @@ func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
 		waits, done := make(chan string, 100), make(chan error, 1)
 		work.Waiting = func(what string) { waits <- what }
 		conn := s.session(s.DSN, `set lock_timeout = 1; set statement_timeout = '20s'`)
-		go func() { done <- c.step(work, t.Context(), conn) }()
+		go func() { done <- c.step(work, s.ctx, conn) }()
 		for what := ""; what != process; {
 			select {
 			case what = <-waits:
@@ -268,6 +278,19 @@ func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
 	s.wantState("users", "id f t t")
 	s.wantState("events", "tenant f t t")
 	s.want(`select count(*) from pg_index where not indisvalid`, "0")
+}
+
+// Autovacuum gives way to no short attempt, and may take hours on a large table.
+func TestShardingMakesAutovacuumGiveWay(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	server := realpg.Alone(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1"})
+	s := newSoleShard(t, server, `create table users (id int primary key, pad text)
+	with (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1);
+insert into users select n, repeat('x', 700) from generate_series(1, 5000) n`)
+	s.await(`exists (select from pg_locks where relation = 'users'::regclass and mode = 'ShareUpdateExclusiveLock')`)
+	s.must(Sharding{Table: "users", Column: "id"}.Guard(s.ctx, s.conn)) // the vacuum would take ten minutes
+	s.wantState("users", "id f t f")
 }
 
 func TestLastingHolders(t *testing.T) {

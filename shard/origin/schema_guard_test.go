@@ -73,7 +73,8 @@ alter table events attach partition events_3 for values from (20) to (30)`)
 		{`update events set tenant = 'b' where day = 2`, `events["2", "a"]`},
 		{`delete from events_3`, `events["22", "a"]`},
 		{`set local ringside.mover = on; insert into events values ('a', 5), ('gone', 5)`, ``},
-		{fmt.Sprintf(`set local ringside.fenced = %d; insert into events values ('gone', 6), ('a', 6)`, vnodeOf("gone")),
+		{fmt.Sprintf(`set local ringside.fenced = %d; insert into events values ('gone', 6), ('a', 6)`,
+			vnodeOf("gone")),
 			`events["6", "a"]`},
 	} {
 		f.wantNoted(f.sql, c.sql, c.want)
@@ -103,7 +104,8 @@ alter table events attach partition events_3 for values from (20) to (30)`)
 	f.wantCode(f.sql, `truncate events_1`, codeFrozen)
 	f.exec(`select ringside.guard_table('events', 'tenant')`)
 	f.wantCode(f.sql, `truncate events_2`, codeFrozen)
-	f.wantNoted(f.sql, `alter table events detach partition events_2; insert into events_2 values ('a', 11), ('gone', 11);
+	f.wantNoted(f.sql, `alter table events detach partition events_2;
+insert into events_2 values ('a', 11), ('gone', 11);
 truncate events_2; alter table events attach partition events_2 for values from (10) to (20)`, ``)
 }
 
@@ -187,8 +189,8 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	f.part(1, "owned", true, vnodeOf("7"), 7)
 	f.exec(`insert into ringside.override (shard_key, vnode, state) values ('k', $1, 'owned')`, vnodeOf("7"))
 	f.exec(`update ringside.owner set overrides = true where vnode = $1`, vnodeOf("7"))
-	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'), ', ' order by proname)
-from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
+	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
+	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
 	if got := f.text(definers, f.Other); got != "guard true, guard_truncate true, note_owner_changed false" {
 		t.Errorf("functions that run as ringside's role, and whether any role may call them: %s", got)
 	}
@@ -234,7 +236,8 @@ insert into t%[2]d%[1]s (id) values ('7'); update t%[2]d%[1]s set id = id; delet
 func TestAnotherRoleKeepsItsTable(t *testing.T) {
 	t.Parallel()
 	f := newGuest(t, realpg.T(t))
-	f.wantCode(connect(t, f.SuperuserDSN), `grant `+f.Other+` to `+f.Owner+`; grant create on schema public to `+f.Other, "")
+	f.wantCode(connect(t, f.SuperuserDSN),
+		`grant `+f.Other+` to `+f.Owner+`; grant create on schema public to `+f.Other, "")
 	other := connect(t, f.OtherDSN)
 	f.wantCode(other, partitionedEvents+`; create table users (id int primary key)`, "")
 	f.shardBy("events", "tenant")
@@ -246,8 +249,8 @@ func TestAnotherRoleKeepsItsTable(t *testing.T) {
 	f.wantNoted(other, `create table events_2 partition of events for values from (10) to (20);
 insert into events values ('a', 11); insert into users values (1)`, `users["1"] events["11", "a"]`)
 	for _, sql := range []string{
-		`reindex table events`, `reindex table concurrently events_2`, `vacuum (full, analyze) events`, `analyze events`,
-		`create table copy (like events including all)`, `drop table events, users`,
+		`reindex table events`, `reindex table concurrently events_2`, `vacuum (full, analyze) events`,
+		`analyze events`, `create table copy (like events including all)`, `drop table events, users`,
 	} {
 		f.wantCode(other, sql, "")
 	}

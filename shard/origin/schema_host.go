@@ -82,7 +82,8 @@ var hostSQL = `select current_setting('server_version_num')::int, pg_catalog.quo
 func (h host) warnings() (list []string) {
 	if h.version < fullServer {
 		list = append(list, fmt.Sprintf("PostgreSQL %d serves rows, but changes made outside ringside are not "+
-			"invalidated, and stay unseen for a keyspace's ttl: upgrade to %d or newer", h.version/10000, fullServer/10000))
+			"invalidated, and stay unseen for a keyspace's ttl: upgrade to %d or newer",
+			h.version/10000, fullServer/10000))
 	}
 	if h.createsInSchema {
 		list = append(list, fmt.Sprintf("tables that this role creates without a schema's name land in the schema "+
@@ -94,8 +95,8 @@ func (h host) warnings() (list []string) {
 	}
 	if len(h.publications) > 0 {
 		list = append(list, fmt.Sprintf("publication %s is FOR ALL TABLES and so includes the schema ringside, which "+
-			"stops a subscriber that lacks those tables: publish the application's tables or schemas instead, or create "+
-			"that schema on the subscriber (pg_dump --schema-only -n ringside)", strings.Join(h.publications, ", ")))
+			"stops a subscriber that lacks those tables: publish the application's tables or schemas instead, or "+
+			"create that schema on the subscriber (pg_dump --schema-only -n ringside)", strings.Join(h.publications, ", ")))
 	}
 	return list
 }

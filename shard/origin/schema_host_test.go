@@ -45,10 +45,10 @@ lock table `+f.text(`select string_agg('ringside.' || tablename, ', ') from pg_t
 	f.wantNoted(busy, `update users set id = 3 where id = 1; commit`, `users["1"] users["1"]`)
 	f.wantCode(busy, `delete from users where id = 2`, codeNotOwner)
 	for sql, want := range map[string]string{
-		`select max(version)::text from ringside.schema_version`:                                     fmt.Sprint(schemaVersion),
-		`select ringside.forwarding_object()::text`:                                                  object,
-		`select concat_ws(' ', tbl, shard_by, stored, guarded, indexed) from ringside.sharded_table`: "users id t t t",
-		fmt.Sprintf(`select ringside.forwarded(%d, '2')`, vnodeOf("2")):                              "s2",
+		`select max(version)::text from ringside.schema_version`:        fmt.Sprint(schemaVersion),
+		`select ringside.forwarding_object()::text`:                     object,
+		`select s::text from ringside.sharded_table s`:                  "(users,id,t,t,t)",
+		fmt.Sprintf(`select ringside.forwarded(%d, '2')`, vnodeOf("2")): "s2",
 	} {
 		if got := f.text(sql); got != want {
 			t.Errorf("%s: %s, want %s", sql, got, want)
@@ -66,7 +66,8 @@ func TestARoleThatMayNotUpgradeIsServed(t *testing.T) {
 	if err := fleet.Install(t.Context(), "s1", at, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := fleet.Write(t.Context(), "s1", at, upsert(t, key(t, users(t), "user:1"), `{"name":"c"}`), nil); err != nil {
+	write := upsert(t, key(t, users(t), "user:1"), `{"name":"c"}`)
+	if _, err := fleet.Write(t.Context(), "s1", at, write, nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -94,7 +95,8 @@ func TestDumpAndRestore(t *testing.T) {
 	f.exec(`select ringside.attach('users', 'id')`)
 	f.shardBy("events", "tenant")
 	f.exec(`alter table events rename tenant to org`)
-	f.exec(`delete from ringside.owner where vnode <> all($1)`, []int{vnodeOf("1"), vnodeOf("a"), vnodeOf("b"), vnodeOf("c")})
+	f.exec(`delete from ringside.owner where vnode <> all($1)`,
+		[]int{vnodeOf("1"), vnodeOf("a"), vnodeOf("b"), vnodeOf("c")})
 	f.wantCode(connect(t, f.SuperuserDSN), `grant pg_read_all_data to `+f.Other, "")
 	for name, dumps := range map[string][][]string{
 		"whole":             {nil},
@@ -106,11 +108,12 @@ func TestDumpAndRestore(t *testing.T) {
 			g := &fixture{t: t, dsn: db.DSN, sql: connect(t, db.DSN)}
 			g.wantCode(connect(t, db.SuperuserDSN), `alter schema public owner to `+db.Owner, "")
 			for _, options := range dumps {
-				dump := pipe(t, server, nil, "pg_dump", slices.Concat(options, []string{"--no-owner", "-x", f.OtherDSN})...)
+				dump := pipe(t, server, nil, "pg_dump",
+					slices.Concat(options, []string{"--no-owner", "-x", f.OtherDSN})...)
 				pipe(t, server, dump, "psql", "-Xq", "-v", "ON_ERROR_STOP=1", db.DSN)
 			}
-			got := g.text(`select string_agg(concat_ws(' ', tbl, shard_by, stored, guarded, indexed), ', ' order by tbl::text)
-	|| ', rows: ' || (select count(*) from events, users) from ringside.sharded_table`)
+			got := g.text(`select string_agg(concat_ws(' ', tbl, shard_by, stored, guarded, indexed),
+	', ' order by tbl::text) || ', rows: ' || (select count(*) from events, users) from ringside.sharded_table`)
 			if want := "events org f t t, users id t t t, rows: 2"; got != want {
 				t.Errorf("restored: %s, want %s", got, want)
 			}
@@ -139,7 +142,8 @@ func TestTheForwardingObjectIsMadeAnew(t *testing.T) {
 		t.Errorf("without the object vnode 7 moves to %q", got)
 	}
 	f.part(1, "owned", true, 7)
-	if got := f.text(`select ringside.forwarded(7, 'k') || ', ' || encode(lo_get(` + object + `), 'escape')`); got != "s2, a photo" {
+	got := f.text(`select ringside.forwarded(7, 'k') || ', ' || encode(lo_get(` + object + `), 'escape')`)
+	if got != "s2, a photo" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -151,8 +155,10 @@ func TestARoleNamedRingsideKeepsItsSearchPath(t *testing.T) {
 	cases := []struct{ before, lands, warning, dsn string }{
 		{before: `select`, lands: "public"},
 		{before: `create schema app; alter role ringside in database DB set search_path = app`, lands: "app"},
-		{before: `alter database DB set search_path = "$user", public`, lands: "ringside", warning: "set search_path = public"},
-		{before: `create schema ringside; create table ringside.old ()`, lands: "ringside", warning: "application (invoices, old)"},
+		{before: `alter database DB set search_path = "$user", public`, lands: "ringside",
+			warning: "set search_path = public"},
+		{before: `create schema ringside; create table ringside.old ()`, lands: "ringside",
+			warning: "application (invoices, old)"},
 		{before: `create publication everything for all tables`, lands: "public", warning: "publication everything"},
 	}
 	for i, c := range cases {
@@ -173,7 +179,8 @@ func TestARoleNamedRingsideKeepsItsSearchPath(t *testing.T) {
 		}
 		list, err := Warnings(t.Context(), f.sql)
 		list = slices.DeleteFunc(list, func(w string) bool { return strings.HasPrefix(w, "PostgreSQL 14") })
-		if all := strings.Join(list, "\n"); err != nil || !strings.Contains(all, c.warning) || c.warning == "" && all != "" {
+		all := strings.Join(list, "\n")
+		if err != nil || !strings.Contains(all, c.warning) || c.warning == "" && all != "" {
 			t.Errorf("%s: warnings %q, %v, want %q", c.before, list, err, c.warning)
 		}
 		// A publication of all tables makes updates of a table without a replica identity fail.

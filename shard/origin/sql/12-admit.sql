@@ -1,8 +1,9 @@
--- admit(vnode, key) is the fence for whoever changes rows without it: psql, other programs. It returns the part that the change is to be noted for, or null;
--- or, when key is null and the vnode's word is not enough, -1: it must be called again, with the shard key.
--- As in ringside.fence the locks come first. Under READ COMMITTED the statement after them has a younger snapshot. Under REPEATABLE READ and above it has not:
--- there FOR SHARE fails if the row was changed since, and who owns the vnode now is looked up past the snapshot. Whoever adds or takes away
--- a key's row changes its vnode's too.
+-- admit(vnode, key) is the fence for writers that have not passed it: psql, other programs. It returns the part that
+-- the change is to be noted for, or null; or, when key is null and the vnode's state does not decide, -1: it must be
+-- called again, with the shard key. As in ringside.fence the locks come first. Under READ COMMITTED the statement after
+-- them has a younger snapshot. Under REPEATABLE READ and above it has not: there FOR SHARE fails if the row was changed
+-- since, and the vnode's present owner is looked up past the snapshot. A transaction that adds or takes away a key's
+-- row changes its vnode's too.
 drop function if exists ringside.admit(int); -- before version 5
 create or replace function ringside.admit(vnode int, key text) returns bigint
 language plpgsql volatile as $$
@@ -12,28 +13,33 @@ declare
 	p record;
 	whither text;
 	what text := 'vnode ' || admit.vnode;
-	snapshot boolean := pg_catalog.current_setting('transaction_isolation') not in ('read committed', 'read uncommitted');
-	more boolean := snapshot; -- than the vnode's word
+	snapshot boolean := pg_catalog.current_setting('transaction_isolation')
+		not in ('read committed', 'read uncommitted');
+	more boolean := snapshot; -- than the vnode's state is needed
 begin
 	perform pg_catalog.pg_advisory_xact_lock_shared(x'52530001'::int, 0);
 	perform pg_catalog.pg_advisory_xact_lock_shared(x'52530002'::int, admit.vnode % 64);
 	if not snapshot then
-		select x.state, x.capture, x.move_id, x.moved_to, x.overrides into o from ringside.ownership x where x.vnode = admit.vnode;
+		select x.state, x.capture, x.move_id, x.moved_to, x.overrides into o
+			from ringside.ownership x where x.vnode = admit.vnode;
 		more := o.overrides or o.state is distinct from 'owned';
 	end if;
 	if more then
 		begin
 			if snapshot then
-				select x.state, false as capture, x.move_id, x.moved_to, x.overrides into o from ringside.owner x where x.vnode = admit.vnode for share;
+				select x.state, false as capture, x.move_id, x.moved_to, x.overrides into o
+					from ringside.owner x where x.vnode = admit.vnode for share;
 			end if;
 			if o.overrides or o.state is distinct from 'owned' then
 				if key is null and exists (select from ringside.override x where x.vnode = admit.vnode) then
 					return -1;
 				end if;
 				if snapshot then
-					select x.state, false as capture, x.move_id, x.moved_to into k from ringside.override x where x.shard_key = key for share;
+					select x.state, false as capture, x.move_id, x.moved_to into k
+						from ringside.override x where x.shard_key = key for share;
 				else
-					select x.state, x.capture, x.move_id, x.moved_to into k from ringside.key_ownership x where x.shard_key = key;
+					select x.state, x.capture, x.move_id, x.moved_to into k
+						from ringside.key_ownership x where x.shard_key = key;
 				end if;
 				if found then
 					o.state := k.state;
@@ -44,7 +50,8 @@ begin
 				end if;
 			end if;
 			if snapshot and o.move_id is not null then
-				select x.state, x.capture, x.side, x.peer into strict p from ringside.part x where x.id = o.move_id for share;
+				select x.state, x.capture, x.side, x.peer into strict p
+					from ringside.part x where x.id = o.move_id for share;
 				o.state := p.state;
 				o.capture := p.capture;
 				if p.side = 'source' then
@@ -59,7 +66,8 @@ begin
 			if whither = '' then
 				raise; -- it was moved here, or is not moved after all: a new transaction will see
 			end if;
-			raise exception 'shard key % moves to shard %, since this transaction has begun', pg_catalog.left(key, 100), whither
+			raise exception 'shard key % moves to shard %, since this transaction has begun',
+				pg_catalog.left(key, 100), whither
 				using errcode = 'RS002', detail = whither, hint = 'Begin a new transaction.';
 		end;
 	end if;

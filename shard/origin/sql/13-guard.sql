@@ -14,7 +14,8 @@ declare
 	of_row text;
 	base oid; -- coalesce takes domains off
 begin
-	execute format('select concat(($1).%1$I), pg_typeof(coalesce(($1).%1$I, null))::oid', col) into of_row, base using r;
+	execute format('select concat(($1).%1$I), pg_typeof(coalesce(($1).%1$I, null))::oid', col)
+		into of_row, base using r;
 	-- 16384 is the first oid of users' objects. For the types that are listed the cast gives the output.
 	if base < 16384 and base::regtype <> all('{integer,bigint,uuid,text,varchar}'::regtype[]) then
 		execute format('select ($1).%I::text', col) into of_row using r;

@@ -1,6 +1,6 @@
 -- Putting the guard on a table and taking it off. These functions run as their caller, which must own the table. They
--- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts. Those that
--- run DDL keep the caller's search path, on which the application's event triggers and index functions may rely.
+-- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts. Those
+-- that run DDL keep the caller's search path, on which the application's event triggers and index functions may rely.
 
 -- check_table(table, column) raises why a table cannot be sharded by a column. It changes nothing.
 create or replace function ringside.check_table(tbl regclass, shard_by name) returns void

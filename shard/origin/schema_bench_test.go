@@ -1,0 +1,26 @@
+package origin
+
+import (
+	"testing"
+
+	"ringside/internal/realpg"
+)
+
+// BenchmarkGuard is an update of 1,000 rows by a writer that is no sidecar, with each form of the guard.
+func BenchmarkGuard(b *testing.B) {
+	for _, c := range []struct{ name, setUp string }{
+		{"none", `select`},
+		{"stored", `select ringside.attach('users', 'id')`},
+		{"computed", `select ringside.guard_table('users', 'id')`},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			f := fixtureAt(b, realpg.T(b).Database(b), Config{}, usersTable,
+				`insert into users select n, 'x' from generate_series(1, 1000) n`)
+			f.exec(c.setUp)
+			f.exec(`analyze`)
+			for b.Loop() {
+				f.exec(`update users set visits = visits + 1`)
+			}
+		})
+	}
+}

@@ -1,0 +1,39 @@
+package compat
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// Guards P4 in a rolling upgrade: the released mover cannot move a table whose vnode is computed, so it must refuse
+// rather than leave the rows behind. Without that table it moves rows on the upgraded schema.
+func TestTheReleasedMoverRefusesATableWithoutTheColumn(t *testing.T) {
+	t.Parallel()
+	release, present := builds(t)
+	c, old := newCluster(t, release, true)
+	current := c.add(t, present)
+	for _, s := range c.Shards {
+		eventually(t, func() error {
+			if v := query(t, s.DSN(), `select (max(version) > 10)::text from ringside.schema_version`); v[0] != "true" {
+				return fmt.Errorf("shard %s has not been upgraded", s.Name)
+			}
+			return nil
+		})
+		query(t, s.DSN(), `create table public.notes (id bigint primary key)`)
+		query(t, s.DSN(), `select ringside.guard_table('public.notes', 'id')::text`)
+	}
+	stop(t, current)
+
+	move := []string{"move", "start", "--vnodes", "0-8000", "--to", "s2", "--wait"}
+	if r := c.ask(t, release, old, move...); r.code == 0 || !strings.Contains(r.stderr, "public.notes") {
+		t.Fatalf("exit %d, want a refusal that names the table\n%s", r.code, r.stderr)
+	}
+	for _, s := range c.Shards {
+		query(t, s.DSN(), `select ringside.detach('public.notes')::text`)
+	}
+	if r := c.ask(t, release, old, move...); r.code != 0 {
+		t.Fatalf("exit %d\n%s", r.code, r.stderr)
+	}
+	c.loaded().check(t, old)
+}
