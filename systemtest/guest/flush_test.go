@@ -28,5 +28,5 @@ func TestFlushConcernsOneKeyspace(t *testing.T) {
 			s.await("old", "GET", key)
 		}
 	}
-	c.first().wantRefusal("flush nothing", "nothing")
+	c.first().wantFailure("flush nothing", "nothing")
 }

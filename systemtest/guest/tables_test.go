@@ -55,6 +55,15 @@ func (c *cluster) rowCounts(table string) (counts []int) {
 	return counts
 }
 
+// wantSpread fails unless two shards have n rows between them, each on its owner, and both have some.
+func (c *cluster) wantSpread(table string, n int) {
+	c.Helper()
+	if got := c.rowCounts(table); got[0]+got[1] != n || got[0] == 0 || got[1] == 0 {
+		c.Fatalf("the shards have %v rows of %s, want %d on both together", got, table, n)
+	}
+	c.first().mustRun("move", "verify")
+}
+
 const counters = `create table counters (id bigint primary key, n bigint not null default 0)`
 
 // startWithRowsAtHome starts two shards of which only the first has rows of counters.
