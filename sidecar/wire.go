@@ -89,7 +89,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
-	originCfg.Keyspaces = cfg.Set()
+	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
 	s.fleet = origin.New(originCfg, reg, log)
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
 	s.fleet.GuardOwner(identity.OwnsShard)

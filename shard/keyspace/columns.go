@@ -163,6 +163,17 @@ func RowColumn(body []byte, column string) (text []byte, found bool, err error) 
 	return text, found, nil
 }
 
+// LacksColumn reports whether a stored row has no such column, not even one that is NULL.
+func LacksColumn(body []byte, column string) bool {
+	s, found := scanner{b: body, stored: true}, false
+	err := s.object(func(name text) error {
+		found = found || string(name.decoded()) == column
+		_, _, err := s.value(1)
+		return err
+	})
+	return err == nil && !found
+}
+
 func eachCell(body []byte, visit func(name, text []byte)) error {
 	s := scanner{b: body, stored: true}
 	err := s.object(func(name text) error {

@@ -35,6 +35,8 @@ type Config struct {
 	ApplicationName string
 	// Keyspaces are those that are served. With them the Fleet knows which keyspaces share a table. May be nil.
 	Keyspaces *keyspace.Set
+	// ShardKeys decides between keyspaces that give one table different shard keys. May be nil.
+	ShardKeys ShardKeys
 }
 
 // Grace is how much longer than the server's own time limit a caller waits, so that the server ends the statement and the

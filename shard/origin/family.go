@@ -22,10 +22,17 @@ type family struct {
 	primary *keyspace.Keyspace   // nil without members
 }
 
+// ShardKeys tells by which columns the cluster has placed rows.
+type ShardKeys interface {
+	// ShardKey returns the column by which a keyspace's table is spread over the shards, or "" if it is not, or that
+	// is not recorded. It must not block.
+	ShardKey(table string) string
+}
+
 const shardedBySQL = `select shard_by::text from ringside.sharded_table where tbl = $1::bigint::oid`
 
 // fetchFamily finds the family of a described table among the keyspaces. It asks the shard only if they disagree.
-func fetchFamily(ctx context.Context, conn *pgx.Conn, d *description, among []*keyspace.Keyspace) (family, error) {
+func (p *pool) fetchFamily(ctx context.Context, conn *pgx.Conn, d *description, among []*keyspace.Keyspace) (family, error) {
 	var f family
 	for _, ks := range among {
 		if slices.Contains(d.Related, ks.Table) {
@@ -38,6 +45,11 @@ func fetchFamily(ctx context.Context, conn *pgx.Conn, d *description, among []*k
 		// A shard whose schema is not upgraded yet lacks the view.
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) && code(err) != codeUndefinedTable {
 			return family{}, err
+		}
+		for _, ks := range f.members {
+			if shardedBy == "" && p.cfg.ShardKeys != nil {
+				shardedBy = p.cfg.ShardKeys.ShardKey(ks.Table)
+			}
 		}
 	}
 	f.primary = choosePrimary(f.members, shardedBy, d.PrimaryKey)

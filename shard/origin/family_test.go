@@ -83,6 +83,19 @@ func TestAKeyspaceThatWouldLimitAnotherCannotBeAdded(t *testing.T) {
 	f.want(`SET mail:m {"id":1}`, "inserted")
 }
 
+type shardedBy string
+
+func (column shardedBy) ShardKey(string) string { return string(column) }
+
+func TestTheKeyspaceByWhichRowsArePlacedIsThePrimaryOne(t *testing.T) {
+	t.Parallel()
+	f := newRowFixture(t, Config{ShardKeys: shardedBy("mail")}, "", []string{"user:{id:int} u", "mail:{mail} u"},
+		`create table u (id int primary key, mail text not null unique)`)
+	f.wantProblems("user: with the shard key mail")
+	f.exec(`select ringside.guard_table('u', 'id')`)
+	f.wantProblems("mail: with the shard key id")
+}
+
 func TestChoosePrimary(t *testing.T) {
 	members := keyspaceSet(t, "mail:{mail} o", "id:{tenant}:{id:int} o id", "tenant:{tenant}:{id:int} o tenant").Keyspaces()
 	for _, c := range []struct {

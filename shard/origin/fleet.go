@@ -192,6 +192,7 @@ func (f *Fleet) Run(ctx context.Context) error {
 				current[p] = true
 				if !watched[p] {
 					pollers.Go(func() { p.watch(ctx) })
+					pollers.Go(func() { p.recheckTables(ctx) })
 					for _, r := range p.replicas {
 						pollers.Go(func() { r.pool.watch(ctx) })
 					}

@@ -126,7 +126,9 @@ func (p *pool) query(
 		}
 		got, err := p.queryApart(ctx, conn, t, ks, keys, keyed)
 		settled := rebuilds == mostRebuilds || former != nil && former.stamp == t.stamp
-		if outdated := isOutdated(err) || got.hides && !t.secured; outdated && !settled {
+		lacking := p.requireValueColumn(t, ks, got.rows)
+		_, described := t.columns[ks.Value]
+		if outdated := isOutdated(err) || got.hides && !t.secured || lacking && described; outdated && !settled {
 			former = t
 			continue
 		}
@@ -135,6 +137,20 @@ func (p *pool) query(
 		}
 		return got, err
 	}
+}
+
+// requireValueColumn refuses the rows that lack the one column of their keyspace, which would read as nil, and reports
+// whether there were any.
+func (p *pool) requireValueColumn(t *table, ks *keyspace.Keyspace, rows []Row) (lacking bool) {
+	if ks.Value == keyspace.WholeRow {
+		return false
+	}
+	for i := range rows {
+		if rows[i].Found && keyspace.LacksColumn(rows[i].Body, ks.Value) {
+			rows[i], lacking = Row{Err: p.refusal(t, reasonNoColumn(ks.Value))}, true
+		}
+	}
+	return lacking
 }
 
 // queryApart sends the statement. A key that the database's encoding cannot hold, or a row that is not UTF-8, fails it

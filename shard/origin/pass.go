@@ -13,6 +13,8 @@ type Pass struct {
 	pool   *pool
 	permit pgpool.Permit
 	turn   *rowQueue // nil unless AdmitRow has made it
+
+	lockedOut bool // the write has waited for a lock in vain
 }
 
 // Admit waits until a write may use a session of the named shard, so that a write that is shed has cost no other work.
@@ -42,7 +44,7 @@ func (f *Fleet) AdmitRow(ctx context.Context, name string, k *keyspace.Key) (*Pa
 	}
 	permit, err := p.sessions.Admit(ctx, pgpool.Request)
 	if err != nil {
-		p.endTurn(turn)
+		p.endTurn(turn, false)
 		return nil, err
 	}
 	return &Pass{pool: p, permit: permit, turn: turn}, nil
@@ -52,7 +54,7 @@ func (f *Fleet) AdmitRow(ctx context.Context, name string, k *keyspace.Key) (*Pa
 func (s *Pass) Leave() {
 	s.permit.Release()
 	if s.turn != nil {
-		s.pool.endTurn(s.turn)
+		s.pool.endTurn(s.turn, s.lockedOut)
 		s.turn = nil
 	}
 }

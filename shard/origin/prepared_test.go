@@ -81,7 +81,7 @@ func TestPreparedStatementsSurvive(t *testing.T) {
 		}
 	}
 	everywhere(func(c *pgpool.Session) {
-		described, err := fetchTable(t.Context(), c.Conn(), "users", nil)
+		described, err := p.fetchTable(t.Context(), c.Conn(), "users", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,10 +2,16 @@ package origin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
 	"ringside/shard"
+	"ringside/shard/keyspace"
 )
 
 // Why loads or writes of a table are refused, each with its cure.
@@ -16,6 +22,10 @@ const (
 		"reported as absent: give the role BYPASSRLS or a policy USING (true), or disable row-level security"
 	reasonRules = "the table has rules, and PostgreSQL refuses the writes that they apply to: replace them by triggers"
 )
+
+func reasonNoColumn(name string) string {
+	return fmt.Sprintf("the keyspace names the column %s, which the table does not have: change one of the two", name)
+}
 
 // refusal is the error for a load or a write that cannot succeed until the table or the configuration has changed.
 func (p *pool) refusal(t *table, reason string) error {
@@ -60,6 +70,11 @@ func (t *table) problems(shardName string) []TableError {
 		case t.hides:
 			add(reasonHidden)
 		}
+		for _, name := range namedColumns(ks) {
+			if _, ok := t.columns[name]; !ok && t.exists() {
+				add(reasonNoColumn(name))
+			}
+		}
 		if t.rules {
 			add(reasonRules)
 		}
@@ -68,6 +83,53 @@ func (t *table) problems(shardName string) []TableError {
 		}
 	}
 	return problems
+}
+
+func namedColumns(ks *keyspace.Keyspace) []string {
+	var names []string
+	for _, f := range ks.Fields {
+		names = append(names, f.Name)
+	}
+	if ks.Value != keyspace.WholeRow {
+		names = append(names, ks.Value)
+	}
+	return names
+}
+
+// recheckTables lets problems end while their keyspaces are not used. Every few view lifetimes it describes one table
+// anew, if any has a problem, so that an idle sidecar costs the shard next to nothing.
+func (p *pool) recheckTables(ctx context.Context) {
+	const viewTTLs = 5
+	ticker := time.NewTicker(viewTTLs * p.cfg.ViewTTL)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.stop:
+			return
+		case <-ticker.C:
+		}
+		if t := p.oldestTroubled(); t != nil {
+			// After an error the problem stays listed, and the next tick tries again.
+			_ = p.run(ctx, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) error {
+				_, err := p.describe(ctx, conn, t.name, true)
+				return err
+			})
+		}
+	}
+}
+
+// oldestTroubled returns the oldest description that has a problem, or nil.
+func (p *pool) oldestTroubled() (oldest *table) {
+	p.tables.Lock()
+	defer p.tables.Unlock()
+	for _, t := range p.tables.byName {
+		if len(t.problems(p.name)) > 0 && (oldest == nil || t.asked.Before(oldest.asked)) {
+			oldest = t
+		}
+	}
+	return oldest
 }
 
 // logProblems warns of the problems that description t has and the one before had not.

@@ -23,10 +23,10 @@ type rowQueues struct {
 
 // rowQueue is the writes of one row.
 type rowQueue struct {
-	key     string
-	writes  int           // those that have a turn or wait for one; guarded by rowQueues.mu
-	turns   chan struct{} // one element for each turn that is taken
-	commits atomic.Uint64
+	key      string
+	writes   int           // those that have a turn or wait for one; guarded by rowQueues.mu
+	turns    chan struct{} // one element for each turn that is taken
+	progress atomic.Uint64 // counts the turns that ended otherwise than by waiting for a lock in vain
 }
 
 // join adds a write to the queue of its key. It returns nil if limit writes are waiting there.
@@ -68,7 +68,7 @@ func (p *pool) awaitTurn(ctx context.Context, key []byte) (*rowQueue, error) {
 		return q, nil
 	default:
 	}
-	commits := q.commits.Load()
+	progress := q.progress.Load()
 	timer := time.NewTimer(p.cfg.LockTimeout)
 	defer timer.Stop()
 	select {
@@ -83,14 +83,17 @@ func (p *pool) awaitTurn(ctx context.Context, key []byte) (*rowQueue, error) {
 	if err := p.sessions.Refusal(); err != nil {
 		return nil, err
 	}
-	if q.commits.Load() != commits { // the queue moves, but is too long
+	if q.progress.Load() != progress { // the queue moves, but is too long
 		return nil, p.sessions.ShedLate(1)
 	}
 	p.locked.Add(1)
 	return nil, fmt.Errorf("shard %s: earlier writes of the row are still waiting: %w", p.name, shard.ErrLocked)
 }
 
-func (p *pool) endTurn(q *rowQueue) {
+func (p *pool) endTurn(q *rowQueue, lockedOut bool) {
+	if !lockedOut {
+		q.progress.Add(1)
+	}
 	<-q.turns
 	p.rowQueues.leave(q)
 }

@@ -96,7 +96,7 @@ type description struct {
 }
 
 // fetchTable asks the shard about a table. among are the keyspaces that are served.
-func fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace) (*table, error) {
+func (p *pool) fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace) (*table, error) {
 	t := &table{name: name, asked: time.Now(), among: among}
 	tables := make([]string, len(among))
 	for i, ks := range among {
@@ -115,7 +115,7 @@ func fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keysp
 	t.oid, t.quoted, t.regclass, t.stamp = d.OID, d.Quoted, d.Literal+"::pg_catalog.regclass", d.Stamp
 	t.kind, t.columns, t.rules = d.Kind, d.Columns, d.Rules
 	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
-	t.family, err = fetchFamily(ctx, conn, &d, among)
+	t.family, err = p.fetchFamily(ctx, conn, &d, among)
 	return t, err
 }
 
@@ -137,7 +137,7 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 		}
 		defer known.renewing.Store(false)
 	}
-	t, err := fetchTable(ctx, conn, name, among)
+	t, err := p.fetchTable(ctx, conn, name, among)
 	if err != nil {
 		return nil, err
 	}

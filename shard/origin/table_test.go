@@ -11,6 +11,7 @@ import (
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
 	"ringside/shard"
+	"ringside/shard/keyspace"
 )
 
 // The path is that of a role named ringside. Behind a pooler the session cannot be relied on to change it.
@@ -201,6 +202,30 @@ func TestWhatWillNotPassIsNotAShardThatIsDown(t *testing.T) {
 	f.want(`GET r:1`, "BADROW does not exist")
 	if got := f.Problems(); len(got) != 1 || got[0].Reason != reasonMissing {
 		t.Errorf("problems: %v", got)
+	}
+}
+
+func TestAKeyspaceWhoseColumnIsGoneIsRefusedUntilItIsBack(t *testing.T) {
+	t.Parallel()
+	f := newRowFixture(t, Config{ViewTTL: 100 * time.Millisecond}, "", nil,
+		`create table r (id bigint primary key, name text, doc jsonb)`, `insert into r values (1, null, '{"name":1}')`)
+	named, err := keyspace.NewSet([]*keyspace.Keyspace{
+		compile(t, keyspace.Spec{Name: "r", Pattern: "r:{id:int}", Table: "r", Value: "name"}),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.set.Replace(named)
+	f.run()
+	for _, column := range []string{"name", "id"} {
+		f.want(`GET r:1`, `{"id":1,"name":null,"doc":{"name": 1}}`)
+		f.exec(`alter table r rename ` + column + ` to title`)
+		f.want(`GET r:1`, "BADROW "+column)
+		if got := f.Problems(); len(got) != 1 || got[0].Reason != reasonNoColumn(column) {
+			t.Errorf("without %s: problems %v", column, got)
+		}
+		f.exec(`alter table r rename title to ` + column)
+		eventually(t, "the problem ends without a request", func() bool { return len(f.Problems()) == 0 })
 	}
 }
 

@@ -37,13 +37,13 @@ const (
 //
 //   - The statement was built or prepared for a table that has changed: up to mostRebuilds times per session.
 //   - The session turns out to be dead before COMMIT is sent, or on a standby: once, on another session.
-//   - Another writer has inserted the row at the same time: up to raceAttempts transactions.
+//   - Another writer has inserted the row at the same time, or a trigger has kept it out: up to raceAttempts transactions.
 type Tx struct {
 	write
 	ctx    context.Context // of Begin; it ends only the wait for a session
 	called time.Time       // when Begin was called
 	ended  bool
-	turn   *rowQueue // of the pass; may be nil
+	pass   *Pass
 
 	retriedSession bool
 
@@ -60,7 +60,7 @@ type Tx struct {
 // Begin uses up the pass. On error nothing is held and nothing is written; the errors are those of Tx.Commit. ctx ends
 // only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
 func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
-	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now(), turn: s.turn}
+	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now(), pass: s}
 	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
 		return nil, err
 	}
@@ -106,9 +106,6 @@ func (t *Tx) end(how ending) (keyspace.Outcome, error) {
 			t.release()
 			if how == endRollback || t.refused != nil {
 				return keyspace.Outcome{}, t.refused
-			}
-			if t.turn != nil {
-				t.turn.commits.Add(1)
 			}
 			return t.outcome, nil
 		}
@@ -175,6 +172,7 @@ func (t *Tx) retry(err error) error {
 // retrySession releases the session on which the write has failed with cause, and takes another one if that may help.
 func (t *Tx) retrySession(cause error) error {
 	err := t.pool.failure(cause, t.session.limit)
+	t.pass.lockedOut = errors.Is(err, shard.ErrLocked)
 	t.release()
 	// The second session gets only the time that is left, so that both together stay within Config.WriteBound.
 	left := t.pool.cfg.writeLimit() - time.Since(t.called)

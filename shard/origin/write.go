@@ -133,7 +133,7 @@ func (w *write) send() error {
 // that the transaction has begun and is under its time limits. Otherwise (promise P3):
 //
 //  1. The pooler has no free server connection, and queues the whole transaction.
-//  2. The sidecar gives up, and the poison expires. A reader caches the old row.
+//  2. The sidecar is stopped or cut off, and the poison expires. A reader caches the old row.
 //  3. The pooler passes the transaction on, and it commits.
 func (w *write) finish(how ending) error {
 	defer w.cleanUp()

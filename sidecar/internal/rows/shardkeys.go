@@ -1,0 +1,18 @@
+package rows
+
+import "ringside/sidecar/topology"
+
+// ShardKeys implements origin.ShardKeys by the records of the current topology.
+type ShardKeys struct{ Topologies *topology.Holder }
+
+// ShardKey returns the recorded column of a sharded table, once its rows can be on several shards.
+func (s ShardKeys) ShardKey(table string) string {
+	t := s.Topologies.Current()
+	if t == nil || t.HomeOwnsAll() {
+		return ""
+	}
+	if record := t.Table(table); record != nil {
+		return record.Column
+	}
+	return ""
+}
