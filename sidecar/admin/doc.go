@@ -11,9 +11,9 @@
 //	I4  No answer carries a secret: what the package is given has none but the token, and that goes nowhere.
 //	I5  Everything is bounded (promise P6): connections, headers, the time for a request and for an answer, scrapes at once. A
 //	    panic costs one answer.
-//	I6  Everything is a read but a POST, which needs the token, always and in its header, so that no web page can send it; without
-//	    a configured token nothing can be changed. Liveness (/healthz) depends on nothing, readiness (/readyz) on what the sidecar says of
-//	    itself.
+//	I6  Everything is a read but a POST, which needs the token, always and in its header, so that no web page can
+//	    send it; without a configured token nothing can be changed. Liveness (/healthz) depends on nothing,
+//	    readiness (/readyz) on what the sidecar says of itself.
 //
 // An answer is put together before any of it is sent, has a tag by which clients need not fetch it twice, and is compressed for who
 // accepts that. Errors are {"error": "..."} with a fitting status.

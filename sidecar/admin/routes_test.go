@@ -17,16 +17,16 @@ func TestAnswers(t *testing.T) {
 		return []Pool{{Name: "s1", Budget: 64, Limit: 32, InUse: 1, Idle: 2, Waiting: 3, OldestWaitMS: 4, Served: 5, Shed: 6, State: "down", LastError: "refused", Diagnosis: "down", Refused: 7, SpareShed: 8}}
 	}
 	server := s.server(t)
-	const paths = "/ /caches/add /caches/adopt /caches/cancel /caches/claim /caches/drain /caches/remove /caches/set /caches/weight /changes /cluster/upgrade /healthz /history /hotkeys /invalidation /members /metrics /moves /moves/cancel /moves/plan /moves/start /moves/verify /overrides/clear /overrides/set /pools /readyz /ring /ring/lookup /ring/preview /shards/add /shards/attach /shards/remove /shards/weight /topology /verify"
+	const paths = "/ /caches/add /caches/adopt /caches/cancel /caches/claim /caches/drain /caches/remove /caches/set /caches/weight /changes /cluster/upgrade /flush /healthz /history /hotkeys /invalidation /members /metrics /moves /moves/cancel /moves/plan /moves/start /moves/verify /overrides/clear /overrides/set /pools /readyz /ring /ring/lookup /ring/preview /shards/add /shards/attach /shards/remove /shards/set /shards/weight /tables /tables/detach /tables/shard /topology /verify"
 	for _, test := range []struct {
 		method, target string
 		code           int
 		kind, body     string
 	}{
 		{"GET", "/members", 200, typeJSON, `{"members":[{"name":"a1","addr":"10.0.0.1:7946","redis":"127.0.0.1:6380","admin":"127.0.0.1:6381","version":"v1",` +
-			`"boot":"b1","epoch":7,"digest":"00ff","state":"alive","self":true}]}`},
+			`"boot":"b1","epoch":7,"digest":"00ff","state":"alive","self":true,"keyspaces":""}]}`},
 		{"GET", "/pools", 200, typeJSON, `{"shards":[{"name":"s1","budget":64,"limit":32,"in_use":1,"idle":2,"waiting":3,"oldest_wait_ms":4,"served":5,"shed":6,` +
-			`"state":"down","last_error":"refused","diagnosis":"down","refused":7,"spare_shed":8}]}`},
+			`"state":"down","last_error":"refused","diagnosis":"down","refused":7,"spare_shed":8,"setup_error":"","pooled":false,"slots_short":0}]}`},
 		{"GET", "/moves", 200, typeJSON, `{"moves":[]}`},
 		{"GET", "/healthz", 200, typeText, "ok"},
 		{"GET", "/readyz", 200, typeText, "ready"},

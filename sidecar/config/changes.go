@@ -11,8 +11,9 @@ import (
 // Changed returns what differs between the configuration that is in use and one that is to take its place while the sidecar runs: the paths of its values,
 // such as "limits.pipeline". The error names what cannot be changed so, at its place in next; it is one line, and nothing of next may be used then.
 //
-// What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and log.slow_requests; and of the keyspaces ttl and negative_ttl,
-// and sharded, which the caller must check against the cluster's tables.
+// What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
+// log.slow_requests; and of the keyspaces ttl, negative_ttl and sharded. The caller must check sharded against the
+// cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) Changed(next *Config) ([]string, error) {
 	var all []string
