@@ -15,7 +15,7 @@ const (
 	maxPage   = 50_000
 	// worthwhilePage is the size below which a page is mostly its fixed cost: a dozen round trips and a commit. A smaller
 	// one is hardly shorter, and each is followed by a rest.
-	worthwhilePage = 500
+	worthwhilePage = 250
 	// minSpan and maxSpan bound how many vnodes are searched for a page. The planner's time grows with their list.
 	minSpan = 512
 	maxSpan = 8192

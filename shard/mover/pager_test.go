@@ -135,7 +135,7 @@ func TestPagesStayWorthwhile(t *testing.T) {
 		took       time.Duration
 		next       int
 	}{
-		{firstPage, maxPage, 10 * ms, worthwhilePage},
+		{minPage, maxPage, 10 * ms, worthwhilePage},
 		{worthwhilePage, maxPage, 30 * ms, worthwhilePage},
 		{worthwhilePage, maxPage, time.Second, worthwhilePage / 2},
 		{25, 25, ms, 25},

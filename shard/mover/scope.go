@@ -158,7 +158,7 @@ func (p *part) piecemeal(ctx context.Context, tx pgx.Tx, vnodes []uint16, sql st
 		begun := time.Now()
 		tag, err := tx.Exec(ctx, sql, append([]any{numbersOf(some)}, args...)...)
 		if err == nil {
-			err = p.rest(ctx, time.Since(begun))
+			err = p.restUpTo(ctx, time.Since(begun), restLocked)
 		}
 		if err != nil {
 			return n, err

@@ -126,7 +126,10 @@ func (p *part) page() time.Duration {
 }
 
 // rest lets others have the shards after work that took so long.
-func (p *part) rest(ctx context.Context, took time.Duration) error {
+func (p *part) rest(ctx context.Context, took time.Duration) error { return p.restUpTo(ctx, took, restMost) }
+
+// restUpTo is rest for at most so many times as long as the work took.
+func (p *part) restUpTo(ctx context.Context, took time.Duration, most float64) error {
 	if !p.frozen.IsZero() {
 		return nil
 	}
@@ -136,7 +139,7 @@ func (p *part) rest(ctx context.Context, took time.Duration) error {
 	p.uses(p.toll.whileWorking)
 	share := restAlone
 	if p.gently() {
-		share = p.toll.rest()
+		share = min(p.toll.rest(), most)
 	}
 	err := sleep(ctx, p.toll.owe(time.Duration(share*float64(took)), time.Now()))
 	p.uses(p.toll.whileResting)
@@ -165,6 +168,9 @@ const (
 	restFirst = 2.0   // little is known yet
 	restLeast = 0.5
 	restMost  = 6.0
+	// restLocked is the most while the owners of vnodes are marked. That transaction holds locks that writers may wait
+	// for, and every part has four of them, however few its rows are.
+	restLocked = 2.0
 
 	// restLongest is the longest rest: there are some within a transaction.
 	restLongest = 200 * time.Millisecond
