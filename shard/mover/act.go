@@ -134,6 +134,9 @@ func (p *part) expect(ctx context.Context) error {
 		} else {
 			err = p.expectVnodes(ctx, tx)
 		}
+		if err == nil {
+			err = p.writeManifest(ctx, tx)
+		}
 		if err != nil {
 			return err
 		}
@@ -418,7 +421,11 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 	if err != nil {
 		return s.blame(err)
 	}
-	tables = slices.DeleteFunc(tables, func(t table) bool { return t.ShardBy == "" || len(t.Key) == 0 })
+	moved, err := p.readManifest(ctx)
+	if err != nil {
+		return err
+	}
+	tables = slices.DeleteFunc(tables, func(t table) bool { return !moved.has(s, &t) || t.ShardBy == "" || len(t.Key) == 0 })
 	local := p.scope
 	if local.without, err = apart(asked, s.conn, p.spec.Vnodes); err != nil { // the same on both, once they are known there
 		return err

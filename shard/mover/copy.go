@@ -72,7 +72,9 @@ func (p *part) copyPage(ctx context.Context, pg page) (rows, bytes int64, took t
 		if err != nil {
 			return err
 		}
-		_, err = tx.Exec(ctx, `update ringside.part set copying = $2::text::jsonb where id = $1`, to.part, string(text))
+		_, err = tx.Exec(ctx, `update ringside.part
+set copying = $2::text::jsonb || case when copying ? 'tables' then jsonb_build_object('tables', copying -> 'tables') else '{}' end
+where id = $1`, to.part, string(text))
 		return err
 	})
 	return rows, bytes, took, err

@@ -27,6 +27,7 @@
 //	    its vnode are not in moves at the same time (KeyClaim of package shard).
 //	I10 No table was altered on either shard between the beginning of that comparison and the freeze, and every table that must move is guarded by the
 //	    column that its rows are looked up by (recheck.go).
+//	I11 Rows are replaced or deleted only in the tables that the part began with (manifest.go).
 //
 // # Pace
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/realpgbouncer"
 	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -244,6 +245,18 @@ func TestPlanRefusesAnotherEncoding(t *testing.T) {
 	latin := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})
 	r := rigAt(t, 10, latin.DSN, server.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, server.Database(t))
 	r.wantPlan(r.mover("a", nil), Request{To: "s2", Vnodes: some()}, "shard s1 has the encoding LATIN1, shard s2 has UTF8")
+}
+
+func TestPlanRefusesATransactionPooler(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	r := newPlainRig(t, 10)
+	pooled := realpgbouncer.Start(t, r.dsn["s2"], realpgbouncer.Options{Mode: realpgbouncer.Transaction}).DSN()
+	m := r.mover("a", nil)
+	m.deps.DSN = func(name string) (string, bool) {
+		return map[string]string{"s1": r.dsn["s1"], "s2": pooled}[name], true
+	}
+	r.wantPlan(m, Request{To: "s2", Vnodes: some()}, "direct_dsn")
 }
 
 // Verify counts rows by the column that they are looked up by, whether the table is attached by it, by another, or not at all.

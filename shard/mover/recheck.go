@@ -130,10 +130,18 @@ func (p *part) checkStamps(ctx context.Context) error {
 // ones that were copied.
 func (p *part) checkTables(ctx context.Context) error {
 	placements := p.deps.withKeyspaces(p.sharded)
+	moved, err := p.readManifest(ctx)
+	if err != nil {
+		return err
+	}
 	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) {
 		tables, err := describe(ctx, s.conn)
 		if err != nil {
 			return nil, err
+		}
+		if i := slices.IndexFunc(tables, func(t table) bool { return !moved.has(s, &t) }); i >= 0 {
+			return nil, fmt.Errorf("%w: table %s was sharded or replaced on shard %s meanwhile: start the move again",
+				errTables, tables[i].Name, s.shard)
 		}
 		required, err := resolve(ctx, s.conn, placements)
 		if why := unmovable(tables, required, p.deps.keyspaceTables()); err == nil && len(why) > 0 {

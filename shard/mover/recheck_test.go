@@ -124,3 +124,35 @@ func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
 	}
 	r.check()
 }
+
+// A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on either
+// shard and by whichever driver.
+func TestATableAttachedDuringAMoveLosesNoRow(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	r := newPlainRig(t, 100)
+	for _, c := range []struct {
+		table, on string
+		after     shard.MoveStep
+		want      catalog.PartState
+	}{{"before", "s2", shard.MoveCapture, catalog.PartFailed}, {"behind", "s1", shard.MoveCommit, catalog.PartDone}} {
+		r.both(`create table ` + c.table + ` (id bigint primary key)`)
+		r.exec(c.on, `insert into `+c.table+` select generate_series(1, 500)`)
+		m := r.mover("a", short)
+		m.after, _ = once(func(step shard.MoveStep) error {
+			if step != c.after {
+				return nil
+			}
+			r.both(`select ringside.attach('` + c.table + `', 'id')`)
+			return errCrash
+		})
+		stop := r.start(m)
+		p := r.await(r.request("s1", "s2", every(32), 1))[0]
+		stop()
+		if got := r.text(c.on, `select count(*)::text from `+c.table); p.State != c.want || got != "500" {
+			t.Errorf("attached after %q: %s rows are left, %s: %+v", c.after, got, p.State, p.Progress)
+		}
+		r.both(`drop table ` + c.table)
+	}
+	r.check()
+}

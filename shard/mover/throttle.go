@@ -126,7 +126,9 @@ func (p *part) page() time.Duration {
 }
 
 // rest lets others have the shards after work that took so long.
-func (p *part) rest(ctx context.Context, took time.Duration) error { return p.restUpTo(ctx, took, restMost) }
+func (p *part) rest(ctx context.Context, took time.Duration) error {
+	return p.restUpTo(ctx, took, restMost)
+}
 
 // restUpTo is rest for at most so many times as long as the work took.
 func (p *part) restUpTo(ctx context.Context, took time.Duration, most float64) error {
