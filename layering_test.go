@@ -129,10 +129,11 @@ func floors() map[string]place {
 			"it runs the program from outside, as an operator would"},
 		"internal/realbrowser": {beside, []string{"internal/childproc"},
 			"it looks at pages from outside, as people do"},
-		"internal/childproc": {beside, nil, "it runs programs and knows none of them"},
-		"internal/twemproxy": {beside, []string{"internal/childproc"}, "it runs what ringside is compared with"},
-		"internal/realredis": {beside, []string{"internal/childproc"}, "it must not use what the tests that use it check"},
-		"internal/realpg":    {beside, []string{"internal/childproc"}, "it must not use what the tests that use it check"},
+		"internal/childproc":     {beside, nil, "it runs programs and knows none of them"},
+		"internal/twemproxy":     {beside, []string{"internal/childproc"}, "it runs what ringside is compared with"},
+		"internal/realpgbouncer": {beside, []string{"internal/childproc"}, "it must not use what the tests that use it check"},
+		"internal/realredis":     {beside, []string{"internal/childproc"}, "it must not use what the tests that use it check"},
+		"internal/realpg":        {beside, []string{"internal/childproc"}, "it must not use what the tests that use it check"},
 	}
 }
 
