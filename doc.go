@@ -47,7 +47,7 @@
 // 0, but for the event loop, are pure: no socket, no clock, no file.
 //
 // Beside the floors stand the rigs of tests and of the demo, which no package that serves imports: internal/realredis,
-// realpg, realbrowser, twemproxy, localcluster, childproc and testtier, and sidecar/internal/testrig.
+// realpg, realpgbouncer, realbrowser, twemproxy, localcluster, childproc and testtier, and sidecar/internal/testrig.
 //
 // layering_test.go has the same as a table, with the reason for each rule, and fails on an import that breaks it.
 package ringside

@@ -70,7 +70,7 @@ func floors() map[string]place {
 		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
-		"sidecar/internal/peers": {3, []string{"membership", "shard/origin", "sidecar/config", "sidecar/topology"},
+		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
@@ -105,7 +105,7 @@ func floors() map[string]place {
 			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
 		"loadtest/movecost": {programs, []string{"internal/localcluster", "loadtest", "loadtest/gauge"},
 			"it asks the program from outside: it must be able to measure any build"},
-		"loadtest/overload": {programs, []string{"resp", "internal/localcluster", "loadtest/gauge", "sidecar", "sidecar/config"},
+		"loadtest/overload": {programs, []string{"resp", "internal/realpgbouncer", "internal/localcluster", "loadtest/gauge", "sidecar", "sidecar/config"},
 			"it measures from outside: it must not share our mistakes. It may run sidecars in its own process, since 40 processes are too many for two processors"},
 		"loadtest/page":  {beside, []string{"loadtest"}, "it draws what was measured, and measures nothing"},
 		"loadtest/gauge": {beside, []string{"resp"}, "it measures from outside: it must not share our mistakes"},
