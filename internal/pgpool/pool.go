@@ -82,7 +82,7 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable
 	conf.MaxConnLifetimeJitter = connLifetimeJitter
-	conf.BeforeConnect, conf.AfterConnect = p.beforeConnect, p.afterConnect
+	conf.BeforeConnect, conf.AfterConnect, conf.ShouldPing = p.beforeConnect, p.afterConnect, needsPing
 	var err error
 	if p.db, err = newPgxPool(conf, maxPoolSize); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ const (
 	connLifetime = time.Hour
 	connIdleTime = time.Minute
 	pingTimeout  = 500 * time.Millisecond
-	// pingAfter is how long a connection of an unbudgeted pool may have been idle to be used without a ping.
+	// pingAfter is how long a connection must have been idle for mayBeDead.
 	pingAfter = 10 * time.Second
 )
 
@@ -121,11 +121,19 @@ func NewUnbudgeted(conf *pgxpool.Config, size int, patience *shard.Patience) (*p
 		patience.Answered()
 		return nil
 	}
-	// pgxpool would ping a connection that has been idle for a second, which doubles the statements of a slow poll.
-	conf.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool {
-		return p.IdleDuration > pingAfter || peek(p.Conn) != socketQuiet
-	}
+	conf.ShouldPing = mayBeDead // pgxpool's own rule would double the statements of a slow poll
 	return newPgxPool(conf, size)
+}
+
+// mayBeDead implements pgxpool.Config.ShouldPing: the connection has been idle for long, or the server has closed it or
+// sent its last error.
+func mayBeDead(_ context.Context, p pgxpool.ShouldPingParams) bool {
+	return p.IdleDuration > pingAfter || peek(p.Conn) != socketQuiet
+}
+
+// needsPing is pgxpool's own rule, except behind a transaction pooler: a ping would wait in its queue, and time out.
+func needsPing(ctx context.Context, p pgxpool.ShouldPingParams) bool {
+	return p.IdleDuration > time.Second && (!Shared(p.Conn) || mayBeDead(ctx, p))
 }
 
 func newPgxPool(conf *pgxpool.Config, size int) (*pgxpool.Pool, error) {
