@@ -144,6 +144,27 @@ func TestTimeoutsHoldBehindATransactionPooler(t *testing.T) {
 	}
 }
 
+func TestOnlyAProbeGoesWithoutTheSettings(t *testing.T) {
+	t.Parallel()
+	const timeout = `select current_setting('statement_timeout')`
+	for probeHas, db := range map[string]*database{"0": newDatabase(t), "61s": oddDatabase(t)} {
+		p := newPoolWith(t, db.behind(realpgbouncer.Transaction, 1), rowOptions, Config{})
+		probe, err := NewMonitor(p).Borrow(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(probe.Release)
+		conn := probe.Conn()
+		if got := text(t, conn.QueryRow(t.Context(), timeout)); got != probeHas {
+			t.Errorf("the probe has %s, want %s", got, probeHas)
+		}
+		probe.Release()
+		if next := acquire(t, p).Conn(); next != conn || text(t, next.QueryRow(t.Context(), timeout)) != "61s" {
+			t.Error("the next caller does not have that session with its settings")
+		}
+	}
+}
+
 // pgx sends a bigint and a float8 as eight bytes each, so the server would accept one for the other.
 func TestAParameterKeepsItsTypeAcrossAMigration(t *testing.T) {
 	t.Parallel()
