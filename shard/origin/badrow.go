@@ -37,7 +37,7 @@ func blameFor(err *pgconn.PgError) blame {
 		return blameRow
 	}
 	switch err.Code {
-	case codeUndefinedColumn, codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeInternal:
+	case codeUndefinedColumn, codeMismatch, codeCannotCoerce, codeGenerated, codeFeature, codeInternal, codeSyntax:
 		return blameRow
 	case codeDuplicateStatement:
 		return blameTime

@@ -33,6 +33,7 @@ const (
 	codeUndefinedTable     = "42P01"
 	codeUndefinedFunction  = "42883"
 	codeUndefinedObject    = "42704"
+	codeSyntax             = "42601" // also of a value, such as an hstore or a tsquery
 	codeUndefinedSchema    = "3F000"
 	codeMismatch           = "42804"
 	codeCannotCoerce       = "42846"

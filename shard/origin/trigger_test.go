@@ -124,7 +124,7 @@ func TestBlame(t *testing.T) {
 		want                            blame
 	}{
 		{"22P02 22021 23505 21000 27000 44000 54000 P0001 UE001", "ERROR", "", "", blameRow},
-		{"42703 42804 42846 428C9 0A000 XX000", "ERROR", "", "", blameRow},
+		{"42703 42804 42846 428C9 42601 0A000 XX000", "ERROR", "", "", blameRow},
 		{"42501 42P01 42P10 42883 42809 55000 3F000 XX001", "ERROR", "", "", blameTable},
 		{"42501 42P01 55000 38000", "ERROR", "", inTrigger, blameRow},
 		{"42501 57014 08006 53300 25006", "ERROR", raise, inTrigger, blameRow},
