@@ -1,6 +1,8 @@
 // Package shard is the vocabulary of sharded rows: views and their phases, what a shard last confirmed, and the errors by which
 // a shard, its pool or its fence refuses.
 //
+// It also has the SQL by which every package finds the table that a keyspace names (ResolveTableSQL).
+//
 // It is pure: it imports nothing of ringside and opens no socket. Every package that speaks of a shard may import it.
 //
 // Fencing, in one paragraph (promise P4). A vnode is owned by at most one shard. The owner says so in its own database, in

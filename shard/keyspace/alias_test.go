@@ -55,7 +55,8 @@ func TestNoKeyThatSpellsARowIsPlain(t *testing.T) {
 			_, matched, err := matchOne(t, k, keys[0])
 			bad, _ := errors.AsType[*BadKeyError](err)
 			forSeparator := bad != nil && strings.Contains(bad.Reason, "separator")
-			if want := spells.MatchString(keys[0]); want && !matched && bad == nil || !want && (matched || forSeparator) {
+			want := spells.MatchString(keys[0])
+			if want && !matched && bad == nil || !want && (matched || forSeparator) {
 				t.Fatalf("%s: %q: matched %v, error %v", text, keys[0], matched, err)
 			}
 		}

@@ -55,8 +55,8 @@ func blameFor(err *pgconn.PgError) blame {
 }
 
 // lasting returns the server's error if err is one that will not pass by waiting, and nil otherwise. t is the
-// description of the table after the error. An object that is not found may be one of ringside's own, on a shard that is
-// about to be set up or upgraded.
+// description of the table after the error. An object that is not found may be one of ringside's own, on a shard that
+// is about to be set up or upgraded.
 func (p *pool) lasting(t *table, err error) *pgconn.PgError {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || blameFor(pg) == blameTime || errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -87,7 +87,7 @@ func (w *write) explain(err error) error {
 	t := w.statement.table
 	switch verdictOf(err) {
 	case verdictOutdated:
-		return fmt.Errorf("shard %s: table %s is being altered again and again: %w", w.pool.name, t.name, shard.ErrLocked)
+		return fmt.Errorf("shard %s: table %s keeps being altered: %w", w.pool.name, t.name, shard.ErrLocked)
 	case verdictHidden:
 		return w.pool.refusal(t, reasonHidden)
 	case verdictRekeyed:

@@ -64,7 +64,8 @@ func (b *builder) assumeComputed(names []string) {
 	}
 	b.args = append(b.args, names)
 	b.assumptions = append(b.assumptions, fmt.Sprintf(`(select count(*) from pg_catalog.pg_attribute a
-where a.attrelid = %s and a.attname = any ($%d::text[]::name[]) and (a.attgenerated <> '' or a.attidentity = 'a')) = %d`,
+where a.attrelid = %s and a.attname = any ($%d::text[]::name[])
+and (a.attgenerated <> '' or a.attidentity = 'a')) = %d`,
 		b.table.regclass, len(b.args), len(names)))
 }
 

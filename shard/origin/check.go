@@ -14,8 +14,8 @@ import (
 
 // CheckTable reports whether the keyspace's table on that shard can stand behind it: it and its columns exist, the fields of the pattern
 // are exactly a primary key or a unique key without NULLs, and the types of those columns give every row exactly one key.
-// A keyspace that is not among Config.Keyspaces yet must also name rows like those that share its table. What only limits
-// a keyspace is no error, but is logged and listed by Problems.
+// A keyspace that is not among Config.Keyspaces yet must also name rows like those that share its table. What only
+// limits a keyspace is no error, but is logged and listed by Problems.
 //
 // The error is a *TableError when the table or the configuration must change, anything else when the shard could not be asked.
 func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspace) error {

@@ -32,7 +32,9 @@ type ShardKeys interface {
 const shardedBySQL = `select shard_by::text from ringside.sharded_table where tbl = $1::bigint::oid`
 
 // fetchFamily finds the family of a described table among the keyspaces. It asks the shard only if they disagree.
-func (p *pool) fetchFamily(ctx context.Context, conn *pgx.Conn, d *description, among []*keyspace.Keyspace) (family, error) {
+func (p *pool) fetchFamily(
+	ctx context.Context, conn *pgx.Conn, d *description, among []*keyspace.Keyspace,
+) (family, error) {
 	var f family
 	for _, ks := range among {
 		if slices.Contains(d.Related, ks.Table) {

@@ -32,8 +32,8 @@ func (p *pool) refusal(t *table, reason string) error {
 	return &shard.BadRowError{Reason: fmt.Sprintf("table %s on shard %s: %s", t.name, p.name, reason)}
 }
 
-// Problems lists the keyspaces whose loads or writes a shard refuses in part or in whole, as of the last check or use of
-// their tables. It does no I/O.
+// Problems lists the keyspaces whose loads or writes a shard refuses in part or in whole, as of the last check or use
+// of their tables. It does no I/O.
 func (f *Fleet) Problems() []TableError {
 	var problems []TableError
 	for _, p := range f.all() {

@@ -3,12 +3,14 @@ package origin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -63,7 +65,8 @@ func (t *table) mayHideSQL() string {
 }
 
 // tableSQL describes the table $1 in one snapshot, and tells which of the tables $2 have the same root.
-var tableSQL = `select exists (select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
+var tableSQL = `select exists (
+	select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
 	where n.nspname = 'ringside' and v.relname = 'view'), (
 select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigint, 'kind', c.relkind,
 	'quoted', q.name, 'literal', pg_catalog.quote_literal(q.name),
@@ -96,7 +99,9 @@ type description struct {
 }
 
 // fetchTable asks the shard about a table. among are the keyspaces that are served.
-func (p *pool) fetchTable(ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace) (*table, error) {
+func (p *pool) fetchTable(
+	ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace,
+) (*table, error) {
 	t := &table{name: name, asked: time.Now(), among: among}
 	tables := make([]string, len(among))
 	for i, ks := range among {
@@ -121,7 +126,7 @@ func (p *pool) fetchTable(ctx context.Context, conn *pgx.Conn, name string, amon
 
 func (t *table) exists() bool { return t.oid != 0 }
 
-// tableLife is how long a description is used at most. Statements notice by themselves that it is outdated, except where
+// tableLife is how long a description is used. Statements notice by themselves that it is outdated, except where
 // the name has come to mean a table earlier in the search_path, or the table has become a partition of another
 // keyspace's. Where migrations are watched, a flush follows these, and its new epoch ends the description sooner.
 const tableLife = 10 * time.Second
@@ -158,7 +163,9 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 // table is describe for a load or a write, which needs the table to exist.
 func (p *pool) table(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
 	t, err := p.describe(ctx, conn, name, refresh)
-	switch {
+	switch pg, answered := errors.AsType[*pgconn.PgError](err); {
+	case answered && blameFor(pg) != blameTime: // such as a column's name that is not UTF-8
+		return nil, p.serverRefusal(&table{name: name}, pg)
 	case err != nil:
 		return nil, err
 	case t.exists():

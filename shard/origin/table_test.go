@@ -171,6 +171,8 @@ func TestAKeyOrARowThatAnEncodingCannotHoldFailsAlone(t *testing.T) {
 			f.want(`SET t:1 {"v":"😀"}`, `BADROW column "v"`)
 		} else {
 			f.want(`SET t:bytes {"v":"mended"}`, "changed")
+			f.exec(`do $$ begin execute format('alter table t rename v to %I', convert_from('\xe9', 'SQL_ASCII')); end $$`)
+			f.want(`SET t:1 {"v":"x"}`, "BADROW UTF8")
 		}
 	}
 }

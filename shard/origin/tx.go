@@ -37,7 +37,8 @@ const (
 //
 //   - The statement was built or prepared for a table that has changed: up to mostRebuilds times per session.
 //   - The session turns out to be dead before COMMIT is sent, or on a standby: once, on another session.
-//   - Another writer has inserted the row at the same time, or a trigger has kept it out: up to raceAttempts transactions.
+//   - Another writer has inserted the row at the same time, or a trigger has kept it out: up to raceAttempts
+//     transactions.
 type Tx struct {
 	write
 	ctx    context.Context // of Begin; it ends only the wait for a session
@@ -146,8 +147,8 @@ func (t *Tx) start() error {
 	}
 }
 
-// retry handles the error of a transaction. Like retrySession, it returns nil if the transaction is to be started again.
-// Otherwise it releases the session and returns the error for the caller.
+// retry handles the error of a transaction. Like retrySession, it returns nil if the transaction is to be started
+// again. Otherwise it releases the session and returns the error for the caller.
 func (t *Tx) retry(err error) error {
 	switch judged := verdictOf(err); {
 	case t.executed: // the error comes from the outbox, or from a deferred trigger at COMMIT

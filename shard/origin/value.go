@@ -22,7 +22,8 @@ func (c column) assign(given keyspace.Column) (assignment, error) {
 	if given.Text && c.isJSON() {
 		doc, ok := unwrap(given.Value)
 		if !ok {
-			return assignment{}, &shard.BadRowError{Column: given.Name, Reason: "holds JSON, and the text given is none"}
+			const reason = "holds JSON, and the text given is none"
+			return assignment{}, &shard.BadRowError{Column: given.Name, Reason: reason}
 		}
 		given.Value = doc
 	}

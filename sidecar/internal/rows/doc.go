@@ -2,7 +2,9 @@
 // protocol.
 //
 // Read (read.go) loads what the cache lacks, and fills the cache under a lease. Write (write.go) shows the whole write
-// protocol in one function. Invalidate (invalidate.go) deletes the copies of rows that were changed by other means.
+// protocol in one function, for the written key and
+// those that other keyspaces have for the row. Invalidate (invalidate.go) deletes the copies of rows that were changed
+// by other means.
 // Package rowroute decides where a copy is and whether it may be served.
 //
 // Three background workers share the service's Backend: Follower invalidates what the write-ahead log reports, Outbox
