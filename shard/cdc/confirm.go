@@ -37,7 +37,8 @@ func (s *session) confirm(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !mayMatch(names) {
+	// The walsender may read a changed setting later than the site does, so a match counts until the session ends.
+	if s.matched = s.matched || mayMatch(names); !s.matched {
 		s.confirmed = acked
 		return s.stream.confirm(acked, time.Now())
 	}

@@ -73,6 +73,7 @@ func TestTheStreamIsNoSynchronousStandby(t *testing.T) {
 	for _, names := range []string{"ANY 1 (*)", `"ringside changes"`, "another", "*"} {
 		admin.setStandbys("")
 		admin.awaitConfirmed()
+		admin.awaitConfirmed() // by a stream that began under this setting
 		admin.setStandbys(names)
 		pid, ended := b.commitSynchronously()
 		waiting := func() bool {

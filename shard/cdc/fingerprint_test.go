@@ -214,3 +214,23 @@ func (b *bed) on(from, to *realpg.Server) *bed {
 	there.sql = there.connect()
 	return there
 }
+
+// What the holder of the lease costs the shard each Config.Check.
+func BenchmarkSurvey(b *testing.B) {
+	for _, partitions := range []int{0, 500} {
+		b.Run(fmt.Sprint(partitions, " partitions"), func(b *testing.B) {
+			bed := newBed(b)
+			bed.script("create table parted (id int primary key, v text) partition by list (id)")
+			for i := range partitions {
+				bed.script(fmt.Sprintf("create table parted_%d partition of parted for values in (%[1]d)", i))
+			}
+			site := bed.openSite()
+			keyspaces := append(testKeyspaces(b), compile(b, keyspace.Spec{Name: "p", Pattern: "p:{id:int}", Table: "parted"}))
+			for b.Loop() {
+				if _, err := site.survey(b.Context(), keyspaces); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

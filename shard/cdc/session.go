@@ -56,6 +56,7 @@ type session struct {
 		server time.Time // the same by the server's clock
 	}
 	confirmed LSN           // to the slot
+	matched   bool          // synchronous_standby_names may have matched the stream
 	catchUp   time.Duration // from begun until the first heartbeat came by; 0: it has not
 }
 
