@@ -150,6 +150,9 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 			return err
 		}
 		if i == 0 {
+			if err := c.attach(ctx, s); err != nil {
+				return err
+			}
 			if err := c.load(ctx); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package localcluster
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -59,7 +60,40 @@ func (c *Cluster) createTables(ctx context.Context) error {
 	})
 }
 
-// load fills the tables of a new cluster and attaches them. What is there from an earlier start is left as it is.
+// forgetFingerprints has the next follower take the tables as it finds them. The released build has no such table.
+const forgetFingerprints = `do $$ begin
+if to_regclass('ringside.fingerprint') is not null then delete from ringside.fingerprint; end if; end $$`
+
+// attach attaches the tables, for which the first sidecar has installed the schema. That sidecar is stopped meanwhile: it
+// would take the new column for a migration, and flush just when the first clients come.
+func (c *Cluster) attach(ctx context.Context, first *Sidecar) error {
+	var needed atomic.Bool
+	err := c.onShards(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		var attached int
+		const sql = `select count(*) from pg_attribute
+where attrelid in ('public.users'::regclass, 'public.orders'::regclass) and attname = 'ringside_vnode'`
+		err := conn.QueryRow(ctx, sql).Scan(&attached)
+		needed.CompareAndSwap(false, attached == 0)
+		return err
+	})
+	if err != nil || !needed.Load() {
+		return err
+	}
+	if err := first.Stop(); err != nil {
+		return err
+	}
+	err = c.onShards(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		_, err := conn.Exec(ctx, `select ringside.attach('public.users', 'id'), ringside.attach('public.orders', 'tenant');`+
+			forgetFingerprints)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return first.Start(ctx)
+}
+
+// load fills the tables of a new cluster. What is there from an earlier start is left as it is.
 func (c *Cluster) load(ctx context.Context) error {
 	begun := time.Now()
 	c.say("loading %d users and %d orders", c.o.Rows, c.o.Rows/5/ordersPerTenant*ordersPerTenant)
@@ -69,15 +103,13 @@ func (c *Cluster) load(ctx context.Context) error {
 			return err
 		}
 		if !loaded {
+			if _, err := conn.Exec(ctx, "set ringside.mover = on"); err != nil { // the statements check the owner themselves
+				return err
+			}
 			if _, err := conn.Exec(ctx, loadUsers, c.o.Rows); err != nil {
 				return err
 			}
 			if _, err := conn.Exec(ctx, loadOrders, c.o.Rows/5, ordersPerTenant); err != nil {
-				return err
-			}
-		}
-		for _, attach := range []string{"select ringside.attach('public.users', 'id')", "select ringside.attach('public.orders', 'tenant')"} {
-			if _, err := conn.Exec(ctx, attach); err != nil {
 				return err
 			}
 		}
