@@ -2,6 +2,7 @@ package guest
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"ringside/internal/testtier"
@@ -35,4 +36,68 @@ func TestAKeyspaceAddedAfterAShardDoesNotHoldUpMoves(t *testing.T) {
 		c.sidecars[1].want("an item", "GET", key)
 	}
 	c.awaitFollowing()
+}
+
+// moveState returns the state that all parts of the last move are in; "running" while they differ.
+func (c *cluster) moveState() string {
+	c.Helper()
+	type part struct{ State string }
+	parts := decode[struct{ Moves []part }](c, c.first().get("/moves")).Moves
+	if states := slices.Compact(parts); len(states) == 1 {
+		return states[0].State
+	}
+	return "running"
+}
+
+func (c *cluster) awaitMove(state string) {
+	c.Helper()
+	c.eventually(func() error {
+		if c.moveState() != state {
+			return fmt.Errorf("the move is not %s: %s", state, c.first().get("/moves"))
+		}
+		return nil
+	})
+}
+
+// Guards P4. A move must not put a table out of reach that it did not know at its start:
+//
+//  1. A move begins, and a lock at the destination holds it up.
+//  2. The sidecars get a keyspace whose table the move does not copy.
+//  3. Clients write rows of it, in the moving vnodes too, and the source stores them.
+//  4. The move commits. Those rows must still be looked for at the source, until their table is sharded.
+func TestAKeyspaceAddedDuringAMoveLosesNothing(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1, sidecars: 2})
+	const rows = 100
+	c.databases[0].exec(fmt.Sprintf("insert into users select generate_series(1, %d)", rows))
+	c.addShard()
+	c.first().mustRun("table", "shard", "users", "--by", "id", "--wait")
+	c.awaitFollowing()
+	holder := c.connect(c.databases[1].DSN)
+	_, err := holder.Exec(t.Context(), "begin; lock table users in share mode")
+	c.must(err)
+	c.first().mustRun("move", "start", "--vnodes", "0-8000", "--to", "s2")
+	c.awaitMove("running")
+
+	c.plan.keyspaces = append(c.plan.keyspaces, itemNames)
+	c.reload()
+	for _, key := range numbered("item", rows) {
+		c.first().want("OK", "SET", key, key)
+	}
+	c.awaitMove("running")
+	c.must(holder.Close(t.Context()))
+	c.awaitMove("done")
+	c.wantSpread("users", rows)
+	wantItems := func() {
+		t.Helper()
+		for _, key := range numbered("item", rows) {
+			c.sidecars[1].want(key, "GET", key)
+		}
+	}
+	wantItems()
+
+	c.first().mustRun("table", "shard", "items", "--by", "id", "--wait")
+	c.wantSpread("items", rows)
+	wantItems()
 }
