@@ -34,7 +34,8 @@ select pg_catalog.json_build_object(
 	'schema', t.nspname, 'relation', t.relname, 'kind', t.relkind::text, 'encoding', pg_catalog.getdatabaseencoding(),
 	'shard_by', pg_catalog.quote_ident(t.shard_by), 'shard_column', t.shard_by,
 	'stored', t.stored, 'guarded', t.guarded, 'indexed', t.indexed,
-	'rows', (select coalesce(sum(greatest(m.reltuples, 0)::bigint), 0) from member m where m.root = t.oid and m.relkind = 'r'),
+	'rows', (select coalesce(sum(greatest(m.reltuples, 0)::bigint), 0) from member m where m.root = t.oid
+		and m.relkind = 'r'),
 	'bytes', (select sum(pg_catalog.pg_total_relation_size(m.oid)) from member m where m.root = t.oid),
 	'secured', pg_catalog.row_security_active(t.oid),
 	'may', pg_catalog.has_table_privilege(t.oid, 'select') and pg_catalog.has_table_privilege(t.oid, 'insert')
@@ -159,12 +160,14 @@ func (t *table) difference(o *table, of, other string) string {
 	switch {
 	case t.ShardBy != o.ShardBy:
 		return fmt.Sprintf("table %s is sharded by %s on shard %s, but by %s on shard %s: "+
-			"run %s, then shard it by the column that placed its rows", t.Name, t.ShardBy, of, o.ShardBy, other, t.detaching())
+			"run %s, then shard it by the column that placed its rows",
+			t.Name, t.ShardBy, of, o.ShardBy, other, t.detaching())
 	case !t.Stored && o.Stored:
 		return o.difference(t, other, of)
 	case t.Stored && !o.Stored:
 		return fmt.Sprintf("table %s has the column ringside_vnode on shard %s, not on shard %s: "+
-			"on shard %[3]s run select ringside.attach(%s, %s)", t.Name, of, other, quoteText(t.Name), quoteText(t.ShardColumn))
+			"on shard %[3]s run select ringside.attach(%s, %s)",
+			t.Name, of, other, quoteText(t.Name), quoteText(t.ShardColumn))
 	case !slices.Equal(t.Columns, o.Columns):
 		return fmt.Sprintf("table %s has other columns on shard %s than on shard %s: %s",
 			t.Name, other, of, differing(t.Columns, o.Columns))

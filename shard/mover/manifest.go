@@ -9,8 +9,8 @@ import (
 )
 
 // manifest lists the tables that a part moves, by their oids on the source and on the destination. It is written when
-// the destination is found to hold none of the part's rows, and kept there for every driver. The part deletes rows of no
-// other table: one that is attached later may have its only copy of them on either shard.
+// the destination is found to hold none of the part's rows, and kept there for every driver. The part deletes rows
+// of no other table: one that is attached later may have its only copy of them on either shard.
 //
 // It is nil before that, and for a part that an older ringside has worked on.
 type manifest [2][]int64
@@ -24,7 +24,8 @@ func (p *part) writeManifest(ctx context.Context, tx pgx.Tx) error {
 	}
 	text, err := json.Marshal(m)
 	if err == nil {
-		_, err = tx.Exec(ctx, `update ringside.part set copying = jsonb_build_object('tables', $2::text::jsonb) where id = $1`,
+		_, err = tx.Exec(ctx, `update ringside.part set copying = jsonb_build_object('tables', $2::text::jsonb)
+	where id = $1`,
 			p.spec.ID, string(text))
 	}
 	return err
@@ -34,7 +35,8 @@ func (p *part) readManifest(ctx context.Context) (*manifest, error) {
 	ctx, cancel := p.bounded(ctx)
 	defer cancel()
 	var note struct{ Tables *manifest }
-	err := p.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`, p.spec.ID).Scan(&note)
+	err := p.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`,
+		p.spec.ID).Scan(&note)
 	return note.Tables, p.to.blame(err)
 }
 

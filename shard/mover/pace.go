@@ -15,8 +15,8 @@ const (
 )
 
 const (
-	// checkFactor is how many times faster than a move's rate its rows are compared and deleted. Both cost far less than
-	// copying, and must keep up with it, but a low rate has to spare the shards in every step.
+	// checkFactor is how many times faster than a move's rate its rows are compared and deleted. Both cost far less
+	// than copying, and must keep up with it, but a low rate has to spare the shards in every step.
 	checkFactor = 10
 	// pagesPerSecond divides a rate into pages. More would add to the fixed costs, fewer would come in bursts.
 	pagesPerSecond = 4

@@ -57,7 +57,8 @@ where p.isleaf order by 1`, t.Name)
 // judgePartitions looks for rows that no partition of the destination takes. The shards may be partitioned differently.
 func (r route) judgePartitions(ctx context.Context, t *table) (found findings, err error) {
 	var partitioned bool
-	err = r.to.QueryRow(ctx, `select relkind = 'p' from pg_catalog.pg_class where oid = $1::text::regclass`, t.Name).Scan(&partitioned)
+	err = r.to.QueryRow(ctx, `select relkind = 'p' from pg_catalog.pg_class where oid = $1::text::regclass`,
+		t.Name).Scan(&partitioned)
 	if err != nil || !partitioned || !t.searchable() {
 		return found, err
 	}
@@ -81,12 +82,14 @@ func (r route) judgePartitions(ctx context.Context, t *table) (found findings, e
 			return found, err
 		}
 		if name != "" {
-			found.refused = []string{fmt.Sprintf("table %s has no partition on shard %s for rows that %s holds on shard %s: create it there",
+			found.refused = []string{fmt.Sprintf("table %s has no partition on shard %s for rows that %s holds on "+
+				"shard %s: create it there",
 				t.Name, r.destination, name, r.source)}
 			return found, nil
 		}
 	}
-	found.notes = []string{fmt.Sprintf("table %s: shard %s has no partition with the bounds of %s: the move fails if a row fits none of its partitions",
+	found.notes = []string{fmt.Sprintf("table %s: shard %s has no partition with the bounds of %s: "+
+		"the move fails if a row fits none of its partitions",
 		t.Name, r.destination, strings.Join(unmatched, ", "))}
 	return found, nil
 }

@@ -92,11 +92,12 @@ func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) str
 	return fmt.Sprintf("%v: %s", detailed(err), cure)
 }
 
-// openSQL lists transactions that have written in this database, as far as the role may see them. A prepared one belongs
-// to no process, and stays open until it is ended by name.
+// openSQL lists transactions that have written in this database, as far as the role may see them. A prepared one
+// belongs to no process, and stays open until it is ended by name.
 const openSQL = `select format('process %s', a.pid) as who, a.xact_start as since from pg_stat_activity a
 	where a.datname = current_database() and a.backend_xid is not null and a.pid <> pg_backend_pid()
-	union all select format('prepared transaction %L', x.gid), x.prepared from pg_prepared_xacts x where x.database = current_database()`
+	union all select format('prepared transaction %L', x.gid), x.prepared from pg_prepared_xacts x
+		where x.database = current_database()`
 
 // holderSQL names the oldest transaction with a lock l that meets a condition, and the statement that ends it. The
 // locks of a prepared transaction have no process, but share a virtual transaction with the lock on its id. The age of
@@ -104,7 +105,8 @@ const openSQL = `select format('process %s', a.pid) as who, a.xact_start as sinc
 const holderSQL = `with held as materialized (select * from pg_catalog.pg_locks where granted)
 select case when x.gid is null then 'process ' || l.pid else format('prepared transaction %%L', x.gid) end
 		|| coalesce(', for ' || date_trunc('second', now() - coalesce(x.prepared, a.xact_start)), ''),
-	case when x.gid is null then format('select pg_terminate_backend(%%s)', l.pid) else format('rollback prepared %%L', x.gid) end
+	case when x.gid is null then format('select pg_terminate_backend(%%s)', l.pid)
+		else format('rollback prepared %%L', x.gid) end
 from held l
 left join pg_catalog.pg_stat_activity a on a.pid = l.pid
 left join (held own join pg_catalog.pg_prepared_xacts x on x.transaction = own.transactionid)
@@ -122,7 +124,8 @@ func (p *part) holder(ctx context.Context, name, lock string) (text string) {
 		var who, end string
 		err := conn.QueryRow(ctx, fmt.Sprintf(holderSQL, lock)).Scan(&who, &end)
 		if err == nil {
-			text = fmt.Sprintf("an open transaction on shard %s is in the way (%s): let it finish, or run %s there", name, who, end)
+			text = fmt.Sprintf("an open transaction on shard %s is in the way (%s): let it finish, or run %s there",
+				name, who, end)
 		}
 		return err
 	})
@@ -137,7 +140,8 @@ func (p *part) holder(ctx context.Context, name, lock string) (text string) {
 func (p *part) lockHolder(ctx context.Context, name string) string {
 	const used = `l.relation in (select tgrelid from pg_catalog.pg_trigger where tgname = 'ringside_guard'
 		union all select oid from pg_catalog.pg_class where relnamespace = 'ringside'::regnamespace)`
-	if text := p.holder(ctx, name, used+` and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')`); text != "" {
+	const whole = ` and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')`
+	if text := p.holder(ctx, name, used+whole); text != "" {
 		return text
 	}
 	return p.holder(ctx, name, used+` and l.mode in ('RowShareLock', 'RowExclusiveLock')`)
@@ -149,7 +153,8 @@ func (p *part) busy(ctx context.Context) string {
 	if text := p.holder(ctx, p.spec.From, lock); text != "" {
 		return text
 	}
-	return fmt.Sprintf("shard %s always had an open transaction that writes for longer than %v: shorten such transactions",
+	return fmt.Sprintf("shard %s always had an open transaction that writes for longer than %v: "+
+		"shorten such transactions",
 		p.spec.From, queuedTime)
 }
 
@@ -174,7 +179,8 @@ type viewFacts struct {
 }
 
 func (s *side) viewFacts(ctx context.Context, tx pgx.Tx) (viewFacts, error) {
-	rows, err := tx.Query(ctx, `select v.epoch, v.phase = 3, coalesce(nullif(v.cutover, $1), 0), c.flush_due, c.flush_why, c.follower,
+	rows, err := tx.Query(ctx, `select v.epoch, v.phase = 3, coalesce(nullif(v.cutover, $1), 0),
+	c.flush_due, c.flush_why, c.follower,
 	coalesce(r.slot_name::text, ''), coalesce(r.active, false),
 	coalesce(c.beat, '-infinity') < p.changed_at and p.changed_at <= clock_timestamp()
 from ringside.view v join ringside.part p on p.id = $1 cross join ringside.cdc c
@@ -190,17 +196,21 @@ func (f viewFacts) obstacle(name string, epoch uint64, source, followed bool) st
 	const seeNodes = "ringside nodes shows the error"
 	switch {
 	case f.Cutover != 0:
-		return fmt.Sprintf("shard %s is in the cut-over of part %d: see that part in ringside move status", name, f.Cutover)
+		return fmt.Sprintf("shard %s is in the cut-over of part %d: see that part in ringside move status",
+			name, f.Cutover)
 	case !f.Done || uint64(f.Epoch) != epoch:
 		return behind(name, uint64(f.Epoch), epoch)
 	case followed && len(f.FlushDue) > 0:
-		return fmt.Sprintf("shard %s owes a flush of keyspace %s (%s), which the sidecar that follows its log makes: if this lasts, %s",
+		return fmt.Sprintf("shard %s owes a flush of keyspace %s (%s), which the sidecar that follows its log makes: "+
+			"if this lasts, %s",
 			name, strings.Join(f.FlushDue, ", "), f.FlushWhy, seeNodes)
 	case followed && source && f.Slot != "" && f.Unread && !f.SlotActive:
-		return fmt.Sprintf("changes of shard %s are still to be read from its log, and no sidecar follows slot %s: %s; "+
-			"if the shard is not to be followed, run select pg_drop_replication_slot(%s) there", name, f.Slot, seeNodes, quoteText(f.Slot))
+		return fmt.Sprintf("changes of shard %s are still to be read from its log, and no sidecar follows slot %s: "+
+			"%s; if the shard is not to be followed, run select pg_drop_replication_slot(%s) there",
+			name, f.Slot, seeNodes, quoteText(f.Slot))
 	case followed && source && f.Slot != "" && f.Unread:
-		return fmt.Sprintf("changes of shard %s are still to be read from its log by sidecar %s (slot %s): if this lasts, %s",
+		return fmt.Sprintf("changes of shard %s are still to be read from its log by sidecar %s (slot %s): "+
+			"if this lasts, %s",
 			name, f.Follower, f.Slot, seeNodes)
 	}
 	return fmt.Sprintf("shard %s was not ready a moment ago", name)
@@ -209,7 +219,8 @@ func (f viewFacts) obstacle(name string, epoch uint64, source, followed bool) st
 // behind words that a shard has not settled at the topology's epoch. Pure.
 func behind(name string, at, epoch uint64) string {
 	if at == 0 {
-		return fmt.Sprintf("shard %s has not confirmed its view to the driving sidecar lately: ringside nodes shows the error", name)
+		return fmt.Sprintf("shard %s has not confirmed its view to the driving sidecar lately: "+
+			"ringside nodes shows the error", name)
 	}
 	return fmt.Sprintf("shard %s, at epoch %d, has not settled at the topology's epoch %d: if this lasts, "+
 		"look for an open transaction there, and see ringside ring", name, at, epoch)
@@ -217,6 +228,7 @@ func behind(name string, at, epoch uint64) string {
 
 // outboxReason words that rows of the part stand in the source's outbox.
 func (p *part) outboxReason(rows int64, oldest time.Duration) error {
-	return fmt.Errorf("%w: %d on shard %s, for %v; bring back or remove the cache server that ringside ring shows as failing",
+	return fmt.Errorf("%w: %d on shard %s, for %v; "+
+		"bring back or remove the cache server that ringside ring shows as failing",
 		errOwed, rows, p.spec.From, oldest.Round(time.Second))
 }

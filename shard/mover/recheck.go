@@ -41,11 +41,13 @@ select m.root::regclass::text, pg_catalog.md5(string_agg(row(c.oid, c.xmin, c.re
 	)::text, ',' order by c.oid))
 from guarded m join pg_catalog.pg_class c on c.oid = m.oid group by m.root`
 
-// alteringSQL names a transaction that holds a lock which DDL takes on such a table. What it changes is not visible yet.
+// alteringSQL names a transaction that holds a lock which DDL takes on such a table. What it changes is not visible
+// yet.
 const alteringSQL = guardedSQL + `
 select coalesce('process ' || l.pid, 'a prepared transaction'), m.oid::regclass::text
 from pg_catalog.pg_locks l join guarded m on m.oid = l.relation
-where l.locktype = 'relation' and l.granted and l.mode in ('ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+where l.locktype = 'relation' and l.granted
+	and l.mode in ('ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
 	and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = current_database())
 	and not exists (select from pg_catalog.pg_stat_progress_vacuum v where v.pid = l.pid)
 limit 1`
@@ -81,7 +83,8 @@ func (before stamps) changed(now stamps) string {
 
 // stampTables begins the time in which no table may be altered, and checks the tables as they are at its beginning.
 func (p *part) stampTables(ctx context.Context) (err error) {
-	if p.stamped, err = onBoth(ctx, p, func(ctx context.Context, s *side) (stamps, error) { return s.stamps(ctx) }); err != nil {
+	p.stamped, err = onBoth(ctx, p, func(ctx context.Context, s *side) (stamps, error) { return s.stamps(ctx) })
+	if err != nil {
 		return err
 	}
 	return p.checkTables(ctx)
@@ -99,7 +102,8 @@ func (p *part) checkStamps(ctx context.Context) error {
 		// Locks come first: a transaction that ends between the two statements shows in the stamps.
 		var holder, table string
 		if err = s.conn.QueryRow(ctx, alteringSQL).Scan(&holder, &table); err == nil {
-			return x, &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it", holder, table, s.shard)}
+			return x, &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it",
+				holder, table, s.shard)}
 		} else if !errors.Is(err, pgx.ErrNoRows) {
 			return x, err
 		}
@@ -161,7 +165,8 @@ func (p *part) checkTables(ctx context.Context) error {
 	}
 	p.described, p.tables = now, append([]table{}, now[0]...)
 	for i := range p.tables {
-		p.tables[i].Triggers, p.tables[i].Foreign = now[1][i].Triggers, now[1][i].Foreign // it is there that they would fire
+		// It is there that they would fire.
+		p.tables[i].Triggers, p.tables[i].Foreign = now[1][i].Triggers, now[1][i].Foreign
 	}
 	return nil
 }

@@ -10,7 +10,8 @@ import (
 func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out []string) {
 	refuse := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	if f.version < schemaVersion {
-		refuse("its schema is of version %d: restart a sidecar of this version, or let its role change the schema", f.version)
+		refuse("its schema is of version %d: restart a sidecar of this version, or let its role change the schema",
+			f.version)
 		return out
 	}
 	if !f.ringside {
@@ -28,7 +29,8 @@ func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out
 		refuse("it owns the shard key already, although the map places it elsewhere")
 	}
 	if f.rows != "" && len(coming) > 0 {
-		refuse("table %s holds rows of what is to come already: they would be lost; look at them, then delete them", f.rows)
+		refuse("table %s holds rows of what is to come already: they would be lost; look at them, then delete them",
+			f.rows)
 	}
 	if f.old != "" && len(leaving) > 0 {
 		refuse("a transaction that has written is open for long (%s): the cut-over would wait for it", f.old)
@@ -67,7 +69,8 @@ func (t *table) refusals(keyspaces []string) (out []string) {
 	case !t.Stored && !t.Indexed:
 		refuse("table %s has no valid index on its vnodes: run %s", t.Name, t.attaching(keyspaces))
 	case t.Secured:
-		refuse("row security hides rows of table %s from the role that this sidecar is there: give the role bypassrls", t.Name)
+		refuse("row security hides rows of table %s from the role that this sidecar is there: "+
+			"give the role bypassrls", t.Name)
 	case !t.May:
 		refuse("the role that this sidecar is there may not read, insert and delete in table %s", t.Name)
 	case len(t.Stubborn) > 0 || t.muted() && len(t.Replica) > 0:
@@ -85,8 +88,9 @@ func (t *table) refusals(keyspaces []string) (out []string) {
 	}
 	for _, k := range t.Foreign {
 		if !k.Together {
-			refuse("foreign key %s joins table %s and %s across shard keys, and cannot hold once rows are on different shards: "+
-				"drop it, shard both tables by columns that it joins, or keep both whole (ringside table detach TABLE)",
+			refuse("foreign key %s joins table %s and %s across shard keys, "+
+				"and cannot hold once rows are on different shards: drop it, "+
+				"shard both tables by columns that it joins, or keep both whole (ringside table detach TABLE)",
 				k.Name, k.From, k.To)
 		}
 	}
@@ -96,7 +100,8 @@ func (t *table) refusals(keyspaces []string) (out []string) {
 // notes warns of what may go wrong with a table later. The application may see to it that nothing does. Pure.
 func (t *table) notes() (out []string) {
 	if len(t.Local) > 0 {
-		out = append(out, fmt.Sprintf("table %s: %s does not include the shard key: the move fails if both shards have one value",
+		out = append(out, fmt.Sprintf("table %s: %s does not include the shard key: "+
+			"the move fails if both shards have one value",
 			t.Name, strings.Join(t.Local, ", ")))
 	}
 	if len(t.OIDColumns) > 0 {

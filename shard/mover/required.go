@@ -47,7 +47,8 @@ type requirement struct {
 }
 
 // resolveSQL gives a partition's guarded root in its place.
-var resolveSQL = `select coalesce(c.oid::bigint, 0), coalesce(pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname), ''),
+var resolveSQL = `select coalesce(c.oid::bigint, 0),
+	coalesce(pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname), ''),
 	exists (select from pg_catalog.pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_guard')
 from pg_catalog.unnest($1::text[]) with ordinality as w(name, i)
 left join pg_catalog.pg_class c on c.oid = ringside.guard_root(` + shard.ResolveTableSQL("w.name") + `)
@@ -80,7 +81,8 @@ func resolve(ctx context.Context, conn *pgx.Conn, placements []Placement) ([]req
 func essential(all []requirement) (out []requirement) {
 	for _, r := range all {
 		implies := func(o requirement) bool {
-			return o.oid == r.oid && o.Home == r.Home && (r.oid != 0 || o.Table == r.Table) && (r.Column == "" || o.Column == r.Column)
+			return o.oid == r.oid && o.Home == r.Home && (r.oid != 0 || o.Table == r.Table) &&
+				(r.Column == "" || o.Column == r.Column)
 		}
 		if !slices.ContainsFunc(out, implies) {
 			out = append(out, r)
@@ -104,7 +106,8 @@ func (r requirement) unmet(tables []table) string {
 		return fmt.Sprintf("table %s is a home table, but it is attached, so its rows would be moved out of reach: "+
 			"run ringside table detach %[1]s, or %s", r.Table, shardCommand(r.Table, ""))
 	case r.oid == 0:
-		return fmt.Sprintf("table %s does not exist: create it as it is on the other shards, or run ringside table detach %[1]s",
+		return fmt.Sprintf("table %s does not exist: create it as it is on the other shards, "+
+			"or run ringside table detach %[1]s",
 			r.Table)
 	case t == nil:
 		return fmt.Sprintf("table %s is not attached, so its rows would stay behind: run %s",

@@ -14,8 +14,8 @@ import (
 // sequence is a sequence that numbers a column, as one shard has it. Sequences do not move with the rows.
 type sequence struct {
 	Name, Column string // quoted
-	// Plain: the column is an integer that takes the sequence's values as they are, and these only rise. Nothing is known
-	// about the values of other columns: a default may well mix the number of the shard into them.
+	// Plain: the column is an integer that takes the sequence's values as they are, and these only rise. Nothing is
+	// known about the values of other columns: a default may well mix the number of the shard into them.
 	Plain bool
 	// Unique: the column is part of a unique index. Global: of one without the shard key.
 	Unique, Global        bool
@@ -62,8 +62,8 @@ func sequencesOf(ctx context.Context, conn *pgx.Conn, t *table) ([]sequence, err
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
 	for i := range all {
 		if s := &all[i]; s.Plain && err == nil {
-			err = conn.QueryRow(ctx, `select least(last_value::numeric + case when is_called then $1::bigint else 0 end, $2::bigint)::bigint from `+s.Name,
-				s.Increment, s.Max).Scan(&s.Next)
+			const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint from `
+			err = conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next)
 		}
 	}
 	return all, err
@@ -105,7 +105,8 @@ func (r route) judgeSequence(t *table, from, to sequence, taken string) (what st
 	// the application gives the values itself.
 	harmful := to.Unique && to.Column != t.ShardBy && (from.used() || to.used())
 	if taken != "" {
-		return fmt.Sprintf("would give %s on shard %s, which a row of shard %s has", taken, r.destination, r.source), harmful
+		return fmt.Sprintf("would give %s on shard %s, which a row of shard %s has",
+			taken, r.destination, r.source), harmful
 	}
 	switch values, meet := headroom(from, to); {
 	case !meet:
@@ -114,7 +115,8 @@ func (r route) judgeSequence(t *table, from, to sequence, taken string) (what st
 		return fmt.Sprintf("would give the same values on shard %s (next: %d) and shard %s (next: %d)",
 			r.source, from.Next, r.destination, to.Next), harmful && to.Global
 	default:
-		return fmt.Sprintf("gives the same values on shard %s and shard %s after %d more", r.source, r.destination, values), false
+		return fmt.Sprintf("gives the same values on shard %s and shard %s after %d more",
+			r.source, r.destination, values), false
 	}
 }
 
@@ -138,7 +140,8 @@ func (r route) judgeSequences(ctx context.Context, t *table, deps Deps) (found f
 		if what == "" {
 			continue
 		}
-		what = fmt.Sprintf("table %s: sequence %s of column %s %s", t.Name, strings.TrimPrefix(to.Name, t.Schema+"."), to.Column, what)
+		what = fmt.Sprintf("table %s: sequence %s of column %s %s",
+			t.Name, strings.TrimPrefix(to.Name, t.Schema+"."), to.Column, what)
 		if refuse {
 			found.refused = append(found.refused, what+": "+renumbering(numberings(ctx, deps, t, to.Column)))
 		} else {
@@ -166,7 +169,8 @@ func (r route) taken(ctx context.Context, t *table, s sequence) (string, error) 
 	if (uint64(s.Max)-uint64(s.Next))/uint64(s.Increment) > imminent {
 		last = s.Next + imminent*s.Increment
 	}
-	where := fmt.Sprintf("%s between %d and %d and (%[1]s::numeric - (%[2]d)) %% %[4]d = 0", s.Column, s.Next, last, s.Increment)
+	where := fmt.Sprintf("%s between %d and %d and (%[1]s::numeric - (%[2]d)) %% %[4]d = 0",
+		s.Column, s.Next, last, s.Increment)
 	if !s.Global { // only rows with the same shard key can clash
 		where += " and " + r.scope.all(t)
 	}
@@ -180,7 +184,8 @@ type numbering struct {
 	highest  int64 // value that it has given or holds
 }
 
-// numberings asks every shard, since a cure for two of them could clash with a third. One that does not answer is left out.
+// numberings asks every shard, since a cure for two of them could clash with a third. One that does not answer is
+// left out.
 func numberings(ctx context.Context, deps Deps, t *table, column string) (all []numbering) {
 	for _, name := range deps.Ring().Shards {
 		err := onShard(ctx, name, deps, func(ctx context.Context, conn *pgx.Conn) error {

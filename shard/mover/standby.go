@@ -17,11 +17,13 @@ type standby struct {
 }
 
 // standbysSQL leaves out logical replication and log archivers. Without pg_monitor a role sees no standby.
-const standbysSQL = `select format('%s (%s, process %s)', r.application_name, coalesce(host(r.client_addr), 'local'), r.pid),
+const standbysSQL = `select format('%s (%s, process %s)',
+		r.application_name, coalesce(host(r.client_addr), 'local'), r.pid),
 	(r.sent_lsn - '0/0')::bigint, (r.flush_lsn - '0/0')::bigint
 from pg_catalog.pg_stat_replication r
 where r.state = 'streaming' and r.sent_lsn is not null and r.flush_lsn is not null and r.replay_lsn is not null
-	and not exists (select from pg_catalog.pg_replication_slots l where l.active_pid = r.pid and l.slot_type = 'logical')
+	and not exists (select from pg_catalog.pg_replication_slots l where l.active_pid = r.pid
+		and l.slot_type = 'logical')
 order by 3`
 
 // standbys lists those of the shard, the one that is furthest behind first.
@@ -75,8 +77,8 @@ func (p *part) awaitStandbys(ctx context.Context) error {
 	last, frozenAt, ok, err := p.from.slowest(ctx)
 	for ok && err == nil && last.Flushed < frozenAt {
 		if p.late() {
-			return &putOff{fmt.Sprintf("standby %s of shard %s did not flush the log within %v, and is %d bytes behind: "+
-				"repair or disconnect that standby", last.Name, p.spec.From, p.cfg.Block, frozenAt-last.Flushed)}
+			return &putOff{fmt.Sprintf("standby %s of shard %s did not flush the log within %v, "+
+				"and is %d bytes behind: repair or disconnect that standby", last.Name, p.spec.From, p.cfg.Block, frozenAt-last.Flushed)}
 		}
 		if err = sleep(ctx, 5*time.Millisecond); err == nil {
 			last, _, ok, err = p.from.slowest(ctx)

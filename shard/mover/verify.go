@@ -136,7 +136,8 @@ type inspection struct {
 func (m *Mover) verifyShard(ctx context.Context, name string, placements []Placement) (found inspection, err error) {
 	found.Name = name
 	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
-		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		snapshot := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
+		return pgx.BeginTxFunc(ctx, conn, snapshot, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, `set local statement_timeout = 0`); err != nil { // ctx bounds it
 				return err
 			}
@@ -150,12 +151,15 @@ func (m *Mover) verifyShard(ctx context.Context, name string, placements []Place
 }
 
 func (f *inspection) readOwners(ctx context.Context, tx pgx.Tx) error {
-	err := tx.QueryRow(ctx, `select coalesce(array_agg(vnode) filter (where state in ('owned', 'frozen', 'closed')), '{}'),
-	coalesce(array_agg(vnode) filter (where move_id is not null), '{}') from ringside.ownership`).Scan(&f.owned, &f.moving)
+	err := tx.QueryRow(ctx, `select
+	coalesce(array_agg(vnode) filter (where state in ('owned', 'frozen', 'closed')), '{}'),
+	coalesce(array_agg(vnode) filter (where move_id is not null), '{}')
+from ringside.ownership`).Scan(&f.owned, &f.moving)
 	if err != nil {
 		return err
 	}
-	rows, err := tx.Query(ctx, `select shard_key, vnode, state, move_id is not null from ringside.key_ownership order by 1`)
+	rows, err := tx.Query(ctx, `select shard_key, vnode, state, move_id is not null
+	from ringside.key_ownership order by 1`)
 	if err != nil {
 		return err
 	}
@@ -209,7 +213,8 @@ func (f *inspection) countTables(ctx context.Context, conn *pgx.Conn, placements
 		switch t := &tables[i]; {
 		case counted[t.OID]:
 		case t.ShardBy == "":
-			f.faults = append(f.faults, fmt.Sprintf("shard %s: table %s has lost its shard key: run %s", f.Name, t.Name, t.attaching(nil)))
+			f.faults = append(f.faults, fmt.Sprintf("shard %s: table %s has lost its shard key: run %s",
+				f.Name, t.Name, t.attaching(nil)))
 		default:
 			if err := f.count(ctx, conn, t); err != nil {
 				return err
@@ -222,26 +227,31 @@ func (f *inspection) countTables(ctx context.Context, conn *pgx.Conn, placements
 func (f *inspection) count(ctx context.Context, conn *pgx.Conn, t *table) error {
 	var rows, astray int64
 	err := conn.QueryRow(ctx, `select coalesce(sum(n), 0)::bigint, coalesce(sum(n) filter (where
-	case when k.shard_key is null then o.vnode is null or o.state not in ('owned', 'frozen', 'closed') and o.move_id is null
+	case when k.shard_key is null
+	then o.vnode is null or o.state not in ('owned', 'frozen', 'closed') and o.move_id is null
 	else k.state not in ('owned', 'frozen', 'closed') and k.move_id is null end), 0)::bigint
 from (select `+t.vnodeOf("r.")+` as vnode, x.shard_key, count(*) as n from `+t.Name+` r
 	left join ringside.override x on x.shard_key = (r.`+t.ShardBy+`::text collate "C") group by 1, 2) t
-left join ringside.ownership o on o.vnode = t.vnode left join ringside.key_ownership k on k.shard_key = t.shard_key`).Scan(&rows, &astray)
+left join ringside.ownership o on o.vnode = t.vnode
+left join ringside.key_ownership k on k.shard_key = t.shard_key`).Scan(&rows, &astray)
 	f.Rows, f.Astray = f.Rows+rows, f.Astray+astray
 	if astray > 0 {
-		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s that are out of reach: it does not own their %s",
+		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s that are out of reach: "+
+			"it does not own their %s",
 			f.Name, astray, t.Name, t.ShardBy))
 	}
 	return err
 }
 
-// countUnplaced counts the rows of a table whose shard key is not known. Only a shard that owns everything is sure to own them.
+// countUnplaced counts the rows of a table whose shard key is not known. Only a shard that owns everything is sure
+// to own them.
 func (f *inspection) countUnplaced(ctx context.Context, conn *pgx.Conn, r requirement) error {
 	var rows int64
 	err := conn.QueryRow(ctx, `select count(*) from `+r.name).Scan(&rows)
 	f.Rows += rows
 	if rows > 0 && (f.Vnodes < ring.Vnodes || len(f.keys) > f.Keys) {
-		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s, which is not attached, so they may be out of reach: run %s",
+		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s, which is not attached, "+
+			"so they may be out of reach: run %s",
 			f.Name, rows, r.name, shardCommand(r.Table, "")))
 	}
 	return err
