@@ -295,7 +295,7 @@ func (p *part) ready(r Ring) bool {
 		}
 	}
 	if !r.Settled {
-		why = "the ring of cache servers is changing: ringside ring shows what that change waits for"
+		why = "the ring of cache servers is changing: if this lasts, look for a failing server in ringside nodes"
 	}
 	if why != "" {
 		p.holdUp(why)

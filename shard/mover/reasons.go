@@ -223,12 +223,12 @@ func behind(name string, at, epoch uint64) string {
 			"ringside nodes shows the error", name)
 	}
 	return fmt.Sprintf("shard %s, at epoch %d, has not settled at the topology's epoch %d: if this lasts, "+
-		"look for an open transaction there, and see ringside ring", name, at, epoch)
+		"look for an open transaction there, and see ringside nodes", name, at, epoch)
 }
 
 // outboxReason words that rows of the part stand in the source's outbox.
 func (p *part) outboxReason(rows int64, oldest time.Duration) error {
 	return fmt.Errorf("%w: %d on shard %s, for %v; "+
-		"bring back or remove the cache server that ringside ring shows as failing",
+		"bring back or remove the cache server that ringside nodes shows as failing",
 		errOwed, rows, p.spec.From, oldest.Round(time.Second))
 }
