@@ -109,7 +109,7 @@ func (m *Monitor) Yield() {
 	}
 }
 
-// Maintain brings the pool's size in line with its limit, with its use, and with the sessions that the probe has gained.
+// Maintain brings the pool's size in line with its limit, its use, and the sessions that the probe has gained.
 func (m *Monitor) Maintain() {
 	p := m.pool
 	if m.conn != nil && p.slots.abolished(m.conn.Conn()) {

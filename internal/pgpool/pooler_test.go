@@ -25,8 +25,10 @@ const (
 	settingsSQL = `select concat_ws(' ', current_setting('transaction_isolation'), current_setting('statement_timeout'),
 current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout'),
 coalesce(current_setting('transaction_timeout', true), '0'), current_setting('search_path'),
-'2026-01-02 03:00Z'::timestamptz, interval '1 day', 0.1::float8 + 0.2, '\x41'::bytea, current_setting('client_encoding'))`
-	rowSettings = `read committed 61s 62s 63s 0 public, ringside 2026-01-02 03:00:00+00 1 day 0.30000000000000004 \x41 UTF8`
+'2026-01-02 03:00Z'::timestamptz, interval '1 day', 0.1::float8 + 0.2, '\x41'::bytea,
+current_setting('client_encoding'))`
+	rowSettings = `read committed 61s 62s 63s 0 public, ringside ` +
+		`2026-01-02 03:00:00+00 1 day 0.30000000000000004 \x41 UTF8`
 )
 
 // oddDatabase is owned by a role that is no superuser, and has a default that would do harm for every setting.

@@ -120,7 +120,9 @@ func (p *Pooler) start(server *url.URL, o Options) error {
 	if err != nil {
 		return err
 	}
-	p.proc, err = childproc.Start(childproc.Options{Path: program, Args: []string{ini}, Dir: p.dir, Credential: credential})
+	p.proc, err = childproc.Start(childproc.Options{
+		Path: program, Args: []string{ini}, Dir: p.dir, Credential: credential,
+	})
 	if err != nil {
 		return err
 	}

@@ -188,7 +188,7 @@ func (p *pool) markWrong(err error) {
 	switch {
 	case changed && p.conf.standby:
 		p.log.Warn("replica is not used", "shard", p.name, "error", err)
-	case changed && errors.Is(err, errNotSetUp) && !p.installed.Load(): // Install is yet to come, and reports its own errors
+	case changed && errors.Is(err, errNotSetUp) && !p.installed.Load(): // Install reports its own errors
 		p.log.Debug("shard is not set up yet", "shard", p.name)
 	case changed:
 		p.log.Warn("shard did not say its view", "shard", p.name, "error", err)
