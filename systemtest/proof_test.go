@@ -32,22 +32,6 @@ func proofConfig(strict bool) string {
 	return "when_shard_unreachable: " + cmp.Or(os.Getenv("RINGSIDE_UNREACHABLE"), "refuse") + "\nverify_rate: 0\nconsistency: " + consistency + "\n"
 }
 
-// proofGoal is how long TestProof runs, and how much it checks at least; RINGSIDE_PROOF asks for more. On a machine that has much else to do it goes
-// on for up to three times as long to get there.
-func proofGoal(t *testing.T) (length time.Duration, reads, writes int64) {
-	t.Helper()
-	text := os.Getenv("RINGSIDE_PROOF")
-	if text == "" {
-		return 15 * time.Second, 5000, 200
-	}
-	length, err := time.ParseDuration(text)
-	if err != nil {
-		t.Fatalf("RINGSIDE_PROOF: %v", err)
-	}
-	minutes := length.Minutes()
-	return length, int64(200_000 * minutes), int64(10_000 * minutes)
-}
-
 // proofSeeds returns the seeds to run. A seed also chooses the mode: an even one is strict, an odd one bounded with a
 // replica, and the log is followed if the remainder by 4 is 0 or 1. The short run has two fixed seeds, which between
 // them cover both values of both choices. The long run has a fresh one.
@@ -80,6 +64,8 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 // sidecars are killed, paused and started again and the ring changes, each on a schedule of its own that RINGSIDE_SEED repeats. All that clients saw is
 // recorded and compared, row by row, with what the shards say of the order of writes (package history). RINGSIDE_PROOF=10m is the long run.
 //
+// The table is migrated and its keyspace flushed meanwhile, during moves too.
+//
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 func TestProof(t *testing.T) {
 	for _, seed := range proofSeeds(t) {
@@ -88,22 +74,29 @@ func TestProof(t *testing.T) {
 }
 
 func prove(t *testing.T, seed uint64) {
-	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
-	length, reads, writes := proofGoal(t)
+	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v, attached: %v)",
+		seed, seed%2 == 0, seed%4 < 2, !shardedByCommand(seed))
+	wanted := proofGoal(t)
+	length := wanted.length
 	var c *cluster
 	var r *rig
 	long := length > time.Minute
-	lanes, config := everyLane, proofConfig(seed%2 == 0)
+	lanes, config := slices.Concat(everyLane, migrationLanes(length)), proofConfig(seed%2 == 0)
+	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
 	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
 		config += "invalidation: \"off\"\n"
 	}
 	if long && runtime.GOOS == "linux" { // building for it takes longer than a short run
 		k := newClocks(t)
-		c, r = proofCluster(t, config, keepPlainKeys, k.fit)
+		c, r = proofCluster(t, config, keepPlainKeys, tables, k.fit)
 		k.mustStep(t, c)
 		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
 	} else {
-		c, r = proofCluster(t, config, keepPlainKeys)
+		c, r = proofCluster(t, config, keepPlainKeys, tables)
+	}
+	if shardedByCommand(seed) {
+		c.command(t, "table", "shard", "users", "--by", "id", "--wait")
+		c.command(t, "table", "shard", "orders", "--by", "tenant", "--wait")
 	}
 	c.command(t, "cache", "set", disposableCache, "--plain-keys", "disposable")
 	if seed%2 != 0 { // strict has no replicas
@@ -120,22 +113,20 @@ func prove(t *testing.T, seed uint64) {
 	s.firstHandover()
 	lanes = chosen(t, lanes)
 	s.start(seed, lanes)
-	handovers := handoversWanted(length, lanes)
-	reached := func() bool {
-		return p.counted.reads.Load() >= reads && p.counted.acknowledged.Load() >= writes &&
-			p.countedPlain.reads.Load() >= reads/plainFewer && p.countedPlain.acknowledged.Load() >= writes/plainFewer &&
-			p.handovers() >= handovers
-	}
+	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
+	clients := &pace{p: p, goal: wanted}
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
-		if past := time.Since(begun); past > 3*length || past > length && reached() {
+		past := time.Since(begun)
+		if past > 3*length || past > length && len(wanted.missing(p)) == 0 {
 			break
 		}
+		clients.keep(past)
 		p.report(p.checkReachablePlain())
 	}
 	s.end()
-	enough := reached()
+	missing := wanted.missing(p)
 	p.settle(long)
 	if long && !t.Failed() {
 		s.lastChange()
@@ -151,11 +142,11 @@ func prove(t *testing.T, seed uint64) {
 		t.Log(line)
 	}
 	// What the schedule has asked for need not have changed anything.
-	t.Logf("%d epochs, %d cut-overs, %d hand-overs with plain keys, %d cancelled",
-		lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, p.logged(loggedCutOver), p.handovers(), p.logged(loggedCancel))
-	if !enough {
-		t.Errorf("too little: wanted are %d reads and %d writes of rows, %d and %d of plain keys, and %d hand-overs",
-			reads, writes, reads/plainFewer, writes/plainFewer, handovers)
+	t.Logf("%d epochs, %d cut-overs, %d migrations, %d hand-overs with plain keys, %d cancelled",
+		lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, p.logged(loggedCutOver), p.migrations.Load(), p.handovers(),
+		p.logged(loggedCancel))
+	if len(missing) > 0 {
+		t.Errorf("too little: %s", strings.Join(missing, ", "))
 	}
 }
 
@@ -298,7 +289,7 @@ type lane struct {
 	act func(s *schedule, rnd *rand.Rand) (string, error)
 }
 
-// everyLane is the full schedule.
+// everyLane is the schedule of failures, to which a run adds the lanes that depend on its seed or length.
 var everyLane = []lane{
 	{"redis", time.Second, (*schedule).hurtCache},
 	{"evicts", 10 * time.Second, (*schedule).evictCopies},

@@ -89,6 +89,8 @@ type proof struct {
 	// unfollowed: no sidecar follows the shards' logs, so a write past ringside may stay unseen for a copy's whole
 	// life.
 	unfollowed bool
+	// migrations counts those that every shard has run.
+	migrations atomic.Int64
 	// countedPlain is counted for plain keys, of which no write counts as refused.
 	countedPlain struct{ reads, acknowledged, unknown atomic.Int64 }
 

@@ -31,6 +31,8 @@ type Options struct {
 	Rows     int    // of users; a fifth as many orders
 	// CachesOnly leaves out the shards, and with them the catalog and the keyspaces: all keys are plain.
 	CachesOnly bool
+	// Unattached leaves the tables without their guard, for a test that shards them itself.
+	Unattached bool
 	// CacheArgs are more arguments of redis-server, by the name of a cache server: c1, c2 and so on, or spare.
 	CacheArgs map[string][]string
 	// MaxConnections is the budget of each shard.

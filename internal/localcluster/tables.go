@@ -67,6 +67,9 @@ if to_regclass('ringside.fingerprint') is not null then delete from ringside.fin
 // attach attaches the tables, for which the first sidecar has installed the schema. That sidecar is stopped meanwhile: it
 // would take the new column for a migration, and flush just when the first clients come.
 func (c *Cluster) attach(ctx context.Context, first *Sidecar) error {
+	if c.o.Unattached {
+		return nil
+	}
 	var needed atomic.Bool
 	err := c.onShards(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var attached int
