@@ -22,7 +22,7 @@ func TestFlushConcernsOneKeyspace(t *testing.T) {
 	c.first().mustRun("flush", "user")
 	for _, s := range c.sidecars {
 		for _, key := range numbered("user", rows) {
-			s.await("new", "GET", key)
+			s.want("new", "GET", key)
 		}
 		for _, key := range numbered("item", rows) {
 			s.await("old", "GET", key)

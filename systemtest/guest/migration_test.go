@@ -65,8 +65,9 @@ var migrations = []migration{
 		statements: "alter table things add unique (id), drop constraint things_pkey, add primary key (id, code)",
 	},
 	{
-		name:       "a primary key without the key's column",
-		statements: "alter table things add unique (id), drop constraint things_pkey, add primary key (code)",
+		name: "a primary key without the key's column", // the log names a row by its replica identity
+		statements: `alter table things add unique (id), drop constraint things_pkey, add primary key (code);
+			alter table things replica identity using index things_id_key`,
 	},
 	{name: "widen the key's type", statements: "alter table things alter id type bigint"},
 	{name: "drop an expression", statements: "alter table things alter twice drop expression", column: "twice"},
@@ -101,7 +102,7 @@ func BenchmarkMigrations(b *testing.B) {
 }
 
 // check migrates a table on two shards under writes. It returns an upper bound of the time for which a read was stale:
-// after the migration, or after the update that follows it.
+// after the migration, or after an update that follows it.
 func (m migration) check(t testing.TB, viewTTL string) (stale time.Duration) {
 	c := m.setUp(t, viewTTL)
 	stopWriting := c.updateBusyThings()
@@ -112,18 +113,23 @@ func (m migration) check(t testing.TB, viewTTL string) (stale time.Duration) {
 	c.awaitThings(written)
 	stale = time.Since(began)
 
-	// The log must still be followed for this table, whatever the migration has made of it.
-	began = time.Now()
-	c.exec(fmt.Sprintf("update things set n = n + 1 where id <= %d", written))
-	c.awaitThings(written)
-	stale = max(stale, time.Since(began))
+	// Updates must be seen while ringside adapts to the migration, and afterwards, when no flush can hide a missed one.
+	update := func() {
+		began := time.Now()
+		c.exec(fmt.Sprintf("update things set n = n + 1 where id <= %d", written))
+		c.awaitThings(written)
+		stale = max(stale, time.Since(began))
+	}
+	update()
+	c.outwaitFlushes("alter table things add adapted bool")
+	update()
 
 	stopWriting()
 	c.awaitThings(lastBusy)
 	return stale
 }
 
-// setUp returns a cluster in which all rows are cached for minutes, and no flush is due.
+// setUp returns a cluster in which the quiet rows are cached for minutes, and no flush is due.
 func (m migration) setUp(t testing.TB, viewTTL string) *cluster {
 	schema := migratedColumns
 	if m.partitioned {
@@ -138,13 +144,18 @@ func (m migration) setUp(t testing.TB, viewTTL string) *cluster {
 	c.exec(fmt.Sprintf(`insert into things (id, code) select i, -i from generate_series(1, %d) i
 		join ringside.ownership o on o.vnode = ringside.vnode(i::text) and o.state = 'owned'`, lastBusy))
 	c.awaitFollowing()
-	// The set-up has changed the table too, and a late flush for that would hide a migration that is missed. Once
-	// this last change has been seen, the earlier ones have.
-	c.cacheThings()
-	c.exec("alter table things add prepared bool; " + m.before)
-	c.awaitThings(lastBusy)
-	c.cacheThings()
+	c.outwaitFlushes("alter table things add prepared bool; " + m.before)
 	return c
+}
+
+// outwaitFlushes returns when the quiet rows are cached and the flushes for earlier changes of the table are over. It
+// runs a last change that shows in every row: once that one has been seen, the earlier ones have.
+func (c *cluster) outwaitFlushes(lastChange string) {
+	c.Helper()
+	c.cacheThings()
+	c.exec(lastChange)
+	c.awaitThings(lastQuiet)
+	c.cacheThings()
 }
 
 // writeThroughRingside wants a write to be stored as given, although the sidecar may not have noticed the migration.
