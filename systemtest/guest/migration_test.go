@@ -22,8 +22,8 @@ const (
 
 const (
 	migratedColumns = `create type mood as enum ('calm', 'angry');
-		create table things (id int primary key, n bigint not null default 0, v int not null default 5, code int not null,
-			mood mood default 'calm', twice bigint generated always as (n * 2) stored)`
+		create table things (id int primary key, n bigint not null default 0, v int not null default 5,
+			code int not null, mood mood default 'calm', twice bigint generated always as (n * 2) stored)`
 	migratedPartitions = ` partition by range (id);
 		create table low partition of things for values from (1) to (16);
 		create table high partition of things for values from (16) to (maxvalue)`
