@@ -82,6 +82,9 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	if err := p.installSchema(ctx, tx); err != nil {
 		return fmt.Errorf("installing schema ringside: %w", err)
 	}
+	if err := execApart(ctx, tx, shard.GrantBackupsSQL); err != nil { // rows are served without it
+		p.log.Debug("roles that make backups were not given their rights", "shard", p.name, "error", err)
+	}
 	var holds string
 	err = tx.QueryRow(ctx, `select shard from ringside.view`).Scan(&holds)
 	switch {
