@@ -145,7 +145,8 @@ func (p publication) lacks(ks *keyspace.Keyspace, r relation) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("the publication %s %s: if that lasts, let the owner run %s", Publication, what, cure)
+	return fmt.Sprintf("the publication %s %s: if that lasts, grant the role of the table's owner to the role of the dsn, "+
+		"or let a superuser run %s", Publication, what, cure)
 }
 
 // purpose is what a step of altering the publication is good for, from the most urgent.

@@ -168,12 +168,15 @@ func (w *TableWork) beginCopy(ctx context.Context, t *table, name string) error 
 	if err != nil {
 		return err
 	}
-	reasons := slices.Concat(t.refusals(nil), there.refusals(nil))
+	var byShard shardReasons
+	byShard.add(w.Home, t.refusals(nil))
+	byShard.add(name, there.refusals(nil))
+	reasons := byShard.list()
 	if differs := sameTables([]table{*t}, []table{*there}, w.Home, name); differs != "" {
 		reasons = append(reasons, differs)
 	}
-	if slices.Sort(reasons); len(reasons) > 0 {
-		return &TableError{Reason: strings.Join(slices.Compact(reasons), "; ")}
+	if len(reasons) > 0 {
+		return &TableError{Reason: strings.Join(reasons, "; ")}
 	}
 	if err := w.checkSequences(ctx, t, name); err != nil {
 		return err

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // refusals says what on one shard speaks against the move, without naming the shard. Pure.
@@ -22,13 +24,13 @@ func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out
 	if f.busy > 0 {
 		refuse("%d of the vnodes are in another move that has not been cleaned up: see ringside move status", f.busy)
 	}
-	if len(coming) > 0 && f.taken > 0 {
+	if len(coming) > 0 && f.taken > 0 && f.busy == 0 {
 		refuse("it owns %d of the vnodes already, although the shard map gives them to others", f.taken)
 	}
 	if f.owns && len(coming) > 0 {
 		refuse("it owns the shard key already, although the map places it elsewhere")
 	}
-	if f.rows != "" && len(coming) > 0 {
+	if f.rows != "" && len(coming) > 0 && f.busy == 0 { // another move's rows may be the only copies
 		refuse("table %s holds rows of what is to come already: they would be lost; look at them, then delete them",
 			f.rows)
 	}
@@ -88,10 +90,10 @@ func (t *table) refusals(keyspaces []string) (out []string) {
 	}
 	for _, k := range t.Foreign {
 		if !k.Together {
-			refuse("foreign key %s joins table %s and %s across shard keys, "+
-				"and cannot hold once rows are on different shards: drop it, "+
-				"shard both tables by columns that it joins, or keep both whole (ringside table detach TABLE)",
-				k.Name, k.From, k.To)
+			refuse("foreign key %s joins table %s and %s across shard keys, and cannot hold once rows are on "+
+				"different shards: shard both tables by columns that it joins, keep both whole (ringside table detach "+
+				"TABLE), or run alter table %[2]s drop constraint %[4]s on each shard",
+				k.Name, k.From, k.To, pgx.Identifier{k.Name}.Sanitize())
 		}
 	}
 	return out

@@ -67,6 +67,9 @@ func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]Tab
 	all := make([]TableFacts, len(queries))
 	for i, q := range queries {
 		if all[i], err = inspectTable(ctx, conn, q); err != nil {
+			if code(err) == codeNotPermitted {
+				err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
+			}
 			return nil, fmt.Errorf("table %s: %w", q.Table, err)
 		}
 	}

@@ -221,6 +221,10 @@ func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) 
 	case table.Step != "":
 		return Plan{}, refuse("the rows of table %s are committed on their new shards: wait until its sharding has ended", table.Name)
 	}
+	if table.Kind == topology.HomeTable && s.GuardedBy == "" && !s.GuardedElsewhere {
+		table.Failure = ""
+		return Plan{Table: table, Notes: []string{"it is a home table already"}}, nil
+	}
 	if reason := detachRefusal(t, table, s, keyspaces); reason != "" {
 		return Plan{}, refuse("%s", reason)
 	}

@@ -16,7 +16,8 @@ import (
 type Survey struct {
 	origin.TableFacts // on the home shard, but Estimate counts all shards
 
-	Elsewhere []string // the other shards that have rows of it
+	Elsewhere        []string // the other shards that have rows of it
+	GuardedElsewhere bool     // another shard has a guard on it
 	// Astray says that the home shard has rows whose shard keys, by the column that was asked about, others own. It
 	// comes from a sample, so false proves nothing.
 	Astray bool
@@ -57,7 +58,11 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 			return int(t.ShardOf([]byte(key), hasher.Vnode([]byte(key)))) != home
 		})
 		for i, sh := range t.Shards {
-			if i != home && errs[i] == nil && answers[i][n].HasRows {
+			if i == home || errs[i] != nil {
+				continue
+			}
+			s.GuardedElsewhere = s.GuardedElsewhere || answers[i][n].GuardedBy != ""
+			if answers[i][n].HasRows {
 				s.Elsewhere, s.Estimate = append(s.Elsewhere, sh.Name), s.Estimate+answers[i][n].Estimate
 			}
 		}
