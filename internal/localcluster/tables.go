@@ -64,8 +64,8 @@ func (c *Cluster) createTables(ctx context.Context) error {
 const forgetFingerprints = `do $$ begin
 if to_regclass('ringside.fingerprint') is not null then delete from ringside.fingerprint; end if; end $$`
 
-// attach attaches the tables, for which the first sidecar has installed the schema. That sidecar is stopped meanwhile: it
-// would take the new column for a migration, and flush just when the first clients come.
+// attach attaches the tables, for which the first sidecar has installed the schema. That sidecar is stopped meanwhile:
+// it would take the new column for a migration, and flush just when the first clients come.
 func (c *Cluster) attach(ctx context.Context, first *Sidecar) error {
 	if c.o.Unattached {
 		return nil

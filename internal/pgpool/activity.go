@@ -21,8 +21,8 @@ type Activity struct {
 	Locked  int           // waiting for a lock
 	Idle    int           // idle in a transaction
 	Oldest  time.Duration // age of the oldest transaction that may block others: it has written, or is idle
-	// Blocker holds a lock that others wait for, and waits for none itself; of whatever role it is. If there is none, it
-	// is the process of a long transaction.
+	// Blocker holds a lock that others wait for, and waits for none itself; of whatever role it is. If there is none,
+	// it is the process of a long transaction.
 	Blocker Process
 }
 

@@ -51,8 +51,8 @@ create publication ringside for table users (id), orders (tenant, id), docs (id)
 	}
 }
 
-// PostgreSQL refuses to update a published table that has no usable replica identity. The table is taken out, also while
-// the cache servers hold up the session, and is followed again after a flush once it has one.
+// PostgreSQL refuses to update a published table that has no usable replica identity. The table is taken out, also
+// while the cache servers hold up the session, and is followed again after a flush once it has one.
 func TestATableThatCannotBeUpdatedIsTakenOut(t *testing.T) {
 	t.Parallel()
 	server := realpg.T(t)

@@ -17,8 +17,8 @@ import (
 )
 
 // This file distributes a table: it brings the rows on the home shard to the shards that own them. Unlike a move it
-// needs no log of changes, because the home shard's guard refuses every write of those rows. Each owner takes its rows in
-// one transaction, so that a distribution which fails leaves nothing behind, whatever other rows the owner has.
+// needs no log of changes, because the home shard's guard refuses every write of those rows. Each owner takes its rows
+// in one transaction, so that a distribution which fails leaves nothing behind, whatever other rows the owner has.
 
 const (
 	// distributionPage is about how many rows one statement handles.

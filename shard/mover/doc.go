@@ -31,10 +31,10 @@
 //
 // # Pace
 //
-// Without a rate a part rests after each page for as long as requests suffer from it (throttle.go). A rate replaces that
-// (pace.go). Either way it waits while a standby lags or requests queue, and every wait has a reason with a cure in the
-// journal (reasons.go).
+// Without a rate a part rests after each page for as long as requests suffer from it (throttle.go). A rate replaces
+// that (pace.go). Either way it waits while a standby lags or requests queue, and every wait has a reason with a cure
+// in the journal (reasons.go).
 //
-// Connections: of its own, one to each shard for each part under way, three parts at a time, four with a rate; text by COPY straight from one shard to the other, so any type of column
-// will do.
+// Connections: of its own, one to each shard for each part under way, three parts at a time, four with a rate; text by
+// COPY straight from one shard to the other, so any type of column will do.
 package mover

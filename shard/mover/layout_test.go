@@ -259,7 +259,8 @@ func TestPlanRefusesATransactionPooler(t *testing.T) {
 	r.wantPlan(m, Request{To: "s2", Vnodes: some()}, "direct_dsn")
 }
 
-// Verify counts rows by the column that they are looked up by, whether the table is attached by it, by another, or not at all.
+// Verify counts rows by the column that they are looked up by, whether the table is attached by it, by another, or not
+// at all.
 func TestVerifyFindsRowsOutOfReach(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

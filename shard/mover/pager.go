@@ -13,8 +13,8 @@ const (
 	firstPage = 250 // rows
 	minPage   = 100
 	maxPage   = 50_000
-	// worthwhilePage is the size below which a page is mostly its fixed cost: a dozen round trips and a commit. A smaller
-	// one is hardly shorter, and each is followed by a rest.
+	// worthwhilePage is the size below which a page is mostly its fixed cost: a dozen round trips and a commit. A
+	// smaller one is hardly shorter, and each is followed by a rest.
 	worthwhilePage = 250
 	// minSpan and maxSpan bound how many vnodes are searched for a page. The planner's time grows with their list.
 	minSpan = 512

@@ -125,8 +125,8 @@ func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
 	r.check()
 }
 
-// A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on either
-// shard and by whichever driver.
+// A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on
+// either shard and by whichever driver.
 func TestATableAttachedDuringAMoveLosesNoRow(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

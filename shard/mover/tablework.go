@@ -98,8 +98,8 @@ func (m *Mover) CheckTable(ctx context.Context, table, column string) error {
 	return nil
 }
 
-// Prepare gives the table its index and its guard on all shards, and reports whether the home shard has rows that others
-// own. Those rows take no writes from then on. The error wraps a *TableError if waiting cannot help.
+// Prepare gives the table its index and its guard on all shards, and reports whether the home shard has rows that
+// others own. Those rows take no writes from then on. The error wraps a *TableError if waiting cannot help.
 func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
 	group, building := errgroup.WithContext(ctx)
 	for name, conn := range w.conns {

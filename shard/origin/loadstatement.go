@@ -8,8 +8,9 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// loadStatement builds the statement for one key, or for many: the same for every batch of that keyspace, since the keys
-// travel as arrays. What an override says of a key counts before what is said of its vnode: keyed asks for both. row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
+// loadStatement builds the statement for one key, or for many: the same for every batch of that keyspace, since the
+// keys travel as arrays. What an override says of a key counts before what is said of its vnode: keyed asks for both.
+// row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
 // shows its new columns at once; t.*, since t alone would be a column of that name if there is one.
 func (p *pool) loadStatement(t *table, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
 	if len(keys) == 1 {
@@ -22,8 +23,9 @@ func (p *pool) loadStatement(t *table, ks *keyspace.Keyspace, keys []keyspace.Ke
 // before is what each row of an answer begins with.
 const before = `select coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0), v.epoch is not null, pg_is_in_recovery(), exists (select from ringside.outbox)`
 
-// The plain statement only says whether a row's vnode is this shard's, as it nearly always is, and has no overrides: that is ringside.ownership, which looks at the
-// moves of all vnodes, without a look for those that have none. If it is not, the keyed one says who owns the row, and where to it has moved.
+// The plain statement only says whether a row's vnode is this shard's, as it nearly always is, and has no overrides:
+// that is ringside.ownership, which looks at the moves of all vnodes, without a look for those that have none. If it is
+// not, the keyed one says who owns the row, and where to it has moved.
 const (
 	ownedByVnode = `coalesce(not o.overrides and case when o.move_id is null then o.state else coalesce((select m.state from ringside.part m where m.id = o.move_id), o.state) end = 'owned', false)`
 	ownedByKey   = `false, h.shard_key is not null or coalesce(o.overrides, false), coalesce(h.state, o.state), case when h.shard_key is null then o.moved_to else h.moved_to end`

@@ -16,8 +16,8 @@ type rowFixture struct {
 	set *keyspace.Set
 }
 
-// newRowFixture makes the tables as the database's owner. Each keyspace is "pattern table", or "pattern table shard_by",
-// and is named by the pattern's prefix. with is added to CREATE DATABASE.
+// newRowFixture makes the tables as the database's owner. Each keyspace is "pattern table", or "pattern table
+// shard_by", and is named by the pattern's prefix. with is added to CREATE DATABASE.
 func newRowFixture(t *testing.T, cfg Config, with string, keyspaces []string, tables ...string) rowFixture {
 	t.Helper()
 	cfg.Keyspaces = keyspaceSet(t, keyspaces...)
@@ -79,7 +79,8 @@ func (f rowFixture) get(texts ...string) []string {
 }
 
 // do carries out "GET key", "SET key json", "NX key json", "XX key json", "HSET key column text", "INCR key column",
-// "KEEP key column" (an increment by 0) or "DEL key". A write's result is "inserted", "changed", "nothing" or its error.
+// "KEEP key column" (an increment by 0) or "DEL key". A write's result is "inserted", "changed", "nothing" or its
+// error.
 func (f rowFixture) do(command string) string {
 	f.t.Helper()
 	words := append(strings.SplitN(command, " ", 3), "")

@@ -26,8 +26,8 @@ const (
 	viewPoll = 50 * time.Millisecond
 )
 
-// Reconciler carries out the changes of tables, the oldest first. Every sidecar runs one, and the shards let one of them
-// work at a time. Set the fields before Run.
+// Reconciler carries out the changes of tables, the oldest first. Every sidecar runs one, and the shards let one of
+// them work at a time. Set the fields before Run.
 type Reconciler struct {
 	*Registry
 	Mover *mover.Mover
@@ -114,8 +114,8 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 	}
 }
 
-// checkAlone fails while a move is open, and otherwise makes sure that this sidecar has the latest record and shard map.
-// A move that is created later finds the record and cancels itself (T2).
+// checkAlone fails while a move is open, and otherwise makes sure that this sidecar has the latest record and shard
+// map. A move that is created later finds the record and cancels itself (T2).
 func (r *Reconciler) checkAlone(ctx context.Context) error {
 	moving, err := r.Moving(ctx)
 	if err != nil {

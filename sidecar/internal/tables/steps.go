@@ -14,8 +14,8 @@ func cancelled(table topology.Table, why string) topology.Table {
 	return table
 }
 
-// prepared returns the record of a table that has its index and its guard. astray says that the home shard has rows that
-// other shards own.
+// prepared returns the record of a table that has its index and its guard. astray says that the home shard has rows
+// that other shards own.
 func prepared(table topology.Table, astray, homeOwnsAll bool) topology.Table {
 	switch {
 	case astray:
