@@ -55,8 +55,8 @@ func TestAStaleCopyIsFound(t *testing.T) {
 	// It is not put off by a write that has the only session for a while.
 	const busy = "user:300"
 	owner := sql(t, c.shard(t, lookup(t, c.Sidecars[0], busy).Shard).DSN())
-	execute(t, owner, "create function slowly() returns trigger language plpgsql as 'begin perform pg_sleep(0.5); return new; end';"+
-		"create trigger slowly before update on users for each row execute function slowly()")
+	execute(t, owner, "create function slowly() returns bool language plpgsql as 'begin perform pg_sleep(0.5); return true; end';"+
+		"alter table users add check (slowly()) not valid") // a trigger would be a migration, and flush the cached rows
 	writer := redis.NewClient(&redis.Options{Addr: c.Sidecars[0].Redis, ReadTimeout: askLimit})
 	defer writer.Close()
 	written := make(chan error, 1)

@@ -12,11 +12,11 @@ import (
 // from the home shard.
 func Placements(t *topology.Topology, keyspaces []*keyspace.Keyspace) []mover.Placement {
 	var all []mover.Placement
+	for _, ks := range Sharded(t, keyspaces) { // first, so that advice names a table as `shard attach` takes it
+		all = append(all, mover.Placement{Table: ks.Table, Column: ks.ShardBy})
+	}
 	for _, table := range t.Tables() {
 		all = append(all, mover.Placement{Table: table.Name, Column: table.Column, Home: table.Kind == topology.HomeTable})
-	}
-	for _, ks := range Sharded(t, keyspaces) {
-		all = append(all, mover.Placement{Table: ks.Table, Column: ks.ShardBy})
 	}
 	return all
 }
