@@ -8,7 +8,7 @@ import (
 // restAfter is how long a pool must have had no caller to keep only one session, which the Monitor then shares.
 const restAfter = 5 * time.Second
 
-// rest notes when a pool last had a caller. The Monitor does not count as one.
+// rest notes when a pool last had a caller. The Monitor and Background work do not count: they never pause.
 type rest struct {
 	created time.Time
 	last    atomic.Int64 // as a duration since created, which keeps the monotonic clock

@@ -40,7 +40,9 @@ type Permit struct {
 // given to Refuse, or that of ctx.
 func (p *Pool) Admit(ctx context.Context, c Class) (Permit, error) {
 	arrived := time.Now()
-	p.rest.used(arrived)
+	if c != Background {
+		p.rest.used(arrived)
+	}
 	if err := p.admission.enter(ctx, c); err != nil {
 		return Permit{spent: true}, err
 	}

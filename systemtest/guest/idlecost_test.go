@@ -80,8 +80,8 @@ func TestAnIdleSidecarCostsLittle(t *testing.T) {
 	idle := c.sidecars[1]
 	idle.start()
 	idle.want("OK", "SET", "user:1", "Ada")
-	idle.want("Ada", "GET", "user:1")
 	c.awaitFollowing()
+	idle.want("Ada", "GET", "user:1") // it stays cached, so the sidecar verifies it from time to time
 
 	c.eventually(func() error {
 		if n := shard.sessions.Load(); n != 1 {

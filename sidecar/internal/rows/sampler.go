@@ -1,10 +1,15 @@
 package rows
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/feed"
 )
 
@@ -17,7 +22,15 @@ type sampler struct {
 	cursor uint64
 }
 
-const sampleInterval = time.Second
+// minSamples is the least number of entries in a round. A round costs each shard a statement, and an idle sidecar has
+// few to spare beside its polls.
+const minSamples = 5
+
+// round returns how many entries a round verifies, and the time between two.
+func (s *sampler) round() (entries int, interval time.Duration) {
+	entries = max(s.rate, minSamples)
+	return entries, time.Duration(entries) * time.Second / time.Duration(s.rate)
+}
 
 // Run verifies up to rate entries a second until ctx ends. With rate 0 it returns at once.
 func (v *Verifier) Run(ctx context.Context, rate int) error {
@@ -28,7 +41,8 @@ func (s *sampler) run(ctx context.Context) error {
 	if s.rate == 0 {
 		return nil
 	}
-	tick := time.NewTicker(sampleInterval)
+	entries, interval := s.round()
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		select {
@@ -39,7 +53,7 @@ func (s *sampler) run(ctx context.Context) error {
 		if len(s.verifier.keyspaces.Keyspaces()) == 0 {
 			continue // a reload may add some
 		}
-		samples := s.next(ctx)
+		samples := s.next(ctx, entries)
 		for len(samples) > 0 {
 			n := min(len(samples), verifyBatch)
 			s.verifier.compare(ctx, samples[:n])
@@ -48,8 +62,9 @@ func (s *sampler) run(ctx context.Context) error {
 	}
 }
 
-// next scans one page of entry names, and returns at most s.rate of them, chosen at random.
-func (s *sampler) next(ctx context.Context) []*sample {
+// next scans one page of entry names, and returns at most n of them, chosen at random. A small round keeps to one
+// keyspace, because each takes a statement of its own.
+func (s *sampler) next(ctx context.Context, n int) []*sample {
 	t := s.verifier.backend.current()
 	at := t.CacheIndex(s.server)
 	if at < 0 || t.Caches[at].RunID == "" {
@@ -71,11 +86,29 @@ func (s *sampler) next(ctx context.Context) []*sample {
 		}
 	}
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	samples := make([]*sample, min(len(names), s.rate))
+	if n == minSamples {
+		names = s.ofOneKeyspace(names)
+	}
+	samples := make([]*sample, min(len(names), n))
 	for i := range samples {
 		samples[i] = &sample{server: c.Name, runID: c.RunID, name: names[i]}
 	}
 	return samples
+}
+
+// ofOneKeyspace returns the names of the first keyspace that has any.
+func (s *sampler) ofOneKeyspace(names []string) []string {
+	var chosen *keyspace.Keyspace
+	var k keyspace.Key
+	hasher := ring.NewHasher()
+	return slices.DeleteFunc(names, func(name string) bool {
+		_, _, key, ok := cache.ParseName(name)
+		if isRow, _ := s.verifier.keyspaces.Match(hasher, []byte(key), &k); !ok || !isRow {
+			return true
+		}
+		chosen = cmp.Or(chosen, k.Keyspace)
+		return k.Keyspace != chosen
+	})
 }
 
 // nextUsable returns the first usable index after at, wrapping around at n, or -1.
