@@ -1,6 +1,9 @@
 package guest
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // The rig itself: rows are served for an owner that is no superuser, and a keyspace can be added.
 func TestAPlainOwnerIsServed(t *testing.T) {
@@ -19,7 +22,12 @@ func TestAPlainOwnerIsServed(t *testing.T) {
 	c.plan.keyspaces = append(c.plan.keyspaces, itemNames)
 	c.reload()
 	c.first().want("lamp", "GET", "item:1")
-	c.first().mustRun("status")
+	c.eventually(func() error { // gossip has to tell of the other sidecar's reload
+		if o := c.first().run("status"); o.code != 0 {
+			return fmt.Errorf("ringside status: %+v", o)
+		}
+		return nil
+	})
 	if got := c.databases[0].query("select current_setting('is_superuser')"); got != "off" {
 		t.Errorf("is_superuser is %s", got)
 	}

@@ -8,10 +8,12 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
@@ -22,25 +24,33 @@ func (s *Shards) TableHandlers() admin.Tables {
 }
 
 func (s *Shards) shardTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
-	if err := s.requireSameKeyspaces(); err != nil {
+	if err := s.requireSameKeyspaces(ctx); err != nil {
 		return admin.TableChange{}, err
 	}
 	return s.tableChange(s.tables.Shard(ctx, want.Table, want.Column, want.DryRun))
 }
 
 func (s *Shards) detachTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
-	if err := s.requireSameKeyspaces(); err != nil {
+	if err := s.requireSameKeyspaces(ctx); err != nil {
 		return admin.TableChange{}, err
 	}
 	return s.tableChange(s.tables.Detach(ctx, want.Table, want.DryRun))
 }
 
+// keyspacesSpread is how long gossip may take to tell that the other sidecars were reloaded too.
+const keyspacesSpread = 3 * time.Second
+
 // requireSameKeyspaces refuses a request that is checked against this sidecar's keyspaces, if others have other ones.
-func (s *Shards) requireSameKeyspaces() error {
-	if others := s.KeyspacesDiffer(); len(others) > 0 {
-		return &topology.Refusal{Reason: keyspacesProblem(s.Caches.Config.Name, others)}
+func (s *Shards) requireSameKeyspaces(ctx context.Context) error {
+	for begun := time.Now(); ; feed.Await(ctx, nil, keyspacesSpread/30) {
+		others := s.KeyspacesDiffer()
+		if len(others) == 0 {
+			return s.requireShards()
+		}
+		if time.Since(begun) > keyspacesSpread || ctx.Err() != nil {
+			return &topology.Refusal{Reason: keyspacesProblem(s.Caches.Config.Name, others)}
+		}
 	}
-	return s.requireShards()
 }
 
 func (s *Shards) tableChange(p tables.Plan, err error) (admin.TableChange, error) {
@@ -147,7 +157,7 @@ func (s *Shards) placements(ctx context.Context) ([]mover.Placement, error) {
 	}
 	t := s.topology.Current()
 	if t.RecordsTables() != nil { // another sidecar's keyspace may have a table that nothing here tells of
-		if err := s.requireSameKeyspaces(); err != nil {
+		if err := s.requireSameKeyspaces(ctx); err != nil {
 			return nil, err
 		}
 	}
