@@ -418,3 +418,24 @@ func TestParseName(t *testing.T) {
 		}
 	}
 }
+
+// A day's life is what a claim has once the server's clock was set back by a day.
+func TestAClaimLapsesAlthoughTheClockWasSetBack(t *testing.T) {
+	h := newHandOver(t)
+	claim := func(token string, life time.Duration) Claim {
+		t.Helper()
+		c, err := h.servers.Claim(ctxb, "c1", h.was.RunID, "s1", epoch, token, life, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	if a, b := claim("a", 24*time.Hour), claim("b", time.Millisecond); a != ClaimOurs || b != ClaimOthers {
+		t.Fatalf("%v, %v", a, b)
+	}
+	for limit := time.Now().Add(time.Minute); claim("b", time.Millisecond) != ClaimOurs; time.Sleep(time.Millisecond) {
+		if time.Now().After(limit) {
+			t.Fatal("the claim does not lapse")
+		}
+	}
+}

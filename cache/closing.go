@@ -40,6 +40,8 @@ local held = redis.call('GET', KEYS[1])
 if held and string.sub(held, 1, 8) == 'carried ' then
   if ARGV[4] == '0' and held == 'carried ' .. ARGV[3] then return 3 end
 elseif held and held ~= ARGV[1] then
+  -- A claim that was made before the server's clock was set back would outlive its holder by that much.
+  if redis.call('PTTL', KEYS[1]) > tonumber(ARGV[2]) then redis.call('SET', KEYS[1], held, 'PX', ARGV[2]) end
   return 0
 end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])

@@ -86,7 +86,14 @@ redis.call('SET', KEYS[1], ARGV[2])
 return 1`),
 		drive: redis.NewScript(`
 local other = redis.call('GET', KEYS[1])
-if other and string.sub(other, 1, #ARGV[1]) ~= ARGV[1] then return other end
+if other and string.sub(other, 1, #ARGV[1]) ~= ARGV[1] then
+  -- A lease that was taken before the server's clock was set back would outlive its driver by that much.
+  if redis.call('PTTL', KEYS[1]) > tonumber(ARGV[3]) then
+    redis.call('DEL', KEYS[1])
+    redis.call('SET', KEYS[1], other, 'PX', ARGV[3])
+  end
+  return other
+end
 redis.call('DEL', KEYS[1])
 redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
 return 1`),
