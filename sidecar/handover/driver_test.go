@@ -399,3 +399,12 @@ func TestADriverOfAnEarlierTopologyWaits(t *testing.T) {
 	f.publish(topology.Overtake(f.current(), 9))
 	within(t, "it goes on", func() bool { return len(f.current().Handovers) == 0 })
 }
+
+// A day's life is what a dead driver's lease has once the server's clock was set back by a day.
+func TestAHandOverEndsAlthoughTheClockWasSetBack(t *testing.T) {
+	f := newFleet(t, 1, 2)
+	h := f.join("c2").Handovers[0]
+	f.must(f.db["c1"].Set(ctxb, fmt.Sprintf("%s:%d", driverName, h.Since), "dead 0 0 0 0 0 0", 24*time.Hour).Err())
+	f.run(f.carrier(testConfig(), f.finish))
+	within(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
+}
