@@ -22,4 +22,14 @@ func TestBackupsGoOnWorking(t *testing.T) {
 	c.first().start()
 	c.first().mustRun("table", "shard", "counters", "--by", "id", "--wait")
 	dump("with ringside")
+
+	// A role named ringside may have created tables of the application in that schema.
+	d.exec("create table ringside.salaries (id serial primary key)")
+	c.must(c.first().Stop())
+	c.first().start()
+	const readable = `select (has_table_privilege($1, 'ringside.salaries', 'select')
+		or has_sequence_privilege($1, 'ringside.salaries_id_seq', 'select'))::text`
+	if d.query(readable, d.Other) != "false" {
+		t.Errorf("role %s was given a table of the application", d.Other)
+	}
 }
