@@ -327,9 +327,9 @@ func TestManyRowsFromSeveralFormerServers(t *testing.T) {
 	}
 }
 
-func TestOneClaimsAFormerServerAtATime(t *testing.T) {
-	h := newHandOver(t)
-	claim := func(token string, life time.Duration) Claim {
+// claimer returns a function that claims the former server for its first pass.
+func (h *handOver) claimer(t *testing.T) func(token string, life time.Duration) Claim {
+	return func(token string, life time.Duration) Claim {
 		t.Helper()
 		c, err := h.servers.Claim(ctxb, "c1", h.was.RunID, "s1", epoch, token, life, false)
 		if err != nil {
@@ -337,6 +337,11 @@ func TestOneClaimsAFormerServerAtATime(t *testing.T) {
 		}
 		return c
 	}
+}
+
+func TestOneClaimsAFormerServerAtATime(t *testing.T) {
+	h := newHandOver(t)
+	claim := h.claimer(t)
 	if a, b, again := claim("a", time.Minute), claim("b", time.Minute), claim("a", 50*time.Millisecond); a != ClaimOurs || b != ClaimOthers || again != ClaimOurs {
 		t.Errorf("%v, %v, %v", a, b, again)
 	}
@@ -422,14 +427,7 @@ func TestParseName(t *testing.T) {
 // A day's life is what a claim has once the server's clock was set back by a day.
 func TestAClaimLapsesAlthoughTheClockWasSetBack(t *testing.T) {
 	h := newHandOver(t)
-	claim := func(token string, life time.Duration) Claim {
-		t.Helper()
-		c, err := h.servers.Claim(ctxb, "c1", h.was.RunID, "s1", epoch, token, life, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
+	claim := h.claimer(t)
 	if a, b := claim("a", 24*time.Hour), claim("b", time.Millisecond); a != ClaimOurs || b != ClaimOthers {
 		t.Fatalf("%v, %v", a, b)
 	}
