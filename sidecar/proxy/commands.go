@@ -1,15 +1,22 @@
 package proxy
 
+import "maps"
+
 // commandTable has one entry for each command that the proxy treats specially, under its name in package resp. The
 // type command explains the fields.
 //
 // A command without an entry goes to the server that owns its keys, and is refused if it has no keys or if a key is a
 // row. A subcommand without an entry takes that of its container. RING is not a Redis command: see worker.unknown.
 func commandTable() map[string]command {
-	// onOwners and onReachable run a command about many servers once the connections to those servers are ready.
-	onOwners := func(run handler) handler { return whenOpen((*worker).owners, run) }
-	onReachable := func(run handler) handler { return whenOpen((*worker).reachable, run) }
+	table := generalCommands()
+	for _, part := range []map[string]command{databaseCommands(), pubsubCommands(), trackingCommands(), infoCommands()} {
+		maps.Copy(table, part)
+	}
+	return table
+}
 
+// generalCommands is the part of commandTable that belongs to no feature with a file of its own.
+func generalCommands() map[string]command {
 	return map[string]command{
 		// Commands on one key that also apply to a row.
 		"get":     {row: reading(readGet)},
@@ -51,7 +58,6 @@ func commandTable() map[string]command {
 		"sort":    {sorts: true},
 		"sort_ro": {sorts: true},
 		"copy":    {check: checkCopy},
-		"move":    {run: (*worker).refuse, whyNot: whyOneDatabase, check: notOffered},
 		"migrate": {run: (*worker).refuse, whyNot: whyRingPlaces, inMulti: multiRefused},
 
 		// Blocking commands.
@@ -104,21 +110,6 @@ func commandTable() map[string]command {
 		"function|stats":   {run: onOwners((*worker).anyOne)},
 		"function|help":    {run: onOwners((*worker).anyOne)},
 
-		// Publish and subscribe.
-		"subscribe":            {run: subscribe(channelScope), subscribed: asUsual},
-		"psubscribe":           {run: subscribe(patternScope), subscribed: asUsual},
-		"ssubscribe":           {run: subscribe(shardScope), subscribed: asUsual},
-		"unsubscribe":          {run: unsubscribe(channelScope), subscribed: asUsual},
-		"punsubscribe":         {run: unsubscribe(patternScope), subscribed: asUsual},
-		"sunsubscribe":         {run: unsubscribe(shardScope), subscribed: asUsual},
-		"publish":              {run: (*worker).publish, inMulti: multiByChannel},
-		"spublish":             {run: (*worker).publish, inMulti: multiByChannel},
-		"pubsub|channels":      {run: onOwners((*worker).pubsub)},
-		"pubsub|shardchannels": {run: onOwners((*worker).pubsub)},
-		"pubsub|numpat":        {run: onOwners((*worker).pubsub)},
-		"pubsub|numsub":        {run: onOwners((*worker).pubsubNumSub)},
-		"pubsub|shardnumsub":   {run: onOwners((*worker).pubsubNumSub)},
-
 		// The connection.
 		"auth":      {run: (*worker).auth, beforeAuth: true},
 		"hello":     {run: (*worker).hello, beforeAuth: true},
@@ -126,37 +117,29 @@ func commandTable() map[string]command {
 		"reset":     {run: (*worker).reset, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
 		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: answer(pingSubscribed)},
 		"echo":      local(echo),
-		"select":    local(selectDB),
 		"readonly":  local(ok),
 		"readwrite": local(ok),
 
-		"client":              refused(whyTracking),
-		"client|id":           local(clientID),
-		"client|getname":      local(clientGetName),
-		"client|setname":      local(clientSetName),
-		"client|info":         local(clientInfo),
-		"client|setinfo":      local(clientSetInfo),
-		"client|no-evict":     local(clientSwitch),
-		"client|no-touch":     local(clientSwitch),
-		"client|list":         {run: (*worker).clientList},
-		"client|kill":         {run: (*worker).clientKill},
-		"client|pause":        {run: (*worker).clientPause},
-		"client|unpause":      {run: (*worker).clientUnpause},
-		"client|unblock":      {run: (*worker).clientUnblock},
-		"client|reply":        {run: (*worker).clientReply},
-		"client|tracking":     {run: (*worker).clientTracking, whyNot: whyTracking},
-		"client|trackinginfo": {run: answer(clientTrackingInfo)},
-		"client|getredir":     {run: answer(clientGetRedir)},
-		"client|caching":      {run: answer(clientCaching)},
+		"client":          refused(whyTracking),
+		"client|id":       local(clientID),
+		"client|getname":  local(clientGetName),
+		"client|setname":  local(clientSetName),
+		"client|info":     local(clientInfo),
+		"client|setinfo":  local(clientSetInfo),
+		"client|no-evict": local(clientSwitch),
+		"client|no-touch": local(clientSwitch),
+		"client|list":     {run: (*worker).clientList},
+		"client|kill":     {run: (*worker).clientKill},
+		"client|pause":    {run: (*worker).clientPause},
+		"client|unpause":  {run: (*worker).clientUnpause},
+		"client|unblock":  {run: (*worker).clientUnblock},
+		"client|reply":    {run: (*worker).clientReply},
 
 		// The sidecar as a server.
 		"time":            local(clock),
 		"role":            local(role),
-		"info":            {run: (*worker).info},
 		"lastsave":        {run: answer(lastSave)},
 		"cluster":         {run: answer(clusterDisabled)},
-		"config":          refused(whyConfigFile),
-		"config|get":      local(configGet),
 		"acl":             refused(whyOneUser),
 		"acl|whoami":      {run: answer(aclWhoAmI)},
 		"acl|users":       {run: answer(aclUsers)},
@@ -210,7 +193,6 @@ func commandTable() map[string]command {
 		"save":         refused(whyShared),
 		"bgsave":       refused(whyShared),
 		"bgrewriteaof": refused(whyShared),
-		"swapdb":       refused(whyOneDatabase),
 		"module":       refused(whyModules),
 	}
 }
@@ -220,3 +202,7 @@ func local(reply replier) command { return command{run: answer(reply), inMulti: 
 
 // refused is the entry of a command that is not offered.
 func refused(why string) command { return command{run: (*worker).refuse, whyNot: why} }
+
+// onOwners and onReachable run a command about many servers once the connections to those servers are ready.
+func onOwners(run handler) handler    { return whenOpen((*worker).owners, run) }
+func onReachable(run handler) handler { return whenOpen((*worker).reachable, run) }

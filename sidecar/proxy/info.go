@@ -12,6 +12,15 @@ import (
 	"ringside/resp"
 )
 
+// infoCommands is the part of commandTable for INFO and CONFIG.
+func infoCommands() map[string]command {
+	return map[string]command{
+		"info":       {run: (*worker).info},
+		"config":     refused(whyConfigFile),
+		"config|get": local(configGet),
+	}
+}
+
 // info is INFO [section...]. It sums over all loops, so it is answered from a goroutine.
 func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
 	var wanted []string

@@ -8,6 +8,25 @@ import (
 	"ringside/resp"
 )
 
+// pubsubCommands is the part of commandTable for publish and subscribe.
+func pubsubCommands() map[string]command {
+	return map[string]command{
+		"subscribe":            {run: subscribe(channelScope), subscribed: asUsual},
+		"psubscribe":           {run: subscribe(patternScope), subscribed: asUsual},
+		"ssubscribe":           {run: subscribe(shardScope), subscribed: asUsual},
+		"unsubscribe":          {run: unsubscribe(channelScope), subscribed: asUsual},
+		"punsubscribe":         {run: unsubscribe(patternScope), subscribed: asUsual},
+		"sunsubscribe":         {run: unsubscribe(shardScope), subscribed: asUsual},
+		"publish":              {run: (*worker).publish, inMulti: multiByChannel},
+		"spublish":             {run: (*worker).publish, inMulti: multiByChannel},
+		"pubsub|channels":      {run: onOwners((*worker).pubsub)},
+		"pubsub|shardchannels": {run: onOwners((*worker).pubsub)},
+		"pubsub|numpat":        {run: onOwners((*worker).pubsub)},
+		"pubsub|numsub":        {run: onOwners((*worker).pubsubNumSub)},
+		"pubsub|shardnumsub":   {run: onOwners((*worker).pubsubNumSub)},
+	}
+}
+
 // pubsubCall asks all servers what is subscribed. All of them know all patterns; a channel is known where it lives.
 type pubsubCall struct {
 	request *request
