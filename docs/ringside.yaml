@@ -47,6 +47,12 @@ caches:
     password: "env:C1_PASSWORD"   # default: from default_cache
     plain_keys: keep              # default: the top-level value
 
+# Whole databases, in the first topology only. Later: ringside database move. Not listed, database 0 is spread
+# over the ring, and another goes to the server that has keys in it, else to one picked by hash.
+databases:                        # default: none
+  - number: 1                     # example: 0 to 15
+    server: c1                    # example: the name of one of the caches
+
 shards:
   - name: s1                      # example
     dsn: "postgres://pg-1/app"    # example

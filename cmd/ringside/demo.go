@@ -14,14 +14,15 @@ import (
 )
 
 type demoCmd struct {
-	Caches   int    `default:"3" help:"Cache servers."`
-	Shards   int    `default:"2" help:"Shards, each a PostgreSQL server."`
-	Sidecars int    `default:"2" help:"Sidecars."`
-	BasePort int    `default:"16000" help:"Sidecar i answers on this port + i."`
-	Dir      string `help:"Keep the data here; a second start uses it. Default: a temporary folder." type:"path"`
-	Rows     int    `default:"100000" help:"Rows of table users."`
-	JSON     bool   `name:"json" help:"Print the ready line as one JSON object."`
-	Verbose  bool   `short:"v" help:"Show what the servers print."`
+	Caches   int      `default:"3" help:"Cache servers."`
+	Shards   int      `default:"2" help:"Shards, each a PostgreSQL server."`
+	Sidecars int      `default:"2" help:"Sidecars."`
+	BasePort int      `default:"16000" help:"Sidecar i answers on this port + i."`
+	Dir      string   `help:"Keep the data here; a second start uses it. Default: a temporary folder." type:"path"`
+	Rows     int      `default:"100000" help:"Rows of table users."`
+	Database []string `placeholder:"N=SERVER" help:"Make database N whole on this cache server, such as 0=c1. Repeatable."`
+	JSON     bool     `name:"json" help:"Print the ready line as one JSON object."`
+	Verbose  bool     `short:"v" help:"Show what the servers print."`
 }
 
 // Help is shown by ringside demo --help.
@@ -40,6 +41,9 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	}
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
+	if o.Databases, err = parseDatabases(c.Database); err != nil {
+		return misuse{err}
+	}
 	if err := errors.Join(o.Validate(), c.goesOn()); err != nil {
 		return misuse{err}
 	}
@@ -67,6 +71,23 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 		fmt.Fprintln(env.stderr, "stopping")
 	}
 	return errors.Join(err, cluster.Stop())
+}
+
+// parseDatabases reads the values of --database.
+func parseDatabases(values []string) (map[int]string, error) {
+	servers := map[int]string{}
+	for _, v := range values {
+		number, server, _ := strings.Cut(v, "=")
+		n, err := strconv.Atoi(number)
+		if err != nil || server == "" {
+			return nil, fmt.Errorf("--database %s: write the number and the cache server, such as 0=c1", v)
+		}
+		if first, given := servers[n]; given {
+			return nil, fmt.Errorf("--database %s: database %d is given twice, first as %d=%s", v, n, n, first)
+		}
+		servers[n] = server
+	}
+	return servers, nil
 }
 
 // goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has servers by number and address.

@@ -35,6 +35,8 @@ type Options struct {
 	Unattached bool
 	// CacheArgs are more arguments of redis-server, by the name of a cache server: c1, c2 and so on, or spare.
 	CacheArgs map[string][]string
+	// Databases are the whole databases of the first topology: the name of a cache server, by number.
+	Databases map[int]string
 	// MaxConnections is the budget of each shard.
 	MaxConnections int
 	// NegativeTTL is how long the absence of a user is cached.
@@ -76,8 +78,30 @@ func (o Options) Validate() error {
 	if o.Rows < 0 {
 		return fmt.Errorf("--rows is %d; it cannot be negative", o.Rows)
 	}
+	return o.validateDatabases()
+}
+
+// databases is how many databases a Redis server has.
+const databases = 16
+
+func (o Options) validateDatabases() error {
+	var names []string
+	for i := range o.Caches {
+		names = append(names, cacheName(i))
+	}
+	for _, n := range slices.Sorted(maps.Keys(o.Databases)) {
+		switch server := o.Databases[n]; {
+		case n < 0 || n >= databases:
+			return fmt.Errorf("--database %d=%s: the databases are 0 to %d", n, server, databases-1)
+		case !slices.Contains(names, server):
+			return fmt.Errorf("--database %d=%s: the cache servers are %s", n, server, strings.Join(names, ", "))
+		}
+	}
 	return nil
 }
+
+// cacheName is the name of Caches[i].
+func cacheName(i int) string { return fmt.Sprintf("c%d", i+1) }
 
 // Cluster is a running cluster.
 type Cluster struct {
@@ -226,7 +250,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 		})
 	}
 	for i := range c.Caches {
-		cache(&c.Caches[i], fmt.Sprintf("c%d", i+1), c.o.BasePort+300+i+1)
+		cache(&c.Caches[i], cacheName(i), c.o.BasePort+300+i+1)
 	}
 	cache(&c.Spares[0], "spare", c.o.BasePort+350)
 	for i := range c.Shards {

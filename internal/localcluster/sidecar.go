@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -74,6 +76,12 @@ func (s *Sidecar) Config() string {
 	b.WriteString("caches:\n")
 	for _, x := range c.Caches {
 		fmt.Fprintf(&b, "  - { name: %s, addr: %q }\n", x.Name, x.Addr())
+	}
+	if len(c.o.Databases) > 0 {
+		b.WriteString("databases:\n")
+	}
+	for _, n := range slices.Sorted(maps.Keys(c.o.Databases)) {
+		fmt.Fprintf(&b, "  - { number: %d, server: %s }\n", n, c.o.Databases[n])
 	}
 	if c.o.CachesOnly {
 		return b.String() + s.Extra

@@ -65,6 +65,7 @@ func (c *Config) check(d *decoder) {
 		checkConnection(d, "catalog.dsn", c.Catalog.DSN)
 	}
 	c.checkCaches(d)
+	c.checkDatabases(d)
 	c.checkShards(d)
 	c.checkKeyspaces(d)
 

@@ -26,8 +26,9 @@ type Config struct {
 	PlainKeys string `yaml:"plain_keys"`
 
 	DefaultCache DefaultCache `yaml:"default_cache"`
-	Caches       []Cache      `yaml:"caches"` // first start only; the topology counts afterwards
-	Shards       []Shard      `yaml:"shards"` // likewise, but for the connection strings' passwords
+	Caches       []Cache      `yaml:"caches"`    // first start only; the topology counts afterwards
+	Databases    []Database   `yaml:"databases"` // likewise
+	Shards       []Shard      `yaml:"shards"`    // likewise, but for the connection strings' passwords
 	Keyspaces    []Keyspace   `yaml:"keyspaces"`
 
 	// ViewTTL is how long a shard's word about its view holds: how long a row may be served without asking. 100 ms to 1 min,

@@ -39,8 +39,13 @@ type Deps struct {
 	Trust func(server string) *cache.Trust
 	// OnNewerEpoch, if set, hears of a higher epoch that a cache server knows of. It is called on the loops and must not block.
 	OnNewerEpoch func(epoch uint64)
-	Registerer   prometheus.Registerer
-	Log          *slog.Logger
+	// PlaceDatabase, if set, gives a server to a whole database that has none. It blocks until the topology says so.
+	PlaceDatabase func(ctx context.Context, n int) error
+	// SetKeyspaceEvents, if set, records notify-keyspace-events for all cache servers. It blocks.
+	SetKeyspaceEvents func(ctx context.Context, value string) error
+
+	Registerer prometheus.Registerer
+	Log        *slog.Logger
 }
 
 // Server answers the application.
