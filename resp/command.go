@@ -61,7 +61,8 @@ const (
 	FindKeyNum                  // as many as an argument says
 )
 
-// CommandInfo describes one command or subcommand of Redis 7.0. The table is shared: never change one.
+// CommandInfo describes one command or subcommand of Redis 7.0, or one that a server lists (ParseCommands). The table
+// is shared: never change one.
 type CommandInfo struct {
 	// Name is in small letters; a subcommand's is "container|name".
 	Name string
@@ -78,6 +79,7 @@ type CommandInfo struct {
 	Tips              []string
 	KeySpecs          []KeySpec
 	special           special
+	listing           *listing // nil in the built-in table
 	// Subcommands are sorted by name; a command that has some does nothing by itself.
 	Subcommands []CommandInfo
 }

@@ -1,5 +1,5 @@
 // Package resp is the Redis protocol without sockets: a parser of requests, a scanner of replies, writers of both, and the command
-// table of Redis 7.0.
+// table of Redis 7.0. ParseCommands reads the table of any other server from its reply to COMMAND.
 //
 // Promises it keeps:
 //

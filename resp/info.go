@@ -3,13 +3,13 @@ package resp
 // AppendInfo writes the entry of c in the answer to COMMAND or COMMAND INFO, as Redis does.
 func (c *CommandInfo) AppendInfo(dst []byte, proto int) []byte {
 	dst = AppendArray(dst, 10)
-	dst = AppendBulk(dst, c.Name)
+	dst = AppendBulk(dst, c.ListedName())
 	dst = AppendInt(dst, int64(c.Arity))
-	dst = appendNames(dst, proto, uint32(c.Flags), flagNames[:])
+	dst = appendNames(dst, proto, c.flagList())
 	dst = AppendInt(dst, int64(c.First))
 	dst = AppendInt(dst, int64(c.Last))
 	dst = AppendInt(dst, int64(c.Step))
-	dst = appendNames(dst, proto, uint32(c.Categories), categoryNames[:])
+	dst = appendNames(dst, proto, c.categoryList())
 	dst = AppendSet(dst, proto, len(c.Tips))
 	for _, tip := range c.Tips {
 		dst = AppendBulk(dst, tip)
@@ -36,7 +36,7 @@ func (s *KeySpec) append(dst []byte, proto int) []byte {
 		dst = AppendMap(dst, proto, 3)
 	}
 	dst = AppendBulk(dst, "flags")
-	dst = appendNames(dst, proto, uint32(s.Flags), keyFlagNames[:])
+	dst = AppendKeyFlags(dst, proto, s.Flags)
 
 	dst = AppendBulk(dst, "begin_search")
 	dst = AppendMap(dst, proto, 2)
@@ -85,17 +85,35 @@ func appendNumber(dst []byte, name string, n int) []byte {
 	return AppendInt(AppendBulk(dst, name), int64(n))
 }
 
-// appendNames writes the set of names whose bits are set.
-func appendNames(dst []byte, proto int, bits uint32, names []string) []byte {
-	n := 0
-	for b := bits; b != 0; b &= b - 1 {
-		n++
+func (c *CommandInfo) flagList() []string {
+	if c.listing != nil {
+		return c.listing.flags
 	}
-	dst = AppendSet(dst, proto, n)
+	return namesOf(uint32(c.Flags), flagNames[:])
+}
+
+func (c *CommandInfo) categoryList() []string {
+	if c.listing != nil {
+		return c.listing.categories
+	}
+	return namesOf(uint32(c.Categories), categoryNames[:])
+}
+
+// namesOf returns the names whose bits are set.
+func namesOf(bits uint32, names []string) []string {
+	var set []string
 	for i, name := range names {
 		if bits&(1<<i) != 0 {
-			dst = AppendSimple(dst, name)
+			set = append(set, name)
 		}
+	}
+	return set
+}
+
+func appendNames(dst []byte, proto int, names []string) []byte {
+	dst = AppendSet(dst, proto, len(names))
+	for _, name := range names {
+		dst = AppendSimple(dst, name)
 	}
 	return dst
 }

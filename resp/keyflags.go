@@ -1,5 +1,7 @@
 package resp
 
+import "slices"
+
 // KeysWithFlags is Keys with what the command does with each key. Where that depends on the call, it is what this call does.
 func (c *CommandInfo) KeysWithFlags(args [][]byte) (positions []int, flags []KeyFlags, err error) {
 	if positions, err = c.Keys(args, nil); err != nil {
@@ -20,7 +22,7 @@ func (c *CommandInfo) KeysWithFlags(args [][]byte) (positions []int, flags []Key
 		if spec.Flags.Has(KeyNotKey) || spec.Begin == BeginUnknown {
 			continue
 		}
-		first, last, _ := spec.place(args) // Keys has checked it
+		first, last, _ := c.place(spec, args) // Keys has checked it
 		for k := first; k <= last; k += spec.Step {
 			flags = append(flags, c.flagsOf(spec, args))
 		}
@@ -52,12 +54,15 @@ func (c *CommandInfo) flagsOf(spec *KeySpec, args [][]byte) KeyFlags {
 
 // AppendKeyFlags writes the set of the flags' names.
 func AppendKeyFlags(dst []byte, proto int, flags KeyFlags) []byte {
-	return appendNames(dst, proto, uint32(flags), keyFlagNames[:])
+	return appendNames(dst, proto, namesOf(uint32(flags), keyFlagNames[:]))
 }
 
 // HasCategory reports whether the command is in the access control category of that name, without "@"; known is false when there is no
 // such category.
 func (c *CommandInfo) HasCategory(name string) (in, known bool) {
+	if c.listing != nil && slices.Contains(c.listing.categories, "@"+name) {
+		return true, true
+	}
 	for i, n := range categoryNames {
 		if n[1:] == name {
 			return c.Categories.Has(1 << i), true

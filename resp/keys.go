@@ -32,7 +32,7 @@ func (c *CommandInfo) Keys(args [][]byte, dst []int) ([]int, error) {
 		if spec.Flags.Has(KeyNotKey) || spec.Begin == BeginUnknown {
 			continue
 		}
-		first, last, ok := spec.place(args)
+		first, last, ok := c.place(spec, args)
 		if !ok {
 			return dst[:before], ErrKeys
 		}
@@ -43,20 +43,22 @@ func (c *CommandInfo) Keys(args [][]byte, dst []int) ([]int, error) {
 	return dst, nil
 }
 
-// place finds the first and the last key; last < first when there is none.
-func (s *KeySpec) place(args [][]byte) (first, last int, ok bool) {
+// place finds the first and the last key of a spec; last < first when there is none.
+func (c *CommandInfo) place(s *KeySpec, args [][]byte) (first, last int, ok bool) {
+	// Of a listed command it is not known which arguments a call may leave out, so the keys that are there count.
+	optional := c.listing != nil
 	first = s.Index
 	if s.Begin == BeginKeyword {
 		at := findKeyword(args, s.StartFrom, s.Keyword)
 		if at < 0 {
-			return 0, 0, false
+			return 0, -1, optional
 		}
 		first = at + 1
 	}
 	switch {
 	case s.Find == FindKeyNum:
 		if first+s.Num >= len(args) {
-			return 0, 0, false
+			return 0, -1, optional
 		}
 		n, ok := parseInt(args[first+s.Num])
 		first += s.First
@@ -64,7 +66,8 @@ func (s *KeySpec) place(args [][]byte) (first, last int, ok bool) {
 		if !ok || n < 0 || n > int64(len(args)-first) {
 			return 0, 0, false
 		}
-		return first, first + int(n)*s.Step - s.Step, true
+		last = first + int(n)*s.Step - s.Step
+		return first, last, last < len(args)
 	case s.Last >= 0:
 		last = first + s.Last
 	case s.Limit > 0:
@@ -72,32 +75,42 @@ func (s *KeySpec) place(args [][]byte) (first, last int, ok bool) {
 	default:
 		last = len(args) + s.Last
 	}
-	return first, last, last < len(args)
+	return first, min(last, len(args)-1), last < len(args) || optional
 }
 
-func findKeyword(args [][]byte, from int, upper string) int {
-	for i := from; i < len(args); i++ {
-		if isWord(args[i], upper) {
+// findKeyword returns the place of a word, or -1. With a negative from it searches backwards, from that far before the
+// end.
+func findKeyword(args [][]byte, from int, word string) int {
+	step := 1
+	if from < 0 {
+		from, step = len(args)+from, -1
+	}
+	for i := from; i >= 0 && i < len(args); i += step {
+		if isWord(args[i], word) {
 			return i
 		}
 	}
 	return -1
 }
 
-// isWord compares an option with a word in capital letters, in any case.
-func isWord(arg []byte, upper string) bool {
-	if len(arg) != len(upper) {
+// isWord compares an option with a word, in any case.
+func isWord(arg []byte, word string) bool {
+	if len(arg) != len(word) {
 		return false
 	}
 	for i, c := range arg {
-		if c >= 'a' && c <= 'z' {
-			c -= 'a' - 'A'
-		}
-		if c != upper[i] {
+		if upper(c) != upper(word[i]) {
 			return false
 		}
 	}
 	return true
+}
+
+func upper(c byte) byte {
+	if c >= 'a' && c <= 'z' {
+		return c - ('a' - 'A')
+	}
+	return c
 }
 
 // sortKeys: SORT key [BY p] [LIMIT o n] [GET p ...] [STORE dst]; the last STORE counts.

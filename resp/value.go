@@ -22,6 +22,17 @@ type Value struct {
 	Attrs []Value
 }
 
+// Field returns the value under a name in a map, or in the array that stands for one in RESP2; the zero Value if there
+// is none.
+func (v Value) Field(name string) Value {
+	for i := 0; i+1 < len(v.Elems); i += 2 {
+		if v.Elems[i].Text == name {
+			return v.Elems[i+1]
+		}
+	}
+	return Value{}
+}
+
 // Decode reads the reply at the start of buf and says how long it is; 0 when it is incomplete. The error is a *ProtocolError.
 func Decode(buf []byte) (Value, int, error) {
 	return decode(buf, 0)
