@@ -3,6 +3,8 @@
 // A server is started empty and without persistence unless its arguments say otherwise. It can be killed, paused and restarted
 // under the same address, which is what most tests of failure need. It ends with the program (see childproc, C1).
 //
+// The program is the redis-server in PATH, or the one that the environment variable RINGSIDE_REDIS_SERVER names.
+//
 // Invariants:
 //
 //	R1  Start and Restart return only when this very process answers on the port, and has loaded what it had kept: the process id in

@@ -45,9 +45,9 @@ type Server struct {
 
 // Start starts a redis-server and returns when it answers. The context bounds the start only; Stop ends the server.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	path, err := exec.LookPath("redis-server")
+	path, err := program()
 	if err != nil {
-		return nil, fmt.Errorf("redis-server is not installed (run scripts/setup): %w", err)
+		return nil, err
 	}
 	s := &Server{path: path, port: o.Port, dir: o.Dir, args: o.Args, log: o.Log, temp: o.Dir == ""}
 	tries := 1
@@ -68,6 +68,25 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		}
 	}
 	return nil, errors.Join(err, s.Stop())
+}
+
+// programVariable names the server's program in place of redis-server: another version of it, or valkey-server.
+const programVariable = "RINGSIDE_REDIS_SERVER"
+
+// program returns the path of the server's program.
+func program() (string, error) {
+	if name := os.Getenv(programVariable); name != "" {
+		path, err := exec.LookPath(name)
+		if err != nil {
+			return "", fmt.Errorf("%s does not name a program: %w", programVariable, err)
+		}
+		return path, nil
+	}
+	path, err := exec.LookPath("redis-server")
+	if err != nil {
+		return "", fmt.Errorf("redis-server is not installed (run scripts/setup): %w", err)
+	}
+	return path, nil
 }
 
 // Addr is host:port.
