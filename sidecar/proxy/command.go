@@ -61,6 +61,30 @@ const (
 // commands has every command and subcommand of package resp, by index.
 type commands struct{ list [resp.CommandCount]*command }
 
+// commandSlots is the number of indexes that commands may have: those of package resp, then those kept for commands
+// that are learned from the cache servers.
+const commandSlots = resp.CommandCount + maxLearned
+
+// maxLearned is how many names are learned at most. Redis 8 with all of its modules has about 300.
+const maxLearned = 1024
+
+// infoAt returns the command of an index; nil if no command has it. It may be called from any goroutine.
+func (t *commands) infoAt(index int) *resp.CommandInfo {
+	if index < len(t.list) {
+		return t.list[index].info
+	}
+	return nil
+}
+
+// ofCall returns the treatment of a call that dispatch has accepted before, such as a queued one; nil if it is unknown.
+// Unlike resp.Resolve it knows learned commands and arities.
+func (t *commands) ofCall(args [][]byte) *command {
+	if info, _ := resp.Resolve(args); info != nil {
+		return t.list[info.Index]
+	}
+	return nil
+}
+
 // newCommands joins commandTable with the commands of package resp.
 func newCommands() *commands {
 	t, entries := &commands{}, commandTable()
@@ -92,6 +116,9 @@ func (t *commands) add(info *resp.CommandInfo, c command) {
 		default:
 			c.run = (*worker).refuse
 		}
+	}
+	if info.Flags.Has(resp.FlagMovablekeys) {
+		c.run = orServersError(c.run)
 	}
 	if c.inMulti == multiByKeys && info.Class == resp.ClassOther {
 		c.inMulti = multiRefused

@@ -58,7 +58,7 @@ func generalCommands() map[string]command {
 		"sort":    {sorts: true},
 		"sort_ro": {sorts: true},
 		"copy":    {check: checkCopy},
-		"migrate": {run: (*worker).refuse, whyNot: whyRingPlaces, inMulti: multiRefused},
+		"migrate": refused(whyRingPlaces),
 
 		// Blocking commands.
 		"blpop":      {run: (*worker).block, timeout: lastArgument},
@@ -201,7 +201,9 @@ func generalCommands() map[string]command {
 func local(reply replier) command { return command{run: answer(reply), inMulti: multiLocal} }
 
 // refused is the entry of a command that is not offered.
-func refused(why string) command { return command{run: (*worker).refuse, whyNot: why} }
+func refused(why string) command {
+	return command{run: (*worker).refuse, whyNot: why, inMulti: multiRefused}
+}
 
 // onOwners and onReachable run a command about many servers once the connections to those servers are ready.
 func onOwners(run handler) handler    { return whenOpen((*worker).owners, run) }

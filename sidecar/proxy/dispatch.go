@@ -165,6 +165,28 @@ func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) boo
 	return true
 }
 
+// serverRefuses reports whether the keys of a call are wrong in a way that makes every server refuse it: a number of
+// keys that is no number or does not fit the call, or no keys where the command needs some. Such a call changes
+// nothing, so any server may be asked, and its error is Redis's own in each version.
+func (w *worker) serverRefuses(c *command, args [][]byte) bool {
+	if c.info.Flags&(resp.FlagMovablekeys|resp.FlagModule) != resp.FlagMovablekeys || c.inMulti != multiByKeys {
+		return false
+	}
+	positions, err := c.info.Keys(args, w.positions[:0])
+	w.positions = positions
+	return err != nil || len(positions) == 0 && !c.info.Flags.Has(resp.FlagNoMandatoryKeys)
+}
+
+// orServersError is run, except that a call for which serverRefuses holds goes to any server for its error.
+func orServersError(run handler) handler {
+	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
+		if w.serverRefuses(c, cmd.Args) {
+			return w.anyOne(cl, c, cmd)
+		}
+		return run(w, cl, c, cmd)
+	}
+}
+
 // routeKeys returns the one route of all keys of a command. onRow makes the error for a key that is a row, which is in
 // w.key.
 func (w *worker) routeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {

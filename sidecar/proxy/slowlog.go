@@ -43,12 +43,8 @@ const slowlogLength = 128
 
 // noteSlow records an answered request.
 func (w *worker) noteSlow(r *request, took time.Duration) {
-	list := &w.server.commands.list
-	if int(r.metric) >= len(list) {
-		return
-	}
-	info := list[r.metric].info
-	if info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 {
+	info := w.server.commands.infoAt(int(r.metric))
+	if info == nil || info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 {
 		return
 	}
 	// Nothing is put into words yet, or allocated: when the machine is overloaded, every request is slow.
