@@ -17,13 +17,17 @@ const markerName = Prefix + "ring"
 // Facts are what a cache server says of its data.
 type Facts struct {
 	RunID string
+	// Version is redis_version, which Valkey has too.
+	Version string
 	// ReplID is master_replid. It changes with every resync and promotion, which the run_id does not.
 	ReplID  string
 	Replica bool
 	// Replicated: it is a replica, or has or had some. Then an older state of its data can come back to it.
 	Replicated bool
 	AOF        bool
-	Marker     string // the text of rs:ring; empty: there is none
+	// Evicts is the maxmemory-policy of a server that has a limit and may evict any key; else empty.
+	Evicts string
+	Marker string // the text of rs:ring; empty: there is none
 	Fitness
 }
 
@@ -62,7 +66,7 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 	if err != nil {
 		return Facts{}, fmt.Errorf("INFO server: %w", err)
 	}
-	f := Facts{RunID: infoField(info, "run_id")}
+	f := Facts{RunID: infoField(info, "run_id"), Version: infoField(info, "redis_version")}
 	if f.RunID == "" {
 		return Facts{}, errors.New("INFO server: no run_id in the answer")
 	}
@@ -82,9 +86,9 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 	pipe := c.Pipeline()
 	replication, marker := pipe.Info(ctx, "replication"), pipe.Get(ctx, markerName)
-	var disk *redis.StringCmd
+	var disk, memory *redis.StringCmd
 	if persistence {
-		disk = pipe.Info(ctx, "persistence")
+		disk, memory = pipe.Info(ctx, "persistence"), pipe.Info(ctx, "memory")
 	}
 	// The error may be the marker's. A handshake that the server has refused leaves the commands without any.
 	if _, err := pipe.Exec(ctx); err != nil && (!isReply(err) || replication.Val() == "") {
@@ -98,11 +102,21 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
 	if disk != nil {
 		f.AOF = InfoNumber(disk.Val(), "aof_enabled") > 0
+		f.Evicts = evicts(memory.Val())
 	}
 	if f.Marker, err = marker.Result(); err != nil && !errors.Is(err, redis.Nil) && !f.Replica {
 		return fmt.Errorf("GET %s: %w", markerName, err)
 	}
 	return nil
+}
+
+// evicts reads INFO memory for Facts.Evicts.
+func evicts(info string) string {
+	policy := infoField(info, "maxmemory_policy")
+	if !strings.HasPrefix(policy, "allkeys-") || InfoNumber(info, "maxmemory") == 0 {
+		return ""
+	}
+	return policy
 }
 
 // modeOf reads INFO server. Valkey calls the field server_mode.
