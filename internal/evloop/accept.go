@@ -53,7 +53,7 @@ func (l *Loop) Adopt(a *Accepted, h Handler) (*Conn, error) {
 		}
 	}
 	c := l.newConn(h)
-	c.fd = fd
+	c.fd, c.accepted = fd, true
 	c.remote = a.remote
 	c.state = connOpen
 	c.markDirty() // registers it, with what OnOpen leaves to be wanted

@@ -13,6 +13,7 @@ type Conn struct {
 	fd      int // -1 when there is none (yet)
 	state   connState
 
+	accepted     bool // by a listener, rather than dialled
 	draining     bool // CloseAfterFlush was called
 	muted        bool // output is thrown away
 	deaf         bool // draining, half-closed or muted

@@ -174,6 +174,9 @@ func (c *Conn) readInto(p []byte) (int, bool) {
 		return 0, false
 	}
 	c.lastRead = c.loop.now
+	if c.accepted {
+		c.loop.traffic.In += uint64(n)
+	}
 	return n, true
 }
 

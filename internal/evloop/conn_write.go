@@ -112,6 +112,7 @@ func (c *Conn) WriteThrough(p []byte) {
 		n, errno := sysWrite(c.fd, p)
 		switch errno {
 		case 0:
+			c.countSent(n)
 			p = p[n:]
 		case errAgain:
 		default:
@@ -195,6 +196,7 @@ func (c *Conn) send() bool {
 		return false
 	}
 	if n > 0 {
+		c.countSent(n)
 		o.advance(c.loop, n)
 		c.loop.held.out -= n
 		if c.draining {

@@ -46,6 +46,7 @@ type Loop struct {
 
 	state   atomic.Int32
 	stats   counters
+	traffic Traffic
 	held    heldBytes
 	iovecs  ioVectors
 	lastGen uint32

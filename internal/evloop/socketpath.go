@@ -32,6 +32,8 @@ func bindSocketPath(fd int, path string, mode fs.FileMode) (_ *socketPath, err e
 	if err := removeDeadSocket(path); err != nil {
 		return nil, err
 	}
+	// Linux creates the file with the socket's own mode, less the umask. macOS refuses the call; there Chmod has to do.
+	_ = unix.Fchmod(fd, uint32(mode))
 	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: path}); err != nil {
 		return nil, sysError("bind", err)
 	}

@@ -27,6 +27,19 @@ func (l *Loop) Stats() Stats {
 	}
 }
 
+// Traffic is how many bytes a loop has read from and sent to the connections that it has adopted. Those that it has
+// dialled do not count.
+type Traffic struct{ In, Out uint64 }
+
+// Traffic may be called on the loop only.
+func (l *Loop) Traffic() Traffic { return l.traffic }
+
+func (c *Conn) countSent(n int) {
+	if c.accepted {
+		c.loop.traffic.Out += uint64(n)
+	}
+}
+
 // counters are written by the loop and read by anybody.
 type counters struct {
 	turns, accepted, acceptPauses atomic.Uint64
