@@ -79,7 +79,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		case i == s.other:
 			counter(c.commands, n, "other")
 		case n > 0: // hundreds of commands are never used
-			counter(c.commands, n, c.server.commands.list[i].info.Name)
+			counter(c.commands, n, c.server.commands.infoAt(i).Name)
 		}
 	}
 	for _, code := range []code{codeErr, codeTryAgain, codeOverloaded, codeCacheDown, codeShardDown, codeBadKey, codeBadRow} {

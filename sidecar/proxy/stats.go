@@ -41,8 +41,8 @@ var latencyBounds = [...]time.Duration{
 	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second,
 }
 
-func newStats(commands int) stats {
-	return stats{commands: make([]uint64, commands+1), other: commands, errors: map[code]uint64{}}
+func newStats(int) stats {
+	return stats{commands: make([]uint64, commandSlots+1), other: commandSlots, errors: map[code]uint64{}}
 }
 
 // observe counts an answered request.
@@ -128,7 +128,7 @@ func (s *stats) add(o stats) {
 // gather sums the counts of all workers. It waits for their loops for a second at most: a loop that is that late is left out.
 // Not to be called on a loop.
 func (s *Server) gather() stats {
-	sum := newStats(len(s.commands.list))
+	sum := newStats(commandSlots)
 	for _, one := range collect(s, (*worker).copyStats) {
 		sum.add(one)
 	}
