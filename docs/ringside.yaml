@@ -10,8 +10,9 @@ data_dir: /var/lib/ringside
 
 redis:
   listen: "127.0.0.1:6380"        # IP:port or unix:/absolute/path
+  socket_mode: 600                # of a Unix socket, in octal. 660 also admits the socket's group
   password: "env:REDIS_PASSWORD"  # default: none
-  max_clients: 10000              # further clients get an error and are closed
+  max_clients: 10000              # further clients get an error and are closed. Needs as many file descriptors
 
 admin:
   listen: "127.0.0.1:6381"

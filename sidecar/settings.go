@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"fmt"
+	"io/fs"
 	"runtime"
 
 	"ringside/cache"
@@ -47,12 +48,7 @@ func originConfig(cfg *config.Config) (origin.Config, error) {
 func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c := proxy.DefaultConfig()
 	c.Name, c.Version, c.Listen, c.Password, c.MaxClients = cfg.Name, version, cfg.Redis.Listen, string(cfg.Redis.Password), cfg.Redis.MaxClients
-	c.Loops = cfg.Loops
-	if c.Loops == 0 {
-		// One processor is left to misses, gossip and the collector; and fewer loops make larger batches, which cost
-		// less per request.
-		c.Loops = max(1, runtime.GOMAXPROCS(0)-1)
-	}
+	c.SocketMode, c.Loops = fs.FileMode(cfg.Redis.SocketMode), eventLoops(cfg)
 	l := cfg.Limits
 	c.Limits.MaxBulk, c.Limits.MaxRequest = int(l.Value), int(l.Request)
 	c.OutputHard, c.InFlight, c.RowOps = int(l.Output), l.Pipeline, l.RowOperations
@@ -63,4 +59,13 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.OutputSoft = min(c.OutputSoft, c.OutputHard)
 	c.ViewTTL, c.ServeUnconfirmed = cfg.ViewTTL, cfg.WhenShardUnreachable == "serve"
 	return c
+}
+
+func eventLoops(cfg *config.Config) int {
+	if cfg.Loops > 0 {
+		return cfg.Loops
+	}
+	// One processor is left to misses, gossip and the collector; and fewer loops make larger batches, which cost less
+	// per request.
+	return max(1, runtime.GOMAXPROCS(0)-1)
 }

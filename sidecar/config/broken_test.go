@@ -37,10 +37,10 @@ keyspaces:
 		// Keys.
 		{"unknown keys", "nmae: a\nredis: { port: 1, lissten: x }\nzzz: 1\n", []string{
 			`1:1: unknown key "nmae" (did you mean "name"?)`,
-			`2:10: unknown key "port" in redis (known: listen, password, max_clients)`,
+			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
-			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, plain_keys, default_cache, caches, shards, keyspaces, ` +
-				`view_ttl, when_shard_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
+			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, plain_keys, default_cache, caches, databases, shards, ` +
+				`keyspaces, view_ttl, when_shard_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{
 			`1:1: unknown key "Name" (did you mean "name"?)`, `2:1: unknown key "view-ttl" (did you mean "view_ttl"?)`,
@@ -54,7 +54,7 @@ keyspaces:
 		}},
 		{"a secret that lost its space", "redis: { password:hunter2 }\n", []string{`1:10: write a space after "password:" in redis`}},
 		{"a secret that lost its key", "redis: { hunter2 }\n",
-			[]string{"1:10: unknown key without a value in redis (known: listen, password, max_clients)"}},
+			[]string{"1:10: unknown key without a value in redis (known: listen, socket_mode, password, max_clients)"}},
 		{"a mapping as key", "? {a: b}\n: c\n", []string{"1:3: a key must be text, not a mapping"}},
 		{"no value", "name:\nredis:\ncaches:\n", []string{
 			"1:6: name has no value: give it one, or remove the key",

@@ -57,6 +57,7 @@ const (
 func (c *Config) check(d *decoder) {
 	checkName(d, "name", c.Name)
 	c.checkListens(d)
+	c.checkSocketMode(d)
 	c.checkGossip(d)
 	if tokenHasSpace(c.Admin.Token) {
 		d.fault("admin.token", "admin.token must be printable ASCII without spaces")

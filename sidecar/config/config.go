@@ -56,9 +56,10 @@ type Config struct {
 
 // Redis is what the application connects to.
 type Redis struct {
-	Listen     string `yaml:"listen"`      // IP:port, or unix:/path; default 127.0.0.1:6380
-	Password   Secret `yaml:"password"`    // empty: none; needed when others than this machine can connect
-	MaxClients int    `yaml:"max_clients"` // default 10000
+	Listen     string   `yaml:"listen"`      // IP:port, or unix:/path; default 127.0.0.1:6380
+	SocketMode FileMode `yaml:"socket_mode"` // permissions of the Unix socket; default 0600
+	Password   Secret   `yaml:"password"`    // empty: none; needed when others than this machine can connect
+	MaxClients int      `yaml:"max_clients"` // default 10000
 }
 
 // Admin is the HTTP interface.
@@ -214,7 +215,7 @@ type Log struct {
 // Default returns the configuration of an empty file, but for Name and DataDir, which depend on the machine.
 func Default() *Config {
 	return &Config{
-		Redis:                Redis{Listen: "127.0.0.1:6380", MaxClients: 10000},
+		Redis:                Redis{Listen: "127.0.0.1:6380", SocketMode: ownerOnly, MaxClients: 10000},
 		Admin:                Admin{Listen: "127.0.0.1:6381"},
 		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside"},
 		PlainKeys:            "auto",

@@ -210,6 +210,7 @@ func TestMasked(t *testing.T) {
 data_dir: /home/ada/.local/state/ringside/app-1
 redis:
   listen: 127.0.0.1:6380
+  socket_mode: "0600"
   password: '***'
   max_clients: 10000
 admin:

@@ -156,6 +156,11 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 			d.set(path, func() (err error) { *target, err = parseSize(text); return err })
 		}
 		return
+	case *FileMode:
+		if text, ok := d.text(n, path, "a file mode, such as 660"); ok {
+			d.set(path, func() (err error) { *target, err = parseFileMode(text); return err })
+		}
+		return
 	case *Secret:
 		if text, ok := d.text(n, path, "text"); ok {
 			d.set(path, func() error { s, err := d.resolve(text); *target = Secret(s); return err })

@@ -51,6 +51,18 @@ func (c *Config) checkListens(d *decoder) {
 	}
 }
 
+// checkSocketMode wants the owner's bits set. That also catches a mode that was converted to decimal: 0660 as 432 would
+// let every user connect.
+func (c *Config) checkSocketMode(d *decoder) {
+	const path = "redis.socket_mode"
+	switch mode := c.Redis.SocketMode; {
+	case mode&ownerOnly != ownerOnly:
+		d.fault(path, "%s is %v, in octal: it must let the owner read and write, as 600, 660 and 666 do", path, mode)
+	case mode != ownerOnly && !strings.HasPrefix(c.Redis.Listen, unixPrefix):
+		d.fault(path, "%s is for a Unix socket: set redis.listen to unix:/path, or remove the key", path)
+	}
+}
+
 // inTheWay reports whether two sockets cannot listen at once. Port 0 is any free one.
 func inTheWay(a, b netip.AddrPort) bool {
 	return a.Port() != 0 && a.Port() == b.Port() &&

@@ -31,6 +31,8 @@ func node(v reflect.Value) *yaml.Node {
 		return scalar("!!str", formatDuration(value))
 	case Size:
 		return scalar("!!str", value.String())
+	case FileMode:
+		return scalar("!!str", value.String())
 	}
 	switch v.Kind() {
 	case reflect.Struct:

@@ -104,3 +104,22 @@ func (s Size) String() string {
 	}
 	return strconv.FormatInt(int64(s), 10)
 }
+
+// FileMode holds the permission bits of a file. It is always written in octal, as for chmod: 660, 0660 or 0o660.
+type FileMode uint32
+
+// ownerOnly lets a file's owner, and no other user, read and write it.
+const ownerOnly FileMode = 0o600
+
+var octalMode = regexp.MustCompile(`^(?:0o?)?([0-7]{3})$`)
+
+func parseFileMode(text string) (FileMode, error) {
+	m := octalMode.FindStringSubmatch(text)
+	if m == nil {
+		return 0, errors.New("is no file mode: write three octal digits as for chmod, such as 660")
+	}
+	bits, err := strconv.ParseUint(m[1], 8, 32)
+	return FileMode(bits), err
+}
+
+func (m FileMode) String() string { return fmt.Sprintf("%04o", uint32(m)) }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"ringside/internal/rowroute"
@@ -20,6 +21,8 @@ type Config struct {
 	// Listen is a numeric host:port, or unix:/path.
 	Listen   string
 	Password string // empty: none asked for
+	// SocketMode holds the permissions of a Unix socket; 0 stands for 0600.
+	SocketMode fs.FileMode
 
 	MaxClients int // above it new clients get one error and are closed
 	Loops      int // event loops; one per core
