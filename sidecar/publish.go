@@ -37,6 +37,7 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 		s.log.Error("following changes on the shards", "error", err)
 	}
 	s.peers.ShareBudget(t)
+	s.budgetDescriptors(t)
 	s.proxy.Prepare(t)
 }
 

@@ -17,7 +17,9 @@ func (s *Server) SetLimits(c Config) error {
 	if err := next.Validate(); err != nil {
 		return err
 	}
-	s.current.Store(&next)
+	if was := s.current.Swap(&next); was.MaxClients != next.MaxClients {
+		s.warnOfDescriptors()
+	}
 	collect(s, func(w *worker) bool {
 		w.obey(&next)
 		return true

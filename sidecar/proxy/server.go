@@ -52,6 +52,7 @@ type Deps struct {
 type Server struct {
 	cfg       Config // as it was given; what can be changed is in current
 	current   atomic.Pointer[Config]
+	files     atomic.Pointer[Descriptors]
 	deps      Deps
 	keyspaces *keyspace.Set
 	commands  *commands
@@ -70,6 +71,7 @@ type Server struct {
 	listener   *evloop.Listener // set before ready is closed
 	ready      chan struct{}
 	next       int // worker of the next client; on the first loop only
+	lingering  int // refused connections that are still open; likewise
 
 	lastID         atomic.Int64
 	clients        atomic.Int64
@@ -101,6 +103,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 	}
 	s.rule = rowroute.Rule{Topologies: deps.Topology, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.ServeUnconfirmed}
 	s.current.Store(&cfg)
+	s.files.Store(&unlimitedDescriptors)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	loopConfig := evloop.Config{ReadBuffer: readAtOnce}
 	if cfg.Loops < runtime.GOMAXPROCS(0) {
@@ -178,7 +181,8 @@ func (s *Server) listen() error {
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path
 	}
-	l, err := s.workers[0].loop.Listen(evloop.ListenConfig{Network: network, Addr: addr}, s.accept)
+	at := evloop.ListenConfig{Network: network, Addr: addr, Mode: s.cfg.SocketMode}
+	l, err := s.workers[0].loop.Listen(at, s.accept)
 	if err != nil {
 		return fmt.Errorf("listening for clients on %s: %w", s.cfg.Listen, err)
 	}
@@ -188,24 +192,24 @@ func (s *Server) listen() error {
 
 // accept deals new connections to the loops in turn. It runs on the first loop.
 func (s *Server) accept(a *evloop.Accepted) {
+	if !s.admitClient() {
+		s.refuseClient(a)
+		return
+	}
 	w := s.workers[s.next]
 	s.next = (s.next + 1) % len(s.workers)
 	if !w.loop.Submit(func() { w.welcome(a) }) {
+		s.clients.Add(-1)
 		a.Close()
 	}
 }
 
-// welcome makes an accepted connection a client of this worker.
+// welcome makes an accepted connection, which is counted already, a client of this worker.
 func (w *worker) welcome(a *evloop.Accepted) {
 	s := w.server
 	if s.draining.Load() {
-		a.Close()
-		return
-	}
-	if s.clients.Add(1) > int64(s.live().MaxClients) {
 		s.clients.Add(-1)
-		s.refusedClients.Add(1)
-		_, _ = w.loop.Adopt(a, turnedAway{}) // it could not be told: then it just sees the close
+		a.Close()
 		return
 	}
 	cl := &client{worker: w, id: s.lastID.Add(1), proto: 2, opened: w.loop.Now(), window: s.live().InFlight}
@@ -222,18 +226,6 @@ func (w *worker) welcome(a *evloop.Accepted) {
 		s.log.Warn("accepted client could not be served", "error", err)
 	}
 }
-
-// turnedAway tells a client that there are too many.
-type turnedAway struct{}
-
-func (turnedAway) OnOpen(c *evloop.Conn) {
-	c.Write([]byte("-ERR max number of clients reached\r\n"))
-	c.CloseAfterFlush(linger)
-}
-func (turnedAway) OnData(_ *evloop.Conn, in []byte) int { return len(in) }
-func (turnedAway) OnDrain(*evloop.Conn)                 {}
-func (turnedAway) OnEOF(*evloop.Conn)                   {}
-func (turnedAway) OnClose(*evloop.Conn, error)          {}
 
 // Drain stops accepting, lets every client have the replies to what it has sent so far, and closes its connection. It returns when no client
 // is left, or with ctx's error. Clients that are idle are closed at once, those that go on sending when they are owed nothing for a moment.

@@ -207,7 +207,7 @@ func (w *worker) ownOf(cl *client, server uint16) (*upstream, error) {
 		}
 		u.end(errNotNeeded)
 	}
-	limit := w.server.live().PrivateUpstreams
+	limit := w.server.maxPrivates()
 	if w.server.privates.Add(1) > int64(limit) {
 		w.server.privates.Add(-1)
 		w.stats.privatesRefused++

@@ -1,0 +1,49 @@
+package sidecar
+
+import (
+	"math"
+	"slices"
+	"syscall"
+
+	"ringside/sidecar/proxy"
+	"ringside/sidecar/topology"
+)
+
+// How many file descriptors the parts of a sidecar need at most, apart from clients and their private connections.
+const (
+	// The standard streams, listeners, files and name look-ups, the catalog, and some gossip and admin connections.
+	filesOfProcess = 32
+	// The poller and its wake-up descriptor.
+	filesOfLoop = 2
+	// Outside the event loops: rows, probes and hand-overs.
+	filesOfCacheServer = 16
+	// On each event loop: commands in both protocols, subscriptions and tracking.
+	upstreamsOfCacheServer = 5
+	upstreamsOfDatabase    = 3
+	// An event loop reaches a TLS connection through a socket pair.
+	filesOfTLSUpstream = 3
+	// Beyond a shard's budget: the follower of its log, moves and changes of the schema.
+	filesOfShard = 4
+)
+
+// budgetDescriptors tells the proxy how many descriptors the servers of t leave to clients.
+func (s *Sidecar) budgetDescriptors(t *topology.Topology) {
+	var limit syscall.Rlimit // the Go runtime has raised the soft limit as far as it can
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		s.log.Warn("the limit of open files is not known, so only redis.max_clients limits clients", "error", err)
+		return
+	}
+	perUpstream := 1
+	if slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return s.access.of(c.Name).TLS != nil }) {
+		perUpstream = filesOfTLSUpstream
+	}
+	upstreams := len(t.Caches)*upstreamsOfCacheServer + upstreamsOfDatabase
+	reserve := filesOfProcess + len(t.Caches)*filesOfCacheServer + eventLoops(s.cfg)*(filesOfLoop+upstreams*perUpstream)
+	for _, sh := range t.Shards {
+		// A sidecar that is alone has the whole budget, on the primary and on each standby.
+		reserve += filesOfShard + sh.MaxConnections*(1+len(s.cfg.Shard(sh.Name).Replicas))
+	}
+	s.proxy.SetDescriptors(proxy.Descriptors{
+		Limit: int(min(limit.Cur, math.MaxInt32)), Reserve: reserve, PerPrivate: perUpstream,
+	})
+}
