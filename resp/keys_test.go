@@ -58,7 +58,7 @@ func TestKeysLive(t *testing.T) {
 		requests [][]byte
 	)
 	for _, c := range commands {
-		if c.Name == "client|setinfo" || c.Name == "client|no-touch" {
+		if isNewer(c) {
 			continue // not in 7.0
 		}
 		for range 100 {

@@ -49,7 +49,7 @@ func parseCommand(fields []Value) (CommandInfo, error) {
 	l := &listing{name: f[0].Text, flags: textsOf(f[2]), categories: textsOf(f[6])}
 	c := CommandInfo{
 		Name: strings.ToLower(l.name), Arity: numberOf(f[1]), Tips: textsOf(f[7]), listing: l,
-		Flags: Flags(bitsOf(l.flags, flagNames[:])), Categories: Categories(bitsOf(l.categories, categoryNames[:])),
+		Flags: Flags(knownBits(l.flags, flagNames[:])), Categories: Categories(knownBits(l.categories, categoryNames[:])),
 		First: numberOf(f[3]), Last: numberOf(f[4]), Step: numberOf(f[5]),
 	}
 	for _, spec := range f[8].Elems {
@@ -68,7 +68,7 @@ func parseCommand(fields []Value) (CommandInfo, error) {
 }
 
 func parseKeySpec(v Value) KeySpec {
-	s := KeySpec{Notes: v.Field("notes").Text, Flags: KeyFlags(bitsOf(textsOf(v.Field("flags")), keyFlagNames[:]))}
+	s := KeySpec{Notes: v.Field("notes").Text, Flags: KeyFlags(knownBits(textsOf(v.Field("flags")), keyFlagNames[:]))}
 	begin, find := v.Field("begin_search"), v.Field("find_keys")
 	switch spec := begin.Field("spec"); begin.Field("type").Text {
 	case "index":
@@ -163,8 +163,8 @@ func textsOf(v Value) []string {
 	return texts
 }
 
-// bitsOf sets the bit of each listed name that is among the known ones.
-func bitsOf(listed, known []string) (bits uint32) {
+// knownBits sets the bit of each listed name that is among the known ones.
+func knownBits(listed, known []string) (bits uint32) {
 	for _, name := range listed {
 		if i := slices.Index(known, name); i >= 0 {
 			bits |= 1 << i

@@ -11,6 +11,7 @@ import (
 
 // newer are subcommands that Redis 7.0 does not have yet, but that client libraries of today send on every connection.
 var newer = []CommandInfo{
+	{Name: "client|capa", Arity: -3, Flags: FlagNoscript | FlagLoading | FlagStale, Categories: CategorySlow | CategoryConnection},
 	{Name: "client|no-touch", Arity: 3, Flags: FlagNoscript | FlagLoading | FlagStale, Categories: CategorySlow | CategoryConnection},
 	{Name: "client|setinfo", Arity: 4, Flags: FlagNoscript | FlagLoading | FlagStale, Categories: CategorySlow | CategoryConnection},
 }
@@ -81,34 +82,25 @@ func bitsOf(t testing.TB, set Value, names []string) uint32 {
 	return bits
 }
 
-func field(v Value, name string) Value {
-	for i := 0; i+1 < len(v.Elems); i += 2 {
-		if v.Elems[i].Text == name {
-			return v.Elems[i+1]
-		}
-	}
-	return Value{}
-}
-
 func specOf(t testing.TB, v Value) KeySpec {
 	t.Helper()
-	s := KeySpec{Notes: field(v, "notes").Text, Flags: KeyFlags(bitsOf(t, field(v, "flags"), keyFlagNames[:]))}
-	begin, find := field(v, "begin_search"), field(v, "find_keys")
-	spec := field(begin, "spec")
-	switch field(begin, "type").Text {
+	s := KeySpec{Notes: v.Field("notes").Text, Flags: KeyFlags(bitsOf(t, v.Field("flags"), keyFlagNames[:]))}
+	begin, find := v.Field("begin_search"), v.Field("find_keys")
+	spec := begin.Field("spec")
+	switch begin.Field("type").Text {
 	case "index":
-		s.Begin, s.Index = BeginIndex, int(field(spec, "index").Int)
+		s.Begin, s.Index = BeginIndex, int(spec.Field("index").Int)
 	case "keyword":
-		s.Begin, s.Keyword, s.StartFrom = BeginKeyword, field(spec, "keyword").Text, int(field(spec, "startfrom").Int)
+		s.Begin, s.Keyword, s.StartFrom = BeginKeyword, spec.Field("keyword").Text, int(spec.Field("startfrom").Int)
 	}
-	spec = field(find, "spec")
-	switch field(find, "type").Text {
+	spec = find.Field("spec")
+	switch find.Field("type").Text {
 	case "range":
-		s.Find, s.Last, s.Limit = FindRange, int(field(spec, "lastkey").Int), int(field(spec, "limit").Int)
+		s.Find, s.Last, s.Limit = FindRange, int(spec.Field("lastkey").Int), int(spec.Field("limit").Int)
 	case "keynum":
-		s.Find, s.Num, s.First = FindKeyNum, int(field(spec, "keynumidx").Int), int(field(spec, "firstkey").Int)
+		s.Find, s.Num, s.First = FindKeyNum, int(spec.Field("keynumidx").Int), int(spec.Field("firstkey").Int)
 	}
-	s.Step = int(field(spec, "keystep").Int)
+	s.Step = int(spec.Field("keystep").Int)
 	return s
 }
 

@@ -126,6 +126,7 @@ func generalCommands() map[string]command {
 		"client|setname":  local(clientSetName),
 		"client|info":     local(clientInfo),
 		"client|setinfo":  local(clientSetInfo),
+		"client|capa":     local(ok), // the one capability, redirect, is of no use to a server that never redirects
 		"client|no-evict": local(clientSwitch),
 		"client|no-touch": local(clientSwitch),
 		"client|list":     {run: (*worker).clientList},
