@@ -17,8 +17,8 @@ const (
 	filesOfLoop = 2
 	// Outside the event loops: rows, probes and hand-overs.
 	filesOfCacheServer = 16
-	// On each event loop: commands in both protocols, subscriptions and tracking.
-	upstreamsOfCacheServer = 5
+	// On each event loop: commands in both protocols, tracking, and up to eight for subscriptions.
+	upstreamsOfCacheServer = 12
 	upstreamsOfDatabase    = 3
 	// An event loop reaches a TLS connection through a socket pair.
 	filesOfTLSUpstream = 3

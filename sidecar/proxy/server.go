@@ -39,6 +39,9 @@ type Deps struct {
 	Trust func(server string) *cache.Trust
 	// OnNewerEpoch, if set, hears of a higher epoch that a cache server knows of. It is called on the loops and must not block.
 	OnNewerEpoch func(epoch uint64)
+	// VersionOf, if set, returns the redis_version that a cache server had when it was last probed; empty: none is
+	// known. It is called on the loops and must not block.
+	VersionOf func(server string) string
 	// PlaceDatabase, if set, gives a server to a whole database that has none. It blocks until the topology says so.
 	PlaceDatabase func(ctx context.Context, n int) error
 	// SetKeyspaceEvents, if set, records notify-keyspace-events for all cache servers. It blocks.

@@ -36,6 +36,9 @@ func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
 	if others := r.KeyspacesDiffer(); len(others) > 0 {
 		all = append(all, keyspacesProblem(r.Config.Name, others))
 	}
+	if r.MoreProblems != nil {
+		all = append(all, r.MoreProblems()...)
+	}
 	return all
 }
 

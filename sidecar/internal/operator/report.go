@@ -35,6 +35,8 @@ type Reporter struct {
 	Proxy     *proxy.Server
 	// KeyspacesDiffer names the live sidecars whose keyspaces differ from this one's.
 	KeyspacesDiffer func() []string
+	// MoreProblems, if set, lists the problems of components that the Reporter does not know. It must not block.
+	MoreProblems func() []string
 }
 
 // Members returns the sidecars that gossip knows, for /members.
