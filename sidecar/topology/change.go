@@ -108,10 +108,19 @@ func Join(t *Topology, ready map[string]Process) (*Topology, error) {
 }
 
 // DrainCache takes all that a server owns from it, so that it can be removed. One that is down does not come back by itself.
-func DrainCache(t *Topology, name string) (*Topology, error) {
+func DrainCache(t *Topology, name string) (*Topology, error) { return DrainCacheAmong(t, name, nil) }
+
+// DrainCacheAmong is DrainCache with the offers by which ServerFor chooses where the server's whole databases go.
+func DrainCacheAmong(t *Topology, name string, offers map[string]Offer) (*Topology, error) {
 	i := t.CacheIndex(name)
 	if i < 0 {
 		return nil, unknownCache(name)
+	}
+	if t.content.isAssigned(name) {
+		if err := t.othersServe(name); err != nil {
+			return nil, err
+		}
+		return t.evacuate(i, offers, false)
 	}
 	switch t.Caches[i].State {
 	case Draining:
@@ -119,7 +128,7 @@ func DrainCache(t *Topology, name string) (*Topology, error) {
 	case Joining:
 		return nil, refuse("cache server %s is still joining and owns nothing: remove it", name)
 	case Down:
-		if t.Caches[i].holdsShare() {
+		if t.holdsPlainKeys(&t.Caches[i]) {
 			return nil, awayWithKeys(name)
 		}
 		if t.HandsOverFrom(name) {
@@ -142,7 +151,8 @@ func DrainCache(t *Topology, name string) (*Topology, error) {
 	})
 }
 
-// WeighCache gives a server another weight; 0 takes all that it owns from it. A server that is draining becomes active again.
+// WeighCache gives a server another weight; 0 takes all its vnodes from it, but no whole database.
+// A server that is draining becomes active again.
 func WeighCache(t *Topology, name string, weight uint32) (*Topology, error) {
 	i := t.CacheIndex(name)
 	if i < 0 {
@@ -182,7 +192,11 @@ func WeighCache(t *Topology, name string, weight uint32) (*Topology, error) {
 }
 
 // RemoveCache forgets a server that owns nothing and has nothing left to hand over: also an active one whose weight is 0.
-func RemoveCache(t *Topology, name string) (*Topology, error) {
+// One that has only whole databases left is drained, and forgotten when they have moved.
+func RemoveCache(t *Topology, name string) (*Topology, error) { return RemoveCacheAmong(t, name, nil) }
+
+// RemoveCacheAmong is RemoveCache with offers, as for DrainCacheAmong.
+func RemoveCacheAmong(t *Topology, name string, offers map[string]Offer) (*Topology, error) {
 	i := t.CacheIndex(name)
 	if i < 0 {
 		return nil, unknownCache(name)
@@ -196,7 +210,10 @@ func RemoveCache(t *Topology, name string) (*Topology, error) {
 		return nil, refuse("cache server %s is active: drain it first; but %v", name, settled)
 	}
 	c := &t.Caches[i]
-	if c.holdsShare() {
+	if t.content.hasDatabase(name) {
+		return t.evacuate(i, offers, true)
+	}
+	if t.holdsPlainKeys(c) {
 		return nil, awayWithKeys(name)
 	}
 	if c.State != Joining {

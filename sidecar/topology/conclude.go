@@ -37,12 +37,15 @@ type Outcome struct {
 	Dropped   int64  // keys that went down with their new owner after the switch
 }
 
-// Loss is a hand-over of format 2 that has lost keys.
+// Loss is a hand-over of format 2 that has lost keys, or a whole database that an operator has given up.
 type Loss struct {
 	From  string `json:"from"`
 	Since uint64 `json:"since"`
 	Epoch uint64 `json:"epoch"`          // that concluded it
 	Keys  int64  `json:"keys,omitempty"` // that went down with their new owner; 0: the source went down
+	// Whole: Database was given up with its server, From. Since is Epoch then.
+	Whole    bool `json:"whole,omitempty"`
+	Database int  `json:"database,omitempty"`
 }
 
 // keptLosses bounds Topology.Losses.
@@ -58,10 +61,14 @@ func (t *Topology) noteLosses(next *Content, ended map[Handover]Outcome) {
 	}
 	for _, h := range t.Handovers {
 		if o := ended[h]; o.Dropped > 0 || o.Cancelled && t.Caches[t.CacheIndex(h.From)].GivenUp != "" {
-			next.Losses = append(next.Losses, Loss{From: h.From, Since: h.Since, Epoch: next.Epoch, Keys: o.Dropped})
+			next.noteLoss(Loss{From: h.From, Since: h.Since, Epoch: next.Epoch, Keys: o.Dropped})
 		}
 	}
-	next.Losses = next.Losses[max(0, len(next.Losses)-keptLosses):]
+}
+
+func (c *Content) noteLoss(l Loss) {
+	c.Losses = append(c.Losses, l)
+	c.Losses = c.Losses[max(0, len(c.Losses)-keptLosses):]
 }
 
 // HandsOverFrom reports whether a server is the source of a hand-over.
@@ -85,9 +92,9 @@ func Cancel(t *Topology) (*Topology, error) {
 	if err := t.needsFormat2("taking a change back"); err != nil {
 		return nil, err
 	}
-	added := func(c Cache) bool { return c.State == Joining && c.Gen == 0 }
+	added := func(c Cache) bool { return c.State == Joining && c.Gen == 0 && !t.content.hasDatabase(c.Name) }
 	switch {
-	case len(t.content.Undo) > 0:
+	case len(t.content.Undo) > 0 || len(t.content.UndoDatabases) > 0:
 		return t.next(func(next *Content) { next.Cancel = true })
 	case slices.ContainsFunc(t.Caches, added):
 		return t.next(func(next *Content) { next.Caches = slices.DeleteFunc(next.Caches, added) })
@@ -118,21 +125,17 @@ func Conclude(t *Topology, outcomes []Outcome, rows bool) (*Topology, error) {
 	if t.Ending() && len(ended) < len(t.Handovers) {
 		return t, nil
 	}
-	holder := func(v uint16) string {
-		if i := t.HandoverOf(v); i >= 0 && ended[t.Handovers[i]].Cancelled {
-			return t.Handovers[i].From
-		}
-		return t.plainOwnerName(v)
-	}
-	return t.nextFrom(holder, func(next *Content) {
+	return t.nextFrom(func(i int) bool { return ended[t.Handovers[i]].Cancelled }, func(next *Content) {
 		t.noteLosses(next, ended)
 		t.dropHandovers(next, ended)
 		switch {
 		case t.Ending():
 			next.end()
-		case rows && !cancelled && len(next.Handovers) == 0:
+		case (rows || next.Former == nil) && !cancelled && len(next.Handovers) == 0:
 			next.Former = nil
-			next.Caches = slices.DeleteFunc(next.Caches, func(c Cache) bool { return c.Leaving && c.Strays.Count == 0 })
+			next.Caches = slices.DeleteFunc(next.Caches, func(c Cache) bool {
+				return c.Leaving && c.Strays.Count == 0 && !next.isAssigned(c.Name)
+			})
 			for i := range next.Caches {
 				next.Caches[i].Leaving = false
 			}
@@ -177,17 +180,19 @@ func (c *Content) end() {
 	for _, was := range c.Undo {
 		if i := indexOf(undone, was.Name); i >= 0 {
 			undone[i].undo(was)
+			undone[i].Leaving = undone[i].Leaving && !c.isAssigned(was.Name)
 		}
 	}
 	// The servers that the keys came from may have been given up meanwhile.
 	if slices.ContainsFunc(undone, func(s Cache) bool { return s.holdsShare() }) {
 		c.Caches = undone
 	}
+	c.undoDatabases()
 	c.Undo, c.Cancel = nil, false
 }
 
 func (c *Cache) undo(was Undo) {
-	c.Weight = was.Weight
+	c.Weight, c.Leaving = was.Weight, false
 	switch {
 	case was.State != Active:
 		c.State, c.Holds, c.Leaving = Draining, false, was.State == ""

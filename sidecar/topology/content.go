@@ -47,6 +47,10 @@ type Content struct {
 	Home    string          `json:"home,omitempty"`    // see Topology.Home
 	Tables  []Table         `json:"tables,omitempty"`  // sorted by name
 	Flushes []KeyspaceFlush `json:"flushes,omitempty"` // see FlushKeyspaces
+
+	Databases      []Database `json:"databases,omitempty"`       // the whole ones, sorted by number
+	UndoDatabases  []Database `json:"undo_databases,omitempty"`  // what Cancel goes back to
+	KeyspaceEvents *string    `json:"keyspace_events,omitempty"` // see Topology.KeyspaceEvents
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -141,6 +145,8 @@ func (c Content) clone() Content {
 	c.Losses = slices.Clone(c.Losses)
 	c.Tables = slices.Clone(c.Tables)
 	c.Flushes = slices.Clone(c.Flushes)
+	c.Databases = slices.Clone(c.Databases)
+	c.UndoDatabases = slices.Clone(c.UndoDatabases)
 	return c
 }
 
@@ -215,7 +221,7 @@ func (c Content) check() error {
 			return fmt.Errorf("hand-over from unknown cache server %q", h.From)
 		}
 	}
-	return nil
+	return c.checkDatabases()
 }
 
 // Digest is the first 8 bytes of the SHA-256 of a topology's canonical JSON.

@@ -65,7 +65,7 @@ func TakeOut(t *Topology, failing, dead []string) (*Topology, error) {
 						c.State = Down
 					}
 				}
-			case c.State == Draining && !t.HandsOverFrom(c.Name):
+			case c.State == Draining && !t.HandsOverFrom(c.Name) && !next.hasDatabase(c.Name):
 				c.RunID = "" // it has nothing left
 			case giveUp:
 				next.giveUp(c)
@@ -123,13 +123,14 @@ func (c *Content) giveUp(s *Cache) {
 	}
 }
 
-// LoseCache forgets a server with whatever plain keys it holds. The caller has made sure that it fails.
+// LoseCache forgets a server with whatever plain keys and whole databases it holds.
+// The caller has made sure that it fails.
 func LoseCache(t *Topology, name string) (*Topology, error) {
 	i := t.CacheIndex(name)
 	switch {
 	case i < 0:
 		return nil, unknownCache(name)
-	case len(t.Handovers) == 0 || t.Caches[i].State == Joining:
+	case len(t.Handovers) == 0 || t.Caches[i].State == Joining && !t.content.movesDatabase(name):
 		return t.next(func(next *Content) { next.Caches = slices.Delete(next.Caches, i, i+1) })
 	case t.Format() == Format1:
 		return nil, t.settledFirst()
@@ -151,9 +152,15 @@ func AdoptRuns(t *Topology, met map[string]string) (*Topology, error) {
 	return Readmit(t, fresh)
 }
 
-// InUse reports whether plain keys are looked for on a server: it has a share, or keys to hand over.
+// InUse reports whether plain keys are looked for on a server: it has a share, keys to hand over, or a whole database.
+//
+// A server whose share was given up is in use again as soon as it is joining, if it has a whole database. Readmit then
+// lets it serve that database, which must not wait until the ring can be changed.
 func (t *Topology) InUse(c *Cache) bool {
-	return c.GivenUp == "" && (c.State == Active || c.Holds || t.Format() >= Format2 && t.HandsOverFrom(c.Name))
+	if c.GivenUp != "" {
+		return c.State != Down && !c.Leaving && !t.HandsOverFrom(c.Name) && t.content.hasDatabase(c.Name)
+	}
+	return c.State == Active || c.Holds || t.Format() >= Format2 && t.HandsOverFrom(c.Name) || t.content.hasDatabase(c.Name)
 }
 
 // Readmit gives servers in use a new generation, because their data may have been replaced: by a restart, a resync,
@@ -178,7 +185,7 @@ func Readmit(t *Topology, met map[string]Process) (*Topology, error) {
 			if !ok || !t.InUse(c) && p.RunID != c.RunID || twin(next.Caches, c.Name, p.RunID) != "" {
 				continue
 			}
-			if p.RunID == c.RunID {
+			if p.RunID == cmp.Or(c.RunID, c.GivenUp) {
 				renewed = append(renewed, c.Name)
 			}
 			if next.take(c, p); c.State == Down {

@@ -12,6 +12,7 @@ type Former struct {
 	Epoch     uint64   `json:"epoch"` // the last epoch in which it counted
 	Caches    []Cache  `json:"caches"`
 	Appointed PerVnode `json:"appointed"`
+	Database0 string   `json:"database0,omitempty"` // the server of a whole database 0
 }
 
 // Handover is one former owner that may still hold plain keys of vnodes that it has lost. The vnodes are those whose Content.Handing names it;
@@ -60,7 +61,10 @@ func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*forme
 			out.generation[v] = max(appointed[v], f.Caches[i].Gen)
 		}
 	}
-	if out.plainOwner = out.owner; anyHolds(f.Caches) {
+	out.plainOwner = out.owner
+	if at := indexOf(f.Caches, f.Database0); at >= 0 {
+		out.plainOwner = allOn(index[at])
+	} else if anyHolds(f.Caches) {
 		if placement, err = placeCaches(asPlainOwners(f.Caches), p, known); err != nil {
 			return nil, fmt.Errorf("former placement: %w", err)
 		}

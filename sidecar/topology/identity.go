@@ -113,7 +113,15 @@ func (t *Topology) SharesServer(other *Topology) bool {
 // Found is Bootstrap in the newest format. An empty id makes an Undecided topology. unadopted says that keys were
 // found on servers that do not own them. The first of shards is the home shard.
 func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology, error) {
+	return FoundWith(id, caches, shards, nil, unadopted)
+}
+
+// FoundWith is Found with whole databases: the name of a server by the number of each.
+func FoundWith(id string, caches []Cache, shards []Shard, databases map[int]string, unadopted bool) (*Topology, error) {
 	c := Content{Format: NewestFormat, ID: id, Unadopted: unadopted}
+	for n, server := range databases {
+		c.assign(n, server)
+	}
 	if len(shards) > 0 {
 		c.Home = shards[0].Name
 	}

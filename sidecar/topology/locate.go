@@ -11,6 +11,8 @@ type Location struct {
 	Keyspace   string `json:"keyspace"` // "plain" when no table keyspace matches
 	CacheVnode uint16 `json:"cache_vnode"`
 	Cache      string `json:"cache"` // name; empty: no server owns the vnode
+	Database   int    `json:"database,omitempty"`
+	Whole      bool   `json:"whole,omitempty"` // it is a plain key of a whole database
 	// The following are about rows only.
 	ShardKey   *string `json:"shard_key,omitempty"`
 	ShardVnode *uint16 `json:"shard_vnode,omitempty"`
@@ -21,7 +23,18 @@ type Location struct {
 // Plain is the keyspace that a Location names for keys that are no rows.
 const Plain = "plain"
 
-// Locate works out where a key lives. The error is a *keyspace.BadKeyError.
+// LocateIn is Locate for a key of any database, whose number must be below Databases. Only database 0 has rows.
+func (t *Topology) LocateIn(keyspaces *keyspace.Set, db int, key []byte) (Location, error) {
+	if db == 0 {
+		return t.Locate(keyspaces, key)
+	}
+	return Location{
+		Key: string(key), Keyspace: Plain, CacheVnode: ring.NewHasher().Vnode(ring.CacheKey(key)),
+		Cache: t.nameAt(t.databaseOf[db]), Database: db, Whole: true, Epoch: t.Epoch,
+	}, nil
+}
+
+// Locate works out where a key of database 0 lives. The error is a *keyspace.BadKeyError.
 func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error) {
 	var k keyspace.Key
 	h := ring.NewHasher()
@@ -31,7 +44,7 @@ func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error)
 	}
 	l := Location{Key: string(key), Keyspace: Plain, CacheVnode: h.Vnode(ring.CacheKey(key)), Epoch: t.Epoch}
 	if !isRow {
-		l.Cache = t.plainOwnerName(l.CacheVnode)
+		l.Cache, l.Whole = t.plainOwnerName(l.CacheVnode), t.databaseOf[0] != ring.None
 		return l, nil
 	}
 	l.Cache = t.ownerName(l.CacheVnode)

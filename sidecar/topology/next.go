@@ -9,15 +9,23 @@ import (
 // next makes the topology of the next epoch by change, and works out what it hands over. It returns t when change
 // changes nothing.
 func (t *Topology) next(change func(next *Content)) (*Topology, error) {
-	return t.nextFrom(t.plainOwnerName, change)
+	return t.nextFrom(func(int) bool { return false }, change)
 }
 
-// nextFrom is next where holder names the server that has the plain keys of each vnode.
-func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *Content)) (*Topology, error) {
+// nextFrom is next where some of t's hand-overs, given by their index, were cancelled: their sources have the keys.
+func (t *Topology) nextFrom(cancelled func(handover int) bool, change func(next *Content)) (*Topology, error) {
+	holder := func(v uint16) string {
+		if i := t.HandoverOf(v); i >= 0 && cancelled(i) {
+			return t.Handovers[i].From
+		}
+		return t.plainOwnerName(v)
+	}
+	databaseHolders := t.databaseHolders(cancelled)
 	c := t.Content()
 	c.Epoch = t.Epoch + 1
 	change(&c)
 	c.keepOnlyServer()
+	c.settleDatabases(databaseHolders)
 	same := c.clone()
 	same.Epoch = t.Epoch
 	if _, digest := same.encode(); digest == t.digest {
@@ -46,9 +54,13 @@ func (t *Topology) nextFrom(holder func(vnode uint16) string, change func(next *
 		c = next.Content()
 		c.Appointed = Each(appointed)
 		c.Former = &Former{Epoch: t.Epoch, Caches: formerCaches(t.content.Caches, holders), Appointed: t.content.Appointed}
+		if whole := t.content.database(0).Server; holders[whole] {
+			c.Former.Database0 = whole
+		}
 	}
+	c.Databases = handing.databases(databaseHolders)
 	if c.Handovers, c.Handing = handing.result(); c.Former == nil && len(c.Handovers) == 0 {
-		c.Undo, c.Cancel = nil, false
+		c.Undo, c.UndoDatabases, c.Cancel = nil, nil, false
 	}
 	return newBeside(c, t, next)
 }
@@ -118,13 +130,16 @@ func (h *handingOver) vnode(v uint16, was, is string) {
 	if c.RunID == "" {
 		return // lost
 	}
-	n, ok := h.number[was]
-	if !ok {
-		h.list = append(h.list, Handover{From: was, RunID: c.RunID, Since: h.next.Epoch})
-		n = uint64(len(h.list))
-		h.number[was] = n
+	h.of[v] = h.from(c)
+}
+
+// from returns the number of the hand-over from a server that begins now, and adds it if it is not there yet.
+func (h *handingOver) from(c *Cache) uint64 {
+	if h.number[c.Name] == 0 {
+		h.list = append(h.list, Handover{From: c.Name, RunID: c.RunID, Since: h.next.Epoch})
+		h.number[c.Name] = uint64(len(h.list))
 	}
-	h.of[v] = n
+	return h.number[c.Name]
 }
 
 // recountStrays gives each server that has strays, and gets vnodes now, a hand-over of no vnodes. Some of the strays
@@ -135,9 +150,8 @@ func (h *handingOver) recountStrays() {
 		if n == 0 || h.list[n-1].Since != h.next.Epoch || owner == ring.None {
 			continue
 		}
-		if c := &h.next.Caches[owner]; c.Strays.Count > 0 && c.RunID != "" && h.number[c.Name] == 0 {
-			h.list = append(h.list, Handover{From: c.Name, RunID: c.RunID, Since: h.next.Epoch})
-			h.number[c.Name] = uint64(len(h.list))
+		if c := &h.next.Caches[owner]; c.Strays.Count > 0 && c.RunID != "" {
+			h.from(c)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (m Mode) stored() Mode {
 // KeepReason is why Auto keeps the plain keys of a server. Once recorded it stays.
 type KeepReason string
 
-// The reasons. The last two are never recorded: they pass.
+// The reasons. The last three are never recorded: they pass.
 const (
 	CameWithKeys KeepReason = "came with keys"
 	HasAOF       KeepReason = "has AOF"
@@ -37,6 +37,7 @@ const (
 	NoHandover   KeepReason = "cannot hand over"
 	NotMet       KeepReason = "was not met yet"
 	NotAdopted   KeepReason = "keys wait for adoption"
+	HasDatabase  KeepReason = "has a whole database"
 )
 
 // ModeOf returns Keep or Disposable: what counts for a server now. The reason is empty where an operator chose.
@@ -44,6 +45,8 @@ func (t *Topology) ModeOf(c *Cache) (Mode, KeepReason) {
 	switch {
 	case c.PlainKeys == Keep:
 		return Keep, ""
+	case t.keptForDatabase(c):
+		return Keep, HasDatabase
 	case t.content.Unadopted:
 		return Keep, NotAdopted
 	case c.PlainKeys == Disposable:
@@ -74,7 +77,18 @@ func (c *Content) keepOnlyServer() {
 // Reachable reports whether the topology names a process of the server to which plain keys may be sent.
 func (c *Cache) Reachable() bool { return c.RunID != "" && (c.State != Down || c.Holds) }
 
-// holdsShare reports whether plain keys are placed on the server.
+// present reports whether the topology names a process of the server that is not known to fail.
+func (c *Cache) present() bool { return c.RunID != "" && c.State != Down }
+
+// holdsPlainKeys reports whether keys of database 0 are placed on a server.
+func (t *Topology) holdsPlainKeys(c *Cache) bool {
+	if whole := t.content.database(0).Server; whole != "" {
+		return c.Name == whole
+	}
+	return c.holdsShare()
+}
+
+// holdsShare reports whether the server has a share of database 0 while that is spread.
 func (c *Cache) holdsShare() bool { return c.Weight > 0 && (c.State == Active || c.Holds) }
 
 func (t *Topology) othersHold(name string) bool {
@@ -96,7 +110,7 @@ func (c *Cache) SameCopies(later *Cache) bool {
 }
 
 // PlainOf returns the index in Caches of the server that owns the plain keys of a vnode, or ring.None. It differs from
-// CacheOf, the place of copies of rows, while a server that is down holds its share.
+// CacheOf, the place of copies of rows, while a server that is down holds its share, or database 0 is whole.
 func (t *Topology) PlainOf(vnode uint16) uint16 { return t.plainOf[vnode] }
 
 // PlainTable is PlainOf for all vnodes. It is shared: read only.
@@ -198,7 +212,7 @@ func (t *Topology) adoptedFirst() error {
 
 func (t *Topology) allPresent() error {
 	for i := range t.Caches {
-		if c := &t.Caches[i]; t.Format() >= Format2 && c.holdsShare() && (c.State == Down || c.RunID == "") {
+		if c := &t.Caches[i]; t.Format() >= Format2 && t.holdsPlainKeys(c) && !c.present() {
 			return awayWithKeys(c.Name)
 		}
 	}

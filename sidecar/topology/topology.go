@@ -73,6 +73,8 @@ type Topology struct {
 	Shards    []Shard    // sorted by name
 	Overrides []Override // sorted by shard key
 	Handovers []Handover
+	// KeyspaceEvents is the value of notify-keyspace-events for all cache servers; nil: each keeps its own.
+	KeyspaceEvents *string
 
 	content     Content
 	body        []byte // canonical JSON
@@ -81,6 +83,7 @@ type Topology struct {
 	cacheOf     []uint16 // vnode -> index into Caches
 	plainOf     []uint16 // likewise, for plain keys
 	shardOf     []uint16 // vnode -> index into Shards
+	databaseOf  [Databases]uint16
 	appointed   []uint64
 	flush       []uint64
 	former      *former  // nil: nothing is being handed over
@@ -115,12 +118,16 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 		content: c, cacheOf: placement.Table(), placement: placement,
 		shardOf: c.ShardMap.expand16(), appointed: c.Appointed.expand(), flush: c.Flush.expand(),
 	}
+	t.KeyspaceEvents = c.KeyspaceEvents
+	t.indexDatabases()
 	if t.plain = placement; anyHolds(c.Caches) {
 		if t.plain, err = placeCaches(asPlainOwners(c.Caches), c.Params, known); err != nil {
 			return nil, fmt.Errorf("placing the cache servers: %w", err)
 		}
 	}
-	t.plainOf = t.plain.Table()
+	if t.plainOf = t.plain.Table(); t.databaseOf[0] != ring.None {
+		t.plainOf = allOn(t.databaseOf[0])
+	}
 	if c.Former != nil {
 		if t.former, err = newFormer(c.Former, c.Caches, c.Params, known); err != nil {
 			return nil, err
