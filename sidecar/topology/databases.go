@@ -25,6 +25,8 @@ type Database struct {
 	Server string `json:"server"`
 	// First is the server that the database got first.
 	First string `json:"first,omitempty"`
+	// Listed: the configuration of the first topology named the database.
+	Listed bool `json:"listed,omitempty"`
 	// Proposed is the server that the database is about to get; see ProposeDatabase.
 	Proposed string `json:"proposed,omitempty"`
 	// From and Since name the hand-over that takes the whole database from its former server, if there is one.

@@ -116,11 +116,12 @@ func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology
 	return FoundWith(id, caches, shards, nil, unadopted)
 }
 
-// FoundWith is Found with whole databases: the name of a server by the number of each.
-func FoundWith(id string, caches []Cache, shards []Shard, databases map[int]string, unadopted bool) (*Topology, error) {
+// FoundWith is Found with whole databases: of each, Number, Server and Listed count.
+func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
 	c := Content{Format: NewestFormat, ID: id, Unadopted: unadopted}
-	for n, server := range databases {
-		c.assign(n, server)
+	for _, d := range databases {
+		c.assign(d.Number, d.Server)
+		c.entry(d.Number).Listed = d.Listed
 	}
 	if len(shards) > 0 {
 		c.Home = shards[0].Name

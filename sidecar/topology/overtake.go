@@ -15,10 +15,31 @@ import (
 const overtakeGap = 1000
 
 // RingDigest stands for the names, addresses and weights of the servers that plain keys are placed on when all are up.
-func RingDigest(caches []Cache) string {
+func RingDigest(caches []Cache) string { return ringDigest(caches, nil, false) }
+
+// RingDigest stands for all that a first topology must have in common with t to find t's keys: the ring, a whole
+// database 0, the databases that the configuration has listed and, if one of them holds a database, the servers of
+// weight 0. Any other database is found by its keys.
+func (t *Topology) RingDigest() string {
+	holds := func(c Cache) bool { return c.Weight == 0 && t.content.isAssigned(c.Name) }
+	return ringDigest(t.Caches, t.content.Databases, slices.ContainsFunc(t.Caches, holds))
+}
+
+// OtherRing reports whether a marker shows that plain keys were placed in a way that t does not cover.
+func (t *Topology) OtherRing(m Marker) bool {
+	return m.Ring != "" && m.Ring != ringDigest(t.Caches, t.content.Databases, false) &&
+		m.Ring != ringDigest(t.Caches, t.content.Databases, true)
+}
+
+func ringDigest(caches []Cache, databases []Database, weightless bool) string {
 	var lines []string
+	for _, d := range databases {
+		if d.Server != "" && (d.Number == 0 || d.Listed) {
+			lines = append(lines, fmt.Sprintln("database", d.Number, "on", d.Server))
+		}
+	}
 	for _, c := range caches {
-		if c.Weight > 0 && c.State != Draining && (c.State != Joining || c.Gen > 0) {
+		if (c.Weight > 0 || weightless) && c.State != Draining && (c.State != Joining || c.Gen > 0) {
 			lines = append(lines, fmt.Sprintln(c.Name, c.Addr, c.Weight))
 		}
 	}
@@ -38,9 +59,6 @@ func Latest(markers []Marker, id string) (latest Marker) {
 	return latest
 }
 
-// OtherRing reports whether the marker shows that plain keys were placed by another ring than that of these servers.
-func (m Marker) OtherRing(caches []Cache) bool { return m.Ring != "" && m.Ring != RingDigest(caches) }
-
 // Overtake is Succeed for a lost topology of which only the epoch is known.
 func Overtake(t *Topology, heard uint64) (*Topology, error) { return Succeed(t, Marker{Epoch: heard}) }
 
@@ -48,7 +66,7 @@ func Overtake(t *Topology, heard uint64) (*Topology, error) { return Succeed(t, 
 // keys that are not theirs by t. If the ring was another one, keys may also be on servers that t does not have, and the
 // ring stands still until an operator has seen to them.
 func Succeed(t *Topology, lost Marker) (*Topology, error) {
-	other := lost.OtherRing(t.Caches)
+	other := t.OtherRing(lost)
 	if lost.Epoch < t.Epoch || lost.Epoch == t.Epoch && !other || lost.Epoch >= beyond-overtakeGap {
 		return t, nil
 	}

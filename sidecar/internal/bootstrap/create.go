@@ -56,7 +56,11 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 			return nil, err
 		}
 	}
-	lost := s.otherRing(cl, caches, surveys)
+	configured, err := topology.FoundWith("", caches, nil, s.listedDatabases(), false)
+	if err != nil {
+		return nil, err
+	}
+	lost := s.otherRing(cl, configured, surveys)
 	if lost.Epoch > 0 && !s.ringIsLost(cl, surveys) {
 		return s.undecided(ctx, caches)
 	}
@@ -67,13 +71,13 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	slices.SortFunc(order, func(a, b *topology.Cache) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range order {
 		if survey, ok := surveys[c.Name]; ok {
-			surveys[c.Name] = s.admit(ctx, &cl, c, survey, topology.RingDigest(caches))
+			surveys[c.Name] = s.admit(ctx, &cl, c, survey, configured.RingDigest())
 		}
-		if lost.Epoch == 0 && s.otherRing(cl, caches, surveys).Epoch > 0 { // a peer with another configuration won
+		if lost.Epoch == 0 && s.otherRing(cl, configured, surveys).Epoch > 0 { // a peer with another configuration won
 			return s.undecided(ctx, caches)
 		}
 	}
-	t, err := s.build(ctx, cl, caches, surveys)
+	t, err := s.build(ctx, cl, caches, s.listedDatabases(), surveys)
 	if err != nil || lost.Epoch == 0 {
 		return t, err
 	}
@@ -83,12 +87,14 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 
 // otherRing returns a marker which shows that the cluster has placed plain keys by a ring other than the configured
 // one, or else the zero Marker. With a catalog, the configuration never competes with the cluster's ring.
-func (s *Starter) otherRing(cl cluster, caches []topology.Cache, surveys map[string]handover.Sight) topology.Marker {
+func (s *Starter) otherRing(
+	cl cluster, configured *topology.Topology, surveys map[string]handover.Sight,
+) topology.Marker {
 	var markers []topology.Marker
 	for _, name := range slices.Sorted(maps.Keys(surveys)) {
 		markers = append(markers, surveys[name].Marker)
 	}
-	if m := topology.Latest(markers, cl.ID); s.Feed.Catalog() == nil && m.OtherRing(caches) {
+	if m := topology.Latest(markers, cl.ID); s.Feed.Catalog() == nil && configured.OtherRing(m) {
 		return m
 	}
 	return topology.Marker{}
@@ -110,7 +116,8 @@ func (s *Starter) undecided(ctx context.Context, caches []topology.Cache) (*topo
 	for i, c := range caches {
 		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State}
 	}
-	return s.build(ctx, cluster{Identity: topology.Identity{Format: topology.NewestFormat}}, caches, nil)
+	cl := cluster{Identity: topology.Identity{Format: topology.NewestFormat}}
+	return s.build(ctx, cl, caches, s.listedDatabases(), nil)
 }
 
 // surveyAll inspects the servers concurrently, and returns the results of those that answer, by name.
@@ -186,7 +193,8 @@ func (s *Starter) admit(
 
 // build assembles the topology, and searches for keys that are on a server that does not own them.
 func (s *Starter) build(
-	ctx context.Context, cl cluster, caches []topology.Cache, surveys map[string]handover.Sight,
+	ctx context.Context, cl cluster, caches []topology.Cache, whole []topology.Database,
+	surveys map[string]handover.Sight,
 ) (*topology.Topology, error) {
 	shards := make([]topology.Shard, len(s.Config.Shards))
 	for i, sh := range s.Config.Shards {
@@ -203,7 +211,7 @@ func (s *Starter) build(
 	for i := range caches {
 		caches[i].PlainKeys = topology.Mode(s.Config.PlainKeysOf(caches[i].Name))
 	}
-	t, err := topology.Found(cl.ID, caches, shards, false)
+	t, err := topology.FoundWith(cl.ID, caches, shards, whole, false)
 	if err != nil || len(caches) < 2 {
 		return t, err
 	}
@@ -222,7 +230,7 @@ func (s *Starter) build(
 		s.Log.Warn("it is not known whether keys lie on servers that do not own them", "error", err)
 	}
 	unadopted := err != nil || slices.ContainsFunc(caches, func(c topology.Cache) bool { return c.Strays.Count > 0 })
-	return topology.Found(cl.ID, caches, shards, unadopted)
+	return topology.FoundWith(cl.ID, caches, shards, whole, unadopted)
 }
 
 // checkDistinct fails if two names lead to the same process, among the servers that answered: a key migrated from one

@@ -34,6 +34,7 @@ type Starter struct {
 	Topology *topology.Holder
 	Feed     *feed.Feed
 	Fleet    *origin.Fleet
+	Servers  *cache.Servers
 	Handover *handover.Carrier
 	Health   *reconcile.Health
 	Tables   *tables.Registry
@@ -49,6 +50,7 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 		return nil, err
 	}
 	s.warnOfDifferences(t)
+	s.warnOfDatabases(t)
 	s.warnOfKeys(t)
 	s.Feed.Publish(t)
 	s.markServers(ctx, t)

@@ -19,7 +19,7 @@ func MarkersOf(t *topology.Topology, statuses map[string]Status) []topology.Mark
 // AwaitsRing reports whether t is undecided because servers of this scope are marked with a different ring.
 func AwaitsRing(t *topology.Topology, statuses map[string]Status, scope string) bool {
 	return t.Undecided() && slices.ContainsFunc(MarkersOf(t, statuses), func(m topology.Marker) bool {
-		return m.Scope == scope && m.OtherRing(t.Caches)
+		return m.Scope == scope && t.OtherRing(m)
 	})
 }
 

@@ -32,7 +32,7 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 		return false
 	}
 	lost := topology.Latest(MarkersOf(t, r.Prober.Statuses()), t.ID())
-	if lost.Epoch = heard; lost.OtherRing(t.Caches) {
+	if lost.Epoch = heard; t.OtherRing(lost) {
 		r.Log.Warn(RingLost)
 	}
 	return r.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Succeed(t, lost) })
