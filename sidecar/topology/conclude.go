@@ -37,15 +37,13 @@ type Outcome struct {
 	Dropped   int64  // keys that went down with their new owner after the switch
 }
 
-// Loss is a hand-over of format 2 that has lost keys, or a whole database that an operator has given up.
+// Loss is a hand-over of format 2 that has lost keys, or a server whose whole databases an operator has given up:
+// then Since is Epoch.
 type Loss struct {
 	From  string `json:"from"`
 	Since uint64 `json:"since"`
 	Epoch uint64 `json:"epoch"`          // that concluded it
 	Keys  int64  `json:"keys,omitempty"` // that went down with their new owner; 0: the source went down
-	// Whole: Database was given up with its server, From. Since is Epoch then.
-	Whole    bool `json:"whole,omitempty"`
-	Database int  `json:"database,omitempty"`
 }
 
 // keptLosses bounds Topology.Losses.
@@ -67,7 +65,9 @@ func (t *Topology) noteLosses(next *Content, ended map[Handover]Outcome) {
 }
 
 func (c *Content) noteLoss(l Loss) {
-	c.Losses = append(c.Losses, l)
+	if !slices.Contains(c.Losses, l) {
+		c.Losses = append(c.Losses, l)
+	}
 	c.Losses = c.Losses[max(0, len(c.Losses)-keptLosses):]
 }
 

@@ -231,7 +231,7 @@ func (c *Content) settleDatabases(holders [Databases]string) {
 		from, to := indexOf(c.Caches, holder), indexOf(c.Caches, d.Server)
 		switch {
 		case holder != "" && from < 0:
-			c.noteLoss(Loss{From: holder, Since: c.Epoch, Epoch: c.Epoch, Whole: true, Database: d.Number})
+			c.noteLoss(Loss{From: holder, Since: c.Epoch, Epoch: c.Epoch})
 			if to < 0 && d.Server != "" {
 				d.Server = c.heirOf(d.Number)
 			}

@@ -52,6 +52,14 @@ func (t *Topology) DatabaseHandover(n int) int {
 	return slices.IndexFunc(t.Handovers, t.content.database(n).movedBy)
 }
 
+// DatabaseMove reports whether database n is on its way to another server or, if it is database 0, onto one server or
+// off it. from is the server that had it whole; "" if it was spread.
+func (t *Topology) DatabaseMove(n int) (from string, moving bool) {
+	d := t.content.database(n)
+	gathering := n == 0 && d.Server != "" && slices.ContainsFunc(t.handing, func(number uint64) bool { return number > 0 })
+	return d.From, d.From != "" || gathering
+}
+
 // MovingDatabases returns the databases other than 0 that a hand-over moves, in ascending order.
 func (t *Topology) MovingDatabases(h Handover) []int {
 	var numbers []int

@@ -81,6 +81,16 @@ func (h *Health) Confirms(t *topology.Topology) bool {
 	})
 }
 
+// Version returns the version of Redis that a server had when it last answered a probe; "" if it never has.
+func (h *Health) Version(server string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.records[server]; r != nil {
+		return r.facts.Version
+	}
+	return ""
+}
+
 // KeepsInFormat1 reports whether a server keeps its plain keys although t, being of format 1, cannot say so.
 func (h *Health) KeepsInFormat1(t *topology.Topology, server string) bool {
 	return t.Format() == topology.Format1 && h.Statuses()[server].Kept != ""

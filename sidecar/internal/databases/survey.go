@@ -1,0 +1,148 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"ringside/cache"
+	"ringside/sidecar/topology"
+)
+
+// surveyTimeout bounds all questions to one server, including the time to connect.
+const surveyTimeout = 2 * time.Second
+
+// Server is what one cache server has said of its databases.
+type Server struct {
+	// Keys is by database. Keys[0] includes ringside's own keys and the copies of rows.
+	Keys [topology.Databases]int64
+	topology.Offer
+	Err error // why the server could not be asked; then the rest is zero
+}
+
+// Survey is what the cache servers have said, by their names.
+type Survey map[string]Server
+
+// Surveyor asks cache servers about their databases. It changes nothing on them.
+type Surveyor struct {
+	Servers *cache.Servers
+}
+
+// Survey asks all servers of t at once, whatever their state.
+func (s Surveyor) Survey(ctx context.Context, t *topology.Topology) Survey {
+	var configs []cache.ServerConfig
+	unknown := Survey{}
+	for _, c := range t.Caches {
+		if config, err := s.Servers.Config(c.Name); err != nil {
+			unknown[c.Name] = Server{Err: err}
+		} else {
+			configs = append(configs, config)
+		}
+	}
+	survey := s.Ask(ctx, configs)
+	maps.Copy(survey, unknown)
+	return survey
+}
+
+// Ask is Survey for servers that need not be in a topology yet.
+func (s Surveyor) Ask(ctx context.Context, servers []cache.ServerConfig) Survey {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards survey
+	survey := Survey{}
+	var wg sync.WaitGroup
+	for _, config := range servers {
+		wg.Go(func() {
+			client := s.Servers.Open(config, surveyTimeout)
+			defer client.Close()
+			conn := client.Conn()
+			defer conn.Close()
+			server, err := ask(ctx, conn)
+			if err != nil {
+				server = Server{Err: err}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			survey[config.Name] = server
+		})
+	}
+	wg.Wait()
+	return survey
+}
+
+var errLoading = errors.New("it is still loading its data")
+
+func ask(ctx context.Context, conn *redis.Conn) (Server, error) {
+	info, err := conn.Info(ctx).Result()
+	if err != nil {
+		return Server{}, err
+	}
+	s, err := parseInfo(info)
+	if err == nil {
+		s.Databases, err = countDatabases(ctx, conn)
+	}
+	return s, err
+}
+
+// parseInfo reads the reply to INFO. A server answers that while it loads, with the keys that it has read so far.
+func parseInfo(info string) (Server, error) {
+	if cache.InfoNumber(info, "loading") > 0 {
+		return Server{}, errLoading
+	}
+	var s Server
+	s.EvictsAll = cache.InfoNumber(info, "maxmemory") > 0 &&
+		strings.HasPrefix(cache.InfoField(info, "maxmemory_policy"), "allkeys-")
+	for n := range s.Keys {
+		line := cache.InfoField(info, fmt.Sprint("db", n))
+		if _, err := fmt.Sscanf(line, "keys=%d", &s.Keys[n]); line != "" && err != nil {
+			return Server{}, fmt.Errorf("INFO says db%d:%s: %w", n, line, err)
+		}
+	}
+	return s, nil
+}
+
+// countDatabases returns how many of the databases can be selected. It tries SELECT, because CONFIG is often forbidden,
+// and from the top, so that the usual server counts no error.
+func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
+	for n := topology.Databases - 1; n > 0; n-- {
+		switch err := conn.Select(ctx, n).Err(); {
+		case err == nil:
+			return n + 1, nil
+		case cache.IsMissing(err):
+			return 1, nil
+		case !cache.Answered(err), cache.Occupied(err):
+			return 0, err
+		}
+	}
+	return 1, nil
+}
+
+// Offers returns the offers of the servers that have answered.
+func (s Survey) Offers() map[string]topology.Offer {
+	offers := make(map[string]topology.Offer, len(s))
+	for name, server := range s {
+		if server.Err == nil {
+			offers[name] = server.Offer
+		}
+	}
+	return offers
+}
+
+// WithKeys returns the sorted names of the servers that have keys in database n.
+func (s Survey) WithKeys(n int) []string {
+	var names []string
+	for name, server := range s {
+		if server.Keys[n] > 0 {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
