@@ -1,0 +1,11 @@
+// Package fleetinfo combines what several Redis servers say in INFO and CONFIG GET into what one server would say.
+//
+// Each field and setting that may be passed on is listed with its rule: amounts are summed, and of values that bear
+// on the safety of data the least safe one counts. What is not listed is never passed on, so no password, path or
+// address of a server reaches a client.
+//
+// A value is known only if every server concerned has given it. Otherwise it is left out: a sum without one server
+// would be taken for lost keys, or for a counter that was reset.
+//
+// All functions are pure. The package imports only the standard library.
+package fleetinfo

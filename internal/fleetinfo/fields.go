@@ -1,0 +1,115 @@
+package fleetinfo
+
+import (
+	"strconv"
+	"strings"
+)
+
+// Fields are one server's values by name, from INFO or from CONFIG GET. nil stands for a server that did not answer.
+type Fields map[string]string
+
+// Field is one combined value.
+type Field struct{ Name, Value string }
+
+// Parse reads the answer to INFO. A section's heading is kept as a name without a value.
+func Parse(info string) Fields {
+	fields := Fields{}
+	for line := range strings.Lines(info) {
+		if name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name != "" {
+			fields[name] = value
+		}
+	}
+	return fields
+}
+
+// listed is a name that may be passed on, and how its values are combined.
+type listed struct {
+	name string
+	rule rule
+}
+
+// combine returns those of the listed fields that are known.
+func combine(servers []Fields, list ...listed) []Field {
+	var known []Field
+	for _, l := range list {
+		if value, ok := l.of(servers); ok {
+			known = append(known, Field{l.name, value})
+		}
+	}
+	return known
+}
+
+func (l listed) of(servers []Fields) (string, bool) {
+	if len(servers) == 0 {
+		return "", false
+	}
+	values := make([]string, len(servers))
+	for i, server := range servers {
+		var ok bool
+		if values[i], ok = server[l.name]; !ok {
+			return "", false
+		}
+	}
+	return l.rule(values)
+}
+
+// Memory returns the section of that name. The amounts are those of the fleet. The policy is that of the holders: the
+// servers that have the client's keys.
+func Memory(fleet, holders []Fields) []Field {
+	var section []Field
+	amounts := combine(fleet,
+		listed{"used_memory", sum},
+		listed{"used_memory_rss", sum},
+		listed{"used_memory_peak", sum},
+		listed{"maxmemory", sumOfLimits})
+	for _, f := range amounts {
+		bytes, _ := strconv.ParseInt(f.Value, 10, 64) // the rules have written it
+		section = append(section, f, Field{f.Name + "_human", human(bytes)})
+	}
+	section = append(section, combine(holders, listed{"maxmemory_policy", leastSafePolicy})...)
+	return append(section, combine(fleet,
+		listed{"used_memory_overhead", sum},
+		listed{"used_memory_startup", sum},
+		listed{"used_memory_dataset", sum},
+		listed{"used_memory_lua", sum},
+		listed{"used_memory_scripts", sum},
+		listed{"lazyfree_pending_objects", sum},
+		listed{"lazyfreed_objects", sum})...)
+}
+
+// human writes an amount of memory as Redis does.
+func human(bytes int64) string {
+	const units = "KMGTP"
+	if bytes < 1024 {
+		return strconv.FormatInt(bytes, 10) + "B"
+	}
+	amount, unit := float64(bytes)/1024, 0
+	for amount >= 1024 && unit < len(units)-1 {
+		amount, unit = amount/1024, unit+1
+	}
+	return strconv.FormatFloat(amount, 'f', 2, 64) + units[unit:unit+1]
+}
+
+// Persistence returns the section of that name, without loading.
+func Persistence(holders []Fields) []Field {
+	status := firstOf("err", "ok")
+	return combine(holders,
+		listed{"rdb_changes_since_last_save", sum},
+		listed{"rdb_bgsave_in_progress", highest},
+		listed{"rdb_last_save_time", lowest},
+		listed{"rdb_last_bgsave_status", status},
+		listed{"aof_enabled", lowest},
+		listed{"aof_rewrite_in_progress", highest},
+		listed{"aof_rewrite_scheduled", highest},
+		listed{"aof_last_bgrewrite_status", status},
+		listed{"aof_last_write_status", status})
+}
+
+// Stats returns the fields of that section which are about keys. Those about traffic would count the sidecars' own.
+func Stats(fleet []Fields) []Field {
+	return combine(fleet,
+		listed{"expired_keys", sum},
+		listed{"evicted_keys", sum},
+		listed{"keyspace_hits", sum},
+		listed{"keyspace_misses", sum})
+}
