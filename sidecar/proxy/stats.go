@@ -27,6 +27,7 @@ type stats struct {
 	held             uint64 // commands that waited for a hand-over
 	carried          uint64 // plain keys, for a command
 	atLimit          limitCounts
+	meter            meter // not part of a copy
 
 	// Taken with the copy.
 	clients, upstreams, inFlight int
@@ -42,7 +43,7 @@ var latencyBounds = [...]time.Duration{
 }
 
 func newStats(int) stats {
-	return stats{commands: make([]uint64, commandSlots+1), other: commandSlots, errors: map[code]uint64{}}
+	return stats{commands: make([]uint64, commandSlots+1), other: commandSlots, errors: map[code]uint64{}, meter: newMeter()}
 }
 
 // observe counts an answered request.
@@ -50,6 +51,7 @@ func (s *stats) observe(r *request, now int64) {
 	s.commands[r.metric]++
 	took := time.Duration(now - r.start)
 	s.took += took
+	s.meter.spent[r.metric] += took
 	i := 0
 	for i < len(latencyBounds) && took > latencyBounds[i] {
 		i++
@@ -65,6 +67,7 @@ func (s *stats) failed(c code) { s.errors[c]++ }
 // copyStats returns a copy of the worker's counts. Only on its loop.
 func (w *worker) copyStats() stats {
 	s := w.stats
+	s.meter = meter{}
 	s.commands = append([]uint64(nil), s.commands...)
 	s.errors = map[code]uint64{}
 	for c, n := range w.stats.errors {
@@ -82,13 +85,19 @@ func (w *worker) copyStats() stats {
 		}
 	}
 	s.feeds = len(w.hub.feeds)
+	s.upstreams, s.inFlight = w.countUpstreams()
+	return s
+}
+
+// countUpstreams returns how many shared connections to cache servers there are, and how many replies they owe.
+func (w *worker) countUpstreams() (connected, owed int) {
 	for _, u := range w.upstreams {
 		if u.conn != nil {
-			s.upstreams++
+			connected++
 		}
-		s.inFlight += u.owes()
+		owed += u.owes()
 	}
-	return s
+	return connected, owed
 }
 
 // add sums another worker's counts into s.
