@@ -70,17 +70,28 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 		if !cl.inMulti() || cl.session.tx.aborted || cl.session.watch != nil && cl.session.watch.moved {
 			return true, nil
 		}
+		if to, ok := cl.session.execUnit(); ok && to.whole {
+			return g.admitWhole(cl, int(to.db), nil)
+		}
 		if err := g.transactionKeys(cl.session.tx); err != nil {
 			return false, err
 		}
 	case cl.inMulti() && c.inMulti != multiImmediate: // looked at when EXEC comes
 		return true, nil
+	case cl.db != 0 && !c.allDatabases:
+		if !c.data {
+			return true, nil
+		}
+		return g.admitWhole(cl, cl.db, nil)
 	case g.copiesFirst() && c.allKeys:
 		wait, held, err := g.lookAtAll(cl)
 		return g.decide(cl, nil, wait, held, err)
 	default:
 		if !g.commandKeys(c.info, cmd.Args) {
 			return false, errSortCarried
+		}
+		if c.data && len(g.keys) == 0 { // a script without keys
+			return g.admitWhole(cl, 0, nil)
 		}
 	}
 	ok, err := g.admitKeys(cl, g.keys, nil)
@@ -119,7 +130,7 @@ func (g *gate) transactionKeys(tx *transaction) error {
 		return err
 	}
 	for _, cmd := range all {
-		if info, err := resp.Resolve(cmd.Args); err == nil && !g.commandKeys(info, cmd.Args) {
+		if c := g.worker.server.commands.ofCall(cmd.Args); c != nil && !g.commandKeys(c.info, cmd.Args) {
 			return errSortCarried
 		}
 	}
@@ -130,6 +141,29 @@ func (g *gate) transactionKeys(tx *transaction) error {
 func (g *gate) admitKeys(cl *client, keys [][]byte, call *ownCall) (bool, error) {
 	wait, held, err := g.look(cl, keys, g.waiting[cl])
 	return g.decide(cl, call, wait, held, err)
+}
+
+// admitWhole is admitKeys for all keys of a database. One that is not whole is left to the command's handler.
+func (g *gate) admitWhole(cl *client, db int, call *ownCall) (bool, error) {
+	g.unsettled = g.unsettled[:0]
+	var wait, held bool
+	var err error
+	if to, whole := g.worker.wholeRoute(db); whole {
+		if from := g.worker.pendingHandover(to); from != nil {
+			wait, held, err = g.lookAtSource(cl, from)
+		}
+	}
+	return g.decide(cl, call, wait, held, err)
+}
+
+// lookAtSource is look for the keys of one hand-over that has not switched.
+func (g *gate) lookAtSource(cl *client, from *handover) (wait, held bool, err error) {
+	u := g.worker.routes.upstreams[from.server][cl.proto-2]
+	if err := u.room(); err != nil {
+		return false, false, err
+	}
+	held = from.step == topology.Held
+	return held || !u.ready, held, nil
 }
 
 // decide admits a command, refuses it, or has it wait, by what look or lookAtAll has found.
@@ -194,12 +228,11 @@ func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err er
 			}
 			continue
 		}
-		u := w.routes.upstreams[from.server][cl.proto-2]
-		if err := u.room(); err != nil {
+		waits, holds, err := g.lookAtSource(cl, from)
+		if err != nil {
 			return false, false, err
 		}
-		held = held || from.step == topology.Held
-		wait = wait || held || !u.ready
+		wait, held = wait || waits, held || holds
 	}
 	return wait, held, nil
 }
@@ -212,12 +245,11 @@ func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
 		if from.step >= topology.Handed {
 			continue
 		}
-		u := g.worker.routes.upstreams[from.server][cl.proto-2]
-		if err := u.room(); err != nil {
+		waits, holds, err := g.lookAtSource(cl, from)
+		if err != nil {
 			return false, false, err
 		}
-		held = held || from.step == topology.Held
-		wait = wait || held || !u.ready
+		wait, held = wait || waits, held || holds
 	}
 	return wait, held, nil
 }
@@ -235,6 +267,18 @@ func (w *worker) forgetHold(cl *client) {
 func (w *worker) turnAway(cl *client, c *command, err error) {
 	if c.commits {
 		w.drop(cl)
+	} else if cl.inMulti() && c.inMulti != multiImmediate {
+		cl.session.tx.abort()
 	}
 	cl.refuse(w, err)
+}
+
+// waitOrTurnAway returns what a handler does for a command that may not go on: it waits, unless there is an error.
+func (w *worker) waitOrTurnAway(cl *client, c *command, err error) bool {
+	if err == nil {
+		return false
+	}
+	delete(w.opening, cl)
+	w.turnAway(cl, c, err)
+	return true
 }

@@ -20,6 +20,7 @@ type opening struct {
 	since    int64     // worker.now when the command first waited for any
 	upstream *upstream // nil: the ring has changed, and it is to be looked for anew
 	err      error     // why there will be no connection
+	placing  int       // not 0: it waits until this database has a server, see wholeplace.go
 	// Of a command about many servers: the place of this one among them, and how many have been waited for.
 	many        bool
 	place, past int
@@ -53,9 +54,9 @@ func (w *worker) await(cl *client, c *command, u *upstream) bool {
 
 // whenOpen is the handler of a command about many cache servers. It waits until the handshakes are over of those that can be reached, once for
 // each: what becomes of the command when others cannot be is for run to say.
-func whenOpen(servers func(w *worker, proto int) ([]*upstream, error), run handler) handler {
+func whenOpen(servers func(w *worker, cl *client) ([]*upstream, error), run handler) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		all, err := servers(w, cl.proto)
+		all, err := servers(w, cl)
 		if err != nil {
 			cl.refuse(w, err)
 			return true
@@ -169,7 +170,7 @@ func (u *upstream) caughtUp() {
 
 // lookAgain reads the marker again, with the newer topology.
 func (u *upstream) lookAgain() {
-	if u.behind != nil && u.conn != nil {
+	if u.behind != nil && u.conn != nil && !u.selecting {
 		u.ask(stepMarker, "GET", topology.MarkerName)
 	}
 }

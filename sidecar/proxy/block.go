@@ -17,18 +17,18 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if cl.owed > 0 {
 		return false
 	}
-	to, err := w.routeKeys(c, cmd, (*worker).senseless)
+	to, err := w.routeKeys(cl.db, c, cmd, (*worker).senseless)
 	var p place
 	if err == nil {
 		p, err = w.placeOf(to)
 	}
 	s := cl.needSession()
 	if err == nil && s.watch != nil && s.watch.lost == nil {
-		err = s.watch.fits(p)
+		err = w.besideWatch(s.watch, p)
 	}
 	var u *upstream
 	if err == nil {
-		u, err = w.ownOf(cl, to.server)
+		u, err = w.ownOf(cl, to)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -37,7 +37,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if !u.ready {
 		return w.await(cl, c, u)
 	}
-	t := &ownCall{blocking: c, vnode: to.vnode}
+	t := &ownCall{blocking: c, unit: to.unit}
 	for _, arg := range cmd.Args {
 		t.args = append(t.args, bytes.Clone(arg))
 	}
@@ -98,6 +98,9 @@ func (t *ownCall) parted(replied bool) {
 // patience returns how long a command may wait by its own words; negative: without end. What is no time the server will refuse.
 func (c *command) patience(args [][]byte) time.Duration {
 	at, unit := c.timeout(args)
+	if unit == 0 { // the command does not say where its timeout is
+		return -1
+	}
 	t, err := strconv.ParseFloat(string(args[at]), 64)
 	switch {
 	case err != nil || math.IsNaN(t) || t < 0:

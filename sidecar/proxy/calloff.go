@@ -99,20 +99,32 @@ func (t *ownCall) reroute(w *worker, cl *client) (*upstream, error) {
 	if t.wouldSkip() {
 		return nil, errRingChanged
 	}
-	if w.gate != nil {
-		w.gate.keys = w.gate.keys[:0]
-		w.gate.commandKeys(t.blocking.info, t.args)
-		if ok, err := w.gate.admitKeys(cl, w.gate.keys, t); err != nil || !ok {
-			return nil, err
-		}
+	to, err := w.routeAgain(t.unit)
+	if err != nil {
+		return nil, err
 	}
-	to := w.routeOf(t.vnode)
+	if ok, err := t.admit(w.gate, cl); !ok {
+		return nil, err
+	}
 	p, err := w.placeOf(to)
 	if err != nil {
 		return nil, err
 	}
 	cl.session.place = p
-	return w.ownOf(cl, to.server)
+	return w.ownOf(cl, to)
+}
+
+// admit is gate.admit for a command that is begun anew. g may be nil.
+func (t *ownCall) admit(g *gate, cl *client) (bool, error) {
+	switch {
+	case g == nil:
+		return true, nil
+	case t.unit.whole:
+		return g.admitWhole(cl, int(t.unit.db), t)
+	}
+	g.keys = g.keys[:0]
+	g.commandKeys(t.blocking.info, t.args)
+	return g.admitKeys(cl, g.keys, t)
 }
 
 // wouldSkip reports whether a command means by $ what comes from now on: begun anew it could miss something.

@@ -26,6 +26,7 @@ type client struct {
 
 	session  *session // nil for most: see there
 	proto    int
+	db       int // the selected database, or noDatabase; inside MULTI, that of the commands that are queued next
 	authed   bool
 	noReply  bool // after QUIT, broken framing or EOF: nothing more is read
 	leaving  bool // the server is stopping: closes as soon as it is owed nothing

@@ -11,6 +11,13 @@ type command struct {
 	// run begins the request. If the entry has none, the command goes to the server that owns its keys, or is refused
 	// if it has no keys.
 	run handler
+	// data: the command reads or writes keys of the selected database. Set by newCommands.
+	data bool
+	// whole runs in place of run in the databases 1 to 15. newCommands sets it for commands on data, which go to the
+	// database's server as they are, unless the entry has one; nil: run does.
+	whole handler
+	// databases finds the other databases that a call names; nil: it names none.
+	databases databaseArgs
 	// whyNot is the reason that a refusal of the command gives.
 	whyNot string
 	// beforeAuth allows the command before the client has given the password.
@@ -28,12 +35,12 @@ type command struct {
 	// commits: the command runs the queued transaction. Its keys are the transaction's, and its refusal discards it.
 	commits bool
 
-	// check refuses a call before its keys are routed together, also inside MULTI; nil: there is nothing to check.
-	check func(c *command, args [][]byte) error
 	// sorts: the command may read keys that it makes from patterns.
 	sorts bool
 	// allKeys: the command is about all keys and names none, so any hand-over concerns it.
 	allKeys bool
+	// allDatabases: so it is in every database, whichever is selected.
+	allDatabases bool
 	// teach gives a server the script or function that the call needs; nil: the command runs none.
 	teach func(w *worker, u *upstream, args [][]byte)
 
@@ -55,6 +62,7 @@ const (
 	multiByChannel                  // queued for the server of its channel
 	multiLocal                      // queued, and answered by the proxy at EXEC; run must be made by answer
 	multiImmediate                  // not queued: it runs when it arrives
+	multiIfWhole                    // queued for the server of a whole database, and refused in a spread one
 	multiRefused
 )
 
@@ -120,10 +128,23 @@ func (t *commands) add(info *resp.CommandInfo, c command) {
 	if info.Flags.Has(resp.FlagMovablekeys) {
 		c.run = orServersError(c.run)
 	}
+	hasKeys := info.Class != resp.ClassOther && !info.Flags.Has(resp.FlagPubsub)
+	c.data = c.whyNot == "" && (hasKeys || c.allKeys || c.databases != nil)
+	if c.data && c.whole == nil {
+		c.whole = (*worker).passWhole
+	}
 	if c.inMulti == multiByKeys && info.Class == resp.ClassOther {
 		c.inMulti = multiRefused
 	}
 	t.list[c.index] = &c
+}
+
+// handlerIn returns what begins the command for a client of a database.
+func (c *command) handlerIn(db int) handler {
+	if db > 0 && c.whole != nil {
+		return c.whole
+	}
+	return c.run
 }
 
 // asUsual is command.subscribed of a command that a subscription does not change.

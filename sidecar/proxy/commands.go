@@ -17,6 +17,7 @@ func commandTable() map[string]command {
 
 // generalCommands is the part of commandTable that belongs to no feature with a file of its own.
 func generalCommands() map[string]command {
+	flushAll := whenOpen((*worker).flushAllUpstreams, (*worker).flushAll)
 	return map[string]command{
 		// Commands on one key that also apply to a row.
 		"get":     {row: reading(readGet)},
@@ -55,36 +56,35 @@ func generalCommands() map[string]command {
 		"psetex":    {expires: true},
 
 		// Commands that can reach beyond the keys that they name.
-		"sort":    {sorts: true},
-		"sort_ro": {sorts: true},
-		"copy":    {check: checkCopy},
+		"sort":    {run: (*worker).together, sorts: true},
+		"sort_ro": {run: (*worker).together, sorts: true},
 		"migrate": refused(whyRingPlaces),
 
 		// Blocking commands.
-		"blpop":      {run: (*worker).block, timeout: lastArgument},
-		"brpop":      {run: (*worker).block, timeout: lastArgument},
-		"brpoplpush": {run: (*worker).block, timeout: lastArgument},
-		"blmove":     {run: (*worker).block, timeout: lastArgument},
-		"bzpopmin":   {run: (*worker).block, timeout: lastArgument},
-		"bzpopmax":   {run: (*worker).block, timeout: lastArgument},
-		"blmpop":     {run: (*worker).block, timeout: firstArgument},
-		"bzmpop":     {run: (*worker).block, timeout: firstArgument},
-		"xread":      {run: (*worker).readStreams, timeout: blockOption, fromNow: true},
-		"xreadgroup": {run: (*worker).readStreams, timeout: blockOption},
+		"blpop":      {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"brpop":      {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"brpoplpush": {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"blmove":     {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"bzpopmin":   {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"bzpopmax":   {run: (*worker).block, whole: (*worker).block, timeout: lastArgument},
+		"blmpop":     {run: (*worker).block, whole: (*worker).block, timeout: firstArgument},
+		"bzmpop":     {run: (*worker).block, whole: (*worker).block, timeout: firstArgument},
+		"xread":      {run: (*worker).readStreams, whole: (*worker).readStreams, timeout: blockOption, fromNow: true},
+		"xreadgroup": {run: (*worker).readStreams, whole: (*worker).readStreams, timeout: blockOption},
 
 		// Commands about all keys.
-		"scan":      {run: onOwners((*worker).scan), allKeys: true},
-		"keys":      {run: onOwners((*worker).keys), allKeys: true},
-		"dbsize":    {run: onOwners((*worker).dbSize), allKeys: true},
-		"randomkey": {run: onOwners((*worker).randomKey), allKeys: true},
-		"flushdb":   {run: onReachable((*worker).flush), allKeys: true},
-		"flushall":  {run: onReachable((*worker).flush), allKeys: true},
+		"scan":      {run: onOwners((*worker).scan), whole: (*worker).scanWhole, allKeys: true, inMulti: multiIfWhole},
+		"keys":      {run: onOwners((*worker).keys), allKeys: true, inMulti: multiIfWhole},
+		"dbsize":    {run: onOwners((*worker).dbSize), allKeys: true, inMulti: multiIfWhole},
+		"randomkey": {run: onOwners((*worker).randomKey), allKeys: true, inMulti: multiIfWhole},
+		"flushdb":   {run: onReachable((*worker).flush), allKeys: true, inMulti: multiIfWhole},
+		"flushall":  {run: flushAll, whole: flushAll, allKeys: true, allDatabases: true},
 
 		// Transactions.
 		"multi":   {run: (*worker).multi, inMulti: multiImmediate},
 		"exec":    {run: (*worker).exec, inMulti: multiImmediate, commits: true},
 		"discard": {run: (*worker).discard, inMulti: multiImmediate},
-		"watch":   {run: (*worker).watchKeys, inMulti: multiImmediate},
+		"watch":   {run: (*worker).watchKeys, whole: (*worker).watchKeys, inMulti: multiImmediate},
 		"unwatch": local(unwatch),
 
 		// Scripts and functions.
@@ -95,13 +95,13 @@ func generalCommands() map[string]command {
 		"fcall":            {teach: (*worker).teachFCall},
 		"fcall_ro":         {teach: (*worker).teachFCall},
 		"script":           refused(whyScriptDebug),
-		"script|load":      {run: onOwners((*worker).scriptLoad)},
-		"script|exists":    {run: onOwners((*worker).scriptExists)},
+		"script|load":      {run: inWhole(onServing((*worker).scriptLoad), (*worker).scriptLoadWhole), inMulti: multiIfWhole, teach: (*worker).teachLoad},
+		"script|exists":    {run: inWhole(onServing((*worker).scriptExists), (*worker).passWhole), inMulti: multiIfWhole, teach: (*worker).teachExists},
 		"script|flush":     {run: onReachable((*worker).scriptFlush)},
 		"script|kill":      {run: (*worker).killScript},
 		"script|help":      {run: onOwners((*worker).anyOne)},
-		"function|load":    {run: onOwners((*worker).functionLoad)},
-		"function|restore": {run: onOwners((*worker).functionRestore)},
+		"function|load":    {run: onServing((*worker).functionLoad)},
+		"function|restore": {run: onServing((*worker).functionRestore)},
 		"function|delete":  {run: onReachable((*worker).functionDelete)},
 		"function|flush":   {run: onReachable((*worker).functionFlush)},
 		"function|kill":    {run: (*worker).killScript},
@@ -205,7 +205,3 @@ func local(reply replier) command { return command{run: answer(reply), inMulti: 
 func refused(why string) command {
 	return command{run: (*worker).refuse, whyNot: why, inMulti: multiRefused}
 }
-
-// onOwners and onReachable run a command about many servers once the connections to those servers are ready.
-func onOwners(run handler) handler    { return whenOpen((*worker).owners, run) }
-func onReachable(run handler) handler { return whenOpen((*worker).reachable, run) }

@@ -38,21 +38,21 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 			return true
 		}
 	}
+	if (cl.db != 0 || c.databases != nil) && c.data && !cl.onlyListens() {
+		if ok, err := w.enterDatabase(cl, c, cmd.Args); !ok {
+			return w.waitOrTurnAway(cl, c, err)
+		}
+	}
 	if w.gate != nil {
-		switch ok, err := w.gate.admit(cl, c, cmd); {
-		case err != nil:
-			delete(w.opening, cl)
-			w.turnAway(cl, c, err)
-			return true
-		case !ok:
-			return false
+		if ok, err := w.gate.admit(cl, c, cmd); !ok {
+			return w.waitOrTurnAway(cl, c, err)
 		}
 	}
 	var begun bool
 	if cl.session != nil {
 		begun = w.inSession(cl, c, cmd)
 	} else {
-		begun = c.run(w, cl, c, cmd)
+		begun = c.handlerIn(cl.db)(w, cl, c, cmd)
 	}
 	if begun && len(w.opening) > 0 {
 		delete(w.opening, cl)
@@ -107,12 +107,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	to := w.route(key)
-	if c.sorts && w.sortsElsewhere(cmd.Args, to.vnode) {
-		cl.refuse(w, errSortPattern)
-		return true
-	}
-	u, err := w.owner(to, cl.proto)
+	u, err := w.owner(w.route(key), cl.proto)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -137,10 +132,10 @@ func isOurs(name []byte) bool {
 	return len(name) >= len(cache.Prefix) && string(name[:len(cache.Prefix)]) == cache.Prefix
 }
 
-// together sends a command about several keys to the one server that owns them all. Keys of different vnodes are refused even if they
-// lie on one server today: tomorrow they may not.
+// together sends a command about several keys to the one server that owns them all. In a spread database, keys of different
+// vnodes are refused even if they lie on one server today: tomorrow they may not.
 func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
-	to, err := w.routeKeys(c, cmd, (*worker).senseless)
+	to, err := w.routeKeys(cl.db, c, cmd, (*worker).senseless)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -187,46 +182,57 @@ func orServersError(run handler) handler {
 	}
 }
 
-// routeKeys returns the one route of all keys of a command. onRow makes the error for a key that is a row, which is in
-// w.key.
-func (w *worker) routeKeys(c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {
-	if c.check != nil {
-		if err := c.check(c, cmd.Args); err != nil {
-			return route{}, err
-		}
+// routeKeys returns the one route of all keys of a command in a database. onRow makes the error for a key that is a
+// row, which is in w.key. Keys of one vnode get its route in a whole database 0 too, so that a transaction or a blocked
+// command on them goes on when the database is spread.
+func (w *worker) routeKeys(db int, c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {
+	whole, isWhole := w.wholeRoute(db)
+	if db != 0 {
+		return whole, nil
 	}
 	positions, err := c.info.Keys(cmd.Args, w.positions[:0])
 	w.positions = positions
-	if err != nil {
+	switch {
+	case isWhole && (err != nil || len(positions) == 0):
+		return whole, nil // the server knows best what is wrong
+	case err != nil:
 		return route{}, err
+	case len(positions) == 0:
+		return route{}, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside in a spread database: "+
+			"no key, no server; SELECT a whole one", spoken(c.info.Name)))
 	}
-	if len(positions) == 0 {
-		return route{}, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside: no key, no server", spoken(c.info.Name)))
-	}
-	var all route
+	all := w.route(cmd.Args[positions[0]])
 	for i, p := range positions {
 		key := cmd.Args[p]
 		w.sample(key)
-		isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
-		if err == nil && isRow {
-			err = onRow(w, c)
-		}
-		if err == nil {
-			err = checkPlain(key)
-		}
-		to := w.route(key)
-		if err == nil && i > 0 && to.vnode != all.vnode {
-			err = errCrossSlot
-		}
-		if err != nil {
+		if err := w.checkPlainKey(c, key, onRow); err != nil {
 			return route{}, err
 		}
-		all = to
+		if i > 0 && !all.whole && w.route(key).vnode != all.vnode {
+			if !isWhole {
+				return route{}, w.crossSlot()
+			}
+			all = whole
+		}
 	}
-	if c.sorts && w.sortsElsewhere(cmd.Args, all.vnode) {
-		return route{}, errSortPattern
+	if c.sorts && !all.whole && w.sortsElsewhere(cmd.Args, all.vnode) {
+		if !isWhole {
+			return route{}, errSortPattern
+		}
+		all = whole
 	}
 	return all, nil
+}
+
+// checkPlainKey refuses a name in database 0 that is a row's, by onRow, or a reserved one.
+func (w *worker) checkPlainKey(c *command, key []byte, onRow func(*worker, *command) error) error {
+	switch isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key); {
+	case err != nil:
+		return err
+	case isRow:
+		return onRow(w, c)
+	}
+	return checkPlain(key)
 }
 
 // senseless says that a command cannot be used on the row in w.key.

@@ -84,28 +84,52 @@ func (w *worker) owners(proto int) ([]*upstream, error) {
 	return all, nil
 }
 
-// reachable returns the connections to all servers that are in use, or have been until lately: what is to be gone must be gone there too when
-// they come to own something again. One that was given up is emptied before it owns anything.
-func (w *worker) reachable(proto int) ([]*upstream, error) {
-	t := w.routes.topology
-	if t == nil {
-		return nil, errNoTopology
-	}
+// serving returns a client's connections to all servers that have keys of any database.
+func (w *worker) serving(cl *client) ([]*upstream, error) {
+	return w.upstreamsOf(cl, func(i int) bool { return slices.Contains(w.routes.serving, uint16(i)) })
+}
+
+// reachable adds to serving the servers that have been in use until lately: what is to be gone must be gone there too
+// when they come to own something again. One that was given up is emptied before it owns anything.
+func (w *worker) reachable(cl *client) ([]*upstream, error) {
+	return w.upstreamsOf(cl, func(i int) bool {
+		return w.routes.topology.Caches[i].Reachable() || slices.Contains(w.routes.serving, uint16(i))
+	})
+}
+
+// upstreamsOf returns a connection to each chosen server. To the server of the client's whole database it is the one
+// that carries the client's other commands, so that they keep their order.
+func (w *worker) upstreamsOf(cl *client, chosen func(server int) bool) ([]*upstream, error) {
+	own, _ := w.wholeRoute(cl.db)
 	var all []*upstream
-	for i := range t.Caches {
-		if t.Caches[i].Reachable() || slices.Contains(w.routes.owners, uint16(i)) {
-			all = append(all, w.routes.upstreams[i][proto-2])
+	for i := range w.routes.upstreams {
+		switch {
+		case !chosen(i):
+		case i == int(own.server):
+			all = append(all, w.shared(own, cl.proto))
+		default:
+			all = append(all, w.routes.upstreams[i][cl.proto-2])
 		}
 	}
 	if all == nil {
-		return nil, errNoCacheServer
+		return nil, w.noOwner()
 	}
 	return all, nil
 }
 
+// onOwners, onServing and onReachable run a command about many servers once the connections to those are ready.
+func onOwners(run handler) handler {
+	return whenOpen(func(w *worker, cl *client) ([]*upstream, error) { return w.owners(cl.proto) }, run)
+}
+func onServing(run handler) handler   { return whenOpen((*worker).serving, run) }
+func onReachable(run handler) handler { return whenOpen((*worker).reachable, run) }
+
 // anyOne passes a command on to one server, where all must give the same answer.
 func (w *worker) anyOne(cl *client, c *command, cmd resp.Command) bool {
 	all, err := w.owners(cl.proto)
+	if to, whole := w.wholeRoute(cl.db); whole {
+		all = slices.Insert(all, 0, w.shared(to, cl.proto))
+	}
 	for _, u := range all {
 		if err = u.room(); err == nil {
 			w.teachFunctions(u)

@@ -50,16 +50,17 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	s.tx, s.watch = nil, nil
+	s.tx, s.watch, cl.db = nil, nil, tx.began // a queued SELECT takes effect when the server has run the transaction
 	r := w.begin(cl, c, tx)
-	tx.request, tx.alone = r, watched != nil
+	tx.request, tx.alone = r, u != nil && (watched != nil || tx.selects)
 	if u == nil {
 		w.finishExec(tx, emptyArray)
 		return true
 	}
 	if tx.alone {
-		cl.hold() // what follows goes by a shared connection and must not overtake it
+		cl.hold() // what follows goes by another connection and must not overtake it
 	}
+	tx.selectOnServer(int(tx.unit.db))
 	if tx.sent == 0 {
 		tx.raw = resp.AppendCommandString(tx.raw, "MULTI")
 	}
@@ -84,11 +85,19 @@ func nullArray(proto int) []byte {
 // execVia returns the connection for the transaction; nil when all of it is answered here. An error means that nothing has run.
 func (w *worker) execVia(cl *client) (*upstream, error) {
 	s := cl.session
-	switch {
-	case s.watch == nil && s.tx.sent == 0:
+	all, needed := s.execUnit()
+	if !needed {
 		return nil, nil
+	}
+	to, err := w.routeAgain(all)
+	if err == nil {
+		err = w.sideBySide(s.tx.across)
+	}
+	switch {
+	case err != nil:
+		return nil, err
 	case s.watch == nil:
-		return w.owner(w.routeOf(s.tx.vnode), cl.proto)
+		return w.owner(to, cl.proto)
 	case s.watch.lost != nil:
 		return nil, &CacheDownError{Server: s.watch.place.name, Err: fmt.Errorf("the connection that watched the keys is lost; nothing has run: %w", s.watch.lost)}
 	}
@@ -150,12 +159,12 @@ func (tx *transaction) refused(w *worker, part int32, err error) {
 // was changed, a null.
 func (w *worker) finishExec(tx *transaction, frame []byte) {
 	r, cl := tx.request, tx.request.client
-	if cl == nil || len(tx.locals) == 0 || resp.IsNull(frame) {
+	if cl == nil || len(tx.locals) == 0 && len(tx.hidden) == 0 || resp.IsNull(frame) {
 		w.finish(r, frame)
 		return
 	}
-	elements, ok := resp.ElementsOf(frame)
-	if !ok || elements.Len() != tx.sent {
+	replies, ok := tx.visibleReplies(frame)
+	if !ok {
 		w.fail(r, errStrangeReply)
 		return
 	}
@@ -167,8 +176,7 @@ func (w *worker) finishExec(tx *transaction, frame []byte) {
 			locals = locals[1:]
 			continue
 		}
-		element, _ := elements.Next() // counted above
-		out = append(out, element...)
+		out, replies = append(out, replies[0]...), replies[1:]
 	}
 	w.finish(r, out)
 }

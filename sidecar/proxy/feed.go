@@ -32,7 +32,7 @@ const feedBeat = 10 * time.Second
 // feedOf returns the feed from a cache server.
 func (h *hub) feedOf(server uint16) *feed {
 	c := &h.worker.routes.topology.Caches[server]
-	key := upstreamKey{c.Name, c.Addr, 3}
+	key := upstreamKey{name: c.Name, addr: c.Addr, proto: 3}
 	f := h.feeds[key]
 	if f == nil {
 		f = &feed{hub: h, key: key, up: h.worker.newUpstream(key), topics: map[*topic]*standing{}, owed: map[feedTopic]int{}}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strconv"
 
 	"ringside/internal/failpoint"
 	"ringside/resp"
@@ -27,6 +28,7 @@ const (
 	stepID
 	stepInfo
 	stepMarker
+	stepSelect
 	stepPing // of a feed
 	stepNone // not of the handshake, but nobody waits for the reply either
 )
@@ -201,15 +203,31 @@ func (u *upstream) shake(step int32, frame []byte) error {
 			return nil
 		}
 		if u.worker.heard(u.name, m); u.conn != nil && !u.ready {
-			u.begin()
-			u.worker.reached(u.name)
+			u.selectOrBegin()
 		}
 		return nil
+	case step == stepSelect && isError:
+		return refused("SELECT " + strconv.Itoa(u.db))
+	case step == stepSelect:
+		u.begin()
+		u.worker.reached(u.name)
 	}
 	if step == stepInfo && u.bare {
 		u.begin()
 	}
 	return nil
+}
+
+// selectOrBegin goes on with a handshake whose marker fits. SELECT comes last, because the marker is in database 0.
+func (u *upstream) selectOrBegin() {
+	switch {
+	case u.db == 0:
+		u.begin()
+		u.worker.reached(u.name)
+	case !u.selecting:
+		u.selecting = true
+		u.ask(stepSelect, "SELECT", strconv.Itoa(u.db))
+	}
 }
 
 // runIDOf finds the run_id in the reply to INFO server; empty if there is none.

@@ -262,6 +262,7 @@ func (w *worker) routePlain() {
 			w.routes.owners = append(w.routes.owners, uint16(i))
 		}
 	}
+	w.routeDatabases()
 }
 
 // reviewAll brings all connections in line with a new topology.

@@ -45,17 +45,6 @@ func ping(_ *client, cmd resp.Command, dst []byte) []byte {
 
 func echo(_ *client, cmd resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, cmd.Args[1]) }
 
-func selectDB(_ *client, cmd resp.Command, dst []byte) []byte {
-	n, err := strconv.Atoi(string(cmd.Args[1]))
-	switch {
-	case err != nil:
-		return resp.AppendError(dst, string(errNotNumber))
-	case n != 0:
-		return resp.AppendError(dst, "ERR DB index is out of range")
-	}
-	return resp.AppendSimple(dst, "OK")
-}
-
 func clock(cl *client, _ resp.Command, dst []byte) []byte {
 	now := cl.worker.loop.Now()
 	dst = resp.AppendArray(dst, 2)
@@ -210,7 +199,7 @@ func (w *worker) reset(cl *client, c *command, _ resp.Command) bool {
 		return false
 	}
 	cl.endSession(errNotNeeded)
-	cl.proto, cl.name, cl.silent = 2, "", false
+	cl.proto, cl.db, cl.name, cl.silent = 2, 0, "", false
 	cl.conn.Mute(false)
 	cl.setAuthed(w.server.cfg.Password == "")
 	r := w.newRequest(cl, c.index, kindAway)

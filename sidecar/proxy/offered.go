@@ -1,9 +1,7 @@
 package proxy
 
 import (
-	"bytes"
 	"fmt"
-	"strconv"
 
 	"ringside/resp"
 )
@@ -14,7 +12,6 @@ const (
 	whyOneServer   = "it is about the insides of one server: connect to that"
 	whyNoReplicas  = "there is no primary and no replica here; the cache servers are on a ring, see RING NODES"
 	whyShared      = "it is for whoever runs the cache servers, which others use too"
-	whyOneDatabase = "there is one database"
 	whyModules     = "modules are for whoever runs the cache servers"
 	whyRingPlaces  = "keys lie where the ring places them; use DUMP and RESTORE"
 	whyOneUser     = "there is one user, default, whose password is in the configuration file"
@@ -27,13 +24,13 @@ const (
 )
 
 // refuse is the handler of a command that is not offered.
-func (w *worker) refuse(cl *client, c *command, cmd resp.Command) bool {
-	cl.refuse(w, notOffered(c, cmd.Args))
+func (w *worker) refuse(cl *client, c *command, _ resp.Command) bool {
+	cl.refuse(w, notOffered(c))
 	return true
 }
 
-// notOffered returns the refusal of a command, whatever its arguments are.
-func notOffered(c *command, _ [][]byte) error {
+// notOffered returns the refusal of a command.
+func notOffered(c *command) error {
 	text := fmt.Sprintf("ERR %s is not offered by ringside", spoken(c.info.Name))
 	if c.whyNot != "" {
 		text += ": " + c.whyNot
@@ -41,25 +38,4 @@ func notOffered(c *command, _ [][]byte) error {
 	return resp.Refusal(text)
 }
 
-const (
-	errDatabase = resp.Refusal("ERR DB index is out of range")
-	errNumber   = resp.Refusal("ERR value is not an integer or out of range")
-)
-
-// checkCopy refuses COPY to another database. The proxy offers one; a cache server may have more, where no client
-// would find the key again.
-func checkCopy(_ *command, args [][]byte) error {
-	for i := 3; i < len(args); i++ {
-		if !bytes.EqualFold(args[i], []byte("db")) || i+1 == len(args) {
-			continue // what else is wrong the server will say
-		}
-		i++
-		switch n, err := strconv.ParseInt(string(args[i]), 10, 64); {
-		case err != nil:
-			return errNumber
-		case n != 0:
-			return errDatabase
-		}
-	}
-	return nil
-}
+const errNumber = resp.Refusal("ERR value is not an integer or out of range")

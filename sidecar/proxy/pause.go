@@ -23,7 +23,7 @@ func pausedCommands() *commands {
 		switch {
 		case c.info.Flags.Has(resp.FlagWrite), c.info.Flags.Has(resp.FlagMayReplicate), c.commits,
 			c.teach != nil && !c.info.Flags.Has(resp.FlagReadonly):
-			c.run = func(*worker, *client, *command, resp.Command) bool { return false }
+			c.run, c.whole = func(*worker, *client, *command, resp.Command) bool { return false }, nil
 		}
 	}
 	return t

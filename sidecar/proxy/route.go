@@ -3,34 +3,90 @@ package proxy
 import "ringside/ring"
 
 // route says where a plain key or a channel goes. It holds until the worker adopts a topology or hears that a hand-over
-// has gone on. State that lasts longer (a transaction, a watch, a blocked command, a subscription) keeps the vnode and
-// asks routeOf again.
+// has gone on. State that lasts longer (a transaction, a watch, a blocked command, a subscription) keeps the unit and
+// asks again.
 //
 // Rows have a rule of their own: see worker.entry.
 type route struct {
-	// vnode is the unit that moves between servers. Keys can be used in one command only if they have the same.
-	vnode uint16
-	// server is the index of the cache server that serves the vnode: in a hand-over the former owner, until the keys
+	unit
+	// server is the index of the cache server that serves the unit: in a hand-over the former owner, until the keys
 	// are handed. It is ring.None if there is none.
 	server uint16
 }
 
-// route returns where a plain key or a channel goes. It is the only place that turns such a name into a vnode.
+// unit is a set of keys that moves between servers at one instant: a vnode of database 0, or a whole database. Keys can
+// be used in one command only if one unit has them all.
+type unit struct {
+	vnode uint16 // 0 if whole
+	db    int8
+	whole bool
+}
+
+// route returns where a plain key of database 0 or a channel goes. It is the only place that turns such a name into a
+// vnode.
 func (w *worker) route(key []byte) route { return w.routeOf(w.hasher.Vnode(ring.CacheKey(key))) }
 
 // routeOf returns where the plain keys and channels of a vnode go.
 func (w *worker) routeOf(vnode uint16) route {
-	return route{vnode: vnode, server: w.routes.placement.At(vnode)}
+	return route{unit{vnode: vnode}, w.routes.placement.At(vnode)}
 }
 
-// owner returns the worker's shared connection to the server of a route, in a client's protocol. An error says that
-// there is no server, or that the connection can take no request.
+// routeIn returns where a plain key of a database goes.
+func (w *worker) routeIn(db int, key []byte) route {
+	if db == 0 {
+		return w.route(key)
+	}
+	to, _ := w.wholeRoute(db)
+	return to
+}
+
+// wholeRoute returns the route of all keys of a database. It reports false if the database is spread, has no server
+// yet, or is noDatabase.
+func (w *worker) wholeRoute(db int) (route, bool) {
+	to := route{unit{db: int8(db), whole: true}, ring.None}
+	if db != noDatabase {
+		to.server = w.routes.databases[db].server
+	}
+	return to, to.server != ring.None
+}
+
+// routeAgain returns where a unit goes now. It fails for database 0 as a whole once that is spread.
+func (w *worker) routeAgain(u unit) (route, error) {
+	if !u.whole {
+		return w.routeOf(u.vnode), nil
+	}
+	to, ok := w.wholeRoute(int(u.db))
+	if !ok && u.db == 0 {
+		return to, w.crossSlot()
+	}
+	return to, nil
+}
+
+// commonUnit returns the smallest unit that has the keys of two units of one database.
+func (w *worker) commonUnit(a, b unit) (unit, error) {
+	if a == b {
+		return a, nil
+	}
+	to, err := w.routeAgain(unit{db: a.db, whole: true})
+	return to.unit, err
+}
+
+// owner returns the worker's shared connection to the server and database of a route, in a client's protocol. An error
+// says that there is no server, or that the connection can take no request.
 func (w *worker) owner(to route, proto int) (*upstream, error) {
 	if to.server == ring.None {
 		return nil, w.noOwner()
 	}
-	u := w.routes.upstreams[to.server][proto-2]
+	u := w.shared(to, proto)
 	return u, u.room()
+}
+
+// shared is owner for a route that has a server. It does not open the connection.
+func (w *worker) shared(to route, proto int) *upstream {
+	if to.db != 0 {
+		return w.routes.databases[to.db].upstreams[proto-2]
+	}
+	return w.routes.upstreams[to.server][proto-2]
 }
 
 // noOwner says why a route has no server.
@@ -41,17 +97,27 @@ func (w *worker) noOwner() error {
 	return errNoCacheServer
 }
 
-// handoverOf returns the hand-over that the keys of a route are part of, or nil.
+// handoverOf returns the hand-over that the keys of a route are part of, or nil. While database 0 is whole, vnode 0
+// stands for all of its vnodes: see wholeServer.
 func (w *worker) handoverOf(to route) *handover {
 	if w.gate == nil {
 		return nil
 	}
-	if n := w.routes.topology.HandoverOf(to.vnode); n >= 0 {
-		return w.gate.handovers[n]
+	n := w.routes.topology.HandoverOf(to.vnode)
+	if to.db != 0 {
+		n = w.routes.topology.DatabaseHandover(int(to.db))
 	}
-	return nil
+	if n < 0 {
+		return nil
+	}
+	return w.gate.handovers[n]
 }
 
 // finalOwner returns the index of the server that has the keys of a route once any hand-over is done, or ring.None.
 // The worker must have a topology.
-func (w *worker) finalOwner(to route) uint16 { return w.routes.topology.PlainOf(to.vnode) }
+func (w *worker) finalOwner(to route) uint16 {
+	if to.db != 0 {
+		return w.routes.topology.DatabaseOf(int(to.db))
+	}
+	return w.routes.topology.PlainOf(to.vnode)
+}

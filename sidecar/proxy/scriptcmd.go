@@ -15,7 +15,7 @@ func (w *worker) teachEvalSHA(u *upstream, args [][]byte) { w.teachScript(u, arg
 func (w *worker) teachFCall(u *upstream, _ [][]byte) { w.teachFunctions(u) }
 
 func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.owners(cl.proto)
+	servers, err := w.serving(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -33,7 +33,7 @@ func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
 
 // scriptExists is SCRIPT EXISTS sha...: a script is there if all servers have it, or if we would teach it to them.
 func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.owners(cl.proto)
+	servers, err := w.serving(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -76,7 +76,7 @@ func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command) bool {
 // scriptFlush is SCRIPT FLUSH [ASYNC|SYNC]. Ringside's own scripts go with the others; it sends them again when it is told that they are
 // missing.
 func (w *worker) scriptFlush(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl.proto)
+	servers, err := w.reachable(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -95,8 +95,8 @@ func (w *worker) killScript(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	var servers []*upstream
-	for _, i := range w.routes.owners {
-		u := w.newUpstream(upstreamKey{t.Caches[i].Name, t.Caches[i].Addr, cl.proto})
+	for _, i := range w.routes.serving {
+		u := w.newUpstream(upstreamKey{name: t.Caches[i].Name, addr: t.Caches[i].Addr, proto: cl.proto})
 		u.retired, u.bare = true, true // closes when it has been answered
 		servers = append(servers, u)
 	}
@@ -110,7 +110,7 @@ func (w *worker) killScript(cl *client, c *command, cmd resp.Command) bool {
 
 // functionLoad is FUNCTION LOAD [REPLACE] code.
 func (w *worker) functionLoad(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.owners(cl.proto)
+	servers, err := w.serving(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -127,7 +127,7 @@ func (w *worker) functionLoad(cl *client, c *command, cmd resp.Command) bool {
 
 // functionDelete is FUNCTION DELETE name: it succeeds if any server had the library and all could be asked.
 func (w *worker) functionDelete(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl.proto)
+	servers, err := w.reachable(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -140,7 +140,7 @@ func (w *worker) functionDelete(cl *client, c *command, cmd resp.Command) bool {
 
 // functionFlush is FUNCTION FLUSH [ASYNC|SYNC].
 func (w *worker) functionFlush(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl.proto)
+	servers, err := w.reachable(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -153,7 +153,7 @@ func (w *worker) functionFlush(cl *client, c *command, cmd resp.Command) bool {
 // functionRestore is FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]. The payload's format is the servers' own, so one of them is asked
 // afterwards what was in it.
 func (w *worker) functionRestore(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.owners(cl.proto)
+	servers, err := w.serving(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true

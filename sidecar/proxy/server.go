@@ -84,6 +84,7 @@ type Server struct {
 	lastSlow       atomic.Int64 // entries that the slow log ever had
 	latencyReset   atomic.Int64 // those before are hidden from LATENCY
 	sweeps         atomic.Int64 // commands under way that go through all names
+	nextCrossSlot  atomic.Int64 // worker.now from which CROSSSLOT is logged again
 	draining       atomic.Bool
 	slowSeed       maphash.Seed
 	rule           rowroute.Rule

@@ -26,9 +26,9 @@ type session struct {
 	subs  subscriptions
 }
 
-// place is where the plain keys of a vnode lived, and in which process.
+// place is where the plain keys of a unit lived, and in which process.
 type place struct {
-	vnode             uint16
+	unit
 	name, addr, runID string
 }
 
@@ -60,7 +60,7 @@ func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
 	if cl.session.tx != nil && c.inMulti != multiImmediate {
 		return w.queue(cl, c, cmd)
 	}
-	return c.run(w, cl, c, cmd)
+	return c.handlerIn(cl.db)(w, cl, c, cmd)
 }
 
 // ownCall is the task of a request that goes by the client's own connection. The client's later commands, which may go by another, wait
@@ -75,7 +75,7 @@ type ownCall struct {
 	// Of a command that may wait for data:
 	blocking  *command
 	args      [][]byte
-	vnode     uint16
+	unit      unit
 	deadline  int64         // worker.now; 0: it waits without end
 	calledOff bool          // to be begun anew
 	parting   *evloop.Timer // not nil: see passEOF
@@ -166,12 +166,16 @@ func (w *worker) placeOf(to route) (place, error) {
 		return place{}, w.noOwner()
 	}
 	c := &w.routes.topology.Caches[to.server]
-	return place{vnode: to.vnode, name: c.Name, addr: c.Addr, runID: c.RunID}, nil
+	return place{unit: to.unit, name: c.Name, addr: c.Addr, runID: c.RunID}, nil
 }
 
-// stillAt reports whether a vnode lives at a place now.
+// stillAt reports whether a unit lives at a place now.
 func (w *worker) stillAt(p place) bool {
-	now, err := w.placeOf(w.routeOf(p.vnode))
+	if _, whole := w.wholeRoute(int(p.db)); p.whole && !whole {
+		return false
+	}
+	to, _ := w.routeAgain(p.unit)
+	now, err := w.placeOf(to)
 	return err == nil && now == p
 }
 
@@ -192,13 +196,13 @@ func (w *worker) keysMoved() {
 	}
 }
 
-// ownOf returns the client's own connection to the server of this index, in the protocol that the client speaks. It is opened on first
+// ownOf returns the client's own connection to the server and database of a route, in the protocol that the client speaks. It is opened on first
 // use, at most one for each client, and closed with the client, after a while without use, or when another server is wanted.
-func (w *worker) ownOf(cl *client, server uint16) (*upstream, error) {
+func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 	s := cl.needSession()
-	c := &w.routes.topology.Caches[server]
+	c := &w.routes.topology.Caches[to.server]
 	if u := s.own; u != nil {
-		if u.name == c.Name && u.addr == c.Addr && u.proto == cl.proto {
+		if u.name == c.Name && u.addr == c.Addr && u.proto == cl.proto && u.db == int(to.db) {
 			return u, u.room()
 		}
 		s.own = nil
@@ -213,7 +217,7 @@ func (w *worker) ownOf(cl *client, server uint16) (*upstream, error) {
 		w.stats.privatesRefused++
 		return nil, fmt.Errorf("%w: this sidecar may have %d", errManyPrivate, limit)
 	}
-	s.own = w.newUpstream(upstreamKey{c.Name, c.Addr, cl.proto})
+	s.own = w.newUpstream(upstreamKey{c.Name, c.Addr, cl.proto, int(to.db)})
 	s.own.owner = cl
 	return s.own, s.own.room()
 }

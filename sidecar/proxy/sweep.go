@@ -22,6 +22,7 @@ type sweep struct {
 	pattern  []byte
 	proto    int
 	deadline int64
+	whole    []*upstream  // FLUSHALL: to the databases 1 to 15
 	change   uint64       // lastChange when it was begun
 	steps    int          // gate.steps when it was begun
 	rounds   []sweepRound // still to come, the present one included
@@ -80,16 +81,25 @@ func (w *worker) dbSize(cl *client, c *command, _ resp.Command) bool {
 	return w.sweep(cl, c, &sweep{kind: sweepCount})
 }
 
-// flush is FLUSHDB and FLUSHALL [ASYNC|SYNC]: it deletes all names but those of rows' entries, which are ringside's own. Its reply comes when
+// flush is FLUSHDB [ASYNC|SYNC] of database 0: it deletes all names but those of rows' entries, which are ringside's own. Its reply comes when
 // the last is gone, whichever way was asked for: UNLINK frees memory in the background. Keys that are set meanwhile by others
 // may or may not be deleted. While keys are handed over, their former owners come first, then the leases of those who carry them, then all
 // others: what a carrier has read on a former owner before it was flushed is not put on a new one any more.
 func (w *worker) flush(cl *client, c *command, cmd resp.Command) bool {
+	return w.flushWith(cl, c, cmd, nil)
+}
+
+// flushAll is FLUSHALL: flush, and a FLUSHDB of each other database that has a server.
+func (w *worker) flushAll(cl *client, c *command, cmd resp.Command) bool {
+	return w.flushWith(cl, c, cmd, w.databaseUpstreams(cl.proto))
+}
+
+func (w *worker) flushWith(cl *client, c *command, cmd resp.Command, whole []*upstream) bool {
 	if len(cmd.Args) > 2 || len(cmd.Args) == 2 && !bytes.EqualFold(cmd.Args[1], []byte("async")) && !bytes.EqualFold(cmd.Args[1], []byte("sync")) {
 		cl.refuse(w, errSyntax)
 		return true
 	}
-	return w.sweep(cl, c, &sweep{kind: sweepFlush})
+	return w.sweep(cl, c, &sweep{kind: sweepFlush, whole: whole})
 }
 
 func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
@@ -107,6 +117,14 @@ func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
 		s.fail(errNoCacheServer)
 		s.end(w)
 		return true
+	}
+	for _, u := range s.whole {
+		if err := u.room(); err != nil {
+			s.fail(err)
+			continue
+		}
+		s.open++
+		u.sendCommand(s.r, stepUnlink, []byte("FLUSHDB"), []byte("ASYNC"))
 	}
 	s.plan(w)
 	return true
@@ -162,7 +180,7 @@ func (s *sweep) start(w *worker) {
 		}
 	}
 	// The extra one keeps the round from being over before the last part has begun.
-	s.open = len(s.parts) + 1
+	s.open += len(s.parts) + 1
 	for i := range s.parts {
 		s.scan(w, i, 0)
 	}

@@ -14,14 +14,15 @@ import (
 // it is sent on the connection that watches, which is the client's own. The price: an error that only the server can know (no memory
 // left) shows at EXEC, not in place of +QUEUED; the transaction is called off then just the same.
 //
-// All keys are in one vnode. Commands that are answered here are run when the server has answered, if it has run the transaction.
+// All keys are in one unit, or in whole databases on one server (wholemulti.go). Commands that are answered here are run when the server has answered, if it has run the transaction.
 type transaction struct {
 	raw    []byte // MULTI and the commands for the server; nothing while there are none
 	sent   int    // how many those are
 	locals []localCommand
 	n      int // all commands
-	vnode  uint16
-	placed bool // vnode is known
+	unit   unit
+	placed bool // unit is known
+	selection
 	// scripts: one of the commands runs a script, which the server may have to be taught.
 	scripts bool
 	// aborted: a command was refused, so EXEC will be.
@@ -29,7 +30,7 @@ type transaction struct {
 
 	// Once EXEC has come.
 	request      *request
-	alone        bool // by the client's own connection
+	alone        bool // the client's later commands wait for it
 	multiRefused bool
 	refusal      string // the server's, of a command
 }
@@ -48,14 +49,18 @@ type watch struct {
 	moved bool  // another server has the keys, or had them meanwhile
 }
 
-// fits says why a command at p cannot go by the connection that watches, the only one of its own that a client may have.
-func (x *watch) fits(p place) error {
-	switch {
-	case x.place.vnode != p.vnode:
-		return errCrossSlot
-	case x.moved: // EXEC will fail: it is all the same what is watched besides
-		return nil
-	case x.place != p:
+// besideWatch says why a command at p cannot go by the connection that watches, the only one of its own that a client
+// may have.
+func (w *worker) besideWatch(x *watch, p place) error {
+	if x.place.db != p.db {
+		return resp.Refusal(fmt.Sprintf("ERR keys of database %d are watched: UNWATCH before WATCH or a blocking command "+
+			"in another database", x.place.db))
+	}
+	if _, err := w.commonUnit(x.place.unit, p.unit); err != nil {
+		return err
+	}
+	p.unit = x.place.unit
+	if !x.moved && x.place != p { // once keys have moved EXEC will fail, whatever is watched besides
 		return errRingChanged
 	}
 	return nil
@@ -72,7 +77,9 @@ const (
 )
 
 // abort makes EXEC fail. What was queued is of no use any more.
-func (tx *transaction) abort() { *tx = transaction{aborted: true} }
+func (tx *transaction) abort() {
+	*tx = transaction{aborted: true, selection: selection{began: tx.began}}
+}
 
 // reject refuses a command that cannot even be begun, which calls off the transaction that it was to be part of.
 // c is nil if the command is not known.
@@ -93,7 +100,7 @@ func (w *worker) multi(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errNested)
 		return true
 	}
-	cl.needSession().tx = &transaction{}
+	cl.needSession().tx = &transaction{selection: selection{began: cl.db}}
 	return answer(ok)(w, cl, c, cmd)
 }
 
@@ -112,6 +119,9 @@ func (w *worker) drop(cl *client) {
 	s := cl.session
 	if s == nil {
 		return
+	}
+	if s.tx != nil {
+		cl.db = s.tx.began
 	}
 	s.tx = nil
 	w.unwatchOwn(s)
@@ -147,7 +157,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	if cl.owed > 0 {
 		return false
 	}
-	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
+	to, err := w.routeKeys(cl.db, c, cmd, (*worker).rowInTransaction)
 	s := cl.needSession()
 	var p place
 	if err == nil && s.watch != nil && s.watch.lost != nil && !s.watch.moved {
@@ -157,13 +167,13 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 		p, err = w.placeOf(to)
 	}
 	if err == nil && s.watch != nil {
-		if err = s.watch.fits(p); err == nil && s.watch.moved {
+		if err = w.besideWatch(s.watch, p); err == nil && s.watch.moved {
 			return answer(ok)(w, cl, c, cmd)
 		}
 	}
 	var u *upstream
 	if err == nil {
-		u, err = w.ownOf(cl, to.server)
+		u, err = w.ownOf(cl, to)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -175,6 +185,8 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 	opens := s.watch == nil
 	if opens {
 		s.watch = &watch{place: p}
+	} else {
+		s.watch.place.unit, _ = w.commonUnit(s.watch.place.unit, p.unit) // besideWatch has found one
 	}
 	w.sendOwn(cl, c, cmd, u, &ownCall{opens: opens})
 	return true
@@ -183,7 +195,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 // queue puts a command into the transaction.
 func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 	s := cl.session
-	if err := w.enqueue(s, c, cmd); err != nil {
+	if err := w.enqueue(cl, c, cmd); err != nil {
 		s.tx.abort()
 		cl.refuse(w, err)
 		return true
@@ -197,12 +209,12 @@ func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 
 var queuedReply = []byte("+QUEUED\r\n")
 
-func (w *worker) enqueue(s *session, c *command, cmd resp.Command) error {
-	tx := s.tx
+func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
+	tx := cl.session.tx
 	switch {
 	case c.info.Flags.Has(resp.FlagNoMulti):
 		return errNotInMulti
-	case c.inMulti == multiLocal:
+	case c.inMulti == multiLocal, c.inMulti == multiImmediate: // SELECT, by queueSelect
 		if tx.aborted {
 			return nil
 		}
@@ -212,26 +224,34 @@ func (w *worker) enqueue(s *session, c *command, cmd resp.Command) error {
 		}
 		tx.locals = append(tx.locals, localCommand{at: tx.n, c: c, args: args})
 	default:
-		vnode, err := w.vnodeInMulti(c, cmd)
+		to, err := w.unitInMulti(cl.db, c, cmd)
 		if err != nil || tx.aborted {
 			return err
 		}
-		if tx.placed && vnode != tx.vnode || s.watch != nil && vnode != s.watch.place.vnode {
-			return errCrossSlot
+		if err := w.widen(cl, to, c, cmd.Args); err != nil {
+			return err
 		}
-		tx.vnode, tx.placed = vnode, true
-		if tx.sent == 0 {
-			tx.raw = resp.AppendCommandString(tx.raw, "MULTI")
+		tx.selectOnServer(int(to.db))
+		if to.db == 0 && c.allKeys {
+			cmd = resp.Command{Args: withoutReserved(c, cmd.Args)}
 		}
-		if cmd.Raw != nil {
-			tx.raw = append(tx.raw, cmd.Raw...)
-		} else {
-			tx.raw = resp.AppendCommand(tx.raw, cmd.Args...)
-		}
-		tx.sent++
+		tx.add(cmd)
 	}
 	tx.n++
 	return w.boundTransaction(tx)
+}
+
+// add appends a command for the server.
+func (tx *transaction) add(cmd resp.Command) {
+	if tx.sent == 0 {
+		tx.raw = resp.AppendCommandString(tx.raw, "MULTI")
+	}
+	if cmd.Raw != nil {
+		tx.raw = append(tx.raw, cmd.Raw...)
+	} else {
+		tx.raw = resp.AppendCommand(tx.raw, cmd.Args...)
+	}
+	tx.sent++
 }
 
 // commands returns the commands for the server.
@@ -280,19 +300,24 @@ func (w *worker) boundTransaction(tx *transaction) error {
 	return nil
 }
 
-// vnodeInMulti returns where a command of a transaction has to run.
-func (w *worker) vnodeInMulti(c *command, cmd resp.Command) (uint16, error) {
-	switch c.inMulti {
-	case multiByChannel: // a channel lives where a key of that name would
-		if isOurs(cmd.Args[1]) {
-			return 0, errOurChannel
-		}
-		return w.route(cmd.Args[1]).vnode, nil
-	case multiRefused:
-		return 0, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI", spoken(c.info.Name)))
+// unitInMulti returns where a command of a transaction has to run.
+func (w *worker) unitInMulti(db int, c *command, cmd resp.Command) (unit, error) {
+	whole, isWhole := w.wholeRoute(db)
+	switch {
+	case c.inMulti == multiByChannel && isOurs(cmd.Args[1]):
+		return unit{}, errOurChannel
+	case isWhole && (c.inMulti == multiByChannel || c.inMulti == multiIfWhole):
+		return whole.unit, nil
+	case c.inMulti == multiByChannel: // a channel lives where a key of that name would
+		return w.route(cmd.Args[1]).unit, nil
+	case c.inMulti == multiIfWhole:
+		return unit{}, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI in a spread database",
+			spoken(c.info.Name)))
+	case c.inMulti == multiRefused:
+		return unit{}, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI", spoken(c.info.Name)))
 	}
-	to, err := w.routeKeys(c, cmd, (*worker).rowInTransaction)
-	return to.vnode, err
+	to, err := w.routeKeys(db, c, cmd, (*worker).rowInTransaction)
+	return to.unit, err
 }
 
 // rowInTransaction says that the row in w.key cannot take part: it is on a shard, and its writes end before they are acknowledged.

@@ -21,6 +21,7 @@ type upstream struct {
 	name   string
 	addr   string
 	proto  int
+	db     int          // which the handshake selects
 	trust  *cache.Trust // in the server's copies of rows
 
 	conn    *evloop.Conn // nil: not connected, not connecting
@@ -28,10 +29,11 @@ type upstream struct {
 	calls   callQueue
 	scanner resp.Scanner
 	// ready: the handshake is over. What comes before that waits: the requests in early, their calls in waiting.
-	ready   bool
-	early   []byte
-	waiting callQueue
-	waitsBy string // what the connection would have said of itself when the first of them came
+	ready     bool
+	selecting bool // SELECT, its last step, has been sent
+	early     []byte
+	waiting   callQueue
+	waitsBy   string // what the connection would have said of itself when the first of them came
 	// behind: the server knows of a newer topology than the worker, which the handshake waits for until catchUp ends it; see await.go.
 	behind  *behindError
 	catchUp *evloop.Timer
@@ -304,7 +306,7 @@ func (u *upstream) lost(err error) {
 		u.relayLeft = 0
 		u.worker.cutRelayed(failed.pop().request)
 	}
-	u.gathering = false
+	u.gathering, u.selecting = false, false
 	u.conn, u.dialing, u.runID, u.calls, u.lastErr = nil, false, "", callQueue{}, err
 	u.ready, u.early, u.waiting, u.called, u.clientID, u.polling = false, nil, callQueue{}, "", 0, false
 	if u.timer != nil {

@@ -14,8 +14,12 @@ type waits struct {
 	carry time.Duration
 	// lose is how long keys whose server was lost are refused: by then no sidecar uses that server any more.
 	lose time.Duration
+	// place is how long the first command in a database waits until that has a server.
+	place time.Duration
 }
 
 func defaultWaits() waits {
-	return waits{hold: 5 * time.Second, settle: 3 * time.Second, carry: 5 * time.Second, lose: time.Second}
+	return waits{
+		hold: 5 * time.Second, settle: 3 * time.Second, carry: 5 * time.Second, lose: time.Second, place: 10 * time.Second,
+	}
 }

@@ -49,6 +49,7 @@ type worker struct {
 	trend      trend
 	callingOff map[*client]bool // commands that wait for data and are to be begun anew
 	opening    map[*client]*opening
+	placing    databaseSet // for which this worker has asked for a server
 
 	hub        *hub   // what clients listen to
 	collecting bool   // replies made at once are elements of an EXEC's
@@ -71,11 +72,14 @@ type routes struct {
 	scan *scanPlan
 	// owners are the indexes of the cache servers that own anything, or still hold plain keys of others.
 	owners []uint16
+	// serving are those, and the servers that have a whole database or are about to get one.
+	serving   []uint16
+	databases [topology.Databases]databaseRoute
 }
 
 type upstreamKey struct {
 	name, addr string
-	proto      int
+	proto, db  int
 }
 
 func newWorker(s *Server, loop *evloop.Loop) *worker {
@@ -84,6 +88,9 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
 	}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
+	for db := range w.routes.databases {
+		w.routes.databases[db].server = ring.None
+	}
 	w.waits = defaultWaits()
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
@@ -102,7 +109,6 @@ func (w *worker) turn() {
 // adopt makes t the topology that this worker acts by. Connections to servers that stay are kept.
 func (w *worker) adopt(t *topology.Topology) {
 	w.unsettle()
-	used := map[upstreamKey]bool{}
 	tables := w.server.tablesOf(t)
 	r := routes{
 		topology: t, rows: tables.rows,
@@ -110,21 +116,14 @@ func (w *worker) adopt(t *topology.Topology) {
 	}
 	for i := range t.Caches {
 		for p := range r.upstreams[i] {
-			key := upstreamKey{t.Caches[i].Name, t.Caches[i].Addr, p + 2}
-			used[key] = true
-			u := w.upstreams[key]
-			if u == nil {
-				u = w.newUpstream(key)
-				w.upstreams[key] = u
-			}
-			r.upstreams[i][p] = u
+			r.upstreams[i][p] = w.upstreamAt(upstreamKey{name: t.Caches[i].Name, addr: t.Caches[i].Addr, proto: p + 2})
 		}
 	}
 	for i := range t.Shards {
 		r.confirmations[i] = w.server.deps.Shards.Confirmation(t.Shards[i].Name)
 	}
 	for key, u := range w.upstreams {
-		if !used[key] {
+		if !key.usedIn(t) {
 			delete(w.upstreams, key)
 			u.retire()
 		}
@@ -148,7 +147,7 @@ func (w *worker) adopt(t *topology.Topology) {
 
 // newUpstream returns a connection to a cache server that is opened when it is first used.
 func (w *worker) newUpstream(key upstreamKey) *upstream {
-	u := &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto}
+	u := &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto, db: key.db}
 	if trust := w.server.deps.Trust; trust != nil {
 		u.trust = trust(key.name)
 	}

@@ -1,0 +1,71 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+
+	"ringside/resp"
+	"ringside/sidecar/topology"
+)
+
+// A database gets its server at its first use, by a change of the topology. The command that needs it stays in its
+// client's input meanwhile, as one does that waits for a handshake (await.go).
+
+// awaitPlacement has a client's next command wait until a database has a server. An error says that it cannot.
+func (w *worker) awaitPlacement(cl *client, db int) error {
+	t, place := w.routes.topology, w.server.deps.PlaceDatabase
+	switch {
+	case t == nil:
+		return errNoTopology
+	case t.Format() == topology.Format1:
+		return errDatabaseFormat
+	case place == nil:
+		return errNoCacheServer
+	}
+	o := w.opening[cl]
+	if o == nil || o.placing != db {
+		o = &opening{since: w.now, placing: db}
+		w.opening[cl] = o
+	}
+	if w.now-o.since >= int64(w.waits.place) {
+		return unplaced(db, context.DeadlineExceeded)
+	}
+	if w.placing.has(db) {
+		return nil
+	}
+	w.placing = w.placing.with(db)
+	ctx, cancel := context.WithTimeout(w.server.ctx, w.waits.place)
+	w.server.goroutines.Go(func() {
+		defer cancel()
+		err := place(ctx, db)
+		w.loop.Submit(func() { w.placed(db, err) })
+	})
+	return nil
+}
+
+// placed wakes the clients that wait for a database's server. err says why it has got none.
+func (w *worker) placed(db int, err error) {
+	w.turn()
+	w.placing &^= databaseSet(0).with(db)
+	_, hasServer := w.wholeRoute(db) // another sidecar may have succeeded
+	for cl, o := range w.opening {
+		if o.placing != db {
+			continue
+		}
+		if err != nil && !hasServer {
+			o.err = unplaced(db, err)
+		}
+		w.wakeOpening(cl)
+	}
+}
+
+// endPlacementWait forgets that a client has waited for a database's server, so that the handshake has its full time.
+func (w *worker) endPlacementWait(cl *client) {
+	if o := w.opening[cl]; o != nil && o.placing != 0 {
+		delete(w.opening, cl)
+	}
+}
+
+func unplaced(db int, err error) error {
+	return resp.Refusal(fmt.Sprintf("TRYAGAIN database %d has no cache server yet, and nothing has run: %v", db, err))
+}
