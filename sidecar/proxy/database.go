@@ -40,20 +40,20 @@ func (w *worker) selectDatabase(cl *client, c *command, cmd resp.Command) bool {
 		return false
 	}
 	db, err := parseDatabase(cmd.Args[1], w.routes.topology)
-	if err != nil {
+	if cl.db = db; err != nil {
 		cl.db = noDatabase
-		if cl.inMulti() {
-			cl.session.tx.abort()
-			cl.session.tx.began = noDatabase
-		}
-		cl.refuse(w, err)
-		return true
 	}
-	cl.db = db
-	if cl.inMulti() {
+	switch {
+	case cl.inMulti():
 		return w.queueSelect(cl, c, cmd)
+	case err != nil && w.collecting:
+		w.collected = resp.AppendError(w.collected, err.Error())
+	case err != nil:
+		cl.refuse(w, err)
+	default:
+		return answer(ok)(w, cl, c, cmd)
 	}
-	return answer(ok)(w, cl, c, cmd)
+	return true
 }
 
 // parseDatabase reads the number of a database that the cluster has. A sidecar without a topology accepts any.

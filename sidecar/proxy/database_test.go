@@ -138,7 +138,8 @@ func TestAfterARefusedSelectNoDataIsTouched(t *testing.T) {
 				"MULTI", replyOK, "DEL k", refused, "EXEC", refusalOf(errExecAbort),
 				"PING", "+PONG\r\n",
 				"SELECT 0", replyOK,
-				"MULTI", replyOK, c.selects, refusalOf(c.refusal), "DISCARD", replyOK, "DEL k", refused,
+				"MULTI", replyOK, c.selects, replyQueued, "DEL k", refused, "EXEC", refusalOf(errExecAbort),
+				"MULTI", replyOK, c.selects, replyQueued, "EXEC", "*1\r\n"+refusalOf(c.refusal), "DEL k", refused,
 				"SELECT 0", replyOK,
 				"GET k", bulk("v"),
 			)

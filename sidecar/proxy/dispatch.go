@@ -198,8 +198,8 @@ func (w *worker) routeKeys(db int, c *command, cmd resp.Command, onRow func(*wor
 	case err != nil:
 		return route{}, err
 	case len(positions) == 0:
-		return route{}, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside in a spread database: "+
-			"no key, no server; SELECT a whole one", spoken(c.info.Name)))
+		return route{}, resp.Refusal(fmt.Sprintf("ERR %s without a key is not offered by ringside: no key, no server; "+
+			"it works in a whole database, such as 1", spoken(c.info.Name)))
 	}
 	all := w.route(cmd.Args[positions[0]])
 	for i, p := range positions {

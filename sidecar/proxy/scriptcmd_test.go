@@ -161,7 +161,7 @@ func TestScriptsRunOnEveryServer(t *testing.T) {
 	if got := w.do("SCRIPT LOAD 'not lua'"); !strings.HasPrefix(got, "-ERR Error compiling script") {
 		t.Errorf("SCRIPT LOAD of no Lua: %q", got)
 	}
-	w.want("EVAL 'return 1' 0", "-ERR EVAL without a key is not offered by ringside: no key, no server\r\n")
+	w.want("EVAL 'return 1' 0", "-ERR EVAL without a key is not offered by ringside: no key, no server; it works in a whole database, such as 1\r\n")
 	w.want("EVAL 'return 1' 2 a b", "-CROSSSLOT Keys in request don't hash to the same slot\r\n")
 	if got := w.do("EVAL 'return 1' 1 user:1"); !strings.HasPrefix(got, "-ERR EVAL does not apply to user:1") {
 		t.Errorf("EVAL on a row: %q", got)

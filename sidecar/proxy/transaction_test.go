@@ -54,7 +54,7 @@ func TestTransactionsAnswerAsOneRedis(t *testing.T) {
 		"MULTI", "SET {t}a 7", "EXEC now", "GET {t}a", "EXEC",
 		"MULTI", "SAVE", "EXEC",
 		"MULTI", "LPUSH {t}a 1", "SET {t}b 1", "INCR {t}a", "EXEC", "GET {t}b",
-		"MULTI", "PING", "SET {t}a 8", "PING x", "ECHO y", "SELECT 0", "GET {t}a", "SELECT x", "EXEC",
+		"MULTI", "PING", "SET {t}a 8", "PING x", "ECHO y", "SELECT 0", "GET {t}a", "SELECT x", "EXEC", "SELECT 0",
 		"MULTI", "CLIENT SETNAME me", "CLIENT GETNAME", "EXEC", "CLIENT GETNAME",
 		"MULTI", "PING", "ECHO z", "UNWATCH", "EXEC",
 		"MULTI", "MSET {t}a 1 {t}b 2", "MGET {t}a {t}b {t}none", "DEL {t}a {t}none", "EXISTS {t}a {t}b", "EXEC",
