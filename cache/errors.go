@@ -3,6 +3,7 @@ package cache
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -68,7 +69,9 @@ type CleanError struct {
 func (e *CleanError) Error() string {
 	var servers []string
 	for _, r := range e.Refs {
-		servers = append(servers, r.Server)
+		if !slices.Contains(servers, r.Server) {
+			servers = append(servers, r.Server)
+		}
 	}
 	return fmt.Sprintf("written, but the cached copy on %s could not be cleaned: %v", strings.Join(servers, ", "), e.Err)
 }
