@@ -94,7 +94,14 @@ local ours = now + ARGV[2]
 table.insert(list, ARGV[1] .. struct.pack('>I8', ours))
 put(list, math.max(last, ours))
 return answer`),
+		// A client that tracks a prefix learns of a write by a change of the entry, and deleting nothing is no change.
+		// A full server refuses the SET.
 		clean: newScript(alone + writers + `
+if redis.call('EXISTS', KEYS[1]) == 0 then
+  redis.pcall('SET', KEYS[1], '')
+  redis.call('DEL', KEYS[1])
+  return 0
+end
 return leave(others())`),
 		lift: newScript(writers + `
 local list, last, found = others()
