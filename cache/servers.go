@@ -144,6 +144,13 @@ func (s *Servers) Open(c ServerConfig, timeout time.Duration) *redis.Client {
 	return redis.NewClient(s.bulkOptions(c, timeout))
 }
 
+// OpenDatabase is Open for another database of the server than 0.
+func (s *Servers) OpenDatabase(c ServerConfig, db int, timeout time.Duration) *redis.Client {
+	o := s.bulkOptions(c, timeout)
+	o.DB = db
+	return redis.NewClient(o)
+}
+
 // TrackingChannel is where the connections of OpenTracking get their messages.
 const TrackingChannel = "__redis__:invalidate"
 

@@ -97,7 +97,8 @@ type candidate struct {
 	name   string
 	marker topology.Marker
 	owner  ownership
-	keys   int64 // of applications
+	keys   int64 // of applications, in database 0
+	whole  int64 // keys in the other databases that the topology places on the server
 	order  Order
 
 	first      bool // the cluster has never used a process under this name
@@ -130,6 +131,9 @@ func (c candidate) decide() (action, error) {
 	switch {
 	case c.owner == foreignLive, c.owner == foreign && c.order == NoOrder:
 		return 0, foreignError(c.owner, c.name, c.marker)
+	case c.whole > 0 && c.order == NoOrder && !c.first && (!proven || c.replaced):
+		return 0, reject("it holds %d keys in whole databases, and nothing shows that they are the cluster's present "+
+			"ones: mend its address or, %s", c.whole, claim)
 	case c.order == OrderFlush:
 		return useEmptied, nil
 	case c.order == OrderClaim && (!c.joining && !c.superseded || c.keys == 0):

@@ -246,8 +246,16 @@ func targetsOf(t *topology.Topology, h topology.Handover) []string {
 			names = append(names, to)
 		}
 	}
+	for _, db := range t.MovingDatabases(h) {
+		if to := serverOf(t, db); !slices.Contains(names, to) {
+			names = append(names, to)
+		}
+	}
 	return names
 }
+
+// serverOf returns the name of the server that a moving database goes to.
+func serverOf(t *topology.Topology, db int) string { return t.Caches[t.DatabaseOf(db)].Name }
 
 // epoch is that of the topology to act by.
 func (c *Carrier) epoch() uint64 { return c.deps.Current().Epoch }
@@ -300,6 +308,19 @@ func (c *Carrier) client(t *topology.Topology, name, runID string) (*redis.Clien
 	}
 	client, err := c.links.get(l)
 	return client, serverError(name, err)
+}
+
+// openDatabase is client for a database, with connections of the caller's own, which it closes.
+func (c *Carrier) openDatabase(name, runID string, db int) (*redis.Client, error) {
+	cfg, err := c.deps.Servers.Config(name)
+	if err == nil && runID == "" {
+		err = &cache.IncarnationError{Server: name}
+	}
+	if err != nil {
+		return nil, serverError(name, err)
+	}
+	cfg.RunID = runID
+	return c.deps.Servers.OpenDatabase(cfg, db, c.cfg.StepTimeout), nil
 }
 
 // sleep waits; false: ctx has ended.

@@ -5,18 +5,20 @@ import "github.com/redis/go-redis/v9"
 // copyScripts are the steps of a transfer and of a ledger. They answer with strings only. They refuse to act with the
 // errors REVOKED (the guard holds another token) and STALE (the marker is of a later epoch); see scriptError.
 type copyScripts struct {
-	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, bytes,
-	// value
+	// KEYS: keys. ARGV: max value, bytes, strings by value. For as many keys as fit: type, how, life in ms, end of
+	// life, bytes, value. Then the server's time before it read them
 	read *redis.Script
-	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger; for each key: how, end of life, value.
-	// For each key its outcome, or "-" and the server's error
+	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger, database; for each key: how, end of life,
+	// value. For each key its outcome, or "-" and the server's error
 	store *redis.Script
 	// KEYS: claim. ARGV: value, force. What the claim holds then
 	claim *redis.Script
 	// KEYS: claim, ledger. ARGV: token, the seal
 	seal *redis.Script
-	// KEYS: claim, ledger. ARGV: token, count. How many copies it has deleted
+	// KEYS: claim, ledger. ARGV: token, count, database. How many copies it has deleted
 	discard *redis.Script
+	// KEYS: ledger. ARGV: database. How many more keys the database has than the ledger lists
+	surplus *redis.Script
 	// KEYS: keys. Those that are streams with consumer groups
 	grouped *redis.Script
 	// KEYS: keys. ARGV: 1: those that have more than a moment to live, 0: those that are missing
@@ -47,6 +49,19 @@ local function digest(key)
 end
 `
 
+// inDatabase has within, which calls f in a database and returns to database 0, where ringside's own keys are.
+// So one script can check a claim, change a key of a whole database and list it. In database 0 it needs no right
+// to SELECT.
+const inDatabase = `
+local function within(db, f, ...)
+  if db == '0' then return f(...) end
+  redis.call('SELECT', db)
+  local result = f(...)
+  redis.call('SELECT', 0)
+  return result
+end
+`
+
 // picking makes a script that returns those of its keys for which a condition on key holds.
 func picking(condition string) *redis.Script {
 	return redis.NewScript(`
@@ -60,9 +75,10 @@ return picked`)
 func newCopyScripts() copyScripts {
 	return copyScripts{
 		read: redis.NewScript(payload + `
-local answer, bytes = {}, 0
+local answer, bytes, time = {}, 0, redis.call('TIME')
 for _, key in ipairs(KEYS) do
   local life = redis.call('PTTL', key)
+  local at = life >= 0 and tonumber(redis.pcall('PEXPIRETIME', key)) or -1
   local kind, how, value, size = redis.call('TYPE', key).ok, 'gone', '', 0
   if kind == 'string' and ARGV[3] == '1' and redis.call('STRLEN', key) <= tonumber(ARGV[2]) then
     how, value = 'string', redis.call('GET', key)
@@ -72,16 +88,17 @@ for _, key in ipairs(KEYS) do
   end
   value = value or ''
   size = math.max(size, #value)
-  local fields = {kind, how, string.format('%.0f', life), string.format('%.0f', size), value}
+  local fields = {kind, how, string.format('%.0f', life), string.format('%.0f', at), string.format('%.0f', size), value}
   for _, field in ipairs(fields) do answer[#answer + 1] = field end
   bytes = bytes + size
   if bytes >= tonumber(ARGV[2]) then break end
 end
+answer[#answer + 1] = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
 return answer`),
-		store: redis.NewScript(fence + `
+		store: redis.NewScript(fence + inDatabase + `
 if ARGV[1] ~= '' and fence(0, ARGV[1]) then return redis.error_reply('STALE marker') end
 if ARGV[2] ~= '' and redis.call('GET', KEYS[2]) ~= ARGV[2] then return redis.error_reply('REVOKED guard') end
-local ledger = ARGV[3] == 'true' and KEYS[3]
+local ledger, db = ARGV[3] == 'true' and KEYS[3], ARGV[4]
 
 local function put(key, how, at, value)
   if how == 'dump' then return redis.pcall('RESTORE', key, at, value, 'REPLACE', 'ABSTTL').err end
@@ -91,24 +108,33 @@ local function put(key, how, at, value)
   if at == '0' then redis.call('PERSIST', key) else redis.call('PEXPIREAT', key, at) end
 end
 
-local function store(key, how, at, value)
-  local ours = ledger and redis.call('SISMEMBER', ledger, key) == 1
+local function change(key, ours, how, at, value)
   if how == 'gone' then
-    if ours then
-      redis.call('UNLINK', key)
-      redis.call('SREM', ledger, key)
-    end
-    return 'gone'
+    redis.call('UNLINK', key)
+    return 'dropped'
   end
   if not ours and redis.call('EXISTS', key) == 1 then return 'there' end
   local refused = put(key, how, at, value)
-  if refused then return '-' .. refused end
-  if ledger then redis.call('SADD', ledger, key) end
-  return ours and 'updated' or 'new'
+  return refused and '-' .. refused or ours and 'updated' or 'new'
+end
+
+local function store(key, how, at, value)
+  local ours = ledger and redis.call('SISMEMBER', ledger, key) == 1
+  if how == 'gone' and not ours then return 'gone' end
+  local visits = how == 'staged' and db ~= '0'
+  if visits then
+    local moved = redis.pcall('MOVE', value, db)
+    if moved ~= 1 then return '-' .. (moved == 0 and 'ERR no such key' or moved.err) end
+  end
+  local outcome = within(db, change, key, ours, how, at, value)
+  if visits then within(db, redis.call, 'UNLINK', value) end
+  if outcome == 'dropped' then redis.call('SREM', ledger, key) end
+  if outcome == 'new' and ledger then redis.call('SADD', ledger, key) end
+  return outcome
 end
 
 local answer = {}
-for i = 1, #KEYS - 3 do answer[i] = store(KEYS[i + 3], ARGV[3 * i + 1], ARGV[3 * i + 2], ARGV[3 * i + 3]) end
+for i = 1, #KEYS - 3 do answer[i] = store(KEYS[i + 3], ARGV[3 * i + 2], ARGV[3 * i + 3], ARGV[3 * i + 4]) end
 return answer`),
 		claim: redis.NewScript(`
 local now = redis.call('GET', KEYS[1])
@@ -120,11 +146,15 @@ return ARGV[1]`),
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return redis.error_reply('REVOKED claim') end
 if redis.call('EXISTS', KEYS[2]) == 0 then redis.call('DEL', KEYS[1]) end
 return redis.pcall('SET', KEYS[1], ARGV[2])`),
-		discard: redis.NewScript(`
+		discard: redis.NewScript(inDatabase + `
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return redis.error_reply('REVOKED claim') end
-local copies = redis.call('SPOP', KEYS[2], ARGV[2])
-if #copies > 0 then redis.call('UNLINK', unpack(copies)) end
+local copies = redis.call('SRANDMEMBER', KEYS[2], ARGV[2])
+if #copies > 0 then
+  within(ARGV[3], redis.call, 'UNLINK', unpack(copies))
+  redis.call('SREM', KEYS[2], unpack(copies))
+end
 return #copies`),
+		surplus:  redis.NewScript(inDatabase + `return within(ARGV[1], redis.call, 'DBSIZE') - redis.call('SCARD', KEYS[1])`),
 		grouped:  picking(`redis.call('TYPE', key).ok == 'stream' and #redis.call('XINFO', 'GROUPS', key) > 0`),
 		living:   picking(`(function(life) return ARGV[1] == '1' and (life == -1 or life > 1000) or ARGV[1] == '0' and life == -2 end)(redis.call('PTTL', key))`),
 		existing: picking(`redis.call('EXISTS', key) == 1`),

@@ -100,7 +100,7 @@ type deletions struct {
 	// KEYS: marker, ready, keys; without keys: all. ARGV: what marker and ready must be; to flush, what they become.
 	// -1: they have changed, -2: FLUSHDB is refused
 	empty *redis.Script
-	// KEYS: marker, keys. ARGV: since, epoch, step. How many there were
+	// KEYS: marker, keys. ARGV: since, epoch, step, database. How many there were
 	moved *redis.Script
 	// KEYS: marker, keys. ARGV: epoch, then for each key its digest, or "any". How many were deleted
 	strays *redis.Script
@@ -121,12 +121,14 @@ if redis.pcall('FLUSHDB', 'ASYNC').err then return -2 end
 redis.call('SET', KEYS[1], ARGV[3])
 redis.call('SET', KEYS[2], ARGV[4])
 return 0`),
-		moved: redis.NewScript(fence + `
+		moved: redis.NewScript(fence + inDatabase + `
 local refused = fence(ARGV[1], ARGV[2], ARGV[3])
 if refused then return refused end
-local removed = 0
-for i = 2, #KEYS do removed = removed + redis.call('UNLINK', KEYS[i]) end
-return removed`),
+return within(ARGV[4], function()
+  local removed = 0
+  for i = 2, #KEYS do removed = removed + redis.call('UNLINK', KEYS[i]) end
+  return removed
+end)`),
 		strays: redis.NewScript(fence + digest + `
 local refused = fence(0, ARGV[1])
 if refused then return refused end
@@ -138,8 +140,8 @@ return removed`),
 	}
 }
 
-// emptyServer deletes database 0 of a server, and its functions, while its records are still was; they become next.
-// keys is how many keys of applications it has.
+// emptyServer deletes database 0 of a server while its records are still was; they become next. keys is how many keys
+// of applications it has there. No other database is touched.
 func (c *Carrier) emptyServer(ctx context.Context, conn *redis.Conn, server string, w warrant, keys int64, was, next records) error {
 	names := []string{topology.MarkerName, readyName}
 	run := func(keys ...string) (int64, error) {
@@ -171,7 +173,8 @@ func (c *Carrier) emptyServer(ctx context.Context, conn *redis.Conn, server stri
 			return min(unlinked, keys), err
 		}
 		// Functions that were deleted meanwhile may have come back from the disk. Sidecars teach the present ones.
-		if w.cause == causeOutdated {
+		// A whole database needs its functions, and no other server need have them.
+		if w.cause == causeOutdated && len(c.deps.Current().DatabasesOn(server)) == 0 {
 			if err := conn.Do(ctx, "FUNCTION", "FLUSH", "SYNC").Err(); err != nil && !cache.IsMissing(err) {
 				return keys, err
 			}
@@ -190,7 +193,7 @@ func (c *Carrier) removeMoved(ctx context.Context, from *redis.Client, h topolog
 	w := warrant{cause: why, ours: h.RunID != "", delivered: at.step == topology.Handed || at.step == topology.Held}
 	return c.destroy(ctx, h.From, w, level, func() (removed int64, err error) {
 		err = each(func(keys []string) (int64, error) {
-			n, err := c.deletions.moved.Run(ctx, from, withMarker(keys), h.Since, at.epoch(), at.step.String()).Int64()
+			n, err := c.deletions.moved.Run(ctx, from, withMarker(keys), h.Since, at.epoch(), at.step.String(), at.db).Int64()
 			if err != nil {
 				return 0, serverError(h.From, err)
 			}
@@ -204,10 +207,11 @@ func (c *Carrier) removeMoved(ctx context.Context, from *redis.Client, h topolog
 	})
 }
 
-// fenced is what the marker of a source must say for its keys to be deleted.
+// fenced is what the marker of a source must say for its keys to be deleted, and which database they are in.
 type fenced struct {
 	step  topology.Step
 	epoch func() uint64 // the marker must not be of a later one
+	db    int
 }
 
 // anyValue stands for a digest when a stray is deleted whatever it holds.

@@ -3,13 +3,12 @@ package handover
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -20,39 +19,38 @@ const (
 	claimCancelled = "cancelled" // the copies do not count
 )
 
+// claimPrefix begins the name of a claim, which goes on like that of its ledger.
+const claimPrefix = cache.Prefix + "copy:"
+
 // claimLife is how long a claim outlives its hand-over.
 const claimLife = 10 * time.Minute
 
-// destination is one new owner in a hand-over of format 2, and the two keys that the hand-over has there.
+// destination is one database of one new owner in a hand-over of format 2, and the two keys that the hand-over has for
+// it in the server's database 0.
 type destination struct {
 	c      *Carrier
 	name   string
-	client *redis.Client // nil: the server was given up
+	db     int
+	client *redis.Client // of database 0; nil: the server was given up
 	claim  string
 	// ledger is the set of the keys that are copies. The script that stores a key lists it, so the ledger is the proof
 	// both that a copy may be discarded and that the original may be deleted.
 	ledger string
 }
 
-// destinations lists the new owners of a hand-over. The names of their keys hold a digest of which vnode goes where:
-// without a catalog, a displaced topology may have had another hand-over of the same epoch.
+// destinations lists the new owners of a hand-over: those of database 0, then one for each other database.
 func (c *Carrier) destinations(t *topology.Topology, h topology.Handover) ([]*destination, error) {
-	plan, seen := fnv.New64a(), map[string]bool{}
 	var all []*destination
-	for v := range ring.Vnodes {
-		to, ok := target(t, h, uint16(v))
-		if !ok {
-			continue
-		}
-		_, _ = plan.Write(append([]byte{byte(v >> 8), byte(v)}, to...)) // a hash does not fail
-		if !seen[to] {
-			seen[to] = true
-			all = append(all, &destination{c: c, name: to})
-		}
+	ledger, servers := t.Ledger(h)
+	for _, name := range servers {
+		all = append(all, &destination{c: c, name: name, ledger: ledger})
 	}
-	suffix := fmt.Sprintf("%d:%s:%x", h.Since, h.From, plan.Sum64())
+	for _, db := range t.MovingDatabases(h) {
+		ledger := fmt.Sprintf("%s%d:%s:db%d", topology.LedgerPrefix, h.Since, h.From, db)
+		all = append(all, &destination{c: c, name: serverOf(t, db), db: db, ledger: ledger})
+	}
 	for _, d := range all {
-		d.claim, d.ledger = cache.Prefix+"copy:"+suffix, cache.Prefix+"copied:"+suffix
+		d.claim = claimPrefix + strings.TrimPrefix(d.ledger, topology.LedgerPrefix)
 		if t.Caches[t.CacheIndex(d.name)].GivenUp != "" {
 			continue
 		}
@@ -102,7 +100,7 @@ func (d *destination) seal(ctx context.Context, token string) error {
 // discard deletes all copies, while the claim holds token.
 func (d *destination) discard(ctx context.Context, token string) error {
 	for {
-		n, err := d.c.scripts.discard.Run(ctx, d.client, []string{d.claim, d.ledger}, token, d.c.cfg.Batch).Int64()
+		n, err := d.c.scripts.discard.Run(ctx, d.client, []string{d.claim, d.ledger}, token, d.c.cfg.Batch, d.db).Int64()
 		if err != nil || n == 0 {
 			return serverError(d.name, scriptError(err))
 		}
@@ -123,6 +121,22 @@ func (d *destination) listed(ctx context.Context, keys []string) (yes, no []stri
 		}
 	}
 	return yes, no, nil
+}
+
+// eachListed goes through the ledger, some keys at a time.
+func (d *destination) eachListed(ctx context.Context, visit func(keys []string) error) error {
+	for cursor := uint64(0); ; {
+		keys, next, err := d.client.SScan(ctx, d.ledger, cursor, "", pageKeys).Result()
+		if err != nil {
+			return serverError(d.name, err)
+		}
+		if len(keys) > 0 {
+			err = visit(keys)
+		}
+		if cursor = next; err != nil || cursor == 0 {
+			return err
+		}
+	}
 }
 
 // close ends the hand-over on the destination: what copies it has are ordinary keys from now on.
@@ -146,6 +160,23 @@ func anySealed(ctx context.Context, all []*destination) (sealed bool, err error)
 		}
 	}
 	return false, err
+}
+
+// databasesSealed reports whether every whole database is known to be sealed on its destination. A hold is completed
+// only then: a destination that has died or was restarted since may never have the database that its source still has.
+func databasesSealed(ctx context.Context, all []*destination) bool {
+	for _, d := range all {
+		if d.db == 0 {
+			continue
+		}
+		if d.client == nil {
+			return false
+		}
+		if now, _ := d.getClaim(ctx); now != claimSealed {
+			return false
+		}
+	}
+	return true
 }
 
 // restoreSteps gives a source that has come back as another process the step that its hand-overs have come to. Its

@@ -43,7 +43,7 @@ func (c *Carrier) stamped(m topology.Marker, t *topology.Topology, server string
 	}
 	m.Cluster, m.Server, m.Scope = t.ID(), server, c.deps.Scope
 	if m.Epoch <= t.Epoch {
-		m.Ring = topology.RingDigest(t.Caches)
+		m.Ring = t.RingDigest()
 	}
 	if i := t.CacheIndex(server); i >= 0 && t.Caches[i].Kept == topology.CameWithKeys {
 		m.Found = true

@@ -23,31 +23,34 @@ const (
 	catchUps = 8
 	// manyChanged is from how many changed keys on they are copied before the scan goes on.
 	manyChanged = 1 << 16
-	// verifiedInHold bounds the ledger that is checked for evictions while commands wait.
-	verifiedInHold = 100_000
 )
 
 // mirror is one attempt to make the new owners of a hand-over hold exact copies of the keys that move, while the
-// source serves them.
+// source serves them. verify.go has its checks.
 type mirror struct {
-	d       *driver
-	t       *topology.Topology
-	from    *redis.Client
-	token   string
-	targets map[string]*mirrored // by the name of the server
-	changes *tracker             // nil: the source does not offer tracking, and all is copied while commands wait
-	hasher  *ring.Hasher
-
-	mu      sync.Mutex // guards streams
-	streams map[string]struct{}
+	d         *driver
+	t         *topology.Topology
+	from      *redis.Client
+	began     serverState // of the source
+	token     string
+	databases []int // from which keys move
+	targets   map[place]*mirrored
+	changes   *tracker // nil: the source does not offer tracking, and all is copied while commands wait
+	hasher    *ring.Hasher
+	opened    []*redis.Client // of databases other than 0
 }
 
 // mirrored is one destination of a mirror.
 type mirrored struct {
 	*destination
-	transfer *transfer
-	replID   string
-	evicted  int64 // keys that the server had evicted at the last check
+	originals, copies *redis.Client // of its database on the source and on the new owner
+	transfer          *transfer
+	state             serverState // at the last check
+
+	mu      sync.Mutex // guards the following
+	streams map[string]struct{}
+	large   map[string]struct{} // keys that filled a batch alone when they were last copied
+	listed  int64               // keys in the ledger
 }
 
 // errConcluded says that a claim is final: the hand-over is over for this driver, one way or the other.
@@ -55,8 +58,16 @@ var errConcluded = errors.New("the hand-over was sealed or cancelled by another 
 
 // newMirror takes the claims, which shuts earlier drivers out, and discards their copies: what has changed since they
 // stopped is not known. It must be closed.
-func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination) (*mirror, error) {
-	m := &mirror{d: d, t: t, from: from, token: rand.Text(), targets: map[string]*mirrored{}, hasher: ring.NewHasher(), streams: map[string]struct{}{}}
+func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination) (_ *mirror, err error) {
+	m := &mirror{
+		d: d, t: t, from: from, token: rand.Text(), databases: databasesOf(t, d.h),
+		targets: map[place]*mirrored{}, hasher: ring.NewHasher(),
+	}
+	defer func() {
+		if err != nil {
+			m.close()
+		}
+	}()
 	for _, dest := range all {
 		if now, err := dest.setClaim(ctx, m.token, false); err != nil {
 			return nil, err
@@ -66,16 +77,18 @@ func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redi
 		if err := dest.discard(ctx, m.token); err != nil {
 			return nil, err
 		}
-		one := &mirrored{destination: dest, transfer: &transfer{
-			c: d.c, from: from, to: dest.client, fromName: d.h.From, toName: dest.name,
-			guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: d.c.epoch,
-			room: &room{name: dest.name, client: dest.client},
-		}}
-		var err error
-		if one.replID, one.evicted, err = one.state(ctx); err != nil {
+	}
+	rooms := map[string]*room{}
+	for _, dest := range all {
+		if rooms[dest.name] == nil {
+			rooms[dest.name] = &room{name: dest.name, client: dest.client}
+		}
+		if err := m.add(ctx, dest, rooms[dest.name]); err != nil {
 			return nil, err
 		}
-		m.targets[dest.name] = one
+	}
+	if m.began, err = readState(ctx, from, d.h.From); err != nil {
+		return nil, err
 	}
 	cfg, err := d.c.deps.Servers.Config(d.h.From)
 	if err != nil {
@@ -84,8 +97,7 @@ func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redi
 	cfg.RunID = d.h.RunID
 	hasher := ring.NewHasher()
 	m.changes, err = d.c.track(ctx, cfg, func(key string) bool {
-		duty, _ := dutyOf(t, d.h, hasher, key)
-		return duty == carry
+		return slices.ContainsFunc(m.databases, func(db int) bool { return db > 0 || newOwner(t, d.h, hasher, db, key) != "" })
 	})
 	if err != nil && !cache.IsMissing(err) {
 		return nil, err
@@ -93,30 +105,97 @@ func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redi
 	return m, nil
 }
 
+func (m *mirror) add(ctx context.Context, dest *destination, room *room) error {
+	at, h := place{dest.name, dest.db}, m.d.h
+	one := &mirrored{
+		destination: dest, originals: m.from, copies: dest.client,
+		streams: map[string]struct{}{}, large: map[string]struct{}{},
+	}
+	var err error
+	if at.db > 0 {
+		if one.originals, err = m.open(place{h.From, at.db}, h.RunID); err != nil {
+			return err
+		}
+		if one.copies, err = m.open(at, m.t.Caches[m.t.CacheIndex(at.server)].RunID); err != nil {
+			return err
+		}
+		if err := requireEmpty(ctx, one.copies, at); err != nil {
+			return err
+		}
+	}
+	one.transfer = &transfer{
+		c: m.d.c, from: one.originals, to: dest.client, fromName: h.From, toName: dest.name, db: dest.db,
+		guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: m.d.c.epoch, room: room,
+	}
+	m.targets[at] = one
+	one.state, err = readState(ctx, dest.client, dest.name)
+	return err
+}
+
+func (m *mirror) open(at place, runID string) (*redis.Client, error) {
+	client, err := m.d.c.openDatabase(at.server, runID, at.db)
+	if err == nil {
+		m.opened = append(m.opened, client)
+	}
+	return client, err
+}
+
 func (m *mirror) close() {
 	if m.changes != nil {
 		m.changes.close()
 	}
+	for _, client := range m.opened {
+		_ = client.Close() // nothing is under way
+	}
 }
+
+// pass says what becomes of the changed keys in one catch-up.
+type pass uint8
+
+const (
+	allKeys   pass = iota
+	smallKeys      // large keys wait for a later pass
+	lastPass       // commands are held: no key may change any more
+)
 
 // follow copies all keys, and then those that have changed until few do.
 func (m *mirror) follow(ctx context.Context) error {
 	if m.changes == nil {
-		return nil
+		return m.copyLibraries(ctx)
 	}
 	if err := m.scan(ctx, true); err != nil {
+		return err
+	}
+	if err := m.copyLibraries(ctx); err != nil {
 		return err
 	}
 	if err := m.verify(ctx, false); err != nil {
 		return err
 	}
+	// A large key that changes all the time, such as a long queue, has to be copied in the hold whatever is done now.
+	// The passes without it leave the hold little else to do.
+	done, err := m.converge(ctx, allKeys)
+	if err == nil && !done {
+		_, err = m.converge(ctx, smallKeys)
+	}
+	return err
+}
+
+// converge catches up for as long as that gets quicker, and reports whether it has got quick.
+func (m *mirror) converge(ctx context.Context, p pass) (bool, error) {
+	var before time.Duration
 	for range catchUps {
 		began := time.Now()
-		if err := m.catchUp(ctx); err != nil || time.Since(began) < caughtUp {
-			return err
+		if err := m.catchUp(ctx, p); err != nil {
+			return false, err
 		}
+		took := time.Since(began)
+		if took < caughtUp || before > 0 && took > before*9/10 {
+			return took < caughtUp, nil
+		}
+		before = took
 	}
-	return nil
+	return false, nil
 }
 
 // finish makes the copies exact and seals them. No command may reach the keys on the source any more.
@@ -131,10 +210,10 @@ func (m *mirror) finish(ctx context.Context) error {
 		for _, to := range m.targets {
 			to.transfer.room = nil
 		}
-		if err := m.noteGroups(ctx); err != nil {
+		if err := m.noteUntracked(ctx); err != nil {
 			return err
 		}
-		if err := m.catchUp(ctx); err != nil {
+		if err := m.catchUp(ctx, lastPass); err != nil {
 			return err
 		}
 	}
@@ -149,167 +228,151 @@ func (m *mirror) finish(ctx context.Context) error {
 	return nil
 }
 
+func (m *mirror) copyLibraries(ctx context.Context) error {
+	for _, name := range targetsOf(m.t, m.d.h) {
+		if !getsWhole(m.t, m.d.h, name) {
+			continue
+		}
+		to, err := m.d.c.client(m.t, name, "")
+		if err == nil {
+			err = libraries{from: m.from, to: to, fromName: m.d.h.From, toName: name}.copy(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // scan copies all keys that move. While the source serves them, it keeps to Config.Rate.
 func (m *mirror) scan(ctx context.Context, serving bool) error {
-	err := cache.EachPage(ctx, m.from, "", func(names []string) (bool, error) {
-		moving, n := m.byTarget(names)
-		m.d.set(func(p *Progress) { p.Scanned += int64(len(names)) })
-		if serving && !m.d.pace.wait(ctx, float64(n)+scanShare*float64(len(names))) {
-			return false, context.Cause(ctx)
+	for _, db := range m.databases {
+		source := m.from
+		if db > 0 {
+			source = m.targets[place{serverOf(m.t, db), db}].originals
 		}
-		err := m.copy(ctx, moving, false)
-		if err == nil && serving && m.changes.note() > manyChanged {
-			err = m.catchUp(ctx)
+		err := cache.EachPage(ctx, source, "", func(names []string) (bool, error) {
+			moving, n := m.byTarget(names, db)
+			m.d.set(func(p *Progress) { p.Scanned += int64(len(names)) })
+			if serving && !m.d.pace.wait(ctx, float64(n)+scanShare*float64(len(names))) {
+				return false, context.Cause(ctx)
+			}
+			if !serving {
+				return true, m.copy(ctx, moving, lastPass)
+			}
+			err := m.copy(ctx, moving, allKeys)
+			if err == nil && m.changes.note() > manyChanged {
+				err = m.catchUp(ctx, smallKeys)
+			}
+			return true, err
+		})
+		if err != nil {
+			return serverError(m.d.h.From, err)
 		}
-		return true, err
-	})
-	if err == nil {
-		m.d.c.metrics.rounds.Inc()
-		m.d.set(func(p *Progress) { p.Rounds++ })
 	}
-	return serverError(m.d.h.From, err)
+	m.d.c.metrics.rounds.Inc()
+	m.d.set(func(p *Progress) { p.Rounds++ })
+	return nil
 }
 
-func (m *mirror) catchUp(ctx context.Context) error {
-	waiting, cancel := context.WithTimeout(ctx, m.d.c.cfg.StepTimeout)
-	defer cancel()
-	keys, err := m.changes.take(waiting)
+// catchUp copies the keys that have changed. Tracking does not say their database, so each name counts in all that
+// move: where it has not changed, it is copied once more or found absent.
+func (m *mirror) catchUp(ctx context.Context, p pass) error {
+	changed, flushed, err := m.changes.take(ctx)
+	if err == nil && flushed {
+		err = m.addFlushed(ctx, changed, p == lastPass)
+	}
 	if err != nil {
-		return serverError(m.d.h.From, err)
+		return err
 	}
-	moving, _ := m.byTarget(keys)
-	return m.copy(ctx, moving, m.d.get().Step == topology.Held)
+	moving, _ := m.byTarget(slices.Collect(maps.Keys(changed)), m.databases...)
+	return m.copy(ctx, moving, p)
 }
 
-// byTarget picks the keys that move, by the name of their new owner, and counts them.
-func (m *mirror) byTarget(keys []string) (moving map[string][]string, n int) {
-	moving = map[string][]string{}
-	for _, key := range keys {
-		if duty, to := dutyOf(m.t, m.d.h, m.hasher, key); duty == carry {
-			moving[to] = append(moving[to], key)
-			n++
+// byTarget picks the keys that move from some databases, by their destination, and counts them.
+func (m *mirror) byTarget(keys []string, databases ...int) (moving map[*mirrored][]string, n int) {
+	moving = map[*mirrored][]string{}
+	for _, db := range databases {
+		for _, key := range keys {
+			if to := m.targets[place{newOwner(m.t, m.d.h, m.hasher, db, key), db}]; to != nil {
+				moving[to] = append(moving[to], key)
+				n++
+			}
 		}
 	}
 	return moving, n
 }
 
-// copy brings keys up to date on their new owners. last: there will be no further round for those that change
-// meanwhile.
-func (m *mirror) copy(ctx context.Context, moving map[string][]string, last bool) error {
+// copy brings keys up to date on their new owners. A large key is a batch of its own, so that the source can read one
+// while the new owner stores another.
+func (m *mirror) copy(ctx context.Context, moving map[*mirrored][]string, p pass) error {
 	jobs, ctx := errgroup.WithContext(ctx)
 	jobs.SetLimit(m.d.c.cfg.Parallel)
 	for to, keys := range moving {
-		for batch := range slices.Chunk(keys, m.d.c.cfg.Batch) {
+		small, large := to.bySize(keys)
+		if p == smallKeys {
+			m.changes.note(large...)
+			large = nil
+		}
+		for _, batch := range slices.AppendSeq(slices.Collect(slices.Chunk(large, 1)), slices.Chunk(small, m.d.c.cfg.Batch)) {
 			jobs.Go(func() error {
-				parcels, err := m.targets[to].transfer.copy(ctx, batch)
+				parcels, err := to.transfer.copy(ctx, batch)
 				if err != nil {
 					return err
 				}
-				return m.account(to, parcels, last)
+				return m.account(to, parcels, p)
 			})
 		}
 	}
 	return jobs.Wait()
 }
 
-func (m *mirror) account(to string, parcels []parcel, last bool) error {
+func (to *mirrored) bySize(keys []string) (small, large []string) {
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	for _, key := range keys {
+		if _, is := to.large[key]; is {
+			large = append(large, key)
+		} else {
+			small = append(small, key)
+		}
+	}
+	return small, large
+}
+
+func (m *mirror) account(to *mirrored, parcels []parcel, in pass) error {
+	to.mu.Lock()
+	defer to.mu.Unlock()
 	var carried int64
 	for _, p := range parcels {
 		switch p.outcome {
 		case copyNew:
 			carried++
+			to.listed++
+		case copyDropped:
+			to.listed--
 		case copyThere:
-			return stop("key %s is on both %s and %s, and neither is overwritten: delete the wrong one there with redis-cli", quoted(p.key), m.d.h.From, to)
+			return stop("key %s is on both %s and %s, and neither is overwritten: delete the wrong one there with redis-cli",
+				quotedIn(to.db, p.key), m.d.h.From, to.name)
 		case copyChanged:
-			if last || m.changes == nil {
-				return errors.New("key " + quoted(p.key) + " is changed by a client that does not go through ringside")
+			if in == lastPass {
+				return errors.New("key " + quotedIn(to.db, p.key) + " is changed by a client that does not go through ringside")
 			}
 			m.changes.note(p.key)
 		}
-		if p.kind == "stream" {
-			m.mu.Lock()
-			m.streams[p.key] = struct{}{}
-			m.mu.Unlock()
-		}
+		include(to.streams, p.key, p.kind == "stream")
+		include(to.large, p.key, p.bytes >= int64(m.d.c.cfg.BatchBytes))
 	}
 	m.d.c.metrics.carried.Add(float64(carried))
 	m.d.set(func(p *Progress) { p.Carried += carried })
 	return nil
 }
 
-// noteGroups counts the streams as changed that have consumer groups, or had some when they were copied: tracking is
-// silent on XREADGROUP, XACK, XCLAIM and XGROUP.
-func (m *mirror) noteGroups(ctx context.Context) error {
-	moving, _ := m.byTarget(slices.Collect(maps.Keys(m.streams)))
-	for to, keys := range moving {
-		for batch := range slices.Chunk(keys, m.d.c.cfg.Batch) {
-			for server, client := range map[string]*redis.Client{m.d.h.From: m.from, to: m.targets[to].client} {
-				grouped, err := m.d.c.scripts.grouped.Run(ctx, client, batch).StringSlice()
-				if err != nil {
-					return serverError(server, err)
-				}
-				m.changes.note(grouped...)
-			}
-		}
+// include adds a key to a set, or takes it out.
+func include(set map[string]struct{}, key string, in bool) {
+	if in {
+		set[key] = struct{}{}
+	} else {
+		delete(set, key)
 	}
-	return nil
-}
-
-// verify makes sure that no destination has lost copies: by a resync, or by evicting them.
-func (m *mirror) verify(ctx context.Context, held bool) error {
-	for _, to := range m.targets {
-		replID, evicted, err := to.state(ctx)
-		switch {
-		case err != nil:
-			return err
-		case replID != to.replID:
-			return serverError(to.name, errors.New("its data may have been replaced while keys were copied to it"))
-		case evicted == to.evicted, held && m.d.get().Carried > verifiedInHold:
-			continue
-		}
-		to.evicted = evicted
-		if err := m.findEvicted(ctx, to); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// findEvicted fails if a key of the ledger is missing on the destination although the source has it for long.
-func (m *mirror) findEvicted(ctx context.Context, to *mirrored) error {
-	full := stop("%s evicts the keys that it gets from %s: give it more memory", to.name, m.d.h.From)
-	if n, err := to.client.Exists(ctx, to.ledger).Result(); err != nil {
-		return serverError(to.name, err)
-	} else if n == 0 && m.d.get().Carried > 0 && len(m.targets) == 1 {
-		return full
-	}
-	for cursor := uint64(0); ; {
-		keys, next, err := to.client.SScan(ctx, to.ledger, cursor, "", pageKeys).Result()
-		if err == nil && len(keys) > 0 {
-			keys, err = m.d.c.scripts.living.Run(ctx, to.client, keys, false).StringSlice()
-		}
-		if err != nil {
-			return serverError(to.name, err)
-		}
-		if len(keys) > 0 {
-			if keys, err = m.d.c.scripts.living.Run(ctx, m.from, keys, true).StringSlice(); err != nil {
-				return serverError(m.d.h.From, err)
-			} else if len(keys) > 0 {
-				return full
-			}
-		}
-		if cursor = next; cursor == 0 {
-			return nil
-		}
-	}
-}
-
-// state returns what tells whether a destination may have lost keys.
-func (m *mirrored) state(ctx context.Context) (replID string, evicted int64, err error) {
-	pipe := m.client.Pipeline()
-	replication, stats := pipe.Info(ctx, "replication"), pipe.Info(ctx, "stats")
-	if _, err := pipe.Exec(ctx); err != nil {
-		return "", 0, serverError(m.name, err)
-	}
-	return cache.InfoField(replication.Val(), "master_replid"), cache.InfoNumber(stats.Val(), "evicted_keys"), nil
 }

@@ -167,10 +167,11 @@ func (c *Carrier) inspect(ctx context.Context, conn *redis.Conn, t *topology.Top
 		known: facts.RunID == readyRun || facts.RunID == s.GivenUp || facts.RunID == s.RunID,
 	}
 	met.replaced = facts.RunID == readyRun && readyAt < cmp.Or(s.Taken, s.Gen) && s.RunID != "" && s.RunID != facts.RunID
+	if met.whole, err = countWhole(ctx, conn, t, s.Name); err != nil {
+		return met, err
+	}
 	if met.owner < foreign && met.needsCount() || order != NoOrder {
 		met.keys, err = cache.CountKeys(ctx, conn)
-	} else {
-		err = nil
 	}
 	return met, err
 }
@@ -216,7 +217,8 @@ func (c *Carrier) takeIn(ctx context.Context, conn *redis.Conn, t *topology.Topo
 		}
 		err = c.emptyServer(ctx, conn, met.name, w, met.keys, was, next)
 	}
-	if err == nil && met.keep && met.owner == unmarked && met.keys == 0 && !met.first && !met.known {
+	kept := met.keep || len(t.DatabasesOn(met.name)) > 0
+	if err == nil && kept && met.owner == unmarked && met.keys+met.whole == 0 && !met.first && !met.known {
 		c.log.Warn("a cache server that keeps its plain keys has come back empty: what it held is not served. "+
 			"If its files are elsewhere, restart it with them", "server", met.name)
 	}

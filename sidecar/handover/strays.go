@@ -26,9 +26,11 @@ type tally struct {
 	names []string
 }
 
-func (t *tally) add(key string) {
+func (t *tally) add(key string) { t.addIn(0, key) }
+
+func (t *tally) addIn(db int, key string) {
 	if t.count++; len(t.names) < namedKeys {
-		t.names = append(t.names, quoted(key))
+		t.names = append(t.names, quotedIn(db, key))
 	}
 }
 
@@ -46,6 +48,14 @@ func quoted(key string) string {
 		return fmt.Sprintf("%q...", key[:namedLength])
 	}
 	return fmt.Sprintf("%q", key)
+}
+
+// quotedIn is quoted for a key of any database.
+func quotedIn(db int, key string) string {
+	if db == 0 {
+		return quoted(key)
+	}
+	return fmt.Sprintf("%s in database %d", quoted(key), db)
 }
 
 // isPlain reports whether clients can use a key of that name.

@@ -3,14 +3,10 @@ package handover
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/cache"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -44,7 +40,7 @@ func (d *driver) copyAndSwitch(ctx context.Context, from *redis.Client) error {
 	if at == topology.Handed {
 		err = d.purge(ctx, t, from, all)
 	} else {
-		err = discardAll(ctx, all)
+		err = d.discardAll(ctx, all)
 	}
 	if err != nil {
 		return err
@@ -66,7 +62,8 @@ func (d *driver) resume(ctx context.Context, from *redis.Client) (topology.Step,
 		sealed, err = anySealed(ctx, all)
 	}
 	switch {
-	case sealed:
+	case sealed && (at == topology.Open || databasesSealed(ctx, all)):
+		d.announceAll(ctx, all, topology.Handed)
 		return d.mark(ctx, from, topology.Handed)
 	case at == topology.Held, t.Ending():
 		return d.mark(ctx, from, topology.Cancelled)
@@ -154,6 +151,12 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 	if err := d.markOwners(ctx, t); err != nil {
 		return err
 	}
+	if len(t.MovingDatabases(d.h)) > 0 {
+		// Tracking is silent on SWAPDB, which only a sidecar that knows of the move refuses.
+		if err := d.awaitCallers(ctx, from, topology.Held, d.c.cfg.HearPatience); err != nil {
+			return err
+		}
+	}
 	d.set(func(p *Progress) { *p = Progress{From: p.From, Since: p.Since} })
 	m, err := d.newMirror(ctx, t, from, all)
 	if err != nil {
@@ -161,7 +164,7 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 	}
 	defer m.close()
 	if err = m.follow(ctx); err == nil {
-		err = d.switchOver(ctx, from, m)
+		err = d.switchOver(ctx, from, m, all)
 	}
 	if _, stopped := errors.AsType[*StopError](err); stopped && d.get().Step == topology.Open {
 		for _, to := range all {
@@ -173,11 +176,14 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 	return err
 }
 
-func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror) error {
-	hinders := func(step topology.Step) func(topology.Caller) bool {
-		return func(caller topology.Caller) bool { return caller.Hinders(d.h, step) }
-	}
-	if err := d.c.rollCall(ctx, from, d.h.From, d.c.cfg.HearPatience, hinders(topology.Held)); err != nil {
+// awaitCallers returns when no caller keeps the hand-over from going on to a step.
+func (d *driver) awaitCallers(ctx context.Context, from *redis.Client, next topology.Step, patience time.Duration) error {
+	hinders := func(caller topology.Caller) bool { return caller.Hinders(d.h, next) }
+	return d.c.rollCall(ctx, from, d.h.From, patience, hinders)
+}
+
+func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror, all []*destination) error {
+	if err := d.awaitCallers(ctx, from, topology.Held, d.c.cfg.HearPatience); err != nil {
 		return err
 	}
 	d.copying.Store(false)
@@ -185,12 +191,13 @@ func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror) 
 		return err
 	}
 	began := time.Now()
-	if err := d.c.rollCall(ctx, from, d.h.From, holdFactor*d.c.cfg.HoldPatience, hinders(topology.Handed)); err != nil {
+	if err := d.awaitCallers(ctx, from, topology.Handed, holdFactor*d.c.cfg.HoldPatience); err != nil {
 		return err
 	}
 	if err := m.finish(ctx); err != nil {
 		return err
 	}
+	d.announceAll(ctx, all, topology.Handed)
 	if err := d.advance(ctx, from, topology.Held, topology.Handed); err != nil {
 		return err
 	}
@@ -217,77 +224,24 @@ func (d *driver) advance(ctx context.Context, from *redis.Client, was, next topo
 	return nil
 }
 
-// purge deletes from the source what the new owners have stored, and counts what else it has that is not its own.
-func (d *driver) purge(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination) error {
-	kept, lost := map[string]*destination{}, map[string]bool{}
-	for _, to := range all {
-		claim := ""
-		if to.client != nil {
-			var err error
-			if claim, err = to.getClaim(ctx); err != nil {
-				return err
-			}
-		}
-		if to.client == nil || claim == "" && t.Caches[t.CacheIndex(to.name)].Gen > d.h.Since {
-			lost[to.name] = true
-		} else {
-			kept[to.name] = to
-		}
+// announce tells the subscribers of a server where, among its messages, the hand-over has come to a step. So they keep
+// from their clients the keyspace notifications of copying, discarding and purging, and no others. Without it they
+// learn the step from the marker, a little late, so a server that refuses it does not stop the hand-over.
+func (d *driver) announce(ctx context.Context, server *redis.Client, step topology.Step) {
+	said := topology.Announcement{From: d.h.From, Since: d.h.Since, Step: step}
+	if err := server.SPublish(ctx, topology.SwitchChannel, said.String()).Err(); err != nil {
+		d.c.log.Debug("a step of a hand-over is not announced", "from", d.h.From, "error", err)
 	}
-	var strays tally
-	_, err := d.removeEach(ctx, t, from, causeMoved, func(to string, keys []string) (stored []string, err error) {
-		unlisted := keys
-		if lost[to] {
-			return nil, nil
-		} else if kept[to] != nil {
-			stored, unlisted, err = kept[to].listed(ctx, keys)
-		}
-		for _, key := range unlisted {
-			strays.add(key)
-		}
-		return stored, err
-	})
-	var dropped int64
-	if err == nil && len(lost) > 0 {
-		dropped, err = d.removeEach(ctx, t, from, causeOwnerLost, func(to string, keys []string) ([]string, error) {
-			return slices.DeleteFunc(keys, func(string) bool { return !lost[to] }), nil
-		})
-		d.c.metrics.dropped.Add(float64(dropped))
-	}
-	if err == nil {
-		d.noteStrays(strays.strays())
-		d.set(func(p *Progress) { p.TooBig += dropped })
-	}
-	return err
 }
 
-// removeEach goes through the source's keys that are not its own any more, and deletes those that pick returns. pick is
-// given some keys of one new owner at a time; "" stands for keys that this hand-over does not move.
-func (d *driver) removeEach(ctx context.Context, t *topology.Topology, from *redis.Client, why cause, pick func(to string, keys []string) ([]string, error)) (int64, error) {
-	hasher := ring.NewHasher()
-	return d.c.removeMoved(ctx, from, d.h, fenced{topology.Handed, d.c.epoch}, why, slog.LevelWarn, func(remove removal) error {
-		return serverError(d.h.From, cache.EachPage(ctx, from, "", func(names []string) (bool, error) {
-			byOwner := map[string][]string{}
-			for _, name := range names {
-				if duty, to := dutyOf(t, d.h, hasher, name); duty != leave {
-					byOwner[to] = append(byOwner[to], name)
-				}
-			}
-			for to, keys := range byOwner {
-				keys, err := pick(to, keys)
-				if err == nil && len(keys) > 0 {
-					err = d.c.whenCurrent(ctx, func() error { _, err := remove(keys); return err })
-				}
-				if err != nil {
-					return false, err
-				}
-			}
-			return d.pace.wait(ctx, scanShare*float64(len(names))), context.Cause(ctx)
-		}))
-	})
+func (d *driver) announceAll(ctx context.Context, all []*destination, step topology.Step) {
+	for _, to := range present(all) {
+		d.announce(ctx, to.client, step)
+	}
 }
 
-func discardAll(ctx context.Context, all []*destination) error {
+func (d *driver) discardAll(ctx context.Context, all []*destination) error {
+	d.announceAll(ctx, all, topology.Cancelled)
 	for _, to := range present(all) {
 		if _, err := to.setClaim(ctx, claimCancelled, true); err != nil {
 			return err
@@ -320,7 +274,7 @@ func (d *driver) abandon(ctx context.Context) error {
 		}
 	}
 	if at == topology.Cancelled {
-		if err := discardAll(ctx, all); err != nil {
+		if err := d.discardAll(ctx, all); err != nil {
 			return err
 		}
 	}

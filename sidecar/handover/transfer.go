@@ -35,8 +35,11 @@ type transfer struct {
 	c                *Carrier
 	from, to         *redis.Client
 	fromName, toName string
-	guard, token     string // the destination takes keys only while its key guard holds token; empty: always
-	ledger           string // a set on the destination of the keys that are our copies; empty: there is none
+	// db is the database that gets the keys. The client to is one of database 0 all the same: guard, ledger and staged
+	// keys are there.
+	db           int
+	guard, token string // the destination takes keys only while its key guard holds token; empty: always
+	ledger       string // a set on the destination of the keys that are our copies; empty: there is none
 	// epoch: the destination's marker must be of no later one. Nil: it is not looked at.
 	epoch   func() uint64
 	as      string // trials: the name that the key gets on the destination
@@ -50,7 +53,8 @@ type transfer struct {
 const (
 	copyNew     = "new"     // it has the key, for the first time
 	copyUpdated = "updated" // it has the key's present value
-	copyGone    = "gone"    // the source does not have the key, and no copy of it is left
+	copyGone    = "gone"    // the source does not have the key, and there was no copy of it
+	copyDropped = "dropped" // the source does not have the key any more, and its copy is deleted
 	copyThere   = "there"   // it has a key of that name that is no copy of ours, and keeps it
 	copyChanged = "changed" // the key changed while it was read in pieces; nothing was done
 )
@@ -96,6 +100,7 @@ func (x *transfer) copy(ctx context.Context, keys []string) ([]parcel, error) {
 // read fills in the first n parcels: as many as Config.BatchBytes has room for.
 func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error) {
 	// The destination's time is read before the source says how much life is left, so no life gets longer (H4).
+	asked := time.Now()
 	now, err := x.to.Time(ctx).Result()
 	if err != nil {
 		return 0, serverError(x.toName, err)
@@ -105,20 +110,22 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 		keys[i] = parcels[i].key
 	}
 	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, x.c.cfg.MaxValue, x.c.cfg.BatchBytes, x.foreignPayload.Load()).StringSlice()
-	const fields = 5
+	const fields = 6
 	if n = len(reply) / fields; err == nil && (n == 0 || n > len(parcels)) {
 		err = errors.New("strange answer of the script that reads keys")
 	}
 	if err != nil {
 		return 0, serverError(x.fromName, err)
 	}
+	number := func(text string) int64 {
+		n, _ := strconv.ParseInt(text, 10, 64) // the script has printed it
+		return n
+	}
+	both := clocks{destination: now.UnixMilli(), source: number(reply[len(reply)-1]), apart: time.Since(asked)}
 	for i := range n {
 		p, one := &parcels[i], reply[fields*i:]
-		p.kind, p.how, p.value = one[0], one[1], one[4]
-		p.bytes, _ = strconv.ParseInt(one[3], 10, 64) // the script has printed a number
-		if life, _ := strconv.ParseInt(one[2], 10, 64); life >= 0 {
-			p.at = now.UnixMilli() + life
-		}
+		p.kind, p.how, p.bytes, p.value = one[0], one[1], number(one[4]), one[5]
+		p.at = both.expiry(number(one[2]), number(one[3]))
 	}
 	return n, nil
 }
@@ -155,7 +162,7 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	staged := cache.Prefix + "stage:" + rand.Text()
 	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, keycopy.Options{PieceBytes: x.c.cfg.BatchBytes, OnPiece: x.onPiece})
 	if unfit, ok := errors.AsType[*keycopy.UnfitError](err); ok {
-		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s", quoted(p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
+		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s", quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
 	}
 	if failed, ok := errors.AsType[*keycopy.Error](err); ok {
 		server := x.fromName
@@ -186,7 +193,7 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 }
 
 func (x *transfer) refusal(server, key, answer string) error {
-	return stop("key %s cannot be carried from %s to %s: %s answers %q", quoted(key), x.fromName, x.toName, server, answer)
+	return stop("key %s cannot be carried from %s to %s: %s answers %q", quotedIn(x.db, key), x.fromName, x.toName, server, answer)
 }
 
 // store puts parcels on the destination. One whose payload is refused is left without an outcome.
@@ -195,7 +202,7 @@ func (x *transfer) store(ctx context.Context, parcels []*parcel) error {
 		return nil
 	}
 	names := []string{topology.MarkerName, cmp.Or(x.guard, readyName), cmp.Or(x.ledger, readyName)}
-	args := []string{"", x.token, strconv.FormatBool(x.ledger != "")}
+	args := []string{"", x.token, strconv.FormatBool(x.ledger != ""), strconv.Itoa(x.db)}
 	for _, p := range parcels {
 		names = append(names, cmp.Or(x.as, p.key))
 		args = append(args, p.how, strconv.FormatInt(p.at, 10), p.value)

@@ -30,7 +30,8 @@ type Newcomer struct {
 }
 
 // Try finds out, before a change is committed, whether the hand-overs that it begins can be carried out: the servers'
-// commands and rights, a key of each type from each source to each new owner, and the memory of the new owners. next is
+// commands and rights, a key of each type from each source to each new owner, and the memory of the new owners. For a
+// whole database also that its new server has that database, empty, and can take the function libraries. next is
 // the topology after the change. The error is a *StopError, or says which server could not be asked.
 func (c *Carrier) Try(ctx context.Context, next *topology.Topology, newcomer *Newcomer) error {
 	var begun []topology.Handover
@@ -47,11 +48,17 @@ type trial struct {
 	c        *Carrier
 	t        *topology.Topology
 	newcomer *Newcomer
-	clients  map[string]*redis.Client
+	clients  map[place]*redis.Client
+}
+
+// place is one database of one server.
+type place struct {
+	server string
+	db     int
 }
 
 func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []topology.Handover, newcomer *Newcomer) error {
-	tr := &trial{c: c, t: t, newcomer: newcomer, clients: map[string]*redis.Client{}}
+	tr := &trial{c: c, t: t, newcomer: newcomer, clients: map[place]*redis.Client{}}
 	defer func() {
 		for _, client := range tr.clients {
 			_ = client.Close() // nothing is under way
@@ -71,7 +78,7 @@ func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []
 		if newcomer != nil && newcomer.Name == to && newcomer.Emptied {
 			continue // the sidecar that lets it join tries again
 		}
-		client, err := tr.client(to)
+		client, err := tr.client(to, 0)
 		if err == nil {
 			err = (&room{name: to, client: client}).take(ctx, bytes)
 		}
@@ -83,8 +90,9 @@ func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []
 }
 
 // client returns a client of the process that the trial's topology names.
-func (tr *trial) client(name string) (*redis.Client, error) {
-	if client := tr.clients[name]; client != nil {
+func (tr *trial) client(name string, db int) (*redis.Client, error) {
+	at := place{name, db}
+	if client := tr.clients[at]; client != nil {
 		return client, nil
 	}
 	cfg, err := tr.c.deps.Servers.Config(name)
@@ -95,19 +103,25 @@ func (tr *trial) client(name string) (*redis.Client, error) {
 		return nil, serverError(name, err)
 	}
 	cfg.RunID = tr.t.Caches[tr.t.CacheIndex(name)].RunID
-	tr.clients[name] = tr.c.deps.Servers.Open(cfg, tr.c.cfg.StepTimeout)
-	return tr.clients[name], nil
+	tr.clients[at] = tr.c.deps.Servers.OpenDatabase(cfg, db, tr.c.cfg.StepTimeout)
+	return tr.clients[at], nil
 }
 
 // sample is what a source is to give, as estimated.
 type sample struct {
 	names, moving, tagged int64
-	bytes                 map[string]int64     // by new owner
-	examples              map[[2]string]string // a small key by new owner and type
+	bytes                 map[string]int64   // by new owner
+	examples              map[example]string // the name of a small key for each
+}
+
+// example is a type of key that goes to a place.
+type example struct {
+	to   place
+	kind string
 }
 
 func (tr *trial) source(ctx context.Context, h topology.Handover) (*sample, error) {
-	from, err := tr.client(h.From)
+	from, err := tr.client(h.From, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -121,15 +135,17 @@ func (tr *trial) source(ctx context.Context, h topology.Handover) (*sample, erro
 	if lacks := (cache.Fitness{Unfit: facts.Unfit, NoHandover: facts.NoHandover}).Lacks(); lacks != "" {
 		return nil, stop("%s cannot hand its keys over: %s", h.From, lacks)
 	}
-	s, err := tr.sample(ctx, from, h)
-	if err != nil {
-		return nil, serverError(h.From, err)
+	s := &sample{bytes: map[string]int64{}, examples: map[example]string{}}
+	for _, db := range databasesOf(tr.t, h) {
+		if err := tr.sample(ctx, s, h, db); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.fitsHold(tr.t.Format(), h.From, facts.NoTracking); err != nil {
 		return nil, err
 	}
 	for _, to := range targetsOf(tr.t, h) {
-		if err := tr.route(ctx, s, from, h.From, to); err != nil {
+		if err := tr.route(ctx, s, h, to); err != nil {
 			return nil, err
 		}
 	}
@@ -148,27 +164,32 @@ func (s *sample) fitsHold(format int, from, noTracking string) error {
 	return nil
 }
 
-func (tr *trial) sample(ctx context.Context, from *redis.Client, h topology.Handover) (*sample, error) {
-	s := &sample{bytes: map[string]int64{}, examples: map[[2]string]string{}}
+// sample adds to s what one database of a source is to give.
+func (tr *trial) sample(ctx context.Context, s *sample, h topology.Handover, db int) error {
+	from, err := tr.client(h.From, db)
+	if err != nil {
+		return err
+	}
 	hasher := ring.NewHasher()
+	var moving, tagged int64
+	bytesTo := map[string]int64{}
 	scale, err := measure(ctx, from, func(key string) bool {
-		duty, _ := dutyOf(tr.t, h, hasher, key)
-		return duty == carry
+		return newOwner(tr.t, h, hasher, db, key) != ""
 	}, func(key, kind string, bytes int64) {
-		_, to := dutyOf(tr.t, h, hasher, key)
-		s.bytes[to] += bytes + int64(len(key)) + ledgerBytes
-		if s.moving++; hasTag(key) {
-			s.tagged++
+		to := newOwner(tr.t, h, hasher, db, key)
+		bytesTo[to] += bytes + int64(len(key)) + ledgerBytes
+		if moving++; hasTag(key) {
+			tagged++
 		}
 		if bytes <= triedBytes {
-			s.examples[[2]string{to, kind}] = key
+			s.examples[example{place{to, db}, kind}] = key
 		}
 	})
-	for to, bytes := range s.bytes {
-		s.bytes[to] = scale.of(bytes)
+	for to, bytes := range bytesTo {
+		s.bytes[to] += scale.of(bytes)
 	}
-	s.names, s.moving, s.tagged = scale.all, scale.of(s.moving), scale.of(s.tagged)
-	return s, err
+	s.names, s.moving, s.tagged = s.names+scale.all, s.moving+scale.of(moving), s.tagged+scale.of(tagged)
+	return databaseError(place{h.From, db}, err)
 }
 
 // scale says how many of all names of a server were looked at.
@@ -205,9 +226,10 @@ func measure(ctx context.Context, c *redis.Client, wanted func(key string) bool,
 	return s, err
 }
 
-// route copies the examples of a sample to one new owner, under a name of ours, and deletes them there.
-func (tr *trial) route(ctx context.Context, s *sample, from *redis.Client, fromName, toName string) error {
-	to, err := tr.client(toName)
+// route tries one new owner. It copies the examples of a sample to its database 0, under a name of ours, and deletes
+// them there.
+func (tr *trial) route(ctx context.Context, s *sample, h topology.Handover, toName string) error {
+	to, err := tr.client(toName, 0)
 	if err != nil {
 		return err
 	}
@@ -220,11 +242,15 @@ func (tr *trial) route(ctx context.Context, s *sample, from *redis.Client, fromN
 	case facts.Unfit != "":
 		return stop("%s cannot take keys: %s", toName, facts.Unfit)
 	}
+	if err := tr.wholeDatabases(ctx, h, toName); err != nil {
+		return err
+	}
 	for of, key := range s.examples {
-		if of[0] != toName {
+		if of.to.server != toName {
 			continue
 		}
-		x := &transfer{c: tr.c, from: from, to: to, fromName: fromName, toName: toName, as: cache.Prefix + "stage:" + rand.Text()}
+		from := tr.clients[place{h.From, of.to.db}] // which has found the example
+		x := &transfer{c: tr.c, from: from, to: to, fromName: h.From, toName: toName, as: cache.Prefix + "stage:" + rand.Text()}
 		_, err := x.copy(ctx, []string{key})
 		if cleaning := to.Unlink(context.WithoutCancel(ctx), x.as).Err(); err == nil {
 			err = serverError(toName, cleaning)
@@ -234,4 +260,26 @@ func (tr *trial) route(ctx context.Context, s *sample, from *redis.Client, fromN
 		}
 	}
 	return nil
+}
+
+// wholeDatabases tries a new owner for the whole databases that it gets in a hand-over, if any.
+func (tr *trial) wholeDatabases(ctx context.Context, h topology.Handover, toName string) error {
+	for _, db := range tr.t.MovingDatabases(h) {
+		if serverOf(tr.t, db) != toName {
+			continue
+		}
+		to, err := tr.client(toName, db)
+		if err == nil {
+			err = requireEmpty(ctx, to, place{toName, db})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !getsWhole(tr.t, h, toName) {
+		return nil
+	}
+	from, to := tr.clients[place{h.From, 0}], tr.clients[place{toName, 0}]
+	_, err := libraries{from: from, to: to, fromName: h.From, toName: toName}.missing(ctx)
+	return err
 }
