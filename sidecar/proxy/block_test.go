@@ -198,10 +198,7 @@ func TestDrainEndsABlockedClient(t *testing.T) {
 	if err := b.server.Drain(ctx); err != nil {
 		t.Error(err)
 	}
-	if got := w.reply(); got != "-ERR the sidecar is stopping\r\n" {
-		t.Errorf("%q", got)
-	}
-	w.closed()
+	w.closed() // without a reply
 }
 
 func TestBlockingByGoRedis(t *testing.T) {

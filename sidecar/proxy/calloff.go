@@ -26,6 +26,25 @@ func (w *worker) callOff(cl *client) {
 	}
 }
 
+// dismiss ends the wait of a client of a sidecar that stops. The server may have popped an element whose reply is on
+// its way, so the connection stays open until the server has answered the command, with data or as unblocked.
+func (w *worker) dismiss(cl *client) {
+	t := cl.session.call
+	if !t.sent || !cl.session.own.ready {
+		t.hangUp()
+		return
+	}
+	t.calledOff = true
+	w.unblock(cl) // each look of Drain asks again
+}
+
+// hangUp closes the client's connection without a reply, as a Redis server that shuts down does. Libraries reconnect
+// then, whereas an error reply ends a worker of Celery or RQ.
+func (t *ownCall) hangUp() {
+	t.request.client.conn.CloseAfterFlush(linger)
+	t.end(errClosing)
+}
+
 // unblock asks the server to end the wait of a client that is being called off. It is asked again when it says that the client does not wait:
 // the command may not have come to it yet.
 func (w *worker) unblock(cl *client) {
@@ -50,6 +69,10 @@ type unblocking struct{ session *session }
 func (t *unblocking) replied(_ *worker, _ *upstream, _ int32, frame []byte) {
 	s := t.session
 	s.unblocking = false
+	if call := s.call; frame[0] == '-' && call != nil && call.request.client != nil && call.request.client.leaving {
+		call.hangUp() // the server forbids CLIENT UNBLOCK
+		return
+	}
 	if n, _ := resp.IntOf(frame); n == 1 && !s.unblocked && s.call != nil {
 		s.call.calledOff = true // it may be another one by now, which the server has unblocked then
 	}
@@ -78,6 +101,10 @@ func (t *ownCall) again(w *worker) {
 	if t.parting != nil {
 		t.parted(false)
 		t.give(w, errClientLeft)
+		return
+	}
+	if cl.leaving {
+		t.hangUp()
 		return
 	}
 	t.calledOff = false

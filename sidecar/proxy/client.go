@@ -181,7 +181,12 @@ func (cl *client) release() {
 	if cl.holds == 0 {
 		cl.window = cl.worker.server.live().InFlight
 	}
+	unparsed := cl.busy
 	cl.goOn()
+	if cl.leaving {
+		// A client that sends one such command after another would else stay until the stop times out and cuts one off.
+		cl.busy = unparsed
+	}
 }
 
 // checkOutput ends the connection of a client that lets its replies pile up.
@@ -261,7 +266,7 @@ func (cl *client) maybeClose() {
 func (cl *client) leave(patient bool) {
 	cl.leaving = !patient
 	if cl.leaving && cl.isBlocked() {
-		cl.session.call.end(errClosing)
+		cl.worker.dismiss(cl)
 	}
 	if !cl.stopped && time.Duration(cl.worker.now-cl.lastHeard()) >= drainLook {
 		cl.busy = false // nothing came
