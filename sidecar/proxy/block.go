@@ -27,7 +27,10 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 		err = w.besideWatch(s.watch, p)
 	}
 	var u *upstream
-	if err == nil {
+	asksFirst := c.fromNow && hasFromNow(cmd.Args)
+	if err == nil && asksFirst {
+		u, err = w.owner(to, cl.proto)
+	} else if err == nil {
 		u, err = w.ownOf(cl, to)
 	}
 	if err != nil {
@@ -42,9 +45,17 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 		t.args = append(t.args, bytes.Clone(arg))
 	}
 	s.blocked, s.place, s.call = true, p, t
-	if u.grace = c.patience(cmd.Args); u.grace > 0 {
-		t.deadline = w.now + int64(u.grace)
+	grace := c.patience(cmd.Args)
+	if grace > 0 {
+		t.deadline = w.now + int64(grace)
 	}
+	if asksFirst {
+		t.request = w.begin(cl, c, t)
+		cl.hold()
+		w.askLastIDs(t, u)
+		return true
+	}
+	u.grace, t.begun = grace, true
 	w.sendOwn(cl, c, cmd, u, t)
 	return true
 }

@@ -116,7 +116,7 @@ func (t *ownCall) again(w *worker) {
 	case u != nil:
 		args := t.remaining(w.now)
 		u.grace = t.blocking.patience(args)
-		t.sent = true
+		t.sent, t.begun = true, true
 		u.sendCommand(t.request, 0, args...)
 	}
 }
@@ -154,18 +154,8 @@ func (t *ownCall) admit(g *gate, cl *client) (bool, error) {
 	return g.admitKeys(cl, g.keys, t)
 }
 
-// wouldSkip reports whether a command means by $ what comes from now on: begun anew it could miss something.
-func (t *ownCall) wouldSkip() bool {
-	if !t.blocking.fromNow {
-		return false
-	}
-	for _, arg := range t.args {
-		if string(arg) == "$" {
-			return true
-		}
-	}
-	return false
-}
+// wouldSkip reports whether a command that a server has had still has a $: begun anew it could miss entries.
+func (t *ownCall) wouldSkip() bool { return t.begun && t.blocking.fromNow && hasFromNow(t.args) }
 
 // remaining returns the command for the time that is left of it.
 func (t *ownCall) remaining(now int64) [][]byte {
@@ -185,6 +175,7 @@ func (t *ownCall) remaining(now int64) [][]byte {
 
 // give ends the command with an error.
 func (t *ownCall) give(w *worker, err error) {
+	t.given = true
 	w.endHold(t.request.client)
 	w.fail(t.request, err)
 }

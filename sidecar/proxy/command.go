@@ -46,7 +46,7 @@ type command struct {
 
 	// timeout finds the argument that limits a blocking command's wait; nil: the command never blocks.
 	timeout timeoutArg
-	// fromNow: the argument $ stands for entries that arrive from now on, so such a call cannot be sent again.
+	// fromNow: the argument $ stands for entries that arrive from now on: see streamids.go.
 	fromNow bool
 }
 

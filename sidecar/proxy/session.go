@@ -77,6 +77,8 @@ type ownCall struct {
 	args      [][]byte
 	unit      unit
 	deadline  int64         // worker.now; 0: it waits without end
+	begun     bool          // it has been sent at least once
+	given     bool          // it has ended with an error, and request is not its own any more
 	calledOff bool          // to be begun anew
 	parting   *evloop.Timer // not nil: see passEOF
 }

@@ -127,7 +127,7 @@ func TestTransactionsAcrossAHandOver(t *testing.T) {
 	w.want("GET "+key, bulk("4"))
 }
 
-// What waits for data goes on waiting where its keys are, and is called off only where it could miss something.
+// What waits for data goes on waiting where its keys are.
 func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
 	t.Parallel()
 	m := inMotion(t, 2, nil)
@@ -154,7 +154,7 @@ func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
 		"BLPOP " + key + " 0": "*2\r\n" + bulk(key) + bulk("1"), "BLMOVE {" + key + "}a {" + key + "}b LEFT LEFT 30": bulk("2"),
 		"BZPOPMIN {" + key + "}z 30.5":                 "*3\r\n" + bulk("{"+key+"}z") + bulk("m") + bulk("1"),
 		"XREAD BLOCK 30000 STREAMS " + stream + " 0-0": "*1\r\n*2\r\n" + bulk(stream) + "*1\r\n*2\r\n" + bulk("1-1") + "*2\r\n" + bulk("f") + bulk("v"),
-		"XREAD BLOCK 0 STREAMS " + stream + " $":       "-TRYAGAIN " + errRingChanged.Error() + "\r\n",
+		"XREAD BLOCK 0 STREAMS " + stream + " $":       streamEntry(2, stream, "1-1"),
 		"BLPOP {" + key + "}none 3":                    "*-1\r\n",
 	} {
 		if got := blocked[c].reply(); got != want {
