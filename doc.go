@@ -15,6 +15,7 @@
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change
 //	   sidecar/internal/tables     the records of tables; sharding and detaching them
+//	   sidecar/internal/databases  the servers of whole databases
 //	   internal/top                the terminal view
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
 //	   sidecar/internal/feed       where topologies come from

@@ -44,7 +44,7 @@ func floors() map[string]place {
 	}
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
-		"sidecar/internal/tables",
+		"sidecar/internal/tables", "sidecar/internal/databases",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -87,6 +87,8 @@ func floors() map[string]place {
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
 			"sidecar/internal/feed",
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
+		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
+			"it chooses the servers of whole databases, and knows no client and no operator"},
 		"sidecar/internal/bootstrap": {6, slices.Concat(serving, services), "it runs before the front ends"},
 		"sidecar/internal/operator":  {6, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{

@@ -40,6 +40,8 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.phases.Run)
 	start(s.prober.Run)
 	start(s.ring.Run)
+	start(s.events.Run)
+	start(s.placer.Run)
 	start(s.handover.Run)
 	start(s.caches.Adopter.Run)
 	start(s.follower.Run)

@@ -12,6 +12,7 @@ import (
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/bootstrap"
+	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/internal/peers"
@@ -43,6 +44,8 @@ type Sidecar struct {
 	prober   *reconcile.Prober
 	ring     *reconcile.CacheReconciler
 	phases   *reconcile.ShardReconciler
+	events   *reconcile.EventsKeeper
+	placer   *databases.Placer
 	follower *rows.Follower
 	outbox   *rows.Outbox
 	verifier *rows.Verifier

@@ -16,6 +16,7 @@ import (
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/bootstrap"
+	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/internal/peers"
@@ -128,7 +129,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: s.dsn, Log: log}
 	s.starter = &bootstrap.Starter{
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
-		Health: health, Tables: registry, ServerConfig: s.serverConfig, Log: log,
+		Health: health, Tables: registry, Servers: s.servers, ServerConfig: s.serverConfig, Log: log,
 	}
 
 	// The reconcilers.
@@ -145,6 +146,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.phases = &reconcile.ShardReconciler{
 		Name: cfg.Name, ViewTTL: cfg.ViewTTL, Topology: held, Inbox: inbox, Fleet: s.fleet, Cache: s.cache,
 		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Log: log,
+	}
+	s.events = &reconcile.EventsKeeper{
+		Topology: held, Feed: s.feed, Servers: s.servers, Health: health, Unanimous: agreement.Unanimous, Log: log,
+	}
+	s.placer = &databases.Placer{
+		Topology: held, Feed: s.feed, Surveyor: databases.Surveyor{Servers: s.servers}, Unanimous: agreement.Unanimous, Log: log,
 	}
 
 	// The row service.
@@ -171,6 +178,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
 		Credentials: access.of, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
+		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents,
 		Registerer: reg, Log: log,
 	}, process)
 	if err != nil {
@@ -194,6 +202,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, KeyspacesDiffer: s.peers.KeyspacesDiffer,
+		MoreProblems: s.events.Problems,
 	}
 	report := s.reporter
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{

@@ -22,12 +22,15 @@ func (w *worker) ring(cl *client, cmd resp.Command) {
 	dst := w.scratch[:0]
 	switch {
 	case sub == "lookup" && len(cmd.Args) == 3:
-		l, err := t.Locate(w.server.keyspaces, cmd.Args[2])
+		l, err := t.LocateIn(w.server.keyspaces, max(cl.db, 0), cmd.Args[2])
 		if err != nil {
 			w.fail(r, err)
 			return
 		}
 		fields := []any{"key", l.Key, "keyspace", l.Keyspace, "cache_vnode", int64(l.CacheVnode), "cache", l.Cache}
+		if l.Whole {
+			fields = append(fields, "database", int64(l.Database))
+		}
 		if l.Shard != nil {
 			fields = append(fields, "shard_key", *l.ShardKey, "shard_vnode", int64(*l.ShardVnode), "shard", *l.Shard)
 		}
