@@ -42,6 +42,7 @@ type Outlook struct {
 	// Collateral are those of them that go from one server to another although the proposal is about neither.
 	Collateral int
 	Moving     [ring.Vnodes / 8]byte // bit v%8 of byte v/8: vnode v would move
+	Databases  []int                 // the whole databases that would move
 	Wait       string                // why the change would be refused at this moment, though not for good; empty: it would not
 }
 
@@ -87,7 +88,9 @@ func (t *Topology) previewCaches(p Proposal) (*Outlook, error) {
 	case ProposeDrain:
 		switch caches[i].State {
 		case Joining:
-			return nil, refuse("cache server %s is still joining and owns nothing", p.Name)
+			if !t.content.isAssigned(p.Name) {
+				return nil, refuse("cache server %s is still joining and owns nothing", p.Name)
+			}
 		case Active:
 			if err := t.othersServe(p.Name); err != nil {
 				return nil, err
@@ -121,6 +124,12 @@ func (t *Topology) previewCaches(p Proposal) (*Outlook, error) {
 	o := newOutlook(p.Name, nodesOf(t.Caches), nodes, before, placement.Table())
 	if err := t.MayCarry(); err != nil {
 		o.Wait = err.Error()
+	}
+	if p.Verb == ProposeDrain && t.content.isAssigned(p.Name) {
+		o.Databases = t.DatabasesOn(p.Name)
+		if _, err := DrainCache(t, p.Name); err != nil {
+			o.Wait = err.Error()
+		}
 	}
 	return o, nil
 }

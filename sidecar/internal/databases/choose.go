@@ -9,12 +9,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// choose returns the server for database n, which has none in t. target is the server that an operator wants it on,
+// Choose returns the server for database n, which has none in t. target is the server that an operator wants it on,
 // or "". The error is a *topology.Refusal if asking again will not help.
 //
 // An operator's word settles what the survey leaves open. It does not hide the keys of a database that is on one
 // server: that server is chosen, and the database is then moved.
-func (s Survey) choose(t *topology.Topology, n int, target string) (string, error) {
+func (s Survey) Choose(t *topology.Topology, n int, target string) (string, error) {
 	if err := s.unanswered(t, n); err != nil && target == "" {
 		return "", err
 	}

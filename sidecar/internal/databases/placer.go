@@ -104,7 +104,7 @@ func (p *Placer) advance(ctx context.Context, t *topology.Topology, n int, targe
 		}
 	} else {
 		var err error
-		if server, err = p.Surveyor.Survey(ctx, t).choose(t, n, target); err != nil {
+		if server, err = p.Surveyor.Survey(ctx, t).Choose(t, n, target); err != nil {
 			return err
 		}
 		if p.Feed.Catalog() == nil {

@@ -187,6 +187,9 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 			w := p.Watch(name)
 			defer w.Close()
 			health, err := w.Look(ctx)
+			if outOfDescriptors(err) {
+				return
+			}
 			c := &t.Caches[t.CacheIndex(name)]
 			replaced := err == nil && health.RunID != c.RunID &&
 				(c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || statuses[name].displaced(t, c))

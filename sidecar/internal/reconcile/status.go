@@ -3,6 +3,8 @@ package reconcile
 import (
 	"errors"
 	"net"
+	"strings"
+	"syscall"
 	"time"
 
 	"ringside/cache"
@@ -90,6 +92,13 @@ type record struct {
 
 // update applies the result of a probe. rows says whether the cluster has shards.
 func (r *record) update(p probe, rows bool) {
+	if outOfDescriptors(p.err) {
+		// The server was not asked, so the time until now is not its silence. Nor does it count towards its return.
+		if r.healthySince = (time.Time{}); !r.against {
+			r.lastHealthy, r.lastHeard = p.ended, p.ended
+		}
+		return
+	}
 	fault := faultOf(p.health, p.err, rows && !p.foundFullNewcomer())
 	r.updateLiveness(p)
 	switch {
@@ -130,6 +139,14 @@ func (r *record) updateLiveness(p probe) {
 	if r.facts = p.facts; r.kept == "" && p.facts.RunID == p.server.RunID {
 		r.kept = handover.KeepReasonOf(p.facts)
 	}
+}
+
+// outOfDescriptors reports whether a probe failed because this process or machine could open no socket. The error of a
+// name look-up has only the text of the cause.
+func outOfDescriptors(err error) bool {
+	lookup, ok := errors.AsType[*net.DNSError](err)
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
+		ok && strings.Contains(lookup.Err, syscall.EMFILE.Error())
 }
 
 // isGone reports whether a probe failed because nothing is listening, rather than by a timeout or an error reply.
