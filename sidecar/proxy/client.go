@@ -198,11 +198,23 @@ func (cl *client) checkOutput() {
 	}
 }
 
+// holdReply counts a reply of n bytes that has to wait for its turn.
+func (cl *client) holdReply(n int) {
+	cl.held += n
+	cl.checkOutput()
+	if cl.session != nil {
+		cl.finishArrays()
+	}
+}
+
 // advance takes the answered request at the head away and writes the replies behind it that have waited for it.
 func (cl *client) advance() {
 	cl.pop()
 	for cl.head != nil && cl.head.done {
 		r := cl.head
+		if r.kind == kindNotices {
+			cl.releaseNotices(r.notices)
+		}
 		cl.held -= len(r.reply)
 		if len(r.reply) > keepReply {
 			cl.conn.WriteOwned(r.reply)

@@ -322,7 +322,7 @@ func TestWhatIsNotOffered(t *testing.T) {
 	for _, c := range []string{
 		"MONITOR", "DEBUG SLEEP 0", "REPLICAOF NO ONE", "SLAVEOF a 1", "SYNC", "PSYNC ? -1", "FAILOVER", "WAIT 0 0", "SHUTDOWN", "SAVE", "BGSAVE", "BGREWRITEAOF", "SWAPDB 0 1",
 		"MOVE a 1", "MIGRATE 127.0.0.1 1 a 0 1", "MODULE LIST", "ACL LIST", "ACL SETUSER x", "CONFIG SET save x", "CONFIG REWRITE", "CONFIG RESETSTAT", "MEMORY STATS", "MEMORY DOCTOR",
-		"MEMORY PURGE", "LATENCY HISTOGRAM", "LATENCY GRAPH command", "CLIENT TRACKING ON", "SCRIPT DEBUG YES", "PFSELFTEST", "PFDEBUG ENCODING a",
+		"MEMORY PURGE", "LATENCY HISTOGRAM", "LATENCY GRAPH command", "SCRIPT DEBUG YES", "PFSELFTEST", "PFDEBUG ENCODING a",
 	} {
 		got := w.do(c)
 		if name, _, _ := strings.Cut(c, " "); !strings.HasPrefix(got, "-ERR "+name) || !strings.Contains(got, " is not offered by ringside: ") {

@@ -60,9 +60,9 @@ func (cl *client) describe() string {
 	unread := cl.held + cl.conn.Buffered()
 	idle := max(0, time.Duration(int64(w.loop.Now().Sub(w.server.started))-cl.lastHeard()))
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=%d "+
-		"rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=default redir=-1 resp=%d lib-name=%s lib-ver=%s",
+		"rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=default redir=%d resp=%d lib-name=%s lib-ver=%s",
 		cl.id, cl.address(), addressOf(cl.conn.LocalAddr()), cl.name, int64(w.loop.Now().Sub(cl.opened).Seconds()), int64(idle.Seconds()), cl.flags(),
-		cl.db, channels, patterns, shards, multi, queued, cl.owed, unread, unread+queued, events, command, cl.proto, cl.libName, cl.libVersion)
+		cl.db, channels, patterns, shards, multi, queued, cl.owed, unread, unread+queued, events, command, cl.redirectID(), cl.proto, cl.libName, cl.libVersion)
 }
 
 // flags are Redis's letters for what a client is doing.
@@ -78,6 +78,7 @@ func (cl *client) flags() string {
 		if s.blocked {
 			flags += "b"
 		}
+		flags += s.tracking.flagLetters()
 	}
 	if cl.noReply {
 		flags += "c"

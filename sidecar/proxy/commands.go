@@ -120,7 +120,7 @@ func generalCommands() map[string]command {
 		"readonly":  local(ok),
 		"readwrite": local(ok),
 
-		"client":          refused(whyTracking),
+		"client":          refused(""),
 		"client|id":       local(clientID),
 		"client|getname":  local(clientGetName),
 		"client|setname":  local(clientSetName),

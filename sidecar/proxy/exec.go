@@ -32,6 +32,9 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 		cl.refuse(w, errExecAbort)
 		return true
 	}
+	if tx.reads.apart {
+		return w.execReads(cl, c)
+	}
 	if watched != nil && watched.moved {
 		// The keys were handed over, and whether anybody has changed them meanwhile nobody knows.
 		w.drop(cl)
@@ -63,6 +66,9 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 	tx.selectOnServer(int(tx.unit.db))
 	if tx.sent == 0 {
 		tx.raw = resp.AppendCommandString(tx.raw, "MULTI")
+	}
+	if s.tracking != nil {
+		w.tracker.sending(u)
 	}
 	u.expect(r, execMulti)
 	for range tx.sent {
@@ -178,7 +184,7 @@ func (w *worker) finishExec(tx *transaction, frame []byte) {
 		}
 		out, replies = append(out, replies[0]...), replies[1:]
 	}
-	w.finish(r, out)
+	w.surveyor.finishExec(r, out)
 }
 
 // collect runs a command that is answered at once and appends its reply to dst.

@@ -128,7 +128,7 @@ func handshakes(withPassword bool) []handshake {
 			{"HELLO 3" + auth + " SETNAME app", greets(3)}, {"CLIENT SETINFO LIB-NAME rueidis", is("OK")}, {"CLIENT SETINFO LIB-VER 1.0.37", is("OK")},
 		}}},
 		{"rueidis with tracking", 3, [][]exchange{{
-			{"HELLO 3" + auth, greets(3)}, {"CLIENT TRACKING ON OPTIN", failsWith("ERR ")},
+			{"HELLO 3" + auth, greets(3)}, {"CLIENT TRACKING ON OPTIN", is("OK")},
 		}}},
 	}
 	for _, proto := range []int{2, 3} {

@@ -58,9 +58,11 @@ func (cl *client) isIdle(limit time.Duration) bool {
 	return !waits && !cl.noReply && time.Duration(cl.worker.now-cl.lastHeard()) >= limit
 }
 
-// isIdle reports whether a connection was not used for so long. It is used when a reply comes.
+// isIdle reports whether a connection was not used for so long. It is used when a reply comes, and as long as the
+// server tracks keys for it.
 func (u *upstream) isIdle(limit time.Duration) bool {
-	return u.conn != nil && !u.dialing && u.calls.len() == 0 && time.Duration(u.worker.now-u.heard) >= limit
+	return u.conn != nil && !u.dialing && u.calls.len() == 0 && u.redirect == nil &&
+		time.Duration(u.worker.now-u.heard) >= limit
 }
 
 // lastHeard is worker.now when the client last sent something, or when reading went on.

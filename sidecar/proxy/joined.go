@@ -21,8 +21,11 @@ func (w *worker) joined(r *request) {
 	}
 	var open []int
 	for i := range j.rows {
-		if !j.rows[i].usable {
+		if row := &j.rows[i]; !row.usable {
 			open = append(open, i)
+			if row.claim != nil {
+				w.tracker.table.withdraw(row.claim)
+			}
 		}
 	}
 	if len(open) == 0 {
@@ -145,6 +148,11 @@ func (w *worker) endJoin(r *request) {
 		w.fail(r, j.err)
 		return
 	}
+	for i := range j.rows {
+		if row := &j.rows[i]; row.claim != nil && !row.usable {
+			w.tracker.loaded(row.claim, row.row)
+		}
+	}
 	if j.kind == joinValues {
 		w.endValues(r)
 		return
@@ -201,8 +209,7 @@ func (w *worker) finishOwned(r *request, reply []byte) {
 	}
 	w.stats.observe(r, w.now)
 	r.reply, r.done = reply, true
-	cl.held += len(reply)
-	cl.checkOutput()
+	cl.holdReply(len(reply))
 }
 
 // size is about how long the reply of an MGET is.

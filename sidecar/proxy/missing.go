@@ -139,6 +139,9 @@ func (w *worker) missingRead(r *request, row *Row) {
 		w.fail(r, row.Err)
 		return
 	}
+	if r.claim != nil {
+		w.tracker.loaded(r.claim, *row)
+	}
 	cl := r.client
 	first := cl != nil && cl.head == r
 	w.rowFound(r, row.Found, row.Body)

@@ -17,7 +17,6 @@ const (
 	whyOneUser     = "there is one user, default, whose password is in the configuration file"
 	whyConfigFile  = "the configuration is a file, and the counters are at /metrics of the admin address"
 	whyOwnMemory   = "each cache server has a memory of its own: connect to that; MEMORY USAGE key is offered"
-	whyTracking    = "what a client would be told of has to come from many servers; ask without tracking"
 	whyScriptDebug = "debugging stops a server that others use too"
 	whyLatency     = "the times of all requests are at /metrics of the admin address; " +
 		"LATENCY LATEST, HISTORY, RESET and DOCTOR are offered"

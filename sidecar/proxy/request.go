@@ -10,12 +10,13 @@ import (
 type kind uint8
 
 const (
-	kindPass  kind = iota // one upstream reply, passed on as it is
-	kindRow               // the entry of a row, then perhaps a miss
-	kindJoin              // several upstream replies and misses, made into one
-	kindAway              // a goroutine
-	kindTask              // several steps with cache servers: see task
-	kindWrite             // a goroutine that writes the row whose key is in key
+	kindPass    kind = iota // one upstream reply, passed on as it is
+	kindRow                 // the entry of a row, then perhaps a miss
+	kindJoin                // several upstream replies and misses, made into one
+	kindAway                // a goroutine
+	kindTask                // several steps with cache servers: see task
+	kindWrite               // a goroutine that writes the row whose key is in key
+	kindNotices             // nothing: it keeps the place of invalidations for a redirect among the replies
 )
 
 // request is one reply owed to a client. It lives on one loop. It is completed exactly once (finish or fail), also when the client has
@@ -43,6 +44,9 @@ type details struct {
 	ttl        int64    // PTTL of the entry, for TTL
 	join       *join
 	task       task
+	claim      *claim       // kindRow: of a tracked read
+	queued     []queuedRead // of readQueued
+	notices    []notice
 }
 
 // keepReply is the largest reply buffer that a free request keeps.
@@ -66,7 +70,7 @@ func (w *worker) newRequest(cl *client, metric int, k kind) *request {
 	}
 	r.client, r.next, r.start, r.metric, r.kind = cl, nil, w.now, int32(metric), k
 	if r.details != nil {
-		r.left, r.back = 0, 0
+		r.left, r.back, r.claim = 0, 0, nil
 	}
 	if cl.tail == nil {
 		cl.head = r
@@ -140,6 +144,9 @@ func (w *worker) finish(r *request, reply []byte) {
 		return
 	}
 	w.stats.observe(r, w.now)
+	if resp.IsError(reply) {
+		w.stats.meter.countError(reply)
+	}
 	if r.kind == kindWrite || r.kind == kindJoin && r.join.write {
 		r.kind = kindAway // no longer under way: what waits for it may be read
 		cl.wrote()
@@ -147,8 +154,7 @@ func (w *worker) finish(r *request, reply []byte) {
 	if cl.head != r {
 		r.reply = append(r.reply[:0], reply...)
 		r.done = true
-		cl.held += len(reply)
-		cl.checkOutput()
+		cl.holdReply(len(reply))
 		return
 	}
 	cl.conn.Write(reply)
@@ -166,8 +172,7 @@ func (w *worker) finishBulk(r *request, body []byte) {
 	if cl.head != r {
 		r.reply = resp.AppendBulk(r.reply[:0], body)
 		r.done = true
-		cl.held += len(r.reply)
-		cl.checkOutput()
+		cl.holdReply(len(r.reply))
 		return
 	}
 	cl.writeBulk(body)
@@ -178,6 +183,7 @@ func (w *worker) finishBulk(r *request, body []byte) {
 func (w *worker) fail(r *request, err error) {
 	code, text := errorReply(err)
 	w.stats.failed(code)
+	w.gotError(r.client)
 	w.scratch = resp.AppendError(w.scratch[:0], text)
 	w.finish(r, w.scratch)
 	w.trimScratch()

@@ -34,23 +34,33 @@ const (
 func reading(read rowRead) rowHandler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
 		r := w.newRequest(cl, c.index, kindRow)
-		r.read, r.keyspace = read, w.key.Keyspace
-		r.key = append(r.key[:0], w.key.Text...)
+		r.read = read
 		for _, field := range cmd.Args[min(2, len(cmd.Args)):] {
 			r.fields = append(r.fields, bytes.Clone(field))
 		}
-		isTTL := read == readTTL || read == readPTTL // of the entry itself
-		u, ok := w.entry(&w.key, cl.proto, &r.at)
-		if !ok || !isTTL && w.trend.inVain() {
-			w.rowMissed(r)
-			return true
-		}
-		if isTTL {
-			u.sendCommand(r, stepTTL, []byte("PTTL"), w.name)
-		}
-		u.sendGet(w.name, r, stepEntry)
+		w.readRow(r, read == readTTL || read == readPTTL)
 		return true
 	}
+}
+
+// readRow asks for the entry of the row in w.key and, withTTL, for the life that the entry has left.
+func (w *worker) readRow(r *request, withTTL bool) {
+	r.keyspace, r.key = w.key.Keyspace, append(r.key[:0], w.key.Text...)
+	u, ok := w.entry(&w.key, r.client.proto, &r.at)
+	ok = ok && (withTTL || !w.trend.inVain())
+	if w.tracker.call.by != nil {
+		if r.claim = w.tracker.claimRow(r.key); ok {
+			w.tracker.sending(u)
+		}
+	}
+	if !ok {
+		w.rowMissed(r)
+		return
+	}
+	if withTTL {
+		u.sendCommand(r, stepTTL, []byte("PTTL"), w.name)
+	}
+	u.sendGet(w.name, r, stepEntry)
 }
 
 // sendGet sends the GET of an entry without allocating.
@@ -128,6 +138,8 @@ func (w *worker) rowFound(r *request, found bool, body []byte) {
 	switch r.read {
 	case readTTL, readPTTL:
 		w.scratch = appendTTL(w.scratch[:0], r.read, found, r.ttl)
+	case readQueued:
+		w.scratch = appendQueued(w.scratch[:0], proto, r, found, body)
 	default:
 		w.scratch = renderRow(w.scratch[:0], proto, r.read, r.keyspace, r.fields, found, body)
 	}
@@ -140,6 +152,12 @@ func (w *worker) rowMissed(r *request) {
 	if r.client == nil {
 		w.release(r) // nobody waits for it any more
 		return
+	}
+	if r.claim != nil {
+		w.tracker.table.withdraw(r.claim)
+	}
+	if r.read == readQueued {
+		r.ttl = notCached
 	}
 	if r.read == readTTL || r.read == readPTTL {
 		w.scratch = resp.AppendInt(w.scratch[:0], notCached)

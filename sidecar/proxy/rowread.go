@@ -22,6 +22,7 @@ const (
 	readHGet
 	readHMGet
 	readHExists
+	readQueued // all that a transaction asks: see execOnRow
 )
 
 // What TTL and PTTL say besides a time: as Redis for a missing key, and for a row that is not cached just now.

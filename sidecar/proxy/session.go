@@ -10,7 +10,7 @@ import (
 )
 
 // session is what a connection has that goes beyond one request and its reply: a transaction, watched keys, a command that waits for
-// data, subscriptions. Most clients never have one, and all that it costs them is to look whether they have.
+// data, subscriptions, tracking. Most clients never have one, and all that it costs them is to look whether they have.
 type session struct {
 	// blocked: the client waits for data, at this place, by this call. That may last, and is called off when the client leaves or the ring changes.
 	blocked    bool
@@ -24,6 +24,9 @@ type session struct {
 	own   *upstream    // this client's own connection; see ownOf
 	idle  *evloop.Timer
 	subs  subscriptions
+
+	tracking *tracking    // nil while CLIENT TRACKING is off
+	arrays   []replyArray // that are not complete, oldest first
 }
 
 // place is where the plain keys of a unit lived, and in which process.
@@ -59,6 +62,9 @@ func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
 	}
 	if cl.session.tx != nil && c.inMulti != multiImmediate {
 		return w.queue(cl, c, cmd)
+	}
+	if t := cl.session.tracking; t != nil {
+		return w.tracker.run(t, c, cmd)
 	}
 	return c.handlerIn(cl.db)(w, cl, c, cmd)
 }
@@ -153,6 +159,7 @@ func (cl *client) endSession(reason error) {
 		return
 	}
 	cl.endSubscriptions(s)
+	cl.worker.tracker.turnOff(cl)
 	cl.session = nil
 	if s.idle != nil {
 		s.idle.Stop()
@@ -184,6 +191,7 @@ func (w *worker) stillAt(p place) bool {
 // keysMoved has the clients follow that have to do with vnodes which live elsewhere now: what is watched counts as changed, and what is waited
 // for comes elsewhere.
 func (w *worker) keysMoved() {
+	w.tracker.keysMoved()
 	for _, cl := range w.clients {
 		s := cl.session
 		if s == nil {

@@ -92,6 +92,7 @@ type joinRow struct {
 	entry  []byte          // MGET: what the cache had; aliases a part
 	usable bool
 	row    Row
+	claim  *claim // of a tracked read
 
 	distrusted bool // what the cache had does not count
 }
@@ -183,6 +184,9 @@ func (w *worker) sendParts(cl *client, c *command, j *join, name string) {
 	r := w.newRequest(cl, c.index, kindJoin)
 	r.join = j
 	j.waiting = len(w.groups.each)
+	if w.tracker.call.by != nil {
+		w.tracker.sendingParts(j)
+	}
 	for i := range w.groups.each {
 		p := &w.groups.each[i]
 		args := append(append(w.groups.args[:0], []byte(name)), p.names...)

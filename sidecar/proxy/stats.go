@@ -42,7 +42,7 @@ var latencyBounds = [...]time.Duration{
 	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second,
 }
 
-func newStats(int) stats {
+func newStats() stats {
 	return stats{commands: make([]uint64, commandSlots+1), other: commandSlots, errors: map[code]uint64{}, meter: newMeter()}
 }
 
@@ -137,7 +137,7 @@ func (s *stats) add(o stats) {
 // gather sums the counts of all workers. It waits for their loops for a second at most: a loop that is that late is left out.
 // Not to be called on a loop.
 func (s *Server) gather() stats {
-	sum := newStats(commandSlots)
+	sum := newStats()
 	for _, one := range collect(s, (*worker).copyStats) {
 		sum.add(one)
 	}

@@ -387,6 +387,9 @@ func (s *sweep) over(w *worker) {
 }
 
 func (s *sweep) end(w *worker) {
+	if s.kind == sweepFlush {
+		w.server.flushTracking()
+	}
 	if s.err != nil {
 		w.endSweep(s.r, nil, s.err)
 		return

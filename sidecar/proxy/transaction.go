@@ -23,6 +23,7 @@ type transaction struct {
 	unit   unit
 	placed bool // unit is known
 	selection
+	reads readShape
 	// scripts: one of the commands runs a script, which the server may have to be taught.
 	scripts bool
 	// aborted: a command was refused, so EXEC will be.
@@ -211,6 +212,9 @@ var queuedReply = []byte("+QUEUED\r\n")
 
 func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
 	tx := cl.session.tx
+	if done, err := w.enqueueRead(cl, c, cmd); done {
+		return err
+	}
 	switch {
 	case c.info.Flags.Has(resp.FlagNoMulti):
 		return errNotInMulti

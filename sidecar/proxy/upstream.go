@@ -62,6 +62,9 @@ type upstream struct {
 	grace time.Duration
 	// feed is what hears the messages that come by this connection; nil: none are asked for.
 	feed *feed
+	// link is what hears the invalidations that come by this connection. redirect is the link to which the server sends
+	// those of the keys that were read by this one. Both are nil without tracking.
+	link, redirect *link
 
 	refusals int // attempts to connect that failed: a name's next address is tried after each
 }
@@ -243,6 +246,8 @@ func (u *upstream) OnData(c *evloop.Conn, in []byte) int {
 		if frame[0] == '>' {
 			if u.feed != nil {
 				u.feed.pushed(frame)
+			} else if u.link != nil {
+				u.link.pushed(frame)
 			}
 			continue
 		}
@@ -329,6 +334,11 @@ func (u *upstream) lost(err error) {
 		u.pause = min(max(2*u.pause, pauseMin), pauseMax)
 		// Spread by a quarter, so that the loops of many sidecars do not all come back in the same moment.
 		u.retryAt = u.worker.loop.Now().Add(u.pause*3/4 + rand.N(u.pause/4))
+	}
+	if u.link != nil {
+		u.link.lost()
+	} else if u.redirect != nil {
+		u.worker.tracker.disarm(u)
 	}
 	u.fail(&failed, err, true)
 	u.fail(&waiting, err, false)

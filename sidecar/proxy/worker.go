@@ -51,6 +51,9 @@ type worker struct {
 	opening    map[*client]*opening
 	placing    databaseSet // for which this worker has asked for a server
 
+	tracker  tracker
+	surveyor *surveyor // answers INFO and CONFIG
+
 	hub        *hub   // what clients listen to
 	collecting bool   // replies made at once are elements of an EXEC's
 	collected  []byte // that one, in the making
@@ -85,7 +88,7 @@ type upstreamKey struct {
 func newWorker(s *Server, loop *evloop.Loop) *worker {
 	w := &worker{
 		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
-		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(len(s.commands.list)),
+		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(),
 	}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
 	for db := range w.routes.databases {
@@ -94,7 +97,10 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 	w.waits = defaultWaits()
 	w.stats.slowFrom = s.live().SlowFrom
 	w.hub = newHub(w)
+	w.tracker.init(w)
 	w.watchIdle()
+	w.surveyor = newSurveyor(w)
+	w.sampleRates()
 	return w
 }
 
@@ -155,7 +161,10 @@ func (w *worker) newUpstream(key upstreamKey) *upstream {
 }
 
 // local begins a request that is answered at once.
-func (w *worker) local(cl *client) *request { return w.newRequest(cl, w.stats.other, kindAway) }
+func (w *worker) local(cl *client) *request {
+	cl.tracking().commandEnded() // a command that is refused before its handler runs counts too
+	return w.newRequest(cl, w.stats.other, kindAway)
+}
 
 // replied takes an upstream's reply to one of its calls.
 func (w *worker) replied(u *upstream, c call, frame []byte) {
@@ -170,6 +179,7 @@ func (w *worker) replied(u *upstream, c call, frame []byte) {
 	default:
 		if frame[0] == '-' {
 			w.stats.passedErrors++
+			w.gotError(r.client)
 			if bytes.HasPrefix(frame, []byte("-NOSCRIPT")) {
 				u.taught = taught{} // somebody has flushed its scripts
 			}
@@ -198,6 +208,9 @@ func (w *worker) refused(c call, err error) {
 // pass sends a command on as it is.
 func (w *worker) pass(cl *client, c *command, cmd resp.Command, u *upstream) {
 	r := w.newRequest(cl, c.index, kindPass)
+	if w.tracker.call.by != nil {
+		w.tracker.sending(u)
+	}
 	if cmd.Raw != nil {
 		u.send(cmd.Raw, r, 0)
 		return
