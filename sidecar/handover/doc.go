@@ -35,6 +35,25 @@
 //  2. Driver B takes the claim, copies k, and switches. A client deletes k on the new owner.
 //  3. A stores k. The script finds that the claim is not A's token, and refuses.
 //
+// # Whole databases
+//
+// A whole database 0 is a placement of vnodes like any other. Each other database that moves is one more destination of
+// its source's hand-over, with a claim and a ledger of its own, and switches at the same instant as the rest.
+//
+//   - Claims, ledgers and staged keys are in database 0, and the scripts SELECT. In another database every name is the
+//     application's, and ringside has no key there.
+//   - The database must be empty on the destination, and get no other keys until the seal. Only what a ledger lists is
+//     ever discarded or purged.
+//   - Function libraries that the destination lacks are loaded there before the hold. None is replaced or deleted.
+//   - A driver that finds a hold completes it only if every database is sealed. If a destination is given up after the
+//     switch, or comes back without its seal, the source keeps what it still has of that database, as strays.
+//
+// Tracking names a key without its database, so a changed name is looked up in every database that moves. verify.go has
+// what tracking does not tell: which database was flushed, consumer groups, XSETID and SWAPDB.
+//
+// Tracking does not say what has changed in a key either. So a large key that changes all the time is copied once more
+// in the hold, which lasts that long.
+//
 // # The hand-over in format 1
 //
 // Sidecars of commit 46e1ff9 take part, so the keys switch first and are carried afterwards:
@@ -110,7 +129,8 @@
 // # Making a server ready
 //
 // Admit tries a process that joins, comes back or was restarted, marks it, and keeps older topologies out. It empties
-// the process only where candidate.decide says so. Adopt carries keys that lie on the wrong server to their owners.
+// database 0 only where candidate.decide says so, and never another one. Adopt carries keys of database 0 that lie on
+// the wrong server to their owners.
 //
 // # Imports
 //

@@ -21,6 +21,8 @@ const (
 	// The keys that have changed are copied again until that takes less than caughtUp, catchUps times at most.
 	caughtUp = 30 * time.Millisecond
 	catchUps = 8
+	// longHold is from when on a hold is worth a warning.
+	longHold = time.Second
 	// manyChanged is from how many changed keys on they are copied before the scan goes on.
 	manyChanged = 1 << 16
 )
@@ -174,28 +176,39 @@ func (m *mirror) follow(ctx context.Context) error {
 	}
 	// A large key that changes all the time, such as a long queue, has to be copied in the hold whatever is done now.
 	// The passes without it leave the hold little else to do.
-	done, err := m.converge(ctx, allKeys)
-	if err == nil && !done {
-		_, err = m.converge(ctx, smallKeys)
+	took, err := m.converge(ctx, allKeys)
+	if err != nil || took < caughtUp {
+		return err
 	}
+	if took > longHold {
+		m.d.c.log.Warn("keys change as fast as they are copied, so commands on them will wait for about so long",
+			"from", m.d.h.From, "wait", took, "large_keys", m.largeKeys())
+	}
+	_, err = m.converge(ctx, smallKeys)
 	return err
 }
 
-// converge catches up for as long as that gets quicker, and reports whether it has got quick.
-func (m *mirror) converge(ctx context.Context, p pass) (bool, error) {
-	var before time.Duration
+// converge catches up until that is quick or gets no quicker, and returns how long it took the last time.
+func (m *mirror) converge(ctx context.Context, p pass) (took time.Duration, err error) {
 	for range catchUps {
-		began := time.Now()
-		if err := m.catchUp(ctx, p); err != nil {
-			return false, err
+		before, began := took, time.Now()
+		err = m.catchUp(ctx, p)
+		if took = time.Since(began); err != nil || took < caughtUp || before > 0 && took > before*9/10 {
+			break
 		}
-		took := time.Since(began)
-		if took < caughtUp || before > 0 && took > before*9/10 {
-			return took < caughtUp, nil
-		}
-		before = took
 	}
-	return false, nil
+	return took, err
+}
+
+// largeKeys names a few.
+func (m *mirror) largeKeys() string {
+	var large tally
+	for _, to := range m.targets {
+		for key := range to.large {
+			large.addIn(to.db, key)
+		}
+	}
+	return large.strays().Names
 }
 
 // finish makes the copies exact and seals them. No command may reach the keys on the source any more.
