@@ -70,6 +70,9 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 		if !cl.inMulti() || cl.session.tx.aborted || cl.session.watch != nil && cl.session.watch.moved {
 			return true, nil
 		}
+		if cl.session.withoutKeys() {
+			return g.admitMessage(cl, g.worker.routeOf(publishVnode))
+		}
 		if to, ok := cl.session.execUnit(); ok && to.whole {
 			return g.admitWhole(cl, int(to.db), nil)
 		}
@@ -77,6 +80,10 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 			return false, err
 		}
 	case cl.inMulti() && c.inMulti != multiImmediate: // looked at when EXEC comes
+		return true, nil
+	case c.inMulti == multiByChannel:
+		return g.admitMessage(cl, g.worker.messageRoute(cl.db, cmd.Args))
+	case c.info.Flags.Has(resp.FlagPubsub): // a shard channel is no key
 		return true, nil
 	case cl.db != 0 && !c.allDatabases:
 		if !c.data {

@@ -115,7 +115,7 @@ func generalCommands() map[string]command {
 		"hello":     {run: (*worker).hello, beforeAuth: true},
 		"quit":      {run: (*worker).quit, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
 		"reset":     {run: (*worker).reset, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
-		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: answer(pingSubscribed)},
+		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: (*worker).pingSubscribed},
 		"echo":      local(echo),
 		"readonly":  local(ok),
 		"readwrite": local(ok),

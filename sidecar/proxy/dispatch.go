@@ -154,6 +154,9 @@ func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) boo
 		return w.await(cl, c, u)
 	}
 	if c.teach != nil {
+		if p := cl.lastPublishing(); p != nil && p.via != u {
+			return false // a script may publish, and must not overtake the client's earlier messages
+		}
 		c.teach(w, u, cmd.Args)
 	}
 	w.pass(cl, c, cmd, u)

@@ -23,7 +23,7 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 	}
 	s := cl.session
 	// Earlier commands went by a shared connection. Where the transaction goes the same way it cannot overtake them.
-	if s.watch != nil && cl.owed > 0 {
+	if (s.watch != nil || s.tx.ordered) && cl.owed > 0 {
 		return false
 	}
 	tx, watched := s.tx, s.watch
@@ -42,6 +42,12 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 		return true
 	}
 	u, err := w.execVia(cl)
+	if s.withoutKeys() {
+		var begun bool
+		if u, begun = w.publisher(cl, c, w.routeOf(publishVnode)); u == nil {
+			return begun
+		}
+	}
 	if err == nil && u != nil && !u.ready {
 		return w.await(cl, c, u)
 	}
@@ -111,7 +117,11 @@ func (w *worker) execVia(cl *client) (*upstream, error) {
 }
 
 // replied implements task.
-func (tx *transaction) replied(w *worker, _ *upstream, part int32, frame []byte) {
+func (tx *transaction) replied(w *worker, u *upstream, part int32, frame []byte) {
+	if part == execLast && len(tx.pubsub) > 0 {
+		tx.amendPubSub(w, u, frame, func(amended []byte) { tx.replied(w, u, part, amended) })
+		return
+	}
 	if part != execLast {
 		if frame[0] == '-' && tx.refusal == "" {
 			tx.refusal = string(bytes.TrimRight(frame[1:], "\r\n"))
@@ -184,7 +194,7 @@ func (w *worker) finishExec(tx *transaction, frame []byte) {
 		}
 		out, replies = append(out, replies[0]...), replies[1:]
 	}
-	w.surveyor.finishExec(r, out)
+	cl.finishTransaction(r, out)
 }
 
 // collect runs a command that is answered at once and appends its reply to dst.

@@ -188,6 +188,9 @@ func appendHello(cl *client, _ resp.Command, dst []byte) []byte {
 }
 
 func (w *worker) quit(cl *client, c *command, cmd resp.Command) bool {
+	if !w.unsubscribedAll(cl) {
+		return false
+	}
 	answer(ok)(w, cl, c, cmd)
 	cl.endAfterReplies()
 	return true
@@ -195,7 +198,7 @@ func (w *worker) quit(cl *client, c *command, cmd resp.Command) bool {
 
 // reset waits as hello does, because it changes the protocol too.
 func (w *worker) reset(cl *client, c *command, _ resp.Command) bool {
-	if cl.owed > 0 {
+	if cl.owed > 0 || !w.unsubscribedAll(cl) {
 		return false
 	}
 	cl.endSession(errNotNeeded)

@@ -6,128 +6,180 @@ import (
 	"slices"
 
 	"ringside/resp"
+	"ringside/ring"
 )
 
 // pubsubCommands is the part of commandTable for publish and subscribe.
 func pubsubCommands() map[string]command {
-	return map[string]command{
-		"subscribe":            {run: subscribe(channelScope), subscribed: asUsual},
-		"psubscribe":           {run: subscribe(patternScope), subscribed: asUsual},
-		"ssubscribe":           {run: subscribe(shardScope), subscribed: asUsual},
-		"unsubscribe":          {run: unsubscribe(channelScope), subscribed: asUsual},
-		"punsubscribe":         {run: unsubscribe(patternScope), subscribed: asUsual},
-		"sunsubscribe":         {run: unsubscribe(shardScope), subscribed: asUsual},
-		"publish":              {run: (*worker).publish, inMulti: multiByChannel},
-		"spublish":             {run: (*worker).publish, inMulti: multiByChannel},
-		"pubsub|channels":      {run: onOwners((*worker).pubsub)},
-		"pubsub|shardchannels": {run: onOwners((*worker).pubsub)},
-		"pubsub|numpat":        {run: onOwners((*worker).pubsub)},
-		"pubsub|numsub":        {run: onOwners((*worker).pubsubNumSub)},
-		"pubsub|shardnumsub":   {run: onOwners((*worker).pubsubNumSub)},
+	table := map[string]command{
+		"publish":              {run: publish(channelScope), inMulti: multiByChannel},
+		"spublish":             {run: publish(shardScope), inMulti: multiByChannel},
+		"pubsub|channels":      {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|shardchannels": {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|numpat":        {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|numsub":        {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|shardnumsub":   {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|help":          {run: (*worker).anyOne, inMulti: multiAnywhere},
 	}
+	for sc := range scope(scopes) {
+		table[subscribeWords[sc]] = command{run: subscribe(sc), subscribed: asUsual, inMulti: multiLocal}
+		table[unsubscribeWords[sc]] = command{run: unsubscribe(sc), subscribed: asUsual, inMulti: multiLocal}
+	}
+	return table
 }
 
-// pubsubCall asks all servers what is subscribed. All of them know all patterns; a channel is known where it lives.
+// pubsubCall is the task of a PUBSUB command.
 type pubsubCall struct {
 	request *request
-	names   []string // of NUMSUB
+	servers []*upstream
+	replies []resp.Value // by server
 	waiting int
 	err     error
-	most    map[string]int64 // by channel, or "" for patterns: the largest count
+	combine pubsubCombiner
 }
 
-// pubsub is PUBSUB CHANNELS, SHARDCHANNELS and NUMPAT.
+// pubsub is PUBSUB. It asks the server on which the client publishes, so that a subscriber that it counts gets the
+// client's next message. Where the channel decides that, it asks all owners.
 func (w *worker) pubsub(cl *client, c *command, cmd resp.Command) bool {
-	return w.askPubSub(cl, c, cmd, nil)
-}
-
-// pubsubNumSub is PUBSUB NUMSUB and SHARDNUMSUB.
-func (w *worker) pubsubNumSub(cl *client, c *command, cmd resp.Command) bool {
-	names := []string{}
-	for _, a := range cmd.Args[2:] {
-		names = append(names, string(a))
+	if w.publishesByChannel() {
+		return onOwners((*worker).pubsubOfOwners)(w, cl, c, cmd)
 	}
-	return w.askPubSub(cl, c, cmd, names)
+	u, begun := w.publisher(cl, c, w.publishRoute(cl.db))
+	if u == nil {
+		return begun
+	}
+	return w.askPubSub(cl, c, cmd, []*upstream{u})
 }
 
-// askPubSub begins a pubsubCall. names is nil unless the reply is a count for each of them.
-func (w *worker) askPubSub(cl *client, c *command, cmd resp.Command, names []string) bool {
-	var ups []*upstream
+func (w *worker) pubsubOfOwners(cl *client, c *command, cmd resp.Command) bool {
+	var servers []*upstream
 	for _, i := range w.routes.owners {
-		u := w.routes.upstreams[i][cl.proto-2]
+		servers = append(servers, w.routes.upstreams[i][cl.proto-2])
+	}
+	return w.askPubSub(cl, c, cmd, servers)
+}
+
+func (w *worker) askPubSub(cl *client, c *command, cmd resp.Command, servers []*upstream) bool {
+	t := &pubsubCall{servers: servers, replies: make([]resp.Value, len(servers)), waiting: len(servers)}
+	t.request, t.combine = w.begin(cl, c, t), combinerOf(c, cmd.Args)
+	for i, u := range servers {
 		if err := u.room(); err != nil {
-			cl.refuse(w, err)
-			return true
+			t.came(w, err)
+			continue
 		}
-		ups = append(ups, u)
-	}
-	if len(ups) == 0 {
-		cl.refuse(w, errNoCacheServer)
-		return true
-	}
-	t := &pubsubCall{names: names, waiting: len(ups), most: map[string]int64{}}
-	t.request = w.begin(cl, c, t)
-	for _, u := range ups {
-		u.sendCommand(t.request, 0, cmd.Args...)
+		u.sendCommand(t.request, int32(i), cmd.Args...)
 	}
 	return true
 }
 
 // replied implements task.
-func (t *pubsubCall) replied(w *worker, _ *upstream, _ int32, frame []byte) {
+func (t *pubsubCall) replied(w *worker, _ *upstream, part int32, frame []byte) {
 	v, _, err := resp.Decode(frame)
-	switch {
-	case err != nil:
-		t.err = err
-	case v.Kind == resp.KindError:
-		t.err = resp.Refusal(bytes.TrimRight(frame[1:], "\r\n"))
-	case v.Kind == resp.KindInt:
-		t.count("", v.Int)
-	case t.names == nil:
-		for _, e := range v.Elems {
-			if !isOurs([]byte(e.Text)) {
-				t.count(e.Text, 0)
-			}
-		}
-	default:
-		for i := 0; i+1 < len(v.Elems); i += 2 {
-			t.count(v.Elems[i].Text, v.Elems[i+1].Int)
-		}
+	if err == nil && v.Kind == resp.KindError {
+		err = resp.Refusal(bytes.TrimRight(frame[1:], "\r\n"))
 	}
-	t.done(w, v.Kind == resp.KindInt)
+	t.replies[part] = v
+	t.came(w, err)
 }
-
-func (t *pubsubCall) count(name string, n int64) { t.most[name] = max(t.most[name], n) }
 
 // refused implements task.
-func (t *pubsubCall) refused(w *worker, _ int32, err error) {
-	t.err = err
-	t.done(w, false)
-}
+func (t *pubsubCall) refused(w *worker, _ int32, err error) { t.came(w, err) }
 
-func (t *pubsubCall) done(w *worker, number bool) {
-	t.waiting--
-	if t.waiting > 0 {
-		return
+func (t *pubsubCall) came(w *worker, err error) {
+	if err != nil {
+		t.err = err
 	}
-	var out []byte
-	switch {
+	switch t.waiting--; {
+	case t.waiting > 0:
 	case t.err != nil:
 		w.fail(t.request, t.err)
-		return
-	case number:
-		out = resp.AppendInt(out, t.most[""])
-	case t.names != nil:
-		out = resp.AppendArray(out, 2*len(t.names))
-		for _, name := range t.names {
-			out = resp.AppendInt(resp.AppendBulk(out, name), t.most[name])
-		}
 	default:
-		names := slices.Sorted(maps.Keys(t.most))
-		out = resp.AppendArray(out, len(names))
-		for _, name := range names {
-			out = resp.AppendBulk(out, name)
+		t.combine(w, t.servers, t.replies, func(reply []byte) { w.finish(t.request, reply) })
+	}
+}
+
+// pubsubCombiner calls done with the client's reply, given one from each of the servers. None of those is an error.
+type pubsubCombiner func(w *worker, servers []*upstream, replies []resp.Value, done func(reply []byte))
+
+// combinerOf returns the combiner of a call of PUBLISH, SPUBLISH or PUBSUB; nil for other commands.
+func combinerOf(c *command, args [][]byte) pubsubCombiner {
+	switch c.info.Name {
+	case "publish":
+		return countReceivers(channelScope, string(args[1]))
+	case "spublish":
+		return countReceivers(shardScope, string(args[1]))
+	case "pubsub|numsub":
+		return countSubscribers(channelScope)
+	case "pubsub|shardnumsub":
+		return countSubscribers(shardScope)
+	case "pubsub|numpat":
+		return countPatterns
+	case "pubsub|channels", "pubsub|shardchannels":
+		return listChannels
+	}
+	return nil
+}
+
+func listChannels(_ *worker, _ []*upstream, replies []resp.Value, done func([]byte)) {
+	names := map[string]bool{}
+	for _, v := range replies {
+		for _, e := range v.Elems {
+			if !isOurs([]byte(e.Text)) {
+				names[e.Text] = true
+			}
 		}
 	}
-	w.finish(t.request, out)
+	out := resp.AppendArray(nil, len(names))
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		out = resp.AppendBulk(out, name)
+	}
+	done(out)
+}
+
+// countPatterns needs no tallies: NUMPAT counts a pattern once, however many clients have it.
+func countPatterns(_ *worker, _ []*upstream, replies []resp.Value, done func([]byte)) {
+	var most int64
+	for _, v := range replies {
+		most = max(most, v.Int)
+	}
+	done(resp.AppendInt(nil, most))
+}
+
+func countReceivers(sc scope, channel string) pubsubCombiner {
+	return func(_ *worker, servers []*upstream, replies []resp.Value, done func([]byte)) {
+		servers[0].addTallies(replies[0].Int, sc, channel, sc == channelScope, func(n int64) { done(resp.AppendInt(nil, n)) })
+	}
+}
+
+// countSubscribers takes each channel's count from the server that owns the channel, if that was asked.
+func countSubscribers(sc scope) pubsubCombiner {
+	return func(w *worker, servers []*upstream, replies []resp.Value, done func([]byte)) {
+		pairs, waiting := replies[0].Elems, 1
+		counted := func() {
+			if waiting--; waiting > 0 {
+				return
+			}
+			out := resp.AppendArray(nil, len(pairs))
+			for i := 0; i+1 < len(pairs); i += 2 {
+				out = resp.AppendInt(resp.AppendBulk(out, pairs[i].Text), pairs[i+1].Int)
+			}
+			done(out)
+		}
+		for i := 0; i+1 < len(pairs); i += 2 {
+			channel := pairs[i].Text
+			owner := w.route([]byte(channel)).server
+			at := slices.IndexFunc(servers, func(u *upstream) bool {
+				return owner != ring.None && u.name == w.routes.topology.Caches[owner].Name
+			})
+			if at < 0 || len(replies[at].Elems) != len(pairs) {
+				at = 0
+			}
+			waiting++
+			servers[at].addTallies(replies[at].Elems[i+1].Int, sc, channel, false, func(n int64) {
+				pairs[i+1].Int = n
+				counted()
+			})
+		}
+		counted()
+	}
 }

@@ -136,7 +136,6 @@ func (w *wire) expectAnyOrder(replies ...string) {
 	}
 }
 
-// TestChannelsOfSidecarsAreHidden: those by which they tell each other of fills.
 // Messages, and what is said of subscriptions, come also to a client that wants no replies, as from Redis.
 func TestMessagesWithoutReplies(t *testing.T) {
 	t.Parallel()
@@ -180,6 +179,7 @@ func TestMessagesWithoutReplies(t *testing.T) {
 	}
 }
 
+// TestChannelsOfSidecarsAreHidden: those by which they tell each other of fills.
 func TestChannelsOfSidecarsAreHidden(t *testing.T) {
 	t.Parallel()
 	b := start(t, 1, nil)
@@ -196,8 +196,8 @@ func TestChannelsOfSidecarsAreHidden(t *testing.T) {
 	}
 }
 
-// TestManySubscribersShareAConnection: what a cache server sees does not grow with the clients.
-func TestManySubscribersShareAConnection(t *testing.T) {
+// TestManySubscribersShareAFewConnections: what a cache server sees does not grow with the clients.
+func TestManySubscribersShareAFewConnections(t *testing.T) {
 	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
 	var all []*wire
@@ -206,12 +206,12 @@ func TestManySubscribersShareAConnection(t *testing.T) {
 		w.want("SUBSCRIBE news", event(2, "subscribe", "news", ":1"))
 		all = append(all, w)
 	}
-	b.dial().want("PUBLISH news x", ":1\r\n")
+	b.dial().want("PUBLISH news x", ":50\r\n")
 	for _, w := range all {
 		w.expect(event(2, "message", "news", "x"))
 	}
-	if got := dial(t, b.caches[0].Addr()).do("PUBSUB NUMSUB news"); got != "*2\r\n"+bulk("news")+":1\r\n" {
-		t.Errorf("%q", got)
+	if list := dial(t, b.caches[0].Addr()).do("CLIENT LIST TYPE pubsub"); strings.Count(list, " addr=") != lanes {
+		t.Errorf("want %d connections: %s", lanes, list)
 	}
 }
 
@@ -231,19 +231,18 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 	b.eventually("refused", func() bool { return strings.HasPrefix(other.do("PUBLISH "+here+" x"), "-CACHEDOWN c1 ") })
 	other.do("PUBLISH " + there + " y")
 	w.expectAnyOrder(event(2, "message", there, "y"), event(2, "pmessage", "key:*", there, "y"))
-	if got := waiting.do("SUBSCRIBE " + there + " " + here); !strings.HasPrefix(got, "-CACHEDOWN c1 ") {
-		t.Errorf("%q", got)
-	}
-	waiting.want("GET "+there, "$-1\r\n") // it is not subscribed to anything
+	waiting.send("SUBSCRIBE " + there + " " + here)
+	waiting.expect(event(2, "subscribe", there, ":1"), event(2, "subscribe", here, ":2"))
 	if err := b.caches[0].Restart(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	direct := dial(t, b.caches[0].Addr())
 	b.eventually("subscribed again", func() bool {
-		return strings.Contains(direct.do("PUBSUB CHANNELS"), here) && direct.do("PUBSUB NUMPAT") == ":1\r\n"
+		return direct.do("PUBSUB NUMSUB "+here) == numSub(here, 2) && direct.do("PUBSUB NUMPAT") == ":1\r\n"
 	})
 	direct.do("PUBLISH " + here + " z")
 	w.expectAnyOrder(event(2, "message", here, "z"), event(2, "pmessage", "key:*", here, "z"))
+	waiting.expect(event(2, "message", here, "z"))
 }
 
 func TestSubscriptionsFollowTheRing(t *testing.T) {

@@ -9,13 +9,23 @@ import (
 	"ringside/resp"
 )
 
-// errOurChannel refuses channels by which sidecars speak to each other. Patterns do not see them.
-const errOurChannel = resp.Refusal("ERR channels that begin with " + cache.Prefix + " are ringside's own")
+const (
+	// errOurChannel refuses channels by which sidecars speak to each other. Patterns do not see them.
+	errOurChannel   = resp.Refusal("ERR channels that begin with " + cache.Prefix + " are ringside's own")
+	errShardInMulti = resp.Refusal("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
+)
 
 // subscriptions is what one client listens to.
 type subscriptions struct {
-	topics  [scopes]map[string]*topic
-	pending *subscribing
+	topics [scopes]map[string]*topic
+	// catchUp is what the client's next command waits for: see caughtUp.
+	catchUp *barrier
+	// confirming counts the replies that wait for the servers to confirm subscriptions; early has the messages that
+	// have come meanwhile.
+	confirming int
+	early      []byte
+	// changed: the transaction that is being answered has subscribed or unsubscribed.
+	changed bool
 }
 
 func (s *subscriptions) count() int {
@@ -30,113 +40,157 @@ func (s *subscriptions) told(sc scope) int64 {
 	return int64(len(s.topics[channelScope]) + len(s.topics[patternScope]))
 }
 
-// subscribing is a SUBSCRIBE whose reply waits until every server concerned has confirmed: what is published after the reply comes.
-type subscribing struct {
-	request *request
-	client  *client
-	added   []*topic
-	missing int // of added, those that are not ready
-	reply   []byte
+// caughtUp has the next command of a client with a session wait for a barrier. While it reports false, the handler must
+// return false; the command is begun again when the barrier is passed.
+func (w *worker) caughtUp(cl *client) bool {
+	subs := &cl.session.subs
+	if subs.catchUp == nil {
+		subs.catchUp = w.hub.barrier(func(b *barrier) {
+			if subs.catchUp == b {
+				cl.ordering = false
+				cl.goOn()
+			}
+		})
+	}
+	if subs.catchUp.missing > 0 {
+		return false
+	}
+	subs.catchUp = nil
+	return true
 }
 
-// subscribe returns the handler of SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE. It waits until nothing is owed, since messages may come as soon as
-// it has been answered, and all that follows waits for it.
+// subscribe returns the handler of SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE. It waits until nothing is owed, and all that
+// follows waits for it. The reply waits until the servers have confirmed, so that what is published after it comes; it
+// is an error only if no server has.
 func subscribe(sc scope) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
+		if w.collecting {
+			w.collected = cl.subscribeInMulti(sc, cmd.Args[1:], w.collected)
+			return true
+		}
 		if cl.owed > 0 {
 			return false
 		}
 		subs := &cl.needSession().subs
-		p := &subscribing{client: cl}
-		for _, arg := range cmd.Args[1:] {
-			name := string(arg)
-			if subs.topics[sc][name] == nil {
-				t, err := w.subscribeOne(cl, sc, name)
-				if err != nil {
-					p.undo()
-					cl.refuse(w, err)
-					return true
-				}
-				p.added = append(p.added, t)
-			}
-			p.reply = appendSubscription(p.reply, cl.proto, subscribeWords[sc], &name, subs.told(sc))
+		// Messages that are under way for other clients were published too early for this one.
+		shared := slices.ContainsFunc(cmd.Args[1:], func(name []byte) bool { return w.hub.topics[sc][string(name)] != nil })
+		if (shared || subs.catchUp != nil) && !w.caughtUp(cl) {
+			return false
 		}
-		p.request = w.newRequest(cl, c.index, kindAway)
+		reply, added, err := cl.addTopics(sc, cmd.Args[1:], nil)
+		if err != nil {
+			cl.refuse(w, err)
+			return true
+		}
+		r := w.newRequest(cl, c.index, kindAway)
 		cl.hold()
-		subs.pending = p
-		for _, t := range p.added {
-			if !t.ready() {
-				t.waiters = append(t.waiters, p)
-				p.missing++
+		cl.confirm(r, func(b *barrier) {
+			if b.reached || len(added) == 0 || len(subs.early) > 0 {
+				cl.aloud(func() { w.finish(r, reply) })
+			} else {
+				cl.removeTopics(added)
+				w.fail(r, orNoServer(b.err))
 			}
-		}
-		if p.missing == 0 {
-			p.complete()
-		}
+			cl.release()
+		})
 		return true
 	}
 }
 
-func (w *worker) subscribeOne(cl *client, sc scope, name string) (*topic, error) {
-	subs := &cl.session.subs
-	if sc != patternScope && isOurs([]byte(name)) {
-		return nil, errOurChannel
+func orNoServer(err error) error {
+	if err == nil {
+		return errNoCacheServer
 	}
-	if limit := w.server.cfg.Subscriptions; subs.count() >= limit {
-		return nil, resp.Refusal(fmt.Sprintf("ERR too many subscriptions: one client may have %d", limit))
-	}
-	t, err := w.hub.listen(cl, sc, name)
-	if err != nil {
-		return nil, err
+	return err
+}
+
+// addTopics subscribes to all of the names or to none. It appends the replies to dst, and returns the new topics.
+func (cl *client) addTopics(sc scope, names [][]byte, dst []byte) (reply []byte, added []*topic, err error) {
+	w, subs := cl.worker, &cl.session.subs
+	if len(w.routes.serving) == 0 {
+		return nil, nil, w.noOwner()
 	}
 	if subs.topics[sc] == nil {
 		subs.topics[sc] = map[string]*topic{}
 	}
-	subs.topics[sc][name] = t
-	return t, nil
-}
-
-// complete tells the client that it listens.
-func (p *subscribing) complete() {
-	cl := p.client
-	for _, t := range p.added {
-		t.listeners[cl] = true
+	for _, arg := range names {
+		name := string(arg)
+		switch limit := w.server.cfg.Subscriptions; {
+		case subs.topics[sc][name] != nil:
+		case sc != patternScope && isOurs(arg):
+			err = errOurChannel
+		case subs.count() >= limit:
+			err = resp.Refusal(fmt.Sprintf("ERR too many subscriptions: one client may have %d", limit))
+		default:
+			t := w.hub.listen(cl, sc, name)
+			subs.topics[sc][name], added = t, append(added, t)
+		}
+		if err != nil {
+			cl.removeTopics(added)
+			return nil, nil, err
+		}
+		dst = appendSubscription(dst, cl.proto, subscribeWords[sc], &name, subs.told(sc))
 	}
-	p.over()
-	cl.aloud(func() { cl.worker.finish(p.request, p.reply) })
+	w.hub.connect()
+	return dst, added, nil
 }
 
-// fail takes back what was begun. It may be called again.
-func (p *subscribing) fail(err error) {
-	if p.client.session == nil || p.client.session.subs.pending != p {
+func (cl *client) removeTopics(topics []*topic) {
+	for _, t := range topics {
+		delete(cl.session.subs.topics[t.scope], t.name)
+		cl.worker.hub.unlisten(cl, t)
+	}
+}
+
+// confirm calls finish, which must complete r, when the servers know of the client's subscriptions. The client's
+// messages wait until then.
+func (cl *client) confirm(r *request, finish func(*barrier)) {
+	w, subs := cl.worker, &cl.session.subs
+	subs.confirming++
+	w.hub.barrier(func(b *barrier) {
+		if r.client == nil {
+			w.finish(r, nil)
+			return
+		}
+		finish(b)
+		if subs.confirming--; subs.confirming == 0 {
+			cl.aloud(func() { cl.conn.Write(subs.early) })
+			subs.early = nil
+		}
+	})
+}
+
+// subscribeInMulti appends the replies to a subscription that is part of a transaction.
+func (cl *client) subscribeInMulti(sc scope, names [][]byte, dst []byte) []byte {
+	var err error = errShardInMulti
+	if sc != shardScope {
+		var reply []byte
+		if reply, _, err = cl.addTopics(sc, names, dst); err == nil {
+			cl.session.subs.changed = true
+			return reply
+		}
+	}
+	_, text := errorReply(err)
+	return resp.AppendError(dst, text)
+}
+
+// finishTransaction completes an EXEC, once the servers know what it has subscribed and unsubscribed. reply is kept.
+func (cl *client) finishTransaction(r *request, reply []byte) {
+	surveyor := cl.worker.surveyor
+	if cl.session == nil || !cl.session.subs.changed {
+		surveyor.finishExec(r, reply)
 		return
 	}
-	p.undo()
-	p.over()
-	p.client.worker.fail(p.request, err)
-}
-
-func (p *subscribing) undo() {
-	for _, t := range p.added {
-		t.waiters = slices.DeleteFunc(t.waiters, func(other *subscribing) bool { return other == p })
-		delete(p.client.session.subs.topics[t.scope], t.name)
-		p.client.worker.hub.unlisten(p.client, t)
-	}
-}
-
-func (p *subscribing) over() {
-	p.client.session.subs.pending = nil
-	p.client.worker.endHold(p.client)
+	questions := surveyor.collected
+	cl.session.subs.changed, surveyor.collected = false, nil
+	cl.confirm(r, func(*barrier) {
+		surveyor.collected = questions
+		surveyor.finishExec(r, reply)
+	})
 }
 
 // endSubscriptions is for a client that leaves or resets.
 func (cl *client) endSubscriptions(s *session) {
-	if p := s.subs.pending; p != nil {
-		for _, t := range p.added {
-			t.waiters = slices.DeleteFunc(t.waiters, func(other *subscribing) bool { return other == p })
-		}
-		cl.worker.finish(p.request, nil) // its client has gone
-	}
 	for _, topics := range s.subs.topics {
 		for _, t := range topics {
 			cl.worker.hub.unlisten(cl, t)
@@ -145,36 +199,28 @@ func (cl *client) endSubscriptions(s *session) {
 	s.subs = subscriptions{}
 }
 
-// unsubscribe returns the handler of UNSUBSCRIBE, PUNSUBSCRIBE or SUNSUBSCRIBE: of the names given, or of all.
-func unsubscribe(sc scope) handler {
-	leave := leaving(sc)
-	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		if cl.wantsNoReply() && cl.owed > 0 {
-			return false // else its reply would go the way of those that it waits for
-		}
-		cl.aloud(func() { leave(w, cl, c, cmd) })
+// unsubscribedAll is caughtUp for QUIT and RESET: once they are answered, no server counts the client.
+func (w *worker) unsubscribedAll(cl *client) bool {
+	if !cl.isSubscribed() {
 		return true
 	}
+	for _, topics := range cl.session.subs.topics {
+		for _, t := range topics {
+			w.hub.uncount(cl, t)
+		}
+	}
+	return w.caughtUp(cl)
 }
 
-func leaving(sc scope) handler {
-	return answer(func(cl *client, cmd resp.Command, dst []byte) []byte {
-		var none subscriptions
-		subs := &none
-		if cl.session != nil {
-			subs = &cl.session.subs
-		}
-		names := make([]string, 0, len(cmd.Args))
-		for _, arg := range cmd.Args[1:] {
-			names = append(names, string(arg))
-		}
-		if len(names) == 0 {
-			names = slices.Sorted(maps.Keys(subs.topics[sc]))
-		}
+// unsubscribe returns the handler of UNSUBSCRIBE, PUNSUBSCRIBE or SUNSUBSCRIBE: of the names given, or of all. The
+// reply comes after the messages that were published before, and when no server counts the client any more.
+func unsubscribe(sc scope) handler {
+	leave := answer(func(cl *client, cmd resp.Command, dst []byte) []byte {
+		subs := &cl.session.subs
+		names := subs.named(sc, cmd.Args[1:])
 		for _, name := range names {
 			if t := subs.topics[sc][name]; t != nil {
-				delete(subs.topics[sc], name)
-				cl.worker.hub.unlisten(cl, t)
+				cl.removeTopics([]*topic{t})
 			}
 			dst = appendSubscription(dst, cl.proto, unsubscribeWords[sc], &name, subs.told(sc))
 		}
@@ -183,6 +229,38 @@ func leaving(sc scope) handler {
 		}
 		return dst
 	})
+	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
+		subs := &cl.needSession().subs
+		if w.collecting {
+			subs.changed = true
+			return leave(w, cl, c, cmd)
+		}
+		if cl.owed > 0 {
+			return false
+		}
+		for _, name := range subs.named(sc, cmd.Args[1:]) {
+			if t := subs.topics[sc][name]; t != nil {
+				w.hub.uncount(cl, t)
+			}
+		}
+		if subs.count() > 0 && !w.caughtUp(cl) {
+			return false
+		}
+		cl.aloud(func() { leave(w, cl, c, cmd) })
+		return true
+	}
+}
+
+// named returns the arguments of an UNSUBSCRIBE; if there are none, the names of all topics of the scope.
+func (s *subscriptions) named(sc scope, args [][]byte) []string {
+	if len(args) == 0 {
+		return slices.Sorted(maps.Keys(s.topics[sc]))
+	}
+	names := make([]string, len(args))
+	for i, arg := range args {
+		names[i] = string(arg)
+	}
+	return names
 }
 
 // appendSubscription appends the reply about one name; nil: about none.
@@ -196,26 +274,24 @@ func appendSubscription(dst []byte, proto int, word string, name *string, count 
 	return resp.AppendInt(dst, count)
 }
 
-// publish is PUBLISH and SPUBLISH: to the server that owns the channel, where all sidecars listen for it.
-func (w *worker) publish(cl *client, c *command, cmd resp.Command) bool {
-	if isOurs(cmd.Args[1]) {
-		cl.refuse(w, errOurChannel)
-		return true
-	}
-	return w.forward(cl, c, cmd, w.route(cmd.Args[1]))
-}
-
-// subscribed begins a request of a client that listens and speaks RESP2, in which it can do little else: a reply could be taken for a message.
+// subscribed begins a request of a client that listens and speaks RESP2, in which it can do little else: a reply could
+// be taken for a message.
 func (w *worker) subscribed(cl *client, c *command, cmd resp.Command) bool {
 	if c.subscribed == nil {
-		w.reject(cl, c, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", c.info.Name)))
+		w.reject(cl, c, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / "+
+			"PING / QUIT / RESET are allowed in this context", c.info.Name)))
 		return true
 	}
 	return c.subscribed(w, cl, c, cmd)
 }
 
-// pingSubscribed is PING of a client that is subscribed and speaks RESP2: the reply has the form of a message.
-func pingSubscribed(_ *client, cmd resp.Command, dst []byte) []byte {
+// pingSubscribed is PING of a client that is subscribed and speaks RESP2. The reply has the form of a message, and
+// comes after the messages that were published before.
+func (w *worker) pingSubscribed(cl *client, c *command, cmd resp.Command) bool {
+	return w.caughtUp(cl) && answer(pong)(w, cl, c, cmd)
+}
+
+func pong(_ *client, cmd resp.Command, dst []byte) []byte {
 	var text []byte
 	switch len(cmd.Args) {
 	case 1:

@@ -2,23 +2,16 @@ package proxy
 
 import (
 	"slices"
-	"time"
 
 	"ringside/resp"
-	"ringside/ring"
-	"ringside/sidecar/topology"
 )
 
-// Messages come to a worker by one connection to each cache server, its feed, whatever the number of its clients that listen: ten
-// thousand sidecars must not use up what a server can hold. A channel lives on the server where a key of its name would, and is published
-// there; patterns are subscribed on all servers. So each message comes once, from one server, and the worker hands it to its clients.
+// Each message is published on one cache server (publish.go), and each topic is subscribed on all of them. So a message
+// comes exactly once, whichever server a PUBLISH, a script or a keyspace notification has used, and nothing has to move
+// when the ring changes. It comes by one connection for all clients of a worker, the server's first feed (feed.go),
+// which keeps its order. Further feeds only make the server count the clients (tally.go).
 //
-// A channel moves as keys do: who publishes goes to the former owner until that has handed its keys over. Who listens does so at the new owner
-// too from when it hears of the change, and says so by the names of its feeds once that has been confirmed (topology.Caller): the server does
-// not hand over before. So no message is lost while sidecars hear of it one after the other, unless one takes so long that its feed is ended.
-//
-// What it costs: PUBLISH and PUBSUB NUMSUB count these connections, not clients. Delivery is at most once, as in Redis: messages are lost
-// while a feed is lost, which is asked for again by itself, and may be lost when a server goes down.
+// Delivery is at most once, as in Redis: a server's messages are lost while its feed is.
 
 // scope is a kind of name that clients subscribe to.
 type scope uint8
@@ -39,235 +32,124 @@ var (
 
 // topic is a name that clients of this worker listen to.
 type topic struct {
-	scope     scope
-	name      string
-	vnode     uint16
-	listeners map[*client]bool // true: the client has been told that it listens
-	at        map[*feed]*standing
-	waiters   []*subscribing // what waits until it is ready
+	scope scope
+	name  string
+	// listeners get its messages. False marks a client that is unsubscribing: the servers do not count it any more, but
+	// it still gets the messages that are under way.
+	listeners map[*client]bool
+	counted   int // listeners that are true
 }
-
-// standing is how a topic stands with one feed.
-type standing struct {
-	confirmed bool
-	// leaving: since when another server owns the channel. The old one is listened to for a while: publishers may not know yet.
-	leaving time.Time
-}
-
-// leaveAfter is how long a channel that has moved is listened to at its old place.
-const leaveAfter = 5 * time.Second
 
 // hub is all that the clients of one worker listen to.
 type hub struct {
 	worker *worker
 	topics [scopes]map[string]*topic
-	feeds  map[upstreamKey]*feed
-	epoch  uint64 // of the topology by which all topics are listened to
+	// wanted is what the feeds of each lane subscribe to, with the number of topics that need it.
+	wanted [lanes]map[subscription]int
+	feeds  map[feedKey]*feed
+	epoch  uint64 // of the topology whose servers have confirmed all topics
+	naming bool   // the servers of a later topology have been asked to
 }
 
 func newHub(w *worker) *hub {
-	h := &hub{worker: w, feeds: map[upstreamKey]*feed{}}
+	h := &hub{worker: w, feeds: map[feedKey]*feed{}}
 	for i := range h.topics {
 		h.topics[i] = map[string]*topic{}
+	}
+	for i := range h.wanted {
+		h.wanted[i] = map[subscription]int{}
 	}
 	return h
 }
 
-// ready reports whether a message that is published from now on will come.
-func (t *topic) ready() bool {
-	asked := false
-	for _, st := range t.at {
-		if st.leaving.IsZero() {
-			if !st.confirmed {
-				return false
-			}
-			asked = true
-		}
-	}
-	return asked
-}
-
-// listen makes cl a listener. It hears nothing before it has been told so: see subscribing.
-func (h *hub) listen(cl *client, sc scope, name string) (*topic, error) {
+// listen makes cl a listener. The servers have taken that in when a later barrier is passed.
+func (h *hub) listen(cl *client, sc scope, name string) *topic {
 	t := h.topics[sc][name]
 	if t == nil {
-		t = &topic{scope: sc, name: name, listeners: map[*client]bool{}, at: map[*feed]*standing{}}
-		t.vnode = h.worker.route([]byte(name)).vnode
+		t = &topic{scope: sc, name: name, listeners: map[*client]bool{}}
 		h.topics[sc][name] = t
 	}
-	t.listeners[cl] = false
-	err := h.settle(t)
-	if err != nil {
-		h.unlisten(cl, t)
-	}
-	return t, err
+	t.listeners[cl] = true
+	h.recount(t, t.counted+1)
+	return t
 }
 
-// unlisten ends that.
+// uncount takes a listener out of the servers' counts.
+func (h *hub) uncount(cl *client, t *topic) {
+	if t.listeners[cl] {
+		t.listeners[cl] = false
+		h.recount(t, t.counted-1)
+	}
+}
+
+// unlisten ends the delivery to a listener.
 func (h *hub) unlisten(cl *client, t *topic) {
+	h.uncount(cl, t)
 	delete(t.listeners, cl)
-	if len(t.listeners) > 0 {
-		return
-	}
-	delete(h.topics[t.scope], t.name)
-	for f := range t.at {
-		f.drop(t)
+	if len(t.listeners) == 0 {
+		delete(h.topics[t.scope], t.name)
 	}
 }
 
-// wanted returns the feeds by which a topic's messages come.
-func (h *hub) wanted(t *topic) ([]*feed, error) {
-	w := h.worker
-	if t.scope != patternScope {
-		to := w.routeOf(t.vnode)
-		if to.server == ring.None {
-			return nil, w.noOwner()
+// recount has the servers count n clients for a topic.
+func (h *hub) recount(t *topic, n int) {
+	before, after := subscriptionsFor(t.scope, t.name, t.counted), subscriptionsFor(t.scope, t.name, n)
+	t.counted = n
+	for _, s := range after {
+		if slices.Contains(before, s) {
+			continue
 		}
-		feeds := []*feed{h.feedOf(to.server)}
-		if final := w.finalOwner(to); final != to.server && final != ring.None {
-			feeds = append(feeds, h.feedOf(final)) // it is handed over
-		}
-		return feeds, nil
-	}
-	if len(w.routes.owners) == 0 {
-		return nil, errNoCacheServer
-	}
-	var feeds []*feed
-	for _, i := range w.routes.owners {
-		feeds = append(feeds, h.feedOf(i))
-	}
-	return feeds, nil
-}
-
-// settle has a topic listened to where it lives now. The error says why that cannot be asked for at present; it will be tried again
-// as long as anybody listens.
-func (h *hub) settle(t *topic) error {
-	feeds, err := h.wanted(t)
-	if err != nil {
-		return err
-	}
-	for f, st := range t.at {
-		if !slices.Contains(feeds, f) && st.leaving.IsZero() {
-			st.leaving = h.worker.loop.Now()
+		if h.wanted[s.lane][s]++; h.wanted[s.lane][s] == 1 {
+			h.post(subscribeWords[s.scope], s)
 		}
 	}
-	for _, f := range feeds {
-		if st := t.at[f]; st != nil {
-			st.leaving = time.Time{}
-		} else {
-			f.add(t)
+	for _, s := range before {
+		if slices.Contains(after, s) {
+			continue
 		}
-		if e := f.open(); e != nil {
-			err = e
-		}
-	}
-	return err
-}
-
-// ringChanged has every topic follow its owner.
-func (h *hub) ringChanged() {
-	some := false
-	for _, topics := range h.topics {
-		for _, t := range topics {
-			some = true
-			err := h.settle(t)
-			for _, p := range slices.Clone(t.waiters) {
-				if err != nil {
-					p.fail(err)
-				}
-			}
-			t.told()
-		}
-	}
-	if some {
-		h.worker.loop.AfterFunc(leaveAfter, h.sweep)
-	}
-}
-
-// sweep leaves the places that topics have moved away from.
-func (h *hub) sweep() {
-	now := h.worker.loop.Now()
-	for _, topics := range h.topics {
-		for _, t := range topics {
-			for f, st := range t.at {
-				if !st.leaving.IsZero() && now.Sub(st.leaving) >= leaveAfter {
-					f.drop(t)
-				}
-			}
+		if h.wanted[s.lane][s]--; h.wanted[s.lane][s] == 0 {
+			delete(h.wanted[s.lane], s)
+			h.post(unsubscribeWords[s.scope], s)
 		}
 	}
 }
 
-// nameFeeds tells the servers, once all topics are listened to where they live by the worker's topology, that they are.
-func (h *hub) nameFeeds() {
-	if h.epoch == h.worker.epoch() {
-		return
-	}
-	for _, topics := range h.topics {
-		for _, t := range topics {
-			if !t.ready() {
-				return
-			}
-		}
-	}
-	h.epoch = h.worker.epoch()
+// post sends a command about a subscription to the open feeds of its lane. The others subscribe when they are opened.
+func (h *hub) post(word string, s subscription) {
 	for _, f := range h.feeds {
-		f.up.rename()
-	}
-}
-
-// callerAt is what a feed says of itself. It sends no keys, so it holds up no hand-over that it has heard of.
-func (h *hub) callerAt(server string) topology.Caller {
-	c := topology.Caller{Sidecar: h.worker.server.cfg.Name, Epoch: h.epoch}
-	for _, one := range h.worker.routes.topology.Handovers {
-		if one.From == server && one.Since <= h.epoch {
-			c.Held = append(c.Held, one.Since)
-		}
-	}
-	slices.Sort(c.Held)
-	return c
-}
-
-// told lets go on what has waited for the topic, if it is ready.
-func (t *topic) told() {
-	if len(t.waiters) == 0 || !t.ready() {
-		return
-	}
-	waiters := t.waiters
-	t.waiters = nil
-	for _, p := range waiters {
-		p.missing--
-		if p.missing == 0 {
-			p.complete()
+		if f.live && f.key.lane == s.lane {
+			f.post(word, s.name)
 		}
 	}
 }
 
-// message hands a message to those who listen.
+// message hands a message to the listeners of a topic.
 func (h *hub) message(sc scope, name, frame []byte) {
-	t := h.topics[sc][string(name)]
-	if t == nil {
-		return
-	}
-	for cl, told := range t.listeners {
-		if told {
+	if t := h.topics[sc][string(name)]; t != nil {
+		for cl := range t.listeners {
 			cl.deliver(frame)
 		}
 	}
 }
 
-// deliver sends the client a message, a push of RESP3, whenever it comes: it is no reply.
+// deliver sends the client a message, a push of RESP3. It is no reply and waits for none, except for the confirmation
+// of a subscription: one server may count the client, and send it messages, before another has confirmed.
 func (cl *client) deliver(frame []byte) {
 	w := cl.worker
 	w.stats.messages++
-	cl.aloud(func() {
-		if cl.proto == 3 {
-			cl.conn.Write(frame)
-			return
-		}
-		cl.conn.SetOut(append(append(cl.conn.Out(len(frame)), byte(resp.KindArray)), frame[1:]...))
-	})
-	if cl.conn.Buffered() > min(w.server.cfg.OutputMessages, w.server.live().OutputHard) {
+	kind := frame[0]
+	if cl.proto == 2 {
+		kind = byte(resp.KindArray)
+	}
+	unsent := 0
+	if s := cl.session; s != nil && s.subs.confirming > 0 {
+		s.subs.early = append(append(s.subs.early, kind), frame[1:]...)
+		unsent = len(s.subs.early)
+	} else {
+		cl.aloud(func() { cl.conn.SetOut(append(append(cl.conn.Out(len(frame)), kind), frame[1:]...)) })
+	}
+	if !cl.cut && unsent+cl.conn.Buffered() > min(w.server.cfg.OutputMessages, w.server.live().OutputHard) {
+		cl.cut = true
 		w.stats.cutOutput++
 		cl.conn.Close(errOutput)
 	}

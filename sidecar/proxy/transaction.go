@@ -26,6 +26,9 @@ type transaction struct {
 	reads readShape
 	// scripts: one of the commands runs a script, which the server may have to be taught.
 	scripts bool
+	// ordered: one of the commands is about publish and subscribe, so EXEC waits until nothing is owed.
+	ordered bool
+	pubsub  []queuedPubSub
 	// aborted: a command was refused, so EXEC will be.
 	aborted bool
 
@@ -204,6 +207,7 @@ func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 	if c.teach != nil {
 		s.tx.scripts = true
 	}
+	s.tx.notePubSub(c, cmd.Args)
 	w.finish(w.newRequest(cl, c.index, kindAway), queuedReply)
 	return true
 }
@@ -227,6 +231,11 @@ func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
 			args[i] = bytes.Clone(a)
 		}
 		tx.locals = append(tx.locals, localCommand{at: tx.n, c: c, args: args})
+	case w.runsAnywhere(cl.db, c, cmd.Args):
+		if tx.aborted {
+			return nil
+		}
+		tx.add(cmd)
 	default:
 		to, err := w.unitInMulti(cl.db, c, cmd)
 		if err != nil || tx.aborted {
@@ -310,7 +319,7 @@ func (w *worker) unitInMulti(db int, c *command, cmd resp.Command) (unit, error)
 	switch {
 	case c.inMulti == multiByChannel && isOurs(cmd.Args[1]):
 		return unit{}, errOurChannel
-	case isWhole && (c.inMulti == multiByChannel || c.inMulti == multiIfWhole):
+	case isWhole && (c.inMulti == multiByChannel || c.inMulti == multiAnywhere || c.inMulti == multiIfWhole):
 		return whole.unit, nil
 	case c.inMulti == multiByChannel: // a channel lives where a key of that name would
 		return w.route(cmd.Args[1]).unit, nil

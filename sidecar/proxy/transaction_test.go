@@ -108,7 +108,7 @@ func TestWhatCannotBeInATransaction(t *testing.T) {
 	abort := "-EXECABORT Transaction discarded because of previous errors.\r\n"
 	for _, c := range []struct{ command, word string }{
 		{"GET x", "-CROSSSLOT"}, {"MGET {t}a x", "-CROSSSLOT"}, {"GET user:1", "-ERR"}, {"GET rs:1.1:user:1", "-ERR"},
-		{"EVAL 'return 1' 0", "-ERR"}, {"SUBSCRIBE c", "-ERR"}, {"KEYS *", "-ERR"}, {"FLUSHALL", "-ERR"}, {"SCAN 0", "-ERR"}, {"HELLO 3", "-ERR"},
+		{"EVAL 'return 1' 0", "-ERR"}, {"KEYS *", "-ERR"}, {"FLUSHALL", "-ERR"}, {"SCAN 0", "-ERR"}, {"HELLO 3", "-ERR"},
 		{"AUTH x", "-ERR"}, {"RING NODES", "-ERR"}, {"PUBLISH x y", "-CROSSSLOT"}, {"INFO", "-ERR"}, {"MIGRATE h 1 {t}a 0 1", "-ERR"}, {"WAIT 0 0", "-ERR"},
 		{"PUBLISH rs:{t}a y", "-ERR"}, {"SPUBLISH rs:{t}a y", "-ERR"}, {"COMMAND DOCS get", "-ERR"},
 		{"SET {t}a " + strings.Repeat("x", 1000), "-ERR"},
@@ -176,7 +176,7 @@ func TestEachCommandWithoutAKeyInATransaction(t *testing.T) {
 			if err != nil || len(v.Elems) != 2 || v.Elems[1].Text != "end" {
 				t.Errorf("%q: EXEC says %+v, %v", words, v, err)
 			}
-			w.want("PING", "+PONG\r\n")
+			w.want("RESET", "+RESET\r\n") // the command may have subscribed
 		}
 	}
 	try(resp.Commands())
