@@ -2,94 +2,246 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/metrics"
-	"strings"
+	"slices"
+	"strconv"
+	"syscall"
 	"time"
 
+	"ringside/internal/fleetinfo"
 	"ringside/resp"
+	"ringside/sidecar/topology"
 )
 
 // infoCommands is the part of commandTable for INFO and CONFIG.
 func infoCommands() map[string]command {
 	return map[string]command{
-		"info":       {run: (*worker).info},
-		"config":     refused(whyConfigFile),
-		"config|get": local(configGet),
+		"info":             {run: (*worker).info, inMulti: multiLocal},
+		"config":           refused(whyConfigFile),
+		"config|get":       {run: (*worker).configGet, inMulti: multiLocal},
+		"config|set":       {run: (*worker).configSet, whyNot: whyConfigFile},
+		"config|resetstat": {run: (*worker).configResetStat, inMulti: multiLocal},
 	}
 }
 
-// info is INFO [section...]. It sums over all loops, so it is answered from a goroutine.
-func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
-	var wanted []string
-	for _, a := range cmd.Args[1:] {
-		wanted = append(wanted, string(bytes.ToLower(a)))
+// infoSection is one section of INFO.
+type infoSection struct {
+	heading string
+	needs   needs
+	write   func(*infoText)
+	// extra: it is not among the default ones.
+	extra bool
+}
+
+// infoSections are in Redis's order. There is no Latencystats: the sidecar keeps no percentiles by command.
+var infoSections = [...]infoSection{
+	{heading: "Server", write: (*infoText).server},
+	{heading: "Clients", write: (*infoText).clients},
+	{heading: "Memory", write: (*infoText).memory, needs: needInfo},
+	{heading: "Persistence", write: (*infoText).persistence, needs: needInfo},
+	{heading: "Stats", write: (*infoText).stats, needs: needInfo},
+	{heading: "Replication", write: (*infoText).replication},
+	{heading: "CPU", write: (*infoText).cpu},
+	{heading: "Commandstats", write: (*infoText).commandStats, extra: true},
+	{heading: "Errorstats", write: (*infoText).errorStats},
+	{heading: "Cluster", write: (*infoText).cluster},
+	{heading: "Keyspace", write: (*infoText).keyspace, needs: needInfo | needKeys},
+	{heading: "Ringside", write: (*infoText).ringside, needs: needInfo},
+}
+
+// selectedBy reports whether the arguments of INFO ask for the section.
+func (s *infoSection) selectedBy(args [][]byte) bool {
+	if len(args) == 0 {
+		return !s.extra
 	}
-	s := w.server
-	r := w.newRequest(cl, c.index, kindAway)
-	w.away(r, func() func() {
-		text := s.infoText(wanted)
-		return func() {
-			w.turn()
-			w.finish(r, resp.AppendVerbatim(nil, cl.proto, [3]byte{'t', 'x', 't'}, text))
-		}
+	return slices.ContainsFunc(args, func(arg []byte) bool {
+		is := func(word string) bool { return bytes.EqualFold(arg, []byte(word)) }
+		return is(s.heading) || is("all") || is("everything") || is("default") && !s.extra
 	})
-	return true
 }
 
-// infoText renders the sections wanted; none, "all", "default" and "everything" mean all of them.
-func (s *Server) infoText(wanted []string) string {
-	want := func(section string) bool {
-		if len(wanted) == 0 {
-			return true
+// info is INFO [section...].
+func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
+	var q question
+	var sections []*infoSection
+	for i := range infoSections {
+		if s := &infoSections[i]; s.selectedBy(cmd.Args[1:]) {
+			sections = append(sections, s)
+			q.needs |= s.needs
 		}
-		for _, x := range wanted {
-			if x == section || x == "all" || x == "default" || x == "everything" {
-				return true
+	}
+	proto, db, version := cl.proto, 0, cl.redisVersion()
+	q.answer = func(dst []byte, r *report) []byte {
+		text := infoText{report: r, db: db, version: version}
+		for i, s := range sections {
+			if i > 0 {
+				text.out.WriteString("\r\n")
 			}
+			fmt.Fprintf(&text.out, "# %s\r\n", s.heading)
+			s.write(&text)
 		}
-		return false
+		return resp.AppendVerbatim(dst, proto, [3]byte{'t', 'x', 't'}, text.out.String())
 	}
-	sum := s.gather()
-	var total uint64
-	for _, n := range sum.commands {
-		total += n
+	return w.surveyor.ask(cl, c, q)
+}
+
+// redisVersion is the version that HELLO and INFO tell the client: the lowest of the servers that run its commands.
+// While none is known it is that of the sidecar's own command table.
+func (cl *client) redisVersion() string {
+	w := cl.worker
+	versionOf := w.server.deps.VersionOf
+	if versionOf == nil {
+		return redisVersion
 	}
-	up := int64(time.Since(s.started).Seconds())
-	var out strings.Builder
-	section := func(name string, lines ...string) {
-		if !want(strings.ToLower(name)) {
-			return
+	var versions []string
+	for _, server := range w.fleet() {
+		versions = append(versions, versionOf(server))
+	}
+	return cmp.Or(fleetinfo.LowestVersion(versions), redisVersion)
+}
+
+// infoText is one reply to INFO in the making.
+type infoText struct {
+	report  *report
+	db      int    // that the client has selected
+	version string // that it is told
+	out     bytes.Buffer
+}
+
+func (t *infoText) text(name, value string) { fmt.Fprintf(&t.out, "%s:%s\r\n", name, value) }
+
+func (t *infoText) count(name string, n uint64) { t.text(name, strconv.FormatUint(n, 10)) }
+
+func (t *infoText) number(name string, n int) { t.text(name, strconv.Itoa(n)) }
+
+func (t *infoText) fraction(name string, f float64, digits int) {
+	t.text(name, strconv.FormatFloat(f, 'f', digits, 64))
+}
+
+func (t *infoText) fields(fields []fleetinfo.Field) {
+	for _, f := range fields {
+		t.text(f.Name, f.Value)
+	}
+}
+
+func (t *infoText) fleet() []fleetinfo.Fields { return ofEach(t.report.fleet, t.report.info) }
+
+func (t *infoText) holders() []fleetinfo.Fields { return ofEach(t.report.holders(t.db), t.report.info) }
+
+func (t *infoText) server() {
+	s, now := t.report.server, time.Now()
+	up := now.Sub(s.started)
+	t.text("redis_version", t.version)
+	t.text("redis_mode", "standalone")
+	t.text("os", runtime.GOOS)
+	t.number("arch_bits", strconv.IntSize)
+	t.number("process_id", os.Getpid())
+	t.text("run_id", s.runID)
+	t.number("tcp_port", s.port())
+	t.count("server_time_usec", uint64(now.UnixMicro()))
+	t.count("uptime_in_seconds", uint64(up/time.Second))
+	t.count("uptime_in_days", uint64(up/(24*time.Hour)))
+}
+
+func (t *infoText) clients() {
+	a := t.report.activity()
+	t.number("connected_clients", a.clients)
+	t.number("maxclients", t.report.server.maxClients())
+	t.number("blocked_clients", a.blocked)
+	t.number("pubsub_clients", a.subscribers)
+}
+
+func (t *infoText) memory() { t.fields(fleetinfo.Memory(t.fleet(), t.holders())) }
+
+func (t *infoText) persistence() {
+	t.number("loading", 0) // the sidecar loads nothing, and ioredis sends no command while this is anything else
+	t.fields(fleetinfo.Persistence(t.holders()))
+}
+
+func (t *infoText) stats() {
+	a := t.report.activity()
+	var errorReplies uint64
+	for _, n := range a.errorReplies {
+		errorReplies += n
+	}
+	t.count("total_connections_received", a.connections)
+	t.count("total_commands_processed", a.commands)
+	t.fraction("instantaneous_ops_per_sec", a.commandRate, 0)
+	t.count("total_net_input_bytes", a.traffic.In)
+	t.count("total_net_output_bytes", a.traffic.Out)
+	t.fraction("instantaneous_input_kbps", a.inRate/1024, 2)
+	t.fraction("instantaneous_output_kbps", a.outRate/1024, 2)
+	t.count("rejected_connections", a.rejected)
+	t.fields(fleetinfo.Stats(t.fleet()))
+	t.count("total_error_replies", errorReplies)
+}
+
+func (t *infoText) replication() {
+	t.text("role", "master")
+	t.number("connected_slaves", 0)
+}
+
+func (t *infoText) cpu() {
+	var used syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &used) == nil {
+		t.fraction("used_cpu_sys", time.Duration(used.Stime.Nano()).Seconds(), 6)
+		t.fraction("used_cpu_user", time.Duration(used.Utime.Nano()).Seconds(), 6)
+	}
+}
+
+func (t *infoText) commandStats() {
+	all := t.report.activity().byCommand
+	for _, i := range slices.Sorted(maps.Keys(all)) {
+		calls, usec := all[i].calls, all[i].spent.Microseconds()
+		t.text("cmdstat_"+t.report.server.commands.infoAt(i).Name,
+			fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f", calls, usec, float64(usec)/float64(calls)))
+	}
+}
+
+func (t *infoText) errorStats() {
+	all := t.report.activity().errorReplies
+	for _, code := range slices.Sorted(maps.Keys(all)) {
+		if code != otherErrorCode {
+			t.text("errorstat_"+code, "count="+strconv.FormatUint(all[code], 10))
 		}
-		if out.Len() > 0 {
-			out.WriteString("\r\n")
-		}
-		fmt.Fprintf(&out, "# %s\r\n", name)
-		for _, l := range lines {
-			out.WriteString(l + "\r\n")
+	}
+}
+
+func (t *infoText) cluster() { t.number("cluster_enabled", 0) }
+
+func (t *infoText) keyspace() {
+	for db := range topology.Databases {
+		if line, known := t.report.keyspace(db); known && line.Keys > 0 {
+			t.text("db"+strconv.Itoa(db), line.String())
 		}
 	}
-	line := func(name string, value any) string { return fmt.Sprintf("%s:%v", name, value) }
-	section("Server", line("redis_version", redisVersion), line("redis_mode", "standalone"), line("os", runtime.GOOS), line("arch_bits", 64),
-		line("process_id", os.Getpid()), line("run_id", s.runID), line("tcp_port", s.port()), line("uptime_in_seconds", up), line("uptime_in_days", up/86400))
-	section("Clients", line("connected_clients", sum.clients), line("maxclients", s.live().MaxClients), line("blocked_clients", sum.blocked))
-	section("Memory", line("used_memory", memoryInUse()))
-	section("Persistence", line("loading", 0))
-	section("Stats", line("total_commands_processed", total), line("keyspace_hits", sum.hits), line("keyspace_misses", sum.misses),
-		line("rejected_connections", s.refusedClients.Load()))
-	section("Replication", line("role", "master"), line("connected_slaves", 0))
-	section("Cluster", line("cluster_enabled", 0))
-	section("Keyspace")
-	ringside := []string{line("version", s.cfg.Version), line("name", s.cfg.Name), line("sidecars", s.deps.Cluster.Sidecars())}
-	if t := s.deps.Topology.Current(); t != nil {
-		ringside = append(ringside, line("epoch", t.Epoch), line("digest", t.Digest()), line("cache_servers", len(t.Caches)), line("shards", len(t.Shards)))
+}
+
+func (t *infoText) ringside() {
+	r := t.report
+	s, a := r.server, r.activity()
+	t.text("version", s.cfg.Version)
+	t.text("name", s.cfg.Name)
+	t.number("sidecars", s.deps.Cluster.Sidecars())
+	if topo := r.topology; topo != nil {
+		t.count("epoch", topo.Epoch)
+		t.text("digest", topo.Digest().String())
+		t.number("cache_servers", len(topo.Caches))
+		t.number("cache_servers_in_use", len(r.fleet))
+		t.number("cache_servers_answered", len(r.answers))
+		t.number("shards", len(topo.Shards))
 	}
-	ringside = append(ringside, line("row_hits", sum.hits), line("row_misses", sum.misses), line("row_operations", s.rowOps.Load()),
-		line("upstreams", sum.upstreams), line("upstream_waiting_requests", sum.inFlight))
-	section("Ringside", ringside...)
-	return out.String()
+	t.count("row_hits", a.rowHits)
+	t.count("row_misses", a.rowMisses)
+	t.number("row_operations", int(s.rowOps.Load()))
+	t.number("upstreams", a.upstreams)
+	t.number("upstream_waiting_requests", a.inFlight)
+	t.count("sidecar_used_memory", memoryInUse())
 }
 
 func memoryInUse() uint64 {

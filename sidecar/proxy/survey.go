@@ -167,16 +167,21 @@ func (s *surveyor) finish(inquiries []inquiry, replies [][]byte) {
 	w := s.worker
 	w.turn()
 	for i, in := range inquiries {
-		cl := in.request.client
-		if replies[i] == nil && cl != nil {
+		if cl := in.request.client; replies[i] == nil && cl != nil {
 			w.stats.cutOutput++
 			cl.conn.Close(errOutput)
 		}
-		w.finish(in.request, replies[i])
-		if cl != nil {
-			cl.release()
-		}
+		w.finishHeld(in.request, replies[i])
 	}
 	s.busy = false
 	s.plan()
+}
+
+// finishHeld completes a request for which its client was held.
+func (w *worker) finishHeld(r *request, reply []byte) {
+	cl := r.client
+	w.finish(r, reply)
+	if cl != nil {
+		cl.release()
+	}
 }
