@@ -67,7 +67,7 @@ func (w *worker) configGet(cl *client, c *command, cmd resp.Command) bool {
 		ownFound = append(ownFound, fleetinfo.Field{Name: spelling, Value: own[name]})
 	}
 	wanted := matchSettings(fleetinfo.SettingNames(), cmd.Args[2:])
-	proto, db := cl.proto, 0
+	proto, db := cl.proto, cl.db
 	if len(wanted) == 0 {
 		reply := func(_ *client, _ resp.Command, dst []byte) []byte { return appendSettings(dst, proto, ownFound) }
 		return answer(reply)(w, cl, c, cmd)
@@ -171,7 +171,7 @@ func eventsError(err error) string {
 
 // setOnServers is CONFIG SET in a Server that has nowhere to record the value.
 func (w *worker) setOnServers(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl.proto)
+	servers, err := w.reachable(cl)
 	if err != nil {
 		cl.refuse(w, err)
 		return true

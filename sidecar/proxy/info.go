@@ -75,7 +75,7 @@ func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
 			q.needs |= s.needs
 		}
 	}
-	proto, db, version := cl.proto, 0, cl.redisVersion()
+	proto, db, version := cl.proto, cl.db, cl.redisVersion()
 	q.answer = func(dst []byte, r *report) []byte {
 		text := infoText{report: r, db: db, version: version}
 		for i, s := range sections {
@@ -97,6 +97,9 @@ func (cl *client) redisVersion() string {
 	versionOf := w.server.deps.VersionOf
 	if versionOf == nil {
 		return redisVersion
+	}
+	if server := w.wholeServerName(cl.db); server != "" && versionOf(server) != "" {
+		return versionOf(server)
 	}
 	var versions []string
 	for _, server := range w.fleet() {

@@ -193,7 +193,7 @@ func TestInfoTellsTheSidecarsActivity(t *testing.T) {
 		usec == 0 || each != float64(usec)/2 {
 		t.Errorf("cmdstat_get: %s", info["cmdstat_get"])
 	}
-	if n := b.count("ringside_commands_total", "ping"); n != 1 {
+	if n := b.count("commands_total", "command=ping"); n != 1 {
 		t.Errorf("after CONFIG RESETSTAT Prometheus sees %v PINGs", n)
 	}
 }

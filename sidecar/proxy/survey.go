@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/sidecar/topology"
 )
 
 // surveyor answers INFO and CONFIG for one worker. It asks the cache servers in one survey at a time, which answers all
@@ -17,6 +18,9 @@ type surveyor struct {
 	next      int64      // worker.now from which the next one may begin
 	// late names the servers that still owe replies to a survey that has ended. No other one waits for them.
 	late map[string]bool
+
+	ledgers   map[string][]ledger // by server
+	ledgersBy *topology.Topology  // that they were worked out for
 }
 
 // surveyGap is the least time between the beginnings of two surveys of a worker.

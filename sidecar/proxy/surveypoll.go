@@ -4,6 +4,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/fleetinfo"
 	"ringside/resp"
+	"ringside/sidecar/topology"
 )
 
 // needs says what a survey has to ask the servers.
@@ -21,18 +22,20 @@ type serverAnswer struct {
 	settings fleetinfo.Fields // nil: it refused CONFIG, or was not asked
 
 	// In database 0:
-	own, ownExpiring int64 // keys of ringside's bookkeeping
-	uncounted        bool  // it refused to tell, or was not asked
+	own, ownExpiring int64                       // keys of ringside's bookkeeping
+	copies           map[topology.Handover]int64 // of keys that a source has too
+	uncounted        bool                        // it refused to tell, or was not asked
 
 	parsed fleetinfo.Fields // info, once report.info has read it
 }
 
 // serverPoll is the task of asking one server. Its commands cost the same however many keys the server has.
 type serverPoll struct {
-	survey *survey
-	server string
-	owed   int
-	answer serverAnswer
+	survey  *survey
+	server  string
+	ledgers []ledger
+	owed    int
+	answer  serverAnswer
 }
 
 // The commands of a poll, as call.part.
@@ -41,6 +44,7 @@ const (
 	pollSettings
 	pollMarkers
 	pollOwnKeys
+	pollLedgers // and on, one for each
 )
 
 // smallDatabase is up to how many keys a server's database 0 is searched for ringside's bookkeeping. In a larger one
@@ -68,7 +72,34 @@ func (v *survey) poll(server string, n needs) {
 	if n&needKeys != 0 {
 		send(pollMarkers, append([]string{"EXISTS"}, cache.Markers()...)...)
 		send(pollOwnKeys, "SCAN", "0", "MATCH", cache.Prefix+"*", "COUNT", smallDatabase)
+		p.ledgers, p.answer.copies = v.surveyor.ledgersOn(server), map[topology.Handover]int64{}
+		for i, l := range p.ledgers {
+			send(pollLedgers+int32(i), "SCARD", l.name)
+		}
 	}
+}
+
+// ledger is the set in which a server lists the copies that it has got in a hand-over.
+type ledger struct {
+	of   topology.Handover
+	name string
+}
+
+// ledgersOn returns a server's ledgers. Format 1 has none: it moves each key at once.
+func (s *surveyor) ledgersOn(server string) []ledger {
+	if t := s.worker.routes.topology; t != s.ledgersBy {
+		s.ledgersBy, s.ledgers = t, map[string][]ledger{}
+		if t.Format() == topology.Format1 {
+			return nil
+		}
+		for _, h := range t.Handovers {
+			name, servers := t.Ledger(h)
+			for _, to := range servers {
+				s.ledgers[to] = append(s.ledgers[to], ledger{h, name})
+			}
+		}
+	}
+	return s.ledgers[server]
 }
 
 // surveyUpstream returns a connection to a server's database 0, in whichever protocol is open already; nil if the
@@ -87,9 +118,12 @@ func (w *worker) surveyUpstream(server string) *upstream {
 
 // replied implements task.
 func (p *serverPoll) replied(_ *worker, _ *upstream, part int32, frame []byte) {
-	if v, _, err := resp.Decode(frame); err != nil || resp.IsError(frame) {
+	switch v, _, err := resp.Decode(frame); {
+	case err != nil || resp.IsError(frame):
 		p.answer.lacks(part)
-	} else {
+	case part >= pollLedgers:
+		p.answer.copies[p.ledgers[part-pollLedgers].of] = v.Int
+	default:
 		p.answer.take(part, v)
 	}
 	p.came()
