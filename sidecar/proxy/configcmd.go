@@ -149,7 +149,7 @@ func checkConfigSet(c *command, args [][]byte) error {
 	}
 	for i := 2; i < len(args); i += 2 {
 		if !bytes.EqualFold(args[i], []byte(eventsSetting)) {
-			return notOffered(c, args)
+			return notOffered(c)
 		}
 	}
 	if len(args) > 4 {
