@@ -138,6 +138,7 @@ type activity struct {
 	// At present.
 	clients, blocked, subscribers int
 	upstreams, inFlight           int
+	tracking                      trackingCounts
 }
 
 type commandActivity struct {
@@ -156,6 +157,7 @@ func (w *worker) activity() activity {
 		inRate:      float64(recent.traffic.In) / seconds,
 		outRate:     float64(recent.traffic.Out) / seconds,
 		clients:     len(w.clients),
+		tracking:    w.tracker.counts(),
 	}
 	for i, n := range w.stats.commands[:w.stats.other] {
 		if calls := n - m.callsAtReset[i]; calls > 0 {
@@ -193,6 +195,10 @@ func (s *Server) gatherActivity() *activity {
 		sum.subscribers += a.subscribers
 		sum.upstreams += a.upstreams
 		sum.inFlight += a.inFlight
+		sum.tracking.clients += a.tracking.clients
+		sum.tracking.keys += a.tracking.keys
+		sum.tracking.items += a.tracking.items
+		sum.tracking.prefixes += a.tracking.prefixes
 	}
 	return sum
 }

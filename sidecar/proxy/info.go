@@ -156,6 +156,7 @@ func (t *infoText) clients() {
 	t.number("connected_clients", a.clients)
 	t.number("maxclients", t.report.server.maxClients())
 	t.number("blocked_clients", a.blocked)
+	t.number("tracking_clients", a.tracking.clients)
 	t.number("pubsub_clients", a.subscribers)
 }
 
@@ -181,6 +182,9 @@ func (t *infoText) stats() {
 	t.fraction("instantaneous_output_kbps", a.outRate/1024, 2)
 	t.count("rejected_connections", a.rejected)
 	t.fields(fleetinfo.Stats(t.fleet()))
+	t.number("tracking_total_keys", a.tracking.keys)
+	t.number("tracking_total_items", a.tracking.items)
+	t.number("tracking_total_prefixes", a.tracking.prefixes)
 	t.count("total_error_replies", errorReplies)
 }
 

@@ -198,6 +198,19 @@ func TestInfoTellsTheSidecarsActivity(t *testing.T) {
 	}
 }
 
+func TestInfoTellsTracking(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1, nil)
+	reader, listener := b.dial(), b.dial()
+	reader.do("HELLO 3")
+	listener.do("HELLO 3")
+	reader.wantAll("CLIENT TRACKING ON", replyOK, "EXISTS k", ":0\r\n")
+	listener.want("CLIENT TRACKING ON BCAST PREFIX a PREFIX b", replyOK)
+	wantFields(t, infoOf(b.dial(), ""), map[string]string{
+		"tracking_clients": "2", "tracking_total_keys": "1", "tracking_total_items": "1", "tracking_total_prefixes": "2",
+	})
+}
+
 func TestRatesAreOfTheLastSeconds(t *testing.T) {
 	t.Parallel()
 	b := start(t, 1, func(c *Config) { c.Loops = 1 })
