@@ -51,6 +51,7 @@ func (w *worker) selectDatabase(cl *client, c *command, cmd resp.Command) bool {
 	case err != nil:
 		cl.refuse(w, err)
 	default:
+		w.openSpare(db, cl.proto)
 		return answer(ok)(w, cl, c, cmd)
 	}
 	return true

@@ -367,3 +367,26 @@ func TestAWholeDatabaseNeedsNoOtherServer(t *testing.T) {
 		"DBSIZE", ":0\r\n", "FLUSHDB", replyOK,
 	)
 }
+
+// A blocking command reaches its server without a handshake, so that a later command of another client cannot overtake
+// it.
+func TestABlockingCommandFindsItsConnectionOpen(t *testing.T) {
+	t.Parallel()
+	m := withDatabases(t, map[int]string{1: "c1"})
+	direct := m.direct[0]
+	w := m.in(1)
+	eventually(t, "the spare connection is open", func() bool {
+		return slices.Contains(onLoops(m.server, func(w *worker) bool {
+			to, _ := w.wholeRoute(1)
+			u := w.upstreams[w.spareKey(to, 2)]
+			return u != nil && u.ready
+		}), true)
+	})
+	direct.want("CONFIG SET maxclients 1", replyOK) // no other can be opened
+	w.send("BLPOP q 0")
+	eventually(t, "it waits", func() bool { return strings.Contains(direct.do("INFO clients"), "blocked_clients:1") })
+	direct.wantAll("SELECT 1", replyOK, "RPUSH q job", ":1\r\n")
+	if got, want := w.reply(), "*2\r\n"+bulk("q")+bulk("job"); got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -94,7 +94,7 @@ func (u *upstream) connect(numeric string) {
 		u.ask(stepInfo, "INFO", "server")
 		return
 	}
-	if u.owner != nil {
+	if u.owner != nil || u.spare {
 		u.ask(stepID, "CLIENT", "ID")
 	}
 	u.ask(stepInfo, "INFO", "server")

@@ -227,7 +227,7 @@ func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 		w.stats.privatesRefused++
 		return nil, fmt.Errorf("%w: this sidecar may have %d", errManyPrivate, limit)
 	}
-	s.own = w.newUpstream(upstreamKey{c.Name, c.Addr, cl.proto, int(to.db)})
+	s.own = w.takeSpare(to, cl.proto)
 	s.own.owner = cl
 	return s.own, s.own.room()
 }

@@ -58,6 +58,8 @@ type upstream struct {
 
 	// owner is the client whose own connection this is, which is used once: when it is lost it stays lost. nil: shared by all clients.
 	owner *client
+	// spare: it is to become a client's own connection.
+	spare bool
 	// grace is how much longer than others the command on an own connection may wait for its reply; negative: as long as it takes.
 	grace time.Duration
 	// feed is what hears the messages that come by this connection; nil: none are asked for.
@@ -184,7 +186,7 @@ func (u *upstream) checkTimeout() {
 
 // OnOpen implements evloop.Handler.
 func (u *upstream) OnOpen(c *evloop.Conn) {
-	if u.owner == nil {
+	if u.owner == nil && !u.spare {
 		c.Batch()
 	}
 	u.dialing = false

@@ -29,7 +29,8 @@ func (w *worker) routeDatabases() {
 				d.server = h.server
 			}
 			for p := range d.upstreams {
-				d.upstreams[p] = w.upstreamAt(upstreamKey{t.Caches[d.server].Name, t.Caches[d.server].Addr, p + 2, db})
+				c := &t.Caches[d.server]
+				d.upstreams[p] = w.upstreamAt(upstreamKey{name: c.Name, addr: c.Addr, proto: p + 2, db: db})
 			}
 		}
 		r.databases[db] = d

@@ -83,6 +83,7 @@ type routes struct {
 type upstreamKey struct {
 	name, addr string
 	proto, db  int
+	spare      bool // see wholespare.go
 }
 
 func newWorker(s *Server, loop *evloop.Loop) *worker {
@@ -153,7 +154,7 @@ func (w *worker) adopt(t *topology.Topology) {
 
 // newUpstream returns a connection to a cache server that is opened when it is first used.
 func (w *worker) newUpstream(key upstreamKey) *upstream {
-	u := &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto, db: key.db}
+	u := &upstream{worker: w, name: key.name, addr: key.addr, proto: key.proto, db: key.db, spare: key.spare}
 	if trust := w.server.deps.Trust; trust != nil {
 		u.trust = trust(key.name)
 	}
