@@ -65,7 +65,11 @@ func Overtake(t *Topology, heard uint64) (*Topology, error) { return Succeed(t, 
 // Succeed makes of t the successor of a lost topology, which has left the given marker. All servers are searched for
 // keys that are not theirs by t. If the ring was another one, keys may also be on servers that t does not have, and the
 // ring stands still until an operator has seen to them.
-func Succeed(t *Topology, lost Marker) (*Topology, error) {
+func Succeed(t *Topology, lost Marker) (*Topology, error) { return SucceedWith(t, lost, nil) }
+
+// SucceedWith is Succeed where the lost topology has moved whole databases. moved names the server that has the keys
+// of each, by its number.
+func SucceedWith(t *Topology, lost Marker, moved map[int]string) (*Topology, error) {
 	other := t.OtherRing(lost)
 	if lost.Epoch < t.Epoch || lost.Epoch == t.Epoch && !other || lost.Epoch >= beyond-overtakeGap {
 		return t, nil
@@ -74,6 +78,9 @@ func Succeed(t *Topology, lost Marker) (*Topology, error) {
 	if c.Epoch = lost.Epoch + 1; t.Format() > Format1 {
 		c.Epoch = lost.Epoch + overtakeGap
 		c.Unadopted, c.RingLost = c.Unadopted || other, c.RingLost || other
+	}
+	for n, server := range moved {
+		c.assign(n, server)
 	}
 	for _, s := range c.Caches {
 		if s.RunID != "" && s.State != Down {

@@ -77,7 +77,11 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 			return s.undecided(ctx, caches)
 		}
 	}
-	t, err := s.build(ctx, cl, caches, s.listedDatabases(), surveys)
+	whole, err := s.wholeDatabases(ctx, cl, caches, lost.Epoch > 0)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.build(ctx, cl, caches, whole, surveys)
 	if err != nil || lost.Epoch == 0 {
 		return t, err
 	}

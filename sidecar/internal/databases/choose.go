@@ -47,6 +47,19 @@ func (s Survey) Choose(t *topology.Topology, n int, target string) (string, erro
 	return server, nil
 }
 
+// Elsewhere returns, by number, the server of each whole database that has no keys where t has it, and has some on
+// exactly one other server. A topology that is lost has probably moved it there.
+func (s Survey) Elsewhere(t *topology.Topology) map[int]string {
+	found := map[int]string{}
+	for _, r := range s.Report(t)[1:] {
+		holders := s.WithKeys(r.Number)
+		if r.State == Whole && s[r.Server].Err == nil && len(holders) == 1 && holders[0] != r.Server {
+			found[r.Number] = holders[0]
+		}
+	}
+	return found
+}
+
 // unanswered returns an error if a server that may have keys in database n could not be asked. A server that was added
 // and has never joined is not part of the cluster yet.
 func (s Survey) unanswered(t *topology.Topology, n int) error {

@@ -134,6 +134,16 @@ func TestReportAndProblems(t *testing.T) {
 	}
 }
 
+func TestASuccessorOfALostTopologyFollowsTheKeys(t *testing.T) {
+	outdated := onPaper(t, topology.Database{Number: 1, Server: "c2"})
+	for survey, want := range map[string]string{"...": "c2", ".k.": "c2", "..k": "c3", ".kk": "c2", "k.k": "c2", ".?k": "c2"} {
+		next := changer(t)(topology.SucceedWith(outdated, topology.Marker{Epoch: 9}, surveyOf(survey).Elsewhere(outdated)))
+		if got := serverOf(next, 1); got != want || next.DatabaseHandover(1) >= 0 {
+			t.Errorf("%s: it is on %s, want %s; hand-over %d", survey, got, want, next.DatabaseHandover(1))
+		}
+	}
+}
+
 func TestAServerThatLoadsItsDataHasNotAnswered(t *testing.T) {
 	if s, err := parseInfo("# Persistence\r\nloading:1\r\n# Keyspace\r\n"); !errors.Is(err, errLoading) {
 		t.Errorf("%+v, %v", s, err)

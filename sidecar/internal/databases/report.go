@@ -57,7 +57,7 @@ func (s Survey) Problems(t *topology.Topology) []string {
 	var problems []string
 	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	for _, r := range s.Report(t) {
-		if r.Server == "" {
+		if r.Server == "" || t.Undecided() {
 			continue
 		}
 		if r.EvictsAll {

@@ -16,7 +16,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// surveyTimeout bounds all questions to one server, including the time to connect.
+// surveyTimeout bounds each reply of a server, unless the connect timeout is longer.
 const surveyTimeout = 2 * time.Second
 
 // Server is what one cache server has said of its databases.
@@ -51,10 +51,13 @@ func (s Surveyor) Survey(ctx context.Context, t *topology.Topology) Survey {
 	return survey
 }
 
+// Elsewhere is Survey.Elsewhere of a new survey.
+func (s Surveyor) Elsewhere(ctx context.Context, t *topology.Topology) map[int]string {
+	return s.Survey(ctx, t).Elsewhere(t)
+}
+
 // Ask is Survey for servers that need not be in a topology yet.
 func (s Surveyor) Ask(ctx context.Context, servers []cache.ServerConfig) Survey {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
 	var mu sync.Mutex // guards survey
 	survey := Survey{}
 	var wg sync.WaitGroup

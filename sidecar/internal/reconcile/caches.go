@@ -67,7 +67,9 @@ type CacheDeps struct {
 	AllHave func(epoch uint64) bool
 	// Bootstrap makes a first topology, for a sidecar that started without a usable cache server.
 	Bootstrap func(ctx context.Context) (*topology.Topology, error)
-	Log       *slog.Logger
+	// MovedDatabases returns the servers of the whole databases whose keys are not where t has them, by number.
+	MovedDatabases func(ctx context.Context, t *topology.Topology) map[int]string
+	Log            *slog.Logger
 }
 
 // Timing holds the waits of a ring change that do not follow from the configuration. Tests shorten them.

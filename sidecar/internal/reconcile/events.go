@@ -111,8 +111,6 @@ func isRefusal(err error) bool { return cache.Answered(err) && !cache.Occupied(e
 
 // send sets the value on the named servers at once, and returns the result of each.
 func (k *EventsKeeper) send(ctx context.Context, names []string, value string) map[string]error {
-	ctx, cancel := context.WithTimeout(ctx, feed.Timeout)
-	defer cancel()
 	var mu sync.Mutex // guards results
 	results := map[string]error{}
 	var wg sync.WaitGroup
