@@ -21,6 +21,7 @@ type load struct {
 	requests int
 	keys     int // "__rand_int__" in command becomes 12 digits below it
 	command  []string
+	database int
 }
 
 // turn is what one contestant reached in one round.
@@ -42,7 +43,7 @@ func (l load) run(ctx context.Context, addr string, pid int) (turn, error) {
 		return turn{}, err
 	}
 	args := []string{"-h", host, "-p", port, "-c", strconv.Itoa(l.clients), "-P", strconv.Itoa(l.pipeline), "-n", strconv.Itoa(l.requests),
-		"-r", strconv.Itoa(l.keys), "--csv"}
+		"-r", strconv.Itoa(l.keys), "--dbnum", strconv.Itoa(l.database), "--csv"}
 	before, err := childproc.ProcessorTime(pid)
 	if err != nil {
 		return turn{}, err

@@ -44,8 +44,8 @@ func measures() []measure {
 	for _, m := range requestMeasures() {
 		all = append(all, measure{m.name, m.run})
 	}
-	return append(all, measure{"rows", rowHits}, measure{"tls", overTLS}, measure{"mget", mget}, measure{"large", largeValues}, measure{"idle", idleClients},
-		measure{"allocations", allocations})
+	return append(all, measure{"rows", rowHits}, measure{"whole", wholeDatabase}, measure{"tls", overTLS},
+		measure{"mget", mget}, measure{"large", largeValues}, measure{"idle", idleClients}, measure{"allocations", allocations})
 }
 
 func names() []string {

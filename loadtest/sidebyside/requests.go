@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"ringside/loadtest/gauge"
@@ -85,11 +86,21 @@ func numbered(prefix string, n int) []string {
 
 // fill writes a value under each key, some at a time.
 func fill(ctx context.Context, addr string, value string, keys []string) error {
+	return fillIn(ctx, addr, 0, value, keys)
+}
+
+// fillIn is fill in a database.
+func fillIn(ctx context.Context, addr string, database int, value string, keys []string) error {
 	c, err := gauge.Dial(ctx, addr)
 	if err != nil {
 		return err
 	}
 	defer c.Hangup()
+	if database != 0 { // twemproxy has no SELECT
+		if _, err := c.Ask("SELECT", strconv.Itoa(database)); err != nil {
+			return err
+		}
+	}
 	const atOnce = 100
 	var raw []byte
 	for len(keys) > 0 {
