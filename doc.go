@@ -42,6 +42,7 @@
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
+//	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor

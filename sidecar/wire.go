@@ -141,7 +141,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
 		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,
 		Agreement: agreement, Fleet: s.fleet, Handover: s.handover, AllHave: s.peers.AllHave,
-		Bootstrap: s.starter.NewTopology, Log: log,
+		Bootstrap: s.starter.NewTopology, MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
 	}, reg)
 	s.phases = &reconcile.ShardReconciler{
 		Name: cfg.Name, ViewTTL: cfg.ViewTTL, Topology: held, Inbox: inbox, Fleet: s.fleet, Cache: s.cache,
@@ -178,7 +178,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
 		Credentials: access.of, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
-		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents,
+		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents, VersionOf: health.Version,
 		Registerer: reg, Log: log,
 	}, process)
 	if err != nil {

@@ -179,7 +179,7 @@ func (w *worker) hello(cl *client, c *command, cmd resp.Command) bool {
 func appendHello(cl *client, _ resp.Command, dst []byte) []byte {
 	dst = resp.AppendMap(dst, cl.proto, 7)
 	dst = resp.AppendBulk(resp.AppendBulk(dst, "server"), "redis")
-	dst = resp.AppendBulk(resp.AppendBulk(dst, "version"), redisVersion)
+	dst = resp.AppendBulk(resp.AppendBulk(dst, "version"), cl.redisVersion())
 	dst = resp.AppendInt(resp.AppendBulk(dst, "proto"), int64(cl.proto))
 	dst = resp.AppendInt(resp.AppendBulk(dst, "id"), cl.id)
 	dst = resp.AppendBulk(resp.AppendBulk(dst, "mode"), "standalone")

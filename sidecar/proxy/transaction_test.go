@@ -109,7 +109,7 @@ func TestWhatCannotBeInATransaction(t *testing.T) {
 	for _, c := range []struct{ command, word string }{
 		{"GET x", "-CROSSSLOT"}, {"MGET {t}a x", "-CROSSSLOT"}, {"GET user:1", "-ERR"}, {"GET rs:1.1:user:1", "-ERR"},
 		{"EVAL 'return 1' 0", "-ERR"}, {"KEYS *", "-ERR"}, {"FLUSHALL", "-ERR"}, {"SCAN 0", "-ERR"}, {"HELLO 3", "-ERR"},
-		{"AUTH x", "-ERR"}, {"RING NODES", "-ERR"}, {"PUBLISH x y", "-CROSSSLOT"}, {"INFO", "-ERR"}, {"MIGRATE h 1 {t}a 0 1", "-ERR"}, {"WAIT 0 0", "-ERR"},
+		{"AUTH x", "-ERR"}, {"RING NODES", "-ERR"}, {"PUBLISH x y", "-CROSSSLOT"}, {"MIGRATE h 1 {t}a 0 1", "-ERR"}, {"WAIT 0 0", "-ERR"},
 		{"PUBLISH rs:{t}a y", "-ERR"}, {"SPUBLISH rs:{t}a y", "-ERR"}, {"COMMAND DOCS get", "-ERR"},
 		{"SET {t}a " + strings.Repeat("x", 1000), "-ERR"},
 	} {
