@@ -72,6 +72,9 @@ case "$*" in
 		npm) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "npm")+` ;;
 		prometheus) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "promtool")+` ;;
 		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
+		ruby-sidekiq) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
+		python3-celery) mkdir -p "$SETUP_ROOT"/usr/bin
+			cp `+filepath.Join(m.bin, "id")+` "$SETUP_ROOT"/usr/bin/python3 ;;
 		nutcracker) mkdir -p "$SETUP_ROOT"/usr/sbin
 			cp `+filepath.Join(m.bin, "id")+` "$SETUP_ROOT"/usr/sbin/nutcracker ;;
 		esac
@@ -139,6 +142,33 @@ func TestSetupInstallsOnceAndIsThenQuiet(t *testing.T) {
 	}
 	if out, status := m.setup("bench"); status != 0 || !strings.Contains(out, "install nutcracker\n") {
 		t.Errorf("bench: status %d, %q", status, out)
+	}
+}
+
+func TestSetupFindsCeleryWithTheSystemsPython(t *testing.T) {
+	m := newMachine(t, "0")
+	m.withApt()
+	m.program("python3", "exit 1") // the first in PATH does not see the system's packages
+	out, status := m.setup("queues")
+	contains(t, out, " ruby-sidekiq python3-celery python3-redis\n")
+	if status != 0 {
+		t.Fatalf("status %d: %s", status, out)
+	}
+	if out, status := m.setup("queues"); out != "" || status != 0 {
+		t.Errorf("a second run: status %d, %q", status, out)
+	}
+}
+
+func TestSetupWithHomebrewSaysHowToInstallLibraries(t *testing.T) {
+	m := newMachine(t, "501")
+	for _, name := range []string{"redis-server", "initdb", "postgres"} {
+		m.program(name, "exit 0")
+	}
+	m.program("brew", `echo "brew $*" >>`+m.log)
+	out, status := m.setup("queues")
+	contains(t, out, "gem install sidekiq", `pip install "celery[redis]"`)
+	if status != 1 || m.calls() != "" {
+		t.Errorf("status %d, calls %q", status, m.calls())
 	}
 }
 
@@ -243,7 +273,7 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, bench, page, metrics and pooler`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, bench, page, metrics and pooler`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }
