@@ -30,7 +30,7 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@exec bin/ringside demo $(ARGS)
 
 test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
-	@scripts/setup race clients bench metrics page pooler
+	@scripts/setup race clients queues bench metrics page pooler
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
 test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
@@ -43,6 +43,7 @@ vet: # both systems: what the other one builds must compile here too
 	$(GO) vet -tags failpoint ./...
 	$(GO) -C examples/lint vet ./...
 	$(GO) -C systemtest/keys/testdata/asynq vet ./...
+	$(GO) -C systemtest/apps/testdata/rueidis vet ./...
 
 lint: fmt-check vet staticcheck
 	@if command -v shellcheck >/dev/null; then shellcheck scripts/* .ci/run examples/*/*.sh; else echo 'lint: shellcheck is not installed; the scripts were not checked'; fi
@@ -55,6 +56,7 @@ staticcheck: # tests too; the tag failpoint changes the files of one package onl
 	$(GO) run $(STATICCHECK) -tags failpoint ./internal/failpoint
 	$(GO) -C examples/lint run $(STATICCHECK) ./...
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
+	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
 	@scripts/setup bench pooler

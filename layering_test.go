@@ -114,6 +114,8 @@ func floors() map[string]place {
 		"examples/...":   {programs, append([]string{"sidecar"}, serving...), "examples show the API, not the tools of the tests"},
 		"systemtest": {programs, []string{"internal/localcluster", "internal/realredis", "internal/realpg", "resp", "ring", "shard/keyspace", "sidecar/topology", "internal/failpoint"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"systemtest/apps": {programs, []string{"internal/localcluster", "internal/realpg", "internal/realredis"},
+			"it asks the real program from outside, and must not link what it tests"},
 		"systemtest/compat": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "resp"},
 			"it compares two builds from outside, and must link neither"},
 		"systemtest/servers": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "resp"},

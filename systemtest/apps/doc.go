@@ -1,0 +1,11 @@
+// Package apps runs unmodified Redis libraries against the real program.
+//
+// It holds tests only.
+//
+//	quickstart_test.go  BullMQ, Sidekiq, Celery, Socket.IO and rueidis do through ringside what they do on one Redis
+//	jobs_test.go        Sidekiq and BullMQ run each job once while their database moves and sidecars restart
+//	stop_test.go        a sidecar that stops passes on every element that a blocking command has popped
+//
+// The other files are the rig. The applications are in testdata. npm and the go command fetch the libraries of Node.js
+// and Go in the locked versions; `scripts/setup queues` installs those of Ruby and Python.
+package apps
