@@ -200,6 +200,23 @@ func TestADatabaseOutlivesItsCopies(t *testing.T) {
 	}
 }
 
+// P9: the source of a whole database 0 keeps its keys when the destination comes back without them.
+func TestDatabase0OutlivesItsCopies(t *testing.T) {
+	t.Parallel()
+	f := newWholeFleet(t, nil)
+	c := f.concluder(testConfig())
+	f.publish(f.current().MoveDatabase(0, "c1"))
+	f.ended(c)
+	c.stop()
+	f.do(f.db["c1"], "MSET a 1 b 2 c 3")
+	f.publish(f.current().MoveDatabase(0, "c2"))
+	f.handed(c.Carrier)
+	f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": {RunID: f.runID("c2")}}))
+	if o := f.ended(f.concluder(testConfig()))[0]; o.Dropped != 3 || o.Strays.Count != 3 || len(f.plain("c1")) != 3 {
+		t.Errorf("outcome %+v, and the source has %q", o, f.plain("c1"))
+	}
+}
+
 // Database 0 is gathered from several servers, moved and spread, and is on its owners alone each time.
 func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 	t.Parallel()

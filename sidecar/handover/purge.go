@@ -48,7 +48,7 @@ func (d *driver) purgeDatabase(ctx context.Context, t *topology.Topology, from *
 		if err != nil {
 			return 0, err
 		}
-		lost = claim != claimSealed && t.Caches[t.CacheIndex(to.name)].Gen > d.h.Since
+		lost = claim != claimSealed && d.renewed(t, to)
 	}
 	source, err := d.c.openDatabase(d.h.From, d.h.RunID, to.db)
 	if err != nil {
@@ -80,28 +80,34 @@ func (d *driver) purgeDatabase(ctx context.Context, t *topology.Topology, from *
 	return strays.count - before, nil
 }
 
-// purgeVnodes is the purge of database 0. It returns how many keys went down with their new owner.
+// purgeVnodes is the purge of database 0. It returns how many keys went down with their new owner. Those are deleted
+// too, or they might be served again, except where the server of a whole database 0 has come back without them.
 func (d *driver) purgeVnodes(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination, strays *tally) (dropped int64, err error) {
-	kept, lost := map[string]*destination{}, map[string]bool{}
+	kept, lost, unsealed := map[string]*destination{}, map[string]bool{}, map[string]bool{}
 	for _, to := range all {
 		claim := ""
 		if to.client != nil {
-			var err error
 			if claim, err = to.getClaim(ctx); err != nil {
 				return 0, err
 			}
 		}
-		if to.client == nil || claim == "" && t.Caches[t.CacheIndex(to.name)].Gen > d.h.Since {
+		switch renewed := d.renewed(t, to); {
+		case to.client != nil && renewed && claim != claimSealed && t.DatabaseOf(0) != ring.None:
+			unsealed[to.name] = true
+		case to.client == nil, renewed && claim == "":
 			lost[to.name] = true
-		} else {
+		default:
 			kept[to.name] = to
 		}
 	}
 	_, err = d.removeEach(ctx, t, from, causeMoved, func(to string, keys []string) (stored []string, err error) {
 		unlisted := keys
-		if lost[to] {
+		switch {
+		case lost[to]:
 			return nil, nil
-		} else if kept[to] != nil {
+		case unsealed[to]:
+			dropped += int64(len(keys))
+		case kept[to] != nil:
 			stored, unlisted, err = kept[to].listed(ctx, keys)
 		}
 		for _, key := range unlisted {
@@ -110,11 +116,16 @@ func (d *driver) purgeVnodes(ctx context.Context, t *topology.Topology, from *re
 		return stored, err
 	})
 	if err != nil || len(lost) == 0 {
-		return 0, err
+		return dropped, err
 	}
 	return d.removeEach(ctx, t, from, causeOwnerLost, func(to string, keys []string) ([]string, error) {
 		return slices.DeleteFunc(keys, func(string) bool { return !lost[to] }), nil
 	})
+}
+
+// renewed reports whether a destination was restarted, or its data replaced, since the hand-over began.
+func (d *driver) renewed(t *topology.Topology, to *destination) bool {
+	return t.Caches[t.CacheIndex(to.name)].Gen > d.h.Since
 }
 
 // removeEach goes through the source's keys that are not its own any more, and deletes those that pick returns. pick is
