@@ -290,7 +290,8 @@ func (r *run) byValue(ctx context.Context, it *item, items []*item) error {
 
 func (r *run) remove(ctx context.Context, from *redis.Client, items []*item) error {
 	// Commands have keys carried one by one, and each would be a warning.
-	_, err := r.c.removeMoved(ctx, from, r.h, fenced{step: r.at, epoch: func() uint64 { return r.epoch }}, causeMoved, slog.LevelDebug, func(remove removal) error {
+	at := fenced{step: r.at, epoch: func() uint64 { return r.epoch }}
+	_, err := r.c.removeMoved(ctx, from, r.h, at, causeMoved, slog.LevelDebug, func(remove removal) error {
 		_, err := remove(keys(items))
 		return err
 	})

@@ -26,7 +26,9 @@ var queues = map[string]func(pipe redis.Pipeliner, n, length int, job string){
 		}
 	},
 	"stream": func(pipe redis.Pipeliner, n, length int, job string) {
-		pipe.XAdd(ctxb, &redis.XAddArgs{Stream: "queue", MaxLen: int64(length), Approx: true, Values: []string{"job", job}})
+		pipe.XAdd(ctxb, &redis.XAddArgs{
+			Stream: "queue", MaxLen: int64(length), Approx: true, Values: []string{"job", job},
+		})
 		if n == 0 {
 			pipe.XGroupCreate(ctxb, "queue", "workers", "0")
 		}
@@ -44,7 +46,8 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 	add := func(jobs int) {
 		pipe := source.Pipeline()
 		for end := n + jobs; n < end; n++ {
-			queues[kind](pipe, n, length, fmt.Sprintf(`{"class":"Mailer","args":[%d],"jid":"%x%x"}`, n, rand.Uint64(), rand.Uint64()))
+			job := fmt.Sprintf(`{"class":"Mailer","args":[%d],"jid":"%x%x"}`, n, rand.Uint64(), rand.Uint64())
+			queues[kind](pipe, n, length, job)
 			if n >= length {
 				pipe.Set(ctxb, fmt.Sprint("job:", n%5000), n, 0)
 			}
@@ -75,7 +78,8 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 func TestABusyQueueMoves(t *testing.T) {
 	testtier.Slow(t)
 	for kind, read := range map[string][]any{
-		"list": {"LRANGE", "queue", 0, -1}, "zset": {"ZRANGE", "queue", 0, -1, "WITHSCORES"}, "stream": {"XRANGE", "queue", "-", "+"},
+		"list": {"LRANGE", "queue", 0, -1}, "zset": {"ZRANGE", "queue", 0, -1, "WITHSCORES"},
+		"stream": {"XRANGE", "queue", "-", "+"},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

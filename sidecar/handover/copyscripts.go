@@ -154,7 +154,8 @@ if #copies > 0 then
   redis.call('SREM', KEYS[2], unpack(copies))
 end
 return #copies`),
-		surplus:  redis.NewScript(inDatabase + `return within(ARGV[1], redis.call, 'DBSIZE') - redis.call('SCARD', KEYS[1])`),
+		surplus: redis.NewScript(inDatabase + `
+return within(ARGV[1], redis.call, 'DBSIZE') - redis.call('SCARD', KEYS[1])`),
 		grouped:  picking(`redis.call('TYPE', key).ok == 'stream' and #redis.call('XINFO', 'GROUPS', key) > 0`),
 		living:   picking(`(function(life) return ARGV[1] == '1' and (life == -1 or life > 1000) or ARGV[1] == '0' and life == -2 end)(redis.call('PTTL', key))`),
 		existing: picking(`redis.call('EXISTS', key) == 1`),

@@ -65,8 +65,8 @@ func databaseError(at place, err error) error {
 	case at.db > 0 && redis.HasErrorPrefix(err, "DB index is out of range"):
 		return stop("%s has no database %d: raise its setting `databases`, or choose another server", at.server, at.db)
 	case at.db > 0 && cache.IsMissing(err):
-		return stop("%s refuses a command that the move of database %d needs (allow it in the ACL, or do not rename it): %v",
-			at.server, at.db, err)
+		return stop("%s refuses a command that the move of database %d needs "+
+			"(allow it in the ACL, or do not rename it): %v", at.server, at.db, err)
 	}
 	return serverError(at.server, err)
 }

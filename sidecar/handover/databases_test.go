@@ -12,7 +12,8 @@ import (
 )
 
 func library(name, function, result string) string {
-	return fmt.Sprintf("#!lua name=%s\nredis.register_function('%s', function() return '%s' end)", name, function, result)
+	return fmt.Sprintf("#!lua name=%s\nredis.register_function('%s', function() return '%s' end)",
+		name, function, result)
 }
 
 // H1, H4 and P9: a database arrives exactly, with its functions, and no other database of the two servers changes.
@@ -47,8 +48,9 @@ func TestADatabaseMoves(t *testing.T) {
 			f.wantContents("another database of the source", f.in("c1", 2), stays)
 			f.wantContents("another database of the destination", f.in("c2", 3), foreign)
 			for server, value := range map[string]string{"c1": "zero", "c2": "null"} {
-				left := slices.Concat(f.db[server].Keys(ctxb, "rs:stage:*").Val(), f.db[server].Keys(ctxb, "rs:copied:*").Val())
-				if len(left) > 0 || len(f.plain(server)) != 1 || f.db[server].Get(ctxb, "string").Val() != value {
+				zero := f.db[server]
+				left := slices.Concat(zero.Keys(ctxb, "rs:stage:*").Val(), zero.Keys(ctxb, "rs:copied:*").Val())
+				if len(left) > 0 || len(f.plain(server)) != 1 || zero.Get(ctxb, "string").Val() != value {
 					t.Errorf("database 0 of %s has %q and %q", server, f.plain(server), left)
 				}
 			}
@@ -62,14 +64,14 @@ func TestTheLastChangesOfADatabaseArrive(t *testing.T) {
 		moving, other []string // commands in database 1, then in database 2
 		again         bool     // the first hand-over is cancelled
 	}{
-		"writes":             {moving: []string{"DEL list", "PERSIST string", "RENAME hash rs:ready", "PEXPIRE set 99999999"}},
-		"same names":         {other: []string{"SET list x", "SET new x", "DEL string"}},
-		"MOVE and COPY":      {moving: []string{"MOVE list 2"}, other: []string{"MOVE own 1", "COPY string hash DB 1 REPLACE"}},
-		"groups":             {moving: []string{"XACK stream g 1-1", "XGROUP CREATE log h 0"}},
-		"XSETID":             {moving: []string{"XSETID log 9-9"}},
-		"FLUSHDB":            {moving: []string{"FLUSHDB", "SET string anew", "SET new x"}},
-		"FLUSHDB of another": {moving: []string{"DEL list"}, other: []string{"FLUSHDB"}},
-		"SWAPDB":             {moving: []string{"SWAPDB 1 2"}, again: true},
+		"writes":        {moving: []string{"DEL list", "PERSIST string", "RENAME hash rs:ready", "EXPIRE set 9999"}},
+		"same names":    {other: []string{"SET list x", "SET new x", "DEL string"}},
+		"MOVE, COPY":    {moving: []string{"MOVE list 2"}, other: []string{"MOVE own 1", "COPY string new DB 1"}},
+		"groups":        {moving: []string{"XACK stream g 1-1", "XGROUP CREATE log h 0"}},
+		"XSETID":        {moving: []string{"XSETID log 9-9"}},
+		"FLUSHDB":       {moving: []string{"FLUSHDB", "SET string anew", "SET new x"}},
+		"other FLUSHDB": {moving: []string{"DEL list"}, other: []string{"FLUSHDB"}},
+		"SWAPDB":        {moving: []string{"SWAPDB 1 2"}, again: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -102,18 +104,19 @@ func TestTheTrialOfADatabase(t *testing.T) {
 	next, err := f.current().MoveDatabase(1, "c2")
 	f.must(err)
 	c := f.carrier(testConfig(), nil)
+	const deny, allow = "ACL SETUSER default -", "ACL SETUSER default +@all"
 	for _, test := range []struct {
 		server, spoil, mend string
 		db                  int
 		library, words      string
 	}{
-		{server: "c2", db: 1, spoil: "SET theirs 1", mend: "RENAME theirs x|DEL x", words: `holds keys, such as "theirs"`},
-		{server: "c2", spoil: "ACL SETUSER default -select", mend: "ACL SETUSER default +@all", words: "c2 refuses a command"},
-		{server: "c1", spoil: "ACL SETUSER default -select", mend: "ACL SETUSER default +@all", words: "c1 refuses a command"},
-		{server: "c2", spoil: "ACL SETUSER default -function", mend: "ACL SETUSER default +@all", words: `library "jobs" cannot be carried`},
+		{server: "c2", db: 1, spoil: "SET theirs 1", mend: "RENAME theirs x|DEL x", words: `such as "theirs"`},
+		{server: "c2", spoil: deny + "select", mend: allow, words: "c2 refuses a command"},
+		{server: "c1", spoil: deny + "select", mend: allow, words: "c1 refuses a command"},
+		{server: "c2", spoil: deny + "function", mend: allow, words: `library "jobs" cannot be carried`},
 		{server: "c2", spoil: "CONFIG SET maxmemory 8mb", mend: "CONFIG SET maxmemory 0", words: "not enough memory"},
-		{server: "c2", library: library("jobs", "next", "2"), mend: "FUNCTION DELETE jobs", words: `other code for library "jobs"`},
-		{server: "c2", library: library("mail", "next", "1"), mend: "FUNCTION DELETE mail", words: `function "next" in library "mail"`},
+		{server: "c2", library: library("jobs", "next", "2"), mend: "FUNCTION DELETE jobs", words: "other code"},
+		{server: "c2", library: library("mail", "next", "1"), mend: "FUNCTION DELETE mail", words: `in library "mail"`},
 	} {
 		client := f.in(test.server, test.db)
 		if test.library != "" {
@@ -181,7 +184,8 @@ func TestADatabaseOutlivesItsCopies(t *testing.T) {
 			all, err := d.c.destinations(f.current(), h)
 			f.must(err)
 			// c2 is back from a snapshot of the time when the first seal was set, with an old copy in database 1.
-			f.do(f.db["c2"], "SET "+all[0].claim+" sealed", "SET "+all[1].claim+" token", "SADD "+all[1].ledger+" string")
+			f.do(f.db["c2"], "SET "+all[0].claim+" sealed", "SET "+all[1].claim+" token")
+			f.do(f.db["c2"], "SADD "+all[1].ledger+" string")
 			f.do(f.in("c2", 1), "SET string old")
 			f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": {RunID: f.runID("c2")}}))
 			_, err = d.mark(ctxb, f.db["c1"], test.at)

@@ -193,7 +193,8 @@ func (c *Carrier) removeMoved(ctx context.Context, from *redis.Client, h topolog
 	w := warrant{cause: why, ours: h.RunID != "", delivered: at.step == topology.Handed || at.step == topology.Held}
 	return c.destroy(ctx, h.From, w, level, func() (removed int64, err error) {
 		err = each(func(keys []string) (int64, error) {
-			n, err := c.deletions.moved.Run(ctx, from, withMarker(keys), h.Since, at.epoch(), at.step.String(), at.db).Int64()
+			names := withMarker(keys)
+			n, err := c.deletions.moved.Run(ctx, from, names, h.Since, at.epoch(), at.step.String(), at.db).Int64()
 			if err != nil {
 				return 0, serverError(h.From, err)
 			}

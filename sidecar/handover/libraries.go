@@ -87,5 +87,6 @@ func (l libraries) copy(ctx context.Context) error {
 }
 
 func (l libraries) refusal(library redis.Library, answer error) error {
-	return stop("function library %q cannot be carried from %s to %s, which answers %q", library.Name, l.fromName, l.toName, answer)
+	return stop("function library %q cannot be carried from %s to %s, which answers %q",
+		library.Name, l.fromName, l.toName, answer)
 }

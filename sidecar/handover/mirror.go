@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -60,7 +61,9 @@ var errConcluded = errors.New("the hand-over was sealed or cancelled by another 
 
 // newMirror takes the claims, which shuts earlier drivers out, and discards their copies: what has changed since they
 // stopped is not known. It must be closed.
-func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination) (_ *mirror, err error) {
+func (d *driver) newMirror(
+	ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination,
+) (_ *mirror, err error) {
 	m := &mirror{
 		d: d, t: t, from: from, token: rand.Text(), databases: databasesOf(t, d.h),
 		targets: map[place]*mirrored{}, hasher: ring.NewHasher(),
@@ -97,9 +100,9 @@ func (d *driver) newMirror(ctx context.Context, t *topology.Topology, from *redi
 		return nil, serverError(d.h.From, err)
 	}
 	cfg.RunID = d.h.RunID
-	hasher := ring.NewHasher()
+	hasher, anyName := ring.NewHasher(), len(t.MovingDatabases(d.h)) > 0
 	m.changes, err = d.c.track(ctx, cfg, func(key string) bool {
-		return slices.ContainsFunc(m.databases, func(db int) bool { return db > 0 || newOwner(t, d.h, hasher, db, key) != "" })
+		return anyName || newOwner(t, d.h, hasher, 0, key) != ""
 	})
 	if err != nil && !cache.IsMissing(err) {
 		return nil, err
@@ -327,7 +330,8 @@ func (m *mirror) copy(ctx context.Context, moving map[*mirrored][]string, p pass
 			m.changes.note(large...)
 			large = nil
 		}
-		for _, batch := range slices.AppendSeq(slices.Collect(slices.Chunk(large, 1)), slices.Chunk(small, m.d.c.cfg.Batch)) {
+		batches := slices.AppendSeq(slices.Collect(slices.Chunk(large, 1)), slices.Chunk(small, m.d.c.cfg.Batch))
+		for _, batch := range batches {
 			jobs.Go(func() error {
 				parcels, err := to.transfer.copy(ctx, batch)
 				if err != nil {
@@ -365,11 +369,12 @@ func (m *mirror) account(to *mirrored, parcels []parcel, in pass) error {
 		case copyDropped:
 			to.listed--
 		case copyThere:
-			return stop("key %s is on both %s and %s, and neither is overwritten: delete the wrong one there with redis-cli",
-				quotedIn(to.db, p.key), m.d.h.From, to.name)
+			return stop("key %s is on both %s and %s, and neither is overwritten: "+
+				"delete the wrong one there with redis-cli", quotedIn(to.db, p.key), m.d.h.From, to.name)
 		case copyChanged:
 			if in == lastPass {
-				return errors.New("key " + quotedIn(to.db, p.key) + " is changed by a client that does not go through ringside")
+				return fmt.Errorf("key %s is changed by a client that does not go through ringside",
+					quotedIn(to.db, p.key))
 			}
 			m.changes.note(p.key)
 		}

@@ -41,7 +41,9 @@ func (d *driver) purge(ctx context.Context, t *topology.Topology, from *redis.Cl
 
 // purgeDatabase is the purge of a whole database other than 0. If the new owner was given up, or has come back without
 // its seal, the source may have the best copy that is left: it deletes nothing then, and returns the number of keys.
-func (d *driver) purgeDatabase(ctx context.Context, t *topology.Topology, from *redis.Client, to *destination, strays *tally) (dropped int64, err error) {
+func (d *driver) purgeDatabase(
+	ctx context.Context, t *topology.Topology, from *redis.Client, to *destination, strays *tally,
+) (dropped int64, err error) {
 	lost := to.client == nil
 	if !lost {
 		claim, err := to.getClaim(ctx)
@@ -82,7 +84,9 @@ func (d *driver) purgeDatabase(ctx context.Context, t *topology.Topology, from *
 
 // purgeVnodes is the purge of database 0. It returns how many keys went down with their new owner. Those are deleted
 // too, or they might be served again, except where the server of a whole database 0 has come back without them.
-func (d *driver) purgeVnodes(ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination, strays *tally) (dropped int64, err error) {
+func (d *driver) purgeVnodes(
+	ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination, strays *tally,
+) (dropped int64, err error) {
 	kept, lost, unsealed := map[string]*destination{}, map[string]bool{}, map[string]bool{}
 	for _, to := range all {
 		claim := ""
@@ -130,7 +134,10 @@ func (d *driver) renewed(t *topology.Topology, to *destination) bool {
 
 // removeEach goes through the source's keys that are not its own any more, and deletes those that pick returns. pick is
 // given some keys of one new owner at a time; "" stands for keys that this hand-over does not move.
-func (d *driver) removeEach(ctx context.Context, t *topology.Topology, from *redis.Client, why cause, pick func(to string, keys []string) ([]string, error)) (int64, error) {
+func (d *driver) removeEach(
+	ctx context.Context, t *topology.Topology, from *redis.Client, why cause,
+	pick func(to string, keys []string) ([]string, error),
+) (int64, error) {
 	hasher := ring.NewHasher()
 	at := fenced{step: topology.Handed, epoch: d.c.epoch}
 	return d.c.removeMoved(ctx, from, d.h, at, why, slog.LevelWarn, func(remove removal) error {

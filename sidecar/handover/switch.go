@@ -177,7 +177,9 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 }
 
 // awaitCallers returns when no caller keeps the hand-over from going on to a step.
-func (d *driver) awaitCallers(ctx context.Context, from *redis.Client, next topology.Step, patience time.Duration) error {
+func (d *driver) awaitCallers(
+	ctx context.Context, from *redis.Client, next topology.Step, patience time.Duration,
+) error {
 	hinders := func(caller topology.Caller) bool { return caller.Hinders(d.h, next) }
 	return d.c.rollCall(ctx, from, d.h.From, patience, hinders)
 }

@@ -162,7 +162,8 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	staged := cache.Prefix + "stage:" + rand.Text()
 	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, keycopy.Options{PieceBytes: x.c.cfg.BatchBytes, OnPiece: x.onPiece})
 	if unfit, ok := errors.AsType[*keycopy.UnfitError](err); ok {
-		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s", quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
+		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s",
+			quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
 	}
 	if failed, ok := errors.AsType[*keycopy.Error](err); ok {
 		server := x.fromName
@@ -193,7 +194,8 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 }
 
 func (x *transfer) refusal(server, key, answer string) error {
-	return stop("key %s cannot be carried from %s to %s: %s answers %q", quotedIn(x.db, key), x.fromName, x.toName, server, answer)
+	return stop("key %s cannot be carried from %s to %s: %s answers %q",
+		quotedIn(x.db, key), x.fromName, x.toName, server, answer)
 }
 
 // store puts parcels on the destination. One whose payload is refused is left without an outcome.

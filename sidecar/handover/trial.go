@@ -250,7 +250,8 @@ func (tr *trial) route(ctx context.Context, s *sample, h topology.Handover, toNa
 			continue
 		}
 		from := tr.clients[place{h.From, of.to.db}] // which has found the example
-		x := &transfer{c: tr.c, from: from, to: to, fromName: h.From, toName: toName, as: cache.Prefix + "stage:" + rand.Text()}
+		x := &transfer{c: tr.c, from: from, to: to, fromName: h.From, toName: toName}
+		x.as = cache.Prefix + "stage:" + rand.Text()
 		_, err := x.copy(ctx, []string{key})
 		if cleaning := to.Unlink(context.WithoutCancel(ctx), x.as).Err(); err == nil {
 			err = serverError(toName, cleaning)

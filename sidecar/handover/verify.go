@@ -30,13 +30,16 @@ type serverState struct {
 
 func readState(ctx context.Context, client *redis.Client, server string) (serverState, error) {
 	pipe := client.Pipeline()
-	replication, stats, commands := pipe.Info(ctx, "replication"), pipe.Info(ctx, "stats"), pipe.Info(ctx, "commandstats")
+	replication, stats := pipe.Info(ctx, "replication"), pipe.Info(ctx, "stats")
+	commands := pipe.Info(ctx, "commandstats")
 	if _, err := pipe.Exec(ctx); err != nil {
 		return serverState{}, serverError(server, err)
 	}
 	return serverState{
-		replID: cache.InfoField(replication.Val(), "master_replid"), evicted: cache.InfoNumber(stats.Val(), "evicted_keys"),
-		swaps: cache.InfoField(commands.Val(), "cmdstat_swapdb"), setIDs: cache.InfoField(commands.Val(), "cmdstat_xsetid"),
+		replID:  cache.InfoField(replication.Val(), "master_replid"),
+		evicted: cache.InfoNumber(stats.Val(), "evicted_keys"),
+		swaps:   cache.InfoField(commands.Val(), "cmdstat_swapdb"),
+		setIDs:  cache.InfoField(commands.Val(), "cmdstat_xsetid"),
 	}, nil
 }
 
@@ -166,7 +169,8 @@ func (m *mirror) findEvicted(ctx context.Context, to *mirrored) error {
 		if err != nil || len(keys) == 0 {
 			return serverError(to.name, err)
 		}
-		if keys, err = m.d.c.scripts.living.Run(ctx, to.originals, keys, true).StringSlice(); err != nil || len(keys) == 0 {
+		keys, err = m.d.c.scripts.living.Run(ctx, to.originals, keys, true).StringSlice()
+		if err != nil || len(keys) == 0 {
 			return serverError(m.d.h.From, err)
 		}
 		return full

@@ -29,7 +29,8 @@ func newWholeFleet(t testing.TB, databases []int, args ...string) *fleet {
 // in returns a client of one database of a server.
 func (f *fleet) in(server string, db int) *redis.Client {
 	client := redis.NewClient(&redis.Options{
-		Addr: f.servers[server].Addr(), DB: db, Protocol: 2, MaxRetries: -1, DisableIdentity: true, ReadTimeout: patience,
+		Addr: f.servers[server].Addr(), DB: db, Protocol: 2, MaxRetries: -1, DisableIdentity: true,
+		ReadTimeout: patience,
 	})
 	f.t.Cleanup(func() { client.Close() })
 	return client
@@ -53,8 +54,9 @@ func (f *fleet) do(client *redis.Client, lines ...string) {
 func (f *fleet) fillEveryType(client *redis.Client) {
 	f.t.Helper()
 	f.do(client, "SET string text", "RPUSH list a b a", "HSET hash a 1", "SADD set 1", "ZADD zset 0.1 a inf b",
-		"XADD stream 1-1 a 1", "XADD stream 2-1 b 2", "XGROUP CREATE stream g 0", "XREADGROUP GROUP g ann STREAMS stream >",
-		"XADD log 1-1 a 1", "PEXPIRE string 86400123", "PEXPIRE list 86400456", "PEXPIRE stream 86400789",
+		"XADD stream 1-1 a 1", "XADD stream 2-1 b 2", "XGROUP CREATE stream g 0",
+		"XREADGROUP GROUP g ann STREAMS stream >", "XADD log 1-1 a 1", "PEXPIRE string 86400123",
+		"PEXPIRE list 86400456", "PEXPIRE stream 86400789",
 		"SET rs:ring mine", "SET rs:1.1:user:1 mine", "SET rs:stage:x mine")
 }
 
@@ -106,7 +108,8 @@ func (f *fleet) concluder(cfg Config) *concluder {
 		if i < 0 {
 			return
 		}
-		o := topology.Outcome{Handover: h, Cancelled: all[i].Step == topology.Cancelled, Strays: all[i].Strays, Dropped: all[i].TooBig}
+		p := all[i]
+		o := topology.Outcome{Handover: h, Cancelled: p.Step == topology.Cancelled, Strays: p.Strays, Dropped: p.TooBig}
 		c.outcomes = append(c.outcomes, o)
 		f.publish(topology.Conclude(now, []topology.Outcome{o}, true))
 	})
