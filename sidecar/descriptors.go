@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 
+	"ringside/sidecar/admin"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )
@@ -37,7 +38,7 @@ func (s *Sidecar) budgetDescriptors(t *topology.Topology) {
 	if slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return s.access.of(c.Name).TLS != nil }) {
 		perUpstream = filesOfTLSUpstream
 	}
-	upstreams := len(t.Caches)*upstreamsOfCacheServer + upstreamsOfDatabase
+	upstreams := len(t.Caches)*upstreamsOfCacheServer + len(admin.WholeDatabases(t))*upstreamsOfDatabase
 	reserve := filesOfProcess + len(t.Caches)*filesOfCacheServer + eventLoops(s.cfg)*(filesOfLoop+upstreams*perUpstream)
 	for _, sh := range t.Shards {
 		// A sidecar that is alone has the whole budget, on the primary and on each standby.

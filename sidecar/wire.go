@@ -189,7 +189,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.caches = &operator.Caches{
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
 		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: s.serverConfig,
-		Members: s.peers.Members, Unanimous: agreement.Unanimous,
+		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
 		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.directDSN, OwnsShard: identity.OwnsShard,
@@ -209,7 +209,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
-		Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
+		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err
 }

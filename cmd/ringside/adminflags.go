@@ -62,6 +62,10 @@ func (f *changeFlags) waiting(env *environment) (w adminclient.Wait, end func())
 // warn prints the warning of a change, if it has one.
 func warn(env *environment, changed admin.Changed) {
 	if changed.Warning != "" {
-		fmt.Fprintf(env.stderr, "ringside: warning: %s\n", display.Printable(display.OneLine(changed.Warning)))
+		printWarning(env, changed.Warning)
 	}
+}
+
+func printWarning(env *environment, text string) {
+	fmt.Fprintf(env.stderr, "ringside: warning: %s\n", display.Printable(display.OneLine(text)))
 }

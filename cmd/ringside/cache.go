@@ -13,12 +13,12 @@ import (
 type cacheCmd struct {
 	Add    cacheAddCmd    `cmd:"" help:"Let a cache server join the ring."`
 	Drain  cacheDrainCmd  `cmd:"" help:"Take all that a cache server owns from it, so that it can be removed."`
-	Weight cacheWeightCmd `cmd:"" help:"Give a cache server another weight; 0 takes all that it owns from it."`
+	Weight cacheWeightCmd `cmd:"" help:"Give a cache server another weight; 0 leaves it only its whole databases."`
 	Remove cacheRemoveCmd `cmd:"" help:"Forget a cache server that is drained, down, or has never joined."`
 	Set    cacheSetCmd    `cmd:"" help:"Say what the failure of a cache server means for its plain keys."`
 	Adopt  cacheAdoptCmd  `cmd:"" help:"Carry keys that lie on the wrong cache server, as after another proxy, to their owners."`
 	Claim  cacheClaimCmd  `cmd:"" help:"Say that the server at a cache server's address is the right one, with what it holds."`
-	Cancel cacheCancelCmd `cmd:"" help:"Take back the change of the cache servers that is being carried out."`
+	Cancel cacheCancelCmd `cmd:"" help:"Take back the change of the cache servers, or the move of a database, that is being carried out."`
 }
 
 // Help is shown by ringside cache --help.
@@ -66,7 +66,7 @@ type cacheCancelCmd struct {
 
 type cacheRemoveCmd struct {
 	Name     string      `arg:"" help:"Its name."`
-	LoseKeys bool        `help:"Forget it although it is away with plain keys. They are given up; nothing on it is deleted."`
+	LoseKeys bool        `help:"Forget it although it is away with plain keys or whole databases. They are given up; nothing on it is deleted."`
 	Change   changeFlags `embed:""`
 }
 
@@ -136,6 +136,11 @@ func (f *changeFlags) run(ctx context.Context, env *environment, change admin.Ch
 	client, changed, err := f.request(ctx, env, change)
 	if err != nil {
 		return err
+	}
+	if changed.Summary != "" && !f.JSON {
+		if _, err := fmt.Fprintln(env.stdout, display.Printable(changed.Summary)); err != nil {
+			return err
+		}
 	}
 	if f.Wait {
 		wait, end := f.waiting(env)

@@ -46,6 +46,8 @@ type clusterStatus struct {
 	Epoch    uint64   `json:"epoch"`
 	Summary  string   `json:"summary"`
 	Problems []string `json:"problems"`
+	// Warnings are about whole databases. They do not make the command fail: a cache may well be meant to evict keys.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func statusOf(p admin.Progress) clusterStatus {
@@ -68,6 +70,13 @@ func (c *statusCmd) Run(ctx context.Context, env *environment) error {
 	s := statusOf(progress.Value)
 	if s.Format == 0 {
 		return fmt.Errorf("the sidecar that was asked is of a build without `status`: ask another one with --admin")
+	}
+	if len(progress.Value.Databases) > 0 {
+		list, err := client.Databases(ctx)
+		if err != nil {
+			return err
+		}
+		s.Warnings = list.Value.Warnings
 	}
 	if c.JSON {
 		err = encodeJSON(env.stdout, s)
@@ -94,7 +103,10 @@ func (s *clusterStatus) text() string {
 	for _, problem := range s.Problems {
 		text += "- " + display.Printable(problem) + "\n"
 	}
-	if len(s.Problems) == 0 {
+	for _, warning := range s.Warnings {
+		text += "warning: " + display.Printable(warning) + "\n"
+	}
+	if len(s.Problems)+len(s.Warnings) == 0 {
 		text += "all is well\n"
 	}
 	return text

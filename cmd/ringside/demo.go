@@ -5,12 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"ringside/internal/localcluster"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
 )
 
 type demoCmd struct {
@@ -44,7 +48,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}
-	if err := errors.Join(o.Validate(), c.goesOn()); err != nil {
+	if err := errors.Join(o.Validate(), c.goesOn(), checkKeptDatabases(o)); err != nil {
 		return misuse{err}
 	}
 	o.Progress = env.stderr
@@ -102,6 +106,32 @@ func (c *demoCmd) goesOn() error {
 	if base := first - 301; err == nil && (len(kept.Caches) != c.Caches || len(kept.Shards) != c.Shards || base != c.BasePort) {
 		return fmt.Errorf("%s holds a demo that was begun with --caches %d --shards %d --base-port %d: go on with these, or use another folder",
 			c.Dir, len(kept.Caches), len(kept.Shards), base)
+	}
+	return nil
+}
+
+// checkKeptDatabases refuses a --database that an earlier start's topology contradicts, because the option counts only
+// for the first topology.
+func checkKeptDatabases(o localcluster.Options) error {
+	if o.Dir == "" || len(o.Databases) == 0 {
+		return nil
+	}
+	t, err := topology.LoadFile(o.TopologyFile())
+	if t == nil {
+		return err // nil if nothing was begun there
+	}
+	for _, n := range slices.Sorted(maps.Keys(o.Databases)) {
+		if n < 0 || n >= topology.Databases {
+			continue // Validate reports it
+		}
+		if d := admin.DatabaseIn(t, n); d.Server != o.Databases[n] {
+			cure := fmt.Sprintf("`ringside database move %d --to %s`", n, o.Databases[n])
+			if t.Format() == topology.Format1 {
+				cure = "`ringside cluster upgrade` and " + cure
+			}
+			return fmt.Errorf("%s holds a demo in which %s: start without --database and run %s, or use another folder",
+				o.Dir, d, cure)
+		}
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ type cli struct {
 	Ring        ringCmd        `cmd:"" help:"Show the ring: servers, shards and what each owns."`
 	Lookup      lookupCmd      `cmd:"" help:"Say where a key lives."`
 	Cache       cacheCmd       `cmd:"" help:"Add, drain, weigh and remove cache servers while everything runs."`
+	Database    databaseCmd    `cmd:"" help:"List the databases, and move whole ones between cache servers while everything runs."`
 	Cluster     clusterCmd     `cmd:"" help:"Upgrade the format of the cluster."`
 	Shard       shardCmd       `cmd:"" help:"Add, weigh and remove shards, and set their budgets."`
 	Table       tableCmd       `cmd:"" help:"Shard, detach and list tables."`

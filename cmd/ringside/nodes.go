@@ -65,6 +65,6 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 	for _, p := range progress.Value.Problems {
 		problems.Add(display.OneLine(p))
 	}
-	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches), shardTable(ring.Value.Shards),
-		connections, replicas, blockers, problems)
+	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches), databaseTable(ring.Value.Databases),
+		shardTable(ring.Value.Shards), connections, replicas, blockers, problems)
 }

@@ -34,7 +34,8 @@ func (c *ringCmd) Run(ctx context.Context, env *environment) error {
 	for _, o := range ring.Overrides {
 		overrides.Add(o.ShardKey, o.Shard)
 	}
-	return display.WriteTables(env.stdout, cacheTable(ring.Caches), shardTable(ring.Shards), overrides)
+	return display.WriteTables(env.stdout, cacheTable(ring.Caches), databaseTable(ring.Databases),
+		shardTable(ring.Shards), overrides)
 }
 
 func cacheTable(caches []admin.RingCache) *display.Table {

@@ -20,9 +20,13 @@ type changeRequest struct {
 	LoseKeys  bool   `json:"lose_keys,omitempty"`
 }
 
-// Change requests a change of the cache servers or of the cluster's format; the verb selects the route. It returns
-// once the change is committed, which is before it is carried out.
+// Change requests a change of the cache servers, a database or the cluster's format; the verb selects the route. It
+// returns once the change is committed, which is before it is carried out.
 func (c *Client) Change(ctx context.Context, change admin.Change) (Answer[admin.Changed], error) {
+	if ofDatabase(change) {
+		request := databaseRequest{Number: change.Database, To: change.Name, DryRun: change.DryRun}
+		return post[admin.Changed](ctx, c, "/databases/"+string(change.Verb), request)
+	}
 	path := "/caches/" + string(change.Verb)
 	if change.Verb == admin.UpgradeCluster {
 		path = "/cluster/upgrade"

@@ -26,6 +26,13 @@ func changeDone(p *admin.Progress, change admin.Change, epoch uint64) (bool, err
 	if p.Epoch < epoch { // this sidecar has not seen the change yet
 		return false, nil
 	}
+	if ofDatabase(change) {
+		done, err := databaseDone(p, change)
+		if done || err != nil {
+			err = cmp.Or(lostSince(p, epoch), err)
+		}
+		return done, err
+	}
 	s := CacheServer(p, change.Name)
 	done, superseded := outcome(change.Verb, s.State, p.Changing)
 	if superseded != "" {
@@ -34,7 +41,7 @@ func changeDone(p *admin.Progress, change admin.Change, epoch uint64) (bool, err
 		}
 		return false, fmt.Errorf("%s is %s: %s", change.Name, s.State, superseded)
 	}
-	if err := obstacle(p, change); err != nil {
+	if err := cmp.Or(obstacle(p, change), databaseStays(p, change)); err != nil {
 		return false, cmp.Or(lostSince(p, epoch), err)
 	}
 	if !done {
@@ -66,15 +73,27 @@ func outcome(verb admin.Verb, state topology.State, changing bool) (done bool, s
 	return !changing, ""
 }
 
-// obstacle returns why a change cannot complete until an operator acts, or nil.
-func obstacle(p *admin.Progress, change admin.Change) error {
-	const remedy = "Mend that and it goes on by itself, or run `ringside cache cancel`"
-	verb := change.Verb
+const remedy = "Mend that and it goes on by itself, or run `ringside cache cancel`"
+
+// stopped returns why a hand-over does not go on until an operator acts, or nil.
+func stopped(p *admin.Progress) error {
 	for _, h := range p.Handovers {
-		if h.Stopped && !p.Cancelling && verb != admin.RemoveCache {
+		if h.Stopped && !p.Cancelling {
 			return fmt.Errorf("the change is stopped, and the keys stay where they are: %s. %s",
 				display.Printable(h.Fault), remedy)
 		}
+	}
+	return nil
+}
+
+// obstacle returns why a change cannot complete until an operator acts, or nil.
+func obstacle(p *admin.Progress, change admin.Change) error {
+	verb := change.Verb
+	// A removal hands keys over only to move the whole databases of its server.
+	movesDatabase := !change.LoseKeys &&
+		slices.ContainsFunc(p.Databases, func(d admin.Database) bool { return d.From == change.Name })
+	if err := stopped(p); err != nil && (verb != admin.RemoveCache || movesDatabase) {
+		return err
 	}
 	s := CacheServer(p, change.Name)
 	// A sidecar that reports no format reports no weights either.
@@ -92,11 +111,12 @@ func obstacle(p *admin.Progress, change admin.Change) error {
 	return nil
 }
 
-// lostSince returns an error that names the plain keys lost after the given epoch, or nil if none were.
+// lostSince returns an error that names the plain keys lost after the given epoch, or nil if none were. Whole
+// databases that an operator gave up do not count.
 func lostSince(p *admin.Progress, epoch uint64) error {
 	var sources []string
 	for _, l := range p.Lost {
-		if l.Epoch <= epoch {
+		if l.Epoch <= epoch || l.GivenUp() {
 			continue
 		}
 		if l.Keys > 0 {

@@ -3,6 +3,7 @@ package adminclient
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -32,9 +33,17 @@ func (c *Client) Ring(ctx context.Context) (Answer[admin.Ring], error) {
 	return get[admin.Ring](ctx, c, "/ring", nil)
 }
 
-// Lookup returns the cache server of a key and, for a row, its shard.
-func (c *Client) Lookup(ctx context.Context, key string) (Answer[topology.Location], error) {
-	return get[topology.Location](ctx, c, "/ring/lookup", url.Values{"key": {key}})
+// Lookup returns the cache server of a key of database db and, for a row, its shard.
+func (c *Client) Lookup(ctx context.Context, db int, key string) (Answer[topology.Location], error) {
+	query := url.Values{"key": {key}}
+	if db != 0 {
+		query.Set("database", strconv.Itoa(db))
+	}
+	answer, err := get[topology.Location](ctx, c, "/ring/lookup", query)
+	if err == nil && answer.Value.Database != db { // an older build ignores the parameter
+		return Answer[topology.Location]{}, fmt.Errorf("%s knows only database 0: ask a newer sidecar with --admin", c.Host())
+	}
+	return answer, err
 }
 
 // Members returns the sidecars that this one knows, itself included.
@@ -70,12 +79,13 @@ func (c *Client) VerifyCache(ctx context.Context, sample int) (Answer[admin.Veri
 // RawNodes combines /members, /ring, /pools and the problems of /changes, without the tables of vnode owners. The parts
 // stay undecoded, so they keep the fields that this build does not know.
 type RawNodes struct {
-	Members  json.RawMessage `json:"members"`
-	Epoch    json.RawMessage `json:"epoch"`
-	Caches   json.RawMessage `json:"caches"`
-	Shards   json.RawMessage `json:"shards"`
-	Pools    RawPools        `json:"pools"`
-	Problems []string        `json:"problems"`
+	Members   json.RawMessage `json:"members"`
+	Epoch     json.RawMessage `json:"epoch"`
+	Caches    json.RawMessage `json:"caches"`
+	Shards    json.RawMessage `json:"shards"`
+	Databases json.RawMessage `json:"databases,omitempty"`
+	Pools     RawPools        `json:"pools"`
+	Problems  []string        `json:"problems"`
 }
 
 // RawPools is the undecoded answer of /pools.

@@ -100,6 +100,9 @@ func (o Options) validateDatabases() error {
 	return nil
 }
 
+// TopologyFile is where the first sidecar of a cluster in Dir keeps its last topology.
+func (o Options) TopologyFile() string { return filepath.Join(o.Dir, "a1", "topology") }
+
 // cacheName is the name of Caches[i].
 func cacheName(i int) string { return fmt.Sprintf("c%d", i+1) }
 

@@ -71,7 +71,10 @@ func (c *collector) collect(ctx context.Context) (view, error) {
 		}
 		s.metrics.before, c.previous[t.client.Host()] = before, s.metrics.now
 	}
-	return newView(samples), nil
+	v := newView(samples)
+	progress, _ := c.client.Progress(ctx) // after an error the view shows no databases
+	v.Databases = progress.Value.Databases
+	return v, nil
 }
 
 func (c *collector) targets(members []admin.Member) []target {

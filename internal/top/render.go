@@ -11,7 +11,7 @@ import (
 func (v *view) lines() []string {
 	var b strings.Builder
 	_ = display.WriteTables(&b, // a strings.Builder does not fail
-		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.shardTable(),
+		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.databaseTable(), v.shardTable(),
 		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
 	writeRates(&b, "commands/s", v.Commands)
 	writeRates(&b, "errors/s", v.Errors)
@@ -54,6 +54,14 @@ func (v *view) cacheTable() *display.Table {
 	table := display.NewTable("CACHE", "STATE", "VOTES", "PROBE P99", "READS WITHOUT IT/S")
 	for _, c := range v.Caches {
 		table.Add(c.Name, formatState(c.Up), int64(c.Votes), formatMS(c.Probe), formatRate(c.Degraded))
+	}
+	return table
+}
+
+func (v *view) databaseTable() *display.Table {
+	table := display.NewTable("DATABASE", "STATE", "SERVER")
+	for _, d := range v.Databases {
+		table.Add(d.Number, d.State, d.Place())
 	}
 	return table
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ringside/sidecar/admin"
 )
 
 // view is what one refresh shows, and the object that --json prints. Rates are per second and durations are in
@@ -22,6 +24,8 @@ type view struct {
 	// The keys and shard keys that were used most lately, according to the sidecars' samples.
 	HotKeys      []hotKey `json:"hot_keys"`
 	HotShardKeys []hotKey `json:"hot_shard_keys"`
+
+	Databases []admin.Database `json:"databases,omitempty"` // those that are whole or moving
 }
 
 // How many entries the lists of a view have at most.

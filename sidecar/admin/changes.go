@@ -9,7 +9,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Verb is what is to be done with a cache server.
+// Verb is what is to be done with a cache server or a database.
 type Verb string
 
 // The verbs, each of which is a path: /caches/add and so on.
@@ -24,25 +24,32 @@ const (
 	AdoptKeys      Verb = "adopt"
 	CancelChange   Verb = "cancel"
 	UpgradeCluster Verb = "upgrade" // at /cluster/upgrade
+	// These are at /databases/move and /databases/spread.
+	MoveDatabase   Verb = "move"
+	SpreadDatabase Verb = "spread"
 )
 
 // Change is what an operator asks for. Nothing about it has been checked but that what the verb needs was given.
 type Change struct {
 	Verb      Verb
-	Name      string
+	Name      string // of the cache server; of MoveDatabase, the one that gets the database
 	Addr      string // of AddCache
 	Weight    int64  // of AddCache and WeighCache
 	Flush     bool   // of AddCache: the server may hold keys, which are lost. Of AdoptKeys: delete them instead
 	PlainKeys string // of SetCache, and of AddCache if it was given
 	Adopt     bool   // of AddCache: the server keeps what it holds, for AdoptKeys. Its weight is 0
 	LoseKeys  bool   // of RemoveCache
+	Database  int    // of MoveDatabase and SpreadDatabase; from 0 to 15
+	DryRun    bool   // likewise: check and try the change, and commit nothing
 }
 
 // Changed is what came of a change that was accepted. It is carried out afterwards: Progress says how far it is.
 type Changed struct {
 	Epoch uint64 `json:"epoch"`
-	// State of the server now: joining, active, draining, or gone.
+	// State of the server now: joining, active, draining, or gone. Of a database, its DatabaseState.
 	State string `json:"state"`
+	// Summary says in one line what the change does to whole databases; empty: nothing.
+	Summary string `json:"summary,omitempty"`
 	// Warning is what the operator should know of the change; empty: nothing.
 	Warning string `json:"warning,omitempty"`
 }
@@ -71,6 +78,8 @@ type Progress struct {
 	Cancelling bool      `json:"cancelling,omitempty"` // the change is being taken back
 	Adoption   *Adoption `json:"adoption,omitempty"`   // the last one that this sidecar was asked for
 	Problems   []string  `json:"problems,omitempty"`   // what an operator has to see to
+
+	Databases []Database `json:"databases,omitempty"` // those that are whole or moving
 }
 
 // Adoption is how far keys have been carried to their owners.
@@ -98,6 +107,9 @@ type Loss struct {
 	// Keys, if not 0: it was the new owner that went down, with so many keys that it had just been given.
 	Keys int64 `json:"keys,omitempty"`
 }
+
+// GivenUp reports whether the loss is that of the whole databases of From, which an operator has given up.
+func (l Loss) GivenUp() bool { return l.Since == l.Epoch }
 
 // ShardProgress is how far a shard has come with its rows.
 type ShardProgress struct {
@@ -153,6 +165,9 @@ const (
 // verbs maps the paths of changes to what they do.
 func verbs() map[string]Verb {
 	out := map[string]Verb{"/cluster/upgrade": UpgradeCluster}
+	for _, v := range []Verb{MoveDatabase, SpreadDatabase} {
+		out[databasesPath+"/"+string(v)] = v
+	}
 	for _, v := range []Verb{AddCache, DrainCache, WeighCache, RemoveCache, SetCache, ClaimCache, AdoptKeys, CancelChange} {
 		out[cachesPath+string(v)] = v
 	}
@@ -214,7 +229,13 @@ func (s *Server) serveChange(w http.ResponseWriter, r *http.Request, verb Verb) 
 		writeError(w, r, statusOf(err), "%v", err)
 		return
 	}
-	s.log.Info("changed by an operator", "change", verb, "server", c.Name, "epoch", changed.Epoch, "from", r.RemoteAddr)
+	if !c.DryRun {
+		log := s.log
+		if changed.Summary != "" {
+			log = log.With("databases", changed.Summary)
+		}
+		log.Info("changed by an operator", "change", verb, "server", c.Name, "epoch", changed.Epoch, "from", r.RemoteAddr)
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, r, http.StatusOK, typeJSON, encodeJSON(changed))
 }
@@ -240,6 +261,9 @@ func statusOf(err error) int {
 
 // readChange reads the body of a change. It knows which fields a verb has.
 func readChange(body []byte, verb Verb) (Change, error) {
+	if verb == MoveDatabase || verb == SpreadDatabase {
+		return readDatabaseChange(body, verb)
+	}
 	var in struct {
 		Name      *string `json:"name"`
 		Addr      *string `json:"addr"`
@@ -307,6 +331,10 @@ func example(verb Verb) string {
 		return `{"name":"c4","plain_keys":"keep"}`
 	case AdoptKeys:
 		return `{"flush":false}`
+	case MoveDatabase:
+		return `{"number":1,"to":"c4","dry_run":false}`
+	case SpreadDatabase:
+		return `{"number":0,"dry_run":false}`
 	case CancelChange, UpgradeCluster:
 		return `{}`
 	}

@@ -53,6 +53,8 @@ type Deps struct {
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.
 	Tables Tables
+	// Databases asks the cache servers for their databases, within ctx. It may be nil.
+	Databases func(ctx context.Context) DatabaseList
 	// HotKeys returns the n keys of each kind that were used most lately.
 	HotKeys  func(n int) HotKeys
 	Gatherer prometheus.Gatherer

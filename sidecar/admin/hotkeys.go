@@ -18,10 +18,10 @@ type HotKeys struct {
 	Shards    []HotShard    `json:"shards"` // likewise
 }
 
-// HotKey is a key as clients name it; its first 256 bytes.
+// HotKey is a key of database 0 as clients name it; its first 256 bytes.
 type HotKey struct {
 	Key     string  `json:"key"`
-	Cache   string  `json:"cache"`
+	Cache   string  `json:"cache"` // empty: not known
 	Rate    float64 `json:"rate"`
 	AtLeast float64 `json:"at_least"` // less by what may belong to keys that are not remembered
 }

@@ -92,7 +92,7 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 		v.Hot = s.deps.HotKeys(hotKeysOnPage)
 		query := r.URL.Query()
 		if query.Has("key") {
-			v.Lookup = lookUp(t, s.deps.Keyspaces, query.Get("key"))
+			v.Lookup = lookUp(t, s.deps.Keyspaces, query)
 		}
 		v.Proposal = s.proposal(r.Context(), t, query)
 		data.view, name = v, "ring.gohtml"

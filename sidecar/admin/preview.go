@@ -37,6 +37,8 @@ type previewAnswer struct {
 	Servers         []prospectAnswer      `json:"servers"`
 	// Moving is base64 of 65,536 bits: bit v%8 of byte v/8 says whether vnode v moves.
 	Moving string `json:"moving"`
+	// Databases are the whole databases that would move too.
+	Databases []int `json:"databases,omitempty"`
 }
 
 type prospectAnswer struct {
@@ -56,6 +58,7 @@ func newPreviewAnswer(t *topology.Topology, p topology.Proposal, o *topology.Out
 	a := &previewAnswer{
 		Epoch: t.Epoch, Fleet: p.Fleet, Change: p.Verb, Name: p.Name, Moved: o.Moved, Share: ring.Share(o.Moved), Collateral: o.Collateral,
 		CollateralShare: ring.Share(o.Collateral), Wait: o.Wait, Servers: make([]prospectAnswer, len(o.Servers)), Moving: base64.StdEncoding.EncodeToString(o.Moving[:]),
+		Databases: o.Databases,
 	}
 	for i, s := range o.Servers {
 		a.Servers[i] = prospectAnswer{

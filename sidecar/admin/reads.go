@@ -21,7 +21,7 @@ func (s *Server) current(w http.ResponseWriter, r *http.Request) *topology.Topol
 	return t
 }
 
-// serveLookup is /ring/lookup?key=: where a key lives, and why. Any key will do, the empty one too, but it must be given.
+// serveLookup is /ring/lookup?key=&database=: where a key lives, and why. Any key will do, the empty one too, but it must be given.
 func (s *Server) serveLookup(w http.ResponseWriter, r *http.Request) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -33,11 +33,16 @@ func (s *Server) serveLookup(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, http.StatusBadRequest, "%d keys are given: write /ring/lookup?key=KEY, percent-encoded", len(keys))
 		return
 	}
+	db, err := readDatabase(query)
+	if err != nil {
+		writeError(w, r, http.StatusBadRequest, "%v", err)
+		return
+	}
 	t := s.current(w, r)
 	if t == nil {
 		return
 	}
-	l, err := t.Locate(s.deps.Keyspaces, []byte(keys[0]))
+	l, err := t.LocateIn(s.deps.Keyspaces, db, []byte(keys[0]))
 	if err != nil {
 		writeError(w, r, http.StatusBadRequest, "%v", err)
 		return

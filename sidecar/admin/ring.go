@@ -25,6 +25,7 @@ type Ring struct {
 	Caches    []RingCache         `json:"caches"`
 	Shards    []RingShard         `json:"shards"`
 	Overrides []topology.Override `json:"overrides"`
+	Databases []Database          `json:"databases,omitempty"` // those that are whole or moving
 }
 
 // RingCache is one cache server in the answer of /ring.
@@ -61,7 +62,7 @@ func newRingAnswer(t *topology.Topology) ringAnswer {
 	a := Ring{
 		Epoch: t.Epoch, Vnodes: ring.Vnodes,
 		Caches: make([]RingCache, len(t.Caches)), Shards: make([]RingShard, len(t.Shards)),
-		Overrides: append([]topology.Override{}, t.Overrides...),
+		Overrides: append([]topology.Override{}, t.Overrides...), Databases: WholeDatabases(t),
 	}
 	counts := ring.Counts(t.CacheTable(), len(t.Caches))
 	for i, c := range t.Caches {

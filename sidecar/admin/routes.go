@@ -33,6 +33,7 @@ func (s *Server) newRoutes() routes {
 		movePlanPath:    http.HandlerFunc(s.serveMovePlan),
 		moveVerifyPath:  http.HandlerFunc(s.serveMoveVerify),
 		tablesPath:      http.HandlerFunc(s.serveTables),
+		databasesPath:   http.HandlerFunc(s.serveDatabases),
 		changesPath:     http.HandlerFunc(s.serveChanges),
 		"/invalidation": http.HandlerFunc(s.serveInvalidation),
 		verifyPath:      http.HandlerFunc(s.serveVerify),

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,7 @@ type view struct {
 	Caches    []serverRow
 	Shards    []serverRow
 	Overrides []topology.Override
+	Databases []Database // those that are whole or moving
 	Members   []memberRow
 	Dissent   int // members whose view of the ring is not this one
 	Pools     []Pool
@@ -80,6 +82,8 @@ type lookupRow struct {
 	Key, Problem    string // Problem: why the key is refused; the rest is empty then
 	Keyspace, Cache string
 	CacheVnode      uint16
+	Database        int
+	Whole           bool // Cache has the key's whole database; the vnode says nothing
 	Row             bool // the following are about rows only
 	ShardKey, Shard string
 	ShardVnode      uint16
@@ -91,6 +95,7 @@ func newView(t *topology.Topology, members []Member, pools []Pool, notReady erro
 	if notReady != nil {
 		v.NotReady = notReady.Error()
 	}
+	v.Databases = WholeDatabases(t)
 	counts := ring.Counts(t.CacheTable(), len(t.Caches))
 	for i, c := range t.Caches {
 		v.Caches = append(v.Caches, serverRow{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i]})
@@ -186,12 +191,17 @@ func pageOf(m Member, self string) string {
 	return "http://" + admin.String() + "/ring"
 }
 
-func lookUp(t *topology.Topology, keyspaces *keyspace.Set, key string) *lookupRow {
-	l, err := t.Locate(keyspaces, []byte(key))
+func lookUp(t *topology.Topology, keyspaces *keyspace.Set, query url.Values) *lookupRow {
+	key := query.Get("key")
+	db, err := readDatabase(query)
 	if err != nil {
 		return &lookupRow{Key: key, Problem: err.Error()}
 	}
-	row := &lookupRow{Key: l.Key, Keyspace: l.Keyspace, Cache: l.Cache, CacheVnode: l.CacheVnode}
+	l, err := t.LocateIn(keyspaces, db, []byte(key))
+	if err != nil {
+		return &lookupRow{Key: key, Problem: err.Error()}
+	}
+	row := &lookupRow{Key: l.Key, Keyspace: l.Keyspace, Cache: l.Cache, CacheVnode: l.CacheVnode, Database: db, Whole: l.Whole}
 	if l.Shard != nil {
 		row.Row, row.ShardKey, row.Shard, row.ShardVnode = true, *l.ShardKey, *l.Shard, *l.ShardVnode
 		row.Override = slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.ShardKey == row.ShardKey })

@@ -88,7 +88,7 @@
     const found = $("#lookup dl"), spots = [], lines = [];
     if (found) {
       const { key, cache, cacheVnode, shard, shardVnode } = found.dataset;
-      spots.push({ fleet: "cache", vnode: Number(cacheVnode) });
+      if (cacheVnode !== undefined) spots.push({ fleet: "cache", vnode: Number(cacheVnode) }); // a whole database has no place on the ring
       lines.push(["big", key], ["", `cache ${cache || "nobody"}`]);
       if (shardVnode !== undefined) {
         spots.push({ fleet: "shard", vnode: Number(shardVnode) });
@@ -201,8 +201,8 @@
 
   $("#lookup-form").addEventListener("submit", (event) => {
     event.preventDefault();
-    const key = $("#key").value;
-    ask({ key: key === "" ? null : key });
+    const key = $("#key").value, database = Number($("#database").value);
+    ask({ key: key === "" ? null : key, database: key === "" || database === 0 ? null : database });
   });
   const proposal = $("#preview-form"), VERBS = ["change", "add", "drain", "weigh"], NOTHING = { change: null, add: null, drain: null, weigh: null, fleet: null, name: null, weight: null };
   function fit() { // the fields that the change needs, and the names that there are

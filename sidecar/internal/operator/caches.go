@@ -10,6 +10,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
@@ -25,6 +26,7 @@ type Caches struct {
 	Handover *handover.Carrier
 	Prober   *reconcile.Prober
 	Adopter  *Adopter
+	Placer   *databases.Placer
 	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
 	ServerConfig func(topology.Cache) cache.ServerConfig
 	Members      func() []membership.Member
@@ -34,9 +36,8 @@ type Caches struct {
 
 // Change validates a request, checks it against the servers, and commits it. It implements admin.Deps.Change.
 func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, error) {
-	next, err := c.plan(want)
-	if err != nil {
-		return admin.Changed{}, err
+	if err := validate(want); err != nil {
+		return admin.Changed{}, &admin.BadChangeError{Reason: err.Error()}
 	}
 	c.Feed.Refresh(ctx) // decide by the latest topology
 	if t := c.Topology.Current(); reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
@@ -47,7 +48,18 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 			return admin.Changed{}, err
 		}
 	}
-	checked, err := c.check(ctx, want, next)
+	var survey databases.Survey
+	switch {
+	case want.Verb == admin.MoveDatabase, want.Verb == admin.SpreadDatabase:
+		return c.changeDatabase(ctx, want)
+	case want.Verb == admin.DrainCache, want.Verb == admin.RemoveCache && !want.LoseKeys:
+		survey = c.surveyDeparture(ctx, want.Name)
+	}
+	next, err := c.plan(want, survey.Offers())
+	if err != nil {
+		return admin.Changed{}, err
+	}
+	checked, err := c.check(ctx, want, next, survey)
 	if err != nil {
 		return admin.Changed{}, err
 	}
@@ -58,7 +70,7 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Warning: checked.warning}
+	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Summary: checked.summary, Warning: checked.warning}
 	if i := t.CacheIndex(want.Name); i >= 0 {
 		changed.State = string(t.Caches[i].State)
 	} else if want.Name == "" {
@@ -69,7 +81,7 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 
 // createCluster turns an undecided topology into a new cluster, because an operator has given it a server.
 func (c *Caches) createCluster(t *topology.Topology) error {
-	next, err := topology.Found(topology.NewID(), t.Caches, t.Shards, false)
+	next, err := topology.FoundWith(topology.NewID(), t.Caches, t.Shards, t.Content().Databases, false)
 	if err == nil {
 		c.Feed.Publish(next)
 	}
@@ -104,13 +116,41 @@ func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology
 	return err
 }
 
-// plan validates a request on its own, and returns its change. The error is an *admin.BadChangeError.
-func (c *Caches) plan(want admin.Change) (change, error) {
-	bad := func(err error) error { return &admin.BadChangeError{Reason: err.Error()} }
-	mode := topology.Mode(want.PlainKeys)
-	if !mode.Valid() && (mode != "" || want.Verb == admin.SetCache) {
-		return nil, bad(fmt.Errorf("plain_keys is %q: it must be auto, keep or disposable", mode))
+// validate checks a request on its own.
+func validate(want admin.Change) error {
+	if mode := topology.Mode(want.PlainKeys); !mode.Valid() && (mode != "" || want.Verb == admin.SetCache) {
+		return fmt.Errorf("plain_keys is %q: it must be auto, keep or disposable", mode)
 	}
+	switch want.Verb {
+	case admin.AdoptKeys, admin.CancelChange, admin.UpgradeCluster:
+		return nil
+	case admin.SpreadDatabase:
+		if want.Database != 0 {
+			return errors.New("only database 0 can be spread: the others are always whole")
+		}
+		return nil
+	case admin.AddCache:
+		if err := config.CheckName(want.Name); err != nil {
+			return fmt.Errorf("name %w", err)
+		}
+		if err := config.CheckAddr(want.Addr); err != nil {
+			return fmt.Errorf("addr %w", err)
+		}
+	}
+	// The other verbs name an existing server, whose name need not pass CheckName.
+	if want.Name == "" {
+		return errors.New("name is missing")
+	}
+	if err := config.CheckWeight(want.Weight); err != nil {
+		return fmt.Errorf("weight %w", err)
+	}
+	return nil
+}
+
+// plan returns the change of a valid request for the cache servers. offers decide where the whole databases of a server
+// go that is drained or removed. The error is an *admin.BadChangeError.
+func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (change, error) {
+	mode := topology.Mode(want.PlainKeys)
 	switch want.Verb {
 	case admin.AdoptKeys:
 		return func(t *topology.Topology) (*topology.Topology, error) {
@@ -123,22 +163,6 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 		return topology.Cancel, nil
 	case admin.UpgradeCluster:
 		return c.upgrade(), nil
-	case admin.AddCache:
-		if err := config.CheckName(want.Name); err != nil {
-			return nil, bad(fmt.Errorf("name %w", err))
-		}
-		if err := config.CheckAddr(want.Addr); err != nil {
-			return nil, bad(fmt.Errorf("addr %w", err))
-		}
-	}
-	// The other verbs name an existing server, whose name need not pass CheckName.
-	if want.Name == "" {
-		return nil, bad(errors.New("name is missing"))
-	}
-	if err := config.CheckWeight(want.Weight); err != nil {
-		return nil, bad(fmt.Errorf("weight %w", err))
-	}
-	switch want.Verb {
 	case admin.AddCache:
 		return func(t *topology.Topology) (*topology.Topology, error) {
 			server := topology.Cache{Name: want.Name, Addr: want.Addr, Weight: uint32(want.Weight), PlainKeys: mode}
@@ -162,7 +186,9 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 			return t, nil // the reconciler admits the server once it has the marker
 		}, nil
 	case admin.DrainCache:
-		return func(t *topology.Topology) (*topology.Topology, error) { return topology.DrainCache(t, want.Name) }, nil
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.DrainCacheAmong(t, want.Name, offers)
+		}, nil
 	case admin.WeighCache:
 		return func(t *topology.Topology) (*topology.Topology, error) {
 			return topology.WeighCache(t, want.Name, uint32(want.Weight))
@@ -171,9 +197,11 @@ func (c *Caches) plan(want admin.Change) (change, error) {
 		if want.LoseKeys {
 			return func(t *topology.Topology) (*topology.Topology, error) { return topology.LoseCache(t, want.Name) }, nil
 		}
-		return func(t *topology.Topology) (*topology.Topology, error) { return topology.RemoveCache(t, want.Name) }, nil
+		return func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.RemoveCacheAmong(t, want.Name, offers)
+		}, nil
 	}
-	return nil, bad(fmt.Errorf("%q is nothing that can be done with a cache server", want.Verb))
+	return nil, &admin.BadChangeError{Reason: fmt.Sprintf("%q is nothing that can be done with a cache server", want.Verb)}
 }
 
 // upgrade returns the change to the newest format. It takes each server's mode from the configuration, and its process

@@ -92,6 +92,8 @@ func applied(t *topology.Topology, want admin.Change) bool {
 		return i >= 0 && string(cmp.Or(t.Caches[i].PlainKeys, topology.Auto)) == want.PlainKeys
 	case admin.RemoveCache:
 		return i < 0 || t.Caches[i].Leaving
+	case admin.MoveDatabase, admin.SpreadDatabase:
+		return admin.DatabaseIn(t, want.Database).Server == want.Name
 	case admin.AdoptKeys:
 		return t.Unadopted()
 	case admin.UpgradeCluster:

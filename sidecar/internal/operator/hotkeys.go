@@ -4,8 +4,10 @@ import (
 	"time"
 
 	"ringside/ring"
+	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/proxy"
+	"ringside/sidecar/topology"
 )
 
 // HotKeys returns this sidecar's n hottest keys and shard keys, and the load of each vnode and shard.
@@ -14,11 +16,9 @@ func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	out := admin.HotKeys{Sidecar: r.Config.Name, HalfLife: proxy.HotHalfLife.Seconds()}
 	hasher := ring.NewHasher()
 	for _, h := range r.Proxy.HotKeys(n) {
-		k := admin.HotKey{Key: h.Key, Rate: h.Rate, AtLeast: h.AtLeast}
-		if i := t.CacheOf(hasher.Vnode(ring.CacheKey([]byte(h.Key)))); i != ring.None {
-			k.Cache = t.Caches[i].Name
-		}
-		out.Keys = append(out.Keys, k)
+		out.Keys = append(out.Keys, admin.HotKey{
+			Key: h.Key, Cache: serverOfHotKey(t, r.Config.Set(), h.Key), Rate: h.Rate, AtLeast: h.AtLeast,
+		})
 	}
 	nameOf := func(i uint16) string {
 		if i == ring.None {
@@ -50,4 +50,18 @@ func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	}
 	out.Shards = shards
 	return out
+}
+
+// sampledBytes is how much of a key the proxy's sampler keeps.
+const sampledBytes = 256
+
+// serverOfHotKey returns the cache server of a sampled key, or "" if that is not known. The beginning of a long key
+// places it only if it has the tag, or if the database is whole.
+func serverOfHotKey(t *topology.Topology, keyspaces *keyspace.Set, key string) string {
+	l, err := t.Locate(keyspaces, []byte(key))
+	tagged := len(ring.CacheKey([]byte(key))) < len(key)
+	if err != nil || len(key) >= sampledBytes && !l.Whole && !tagged {
+		return ""
+	}
+	return l.Cache
 }

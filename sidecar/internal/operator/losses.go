@@ -44,7 +44,10 @@ func (l *Losses) Note(was, is *topology.Topology, progress []handover.Progress, 
 		}
 	}
 	for _, loss := range found {
-		if l.add(loss); loss.Keys == 0 {
+		if l.add(loss); loss.GivenUp() {
+			log.Warn("a cache server was given up with its whole databases: their keys are lost",
+				"server", loss.From, "databases", was.DatabasesOn(loss.From), "epoch", loss.Epoch)
+		} else if loss.Keys == 0 {
 			log.Warn("a cache server went down before all its plain keys were carried over: those are lost",
 				"server", loss.From, "since", loss.Since, "epoch", loss.Epoch)
 		}

@@ -13,6 +13,7 @@ import (
 	"ringside/membership"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
@@ -31,10 +32,11 @@ const (
 type preflight struct {
 	flush   bool // the added server holds data that --flush has to delete
 	warning string
+	summary string // see admin.Changed
 }
 
 // check runs the checks for a request's verb.
-func (c *Caches) check(ctx context.Context, want admin.Change, next change) (preflight, error) {
+func (c *Caches) check(ctx context.Context, want admin.Change, next change, survey databases.Survey) (preflight, error) {
 	t := c.Topology.Current()
 	to, err := next(t)
 	if err != nil || to == t {
@@ -43,19 +45,38 @@ func (c *Caches) check(ctx context.Context, want admin.Change, next change) (pre
 	switch want.Verb {
 	case admin.AddCache:
 		return c.checkAdd(ctx, want, t, to)
-	case admin.RemoveCache:
-		s := &t.Caches[t.CacheIndex(want.Name)]
-		if want.LoseKeys && c.Prober.Statuses()[s.Name].Serves(s) &&
-			(s.Weight > 0 && t.InUse(s) || t.HandsOverFrom(s.Name)) {
-			return preflight{}, topology.Refusef(
-				"cache server %s answers, and --lose-keys is for one that is gone: drain it, or stop it first", s.Name)
-		}
-	case admin.DrainCache, admin.WeighCache:
+	case admin.DrainCache, admin.RemoveCache:
+		return c.checkDeparture(ctx, want, t, to, survey)
+	case admin.WeighCache:
 		return preflight{warning: durabilityWarning(to)}, c.tryHandovers(ctx, to, nil)
 	case admin.UpgradeCluster:
 		return preflight{}, c.checkNoOldSidecars(ctx, t)
 	}
 	return preflight{}, nil
+}
+
+// checkDeparture checks the change from t to next, which drains or removes a server.
+func (c *Caches) checkDeparture(
+	ctx context.Context, want admin.Change, t, next *topology.Topology, survey databases.Survey,
+) (preflight, error) {
+	s, whole := &t.Caches[t.CacheIndex(want.Name)], t.DatabasesOn(want.Name)
+	result := preflight{summary: describeDeparture(t, next, want)}
+	if want.LoseKeys {
+		if c.Prober.Statuses()[s.Name].Serves(s) && (s.Weight > 0 && t.InUse(s) || t.HandsOverFrom(s.Name) || len(whole) > 0) {
+			return preflight{}, topology.Refusef(
+				"cache server %s answers, and --lose-keys is for one that is gone: drain it, or stop it first", s.Name)
+		}
+		return result, nil
+	}
+	warnings := append(evictionWarnings(survey, next, whole), leftBehindWarning(survey, t, want))
+	if want.Verb == admin.DrainCache || len(whole) > 0 {
+		if err := c.tryHandovers(ctx, next, nil); err != nil {
+			return preflight{}, err
+		}
+		warnings = append(warnings, durabilityWarning(next))
+	}
+	result.warning = joinWarnings(warnings)
+	return result, nil
 }
 
 // tryHandovers refuses a change whose hand-overs fail in a dry run.

@@ -50,7 +50,7 @@ func (r *Reporter) Progress() admin.Progress {
 			Votes: slices.Clone(tally.Against[c.Name]), Needed: tally.Needed(),
 		})
 	}
-	p.Lost = r.Losses.list()
+	p.Lost, p.Databases = r.Losses.list(), admin.WholeDatabases(t)
 	p.Summary, p.Problems = summary(p, t.FormerEpoch()), r.problems(t, p)
 	return p
 }
@@ -89,6 +89,11 @@ func summary(p admin.Progress, former uint64) string {
 			parts = append(parts, fmt.Sprintf("%s waits to be reached (%s)", s.Name, s.Fault))
 		}
 	}
+	for _, d := range p.Databases {
+		if d.State == admin.DatabaseMoving {
+			parts = append(parts, d.String())
+		}
+	}
 	for _, h := range p.Handovers {
 		switch {
 		case h.Stopped:
@@ -110,7 +115,11 @@ func summary(p admin.Progress, former uint64) string {
 		parts = append(parts, fmt.Sprintf("adopting: %d keys looked at, %d carried, %d deleted", a.Seen, a.Carried, a.Deleted))
 	}
 	for _, lost := range p.Lost {
-		if p.Changing && lost.Epoch > former && lost.Keys == 0 {
+		switch {
+		case !p.Changing || lost.Epoch <= former:
+		case lost.GivenUp():
+			parts = append(parts, "the whole databases of "+lost.From+" were given up")
+		case lost.Keys == 0:
 			parts = append(parts, lost.From+" went down before all its plain keys were carried over: those are lost")
 		}
 	}
