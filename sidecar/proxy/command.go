@@ -1,6 +1,10 @@
 package proxy
 
-import "ringside/resp"
+import (
+	"strings"
+
+	"ringside/resp"
+)
 
 // command is all that the proxy does with one command or subcommand: an entry of commandTable. The zero value of a
 // field is the usual treatment. Arity, flags and key positions are in info.
@@ -20,6 +24,10 @@ type command struct {
 	databases databaseArgs
 	// whyNot is the reason that a refusal of the command gives.
 	whyNot string
+	// anyArity: no handler relies on the built-in arity, so that of the cache servers counts. Set by newCommands.
+	anyArity bool
+	// describes: the reply describes commands, so the cache servers are asked for theirs first.
+	describes bool
 	// beforeAuth allows the command before the client has given the password.
 	beforeAuth bool
 	// subscribed runs in place of run for a client that is subscribed and speaks RESP2; nil: the command is refused.
@@ -67,8 +75,11 @@ const (
 	multiRefused
 )
 
-// commands has every command and subcommand of package resp, by index.
-type commands struct{ list [resp.CommandCount]*command }
+// commands has every command and subcommand of package resp, by index, and the learner of all others.
+type commands struct {
+	list    [resp.CommandCount]*command
+	learner *learner
+}
 
 // commandSlots is the number of indexes that commands may have: those of package resp, then those kept for commands
 // that are learned from the cache servers.
@@ -82,40 +93,48 @@ func (t *commands) infoAt(index int) *resp.CommandInfo {
 	if index < len(t.list) {
 		return t.list[index].info
 	}
+	if added := t.learner.known.Load().added; index-len(t.list) < len(added) {
+		return added[index-len(t.list)]
+	}
 	return nil
 }
 
 // ofCall returns the treatment of a call that dispatch has accepted before, such as a queued one; nil if it is unknown.
 // Unlike resp.Resolve it knows learned commands and arities.
 func (t *commands) ofCall(args [][]byte) *command {
-	if info, _ := resp.Resolve(args); info != nil {
+	if info := called(resp.Lookup(args[0]), args); info != nil && info.ArityOK(len(args)) {
 		return t.list[info.Index]
 	}
-	return nil
+	latest, name := t.learner.known.Load().latest, strings.ToLower(string(args[0]))
+	if len(args) > 1 && (latest[name] == nil || latest[name].info.Subcommands != nil) {
+		name += "|" + strings.ToLower(string(args[1]))
+	}
+	return latest[name]
 }
 
 // newCommands joins commandTable with the commands of package resp.
 func newCommands() *commands {
-	t, entries := &commands{}, commandTable()
+	t, entries := &commands{learner: newLearner()}, commandTable()
 	all := resp.Commands()
 	for i := range all {
 		container := entries[all[i].Name]
-		t.add(&all[i], container)
+		t.list[all[i].Index] = completed(&all[i], container)
 		for j := range all[i].Subcommands {
 			sub := &all[i].Subcommands[j]
 			entry, ok := entries[sub.Name]
 			if !ok {
 				entry = container
 			}
-			t.add(sub, entry)
+			t.list[sub.Index] = completed(sub, entry)
 		}
 	}
 	return t
 }
 
-// add completes an entry with what follows from the command's keys.
-func (t *commands) add(info *resp.CommandInfo, c command) {
+// completed returns an entry with what follows from the command's keys.
+func completed(info *resp.CommandInfo, c command) *command {
 	c.info, c.index = info, info.Index
+	c.anyArity = c.describes || c.run == nil && info.Class != resp.ClassOther && c.teach == nil && c.databases == nil
 	if c.run == nil {
 		switch info.Class {
 		case resp.ClassSingle:
@@ -130,14 +149,14 @@ func (t *commands) add(info *resp.CommandInfo, c command) {
 		c.run = orServersError(c.run)
 	}
 	hasKeys := info.Class != resp.ClassOther && !info.Flags.Has(resp.FlagPubsub)
-	c.data = c.whyNot == "" && (hasKeys || c.allKeys || c.databases != nil)
+	c.data = c.data || c.whyNot == "" && (hasKeys || c.allKeys || c.databases != nil)
 	if c.data && c.whole == nil {
 		c.whole = (*worker).passWhole
 	}
 	if c.inMulti == multiByKeys && info.Class == resp.ClassOther {
 		c.inMulti = multiRefused
 	}
-	t.list[c.index] = &c
+	return &c
 }
 
 // handlerIn returns what begins the command for a client of a database.

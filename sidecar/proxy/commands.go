@@ -6,7 +6,8 @@ import "maps"
 // type command explains the fields.
 //
 // A command without an entry goes to the server that owns its keys, and is refused if it has no keys or if a key is a
-// row. A subcommand without an entry takes that of its container. RING is not a Redis command: see worker.unknown.
+// row. A subcommand without an entry takes that of its container. RING is not a Redis command: see worker.notRedis.
+// The commands that only the cache servers know get their entries from learnedEntry.
 func commandTable() map[string]command {
 	table := generalCommands()
 	for _, part := range []map[string]command{databaseCommands(), pubsubCommands(), trackingCommands(), infoCommands()} {
@@ -155,12 +156,13 @@ func generalCommands() map[string]command {
 		"latency|reset":   {run: (*worker).latencyReset},
 		"latency|doctor":  {run: (*worker).latencyDoctor},
 
-		"command":                 local(commandCommand),
-		"command|count":           local(commandCommand),
-		"command|info":            local(commandCommand),
-		"command|list":            local(commandCommand),
-		"command|getkeys":         local(commandCommand),
-		"command|getkeysandflags": local(commandCommand),
+		"command":                 describing(commandAll),
+		"command|count":           describing(commandCount),
+		"command|info":            describing(commandInfo),
+		"command|list":            orByServer(commandList, filtersModules),
+		"command|getkeys":         orByServer(commandGetKeys, callsLearned),
+		"command|getkeysandflags": orByServer(commandGetKeysAndFlags, callsLearned),
+		"command|docs":            {run: (*worker).plainestServer, describes: true},
 
 		// Commands that any Redis server answers alike.
 		"lolwut":       {run: (*worker).anyOne},
@@ -168,7 +170,6 @@ func generalCommands() map[string]command {
 		"acl|genpass":  {run: (*worker).anyOne},
 		"acl|help":     {run: (*worker).anyOne},
 		"client|help":  {run: (*worker).anyOne},
-		"command|docs": {run: (*worker).anyOne},
 		"command|help": {run: (*worker).anyOne},
 		"config|help":  {run: (*worker).anyOne},
 		"latency|help": {run: (*worker).anyOne},

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 
@@ -11,25 +10,15 @@ import (
 
 // dispatch begins the request that cmd asks for; false: not now, see handler.
 func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
-	info := resp.Lookup(cmd.Args[0])
-	if info == nil {
-		return w.unknown(cl, cmd)
+	var c *command
+	var begun bool
+	if info := resp.Lookup(cmd.Args[0]); info != nil && info.Subcommands == nil && info.ArityOK(len(cmd.Args)) {
+		c = w.commands.list[info.Index]
+	} else if c, begun = w.findCommand(cl, cmd); c == nil {
+		return begun
 	}
-	if info.Subcommands != nil && len(cmd.Args) > 1 {
-		sub := info.Sub(cmd.Args[1])
-		if sub == nil {
-			w.reject(cl, nil, resp.UnknownSubcommand(cmd.Args))
-			return true
-		}
-		info = sub
-	}
-	if !info.ArityOK(len(cmd.Args)) {
-		w.reject(cl, w.commands.list[info.Index], resp.WrongArity(info.Name))
-		return true
-	}
-	c := w.commands.list[info.Index]
 	if !cl.authed && !c.beforeAuth {
-		cl.refuse(w, resp.Refusal("NOAUTH Authentication required."))
+		cl.refuse(w, errNoAuth)
 		return true
 	}
 	if len(w.opening) > 0 {
@@ -48,7 +37,6 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 			return w.waitOrTurnAway(cl, c, err)
 		}
 	}
-	var begun bool
 	if cl.session != nil {
 		begun = w.inSession(cl, c, cmd)
 	} else {
@@ -60,27 +48,7 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 	return begun
 }
 
-func (w *worker) unknown(cl *client, cmd resp.Command) bool {
-	switch {
-	case bytes.EqualFold(cmd.Args[0], []byte("ring")):
-		if !cl.authed {
-			cl.refuse(w, resp.Refusal("NOAUTH Authentication required."))
-			return true
-		}
-		if cl.inMulti() || cl.onlyListens() {
-			w.reject(cl, nil, resp.Refusal("ERR RING is not offered by ringside inside MULTI, nor to a client that is subscribed"))
-			return true
-		}
-		w.ring(cl, cmd)
-	case resp.IsHTTP(cmd.Args[0]):
-		w.server.log.Warn("a web page may be trying to talk to this port through a browser: connection closed", "client", cl.conn.RemoteAddr())
-		cl.noReply = true
-		cl.conn.Close(errHTTP)
-	default:
-		w.reject(cl, nil, resp.UnknownCommand(cmd.Args))
-	}
-	return true
-}
+const errNoAuth = resp.Refusal("NOAUTH Authentication required.")
 
 // refuse answers with an error that the proxy itself decides on.
 func (cl *client) refuse(w *worker, err error) { w.fail(w.local(cl), err) }

@@ -16,17 +16,24 @@ type pause struct {
 	timer *evloop.Timer
 }
 
-// pausedCommands returns the command table of a pause of writes: what may write waits.
+// pausedCommands returns the command table of a pause of writes.
 func pausedCommands() *commands {
 	t := newCommands()
-	for _, c := range t.list {
-		switch {
-		case c.info.Flags.Has(resp.FlagWrite), c.info.Flags.Has(resp.FlagMayReplicate), c.commits,
-			c.teach != nil && !c.info.Flags.Has(resp.FlagReadonly):
-			c.run, c.whole = func(*worker, *client, *command, resp.Command) bool { return false }, nil
-		}
+	for i, c := range t.list {
+		t.list[i] = paused(c)
 	}
 	return t
+}
+
+// paused returns the treatment of a command in a pause of writes: what may write waits.
+func paused(c *command) *command {
+	writes := c.info.Flags&(resp.FlagWrite|resp.FlagMayReplicate) != 0
+	if !writes && !c.commits && (c.teach == nil || c.info.Flags.Has(resp.FlagReadonly)) {
+		return c
+	}
+	waits := *c
+	waits.run, waits.whole = func(*worker, *client, *command, resp.Command) bool { return false }, nil
+	return &waits
 }
 
 // clientPause is CLIENT PAUSE timeout [WRITE|ALL]. A pause under way is never made shorter or milder. Clients that are paused are not

@@ -231,7 +231,7 @@ func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
 			args[i] = bytes.Clone(a)
 		}
 		tx.locals = append(tx.locals, localCommand{at: tx.n, c: c, args: args})
-	case w.runsAnywhere(cl.db, c, cmd.Args):
+	case w.runsAnywhere(cl.db, c, cmd.Args), cl.db == 0 && w.serverRefuses(c, cmd.Args):
 		if tx.aborted {
 			return nil
 		}
@@ -319,11 +319,12 @@ func (w *worker) unitInMulti(db int, c *command, cmd resp.Command) (unit, error)
 	switch {
 	case c.inMulti == multiByChannel && isOurs(cmd.Args[1]):
 		return unit{}, errOurChannel
-	case isWhole && (c.inMulti == multiByChannel || c.inMulti == multiAnywhere || c.inMulti == multiIfWhole):
+	case isWhole && (c.inMulti == multiByChannel || c.inMulti == multiAnywhere),
+		isWhole && c.inMulti == multiIfWhole && c.info.Class == resp.ClassOther:
 		return whole.unit, nil
 	case c.inMulti == multiByChannel: // a channel lives where a key of that name would
 		return w.route(cmd.Args[1]).unit, nil
-	case c.inMulti == multiIfWhole:
+	case c.inMulti == multiIfWhole && !isWhole:
 		return unit{}, resp.Refusal(fmt.Sprintf("ERR %s is not offered by ringside inside MULTI in a spread database",
 			spoken(c.info.Name)))
 	case c.inMulti == multiRefused:
