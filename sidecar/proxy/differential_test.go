@@ -11,61 +11,114 @@ import (
 	"ringside/resp"
 )
 
-// TestRandomCommandsAnswerAsOneRedis sends the same random commands of every data type to the proxy, before three servers, and to one
-// redis-server, and compares each reply.
+// TestRandomCommandsAnswerAsOneRedis sends the same random commands of every data type to the proxy, before several
+// servers, and to one redis-server, and compares each reply. RINGSIDE_REDIS_SERVER chooses the server's version.
 func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
 	t.Parallel()
-	b := start(t, 3, nil)
-	direct := realredis.T(t)
-	const commands, batch = 4000, 100
-	for _, proto := range []int{2, 3} {
-		for _, seed := range []uint64{1, 2, 3} {
-			t.Run(fmt.Sprintf("RESP%d seed %d", proto, seed), func(t *testing.T) {
-				ours, theirs := dial(t, b.addr), dial(t, direct.Addr())
+	for _, database := range []struct {
+		name   string
+		number int
+		whole  bool
+	}{{"spread", 0, false}, {"whole 0", 0, true}, {"whole 5", 5, true}} {
+		t.Run(database.name, func(t *testing.T) {
+			t.Parallel()
+			var b *bench
+			if database.whole {
+				b = withDatabases(t, map[int]string{database.number: "c2"}).bench
+			} else {
+				b = start(t, 3, nil)
+			}
+			direct := realredis.T(t)
+			for _, s := range append(b.caches, direct) {
+				dial(t, s.Addr()).want("CONFIG SET hz 500", "+OK\r\n") // a blocking command times out at the next tick
+			}
+			connect := func(t *testing.T, proto int) (ours, theirs *wire) {
+				ours, theirs = dial(t, b.addr), dial(t, direct.Addr())
 				for _, w := range []*wire{ours, theirs} {
 					w.do(fmt.Sprintf("HELLO %d", proto))
+					w.want(fmt.Sprintf("SELECT %d", database.number), "+OK\r\n")
+					w.want("FLUSHDB", "+OK\r\n")
 				}
-				g := &generator{rng: rand.New(rand.NewPCG(seed, uint64(proto))), space: fmt.Sprintf("%d.%d", proto, seed)}
-				tried := map[string]bool{}
-				failed := 0
-				for range commands / batch {
-					var sent [][]string
-					var out []byte
-					for range batch {
-						c := g.command()
-						sent = append(sent, c)
-						out = resp.AppendCommandString(out, c...)
-					}
-					ours.write(string(out))
-					theirs.write(string(out))
-					for _, c := range sent {
-						tried[strings.ToUpper(c[0])] = true
-						got, want := ours.reply(), theirs.reply()
-						checkProtocol(t, c[0], got, proto)
-						if !alike(c, got, want) {
-							t.Errorf("%.300q:\nringside %.300q\nRedis    %.300q", c, got, want)
-							if failed++; failed > 10 {
-								t.FailNow()
-							}
-						}
-					}
+				return ours, theirs
+			}
+			for _, proto := range []int{2, 3} {
+				for _, seed := range []uint64{1, 2, 3} {
+					t.Run(fmt.Sprintf("RESP%d seed %d", proto, seed), func(t *testing.T) {
+						rng := rand.New(rand.NewPCG(seed, uint64(proto+database.number)))
+						g := &generator{rng: rng, space: fmt.Sprintf("%d.%d", proto, seed), whole: database.whole}
+						ours, theirs := connect(t, proto)
+						compareRandomCommands(t, g, proto, ours, theirs)
+					})
 				}
-				if len(tried) < 120 {
-					t.Errorf("only %d different commands were tried", len(tried))
-				}
+			}
+			t.Run("DUMP and RESTORE", func(t *testing.T) {
+				ours, theirs := connect(t, 2)
+				compareDumps(t, ours, theirs)
 			})
-		}
+		})
 	}
-	t.Run("DUMP and RESTORE", func(t *testing.T) { compareDumps(t, dial(t, b.addr), dial(t, direct.Addr())) })
 }
 
-// alike compares two replies: errors by their first word, those without a fixed order as sets, times with a little tolerance.
+func compareRandomCommands(t *testing.T, g *generator, proto int, ours, theirs *wire) {
+	const batches, batch = 40, 100
+	tried := map[string]bool{}
+	failed := 0
+	for range batches {
+		var sent [][]string
+		for len(sent) < batch {
+			sent = append(sent, g.commands()...)
+		}
+		var out []byte
+		for _, c := range sent {
+			out = resp.AppendCommandString(out, c...)
+		}
+		ours.write(string(out))
+		theirs.write(string(out))
+		var queued [][]string
+		for _, c := range sent {
+			tried[strings.ToUpper(c[0])] = true
+			got, want := ours.reply(), theirs.reply()
+			checkProtocol(t, c[0], got, proto)
+			if !alike(c, got, want) && (c[0] != "EXEC" || !allAlike(queued, got, want)) {
+				t.Errorf("%.300q after %.100q:\nringside %.300q\nRedis    %.300q", c, queued, got, want)
+				if failed++; failed > 10 {
+					t.FailNow()
+				}
+			}
+			if want == "+QUEUED\r\n" {
+				queued = append(queued, c)
+			} else if c[0] == "EXEC" || c[0] == "DISCARD" {
+				queued = nil
+			}
+		}
+	}
+	if len(tried) < 150 {
+		t.Errorf("only %d different commands were tried", len(tried))
+	}
+}
+
+// allAlike is alike for the replies to EXEC.
+func allAlike(commands [][]string, got, want string) bool {
+	g, ok1 := resp.ElementsOf([]byte(got))
+	w, ok2 := resp.ElementsOf([]byte(want))
+	if !ok1 || !ok2 || g.Len() != len(commands) || w.Len() != len(commands) {
+		return false
+	}
+	for _, c := range commands {
+		ours, _ := g.Next()
+		theirs, _ := w.Next()
+		if !alike(c, string(ours), string(theirs)) {
+			return false
+		}
+	}
+	return true
+}
+
+// alike compares two replies byte for byte, except where two servers differ too: those without a fixed order as sets,
+// times with a little tolerance.
 func alike(command []string, got, want string) bool {
 	if got == want {
 		return true
-	}
-	if resp.IsError([]byte(got)) && resp.IsError([]byte(want)) {
-		return string(resp.ErrorCode([]byte(got))) == string(resp.ErrorCode([]byte(want)))
 	}
 	g, _, err1 := resp.Decode([]byte(got))
 	w, _, err2 := resp.Decode([]byte(want))
@@ -77,7 +130,8 @@ func alike(command []string, got, want string) bool {
 		return g.Int > 0 && w.Int > 0 && max(g.Int-w.Int, w.Int-g.Int) <= 3
 	case "PTTL", "PEXPIRETIME":
 		return g.Int > 0 && w.Int > 0 && max(g.Int-w.Int, w.Int-g.Int) <= 3000
-	case "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SSCAN", "HSCAN", "ZSCAN", "HGETALL", "HKEYS", "HVALS", "SORT", "SORT_RO":
+	case "SMEMBERS", "SINTER", "SUNION", "SDIFF", "SSCAN", "HSCAN", "ZSCAN", "HGETALL", "HKEYS", "HVALS", "SORT", "SORT_RO",
+		"KEYS", "SCAN":
 		return slices.Equal(leaves(g), leaves(w))
 	}
 	return false

@@ -11,12 +11,14 @@ import (
 type generator struct {
 	rng   *rand.Rand
 	space string // apart from other generators
-	tag   string // of the command in the making
+	whole bool   // keys of any tag may be used together, and commands need no keys
+	tag   string // of the command or transaction in the making
+	inTx  bool
 }
 
 // templates are commands with places to fill: K a key of the command's tag, A a key of any tag, V a value, N a small number, F a
 // floating-point number, S a field or member, I an offset, X a stream id, L a coordinate pair, "..." repeats what stands before it.
-var templates = strings.Split(strings.TrimSpace(`
+const templates = `
 SET K V|SET K V NX|SET K V XX|SET K V GET|SET K V KEEPTTL|SET K V EX 100|SET K V PXAT 4000000000000|SETNX K V|SETEX K 100 V|PSETEX K 100000 V
 GET K|GETSET K V|GETDEL K|GETEX K|GETEX K PERSIST|GETRANGE K I I|SUBSTR K I I|SETRANGE K N V|APPEND K V|STRLEN K|INCR K|DECR K|INCRBY K N
 DECRBY K N|INCRBYFLOAT K F|MSETNX K V K V|MGET A A A A|MGET A|MSET A V A V A V|DEL A A A|UNLINK A A|EXISTS A A A|TOUCH A A
@@ -43,31 +45,100 @@ TYPE K|RENAME K K|RENAMENX K K|COPY K K|COPY K K REPLACE|OBJECT ENCODING K|EXIST
 SORT K|SORT K ALPHA|SORT K DESC LIMIT 0 2|SORT K ALPHA STORE K|SORT K BY nosort GET # STORE K|SORT_RO K ALPHA
 EVAL return{KEYS[1],ARGV[1],false,1.5} 1 K V|EVAL return(redis.call('get',KEYS[1])) 1 K|EVAL_RO return(redis.call('type',KEYS[1])) 1 K|EVALSHA ffffffffffffffffffffffffffffffffffffffff 1 K
 GET|SET K|SET K V EX 0|SET K V XX NX|INCRBY K V|LRANGE K a b|NOSUCH K V|GET K K|ZADD K S S|EXPIRE K V|OBJECT NOSUCH K|HSET K S|XADD K 0-0 a b|PING|PING V|ECHO V
-`), "\n")
+BLPOP K K 0.001|BRPOP K 0.001|BRPOPLPUSH K K 0.001|BLMOVE K K RIGHT LEFT 0.001|BLMPOP 0.001 2 K K LEFT|BZPOPMIN K K 0.001
+BZMPOP 0.001 1 K MAX COUNT 2|XREAD BLOCK 1 STREAMS K K 0 0|XREADGROUP GROUP g c BLOCK 1 STREAMS K >|BLPOP K x|BLPOP K -1
+EVAL return(1) x K|EVAL return(1) -1|EVAL return(1) 3 K|LMPOP 0 K LEFT|ZUNIONSTORE K 3 K K|BZMPOP 0 x K MIN|XREAD STREAMS K K 0
+`
 
-var commandTemplates = func() [][]string {
+// newerTemplates are commands that some servers have. On the others the refusals are compared.
+const newerTemplates = `
+ZRANK K S WITHSCORE|ZREVRANK K S WITHSCORE|ZRANK K S x y|HEXPIRE K 1000 FIELDS 2 S S|HPEXPIRE K 1000000 NX FIELDS 1 S
+HEXPIREAT K 4000000000 FIELDS 1 S|HPEXPIREAT K 1 FIELDS 1 S|HPERSIST K FIELDS 1 S|HEXPIRE K 1000|HGETDEL K FIELDS 1 S
+HGETEX K EX 1000 FIELDS 2 S S|HSETEX K EX 1000 FIELDS 1 S V|HSCAN K 0 COUNT 1000 NOVALUES|SET K V IFEQ V|DELEX K
+DELEX K IFNE V|DELIFEQ K V|DIGEST K|MSETEX 2 K V K V EX 1000|MSETEX 1 K V NX|MSETEX 0 K V|MSETEX 3 K V K V|MSETEX x K V
+XDELEX K IDS 1 X|XACKDEL K g IDS 1 X|VADD K VALUES 2 F F S|VCARD K|VCARD|VREM K S|ARSET K N V|ARGET K N
+`
+
+// wholeTemplates need a whole database. P* is a pattern of keys without a tag, and PS one of those keys.
+const wholeTemplates = `
+EVAL return(redis.call('get',ARGV[1])) 0 K|EVAL return(redis.call('rpush',ARGV[1],ARGV[2])) 0 K S|EVAL return{1,'a'} 0
+EVAL return(redis.call('copy',KEYS[1],ARGV[1])) 1 K K|EVAL_RO return(redis.call('exists',ARGV[1],ARGV[2])) 0 K K
+EVAL return(redis.call('nosuch')) 0|EVALSHA ffffffffffffffffffffffffffffffffffffffff 0|FCALL nosuch 0|SET PS N|HSET PS f V
+SORT K BY P* ALPHA GET # GET P* STORE K|SORT K BY P* GET P*->f|SORT_RO K ALPHA GET P*|SORT K BY P*->f DESC STORE K
+KEYS *|KEYS P*|SCAN 0 COUNT 100000|SCAN 0 MATCH P* COUNT 100000 TYPE string|SCAN x|DBSIZE|FLUSHDB|FLUSHDB x
+`
+
+func parseTemplates(text string) [][]string {
 	var all [][]string
-	for _, line := range templates {
-		for _, t := range strings.Split(line, "|") {
-			all = append(all, strings.Fields(t))
-		}
+	for _, t := range strings.FieldsFunc(text, func(c rune) bool { return c == '|' || c == '\n' }) {
+		all = append(all, strings.Fields(t))
 	}
 	return all
-}()
+}
+
+var (
+	commandTemplates      = parseTemplates(templates + newerTemplates)
+	wholeCommandTemplates = parseTemplates(templates + newerTemplates + wholeTemplates + wholeTemplates)
+)
+
+// commands returns one command, or now and then a transaction: watched or not, with a watched key changed or not.
+func (g *generator) commands() [][]string {
+	g.tag = g.anyTag()
+	if g.rng.IntN(16) > 0 {
+		return [][]string{g.command()}
+	}
+	g.inTx = true
+	defer func() { g.inTx = false }()
+	var all [][]string
+	if g.rng.IntN(2) == 0 {
+		watched := g.key(g.tag)
+		all = append(all, []string{"WATCH", watched, g.key(g.sharedTag())})
+		all = append(all, [][]string{{"APPEND", watched, "x"}, {"TYPE", watched}, {"UNWATCH"}}[g.rng.IntN(3)])
+	}
+	all = append(all, []string{"MULTI"})
+	for range g.rng.IntN(6) {
+		all = append(all, g.command())
+	}
+	if g.rng.IntN(10) == 0 {
+		return append(all, []string{"DISCARD"})
+	}
+	return append(all, []string{"EXEC"})
+}
+
+func (g *generator) anyTag() string { return strconv.Itoa(g.rng.IntN(6)) }
+
+// sharedTag returns the tag for a key that is used together with others.
+func (g *generator) sharedTag() string {
+	if g.whole {
+		return g.anyTag()
+	}
+	return g.tag
+}
 
 func (g *generator) command() []string {
-	g.tag = strconv.Itoa(g.rng.IntN(6))
+	from := commandTemplates
+	if g.whole {
+		from = wholeCommandTemplates
+	}
 	var out []string
-	for i, word := range commandTemplates[g.rng.IntN(len(commandTemplates))] {
+	for i, word := range from[g.rng.IntN(len(from))] {
 		if i == 0 {
 			out = append(out, g.cased(word))
 			continue
 		}
 		switch word {
 		case "K":
-			out = append(out, g.key(g.tag))
+			out = append(out, g.key(g.sharedTag()))
 		case "A":
-			out = append(out, g.key(strconv.Itoa(g.rng.IntN(6))))
+			tag := g.anyTag()
+			if g.inTx {
+				tag = g.sharedTag()
+			}
+			out = append(out, g.key(tag))
+		case "PS":
+			out = append(out, g.space+"w"+string(rune('a'+g.rng.IntN(6))))
+		case "P*", "P*->f":
+			out = append(out, g.space+"w"+word[1:])
 		case "V":
 			out = append(out, g.value())
 		case "N":
