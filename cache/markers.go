@@ -5,8 +5,14 @@ import "strings"
 // readyName is the key in which a server records that it was made ready; package handover writes it.
 const readyName = Prefix + "ready"
 
-// Markers returns the names of the keys that ringside keeps on every cache server, however empty.
-func Markers() []string { return []string{markerName, readyName} }
+// Markers returns the names of the keys that ringside may keep for good on a cache server of a cluster of these shards.
+func Markers(shards []string) []string {
+	names := []string{markerName, readyName}
+	for _, shard := range shards {
+		names = append(names, closedMarker(shard))
+	}
+	return names
+}
 
 // IsBookkeeping reports whether a key is one of ringside's own that is no copy of a row, and whether such a key
 // usually has an expiry.

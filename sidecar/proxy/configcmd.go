@@ -126,20 +126,21 @@ func (w *worker) configSet(cl *client, c *command, cmd resp.Command) bool {
 		return onReachable((*worker).setOnServers)(w, cl, c, cmd)
 	}
 	r, value := w.newRequest(cl, c.index, kindAway), string(cmd.Args[3])
-	cl.hold() // its later commands are to cause the events; so, too, a client has one such goroutine at most
-	w.server.hands.do(func() {
+	w.away(r, func() func() {
 		ctx, cancel := context.WithTimeout(w.server.ctx, setEventsTimeout)
 		defer cancel()
 		reply := resp.AppendSimple(nil, "OK")
 		if err := set(ctx, value); err != nil {
 			reply = resp.AppendError(nil, eventsError(err))
 		}
-		w.loop.Submit(func() {
+		return func() {
 			w.turn()
 			w.finishHeld(r, reply)
-		})
+		}
 	})
-	w.loop.Yield()
+	if cl.owed > 0 { // away has not refused it
+		cl.hold() // the client's later commands are to cause the events
+	}
 	return true
 }
 

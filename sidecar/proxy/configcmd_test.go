@@ -45,7 +45,8 @@ func TestConfigGet(t *testing.T) {
 	all := settingsOf(w, "*")
 	wantFields(t, all, map[string]string{
 		"maxmemory": "314572800", "maxmemory-policy": "allkeys-lfu", "hz": leftOut,
-		"timeout": "0", "port": strconv.Itoa(b.server.port()), "maxclients": strconv.Itoa(b.server.maxClients()),
+		"databases": "1", "timeout": "0",
+		"port": strconv.Itoa(b.server.port()), "maxclients": strconv.Itoa(b.server.maxClients()),
 		"masterauth": leftOut, "requirepass": leftOut, "dir": leftOut, "bind": leftOut, "replicaof": leftOut,
 	})
 	for name, value := range all {

@@ -73,7 +73,8 @@ func TestInfoSelectsSections(t *testing.T) {
 	w := start(t, 1, nil).dial()
 	const (
 		usual = "Server Clients Memory Persistence Stats Replication CPU Errorstats Cluster Keyspace Ringside"
-		all   = "Server Clients Memory Persistence Stats Replication CPU Commandstats Errorstats Cluster Keyspace Ringside"
+		all   = "Server Clients Memory Persistence Stats Replication CPU Commandstats " +
+			"Errorstats Cluster Keyspace Ringside"
 	)
 	for args, want := range map[string]string{
 		"": usual, "default": usual, "ALL": all, "everything": all, "default commandstats": all,
@@ -120,13 +121,14 @@ func TestInfoTellsTheFleet(t *testing.T) {
 	wantFields(t, info, map[string]string{
 		"maxmemory": "314572800", "maxmemory_human": "300.00M", "maxmemory_policy": "allkeys-lfu", "evicted_keys": "0",
 	})
-	if used := numberIn(t, info, "used_memory"); used < 8000000 || !strings.HasPrefix(info["db0"], "keys=2,expires=1,") {
+	used := numberIn(t, info, "used_memory")
+	if used < 8000000 || !strings.HasPrefix(info["db0"], "keys=2,expires=1,") {
 		t.Errorf("used_memory %d, db0 %s", used, info["db0"])
 	}
 
 	// In a database too large to be searched the markers are still not counted.
 	for _, c := range []*wire{c1, c2} {
-		c.want("DEL rs:closed:s1 rs:carrying:s1", ":2\r\n")
+		c.want("DEL rs:carrying:s1", ":1\r\n")
 	}
 	var pairs strings.Builder
 	for i := range 1000 {
@@ -147,8 +149,7 @@ func TestInfoTellsTheFleet(t *testing.T) {
 	}
 
 	c2.want("CONFIG SET maxmemory 1", "+OK\r\n")
-	for c2.do("DBSIZE") != ":0\r\n" { // each command evicts some
-	}
+	awaitField(c2, "db0", "")
 	evicted := infoOf(c2, "stats")["evicted_keys"]
 	if got := infoOf(w, "stats")["evicted_keys"]; got != evicted || got == "0" {
 		t.Errorf("evicted_keys is %s, the server's %s", got, evicted)
@@ -207,7 +208,8 @@ func TestInfoTellsTracking(t *testing.T) {
 	reader.wantAll("CLIENT TRACKING ON", replyOK, "EXISTS k", ":0\r\n")
 	listener.want("CLIENT TRACKING ON BCAST PREFIX a PREFIX b", replyOK)
 	wantFields(t, infoOf(b.dial(), ""), map[string]string{
-		"tracking_clients": "2", "tracking_total_keys": "1", "tracking_total_items": "1", "tracking_total_prefixes": "2",
+		"tracking_clients":    "2",
+		"tracking_total_keys": "1", "tracking_total_items": "1", "tracking_total_prefixes": "2",
 	})
 }
 
@@ -269,7 +271,8 @@ func TestInfoKeepsItsPlace(t *testing.T) {
 var withoutFleet = map[string]string{
 	"loading": "0", "role": "master", "redis_version": redisVersion, "connected_clients": "1",
 	"cache_servers_in_use": "2", "cache_servers_answered": "1",
-	"used_memory": leftOut, "maxmemory_policy": leftOut, "evicted_keys": leftOut, "aof_enabled": leftOut, "db0": leftOut,
+	"used_memory": leftOut, "maxmemory_policy": leftOut, "evicted_keys": leftOut,
+	"aof_enabled": leftOut, "db0": leftOut,
 }
 
 func TestInfoWithoutOneServer(t *testing.T) {

@@ -35,7 +35,8 @@ func TestInfoOfWholeDatabases(t *testing.T) {
 				"maxmemory": "314572800", "db0": leftOut, "db1": keysLine(2), "db2": leftOut, "db3": leftOut,
 			})
 			wantFields(t, settingsOf(w, "*"), map[string]string{
-				"maxmemory-policy": want.policy, "appendonly": want.appendonly, "maxmemory": want.limit, "databases": "16",
+				"maxmemory-policy": want.policy, "appendonly": want.appendonly, "maxmemory": want.limit,
+				"databases": "16",
 			})
 		})
 	}

@@ -48,7 +48,7 @@ const (
 )
 
 // smallDatabase is up to how many keys a server's database 0 is searched for ringside's bookkeeping. In a larger one
-// only the markers are known, and the few keys that a ring change leaves behind count as the application's.
+// only the markers are known, and the few keys of a ring change count as the application's until they expire.
 const smallDatabase = "100"
 
 // poll asks one server, unless it is known to be away.
@@ -70,7 +70,11 @@ func (v *survey) poll(server string, n needs) {
 		send(pollSettings, append([]string{"CONFIG", "GET"}, fleetinfo.SettingNames()...)...)
 	}
 	if n&needKeys != 0 {
-		send(pollMarkers, append([]string{"EXISTS"}, cache.Markers()...)...)
+		var shards []string
+		for _, s := range u.worker.routes.topology.Shards {
+			shards = append(shards, s.Name)
+		}
+		send(pollMarkers, append([]string{"EXISTS"}, cache.Markers(shards)...)...)
 		send(pollOwnKeys, "SCAN", "0", "MATCH", cache.Prefix+"*", "COUNT", smallDatabase)
 		p.ledgers, p.answer.copies = v.surveyor.ledgersOn(server), map[topology.Handover]int64{}
 		for i, l := range p.ledgers {
