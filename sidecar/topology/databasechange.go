@@ -232,19 +232,22 @@ func (c *Content) settleDatabases(holders [Databases]string) {
 		switch {
 		case holder != "" && from < 0:
 			c.noteLoss(Loss{From: holder, Since: c.Epoch, Epoch: c.Epoch})
-			if to < 0 && d.Server != "" {
+			if d.Number > 0 || to < 0 && d.Server != "" {
 				d.Server = c.heirOf(d.Number)
 			}
 		case d.Number == 0 && d.Server == "" && !slices.ContainsFunc(c.Caches, func(s Cache) bool { return s.holdsShare() }),
 			d.Server != "" && to < 0,
 			from >= 0 && c.Caches[from].RunID == "":
-			d.Server = holder
+			if d.Server = holder; from >= 0 && c.Caches[from].GivenUp == "" {
+				c.Caches[from].Leaving = false // it cannot be removed with the database
+			}
 		}
 	}
 }
 
 // heirOf returns the server of a database whose keys were given up. Database 0 stays whole if it can, because its
-// applications rely on that. Another database gets a server at its next use.
+// applications rely on that. Another database gets a server at its next use: the other end of a move may have a part
+// of it.
 func (c *Content) heirOf(n int) string {
 	if n > 0 {
 		return ""

@@ -252,7 +252,7 @@ func TestHowAMoveEnds(t *testing.T) {
 		"the destination dies, after":             {die("c3"), true, "c3", "", false},
 		"it is cancelled, before":                 {Cancel, false, "c2", "", false},
 		"it is cancelled, after":                  {Cancel, true, "c2", "c3", false},
-		"the source is given up, before":          {lose("c2"), false, "c3", "", true},
+		"the source is given up, before":          {lose("c2"), false, "", "", true},
 		"the source is given up, after":           {lose("c2"), true, "c3", "", false},
 		"the destination is given up, before":     {lose("c3"), false, "c2", "", false},
 		"the destination is given up, after":      {lose("c3"), true, "", "", true},
@@ -272,6 +272,24 @@ func TestHowAMoveEnds(t *testing.T) {
 				t.Errorf("its first server has become %q", end.FirstServerOf(1))
 			}
 		})
+	}
+}
+
+// The source may have deleted a part of its keys since the switch, so a cancelled move must not fall back on it.
+func TestALostDatabaseDoesNotGoBackToItsSource(t *testing.T) {
+	must := changer(t)
+	moving := must(withDatabases(t, map[int]string{1: "c2"}).MoveDatabase(1, "c3"))
+	if end := completed(t, must(Cancel(must(LoseCache(moving, "c3"))))); !end.DatabaseGivenUp(1) {
+		t.Errorf("%+v", end.content.Databases)
+	}
+}
+
+func TestARemovalEndsWhenTheDatabaseCannotLeave(t *testing.T) {
+	must := changer(t)
+	hit := must(LoseCache(must(RemoveCache(withDatabases(t, map[int]string{1: "q"}), "q")), "c1"))
+	end := must(Conclude(hit, outcomes(hit, "q"), true))
+	if wantAt(t, end, 1, "q", ""); cacheNamed(end, "q").Leaving {
+		t.Error("it is still to be removed")
 	}
 }
 
