@@ -339,7 +339,7 @@ func TestADatabaseGetsItsServerAtItsFirstUse(t *testing.T) {
 	onLoops(m.server, func(*worker) bool { return true }) // orders the write before the loops' reads
 	w := m.in(5)
 	fails.Store(true)
-	unplaced := "-TRYAGAIN database 5 has no cache server yet, and nothing has run: the catalog is away\r\n"
+	unplaced := "-TRYAGAIN nothing has run in database 5: the catalog is away\r\n"
 	w.wantAll("SET k v", unplaced, "MULTI", replyOK, "SET k v", unplaced, "EXEC", refusalOf(errExecAbort))
 	fails.Store(false)
 	w.wantAll("INCR k", ":1\r\n", "INCR k", ":2\r\n")

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"ringside/resp"
@@ -28,7 +29,7 @@ func (w *worker) awaitPlacement(cl *client, db int) error {
 		w.opening[cl] = o
 	}
 	if w.now-o.since >= int64(w.waits.place) {
-		return unplaced(db, context.DeadlineExceeded)
+		return unplaced(db, errors.New("it has got no cache server in time"))
 	}
 	if w.placing.has(db) {
 		return nil
@@ -66,6 +67,11 @@ func (w *worker) endPlacementWait(cl *client) {
 	}
 }
 
+// unplaced is the reply to a command whose database has got no server. A refusal needs an operator, so its first word
+// does not ask the client to try again.
 func unplaced(db int, err error) error {
-	return resp.Refusal(fmt.Sprintf("TRYAGAIN database %d has no cache server yet, and nothing has run: %v", db, err))
+	if refusal, ok := errors.AsType[*topology.Refusal](err); ok {
+		return resp.Refusal("ERR " + refusal.Reason)
+	}
+	return resp.Refusal(fmt.Sprintf("TRYAGAIN nothing has run in database %d: %v", db, err))
 }
