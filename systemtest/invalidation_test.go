@@ -117,6 +117,7 @@ func TestChangesOfOthersAreSeen(t *testing.T) {
 			}
 		}
 	})
+	t.Run("tracking clients", func(t *testing.T) { b.trackedRows(t) })
 	t.Run("truncate", func(t *testing.T) { b.truncate(t) })
 	t.Run("the slot is dropped", func(t *testing.T) { b.dropSlot(t) })
 	t.Run("the follower is killed", func(t *testing.T) { b.killFollower(t) })

@@ -81,7 +81,7 @@ func TestTrackingAnswersAsRedis(t *testing.T) {
 		"noloop": `a CLIENT TRACKING ON NOLOOP; a MGET k l n s; a SET k 1; a PING; a SETNX n 1; a PING
 			a EVAL 'return redis.call("set", KEYS[1], 1)' 1 s; a PING; b SET l 1; a <
 			a GET l; a SETNX l 2; b SET l 3; a <; a CLIENT TRACKING OFF
-			a CLIENT TRACKING ON BCAST NOLOOP; a SET k 2; a PING; a GET none; b SET k 3; a <; a PING`,
+			a CLIENT TRACKING ON BCAST NOLOOP; a SET k 2; a PING; a GET k; b SET k 3; a <; a PING`,
 		"redirect": `r HELLO 2; r SUBSCRIBE __redis__:invalidate; a HELLO 2; a CLIENT TRACKING ON REDIRECT $R; a GET k; b SET k 1
 			r <; a HELLO 3; a GET k; b SET k 2; r <; r UNSUBSCRIBE; r HELLO 3; a GET k; b SET k 3; r <
 			a GET k; r QUIT; r <end; b SET k 4; a <; a CLIENT TRACKINGINFO`,
@@ -93,6 +93,9 @@ func TestTrackingAnswersAsRedis(t *testing.T) {
 			t.Parallel()
 			real, b := realredis.T(t), withDatabases(t, map[int]string{1: "c1"})
 			for name, script := range scripts {
+				for _, server := range b.direct {
+					server.want("FLUSHALL", replyOK) // which also forgets the keys that the last script has left tracked
+				}
 				want, got := playTracking(t, real.Addr(), db, script), playTracking(t, b.addr, db, script)
 				for i := range want {
 					if got[i] != want[i] {
@@ -125,6 +128,7 @@ func playTracking(t *testing.T, addr string, db int, script string) (transcript 
 			for got != flushPush {
 				got = w.reply()
 			}
+			w.pushes()
 		case command == "<end":
 			w.closed()
 		case command[0] == '>':

@@ -68,7 +68,7 @@ func (k *tracker) addBroadcast(t *tracking) {
 		switch {
 		case !l.key.bcast || !l.ready && l.asking == 0:
 		case len(was)+len(added) == len(b.cover):
-			l.listenTo(added, linkExtend)
+			l.listenTo(added, linkMore)
 		default:
 			l.listenTo(b.cover, linkStart)
 		}

@@ -32,9 +32,9 @@ type linkKey struct {
 
 // The commands of a link, as call.part.
 const (
-	linkID     int32 = iota
-	linkStart        // from its reply on, invalidations come
-	linkExtend       // more prefixes
+	linkID    int32 = iota
+	linkStart       // from its reply on, invalidations come
+	linkMore        // any other
 )
 
 // reviewLinks opens the links that the topology and the clients call for, and closes all others.
@@ -94,7 +94,9 @@ func (l *link) open() {
 		return
 	}
 	l.ask(linkID, "CLIENT", "ID")
-	l.ask(linkStart, "CLIENT", "TRACKING", "OFF") // which shows whether the shared connections may use the command
+	l.ask(linkMore, "CLIENT", "TRACKING", "ON", "OPTIN") // to learn whether the shared connections may do so
+	l.ask(linkMore, "CLIENT", "CACHING", "YES")
+	l.ask(linkStart, "CLIENT", "TRACKING", "OFF")
 }
 
 func (l *link) ask(step int32, args ...string) {
@@ -107,15 +109,15 @@ func (l *link) replied(w *worker, u *upstream, step int32, frame []byte) {
 	l.asking--
 	switch {
 	case frame[0] == '-':
-		l.id, l.refusal = nil, ""
-		if bytes.HasPrefix(frame, []byte("-NOPERM")) || bytes.HasPrefix(frame, []byte("-ERR")) {
+		l.id = nil
+		if l.refusal == "" && (bytes.HasPrefix(frame, []byte("-NOPERM")) || bytes.HasPrefix(frame, []byte("-ERR"))) {
 			l.refusal = string(resp.ErrorText(frame))
 		}
 		l.down()
 	case step == linkID:
 		id, _ := resp.IntOf(frame)
 		l.id = strconv.AppendInt(nil, id, 10)
-	case step == linkExtend, !l.key.bcast && l.id == nil:
+	case step == linkMore, !l.key.bcast && l.id == nil:
 	case w.names(u) != nil:
 		u.conn.Close(w.names(u))
 	default:
