@@ -289,6 +289,7 @@ func (cl *client) leave(patient bool) {
 // endAfterReplies reads no more requests and closes when those read have been answered.
 func (cl *client) endAfterReplies() {
 	cl.noReply = true
+	cl.worker.tracker.turnOff(cl) // the connection may linger
 	cl.closeWhenDone()
 }
 

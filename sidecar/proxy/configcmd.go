@@ -24,6 +24,7 @@ func (w *worker) ownSettings() map[string]string {
 		"timeout":                   strconv.Itoa(int(live.ClientIdle / time.Second)),
 		"maxclients":                strconv.Itoa(s.maxClients()),
 		"proto-max-bulk-len":        strconv.Itoa(live.Limits.MaxBulk),
+		trackingKeysSetting:         strconv.Itoa(w.tracker.maxKeys),
 		"cluster-enabled":           "no",
 		"latency-monitor-threshold": strconv.FormatInt(live.SlowFrom.Milliseconds(), 10),
 		"slowlog-log-slower-than":   strconv.FormatInt(live.SlowFrom.Microseconds(), 10),
@@ -111,9 +112,12 @@ const (
 	setEventsTimeout = 20 * time.Second
 )
 
-// configSet is CONFIG SET name value [name value...]. It takes only notify-keyspace-events, which libraries set for
-// themselves. The servers judge the value: each version has more flags.
+// configSet is CONFIG SET name value [name value...]. It takes the bound of this sidecar's tracking table, and
+// notify-keyspace-events, which libraries set for themselves. The servers judge that value: each version has more flags.
 func (w *worker) configSet(cl *client, c *command, cmd resp.Command) bool {
+	if len(cmd.Args) == 4 && bytes.EqualFold(cmd.Args[2], []byte(trackingKeysSetting)) {
+		return w.setTrackingKeys(cl, c, cmd.Args[3])
+	}
 	if err := checkConfigSet(c, cmd.Args); err != nil {
 		cl.refuse(w, err)
 		return true

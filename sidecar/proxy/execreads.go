@@ -9,8 +9,8 @@ import (
 // Two kinds of transaction that only read need no single server, since they promise nothing that the proxy cannot keep:
 //
 //   - Reads of one row. All are answered from one version of it.
-//   - One read of values, such as an MGET, with any TTL and PTTL. The values are as consistent as without MULTI, and the
-//     times are read separately. Client-side caches wrap each read so. Only tracking clients get this.
+//   - One read of values, such as an MGET, with any TTL and PTTL. The values are as consistent as without MULTI, and
+//     the times are read separately. Client-side caches wrap each read so. Only tracking clients get this.
 
 // readShape is what the commands of a transaction have in common, as long as all of them read.
 type readShape struct {
@@ -97,7 +97,8 @@ func (w *worker) execReads(cl *client, c *command) bool {
 	}
 	all = all[1:] // MULTI
 	for _, cmd := range all {
-		w.positions, _ = w.server.commands.ofCall(cmd.Args).info.Keys(cmd.Args, w.positions[:0]) // addToShape has checked them
+		info := w.server.commands.ofCall(cmd.Args).info
+		w.positions, _ = info.Keys(cmd.Args, w.positions[:0]) // addToShape has checked them
 		for _, p := range w.positions {
 			key := cmd.Args[p]
 			if isRow, _ := w.server.keyspaces.Match(w.hasher, key, &w.key); isRow {

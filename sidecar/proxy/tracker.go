@@ -18,10 +18,11 @@ type tracker struct {
 	worker  *worker
 	clients map[*tracking]struct{}
 	table   claimTable
-	limit   int // of table.bytes
-	links   map[linkKey]*link
-	arming  *request // takes the replies to the commands that arm
-	bcast   broadcast
+	// maxBytes bounds the table. maxKeys is the sidecar's tracking-table-max-keys, of which each loop has a share.
+	maxBytes, maxKeys int
+	links             map[linkKey]*link
+	arming            *request // takes the replies to the commands that arm
+	bcast             broadcast
 
 	timer    *evloop.Timer // nil: not active
 	beaten   int64         // worker.now at the last heartbeat
@@ -45,7 +46,7 @@ const (
 func (k *tracker) init(w *worker) {
 	*k = tracker{
 		worker: w, clients: map[*tracking]struct{}{}, links: map[linkKey]*link{},
-		limit: trackingBytes / w.server.cfg.Loops, arming: errand(armingReplies{}),
+		maxBytes: trackingBytes / w.server.cfg.Loops, maxKeys: defaultTrackingKeys, arming: errand(armingReplies{}),
 	}
 }
 
@@ -141,14 +142,19 @@ func (k *tracker) claim(t *tracking, key []byte) *claim {
 
 // trim invalidates keys, in no order, until the table is within its bound.
 func (k *tracker) trim() {
-	if k.table.bytes <= k.limit {
+	if k.tableFits() {
 		return
 	}
 	for key := range k.table.first {
-		if k.changed(key); k.table.bytes <= k.limit {
+		if k.changed(key); k.tableFits() {
 			return
 		}
 	}
+}
+
+func (k *tracker) tableFits() bool {
+	share := max(1, k.maxKeys/len(k.worker.server.workers))
+	return k.table.bytes <= k.maxBytes && (k.maxKeys == 0 || len(k.table.first) <= share)
 }
 
 // changed tells the clients that have read a key.

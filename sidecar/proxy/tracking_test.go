@@ -64,26 +64,29 @@ func TestTrackingAnswersAsRedis(t *testing.T) {
 			a GET k; a CLIENT TRACKINGINFO; a CLIENT TRACKING OFF PREFIX a; a CLIENT TRACKING ON BCAST PREFIX a PREFIX ab
 			a CLIENT TRACKING ON BCAST PREFIX b PREFIX ab; a CLIENT TRACKING ON BCAST PREFIX a; a CLIENT TRACKINGINFO
 			a CLIENT TRACKING OFF; a CLIENT TRACKING ON OPTOUT REDIRECT $R; a CLIENT CACHING YES; a CLIENT CACHING NO
-			a CLIENT TRACKINGINFO; a CLIENT GETREDIR; a RESET; a CLIENT TRACKINGINFO`,
+			a CLIENT TRACKINGINFO; a CLIENT GETREDIR; a RESET; a CLIENT TRACKINGINFO
+			a CONFIG SET tracking-table-max-keys x; a CONFIG SET tracking-table-max-keys -1; a CONFIG GET tracking-table-*`,
 		"default": `a CLIENT TRACKING ON; b SET k 1; a GET k; b SET k 2; a <; b SET k 3; a PING
 			a MGET m1 m2 m3 m4; b SET m3 1; a <; b SET m1 1; a <; a HGET h f; a HSET h f 1; a <
 			a MULTI; a GET {t}1; a SET {t}2 1; a EXEC; b SET {t}2 2; b SET {t}1 2; a <
 			a EVAL 'return redis.call("get", KEYS[1])' 1 s; b SET s 1; a <
-			b SET e 1; a GET e; b PEXPIRE e 1; a <; a GET k; b FLUSHDB; a <null; a GET k; a CLIENT TRACKING OFF; b SET k 4; a PING`,
+			b SET e 1; a GET e; b PEXPIRE e 1; a <; a GET k; b FLUSHDB; a <null
+			a GET k; a CLIENT TRACKING OFF; b SET k 4; a PING`,
 		"optin": `a CLIENT TRACKING ON OPTIN; a GET k; b SET k 1; a PING; a CLIENT CACHING YES; a GET k; a GET l; b SET l 1
 			b SET k 2; a <; a CLIENT CACHING YES; a MULTI; a PTTL k; a GET k; a EXEC; a GET l; b SET l 2; b SET k 3; a <
 			a CLIENT CACHING YES; a MULTI; a PTTL m1; a PTTL m2; a PTTL k; a MGET m1 m2 k; a EXEC; b SET m2 1; a <; a PING`,
 		"optout": `a CLIENT TRACKING ON OPTOUT; a CLIENT CACHING NO; a GET k; a GET l; b SET k 1; b SET l 1; a <
 			a CLIENT CACHING NO; a GET; a GET k; b SET k 2; a <; a PING`,
-		"bcast": `a CLIENT TRACKING ON BCAST PREFIX a: PREFIX b:; b SET c:1 1; b SET a:1 1; a <; b MSET a:{t} 1 b:{t} 1; a <; a <
+		"bcast": `a CLIENT TRACKING ON BCAST PREFIX a: PREFIX b:; b SET c:1 1; b SET a:1 1; a <
+			b MSET a:{t} 1 b:{t} 1; a <; a <
 			a CLIENT TRACKING ON BCAST PREFIX c:; b SET c:1 1; a <; a CLIENT TRACKING OFF; a CLIENT TRACKING ON BCAST
 			a SET own 1; a <; a PING`,
 		"noloop": `a CLIENT TRACKING ON NOLOOP; a MGET k l n s; a SET k 1; a PING; a SETNX n 1; a PING
 			a EVAL 'return redis.call("set", KEYS[1], 1)' 1 s; a PING; b SET l 1; a <
 			a GET l; a SETNX l 2; b SET l 3; a <; a CLIENT TRACKING OFF
 			a CLIENT TRACKING ON BCAST NOLOOP; a SET k 2; a PING; a GET k; b SET k 3; a <; a PING`,
-		"redirect": `r HELLO 2; r SUBSCRIBE __redis__:invalidate; a HELLO 2; a CLIENT TRACKING ON REDIRECT $R; a GET k; b SET k 1
-			r <; a HELLO 3; a GET k; b SET k 2; r <; r UNSUBSCRIBE; r HELLO 3; a GET k; b SET k 3; r <
+		"redirect": `r HELLO 2; r SUBSCRIBE __redis__:invalidate; a HELLO 2; a CLIENT TRACKING ON REDIRECT $R
+			a GET k; b SET k 1; r <; a HELLO 3; a GET k; b SET k 2; r <; r UNSUBSCRIBE; r HELLO 3; a GET k; b SET k 3; r <
 			a GET k; r QUIT; r <end; b SET k 4; a <; a CLIENT TRACKINGINFO`,
 		"blocked": `a CLIENT TRACKING ON; a GET k; a >BLPOP q 0; b SET k 1; a <; b RPUSH q 1; a <; a PING`,
 		"silent":  `a CLIENT TRACKING ON; a GET k; a >CLIENT REPLY OFF; b SET k 1; a <; a CLIENT REPLY ON`,

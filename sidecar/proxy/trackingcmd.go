@@ -38,7 +38,8 @@ const (
 	errOptInAndOut  = resp.Refusal("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	errSwitchBcast  = "ERR You can't switch BCAST mode on/off" + beforeDisabling
 	errSwitchOpt    = "ERR You can't switch OPTIN/OPTOUT mode" + beforeDisabling
-	beforeDisabling = resp.Refusal(" before disabling tracking for this client, and then re-enabling it with a different mode.")
+	beforeDisabling = resp.Refusal(" before disabling tracking for this client, " +
+		"and then re-enabling it with a different mode.")
 )
 
 // parseTracking reads the arguments of CLIENT TRACKING. It returns the redirect even with an error, because Redis
@@ -197,6 +198,27 @@ func (w *worker) listening(id int64) *client {
 		return cl
 	}
 	return nil
+}
+
+// trackingKeysSetting is the setting of CONFIG that bounds the number of tracked keys; 0: only their memory does.
+const trackingKeysSetting = "tracking-table-max-keys"
+
+// setTrackingKeys is CONFIG SET of trackingKeysSetting, for this sidecar until it stops.
+func (w *worker) setTrackingKeys(cl *client, c *command, value []byte) bool {
+	const failed = "ERR CONFIG SET failed (possibly related to argument '" + trackingKeysSetting + "') - "
+	switch n, err := strconv.Atoi(string(value)); {
+	case err != nil:
+		cl.refuse(w, resp.Refusal(failed+"argument couldn't be parsed into an integer"))
+	case n < 0:
+		cl.refuse(w, resp.Refusal(failed+"argument must be between 0 and 9223372036854775807 inclusive"))
+	default:
+		w.tracker.maxKeys = n // for a CONFIG GET in the same pipeline
+		w.onAllLoops(cl, c, func(w *worker) {
+			w.tracker.maxKeys = n
+			w.tracker.trim()
+		})
+	}
+	return true
 }
 
 // clientCaching is CLIENT CACHING YES|NO.

@@ -171,7 +171,7 @@ func TestAFullTableInvalidates(t *testing.T) {
 	t.Parallel()
 	b := start(t, 2, nil)
 	const room, read = 10, 50
-	onLoops(b.server, func(w *worker) bool { w.tracker.limit = room * (claimBytes + len("k00")); return true })
+	onLoops(b.server, func(w *worker) bool { w.tracker.maxBytes = room * (claimBytes + len("k00")); return true })
 	w := b.tracked("")
 	var keys []string
 	for i := range read {
@@ -191,7 +191,12 @@ func TestAFullTableInvalidates(t *testing.T) {
 		}
 	}
 	w.wantPushes(rest...)
-	w.want("GET k", "_\r\n")
+	w.want("CONFIG SET tracking-table-max-keys 4", replyOK) // two for each loop
+	w.want("CONFIG GET tracking-table-max-keys", "%1\r\n"+bulk(trackingKeysSetting)+bulk("4"))
+	w.wantPrefix("MGET a b c", "*3\r\n")
+	if dropped := w.pushes(); len(dropped) != 1 {
+		t.Errorf("invalidations %q, want one", dropped)
+	}
 	_ = w.conn.Close() // the test's end closes it again
 	eventually(t, "nothing is left of the client", func() bool { return b.trackingCounts() == trackingCounts{} })
 }
@@ -214,7 +219,8 @@ func TestAServerThatForbidsTrackingIsNamed(t *testing.T) {
 	for _, forbidden := range []string{"client|tracking", "client|caching"} {
 		m.direct[1].want("ACL SETUSER default +@all -"+forbidden, replyOK)
 		w := m.dial() // of the other loop each time, which has no link yet
-		w.wantPrefix("CLIENT TRACKING ON", "-ERR CLIENT TRACKING is not available, because cache server c2 refuses it (NOPERM")
+		w.wantPrefix("CLIENT TRACKING ON",
+			"-ERR CLIENT TRACKING is not available, because cache server c2 refuses it (NOPERM")
 		w.wantAll("CLIENT GETREDIR", ":-1\r\n", "GET "+m.keyOn("c2", 0), "$-1\r\n")
 		m.direct[1].want("ACL SETUSER default +@all", replyOK)
 		w.want("CLIENT TRACKING ON", replyOK)
@@ -264,7 +270,8 @@ func TestClientListShowsTracking(t *testing.T) {
 	w := b.tracked("BCAST REDIRECT " + id)
 	shows := func(flags, redirect string) {
 		t.Helper()
-		if got := w.do("CLIENT INFO"); !strings.Contains(got, " flags="+flags+" ") || !strings.Contains(got, " redir="+redirect+" ") {
+		got := w.do("CLIENT INFO")
+		if !strings.Contains(got, " flags="+flags+" ") || !strings.Contains(got, " redir="+redirect+" ") {
 			t.Errorf("%q, want flags=%s and redir=%s", got, flags, redirect)
 		}
 	}

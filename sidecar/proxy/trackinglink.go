@@ -188,7 +188,8 @@ func (k *tracker) refusal() error {
 	for _, l := range k.links {
 		if l.refusal != "" {
 			return resp.Refusal(fmt.Sprintf("ERR CLIENT TRACKING is not available, because cache server %s refuses it (%s); "+
-				"allow CLIENT TRACKING, CLIENT CACHING and CLIENT ID there, or turn client-side caching off", l.key.name, l.refusal))
+				"allow CLIENT TRACKING, CLIENT CACHING and CLIENT ID there, or turn client-side caching off",
+				l.key.name, l.refusal))
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 //
 //   - A command that changes its key whenever it succeeds ends the client's claim, as it would on Redis.
 //   - While no other client has armed reads on the connection, the server's own NOLOOP is on for the command.
-//   - In BCAST mode one report may stand for several writes. It is left out if the key has the value that the client set.
+//   - In BCAST mode one report may stand for several writes. It is left out if the key has the client's value.
 
 // ownWrites is what a client with NOLOOP has written.
 type ownWrites struct {

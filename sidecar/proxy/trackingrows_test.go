@@ -21,7 +21,8 @@ func (m *motion) entryOf(key string) (*wire, string) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	return m.serverOf(l.Cache), string(cache.AppendName(nil, t.Generation(l.CacheVnode), t.Flush(*l.ShardVnode), []byte(key)))
+	name := cache.AppendName(nil, t.Generation(l.CacheVnode), t.Flush(*l.ShardVnode), []byte(key))
+	return m.serverOf(l.Cache), string(name)
 }
 
 // clean deletes a row's entry, as a writer does.

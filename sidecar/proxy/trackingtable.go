@@ -19,6 +19,8 @@ type claimTable struct {
 const (
 	// trackingBytes bounds the tables of a sidecar's loops together.
 	trackingBytes = 128 << 20
+	// defaultTrackingKeys is Redis's default of tracking-table-max-keys.
+	defaultTrackingKeys = 1_000_000
 	// claimBytes is what a claim takes beside its key, with its places in two maps.
 	claimBytes = 160
 )
