@@ -94,7 +94,7 @@ func TestALostConnectionFlushesTheClientsConcerned(t *testing.T) {
 	first, second := m.keyOn("c1", 0), m.keyOn("c2", 0)
 	concerned, other := m.tracked(""), m.tracked("")
 	other.want("GET "+second, "_\r\n")
-	for _, connection := range []string{"flags=t ", "name= "} { // those that read; the links, which have no name
+	for _, connection := range []string{"flags=t ", " name= "} { // those that read; the links, which have no name
 		m.awaitLinks()
 		concerned.want("GET "+first, "_\r\n")
 		m.direct[0].want("CLIENT SETNAME test", replyOK)
