@@ -94,6 +94,31 @@ func TestTheLastChangesOfADatabaseArrive(t *testing.T) {
 	}
 }
 
+// A key whose life ends during the copy is reported by the source, whose notifications count until the switch.
+func TestTheSourceExpiresKeysBeforeTheSwitch(t *testing.T) {
+	t.Parallel()
+	f := newWholeFleet(t, []int{1}, "--enable-debug-command", "yes", "--notify-keyspace-events", "Ex")
+	source := f.in("c1", 1)
+	const expired = "__keyevent@1__:expired"
+	f.do(source, "DEBUG SET-ACTIVE-EXPIRE 0")
+	// One subscription gets the messages of both kinds in their order.
+	messages := source.Subscribe(ctxb, expired)
+	defer messages.Close()
+	f.must(messages.SSubscribe(ctxb, topology.SwitchChannel))
+	for range 2 {
+		_, err := messages.Receive(ctxb)
+		f.must(err)
+	}
+	f.do(source, "SET timer 1 PX 1000")
+	c, goOn := f.pausedMove(1, testConfig())
+	time.Sleep(time.Second + time.Millisecond) // the key's whole life, since it was copied at the latest now
+	goOn()
+	f.ended(c)
+	if first, err := messages.ReceiveMessage(ctxb); err != nil || first.Channel != expired {
+		t.Errorf("the source's first message is %v, %v", first, err)
+	}
+}
+
 // P9: what cannot work is refused before anything is changed.
 func TestTheTrialOfADatabase(t *testing.T) {
 	t.Parallel()

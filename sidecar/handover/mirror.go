@@ -50,10 +50,11 @@ type mirrored struct {
 	transfer          *transfer
 	state             serverState // at the last check
 
-	mu      sync.Mutex // guards the following
-	streams map[string]struct{}
-	large   map[string]struct{} // keys that filled a batch alone when they were last copied
-	listed  int64               // keys in the ledger
+	mu       sync.Mutex // guards the following
+	streams  map[string]struct{}
+	large    map[string]struct{} // keys that filled a batch alone when they were last copied
+	expiring expiring
+	listed   int64 // keys in the ledger
 }
 
 // errConcluded says that a claim is final: the hand-over is over for this driver, one way or the other.
@@ -114,7 +115,7 @@ func (m *mirror) add(ctx context.Context, dest *destination, room *room) error {
 	at, h := place{dest.name, dest.db}, m.d.h
 	one := &mirrored{
 		destination: dest, originals: m.from, copies: dest.client,
-		streams: map[string]struct{}{}, large: map[string]struct{}{},
+		streams: map[string]struct{}{}, large: map[string]struct{}{}, expiring: expiring{},
 	}
 	var err error
 	if at.db > 0 {
@@ -301,6 +302,9 @@ func (m *mirror) catchUp(ctx context.Context, p pass) error {
 	if err != nil {
 		return err
 	}
+	for _, to := range m.targets {
+		to.expiring.addDue(changed, time.Now())
+	}
 	moving, _ := m.byTarget(slices.Collect(maps.Keys(changed)), m.databases...)
 	return m.copy(ctx, moving, p)
 }
@@ -361,6 +365,7 @@ func (m *mirror) account(to *mirrored, parcels []parcel, in pass) error {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	var carried int64
+	now := time.Now()
 	for _, p := range parcels {
 		switch p.outcome {
 		case copyNew:
@@ -378,6 +383,7 @@ func (m *mirror) account(to *mirrored, parcels []parcel, in pass) error {
 			}
 			m.changes.note(p.key)
 		}
+		to.expiring.note(p, now)
 		include(to.streams, p.key, p.kind == "stream")
 		include(to.large, p.key, p.bytes >= int64(m.d.c.cfg.BatchBytes))
 	}

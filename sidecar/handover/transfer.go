@@ -73,6 +73,7 @@ type parcel struct {
 	kind    string // its TYPE
 	how     string
 	at      int64  // the end of its life in ms since 1970, by the destination's clock; 0: none
+	life    int64  // what was left of it on the source, in ms
 	bytes   int64  // about how much memory it takes
 	value   string // by how: the payload, the string, or the name under which it is staged
 	outcome string
@@ -125,7 +126,8 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	for i := range n {
 		p, one := &parcels[i], reply[fields*i:]
 		p.kind, p.how, p.bytes, p.value = one[0], one[1], number(one[4]), one[5]
-		p.at = both.expiry(number(one[2]), number(one[3]))
+		p.life = number(one[2])
+		p.at = both.expiry(p.life, number(one[3]))
 	}
 	return n, nil
 }
