@@ -49,8 +49,9 @@ func parseCommand(fields []Value) (CommandInfo, error) {
 	l := &listing{name: f[0].Text, flags: textsOf(f[2]), categories: textsOf(f[6])}
 	c := CommandInfo{
 		Name: strings.ToLower(l.name), Arity: numberOf(f[1]), Tips: textsOf(f[7]), listing: l,
-		Flags: Flags(knownBits(l.flags, flagNames[:])), Categories: Categories(knownBits(l.categories, categoryNames[:])),
-		First: numberOf(f[3]), Last: numberOf(f[4]), Step: numberOf(f[5]),
+		Flags:      Flags(knownBits(l.flags, flagNames[:])),
+		Categories: Categories(knownBits(l.categories, categoryNames[:])),
+		First:      numberOf(f[3]), Last: numberOf(f[4]), Step: numberOf(f[5]),
 	}
 	for _, spec := range f[8].Elems {
 		c.KeySpecs = append(c.KeySpecs, parseKeySpec(spec).checked())
@@ -90,7 +91,8 @@ func parseKeySpec(v Value) KeySpec {
 // specByPosition is the key spec that First, Last and Step stand for.
 func (c *CommandInfo) specByPosition() KeySpec {
 	s := KeySpec{
-		Flags: KeyRW | KeyAccess | KeyUpdate, Begin: BeginIndex, Index: c.First, Find: FindRange, Last: c.Last, Step: c.Step,
+		Flags: KeyRW | KeyAccess | KeyUpdate,
+		Begin: BeginIndex, Index: c.First, Find: FindRange, Last: c.Last, Step: c.Step,
 	}
 	if c.Last >= 0 {
 		s.Last = max(c.Last-c.First, 0)

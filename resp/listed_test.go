@@ -24,8 +24,9 @@ func TestParsedCommandsAreWrittenAsTheServerDoes(t *testing.T) {
 				entries = []CommandInfo{c}
 			}
 			for _, e := range entries {
-				if !bytes.Contains(replies[0], e.AppendInfo(nil, 2)) || !bytes.Contains(replies[2], e.AppendInfo(nil, 3)) {
-					t.Errorf("the server does not list %q", e.AppendInfo(nil, 3))
+				two, three := e.AppendInfo(nil, 2), e.AppendInfo(nil, 3)
+				if !bytes.Contains(replies[0], two) || !bytes.Contains(replies[2], three) {
+					t.Errorf("the server does not list %q", three)
 				}
 			}
 		}
@@ -99,19 +100,22 @@ func TestKeysOfParsedCommands(t *testing.T) {
 		{"the second key is left out", entryOf(-1, "", 1, 2, 1), ClassMulti, false, "x a", "[1]"},
 		{"Redis 5", list(entryOf(2, "", 1, 1, 1).Elems[:6]...), ClassSingle, false, "x k", "[1]"},
 		{"no keys", entryOf(-1, "readonly", 0, 0, 0), ClassOther, false, "x a", "[]"},
-		{"a channel", entryOf(2, "", 1, 1, 1, specValue("not_key", atIndex(1), inRange(0, 1, 0))), ClassOther, false, "x c", "[]"},
+		{"a channel", entryOf(2, "", 1, 1, 1, specValue("not_key", atIndex(1), inRange(0, 1, 0))),
+			ClassOther, false, "x c", "[]"},
 		{"counted pairs", pairs, ClassMulti, false, "x 2 a 1 b 2 NX", "[2 4]"},
 		{"fewer pairs than counted", pairs, ClassMulti, false, "x 3 a 1 b 2", "bad"},
 		{"a keyword", stores, ClassMulti, false, "x a INTO b", "[1 3]"},
 		{"no keyword", stores, ClassMulti, false, "x a b", "[1]"},
 		{"a keyword at the end", stores, ClassMulti, false, "x a into", "[1]"},
-		{"a keyword from behind", entryOf(-2, "movablekeys", 0, 0, 0, specValue("RW", afterWord("K", -2), inRange(-1, 1, 0))),
+		{"a keyword from behind",
+			entryOf(-2, "movablekeys", 0, 0, 0, specValue("RW", afterWord("K", -2), inRange(-1, 1, 0))),
 			ClassMulti, false, "x k a k b", "[4]"},
 		{"said to be incomplete", entryOf(2, "", 1, 1, 1, specValue("incomplete", atIndex(1), inRange(0, 1, 0))),
 			ClassMulti, true, "x k", "[1]"},
 		{"found by a callback", entryOf(-2, "movablekeys", 1, 1, 1, one), ClassMulti, true, "x a b", "[1]"},
 		{"found by a callback alone", entryOf(-2, "movablekeys", 0, 0, 0), ClassMulti, true, "x a", "[]"},
-		{"unknown rule", entryOf(2, "", 0, 0, 0, specValue("RW", atIndex(1), rule("unknown"))), ClassMulti, true, "x k", "[]"},
+		{"unknown rule", entryOf(2, "", 0, 0, 0, specValue("RW", atIndex(1), rule("unknown"))),
+			ClassMulti, true, "x k", "[]"},
 		{"step 0", entryOf(2, "", 1, 1, 0), ClassMulti, true, "x k", "[]"},
 	} {
 		c := parseOne(t, test.entry)

@@ -69,7 +69,7 @@ const (
 	multiByKeys    multiMode = iota // queued for the server of its keys; newCommands refuses it if it has none
 	multiByChannel                  // in format 1 queued for the server of its channel, else as multiAnywhere
 	multiAnywhere                   // queued for the server that the other commands need
-	multiLocal                      // queued, and answered by the proxy at EXEC; run must be made by answer
+	multiLocal                      // queued, and answered by the proxy at EXEC; run must use answer or surveyor.ask
 	multiImmediate                  // not queued: it runs when it arrives
 	multiIfWhole                    // queued for the server of a whole database, and refused in a spread one
 	multiRefused

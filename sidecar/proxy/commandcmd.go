@@ -133,7 +133,7 @@ func filtersModules(listed *serverTable, args [][]byte) bool {
 	return false
 }
 
-// callsLearned reports whether args call a learned command, whose keys a server may know more of than its key specs say.
+// callsLearned reports whether args call a learned command, whose key specs may not tell all.
 func callsLearned(listed *serverTable, args [][]byte) bool {
 	return called(resp.Lookup(args[0]), args) == nil && called(listed.lookup(args[0]), args) != nil
 }

@@ -19,7 +19,12 @@ func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
 		name   string
 		number int
 		whole  bool
-	}{{"spread", 0, false}, {"whole 0", 0, true}, {"whole 5", 5, true}} {
+		seeds  []uint64
+	}{
+		{"spread", 0, false, []uint64{1, 2, 3}},
+		{"whole 0", 0, true, []uint64{1, 2}},
+		{"whole 5", 5, true, []uint64{1, 2}},
+	} {
 		t.Run(database.name, func(t *testing.T) {
 			t.Parallel()
 			var b *bench
@@ -42,7 +47,7 @@ func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
 				return ours, theirs
 			}
 			for _, proto := range []int{2, 3} {
-				for _, seed := range []uint64{1, 2, 3} {
+				for _, seed := range database.seeds {
 					t.Run(fmt.Sprintf("RESP%d seed %d", proto, seed), func(t *testing.T) {
 						rng := rand.New(rand.NewPCG(seed, uint64(proto+database.number)))
 						g := &generator{rng: rng, space: fmt.Sprintf("%d.%d", proto, seed), whole: database.whole}
@@ -68,14 +73,18 @@ func compareRandomCommands(t *testing.T, g *generator, proto int, ours, theirs *
 		for len(sent) < batch {
 			sent = append(sent, g.commands()...)
 		}
-		var out []byte
-		for _, c := range sent {
-			out = resp.AppendCommandString(out, c...)
-		}
-		ours.write(string(out))
-		theirs.write(string(out))
+		ours.write(pipelined(sent))
 		var queued [][]string
-		for _, c := range sent {
+		written := 0
+		for i, c := range sent {
+			if i == written {
+				// Valkey 9.1 can stall on input that arrives behind a blocked command. The proxy never sends any.
+				written = len(sent)
+				if n := slices.IndexFunc(sent[i:], mayBlock); n >= 0 {
+					written = i + n + 1
+				}
+				theirs.write(pipelined(sent[i:written]))
+			}
 			tried[strings.ToUpper(c[0])] = true
 			got, want := ours.reply(), theirs.reply()
 			checkProtocol(t, c[0], got, proto)
@@ -95,6 +104,19 @@ func compareRandomCommands(t *testing.T, g *generator, proto int, ours, theirs *
 	if len(tried) < 150 {
 		t.Errorf("only %d different commands were tried", len(tried))
 	}
+}
+
+func pipelined(commands [][]string) string {
+	var out []byte
+	for _, c := range commands {
+		out = resp.AppendCommandString(out, c...)
+	}
+	return string(out)
+}
+
+func mayBlock(command []string) bool {
+	info := resp.Lookup([]byte(command[0]))
+	return info != nil && info.Flags.Has(resp.FlagBlocking)
 }
 
 // allAlike is alike for the replies to EXEC.

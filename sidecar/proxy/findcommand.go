@@ -135,7 +135,8 @@ func (w *worker) relearn(o *offer) {
 	for _, i := range o.servers {
 		p := processOf(&o.topology.Caches[i])
 		reply := o.known.replies[p]
-		if since := time.Duration(w.now - reply.at); since >= relearnAfter || reply.table == nil && since >= retryAfter {
+		age := time.Duration(w.now - reply.at)
+		if age >= relearnAfter || reply.table == nil && age >= retryAfter {
 			w.server.commands.learner.ask(w, p, o.known)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,7 +27,8 @@ type toyFleet struct {
 func withToys(t *testing.T, whole map[int]string, loaded ...string) *toyFleet {
 	t.Helper()
 	f := &toyFleet{&motion{carrier: &testCarrier{wires: map[string]*wire{}}}, filepath.Join(t.TempDir(), "toy.so")}
-	if out, err := exec.Command("cc", "-shared", "-fPIC", "-o", f.module, "testdata/module/toy.c").CombinedOutput(); err != nil {
+	compile := exec.Command("cc", "-shared", "-fPIC", "-o", f.module, "testdata/module/toy.c")
+	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("compiling the module: %v\n%s", err, out)
 	}
 	var servers []*realredis.Server
@@ -57,10 +59,11 @@ func withToys(t *testing.T, whole map[int]string, loaded ...string) *toyFleet {
 }
 
 // asked returns how often a server has run COMMAND.
-func (f *toyFleet) asked(server string) string {
+func (f *toyFleet) asked(server string) int {
 	_, rest, _ := strings.Cut(f.serverOf(server).do("INFO commandstats"), "cmdstat_command:calls=")
 	calls, _, _ := strings.Cut(rest, ",")
-	return calls
+	n, _ := strconv.Atoi(calls) // there is no such line before the first call
+	return n
 }
 
 // ageReplies makes what the servers have said old enough to be renewed.
@@ -133,7 +136,9 @@ func TestLearnedCommandsInASpreadDatabase(t *testing.T) {
 	t.Run("a blocking command holds up no other client", func(t *testing.T) {
 		id := strings.Trim(w.do("CLIENT ID"), ":\r\n")
 		w.send("TOY.BLOCK " + one + " 0")
-		eventually(t, "it waits", func() bool { return strings.Contains(direct.do("INFO clients"), "blocked_clients:1") })
+		eventually(t, "blocked", func() bool {
+			return strings.Contains(direct.do("INFO clients"), "blocked_clients:1")
+		})
 		for range f.server.workers {
 			f.dial().want("TOY.GET "+one, bulk("1"))
 		}
@@ -184,7 +189,8 @@ func TestLearnedCommandsInASpreadDatabase(t *testing.T) {
 		f.drain("c1")
 		f.handOver()
 		eventually(t, "the loops have heard", func() bool {
-			return !slices.Contains(onLoops(f.server, func(w *worker) bool { return w.route([]byte(one)).server == 1 }), false)
+			heard := onLoops(f.server, func(w *worker) bool { return w.route([]byte(one)).server == 1 })
+			return !slices.Contains(heard, false)
 		})
 		w.want("TOY.GET "+one, bulk("later"))
 		queued.want("EXEC", "*1\r\n"+bulk("there"))
@@ -202,8 +208,8 @@ func TestCommandShowsLearnedCommands(t *testing.T) {
 		direct.do(hello)
 		for _, call := range []string{
 			"COUNT", "INFO toy.set TOY.LAST toy.box|get none get zrank", "DOCS toy.set", "GETKEYS TOY.MSET a 1 b 2",
-			"GETKEYS TOY.LAST a b", "GETKEYSANDFLAGS TOY.GET a", "GETKEYS TOY.SIZE a", "GETKEYS TOY.NONE a", "GETKEYS GET",
-			"GETKEYS EVAL s 0", "GETKEYS LMPOP 0 k LEFT", "GETKEYS ZRANK z a WITHSCORE",
+			"GETKEYS TOY.LAST a b", "GETKEYSANDFLAGS TOY.GET a", "GETKEYS TOY.SIZE a", "GETKEYS TOY.NONE a",
+			"GETKEYS GET", "GETKEYS EVAL s 0", "GETKEYS LMPOP 0 k LEFT", "GETKEYS ZRANK z a WITHSCORE",
 		} {
 			w.want("COMMAND "+call, direct.do("COMMAND "+call))
 		}
@@ -221,7 +227,8 @@ func TestCommandShowsLearnedCommands(t *testing.T) {
 		if err != nil || fmt.Sprintf(":%d\r\n", len(all.Elems)) != direct.do("COMMAND COUNT") {
 			t.Errorf("COMMAND has %d entries, %v", len(all.Elems), err)
 		}
-		w.wantAll("MULTI", replyOK, "COMMAND GETKEYS TOY.MSET a 1 b 2", replyQueued, "EXEC", "*1\r\n*2\r\n"+bulk("a")+bulk("b"))
+		w.wantAll("MULTI", replyOK, "COMMAND GETKEYS TOY.MSET a 1 b 2", replyQueued,
+			"EXEC", "*1\r\n*2\r\n"+bulk("a")+bulk("b"))
 	}
 }
 
@@ -266,8 +273,8 @@ func TestAModuleThatIsLoadedLaterIsLearned(t *testing.T) {
 			w.wantPrefix("TOY.GET k", "-ERR unknown command 'TOY.GET'")
 		}
 	}
-	if calls, most := f.asked("c1"), fmt.Sprint(1+int(time.Since(began)/relearnAfter)); calls == "" || len(calls) > 1 || calls > most {
-		t.Errorf("the server was asked %s times, want %s at most", calls, most)
+	if calls, most := f.asked("c1"), 1+int(time.Since(began)/relearnAfter); calls < 1 || calls > most {
+		t.Errorf("the server was asked %d times, want 1 to %d", calls, most)
 	}
 	f.direct[0].want("MODULE LOAD "+f.module, replyOK)
 	f.ageReplies()
@@ -298,7 +305,7 @@ func TestLearnedCommandsInWholeDatabases(t *testing.T) {
 		for i, call := range []string{"TOY.BLOCK a 0", "TOY.IDLE a 0"} {
 			f.in(db).send(call)
 			blocked := fmt.Sprint("blocked_clients:", 2*db+i+1)
-			eventually(t, call+" waits", func() bool { return strings.Contains(f.direct[0].do("INFO clients"), blocked) })
+			eventually(t, call, func() bool { return strings.Contains(f.direct[0].do("INFO clients"), blocked) })
 			for range f.server.workers {
 				f.in(db).want("GET a", bulk("1"))
 			}
@@ -383,29 +390,52 @@ func TestAChangedArityIsLearned(t *testing.T) {
 	}
 }
 
+func TestAnArityThatOnlySomeServersHave(t *testing.T) {
+	t.Parallel()
+	var caches []topology.Cache
+	for i, arity := range []int{-3, 3} {
+		zrank := *resp.Lookup([]byte("zrank"))
+		zrank.Arity = arity
+		s := fake(t, func(args []string) string {
+			if args[0] == "COMMAND" {
+				return string(zrank.AppendInfo([]byte("*1\r\n"), 2))
+			}
+			return ""
+		})
+		caches = append(caches, topology.Cache{Name: fmt.Sprint("c", i+1), Addr: s.addr, Weight: 1, RunID: fakeRunID})
+	}
+	w := startBefore(t, caches, nil).dial()
+	w.want("ZRANK z a WITHSCORE", missingOn("ZRANK with this number of arguments", "c2"))
+	w.want("ZRANK z a", replyOK)
+	w.wantPrefix("COMMAND INFO zrank", "*1\r\n*10\r\n"+bulk("zrank")+":3\r\n")
+}
+
 func TestReachOfLearnedCommands(t *testing.T) {
-	const module = resp.FlagModule
-	key := []resp.KeySpec{{Begin: resp.BeginIndex, Index: 1, Find: resp.FindRange, Step: 1}}
+	const module, write, read = resp.FlagModule, resp.FlagWrite, resp.FlagReadonly
 	for _, test := range []struct {
-		info resp.CommandInfo
-		want reach
+		name       string
+		flags      resp.Flags
+		categories resp.Categories
+		class      resp.Class
+		want       reach
 	}{
-		{resp.CommandInfo{Name: "hexpire", Flags: resp.FlagWrite, Class: resp.ClassSingle, KeySpecs: key}, reachByKeys},
-		{resp.CommandInfo{Name: "object|new", Class: resp.ClassSingle, KeySpecs: key}, reachByKeys},
-		{resp.CommandInfo{Name: "x.callback", Flags: module | resp.FlagMovablekeys, Class: resp.ClassMulti}, reachWhole},
-		{resp.CommandInfo{Name: "ft.search", Flags: module | resp.FlagReadonly}, reachWhole},
-		{resp.CommandInfo{Name: "ft.dropindex", Flags: module | resp.FlagWrite, Categories: resp.CategoryDangerous}, reachWhole},
-		{resp.CommandInfo{Name: "ft.config", Flags: module | resp.FlagReadonly, Categories: resp.CategoryAdmin}, reachNowhere},
-		{resp.CommandInfo{Name: "trimslots", Flags: resp.FlagWrite, Categories: resp.CategoryDangerous}, reachNowhere},
-		{resp.CommandInfo{Name: "waitaof", Flags: resp.FlagBlocking, Categories: resp.CategoryConnection}, reachNowhere},
-		{resp.CommandInfo{Name: "x.listen", Flags: resp.FlagPubsub, Class: resp.ClassSingle, KeySpecs: key}, reachNowhere},
-		{resp.CommandInfo{Name: "x.watch", Categories: resp.CategoryTransaction, Class: resp.ClassSingle}, reachNowhere},
-		{resp.CommandInfo{Name: "function|new", Flags: resp.FlagWrite}, reachNowhere},
-		{resp.CommandInfo{Name: "hotkeys|start", Flags: resp.FlagAdmin}, reachNowhere},
-		{resp.CommandInfo{Name: "hotkeys|help"}, reachAnyServer},
+		{"hexpire", write, 0, resp.ClassSingle, reachByKeys},
+		{"object|new", 0, 0, resp.ClassSingle, reachByKeys},
+		{"x.callback", module | resp.FlagMovablekeys, 0, resp.ClassMulti, reachWhole},
+		{"ft.search", module | read, 0, resp.ClassOther, reachWhole},
+		{"ft.dropindex", module | write, resp.CategoryDangerous, resp.ClassOther, reachWhole},
+		{"ft.config", module | read, resp.CategoryAdmin, resp.ClassOther, reachNowhere},
+		{"trimslots", write, resp.CategoryDangerous, resp.ClassOther, reachNowhere},
+		{"waitaof", resp.FlagBlocking, resp.CategoryConnection, resp.ClassOther, reachNowhere},
+		{"x.listen", resp.FlagPubsub, 0, resp.ClassSingle, reachNowhere},
+		{"x.watch", 0, resp.CategoryTransaction, resp.ClassSingle, reachNowhere},
+		{"function|new", write, 0, resp.ClassOther, reachNowhere},
+		{"hotkeys|start", resp.FlagAdmin, 0, resp.ClassOther, reachNowhere},
+		{"hotkeys|help", 0, 0, resp.ClassOther, reachAnyServer},
 	} {
-		if got := reachOf(&test.info); got != test.want {
-			t.Errorf("%s: %d, want %d", test.info.Name, got, test.want)
+		info := resp.CommandInfo{Name: test.name, Flags: test.flags, Categories: test.categories, Class: test.class}
+		if got := reachOf(&info); got != test.want {
+			t.Errorf("%s: %d, want %d", test.name, got, test.want)
 		}
 	}
 }

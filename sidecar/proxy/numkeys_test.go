@@ -12,7 +12,8 @@ import (
 func badKeyCounts() []string {
 	calls := []string{
 		"XREAD COUNT 1 a", "XREAD STREAMS {1}a {1}b 0", "XREAD COUNT 1 STREAMS a", "XREAD BLOCK 0 STREAMS a",
-		"XREADGROUP GROUP g c NOACK a b", "XREADGROUP GROUP g c BLOCK 0 STREAMS a", "EVAL s -1", "EVAL s x", "FCALL f 1",
+		"XREADGROUP GROUP g c NOACK a b", "XREADGROUP GROUP g c BLOCK 0 STREAMS a",
+		"EVAL s -1", "EVAL s x", "FCALL f 1",
 	}
 	for info := range withSubcommands(resp.Commands()) {
 		for _, spec := range info.KeySpecs {
@@ -40,7 +41,8 @@ func TestABadNumberOfKeysFailsAsInRedis(t *testing.T) {
 	for _, call := range calls {
 		// Such a call ties a transaction to no server, wherever it stands.
 		for _, c := range []string{
-			call, "MULTI", call, "EXEC", "MULTI", call, "INCR {1}n", call, "EXEC", "WATCH {1}n", call, "MULTI", call, "EXEC",
+			call, "MULTI", call, "EXEC", "MULTI", call, "INCR {1}n", call, "EXEC",
+			"WATCH {1}n", call, "MULTI", call, "EXEC",
 		} {
 			if got, want := w.do(c), direct.do(c); got != want {
 				t.Fatalf("%s, with %s: %q, want %q", c, call, got, want)

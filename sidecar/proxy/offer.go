@@ -63,8 +63,8 @@ func newOffer(k *knowledge, t *topology.Topology, servers []uint16) *offer {
 }
 
 // find returns the treatment of a call that the built-in table does not accept; nil if no server accepts it either. If
-// only some do, or they do not agree on its keys, it also returns the refusal. A server that could not be asked does not
-// count: its keys cannot be served anyway.
+// only some do, or they do not agree on its keys, it also returns the refusal. A server that could not be asked does
+// not count: its keys cannot be served anyway.
 func (o *offer) find(args [][]byte) (*learnedCommand, error) {
 	var found *learnedCommand
 	var lacking, differing []uint16
@@ -93,7 +93,8 @@ func (o *offer) find(args [][]byte) (*learnedCommand, error) {
 		what += " with this number of arguments"
 	}
 	return found, resp.Refusal(fmt.Sprintf(
-		"ERR %s is not offered by ringside until all cache servers have it; it is missing on %s", what, o.names(lacking)))
+		"ERR %s is not offered by ringside until all cache servers have it; it is missing on %s",
+		what, o.names(lacking)))
 }
 
 // names lists servers for a refusal.
