@@ -154,6 +154,19 @@ func TestADisposableServerComesBackWithItsDatabase(t *testing.T) {
 	}
 }
 
+func TestADatabaseThatALostTopologyHasMovedIsFound(t *testing.T) {
+	t.Parallel()
+	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t)}}
+	c.start(t, 1, "databases: [{ number: 1, server: c1 }]\n")
+	plantKeys(t, c.redis[1], 1, 5)
+	const lostEpoch = 9
+	c.sidecars[0].feed.OnEpoch(lostEpoch)
+	c.eventually(t, "it is overtaken", func(s *Sidecar) bool { return s.topology.Current().Epoch > lostEpoch })
+	if got := placedOn(c.sidecars[0], 1); got != "c2" {
+		t.Errorf("database 1 is on %q, and its keys are on c2", got)
+	}
+}
+
 func TestKeyspaceEventsOutliveARestart(t *testing.T) {
 	t.Parallel()
 	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t, "--rename-command", "CONFIG", "")}}

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"ringside/ring"
 )
@@ -147,14 +149,23 @@ func (t *Topology) mayMove(n int) error {
 		return t.MayCarry()
 	}
 	if c := &t.Caches[t.databaseOf[n]]; !c.present() {
-		return awayWithDatabase(c.Name, n)
+		return t.awayWithDatabases(c.Name)
 	}
 	return cmp.Or(t.adoptedFirst(), t.settledFirst())
 }
 
-func awayWithDatabase(name string, n int) error {
-	return refuse("cache server %s is away and holds database %d: bring it back, or give the database up with "+
-		"`ringside cache remove %[1]s --lose-keys`", name, n)
+// awayWithDatabases names all whole databases of a server, because the cure gives up all of them.
+func (t *Topology) awayWithDatabases(name string) error {
+	var numbers []string
+	for _, n := range t.DatabasesOn(name) {
+		numbers = append(numbers, strconv.Itoa(n))
+	}
+	noun, object := "database", "the database"
+	if len(numbers) > 1 {
+		noun, object = "databases", "them"
+	}
+	return refuse("cache server %s is away and holds %s %s: bring it back, or give %s up with "+
+		"`ringside cache remove %[1]s --lose-keys`", name, noun, strings.Join(numbers, ", "), object)
 }
 
 // move is assign as part of a planned change, which Cancel can take back.
@@ -169,7 +180,7 @@ func (t *Topology) evacuate(i int, offers map[string]Offer, leaving bool) (*Topo
 	name := t.Caches[i].Name
 	numbers := t.DatabasesOn(name)
 	if !t.Caches[i].present() {
-		return nil, awayWithDatabase(name, numbers[0])
+		return nil, t.awayWithDatabases(name)
 	}
 	if err := t.MayCarry(); err != nil {
 		return nil, err

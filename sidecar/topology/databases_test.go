@@ -86,6 +86,8 @@ func TestRefusedChangesOfDatabases(t *testing.T) {
 	wantRefused(t, "still being carried out")(must(top.MoveDatabase(1, "c1")).MoveDatabase(2, "c1"))
 	wantRefused(t, "cache adopt")(must(BeginAdoption(top)).MoveDatabase(1, "c1"))
 	wantRefused(t, "no other active server")(DrainCacheAmong(top, "q", map[string]Offer{"c1": {Databases: 2}}))
+	both := completed(t, must(MarkDown(must(top.PlaceDatabase(7, "q")), []string{"q"})))
+	wantRefused(t, "holds databases 2, 7: bring it back, or give them up")(RemoveCache(both, "q"))
 	for _, name := range []string{"c2", "q"} { // c2 is given up, q is kept
 		away := completed(t, must(MarkDown(top, []string{name})))
 		n := away.DatabasesOn(name)[0]

@@ -125,7 +125,8 @@ func (w *walk) check(was *Topology, n int) {
 	if by >= 0 {
 		served = t.Handovers[by].From
 	}
-	if before, old := ends(was, n); old >= 0 && by >= 0 && was.Handovers[old].Since == t.Handovers[by].Since && before != server {
+	before, old := ends(was, n)
+	if old >= 0 && by >= 0 && was.Handovers[old].Since == t.Handovers[by].Since && before != server {
 		w.failf("unit %d has changed its destination under a hand-over", n)
 	}
 	whole := slices.Contains(was.DatabasesOn(holder), n)

@@ -102,7 +102,8 @@ func TestReportAndProblems(t *testing.T) {
 	moving := must(whole.MoveDatabase(1, "c3"))
 	draining := must(topology.DrainCache(whole, "c2"))
 	draining = must(topology.LoseCache(draining, "c1"))
-	draining = must(topology.Conclude(draining, []topology.Outcome{{Handover: draining.Handovers[0], Cancelled: true}}, true))
+	cancelled := []topology.Outcome{{Handover: draining.Handovers[0], Cancelled: true}}
+	draining = must(topology.Conclude(draining, cancelled, true))
 	for name, test := range map[string]struct {
 		top          *topology.Topology
 		survey       string
@@ -124,11 +125,13 @@ func TestReportAndProblems(t *testing.T) {
 	} {
 		survey := surveyOf(test.survey)
 		r := survey.Report(test.top)[test.n]
-		if r.State != test.state || r.Server != test.server || r.From != test.from || len(r.Keys) != len(survey.WithKeys(test.n)) {
+		if r.State != test.state || r.Server != test.server || r.From != test.from ||
+			len(r.Keys) != len(survey.WithKeys(test.n)) {
 			t.Errorf("%s: %+v", name, r)
 		}
 		problems := strings.Join(survey.Problems(test.top), "\n")
-		if (problems == "") != (test.problem == "") || !strings.Contains(problems, test.problem) || strings.Contains(problems, "%!") {
+		if (problems == "") != (test.problem == "") || !strings.Contains(problems, test.problem) ||
+			strings.Contains(problems, "%!") {
 			t.Errorf("%s: problems %q, want %q", name, problems, test.problem)
 		}
 	}
@@ -136,7 +139,9 @@ func TestReportAndProblems(t *testing.T) {
 
 func TestASuccessorOfALostTopologyFollowsTheKeys(t *testing.T) {
 	outdated := onPaper(t, topology.Database{Number: 1, Server: "c2"})
-	for survey, want := range map[string]string{"...": "c2", ".k.": "c2", "..k": "c3", ".kk": "c2", "k.k": "c2", ".?k": "c2"} {
+	for survey, want := range map[string]string{
+		"...": "c2", ".k.": "c2", "..k": "c3", ".kk": "c2", "k.k": "c2", ".?k": "c2",
+	} {
 		next := changer(t)(topology.SucceedWith(outdated, topology.Marker{Epoch: 9}, surveyOf(survey).Elsewhere(outdated)))
 		if got := serverOf(next, 1); got != want || next.DatabaseHandover(1) >= 0 {
 			t.Errorf("%s: it is on %s, want %s; hand-over %d", survey, got, want, next.DatabaseHandover(1))

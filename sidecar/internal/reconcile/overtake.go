@@ -35,5 +35,11 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 	if lost.Epoch = heard; t.OtherRing(lost) {
 		r.Log.Warn(RingLost)
 	}
-	return r.commit(ctx, p, t, "overtake", nil, func() (*topology.Topology, error) { return topology.Succeed(t, lost) })
+	moved := r.MovedDatabases(ctx, t)
+	for n, server := range moved {
+		r.Log.Warn("the lost topology seems to have moved a database: it is served where its keys are",
+			"database", n, "server", server)
+	}
+	succeed := func() (*topology.Topology, error) { return topology.SucceedWith(t, lost, moved) }
+	return r.commit(ctx, p, t, "overtake", nil, succeed)
 }
