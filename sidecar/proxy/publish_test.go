@@ -50,7 +50,8 @@ func TestMessagesKeepTheirOrderAcrossChannels(t *testing.T) {
 		if i%10 == 9 {
 			command, message, channel = "SPUBLISH ", "smessage", "s"
 		}
-		commands, messages = append(commands, command+channel+" "+text), append(messages, event(2, message, channel, text))
+		commands = append(commands, command+channel+" "+text)
+		messages = append(messages, event(2, message, channel, text))
 	}
 	for db := range 3 {
 		m.in(db).send(commands...)
@@ -97,7 +98,9 @@ func TestAMessageWaitsForTheWritesBeforeIt(t *testing.T) {
 	w.do("GET " + key)
 	direct.want("CLIENT PAUSE 600000 WRITE", replyOK)
 	w.send("SET "+key+" v", "PUBLISH news x")
-	m.eventually("the write waits", func() bool { return strings.Contains(direct.do("INFO clients"), "blocked_clients:1") })
+	m.eventually("the write waits", func() bool {
+		return strings.Contains(direct.do("INFO clients"), "blocked_clients:1")
+	})
 	listener.expectOnly()
 	direct.want("CLIENT UNPAUSE", replyOK)
 	listener.expect(event(2, "message", "news", "x"))
@@ -122,8 +125,8 @@ func TestMessagesOfScriptsAndTransactionsComeOnce(t *testing.T) {
 				came()
 				w.want("GET "+key, bulk("v"))
 			}
-			w.wantAll("MULTI", replyOK, "PUBLISH "+channel+" x", replyQueued, "PUBLISH rs:x x", refusalOf(errOurChannel),
-				"EXEC", refusalOf(errExecAbort))
+			w.wantAll("MULTI", replyOK, "PUBLISH "+channel+" x", replyQueued,
+				"PUBLISH rs:x x", refusalOf(errOurChannel), "EXEC", refusalOf(errExecAbort))
 			w.wantAll("MULTI", replyOK, "PUBLISH "+channel+" x", replyQueued, "EXEC", "*1\r\n:2\r\n")
 			came()
 		}
@@ -149,8 +152,9 @@ func TestSubscribersInTransactionsAndOwnMessagesAsInRedis(t *testing.T) {
 	for _, addr := range []string{realredis.T(t).Addr(), m.addr} {
 		w, other := dial(t, addr), dial(t, addr)
 		w.do("HELLO 3")
-		w.wantAll("MULTI", replyOK, "SUBSCRIBE a", replyQueued, "PSUBSCRIBE p*", replyQueued, "SSUBSCRIBE s", replyQueued,
-			"EXEC", "*3\r\n"+event(3, "subscribe", "a", ":1")+event(3, "psubscribe", "p*", ":2")+refusalOf(errShardInMulti))
+		w.wantAll("MULTI", replyOK, "SUBSCRIBE a", replyQueued, "PSUBSCRIBE p*", replyQueued, "EXEC",
+			"*2\r\n"+event(3, "subscribe", "a", ":1")+event(3, "psubscribe", "p*", ":2"))
+		w.wantAll("MULTI", replyOK, "SSUBSCRIBE s", replyQueued, "EXEC", "*1\r\n"+refusalOf(errShardInMulti))
 		other.want("PUBLISH a x", ":1\r\n")
 		w.expect(event(3, "message", "a", "x"))
 		// Redis 7.0 sends a client's own message before the reply, and later versions after it.
@@ -216,6 +220,38 @@ func TestAnotherServerStandsInForPublishers(t *testing.T) {
 	w.wantPrefix("PUBLISH news x", "-CACHEDOWN c")
 	w.wantPrefix("SUBSCRIBE news", "-CACHEDOWN c")
 	w.want("PING", "+PONG\r\n")
+}
+
+// Once a silent server has timed out, neither publishers nor subscribers wait for it again.
+func TestASilentServerIsPassedOver(t *testing.T) {
+	t.Parallel()
+	m := withDatabases(t, nil)
+	listener, w := m.listening("SUBSCRIBE news"), m.dial()
+	w.want("PUBLISH other x", ":0\r\n")
+	server, _ := m.publishing()
+	if err := m.caches[m.holder.Current().CacheIndex(server)].Pause(); err != nil {
+		t.Fatal(err)
+	}
+	onLoops(m.server, func(w *worker) struct{} {
+		timeOut := func(u *upstream) {
+			if u.name == server && u.conn != nil {
+				u.giveUp(errReplyTimeout)
+			}
+		}
+		for _, u := range w.upstreams {
+			timeOut(u)
+		}
+		for _, f := range w.hub.feeds {
+			timeOut(f.up)
+		}
+		return struct{}{}
+	})
+	listener.want("SUBSCRIBE more", event(2, "subscribe", "more", ":2"))
+	w.want("PUBLISH more x", ":1\r\n")
+	listener.expectOnly(event(2, "message", "more", "x"))
+	if n := m.server.gather().upstreamTimeouts; n > 0 {
+		t.Errorf("%d further timeouts were waited for", n)
+	}
 }
 
 // announce does on a server what the driver of the hand-over does.

@@ -147,7 +147,8 @@ func countPatterns(_ *worker, _ []*upstream, replies []resp.Value, done func([]b
 
 func countReceivers(sc scope, channel string) pubsubCombiner {
 	return func(_ *worker, servers []*upstream, replies []resp.Value, done func([]byte)) {
-		servers[0].addTallies(replies[0].Int, sc, channel, sc == channelScope, func(n int64) { done(resp.AppendInt(nil, n)) })
+		counted := func(n int64) { done(resp.AppendInt(nil, n)) }
+		servers[0].addTallies(replies[0].Int, sc, channel, sc == channelScope, counted)
 	}
 }
 

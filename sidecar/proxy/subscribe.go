@@ -73,8 +73,8 @@ func subscribe(sc scope) handler {
 		}
 		subs := &cl.needSession().subs
 		// Messages that are under way for other clients were published too early for this one.
-		shared := slices.ContainsFunc(cmd.Args[1:], func(name []byte) bool { return w.hub.topics[sc][string(name)] != nil })
-		if (shared || subs.catchUp != nil) && !w.caughtUp(cl) {
+		shared := func(name []byte) bool { return w.hub.topics[sc][string(name)] != nil }
+		if (subs.catchUp != nil || slices.ContainsFunc(cmd.Args[1:], shared)) && !w.caughtUp(cl) {
 			return false
 		}
 		reply, added, err := cl.addTopics(sc, cmd.Args[1:], nil)

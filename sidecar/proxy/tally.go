@@ -90,7 +90,8 @@ func (u *upstream) addTallies(counted int64, sc scope, channel string, patterns 
 			done(counted + sum)
 			return
 		}
-		u.query([]string{"PUBSUB", "SHARDCHANNELS", tallyPrefix + subscribeWords[patternScope] + ":*"}, func(v resp.Value) {
+		all := tallyPrefix + subscribeWords[patternScope] + ":*"
+		u.query([]string{"PUBSUB", "SHARDCHANNELS", all}, func(v resp.Value) {
 			var matching []string
 			for _, e := range v.Elems {
 				if pattern, _ := parseTally(e.Text); matchGlob(pattern, channel) {

@@ -103,6 +103,23 @@ func (w *wire) skipTo(frame string) {
 	}
 }
 
+func TestClientsThatHaveGoneAreNotCounted(t *testing.T) {
+	t.Parallel()
+	m := withDatabases(t, nil)
+	var all []*wire
+	for range 4 * lanes {
+		all = append(all, m.listening("SUBSCRIBE news"))
+	}
+	asker := m.dial()
+	for i, w := range all {
+		w.conn.Close()
+		m.eventually("one less", func() bool { return asker.do("PUBSUB NUMSUB news") == numSub("news", len(all)-i-1) })
+	}
+	m.eventually("nothing is left", func() bool {
+		return m.direct[0].do("PUBSUB SHARDCHANNELS "+tallyPrefix+"*") == "*0\r\n"
+	})
+}
+
 func TestAScriptCountsTheClientsOfTheLanes(t *testing.T) {
 	t.Parallel()
 	m := withDatabases(t, map[int]string{1: "c2"})
