@@ -53,7 +53,7 @@ func TestSubscriptionsAnswerAsOneRedis(t *testing.T) {
 			replies int
 		}{
 			{"UNSUBSCRIBE", 1}, {"PUNSUBSCRIBE x", 1}, {"SUNSUBSCRIBE", 1}, {"SUBSCRIBE", 1}, {"SUBSCRIBE a b c a", 4}, {"PING", 1}, {"PING x", 1}, {"PING x y", 1},
-			{"GET a", 1}, {"NOSUCH", 1}, {"GET", 1}, {"EXEC", 1}, {"MULTI", 1}, {"PSUBSCRIBE n* m?", 2}, {"SSUBSCRIBE s1 s2", 2}, {"UNSUBSCRIBE b none", 2}, {"SUNSUBSCRIBE s1", 1},
+			{"GET a", 1}, {"NOSUCH x", 1}, {"GET", 1}, {"EXEC", 1}, {"MULTI", 1}, {"PSUBSCRIBE n* m?", 2}, {"SSUBSCRIBE s1 s2", 2}, {"UNSUBSCRIBE b none", 2}, {"SUNSUBSCRIBE s1", 1},
 			{"PUNSUBSCRIBE", 2}, {"UNSUBSCRIBE a c", 2}, {"CLIENT GETNAME", 1}, {"SUNSUBSCRIBE", 1}, {"CLIENT GETNAME", 1}, {"SUBSCRIBE a", 1}, {"RESET", 1}, {"PING", 1},
 			{"SUBSCRIBE a", 1}, {"PUBLISH", 1}, {"UNSUBSCRIBE", 1}, {"DISCARD", 1},
 		} {

@@ -19,7 +19,9 @@ import (
 // only if the server's own count is at least lanes, so only then is it asked for.
 
 const (
-	lanes = 8
+	// lanes is not 8: Valkey 9.1 answers PUBSUB NUMSUB with a memory address while it resizes a channel's table of
+	// subscribers, which the eighth begins and only further ones complete.
+	lanes = 7
 	// tallyBits bounds the clients of one topic that one worker has counted.
 	tallyBits   = 16
 	tallyPrefix = cache.Prefix + "tally:"
