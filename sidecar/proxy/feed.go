@@ -221,15 +221,13 @@ func (f *feed) announced(text string) {
 		return
 	}
 	f.owners.reach(a)
-	for _, source := range f.hub.feeds {
-		if source != f && source.key.name == a.From && source.delivers() && source.up.ready {
-			f.waitFor++
-			source.ping(func(error) {
-				if f.waitFor--; f.waitFor == 0 {
-					f.flush()
-				}
-			})
-		}
+	if source := f.hub.delivering(a.From); source != nil && source != f {
+		f.waitFor++
+		source.ping(func(error) {
+			if f.waitFor--; f.waitFor == 0 {
+				f.flush()
+			}
+		})
 	}
 }
 

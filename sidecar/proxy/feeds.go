@@ -38,6 +38,16 @@ func (h *hub) connect() {
 	}
 }
 
+// delivering returns the feed by which a server's messages come now, or nil.
+func (h *hub) delivering(server string) *feed {
+	for _, f := range h.feeds {
+		if f.key.name == server && f.delivers() && f.up.ready {
+			return f
+		}
+	}
+	return nil
+}
+
 // barrier is a round trip on the feeds. When it is passed, the servers have executed the commands that were posted
 // before it, and the messages that they had published by then have been delivered.
 type barrier struct {

@@ -145,14 +145,46 @@ func (p *publishing) replied(w *worker, u *upstream, _ int32, frame []byte) {
 	u.addTallies(n, p.scope, p.channel, p.scope == channelScope, func(n int64) { p.finish(w, n) })
 }
 
-// finish answers with the number of receivers. A client that gets its own message gets it first, as from Redis 7.0.
+// finish answers with the number of receivers.
 func (p *publishing) finish(w *worker, receivers int64) {
-	if cl := p.request.client; cl != nil && cl.isSubscribed() {
-		w.hub.barrier(func(*barrier) { w.finish(p.request, resp.AppendInt(nil, receivers)) })
-		return
+	switch cl := p.request.client; {
+	case cl != nil && cl.ordering && cl.tail == p.request && w.publishesByChannel():
+		// The client's next command may publish on another server, whose feed could be read first.
+		w.afterDelivery(p.via.name, func() { p.answer(w, receivers) })
+	case cl != nil && cl.isSubscribed():
+		// A client that gets its own message gets it before the reply, as from Redis 7.0.
+		w.hub.barrier(func(*barrier) { p.answer(w, receivers) })
+	default:
+		p.answer(w, receivers)
 	}
+}
+
+func (p *publishing) answer(w *worker, receivers int64) {
 	w.scratch = resp.AppendInt(w.scratch[:0], receivers)
 	w.finish(p.request, w.scratch)
+}
+
+// afterDelivery calls done when all loops of this sidecar have delivered the messages that a server has published.
+func (w *worker) afterDelivery(server string, done func()) {
+	missing := len(w.server.workers)
+	delivered := func(error) {
+		w.loop.Submit(func() {
+			if missing--; missing == 0 {
+				w.turn()
+				done()
+			}
+		})
+	}
+	for _, other := range w.server.workers {
+		other.loop.Submit(func() { // false: the sidecar has stopped, and closed its clients
+			other.turn()
+			if f := other.hub.delivering(server); f != nil {
+				f.ping(delivered)
+				return
+			}
+			delivered(nil)
+		})
+	}
 }
 
 // refused implements task.

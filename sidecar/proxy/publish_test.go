@@ -146,6 +146,23 @@ func TestFormat1PublishesOnTheOwnerOfTheChannel(t *testing.T) {
 	}
 }
 
+func TestFormat1KeepsTheOrderOfAPipelineWithinTheSidecar(t *testing.T) {
+	t.Parallel()
+	m := inMotion(t, 2, nil)
+	channels := []string{m.keyOn("c1", 0), m.keyOn("c2", 0), m.keyOn("c2", 1)}
+	subscribe := "SUBSCRIBE " + strings.Join(channels, " ")
+	listeners := []*wire{m.listening(subscribe), m.listening(subscribe)}
+	var commands, messages []string
+	for i := range 90 {
+		commands = append(commands, fmt.Sprint("PUBLISH ", channels[i%3], " ", i))
+		messages = append(messages, event(2, "message", channels[i%3], fmt.Sprint(i)))
+	}
+	m.dial().send(commands...)
+	for _, w := range listeners {
+		w.expectOnly(messages...)
+	}
+}
+
 func TestSubscribersInTransactionsAndOwnMessagesAsInRedis(t *testing.T) {
 	t.Parallel()
 	m := withDatabases(t, nil)
