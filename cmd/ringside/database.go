@@ -22,8 +22,8 @@ type databaseCmd struct {
 
 // Help is shown by ringside database --help.
 func (c *databaseCmd) Help() string {
-	return `A whole database lives on one cache server, and takes any keys in MULTI, scripts and blocking commands. Databases
-1 to 15 are always whole. Database 0 is spread over the ring until it is moved to a server.
+	return `A whole database lives on one cache server, and takes any keys in MULTI, scripts and blocking commands.
+Databases 1 to 15 are always whole. Database 0 is spread over the ring until it is moved to a server.
 
 Example: ringside database move 1 --to c2 --wait`
 }
@@ -130,7 +130,7 @@ func (c *databaseListCmd) Run(ctx context.Context, env *environment) error {
 	table := display.NewTable("DATABASE", "STATE", "SERVER", "KEYS")
 	for _, d := range list.Databases {
 		if d.State != admin.DatabaseUnused || len(d.Keys) > 0 {
-			table.Add(d.Number, d.State, cmp.Or(d.Place(), "-"), keysByServer(d.Keys))
+			table.Add(d.Number, d.State, cmp.Or(d.Place(), "-"), describeKeys(d))
 		}
 	}
 	if err := display.WriteTables(env.stdout, table); err != nil {
@@ -145,12 +145,16 @@ func (c *databaseListCmd) Run(ctx context.Context, env *environment) error {
 	return nil
 }
 
-func keysByServer(keys map[string]int64) string {
+func describeKeys(d admin.DatabaseKeys) string {
 	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(keys)) {
-		parts = append(parts, fmt.Sprintf("%d on %s", keys[name], name))
+	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
+		parts = append(parts, fmt.Sprintf("%d on %s", d.Keys[name], name))
 	}
-	return cmp.Or(strings.Join(parts, ", "), "-")
+	text := strings.Join(parts, ", ")
+	if d.Number == 0 && text != "" { // every server has keys in it, even if it is whole
+		text += " (with copies of rows and ringside's own)"
+	}
+	return cmp.Or(text, "-")
 }
 
 // databaseTable lists the whole databases, for ring and nodes.

@@ -68,18 +68,21 @@ func TestDatabaseMove(t *testing.T) {
 	t.Parallel()
 	s := serve(t, 3, "token")
 	commandIn(t, s.servers[0].Addr(), 1, "MSET", "a", "1", "b", "2")
-	s.expect(t, "database list", 0, "DATABASE  STATE   SERVER    KEYS\n0         spread  the ring  …\n1         unused  -         2 on c1\n", "")
+	s.expect(t, "database list", 0,
+		"DATABASE  STATE   SERVER    KEYS\n0         spread  the ring  …\n1         unused  -         2 on c1\n", "")
 	s.expect(t, "lookup --database 1 a", 0, "…cache     none yet (whole database 1)\n…", "")
 
 	before := s.databases(t).Epoch
-	s.expect(t, "database move 1 --to c2 --dry-run --wait", 0, "database 1 moves from c1 to c2\ndry run: nothing was changed\n", "")
+	s.expect(t, "database move 1 --to c2 --dry-run --wait", 0,
+		"database 1 moves from c1 to c2\ndry run: nothing was changed\n", "")
 	s.expect(t, "database move 1 --to c9", 1, "", "ringside: there is no cache server c9…")
 	if list := s.databases(t); list.Epoch != before || list.Databases[1].State != admin.DatabaseUnused {
 		t.Fatalf("after a dry run and a refusal: %+v", list)
 	}
 	s.expect(t, "database move 1 --to c2 --wait", 0, "database 1 is on c2, epoch …\n", "…")
 	s.wantKeys(t, 1, map[string]int64{"c2": 2})
-	s.expect(t, "database move 1 --to c2 --json", 0, `{"epoch":…,"state":"whole","summary":"database 1 is on c2"}`+"\n", "")
+	s.expect(t, "database move 1 --to c2 --json", 0,
+		`{"epoch":…,"state":"whole","summary":"database 1 is on c2"}`+"\n", "")
 	if got := commandIn(t, s.redis, 1, "MGET", "a", "b"); got != "[1 2]" {
 		t.Errorf("after the move: %s", got)
 	}
@@ -98,7 +101,8 @@ func TestDatabaseMove(t *testing.T) {
 	commandIn(t, s.servers[2].Addr(), 1, "DEL", "a")
 
 	commandIn(t, s.servers[2].Addr(), 0, "CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
-	s.expect(t, "database move 1 --to c3", 0, "database 1 moves from c2 to c3, epoch …\n", "ringside: warning: c3 evicts any key…")
+	s.expect(t, "database move 1 --to c3", 0,
+		"database 1 moves from c2 to c3, epoch …\n", "ringside: warning: c3 evicts any key…")
 	const evicts = "warning: database 1 is on cache server c3, which evicts any key…"
 	s.expect(t, "database list --wait", 0, "…\n1         whole   c3        2 on c3\n", "…"+evicts)
 	s.expect(t, "status", 0, "…\n"+evicts, "")
@@ -131,7 +135,8 @@ func TestDatabase0WholeAndSpread(t *testing.T) {
 	if got := commandIn(t, s.redis, 0, append([]any{"EVAL", "return #KEYS", len(keys)}, keys...)...); got != "30" {
 		t.Errorf("a script with all keys: %s", got)
 	}
-	s.expect(t, "database spread 0 --dry-run", 0, "database 0 moves from c2 to the ring\n…", "…where they are disposable…")
+	s.expect(t, "database spread 0 --dry-run", 0,
+		"database 0 moves from c2 to the ring\n…", "…where they are disposable…")
 	s.expect(t, "database spread 0 --wait", 0, "database 0 is spread over the ring, epoch …\n", "…")
 	checkLookups(false)
 }
@@ -166,7 +171,7 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 	}
 	until(t, "c4 fails", func() bool { return ringside(t, s.env, "status", "--admin", s.admin).code == 1 })
 	s.expect(t, "database list", 0, "…", "…warning: the keys on c4 are not counted…")
-	s.expect(t, "cache remove c4", 1, "", "ringside: …")
+	s.expect(t, "cache remove c4", 1, "", "ringside: …holds database… 1…--lose-keys…")
 	s.expect(t, "cache remove c4 --lose-keys --wait", 0,
 		"database 1 is given up; database 2 is given up; database 7 is given up\nc4 is gone, epoch …\n", "…")
 }

@@ -66,8 +66,8 @@ func databaseStays(p *admin.Progress, change admin.Change) error {
 	}
 	for _, d := range p.Databases {
 		if d.Server == change.Name {
-			return fmt.Errorf("database %d stays on %s: the change was taken back, or the new server has failed. Run the "+
-				"command again", d.Number, display.Printable(d.Server))
+			return fmt.Errorf("database %d stays on %s: the change was taken back, or the new server has failed. "+
+				"Run the command again", d.Number, display.Printable(d.Server))
 		}
 	}
 	return nil

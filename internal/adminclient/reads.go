@@ -41,7 +41,8 @@ func (c *Client) Lookup(ctx context.Context, db int, key string) (Answer[topolog
 	}
 	answer, err := get[topology.Location](ctx, c, "/ring/lookup", query)
 	if err == nil && answer.Value.Database != db { // an older build ignores the parameter
-		return Answer[topology.Location]{}, fmt.Errorf("%s knows only database 0: ask a newer sidecar with --admin", c.Host())
+		err = fmt.Errorf("%s knows only database 0: ask a newer sidecar with --admin", c.Host())
+		return Answer[topology.Location]{}, err
 	}
 	return answer, err
 }

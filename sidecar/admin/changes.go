@@ -234,7 +234,8 @@ func (s *Server) serveChange(w http.ResponseWriter, r *http.Request, verb Verb) 
 		if changed.Summary != "" {
 			log = log.With("databases", changed.Summary)
 		}
-		log.Info("changed by an operator", "change", verb, "server", c.Name, "epoch", changed.Epoch, "from", r.RemoteAddr)
+		log.Info("changed by an operator", "change", verb, "server", c.Name, "epoch", changed.Epoch,
+			"from", r.RemoteAddr)
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, r, http.StatusOK, typeJSON, encodeJSON(changed))

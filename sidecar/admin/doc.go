@@ -1,5 +1,5 @@
 // Package admin is what operators see of a sidecar: the ring page, the same as JSON, the members, the pools, metrics and health;
-// and how they change the cache servers, the shards and the tables.
+// and how they change the cache servers, the databases, the shards and the tables.
 //
 // It keeps these invariants:
 //

@@ -21,7 +21,8 @@ func (s *Server) current(w http.ResponseWriter, r *http.Request) *topology.Topol
 	return t
 }
 
-// serveLookup is /ring/lookup?key=&database=: where a key lives, and why. Any key will do, the empty one too, but it must be given.
+// serveLookup is /ring/lookup?key=&database=: where a key lives, and why. Any key will do, the empty one too,
+// but it must be given.
 func (s *Server) serveLookup(w http.ResponseWriter, r *http.Request) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {

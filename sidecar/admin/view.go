@@ -201,7 +201,8 @@ func lookUp(t *topology.Topology, keyspaces *keyspace.Set, query url.Values) *lo
 	if err != nil {
 		return &lookupRow{Key: key, Problem: err.Error()}
 	}
-	row := &lookupRow{Key: l.Key, Keyspace: l.Keyspace, Cache: l.Cache, CacheVnode: l.CacheVnode, Database: db, Whole: l.Whole}
+	row := &lookupRow{Key: l.Key, Keyspace: l.Keyspace, Cache: l.Cache, CacheVnode: l.CacheVnode}
+	row.Database, row.Whole = db, l.Whole
 	if l.Shard != nil {
 		row.Row, row.ShardKey, row.Shard, row.ShardVnode = true, *l.ShardKey, *l.Shard, *l.ShardVnode
 		row.Override = slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.ShardKey == row.ShardKey })

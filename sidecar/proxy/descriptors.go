@@ -52,8 +52,8 @@ func (s *Server) SetDescriptors(d Descriptors) {
 func (s *Server) warnOfDescriptors() {
 	d, c := s.files.Load(), s.live()
 	if fit := d.clients(c); fit < c.MaxClients {
-		s.log.Warn(fmt.Sprintf("the limit of open files is too low for redis.max_clients, so fewer clients are admitted: "+
-			"raise it to %d (ulimit -n, or LimitNOFILE in systemd) and restart, or lower redis.max_clients", d.needed(c)),
+		const cure = "raise it to %d (ulimit -n, or LimitNOFILE in systemd) and restart, or lower redis.max_clients"
+		s.log.Warn(fmt.Sprintf("the limit of open files is too low for redis.max_clients: "+cure, d.needed(c)),
 			"limit", d.Limit, "max_clients", c.MaxClients, "admitted", fit)
 	}
 }

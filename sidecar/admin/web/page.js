@@ -88,7 +88,8 @@
     const found = $("#lookup dl"), spots = [], lines = [];
     if (found) {
       const { key, cache, cacheVnode, shard, shardVnode } = found.dataset;
-      if (cacheVnode !== undefined) spots.push({ fleet: "cache", vnode: Number(cacheVnode) }); // a whole database has no place on the ring
+      // A key of a whole database has no place on the ring.
+      if (cacheVnode !== undefined) spots.push({ fleet: "cache", vnode: Number(cacheVnode) });
       lines.push(["big", key], ["", `cache ${cache || "nobody"}`]);
       if (shardVnode !== undefined) {
         spots.push({ fleet: "shard", vnode: Number(shardVnode) });

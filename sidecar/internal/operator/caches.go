@@ -201,7 +201,8 @@ func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (chan
 			return topology.RemoveCacheAmong(t, want.Name, offers)
 		}, nil
 	}
-	return nil, &admin.BadChangeError{Reason: fmt.Sprintf("%q is nothing that can be done with a cache server", want.Verb)}
+	reason := fmt.Sprintf("%q is nothing that can be done with a cache server", want.Verb)
+	return nil, &admin.BadChangeError{Reason: reason}
 }
 
 // upgrade returns the change to the newest format. It takes each server's mode from the configuration, and its process

@@ -23,7 +23,8 @@ func (c *Caches) Databases(ctx context.Context) admin.DatabaseList {
 		Epoch: t.Epoch, Warnings: append([]string{}, survey.Problems(t)...), Unreachable: map[string]string{},
 	}
 	for _, r := range survey.Report(t) {
-		list.Databases = append(list.Databases, admin.DatabaseKeys{Database: admin.DatabaseIn(t, r.Number), Keys: r.Keys})
+		d := admin.DatabaseKeys{Database: admin.DatabaseIn(t, r.Number), Keys: r.Keys}
+		list.Databases = append(list.Databases, d)
 	}
 	for name, s := range survey {
 		if s.Err != nil {
@@ -48,12 +49,14 @@ func (c *Caches) changeDatabase(ctx context.Context, want admin.Change) (admin.C
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	warnings := slices.Concat(evictionWarnings(survey, to, []int{want.Database}), hiddenKeysWarnings(survey, t, to, want.Database))
+	warnings := evictionWarnings(survey, to, []int{want.Database})
+	warnings = append(warnings, hiddenKeysWarnings(survey, t, to, want.Database)...)
 	if to != placed {
 		warnings = append(warnings, durabilityWarning(to))
 	}
 	d := admin.DatabaseIn(to, want.Database)
-	changed := admin.Changed{Epoch: t.Epoch, State: string(d.State), Summary: d.String(), Warning: joinWarnings(warnings)}
+	changed := admin.Changed{Epoch: t.Epoch, State: string(d.State), Summary: d.String()}
+	changed.Warning = joinWarnings(warnings)
 	if want.DryRun {
 		return changed, nil
 	}
@@ -155,8 +158,8 @@ func hiddenKeysWarnings(survey databases.Survey, t, next *topology.Topology, n i
 			all = append(all, fmt.Sprintf("%s cannot be asked: any keys that it has in database %d stay there, and "+
 				"clients cannot read them", c.Name, n))
 		case s.Keys[n] > 0:
-			all = append(all, fmt.Sprintf("the %d keys that %s has in database %d stay there, and clients cannot read them",
-				s.Keys[n], c.Name, n))
+			all = append(all, fmt.Sprintf("the %d keys that %s has in database %d stay there, and clients cannot "+
+				"read them", s.Keys[n], c.Name, n))
 		}
 	}
 	return all
@@ -182,7 +185,8 @@ func leftBehindWarning(survey databases.Survey, t *topology.Topology, want admin
 	}
 	cure := fmt.Sprintf("`ringside database move %s --to SERVER`", first)
 	if want.Verb == admin.RemoveCache {
-		cure = fmt.Sprintf("`ringside cache add %s %s --adopt`, then %s", want.Name, t.Caches[t.CacheIndex(want.Name)].Addr, cure)
+		addr := t.Caches[t.CacheIndex(want.Name)].Addr
+		cure = fmt.Sprintf("`ringside cache add %s %s --weight 0 --wait`, then %s", want.Name, addr, cure)
 	}
 	if t.Format() == topology.Format1 {
 		cure = "`ringside cluster upgrade`, then " + cure

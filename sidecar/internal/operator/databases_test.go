@@ -61,7 +61,7 @@ func TestLeftBehindWarning(t *testing.T) {
 	}{
 		{placed, admin.Change{Verb: admin.DrainCache, Name: "c2"}, ""},
 		{placed, admin.Change{Verb: admin.RemoveCache, Name: "c1"}, begin + "(2 in database 3). To take them along: " +
-			"`ringside cache add c1 h1:1 --adopt`, then `ringside database move 3 --to SERVER`"},
+			"`ringside cache add c1 h1:1 --weight 0 --wait`, then `ringside database move 3 --to SERVER`"},
 		{format1(t), admin.Change{Verb: admin.DrainCache, Name: "c1"}, begin + "(5 in database 1, 2 in database 3). " +
 			"To take them along: `ringside cluster upgrade`, then `ringside database move 1 --to SERVER`"},
 	} {

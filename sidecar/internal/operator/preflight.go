@@ -36,7 +36,9 @@ type preflight struct {
 }
 
 // check runs the checks for a request's verb.
-func (c *Caches) check(ctx context.Context, want admin.Change, next change, survey databases.Survey) (preflight, error) {
+func (c *Caches) check(
+	ctx context.Context, want admin.Change, next change, survey databases.Survey,
+) (preflight, error) {
 	t := c.Topology.Current()
 	to, err := next(t)
 	if err != nil || to == t {
@@ -62,7 +64,8 @@ func (c *Caches) checkDeparture(
 	s, whole := &t.Caches[t.CacheIndex(want.Name)], t.DatabasesOn(want.Name)
 	result := preflight{summary: describeDeparture(t, next, want)}
 	if want.LoseKeys {
-		if c.Prober.Statuses()[s.Name].Serves(s) && (s.Weight > 0 && t.InUse(s) || t.HandsOverFrom(s.Name) || len(whole) > 0) {
+		holdsKeys := s.Weight > 0 && t.InUse(s) || t.HandsOverFrom(s.Name) || len(whole) > 0
+		if holdsKeys && c.Prober.Statuses()[s.Name].Serves(s) {
 			return preflight{}, topology.Refusef(
 				"cache server %s answers, and --lose-keys is for one that is gone: drain it, or stop it first", s.Name)
 		}
