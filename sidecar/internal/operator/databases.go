@@ -114,6 +114,20 @@ func (c *Caches) surveyDeparture(ctx context.Context, name string) databases.Sur
 	return nil
 }
 
+// awayWithDatabases refuses to drain or remove a server that has whole databases and did not answer the survey. It
+// names them all, because --lose-keys gives them all up. The topology may not show yet that the server is away.
+func awayWithDatabases(survey databases.Survey, t *topology.Topology, name string) error {
+	var held []string
+	for _, n := range t.DatabasesOn(name) {
+		held = append(held, fmt.Sprint("database ", n))
+	}
+	if survey[name].Err == nil || len(held) == 0 {
+		return nil
+	}
+	return topology.Refusef("cache server %s is away and holds %s: bring it back, or give its keys up with "+
+		"`ringside cache remove %[1]s --lose-keys`", name, strings.Join(held, ", "))
+}
+
 // describeDeparture says what becomes of the whole databases of a server that is drained or removed by the change from
 // t to next.
 func describeDeparture(t, next *topology.Topology, want admin.Change) string {

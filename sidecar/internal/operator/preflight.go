@@ -40,6 +40,9 @@ func (c *Caches) check(
 	ctx context.Context, want admin.Change, next change, survey databases.Survey,
 ) (preflight, error) {
 	t := c.Topology.Current()
+	if err := awayWithDatabases(survey, t, want.Name); err != nil {
+		return preflight{}, err
+	}
 	to, err := next(t)
 	if err != nil || to == t {
 		return preflight{}, err // a refused or empty change needs no checks
