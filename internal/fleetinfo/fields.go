@@ -58,8 +58,8 @@ func (l listed) of(servers []Fields) (string, bool) {
 	return l.rule(values)
 }
 
-// Memory returns the section of that name. The amounts are those of the fleet. The policy is that of the holders: the
-// servers that have the client's keys.
+// Memory returns the section of that name. The amounts are those of the fleet. The policy and the numbers of scripts
+// are those of the holders: the servers that have the client's keys.
 func Memory(fleet, holders []Fields) []Field {
 	var section []Field
 	amounts := combine(fleet,
@@ -71,13 +71,39 @@ func Memory(fleet, holders []Fields) []Field {
 		bytes, _ := strconv.ParseInt(f.Value, 10, 64) // the rules have written it
 		section = append(section, f, Field{f.Name + "_human", human(bytes)})
 	}
-	section = append(section, combine(holders, listed{"maxmemory_policy", leastSafePolicy})...)
+	section = append(section, combine(holders,
+		listed{"maxmemory_policy", leastSafePolicy},
+		listed{"number_of_cached_scripts", highest},
+		listed{"number_of_functions", highest},
+		listed{"number_of_libraries", highest})...)
 	return append(section, combine(fleet,
 		listed{"used_memory_overhead", sum},
 		listed{"used_memory_startup", sum},
 		listed{"used_memory_dataset", sum},
 		listed{"used_memory_lua", sum},
 		listed{"used_memory_scripts", sum},
+		listed{"used_memory_scripts_eval", sum},
+		listed{"used_memory_functions", sum},
+		listed{"used_memory_vm_eval", sum},
+		listed{"used_memory_vm_functions", sum},
+		listed{"used_memory_vm_total", sum},
+		listed{"allocator_allocated", sum},
+		listed{"allocator_active", sum},
+		listed{"allocator_resident", sum},
+		listed{"allocator_frag_bytes", sum},
+		listed{"allocator_rss_bytes", sum},
+		listed{"rss_overhead_bytes", sum},
+		listed{"mem_fragmentation_bytes", sum},
+		listed{"mem_not_counted_for_evict", sum},
+		listed{"mem_replication_backlog", sum},
+		listed{"mem_total_replication_buffers", sum},
+		listed{"mem_clients_slaves", sum},
+		listed{"mem_clients_normal", sum},
+		listed{"mem_aof_buffer", sum},
+		listed{"mem_fragmentation_ratio", same},
+		listed{"allocator_frag_ratio", same},
+		listed{"mem_allocator", same},
+		listed{"active_defrag_running", highest},
 		listed{"lazyfree_pending_objects", sum},
 		listed{"lazyfreed_objects", sum})...)
 }

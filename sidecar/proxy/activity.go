@@ -53,7 +53,10 @@ func (w *worker) totals() totals {
 // meter is what one worker keeps for INFO alone. CONFIG RESETSTAT clears it, and notes where the counts stand that
 // Prometheus sees too: those never go back.
 type meter struct {
-	spent        []time.Duration   // on requests, indexed as stats.commands
+	spent            []time.Duration // on requests, indexed as stats.commands
+	rejected, failed []uint64        // likewise
+	// dispatched is the index of the command that is being begun, or stats.other. A refusal counts against it.
+	dispatched   int
 	errorReplies map[string]uint64 // by their first word
 	callsAtReset []uint64
 	atReset      totals
@@ -68,7 +71,8 @@ type totalsAt struct {
 func newMeter() meter {
 	return meter{
 		spent: make([]time.Duration, commandSlots+1), errorReplies: map[string]uint64{},
-		callsAtReset: make([]uint64, commandSlots+1),
+		rejected: make([]uint64, commandSlots+1), failed: make([]uint64, commandSlots+1),
+		callsAtReset: make([]uint64, commandSlots+1), dispatched: commandSlots,
 	}
 }
 
@@ -79,7 +83,17 @@ const (
 	otherErrorCode = ""
 )
 
-// countError counts an error reply that a client gets.
+// countFailure counts a request that ends in an error reply. One that was refused has no command of its own.
+func (s *stats) countFailure(r *request, reply []byte) {
+	if int(r.metric) == s.other {
+		s.meter.rejected[s.meter.dispatched]++
+	} else {
+		s.meter.failed[r.metric]++
+	}
+	s.meter.countError(reply)
+}
+
+// countError counts an error reply by its first word.
 func (m *meter) countError(reply []byte) {
 	code := resp.ErrorCode(reply)
 	if _, known := m.errorReplies[string(code)]; !known && (len(m.errorReplies) >= maxErrorCodes || !fitsInfo(code)) {
@@ -117,6 +131,8 @@ func (w *worker) resetActivity() struct{} {
 	w.turn()
 	m := &w.stats.meter
 	clear(m.spent)
+	clear(m.rejected)
+	clear(m.failed)
 	clear(m.errorReplies)
 	copy(m.callsAtReset, w.stats.commands)
 	m.atReset = w.totals()
@@ -142,8 +158,12 @@ type activity struct {
 }
 
 type commandActivity struct {
-	calls uint64
-	spent time.Duration
+	calls, rejected, failed uint64
+	spent                   time.Duration
+}
+
+func (c commandActivity) plus(o commandActivity) commandActivity {
+	return commandActivity{c.calls + o.calls, c.rejected + o.rejected, c.failed + o.failed, c.spent + o.spent}
 }
 
 func (w *worker) activity() activity {
@@ -160,8 +180,8 @@ func (w *worker) activity() activity {
 		tracking:    w.tracker.counts(),
 	}
 	for i, n := range w.stats.commands[:w.stats.other] {
-		if calls := n - m.callsAtReset[i]; calls > 0 {
-			a.byCommand[i] = commandActivity{calls, m.spent[i]}
+		if calls := n - m.callsAtReset[i]; calls > 0 || m.rejected[i] > 0 {
+			a.byCommand[i] = commandActivity{calls, m.rejected[i], m.failed[i], m.spent[i]}
 		}
 	}
 	for _, cl := range w.clients {
@@ -182,7 +202,7 @@ func (s *Server) gatherActivity() *activity {
 	for _, a := range collect(s, (*worker).activity) {
 		sum.add(a.totals)
 		for i, c := range a.byCommand {
-			sum.byCommand[i] = commandActivity{sum.byCommand[i].calls + c.calls, sum.byCommand[i].spent + c.spent}
+			sum.byCommand[i] = sum.byCommand[i].plus(c)
 		}
 		for code, n := range a.errorReplies {
 			sum.errorReplies[code] += n

@@ -191,6 +191,7 @@ func (t *infoText) stats() {
 func (t *infoText) replication() {
 	t.text("role", "master")
 	t.number("connected_slaves", 0)
+	t.number("master_repl_offset", 0) // as in ROLE
 }
 
 func (t *infoText) cpu() {
@@ -204,9 +205,10 @@ func (t *infoText) cpu() {
 func (t *infoText) commandStats() {
 	all := t.report.activity().byCommand
 	for _, i := range slices.Sorted(maps.Keys(all)) {
-		calls, usec := all[i].calls, all[i].spent.Microseconds()
+		c, usec := all[i], all[i].spent.Microseconds()
 		t.text("cmdstat_"+t.report.server.commands.infoAt(i).Name,
-			fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f", calls, usec, float64(usec)/float64(calls)))
+			fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+				c.calls, usec, float64(usec)/float64(max(c.calls, 1)), c.rejected, c.failed))
 	}
 }
 

@@ -173,7 +173,7 @@ func TestInfoTellsTheSidecarsActivity(t *testing.T) {
 	w.want("CONFIG RESETSTAT", "+OK\r\n")
 	var in, out int
 	for _, command := range []string{
-		"SET k v", "GET k", "GET k", "LPUSH k v", "NOSUCH", "GET user:01", "CLUSTER INFO",
+		"SET k v", "GET k", "GET k", "LPUSH k v", "NOSUCH", "GET user:01", "CLUSTER INFO", "STRLEN",
 		"EVAL 'return {err=\"A:B c\"}' 1 k",
 	} {
 		in += len(resp.AppendCommandString(nil, words(command)...))
@@ -181,13 +181,22 @@ func TestInfoTellsTheSidecarsActivity(t *testing.T) {
 	}
 	info := infoOf(w, "all")
 	wantFields(t, info, map[string]string{
-		"total_commands_processed": "9", "total_connections_received": "0", "rejected_connections": "0",
+		"total_commands_processed": "10", "total_connections_received": "0", "rejected_connections": "0",
 		"total_net_input_bytes":  strconv.Itoa(in + len(resp.AppendCommandString(nil, "INFO", "all"))),
 		"total_net_output_bytes": strconv.Itoa(len("+OK\r\n") + out),
-		"total_error_replies":    "5", "errorstat_ERR": "count=2", "errorstat_WRONGTYPE": "count=1",
+		"total_error_replies":    "6", "errorstat_ERR": "count=3", "errorstat_WRONGTYPE": "count=1",
 		"errorstat_BADKEY": "count=1", "errorstat_A": leftOut, "errorstat_": leftOut,
 		"cmdstat_ping": leftOut, "connected_clients": "3",
 	})
+	for name, want := range map[string]string{
+		"set": "rejected_calls=0,failed_calls=0", "get": "rejected_calls=1,failed_calls=0",
+		"lpush":  "rejected_calls=0,failed_calls=1",
+		"strlen": "calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0",
+	} {
+		if got := info["cmdstat_"+name]; !strings.HasSuffix(got, want) {
+			t.Errorf("cmdstat_%s is %q, want %q at its end", name, got, want)
+		}
+	}
 	var usec int
 	var each float64
 	if _, err := fmt.Sscanf(info["cmdstat_get"], "calls=2,usec=%d,usec_per_call=%f", &usec, &each); err != nil ||
