@@ -295,6 +295,7 @@ func (cl *client) endAfterReplies() {
 
 func (cl *client) protocolError(err error) {
 	cl.worker.stats.protocolErrors++
+	cl.worker.stats.meter.dispatched = cl.worker.stats.other
 	if broken, ok := errors.AsType[*resp.ProtocolError](err); ok && broken.Limit != resp.NoLimit {
 		cl.worker.stats.atLimit.requests[broken.Limit]++
 	}

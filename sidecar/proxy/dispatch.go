@@ -17,6 +17,7 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 	} else if c, begun = w.findCommand(cl, cmd); c == nil {
 		return begun
 	}
+	w.stats.meter.dispatched = c.index
 	if !cl.authed && !c.beforeAuth {
 		cl.refuse(w, errNoAuth)
 		return true

@@ -145,7 +145,7 @@ func (w *worker) finish(r *request, reply []byte) {
 	}
 	w.stats.observe(r, w.now)
 	if resp.IsError(reply) {
-		w.stats.meter.countError(reply)
+		w.stats.countFailure(r, reply)
 	}
 	if r.kind == kindWrite || r.kind == kindJoin && r.join.write {
 		r.kind = kindAway // no longer under way: what waits for it may be read
