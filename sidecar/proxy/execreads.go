@@ -87,6 +87,12 @@ func (w *worker) addToShape(shape *readShape, c *command, args [][]byte) bool {
 	return true
 }
 
+// queuedCommand is a command of a transaction with its treatment.
+type queuedCommand struct {
+	c   *command
+	cmd resp.Command
+}
+
 // execReads is EXEC of a transaction that is apart.
 func (w *worker) execReads(cl *client, c *command) bool {
 	tx := cl.session.tx
@@ -96,9 +102,15 @@ func (w *worker) execReads(cl *client, c *command) bool {
 		return true
 	}
 	all = all[1:] // MULTI
-	for _, cmd := range all {
-		info := w.server.commands.ofCall(cmd.Args).info
-		w.positions, _ = info.Keys(cmd.Args, w.positions[:0]) // addToShape has checked them
+	reads := make([]queuedCommand, len(all))
+	for i, cmd := range all {
+		queued := w.server.commands.ofCall(cmd.Args)
+		if queued == nil { // it was learned from a server that has gone since
+			w.turnAway(cl, c, errExecAbort)
+			return true
+		}
+		reads[i] = queuedCommand{queued, cmd}
+		w.positions, _ = queued.info.Keys(cmd.Args, w.positions[:0]) // addToShape has checked them
 		for _, p := range w.positions {
 			key := cmd.Args[p]
 			if isRow, _ := w.server.keyspaces.Match(w.hasher, key, &w.key); isRow {
@@ -115,9 +127,9 @@ func (w *worker) execReads(cl *client, c *command) bool {
 	}
 	cl.session.tx = nil
 	if isRow, _ := w.server.keyspaces.Match(w.hasher, tx.reads.first, &w.key); isRow && !tx.reads.manyKeys {
-		w.execOnRow(cl, c, all)
+		w.execOnRow(cl, c, reads)
 	} else {
-		w.execEach(cl, c, all)
+		w.execEach(cl, c, reads)
 	}
 	return true
 }
@@ -129,12 +141,11 @@ type queuedRead struct {
 }
 
 // execOnRow reads the row in w.key once for all commands.
-func (w *worker) execOnRow(cl *client, c *command, all []resp.Command) {
+func (w *worker) execOnRow(cl *client, c *command, all []queuedCommand) {
 	r := w.newRequest(cl, c.index, kindRow)
 	r.read = readQueued
-	for _, cmd := range all {
-		name := w.server.commands.ofCall(cmd.Args).info.Name
-		r.queued = append(r.queued, queuedRead{rowReads[name], cmd.Args[2:]}) // they alias the transaction's own copy
+	for _, q := range all {
+		r.queued = append(r.queued, queuedRead{rowReads[q.c.info.Name], q.cmd.Args[2:]}) // the transaction's own copy
 	}
 	w.readRow(r, true)
 }
@@ -164,10 +175,10 @@ type replyArray struct {
 const errQueuedRead = resp.Refusal("TRYAGAIN the command could not be begun with the others of its transaction")
 
 // execEach begins each command as if it had come alone.
-func (w *worker) execEach(cl *client, c *command, all []resp.Command) {
+func (w *worker) execEach(cl *client, c *command, all []queuedCommand) {
 	r := w.newRequest(cl, c.index, kindAway)
-	for _, cmd := range all {
-		if queued := w.server.commands.ofCall(cmd.Args); !queued.run(w, cl, queued, cmd) {
+	for _, q := range all {
+		if !q.c.run(w, cl, q.c, q.cmd) {
 			cl.refuse(w, errQueuedRead)
 		}
 	}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"strings"
 
 	"ringside/resp"
@@ -74,6 +75,7 @@ type trackedCall struct {
 	plain, rows [][]byte  // the keys that it reads
 	arms        bool      // they enter the table
 	writes      bool      // it may change keys
+	flushes     bool      // its client is flushed: it runs FLUSHDB in database 0, or a command of unknown keys
 	armed       bool      // some part was armed
 	unarmed     bool      // some part could not be
 	quiet       []*upstream
@@ -100,6 +102,9 @@ func (k *tracker) run(t *tracking, c *command, cmd resp.Command) bool {
 	if begun && cl.owed > owed && !cl.tail.done { // else it was answered here, without a value
 		k.noteReads()
 		k.noteWrites(c, cmd.Args)
+		if call.flushes {
+			k.flush(t)
+		}
 	}
 	call.by = nil
 	t.post(call.notices)
@@ -139,10 +144,18 @@ func (k *tracker) findReads(c *command, cmd resp.Command) {
 	tx := cl.session.tx
 	all, _ := tx.commands(&w.server.live().Limits) // they were read with these limits before
 	for _, queued := range all {
-		if c := w.server.commands.ofCall(queued.Args); c != nil {
-			k.addReads(c, queued.Args, tx.reads.apart)
+		c := w.server.commands.ofCall(queued.Args)
+		if c == nil || isFlushScript(queued.Args) {
+			k.call.flushes = true
+			continue
 		}
+		k.addReads(c, queued.Args, tx.reads.apart)
 	}
+}
+
+// isFlushScript reports whether a queued command is what withoutReserved makes of FLUSHDB.
+func isFlushScript(args [][]byte) bool {
+	return len(args) > 1 && bytes.HasSuffix(args[1], []byte(scriptsWithoutReserved["flushdb"]))
 }
 
 // addReads collects the keys of one command if it reads them. As in Redis 7.0, those of a script are the declared ones.

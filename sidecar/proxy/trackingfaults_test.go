@@ -167,6 +167,14 @@ func TestAHandOverFlushesTheClientsConcerned(t *testing.T) {
 	}
 }
 
+func TestAQueuedFlushOfDatabase0IsReportedAsOne(t *testing.T) {
+	t.Parallel()
+	w := withDatabases(t, map[int]string{0: "c1"}).tracked("")
+	w.wantAll("SET k 1", replyOK, "GET k", bulk("1"))
+	w.wantAll("MULTI", replyOK, "FLUSHDB", replyQueued, "EXEC", "*1\r\n"+replyOK)
+	w.wantPushes(flushPush)
+}
+
 func TestAFullTableInvalidates(t *testing.T) {
 	t.Parallel()
 	b := start(t, 2, nil)
