@@ -1,7 +1,7 @@
 // Package proxy is what the application sees: a Redis server on localhost.
 //
 // One worker per event loop owns its client connections and its own upstream connections to each cache server, one for each
-// protocol version that clients speak. Nothing on a loop blocks: a worker's state is touched on its loop only.
+// protocol version and database that clients use. Nothing on a loop blocks: a worker's state is touched on its loop only.
 //
 //	client --parse--> dispatch --+-- plain key ------> upstream (one write per turn) --> reply, in order
 //	                             +-- row, read ------> upstream GET of its entry --hit--> reply, in order
@@ -9,8 +9,17 @@
 //	                             +-- row, write -----> goroutine: Rows.Write --> back on the loop
 //	                             `-- about the connection or the ring: answered here
 //
-// One table says what the proxy does with each command (commands.go), and one function says where a plain key or a
-// channel goes (route.go).
+// One table says what the proxy does with each command (commands.go), and one function says where a plain key goes
+// (route.go). What the table lacks is learned from the servers' COMMAND (learner.go), judged command by command
+// (servertable.go), and offered where all servers of a database have it (offer.go, findcommand.go).
+//
+// Features with files of their own:
+//
+//	database.go, whole*.go  SELECT, and databases that live on one server
+//	publish.go, topic.go    pub/sub: subscribed on every server, published on one; tally.go has the counts
+//	notification.go         which keyspace notifications reach clients
+//	tracking*.go            CLIENT TRACKING
+//	survey.go, info.go      INFO and CONFIG GET, from one survey of the cache servers at a time
 //
 // What it promises: replies come in the order of the requests, each to the connection that asked (a request holds its client, and
 // both outlive neither's connection); an upstream that timed out is closed and never reused, so no reply can be taken for another's;
@@ -28,8 +37,8 @@
 // topology names and knows of no newer one (greeting.go); until then a command stays in its client's input (await.go). Rows have rules of their
 // own: their shard decides.
 //
-// The scripts that clients have loaded are the one thing that loops share (scripts.go), behind a lock that is held for a look-up.
+// Loops share the scripts that clients have loaded (scripts.go) and the commands that were learned.
 //
-// It imports resp, ring, shard, keyspace, topology, internal/evloop and, for the format of entries, cache. It must not import membership or what
+// It imports resp, ring, shard, keyspace, topology, internal/evloop, internal/fleetinfo and, for the format of entries, cache. It must not import membership or what
 // speaks to PostgreSQL: misses and writes go through the interfaces in config.go, so that it can be tested without either.
 package proxy

@@ -2,9 +2,8 @@ package proxy
 
 import "ringside/ring"
 
-// route says where a plain key or a channel goes. It holds until the worker adopts a topology or hears that a hand-over
-// has gone on. State that lasts longer (a transaction, a watch, a blocked command, a subscription) keeps the unit and
-// asks again.
+// route says where a plain key goes. It holds until the worker adopts a topology or hears that a hand-over has gone
+// on. State that lasts longer (a transaction, a watch, a blocked command) keeps the unit and asks again.
 //
 // Rows have a rule of their own: see worker.entry.
 type route struct {
@@ -22,11 +21,11 @@ type unit struct {
 	whole bool
 }
 
-// route returns where a plain key of database 0 or a channel goes. It is the only place that turns such a name into a
-// vnode.
+// route returns where a plain key of database 0 goes, or in format 1 a channel. It is the only place that turns
+// such a name into a vnode.
 func (w *worker) route(key []byte) route { return w.routeOf(w.hasher.Vnode(ring.CacheKey(key))) }
 
-// routeOf returns where the plain keys and channels of a vnode go.
+// routeOf returns where the plain keys of a vnode go.
 func (w *worker) routeOf(vnode uint16) route {
 	return route{unit{vnode: vnode}, w.routes.placement.At(vnode)}
 }

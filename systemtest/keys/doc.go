@@ -12,6 +12,8 @@
 //	crash_test.go     sidecars, sources and destinations that are killed during a hand-over
 //	hold_test.go      a hold that begins by a late command
 //	keyspace_test.go  SCAN, KEYS, DBSIZE and FLUSHDB during a hand-over
+//	database_test.go  whole databases move under load, crashes and cancels
+//	pubsub_test.go    subscribers hear each message once, and nothing of copies and purges
 //
 // The other files are the rig. Sidecars reach each cache server through a relay, where a trap stops a hand-over at a
 // chosen step for as long as a test needs: no test races against the hand-over. Only trap_test.go and the relay's
