@@ -97,6 +97,54 @@ func (b *barrier) pass() {
 	}
 }
 
+// sidecarBarrier is a barrier on the feeds of all loops, to one server.
+func (w *worker) sidecarBarrier(server string, passed func()) {
+	missing := len(w.server.workers)
+	loopPassed := func(*barrier) {
+		w.loop.Submit(func() {
+			if missing--; missing == 0 {
+				w.turn()
+				passed()
+			}
+		})
+	}
+	for _, other := range w.server.workers {
+		other.loop.Submit(func() { // false: the sidecar has stopped, and closed its clients
+			other.turn()
+			b := &barrier{missing: 1, passed: loopPassed}
+			for _, f := range other.hub.feeds {
+				if f.key.name == server && f.up.ready && (f.delivers() || !f.settled()) {
+					b.missing++
+					f.ping(func(error) { b.pass() })
+				}
+			}
+			b.pass()
+		})
+	}
+}
+
+// departed is told that a subscriber has left in a way after which an application awaits no reply: by closing its
+// connection, or by unsubscribing from everything. One Redis would not count it for the application's next PUBLISH.
+func (h *hub) departed() {
+	departures := &h.worker.server.departures
+	departures.Add(1)
+	h.barrier(func(*barrier) { departures.Add(-1) })
+}
+
+// afterDepartures is caughtUp for a command that counts subscribers by u: it waits, once, if a departure is under way.
+// The rest of a pipeline does not, so that subscribers that come and go cost it little.
+func (w *worker) afterDepartures(cl *client, u *upstream) bool {
+	if cl.session == nil || cl.session.subs.catchUp == nil {
+		if cl.owed > 0 || w.server.departures.Load() == 0 {
+			return true
+		}
+		b := &barrier{missing: 1, passed: cl.resume}
+		cl.needSession().subs.catchUp = b
+		w.sidecarBarrier(u.name, b.pass)
+	}
+	return w.caughtUp(cl)
+}
+
 // ringChanged follows a new topology, or a step of a hand-over.
 func (h *hub) ringChanged() {
 	w := h.worker

@@ -108,6 +108,9 @@ func publish(sc scope) handler {
 		if cl.owed > 0 && !w.staysBehind(cl, u) {
 			return false
 		}
+		if !w.afterDepartures(cl, u) {
+			return false
+		}
 		p := &publishing{via: u, scope: sc, channel: string(cmd.Args[1])}
 		p.request = w.begin(cl, c, p)
 		u.sendCommand(p.request, 0, cmd.Args...)
@@ -150,7 +153,7 @@ func (p *publishing) finish(w *worker, receivers int64) {
 	switch cl := p.request.client; {
 	case cl != nil && cl.ordering && cl.tail == p.request && w.publishesByChannel():
 		// The client's next command may publish on another server, whose feed could be read first.
-		w.afterDelivery(p.via.name, func() { p.answer(w, receivers) })
+		w.sidecarBarrier(p.via.name, func() { p.answer(w, receivers) })
 	case cl != nil && cl.isSubscribed():
 		// A client that gets its own message gets it before the reply, as from Redis 7.0.
 		w.hub.barrier(func(*barrier) { p.answer(w, receivers) })
@@ -162,29 +165,6 @@ func (p *publishing) finish(w *worker, receivers int64) {
 func (p *publishing) answer(w *worker, receivers int64) {
 	w.scratch = resp.AppendInt(w.scratch[:0], receivers)
 	w.finish(p.request, w.scratch)
-}
-
-// afterDelivery calls done when all loops of this sidecar have delivered the messages that a server has published.
-func (w *worker) afterDelivery(server string, done func()) {
-	missing := len(w.server.workers)
-	delivered := func(error) {
-		w.loop.Submit(func() {
-			if missing--; missing == 0 {
-				w.turn()
-				done()
-			}
-		})
-	}
-	for _, other := range w.server.workers {
-		other.loop.Submit(func() { // false: the sidecar has stopped, and closed its clients
-			other.turn()
-			if f := other.hub.delivering(server); f != nil {
-				f.ping(delivered)
-				return
-			}
-			delivered(nil)
-		})
-	}
 }
 
 // refused implements task.

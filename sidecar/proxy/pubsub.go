@@ -48,7 +48,7 @@ func (w *worker) pubsub(cl *client, c *command, cmd resp.Command) bool {
 	if u == nil {
 		return begun
 	}
-	return w.askPubSub(cl, c, cmd, []*upstream{u})
+	return w.afterDepartures(cl, u) && w.askPubSub(cl, c, cmd, []*upstream{u})
 }
 
 func (w *worker) pubsubOfOwners(cl *client, c *command, cmd resp.Command) bool {

@@ -45,18 +45,21 @@ func (s *subscriptions) told(sc scope) int64 {
 func (w *worker) caughtUp(cl *client) bool {
 	subs := &cl.session.subs
 	if subs.catchUp == nil {
-		subs.catchUp = w.hub.barrier(func(b *barrier) {
-			if subs.catchUp == b {
-				cl.ordering = false
-				cl.goOn()
-			}
-		})
+		subs.catchUp = w.hub.barrier(cl.resume)
 	}
 	if subs.catchUp.missing > 0 {
 		return false
 	}
 	subs.catchUp = nil
 	return true
+}
+
+// resume has the command begun again that waits for b, unless the client has left.
+func (cl *client) resume(b *barrier) {
+	if cl.session != nil && cl.session.subs.catchUp == b {
+		cl.ordering = false
+		cl.goOn()
+	}
 }
 
 // subscribe returns the handler of SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE. It waits until nothing is owed, and all that
@@ -196,6 +199,9 @@ func (cl *client) endSubscriptions(s *session) {
 			cl.worker.hub.unlisten(cl, t)
 		}
 	}
+	if s.subs.count() > 0 {
+		cl.worker.hub.departed()
+	}
 	s.subs = subscriptions{}
 }
 
@@ -242,6 +248,9 @@ func unsubscribe(sc scope) handler {
 			if t := subs.topics[sc][name]; t != nil {
 				w.hub.uncount(cl, t)
 			}
+		}
+		if len(cmd.Args) == 1 && len(subs.topics[sc]) > 0 && subs.catchUp == nil {
+			w.hub.departed()
 		}
 		if subs.count() > 0 && !w.caughtUp(cl) {
 			return false

@@ -113,9 +113,11 @@ func TestClientsThatHaveGoneAreNotCounted(t *testing.T) {
 		all = append(all, m.listening("SUBSCRIBE news"))
 	}
 	asker := m.dial()
+	asker.want("PUBLISH news x", intReply(len(all)))
 	for i, w := range all {
 		w.conn.Close()
-		m.eventually("one less", func() bool { return asker.do("PUBLISH news x") == intReply(len(all)-i-1) })
+		m.eventually("the sidecar has seen it", func() bool { return m.server.clients.Load() == int64(len(all)-i) })
+		asker.want("PUBLISH news x", intReply(len(all)-i-1))
 	}
 	m.eventually("nothing is left", func() bool {
 		return m.direct[0].do("PUBSUB SHARDCHANNELS "+tallyPrefix+"*") == "*0\r\n"
