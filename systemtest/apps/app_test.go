@@ -1,67 +1,52 @@
 package apps
 
 import (
-	"io"
+	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
+
+	"ringside/internal/childproc"
 )
 
-// An app is a running program of testdata.
+// An app is a running program of testdata, or a command of ringside.
 type app struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	input io.WriteCloser
-	done  chan struct{} // closed when it has ended
-	err   error         // how it has ended; read it after done
-
-	stdout, stderr transcript
+	*childproc.Process
+	t      *testing.T
+	input  *os.File // what the program reads at descriptor 3
+	output transcript
 }
 
 // startApp starts a program with more variables in its environment. The program and its children end with the test.
 func startApp(t *testing.T, command []string, env ...string) *app {
 	t.Helper()
-	a := &app{t: t, cmd: exec.Command(command[0], command[1:]...), done: make(chan struct{})}
-	a.cmd.Env, a.cmd.Stdout, a.cmd.Stderr = append(os.Environ(), env...), &a.stdout, &a.stderr
-	a.cmd.SysProcAttr, a.cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Second
-	var err error
-	a.input, err = a.cmd.StdinPipe()
+	programsEnd, input, err := os.Pipe()
 	must(t, err)
-	must(t, a.cmd.Start())
-	go func() {
-		defer close(a.done)
-		a.err = a.cmd.Wait()
-	}()
+	a := &app{t: t, input: input}
+	a.Process, err = childproc.Start(childproc.Options{
+		Path: command[0], Args: command[1:], Env: append(os.Environ(), env...),
+		Log: &a.output, Files: []*os.File{programsEnd},
+	})
+	must(t, errors.Join(err, programsEnd.Close()))
 	t.Cleanup(func() {
-		if !t.Failed() && a.ended() {
-			return
+		_ = input.Close() // the test may have closed it
+		if a.Running() {
+			must(t, a.KillTree())
 		}
-		_ = syscall.Kill(-a.cmd.Process.Pid, syscall.SIGKILL) // fails if all of them have ended
-		<-a.done
-		t.Logf("%q printed:\n%s%s", command, a.stdout.tail(), a.stderr.tail())
+		if t.Failed() {
+			t.Logf("%q printed:\n%s", command, a.Output())
+		}
 	})
 	return a
-}
-
-func (a *app) ended() bool {
-	select {
-	case <-a.done:
-		return true
-	default:
-		return false
-	}
 }
 
 // wait returns when the program has ended with status 0.
 func (a *app) wait() {
 	a.t.Helper()
-	await(a.t, "the program has ended", a.ended)
-	must(a.t, a.err)
+	await(a.t, "the program has ended", func() bool { return !a.Running() })
+	must(a.t, a.Err())
 }
 
 // A transcript collects what a program prints. It may be read meanwhile.
@@ -80,12 +65,6 @@ func (tr *transcript) String() string {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return tr.text.String()
-}
-
-// tail returns as much as is worth logging.
-func (tr *transcript) tail() string {
-	text := tr.String()
-	return text[max(0, len(text)-3000):]
 }
 
 func nodeCommand(t *testing.T, script string) []string {

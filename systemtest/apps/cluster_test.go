@@ -22,6 +22,9 @@ var (
 	whole    = setting{name: "database 0 whole", config: "databases: [{ number: 0, server: c1 }]\n"}
 )
 
+// patient keeps a busy machine from making a cache server look dead.
+const patient = "limits: { connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }\n"
+
 // A cluster has three cache servers, a shard with the table of the keyspace user, and two sidecars.
 type cluster struct {
 	*localcluster.Cluster
@@ -31,7 +34,7 @@ type cluster struct {
 func startCluster(t *testing.T, s setting) cluster {
 	t.Helper()
 	o := localcluster.DefaultOptions()
-	o.Binary, o.Config, o.Shards, o.Rows = ringside(t), s.config, 1, 0
+	o.Binary, o.Config, o.Shards, o.Rows = ringside(t), patient+s.config, 1, 0
 	base, reservation, err := localcluster.ReserveBase(o)
 	must(t, err)
 	t.Cleanup(func() { must(t, reservation.Close()) })

@@ -96,7 +96,7 @@ func runQuickStarts(t *testing.T, addr, otherAddr string, wholeDB int) {
 			}
 			a := startApp(t, q.command(t), "REDIS_URL="+redisURL(addr, db), "OTHER_REDIS_URL="+redisURL(otherAddr, db))
 			a.wait()
-			if a.stdout.String() != q.prints {
+			if a.output.String() != q.prints {
 				t.Errorf("want the output\n%s", q.prints)
 			}
 		})

@@ -20,7 +20,8 @@ def total(numbers):
 
 
 def main():
-    command = [sys.executable, "-B", "-m", "celery", "--quiet", "--app", "tasks", "worker", "--concurrency", "2"]
+    python = [sys.executable, "-B", "-W", "ignore"]  # Celery warns if it runs as root
+    command = python + ["-m", "celery", "--quiet", "--app", "tasks", "worker", "--concurrency", "2"]
     with subprocess.Popen(command, cwd=os.path.dirname(os.path.abspath(__file__))) as worker:
         try:
             print("task", add.delay(4, 4).get())

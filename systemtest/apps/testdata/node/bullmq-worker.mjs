@@ -6,7 +6,7 @@ const worker = new Worker('jobs', async (job) => {
   await sleep(10);
   console.log('ran', job.data.number, job.data.text);
 }, { connection: { url: process.env.REDIS_URL }, concurrency: 10 });
-worker.on('error', (error) => console.log('error', error.message));
+worker.on('error', (error) => console.log(error.name, error.message));
 worker.on('failed', (job, error) => console.log('failed', job?.id, error.message));
 worker.on('stalled', (id) => console.log('stalled', id));
 process.on('SIGTERM', () => worker.close());

@@ -2,7 +2,15 @@
 require "sidekiq"
 
 $stdout.sync = true
-Sidekiq.configure_server { |config| config.logger.level = Logger::WARN }
+$VERBOSE = nil # the client of Sidekiq 6 would warn of a deprecation at each fetch
+
+# A client that times out on a busy machine would lose a job, or add one twice, with any Redis.
+PATIENT = { network_timeout: 60 }
+Sidekiq.configure_client { |config| config.redis = PATIENT }
+Sidekiq.configure_server do |config|
+  config.redis = PATIENT
+  config.logger.level = Logger::WARN
+end
 
 class Job
   include Sidekiq::Job

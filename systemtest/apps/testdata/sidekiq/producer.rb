@@ -1,17 +1,20 @@
 # Adds jobs to two queues with Sidekiq. The type jobQueue in jobs_test.go describes its input and output.
 require_relative "jobs"
 
-# Sidekiq 7 has changed its Redis client. Both raise this error before they have sent anything.
-CANNOT_CONNECT = defined?(RedisClient) ? RedisClient::CannotConnectError : Redis::CannotConnectError
+# Sidekiq 7 has changed its Redis client.
+NO_CONNECTION = defined?(RedisClient) ? RedisClient::ConnectionError : Redis::BaseConnectionError
+
+def add(queue, numbers)
+  Sidekiq::Client.push_bulk("class" => Job, "queue" => queue, "args" => numbers.map { |n| [n, "data-#{n}"] })
+rescue NO_CONNECTION # a stopping sidecar answers each command that it runs, so no job is added twice
+  sleep 0.05
+  retry
+end
 
 added = 0
-$stdin.each_line do |line|
-  while added < Integer(line)
-    begin
-      Job.set(queue: added.even? ? "default" : "critical").perform_async(added, "data-#{added}")
-      added += 1
-    rescue CANNOT_CONNECT
-      sleep 0.05
-    end
-  end
+IO.new(3).each_line do |line|
+  even, odd = (added...Integer(line)).partition(&:even?)
+  add("default", even)
+  add("critical", odd)
+  added = Integer(line)
 end
