@@ -51,10 +51,15 @@ func startSidecar(t *testing.T, binary, name, shared, seed string) *sidecar {
 // launch reports whether the process has become ready; if not, it has ended.
 func (s *sidecar) launch(binary, shared, seed string) bool {
 	s.t.Helper()
+	s.redis, s.admin, s.gossip = "", "", ""
 	for _, addr := range []*string{&s.redis, &s.admin, &s.gossip} {
-		port, err := childproc.FreePort()
-		must(s.t, err)
-		*addr = "127.0.0.1:" + strconv.Itoa(port)
+		for *addr == "" {
+			port, err := childproc.FreePort()
+			must(s.t, err)
+			if free := "127.0.0.1:" + strconv.Itoa(port); free != s.redis && free != s.admin {
+				*addr = free
+			}
+		}
 	}
 	if seed != "" {
 		seed = strconv.Quote(seed)
