@@ -320,8 +320,8 @@ func TestWhatIsNotOffered(t *testing.T) {
 	b := start(t, 2, nil)
 	w := b.dial()
 	for _, c := range []string{
-		"MONITOR", "DEBUG SLEEP 0", "REPLICAOF NO ONE", "SLAVEOF a 1", "SYNC", "PSYNC ? -1", "FAILOVER", "WAIT 0 0", "SHUTDOWN", "SAVE", "BGSAVE", "BGREWRITEAOF", "SWAPDB 0 1",
-		"MOVE a 1", "MIGRATE 127.0.0.1 1 a 0 1", "MODULE LIST", "ACL LIST", "ACL SETUSER x", "CONFIG SET save x", "CONFIG REWRITE", "MEMORY STATS", "MEMORY DOCTOR",
+		"MONITOR", "DEBUG SLEEP 0", "REPLICAOF NO ONE", "SLAVEOF a 1", "SYNC", "PSYNC ? -1", "FAILOVER", "WAIT 0 0", "SHUTDOWN", "SAVE", "BGSAVE", "BGREWRITEAOF",
+		"MIGRATE 127.0.0.1 1 a 0 1", "MODULE LIST", "ACL LIST", "ACL SETUSER x", "CONFIG SET save x", "CONFIG REWRITE", "MEMORY STATS", "MEMORY DOCTOR",
 		"MEMORY PURGE", "LATENCY HISTOGRAM", "LATENCY GRAPH command", "SCRIPT DEBUG YES", "PFSELFTEST", "PFDEBUG ENCODING a",
 	} {
 		got := w.do(c)
@@ -329,9 +329,13 @@ func TestWhatIsNotOffered(t *testing.T) {
 			t.Errorf("%s: %q, want a reason", c, got)
 		}
 	}
+	if got, want := w.do("LASTSAVE"), min(dial(t, b.caches[0].Addr()).do("LASTSAVE"), dial(t, b.caches[1].Addr()).do("LASTSAVE")); got != want {
+		t.Errorf("LASTSAVE: %q, want the servers' %q", got, want)
+	}
 	w.want("SET {c}a 1", "+OK\r\n")
 	for command, want := range map[string]string{
-		"COPY {c}a {c}b DB 1": "-ERR DB index is out of range\r\n", "COPY {c}a {c}b DB x": "-ERR value is not an integer or out of range\r\n",
+		"COPY {c}a {c}b DB 1": refusalOf(errDatabaseFormat), "MOVE a 1": refusalOf(errDatabaseFormat), "SWAPDB 0 1": refusalOf(errDatabaseFormat),
+		"COPY {c}a {c}b DB 16": "-ERR DB index is out of range\r\n", "COPY {c}a {c}b DB x": "-ERR value is not an integer or out of range\r\n",
 		"COPY {c}a {c}b REPLACE DB 0": ":1\r\n", "COPY {c}a {c}d REPLACE": ":1\r\n", "CLIENT TRACKING OFF": "+OK\r\n", "CLIENT TRACKING x": "-ERR syntax error\r\n",
 		"CLIENT GETREDIR": ":-1\r\n", "CLIENT NO-EVICT ON": "+OK\r\n", "ACL WHOAMI": bulk("default"), "ACL USERS": "*1\r\n" + bulk("default"),
 		"CLIENT TRACKINGINFO":  "*6\r\n" + bulk("flags") + "*1\r\n" + bulk("off") + bulk("redirect") + ":-1\r\n" + bulk("prefixes") + "*0\r\n",
@@ -340,7 +344,7 @@ func TestWhatIsNotOffered(t *testing.T) {
 		w.want(command, want)
 	}
 	w.want("MULTI", "+OK\r\n")
-	w.want("COPY {c}a {c}z DB 1", "-ERR DB index is out of range\r\n")
+	w.want("COPY {c}a {c}z DB 1", refusalOf(errDatabaseFormat))
 	w.want("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")
 	if got := w.do("MEMORY USAGE {c}a"); got[0] != ':' {
 		t.Errorf("MEMORY USAGE: %q", got)

@@ -140,7 +140,6 @@ func generalCommands() map[string]command {
 		// The sidecar as a server.
 		"time":            local(clock),
 		"role":            local(role),
-		"lastsave":        {run: answer(lastSave)},
 		"cluster":         {run: answer(clusterDisabled)},
 		"acl":             refused(whyOneUser),
 		"acl|whoami":      {run: answer(aclWhoAmI)},

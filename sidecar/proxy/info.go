@@ -22,6 +22,7 @@ import (
 func infoCommands() map[string]command {
 	return map[string]command{
 		"info":             {run: (*worker).info, inMulti: multiLocal},
+		"lastsave":         {run: (*worker).lastSave, inMulti: multiLocal},
 		"config":           refused(whyConfigFile),
 		"config|get":       {run: (*worker).configGet, inMulti: multiLocal},
 		"config|set":       {run: (*worker).configSet, whyNot: whyConfigFile},
@@ -88,6 +89,19 @@ func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
 		return resp.AppendVerbatim(dst, proto, [3]byte{'t', 'x', 't'}, text.out.String())
 	}
 	return w.surveyor.ask(cl, c, q)
+}
+
+// lastSave is LASTSAVE: the oldest of the times at which the servers of the client's database have last saved.
+func (w *worker) lastSave(cl *client, c *command, _ resp.Command) bool {
+	db := cl.db
+	return w.surveyor.ask(cl, c, question{needs: needInfo, answer: func(dst []byte, r *report) []byte {
+		for _, f := range fleetinfo.Persistence(ofEach(r.holders(db), r.info)) {
+			if at, err := strconv.ParseInt(f.Value, 10, 64); f.Name == "rdb_last_save_time" && err == nil {
+				return resp.AppendInt(dst, at)
+			}
+		}
+		return resp.AppendError(dst, "ERR a cache server has not said when it has last saved")
+	}})
 }
 
 // redisVersion is the version that HELLO and INFO tell the client: the lowest of the servers that run its commands.

@@ -59,11 +59,6 @@ func role(_ *client, _ resp.Command, dst []byte) []byte {
 	return resp.AppendArray(dst, 0)
 }
 
-// lastSave answers with the time of the start, as a Redis server does that never saves.
-func lastSave(cl *client, _ resp.Command, dst []byte) []byte {
-	return resp.AppendInt(dst, cl.worker.server.started.Unix())
-}
-
 func clusterDisabled(_ *client, _ resp.Command, dst []byte) []byte {
 	return resp.AppendError(dst, "ERR This instance has cluster support disabled")
 }
