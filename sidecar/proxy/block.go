@@ -27,11 +27,12 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 		err = w.besideWatch(s.watch, p)
 	}
 	var u *upstream
-	asksFirst := c.fromNow && hasFromNow(cmd.Args)
-	if err == nil && asksFirst {
-		u, err = w.owner(to, cl.proto)
-	} else if err == nil {
+	if err == nil {
 		u, err = w.ownOf(cl, to)
+	}
+	fromNow := c.fromNow && hasFromNow(cmd.Args)
+	if err == nil && fromNow && !u.ready {
+		u, err = w.owner(to, cl.proto)
 	}
 	if err != nil {
 		cl.refuse(w, err)
@@ -49,10 +50,12 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	if grace > 0 {
 		t.deadline = w.now + int64(grace)
 	}
-	if asksFirst {
+	if fromNow {
+		w.askLastIDs(t, u)
+	}
+	if u.owner == nil { // the shared connection: the command follows when the ids are known
 		t.request = w.begin(cl, c, t)
 		cl.hold()
-		w.askLastIDs(t, u)
 		return true
 	}
 	u.grace, t.begun = grace, true

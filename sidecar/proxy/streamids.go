@@ -8,7 +8,8 @@ import (
 
 // In XREAD, the id $ means the stream's last id at the moment at which the server gets the command. A blocking XREAD
 // may get there late, after its own connection's handshake, and again after a hand-over; it would miss the entries in
-// between. So the proxy asks for the last ids at once, by the shared connection, and sends the command with those.
+// between. So the proxy asks for the last ids at once: in front of the command if its connection is open, and else by
+// the shared one. Whenever the command is sent later, it has those ids.
 
 // lastIDs is the task that replaces each $ of a blocking XREAD. A call's part is the place of the argument.
 type lastIDs struct {
@@ -33,7 +34,7 @@ func fromNowAt(args [][]byte) (places []int, streams int) {
 	return places, streams
 }
 
-// askLastIDs begins a blocking XREAD that has a $. u must be ready.
+// askLastIDs asks a connection that is ready for the ids of a blocking XREAD that has a $.
 func (w *worker) askLastIDs(t *ownCall, u *upstream) {
 	places, streams := fromNowAt(t.args)
 	r := errand(&lastIDs{call: t, waiting: len(places)})
@@ -54,7 +55,7 @@ func (l *lastIDs) replied(w *worker, _ *upstream, at int32, frame []byte) {
 func (l *lastIDs) refused(w *worker, _ int32, _ error) { l.came(w) }
 
 func (l *lastIDs) came(w *worker) {
-	if l.waiting--; l.waiting == 0 && !l.call.given {
+	if l.waiting--; l.waiting == 0 && !l.call.begun && !l.call.given {
 		l.call.again(w)
 	}
 }
