@@ -81,6 +81,7 @@ view_ttl: 1s
 
 # CONSISTENCY.md explains these three.
 when_shard_unreachable: serve     # serve or refuse
+when_cache_unreachable: error     # error or close: see LIBRARIES.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 

@@ -40,7 +40,7 @@ keyspaces:
 			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
 			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, plain_keys, default_cache, caches, databases, shards, ` +
-				`keyspaces, view_ttl, when_shard_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
+				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{
 			`1:1: unknown key "Name" (did you mean "name"?)`, `2:1: unknown key "view-ttl" (did you mean "view_ttl"?)`,
@@ -135,6 +135,9 @@ keyspaces:
 		{"idle times", "limits: { client_idle: 500ms, upstream_idle: 0s }\n", []string{
 			"1:24: limits.client_idle must be 0s, which is never, or from 1s to 720h0m0s",
 			"1:46: limits.upstream_idle must be from 1s to 720h0m0s",
+		}},
+		{"socket without its prefix", "redis: { listen: /run/r.sock }\n", []string{
+			`1:18: redis.listen is "/run/r.sock": for a Unix socket, write "unix:/run/r.sock"`,
 		}},
 		{"choices", "consistency: eventual\nwhen_shard_unreachable: hope\nlog: { level: loud, format: xml }\ninvalidation: on\nverify_rate: 1001\n", []string{
 			`1:14: consistency must be one of bounded, strict, not "eventual"`,

@@ -71,6 +71,7 @@ func (c *Config) check(d *decoder) {
 	c.checkKeyspaces(d)
 
 	checkChoice(d, "when_shard_unreachable", c.WhenShardUnreachable, "serve", "refuse")
+	checkChoice(d, "when_cache_unreachable", c.WhenCacheUnreachable, "error", "close")
 	checkChoice(d, "plain_keys", c.PlainKeys, "auto", "keep", "disposable")
 	checkChoice(d, "consistency", c.Consistency, "bounded", "strict")
 	checkChoice(d, "invalidation", c.Invalidation, "wal", "off")

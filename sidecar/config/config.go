@@ -36,6 +36,8 @@ type Config struct {
 	ViewTTL time.Duration `yaml:"view_ttl"`
 	// WhenShardUnreachable: "serve" what is cached for rows of a shard that cannot be asked, or "refuse". Default serve.
 	WhenShardUnreachable string `yaml:"when_shard_unreachable"`
+	// WhenCacheUnreachable is "error" or "close": what a client gets whose plain keys cannot be reached.
+	WhenCacheUnreachable string `yaml:"when_cache_unreachable"`
 	// Consistency: "strict" refuses a write whose cached copy cannot be put out of reach beforehand; "bounded" makes it, and acknowledges it when
 	// no sidecar can be using that copy, after 2 x ViewTTL at the latest. Default bounded.
 	Consistency string `yaml:"consistency"`
@@ -220,6 +222,7 @@ func Default() *Config {
 		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside"},
 		PlainKeys:            "auto",
 		ViewTTL:              time.Second,
+		WhenCacheUnreachable: "error",
 		WhenShardUnreachable: "serve",
 		Consistency:          "bounded",
 		Invalidation:         "wal",

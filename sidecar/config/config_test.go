@@ -241,6 +241,7 @@ keyspaces:
   - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true}
 view_ttl: 2s
 when_shard_unreachable: serve
+when_cache_unreachable: error
 consistency: bounded
 invalidation: wal
 verify_rate: 1

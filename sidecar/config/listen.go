@@ -34,6 +34,9 @@ func (c *Config) checkListens(d *decoder) {
 			continue
 		}
 		addr, err := parseListen(*l.addr)
+		if err != nil && l.path == "redis.listen" && filepath.IsAbs(*l.addr) {
+			err = fmt.Errorf("is %q: for a Unix socket, write %q", *l.addr, unixPrefix+*l.addr)
+		}
 		if err != nil {
 			d.fault(l.path, "%s %v", l.path, err)
 			continue

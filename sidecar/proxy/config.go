@@ -68,6 +68,8 @@ type Config struct {
 	ViewTTL time.Duration
 	// ServeUnconfirmed: answer from the cache although the row's shard could not be asked for longer than ViewTTL.
 	ServeUnconfirmed bool
+	// CloseUnreachable: close a client's connection in place of an error that says that plain keys cannot be reached.
+	CloseUnreachable bool
 }
 
 // DefaultConfig returns the defaults; Name, Version and Listen are still to be set.

@@ -146,8 +146,9 @@ const crossSlotEvery = time.Minute
 func (w *worker) crossSlot() error {
 	next := &w.server.nextCrossSlot
 	if due := next.Load(); w.now >= due && next.CompareAndSwap(due, w.now+int64(crossSlotEvery)) {
-		w.server.log.Warn("a client got CROSSSLOT: database 0 is spread, so keys that are used together need one {tag}; " +
-			"for any keys, put /1 in the client's URL, or run `ringside database move 0 --to SERVER`")
+		w.server.log.Warn("a client got CROSSSLOT: database 0 is spread, so keys that are used together need one {tag}. " +
+			"To allow any keys, run `ringside database move 0 --to SERVER`, which keeps the present ones, " +
+			"or end the client's URL in /1 or the number of another unused database")
 	}
 	return errCrossSlot
 }

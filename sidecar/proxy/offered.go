@@ -15,7 +15,7 @@ const (
 	whyModules     = "modules are for whoever runs the cache servers"
 	whyRingPlaces  = "keys lie where the ring places them; use DUMP and RESTORE"
 	whyOneUser     = "there is one user, default, whose password is in the configuration file"
-	whyConfigFile  = "the configuration is a file, and the counters are at /metrics of the admin address"
+	whyConfigFile  = "set a cache server's settings on that server, and the sidecar's in its file"
 	whyOwnMemory   = "each cache server has a memory of its own: connect to that; MEMORY USAGE key is offered"
 	whyScriptDebug = "debugging stops a server that others use too"
 	whyLatency     = "the times of all requests are at /metrics of the admin address; " +

@@ -184,6 +184,9 @@ func (w *worker) fail(r *request, err error) {
 	code, text := errorReply(err)
 	w.stats.failed(code)
 	w.gotError(r.client)
+	if w.server.cfg.CloseUnreachable {
+		closeIfUnreachable(r, err)
+	}
 	w.scratch = resp.AppendError(w.scratch[:0], text)
 	w.finish(r, w.scratch)
 	w.trimScratch()
