@@ -25,12 +25,20 @@ const (
 	eventsRecordTimeout = 10 * time.Second
 )
 
+// EventsFeed reads and commits topologies. *feed.Feed implements it.
+type EventsFeed interface {
+	Catalog() *feed.Catalog
+	Changed() <-chan struct{}
+	Refresh(ctx context.Context)
+	Commit(ctx context.Context, from, next *topology.Topology) error
+}
+
 // EventsKeeper gives all cache servers the value of notify-keyspace-events that the topology records: a server forgets
 // it when it restarts, and one that joins has never had it. Set the exported fields before use. Safe for concurrent
 // use.
 type EventsKeeper struct {
 	Topology *topology.Holder
-	Feed     *feed.Feed
+	Feed     EventsFeed
 	Servers  *cache.Servers
 	Health   *Health
 	// Unanimous reports whether all sidecars are known and have this sidecar's topology.
@@ -66,7 +74,7 @@ func (k *EventsKeeper) Run(ctx context.Context) error {
 	return nil
 }
 
-// apply sends t's value to the servers that are due for it, and reports whether all of them have answered.
+// apply sends the recorded value to the servers that are due for t's, and reports whether all of them have answered.
 func (k *EventsKeeper) apply(ctx context.Context, t *topology.Topology) (complete bool) {
 	value, now, statuses := *t.KeyspaceEvents, time.Now(), k.Health.Statuses()
 	before, sent := k.lastSent(), map[string]eventsSent{}
@@ -83,7 +91,8 @@ func (k *EventsKeeper) apply(ctx context.Context, t *topology.Topology) (complet
 			complete = false
 		}
 	}
-	for name, err := range k.send(ctx, due, value) {
+	value, results := k.sendRecorded(ctx, due)
+	for name, err := range results {
 		if err != nil && !isRefusal(err) {
 			complete = false
 			continue
@@ -107,28 +116,8 @@ func (k *EventsKeeper) lastSent() map[string]eventsSent {
 }
 
 // isRefusal reports whether a server has answered, and will answer the same again.
-func isRefusal(err error) bool { return cache.Answered(err) && !cache.Occupied(err) }
-
-// send sets the value on the named servers at once, and returns the result of each.
-func (k *EventsKeeper) send(ctx context.Context, names []string, value string) map[string]error {
-	var mu sync.Mutex // guards results
-	results := map[string]error{}
-	var wg sync.WaitGroup
-	for _, name := range names {
-		wg.Go(func() {
-			config, err := k.Servers.Config(name)
-			if err == nil {
-				client := k.Servers.Open(config, feed.Timeout)
-				defer client.Close()
-				err = client.ConfigSet(ctx, "notify-keyspace-events", value).Err()
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			results[name] = err
-		})
-	}
-	wg.Wait()
-	return results
+func isRefusal(err error) bool {
+	return !errors.Is(err, cache.ErrTouched) && cache.Answered(err) && !cache.Occupied(err)
 }
 
 // Problems names the servers that refuse the recorded value.
@@ -149,25 +138,26 @@ func (k *EventsKeeper) Problems() []string {
 // whether it is valid. If a server refuses, the error wraps its reply, also if others have accepted.
 func (k *EventsKeeper) SetKeyspaceEvents(ctx context.Context, value string) error {
 	names := namesOf(k.Topology.Current(), func(c *topology.Cache) bool { return c.Reachable() })
-	results := k.send(ctx, names, value)
+	results := k.onEach(names, func(conn *cache.EventsConn) error { return conn.Set(ctx, value) })
 	var refusal, failure error
-	accepted := false
+	var accepted []string
 	for _, name := range names {
 		switch err := results[name]; {
 		case err == nil:
-			accepted = true
+			accepted = append(accepted, name)
 		case isRefusal(err):
 			refusal = cmp.Or(refusal, error(&cache.ServerError{Server: name, Err: err}))
 		default:
 			failure = cmp.Or(failure, error(&cache.ServerError{Server: name, Err: err}))
 		}
 	}
-	if !accepted {
+	if len(accepted) == 0 {
 		return cmp.Or(refusal, failure, errors.New("no cache server is in use"))
 	}
 	if err := k.record(ctx, value); err != nil {
 		return fmt.Errorf("the cache servers have the value, but it is not recorded for their restarts: %w", err)
 	}
+	k.settle(ctx, accepted)
 	return refusal
 }
 
