@@ -56,7 +56,8 @@ func requireEmpty(ctx context.Context, client *redis.Client, at place) error {
 
 func occupied(at place, by string) error {
 	return stop("%s cannot take database %d: its own database %[2]d holds %s, and ringside deletes none of them. "+
-		"Choose another server, or empty that database with redis-cli", at.server, at.db, by)
+		"They may be the only copy. Choose another server, or save them and then empty that database with redis-cli",
+		at.server, at.db, by)
 }
 
 // databaseError is serverError for the first command in a database, before which the client sends SELECT.

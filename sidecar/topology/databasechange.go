@@ -16,16 +16,54 @@ import (
 type Offer struct {
 	Databases int  // it has the databases 0 to Databases-1
 	EvictsAll bool // it has a memory limit, and a policy that evicts keys without an expiry
+	AOF       bool
+	Version   Version
 }
 
-// ServerFor chooses a server for whole database n; "" if none will do. offers is by the name of a server, and only
-// active servers in it are considered; nil takes every one for fit. Servers that do not evict all keys come first, then
-// those that keep their plain keys, and a hash of name and number decides the rest: all sidecars choose alike.
+// Version is the major and minor number of the Redis whose data a server can hold; zero if it is not known.
+type Version [2]int
+
+// OfferOf makes the offer of a server from the fields of its INFO. databases is how many it has.
+func OfferOf(info func(field string) string, databases int) Offer {
+	o := Offer{
+		Databases: databases,
+		EvictsAll: info("maxmemory") != "0" && strings.HasPrefix(info("maxmemory_policy"), "allkeys-"),
+		AOF:       info("aof_enabled") == "1",
+		Version:   parseVersion(info("redis_version")),
+	}
+	// Every Valkey calls itself Redis 7.2. From Valkey 9 on it has the expiry of hash fields, as Redis 7.4 does.
+	if parseVersion(info("valkey_version"))[0] >= 9 && o.Version.olderThan(Version{7, 4}) {
+		o.Version = Version{7, 4}
+	}
+	return o
+}
+
+func parseVersion(text string) (v Version) {
+	_, _ = fmt.Sscanf(text, "%d.%d", &v[0], &v[1]) // what cannot be read stays zero
+	return v
+}
+
+func (v Version) olderThan(other Version) bool { return slices.Compare(v[:], other[:]) < 0 }
+
+// ServerFor chooses a server for whole database n; "" if none will do. That is WantedFor, if there is one. Else offers
+// is by the name of a server, and only active servers in it are considered; nil takes every one for fit. Servers that
+// do not evict all keys come first, then those with AOF, then those that keep their plain keys, and a hash of name and
+// number decides the rest: all sidecars choose alike.
 func (t *Topology) ServerFor(n int, offers map[string]Offer) string {
-	return t.content.serverFor(n, offers)
+	return cmp.Or(t.WantedFor(n), t.content.serverFor(n, offers, Version{}))
 }
 
-func (c *Content) serverFor(n int, offers map[string]Offer) string {
+// WantedFor returns Database.Wanted of database n, unless that server is draining or has been removed.
+func (t *Topology) WantedFor(n int) string {
+	if i := t.CacheIndex(t.content.database(n).Wanted); i >= 0 && t.Caches[i].State != Draining {
+		return t.Caches[i].Name
+	}
+	return ""
+}
+
+// serverFor makes the choice by offers. source is the version of the server that has the keys: an older one may be
+// unable to store them, so it comes last among those that are alike in eviction and AOF.
+func (c *Content) serverFor(n int, offers map[string]Offer, source Version) string {
 	var best string
 	var bestRank []uint64
 	for _, s := range c.Caches {
@@ -36,7 +74,11 @@ func (c *Content) serverFor(n int, offers map[string]Offer) string {
 		stays := !slices.ContainsFunc(c.Undo, func(u Undo) bool { return u.Name == s.Name && u.State != Active })
 		kept := s.PlainKeys == Keep || s.PlainKeys == "" && s.Kept != ""
 		sum := sha256.Sum256(fmt.Append(nil, n, " ", s.Name))
-		rank := []uint64{bit(stays), bit(!offers[s.Name].EvictsAll), bit(kept), binary.BigEndian.Uint64(sum[:])}
+		offer := offers[s.Name]
+		rank := []uint64{
+			bit(stays), bit(!offer.EvictsAll), bit(offer.AOF), bit(!offer.Version.olderThan(source)), bit(kept),
+			binary.BigEndian.Uint64(sum[:]),
+		}
 		if slices.Compare(rank, bestRank) > 0 {
 			best, bestRank = s.Name, rank
 		}
@@ -188,7 +230,7 @@ func (t *Topology) evacuate(i int, offers map[string]Offer, leaving bool) (*Topo
 	others := t.Content()
 	others.Caches[i].State = Draining
 	for _, n := range numbers {
-		if others.serverFor(n, offers) == "" {
+		if others.serverFor(n, offers, offers[name].Version) == "" {
 			return nil, refuse("cache server %s holds database %d, and no other active server has such a database: "+
 				"add one, or raise the setting `databases` of one", name, n)
 		}
@@ -197,7 +239,7 @@ func (t *Topology) evacuate(i int, offers map[string]Offer, leaving bool) (*Topo
 		next.remember(&next.Caches[i])
 		next.Caches[i].State, next.Caches[i].Leaving = Draining, leaving
 		for _, n := range numbers {
-			next.move(n, others.serverFor(n, offers))
+			next.move(n, others.serverFor(n, offers, offers[name].Version))
 		}
 	})
 }
@@ -263,7 +305,7 @@ func (c *Content) heirOf(n int) string {
 	if n > 0 {
 		return ""
 	}
-	if name := c.serverFor(0, nil); name != "" {
+	if name := c.serverFor(0, nil, Version{}); name != "" {
 		return name
 	}
 	if i := slices.IndexFunc(c.Caches, func(s Cache) bool { return s.Holds && s.GivenUp == "" }); i >= 0 {

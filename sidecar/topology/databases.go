@@ -21,12 +21,15 @@ const Databases = 16
 type Database struct {
 	Number int `json:"number"`
 	// Server has the database once any hand-over is done. It is empty while database 0 is being spread, and for another
-	// database that is Proposed or was given up.
+	// database that is Wanted, Proposed or was given up.
 	Server string `json:"server"`
 	// First is the server that the database got first.
 	First string `json:"first,omitempty"`
 	// Listed: the configuration of the first topology named the database.
 	Listed bool `json:"listed,omitempty"`
+	// Wanted is the server that the configuration named, while the database has none because a server that may have its
+	// keys could not be asked.
+	Wanted string `json:"wanted,omitempty"`
 	// Proposed is the server that the database is about to get; see ProposeDatabase.
 	Proposed string `json:"proposed,omitempty"`
 	// From and Since name the hand-over that takes the whole database from its former server, if there is one.
@@ -119,7 +122,7 @@ func (c *Content) database(n int) Database {
 // assign sets the server of a database. Topology.next works out the hand-over.
 func (c *Content) assign(n int, server string) {
 	d := c.entry(n)
-	d.Server, d.First, d.Proposed = server, cmp.Or(d.First, server), ""
+	d.Server, d.First, d.Wanted, d.Proposed = server, cmp.Or(d.First, server), "", ""
 }
 
 // entry returns the entry of a database, which it adds if there is none.

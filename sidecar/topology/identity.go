@@ -116,12 +116,13 @@ func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology
 	return FoundWith(id, caches, shards, nil, unadopted)
 }
 
-// FoundWith is Found with whole databases: of each, Number, Server and Listed count.
+// FoundWith is Found with whole databases: of each, Number, Server, Listed and Wanted count.
 func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
 	c := Content{Format: NewestFormat, ID: id, Unadopted: unadopted}
 	for _, d := range databases {
 		c.assign(d.Number, d.Server)
-		c.entry(d.Number).Listed = d.Listed
+		entry := c.entry(d.Number)
+		entry.Listed, entry.Wanted = d.Listed, d.Wanted
 	}
 	if len(shards) > 0 {
 		c.Home = shards[0].Name

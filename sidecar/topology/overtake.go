@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -34,8 +35,8 @@ func (t *Topology) OtherRing(m Marker) bool {
 func ringDigest(caches []Cache, databases []Database, weightless bool) string {
 	var lines []string
 	for _, d := range databases {
-		if d.Server != "" && (d.Number == 0 || d.Listed) {
-			lines = append(lines, fmt.Sprintln("database", d.Number, "on", d.Server))
+		if server := cmp.Or(d.Server, d.Wanted); server != "" && (d.Number == 0 || d.Listed) {
+			lines = append(lines, fmt.Sprintln("database", d.Number, "on", server))
 		}
 	}
 	for _, c := range caches {

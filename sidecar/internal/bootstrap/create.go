@@ -56,7 +56,9 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 			return nil, err
 		}
 	}
-	configured, err := topology.FoundWith("", caches, nil, s.listedDatabases(), false)
+	keys := s.surveyDatabases(ctx, cl, caches, surveys)
+	listed := followKeys(s.listedDatabases(), keys, caches) // before the markers get the digest, which covers them
+	configured, err := topology.FoundWith("", caches, nil, listed, false)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +79,7 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 			return s.undecided(ctx, caches)
 		}
 	}
-	whole, err := s.wholeDatabases(ctx, cl, caches, lost.Epoch > 0)
+	whole, err := s.wholeDatabases(cl, caches, listed, keys, lost.Epoch > 0)
 	if err != nil {
 		return nil, err
 	}
@@ -146,6 +148,17 @@ func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[st
 	return surveys
 }
 
+// mayUse reports whether the cluster may use a server as it was seen.
+func (cl cluster) mayUse(name string, seen handover.Sight) bool {
+	switch {
+	case seen.Unfit != "", seen.Replica, seen.Marker.Server != "" && seen.Marker.Server != name:
+		return false
+	case cl.running && seen.Marker.Epoch == 0 && seen.Keys > 0 && cl.Format > topology.Format1:
+		return false // it may be an unrelated server, at an address that the cluster once used
+	}
+	return handover.Foreign(cl.Identity, name, seen.Marker, seen.Onlookers) == nil
+}
+
 // admit records a server's process in c if the cluster may use it. A server that it skips is examined again by
 // reconcile.CacheReconciler, which reports the reason. Without a catalog it marks the server at once, which gives cl
 // its id. It returns survey with the marker that the server has afterwards.
@@ -155,13 +168,8 @@ func (s *Starter) admit(
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	unmarked := survey.Marker.Epoch == 0
-	switch {
-	case survey.Unfit != "", survey.Replica, survey.Marker.Server != "" && survey.Marker.Server != c.Name:
+	if !cl.mayUse(c.Name, survey) {
 		return survey
-	case handover.Foreign(cl.Identity, c.Name, survey.Marker, survey.Onlookers) != nil:
-		return survey
-	case cl.running && unmarked && survey.Keys > 0 && cl.Format > topology.Format1:
-		return survey // it may be an unrelated server, at an address that the cluster once used
 	}
 	var err error
 	if s.Feed.Catalog() == nil && unmarked && cl.Format > topology.Format1 {

@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"ringside/sidecar/internal/databases"
@@ -32,6 +33,51 @@ func TestFirstDatabases(t *testing.T) {
 		}
 		if slices.Sort(got); fmt.Sprint(got) != test.want {
 			t.Errorf("%s: %v, want %s", name, got, test.want)
+		}
+	}
+}
+
+func TestTheListHidesNoKeys(t *testing.T) {
+	caches := []topology.Cache{{Name: "c1"}, {Name: "c2"}, {Name: "c3"}}
+	// One letter for each server: k has keys, . has none, ? has not answered. The list says c1.
+	for letters, want := range map[string]string{
+		"...": "c1", "k..": "c1", ".k.": "c2", "kk.": "c1", ".kk": "c1",
+		"?..": "c1", "k?.": "c1", "..?": "", ".k?": "", "?k.": "",
+	} {
+		survey := databases.Survey{}
+		for i, letter := range letters {
+			if letter != '?' {
+				keys := int64(strings.Count(string(letter), "k"))
+				survey[caches[i].Name] = databases.Server{Keys: [topology.Databases]int64{keys, keys}}
+			}
+		}
+		got := followKeys([]topology.Database{{Number: 0, Server: "c1"}, {Number: 1, Server: "c1"}}, survey, caches)
+		if got[0].Server != "c1" || got[1].Server != want || (got[1].Wanted == "c1") != (want == "") {
+			t.Errorf("%s: %+v, want database 1 on %q", letters, got, want)
+		}
+	}
+}
+
+func TestDatabaseWarning(t *testing.T) {
+	top, err := topology.FoundWith("id", []topology.Cache{
+		{Name: "old", Addr: "h1:1", Weight: 1, RunID: "r1", Gen: 1},
+		{Name: "new", Addr: "h2:1", Weight: 1, RunID: "r2", Gen: 1},
+	}, nil, []topology.Database{{Number: 1, Server: "old"}, {Number: 2, Wanted: "new"}}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		n                     int
+		server, message, cure string
+	}{
+		{1, "old", "", ""},
+		{1, "new", "its keys are on old", "ringside database move 1 --to new, or change the file"},
+		{2, "new", "cannot be used until", "bring them back or, if they have none, ringside database move 2 --to new"},
+		{0, "gone", "is not the cluster's", "change the file: the cluster has no cache server gone"},
+	} {
+		message, cure := databaseWarning(top, test.n, test.server)
+		if !strings.Contains(message, test.message) || (message == "") != (cure == "") || cure != test.cure {
+			t.Errorf("%+v: %q, %q", test, message, cure)
 		}
 	}
 }

@@ -22,13 +22,13 @@ func (s Survey) Choose(t *topology.Topology, n int, target string) (string, erro
 	cure := fmt.Sprintf("name the one whose keys count with `ringside database move %d --to SERVER`", n)
 	var server string
 	switch {
-	case len(holders) == 0 || slices.Contains(holders, target):
+	case len(holders) == 0 || slices.Contains(holders, cmp.Or(target, t.WantedFor(n))):
 		server = cmp.Or(target, t.ServerFor(n, s.Offers()))
 	case givenUp && target != "":
 		server = target
 	case givenUp:
 		return "", topology.Refusef("database %d was given up, and the keys that %s has in it may be outdated or only a "+
-			"part: delete them there, or %s", n, strings.Join(holders, ", "), cure)
+			"part, but also the only copy that is left: %s, or save and delete them there", n, strings.Join(holders, ", "), cure)
 	case len(holders) == 1:
 		server = holders[0]
 	default:
@@ -66,7 +66,8 @@ func (s Survey) unanswered(t *topology.Topology, n int) error {
 	for _, c := range t.Caches {
 		if err := s[c.Name].Err; err != nil && (c.State != topology.Joining || c.Gen > 0) {
 			return fmt.Errorf("database %d has no server yet, and cache server %s, which may have its keys, cannot be "+
-				"asked (%w): bring it back, or choose with `ringside database move %[1]d --to SERVER`", n, c.Name, err)
+				"asked (%w): bring it back, or choose with `ringside database move %[1]d --to SERVER`, which "+
+				"leaves any such keys unread", n, c.Name, err)
 		}
 	}
 	return nil

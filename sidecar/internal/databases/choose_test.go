@@ -57,6 +57,7 @@ func surveyOf(letters string) Survey {
 func TestChoose(t *testing.T) {
 	must, fresh := changer(t), onPaper(t)
 	added := must(topology.AddCache(fresh, topology.Cache{Name: "c4", Addr: "h4:1"}))
+	wanted := onPaper(t, topology.Database{Number: 1, Listed: true, Wanted: "c3"})
 	givenUp := must(topology.LoseCache(onPaper(t, topology.Database{Number: 1, Server: "c3"}), "c3"))
 	for _, test := range []struct {
 		top            *topology.Topology
@@ -79,6 +80,12 @@ func TestChoose(t *testing.T) {
 		{fresh, "..?", "c2", "c2"},
 		{fresh, "..?", "c3", "retry: c3 cannot be asked"},
 		{fresh, "..1", "c3", "refused: refuses SELECT 1"},
+		{wanted, "...", "", "c3"},
+		{wanted, "?..", "", "retry: c1, which may have its keys"},
+		{wanted, ".k.", "", "c2"},
+		{wanted, ".kk", "", "c3"},
+		{wanted, "...", "c2", "c2"},
+		{givenUp, ".k", "", "refused: the only copy"},
 		{givenUp, "..", "", "c1"},
 		{givenUp, ".k", "", "refused: may be outdated or only a part"},
 		{givenUp, ".k", "c2", "c2"},
@@ -119,7 +126,7 @@ func TestReportAndProblems(t *testing.T) {
 		"moving":        {moving, ".kk", 1, Moving, "c3", "c2", ""},
 		"evicting":      {whole, ".e.", 1, Whole, "c2", "", "evicts any key"},
 		"no database":   {whole, ".1.", 1, Whole, "c2", "", "refuses SELECT 1"},
-		"keys beside":   {whole, ".kk", 1, Whole, "c2", "", "the keys that c3 has"},
+		"keys beside":   {whole, ".kk", 1, Whole, "c2", "", "c3 has in its database 1: they may be the only copy"},
 		"away":          {must(topology.MarkDown(whole, []string{"c2"})), ".?.", 1, Whole, "c2", "", "remove c2 --lose-keys"},
 		"a drain ended": {draining, ".k.", 1, Whole, "c2", "", "drain c2` again"},
 	} {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -124,7 +125,8 @@ func TestSurveyOfRealServers(t *testing.T) {
 		"c2": {Keys: [topology.Databases]int64{1: 1}, Offer: topology.Offer{Databases: 4, EvictsAll: true}},
 		"c3": {Offer: topology.Offer{Databases: 1}},
 	} {
-		if survey[name] != want {
+		want.Version = survey["c1"].Version
+		if !reflect.DeepEqual(survey[name], want) || want.Version[0] < 7 {
 			t.Errorf("%s: %+v, want %+v", name, survey[name], want)
 		}
 	}

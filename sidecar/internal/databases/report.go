@@ -81,7 +81,8 @@ func (s Survey) Problems(t *topology.Topology) []string {
 		for _, name := range s.WithKeys(r.Number) {
 			if r.Number > 0 && name != r.Server {
 				add("database %d is on cache server %s, so clients cannot read the keys that %s has in its database %[1]d: "+
-					"copy or delete them there", r.Number, r.Server, name)
+					"they may be the only copy, so copy those that you need to %[2]s before you delete them there",
+					r.Number, r.Server, name)
 			}
 		}
 	}

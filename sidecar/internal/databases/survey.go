@@ -23,6 +23,8 @@ const surveyTimeout = 2 * time.Second
 type Server struct {
 	// Keys is by database. Keys[0] includes ringside's own keys and the copies of rows.
 	Keys [topology.Databases]int64
+	// Beyond is Keys for the databases that clients cannot select, if they have any.
+	Beyond map[int]int64
 	topology.Offer
 	Err error // why the server could not be asked; then the rest is zero
 }
@@ -99,13 +101,20 @@ func parseInfo(info string) (Server, error) {
 	if cache.InfoNumber(info, "loading") > 0 {
 		return Server{}, errLoading
 	}
-	var s Server
-	s.EvictsAll = cache.InfoNumber(info, "maxmemory") > 0 &&
-		strings.HasPrefix(cache.InfoField(info, "maxmemory_policy"), "allkeys-")
-	for n := range s.Keys {
-		line := cache.InfoField(info, fmt.Sprint("db", n))
-		if _, err := fmt.Sscanf(line, "keys=%d", &s.Keys[n]); line != "" && err != nil {
-			return Server{}, fmt.Errorf("INFO says db%d:%s: %w", n, line, err)
+	s := Server{Offer: topology.OfferOf(func(field string) string { return cache.InfoField(info, field) }, 0)}
+	for line := range strings.Lines(info) {
+		var n uint32
+		var keys int64
+		switch read, err := fmt.Sscanf(line, "db%d:keys=%d", &n, &keys); {
+		case read == 0: // another field
+		case err != nil:
+			return Server{}, fmt.Errorf("INFO says %s: %w", strings.TrimSpace(line), err)
+		case n < topology.Databases:
+			s.Keys[n] = keys
+		case s.Beyond == nil:
+			s.Beyond = map[int]int64{int(n): keys}
+		default:
+			s.Beyond[int(n)] = keys
 		}
 	}
 	return s, nil
