@@ -8,8 +8,8 @@ $VERBOSE = nil # the client of Sidekiq 6 would warn of a deprecation at each fet
 PATIENT = { network_timeout: 60 }
 Sidekiq.configure_client { |config| config.redis = PATIENT }
 Sidekiq.configure_server do |config|
-  config.redis = PATIENT
   config.logger.level = Logger::WARN
+  config.redis = PATIENT
 end
 
 class Job
