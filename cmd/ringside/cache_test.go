@@ -82,11 +82,18 @@ func serveWith(t *testing.T, n int, token, more string) *served {
 	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	s.start(t, path)
+	return s
+}
+
+// start runs the sidecar of a configuration file until the test ends, and returns when it is ready.
+func (s *served) start(t *testing.T, path string) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan result, 1)
 	go func() {
 		var stdout bytes.Buffer
-		code := run(ctx, []string{"serve", "-c", path}, func(string) string { return "" }, &stdout, &s.log)
+		code := run(ctx, []string{"serve", "-c", path}, func(name string) string { return s.env[name] }, &stdout, &s.log)
 		ended <- result{code, stdout.String(), s.log.String()}
 	}()
 	t.Cleanup(func() {
@@ -100,7 +107,6 @@ func serveWith(t *testing.T, n int, token, more string) *served {
 			t.Fatal("the sidecar is not ready")
 		}
 	}
-	return s
 }
 
 func (s *served) cache(t *testing.T, args ...string) result {

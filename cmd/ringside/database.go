@@ -151,8 +151,8 @@ func describeKeys(d admin.DatabaseKeys) string {
 		parts = append(parts, fmt.Sprintf("%d on %s", d.Keys[name], name))
 	}
 	text := strings.Join(parts, ", ")
-	if d.Number == 0 && text != "" { // every server has keys in it, even if it is whole
-		text += " (with copies of rows and ringside's own)"
+	if d.Number == 0 && text != "" {
+		text = "at most " + text + " (counting cached rows and ringside's own keys)"
 	}
 	return cmp.Or(text, "-")
 }

@@ -73,14 +73,14 @@ func outcome(verb admin.Verb, state topology.State, changing bool) (done bool, s
 	return !changing, ""
 }
 
-const remedy = "Mend that and it goes on by itself, or run `ringside cache cancel`"
+const remedy = "Mend that and it goes on by itself, or run"
 
 // stopped returns why a hand-over does not go on until an operator acts, or nil.
 func stopped(p *admin.Progress) error {
 	for _, h := range p.Handovers {
 		if h.Stopped && !p.Cancelling {
-			return fmt.Errorf("the change is stopped, and the keys stay where they are: %s. %s",
-				display.Printable(h.Fault), remedy)
+			return fmt.Errorf("the change is stopped, and the keys stay where they are: %s. %s %s",
+				display.Printable(h.Fault), remedy, p.WayOut(h))
 		}
 	}
 	return nil
@@ -103,7 +103,8 @@ func obstacle(p *admin.Progress, change admin.Change) error {
 	case p.Cancelling, otherWeight:
 		return errors.New("the change was taken back, or another one was made")
 	case s.Refused && s.State == topology.Joining:
-		return fmt.Errorf("%s cannot join: %s. %s", display.Printable(s.Name), display.Printable(s.Fault), remedy)
+		return fmt.Errorf("%s cannot join: %s. %s `ringside cache cancel`",
+			display.Printable(s.Name), display.Printable(s.Fault), remedy)
 	case verb == admin.AddCache && s.State == topology.Down && !p.Changing && p.Format > 0:
 		return fmt.Errorf("%s is down, and the others serve its share. It joins when it is back, or run "+
 			"`ringside cache remove %[1]s`", display.Printable(s.Name))

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -85,6 +86,29 @@ func (d Database) String() string {
 	return fmt.Sprintf("database %d has no server", d.Number)
 }
 
+// WayOut returns the commands for an operator who cannot mend what has stopped a hand-over.
+func (p *Progress) WayOut(h HandoverProgress) string {
+	var numbers []int
+	for _, d := range p.Databases {
+		if d.State == DatabaseMoving && d.Server != "" && (d.From == h.From || d.From == "") {
+			numbers = append(numbers, d.Number)
+		}
+	}
+	if len(numbers) == 0 {
+		return "`ringside cache cancel`"
+	}
+	return "`ringside cache cancel --wait`, then " + MoveAdvice(numbers)
+}
+
+// MoveAdvice returns the commands that move the numbered databases to a server of the operator's choice.
+func MoveAdvice(numbers []int) string {
+	commands := make([]string, len(numbers))
+	for i, n := range numbers {
+		commands[i] = fmt.Sprintf("`ringside database move %d --to SERVER`", n)
+	}
+	return strings.Join(commands, " or ") + " with a server that can take the database"
+}
+
 // DatabaseList is the answer of /databases, for which all cache servers are asked.
 type DatabaseList struct {
 	Epoch     uint64         `json:"epoch"`
@@ -98,7 +122,8 @@ type DatabaseList struct {
 // DatabaseKeys is one database in the answer of /databases.
 type DatabaseKeys struct {
 	Database
-	// Keys is by server, for those that have any. In database 0 it includes ringside's own keys and copies of rows.
+	// Keys is by server, for those that have any. For database 0 it has only the servers of its plain keys, and
+	// includes ringside's own keys and copies of rows.
 	Keys map[string]int64 `json:"keys"`
 }
 

@@ -52,7 +52,8 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 	switch {
 	case want.Verb == admin.MoveDatabase, want.Verb == admin.SpreadDatabase:
 		return c.changeDatabase(ctx, want)
-	case want.Verb == admin.DrainCache, want.Verb == admin.RemoveCache && !want.LoseKeys:
+	case want.LoseKeys && len(c.Topology.Current().DatabasesOn(want.Name)) > 0: // accepted only if the server is away
+	case want.Verb == admin.DrainCache, want.Verb == admin.RemoveCache:
 		survey = c.surveyDeparture(ctx, want.Name)
 	}
 	next, err := c.plan(want, survey.Offers())

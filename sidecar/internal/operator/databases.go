@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"ringside/cache"
@@ -23,6 +23,9 @@ func (c *Caches) Databases(ctx context.Context) admin.DatabaseList {
 		Epoch: t.Epoch, Warnings: append([]string{}, survey.Problems(t)...), Unreachable: map[string]string{},
 	}
 	for _, r := range survey.Report(t) {
+		if r.Number == 0 { // all servers have ringside's own keys in it, which would look like leftovers
+			maps.DeleteFunc(r.Keys, func(name string, _ int64) bool { return !holdsDatabase0(t, name) })
+		}
 		d := admin.DatabaseKeys{Database: admin.DatabaseIn(t, r.Number), Keys: r.Keys}
 		list.Databases = append(list.Databases, d)
 	}
@@ -32,6 +35,17 @@ func (c *Caches) Databases(ctx context.Context) admin.DatabaseList {
 		}
 	}
 	return list
+}
+
+// holdsDatabase0 reports whether a server owns plain keys of database 0, or is handing some over.
+func holdsDatabase0(t *topology.Topology, name string) bool {
+	for v, owner := range t.PlainTable() {
+		h := t.HandoverOf(uint16(v))
+		if owner != ring.None && t.Caches[owner].Name == name || h >= 0 && t.Handovers[h].From == name {
+			return true
+		}
+	}
+	return false
 }
 
 // changeDatabase moves or spreads a database. Nothing is committed until the whole change has passed its dry run.
@@ -52,6 +66,10 @@ func (c *Caches) changeDatabase(ctx context.Context, want admin.Change) (admin.C
 	warnings := evictionWarnings(survey, to, []int{want.Database})
 	warnings = append(warnings, hiddenKeysWarnings(survey, t, to, want.Database)...)
 	if to != placed {
+		if want.Verb == admin.SpreadDatabase {
+			warnings = append(warnings, crossSlotWarning)
+		}
+		warnings = append(warnings, aofWarnings(survey, to, []int{want.Database})...)
 		warnings = append(warnings, durabilityWarning(to))
 	}
 	d := admin.DatabaseIn(to, want.Database)
@@ -179,35 +197,39 @@ func hiddenKeysWarnings(survey databases.Survey, t, next *topology.Topology, n i
 	return all
 }
 
-// leftBehindWarning warns of the databases that have keys on a server that is drained or removed, and that do not move
-// because no client has used them through ringside.
-func leftBehindWarning(survey databases.Survey, t *topology.Topology, want admin.Change) string {
-	var found, first string
-	for n, keys := range survey[want.Name].Keys {
-		if keys == 0 || !unused(t, n) {
-			continue
+// aofWarnings warns of each of the numbered databases that moves, in t, from a server with AOF to one without.
+func aofWarnings(survey databases.Survey, t *topology.Topology, numbers []int) []string {
+	var all []string
+	for _, n := range numbers {
+		var without []string
+		compare := func(handover int, to uint16) {
+			if handover < 0 || to == ring.None || !survey[t.Handovers[handover].From].AOF {
+				return
+			}
+			name := t.Caches[to].Name
+			if s, asked := survey[name]; asked && s.Err == nil && !s.AOF && !slices.Contains(without, name) {
+				without = append(without, name)
+			}
 		}
-		if first == "" {
-			first = strconv.Itoa(n)
+		if n > 0 {
+			compare(t.DatabaseHandover(n), t.DatabaseOf(n))
 		} else {
-			found += ", "
+			for v, to := range t.PlainTable() {
+				compare(t.HandoverOf(uint16(v)), to)
+			}
 		}
-		found += fmt.Sprintf("%d in database %d", keys, n)
+		if slices.Sort(without); len(without) > 0 {
+			all = append(all, fmt.Sprintf("database %d moves from a server with AOF to one without (%s), where a "+
+				"restart loses all writes since the last snapshot: set appendonly to yes there",
+				n, strings.Join(without, ", ")))
+		}
 	}
-	if found == "" {
-		return ""
-	}
-	cure := fmt.Sprintf("`ringside database move %s --to SERVER`", first)
-	if want.Verb == admin.RemoveCache {
-		addr := t.Caches[t.CacheIndex(want.Name)].Addr
-		cure = fmt.Sprintf("`ringside cache add %s %s --weight 0 --wait`, then %s", want.Name, addr, cure)
-	}
-	if t.Format() == topology.Format1 {
-		cure = "`ringside cluster upgrade`, then " + cure
-	}
-	return fmt.Sprintf("keys of databases that were never used through ringside stay behind on %s (%s). To take them "+
-		"along: %s", want.Name, found, cure)
+	return all
 }
+
+// crossSlotWarning is for a whole database 0 that is spread.
+const crossSlotWarning = "applications that use keys of several hash tags together, as most job queues do, will get " +
+	"CROSSSLOT in database 0. To make it whole again: `ringside database move 0 --to SERVER`"
 
 // joinWarnings joins the warnings that are not empty.
 func joinWarnings(all []string) string {

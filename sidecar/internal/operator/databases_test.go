@@ -50,7 +50,7 @@ func TestWholeDatabasesNeedFormat2(t *testing.T) {
 	}
 }
 
-func TestLeftBehindWarning(t *testing.T) {
+func TestUnusedWarning(t *testing.T) {
 	survey := databases.Survey{"c1": {Keys: [topology.Databases]int64{0: 9, 1: 5, 3: 2}}, "c2": {Keys: [topology.Databases]int64{0: 9}}}
 	const begin = "keys of databases that were never used through ringside stay behind on c1 "
 	placed := withDatabases(t, topology.Database{Number: 1, Server: "c1"})
@@ -65,7 +65,7 @@ func TestLeftBehindWarning(t *testing.T) {
 		{format1(t), admin.Change{Verb: admin.DrainCache, Name: "c1"}, begin + "(5 in database 1, 2 in database 3). " +
 			"To take them along: `ringside cluster upgrade`, then `ringside database move 1 --to SERVER`"},
 	} {
-		if got := leftBehindWarning(survey, test.top, test.change); got != test.want {
+		if got := unusedWarning(survey, test.top, test.change); got != test.want {
 			t.Errorf("%+v: %s", test.change, got)
 		}
 	}

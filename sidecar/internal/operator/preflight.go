@@ -44,8 +44,13 @@ func (c *Caches) check(
 		return preflight{}, err
 	}
 	to, err := next(t)
-	if err != nil || to == t {
-		return preflight{}, err // a refused or empty change needs no checks
+	switch {
+	case err != nil:
+		return preflight{}, err
+	case to == t && want.Verb == admin.DrainCache:
+		return preflight{warning: c.leftBehind(ctx, survey, t, want)}, nil
+	case to == t:
+		return preflight{}, nil // an empty change needs no checks
 	}
 	switch want.Verb {
 	case admin.AddCache:
@@ -72,13 +77,17 @@ func (c *Caches) checkDeparture(
 			return preflight{}, topology.Refusef(
 				"cache server %s answers, and --lose-keys is for one that is gone: drain it, or stop it first", s.Name)
 		}
+		result.warning = c.leftBehind(ctx, survey, t, want)
 		return result, nil
 	}
-	warnings := append(evictionWarnings(survey, next, whole), leftBehindWarning(survey, t, want))
+	warnings := append(evictionWarnings(survey, next, whole), c.leftBehind(ctx, survey, t, want))
 	if want.Verb == admin.DrainCache || len(whole) > 0 {
-		if err := c.tryHandovers(ctx, next, nil); err != nil {
+		if err := c.tryHandovers(ctx, next, nil); err != nil && len(whole) > 0 {
+			return preflight{}, topology.Refusef("%v. Mend that, or first run %s", err, admin.MoveAdvice(whole))
+		} else if err != nil {
 			return preflight{}, err
 		}
+		warnings = append(warnings, aofWarnings(survey, next, whole)...)
 		warnings = append(warnings, durabilityWarning(next))
 	}
 	result.warning = joinWarnings(warnings)

@@ -119,7 +119,7 @@ func ringProblems(t *topology.Topology, p admin.Progress, statuses map[string]re
 	for _, h := range p.Handovers {
 		if h.Stopped {
 			all = append(all, fmt.Sprintf(
-				"the hand-over from %s is stopped: %s. Mend that, or run `ringside cache cancel`", h.From, h.Fault))
+				"the hand-over from %s is stopped: %s. Mend that, or run %s", h.From, h.Fault, p.WayOut(h)))
 		}
 	}
 	return all
