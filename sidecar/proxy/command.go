@@ -32,6 +32,8 @@ type command struct {
 	beforeAuth bool
 	// subscribed runs in place of run for a client that is subscribed and speaks RESP2; nil: the command is refused.
 	subscribed handler
+	// subscribes marks SUBSCRIBE, UNSUBSCRIBE and their kin, which do not wait for each other's replies.
+	subscribes bool
 
 	// row answers for a key that is a row; nil: the command is refused on a row.
 	row rowHandler

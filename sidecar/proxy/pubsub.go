@@ -22,8 +22,10 @@ func pubsubCommands() map[string]command {
 		"pubsub|help":          {run: (*worker).anyOne, inMulti: multiAnywhere},
 	}
 	for sc := range scope(scopes) {
-		table[subscribeWords[sc]] = command{run: subscribe(sc), subscribed: asUsual, inMulti: multiLocal}
-		table[unsubscribeWords[sc]] = command{run: unsubscribe(sc), subscribed: asUsual, inMulti: multiLocal}
+		handlers := map[string]handler{subscribeWords[sc]: subscribe(sc), unsubscribeWords[sc]: unsubscribe(sc)}
+		for word, run := range handlers {
+			table[word] = command{run: run, subscribed: asUsual, subscribes: true, inMulti: multiLocal}
+		}
 	}
 	return table
 }

@@ -57,6 +57,9 @@ func (cl *client) isBlocked() bool { return cl.session != nil && cl.session.bloc
 
 // inSession begins a request of a client that has a session.
 func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
+	if len(cl.session.subs.owed.queue) > 0 && !c.subscribes {
+		return false // it runs when the servers know of the client's subscriptions
+	}
 	if cl.onlyListens() {
 		return w.subscribed(cl, c, cmd)
 	}

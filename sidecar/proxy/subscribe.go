@@ -20,10 +20,8 @@ type subscriptions struct {
 	topics [scopes]map[string]*topic
 	// catchUp is what the client's next command waits for: see caughtUp.
 	catchUp *barrier
-	// confirming counts the replies that wait for the servers to confirm subscriptions; early has the messages that
-	// have come meanwhile.
-	confirming int
-	early      []byte
+	// owed are the replies that wait for the servers to confirm a change.
+	owed confirmations
 	// changed: the transaction that is being answered has subscribed or unsubscribed.
 	changed bool
 }
@@ -62,22 +60,24 @@ func (cl *client) resume(b *barrier) {
 	}
 }
 
-// subscribe returns the handler of SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE. It waits until nothing is owed, and all that
-// follows waits for it. The reply waits until the servers have confirmed, so that what is published after it comes; it
-// is an error only if no server has.
+// subscribe returns the handler of SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE. The reply waits until the servers have
+// confirmed, so that what is published after it comes; it is an error only if no server has.
 func subscribe(sc scope) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
 		if w.collecting {
 			w.collected = cl.subscribeInMulti(sc, cmd.Args[1:], w.collected)
 			return true
 		}
-		if cl.owed > 0 {
+		subs := &cl.needSession().subs
+		if !cl.owesOnlyConfirmations() {
 			return false
 		}
-		subs := &cl.needSession().subs
 		// Messages that are under way for other clients were published too early for this one.
-		shared := func(name []byte) bool { return w.hub.topics[sc][string(name)] != nil }
-		if (subs.catchUp != nil || slices.ContainsFunc(cmd.Args[1:], shared)) && !w.caughtUp(cl) {
+		shared := func(name []byte) bool {
+			t := w.hub.topics[sc][string(name)]
+			return t != nil && !t.has(cl)
+		}
+		if (subs.catchUp != nil || slices.ContainsFunc(cmd.Args[1:], shared)) && (cl.owed > 0 || !w.caughtUp(cl)) {
 			return false
 		}
 		reply, added, err := cl.addTopics(sc, cmd.Args[1:], nil)
@@ -86,16 +86,15 @@ func subscribe(sc scope) handler {
 			return true
 		}
 		r := w.newRequest(cl, c.index, kindAway)
-		cl.hold()
-		cl.confirm(r, func(b *barrier) {
-			if b.reached || len(added) == 0 || len(subs.early) > 0 {
+		cl.confirm(&confirmation{request: r, added: added, finish: func(b *barrier) {
+			if b.reached || len(added) == 0 || subs.owed.held > 0 {
 				cl.aloud(func() { w.finish(r, reply) })
-			} else {
-				cl.removeTopics(added)
-				w.fail(r, orNoServer(b.err))
+				return
 			}
-			cl.release()
-		})
+			changedSince := func(t *topic) bool { return subs.topics[sc][t.name] != t || subs.owed.addedAt[t] > 0 }
+			cl.removeTopics(slices.DeleteFunc(added, changedSince))
+			w.fail(r, orNoServer(b.err))
+		}})
 		return true
 	}
 }
@@ -145,24 +144,6 @@ func (cl *client) removeTopics(topics []*topic) {
 	}
 }
 
-// confirm calls finish, which must complete r, when the servers know of the client's subscriptions. The client's
-// messages wait until then.
-func (cl *client) confirm(r *request, finish func(*barrier)) {
-	w, subs := cl.worker, &cl.session.subs
-	subs.confirming++
-	w.hub.barrier(func(b *barrier) {
-		if r.client == nil {
-			w.finish(r, nil)
-			return
-		}
-		finish(b)
-		if subs.confirming--; subs.confirming == 0 {
-			cl.aloud(func() { cl.conn.Write(subs.early) })
-			subs.early = nil
-		}
-	})
-}
-
 // subscribeInMulti appends the replies to a subscription that is part of a transaction.
 func (cl *client) subscribeInMulti(sc scope, names [][]byte, dst []byte) []byte {
 	var err error = errShardInMulti
@@ -186,10 +167,14 @@ func (cl *client) finishTransaction(r *request, reply []byte) {
 	}
 	questions := surveyor.collected
 	cl.session.subs.changed, surveyor.collected = false, nil
-	cl.confirm(r, func(*barrier) {
+	var all []*topic
+	for _, topics := range cl.session.subs.topics {
+		all = slices.AppendSeq(all, maps.Values(topics))
+	}
+	cl.confirm(&confirmation{request: r, added: all, finish: func(*barrier) {
 		surveyor.collected = questions
 		surveyor.finishExec(r, reply)
-	})
+	}})
 }
 
 // endSubscriptions is for a client that leaves or resets.
@@ -199,6 +184,7 @@ func (cl *client) endSubscriptions(s *session) {
 			cl.worker.hub.unlisten(cl, t)
 		}
 	}
+	cl.dropConfirmations(&s.subs.owed)
 	if s.subs.count() > 0 {
 		cl.worker.hub.departed()
 	}
@@ -221,43 +207,50 @@ func (w *worker) unsubscribedAll(cl *client) bool {
 // unsubscribe returns the handler of UNSUBSCRIBE, PUNSUBSCRIBE or SUNSUBSCRIBE: of the names given, or of all. The
 // reply comes after the messages that were published before, and when no server counts the client any more.
 func unsubscribe(sc scope) handler {
-	leave := answer(func(cl *client, cmd resp.Command, dst []byte) []byte {
-		subs := &cl.session.subs
-		names := subs.named(sc, cmd.Args[1:])
-		for _, name := range names {
-			if t := subs.topics[sc][name]; t != nil {
-				cl.removeTopics([]*topic{t})
-			}
-			dst = appendSubscription(dst, cl.proto, unsubscribeWords[sc], &name, subs.told(sc))
-		}
-		if len(names) == 0 {
-			dst = appendSubscription(dst, cl.proto, unsubscribeWords[sc], nil, subs.told(sc))
-		}
-		return dst
-	})
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
 		subs := &cl.needSession().subs
+		var removed []*topic
 		if w.collecting {
 			subs.changed = true
-			return leave(w, cl, c, cmd)
+			w.collected, removed = cl.leaveTopics(sc, cmd.Args[1:], w.collected)
+			cl.removeTopics(removed)
+			return true
 		}
-		if cl.owed > 0 {
+		if !cl.owesOnlyConfirmations() {
 			return false
 		}
-		for _, name := range subs.named(sc, cmd.Args[1:]) {
-			if t := subs.topics[sc][name]; t != nil {
-				w.hub.uncount(cl, t)
-			}
-		}
-		if len(cmd.Args) == 1 && len(subs.topics[sc]) > 0 && subs.catchUp == nil {
+		idle := subs.count() == 0 && cl.owed == 0
+		reply, removed := cl.leaveTopics(sc, cmd.Args[1:], nil)
+		if len(cmd.Args) == 1 && len(removed) > 0 {
 			w.hub.departed()
 		}
-		if subs.count() > 0 && !w.caughtUp(cl) {
-			return false
+		r := w.newRequest(cl, c.index, kindAway)
+		finish := func(*barrier) { cl.aloud(func() { w.finish(r, reply) }) }
+		if idle {
+			finish(nil)
+		} else {
+			cl.confirm(&confirmation{request: r, removed: removed, finish: finish})
 		}
-		cl.aloud(func() { leave(w, cl, c, cmd) })
 		return true
 	}
+}
+
+// leaveTopics unsubscribes, and appends the replies to dst. The topics that it returns still deliver to the client.
+func (cl *client) leaveTopics(sc scope, args [][]byte, dst []byte) (reply []byte, removed []*topic) {
+	subs := &cl.session.subs
+	names := subs.named(sc, args)
+	for _, name := range names {
+		if t := subs.topics[sc][name]; t != nil {
+			delete(subs.topics[sc], name)
+			cl.worker.hub.uncount(cl, t)
+			removed = append(removed, t)
+		}
+		dst = appendSubscription(dst, cl.proto, unsubscribeWords[sc], &name, subs.told(sc))
+	}
+	if len(names) == 0 {
+		dst = appendSubscription(dst, cl.proto, unsubscribeWords[sc], nil, subs.told(sc))
+	}
+	return dst, removed
 }
 
 // named returns the arguments of an UNSUBSCRIBE; if there are none, the names of all topics of the scope.

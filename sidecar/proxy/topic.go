@@ -40,6 +40,12 @@ type topic struct {
 	counted   int // listeners that are true
 }
 
+// has reports whether a client is a listener, counted or not.
+func (t *topic) has(cl *client) bool {
+	_, listens := t.listeners[cl]
+	return listens
+}
+
 // hub is all that the clients of one worker listen to.
 type hub struct {
 	worker *worker
@@ -84,6 +90,9 @@ func (h *hub) uncount(cl *client, t *topic) {
 
 // unlisten ends the delivery to a listener.
 func (h *hub) unlisten(cl *client, t *topic) {
+	if !t.has(cl) {
+		return // the name may be another topic's by now
+	}
 	h.uncount(cl, t)
 	delete(t.listeners, cl)
 	if len(t.listeners) == 0 {
@@ -127,14 +136,14 @@ func (h *hub) post(word string, s subscription) {
 func (h *hub) message(sc scope, name, frame []byte) {
 	if t := h.topics[sc][string(name)]; t != nil {
 		for cl := range t.listeners {
-			cl.deliver(frame)
+			cl.deliver(t, frame)
 		}
 	}
 }
 
 // deliver sends the client a message, a push of RESP3. It is no reply and waits for none, except for the confirmation
 // of a subscription: one server may count the client, and send it messages, before another has confirmed.
-func (cl *client) deliver(frame []byte) {
+func (cl *client) deliver(t *topic, frame []byte) {
 	w := cl.worker
 	w.stats.messages++
 	kind := frame[0]
@@ -142,9 +151,8 @@ func (cl *client) deliver(frame []byte) {
 		kind = byte(resp.KindArray)
 	}
 	unsent := 0
-	if s := cl.session; s != nil && s.subs.confirming > 0 {
-		s.subs.early = append(append(s.subs.early, kind), frame[1:]...)
-		unsent = len(s.subs.early)
+	if s := cl.session; s != nil && s.subs.owed.hold(t, kind, frame[1:]) {
+		unsent = s.subs.owed.held
 	} else {
 		cl.aloud(func() { cl.conn.SetOut(append(append(cl.conn.Out(len(frame)), kind), frame[1:]...)) })
 	}
