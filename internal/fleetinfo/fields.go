@@ -22,11 +22,6 @@ func Parse(info string) Fields {
 	return fields
 }
 
-// EvictsAll reports whether INFO is that of a server with a memory limit that may evict any key.
-func (f Fields) EvictsAll() bool {
-	return f["maxmemory"] != "0" && strings.HasPrefix(f["maxmemory_policy"], "allkeys-")
-}
-
 // listed is a name that may be passed on, and how its values are combined.
 type listed struct {
 	name string

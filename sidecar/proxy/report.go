@@ -134,7 +134,7 @@ func (r *report) futureServer(db int) string {
 		if line.Keys > 0 {
 			withKeys = append(withKeys, server)
 		}
-		offers[server] = topology.Offer{Databases: topology.Databases, EvictsAll: info.EvictsAll()}
+		offers[server] = topology.OfferOf(func(field string) string { return info[field] }, topology.Databases)
 	}
 	switch len(withKeys) {
 	case 0:
