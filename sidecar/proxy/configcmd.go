@@ -113,7 +113,8 @@ const (
 )
 
 // configSet is CONFIG SET name value [name value...]. It takes the bound of this sidecar's tracking table, and
-// notify-keyspace-events, which libraries set for themselves. The servers judge that value: each version has more flags.
+// notify-keyspace-events, which libraries set for themselves. The servers judge that value: each version has more
+// flags.
 func (w *worker) configSet(cl *client, c *command, cmd resp.Command) bool {
 	if len(cmd.Args) == 4 && bytes.EqualFold(cmd.Args[2], []byte(trackingKeysSetting)) {
 		return w.setTrackingKeys(cl, c, cmd.Args[3])

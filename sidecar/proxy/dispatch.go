@@ -101,8 +101,8 @@ func isOurs(name []byte) bool {
 	return len(name) >= len(cache.Prefix) && string(name[:len(cache.Prefix)]) == cache.Prefix
 }
 
-// together sends a command about several keys to the one server that owns them all. In a spread database, keys of different
-// vnodes are refused even if they lie on one server today: tomorrow they may not.
+// together sends a command about several keys to the one server that owns them all. In a spread database, keys of
+// different vnodes are refused even if they lie on one server today: tomorrow they may not.
 func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
 	to, err := w.routeKeys(cl.db, c, cmd, (*worker).senseless)
 	if err != nil {

@@ -1,7 +1,8 @@
 // Package proxy is what the application sees: a Redis server on localhost.
 //
 // One worker per event loop owns its client connections and its own upstream connections to each cache server, one for each
-// protocol version and database that clients use. Nothing on a loop blocks: a worker's state is touched on its loop only.
+// protocol version and database that clients use. Nothing on a loop blocks: a worker's state is touched on its loop
+// only.
 //
 //	client --parse--> dispatch --+-- plain key ------> upstream (one write per turn) --> reply, in order
 //	                             +-- row, read ------> upstream GET of its entry --hit--> reply, in order
@@ -39,6 +40,7 @@
 //
 // Loops share the scripts that clients have loaded (scripts.go) and the commands that were learned.
 //
-// It imports resp, ring, shard, keyspace, topology, internal/evloop, internal/fleetinfo and, for the format of entries, cache. It must not import membership or what
-// speaks to PostgreSQL: misses and writes go through the interfaces in config.go, so that it can be tested without either.
+// It imports resp, ring, shard, keyspace, topology, internal/evloop, internal/fleetinfo and, for the format of entries,
+// cache. It must not import membership or what speaks to PostgreSQL: misses and writes go through the interfaces in
+// config.go, so that it can be tested without either.
 package proxy

@@ -209,8 +209,9 @@ func (w *worker) keysMoved() {
 	}
 }
 
-// ownOf returns the client's own connection to the server and database of a route, in the protocol that the client speaks. It is opened on first
-// use, at most one for each client, and closed with the client, after a while without use, or when another server is wanted.
+// ownOf returns the client's own connection to the server and database of a route, in the protocol that the client
+// speaks. It is opened on first use, at most one for each client, and closed with the client, after a while without
+// use, or when another server is wanted.
 func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 	s := cl.needSession()
 	c := &w.routes.topology.Caches[to.server]

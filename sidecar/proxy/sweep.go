@@ -81,10 +81,11 @@ func (w *worker) dbSize(cl *client, c *command, _ resp.Command) bool {
 	return w.sweep(cl, c, &sweep{kind: sweepCount})
 }
 
-// flush is FLUSHDB [ASYNC|SYNC] of database 0: it deletes all names but those of rows' entries, which are ringside's own. Its reply comes when
-// the last is gone, whichever way was asked for: UNLINK frees memory in the background. Keys that are set meanwhile by others
-// may or may not be deleted. While keys are handed over, their former owners come first, then the leases of those who carry them, then all
-// others: what a carrier has read on a former owner before it was flushed is not put on a new one any more.
+// flush is FLUSHDB [ASYNC|SYNC] of database 0: it deletes all names but those of rows' entries, which are ringside's
+// own. Its reply comes when the last is gone, whichever way was asked for: UNLINK frees memory in the background. Keys
+// that are set meanwhile by others may or may not be deleted. While keys are handed over, their former owners come
+// first, then the leases of those who carry them, then all others: what a carrier has read on a former owner before it
+// was flushed is not put on a new one any more.
 func (w *worker) flush(cl *client, c *command, cmd resp.Command) bool {
 	return w.flushWith(cl, c, cmd, nil)
 }

@@ -14,7 +14,8 @@ import (
 // it is sent on the connection that watches, which is the client's own. The price: an error that only the server can know (no memory
 // left) shows at EXEC, not in place of +QUEUED; the transaction is called off then just the same.
 //
-// All keys are in one unit, or in whole databases on one server (wholemulti.go). Commands that are answered here are run when the server has answered, if it has run the transaction.
+// All keys are in one unit, or in whole databases on one server (wholemulti.go). Commands that are answered here are
+// run when the server has answered, if it has run the transaction.
 type transaction struct {
 	raw    []byte // MULTI and the commands for the server; nothing while there are none
 	sent   int    // how many those are
