@@ -331,18 +331,18 @@ func TestWhatCannotBeCarried(t *testing.T) {
 	if err := c.Carry(ctx, *h1, to1, []byte(keys[1])); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("our own time is over: %v", err)
 	}
-	f.must(f.db[to1].Del(ctxb, topology.CarryPrefix+keys[1]).Err())
 
-	// a new owner that is full
+	// A new owner that is full. It is so before the lease ends, since c still tries to carry the key.
 	f.must(f.db[to1].ConfigSet(ctxb, "maxmemory", "1").Err())
+	f.must(f.db[to1].Del(ctxb, topology.CarryPrefix+keys[1]).Err())
 	var down *cache.ServerError
 	if err := hasty.Carry(ctxb, *h1, to1, []byte(keys[1])); !errors.As(err, &down) || down.Server != to1 || !strings.Contains(err.Error(), "OOM") {
 		t.Errorf("a full server: %v", err)
 	}
-	f.must(f.db[to1].ConfigSet(ctxb, "maxmemory", "0").Err())
 	if f.db[h1.From].Exists(ctxb, keys[1]).Val() != 1 {
 		t.Error("the key is lost")
 	}
+	f.must(f.db[to1].ConfigSet(ctxb, "maxmemory", "0").Err())
 
 	// scripts are forgotten
 	for _, db := range f.db {
