@@ -157,7 +157,21 @@ func (r *CacheReconciler) admitAll(
 		})
 	}
 	wg.Wait()
+	if dropTwins(ready) {
+		p.retry = retryAfter
+	}
 	return ready
+}
+
+// dropTwins takes out the names that lead to one process, and reports whether there were any. Admitted at the same
+// time, each may have found it without a marker. It has one of their markers now, so the next pass admits only that.
+func dropTwins(ready map[string]topology.Process) bool {
+	names, before := map[string]int{}, len(ready)
+	for _, process := range ready {
+		names[process.RunID]++
+	}
+	maps.DeleteFunc(ready, func(_ string, process topology.Process) bool { return names[process.RunID] > 1 })
+	return len(ready) < before
 }
 
 // reject makes this sidecar treat a server as failing for as long as the process runID is there and is not admitted.
