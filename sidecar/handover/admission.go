@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -108,6 +109,17 @@ type candidate struct {
 	keep       bool // its mode
 	known      bool // the cluster has used this very process
 	replaced   bool // and has used another one under this name since
+}
+
+// wasReplaced reports whether the cluster has used the process runID as server s, and another one since. A process that
+// was made ready in the same epoch as the present one was never used, since only one change of an epoch is committed:
+//
+//  1. Sidecar A makes process P ready in epoch 5.
+//  2. The server restarts as process Q, with P's data. Sidecar B makes Q ready in epoch 5.
+//  3. A commits epoch 6, which names P. B's commit is refused, and Q is to be admitted in epoch 6.
+func wasReplaced(s *topology.Cache, runID string, r records) bool {
+	readyAt, readyRun := r.readied()
+	return runID == readyRun && s.RunID != "" && s.RunID != runID && readyAt+1 < cmp.Or(s.Taken, s.Gen)
 }
 
 // action is what is done to a candidate before it is used.

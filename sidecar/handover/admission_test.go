@@ -68,6 +68,28 @@ func TestWhatBecomesOfACandidate(t *testing.T) {
 	}
 }
 
+func TestWhichProcessWasReplaced(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		server topology.Cache
+		ready  string // the record on process q
+		want   bool
+	}{
+		{"it was used before", topology.Cache{RunID: "p", Gen: 6}, "4 q", true},
+		{"it was made ready in the same epoch", topology.Cache{RunID: "p", Gen: 6}, "5 q", false},
+		{"likewise, and the generation was raised since", topology.Cache{RunID: "p", Gen: 9, Taken: 6}, "5 q", false},
+		{"it was made ready later", topology.Cache{RunID: "p", Gen: 6}, "6 q", false},
+		{"it has the record of a former process", topology.Cache{RunID: "p", Gen: 6}, "4 o", false},
+		{"it has no record", topology.Cache{RunID: "p", Gen: 6}, "", false},
+		{"it is in use", topology.Cache{RunID: "q", Gen: 6}, "4 q", false},
+		{"none is in use", topology.Cache{Gen: 6}, "4 q", false},
+	} {
+		if got := wasReplaced(&test.server, "q", records{ready: test.ready}); got != test.want {
+			t.Errorf("%s: %v", test.name, got)
+		}
+	}
+}
+
 func TestWhoseAServerIs(t *testing.T) {
 	old := topology.Identity{Format: topology.Format1}
 	born := topology.Identity{Format: topology.Format2, ID: "a"}

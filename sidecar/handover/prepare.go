@@ -159,14 +159,14 @@ func (c *Carrier) inspect(ctx context.Context, conn *redis.Conn, t *topology.Top
 			return candidate{}, err
 		}
 	}
-	readyAt, readyRun := was.readied()
+	_, readyRun := was.readied()
 	met := candidate{
 		name: s.Name, marker: m, owner: ownershipOf(t.Identity(), s.Name, m, onlookers), order: order,
 		first: s.Gen == 0, joining: s.State == topology.Joining, shareless: s.Weight == 0, superseded: s.Superseded(t.Format()),
 		keep:  t.KeepsPlainKeys(s) || s.PlainKeys == "" && (KeepReasonOf(facts) != "" || m.Found) || c.deps.Keeps != nil && c.deps.Keeps(s.Name),
 		known: facts.RunID == readyRun || facts.RunID == s.GivenUp || facts.RunID == s.RunID,
 	}
-	met.replaced = facts.RunID == readyRun && readyAt < cmp.Or(s.Taken, s.Gen) && s.RunID != "" && s.RunID != facts.RunID
+	met.replaced = wasReplaced(s, facts.RunID, was)
 	if met.whole, err = countWhole(ctx, conn, t, s.Name); err != nil {
 		return met, err
 	}
@@ -265,7 +265,9 @@ func (c *Carrier) Mark(ctx context.Context, server string) error {
 	}
 	was, err := readRecords(ctx, client)
 	if _, run := was.readied(); err == nil && run != cfg.RunID {
-		err = c.writeRecords(ctx, client, was, records{marker: was.marker, ready: readyText(epoch, cfg.RunID)})
+		// As Admit writes it: with the epoch before the one that names the process. wasReplaced depends on that.
+		ready := readyText(max(t.Caches[i].Gen, 1)-1, cfg.RunID)
+		err = c.writeRecords(ctx, client, was, records{marker: was.marker, ready: ready})
 	}
 	if errors.Is(err, errRecordsChanged) {
 		return nil // by another sidecar that does the same

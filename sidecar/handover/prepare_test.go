@@ -2,6 +2,7 @@ package handover
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 
@@ -124,5 +125,55 @@ func TestAServerInUseByALaterTopologyIsNotEmptied(t *testing.T) {
 	}
 	if !user.alive() || f.db["c2"].Get(ctxb, "k").Val() != "in use" {
 		t.Error("a server in use was emptied")
+	}
+}
+
+// restartWithData restarts a server from a snapshot of all that it has.
+func (f *fleet) restartWithData(name string) {
+	f.t.Helper()
+	f.must(f.db[name].Save(ctxb).Err())
+	f.must(f.servers[name].Restart(ctxb))
+	within(f.t, "it has loaded its data", func() bool { return f.db[name].DBSize(ctxb).Val() > 0 })
+}
+
+// keeping returns a carrier for which all servers keep their plain keys.
+func (f *fleet) keeping() *Carrier {
+	c := f.carrier(testConfig(), nil)
+	c.deps.Keeps = func(string) bool { return true }
+	return c
+}
+
+// Guards P9: a server that restarts while its last restart is being recorded is used again, with its keys.
+func TestAServerThatRestartsTwiceInOneEpochIsAdmitted(t *testing.T) {
+	f := newFleet(t, 2, 2)
+	c, db, epoch := f.keeping(), f.db["c2"], f.current().Epoch
+	f.must(c.Mark(ctxb, "c2"))
+	f.must(db.Set(ctxb, "k", "kept", 0).Err())
+	f.restartWithData("c2")
+	first, err := c.Admit(ctxb, "c2", epoch, NoOrder)
+	f.must(err)
+	f.restartWithData("c2")
+	second, err := c.Admit(ctxb, "c2", epoch, NoOrder)
+	f.must(err)
+
+	next := f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": first}))
+	if p, err := c.Admit(ctxb, "c2", next.Epoch, NoOrder); err != nil || p.RunID != second.RunID {
+		t.Errorf("the second process: %+v, %v", p, err)
+	}
+	if got := db.Get(ctxb, "k").Val(); got != "kept" {
+		t.Errorf("its key is %q", got)
+	}
+}
+
+// Guards P9: the keys of a process that was in use stay unused, also if it was replaced in the very next epoch.
+func TestAProcessThatWasReplacedAtOnceIsRejected(t *testing.T) {
+	f := newFleet(t, 2, 2)
+	c := f.keeping()
+	f.must(c.Mark(ctxb, "c2"))
+	f.must(f.db["c2"].Set(ctxb, "k", "old", 0).Err())
+	next := f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": {RunID: "another"}}))
+	_, err := c.Admit(ctxb, "c2", next.Epoch, NoOrder)
+	if !IsLasting(err) || !strings.Contains(err.Error(), "was replaced") {
+		t.Errorf("the process that was replaced: %v", err)
 	}
 }
