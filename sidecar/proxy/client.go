@@ -259,7 +259,7 @@ const bulkFraming = 32
 // closeWhenDone closes the connection once nothing is owed any more.
 func (cl *client) closeWhenDone() {
 	if cl.owed == 0 && !cl.busy {
-		cl.conn.CloseAfterFlush(linger)
+		cl.conn.CloseAfterFlush(cl.worker.waits.linger)
 	}
 }
 

@@ -170,6 +170,7 @@ func TestIdleClientsAreClosed(t *testing.T) {
 func TestIdleClientGetsWhatItIsOwed(t *testing.T) {
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ClientIdle = 3 * time.Second })
+	b.limitWaits(func(w *waits) { w.linger = time.Hour }) // a busy machine may keep the test from reading
 	w := b.dial()
 	value := strings.Repeat("x", 1<<20)
 	w.write(string(resp.AppendCommandString(nil, "SET", "big", value)))

@@ -341,8 +341,14 @@ func TestManyKeysAreSettledAtOnce(t *testing.T) {
 	}
 	m := handed(t, func(m *motion, w *wire) { w.want("MSET "+strings.Join(keys, " v ")+" v", "+OK\r\n") })
 	want := fmt.Sprintf("*%d\r\n", n) + strings.Repeat(bulk("v"), n)
-	if got := m.dial().do("MGET " + strings.Join(keys, " ")); got != want {
+	w := m.dial()
+	w.send("MGET " + strings.Join(keys, " "))
+	// The test's carrier takes four round trips for each key, so the wait is for progress and not for the end.
+	for left := m.direct[0].do("DBSIZE"); left != ":1\r\n"; {
+		before := left
+		eventually(t, "another key is carried", func() bool { left = m.direct[0].do("DBSIZE"); return left != before })
+	}
+	if got := w.reply(); got != want {
 		t.Fatalf("%.200q", got)
 	}
-	m.direct[0].want("DBSIZE", ":1\r\n")
 }

@@ -2,7 +2,7 @@ package proxy
 
 import "time"
 
-// waits are the time limits of a ring change that cannot be configured. A worker has its own copy so that a test can
+// waits are the time limits that cannot be configured. A worker has its own copy so that a test can
 // shorten one that it waits out, or lift one that a busy machine must not reach.
 type waits struct {
 	// hold is how long a command waits for a hand-over to go on before it is refused.
@@ -16,10 +16,13 @@ type waits struct {
 	lose time.Duration
 	// place is how long the first command in a database waits until that has a server.
 	place time.Duration
+	// linger is how long a client that is being closed may take none of the replies that it is owed.
+	linger time.Duration
 }
 
 func defaultWaits() waits {
 	return waits{
 		hold: 5 * time.Second, settle: 3 * time.Second, carry: 5 * time.Second, lose: time.Second, place: 10 * time.Second,
+		linger: linger,
 	}
 }

@@ -85,7 +85,7 @@ func (w *wire) reply() string {
 	w.t.Helper()
 	frame, err := w.tryReply()
 	if err != nil {
-		w.t.Fatalf("reading a reply: %v (so far %q)", err, w.in)
+		w.t.Fatalf("reading a reply: %v (so far %.300q)", err, w.in)
 	}
 	return frame
 }
