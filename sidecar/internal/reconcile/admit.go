@@ -44,7 +44,7 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 		return statuses[name].retry ||
 			statuses[name].Rejection == "" && myTurn(tally.rank(r.Name, name), p.dueFor(kind, []string{name}), admitStagger)
 	}
-	names := slices.DeleteFunc(needNewGeneration(t, &tally, statuses), func(name string) bool {
+	names := slices.DeleteFunc(oneNameEach(needNewGeneration(t, &tally, statuses), statuses), func(name string) bool {
 		return p.now.Sub(state.adopted[name]) < readmitInterval || !due("adopt", name)
 	})
 	admitted := r.admitAll(ctx, p, t, names)
@@ -57,8 +57,8 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 	}
 	// A planned change waits until the one before it is done: see topology.Join.
 	if t.MayCarry() == nil && r.Topology.Current() == t {
-		joining := slices.DeleteFunc(joinable(t, &tally, statuses), func(name string) bool { return !due("join", name) })
-		r.join(ctx, p, t, joining)
+		joining := oneNameEach(joinable(t, &tally, statuses), statuses)
+		r.join(ctx, p, t, slices.DeleteFunc(joining, func(name string) bool { return !due("join", name) }))
 	}
 }
 
@@ -157,21 +157,7 @@ func (r *CacheReconciler) admitAll(
 		})
 	}
 	wg.Wait()
-	if dropTwins(ready) {
-		p.retry = retryAfter
-	}
 	return ready
-}
-
-// dropTwins takes out the names that lead to one process, and reports whether there were any. Admitted at the same
-// time, each may have found it without a marker. It has one of their markers now, so the next pass admits only that.
-func dropTwins(ready map[string]topology.Process) bool {
-	names, before := map[string]int{}, len(ready)
-	for _, process := range ready {
-		names[process.RunID]++
-	}
-	maps.DeleteFunc(ready, func(_ string, process topology.Process) bool { return names[process.RunID] > 1 })
-	return len(ready) < before
 }
 
 // reject makes this sidecar treat a server as failing for as long as the process runID is there and is not admitted.

@@ -120,6 +120,22 @@ func joinable(t *topology.Topology, tally *Tally, statuses map[string]Status) []
 	})
 }
 
+// oneNameEach keeps one of the names that lead to the same process: the one in its marker, or else the first. Each
+// admission writes its name into the marker, and a hand-over to a server with another name there never ends.
+func oneNameEach(names []string, statuses map[string]Status) []string {
+	chosen := map[string]string{} // by run_id
+	for _, name := range names {
+		s := statuses[name]
+		if m, _ := topology.ParseMarker(s.marker); chosen[s.RunID] == "" || m.Server == name {
+			chosen[s.RunID] = name
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		runID := statuses[name].RunID
+		return runID != "" && chosen[runID] != name
+	})
+}
+
 // newlyKept returns, by server, the reasons for mode auto to keep plain keys that t does not record yet.
 func newlyKept(t *topology.Topology, statuses map[string]Status) map[string]topology.KeepReason {
 	reasons := map[string]topology.KeepReason{}

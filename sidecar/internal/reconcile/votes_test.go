@@ -161,3 +161,26 @@ func TestServersDueForAChange(t *testing.T) {
 		}
 	}
 }
+
+func TestOneNameOfAProcessIsAdmitted(t *testing.T) {
+	process := func(runID, marker string) (s Status) {
+		s.RunID, s.marker = runID, marker
+		return s
+	}
+	const ofC2, ofC9 = "3 id=x as=c2 of=us", "3 id=x as=c9 of=us"
+	for name, test := range map[string]struct {
+		c1, c2 Status
+		want   []string
+	}{
+		"two processes":           {process("a", ""), process("b", ""), []string{"c1", "c2"}},
+		"one without a marker":    {process("a", ""), process("a", ""), []string{"c1"}},
+		"one marked as the later": {process("a", ofC2), process("a", ofC2), []string{"c2"}},
+		"one marked as neither":   {process("a", ofC9), process("a", ofC9), []string{"c1"}},
+		"no run_id is known":      {process("", ""), process("", ""), []string{"c1", "c2"}},
+	} {
+		got := oneNameEach([]string{"c1", "c2"}, map[string]Status{"c1": test.c1, "c2": test.c2})
+		if !slices.Equal(got, test.want) {
+			t.Errorf("%s: %v, want %v", name, got, test.want)
+		}
+	}
+}
