@@ -2,6 +2,7 @@ package handover
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"time"
 
@@ -52,6 +53,55 @@ func (c *Carrier) ForgetCopies(ctx context.Context, server cache.ServerConfig) e
 	client := c.deps.Servers.Open(server, c.cfg.StepTimeout)
 	defer client.Close()
 	return serverError(server.Name, cache.DeleteEntries(ctx, client))
+}
+
+const (
+	// foundingName is the lease of the sidecar that is choosing a new cluster's id.
+	foundingName = cache.Prefix + "founding"
+	// foundingTTL is how long a sidecar that dies with the lease holds the others up.
+	foundingTTL  = 30 * time.Second
+	foundingPoll = 50 * time.Millisecond
+)
+
+// LeaseFounding takes the founding lease on each of the servers, which all sidecars must give in the same order. It
+// waits for a lease that another sidecar holds, and stops once a server has a marker: the id is chosen then. A server
+// that fails is left out. Without the leases, sidecars that see different servers could choose two ids:
+//
+//  1. Sidecar A finds c1 down and c2 unmarked. c1 starts. Sidecar B finds both unmarked.
+//  2. A marks c2 with its id, and B marks c1 with another.
+func (c *Carrier) LeaseFounding(ctx context.Context, servers []cache.ServerConfig) (release func()) {
+	token := rand.Text()
+	var clients []*redis.Client
+	for _, server := range servers {
+		client := c.deps.Servers.Open(server, c.cfg.StepTimeout)
+		clients = append(clients, client)
+		if marked := awaitFounding(ctx, client, token); marked {
+			break
+		}
+	}
+	return func() {
+		for _, client := range clients {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.StepTimeout/10)
+			_ = c.scripts.resign.Run(ctx, client, []string{foundingName}, token).Err() // else the lease expires
+			cancel()
+			_ = client.Close()
+		}
+	}
+}
+
+// awaitFounding waits until it has a server's founding lease, the server has a marker, or it fails.
+func awaitFounding(ctx context.Context, client *redis.Client, token string) (marked bool) {
+	ctx, cancel := context.WithTimeout(ctx, 2*foundingTTL)
+	defer cancel()
+	for {
+		if n, err := client.Exists(ctx, topology.MarkerName).Result(); err != nil || n > 0 {
+			return n > 0
+		}
+		err := client.SetArgs(ctx, foundingName, token, redis.SetArgs{Mode: "NX", TTL: foundingTTL}).Err()
+		if !errors.Is(err, redis.Nil) || !sleep(ctx, foundingPoll) {
+			return false
+		}
+	}
 }
 
 // Reserve gives a server a marker if it has none, and returns the one that it has then. Of sidecars that start together

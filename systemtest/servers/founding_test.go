@@ -79,6 +79,28 @@ func TestSidecarsThatSeeDifferentServersFirstEndWithOneID(t *testing.T) {
 	c.wantOneCluster(servers)
 }
 
+// TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers plays the peer, which is about to mark c2 and cannot reach c1.
+func TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers(t *testing.T) {
+	r := newRig(t)
+	servers := r.newServers(2)
+	peer := r.start(planOf(servers...), 1)
+	id, marker := peer.first().clusterID(), servers[1].marker()
+	peer.stop()
+	for _, s := range servers {
+		s.want("OK", "FLUSHALL")
+	}
+	servers[1].want("OK", "SET", "rs:founding", "the peer's")
+
+	c := r.newClusterOf(1, planOf(servers...))
+	c.first().launch()
+	servers[0].awaitReply("1", "EXISTS", "rs:founding")
+	servers[1].want("OK", "SET", "rs:ring", marker)
+	c.first().awaitReady()
+	c.wantOneCluster(servers)
+	r.must(equal(c.first().clusterID(), id))
+	servers[0].want("0", "EXISTS", "rs:founding")
+}
+
 func TestTheIDOutlivesAllDataDirs(t *testing.T) {
 	r := newRig(t)
 	servers := r.newServers(2)

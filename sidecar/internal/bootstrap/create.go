@@ -40,13 +40,17 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 		return nil, err
 	}
 	cl := clusterOfMarkers(surveys, feed.Scope(s.Config))
-	if s.Feed.Catalog() == nil && peers.HasSeeds(s.Config) && cl.Format > topology.Format1 && cl.ID == "" && len(surveys) > 0 {
-		// A peer that has just started, or has just seen a server restart, becomes visible with its next probe.
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(2 * reconcile.ProbeInterval):
+	if s.Feed.Catalog() == nil && cl.Format > topology.Format1 && cl.ID == "" && len(surveys) > 0 {
+		if peers.HasSeeds(s.Config) {
+			// A peer that has just started, or has just seen a server restart, becomes visible with its next probe.
+			select {
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			case <-time.After(2 * reconcile.ProbeInterval):
+			}
 		}
+		release := s.Handover.LeaseFounding(ctx, s.unmarked(cl, caches, surveys))
+		defer release()
 		surveys = s.surveyAll(ctx, caches)
 		cl = clusterOfMarkers(surveys, feed.Scope(s.Config))
 	}
@@ -89,6 +93,18 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	}
 	s.Log.Warn(reconcile.RingLost)
 	return topology.Succeed(t, lost)
+}
+
+// unmarked lists the servers that a new cluster may mark, by name.
+func (s *Starter) unmarked(cl cluster, caches []topology.Cache, surveys map[string]handover.Sight) []cache.ServerConfig {
+	var servers []cache.ServerConfig
+	for _, c := range caches {
+		if survey, ok := surveys[c.Name]; ok && survey.Marker.Epoch == 0 && cl.mayUse(c.Name, survey) {
+			servers = append(servers, s.ServerConfig(c))
+		}
+	}
+	slices.SortFunc(servers, func(a, b cache.ServerConfig) int { return cmp.Compare(a.Name, b.Name) })
+	return servers
 }
 
 // otherRing returns a marker which shows that the cluster has placed plain keys by a ring other than the configured
