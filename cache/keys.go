@@ -8,7 +8,9 @@ import (
 )
 
 // ownNames begin the names that ringside makes on a cache server, beside those of entries.
-var ownNames = [...]string{"ring", "ready", "writable", "driver:", "carry:", "closed:", "carrying:", "copy:", "copied:", "stage:"}
+var ownNames = [...]string{
+	"ring", "ready", "founding", "writable", "driver:", "carry:", "closed:", "carrying:", "copy:", "copied:", "stage:",
+}
 
 // IsOwn reports whether ringside has made the key of that name. An application may have used the Prefix before
 // ringside came.
