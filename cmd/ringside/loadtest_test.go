@@ -23,9 +23,12 @@ func startDemo(t *testing.T, rows int) (*localcluster.Cluster, string) {
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Rows, o.Config = self, 2, 1, rows, "limits: { cache_down_after: 20s }\nview_ttl: 400ms\ninvalidation: off\n"
 	o.Env = func(*localcluster.Cluster, string) []string { return []string{asProgram + "=1"} }
-	if o.BasePort, err = localcluster.FreeBase(o); err != nil {
+	base, reservation, err := localcluster.ReserveBase(o)
+	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
+	o.BasePort = base
 	c, err := localcluster.Start(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

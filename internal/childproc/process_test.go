@@ -238,6 +238,28 @@ func TestFreePortIsFree(t *testing.T) {
 	_ = l.Close()
 }
 
+// Guards that a test does not get the port of a server that another test has yet to start, or has killed.
+func TestAFreePortIsGivenOutOnce(t *testing.T) {
+	given := map[int]bool{}
+	for range 5 * blockSize {
+		port, err := FreePort()
+		if err != nil || given[port] {
+			t.Fatalf("port %d, given out before: %v, %v", port, given[port], err)
+		}
+		given[port] = true
+	}
+	var another portBlocks // as in another process
+	for range blockCount {
+		if err := another.reserve(); err != nil || given[another.next] || given[another.end-1] {
+			t.Fatalf("ports %d to %d were reserved twice: %v", another.next, another.end-1, err)
+		}
+		if err := another.reservations[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		another.reservations = nil
+	}
+}
+
 func TestTailNeverFails(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {

@@ -32,7 +32,7 @@ const documentedRights = "~* &* +@all -@dangerous +info +client +restore +sort +
 // newClusterNode returns a node of a Redis Cluster that has all slots, and so answers most commands.
 func (r *rig) newClusterNode() *server {
 	r.Helper()
-	node := r.newServer("--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.ports.next()))
+	node := r.newServer("--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.freePort()))
 	node.do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
 	return node
 }

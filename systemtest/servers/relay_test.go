@@ -39,7 +39,7 @@ func replaceField(names, line string) func(string) string {
 
 func (r *rig) newRelay(target *server, o relayOptions) *relay {
 	r.Helper()
-	listener, err := net.Listen("tcp", loopback(r.ports.next()))
+	listener, err := net.Listen("tcp", loopback(r.freePort()))
 	r.must(err)
 	l := &relay{addr: listener.Addr().String(), relayOptions: o, listener: listener}
 	l.target, l.cuts = target.addr, make(chan struct{})

@@ -3,26 +3,29 @@ package servers
 import (
 	"fmt"
 	"maps"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/childproc"
 )
 
 // waitLimit bounds every wait. Only a failing test reaches it, however busy the machine is.
 const waitLimit = 90 * time.Second
 
-// A rig is what one test owns: a block of ports, and the output of its processes.
+// A rig is what one test owns: its processes and their output.
 type rig struct {
 	*testing.T
-	ports *portBlock
-	log   *journal
+	log *journal
 }
 
 // newRig makes the test a parallel one.
 func newRig(t *testing.T) *rig {
 	t.Parallel()
-	r := &rig{T: t, ports: reservePorts(t), log: &journal{}}
+	r := &rig{T: t, log: &journal{}}
 	t.Cleanup(r.checkOutput)
 	return r
 }
@@ -52,6 +55,15 @@ func (r *rig) checkOutput() {
 		r.Logf("the processes printed:\n... %s", printed[max(0, len(printed)-12000):])
 	}
 }
+
+func (r *rig) freePort() int {
+	r.Helper()
+	port, err := childproc.FreePort()
+	r.must(err)
+	return port
+}
+
+func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 func (r *rig) must(err error) {
 	r.Helper()

@@ -16,7 +16,7 @@ type sentinel struct{ endpoint }
 
 func (r *rig) newSentinel(primary *server) *sentinel {
 	r.Helper()
-	dir, port := r.TempDir(), r.ports.next()
+	dir, port := r.TempDir(), r.freePort()
 	file := filepath.Join(dir, "sentinel.conf")
 	config := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %q\nsentinel monitor %s 127.0.0.1 %d 1\n",
 		port, dir, sentinelGroup, primary.Port())

@@ -26,7 +26,7 @@ func (r *rig) newServer(args ...string) *server {
 	r.Helper()
 	dir := r.TempDir()
 	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)
-	s, err := realredis.Start(r.Context(), realredis.Options{Port: r.ports.next(), Dir: dir, Args: args})
+	s, err := realredis.Start(r.Context(), realredis.Options{Port: r.freePort(), Dir: dir, Args: args})
 	r.must(err)
 	r.Cleanup(func() {
 		if err := s.Kill(); err != nil {

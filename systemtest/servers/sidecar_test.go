@@ -33,8 +33,8 @@ func (c *cluster) add() *sidecar {
 	r := c.r
 	r.Helper()
 	s := &sidecar{
-		endpoint: endpoint{r, loopback(r.ports.next())}, cluster: c, name: c.prefix + strconv.Itoa(len(c.sidecars)+1),
-		admin: loopback(r.ports.next()), gossip: loopback(r.ports.next()), dir: r.TempDir(),
+		endpoint: endpoint{r, loopback(r.freePort())}, cluster: c, name: c.prefix + strconv.Itoa(len(c.sidecars)+1),
+		admin: loopback(r.freePort()), gossip: loopback(r.freePort()), dir: r.TempDir(),
 	}
 	c.sidecars = append(c.sidecars, s)
 	return s
