@@ -11,8 +11,9 @@ import (
 // under the same process and the same connections, with entries that writers have deleted since (invariant I4).
 // Readers ask it when the server has answered. The zero value, and nil, allow all. Safe for concurrent use.
 type Trust struct {
-	from  atomic.Uint64 // the lowest generation that counts
-	until atomic.Int64  // the end of the lease, as time since trustEpoch; 0: it has none
+	from  atomic.Uint64             // the lowest generation that counts
+	until atomic.Int64              // the end of the lease, as time since trustEpoch; 0: it has none
+	guard atomic.Pointer[roleGuard] // nil: the server has none
 }
 
 // trustEpoch makes times comparable as numbers on the monotonic clock.
@@ -26,7 +27,20 @@ func (t *Trust) Allows(generation uint64, now time.Time) bool {
 		return true
 	}
 	until := t.until.Load()
-	return generation >= t.from.Load() && (until == 0 || int64(now.Sub(trustEpoch)) < until)
+	return generation >= t.from.Load() && (until == 0 || int64(now.Sub(trustEpoch)) < until) && t.roleHolds(now)
+}
+
+// roleHolds reports whether the server's guard has shown no change of role.
+func (t *Trust) roleHolds(now time.Time) bool {
+	for {
+		g := t.guard.Load()
+		if g == nil || g.silentUntil(now) {
+			return true
+		}
+		if t.guard.Load() == g { // else a renewal has closed it
+			return false
+		}
+	}
 }
 
 // allowsEntry is Allows for the name of an entry.

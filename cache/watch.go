@@ -151,22 +151,6 @@ func afterAnswer(err error) error {
 	return err
 }
 
-// AwaitRoleChange returns when the server may have become a replica, or ctx ends. Redis unblocks its blocked clients at
-// that moment, before a resync begins; a probe would learn of it too late. false: the server does not let it wait.
-func (s *Servers) AwaitRoleChange(ctx context.Context, name string) bool {
-	client, err := s.Raw(name)
-	if err != nil {
-		return true
-	}
-	defer client.Close()
-	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // ends the wait below
-	for {
-		if err := client.BLPop(ctx, watcherIdle/2, noKey).Err(); !errors.Is(err, redis.Nil) {
-			return !IsMissing(err) && !redis.HasErrorPrefix(err, "WRONGTYPE")
-		}
-	}
-}
-
 // isReply reports whether an error is what the server answered, rather than that it did not.
 func isReply(err error) bool {
 	var reply redis.Error

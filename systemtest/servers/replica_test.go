@@ -106,6 +106,27 @@ func TestAResyncBetweenTwoProbesServesNoStaleRow(t *testing.T) {
 	})
 }
 
+// TestAResyncWhileTheSidecarsStandStillServesNoStaleRow has them wake with reads and the change of role both waiting.
+func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
+	p := newRig(t).startPair(1)
+	p.hurry()
+	p.replicate()
+	p.awaitWell() // the first replica has changed the replid
+	p.rows.writeCold()
+	p.rows.awaitCached(p.primary)
+	p.replica.awaitReplicated(p.primary)
+	p.replica.promote()
+	p.outdateReplica()
+	for _, s := range p.sidecars {
+		p.r.must(s.proc.Pause())
+	}
+	p.resync()
+	for _, s := range p.sidecars {
+		p.r.must(s.proc.Resume())
+	}
+	p.rows.check(p.primary)
+}
+
 // TestAResyncFromABackupServesNoStaleRow has a primary that never had a replica, so no probe could warn of the resync.
 func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
 	eachCase(t, map[string]bool{"the first server": false, "after the name has moved": true}, func(r *rig, moved bool) {
