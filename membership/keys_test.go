@@ -120,7 +120,7 @@ func TestKeyRotation(t *testing.T) {
 	k1, k2 := key('1', 16), key('2', 32)
 	nodes := startCluster(t, 3, keys(string(k1)))
 	changes := make([]int, len(nodes))
-	epoch := uint64(0)
+	epoch := uint64(1)
 	everyone := func(step string) {
 		t.Helper()
 		for _, from := range nodes {
@@ -145,17 +145,20 @@ func TestKeyRotation(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, time.Minute, "settled", func() bool {
-		still := true
-		for i, n := range nodes {
-			n.mu.Lock()
-			still = still && n.changes == changes[i] && n.changes > 0
-			changes[i] = n.changes
-			n.mu.Unlock()
+	// Callbacks run in order, so a node that is told of a hint has been told of all that joined before.
+	for _, from := range nodes {
+		from.SetHint(Hint{Epoch: epoch, Digest: "joined"})
+	}
+	for i, n := range nodes {
+		for _, from := range nodes {
+			eventually(t, time.Minute, n.name+" is told of "+from.name, func() bool {
+				return from == n || n.hintOf(from.name).Digest == "joined"
+			})
 		}
-		time.Sleep(50 * time.Millisecond)
-		return still
-	})
+		n.mu.Lock()
+		changes[i] = n.changes
+		n.mu.Unlock()
+	}
 	everyone("old key")
 	for _, step := range []struct {
 		name string
