@@ -52,6 +52,9 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 		release := s.Handover.LeaseFounding(ctx, s.unmarked(cl, caches, surveys))
 		defer release()
 		surveys = s.surveyAll(ctx, caches)
+		if err := s.checkDistinct(caches, surveys); err != nil { // more servers may have answered
+			return nil, err
+		}
 		cl = clusterOfMarkers(surveys, feed.Scope(s.Config))
 	}
 	if s.Feed.Catalog() != nil {
