@@ -60,6 +60,10 @@ func (d delegate) NotifyMsg(b []byte) {
 		g.wake(g.deliverNow)
 	case kindRequest:
 		g.answer(m.records[0].Name, now)
+	case kindQuery:
+		g.heardQuery(m)
+	case kindAnswer:
+		g.heardAnswer(m)
 	}
 }
 

@@ -13,6 +13,8 @@
 // sidecar is passed on eagerly to a few random peers, then a bounded number of times in memberlist's packets, and lies in every
 // push/pull. The whole topology goes only over a stream, only to a peer whose hint shows that it lacks it.
 //
+// What is too large or too short-lived for a record is asked for with Query, over one stream to each peer and one back.
+//
 // How a record travels, and what comes of it:
 //
 //	SetHint, SetVotes
@@ -29,7 +31,7 @@
 //	I1  No method of memberlist is called with mu held, nor from a delegate. Delegates run under memberlist's locks: they take mu
 //	    for a moment, change maps, wake a goroutine and return. Lock order: memberlist's locks, then mu.
 //	I2  Callbacks run on one goroutine of ours, hold no lock, and see the latest state; a slow one delays only later callbacks.
-//	    (Topology alone may be called by several goroutines at once, each of which serves one peer.)
+//	    (Topology and Answer may be called by several goroutines at once, each of which serves one peer.)
 //	I3  What is said of a member is copied by value inside the event delegate. memberlist's *Node are never kept: their fields
 //	    change under memberlist's own lock.
 //	I4  Records are merged by (boot id alive now, then sequence number; votes by the one they were said with): idempotent, any

@@ -38,6 +38,9 @@ type Callbacks struct {
 	OnTopology func(from string, body []byte)
 	// OnChange: a member came, left, died or changed its metadata.
 	OnChange func()
+	// Answer returns the answer to a peer's Query, or nil for none. Several goroutines may call it at once. The
+	// question belongs to the callee.
+	Answer func(topic byte, question []byte) []byte
 	// Admit says why a peer does not belong to this cluster, or nil if it does; a nil Admit admits all. Unlike the
 	// others it is called under locks, often and by several goroutines: it must be cheap, take no lock and not call
 	// Gossip. Its answer may change at any time. See invariant I6.
@@ -70,7 +73,7 @@ type Gossip struct {
 	// One waiting wake-up each is enough: whoever wakes looks at everything.
 	spreadNow, deliverNow, guardNow, announceNow chan struct{}
 
-	sends sync.WaitGroup // goroutines that send topologies and requests; none is added once stopped is set
+	sends sync.WaitGroup // goroutines that send over streams; none is added once stopped is set
 
 	mu sync.Mutex // guards the following; see invariant I1
 	// stopped is set once Run takes leave: memberlist's timers and streams may outlive it, and must find nothing to change.
@@ -87,6 +90,7 @@ type Gossip struct {
 	box        mailbox
 	out        outbox
 	asking     asking
+	queries    queries
 	// askedEarly: who asked for our topology before memberlist showed them.
 	askedEarly map[string]bool
 	rival      *rival                // the last one seen
@@ -125,7 +129,7 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		queue: queue{sent: map[string]int{}},
 		fresh: map[string]bool{}, askedEarly: map[string]bool{},
 		grace: refusalGrace, suspended: map[string]suspension{}, refusals: refusals{},
-		box: newMailbox(),
+		box: newMailbox(), queries: queries{open: map[uint64]*openQuery{}},
 		out: outbox{jobs: map[string]job{}, active: map[string]bool{}},
 		rnd: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 	}

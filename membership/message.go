@@ -19,6 +19,9 @@ import (
 //	topology  record of the sender, then the topology,      streams
 //	          deflated, to the end
 //	request   record of the sender                          streams
+//	query     record of the sender, id (8 bytes), topic     streams
+//	          (1 byte), then the question, to the end
+//	answer    likewise, with the id of the query            streams
 //
 // A record is a uvarint with the number of bytes that follow, and in them:
 //
@@ -36,6 +39,8 @@ const (
 	kindHints    = 1
 	kindTopology = 2
 	kindRequest  = 3
+	kindQuery    = 4
+	kindAnswer   = 5
 
 	messageVersion = 1
 	flagLeaving    = 1
@@ -61,7 +66,9 @@ var (
 type message struct {
 	kind    byte
 	records []record // of hints; for the other kinds the sender's alone
-	body    []byte   // of a topology: still deflated; aliases the input
+	body    []byte   // a topology, still deflated, a question or an answer; aliases the input
+	id      uint64   // of a query or its answer
+	topic   byte     // likewise
 }
 
 func appendRecord(b []byte, r record) []byte {
@@ -124,6 +131,11 @@ func encodeRequest(from record) []byte {
 	return appendRecord([]byte{kindRequest, messageVersion}, from)
 }
 
+func encodeQuery(kind byte, from record, id uint64, topic byte, body []byte) []byte {
+	b := binary.BigEndian.AppendUint64(appendRecord([]byte{kind, messageVersion}, from), id)
+	return append(append(b, topic), body...)
+}
+
 func encodeTopology(from record, deflated []byte) ([]byte, error) {
 	b := append(appendRecord([]byte{kindTopology, messageVersion}, from), deflated...)
 	if len(b) > maxReliable {
@@ -166,6 +178,12 @@ func decodeMessage(b []byte) (message, error) {
 	case kindTopology:
 		m.records = []record{r.record()}
 		m.body = r.b
+	case kindQuery, kindAnswer:
+		m.records = []record{r.record()}
+		m.id, m.topic = r.uint64(), r.byte()
+		if m.body = r.b; len(m.body) > MaxQueryBody {
+			return message{}, errTooLong
+		}
 	default:
 		return message{}, errKind
 	}

@@ -32,7 +32,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 		rejoinsFailed: one("rejoin_failures_total", "Addresses that did not answer when dialled to join."),
 		resolveFailed: one("resolve_failures_total", "Seed names that could not be resolved."),
 		conflicts:     one("name_conflicts_total", "Times that two addresses were seen claiming one name."),
-		sendFailed:    one("send_failures_total", "Topologies and requests that could not be sent."),
+		sendFailed:    one("send_failures_total", "Topologies, requests, queries and answers that could not be sent."),
 		votesCut:      one("votes_cut_total", "Names left out of this sidecar's votes because they were too many or too long."),
 		keyChanges:    one("key_changes_total", "Times that the encryption keys were changed while running."),
 		votesHeard:    one("vote_changes_total", "Changes of other sidecars' votes heard."),
@@ -70,6 +70,10 @@ func kindName(kind byte) string {
 		return "topology"
 	case kindRequest:
 		return "request"
+	case kindQuery:
+		return "query"
+	case kindAnswer:
+		return "answer"
 	}
 	return "other"
 }

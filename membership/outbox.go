@@ -100,13 +100,15 @@ func (g *Gossip) send(ml *memberlist.Memberlist, to target, own record, j job) {
 	g.sendReliable(ml, to, kindTopology, msg)
 }
 
-func (g *Gossip) sendReliable(ml *memberlist.Memberlist, to target, kind byte, msg []byte) {
+// sendReliable reports whether the kernel has taken the message.
+func (g *Gossip) sendReliable(ml *memberlist.Memberlist, to target, kind byte, msg []byte) bool {
 	if err := ml.SendReliable(&to.node, msg); err != nil {
 		g.met.sendFailed.Inc()
 		g.log.Debug("cannot send to a peer", "peer", to.node.Name, "what", kindName(kind), "err", err)
-		return
+		return false
 	}
 	g.met.sent.WithLabelValues(kindName(kind)).Inc()
+	return true
 }
 
 func (g *Gossip) tooLong(err error) {

@@ -1,4 +1,5 @@
 // Package peers is a sidecar's view of the other sidecars: which are alive, and which topology each has.
 //
-// It owns the gossip, and divides each shard's budget of sessions evenly among the live sidecars.
+// It owns the gossip, and divides each shard's budget of sessions evenly among the live sidecars. A Query
+// collects an answer from every sidecar: their admin ports may listen on loopback only, so it travels over gossip.
 package peers

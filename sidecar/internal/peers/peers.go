@@ -30,8 +30,10 @@ type Deps struct {
 // Peers is the gossip, with the questions that a sidecar asks of it. Safe for concurrent use.
 type Peers struct {
 	*membership.Gossip
+	name     string
 	topology *topology.Holder
 	fleet    *origin.Fleet
+	answers  map[Topic]func(question []byte) []byte // filled by NewQuery, before Run
 
 	sharing sync.Mutex         // held from counting the sidecars to setting the limits, so that the last count wins
 	shared  *topology.Topology // guarded by sharing: the latest argument of ShareBudget
@@ -43,10 +45,11 @@ func New(cfg *config.Config, version, boot string, deps Deps) (*Peers, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	p := &Peers{topology: deps.Topology, fleet: deps.Fleet}
+	p := &Peers{name: cfg.Name, topology: deps.Topology, fleet: deps.Fleet, answers: map[Topic]func([]byte) []byte{}}
 	p.Gossip = membership.New(gossip, membership.Callbacks{
 		Topology:   func() []byte { return deps.Topology.Current().Encode() },
 		Admit:      deps.Admit,
+		Answer:     p.answer,
 		OnHint:     deps.OnHint,
 		OnTopology: deps.OnTopology,
 		OnVotes:    deps.OnChange,
