@@ -48,6 +48,7 @@ type cli struct {
 // environment is what a subcommand may use of the world around the program.
 type environment struct {
 	getenv         func(string) string
+	stdin          io.Reader
 	stdout, stderr io.Writer
 }
 
@@ -68,7 +69,7 @@ func main() {
 // run is the program without its process. It returns the exit code.
 func run(ctx context.Context, args []string, getenv func(string) string, stdout, stderr io.Writer) int {
 	printed := &noted{Writer: stdout}
-	env := &environment{getenv: getenv, stdout: printed, stderr: stderr}
+	env := &environment{getenv: getenv, stdin: os.Stdin, stdout: printed, stderr: stderr}
 	command, err := parseArgs(args, env)
 	var helped helpPrinted
 	switch {
