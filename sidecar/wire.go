@@ -209,6 +209,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
+		Status:    report.Status,
 		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err

@@ -35,6 +35,7 @@ func (s *Server) newRoutes() routes {
 		tablesPath:      http.HandlerFunc(s.serveTables),
 		databasesPath:   http.HandlerFunc(s.serveDatabases),
 		changesPath:     http.HandlerFunc(s.serveChanges),
+		statusPath:      http.HandlerFunc(s.serveStatus),
 		"/invalidation": http.HandlerFunc(s.serveInvalidation),
 		verifyPath:      http.HandlerFunc(s.serveVerify),
 		"/metrics":      s.metricsHandler(),
