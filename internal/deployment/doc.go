@@ -1,0 +1,7 @@
+// Package deployment reaches the servers of a configuration as a sidecar would, for the commands that work while no
+// sidecar runs.
+//
+// It says which credentials a cache server gets (Access) and which connection strings a shard has, opens single
+// connections to them, and reads the cluster's current topology. It writes nothing anywhere, and its errors show no
+// password.
+package deployment

@@ -1,0 +1,69 @@
+package deployment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+// catalogTimeout bounds reading the catalog, with connecting to it.
+const catalogTimeout = 30 * time.Second
+
+// TopologyFile returns the path at which a sidecar keeps its last topology.
+func TopologyFile(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "topology") }
+
+// Topology returns the topology that a sidecar would start with: the catalog's or, if the configuration has no catalog,
+// the one in data_dir. It is nil if the next start would create one. A catalog that cannot be read is an error; Saved
+// may stand in for it then.
+func (d *Deployment) Topology(ctx context.Context) (*topology.Topology, error) {
+	if d.Config.Catalog.DSN == "" {
+		return d.Saved()
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	conn, err := d.Catalog(ctx, Session{Name: "ringside topology", ReadOnly: true})
+	if err != nil {
+		return nil, fmt.Errorf("catalog: %w", err)
+	}
+	defer func() { _ = conn.Close(ctx) }() // it has only read
+	t, err := ReadCatalog(ctx, conn)
+	if err != nil {
+		return nil, fmt.Errorf("catalog: %w", err)
+	}
+	return t, nil
+}
+
+// Saved returns the topology in data_dir; nil if there is none, or only the placeholder of a sidecar that never met its
+// cluster.
+func (d *Deployment) Saved() (*topology.Topology, error) {
+	t, err := topology.LoadFile(TopologyFile(d.Config))
+	if err != nil || t == nil || t.Undecided() {
+		return nil, err
+	}
+	return t, nil
+}
+
+// ReadCatalog returns the topology of the catalog in conn's database; nil if there is no catalog, or an empty one.
+func ReadCatalog(ctx context.Context, conn *pgx.Conn) (*topology.Topology, error) {
+	var exists bool
+	err := conn.QueryRow(ctx, `select pg_catalog.to_regclass('ringside.catalog') is not null`).Scan(&exists)
+	if err != nil || !exists {
+		return nil, err
+	}
+	var encoded []byte
+	err = conn.QueryRow(ctx, `select topology from ringside.catalog`).Scan(&encoded)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return topology.Decode(encoded)
+}
