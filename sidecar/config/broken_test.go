@@ -234,7 +234,7 @@ caches:
 			"4:5: caches[0].addr is missing",
 			"4:25: caches[0].weight must be from 0 to 1000000",
 			"4:40: caches[0].tls.ca: stat DIR/nope.pem: no such file or directory",
-			`5:23: caches[1].addr is "user@h:1": it must be host:port, such as 10.0.0.1:6379`,
+			`5:23: caches[1].addr is "***@h:1": it must be host:port, such as 10.0.0.1:6379`,
 			"5:43: caches[1].weight must be a whole number, not a number with a fraction",
 			"6:38: caches[2].weight must be from 0 to 1000000",
 		}},

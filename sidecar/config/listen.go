@@ -111,18 +111,6 @@ func checkSocket(text string) error {
 	return nil
 }
 
-// checkAddr wants host:port of another machine.
-func checkAddr(text string) error {
-	host, port, err := net.SplitHostPort(text)
-	if err != nil || host == "" || strings.ContainsAny(host, " /@") {
-		return fmt.Errorf("is %q: it must be host:port, such as 10.0.0.1:6379", text)
-	}
-	if _, err := parsePort(port, 1); err != nil {
-		return fmt.Errorf("is %q: %w", text, err)
-	}
-	return nil
-}
-
 // checkAdvertise wants the IP:port of this machine as others see it.
 func checkAdvertise(text string) error {
 	a, err := netip.ParseAddrPort(text)
