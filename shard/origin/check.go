@@ -38,22 +38,41 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 // uniqueSQL lists the keys that ON CONFLICT accepts: unique, whole, over plain columns, checked at once.
 const uniqueSQL = `select (x.indkey::int2[])[0:x.indnkeyatts - 1] from pg_catalog.pg_index x
 where x.indrelid = $1 and x.indisunique and x.indisvalid and x.indimmediate
-	and x.indpred is null and x.indexprs is null`
+	and x.indpred is null and x.indexprs is null
+order by x.indisprimary desc, x.indisreplident desc, x.indnkeyatts, x.indexrelid`
+
+// uniqueKeys returns the column numbers of each unique key of t, the primary key first.
+func uniqueKeys(ctx context.Context, conn *pgx.Conn, t *table) ([][]int16, error) {
+	rows, err := conn.Query(ctx, uniqueSQL, t.oid)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[[]int16])
+}
+
+// unusable says why no keyspace can be on t, "" if one can.
+func (t *table) unusable() string {
+	switch {
+	case !t.exists():
+		return reasonMissing
+	case t.kind != "r" && t.kind != "p":
+		return "it is not a table but a view, a foreign table or the like, which has no key"
+	case !t.readable:
+		return reasonUnreadable
+	}
+	return ""
+}
 
 func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace) (*TableError, error) {
 	fault := func(column, format string, args ...any) (*TableError, error) {
 		return &TableError{Shard: p.name, Keyspace: ks.Name, Table: ks.Table, Column: column, Reason: fmt.Sprintf(format, args...)}, nil
 	}
 	t, err := p.describe(ctx, conn, ks.Table, true)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !t.exists():
-		return fault("", "%s", reasonMissing)
-	case t.kind != "r" && t.kind != "p":
-		return fault("", "it is not a table but a view, a foreign table or the like, which has no key")
-	case !t.readable:
-		return fault("", "%s", reasonUnreadable)
+	}
+	if reason := t.unusable(); reason != "" {
+		return fault("", "%s", reason)
 	}
 
 	var key []int16
@@ -67,11 +86,7 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 		}
 		key = append(key, c.Num)
 	}
-	rows, err := conn.Query(ctx, uniqueSQL, t.oid)
-	if err != nil {
-		return nil, err
-	}
-	uniques, err := pgx.CollectRows(rows, pgx.RowTo[[]int16])
+	uniques, err := uniqueKeys(ctx, conn, t)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +129,7 @@ func unfit(field keyspace.Field, c column) string {
 			return fmt.Sprintf("its type is %s, but the pattern says uuid", c.Shown)
 		}
 	default:
-		if c.Base != "text" && c.Base != "varchar" {
+		if !c.isText() {
 			return fmt.Sprintf("its type is %s, but the pattern says text (text or character varying; "+
 				"for integers and uuids write {%s:int} or {%s:uuid})", c.Shown, field.Name, field.Name)
 		}
