@@ -24,6 +24,7 @@ gossip:
   advertise: "10.1.2.3:7946"      # default: the listen address. Set it behind NAT
   join: ["ringside.svc:7946"]     # default: none. Names are resolved at each attempt
   keys: ["env:GOSSIP_KEY"]        # default: none. Base64 of 16, 24 or 32 bytes; the first encrypts
+  encryption: require             # with keys. accept, then send, switch it on in a running cluster: see SECURITY.md
   cluster: ringside               # sidecars with another label are ignored
 
 catalog:                          # default: none. Required with shards; may be one of them

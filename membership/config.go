@@ -31,6 +31,8 @@ type Config struct {
 	// Keys encrypt and authenticate gossip: the first encrypts, all decrypt; 16, 24 or 32 bytes each. None: plain text.
 	// SetKeys changes them later.
 	Keys [][]byte
+	// Encryption says how the Keys are used. Without keys it means nothing.
+	Encryption Encryption
 	// Cluster labels all traffic; a sidecar of another cluster is not heard. It keeps clusters from merging by mistake; it does not
 	// authenticate (Keys do). At most 200 bytes.
 	Cluster string
@@ -97,6 +99,9 @@ func (c Config) Validate() error {
 	}
 	if err := checkKeys(c.Keys); err != nil {
 		errs = append(errs, err)
+	}
+	if c.Encryption > AcceptEncrypted {
+		bad("encryption mode %d is unknown", c.Encryption)
 	}
 	if len(c.Cluster) > maxCluster {
 		bad("cluster %q is longer than %d bytes", c.Cluster, maxCluster)

@@ -49,6 +49,7 @@
 // Encryption keys are changed while everybody runs, one step at a time, each on every sidecar (SetKeys, or a restart) before the next
 // begins: the new key is added last, then moved to the front, then the old one is dropped. A sidecar that lacks the key that another
 // one encrypts with is deaf to it, so the gauge ringside_gossip_keys must be 2 everywhere before the second step.
+// The type Encryption says how a cluster in plain text begins to use keys.
 //
 // What it does not do: a member here is a sidecar that gossip believes alive, which is late when one dies silently.
 // After the first failed probe, which takes a few seconds, memberlist waits 12 s in a cluster of up to 5 sidecars. In

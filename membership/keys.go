@@ -9,6 +9,18 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// Encryption is how a sidecar uses its keys. Sidecars in neighbouring modes hear each other, and so does one in
+// AcceptEncrypted with one that has no keys. So a cluster gets from plain text to RequireEncrypted, or back, in three
+// rolling restarts. The mode cannot change in a running process: memberlist reads it without a lock.
+type Encryption uint8
+
+// The modes.
+const (
+	RequireEncrypted Encryption = iota // sends encrypted, and reads no plain text
+	SendEncrypted                      // sends encrypted, and reads both
+	AcceptEncrypted                    // sends plain text, and reads both
+)
+
 // checkKeys reports everything that is wrong with keys. A key is a secret: only its place and size are named.
 func checkKeys(keys [][]byte) error {
 	var errs []error

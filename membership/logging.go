@@ -49,13 +49,24 @@ func (w *logWriter) Write(line []byte) (int, error) {
 		return len(line), nil
 	}
 	if ok, omitted := w.admit(msg); ok {
-		if omitted > 0 {
-			w.log.Log(ctx, level, msg, "omitted", omitted)
-		} else {
-			w.log.Log(ctx, level, msg)
+		var attrs []slog.Attr
+		if isEncryptionMismatch(msg) {
+			attrs = append(attrs, slog.String("cure", encryptionCure))
 		}
+		if omitted > 0 {
+			attrs = append(attrs, slog.Int("omitted", omitted))
+		}
+		w.log.LogAttrs(ctx, level, msg, attrs...)
 	}
 	return len(line), nil
+}
+
+const encryptionCure = "only one of two sidecars encrypts: restart every sidecar with gossip.encryption: accept, " +
+	"then with send, then with require"
+
+// isEncryptionMismatch recognises memberlist's two complaints about a stream from a peer with or without keys.
+func isEncryptionMismatch(msg string) bool {
+	return strings.Contains(msg, "encryption is not configured") || strings.Contains(msg, "state is not encrypted")
 }
 
 // parseLog splits a line of memberlist's. What it calls an error is an event of the network or a peer, hence a warning at most: our own

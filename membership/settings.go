@@ -41,6 +41,8 @@ func (g *Gossip) memberlistConfig(tr *transport, addr netip.AddrPort, logger *lo
 	conf.EnableCompression = false
 
 	conf.Keyring = g.keyring
+	conf.GossipVerifyIncoming = g.cfg.Encryption == RequireEncrypted
+	conf.GossipVerifyOutgoing = g.cfg.Encryption != AcceptEncrypted
 	if g.tune != nil {
 		g.tune(conf)
 	}

@@ -25,4 +25,8 @@ func warnOfExposure(cfg *config.Config, log *slog.Logger) {
 			log.Warn("other machines can connect here, and nothing is encrypted: "+l.secret+" can be read on the way", "listener", l.what, "listen", l.listen)
 		}
 	}
+	if mode := cfg.Gossip.Encryption; mode == "accept" || mode == "send" {
+		log.Warn("gossip in plain text is still accepted: go on to the next step once all sidecars have this one",
+			"gossip.encryption", mode, "steps", "accept, send, require")
+	}
 }

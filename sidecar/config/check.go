@@ -172,6 +172,10 @@ func (u *unique) add(path, value string, secret bool) {
 
 func (c *Config) checkGossip(d *decoder) {
 	checkName(d, "gossip.cluster", c.Gossip.Cluster)
+	checkChoice(d, "gossip.encryption", c.Gossip.Encryption, "require", "send", "accept")
+	if e := c.Gossip.Encryption; (e == "send" || e == "accept") && len(c.Gossip.Keys) == 0 {
+		d.fault("gossip.encryption", "gossip.encryption: %s needs gossip.keys: make one with openssl rand -base64 32", e)
+	}
 	if c.Gossip.Advertise != "" {
 		if err := checkAdvertise(c.Gossip.Advertise); err != nil {
 			d.fault("gossip.advertise", "gossip.advertise %v", err)

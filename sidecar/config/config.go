@@ -92,6 +92,9 @@ type Gossip struct {
 	Join      []string `yaml:"join"`    // host:port of some others; names are resolved at each attempt
 	Keys      []Secret `yaml:"keys"`    // base64 of 16, 24 or 32 bytes each; the first encrypts, all decrypt
 	Cluster   string   `yaml:"cluster"` // sidecars of another cluster are not heard; default "ringside"
+	// Encryption says how the keys are used: "accept" sends plain text and reads both, "send" encrypts and reads both,
+	// "require", the default, reads no plain text. A cluster passes through them in that order to switch encryption on.
+	Encryption string `yaml:"encryption"`
 }
 
 // Catalog is the database that orders changes of the topology.
@@ -219,7 +222,7 @@ func Default() *Config {
 	return &Config{
 		Redis:                Redis{Listen: "127.0.0.1:6380", SocketMode: ownerOnly, MaxClients: 10000},
 		Admin:                Admin{Listen: "127.0.0.1:6381"},
-		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside"},
+		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside", Encryption: "require"},
 		PlainKeys:            "auto",
 		ViewTTL:              time.Second,
 		WhenCacheUnreachable: "error",

@@ -31,6 +31,12 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	if g.Keys, err = DecodeKeys(cfg.Gossip.Keys); err != nil {
 		return g, err
 	}
+	switch cfg.Gossip.Encryption {
+	case "accept":
+		g.Encryption = membership.AcceptEncrypted
+	case "send":
+		g.Encryption = membership.SendEncrypted
+	}
 	g.Meta = membership.Meta{
 		Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen,
 		NewestFormat: topology.NewestFormat, Keyspaces: keyspacesDigest(cfg.Set().Keyspaces()),
