@@ -38,6 +38,20 @@ func newAccess(cfg *config.Config) (*access, error) {
 	return a, config.Join(l.errs...)
 }
 
+// reloaded returns the access for a reloaded configuration. The servers of the cluster keep theirs: a new *tls.Config
+// would replace their connections.
+func (a *access) reloaded(cfg *config.Config, inCluster []string) (*access, error) {
+	next, err := newAccess(cfg)
+	if err != nil {
+		return nil, err
+	}
+	next.common = a.common
+	for _, name := range inCluster {
+		next.own[name] = a.of(name)
+	}
+	return next, nil
+}
+
 // of returns how a cache server is spoken to.
 func (a *access) of(server string) proxy.Credentials {
 	if cred, ok := a.own[server]; ok {

@@ -35,14 +35,14 @@ func (s *Sidecar) budgetDescriptors(t *topology.Topology) {
 		return
 	}
 	perUpstream := 1
-	if slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return s.access.of(c.Name).TLS != nil }) {
+	if slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return s.loaded.credentials(c.Name).TLS != nil }) {
 		perUpstream = filesOfTLSUpstream
 	}
 	upstreams := len(t.Caches)*upstreamsOfCacheServer + len(admin.WholeDatabases(t))*upstreamsOfDatabase
 	reserve := filesOfProcess + len(t.Caches)*filesOfCacheServer + eventLoops(s.cfg)*(filesOfLoop+upstreams*perUpstream)
 	for _, sh := range t.Shards {
 		// A sidecar that is alone has the whole budget, on the primary and on each standby.
-		reserve += filesOfShard + sh.MaxConnections*(1+len(s.cfg.Shard(sh.Name).Replicas))
+		reserve += filesOfShard + sh.MaxConnections*(1+len(s.loaded.current().Shard(sh.Name).Replicas))
 	}
 	s.proxy.SetDescriptors(proxy.Descriptors{
 		Limit: int(min(limit.Cur, math.MaxInt32)), Reserve: reserve, PerPrivate: perUpstream,

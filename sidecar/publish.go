@@ -17,25 +17,13 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 	reconcile.LimitTrust(s.servers.Trust, was, t)
 	servers := make([]cache.ServerConfig, len(t.Caches))
 	for i, c := range t.Caches {
-		servers[i] = s.serverConfig(c)
+		servers[i] = s.loaded.serverConfig(c)
 		servers[i].Cluster = feed.WatcherID(t)
 	}
 	if err := s.servers.Apply(servers); err != nil {
 		s.log.Error("connections to cache servers", "error", err)
 	}
-	shards := make([]origin.ShardConfig, len(t.Shards))
-	for i, sh := range t.Shards {
-		shards[i] = origin.ShardConfig{Name: sh.Name, DSN: s.dsn(sh), MaxConnections: sh.MaxConnections}
-		for _, dsn := range s.cfg.Shard(sh.Name).Replicas {
-			shards[i].Replicas = append(shards[i].Replicas, string(dsn))
-		}
-	}
-	if err := s.fleet.Apply(shards); err != nil {
-		s.log.Error("connections to shards", "error", err)
-	}
-	if err := s.follower.Apply(t, s.directDSN); err != nil {
-		s.log.Error("following changes on the shards", "error", err)
-	}
+	s.applyShards(t)
 	s.peers.ShareBudget(t)
 	s.budgetDescriptors(t)
 	s.proxy.Prepare(t)
@@ -44,20 +32,26 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 // afterPublish has the event loops take the new topology, including the idle ones.
 func (s *Sidecar) afterPublish() { s.proxy.Wake() }
 
-// dsn returns a shard's connection string. The topology's has no password, so the configuration's comes first.
-func (s *Sidecar) dsn(sh topology.Shard) string {
-	return cmp.Or(string(s.cfg.Shard(sh.Name).DSN), sh.DSN)
-}
-
-// directDSN returns the connection string for work that needs a session of its own on a shard's server, which a
-// transaction pooler does not give. It is dsn unless the shard has a direct_dsn.
-func (s *Sidecar) directDSN(sh topology.Shard) string {
-	return cmp.Or(string(s.cfg.Shard(sh.Name).DirectDSN), sh.DirectDSN, s.dsn(sh))
-}
-
-func (s *Sidecar) serverConfig(c topology.Cache) cache.ServerConfig {
-	cred := s.access.of(c.Name)
-	return cache.ServerConfig{
-		Name: c.Name, Addr: c.Addr, Username: cred.Username, Password: cred.Password, TLS: cred.TLS, RunID: c.RunID,
+// applyShards gives the shards of t, with this sidecar's passwords, to the components that connect to them. With nil
+// it gives them the last shards again, after a reload.
+func (s *Sidecar) applyShards(t *topology.Topology) {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	if t = cmp.Or(t, s.applied); t == nil {
+		return
+	}
+	s.applied = t
+	shards := make([]origin.ShardConfig, len(t.Shards))
+	for i, sh := range t.Shards {
+		shards[i] = origin.ShardConfig{Name: sh.Name, DSN: s.loaded.dsn(sh), MaxConnections: sh.MaxConnections}
+		for _, dsn := range s.loaded.current().Shard(sh.Name).Replicas {
+			shards[i].Replicas = append(shards[i].Replicas, string(dsn))
+		}
+	}
+	if err := s.fleet.Apply(shards); err != nil {
+		s.log.Error("connections to shards", "error", err)
+	}
+	if err := s.follower.Apply(t, s.loaded.directDSN); err != nil {
+		s.log.Error("following changes on the shards", "error", err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -53,9 +54,16 @@ func (s *Sidecar) Reload(ctx context.Context, read func() (*config.Config, error
 }
 
 func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, error) {
-	changed, err := s.loaded.Changed(next)
+	before, cluster := s.loaded.current(), s.clusterServers()
+	changed, err := before.ChangedIn(cluster, next)
 	if err != nil || len(changed) == 0 {
 		return nil, err
+	}
+	access := s.loaded.access.Load()
+	if slices.ContainsFunc(changed, func(path string) bool { return strings.HasPrefix(path, "caches") }) {
+		if access, err = access.reloaded(next, cluster.Caches); err != nil {
+			return nil, err
+		}
 	}
 	known := s.cfg.Set()
 	var added []*keyspace.Keyspace
@@ -81,17 +89,28 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	}
 	known.Replace(next.Set())
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
-	if t := s.topology.Current(); t != nil && len(added) > 0 {
-		if err := s.follower.Apply(t, s.directDSN); err != nil {
-			s.log.Error("following changes on the shards", "error", err)
-		}
-	}
-	before := s.loaded
-	s.loaded = next
+	s.loaded.store(next, access)
+	s.applyShards(nil)
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {
 		if err := s.SetGossipKeys(next.Gossip.Keys); err != nil {
 			return changed, fmt.Errorf("everything else was taken over: %w", err)
 		}
 	}
 	return changed, nil
+}
+
+// clusterServers returns the servers that this sidecar connects to. Before its first topology those are the file's.
+func (s *Sidecar) clusterServers() config.Servers {
+	t := s.topology.Current()
+	if t == nil {
+		return s.cfg.Servers()
+	}
+	var servers config.Servers
+	for _, c := range t.Caches {
+		servers.Caches = append(servers.Caches, c.Name)
+	}
+	for _, sh := range t.Shards {
+		servers.Shards = append(servers.Shards, sh.Name)
+	}
+	return servers
 }

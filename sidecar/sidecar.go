@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"ringside/cache"
@@ -25,13 +26,12 @@ import (
 // Sidecar is one ringside process. Create it with New, then call Run once.
 type Sidecar struct {
 	cfg     *config.Config // as at the start, except that Reload adds keyspaces to its Set
-	loaded  *config.Config // as last read; only Reload uses it
+	loaded  *loadedConfig  // as last read
 	version string
 	log     *slog.Logger
 	reloads *reloadMetrics
 
 	// The components, in the order in which New builds them.
-	access   *access
 	topology *topology.Holder
 	catalog  *feed.Catalog // nil: none is configured
 	servers  *cache.Servers
@@ -54,6 +54,10 @@ type Sidecar struct {
 	shards   *operator.Shards
 	reporter *operator.Reporter
 	admin    *admin.Server
+
+	// applying is held while the components are given the shards, so that a reload cannot bring back older ones.
+	applying sync.Mutex
+	applied  *topology.Topology // guarded by applying: the last one given; nil before the first
 
 	ready    chan struct{}
 	stopping atomic.Bool

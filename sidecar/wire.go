@@ -48,7 +48,7 @@ func New(cfg *config.Config, version string, log *slog.Logger) (*Sidecar, error)
 // wire builds each component from those above it. Only the feed calls the other way: it reports each new topology to
 // beforePublish and afterPublish, and it publishes none before Run.
 func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Sidecar, error) {
-	access, err := newAccess(cfg)
+	loaded, err := newLoadedConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	process, boot := hex.EncodeToString(random), hex.EncodeToString(random[:8])
 	held := &topology.Holder{}
 	s := &Sidecar{
-		cfg: cfg, loaded: cfg, version: version, log: log, access: access, topology: held, ready: make(chan struct{}),
+		cfg: cfg, loaded: loaded, version: version, log: log, topology: held, ready: make(chan struct{}),
 	}
 
 	reg := prometheus.NewRegistry()
@@ -126,17 +126,17 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
-	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: s.dsn, Log: log}
+	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: loaded.dsn, Log: log}
 	s.starter = &bootstrap.Starter{
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
-		Health: health, Tables: registry, Servers: s.servers, ServerConfig: s.serverConfig, Log: log,
+		Health: health, Tables: registry, Servers: s.servers, ServerConfig: loaded.serverConfig, Log: log,
 	}
 
 	// The reconcilers.
 	s.prober = reconcile.NewProber(health, reconcile.ProberDeps{
 		Topology: held, Servers: s.servers, Vote: s.peers.SetVotes, Changed: inbox.Changed, OnNews: trigger.Wake, Log: log,
 		Watch: func(server string) reconcile.Watcher { return with.watch(s.servers, server) },
-		Keeps: func(server string) bool { return cfg.PlainKeysOf(server) == string(topology.Keep) },
+		Keeps: func(server string) bool { return loaded.current().PlainKeysOf(server) == string(topology.Keep) },
 	}, reg)
 	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
 		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,
@@ -177,7 +177,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The Redis front end.
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
-		Credentials: access.of, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
+		Credentials: loaded.credentials, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
 		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents, VersionOf: health.Version,
 		Registerer: reg, Log: log,
 	}, process)
@@ -188,11 +188,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The admin API.
 	s.caches = &operator.Caches{
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
-		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: s.serverConfig,
-		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer,
+		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
+		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
-		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: s.directDSN, OwnsShard: identity.OwnsShard,
+		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,
 		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}, reg, log)
 	if err != nil {

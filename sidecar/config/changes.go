@@ -8,31 +8,47 @@ import (
 	"strings"
 )
 
-// Changed returns what differs between the configuration that is in use and one that is to take its place while the sidecar runs: the paths of its values,
-// such as "limits.pipeline". The error names what cannot be changed so, at its place in next; it is one line, and nothing of next may be used then.
+// Changed is ChangedIn for a cluster that has exactly the servers that c lists.
+func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.Servers(), next) }
+
+// ChangedIn returns what differs between the configuration that is in use and one that is to take its place while the
+// sidecar runs: the paths of its values, such as "limits.pipeline". The error names what cannot be changed so, at its
+// place in next; it is one line, and nothing of next may be used then.
 //
 // What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
-// log.slow_requests; and of the keyspaces ttl, negative_ttl and sharded. The caller must check sharded against the
-// cluster's tables.
+// log.slow_requests; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
+// negative_ttl and sharded. The caller must check sharded against the cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
-func (c *Config) Changed(next *Config) ([]string, error) {
-	var all []string
+func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
+	var all, refused []string
 	differences("", reflect.ValueOf(*c), reflect.ValueOf(*next), &all)
-	all = slices.DeleteFunc(all, func(path string) bool { return strings.HasPrefix(path, "keyspaces") })
-	var refused []string
+	all = slices.DeleteFunc(all, isInNamedList)
+	encrypted := len(c.Gossip.Keys) > 0 && len(next.Gossip.Keys) > 0 // keys can be changed, but not be begun or ended with
 	for _, path := range all {
-		encrypted := len(c.Gossip.Keys) > 0 && len(next.Gossip.Keys) > 0 // keys can be changed, but not be begun or ended with
 		if !changeable(path) || strings.HasPrefix(path, "gossip.keys") && !encrypted {
 			refused = append(refused, path)
 		}
 	}
-	changed, bad := changedKeyspaces(c.Keyspaces, next.Keyspaces)
-	all = append(all, changed...)
-	if refused = append(refused, bad...); len(refused) == 0 {
+	add := func(changed, bad []string) { all, refused = append(all, changed...), append(refused, bad...) }
+	add(changedCaches(c, next, cluster.Caches))
+	add(changedShards(c.Shards, next.Shards, cluster.Shards))
+	add(changedKeyspaces(c.Keyspaces, next.Keyspaces))
+	if len(refused) == 0 {
 		return all, nil
 	}
+	cure := "restart it"
+	if len(c.Gossip.Keys) == 0 && len(next.Gossip.Keys) > 0 {
+		cure = "restart every sidecar with gossip.encryption: accept, then with send, then with require"
+	}
 	at, _, _ := strings.Cut(refused[0], " ")
-	return nil, next.At(at, fmt.Errorf("%s cannot be changed while the sidecar runs: restart it; everything stays as it was", strings.Join(refused, ", ")))
+	return nil, next.At(at, fmt.Errorf("%s cannot be changed while the sidecar runs: %s; everything stays as it was",
+		strings.Join(refused, ", "), cure))
+}
+
+// isInNamedList reports whether a path leads into a list whose entries are compared by name, not by position.
+func isInNamedList(path string) bool {
+	key, _, _ := strings.Cut(path, "[")
+	return key == "caches" || key == "shards" || key == "keyspaces"
 }
 
 func changeable(path string) bool {

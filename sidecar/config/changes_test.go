@@ -54,7 +54,7 @@ func TestChanged(t *testing.T) {
 		"an address, a token":    {[]string{"127.0.0.1:1", "127.0.0.1:2", "token: t", "token: secret"}, "", "f.yaml:3:18: redis.listen, admin.token" + stays},
 		"a shard":                {[]string{"postgres://u@h/a", "postgres://u@i/a"}, "", "f.yaml:11:22: shards[0].dsn" + stays},
 		"a queue of the shards":  {[]string{"shard_queue: 5", "shard_queue: 6"}, "", "f.yaml:15:37: limits.shard_queue" + stays},
-		"one server more":        {[]string{"  - { name: c1", "  - { name: c0, addr: \"i:1\" }\n  - { name: c1"}, "", "f.yaml:9:3: caches" + stays},
+		"one server more":        {[]string{"  - { name: c1", "  - { name: c0, addr: \"i:1\" }\n  - { name: c1"}, "caches[0]", ""},
 		"tls":                    {[]string{"tls: {}", "tls: { server_name: x }"}, "", "f.yaml:7:38: default_cache.tls.server_name, caches[0].tls.server_name" + stays},
 		"no tls any more":        {[]string{"default_cache: { tls: {} }", "default_cache: {}"}, "", "f.yaml:7:16: default_cache.tls, caches[0].tls" + stays},
 	} {

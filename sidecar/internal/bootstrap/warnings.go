@@ -12,7 +12,10 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	configured := map[string]bool{}
 	for _, c := range s.Config.Caches {
 		configured["cache server "+c.Name] = true
-		if i := t.CacheIndex(c.Name); i < 0 || t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
+		if i := t.CacheIndex(c.Name); i < 0 {
+			s.Log.Info("the configuration lists a cache server that the cluster does not have: `ringside cache add` adds it",
+				"server", c.Name)
+		} else if t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
 			s.Log.Warn("the configuration of a cache server is not the cluster's, which counts", "server", c.Name)
 		} else if mode := topology.Mode(c.PlainKeys); mode != topology.Auto && mode != t.Caches[i].PlainKeys {
 			remedy := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)
@@ -26,10 +29,13 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 		configured["shard "+sh.Name] = true
 		const differs = "the configuration of a shard is not the cluster's, which counts"
 		switch i := t.ShardIndex(sh.Name); {
-		case i >= 0 && t.Shards[i].MaxConnections != sh.MaxConnections:
+		case i < 0:
+			s.Log.Info("the configuration lists a shard that the cluster does not have: `ringside shard add` adds it",
+				"shard", sh.Name)
+		case t.Shards[i].MaxConnections != sh.MaxConnections:
 			s.Log.Warn(differs, "shard", sh.Name, "max_connections", t.Shards[i].MaxConnections, "cure",
 				fmt.Sprintf("ringside shard set %s --max-connections %d, or change the file", sh.Name, sh.MaxConnections))
-		case i < 0 || t.Shards[i].Weight != uint32(sh.Weight):
+		case t.Shards[i].Weight != uint32(sh.Weight):
 			s.Log.Warn(differs, "shard", sh.Name)
 		}
 	}

@@ -27,6 +27,8 @@ type Caches struct {
 	Prober   *reconcile.Prober
 	Adopter  *Adopter
 	Placer   *databases.Placer
+	// Loaded returns the configuration as it was last reloaded, which may list more servers than Config.
+	Loaded func() *config.Config
 	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
 	ServerConfig func(topology.Cache) cache.ServerConfig
 	Members      func() []membership.Member
@@ -171,7 +173,7 @@ func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (chan
 				return nil, topology.Refusef("adopting keys needs cluster format 2: run `ringside cluster upgrade` first")
 			}
 			if mode == "" && t.Format() > topology.Format1 {
-				server.PlainKeys = topology.Mode(c.Config.PlainKeysOf(want.Name))
+				server.PlainKeys = topology.Mode(c.Loaded().PlainKeysOf(want.Name))
 			}
 			return topology.AddCache(t, server)
 		}, nil
@@ -213,7 +215,7 @@ func (c *Caches) upgrade() change {
 	return func(t *topology.Topology) (*topology.Topology, error) {
 		modes, processes := map[string]topology.Mode{}, map[string]topology.Process{}
 		for name, s := range c.Prober.Statuses() {
-			modes[name] = topology.Mode(c.Config.PlainKeysOf(name))
+			modes[name] = topology.Mode(c.Loaded().PlainKeysOf(name))
 			p := topology.Process{RunID: s.RunID}
 			if s.Kept != reconcile.KeptByConfiguration {
 				p.Kept = s.Kept

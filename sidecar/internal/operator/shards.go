@@ -78,8 +78,8 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
-		MaxSize:    func(name string) int64 { return int64(cfg.Shard(name).MaxSize) },
-		MaxWALRate: func(name string) int64 { return int64(cfg.Shard(name).MaxWALRate) },
+		MaxSize:    func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxSize) },
+		MaxWALRate: func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxWALRate) },
 		Use: func(name string) mover.Use {
 			for _, p := range deps.Fleet.Pools() {
 				if p.Name == name {

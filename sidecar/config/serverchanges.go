@@ -1,0 +1,97 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+)
+
+// Servers names the cache servers and the shards that a cluster has. A file may list more, or fewer.
+type Servers struct {
+	Caches, Shards []string
+}
+
+// Servers returns the names of the servers that the file lists.
+func (c *Config) Servers() Servers {
+	var listed Servers
+	for _, s := range c.Caches {
+		listed.Caches = append(listed.Caches, s.Name)
+	}
+	for _, s := range c.Shards {
+		listed.Shards = append(listed.Shards, s.Name)
+	}
+	return listed
+}
+
+// changedShards compares the entries by name. Those of shards outside the cluster may change in any way, since no
+// connection uses them. A shard of the cluster may get an entry, other passwords and other limits for moves. Another
+// address needs a restart, so that one wrong file cannot take a shard away from all sidecars at once.
+func changedShards(before, next []Shard, inCluster []string) (changed, refused []string) {
+	for i, s := range next {
+		path := fmt.Sprintf("shards[%d]", i)
+		at := slices.IndexFunc(before, func(b Shard) bool { return b.Name == s.Name })
+		if at < 0 {
+			changed = append(changed, path)
+			continue
+		}
+		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(s), &changed)
+		if slices.Contains(inCluster, s.Name) {
+			differences(path, reflect.ValueOf(before[at].fixed()), reflect.ValueOf(s.fixed()), &refused)
+		}
+	}
+	for _, b := range before {
+		if !slices.ContainsFunc(next, func(s Shard) bool { return s.Name == b.Name }) {
+			changed, refused = noteMissing("shards", b.Name, inCluster, changed, refused)
+		}
+	}
+	return changed, refused
+}
+
+// fixed returns the part of the entry that a reload cannot change.
+func (s Shard) fixed() Shard {
+	s.MaxSize, s.MaxWALRate = 0, 0
+	s.DSN, s.DirectDSN = DSN(s.DSN.Bare()), DSN(s.DirectDSN.Bare())
+	s.Replicas = slices.Clone(s.Replicas)
+	for i, dsn := range s.Replicas {
+		s.Replicas[i] = DSN(dsn.Bare())
+	}
+	return s
+}
+
+// changedCaches compares the entries by name. Those of servers outside the cluster may change in any way. A server of
+// the cluster may only get an entry that logs in as default_cache does, since its connections stay open.
+func changedCaches(before, next *Config, inCluster []string) (changed, refused []string) {
+	for i, s := range next.Caches {
+		path := fmt.Sprintf("caches[%d]", i)
+		at := slices.IndexFunc(before.Caches, func(b Cache) bool { return b.Name == s.Name })
+		var paths []string
+		if at < 0 {
+			changed = append(changed, path)
+			d := before.DefaultCache
+			own := DefaultCache{Username: cmp.Or(s.Username, d.Username), Password: cmp.Or(s.Password, d.Password), TLS: s.TLS}
+			differences(path, reflect.ValueOf(d), reflect.ValueOf(own), &paths)
+		} else {
+			differences(path, reflect.ValueOf(before.Caches[at]), reflect.ValueOf(s), &paths)
+			changed = append(changed, paths...)
+		}
+		if slices.Contains(inCluster, s.Name) {
+			refused = append(refused, paths...)
+		}
+	}
+	for _, b := range before.Caches {
+		if !slices.ContainsFunc(next.Caches, func(s Cache) bool { return s.Name == b.Name }) {
+			changed, refused = noteMissing("caches", b.Name, inCluster, changed, refused)
+		}
+	}
+	return changed, refused
+}
+
+// noteMissing records an entry that has left a list. A server of the cluster would lose its credentials with it.
+func noteMissing(list, name string, inCluster, changed, refused []string) (_, _ []string) {
+	path := fmt.Sprintf("%s (%s is missing)", list, name)
+	if slices.Contains(inCluster, name) {
+		refused = append(refused, path)
+	}
+	return append(changed, path), refused
+}
