@@ -162,7 +162,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		return err
 	}
 	close(g.ready)
-	g.log.Info("gossip is listening", "addr", g.Addr(), "name", g.cfg.Name, "boot", g.cfg.Meta.Boot, 
+	g.log.Info("gossip is listening", "addr", g.Addr(), "name", g.cfg.Name, "boot", g.cfg.Meta.Boot,
 		"encrypted", len(g.cfg.Keys) > 0 && g.cfg.Encryption != AcceptEncrypted)
 
 	loops, loopCtx := errgroup.WithContext(ctx)
