@@ -1,10 +1,10 @@
 package sidecar
 
 import (
-	"cmp"
 	"sync/atomic"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/sidecar/config"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
@@ -14,11 +14,11 @@ import (
 // above all the passwords. Any goroutine may read it; only Reload replaces it.
 type loadedConfig struct {
 	file   atomic.Pointer[config.Config]
-	access atomic.Pointer[access]
+	access atomic.Pointer[deployment.Access]
 }
 
 func newLoadedConfig(cfg *config.Config) (*loadedConfig, error) {
-	a, err := newAccess(cfg)
+	a, err := deployment.NewAccess(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -27,26 +27,21 @@ func newLoadedConfig(cfg *config.Config) (*loadedConfig, error) {
 	return l, nil
 }
 
-func (l *loadedConfig) store(cfg *config.Config, a *access) {
+func (l *loadedConfig) store(cfg *config.Config, a *deployment.Access) {
 	l.access.Store(a)
 	l.file.Store(cfg)
 }
 
 func (l *loadedConfig) current() *config.Config { return l.file.Load() }
 
-// dsn returns a shard's connection string. The topology's has no password, so the configuration's comes first.
-func (l *loadedConfig) dsn(sh topology.Shard) string {
-	return cmp.Or(string(l.current().Shard(sh.Name).DSN), sh.DSN)
-}
+func (l *loadedConfig) dsn(sh topology.Shard) string { return deployment.DSN(l.current(), sh) }
 
-// directDSN returns the connection string for work that needs a session of its own on a shard's server, which a
-// transaction pooler does not give. It is dsn unless the shard has a direct_dsn.
 func (l *loadedConfig) directDSN(sh topology.Shard) string {
-	return cmp.Or(string(l.current().Shard(sh.Name).DirectDSN), sh.DirectDSN, l.dsn(sh))
+	return deployment.DirectDSN(l.current(), sh)
 }
 
 func (l *loadedConfig) credentials(server string) proxy.Credentials {
-	return l.access.Load().of(server)
+	return proxy.Credentials(l.access.Load().Of(server))
 }
 
 func (l *loadedConfig) serverConfig(c topology.Cache) cache.ServerConfig {

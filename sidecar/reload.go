@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,6 +18,7 @@ import (
 // reloadMetrics tell how the last reload ended: whoever asked for it, by a signal, gets no answer. The start counts as one that went well.
 type reloadMetrics struct {
 	successful, successAt prometheus.Gauge
+	last                  atomic.Pointer[error]
 }
 
 func newReloadMetrics(reg prometheus.Registerer) *reloadMetrics {
@@ -32,6 +34,7 @@ func newReloadMetrics(reg prometheus.Registerer) *reloadMetrics {
 }
 
 func (m *reloadMetrics) note(err error) {
+	m.last.Store(&err)
 	if err != nil {
 		m.successful.Set(0)
 		return
@@ -39,6 +42,9 @@ func (m *reloadMetrics) note(err error) {
 	m.successful.Set(1)
 	m.successAt.SetToCurrentTime()
 }
+
+// lastError returns why the last reload failed, or nil.
+func (m *reloadMetrics) lastError() error { return *m.last.Load() }
 
 // Reload reads a configuration, takes over what can be changed while the sidecar runs, and returns the configuration and the paths of what was changed: see
 // config.Config.Changed. No connection is closed. All of it or nothing is taken over; the error, which may be that of read, names what stands in the way, and where. The metrics
@@ -61,7 +67,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	}
 	access := s.loaded.access.Load()
 	if slices.ContainsFunc(changed, func(path string) bool { return strings.HasPrefix(path, "caches") }) {
-		if access, err = access.reloaded(next, cluster.Caches); err != nil {
+		if access, err = access.Reloaded(next, cluster.Caches); err != nil {
 			return nil, err
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
-	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/internal/rowroute"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
@@ -113,7 +113,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Members: s.peers.Members, Agreed: s.peers.Agreed, Watching: s.servers.Watching, Log: log,
 	}
 	history := feed.NewHistory(inbox, s.fleet)
-	file := filepath.Join(cfg.DataDir, "topology")
+	file := deployment.TopologyFile(cfg)
 	s.feed = feed.New(feed.Deps{
 		Inbox: inbox, History: history, Catalog: s.catalog, Peers: s.peers, CheckFork: agreement.CheckFork,
 		BeforePublish: s.beforePublish, AfterPublish: s.afterPublish, File: file, Log: log,

@@ -43,6 +43,20 @@ func NewAccess(cfg *config.Config) (*Access, error) {
 	return a, config.Join(l.errs...)
 }
 
+// Reloaded returns the Access for a reloaded configuration. The servers of the cluster keep their credentials: a new
+// *tls.Config would replace their connections.
+func (a *Access) Reloaded(cfg *config.Config, inCluster []string) (*Access, error) {
+	next, err := NewAccess(cfg)
+	if err != nil {
+		return nil, err
+	}
+	next.common = a.common
+	for _, name := range inCluster {
+		next.own[name] = a.Of(name)
+	}
+	return next, nil
+}
+
 // Of returns the credentials of the cache server of that name, which the configuration need not list.
 func (a *Access) Of(server string) Credentials {
 	if cred, ok := a.own[server]; ok {

@@ -1,4 +1,4 @@
-package sidecar
+package deployment
 
 import (
 	"crypto/tls"
@@ -12,7 +12,6 @@ import (
 
 	"ringside/internal/realredis"
 	"ringside/sidecar/config"
-	"ringside/sidecar/proxy"
 )
 
 // load writes a configuration into dir and loads it.
@@ -38,7 +37,7 @@ func TestAccess(t *testing.T) {
 	if _, err := ca.Issue("me"); err != nil {
 		t.Fatal(err)
 	}
-	a, err := newAccess(load(t, dir, `
+	a, err := NewAccess(load(t, dir, `
 default_cache: { username: all, password: secret, tls: { ca: ca.pem, cert: me.pem, key: me.key } }
 caches:
   - { name: c1, addr: "127.0.0.1:1" }
@@ -47,14 +46,14 @@ caches:
 	if err != nil {
 		t.Fatal(err)
 	}
-	common, own := a.of("c1"), a.of("c2")
+	common, own := a.Of("c1"), a.Of("c2")
 	if common.Username != "all" || common.Password != "secret" || len(common.TLS.Certificates) != 1 || common.TLS.RootCAs == nil {
 		t.Errorf("c1: %+v", common)
 	}
-	if a.of("added later") != common {
+	if a.Of("added later") != common {
 		t.Error("a server that is not listed does not get what is common")
 	}
-	want := proxy.Credentials{Password: "other", TLS: own.TLS}
+	want := Credentials{Password: "other", TLS: own.TLS}
 	if own != want || own.TLS.ServerName != "cache" || own.TLS.RootCAs != nil || len(own.TLS.Certificates) != 0 {
 		t.Errorf("c2: %+v", own)
 	}
@@ -64,14 +63,14 @@ caches:
 		}
 	}
 	// It is compared by pointer: another one would replace the connections with every change of the topology.
-	if a.of("c1").TLS != common.TLS || a.of("c2").TLS != own.TLS {
+	if a.Of("c1").TLS != common.TLS || a.Of("c2").TLS != own.TLS {
 		t.Error("the same server is given another tls.Config the next time")
 	}
 }
 
 func TestAccessWithoutTLS(t *testing.T) {
-	a, err := newAccess(load(t, t.TempDir(), "caches: [{ name: c1, addr: \"127.0.0.1:1\" }]\n"))
-	if err != nil || a.of("c1") != (proxy.Credentials{}) || a.of("c2") != (proxy.Credentials{}) {
+	a, err := NewAccess(load(t, t.TempDir(), "caches: [{ name: c1, addr: \"127.0.0.1:1\" }]\n"))
+	if err != nil || a.Of("c1") != (Credentials{}) || a.Of("c2") != (Credentials{}) {
 		t.Errorf("%+v, %v", a, err)
 	}
 }
@@ -101,7 +100,7 @@ caches:
   - name: c2
     addr: "127.0.0.1:2"
 `)
-	_, err = newAccess(cfg)
+	_, err = NewAccess(cfg)
 	faults, ok := errors.AsType[config.Errors](err)
 	if !ok || len(faults) != 2 {
 		t.Fatalf("%v", err)
@@ -116,13 +115,22 @@ caches:
 	}
 }
 
-// What the configuration takes, the sidecar can start with: a write of the longest kind is over before its mark on the
-// cached row expires.
-func TestTheLongestWriteThatTheConfigurationTakes(t *testing.T) {
-	for _, limits := range []string{"shard_queue_wait: 3.749s", "shard_queue_wait: 1.749s, shard_read_timeout: 4s", "shard_queue_wait: 10s, shard_read_timeout: 1s, shard_write_timeout: 1s"} {
-		cfg := load(t, t.TempDir(), "limits: { "+limits+" }\n")
-		if _, err := New(cfg, "v0", slog.New(slog.DiscardHandler)); err != nil {
-			t.Errorf("%s: %v", limits, err)
-		}
+func TestAReloadKeepsTheCredentialsOfTheClustersServers(t *testing.T) {
+	const file = "default_cache: { tls: {} }\ncaches:\n  - { name: c1, addr: \"127.0.0.1:1\" }\n"
+	dir := t.TempDir()
+	before, err := NewAccess(load(t, dir, file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := load(t, dir, file+`  - { name: c2, addr: "127.0.0.1:2", password: two }`)
+	after, err := before.Reloaded(next, []string{"c1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if after.Of("c1") != before.Of("c1") || after.Of("unlisted") != before.Of("unlisted") {
+		t.Error("a server's credentials have changed, which would replace its connections")
+	}
+	if got := after.Of("c2"); got.Password != "two" || got.TLS == nil {
+		t.Errorf("the new server has %+v", got)
 	}
 }
