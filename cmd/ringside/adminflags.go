@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -8,20 +9,33 @@ import (
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
 )
+
+const defaultAdmin = "127.0.0.1:" + adminclient.DefaultPort
 
 // adminFlags are the flags of every subcommand that asks a sidecar.
 type adminFlags struct {
-	Admin   string        `default:"127.0.0.1:6381" placeholder:"HOST:PORT" help:"Admin address of any sidecar, or its URL (default: 127.0.0.1:6381)."`
+	Admin   *string       `placeholder:"HOST:PORT" help:"Admin address of any sidecar, or its URL (default: RINGSIDE_ADMIN, else 127.0.0.1:6381)."`
 	Token   string        `placeholder:"TOKEN" help:"Token of the sidecar; better given as RINGSIDE_TOKEN, where others cannot see it."`
 	Timeout time.Duration `default:"10s" placeholder:"10s" help:"How long to wait for the answer (default: 10s)."`
 }
 
+// address returns the address of the sidecar to ask, and where the user has given it.
+func (f adminFlags) address(env *environment) (addr, source string) {
+	if f.Admin != nil { // even if empty: an unset shell variable must not send a change to the default sidecar
+		return *f.Admin, "--admin"
+	}
+	return cmp.Or(strings.TrimSpace(env.getenv("RINGSIDE_ADMIN")), defaultAdmin), "RINGSIDE_ADMIN"
+}
+
 // client checks the flags and returns a client of the sidecar that they name.
 func (f adminFlags) client(env *environment) (*adminclient.Client, error) {
-	base, ok := adminclient.ParseAddress(f.Admin)
+	addr, source := f.address(env)
+	base, ok := adminclient.ParseAddress(addr)
 	if !ok {
-		return nil, misusef("--admin is %q: it must be host:port or the URL of a sidecar's admin interface", f.Admin)
+		return nil, misusef("%s is %q: it must be host:port or the URL of a sidecar's admin interface",
+			source, config.Redact(addr))
 	}
 	if f.Timeout <= 0 {
 		return nil, misusef("--timeout is %v: it must be more than 0", f.Timeout)

@@ -9,7 +9,16 @@ import (
 // examples are shown by --help of the commands whose own help has none. Names of commands are as in a command line.
 func examples() map[string][]string {
 	return map[string][]string{
-		"serve":           {"ringside serve -c /etc/ringside/ringside.yaml"},
+		"serve": {"ringside serve -c /etc/ringside/ringside.yaml", "ringside serve --redis redis://127.0.0.1:6379"},
+		"init": {
+			"ringside init --redis redis://127.0.0.1:6379 --postgres postgres://app@127.0.0.1/app >ringside.yaml",
+			"ringside init --from-twemproxy nutcracker.yml >ringside.yaml",
+		},
+		"doctor":          {"ringside doctor -c ringside.yaml"},
+		"uninstall":       {"ringside uninstall -c ringside.yaml --dry-run", "ringside uninstall -c ringside.yaml"},
+		"balancer on":     {"ringside balancer on"},
+		"balancer off":    {"ringside balancer off"},
+		"balancer status": {"ringside balancer status"},
 		"check-config":    {"ringside check-config ringside.yaml"},
 		"ring":            {"ringside ring --admin 127.0.0.1:16101", "ringside ring --json | jq '.caches[] | [.name, .share]'"},
 		"lookup":          {"ringside lookup user:42", "ringside lookup --database 1 jobs", "ringside lookup -- -a-key-with-a-hyphen"},

@@ -19,30 +19,34 @@ import (
 	"ringside/sidecar/config"
 )
 
-// cli lists the subcommands.
+// cli lists the subcommands, in the order of the help. commandGroups has the titles of the groups.
 type cli struct {
-	Serve       serveCmd       `cmd:"" help:"Run a sidecar."`
-	Demo        demoCmd        `cmd:"" help:"Run a whole cluster on this machine, with real servers, to try things out."`
-	CheckConfig checkConfigCmd `cmd:"" help:"Check a configuration file and print what it comes to, secrets masked."`
-	Ring        ringCmd        `cmd:"" help:"Show the ring: servers, shards and what each owns."`
-	Lookup      lookupCmd      `cmd:"" help:"Say where a key lives."`
-	Cache       cacheCmd       `cmd:"" help:"Add, drain, weigh and remove cache servers while everything runs."`
-	Database    databaseCmd    `cmd:"" help:"List the databases, and move whole ones between cache servers while everything runs."`
-	Cluster     clusterCmd     `cmd:"" help:"Upgrade the format of the cluster."`
-	Shard       shardCmd       `cmd:"" help:"Add, weigh and remove shards, and set their budgets."`
-	Table       tableCmd       `cmd:"" help:"Shard, detach and list tables."`
-	Flush       flushCmd       `cmd:"" help:"Invalidate all cached rows of a keyspace."`
-	Move        moveCmd        `cmd:"" help:"Move vnodes between shards while everything runs."`
-	Override    overrideCmd    `cmd:"" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
-	Verify      verifyCmd      `cmd:"" help:"Compare what is cached with the shards."`
-	Status      statusCmd      `cmd:"" help:"Say which cluster this is and what is wrong with it: exit 0 or 1."`
-	Nodes       nodesCmd       `cmd:"" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
-	Top         topCmd         `cmd:"" help:"Show live what sidecars do: requests, hit ratio, latency, queues, hot keys, per shard and cache server."`
-	Simulate    simulateCmd    `cmd:"" help:"Show on paper what changes of the fleet move, next to other schemes."`
-	Loadtest    loadtestCmd    `cmd:"" help:"Load a cluster, check every value that is read, and report latency, hits and errors second by second."`
-	Health      healthCmd      `cmd:"" help:"Ask a sidecar whether it is well, for probes: exit 0 or 1."`
-	Completion  completionCmd  `cmd:"" help:"Print a script by which a shell completes commands and flags."`
-	Version     versionCmd     `cmd:"" help:"Print the version."`
+	Demo        demoCmd        `cmd:"" group:"start" help:"Run a whole cluster on this machine, with real servers, to try things out."`
+	Serve       serveCmd       `cmd:"" group:"start" help:"Run a sidecar."`
+	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
+
+	Status statusCmd `cmd:"" group:"watch" help:"Say which cluster this is and what is wrong with it: exit 0 or 1."`
+	Nodes  nodesCmd  `cmd:"" group:"watch" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
+	Top    topCmd    `cmd:"" group:"watch" help:"Show live what sidecars do: requests, hit ratio, latency, queues, hot keys, per shard and cache server."`
+	Ring   ringCmd   `cmd:"" group:"watch" help:"Show the ring: servers, shards and what each owns."`
+	Lookup lookupCmd `cmd:"" group:"watch" help:"Say where a key lives."`
+	Verify verifyCmd `cmd:"" group:"watch" help:"Compare what is cached with the shards."`
+	Health healthCmd `cmd:"" group:"watch" help:"Ask a sidecar whether it is well, for probes: exit 0 or 1."`
+
+	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain, weigh and remove cache servers while everything runs."`
+	Database databaseCmd `cmd:"" group:"caches" help:"List the databases, and move whole ones between cache servers while everything runs."`
+	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace."`
+
+	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, weigh and remove shards, and set their budgets."`
+	Table    tableCmd    `cmd:"" group:"shards" help:"Shard, detach and list tables."`
+	Move     moveCmd     `cmd:"" group:"shards" help:"Move vnodes between shards while everything runs."`
+	Override overrideCmd `cmd:"" group:"shards" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
+
+	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the format of the cluster."`
+	Loadtest   loadtestCmd   `cmd:"" group:"other" help:"Load a cluster, check every value that is read, and report latency, hits and errors second by second."`
+	Simulate   simulateCmd   `cmd:"" group:"other" help:"Show on paper what changes of the fleet move, next to other schemes."`
+	Completion completionCmd `cmd:"" group:"other" help:"Print a script by which a shell completes commands and flags."`
+	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
 }
 
 // environment is what a subcommand may use of the world around the program.
@@ -136,12 +140,12 @@ func (helpPrinted) Error() string { return "help was printed" }
 func parseArgs(args []string, env *environment) (_ command, err error) {
 	parser, err := kong.New(&cli{},
 		kong.Name("ringside"),
-		kong.Description("A sidecar that speaks Redis in front of Redis caches and PostgreSQL shards on one ring. Exit codes: 0 done, 1 failed, 2 called wrongly. "+
-			"Most commands ask one sidecar: --admin HOST:PORT (default: 127.0.0.1:6381); what changes something needs RINGSIDE_TOKEN."),
+		kong.Description(description),
+		kong.ExplicitGroups(commandGroups()),
 		kong.Writers(env.stdout, env.stderr),
 		// After printing the help kong wants to exit the process. It must not go on parsing, so the only way out is a panic.
 		kong.Exit(func(code int) { panic(helpPrinted(code)) }),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true}),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true}),
 		kong.PostBuild(addExamples),
 	)
 	if err != nil {
@@ -161,7 +165,7 @@ func parseArgs(args []string, env *environment) (_ command, err error) {
 			return command{}, fmt.Errorf("%q is not UTF-8: a key that is not can be looked up through a Redis client, with RING LOOKUP", arg)
 		}
 	}
-	parsed, err := parser.Parse(negativeLast(args))
+	parsed, err := parser.Parse(negativeLast(spellOut(args)))
 	return command{parsed}, err
 }
 

@@ -254,7 +254,6 @@ func TestUsage(t *testing.T) {
 		want string
 		help string // whose
 	}{
-		{nil, `expected one of "`, "ringside"},
 		{[]string{"bogus"}, "unexpected argument bogus", "ringside"},
 		{[]string{"cache"}, `expected one of "add"`, "ringside cache"},
 		{[]string{"cache", "add", "c4"}, `expected "<addr>"`, "ringside cache add"},

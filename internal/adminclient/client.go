@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -26,7 +27,11 @@ type Client struct {
 // maxAnswer bounds the body of an answer, in bytes.
 const maxAnswer = 64 << 20
 
-// ParseAddress parses an admin address, which is host:port or an HTTP(S) URL. It reports whether addr is either.
+// DefaultPort is the port of a sidecar's admin interface unless its configuration names another.
+const DefaultPort = "6381"
+
+// ParseAddress parses an admin address, which is host, host:port or an HTTP(S) URL, also that of the ring page. It
+// reports whether addr is one of them.
 func ParseAddress(addr string) (*url.URL, bool) {
 	hasScheme := strings.Contains(addr, "://")
 	if !hasScheme {
@@ -37,8 +42,14 @@ func ParseAddress(addr string) (*url.URL, bool) {
 		return nil, false
 	}
 	if !hasScheme && base.Port() == "" {
-		return nil, false
+		if strings.Trim(base.Host, "0123456789") == "" { // a port alone, which a resolver would take for an address
+			return nil, false
+		}
+		base.Host = net.JoinHostPort(base.Hostname(), DefaultPort)
 	}
+	// Any other path is the prefix under which a proxy serves the sidecar.
+	base.Path, base.RawPath = strings.TrimSuffix(strings.TrimSuffix(base.Path, "/"), "/ring"), ""
+	base.RawQuery, base.Fragment = "", ""
 	return base, true
 }
 
