@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"ringside/sidecar/config"
@@ -31,5 +32,13 @@ func TestTheLongestWriteThatTheConfigurationTakes(t *testing.T) {
 		if _, err := New(cfg, "v0", slog.New(slog.DiscardHandler)); err != nil {
 			t.Errorf("%s: %v", limits, err)
 		}
+	}
+}
+
+func TestNewRefusesAnUnusableCertificate(t *testing.T) {
+	cfg := load(t, t.TempDir(), `caches: [{ name: c1, addr: "127.0.0.1:1", tls: { ca: ringside.yaml } }]`)
+	_, err := New(cfg, "v0", slog.New(slog.DiscardHandler))
+	if err == nil || !strings.Contains(err.Error(), "caches[0].tls.ca: there is no PEM certificate") {
+		t.Errorf("New: %v", err)
 	}
 }

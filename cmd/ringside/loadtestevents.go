@@ -106,7 +106,7 @@ func (l *loaded) command(ctx context.Context, args []string) error {
 	}
 	admin := l.Admin[0]
 	for _, addr := range l.Admin {
-		client, err := (adminFlags{Admin: addr, Timeout: 2 * time.Second}).client(env)
+		client, err := (adminFlags{Admin: &addr, Timeout: 2 * time.Second}).client(env)
 		if err != nil {
 			return err
 		}

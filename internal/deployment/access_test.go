@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -110,7 +109,7 @@ caches:
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if _, err := New(cfg, "v0", slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), fmt.Sprint(faults[0])) {
+	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), fmt.Sprint(faults[0])) {
 		t.Errorf("New: %v", err)
 	}
 }
