@@ -14,6 +14,13 @@ func warnOfSolitude(cfg *config.Config, log *slog.Logger) {
 	}
 }
 
+// warnOfDoubts logs the values of the configuration that are probably not what was meant.
+func warnOfDoubts(cfg *config.Config, log *slog.Logger) {
+	for _, text := range cfg.Warnings() {
+		log.Warn("a value of the configuration is probably not what was meant", "warning", text)
+	}
+}
+
 // warnOfExposure says which listeners others than this machine can reach. The configuration has made sure of a password; it cannot
 // make sure of a network on which nobody listens.
 func warnOfExposure(cfg *config.Config, log *slog.Logger) {

@@ -54,6 +54,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	warnOfExposure(cfg, log)
 	warnOfSolitude(cfg, log)
+	warnOfDoubts(cfg, log)
 	random := make([]byte, 20)
 	_, _ = rand.Read(random) // never fails
 	process, boot := hex.EncodeToString(random), hex.EncodeToString(random[:8])

@@ -93,6 +93,9 @@ func (c *Cache) setLogin(login string) error {
 	if userErr != nil || passwordErr != nil {
 		return errors.New("a % in the user or password of a URL is written as %25")
 	}
+	if user == "default" && password == "" {
+		return nil // a connection that does not log in is that user's
+	}
 	c.Username, c.Password = user, Secret(password)
 	return nil
 }

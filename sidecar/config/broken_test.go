@@ -26,13 +26,13 @@ keyspaces:
 		{"a list", "- name: a\n", []string{"1:1: the configuration must be a mapping of keys to values, not a list"}},
 		{"text", "hello", []string{"1:1: the configuration must be a mapping of keys to values, not text"}},
 		{"second document", "name: a\n---\nname: b\n", []string{"2:1: a second document: a configuration is one"}},
-		{"tab", "name: a\nredis:\n\tlisten: x\n", []string{"3: this is not YAML: found character that cannot start any token"}},
+		{"tab", "name: a\nredis:\n\tlisten: x\n", []string{"3: this is not YAML: the line is indented with a tab: indent with spaces"}},
 		{"unclosed", "redis: { listen: x\nname: a\n", []string{"1: this is not YAML: did not find expected ',' or '}'"}},
 		{"unknown alias", "redis: { password: *hunter2 }\n",
 			[]string{"1: this is not YAML: aliases are not supported; text that begins with * must stand in quotes"}},
 		{"alias", "name: &n a\ngossip: { cluster: *n }\n", []string{"2:20: gossip.cluster: aliases are not supported, write the value out"}},
 		{"merge key", "redis: &r { max_clients: 1 }\nadmin: { <<: *r }\n", []string{"2:10: merge keys are not supported, write the values out"}},
-		{"broken UTF-8", "name: \xff\n", []string{"1: this is not YAML: invalid leading UTF-8 octet"}},
+		{"broken UTF-8", "name: \xff\n", []string{"1: this is not YAML: the line is not UTF-8: save the file in that encoding"}},
 
 		// Keys.
 		{"unknown keys", "nmae: a\nredis: { port: 1, lissten: x }\nzzz: 1\n", []string{
@@ -86,20 +86,20 @@ keyspaces:
 			"3:77: limits.row_operations must be a whole number in plain digits, without leading zero",
 		}},
 		{"durations", "view_ttl: 10 minutes\nlimits: { shard_queue_wait: 10 }\n", []string{
-			"1:11: view_ttl is no duration: write 10m", "2:29: limits.shard_queue_wait needs a unit: write 10s, 10ms or 10m",
+			"1:11: view_ttl must be from 100ms to 1m0s", "2:29: limits.shard_queue_wait needs a unit: write 10s, 10ms or 10m",
 		}},
 		{"durations in lists", rows + `
-  - { name: a, pattern: "a:{id}", table: t, ttl: 2 days, negative_ttl: soon }
-  - { name: b, pattern: "b:{id}", table: t, ttl: 1d }
-  - { name: c, pattern: "c:{id}", table: t, ttl: 5sec, negative_ttl: [] }
+  - { name: a, pattern: "a:{id}", table: t, ttl: 2 moon, negative_ttl: soon }
+  - { name: b, pattern: "b:{id}", table: t, ttl: 1h30 }
+  - { name: c, pattern: "c:{id}", table: t, ttl: 1..s, negative_ttl: [] }
 `, []string{
-			"6:50: keyspaces[0].ttl is no duration: write 48h",
+			"6:50: keyspaces[0].ttl is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h",
 			"6:72: keyspaces[0].negative_ttl is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h",
-			"7:50: keyspaces[1].ttl is no duration: write 24h",
-			"8:50: keyspaces[2].ttl is no duration: write 5s",
+			"7:50: keyspaces[1].ttl is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h",
+			"8:50: keyspaces[2].ttl is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h",
 			"8:70: keyspaces[2].negative_ttl must be a duration, such as 10m, not a list",
 		}},
-		{"sizes", "limits: { value: 5 pigs, request: 99999999999GiB, output: 1.5GiB }\n", []string{
+		{"sizes", "limits: { value: 5 pigs, request: 99999999999GiB, output: 1.5 }\n", []string{
 			"1:18: limits.value is no size: write a number of bytes, or such as 512KiB, 64MiB, 1GiB",
 			"1:35: limits.request is no size: write a number of bytes, or such as 512KiB, 64MiB, 1GiB",
 			"1:59: limits.output is no size: write a number of bytes, or such as 512KiB, 64MiB, 1GiB",
@@ -168,7 +168,7 @@ caches: [{ name: c1, addr: "h:1", password: "file:." }]
 name: App 1
 gossip: { cluster: "-" }
 caches:
-  - { name: C1, addr: "h:1" }
+  - { name: C+, addr: "h:1" }
   - { name: "", addr: "h:2" }
   - { addr: "h:3" }
   - { name: c1, addr: "h:4" }
@@ -176,17 +176,17 @@ caches:
 `, []string{
 			`2:7: name is "App 1": a name is 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit`,
 			`3:20: gossip.cluster is "-": a name is 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit`,
-			`5:13: caches[0].name is "C1": a name is 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit`,
+			`5:13: caches[0].name is "C+": a name is 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit`,
 			`6:13: caches[1].name is "": a name is 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit`,
 			`7:5: caches[2].name is missing`,
 			`9:13: caches[4].name "c1" is taken: caches[3].name has it, line 8`,
 			`9:23: caches[4].addr "h:4" is taken: caches[3].addr has it, line 8`,
 		}},
-		{"listens", "redis: { listen: \"6380\" }\nadmin: { listen: \"app:80\" }\ngossip: { listen: \"[::]:99999\", join: [\"h\", \":1\", \"h:0\"] }\n", []string{
+		{"listens", "redis: { listen: \"6380\" }\nadmin: { listen: \"app:80\" }\ngossip: { listen: \"[::]:99999\", join: [\"/\", \":1\", \"h:0\"] }\n", []string{
 			`1:18: redis.listen is "6380": it must be an IP address and a port, such as 127.0.0.1:6380`,
 			`2:18: admin.listen is "app:80": it must be an IP address and a port, such as 127.0.0.1:6380 (names are not looked up)`,
 			`3:19: gossip.listen is "[::]:99999": a port is a number from 1 to 65535`,
-			`3:40: gossip.join[0] is "h": it must be host:port, such as 10.0.0.1:6379`,
+			`3:40: gossip.join[0] is "/": it must be host:port, such as 10.0.0.1:6379`,
 			`3:45: gossip.join[1] is ":1": it must be host:port, such as 10.0.0.1:6379`,
 			`3:51: gossip.join[2] is "h:0": a port is a number from 1 to 65535`,
 		}},

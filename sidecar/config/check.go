@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/netip"
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -141,8 +143,6 @@ func checkName(d *decoder, path, value string) {
 func checkConnection(d *decoder, path string, dsn DSN) {
 	if dsn == "" {
 		d.fault(path, "%s is missing", path)
-	} else if err := checkDSN(string(dsn)); err != nil {
-		d.fault(path, "%s %v", path, err)
 	}
 }
 
@@ -176,14 +176,22 @@ func (c *Config) checkGossip(d *decoder) {
 	if e := c.Gossip.Encryption; (e == "send" || e == "accept") && len(c.Gossip.Keys) == 0 {
 		d.fault("gossip.encryption", "gossip.encryption: %s needs gossip.keys: make one with openssl rand -base64 32", e)
 	}
+	port := gossipPort // of an address without one: sidecars mostly use the same
+	if listen, err := netip.ParseAddrPort(c.Gossip.Listen); err == nil && listen.Port() != 0 {
+		port = strconv.Itoa(int(listen.Port()))
+	}
 	if c.Gossip.Advertise != "" {
+		if addr := withPort(c.Gossip.Advertise, port); checkAdvertise(addr) == nil {
+			c.Gossip.Advertise = addr
+		}
 		if err := checkAdvertise(c.Gossip.Advertise); err != nil {
 			d.fault("gossip.advertise", "gossip.advertise %v", err)
 		}
 	}
 	for i, seed := range c.Gossip.Join {
 		path := fmt.Sprintf("gossip.join[%d]", i)
-		if err := checkAddr(seed); err != nil {
+		c.Gossip.Join[i] = withPort(seed, port)
+		if err := checkAddr(c.Gossip.Join[i]); err != nil {
 			d.fault(path, "%s %v", path, err)
 		}
 	}
@@ -213,8 +221,6 @@ func (c *Config) checkCaches(d *decoder) {
 		names.add(path+".name", s.Name, false)
 		if s.Addr == "" {
 			d.fault(path+".addr", "%s.addr is missing", path)
-		} else if err := checkAddr(s.Addr); err != nil {
-			d.fault(path+".addr", "%s.addr %v", path, err)
 		}
 		addrs.add(path+".addr", s.Addr, false)
 		checkRange(d, path+".weight", s.Weight, 0, MaxWeight)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -51,9 +50,10 @@ type Config struct {
 	Limits Limits `yaml:"limits"`
 	Log    Log    `yaml:"log"`
 
-	set   *keyspace.Set
-	file  string
-	found map[string]position // where each value stood in the file
+	set      *keyspace.Set
+	file     string
+	found    map[string]position // where each value stood in the file
+	warnings Errors
 }
 
 // Redis is what the application connects to.
@@ -112,7 +112,7 @@ type DefaultCache struct {
 // Cache is one cache server.
 type Cache struct {
 	Name     string `yaml:"name"`   // places it on the ring
-	Addr     string `yaml:"addr"`   // host:port
+	Addr     string `yaml:"addr"`   // host:port; see ParseCacheAddress for what the file may say
 	Weight   int    `yaml:"weight"` // its share is weight / sum of all; 0 takes no keys; default 1
 	Username string `yaml:"username"`
 	Password Secret `yaml:"password"`
@@ -267,11 +267,34 @@ func Load(path string, getenv func(string) string) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
+	return Parse(path, text, getenv)
+}
+
+// Read is Load for a stream. See Parse for its name.
+func Read(name string, r io.Reader, getenv func(string) string) (*Config, error) {
+	text, err := readAll(name, r, maxFile)
+	if err != nil {
+		return nil, fmt.Errorf("configuration: %w", err)
+	}
+	return Parse(name, text, getenv)
+}
+
+// Parse is Load for a text. name stands for the file in errors, and relative paths start at its folder.
+func Parse(name string, text []byte, getenv func(string) string) (*Config, error) {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "" // then the file must give a name
 	}
-	return parse(path, text, machine{host: host, root: os.Geteuid() == 0, getenv: getenv})
+	return parse(name, text, machine{host: host, root: os.Geteuid() == 0, getenv: getenv})
+}
+
+// Warnings returns the values that are accepted but probably not what was meant, each with its place in the file.
+func (c *Config) Warnings() []string {
+	var all []string
+	for _, w := range c.warnings {
+		all = append(all, w.Error())
+	}
+	return all
 }
 
 // machine is what a configuration depends on besides its file.
@@ -284,64 +307,26 @@ type machine struct {
 func parse(path string, text []byte, m machine) (*Config, error) {
 	c := Default()
 	c.file, c.found = path, map[string]position{}
-	d := &decoder{file: path, machine: m, found: c.found, failed: map[string]bool{}}
+	d := &decoder{
+		file: path, machine: m, found: c.found, failed: map[string]bool{},
+		written: map[string]string{}, resolved: map[string]string{}, doubts: map[string]string{},
+	}
 	if d.document(text, c) {
 		c.complete(d)
 		c.check(d)
 	}
 	if len(d.errs) > 0 {
+		if causes := invisibleSpaces(path, text); causes != nil {
+			return nil, causes
+		}
 		return nil, d.errs.sorted()
 	}
+	for at, doubt := range d.doubts {
+		p := d.found[at]
+		c.warnings = append(c.warnings, Error{File: path, Line: p.line, Col: p.col, Msg: at + ": " + doubt})
+	}
+	c.warnings = c.warnings.sorted()
 	return c, nil
-}
-
-// complete fills in what depends on the machine or on other settings.
-func (c *Config) complete(d *decoder) {
-	if c.Name == "" && !d.has("name") {
-		c.Name = strings.ToLower(d.machine.host)
-		if !validName(c.Name) {
-			d.fault("name", "name is missing, and the host name %q cannot stand in for it: %s", c.Name, nameRule)
-		}
-	}
-	if c.DataDir == "" {
-		c.DataDir = d.machine.stateDir(c.Name)
-		if c.DataDir == "" {
-			d.fault("data_dir", "data_dir is missing, and neither STATE_DIRECTORY, XDG_STATE_HOME nor HOME is set to stand in for it")
-		}
-	} else {
-		c.DataDir = d.relative(c.DataDir)
-	}
-	d.relativeTLS(c.DefaultCache.TLS)
-	for i := range c.Caches {
-		s := &c.Caches[i]
-		d.relativeTLS(s.TLS)
-		if s.PlainKeys == "" {
-			s.PlainKeys = c.PlainKeys
-		}
-		if s.Username == "" && s.Password == "" {
-			s.Username, s.Password = c.DefaultCache.Username, c.DefaultCache.Password
-		}
-		if s.TLS == nil && c.DefaultCache.TLS != nil {
-			own := *c.DefaultCache.TLS
-			s.TLS = &own
-		}
-	}
-}
-
-// stateDir is where programs keep what they know between two starts; each sidecar has a folder of its own.
-func (m machine) stateDir(name string) string {
-	if dir := m.getenv("STATE_DIRECTORY"); dir != "" { // systemd
-		return dir
-	}
-	switch dir, home := m.getenv("XDG_STATE_HOME"), m.getenv("HOME"); {
-	case dir != "":
-		return filepath.Join(dir, "ringside", name)
-	case m.root:
-		return filepath.Join("/var/lib/ringside", name)
-	case home != "":
-		return filepath.Join(home, ".local/state/ringside", name)
-	}
-	return ""
 }
 
 // readFile reads a file of at most limit bytes.
@@ -351,12 +336,16 @@ func readFile(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, limit+1))
+	return readAll(path, f, limit)
+}
+
+func readAll(name string, r io.Reader, limit int64) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return nil, err
 	}
 	if int64(len(text)) > limit {
-		return nil, fmt.Errorf("%s is longer than %d bytes", path, limit)
+		return nil, fmt.Errorf("%s is longer than %d bytes", name, limit)
 	}
 	return text, nil
 }

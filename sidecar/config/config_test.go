@@ -222,6 +222,7 @@ gossip:
   join:
     - ringside.default.svc:7946
   cluster: prod
+  encryption: require
 catalog:
   dsn: postgres://ringside@pg-0/app
 plain_keys: auto

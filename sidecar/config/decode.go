@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -27,6 +26,10 @@ type decoder struct {
 	errs    Errors
 	found   map[string]position
 	failed  map[string]bool // values that have a fault already
+	// written has each scalar as it stands in the file, and resolved what that came to, if it is no secret.
+	written, resolved map[string]string
+	// doubts say why a value is probably not what was meant. Each is added to the value's fault, or else is a warning.
+	doubts map[string]string
 }
 
 // fault reports a fault of the value at path, or of the nearest value around it if it is missing. Only the first fault of a value
@@ -36,7 +39,14 @@ func (d *decoder) fault(path, format string, args ...any) {
 		return
 	}
 	d.failed[path] = true
-	d.faultAt(nearestPosition(d.found, path), format, args...)
+	message := fmt.Sprintf(format, args...)
+	if value := d.resolved[path]; !isPattern(path) {
+		message = strings.ReplaceAll(message, strconv.Quote(value), strconv.Quote(Redact(value)))
+	}
+	if doubt := d.doubts[path]; doubt != "" {
+		message += "; " + doubt
+	}
+	d.faultAt(nearestPosition(d.found, path), "%s", message)
 }
 
 // nearestPosition returns where the value at path stands, or what it would be part of.
@@ -63,20 +73,6 @@ func parent(path string) string {
 	return path[:max(strings.LastIndexAny(path, ".["), 0)]
 }
 
-// relative makes a path of the file relative to the file's folder.
-func (d *decoder) relative(path string) string {
-	if path == "" || filepath.IsAbs(path) {
-		return path
-	}
-	return filepath.Join(filepath.Dir(d.file), path)
-}
-
-func (d *decoder) relativeTLS(t *TLS) {
-	if t != nil {
-		t.CA, t.Cert, t.Key = d.relative(t.CA), d.relative(t.Cert), d.relative(t.Key)
-	}
-}
-
 // document decodes the only document of text into c. It returns false if there is nothing to check any further.
 func (d *decoder) document(text []byte, c *Config) bool {
 	stream := yaml.NewDecoder(bytes.NewReader(text))
@@ -86,7 +82,7 @@ func (d *decoder) document(text []byte, c *Config) bool {
 		d.faultAt(position{1, 1}, "the file is empty")
 		return false
 	case err != nil:
-		d.syntax(err)
+		d.syntax(text, err)
 		return false
 	}
 	switch err := stream.Decode(&second); {
@@ -94,7 +90,7 @@ func (d *decoder) document(text []byte, c *Config) bool {
 		d.faultAt(position{second.Line, second.Column}, "a second document: a configuration is one")
 		return false
 	case !errors.Is(err, io.EOF):
-		d.syntax(err)
+		d.syntax(text, err)
 		return false
 	}
 	root := doc.Content[0]
@@ -104,24 +100,6 @@ func (d *decoder) document(text []byte, c *Config) bool {
 	}
 	d.value(root, reflect.ValueOf(c).Elem(), "")
 	return root.Kind == yaml.MappingNode
-}
-
-var yamlError = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
-
-// syntax reports an error of the YAML parser. Of the file it quotes nothing but the name of an unknown anchor, which is left out: a
-// password that begins with * is taken for one.
-func (d *decoder) syntax(err error) {
-	line, reason := 1, err.Error()
-	if m := yamlError.FindStringSubmatch(strings.SplitN(reason, "\n", 2)[0]); m != nil {
-		if n, err := strconv.Atoi(m[1]); err == nil {
-			line = n
-		}
-		reason = m[2]
-	}
-	if strings.HasPrefix(reason, "unknown anchor") {
-		reason = "aliases are not supported; text that begins with * must stand in quotes"
-	}
-	d.faultAt(position{line: line}, "this is not YAML: %s", reason)
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
@@ -147,29 +125,21 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	}
 	switch target := v.Addr().Interface().(type) {
 	case *time.Duration:
-		if text, ok := d.text(n, path, "a duration, such as 10m"); ok {
-			d.set(path, func() (err error) { *target, err = parseDuration(text); return err })
-		}
+		convert(d, n, path, "a duration, such as 10m", target, ParseDuration)
 		return
 	case *Size:
-		if text, ok := d.text(n, path, "a size, such as 64MiB"); ok {
-			d.set(path, func() (err error) { *target, err = parseSize(text); return err })
-		}
+		convert(d, n, path, "a size, such as 64MiB", target, parseSize)
 		return
 	case *FileMode:
-		if text, ok := d.text(n, path, "a file mode, such as 660"); ok {
-			d.set(path, func() (err error) { *target, err = parseFileMode(text); return err })
-		}
+		convert(d, n, path, "a file mode, such as 660", target, parseFileMode)
 		return
 	case *Secret:
-		if text, ok := d.text(n, path, "text"); ok {
-			d.set(path, func() error { s, err := d.resolve(text); *target = Secret(s); return err })
+		if text, ok := d.text(n, path, "text", verbatim); ok {
+			*target = Secret(text)
 		}
 		return
 	case *DSN:
-		if text, ok := d.text(n, path, "text"); ok {
-			d.set(path, func() error { s, err := d.resolve(text); *target = DSN(s); return err })
-		}
+		*target = d.dsn(n, path)
 		return
 	}
 	switch v.Kind() {
@@ -181,32 +151,31 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 		v.Set(reflect.New(v.Type().Elem()))
 		d.value(n, v.Elem(), path)
 	case reflect.String:
-		if text, ok := d.text(n, path, "text"); ok {
-			v.SetString(text)
-		}
+		v.SetString(d.plain(n, path))
 	case reflect.Int:
 		d.integer(n, v, path)
 	case reflect.Bool:
-		if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!bool" {
-			d.fault(path, "%s must be true or false, not %s", path, kind(n))
-			return
-		}
-		v.SetBool(strings.EqualFold(n.Value, "true")) // YAML also has True and TRUE
+		d.boolean(n, v, path)
 	default:
 		panic("config: no decoding for " + v.Type().String())
 	}
 }
 
-// set reports the error of a conversion; the error must not hold a secret.
-func (d *decoder) set(path string, convert func() error) {
-	if err := convert(); err != nil {
+// convert decodes a scalar with a parser, whose error must not quote the text.
+func convert[T any](d *decoder, n *yaml.Node, path, wanted string, target *T, parse func(string) (T, error)) {
+	text, ok := d.text(n, path, wanted, verbatim)
+	if !ok {
+		return
+	}
+	var err error
+	if *target, err = parse(strings.TrimSpace(text)); err != nil {
 		d.fault(path, "%s %v", path, err)
 	}
 }
 
-// text returns the text of a scalar. Numbers and words with a meaning of their own in YAML must stand in quotes where text is
-// wanted: 0123 and yes would not stay what they are.
-func (d *decoder) text(n *yaml.Node, path, wanted string) (string, bool) {
+// text returns the text of a scalar with its references resolved. Numbers and words with a meaning of their own in YAML
+// must stand in quotes where text is wanted: 0123 and yes would not stay what they are.
+func (d *decoder) text(n *yaml.Node, path, wanted string, quote quoter) (string, bool) {
 	if n.Kind != yaml.ScalarNode {
 		d.fault(path, "%s must be %s, not %s", name(path), wanted, kind(n))
 		return "", false
@@ -215,12 +184,86 @@ func (d *decoder) text(n *yaml.Node, path, wanted string) (string, bool) {
 		d.fault(path, "%s must be text, and this is %s: put it in quotes", path, kind(n))
 		return "", false
 	}
-	return n.Value, true
+	d.written[path] = n.Value
+	if n.Style == 0 && curlyQuoted.MatchString(n.Value) {
+		d.doubts[path] = `its typographic quotes are part of the value: write "`
+	}
+	text, err := d.resolve(path, n.Value, quote)
+	if err != nil {
+		d.fault(path, "%s %v", path, err)
+	}
+	return text, err == nil
+}
+
+// plain returns a text that is no secret, and that messages and check-config therefore show.
+func (d *decoder) plain(n *yaml.Node, path string) string {
+	if isCacheAddress(path) { // completeCache takes the password out of it
+		text, _ := d.text(n, path, "text", quoteInURL)
+		return text
+	}
+	text, ok := d.text(n, path, "text", verbatim)
+	if !ok {
+		return ""
+	}
+	if holdsPassword(text) && (!isPattern(path) || !strings.Contains(text, "{")) {
+		d.fault(path, "%s is %q: a URL or connection string belongs in a cache's addr or in a dsn", path, Redact(text))
+		return ""
+	}
+	if text != n.Value {
+		text = strings.TrimSpace(text)
+	}
+	d.resolved[path] = text
+	return text
+}
+
+func (d *decoder) dsn(n *yaml.Node, path string) DSN {
+	text, ok := d.text(n, path, "text", quoteInDSN)
+	if !ok || text == "" {
+		return ""
+	}
+	dsn, err := ParseDSN(text)
+	if err != nil {
+		d.fault(path, "%s %v", path, err)
+	} else if isAmbiguous(dsn) {
+		d.doubts[path] = "its last @ is not taken for the end of the password: write any other @ as %40, " +
+			"and a / in the password as %2F"
+	}
+	return dsn
+}
+
+// referred returns the node that a reference in the place of a number or a truth value stands for, and any other node
+// as it is. It returns nil after a fault.
+func (d *decoder) referred(n *yaml.Node, path string) *yaml.Node {
+	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {
+		return n
+	}
+	text, ok := d.text(n, path, "text", verbatim)
+	switch {
+	case !ok:
+		return nil
+	case text == n.Value:
+		return n
+	}
+	return &yaml.Node{Kind: yaml.ScalarNode, Value: strings.TrimSpace(text)} // without a tag, it is typed by its text
+}
+
+func (d *decoder) boolean(n *yaml.Node, v reflect.Value, path string) {
+	if n = d.referred(n, path); n == nil {
+		return
+	}
+	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!bool" {
+		d.fault(path, "%s must be true or false, not %s", path, kind(n))
+		return
+	}
+	v.SetBool(strings.EqualFold(n.Value, "true")) // YAML also has True and TRUE
 }
 
 var canonicalInt = regexp.MustCompile(`^(0|-?[1-9][0-9]*)$`)
 
 func (d *decoder) integer(n *yaml.Node, v reflect.Value, path string) {
+	if n = d.referred(n, path); n == nil {
+		return
+	}
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!float" && canonicalInt.MatchString(n.Value) { // YAML makes one of what no integer holds
 		d.fault(path, "%s is too large a number", path)
 		return
@@ -259,6 +302,8 @@ func kind(n *yaml.Node) string {
 		return "true or false"
 	case "!!timestamp":
 		return "a date"
+	case "!!null":
+		return "empty"
 	}
 	return "a value with a tag"
 }

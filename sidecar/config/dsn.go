@@ -8,15 +8,15 @@ import (
 )
 
 // CheckDSN says what is wrong with a connection string that does not come from a file.
-func CheckDSN(dsn string) error { return checkDSN(dsn) }
+func CheckDSN(dsn string) error { return checkDSN(escapeLogin(dsn)) }
 
 // HasPassword reports whether the connection string carries a password.
 func (d DSN) HasPassword() bool {
-	dsn := string(d)
+	dsn := escapeLogin(string(d))
 	if !uriScheme.MatchString(dsn) {
 		return slices.ContainsFunc(keyValue.FindAllString(dsn, -1), isSecret)
 	}
-	if _, err := parseURI(dsn); err != nil {
+	if _, err := parseURI(dsn); err != nil || hasStrayPassword(dsn) {
 		return true // it would not have passed the checks; trust nothing of it
 	}
 	u := splitURI(dsn)
@@ -25,7 +25,7 @@ func (d DSN) HasPassword() bool {
 
 // Bare returns the connection string without its passwords: what may stand in the topology, which travels.
 func (d DSN) Bare() string {
-	dsn := string(d)
+	dsn := escapeLogin(string(d))
 	if !uriScheme.MatchString(dsn) {
 		return strings.TrimSpace(keyValue.ReplaceAllStringFunc(dsn, func(setting string) string {
 			if isSecret(setting) {
@@ -34,7 +34,7 @@ func (d DSN) Bare() string {
 			return setting
 		}))
 	}
-	if _, err := parseURI(dsn); err != nil {
+	if _, err := parseURI(dsn); err != nil || hasStrayPassword(dsn) {
 		return "" // it would not have passed the checks; show nothing
 	}
 	u := splitURI(dsn)
@@ -51,7 +51,10 @@ func maskDSN(dsn string) string {
 	case dsn == "":
 		return ""
 	case uriScheme.MatchString(dsn):
-		return maskURI(dsn)
+		if escaped := escapeLogin(dsn); checkDSN(escaped) == nil && !hasStrayPassword(escaped) {
+			return maskURI(escaped)
+		}
+		return maskSpan(dsn)
 	case checkKeyValues(dsn) == nil:
 		return keyValue.ReplaceAllStringFunc(dsn, func(setting string) string {
 			if isSecret(setting) {
@@ -70,6 +73,10 @@ func maskURI(dsn string) string {
 	for i, parameter := range u.query {
 		if isSecretParameter(parameter) {
 			u.query[i] = maskValue(parameter)
+			if slices.ContainsFunc(u.query[i+1:], isFragment) {
+				u.query = u.query[:i+1]
+				break
+			}
 		}
 	}
 	rest := strings.TrimPrefix(u.String(), u.scheme)
@@ -89,9 +96,14 @@ func maskValue(setting string) string {
 // secretKey matches the key of a setting that holds a password. The last three are libpq's, from version 18.
 var secretKey = regexp.MustCompile(`(?i)(password\w*|pwd|oauth_client_secret|scram_client_key|scram_server_key)\s*=`)
 
+// loginInValue matches a setting whose value is a URL or a host with a password before it.
+var loginInValue = regexp.MustCompile(`(?s)://[^:]*:.*@|^host\s*=[^/]*:.*@`)
+
 // isSecret reports whether key=value holds a password. It looks at the value too, because a slip can put the password
-// there: "host= password=x" and .NET's "Host=h;Password=x" are each one setting.
-func isSecret(setting string) bool { return secretKey.MatchString(setting) }
+// there: "host= password=x", .NET's "Host=h;Password=x" and "URL=postgres://u:x@h" are each one setting.
+func isSecret(setting string) bool {
+	return secretKey.MatchString(setting) || loginInValue.MatchString(setting)
+}
 
 // isSecretParameter is isSecret for a parameter of a URI, whose key may be percent-encoded as well as its value.
 func isSecretParameter(parameter string) bool {

@@ -26,14 +26,19 @@ func (c *Config) checkListens(d *decoder) {
 	for _, l := range []struct {
 		path string
 		addr *string
-	}{{"redis.listen", &c.Redis.Listen}, {"admin.listen", &c.Admin.Listen}, {"gossip.listen", &c.Gossip.Listen}} {
+		port string
+	}{
+		{"redis.listen", &c.Redis.Listen, redisPort},
+		{"admin.listen", &c.Admin.Listen, adminPort},
+		{"gossip.listen", &c.Gossip.Listen, gossipPort},
+	} {
 		if l.path == "redis.listen" && strings.HasPrefix(*l.addr, unixPrefix) {
 			if err := checkSocket(*l.addr); err != nil {
 				d.fault(l.path, "%s %v", l.path, err)
 			}
 			continue
 		}
-		addr, err := parseListen(*l.addr)
+		addr, err := parseListen(*l.addr, l.port)
 		if err != nil && l.path == "redis.listen" && filepath.IsAbs(*l.addr) {
 			err = fmt.Errorf("is %q: for a Unix socket, write %q", *l.addr, unixPrefix+*l.addr)
 		}
@@ -72,18 +77,18 @@ func inTheWay(a, b netip.AddrPort) bool {
 		(a.Addr() == b.Addr() || a.Addr().IsUnspecified() || b.Addr().IsUnspecified())
 }
 
-// parseListen reads IP:port. A host name is not looked up, for it may stand for several addresses; localhost is 127.0.0.1, and no
-// host means all interfaces.
-func parseListen(text string) (netip.AddrPort, error) {
+// parseListen reads IP:port, or an IP address alone. A host name is not looked up, for it may stand for several
+// addresses; localhost is 127.0.0.1, and no host means all interfaces.
+func parseListen(text, defaultPort string) (netip.AddrPort, error) {
 	const rule = "must be an IP address and a port, such as 127.0.0.1:6380"
 	if strings.HasPrefix(text, unixPrefix) {
 		return netip.AddrPort{}, fmt.Errorf("is %q: only redis.listen can be a Unix socket, this %s", text, rule)
 	}
-	host, port, err := net.SplitHostPort(text)
+	host, port, err := net.SplitHostPort(withPort(text, defaultPort))
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("is %q: it %s", text, rule)
 	}
-	switch host {
+	switch strings.ToLower(host) {
 	case "":
 		host = "0.0.0.0"
 	case "localhost":

@@ -15,7 +15,7 @@ func (c *Config) Masked() []byte {
 	var out bytes.Buffer
 	e := yaml.NewEncoder(&out)
 	e.SetIndent(2)
-	if err := e.Encode(node(reflect.ValueOf(*c))); err != nil {
+	if err := e.Encode(node(reflect.ValueOf(*c), "")); err != nil {
 		panic("config: a tree of plain nodes cannot fail to encode: " + err.Error())
 	}
 	if err := e.Close(); err != nil {
@@ -25,7 +25,7 @@ func (c *Config) Masked() []byte {
 }
 
 // node is the inverse of decoder.value. It returns nil for what is left out.
-func node(v reflect.Value) *yaml.Node {
+func node(v reflect.Value, key string) *yaml.Node {
 	switch value := v.Interface().(type) {
 	case time.Duration:
 		return scalar("!!str", formatDuration(value))
@@ -41,11 +41,11 @@ func node(v reflect.Value) *yaml.Node {
 		if v.IsNil() {
 			return nil
 		}
-		return node(v.Elem())
+		return node(v.Elem(), key)
 	case reflect.Slice:
 		list := &yaml.Node{Kind: yaml.SequenceNode}
 		for i := range v.Len() {
-			item := node(v.Index(i))
+			item := node(v.Index(i), key)
 			item.Style = yaml.FlowStyle // one server a line
 			list.Content = append(list.Content, item)
 		}
@@ -57,7 +57,8 @@ func node(v reflect.Value) *yaml.Node {
 		if v.Len() == 0 {
 			return nil
 		}
-		return scalar("!!str", fmt.Sprint(v.Interface())) // Secret and DSN mask themselves
+		text := fmt.Sprint(v.Interface()) // Secret and DSN mask themselves
+		return scalar("!!str", escapePlaceholders(text, key == "pattern"))
 	case reflect.Bool:
 		return scalar("!!bool", fmt.Sprint(v.Bool()))
 	case reflect.Int:
@@ -73,7 +74,7 @@ func mappingNode(v reflect.Value) *yaml.Node {
 		if key == "" {
 			continue
 		}
-		value := node(v.Field(i))
+		value := node(v.Field(i), key)
 		if value == nil || value.Kind == yaml.MappingNode && len(value.Content) == 0 && v.Field(i).Kind() == reflect.Struct {
 			continue
 		}

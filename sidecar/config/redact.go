@@ -21,9 +21,20 @@ var (
 // Redact returns one address, URL or connection string with its passwords masked. The text may be malformed or be meant
 // for another driver; where the end of a password is in doubt, Redact masks too much rather than too little.
 func Redact(text string) string {
-	if uriScheme.MatchString(text) && checkDSN(text) == nil || checkKeyValues(text) == nil && isSecret(text) {
+	if uriScheme.MatchString(text) || isKeywordDSN(text) {
 		return maskDSN(text)
 	}
+	return maskSpan(text)
+}
+
+// isKeywordDSN reports whether a text is a well-formed connection string of keywords in which libpq finds a password.
+func isKeywordDSN(text string) bool {
+	return checkKeyValues(text) == nil && strings.Contains(text, "password") && !dotNet.MatchString(text) &&
+		!hasStrayPassword(text)
+}
+
+// maskSpan masks all that may be a password in a text of unknown form.
+func maskSpan(text string) string {
 	from, to := passwordSpan(text)
 	if from == to {
 		return text
@@ -68,7 +79,8 @@ func loginSpan(text string) (from, to int) {
 // holdsPassword reports whether a text is unmistakably a URL or connection string with a password. Redact also masks
 // what only may be one, such as the key "user:ada@example.com".
 func holdsPassword(text string) bool {
-	return (strings.Contains(text, "://") || isSecret(text)) && Redact(text) != text
+	from, to := passwordSpan(text)
+	return from < to && (strings.Contains(text, "://") || isSecret(text))
 }
 
 // RedactIn returns a message without the passwords of the given addresses, URLs and connection strings, which the

@@ -3,51 +3,77 @@ package config
 import (
 	"errors"
 	"fmt"
-	"math"
+	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 )
 
-var words = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?) ?([A-Za-zµ]+)$`)
+// durationPart matches a number and its unit at the beginning of a text.
+var durationPart = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)[\s\pZ]*(\pL+)[\s\pZ]*`)
 
-// parseDuration reads 500ms, 10s, 1h30m. For what people write instead it says what they probably mean.
+// ParseDuration reads 500ms, 1h30m, 1d, "10 min" and the like, in any letter case. A number other than 0 needs a unit.
+// The error continues the name of the key or flag.
+func ParseDuration(text string) (time.Duration, error) {
+	return parseDuration(strings.TrimSpace(text))
+}
+
 func parseDuration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if err == nil {
+	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
 	}
 	if n, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return 0, fmt.Errorf("needs a unit: write %ds, %dms or %dm", n, n, n)
 	}
-	if m := words.FindStringSubmatch(text); m != nil {
-		if unit := durationUnit(m[2]); unit != "" {
-			if _, err := time.ParseDuration(m[1] + unit); err != nil {
-				return 0, errors.New("is too long a duration")
-			}
-			return 0, fmt.Errorf("is no duration: write %s", m[1]+unit)
+	var sum time.Duration
+	for {
+		m := durationPart.FindStringSubmatch(text)
+		if m == nil || durationUnit(m[2]) == 0 {
+			return 0, errors.New("is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h")
 		}
-		if n, err := strconv.Atoi(m[1]); err == nil && strings.HasPrefix(m[2], "d") && n > 0 && n < 10000 {
-			return 0, fmt.Errorf("is no duration: write %dh", 24*n)
+		part, ok := scale(m[1], int64(durationUnit(m[2])))
+		if sum += time.Duration(part); !ok || sum < 0 {
+			return 0, errors.New("is too long a duration")
+		}
+		if text = text[len(m[0]):]; text == "" {
+			return sum, nil
 		}
 	}
-	return 0, errors.New("is no duration: write a number and a unit, such as 500ms, 10s, 5m or 1h")
 }
 
-// durationUnit returns the unit that a word stands for, or "".
-func durationUnit(word string) string {
+// durationUnit returns the unit that a word stands for, or 0.
+func durationUnit(word string) time.Duration {
 	switch strings.ToLower(word) {
+	case "ns":
+		return time.Nanosecond
+	case "us", "µs", "μs":
+		return time.Microsecond
 	case "ms", "msec", "msecs", "milli", "millis", "millisecond", "milliseconds":
-		return "ms"
+		return time.Millisecond
 	case "s", "sec", "secs", "second", "seconds":
-		return "s"
+		return time.Second
 	case "m", "min", "mins", "minute", "minutes":
-		return "m"
+		return time.Minute
 	case "h", "hr", "hrs", "hour", "hours":
-		return "h"
+		return time.Hour
+	case "d", "day", "days":
+		return 24 * time.Hour
+	case "w", "week", "weeks":
+		return 7 * 24 * time.Hour
 	}
-	return ""
+	return 0
+}
+
+// scale multiplies a decimal number by a unit exactly, and rounds down. ok is false if the product is too large.
+func scale(number string, unit int64) (product int64, ok bool) {
+	r, ok := new(big.Rat).SetString(number)
+	if !ok {
+		return 0, false
+	}
+	r.Mul(r, big.NewRat(unit, 1))
+	n := new(big.Int).Quo(r.Num(), r.Denom())
+	return n.Int64(), n.IsInt64()
 }
 
 // formatDuration is the shortest text that parseDuration reads as d.
@@ -62,7 +88,7 @@ func formatDuration(d time.Duration) string {
 	return s
 }
 
-// Size is a number of bytes, written 64MiB, 512KiB, 1GiB, or as a plain number.
+// Size is a number of bytes, written 64MiB, "200 GB", 1.5Ti, or as a plain number.
 type Size int64
 
 const (
@@ -71,26 +97,21 @@ const (
 	gib Size = 1 << 30
 )
 
-// parseSize reads a Size. Redis's own kb, mb and gb are taken too, with Redis's meaning of 1024 and so on.
+// sizeText captures the number, its fraction, and the first letter of the unit.
+var sizeText = regexp.MustCompile(`^((?:0|[1-9][0-9]*)(\.[0-9]+)?)[\s\pZ]*(?:([kmgt])i?b?|b|bytes?)?$`)
+
+// parseSize reads a Size. Every unit is a power of 1024, however it is spelled, as Redis's kb, mb and gb are.
 func parseSize(text string) (Size, error) {
-	digits := strings.TrimRight(text, "BKMGibkmg")
-	factor := Size(1)
-	switch strings.ToLower(text[len(digits):]) {
-	case "", "b":
-	case "kib", "kb":
-		factor = kib
-	case "mib", "mb":
-		factor = mib
-	case "gib", "gb":
-		factor = gib
-	default:
-		digits = ""
+	const rule = "is no size: write a number of bytes, or such as 512KiB, 64MiB, 1GiB"
+	m := sizeText.FindStringSubmatch(strings.ToLower(text))
+	if m == nil || m[2] != "" && m[3] == "" {
+		return 0, errors.New(rule)
 	}
-	n, err := strconv.ParseUint(digits, 10, 63)
-	if err != nil || n > math.MaxInt64/uint64(factor) || strconv.FormatUint(n, 10) != digits {
-		return 0, errors.New("is no size: write a number of bytes, or such as 512KiB, 64MiB, 1GiB")
+	n, ok := scale(m[1], 1<<(10*strings.Index(" kmgt", m[3])))
+	if !ok {
+		return 0, errors.New(rule)
 	}
-	return Size(n) * factor, nil
+	return Size(n), nil
 }
 
 func (s Size) String() string {

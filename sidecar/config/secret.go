@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
 	"regexp"
 	"strings"
@@ -42,7 +41,7 @@ func (d DSN) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 var (
 	uriScheme = regexp.MustCompile(`^postgres(ql)?://`)
 	// keyValue is one setting of the other form: key = value, or key = 'quoted \' value'.
-	keyValue = regexp.MustCompile(`([A-Za-z_]+)\s*=\s*('(?:[^'\\]|\\.)*'|(?:[^\s'\\]|\\.)*)`)
+	keyValue = regexp.MustCompile(`(?s)([A-Za-z_]+)\s*=\s*('(?:[^'\\]|\\.)*'|(?:[^\s'\\]|\\.)*)`)
 )
 
 // parseURI takes a connection URI apart. Unlike other URIs it may list several hosts, each with its own port or none: u.Host is the whole list.
@@ -83,35 +82,4 @@ func checkKeyValues(dsn string) error {
 		return errors.New("is no list of key=value pairs")
 	}
 	return nil
-}
-
-// maxSecret bounds a file that holds a secret, in bytes.
-const maxSecret = 64 << 10
-
-// resolve follows env:NAME and file:PATH; other text is the secret itself. Errors name the reference, never what it led to.
-func (d *decoder) resolve(text string) (string, error) {
-	if name, ok := strings.CutPrefix(text, "env:"); ok {
-		value := d.machine.getenv(name)
-		if value == "" {
-			return "", fmt.Errorf("refers to the environment variable %s, which is not set or empty", name)
-		}
-		return value, nil
-	}
-	path, ok := strings.CutPrefix(text, "file:")
-	if !ok {
-		return text, nil
-	}
-	content, err := readFile(d.relative(path), maxSecret)
-	if err != nil {
-		if pathError, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pathError.Err
-		}
-		return "", fmt.Errorf("refers to the file %s: %w", path, err)
-	}
-	// Editors and echo end a file with a newline, which nobody means to be part of the secret.
-	value := strings.TrimSuffix(strings.TrimSuffix(string(content), "\n"), "\r")
-	if value == "" {
-		return "", fmt.Errorf("refers to the file %s, which is empty", path)
-	}
-	return value, nil
 }

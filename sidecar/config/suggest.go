@@ -2,9 +2,12 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
+
+var keyLike = regexp.MustCompile(`^[\pL\w .-]*$`)
 
 // unknownKey says what is wrong with a key and which was probably meant. A "key" without a value may be a value that lost its key,
 // perhaps a secret ("{user: x, hunter2}", "{password:hunter2}"), so it is not printed.
@@ -18,6 +21,9 @@ func unknownKey(key string, valueless bool, path string, known []string) string 
 			return fmt.Sprintf("write a space after \"%s:\"%s", before, in)
 		}
 		return fmt.Sprintf("unknown key without a value%s (known: %s)", in, strings.Join(known, ", "))
+	}
+	if !keyLike.MatchString(key) { // a connection string in the place of a key
+		return fmt.Sprintf("unknown key%s (known: %s)", in, strings.Join(known, ", "))
 	}
 	if near := nearest(key, known); near != "" {
 		return fmt.Sprintf("unknown key %q%s (did you mean %q?)", key, in, near)
