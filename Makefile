@@ -1,11 +1,17 @@
 # What a developer and CI call. `make demo` is the place to start; CONTRIBUTING.md says more.
 
 GO          ?= go
-VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-REVISION    ?= $(shell git describe --always --abbrev=12 --exclude='*' --dirty=+ 2>/dev/null)
+# An export has no .git, and must not take the version of a repository that it happens to lie in.
+VERSION     ?= $(shell test -e .git && git describe --tags --always --dirty 2>/dev/null || echo unknown)
+REVISION    ?= $(shell test -e .git && git describe --always --abbrev=12 --exclude='*' --dirty=+ 2>/dev/null)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # What the compiler knows of how the program is used: CONTRIBUTING.md. Without it (off) a first build takes half as long.
 PROFILE     ?= cmd/ringside/serve.pgo
+PREFIX      ?= /usr/local
+DESTDIR     ?=
+PLATFORMS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+FORMATS     ?= tar.gz deb
+OUTPUT      := bin/ringside
 TESTFLAGS   ?=
 TIMEOUT     ?= 20m
 # How long make proof goes on: at least 2,000,000 checked reads and 100,000 writes are wanted.
@@ -19,10 +25,19 @@ MOVE        ?=
 OVERLOAD    ?=
 ARGS        ?=
 
-.PHONY: build demo test test-fast vet lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build install uninstall dist demo test test-fast vet lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
-	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o bin/ringside ./cmd/ringside
+	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
+
+install: ## the program and its shell completions, below DESTDIR and PREFIX
+	@GO='$(GO)' PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' scripts/install
+
+uninstall: ## removes what make install has put there; it touches no server
+	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' scripts/install --remove
+
+dist: ## archives, Debian packages and their checksums in dist/; PLATFORMS=linux/amd64 and FORMATS=tar.gz make fewer
+	@GO='$(GO)' VERSION='$(VERSION)' PROFILE='$(PROFILE)' PLATFORMS='$(PLATFORMS)' FORMATS='$(FORMATS)' scripts/dist
 
 demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' and so on
 	@scripts/setup
@@ -30,7 +45,7 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@exec bin/ringside demo $(ARGS)
 
 test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
-	@scripts/setup race clients queues bench metrics page pooler
+	@scripts/setup race clients queues bench metrics page pooler dist
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
 test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
@@ -46,7 +61,7 @@ vet: # both systems: what the other one builds must compile here too
 	$(GO) -C systemtest/apps/testdata/rueidis vet ./...
 
 lint: fmt-check vet staticcheck
-	@if command -v shellcheck >/dev/null; then shellcheck scripts/* .ci/run examples/*/*.sh; else echo 'lint: shellcheck is not installed; the scripts were not checked'; fi
+	@if command -v shellcheck >/dev/null; then shellcheck scripts/* packaging/deb/p* .ci/run examples/*/*.sh; else echo 'lint: shellcheck is not installed; the scripts were not checked'; fi
 
 fmt-check:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
@@ -76,4 +91,4 @@ fuzz: ## every fuzz target, FUZZTIME each
 	@scripts/fuzz $(FUZZTIME)
 
 clean:
-	rm -rf bin
+	rm -rf bin dist

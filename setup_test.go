@@ -273,7 +273,7 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, bench, page, metrics and pooler`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, bench, page, metrics, pooler and dist`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }

@@ -56,7 +56,8 @@ func checkUnit(t *testing.T, program string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, promised := range []string{"DynamicUser=yes", "ProtectSystem=strict", "NoNewPrivileges=yes", "ExecReload=/bin/kill -HUP $MAINPID", "StartLimitIntervalSec=0"} {
+	for _, promised := range []string{"DynamicUser=yes", "ProtectSystem=strict", "NoNewPrivileges=yes", "ExecReload=/bin/kill -HUP $MAINPID", "StartLimitIntervalSec=0",
+		"AssertPathExists=/etc/ringside/ringside.yaml"} {
 		if !strings.Contains(string(text), "\n"+promised+"\n") {
 			t.Errorf("the unit does not say %s", promised)
 		}
