@@ -24,7 +24,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: ringside
-          image: ringside:0.1.0 # of the Dockerfile in the root of the repository
+          image: ringside # kustomization.yaml says which one
           restartPolicy: Always # which makes it a sidecar: it starts before the containers below and ends after them
           args: ["serve", "-c", "/etc/ringside/ringside.yaml"]
           envFrom:

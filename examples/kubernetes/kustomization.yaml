@@ -8,3 +8,6 @@ resources:
 configMapGenerator:
   - name: ringside
     files: [ringside.yaml]
+images:
+  # No image is published: build and push your own (README.md), and name it here.
+  - { name: ringside, newName: registry.example.com/ringside, newTag: change-me }

@@ -1,3 +1,5 @@
+# A policy applies to the whole pod. This one denies the application all traffic that is not listed, in both directions:
+# add what it serves under ingress, and what it calls under egress.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -44,3 +46,4 @@ spec:
       ports:
         - { port: 53, protocol: UDP }
         - { port: 53, protocol: TCP }
+    # Add what your application calls: other services, and addresses outside the cluster.

@@ -82,6 +82,11 @@ type kustomization struct {
 		Name  string   `json:"name"`
 		Files []string `json:"files"`
 	} `json:"configMapGenerator"`
+	Images []struct {
+		Name    string `json:"name"`
+		NewName string `json:"newName"`
+		NewTag  string `json:"newTag"`
+	} `json:"images"`
 }
 
 // strict decodes one object; a field that its type does not have is an error.
@@ -100,6 +105,9 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("kustomization.yaml has the resources %q; this test looks at %q", all.Resources, want)
 	}
 	deployment := strict[appsv1.Deployment](t, "deployment.yaml")
+	if image := deployment.Spec.Template.Spec.InitContainers[0].Image; len(all.Images) != 1 || all.Images[0].Name != image {
+		t.Errorf("kustomization.yaml does not replace the image %q: %v", image, all.Images)
+	}
 	service := strict[corev1.Service](t, "service.yaml")
 	secret := strict[corev1.Secret](t, "secret.yaml")
 	policy := strict[networkingv1.NetworkPolicy](t, "networkpolicy.yaml")
