@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
@@ -32,9 +34,9 @@ type demoCmd struct {
 // Help is shown by ringside demo --help.
 func (c *demoCmd) Help() string {
 	return `Starts real redis-servers, PostgreSQL servers and sidecars on 127.0.0.1, loads two tables, prints a line that starts
-with "ready" and runs until it is interrupted; then it stops all that it has started.
+with "ready" and runs until it is interrupted; then it stops all that it has started. Redis and PostgreSQL must be installed.
 
-Example: ringside demo &  redis-cli -p 16001 GET user:42`
+Example: ringside demo --rows 5000`
 }
 
 // Run starts the demo and waits for the end.
@@ -51,6 +53,11 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	if err := errors.Join(o.Validate(), c.goesOn(), checkKeptDatabases(o)); err != nil {
 		return misuse{err}
 	}
+	if err := localcluster.CheckMachine(ctx, o); err != nil {
+		return err
+	}
+	// A later start loads no rows, whatever --rows says.
+	o.Rows = cmp.Or(c.kept().Rows, o.Rows)
 	o.Progress = env.stderr
 	if c.Verbose {
 		o.Log = env.stderr
@@ -63,6 +70,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 		return err
 	}
 	ready := readyOf(cluster)
+	ready.Rows = o.Rows
 	err = ready.keep()
 	if err == nil && c.JSON {
 		err = json.NewEncoder(env.stdout).Encode(ready)
@@ -70,7 +78,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 		_, err = fmt.Fprintln(env.stdout, ready.line())
 	}
 	if err == nil {
-		fmt.Fprint(env.stderr, ready.hint(os.Args[0]))
+		fmt.Fprint(env.stderr, ready.hint(os.Args[0], spareIsFree(cluster, o)))
 		cluster.Watch(ctx)
 		fmt.Fprintln(env.stderr, "stopping")
 	}
@@ -94,11 +102,27 @@ func parseDatabases(values []string) (map[int]string, error) {
 	return servers, nil
 }
 
-// goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has servers by number and address.
-func (c *demoCmd) goesOn() error {
+// kept is what an earlier start in the folder has said; the zero value if there was none.
+func (c *demoCmd) kept() demoReady {
 	var kept demoReady
 	text, err := os.ReadFile(demoReady{Dir: c.Dir}.file())
-	if c.Dir == "" || err != nil || json.Unmarshal(text, &kept) != nil || len(kept.Caches) == 0 {
+	if c.Dir == "" || err != nil || json.Unmarshal(text, &kept) != nil {
+		return demoReady{}
+	}
+	return kept
+}
+
+// spareIsFree reports whether the spare cache server is still to be added: an earlier start may have done that.
+func spareIsFree(c *localcluster.Cluster, o localcluster.Options) bool {
+	o.Dir = c.Dir
+	t, err := topology.LoadFile(o.TopologyFile())
+	return err != nil || t == nil || t.CacheIndex(c.Spares[0].Name) < 0
+}
+
+// goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has servers by number and address.
+func (c *demoCmd) goesOn() error {
+	kept := c.kept()
+	if len(kept.Caches) == 0 {
 		return nil // nothing was begun there
 	}
 	_, port, _ := strings.Cut(kept.Caches[0].Addr, ":")
@@ -146,6 +170,7 @@ type demoReady struct {
 	Token    string        `json:"token"`
 	Spares   []demoServer  `json:"spares"`
 	Dir      string        `json:"dir"`
+	Rows     int           `json:"rows"` // of users, numbered from 1
 }
 
 type demoSidecar struct {
@@ -197,17 +222,22 @@ func (r demoReady) keep() error {
 	return os.WriteFile(r.file(), append(text, '\n'), 0o600)
 }
 
-// hint says what to try; program is as the user called it.
-func (r demoReady) hint(program string) string {
-	if len(r.Sidecars) == 0 {
-		return ""
+// hint says what to try, as lines that a shell takes as they are; program is as the user called it.
+func (r demoReady) hint(program string, spareIsFree bool) string {
+	line, first := childproc.CommandLine, r.Sidecars[0]
+	_, port, _ := strings.Cut(first.Redis, ":")
+	var b strings.Builder
+	if r.Rows > 0 {
+		fmt.Fprintf(&b, "to read a row: redis-cli -p %s GET user:1\n", port)
+		fmt.Fprintf(&b, "to load it: %s\n", line(program, "loadtest", "--demo", r.file(), "--warm"))
+	} else {
+		fmt.Fprintf(&b, "to write a row: redis-cli -p %s HSET user:1 name Ada\n", port)
 	}
-	hint := fmt.Sprintf("to load it: %s loadtest --demo %s --warm\n", program, r.file())
-	if len(r.Spares) == 0 {
-		return hint
+	if spareIsFree {
+		fmt.Fprintf(&b, "to add the spare cache server: RINGSIDE_TOKEN=$(%s) %s\n", line("cat", filepath.Join(r.Dir, "token")),
+			line(program, "cache", "add", r.Spares[0].Name, r.Spares[0].Addr, "--admin", first.Admin, "--wait"))
 	}
-	return hint + fmt.Sprintf("to add the spare cache server: RINGSIDE_TOKEN=$(cat %s) %s cache add %s %s --admin %s --wait\n",
-		filepath.Join(r.Dir, "token"), program, r.Spares[0].Name, r.Spares[0].Addr, r.Sidecars[0].Admin)
+	return b.String()
 }
 
 // line is the same for people.

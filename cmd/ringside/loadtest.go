@@ -32,7 +32,7 @@ type loadtestCmd struct {
 	Timeout     *time.Duration `name:"request-timeout" placeholder:"5s" help:"A request without reply for this long has failed, and its connection is given up (default: 5s)."`
 
 	Pattern       *string  `placeholder:"PATTERN" help:"Keys to ask for; numbers from 1 on are put for {id} (default: user:{id})."`
-	Keys          *int     `placeholder:"N" help:"How many keys (default: 100000)."`
+	Keys          *int     `placeholder:"N" help:"How many keys (default: 100000, or the rows of the demo if it has fewer)."`
 	Zipf          *float64 `placeholder:"S" help:"Exponent of Zipf's law by which keys are chosen; 0 chooses all alike (default: 0.99)."`
 	Reads         *float64 `placeholder:"SHARE" help:"Share of requests that read (GET); the others write (SET) (default: 0.95)."`
 	ValueSize     *string  `placeholder:"N[-M]" help:"Bytes of text in what is written, chosen at random (default: 20-100)."`
@@ -73,10 +73,14 @@ Examples:
   ringside loadtest --addr 127.0.0.1:6380 --admin 127.0.0.1:6381 --text --pattern 'test:{id}' --keys 10000 --warm`
 }
 
-func (c *loadtestCmd) plan() (loadtest.Plan, error) {
+// plan is the load that the flags ask for. rows is how many the demo has, or 0 if that is not known.
+func (c *loadtestCmd) plan(rows int) (loadtest.Plan, error) {
 	p := loadtest.DefaultPlan()
 	if c.Exercise {
 		p = loadtest.ExercisePlan()
+	}
+	if rows > 0 && !c.Text {
+		p.Keys = min(p.Keys, rows)
 	}
 	p.Ramp, p.Poisson, p.Text, p.Warm = c.Ramp, c.Poisson, c.Text, p.Warm || c.Warm || len(c.Compare) > 0
 	given(&p.Rate, c.Rate)
@@ -178,11 +182,11 @@ func readDemo(file string) (demoReady, error) {
 
 // Run loads the cluster, and before it what it is compared with.
 func (c *loadtestCmd) Run(ctx context.Context, env *environment) error {
-	plan, err := c.plan()
+	cluster, err := c.cluster(env)
 	if err != nil {
 		return misuse{err}
 	}
-	cluster, err := c.cluster(env)
+	plan, err := c.plan(cluster.demo.Rows)
 	if err != nil {
 		return misuse{err}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/childproc"
 	"ringside/internal/realpg"
 	"ringside/internal/realredis"
 )
@@ -326,13 +327,13 @@ func (c *Cluster) Watch(ctx context.Context) {
 		case <-tick.C:
 		}
 		for _, s := range slices.Concat(c.Caches, c.Spares) {
-			look(s.Name, s.Done(), fmt.Sprintf("redis-server --port %d --bind 127.0.0.1 --save '' --dir %s", s.Port(), filepath.Join(c.Dir, s.Name)))
+			look(s.Name, s.Done(), s.Command())
 		}
 		for _, s := range c.Shards {
 			look(s.Name, s.Done(), s.Command())
 		}
 		for _, s := range c.Sidecars {
-			look(s.Name, s.proc.Done(), fmt.Sprintf("%s serve -c %s", s.Binary, s.ConfigFile))
+			look(s.Name, s.proc.Done(), childproc.CommandLine(s.Binary, "serve", "-c", s.ConfigFile))
 		}
 	}
 }

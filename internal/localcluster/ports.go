@@ -39,9 +39,12 @@ func ReserveBase(o Options) (base int, reservation io.Closer, err error) {
 	return 0, nil, errors.New("no free block of ports between 7000 and 9000")
 }
 
-func blockIsFree(base int, o Options) bool {
+func blockIsFree(base int, o Options) bool { return checkPorts(base, o, 4) == nil }
+
+// checkPorts names the first port of the cluster, with room for more sidecars, on which it could not listen.
+func checkPorts(base int, o Options, moreSidecars int) error {
 	ports := []int{base + 350}
-	for i := 1; i <= o.Sidecars+4; i++ {
+	for i := 1; i <= o.Sidecars+moreSidecars; i++ {
 		ports = append(ports, base+i, base+100+i, base+200+i)
 	}
 	for i := 1; i <= o.Caches; i++ {
@@ -54,14 +57,14 @@ func blockIsFree(base int, o Options) bool {
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(p))
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
-			return false
+			return err
 		}
 		_ = l.Close() // only looked whether it can be had
 		u, err := net.ListenPacket("udp", addr)
 		if err != nil {
-			return false
+			return err
 		}
 		_ = u.Close()
 	}
-	return true
+	return nil
 }

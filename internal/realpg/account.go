@@ -24,7 +24,8 @@ func serverAccount() (account, error) {
 	}
 	u, err := user.Lookup("postgres")
 	if err != nil {
-		return account{}, fmt.Errorf("PostgreSQL does not run as root, and there is no user postgres to run it as (run scripts/setup): %w", err)
+		return account{}, fmt.Errorf("PostgreSQL does not run as root: run this as another user, "+
+			"or create the user postgres (useradd --system postgres): %w", err)
 	}
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
 	if err != nil {

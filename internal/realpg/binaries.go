@@ -28,6 +28,19 @@ func places() []string {
 // BinVar is the environment variable that names the directory of the server's programs, and so chooses the version.
 const BinVar = "RINGSIDE_POSTGRES_BIN"
 
+// ErrNotInstalled means that the server's programs are neither in PATH nor where packages put them.
+var ErrNotInstalled = errors.New("the PostgreSQL server (initdb, postgres) is not installed")
+
+// Installed says why Start would find no programs, or no user to run them as.
+func Installed(ctx context.Context) error {
+	// The programs come first, since their package also creates the user.
+	a, noUser := serverAccount()
+	if _, err := binaries(ctx, a); err != nil {
+		return err
+	}
+	return noUser
+}
+
 // binaries finds the directory that holds initdb and postgres: the one that BinVar names, else the one in PATH, else
 // that of the newest version installed.
 func binaries(ctx context.Context, a account) (dir string, err error) {
@@ -51,7 +64,7 @@ func binaries(ctx context.Context, a account) (dir string, err error) {
 		found = append(found, slices.DeleteFunc(matches, func(d string) bool { return !complete(d) })...)
 	}
 	if len(found) == 0 {
-		return "", errors.New("the PostgreSQL server (initdb, postgres) is not installed: run scripts/setup")
+		return "", fmt.Errorf("%w: run scripts/setup", ErrNotInstalled)
 	}
 	return slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) }), nil
 }

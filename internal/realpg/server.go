@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -239,22 +238,7 @@ func (s *Server) Command() string {
 		words = append(words, "runuser", "-u", "postgres", "--")
 	}
 	words = append(words, filepath.Join(s.bin, "postgres"))
-	words = append(words, s.arguments()...)
-	for i, word := range words {
-		words[i] = quoted(word)
-	}
-	return strings.Join(words, " ")
-}
-
-// quoted is a word as a shell reads it.
-func quoted(word string) string {
-	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-./=:,", r)
-	}
-	if word != "" && !strings.ContainsFunc(word, func(r rune) bool { return !plain(r) }) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return childproc.CommandLine(append(words, s.arguments()...)...)
 }
 
 // arguments are ours, then the caller's, which win. Enough replication slots and senders for a shard's change stream and moves.

@@ -73,6 +73,15 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 // programVariable names the server's program in place of redis-server: another version of it, or valkey-server.
 const programVariable = "RINGSIDE_REDIS_SERVER"
 
+// ErrNotInstalled means that redis-server is not in PATH.
+var ErrNotInstalled = errors.New("redis-server is not installed")
+
+// Installed says why Start would find no program.
+func Installed() error {
+	_, err := program()
+	return err
+}
+
 // program returns the path of the server's program.
 func program() (string, error) {
 	if name := os.Getenv(programVariable); name != "" {
@@ -84,7 +93,7 @@ func program() (string, error) {
 	}
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		return "", fmt.Errorf("redis-server is not installed (run scripts/setup): %w", err)
+		return "", fmt.Errorf("%w (run scripts/setup): %w", ErrNotInstalled, err)
 	}
 	return path, nil
 }
@@ -169,11 +178,7 @@ func (s *Server) start(ctx context.Context) error {
 	} else if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	args := []string{
-		"--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--dir", s.dir,
-		"--save", "", "--appendonly", "no", "--daemonize", "no",
-	}
-	proc, err := childproc.Start(childproc.Options{Path: s.path, Args: append(args, s.args...), Dir: s.dir, Log: s.log})
+	proc, err := childproc.Start(childproc.Options{Path: s.path, Args: s.arguments(), Dir: s.dir, Log: s.log})
 	if err != nil {
 		return err
 	}
@@ -184,4 +189,19 @@ func (s *Server) start(ctx context.Context) error {
 		return fmt.Errorf("redis-server on %s: %w", s.Addr(), errors.Join(err, proc.Kill()))
 	}
 	return nil
+}
+
+// Command is how a shell starts this server by hand once it has ended, with the same port and arguments.
+func (s *Server) Command() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return childproc.CommandLine(append([]string{s.path}, s.arguments()...)...)
+}
+
+// arguments are ours, then the caller's, which win. It is called with mu held.
+func (s *Server) arguments() []string {
+	return append([]string{
+		"--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--dir", s.dir,
+		"--save", "", "--appendonly", "no", "--daemonize", "no",
+	}, s.args...)
 }

@@ -23,7 +23,7 @@ type Server struct {
 }
 
 // ErrNotInstalled says that there is no such program here.
-var ErrNotInstalled = errors.New("twemproxy is not installed (run scripts/setup bench)")
+var ErrNotInstalled = errors.New("twemproxy is not installed (Debian: apt-get install nutcracker; Homebrew: twemproxy)")
 
 // find looks where Debian has it too, which is not in everybody's PATH.
 func find() (string, error) {
