@@ -20,6 +20,7 @@ const limit = 2 * time.Minute
 // TestExamples runs every example against one cluster, each with the command that its README names, or that command's own steps where it would
 // write into the sources.
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	programs := build(t)
 	c := start(t, filepath.Join(programs, "ringside"))
 	environment := []string{
@@ -75,17 +76,6 @@ func TestExamples(t *testing.T) {
 		}
 	})
 	t.Run("metrics", func(t *testing.T) { checkMetrics(t, c) })
-}
-
-// build builds ringside and the examples that are written in Go into a folder.
-func build(t *testing.T) string {
-	t.Helper()
-	if err := localcluster.LookAtSources(".."); err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	run(t, "..", nil, "go", "build", "-o", dir+string(filepath.Separator), "./cmd/ringside", "./examples/goredis", "./examples/addcache")
-	return dir
 }
 
 // start starts a cluster like the demo's on ports that are free.
