@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -16,7 +17,7 @@ import (
 // reached, is new enough, is no other shard's or cluster's, lets the role install the schema, and has the tables of the
 // sharded keyspaces. What it finds can change at once, but the mistakes that operators make do not.
 func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspace.Keyspace) error {
-	return onShard(ctx, name, m.candidate(dsn), func(ctx context.Context, conn *pgx.Conn) error {
+	err := onShard(ctx, name, m.candidate(dsn), func(ctx context.Context, conn *pgx.Conn) error {
 		var version int
 		var hasSchema, installed bool
 		err := conn.QueryRow(ctx, `select current_setting('server_version_num')::int,
@@ -39,6 +40,12 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 		}
 		return checkKeyspaceTables(ctx, conn, keyspaces)
 	})
+	const invalidPassword = "28P01"
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == invalidPassword {
+		return fmt.Errorf("%w: list shard %s with the right password under shards: in every sidecar's file, "+
+			"and send each sidecar SIGHUP", err, name)
+	}
+	return err
 }
 
 // AdmitWarnings says what will not work on a database that Admit has taken, each with its cure.
