@@ -22,6 +22,7 @@ import (
 // cli lists the subcommands, in the order of the help. commandGroups has the titles of the groups.
 type cli struct {
 	Demo        demoCmd        `cmd:"" group:"start" help:"Run a whole cluster on this machine, with real servers, to try things out."`
+	Init        initCmd        `cmd:"" group:"start" help:"Look at your Redis and PostgreSQL, change nothing, and print a configuration for them."`
 	Serve       serveCmd       `cmd:"" group:"start" help:"Run a sidecar."`
 	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
 

@@ -6,16 +6,19 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"reflect"
 	"runtime/debug"
 	"syscall"
 
 	"ringside/cache"
+	"ringside/internal/propose"
 	"ringside/sidecar"
 	"ringside/sidecar/config"
 )
 
 type serveCmd struct {
-	Config string `short:"c" required:"" help:"Configuration file." type:"path"`
+	Config string `short:"c" placeholder:"FILE" help:"Configuration file. Without one, --redis runs a proxy for plain keys." type:"path"`
+	sidecarFlags
 }
 
 // collectAt is by how many percent the heap may grow before it is collected, unless GOGC says otherwise. A sidecar keeps little, and at Go's
@@ -24,7 +27,10 @@ const collectAt = 400
 
 // Run serves until the process is asked to end.
 func (c *serveCmd) Run(ctx context.Context, env *environment) error {
-	cfg, err := config.Load(c.Config, env.getenv)
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // first, since the signal would end a process that is still starting
+	defer signal.Stop(hangups)
+	cfg, warnings, err := c.configure(ctx, env)
 	if err != nil {
 		return err
 	}
@@ -33,6 +39,12 @@ func (c *serveCmd) Run(ctx context.Context, env *environment) error {
 		return err
 	}
 	cache.LogRedis(log)
+	if c.Config == "" {
+		log.Info("serving plain keys without a configuration file", "servers", len(cfg.Caches), "data_dir", cfg.DataDir)
+	}
+	for _, warning := range warnings {
+		log.Warn(warning)
+	}
 	if env.getenv("GOGC") == "" {
 		debug.SetGCPercent(collectAt)
 	}
@@ -40,13 +52,29 @@ func (c *serveCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
 	ended := make(chan struct{})
 	defer close(ended)
 	go c.reload(ctx, s, env, log, level, hangups, ended)
 	return s.Run(ctx)
+}
+
+// configure returns the configuration of the file or of the flags, and what the log is to warn of.
+func (c *serveCmd) configure(ctx context.Context, env *environment) (cfg *config.Config, warnings []string, err error) {
+	switch {
+	case c.Config != "" && !reflect.ValueOf(c.sidecarFlags).IsZero():
+		return nil, nil, misusef("-c takes all settings from the file: leave out the other flags, or leave out -c")
+	case c.Config != "":
+		cfg, err = config.Load(c.Config, env.getenv)
+		return cfg, nil, err
+	case len(c.Redis) == 0:
+		return nil, nil, misusef(`serve needs a configuration file or a Redis server:
+  ringside serve --redis redis://127.0.0.1:6379   # a proxy for plain keys
+  ringside serve -c ringside.yaml                 # ringside init proposes such a file
+  ringside demo                                   # a cluster with servers of its own, to try things out`)
+	}
+	cache.LogRedis(slog.New(slog.DiscardHandler)) // the error says why a server cannot be reached
+	cfg, warnings, err = propose.Proxy(ctx, propose.Options(c.sidecarFlags), env.getenv)
+	return cfg, warnings, blameInput(err)
 }
 
 // reload reads the file again whenever the process is told to (SIGHUP), and takes over what can be changed without a restart.
@@ -56,6 +84,10 @@ func (c *serveCmd) reload(ctx context.Context, s *sidecar.Sidecar, env *environm
 		case <-ended:
 			return
 		case <-hangups:
+		}
+		if c.Config == "" {
+			log.Info("SIGHUP changes nothing: the sidecar has no configuration file")
+			continue
 		}
 		cfg, changed, err := s.Reload(ctx, func() (*config.Config, error) { return config.Load(c.Config, env.getenv) })
 		if err != nil {

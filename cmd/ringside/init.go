@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"ringside/cache"
+	"ringside/internal/propose"
+)
+
+// sidecarFlags describe a sidecar without a file. init and serve share them.
+type sidecarFlags struct {
+	Redis   []string `placeholder:"URL" sep:"none" help:"A Redis server: host:port, a redis:// or rediss:// URL, or env:NAME. Repeat it for several. Without a password in it, RINGSIDE_CACHE_PASSWORD counts."`
+	Listen  string   `placeholder:"IP:PORT" help:"Where applications connect (default: 127.0.0.1:6380), or unix:/path. Beyond loopback it needs RINGSIDE_PASSWORD."`
+	Admin   string   `placeholder:"IP:PORT" help:"Where commands and browsers connect (default: 127.0.0.1:6381). Changes need RINGSIDE_TOKEN."`
+	Gossip  string   `placeholder:"IP:PORT" help:"Where other sidecars connect (default: 127.0.0.1:7946). RINGSIDE_GOSSIP_KEY encrypts it."`
+	Join    []string `placeholder:"HOST:PORT" help:"The gossip address of another sidecar."`
+	Name    string   `help:"The sidecar's name, unique in the cluster (default: the host name)."`
+	DataDir string   `placeholder:"DIR" help:"Where the sidecar stores the topology."`
+}
+
+type initCmd struct {
+	sidecarFlags
+	Postgres      string `placeholder:"DSN" help:"The application's database, or env:NAME. Each table that fits gets a keyspace."`
+	FromTwemproxy string `placeholder:"FILE" help:"Take the servers and settings from twemproxy's nutcracker.yml, in place of --redis."`
+	Pool          string `placeholder:"NAME" help:"The pool of that file, if it has several."`
+}
+
+// Run prints the configuration, and all else to standard error, so that the output can be saved as it is.
+func (c *initCmd) Run(ctx context.Context, env *environment) error {
+	cache.LogRedis(slog.New(slog.DiscardHandler)) // the error says why a server cannot be reached
+	from := propose.Sources{Postgres: c.Postgres, Twemproxy: c.FromTwemproxy, Pool: c.Pool}
+	p, err := propose.Init(ctx, propose.Options(c.sidecarFlags), from, env.getenv)
+	if err != nil {
+		return blameInput(err)
+	}
+	if _, err := env.stdout.Write(p.Text); err != nil {
+		return err
+	}
+	for _, warning := range p.Warnings {
+		fmt.Fprintf(env.stderr, "ringside: warning: %s\n", warning)
+	}
+	fmt.Fprintf(env.stderr, "%s\nSave the output as ringside.yaml. Then:\n", p.Summary)
+	for _, step := range p.Steps {
+		switch {
+		case step.Command == "":
+			fmt.Fprintf(env.stderr, "  # %s\n", step.Why)
+		case step.Why == "":
+			fmt.Fprintf(env.stderr, "  %s\n", step.Command)
+		default:
+			fmt.Fprintf(env.stderr, "  %-38s  # %s\n", step.Command, step.Why)
+		}
+	}
+	return nil
+}
+
+// blameInput makes a fault of the flags a misuse.
+func blameInput(err error) error {
+	if _, ok := errors.AsType[propose.InputError](err); ok {
+		return misuse{err}
+	}
+	return err
+}

@@ -1,0 +1,248 @@
+package propose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/deployment"
+	"ringside/shard"
+	"ringside/shard/cdc"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/config"
+)
+
+const (
+	// shardName is the name of the only shard.
+	shardName = "s1"
+	// maxTables is how many tables are examined. A sidecar compares each pair of its patterns, and checks each table at
+	// its start.
+	maxTables = 200
+	// statementTimeout bounds each statement, and its wait for a lock.
+	statementTimeout = 30 * time.Second
+)
+
+// database is the PostgreSQL database of a draft, which becomes the only shard and the catalog.
+type database struct {
+	dsn    string
+	scalar string // stands for dsn in the text, and has no password
+
+	sessions   int    // the shard's max_connections; 0 before the survey
+	cluster    string // the id of the cluster whose catalog it holds, if any
+	unfollowed string // why changes of other programs cannot be followed, and the cure; empty: they can
+	tables     []table
+	unexamined int // how many more tables it has
+}
+
+// parseDatabase reads the value of --postgres.
+func (d *draft) parseDatabase(flag string) error {
+	dsn, name, err := d.fromEnvironment("--postgres", flag)
+	if err != nil {
+		return err
+	}
+	if err := config.CheckDSN(dsn); err != nil {
+		return inputErrorf("--postgres %w", err)
+	}
+	hasPassword := func(dsn string) bool { return config.DSN(dsn).HasPassword() || config.Redact(dsn) != dsn }
+	d.database = &database{dsn: dsn}
+	switch before, password, after := splitPassword(dsn); {
+	case name != "":
+		d.database.scalar = reference(name)
+	case !hasPassword(dsn):
+		d.database.scalar = quote(dsn)
+	case password != "" && !hasPassword(before+after):
+		d.database.scalar = strconv.Quote(escape(before) + ":${" + postgresPasswordVariable + "}" + escape(after))
+		d.refer(variable{postgresPasswordVariable, password, "the password of --postgres, without % escapes"})
+	default:
+		d.database.scalar = reference(dsnVariable)
+		d.refer(variable{dsnVariable, dsn, "all that you gave to --postgres, with its password"})
+	}
+	return nil
+}
+
+// plainLogin matches a URL in which the password has one reading only.
+var plainLogin = regexp.MustCompile(`^(postgres(?:ql)?://[^:/@?]*):([^/@?#]+)(@[^@]*)$`)
+
+// splitPassword cuts ":password" out of a URL, and decodes the password. That is empty for any other form of DSN.
+func splitPassword(dsn string) (before, password, after string) {
+	m := plainLogin.FindStringSubmatch(dsn)
+	if m == nil {
+		return "", "", ""
+	}
+	password, _ = url.PathUnescape(m[2]) // empty after an error
+	return m[1], password, m[3]
+}
+
+// surveyDatabase fills d.database, and warns of what it has found.
+func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) error {
+	db, dsn := d.database, string(dep.Config.Catalog.DSN)
+	conn, err := dep.Connect(ctx, dsn, deployment.Session{
+		Name: "ringside init", ReadOnly: true, StatementTimeout: statementTimeout,
+	})
+	if err != nil {
+		return explainConnect(dsn, err)
+	}
+	defer func() { _ = conn.Close(ctx) }() // it has only read
+	if err := d.readSettings(ctx, conn); err != nil {
+		return err
+	}
+	if db.tables, db.unexamined, err = listTables(ctx, conn); err != nil {
+		return err
+	}
+	nameTables(db.tables)
+	if err := findKeys(ctx, conn, db.tables); err != nil {
+		return err
+	}
+	keyspaces := compileAll(db.tables)
+	reviews, err := origin.ReviewTables(ctx, conn, shardName, keyspaces)
+	if err != nil {
+		return err
+	}
+	outlook, err := cdc.Foresee(ctx, conn, dsn, keyspaces)
+	if err != nil {
+		return err
+	}
+	db.unfollowed = applyVerdicts(db.tables, keyspaces, reviews, outlook)
+	use, err := d.scanPrefixes(ctx, dep, prefixesOf(db.tables))
+	if err != nil {
+		return err
+	}
+	avoidKeys(db.tables, use)
+	d.warnOfTables(use)
+	return nil
+}
+
+// explainConnect returns one line for a failed connection, where the driver has one for each attempt.
+func explainConnect(dsn string, err error) error {
+	cure := "start it, or correct --postgres"
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+		err, cure = errors.New(refusal.Message), "correct --postgres"
+	} else if network, ok := errors.AsType[*net.OpError](err); ok {
+		err = network.Err
+	} else {
+		err, cure = errors.New(strings.Join(strings.Fields(err.Error()), " ")), "--postgres must lead to a primary"
+	}
+	return fmt.Errorf("PostgreSQL at %s cannot be used (%w): %s", config.Redact(dsn), err, cure)
+}
+
+const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int, pg_catalog.pg_is_in_recovery(),
+	least(pg_catalog.current_setting('max_connections')::int, nullif(r.rolconnlimit, -1), nullif(b.datconnlimit, -1)),
+	coalesce(pg_catalog.has_schema_privilege(n.oid, 'create'), pg_catalog.has_database_privilege(b.oid, 'create')),
+	case when n.oid is null then pg_catalog.format('grant create on database %I to %I', b.datname, r.rolname)
+		else pg_catalog.format('grant %I to %I', pg_catalog.pg_get_userbyid(n.nspowner), r.rolname) end
+from pg_catalog.pg_roles r, pg_catalog.pg_database b left join pg_catalog.pg_namespace n on n.nspname = 'ringside'
+where r.rolname = current_user and b.datname = pg_catalog.current_database()`
+
+// readSettings finds out whether the database can be a shard at all, and how many sessions it can spare.
+func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
+	var version, limit int
+	var standby, mayInstall bool
+	var grant string
+	if err := conn.QueryRow(ctx, settingsSQL).Scan(&version, &standby, &limit, &mayInstall, &grant); err != nil {
+		return err
+	}
+	if standby {
+		return errors.New("--postgres leads to a standby: give the DSN of the primary")
+	}
+	if err := origin.CheckVersion(shardName, version); err != nil {
+		return err
+	}
+	d.database.sessions = min(max(limit/4, 2), 16) // the application needs its own
+	if !mayInstall {
+		d.warnf("the role may not make ringside's tables in the schema ringside, so no row can be served. "+
+			"Before the first start, let the database's owner run: %s", grant)
+		return nil
+	}
+	t, err := deployment.ReadCatalog(ctx, conn)
+	if t != nil {
+		d.database.cluster = t.ID()
+		d.warnf("the database holds the catalog of a ringside cluster already. A sidecar with this file joins it, and " +
+			"uses its servers and its records of tables: prefer the file that its sidecars have")
+	}
+	return err
+}
+
+// tablesSQL lists the user's tables, those that need no schema in their name first.
+var tablesSQL = `select n.nspname::text, c.relname::text, v.visible, pg_catalog.has_schema_privilege(n.oid, 'usage'),
+	pg_catalog.has_table_privilege(c.oid, 'insert') and pg_catalog.has_table_privilege(c.oid, 'update')
+		and pg_catalog.has_table_privilege(c.oid, 'delete'),
+	count(*) over ()
+from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace,
+	lateral (select c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `::oid) as v(visible)
+where c.relkind in ('r', 'p', 'f') and not c.relispartition
+	and n.nspname not in ('ringside', 'information_schema') and n.nspname !~ '^pg_'
+	and not exists (select from pg_catalog.pg_depend e where e.deptype = 'e'
+		and e.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and e.objid = c.oid)
+order by not v.visible, n.nspname, c.relname limit $1`
+
+// listTables returns the first maxTables tables, and how many more there are.
+func listTables(ctx context.Context, conn *pgx.Conn) (tables []table, more int, err error) {
+	rows, err := conn.Query(ctx, tablesSQL, maxTables)
+	if err != nil {
+		return nil, 0, err
+	}
+	var schema, name string
+	var visible, usable, writable bool
+	var all int
+	_, err = pgx.ForEachRow(rows, []any{&schema, &name, &visible, &usable, &writable, &all}, func() error {
+		t := table{table: name, readOnly: !writable}
+		if !visible {
+			t.table = schema + "." + name
+		}
+		if !usable {
+			t.unfit = "the role may not use its schema: grant usage on schema " + pgx.Identifier{schema}.Sanitize()
+		}
+		tables = append(tables, t)
+		return nil
+	})
+	return tables, all - len(tables), err
+}
+
+// findKeys gives each table the fields of its best key, or the reason why it has none.
+func findKeys(ctx context.Context, conn *pgx.Conn, tables []table) error {
+	for i := range tables {
+		t := &tables[i]
+		if t.unfit == "" {
+			t.chooseKey([][]keyspace.Field{{{Name: "id"}}}) // tries the table's name, which the look-up relies on
+		}
+		if t.unfit != "" {
+			continue
+		}
+		keys, reason, err := origin.TableKeys(ctx, conn, t.table)
+		if err != nil {
+			return fmt.Errorf("table %s: %w", t.table, err)
+		}
+		if t.unfit = reason; reason == "" {
+			t.chooseKey(keys)
+		}
+	}
+	return nil
+}
+
+// warnOfTables repeats what the user must not overlook among the comments.
+func (d *draft) warnOfTables(use prefixUse) {
+	db := d.database
+	if db.unfollowed != "" {
+		d.warnf("changes that other programs make cannot be followed, so a cached row may be as old as its ttl (%s): %s. "+
+			"Then run init again", shortTTL, db.unfollowed)
+	}
+	for _, t := range db.tables {
+		if t.collision != "" {
+			d.warnf("keyspace %s is commented out: %s", t.name, t.collision)
+		}
+	}
+	if use.partial {
+		d.warnf("only %d keys of each server were compared with the patterns, so these begin with %q: make sure that "+
+			"none of your keys do", maxScanned, otherPrefix)
+	}
+}

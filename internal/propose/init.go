@@ -1,0 +1,244 @@
+package propose
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"ringside/internal/deployment"
+	"ringside/shard/keyspace"
+	"ringside/sidecar/config"
+)
+
+// Sources are what init looks at besides Options.Redis. Each may be empty.
+type Sources struct {
+	Postgres  string // a DSN, or env:NAME
+	Twemproxy string // the path of its configuration, in place of Options.Redis
+	Pool      string // in that file
+}
+
+// Proposal is the outcome of Init.
+type Proposal struct {
+	Text     []byte   // the configuration file
+	Summary  string   // what was found
+	Warnings []string // Text has them too
+	Steps    []Step   // from saving Text as ringside.yaml to a first read
+}
+
+// Step is something for the user to do.
+type Step struct {
+	Command string // for the shell; empty: Why says what to do
+	Why     string
+}
+
+// Init looks at the servers and proposes a configuration for them. The error is an InputError if no server was asked.
+func Init(ctx context.Context, o Options, from Sources, getenv func(string) string) (*Proposal, error) {
+	d := &draft{Options: o, getenv: getenv}
+	if err := d.parseSources(from); err != nil {
+		return nil, err
+	}
+	dep, err := d.deployment()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(d.surveyServers(ctx, dep)...); err != nil {
+		return nil, err
+	}
+	d.warnOfDatabases()
+	if d.pool != nil {
+		if err := d.warnOfPool(); err != nil {
+			return nil, err
+		}
+	}
+	if d.database != nil {
+		if err := d.surveyDatabase(ctx, dep); err != nil {
+			return nil, err
+		}
+	}
+	nameServers(d.servers, func(s server) string { return cmp.Or(s.marker.Server, s.Name) })
+	d.whole = len(d.servers) == 1
+	d.keep = d.whole || d.hasKeys()
+	d.warnOfServers()
+	if _, err := d.load(); err != nil {
+		return nil, err
+	}
+	warnings := make([]string, len(d.warnings))
+	for i, warning := range d.warnings {
+		warnings[i] = printable(warning)
+	}
+	return &Proposal{Text: d.render(), Summary: d.summary(), Warnings: warnings, Steps: d.steps()}, nil
+}
+
+// parseSources fills the draft with all that needs no server.
+func (d *draft) parseSources(from Sources) (err error) {
+	switch {
+	case from.Twemproxy != "" && len(d.Redis) > 0:
+		return inputErrorf("--from-twemproxy takes the servers from the file: leave out --redis")
+	case from.Twemproxy != "":
+		err = d.readPool(from.Twemproxy, from.Pool)
+	case from.Pool != "":
+		return inputErrorf("--pool names a pool of twemproxy: add --from-twemproxy FILE")
+	case len(d.Redis) == 0:
+		return inputErrorf("name the Redis servers with --redis URL, or take them from twemproxy with --from-twemproxy FILE")
+	default:
+		err = d.parseServers()
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.prepareServers(); err != nil {
+		return err
+	}
+	if from.Postgres != "" {
+		if err := d.parseDatabase(from.Postgres); err != nil {
+			return err
+		}
+	}
+	if d.DataDir != "" { // the file may be saved anywhere
+		if d.DataDir, err = filepath.Abs(d.DataDir); err != nil {
+			return err
+		}
+	}
+	// A stored topology goes before the file, so a proposal for other servers must not find this one's.
+	d.stateDir = `"${STATE_DIRECTORY:-ringside-` + d.digest() + `}"`
+	return d.chooseListeners()
+}
+
+func (d *draft) readPool(path, name string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return inputErrorf("--from-twemproxy: %w", err)
+	}
+	p, err := parsePool(text, name)
+	if err != nil {
+		return inputErrorf("%s: %w", path, err)
+	}
+	d.takePool(p)
+	return nil
+}
+
+// digest tells drafts for different servers, or for different sidecars of one machine, apart.
+func (d *draft) digest() string {
+	parts := append(d.addresses(), d.Listen)
+	if d.database != nil {
+		parts = append(parts, config.DSN(d.database.dsn).Bare())
+	}
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(strings.Join(parts, " "))))
+}
+
+// addresses returns those of the cache servers, sorted.
+func (d *draft) addresses() []string {
+	addrs := make([]string, len(d.servers))
+	for i, s := range d.servers {
+		addrs[i] = s.Addr
+	}
+	slices.Sort(addrs)
+	return addrs
+}
+
+func (d *draft) deployment() (*deployment.Deployment, error) {
+	cfg, err := d.load()
+	if err != nil {
+		return nil, err
+	}
+	return deployment.New(cfg)
+}
+
+// warnOfServers names what limits a server that can be used.
+func (d *draft) warnOfServers() {
+	for _, s := range d.servers {
+		if lacks := s.facts.Lacks(); lacks != "" {
+			d.warnf("the Redis server at %s is limited: %s", s.Addr, lacks)
+		}
+		if d.isForeign(s) {
+			d.warnf("the Redis server at %s has the marker of another ringside cluster, such as an earlier `serve --redis`, "+
+				"and is not used until you claim it. Stop that cluster's sidecars first", s.Addr)
+		}
+	}
+}
+
+// catalogScope is the Scope in the markers of a cluster that has a catalog.
+const catalogScope = "catalog"
+
+// isForeign reports whether the server's marker is of a cluster that a sidecar with this draft would not join.
+func (d *draft) isForeign(s server) bool {
+	if d.database == nil {
+		return s.marker.Scope == catalogScope
+	}
+	return s.marker.Cluster != "" && s.marker.Cluster != d.database.cluster
+}
+
+func (d *draft) summary() string {
+	var keys int64
+	for _, s := range d.servers {
+		keys += s.keyCount()
+	}
+	text := fmt.Sprintf("Found %s with %s", count(len(d.servers), "Redis server"), count(keys, "key"))
+	if db := d.database; db != nil {
+		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
+		text += fmt.Sprintf(", and %s, %d of them with a keyspace", count(len(db.tables)+db.unexamined, "table"), len(enabled))
+	}
+	return text + ". Nothing was changed."
+}
+
+func (d *draft) steps() []Step {
+	var steps []Step
+	add := func(command, why string) { steps = append(steps, Step{command, why}) }
+	for _, v := range d.variables {
+		if v.value == "" || d.getenv(v.name) != v.value {
+			add("export "+v.name+"=...", printable(v.what))
+		}
+	}
+	admin := ""
+	if d.Admin != config.Default().Admin.Listen {
+		admin = " --admin " + d.Admin
+	}
+	if (d.needsAdoption() || slices.ContainsFunc(d.servers, d.isForeign)) && d.getenv(tokenVariable) == "" {
+		add("export "+tokenVariable+"=$(openssl rand -hex 16)", "and uncomment admin.token in the file")
+	}
+	if d.database != nil {
+		add("", "Read the keyspaces in the file: SET of such a key writes a row, and DEL deletes it.")
+	}
+	add("ringside doctor -c ringside.yaml", "what will be installed, and what is missing")
+	if d.pool != nil {
+		add("", "Stop the application's traffic, then twemproxy.")
+	} else if d.needsAdoption() {
+		add("", "Stop the application's traffic.")
+	}
+	add("ringside serve -c ringside.yaml", "keeps running")
+	for _, s := range d.servers {
+		if d.isForeign(s) {
+			add("ringside cache claim "+s.Name+admin, "keeps its keys")
+		}
+	}
+	if d.needsAdoption() {
+		add("ringside cache adopt"+admin, "the keys lie by another hash: this carries each to its owner")
+	}
+	add("ringside status"+admin, "")
+	if host, port, err := net.SplitHostPort(d.Listen); err == nil && d.password == "" && host != "unix" {
+		if key := d.database.exampleKey(); key != "" {
+			add(fmt.Sprintf("redis-cli -h %s -p %s GET %s", host, port, key), "a row, if the table has that one")
+		}
+	}
+	add("", "Point the application at "+d.clientURL()+".")
+	return steps
+}
+
+// exampleKey returns a key that probably names a row, or "". db may be nil.
+func (db *database) exampleKey() string {
+	if db == nil {
+		return ""
+	}
+	for _, t := range db.tables {
+		if t.enabled() && len(t.fields) == 1 && t.fields[0].Type == keyspace.Int {
+			return t.prefix + "1"
+		}
+	}
+	return ""
+}

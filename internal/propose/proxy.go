@@ -1,0 +1,147 @@
+package propose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"ringside/internal/deployment"
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+// Proxy returns the configuration of a sidecar that serves the plain keys of the given servers, and warnings to log.
+//
+// A first start needs every server to answer and to fit. A later one needs them to be those of the stored topology,
+// which would otherwise be served in their place; it goes ahead while a server is down.
+func Proxy(ctx context.Context, o Options, getenv func(string) string) (*config.Config, []string, error) {
+	d := &draft{Options: o, getenv: getenv}
+	if err := d.parseProxy(); err != nil {
+		return nil, nil, err
+	}
+	dep, err := d.deployment()
+	if err != nil {
+		return nil, nil, err
+	}
+	stored, _ := dep.Saved() // the sidecar warns of a file that it cannot read, and starts without it
+	if stored != nil && !slices.Equal(addressesIn(stored), d.addresses()) {
+		return nil, nil, fmt.Errorf("the last start left a cluster of other servers, which own its keys: start with "+
+			"--redis %s, and change the servers with `ringside cache add` and `cache remove`. To forget that cluster, delete %s",
+			strings.Join(addressesIn(stored), " --redis "), deployment.TopologyFile(dep.Config))
+	}
+	errs := d.surveyServers(ctx, dep)
+	if stored != nil && cmp.Or(errs...) == nil && !slices.ContainsFunc(d.servers, isMarked) {
+		// The servers were replaced or uninstalled. By the stored topology, the sidecar would refuse those that have keys.
+		if err := os.Remove(deployment.TopologyFile(dep.Config)); err != nil {
+			return nil, nil, err
+		}
+		stored = nil
+	}
+	if stored != nil {
+		err = d.resume(stored, errs)
+	} else {
+		err = d.begin(errs)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	d.warnOfDatabases()
+	cfg, err := d.load()
+	return cfg, d.warnings, err
+}
+
+func isMarked(s server) bool { return s.marker.Epoch > 0 }
+
+// parseProxy fills the draft with all that needs no server.
+func (d *draft) parseProxy() (err error) {
+	if err := d.parseServers(); err != nil {
+		return err
+	}
+	if err := d.prepareServers(); err != nil {
+		return err
+	}
+	if err := d.chooseListeners(); err != nil {
+		return err
+	}
+	if d.exposed() && d.getenv(passwordVariable) == "" {
+		return inputErrorf("--listen %s can be reached from other machines: set %s to the password that clients must send, "+
+			"or listen on 127.0.0.1", d.Listen, passwordVariable)
+	}
+	if d.DataDir == "" {
+		cfg, err := d.load()
+		if err != nil {
+			return err
+		}
+		// No two proxies of a machine have the same listen address.
+		d.DataDir = d.chooseDataDir(filepath.Join(cfg.DataDir, "proxy-"+notInFileName.ReplaceAllString(d.Listen, "-")))
+	}
+	d.DataDir, err = filepath.Abs(d.DataDir)
+	return err
+}
+
+var notInFileName = regexp.MustCompile(`[^\w.]`)
+
+// chooseDataDir returns a directory in parent, which has one for each cluster that was served at this address. It is
+// that of a cluster with one of the given servers if there is one, since `cache add` and `cache remove` may have changed
+// the cluster since its directory was named.
+func (d *draft) chooseDataDir(parent string) string {
+	given, chosen := d.addresses(), ""
+	entries, _ := os.ReadDir(parent) // none before the first start
+	for _, entry := range entries {
+		dir := filepath.Join(parent, entry.Name())
+		t, _ := topology.LoadFile(deployment.TopologyFile(&config.Config{DataDir: dir}))
+		switch {
+		case t == nil || t.Undecided():
+		case slices.Equal(addressesIn(t), given):
+			return dir
+		case slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return slices.Contains(given, c.Addr) }):
+			chosen = dir
+		}
+	}
+	return cmp.Or(chosen, filepath.Join(parent, d.digest()))
+}
+
+// addressesIn returns those of a topology's cache servers, sorted.
+func addressesIn(t *topology.Topology) []string {
+	addrs := make([]string, len(t.Caches))
+	for i, c := range t.Caches {
+		addrs[i] = c.Addr
+	}
+	slices.Sort(addrs)
+	return addrs
+}
+
+// begin completes the draft for a first start. errs are those of the survey.
+func (d *draft) begin(errs []error) error {
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(d.servers, d.isForeign); i >= 0 {
+		return fmt.Errorf("the Redis server at %s belongs to a ringside cluster with a database: serve it with that "+
+			"cluster's file, or release it with `ringside uninstall -c FILE`", d.servers[i].Addr)
+	}
+	// The names place the keys, so they must be those that other proxies of these servers use, in whatever order.
+	nameServers(d.servers, func(s server) string { return s.marker.Server })
+	d.whole = len(d.servers) == 1
+	d.keep = d.whole // of several servers, auto keeps those that come with keys
+	return nil
+}
+
+// resume makes the draft agree with the stored topology, which has the same servers. errs are those of the survey.
+func (d *draft) resume(stored *topology.Topology, errs []error) error {
+	for i := range d.servers {
+		if errors.Is(errs[i], errLogin) {
+			return errs[i]
+		}
+		s := &d.servers[i]
+		c := stored.Caches[slices.IndexFunc(stored.Caches, func(c topology.Cache) bool { return c.Addr == s.Addr })]
+		s.Name, s.Weight = c.Name, int(c.Weight)
+	}
+	return nil
+}

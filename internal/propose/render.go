@@ -1,0 +1,245 @@
+package propose
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// This file writes a draft as YAML. It is pure.
+
+// width is where comments are wrapped.
+const width = 118
+
+// page is YAML in the making.
+type page struct{ bytes.Buffer }
+
+func (p *page) linef(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
+
+// comment writes text as comment lines. Names in it may come from a server, and cannot end the comment.
+func (p *page) comment(indent, text string) {
+	line := indent + "#"
+	for i, word := range strings.Fields(printable(text)) {
+		if i > 0 && len(line)+1+len(word) > width {
+			p.linef("%s", line)
+			line = indent + "#"
+		}
+		line += " " + word
+	}
+	p.linef("%s", line)
+}
+
+// section begins a paragraph with a comment.
+func (p *page) section(text string) {
+	p.linef("")
+	p.comment("", text)
+}
+
+// printable replaces what would break a line, or mean something to a terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return '?'
+		}
+		return r
+	}, text)
+}
+
+// quote returns a scalar that package config reads as this very text.
+func quote(text string) string { return strconv.Quote(escape(text)) }
+
+// escape keeps package config from taking a part of the text for a variable.
+func escape(text string) string { return strings.ReplaceAll(text, "${", "$${") }
+
+// word is quote for names, which stay bare unless YAML would read them as something else than text.
+func word(text string) string {
+	if bareWord.MatchString(text) && !slices.Contains([]string{"null", "true", "false"}, strings.ToLower(text)) {
+		return text
+	}
+	return quote(text)
+}
+
+var bareWord = regexp.MustCompile(`^[A-Za-z][\w.-]*$`)
+
+// reference returns a scalar that stands for an environment variable.
+func reference(name string) string { return `"${` + name + `}"` }
+
+func (d *draft) render() []byte {
+	var p page
+	p.comment("", "Proposed by `ringside init`. docs/ringside.yaml lists every key with its default.")
+	for _, warning := range d.warnings {
+		p.linef("#")
+		p.comment("", "Warning: "+warning+".")
+	}
+	d.renderSidecar(&p)
+	d.renderServers(&p)
+	if d.database != nil {
+		d.database.render(&p)
+	}
+	return p.Bytes()
+}
+
+func (d *draft) renderSidecar(p *page) {
+	if d.Name != "" {
+		p.linef("\nname: %s", word(d.Name))
+	}
+	if d.DataDir != "" || d.stateDir != "" {
+		p.section("Where the sidecar stores the cluster's topology. A relative path starts at this file's directory.")
+		if d.DataDir != "" {
+			p.linef("data_dir: %s", quote(d.DataDir))
+		} else {
+			p.linef("data_dir: %s", d.stateDir)
+		}
+	}
+
+	p.section("The application connects here, as it did to Redis.")
+	p.linef("redis:\n  listen: %s", quote(d.Listen))
+	if d.password != "" {
+		p.linef("  password: %s", reference(d.password))
+	}
+	if d.pool != nil && d.pool.socketMode != "" {
+		p.linef("  socket_mode: %s", quote(strings.TrimSpace(d.pool.socketMode)))
+	}
+	if d.pool != nil && d.pool.maxClients > 0 {
+		p.linef("  max_clients: %d  # client_connections of twemproxy", d.pool.maxClients)
+	}
+
+	p.section("`ringside status` and the other commands connect here. The ring page is /ring.")
+	p.linef("admin:\n  listen: %s", quote(d.Admin))
+	if d.getenv(tokenVariable) != "" {
+		p.linef("  token: %s", reference(tokenVariable))
+	} else {
+		p.comment("  ", "Commands that change the cluster, such as `ringside cache adopt` and `cache add`, need a token.")
+		p.linef("  # token: %s", reference(tokenVariable))
+	}
+
+	p.section("Other sidecars connect here. Those on other machines need an address that they reach, `join` and `keys`.")
+	p.linef("gossip:\n  listen: %s", quote(d.Gossip))
+	if len(d.Join) > 0 {
+		p.linef("  join:")
+	}
+	for _, seed := range d.Join {
+		p.linef("    - %s", quote(seed))
+	}
+	if d.getenv(gossipKeyVariable) != "" {
+		p.linef("  keys: [%s]", reference(gossipKeyVariable))
+	}
+
+	if d.pool != nil && d.pool.timeout > 0 {
+		p.section("The timeout of twemproxy: how long a cache server may owe a reply.")
+		p.linef("limits:\n  reply_timeout: %v", min(max(d.pool.timeout, 100*time.Millisecond), 10*time.Minute))
+	}
+}
+
+func (d *draft) renderServers(p *page) {
+	p.section("The Redis servers. The list counts at the first start; later, use `ringside cache add` and `cache remove`.")
+	if d.needsAdoption() {
+		p.comment("", "Their keys lie by another hash than ringside's, so clients will miss most of them until "+
+			"`ringside cache adopt` has carried each to the server that owns it.")
+	}
+	p.linef("caches:")
+	for _, s := range d.servers {
+		p.linef("  - name: %s", word(s.Name))
+		if keys := s.keyCount(); keys > 0 {
+			p.linef("    addr: %s  # holds %s", quote(s.Addr), count(keys, "key"))
+		} else {
+			p.linef("    addr: %s", quote(s.Addr))
+		}
+		if s.Weight != 1 {
+			p.linef("    weight: %d", s.Weight)
+		}
+		if s.Username != "" {
+			p.linef("    username: %s", quote(s.Username))
+		}
+		if s.variable != "" {
+			p.linef("    password: %s", reference(s.variable))
+		}
+		if s.TLS != nil {
+			p.linef("    tls: {}")
+		}
+	}
+	if d.keep {
+		p.section("ringside never empties these servers. While one is away, its keys give an error rather than a miss.")
+		p.linef("plain_keys: keep")
+	}
+	if d.whole {
+		p.section("Database 0 stays whole, so transactions and scripts may use any keys together, as on Redis itself.")
+		p.linef("databases:\n  - { number: 0, server: %s }", word(d.servers[0].Name))
+	} else if len(d.servers) > 1 {
+		p.section("Database 0 is spread over the servers: keys that are used together in a transaction or a script need " +
+			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/WHOLE-DATABASES.md).")
+	}
+}
+
+func (db *database) render(p *page) {
+	p.section("The database is the only shard, and holds the cluster's catalog. The first start creates the schema " +
+		"ringside in it: `ringside doctor` lists all that is installed, and `ringside uninstall` takes it out.")
+	p.linef("catalog:\n  dsn: %s", db.scalar)
+	p.linef("shards:\n  - name: %s\n    dsn: %s", shardName, db.scalar)
+	p.linef("    max_connections: %d  # for all sidecars together", cmp.Or(db.sessions, 1))
+	ttl := longTTL
+	if db.unfollowed != "" {
+		ttl = shortTTL
+		p.section("Changes that other programs make are not followed (see the warning above), which is why each ttl is " +
+			"short. After the cure, remove this line.")
+		p.linef("invalidation: off")
+	}
+	db.renderKeyspaces(p, ttl)
+	db.renderUnfit(p)
+}
+
+func (db *database) renderKeyspaces(p *page, ttl string) {
+	p.section("A key that matches a pattern IS A ROW of the table. GET reads the row and caches it, SET and HSET write " +
+		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
+		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
+	p.comment("", "`sharded: false` leaves a table as it is: no index, column or trigger is added.")
+	if slices.ContainsFunc(db.tables, func(t table) bool { return t.enabled() }) {
+		p.linef("keyspaces:")
+	} else {
+		p.linef("# keyspaces:")
+	}
+	entry := func(t table) string {
+		return fmt.Sprintf("- { name: %s, pattern: %s, table: %s, sharded: false, ttl: %s }",
+			word(t.name), quote(t.pattern()), word(t.table), ttl)
+	}
+	for _, t := range db.tables {
+		if t.enabled() && t.readOnly {
+			p.linef("  %s  # the role may not write all of it", entry(t))
+		} else if t.enabled() {
+			p.linef("  %s", entry(t))
+		}
+	}
+	for _, t := range db.tables {
+		if t.unfit != "" || t.enabled() {
+			continue
+		}
+		p.linef("")
+		if t.disabled != "" {
+			p.comment("  ", "Not enabled: "+t.disabled+".")
+		}
+		if t.collision != "" {
+			p.comment("  ", "Not enabled: "+t.collision+". This pattern has another prefix.")
+		}
+		p.linef("  # %s", entry(t))
+	}
+}
+
+func (db *database) renderUnfit(p *page) {
+	if slices.ContainsFunc(db.tables, func(t table) bool { return t.unfit != "" }) {
+		p.section("These tables cannot have a keyspace:")
+	}
+	for _, t := range db.tables {
+		if t.unfit != "" {
+			p.comment("", "* "+t.table+": "+t.unfit+".")
+		}
+	}
+	if db.unexamined > 0 {
+		p.section(fmt.Sprintf("The first %d tables were examined, and %d more were not.", len(db.tables), db.unexamined))
+	}
+}
