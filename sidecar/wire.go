@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
@@ -206,11 +207,14 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		MoreProblems: s.events.Problems,
 	}
 	report := s.reporter
+	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
+	askSamples := func(ctx context.Context) (map[string]admin.Sample, []string) { return samples.Ask(ctx, struct{}{}) }
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
-		Status:    report.Status,
+		Status:  report.Status,
+		Latency: report.Latency, Samples: askSamples,
 		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,6 +100,8 @@ func remember(server *Server, top *topology.Topology) {
 			pools = append(pools, p)
 		}
 		past.look(pools)
+		past.lookAtLag([]Following{{LagMS: new(int64(700 + i%9*20))}})
+		past.lookAtLatency(histogram(uint64(900*i), uint64(80*i), uint64(i*i/10), 0), 12)
 		past.end(began.Add(time.Duration(i)*historyEvery), historyEvery, uint64(5+i/130), sums)
 	}
 }
@@ -182,6 +185,34 @@ const (
 		return out;
 	})()`
 
+	// badCharts lists the charts that lack an axis, have a label outside of their box, or do not fill their width.
+	badCharts = `[...document.querySelectorAll(".chart")].flatMap((figure) => {
+		const svg = figure.querySelector("svg"), box = svg.getBoundingClientRect(), out = [];
+		const labels = (axis) => [...svg.querySelectorAll(axis + " text")].map((e) => e.textContent);
+		const y = labels(".y-axis"), x = labels(".x-axis");
+		if (new Set(y).size < 3 || !y.every((text) => /^[\d.,]+[kM]?(\/s|%| ms| s)$/.test(text))) out.push("y axis " + y);
+		if (new Set(x).size < 2 || !x.every((text) => /^\d\d:\d\d/.test(text))) out.push("time axis " + x);
+		for (const e of svg.querySelectorAll("text")) {
+			const at = e.getBoundingClientRect();
+			if (at.left < box.left - 1 || at.right > box.right + 1) out.push("cut off: " + e.textContent);
+		}
+		const line = svg.querySelector("path").getBBox().width, grid = svg.querySelector(".y-axis line").getBBox().width;
+		const gapless = ["requests", "errors"].includes(figure.dataset.chart); // the others are unknown while idle
+		if (gapless && Math.abs(line - grid) > 1 || grid < 0.7 * box.width) out.push("a line of " + line + " px in " + box.width);
+		return out.map((fault) => figure.dataset.chart + ": " + fault);
+	})`
+
+	// clipped lists what of the first line and the problems is cut off, or could be scrolled to.
+	clipped = `[...document.querySelectorAll("#verdict, #verdict *")].filter((e) => getComputedStyle(e).overflow !== "visible" ||
+		e.getBoundingClientRect().right > innerWidth || e.scrollWidth > e.clientWidth + 1).map((e) => e.outerHTML.slice(0, 80))`
+
+	// firstLine is the text at the very top of the page, and the name of the color behind it.
+	firstLine = `(() => {
+		scrollTo(0, 0);
+		const e = document.elementFromPoint(1, 1), [r, g, b] = getComputedStyle(e).backgroundColor.match(/\d+/g).map(Number);
+		return (r > 3 * g ? "red" : g > 2 * r ? "green" : r > 2 * b ? "amber" : "other") + ": " + e.textContent;
+	})()`
+
 	// spilling lists what is wider than the window.
 	spilling = `document.documentElement.scrollWidth <= innerWidth ? [] : [...document.querySelectorAll("body *")].filter((e) => e.getBoundingClientRect().right > innerWidth + 1 && !e.closest(".scroll, .skip"))
 		.map((e) => e.tagName + "." + e.className + " " + Math.round(e.getBoundingClientRect().right))`
@@ -194,6 +225,10 @@ func TestPageInABrowser(t *testing.T) {
 	top := overridden(t)
 	s := newSetup(t, top)
 	s.dress(top, 2)
+	var status atomic.Pointer[Status]
+	report := func(problems, warnings []Problem) { status.Store(new(NewStatus(problems, warnings))) }
+	report(nil, nil)
+	s.deps.Status = func(context.Context) Status { return *status.Load() }
 	server := s.server(t)
 	remember(server, top)
 	start(t, server)
@@ -208,7 +243,9 @@ func TestPageInABrowser(t *testing.T) {
 		l := look(t)
 		l.await(`!document.querySelector("#ring").hidden && ` + colors + ` >= 4`) // two cache servers and two shards
 		l.await(`document.querySelector("[data-chart=requests] path").getAttribute("d").length > 1000`)
-		l.await(`document.querySelectorAll(".epoch").length >= 3 && document.querySelectorAll(".queues li").length === 2`)
+		l.await(`document.querySelectorAll(".epoch").length >= 3 && document.querySelectorAll("[data-chart=queues] path").length === 2`)
+		l.await(firstLine + ` === "green: ✓ all is well"`)
+		l.findings("a quarter of an hour", badCharts)
 		l.await(`document.querySelector("[data-chart=ratio] svg").getAttribute("aria-label").startsWith("Hit ratio of rows, last 15 minutes: now ")`)
 		l.await(`document.querySelector("[aria-label='Move 3']").value === 69 && document.querySelector("[aria-label='Shards done']").max === 3`)
 		l.findings("light", unreadable)
@@ -265,8 +302,32 @@ func TestPageInABrowser(t *testing.T) {
 		l.check(err)
 		s.deps.Topology.Publish(next)
 		l.await(`document.querySelector("#status").textContent.startsWith("The ring has changed: epoch 8 has replaced epoch 7")`)
-		l.await(`document.querySelector("[data-live=caches] .state.draining") !== null && window.loadedOnce`)
+		l.await(`document.querySelector("[data-live=caches] .mark.warn")?.textContent === "draining" && window.loadedOnce`)
 		l.await(`document.querySelector("#lookup dl").dataset.cache === "c2"`)
+		l.quiet()
+	})
+	t.Run("says what is wrong", func(t *testing.T) {
+		l := look(t)
+		report(nil, []Problem{evicting})
+		l.await(firstLine + ` === "amber: ⚠\ufe0e all is well; 1 warning"`)
+		l.findings("amber", unreadable)
+		report([]Problem{shardDown}, []Problem{evicting})
+		l.await(firstLine + ` === "red: ✕ shard s2 is down" && document.title.startsWith("✕ shard s2 is down")`)
+		l.await(`document.querySelector("#verdict .cure").textContent === "Cure: start the server" && window.loadedOnce`)
+		l.await(`document.querySelector("[data-pick=shard][data-name=s2]").parentElement.querySelector(".good") === null`)
+		l.findings("red", unreadable)
+		l.findings("cut off", clipped)
+		l.quiet()
+	})
+	t.Run("charts of the first seconds", func(t *testing.T) {
+		l := look(t)
+		l.findings("four slots", `(async () => {
+			const cut = (o) => Object.keys(o).forEach((k) => { if (typeof o[k][0] === "number") o[k] = o[k].slice(0, 4); });
+			const history = await (await fetch("/history")).json();
+			[history, ...history.shards].forEach(cut);
+			Past.show(document.querySelector("#history"), history);
+			return `+badCharts+`;
+		})()`)
 		l.quiet()
 	})
 	t.Run("in the dark", func(t *testing.T) {
@@ -292,6 +353,7 @@ func TestPageInABrowser(t *testing.T) {
 		l.await(colors + ` === 2`)
 		l.check(tab.Press("Escape"))
 		l.findings("wider than the window", spilling)
+		l.findings("cut off", clipped)
 		l.findings("of 200", unreadable)
 		l.quiet()
 	})
@@ -313,10 +375,12 @@ func TestPageThatLostItsSidecar(t *testing.T) {
 	l.await(`!document.querySelector("#ring").hidden`)
 	l.quiet()
 	l.check(stop())
-	l.await(`document.body.classList.contains("lost") && document.title.startsWith("not reached") && document.querySelector("#status").textContent.includes("what is shown is old")`)
+	l.await(`document.body.classList.contains("lost") && document.querySelector("#status").textContent.includes("what is shown is old")`)
+	l.await(firstLine + ` === "red: ✕ sidecar a1 does not answer" && document.title.startsWith("✕ sidecar a1 does not answer")`)
 	s.cfg.Listen = first.Addr()
 	start(t, s.server(t))
-	l.await(`!document.body.classList.contains("lost") && document.title === "a1 · ring · ringside" && document.querySelector("#status").textContent.startsWith("The sidecar answers again")`)
+	l.await(`!document.body.classList.contains("lost") && document.title === "✓ all is well · a1 · ringside" && document.querySelector("#status").textContent.startsWith("The sidecar answers again")`)
+	l.await(firstLine + ` === "green: ✓ all is well"`)
 	for _, complaint := range tab.Complaints() {
 		if !strings.HasPrefix(complaint, "network: ") { // which is what this is about
 			t.Errorf("on the page: %s", complaint)

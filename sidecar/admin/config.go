@@ -54,6 +54,11 @@ type Deps struct {
 	// Invalidation tells how changes on the shards are followed. Verify looks at so many entries and compares them with the shards, within ctx.
 	Invalidation func() Invalidation
 	Verify       func(ctx context.Context, sample int) Verification
+	// Latency returns the histogram of all requests since the start, and the number of clients. It may take a second,
+	// and it may be nil.
+	Latency func() (all Histogram, clients int)
+	// Samples asks all live sidecars for their Server.Sample, within ctx. If it is nil, this sidecar stands alone.
+	Samples func(ctx context.Context) (answers map[string]Sample, silent []string)
 	// Shards is about shards and moves between them.
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.

@@ -18,9 +18,12 @@
 // An answer is put together before any of it is sent, has a tag by which clients need not fetch it twice, and is compressed for who
 // accepts that. Errors are {"error": "..."} with a fitting status.
 //
-// The page (folder web) is rendered here, whole: it can be read without scripts. Its program asks for it again, takes over the parts that have
-// changed, and draws the owners of the vnodes from /ring as JSON, and the last quarter of an hour from /history. Nothing is loaded from elsewhere.
-// Whoever looks costs little: what is dear (placements of previews, moves in the catalog, the owners) is made once for all who look.
+// The page (folder web) is rendered here, whole: it can be read without scripts. Its first line is the headline of the
+// Status, which its script asks for every second, apart from the rest. The script also asks for the whole page again,
+// takes over the parts that have changed, and draws the owners of the vnodes from /ring as JSON and the charts from
+// /history. Nothing is loaded from elsewhere. Open pages cost little: what is expensive (previews, the owners, the
+// moves in the catalog, the figures of the other sidecars) is made once for all of them, and a page shows the last
+// answer of a machine that hangs instead of waiting for it (see shared).
 //
 // It imports ring, shard/keyspace, sidecar/topology, and the rules for names and weights from sidecar/config. It must not import membership or what speaks to PostgreSQL or Redis: it is
 // given functions, so that the page can be tested, and looked at, without any of them.

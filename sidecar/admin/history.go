@@ -23,7 +23,8 @@ const (
 	historySlots = int(historyFor / historyEvery)
 )
 
-// unknown stands in the history of a shard for the time in which there was none of that name.
+// unknown stands for a figure that was not measured: a shard's while there was none of that name, or a latency while
+// there were no requests.
 const unknown = -1
 
 // history is what happened in the last quarter of an hour. It is pure: it knows no clock, and whoever uses it locks. Its size depends on the
@@ -37,6 +38,13 @@ type history struct {
 	most   Counts               // highest sums so far
 	begun  bool                 // the sums at the beginning are known
 	shards map[string]*shardHistory
+
+	p50, p99 [historySlots]float64 // in milliseconds
+	lagMS    [historySlots]int64
+	timed    Histogram // all requests so far
+	lagNow   *int64    // the worst of the slot that has not ended; nil: none is known
+	open     Sample    // what is known of that slot so far
+	latest   Sample    // the slot that ended last
 }
 
 type shardHistory struct {
@@ -52,7 +60,9 @@ type shardSlot struct {
 
 // look takes note of the queues.
 func (h *history) look(pools []Pool) {
+	h.open.Sessions = 0
 	for _, p := range pools {
+		h.open.Sessions += p.InUse + p.Idle
 		s := h.shards[p.Name]
 		if s == nil {
 			if h.shards == nil {
@@ -71,6 +81,21 @@ func (h *history) look(pools []Pool) {
 	}
 }
 
+// lookAtLag takes note of how far invalidation is behind.
+func (h *history) lookAtLag(shards []Following) {
+	for _, f := range shards {
+		if f.LagMS != nil && (h.lagNow == nil || *f.LagMS > *h.lagNow) {
+			h.lagNow = f.LagMS
+		}
+	}
+}
+
+// lookAtLatency takes note of the histogram of all requests since the start. It is called once before each end.
+func (h *history) lookAtLatency(all Histogram, clients int) {
+	h.open.Latency, h.open.Clients = all.since(h.timed), clients
+	h.timed = h.timed.plus(h.open.Latency)
+}
+
 // end ends a slot, which took so long. The first call only learns the sums, for nobody knows how long they took to come about.
 func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Counts) {
 	if h.begun {
@@ -79,6 +104,16 @@ func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Count
 		h.counts[i] = Counts{
 			Requests: above(sums.Requests, h.most.Requests), Errors: above(sums.Errors, h.most.Errors),
 			Hits: above(sums.Hits, h.most.Hits), Misses: above(sums.Misses, h.most.Misses),
+		}
+		h.p50[i], h.p99[i] = h.open.Latency.quantile(0.5), h.open.Latency.quantile(0.99)
+		h.lagMS[i] = unknown
+		if h.lagNow != nil {
+			h.lagMS[i] = *h.lagNow
+		}
+		c := h.counts[i]
+		h.latest = Sample{
+			Seconds: took.Seconds(), Requests: c.Requests, Errors: c.Errors, Hits: c.Hits, Misses: c.Misses,
+			Latency: h.open.Latency, Clients: h.open.Clients, Sessions: h.open.Sessions,
 		}
 		for name, s := range h.shards {
 			s.slots[i] = s.now
@@ -90,7 +125,7 @@ func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Count
 		}
 		h.ended++
 	}
-	h.begun = true
+	h.begun, h.open, h.lagNow = true, Sample{}, nil
 	h.most = Counts{
 		Requests: max(sums.Requests, h.most.Requests), Errors: max(sums.Errors, h.most.Errors),
 		Hits: max(sums.Hits, h.most.Hits), Misses: max(sums.Misses, h.most.Misses),
@@ -117,6 +152,9 @@ type historyAnswer struct {
 	Hits         []uint64             `json:"hits"`
 	Misses       []uint64             `json:"misses"`
 	Shards       []shardHistoryAnswer `json:"shards"`
+	P50MS        []float64            `json:"p50_ms"` // -1: there were no requests
+	P99MS        []float64            `json:"p99_ms"`
+	LagMS        []int64              `json:"lag_ms"` // of invalidation, the worst of all shards; -1: not known
 }
 
 type shardHistoryAnswer struct {
@@ -131,6 +169,7 @@ func (h *history) answer() historyAnswer {
 	a := historyAnswer{
 		EverySeconds: historyEvery.Seconds(), ForSeconds: historyFor.Seconds(), At: make([]int64, n), Seconds: make([]float64, n), Epoch: make([]uint64, n),
 		Requests: make([]uint64, n), Errors: make([]uint64, n), Hits: make([]uint64, n), Misses: make([]uint64, n), Shards: make([]shardHistoryAnswer, 0, len(h.shards)),
+		P50MS: make([]float64, n), P99MS: make([]float64, n), LagMS: make([]int64, n),
 	}
 	for name := range h.shards {
 		a.Shards = append(a.Shards, shardHistoryAnswer{Name: name, QueueMS: make([]int64, n), Waiting: make([]int64, n), Shed: make([]int64, n)})
@@ -140,6 +179,7 @@ func (h *history) answer() historyAnswer {
 		i := (h.ended - n + k) % historySlots
 		a.At[k], a.Seconds[k], a.Epoch[k] = h.at[i].UnixMilli(), h.took[i].Seconds(), h.epoch[i]
 		a.Requests[k], a.Errors[k], a.Hits[k], a.Misses[k] = h.counts[i].Requests, h.counts[i].Errors, h.counts[i].Hits, h.counts[i].Misses
+		a.P50MS[k], a.P99MS[k], a.LagMS[k] = h.p50[i], h.p99[i], h.lagMS[i]
 		for _, s := range a.Shards {
 			slot := h.shards[s.Name].slots[i]
 			if !slot.known {
@@ -168,16 +208,23 @@ func (s *Server) record(ctx context.Context) {
 		ending := took >= historyEvery-queueEvery/2 || !s.recorder.past.begun // only this goroutine writes
 		var sums Counts
 		var epoch uint64
+		var latency Histogram
+		var clients int
 		if ending {
 			began, sums = now, s.deps.Counts() // which may wait
+			if s.deps.Latency != nil {
+				latency, clients = s.deps.Latency()
+			}
 			if t := s.deps.Topology.Current(); t != nil {
 				epoch = t.Epoch
 			}
 		}
-		pools := s.deps.Pools()
+		pools, followed := s.deps.Pools(), s.deps.Invalidation().Shards
 		s.recorder.mu.Lock()
 		s.recorder.past.look(pools)
+		s.recorder.past.lookAtLag(followed)
 		if ending {
+			s.recorder.past.lookAtLatency(latency, clients)
 			s.recorder.past.end(now, took, epoch, sums)
 		}
 		s.recorder.mu.Unlock()

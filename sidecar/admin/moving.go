@@ -2,51 +2,31 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"ringside/sidecar/topology"
 )
 
-// moveWatch keeps what the catalog said last of moves, for the pages that are looked at: each asks every two seconds, and none is to wait long for a catalog that
-// does not answer.
-type moveWatch struct {
-	mu    sync.Mutex // held by who asks
-	asked time.Time
-	parts []MovePart
-	err   error
-}
-
+// The catalog is asked for the moves at most every movesFresh, however many pages are open.
 const (
 	movesFresh  = 1500 * time.Millisecond
-	movesWithin = 500 * time.Millisecond
-	movesAgain  = 5 * time.Second // after it failed
+	movesWithin = 2 * time.Second
 )
+
+// errMovesLate is why the page has no news of moves while the catalog is being asked.
+var errMovesLate = errors.New("the catalog has not answered yet")
 
 // watchedMoves returns the parts of the latest moves, and why they may be old.
 func (s *Server) watchedMoves(ctx context.Context) ([]MovePart, error) {
-	w := &s.moves
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	fresh := movesFresh
-	if w.err != nil {
-		fresh = movesAgain
+	parts, recent, err := s.moves.get(ctx)
+	if !recent && err == nil {
+		err = errMovesLate
 	}
-	if !w.asked.IsZero() && time.Since(w.asked) < fresh {
-		return w.parts, w.err
-	}
-	// It is also for others who wait, so that whoever asked first may go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), movesWithin)
-	defer cancel()
-	parts, err := s.deps.Shards.Moves(ctx, 0)
-	if err == nil {
-		w.parts = parts
-	}
-	w.err, w.asked = err, time.Now()
-	return w.parts, w.err
+	return parts, err
 }
 
 // moving is what the page says of what is under way.

@@ -3,7 +3,9 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/sidecar/topology"
@@ -69,34 +71,41 @@ func TestMoving(t *testing.T) {
 
 // TestPageDoesNotWaitForTheCatalog: at night, when it hangs, the page is what one looks at (promise P6).
 func TestPageDoesNotWaitForTheCatalog(t *testing.T) {
-	s := newSetup(t, small(t))
-	asked := 0
-	hang := false
-	s.deps.Shards.Moves = func(ctx context.Context, _ int64) ([]MovePart, error) {
-		asked++
-		if hang {
-			<-ctx.Done()
-			return nil, ctx.Err()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSetup(t, small(t))
+		var asked atomic.Int64
+		var hang atomic.Bool
+		s.deps.Shards.Moves = func(ctx context.Context, _ int64) ([]MovePart, error) {
+			asked.Add(1)
+			if hang.Load() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return []MovePart{{Move: 9, State: "done"}}, nil
 		}
-		return []MovePart{{Move: 9, State: "done"}}, nil
-	}
-	server := s.server(t)
-	for range 5 {
-		if parts, err := server.watchedMoves(t.Context()); err != nil || len(parts) != 1 {
-			t.Fatalf("%v %v", parts, err)
+		server := s.server(t)
+		for range 5 {
+			if parts, err := server.watchedMoves(t.Context()); err != nil || len(parts) != 1 {
+				t.Fatalf("%v %v", parts, err)
+			}
 		}
-	}
-	if asked != 1 {
-		t.Errorf("asked %d times at once", asked)
-	}
-	hang = true
-	server.moves.asked = time.Now().Add(-time.Hour)
-	for range 5 {
-		if parts, err := server.watchedMoves(t.Context()); !errors.Is(err, context.DeadlineExceeded) || len(parts) != 1 {
-			t.Fatalf("what was known is lost: %v %v", parts, err)
+		if asked.Load() != 1 {
+			t.Errorf("asked %d times at once", asked.Load())
 		}
-	}
-	if asked != 2 {
-		t.Errorf("asked %d times although it hangs", asked)
-	}
+		hang.Store(true)
+		time.Sleep(time.Hour)
+		began := time.Now()
+		contains(t, get(server, "/ring?format=html").Body.String(), errMovesLate.Error(), "Moves that have ended: 9")
+		if took := time.Since(began); took != pageWaits { // by the bubble's clock
+			t.Errorf("the page waited for %v", took)
+		}
+		for range 5 {
+			if parts, err := server.watchedMoves(t.Context()); !errors.Is(err, context.DeadlineExceeded) || len(parts) != 1 {
+				t.Fatalf("what was known is lost: %v %v", parts, err)
+			}
+		}
+		if asked.Load() != 2 {
+			t.Errorf("asked %d times although it hangs", asked.Load())
+		}
+	})
 }

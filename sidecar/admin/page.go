@@ -3,15 +3,19 @@ package admin
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"html/template"
+	"io/fs"
 	"net/http"
-	"slices"
 	"strings"
+	"time"
+
+	"ringside/sidecar/topology"
 )
 
 // The page is one file as it is sent: its styles and its program are put into it, and the Content-Security-Policy names their hashes, so
@@ -23,6 +27,9 @@ var web embed.FS
 // hotKeysOnPage is how many hot keys of each kind the page shows.
 const hotKeysOnPage = 5
 
+// pageWaits is how long the page waits for figures from other machines. After that it shows the last ones.
+const pageWaits = 300 * time.Millisecond
+
 type page struct {
 	template *template.Template
 	style    template.CSS
@@ -32,7 +39,7 @@ type page struct {
 }
 
 func newPage() (*page, error) {
-	t, err := template.New("page").Funcs(template.FuncMap{"grouped": grouped, "percent": percent, "remaining": remaining, "readable": readable, "rate": rate}).ParseFS(web, "web/*.gohtml")
+	t, err := template.New("page").Funcs(formats).ParseFS(web, "web/*.gohtml")
 	if err != nil {
 		return nil, fmt.Errorf("page: %w", err)
 	}
@@ -42,23 +49,39 @@ func newPage() (*page, error) {
 	}
 	// One after the other: the first define what page.js uses.
 	var script []byte
-	for _, name := range []string{"web/draw.js", "web/chart.js", "web/page.js"} {
+	for _, name := range []string{"web/draw.js", "web/chart.js", "web/history.js", "web/verdict.js", "web/page.js"} {
 		part, err := web.ReadFile(name)
 		if err != nil {
 			return nil, fmt.Errorf("page: %w", err)
 		}
 		script = append(script, part...)
 	}
-	markup, err := web.ReadFile("web/ring.gohtml")
+	build, err := buildOf(web)
 	if err != nil {
 		return nil, fmt.Errorf("page: %w", err)
 	}
-	build := sha256.Sum256(slices.Concat(style, script, markup))
 	policy := []string{
 		"default-src 'none'", "style-src " + hashSource(style), "script-src " + hashSource(script), "connect-src 'self'", "img-src data:",
 		"form-action 'self'", "base-uri 'none'", "frame-ancestors 'none'",
 	}
-	return &page{template: t, style: template.CSS(style), script: template.JS(script), policy: strings.Join(policy, "; "), build: hex.EncodeToString(build[:6])}, nil
+	return &page{template: t, style: template.CSS(style), script: template.JS(script), policy: strings.Join(policy, "; "), build: build}, nil
+}
+
+// buildOf is a digest of all files of the page.
+func buildOf(files fs.FS) (string, error) {
+	names, err := fs.Glob(files, "web/*")
+	if err != nil {
+		return "", err
+	}
+	sum := sha256.New()
+	for _, name := range names {
+		content, err := fs.ReadFile(files, name)
+		if err != nil {
+			return "", err
+		}
+		sum.Write(content)
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:6]), nil
 }
 
 // hashSource is how a Content-Security-Policy names an inline text.
@@ -69,45 +92,90 @@ func hashSource(text []byte) string {
 
 // pageData is what the templates see.
 type pageData struct {
-	*view  // nil: there is no topology yet
-	Name   string
-	Style  template.CSS
-	Script template.JS
-	Build  string
+	*view     // nil: there is no topology yet
+	Name      string
+	Verdict   verdict
+	Unreached verdict
+	Style     template.CSS
+	Script    template.JS
+	Build     string
 }
 
-// servePage is /ring for people. The program on it asks for the same page again and again and takes over what has changed, so everything on
-// it is rendered here, and it can be read without the program as well. With ?key= it also shows where that key lives, and with ?change=&fleet=&name=&weight= what such a change would move.
+// servePage is /ring for people. Its script asks for the same page again and again and takes over what has changed, so
+// everything on it is rendered here, and it can be read without the script as well. With ?key= it also shows where
+// that key lives, and with ?change=&fleet=&name=&weight= what such a change would move. With ?part=status it is only
+// the first line and the problems.
 func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
-	data := pageData{Name: s.deps.Name, Style: s.page.style, Script: s.page.script, Build: s.page.build}
-	name := "starting.gohtml"
-	if t := s.deps.Topology.Current(); t != nil {
-		answer, _ := s.rings.documents(t)
-		v := newView(t, s.deps.Members(), s.deps.Pools(), s.deps.Ready())
-		progress := s.deps.Progress()
-		v.Change = progress.Summary
-		parts, err := s.watchedMoves(r.Context())
-		v.Moving = newMoving(progress, parts, err)
-		v.Version, v.RingTag, v.Keyspaces = s.deps.Version, answer.etag, s.deps.Keyspaces.Keyspaces()
-		v.Hot = s.deps.HotKeys(hotKeysOnPage)
-		query := r.URL.Query()
-		if query.Has("key") {
-			v.Lookup = lookUp(t, s.deps.Keyspaces, query)
-		}
-		v.Proposal = s.proposal(r.Context(), t, query)
-		data.view, name = v, "ring.gohtml"
+	name := s.deps.Name
+	data := pageData{
+		Name: name, Verdict: startingVerdict(name), Unreached: unreachedVerdict(name),
+		Style: s.page.style, Script: s.page.script, Build: s.page.build,
 	}
+	t, onlyStatus := s.deps.Topology.Current(), r.URL.Query().Get("part") == "status"
 	var out bytes.Buffer
-	if err := s.page.template.ExecuteTemplate(&out, name, data); err != nil {
+	var err error
+	switch {
+	case onlyStatus:
+		if t != nil {
+			data.Verdict = newVerdict(name, s.pageStatus(r.Context()))
+		}
+		err = s.page.template.ExecuteTemplate(&out, "verdict", data.Verdict)
+	case t == nil:
+		err = s.page.template.ExecuteTemplate(&out, "starting.gohtml", data)
+	default:
+		data.view, data.Verdict = s.observe(r, t)
+		err = s.page.template.ExecuteTemplate(&out, "ring.gohtml", data)
+	}
+	if err != nil {
 		s.log.Error("the ring page cannot be rendered", "error", err)
 		writeError(w, r, http.StatusInternalServerError, "the page could not be made: the sidecar's log says why")
 		return
 	}
 	w.Header().Set("Content-Security-Policy", s.page.policy)
-	if data.view == nil {
+	if t == nil {
 		w.Header().Set("Retry-After", "1")
 		send(w, r, http.StatusServiceUnavailable, typeHTML, out.Bytes())
 		return
 	}
 	newDocument(typeHTML, out.Bytes(), gzip.BestSpeed).write(w, r)
+}
+
+// pageStatus is the status of the cluster. A server that was given none has no problem to show.
+func (s *Server) pageStatus(ctx context.Context) Status {
+	if s.deps.Status == nil {
+		return NewStatus(nil, nil)
+	}
+	return s.deps.Status(ctx)
+}
+
+// observe gathers what the page shows.
+func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict) {
+	// The questions to other machines run side by side, so that the waits for a machine that hangs do not add up.
+	ctx := r.Context()
+	brief, cancel := context.WithTimeout(ctx, pageWaits)
+	defer cancel()
+	s.figures.start(ctx)
+	s.moves.start(ctx)
+	read := readings{status: s.pageStatus(ctx)}
+	if figures, recent, _ := s.figures.get(brief); recent {
+		read.figures = &figures
+	}
+	parts, partsErr := s.watchedMoves(brief)
+
+	progress := s.deps.Progress()
+	read.probes, read.pools, read.invalidation = progress.Servers, s.deps.Pools(), s.deps.Invalidation().Shards
+	if s.deps.CacheUsage != nil {
+		read.usage = s.deps.CacheUsage()
+	}
+	v := newView(t, s.deps.Members(), s.deps.Ready())
+	read.addTo(v)
+	answer, _ := s.rings.documents(t)
+	v.Version, v.RingTag, v.Keyspaces = s.deps.Version, answer.etag, s.deps.Keyspaces.Keyspaces()
+	v.Change, v.Moving, v.Hot = progress.Summary, newMoving(progress, parts, partsErr), s.deps.HotKeys(hotKeysOnPage)
+	query := r.URL.Query()
+	if query.Has("key") {
+		v.Lookup = lookUp(t, s.deps.Keyspaces, query)
+	}
+	v.Proposal = s.proposal(ctx, t, query)
+	return v, newVerdict(s.deps.Name, read.status)
 }

@@ -66,18 +66,18 @@ func TestPageWithoutScripts(t *testing.T) {
 	}
 	body, _ := pageOfServer(t, s, "/ring")
 	contains(t, body,
-		"<title>a1 · ring · ringside</title>", "epoch <b>7</b>", "<code>"+top.Digest().String()+"</code>", "version <b>v1.2.3</b>",
+		"<title>✓ all is well · a1 · ringside</title>", "epoch <b>7</b>", "<code>"+top.Digest().String()+"</code>", "version <b>v1.2.3</b>",
 		"not ready: shard s1 has not answered yet", "1 of 2 sidecars see another ring",
-		`data-pick="cache" data-name="c3">c3</th><td><code>10.0.0.3:6379</code></td>`, `data-pick="shard" data-name="s1">s1</th>`, "16,384</td>", "25.00%",
+		`data-pick="cache" data-name="c3">c3</th>`, "<td><code>10.0.0.3:6379</code></td>", `data-pick="shard" data-name="s1">s1</th>`, "16,384</td>", "25.00%",
 		"<code>acme</code></th><td>s1</td>",
 		`<a href="http://10.0.0.2:6381/ring">a2</a>`, "behind by 2", `<a href="http://127.0.0.1:6381/ring">a1</a> <span class="dim">(this one)</span>`, "the same",
-		`<span class="state down">down</span>`, "41 ms", "1,234,567", "connection refused",
+		`<span class="mark bad">down</span>`, "41 ms", "1,234,567", "connection refused",
 		"<code>user:{id:int}</code>, <code>order:{tenant}:{id:int}</code>", "<noscript>")
 	if strings.Index(body, ">a1</a>") > strings.Index(body, ">a2</a>") {
 		t.Error("sidecars are not in the order of their names")
 	}
 
-	contains(t, body, "Nothing has been used lately.", "Nothing is moving, and all cache servers are well.", `<option value="add">add</option>`)
+	contains(t, body, "Nothing has been used lately.", "Nothing is moving.", `<option value="add">add</option>`)
 
 	body, _ = pageOfServer(t, s, "/ring?change=drain&fleet=shard&name=s1&weight=1&key=hello")
 	contains(t, body, "<b>25.00% of the ring</b> would move: 16,384 vnodes", "None between other servers.", "<code>ringside shard weight s1 0 &amp;&amp; ringside move start</code>",
@@ -126,6 +126,14 @@ func TestHostileTexts(t *testing.T) {
 	}
 	s.deps.Shards.Moves = func(context.Context, int64) ([]MovePart, error) {
 		return []MovePart{{Move: 1, From: evil, To: evil, State: "running", Step: evil, Why: evil}}, errors.New(evil)
+	}
+	s.deps.Status = func(context.Context) Status {
+		p := Problem{Kind: "cache_" + evil, Subject: "c" + evil, What: evil, Detail: evil, Cure: evil, SeenBy: []string{evil}}
+		return NewStatus([]Problem{p}, []Problem{p})
+	}
+	s.deps.CacheUsage = func() []CacheUsage { return []CacheUsage{{Name: "c" + evil, Policy: evil}} }
+	s.deps.Invalidation = func() Invalidation {
+		return Invalidation{Shards: []Following{{Name: "s" + evil, State: evil, Follower: evil}}}
 	}
 	s.deps.HotKeys = func(int) HotKeys {
 		return HotKeys{Keys: []HotKey{{Key: evil + "\x00\xff", Cache: evil}}, ShardKeys: []HotShardKey{{ShardKey: evil, Shard: evil}}}

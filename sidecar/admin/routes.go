@@ -25,6 +25,7 @@ func (s *Server) newRoutes() routes {
 		"/ring/lookup":  http.HandlerFunc(s.serveLookup),
 		"/ring/preview": http.HandlerFunc(s.servePreview),
 		"/history":      http.HandlerFunc(s.serveHistory),
+		figuresPath:     http.HandlerFunc(s.serveFigures),
 		"/topology":     http.HandlerFunc(s.serveTopology),
 		"/members":      http.HandlerFunc(s.serveMembers),
 		"/pools":        http.HandlerFunc(s.servePools),

@@ -39,7 +39,8 @@ type Server struct {
 
 	recorder  recorder
 	previews  previews
-	moves     moveWatch
+	moves     *shared[[]MovePart]
+	figures   *shared[Figures]
 	verifying atomic.Bool // one verification at a time
 
 	ready chan struct{}
@@ -56,6 +57,9 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
 	s := &Server{cfg: cfg, deps: deps, log: deps.Log.With("component", "admin"), page: p, ready: make(chan struct{}), previews: newPreviews()}
+	s.figures = newShared(s.askFigures, figuresWithin, figuresFresh, s.log)
+	askMoves := func(ctx context.Context) ([]MovePart, error) { return deps.Shards.Moves(ctx, 0) }
+	s.moves = newShared(askMoves, movesWithin, movesFresh, s.log)
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
 	maps.Copy(s.orders, s.tableOrders())
 	return s, nil

@@ -6,10 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -31,7 +28,8 @@ type view struct {
 	Databases []Database // those that are whole or moving
 	Members   []memberRow
 	Dissent   int // members whose view of the ring is not this one
-	Pools     []Pool
+	Pools     []poolRow
+	Figures   *Figures // nil: the sidecars have not answered yet
 	Keyspaces []*keyspace.Keyspace
 	Lookup    *lookupRow // nil: no key was asked for
 	Moving    *moving
@@ -49,6 +47,10 @@ type serverRow struct {
 	Fair       float64 // what its weight asks for, 0 to 1
 	// Bar and Tick are Share and Fair on the scale of the balance bars, of which the largest of the fleet takes fullBar.
 	Bar, Tick float64
+
+	Marks        []mark
+	Usage        *usageRow       // of a cache server; nil: not known
+	Invalidation invalidationRow // of a shard
 }
 
 // fullBar leaves room of 100 for the tick that stands at the bar's end.
@@ -72,9 +74,11 @@ func (r serverRow) Off() string {
 // memberRow is one sidecar in its table.
 type memberRow struct {
 	Member
-	Agrees bool
-	View   string // how its view of the ring relates to this sidecar's
-	Link   string // its own page; empty when it cannot be known to be reachable
+	Agrees  bool
+	View    string // how its view of the ring relates to this sidecar's
+	Link    string // its own page; empty when it cannot be known to be reachable
+	Marks   []mark
+	Traffic *Traffic // nil: it has sent none
 }
 
 // lookupRow is the answer to the key box.
@@ -90,8 +94,8 @@ type lookupRow struct {
 	Override        bool // the shard was chosen for this shard key, not by its vnode
 }
 
-func newView(t *topology.Topology, members []Member, pools []Pool, notReady error) *view {
-	v := &view{Epoch: t.Epoch, Digest: t.Digest().String(), Vnodes: ring.Vnodes, Overrides: t.Overrides, Pools: pools}
+func newView(t *topology.Topology, members []Member, notReady error) *view {
+	v := &view{Epoch: t.Epoch, Digest: t.Digest().String(), Vnodes: ring.Vnodes, Overrides: t.Overrides}
 	if notReady != nil {
 		v.NotReady = notReady.Error()
 	}
@@ -209,43 +213,3 @@ func lookUp(t *topology.Topology, keyspaces *keyspace.Set, query url.Values) *lo
 	}
 	return row
 }
-
-// grouped writes 65536 as 65,536. Any integer that is not negative will do.
-func grouped(n any) string {
-	text := fmt.Sprint(n)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
-}
-
-// readable writes a text that anybody could have chosen: as it is, or quoted where people could not read it.
-func readable(text string) string {
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return strconv.Quote(text)
-	}
-	return text
-}
-
-// rate writes how often something happens, each second.
-func rate(perSecond float64) string {
-	if perSecond < 10 {
-		return fmt.Sprintf("%.1f/s", perSecond)
-	}
-	return grouped(int64(perSecond+0.5)) + "/s"
-}
-
-// remaining writes a time that something takes yet, in seconds; below 0: not known.
-func remaining(seconds float64) string {
-	switch {
-	case seconds < 0:
-		return ""
-	case seconds < 100:
-		return fmt.Sprintf("%.0f s", seconds)
-	case seconds < 100*60:
-		return fmt.Sprintf("%.0f min", seconds/60)
-	}
-	return fmt.Sprintf("%.1f h", seconds/3600)
-}
-
-func percent(share float64) string { return fmt.Sprintf("%.2f%%", 100*share) }

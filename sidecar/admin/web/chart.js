@@ -1,126 +1,117 @@
-// Draws what happened in the last quarter of an hour, from /history: lines in SVG, each with its words for who does not see it.
-const Charts = (() => {
-  const WIDTH = 300, HEIGHT = 64, SPARK = 120, FLAT = 20;
-  const LOW = 150, LONG = 50; // milliseconds: the least scale of queues, and a wait that is worth a look
-  const svgOf = (tag, attributes, ...children) => {
+// Chart draws series against time into a figure: an SVG in pixels of the screen, with both axes and a legend.
+const Chart = (() => {
+  const TOP = 8, BOTTOM = 20, RIGHT = 2, GAP = 6, LETTER = 6.8; // pixels; LETTER is the width of one of a label
+  const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600]; // seconds between the labels of the time axis
+
+  function shape(tag, attributes, ...children) {
     const e = document.createElementNS("http://www.w3.org/2000/svg", tag);
-    for (const [k, v] of Object.entries(attributes)) e.setAttribute(k, v);
+    for (const [name, value] of Object.entries(attributes)) e.setAttribute(name, value);
     e.append(...children);
     return e;
-  };
-  const element = (tag, name, ...children) => {
-    const e = document.createElement(tag);
-    if (name) e.className = name;
-    e.append(...children);
-    return e;
-  };
+  }
 
-  // The ways in which numbers are written.
-  function short(n) {
-    for (const [unit, name] of [[1e9, " G"], [1e6, " M"], [1e4, " k"]]) {
-      if (n >= unit) {
-        const scale = name === " k" ? 1e3 : unit;
-        return (n / scale).toLocaleString("en", { maximumSignificantDigits: 3 }) + name;
-      }
+  // A scale has its ticks, and height, which maps a value to 0 at the bottom and 1 at the top.
+  // linear reaches from 0 to a round number that is no less than least and the values.
+  function linear(values, least) {
+    const most = Math.max(least, ...values), decade = 10 ** Math.floor(Math.log10(most));
+    const top = decade * [1, 2, 3, 4, 6, 8, 10].find((n) => n * decade >= most);
+    return { ticks: [0, top / 2, top], height: (v) => v / top };
+  }
+
+  // logarithmic spans whole decades, so that one slow moment does not flatten all the rest.
+  function logarithmic(values) {
+    const logs = values.length ? values.map((v) => Math.log10(Math.max(0.01, v))) : [-1];
+    const low = Math.floor(Math.min(...logs)), high = Math.max(low + 2, Math.ceil(Math.max(...logs))), ticks = [];
+    for (let n = high; n >= low; n -= high - low > 4 ? 2 : 1) ticks.push(10 ** n);
+    return { ticks, height: (v) => Math.max(0, (Math.log10(v) - low) / (high - low)) };
+  }
+
+  function clock(ms, seconds) {
+    const form = { hour: "2-digit", minute: "2-digit", second: seconds ? "2-digit" : undefined, hourCycle: "h23" };
+    return new Date(ms).toLocaleTimeString([], form);
+  }
+
+  // timeAxis labels round times, as many as have room.
+  function timeAxis(first, last, x, width, ground) {
+    const fits = (seconds) => x(first + 1000 * seconds) - x(first) >= (seconds < 60 ? 76 : 56);
+    const step = 1000 * (STEPS.find(fits) ?? STEPS.at(-1)), axis = shape("g", { class: "x-axis" });
+    for (let at = Math.ceil(first / step) * step; at <= last; at += step) {
+      const label = clock(at, step < 60000), half = label.length * LETTER / 2;
+      axis.append(shape("line", { x1: x(at), x2: x(at), y1: ground, y2: ground + 4 }));
+      if (x(at) + half <= width) axis.append(shape("text", { x: x(at), y: ground + 16 }, label));
     }
-    return n.toLocaleString("en", { maximumFractionDigits: n < 10 ? 1 : 0 });
+    return axis;
   }
-  const percent = (n) => (100 * n).toLocaleString("en", { maximumFractionDigits: n > 0.99 && n < 1 ? 2 : 1 }) + " %";
-  const duration = (ms) => ms >= 1000 ? (ms / 1000).toLocaleString("en", { maximumFractionDigits: 1 }) + " s" : `${Math.round(ms)} ms`;
 
-  // path draws the numbers against time; null is where nothing is known.
-  function path(at, values, first, last, top, width, height) {
-    let out = "", pen = "M";
-    values.forEach((v, i) => {
-      if (v === null) {
-        pen = "M";
-        return;
-      }
-      const x = (at[i] - first) / (last - first) * width, y = height - Math.min(1, v / top) * height;
-      // A number that stands alone is a short line, else nobody would see it.
-      out += `${pen}${x.toFixed(1)} ${y.toFixed(1)}` + (pen === "M" && (i + 1 === values.length || values[i + 1] === null) ? "h1" : "");
-      pen = "L";
+  // path joins the values; null is a gap. A value stands for the slot that ends at its time, so a line starts at the
+  // beginning of its first slot.
+  function path(history, values, x, y) {
+    return values.map((v, i) => {
+      if (v === null) return "";
+      const point = (at) => `${x(at).toFixed(1)} ${y(v).toFixed(1)}`, joined = i > 0 && values[i - 1] !== null;
+      return (joined ? "" : "M" + point(history.at[i] - 1000 * history.seconds[i])) + "L" + point(history.at[i]);
+    }).join("");
+  }
+
+  // words describe a chart to a screen reader.
+  function words(title, seconds, series, write) {
+    const span = seconds < 90 ? `${Math.round(seconds)} seconds` : `${Math.round(seconds / 60)} minutes`;
+    return `${title}, last ${span}: ` + series.map(({ name, values }) => {
+      const known = values.filter((v) => v !== null), now = values.at(-1), label = name ? name + " " : "";
+      if (known.length === 0) return `${label}nothing yet`;
+      const range = `lowest ${write(Math.min(...known))}, highest ${write(Math.max(...known))}`;
+      return `${label}now ${now === null ? "not known" : write(now)}, ${range}`;
+    }).join("; ") + ".";
+  }
+
+  // legend shows the values of slot i, after its time unless that is empty.
+  function legend(figure, series, write, i, time) {
+    const entries = series.map(({ name, values }, n) => {
+      const entry = document.createElement("span"), value = document.createElement("b");
+      value.textContent = values[i] === null ? "–" : write(values[i]);
+      if (name) entry.className = `key s${n}`;
+      entry.append(name ? name + " " : "", value);
+      return entry;
     });
-    return out;
+    figure.querySelector(".legend").replaceChildren(time, ...entries);
   }
 
-  // words are a series for who cannot see it.
-  function words(what, values, write) {
-    const known = values.filter((v) => v !== null);
-    if (known.length === 0) return `${what}: nothing yet.`;
-    return `${what}, last 15 minutes: now ${values.at(-1) === null ? "not known" : write(values.at(-1))}, lowest ${write(Math.min(...known))}, highest ${write(Math.max(...known))}.`;
-  }
+  // draw fills the figure's width with all of history, however short that is. Each of series has values and, if there
+  // are several, a name. write formats a value, and scale makes the y axis for a list of values.
+  function draw(figure, history, series, write, scale) {
+    const svg = figure.querySelector("svg"), { width, height } = svg.getBoundingClientRect();
+    if (!width) return; // not shown
+    const first = history.at[0] - 1000 * history.seconds[0], last = history.at.at(-1), latest = history.at.length - 1;
+    const { ticks, height: level } = scale(series.flatMap((s) => s.values).filter((v) => v !== null));
+    const left = GAP + LETTER * Math.max(6, ...ticks.map((v) => write(v).length)), ground = height - BOTTOM;
+    const x = (at) => left + (at - first) / (last - first) * (width - left - RIGHT);
+    const y = (v) => ground - level(v) * (ground - TOP);
+    const upright = (kind, at) => shape("line", { class: kind, x1: x(at), x2: x(at), y1: TOP, y2: ground });
 
-  // chart is one series with its number of now, its scale, and a mark at each change of the ring.
-  function chart(figure, history, values, write, floor) {
-    const last = history.at.at(-1), first = last - 1000 * history.for_seconds, known = values.filter((v) => v !== null);
-    const top = Math.max(floor, ...known), now = values.at(-1);
-    figure.querySelector(".now").textContent = now === null || now === undefined ? "–" : write(now);
-    figure.querySelector(".range").textContent = known.length ? `${write(Math.min(...known))} to ${write(Math.max(...known))}` : "";
-    const svg = figure.querySelector("svg"), line = path(history.at, values, first, last, top, WIDTH, HEIGHT), parts = [];
-    history.epoch.forEach((epoch, i) => {
-      if (i === 0 || epoch === history.epoch[i - 1]) return;
-      const x = (history.at[i] - first) / (last - first) * WIDTH;
-      parts.push(svgOf("line", { class: "epoch", x1: x, x2: x, y1: 0, y2: HEIGHT }, svgOf("title", {}, `epoch ${epoch}`)));
-    });
-    parts.push(svgOf("line", { class: "ground", x1: 0, x2: WIDTH, y1: HEIGHT, y2: HEIGHT }), svgOf("path", { class: "line", d: line }));
-    svg.replaceChildren(...parts);
-    svg.setAttribute("aria-label", words(figure.dataset.what, values, write));
-  }
+    const yAxis = shape("g", { class: "y-axis" }, ...ticks.flatMap((v) => [
+      shape("line", { x1: left, x2: x(last), y1: y(v), y2: y(v) }),
+      shape("text", { x: left - GAP, y: y(v) }, write(v)),
+    ]));
+    const epochs = history.at.filter((_, i) => i > 0 && history.epoch[i] !== history.epoch[i - 1]);
+    const lines = series.map((s, n) => shape("path", { class: `line s${n}`, d: path(history, s.values, x, y) }));
+    const cursor = shape("g", {});
+    svg.replaceChildren(
+      yAxis, timeAxis(first, last, x, width, ground), ...epochs.map((at) => upright("epoch", at)),
+      ...lines.reverse(), cursor);
+    svg.setAttribute("aria-label", words(figure.querySelector("h3").textContent, (last - first) / 1000, series, write));
 
-  const rates = (history, counts) => counts.map((n, i) => n / Math.max(0.001, history.seconds[i]));
-  const orNull = (values) => values.map((v) => v < 0 ? null : v);
-
-  // shards is a line for each shard with the age of its queue.
-  function shards(list, history) {
-    const last = history.at.at(-1), first = last - 1000 * history.for_seconds;
-    const queues = history.shards.map((s) => ({ name: s.name, values: orNull(s.queue_ms), shed: s.shed.reduce((sum, n) => sum + Math.max(0, n), 0) }));
-    for (const q of queues) q.most = Math.max(0, ...q.values);
-    const top = Math.max(LOW, ...queues.map((q) => q.most)); // one scale for all, so that they can be compared
-    queues.sort((a, b) => (b.most >= LONG) - (a.most >= LONG)); // those that are well come last
-    list.replaceChildren(...queues.map(({ most, ...q }) => {
-      const now = q.values.at(-1);
-      const svg = svgOf("svg", { viewBox: `0 -1 ${SPARK} ${FLAT + 2}`, preserveAspectRatio: "none", role: "img", "aria-label": words(`Queue of ${q.name}`, q.values, duration) },
-        svgOf("line", { class: "ground", x1: 0, x2: SPARK, y1: FLAT, y2: FLAT }), svgOf("path", { class: "line", d: path(history.at, q.values, first, last, top, SPARK, FLAT) }));
-      const numbers = element("span", most >= LONG || q.shed ? "numbers warn" : "numbers", most > 0 ? `${now === null ? "–" : duration(now)}, at most ${duration(most)}${q.shed ? `, ${short(q.shed)} refused` : ""}` : "none");
-      return element("li", "", element("span", "name", q.name), svg, numbers);
-    }));
-  }
-
-  // table is the same in numbers, minute by minute, the latest first.
-  function table(body, history, requests, ratio, errors) {
-    const rows = [], minute = Math.round(60 / history.every_seconds), mean = (values) => {
-      const known = values.filter((v) => v !== null);
-      return known.length ? known.reduce((a, b) => a + b, 0) / known.length : null;
+    svg.onpointermove = (event) => {
+      const at = event.clientX - svg.getBoundingClientRect().left, found = history.at.findIndex((end) => x(end) >= at);
+      const i = found < 0 ? latest : found;
+      cursor.replaceChildren(upright("cursor", history.at[i]));
+      legend(figure, series, write, i, clock(history.at[i], true));
     };
-    for (let end = history.at.length; end > 0; end -= minute) {
-      const from = Math.max(0, end - minute), part = (values) => mean(values.slice(from, end));
-      const hits = part(ratio), queue = Math.max(0, ...history.shards.map((s) => Math.max(0, ...s.queue_ms.slice(from, end))));
-      const row = element("tr", "", element("th", "", new Date(history.at[end - 1]).toLocaleTimeString()));
-      row.firstChild.scope = "row";
-      for (const text of [short(part(requests)), hits === null ? "–" : percent(hits), short(part(errors)), duration(queue), String(history.epoch[end - 1])]) row.append(element("td", "n", text));
-      rows.push(row);
-    }
-    body.replaceChildren(...rows);
+    svg.onpointerleave = () => {
+      cursor.replaceChildren();
+      legend(figure, series, write, latest, "");
+    };
+    svg.onpointerleave();
   }
 
-  // show draws all of section anew.
-  function show(section, history) {
-    const empty = history.at.length === 0;
-    section.querySelector(".wait").hidden = !empty;
-    section.querySelector(".charts").hidden = empty;
-    if (empty) return;
-    const requests = rates(history, history.requests), errors = rates(history, history.errors);
-    const ratio = history.hits.map((h, i) => h + history.misses[i] > 0 ? h / (h + history.misses[i]) : null);
-    const figure = (name) => section.querySelector(`[data-chart="${name}"]`);
-    chart(figure("requests"), history, requests, (n) => `${short(n)}/s`, 10);
-    chart(figure("ratio"), history, ratio, percent, 1);
-    chart(figure("errors"), history, errors, (n) => `${short(n)}/s`, 1);
-    figure("errors").classList.toggle("alarm", errors.at(-1) > 0);
-    section.querySelector(".queues").hidden = history.shards.length === 0;
-    shards(section.querySelector(".queues ul"), history);
-    if (section.querySelector("details").open) table(section.querySelector("tbody"), history, requests, ratio, errors);
-  }
-
-  return { show };
+  return { draw, linear, logarithmic, clock };
 })();

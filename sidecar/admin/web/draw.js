@@ -6,9 +6,10 @@ const Drawing = (() => {
   const VNODES = 65536, ROWS = 256, SECTIONS = VNODES / ROWS, NOBODY = 65535, QUIET = 24;
   const BOTH = { cache: [0.66, 0.94], shard: [0.34, 0.62] };
   const ALONE = { cache: [0.5, 0.94] };
+  // Neither green nor red, which say on this page how a server is.
   const FEW = {
-    cache: ["#3b7dd8", "#f2942c", "#2aa876", "#d9578c", "#8a63d2", "#c9a227"],
-    shard: ["#0f9fb5", "#b5533c", "#7f9a2f", "#5b6bb5", "#a85fa8", "#9a8560"],
+    cache: ["#3b7dd8", "#f2942c", "#8a63d2", "#e07bb0", "#4fb8e8", "#c9a227"],
+    shard: ["#54749b", "#c39a6b", "#a85fa8", "#9aa7b7", "#8a6240", "#5b5bb5"],
   };
 
   // color is that of the i-th of n servers. Beyond a handful nobody can tell them apart by colour; then choosing one shows its vnodes.

@@ -5,7 +5,7 @@
   const $ = (selector) => document.querySelector(selector);
   const figure = $("#ring"), drawing = new Drawing(figure), status = $("#status"), past = $("#history");
   const tip = figure.querySelector(".tip"), centre = figure.querySelector(".centre"), release = $("#release");
-  const live = [...document.querySelectorAll("[data-live]")], title = document.title, build = document.documentElement.dataset.build;
+  const live = [...document.querySelectorAll("[data-live]")], build = document.documentElement.dataset.build;
   const rendered = new Map(live.map((e) => [e.dataset.live, e.innerHTML])); // as the sidecar sent it
   let drawn = "", epoch = $("[data-epoch]").dataset.epoch, timer, running = false, again = false;
   let page = { url: "", tag: "" }, outlook = ""; // what was taken over last
@@ -66,7 +66,10 @@
         swatch.setAttribute("class", "swatch");
         swatch.setAttribute("aria-hidden", "true");
         button.append(swatch, name);
-        button.addEventListener("click", () => pick(fleet, name));
+        button.addEventListener("click", () => {
+          pick(fleet, name);
+          if (drawing.picked) figure.scrollIntoView({ block: "nearest" });
+        });
         cell.replaceChildren(button);
       }
       button.setAttribute("aria-pressed", String(Boolean(chosen && chosen.fleet === fleet && chosen.name === name)));
@@ -138,26 +141,24 @@
     if (!response) return;
     historyTag = response.headers.get("ETag");
     history = await response.json();
-    Charts.show(past, history);
+    Past.show(past, history);
   }
 
-  // lost says that what is shown is old, and how old.
+  // lost says that the tables are old, and how old.
   function lost(error) {
     failures++;
     document.body.classList.add("lost");
-    document.title = `not reached · ${title}`;
-    say(`The sidecar has not answered since ${fresh.toLocaleTimeString()} (${error.message}): what is shown is old. It is asked again, at least every ${RARELY / 1000} s.`, true);
+    say(`Not renewed since ${Chart.clock(fresh, true)} (${error.message}): what is shown is old.`, true);
   }
 
   function found() {
     const now = $("[data-epoch]").dataset.epoch, at = new Date();
-    if (now !== epoch) say(`The ring has changed: epoch ${now} has replaced epoch ${epoch}, at ${at.toLocaleTimeString()}.`);
-    else if (failures) say(`The sidecar answers again, since ${at.toLocaleTimeString()}.`);
+    if (now !== epoch) say(`The ring has changed: epoch ${now} has replaced epoch ${epoch}, at ${Chart.clock(at, true)}.`);
+    else if (failures) say(`The sidecar answers again, since ${Chart.clock(at, true)}.`);
     epoch = now;
     fresh = at;
     failures = 0;
     document.body.classList.remove("lost");
-    document.title = title;
   }
 
   async function refresh() {
@@ -173,8 +174,8 @@
         adopt(new DOMParser().parseFromString(await response.text(), "text/html"));
         page = { url, tag: response.headers.get("ETag") };
       }
-      await draw();
       await remember();
+      await draw();
       found();
     } catch (error) {
       lost(error);
@@ -224,7 +225,7 @@
     ask(NOTHING);
   });
   fit();
-  past.querySelector("details").addEventListener("toggle", () => history && Charts.show(past, history));
+  past.querySelector("details").addEventListener("toggle", () => history && Past.show(past, history));
 
   function under(event) {
     const box = drawing.canvas.getBoundingClientRect(), half = box.width / 2;
@@ -250,9 +251,15 @@
     if (event.key === "Escape" && drawing.picked) pick(drawing.picked.fleet, drawing.picked.name);
   });
   new ResizeObserver(() => requestAnimationFrame(() => drawing.paint())).observe(drawing.canvas);
+  new ResizeObserver(() => requestAnimationFrame(() => history && Past.show(past, history))).observe(past);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => drawing.paint());
   document.addEventListener("visibilitychange", () => document.hidden ? clearTimeout(timer) : refresh());
   window.addEventListener("online", refresh);
 
   refresh();
+  // The tables must not contradict the first line, so they are renewed as soon as it changes.
+  Verdict.watch((reached, changed) => {
+    if (!reached) document.body.classList.add("lost");
+    else if (changed) refresh();
+  });
 })();

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+)
+
+const (
+	figuresPath   = "/figures"
+	figuresFresh  = time.Second // for so long all requests share one query of the cluster
+	figuresWithin = time.Second // a sidecar that takes longer is silent
+)
+
+// Sample is what one sidecar tells the others of its latest slot of history.
+type Sample struct {
+	Seconds  float64   `json:"seconds"` // the length of the slot; 0: none has ended yet
+	Requests uint64    `json:"requests"`
+	Errors   uint64    `json:"errors"`
+	Hits     uint64    `json:"hits"`
+	Misses   uint64    `json:"misses"`
+	Latency  Histogram `json:"latency"`
+	Clients  int       `json:"clients"`  // at the end of the slot
+	Sessions int       `json:"sessions"` // open on the shards, likewise
+}
+
+// Sample returns the latest slot of this sidecar's history. It does not block.
+func (s *Server) Sample() Sample {
+	s.recorder.mu.Lock()
+	defer s.recorder.mu.Unlock()
+	return s.recorder.past.latest
+}
+
+// Figures is the answer of /figures: the traffic of the whole cluster in the last few seconds.
+type Figures struct {
+	Cluster  Traffic          `json:"cluster"`  // of the sidecars that answered, together
+	Sidecars []SidecarTraffic `json:"sidecars"` // those that answered, by name
+	Silent   []string         `json:"silent"`   // live sidecars that did not answer
+}
+
+// SidecarTraffic is one sidecar in the answer of /figures.
+type SidecarTraffic struct {
+	Name string `json:"name"`
+	Traffic
+}
+
+// Traffic is the load of one sidecar or of several. A ratio or a latency is -1 if there was nothing to measure.
+type Traffic struct {
+	Requests float64 `json:"requests_per_second"`
+	Errors   float64 `json:"errors_per_second"`
+	HitRatio float64 `json:"hit_ratio"` // of rows, 0 to 1
+	P50MS    float64 `json:"p50_ms"`
+	P99MS    float64 `json:"p99_ms"`
+	Clients  int     `json:"clients"`
+	Sessions int     `json:"sessions"` // open on the shards
+}
+
+// Asked is the number of sidecars that were asked.
+func (f Figures) Asked() int { return len(f.Sidecars) + len(f.Silent) }
+
+// trafficOf adds samples up. Quantiles cannot be added, so they come from the sum of the histograms.
+func trafficOf(samples ...Sample) Traffic {
+	t := Traffic{HitRatio: unknown}
+	var hits, misses float64
+	var latency Histogram
+	for _, s := range samples {
+		t.Clients += s.Clients
+		t.Sessions += s.Sessions
+		if s.Seconds <= 0 {
+			continue
+		}
+		t.Requests += float64(s.Requests) / s.Seconds
+		t.Errors += float64(s.Errors) / s.Seconds
+		hits += float64(s.Hits) / s.Seconds
+		misses += float64(s.Misses) / s.Seconds
+		latency = latency.plus(s.Latency)
+	}
+	if hits+misses > 0 {
+		t.HitRatio = hits / (hits + misses)
+	}
+	t.P50MS, t.P99MS = latency.quantile(0.5), latency.quantile(0.99)
+	return t
+}
+
+func newFigures(answers map[string]Sample, silent []string) Figures {
+	f := Figures{Sidecars: []SidecarTraffic{}, Silent: append([]string{}, silent...)}
+	slices.Sort(f.Silent)
+	var all []Sample
+	for _, name := range slices.Sorted(maps.Keys(answers)) {
+		all = append(all, answers[name])
+		f.Sidecars = append(f.Sidecars, SidecarTraffic{name, trafficOf(answers[name])})
+	}
+	f.Cluster = trafficOf(all...)
+	return f
+}
+
+// askFigures queries the cluster.
+func (s *Server) askFigures(ctx context.Context) (Figures, error) {
+	if s.deps.Samples == nil {
+		return newFigures(map[string]Sample{s.deps.Name: s.Sample()}, nil), nil
+	}
+	return newFigures(s.deps.Samples(ctx)), nil
+}
+
+// serveFigures is /figures.
+func (s *Server) serveFigures(w http.ResponseWriter, r *http.Request) {
+	if s.current(w, r) == nil {
+		return
+	}
+	figures, recent, err := s.figures.get(r.Context())
+	if !recent {
+		writeError(w, r, http.StatusServiceUnavailable, "no figures: %v", cmp.Or(err, r.Context().Err()))
+		return
+	}
+	writeJSON(w, r, figures)
+}

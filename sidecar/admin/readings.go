@@ -1,0 +1,90 @@
+package admin
+
+import "slices"
+
+// readings is what is measured of the servers and the sidecars, as opposed to what the topology says of them.
+type readings struct {
+	status       Status
+	figures      *Figures // nil: the sidecars have not answered yet
+	probes       []ServerProgress
+	usage        []CacheUsage
+	pools        []Pool
+	invalidation []Following
+}
+
+// usageRow is the memory and the keys of a cache server in its table.
+type usageRow struct{ CacheUsage }
+
+// Filled is how much of its maximum the server uses, from 0 to 100. The server must have a maximum.
+func (r usageRow) Filled() float64 { return min(100, 100*float64(r.UsedBytes)/float64(r.MaxBytes)) }
+
+// invalidationRow is how a shard's changes are followed, in its table.
+type invalidationRow struct {
+	Mark          mark
+	Follower      string
+	LagMS         float64 // may be unknown
+	HasSlot       bool
+	RetainedBytes int64
+}
+
+// poolRow is one shard's pool in its table.
+type poolRow struct {
+	Pool
+	Mark mark
+}
+
+// find returns the first element of list that matches, or the zero T.
+func find[T any](list []T, match func(T) bool) (found T, ok bool) {
+	if i := slices.IndexFunc(list, match); i >= 0 {
+		return list[i], true
+	}
+	return found, false
+}
+
+// addTo puts the readings into the rows of v.
+func (r readings) addTo(v *view) {
+	for i := range v.Caches {
+		r.addToCache(&v.Caches[i])
+	}
+	for i := range v.Shards {
+		r.addToShard(&v.Shards[i])
+	}
+	for i := range v.Members {
+		r.addToMember(&v.Members[i])
+	}
+	for _, p := range r.pools {
+		v.Pools = append(v.Pools, poolRow{p, poolMark(p)})
+	}
+	v.Figures = r.figures
+}
+
+func (r readings) addToCache(row *serverRow) {
+	probe, _ := find(r.probes, func(p ServerProgress) bool { return p.Name == row.Name })
+	row.Marks = stateMarks(r.status, "cache", row.Name, string(row.State), !probe.Well && probe.Fault != "")
+	if usage, ok := find(r.usage, func(u CacheUsage) bool { return u.Name == row.Name }); ok {
+		row.Usage = &usageRow{usage}
+	}
+}
+
+func (r readings) addToShard(row *serverRow) {
+	pool, _ := find(r.pools, func(p Pool) bool { return p.Name == row.Name })
+	row.Marks = stateMarks(r.status, "shard", row.Name, string(row.State), pool.State == "down")
+	f, _ := find(r.invalidation, func(f Following) bool { return f.Name == row.Name })
+	row.Invalidation = invalidationRow{
+		Mark:     invalidationMark(r.status, row.Name, f, row.Marks[0].Level != levelBad),
+		Follower: f.Follower, LagMS: unknown, HasSlot: f.Slot != "", RetainedBytes: f.RetainedBytes,
+	}
+	if f.LagMS != nil {
+		row.Invalidation.LagMS = float64(*f.LagMS)
+	}
+}
+
+func (r readings) addToMember(row *memberRow) {
+	row.Marks = stateMarks(r.status, "sidecar", row.Name, row.State, false)
+	if r.figures == nil {
+		return
+	}
+	if own, ok := find(r.figures.Sidecars, func(s SidecarTraffic) bool { return s.Name == row.Name }); ok {
+		row.Traffic = &own.Traffic
+	}
+}
