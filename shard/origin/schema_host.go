@@ -111,13 +111,17 @@ func (p *pool) warnOfDatabase(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
+// SearchPathComment is the comment on the table ringside.schema_version in a database where ringside has set its role's
+// search_path. Nothing else tells that setting from one that an operator has made.
+const SearchPathComment = "ringside has set the search_path of the role ringside in this database"
+
 // keepSearchPath comes before the first installation. The default search path is "$user", public, so for a role named
 // ringside the new schema would take the place of public, and get the application's next tables. The role is given the
 // path that it had in effect. A path that was chosen, or a schema that the application uses already, is left alone.
-func (p *pool) keepSearchPath(ctx context.Context, tx pgx.Tx) error {
+func (p *pool) keepSearchPath(ctx context.Context, tx pgx.Tx) (set bool, err error) {
 	var due bool
 	var database string
-	err := tx.QueryRow(ctx, `select session_user = 'ringside' and current_user = session_user
+	err = tx.QueryRow(ctx, `select session_user = 'ringside' and current_user = session_user
 	and `+startingPathSQL+` = '"$user", public' and not exists (`+chosenPathsSQL+`)
 	and coalesce(pg_catalog.has_schema_privilege(pg_catalog.to_regnamespace('public'), 'create'), false)
 	and not exists (`+straysSQL+`)
@@ -126,15 +130,15 @@ func (p *pool) keepSearchPath(ctx context.Context, tx pgx.Tx) error {
 			and d.classid <> 'pg_catalog.pg_class'::regclass),
 	pg_catalog.quote_ident(current_database())`).Scan(&due, &database)
 	if err != nil || !due {
-		return err
+		return false, err
 	}
 	statement := `alter role ringside in database ` + database + ` set search_path = public`
 	err = execApart(ctx, tx, statement)
 	if code(err) == codeNotPermitted {
-		return nil // Warnings names the cure
+		return false, nil // Warnings names the cure
 	}
 	if err == nil {
 		p.log.Info("the role's new tables are kept out of the schema ringside", "shard", p.name, "by", statement)
 	}
-	return err
+	return err == nil, err
 }

@@ -92,9 +92,10 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
+	var pathSet bool
 	switch {
 	case version == 0:
-		err = p.keepSearchPath(ctx, tx)
+		pathSet, err = p.keepSearchPath(ctx, tx)
 	case version < baseVersion:
 		err = p.standBack(ctx, tx)
 	default:
@@ -105,6 +106,8 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 	}
 	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return upgrade(ctx, tx, version) })
 	switch {
+	case err == nil && pathSet:
+		_, err = tx.Exec(ctx, `comment on table ringside.schema_version is '`+SearchPathComment+`'`)
 	case code(err) == codeLockNotAvailable:
 		return fmt.Errorf("shard %s: the upgrade to version %d: %w: %w", p.name, schemaVersion, shard.ErrLocked, err)
 	case code(err) == codeNotPermitted && version >= summaryVersion:
