@@ -61,18 +61,26 @@ func onlookers(list string) []Onlooker {
 				idle = time.Duration(seconds) * time.Second
 			}
 		}
-		name, ok := strings.CutPrefix(name, watcherPrefix)
-		if !ok || idle >= watcherIdle {
-			continue
+		if o, ok := ParseWatcher(name); ok && idle < watcherIdle {
+			o.Addr = addr
+			out = append(out, o)
 		}
-		name, unused := strings.CutSuffix(name, "?")
-		process, cluster, named := strings.Cut(name, "@")
-		if !named {
-			cluster = NoID
-		}
-		out = append(out, Onlooker{Process: process, Addr: addr, Cluster: cluster, Uses: !unused, OldOnly: !named})
 	}
 	return out
+}
+
+// ParseWatcher reads the name of a connection; false: it is not a watcher's. The result has no Addr.
+func ParseWatcher(name string) (Onlooker, bool) {
+	name, ok := strings.CutPrefix(name, watcherPrefix)
+	if !ok {
+		return Onlooker{}, false
+	}
+	name, unused := strings.CutSuffix(name, "?")
+	process, cluster, named := strings.Cut(name, "@")
+	if !named {
+		cluster = NoID
+	}
+	return Onlooker{Process: process, Cluster: cluster, Uses: !unused, OldOnly: !named}, true
 }
 
 // Onlookers lists the sidecars that look after a server, except those of other clusters. ctx bounds it.

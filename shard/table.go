@@ -5,6 +5,9 @@ const ownRelations = `'{catalog,cdc,change,driver,fingerprint,forwarding,key_own
 	`override,owner,owner_changed,owner_summary,ownership,part,schema_version,sharded_table,table_change,view,` +
 	`watcher}'::pg_catalog.name[]`
 
+// OwnRelationsSQL is an SQL array of the names of ringside's tables and views in the schema ringside.
+const OwnRelationsSQL = ownRelations
+
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or
 // null if there is none. param is an SQL expression for that text, "name" or "schema.name" without quotes, such as $1.
 //

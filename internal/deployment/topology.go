@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"path/filepath"
 	"time"
 
@@ -18,6 +19,18 @@ const catalogTimeout = 30 * time.Second
 
 // TopologyFile returns the path at which a sidecar keeps its last topology.
 func TopologyFile(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "topology") }
+
+// Scope returns the label by which a starting sidecar recognizes the cache servers' markers that it may take its
+// cluster id from. A cluster with a catalog takes its id from there, and sidecars with different gossip labels never
+// form one cluster.
+func Scope(cfg *config.Config) string {
+	if cfg.Catalog.DSN != "" {
+		return "catalog"
+	}
+	label := fnv.New32a()
+	_, _ = label.Write([]byte(cfg.Gossip.Cluster)) // a hash does not fail
+	return fmt.Sprintf("%08x", label.Sum32())
+}
 
 // Topology returns the topology that a sidecar would start with: the catalog's or, if the configuration has no catalog,
 // the one in data_dir. It is nil if the next start would create one. A catalog that cannot be read is an error; Saved

@@ -2,10 +2,10 @@ package feed
 
 import (
 	"fmt"
-	"hash/fnv"
 	"sync/atomic"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/membership"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -93,17 +93,8 @@ func (id *Identity) set(c Cluster, announce announcer) {
 	}
 }
 
-// Scope returns the label by which a starting sidecar recognizes the cache servers' markers that it may take its
-// cluster id from. A cluster with a catalog takes its id from there, and sidecars with different gossip labels never
-// form one cluster.
-func Scope(cfg *config.Config) string {
-	if cfg.Catalog.DSN != "" {
-		return "catalog"
-	}
-	label := fnv.New32a()
-	_, _ = label.Write([]byte(cfg.Gossip.Cluster)) // a hash does not fail
-	return fmt.Sprintf("%08x", label.Sum32())
-}
+// Scope returns the label of the markers that a starting sidecar may take its cluster id from: see deployment.Scope.
+func Scope(cfg *config.Config) string { return deployment.Scope(cfg) }
 
 // WatcherID returns the cluster id that this sidecar's watcher connections announce to the cache servers.
 func WatcherID(t *topology.Topology) string {
