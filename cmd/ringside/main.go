@@ -25,6 +25,7 @@ type cli struct {
 	Init        initCmd        `cmd:"" group:"start" help:"Look at your Redis and PostgreSQL, change nothing, and print a configuration for them."`
 	Serve       serveCmd       `cmd:"" group:"start" help:"Run a sidecar."`
 	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
+	Uninstall   uninstallCmd   `cmd:"" group:"start" help:"Take out all that ringside has put into databases and cache servers."`
 
 	Status statusCmd `cmd:"" group:"watch" help:"Say which cluster this is and what is wrong with it: exit 0 or 1."`
 	Nodes  nodesCmd  `cmd:"" group:"watch" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
