@@ -43,7 +43,7 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 		return Stranger{}, err
 	}
 	c := ServerConfig{Name: addr, Addr: addr, Username: username, Password: password, TLS: tlsConfig}
-	client := redis.NewClient(s.options(c))
+	client := newClient(s.options(c))
 	defer client.Close()
 	info, err := client.Info(ctx, "server").Result()
 	if err != nil {

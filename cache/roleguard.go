@@ -85,7 +85,7 @@ func (s *Servers) openGuard(ctx context.Context, name string) (*roleGuard, error
 		return nil, err
 	}
 	o.Dialer = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
-	g := &roleGuard{client: redis.NewClient(o), conn: conn}
+	g := &roleGuard{client: newClient(o), conn: conn}
 	if err := g.block(ctx); err != nil {
 		g.close()
 		return nil, err

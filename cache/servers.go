@@ -118,7 +118,7 @@ func (s *Servers) Probe(ctx context.Context, name string) (runID string, err err
 	defer s.release(srv)
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.ConnectTimeout)
 	defer cancel()
-	client := redis.NewClient(s.options(srv.cfg))
+	client := newClient(s.options(srv.cfg))
 	defer client.Close()
 	runID, err = askRunID(ctx, client)
 	if err != nil {
@@ -135,20 +135,20 @@ func (s *Servers) Raw(name string) (*redis.Client, error) {
 		return nil, fmt.Errorf("%w: %s", ErrUnknownServer, name)
 	}
 	defer s.release(srv)
-	return redis.NewClient(s.options(srv.cfg)), nil
+	return newClient(s.options(srv.cfg)), nil
 }
 
 // Open returns a client of the caller's own for bulk work on a server that need not be one of the cluster's. If c names
 // a run_id, every connection reaches that process or fails. One reply may take as long as timeout.
 func (s *Servers) Open(c ServerConfig, timeout time.Duration) *redis.Client {
-	return redis.NewClient(s.bulkOptions(c, timeout))
+	return newClient(s.bulkOptions(c, timeout))
 }
 
 // OpenDatabase is Open for another database of the server than 0.
 func (s *Servers) OpenDatabase(c ServerConfig, db int, timeout time.Duration) *redis.Client {
 	o := s.bulkOptions(c, timeout)
 	o.DB = db
-	return redis.NewClient(o)
+	return newClient(o)
 }
 
 // TrackingChannel is where the connections of OpenTracking get their messages.
@@ -168,7 +168,7 @@ func (s *Servers) OpenTracking(c ServerConfig, timeout time.Duration) *redis.Cli
 		}
 		return cn.Do(ctx, "CLIENT", "TRACKING", "ON", "REDIRECT", id, "BCAST").Err()
 	}
-	return redis.NewClient(o)
+	return newClient(o)
 }
 
 func (s *Servers) bulkOptions(c ServerConfig, timeout time.Duration) *redis.Options {
@@ -209,7 +209,7 @@ func (s *Servers) Checked(name, runID string, connections int, timeout time.Dura
 	o.PoolSize, o.MaxActiveConns = connections, connections
 	o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = timeout, timeout, timeout
 	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error { return s.check(ctx, cn, c) }
-	return redis.NewClient(o), nil
+	return newClient(o), nil
 }
 
 // acquire returns the present server of that name, nil if there is none. Every acquired server must be released.
@@ -296,7 +296,7 @@ func (s *Servers) closeUnused(srv *server) {
 func (s *Servers) open(c ServerConfig) *server {
 	o := s.options(c)
 	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error { return s.check(ctx, cn, c) }
-	client := redis.NewClient(o)
+	client := newClient(o)
 	return &server{cfg: c, client: client, trust: s.trustOf(c.Name), listener: newListener(client, s.cfg.IdleTimeout), gate: gate{min: s.cfg.RetryMin, max: s.cfg.RetryMax}}
 }
 

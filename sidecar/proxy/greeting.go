@@ -156,7 +156,9 @@ func (u *upstream) rename() {
 // shake takes a reply of the handshake.
 func (u *upstream) shake(step int32, frame []byte) error {
 	refused := func(what string) error {
-		return fmt.Errorf("%s refused: %s", what, bytes.TrimRight(frame[1:], "\r\n"))
+		// A server that does not know HELLO or AUTH repeats their arguments, and with them the password.
+		reason, _, _ := bytes.Cut(frame[1:], []byte(", with args beginning with"))
+		return fmt.Errorf("%s refused: %s", what, bytes.TrimRight(reason, "\r\n"))
 	}
 	isError := frame[0] == '-'
 	switch {
