@@ -9,7 +9,9 @@ import (
 
 var (
 	anyCaseScheme = regexp.MustCompile(`^(?i)postgres(ql)?://`)
-	dotNet        = regexp.MustCompile(`^(Password|(?i:host|server|data source|user ?id|username|database|port))\s*=[^'\s;]*;\s*[\w ]+=`)
+	// dotNet matches the first setting of "Host=h;Database=app".
+	dotNet = regexp.MustCompile(
+		`^(Password|(?i:host|server|data source|user ?id|username|database|port))\s*=[^'\s;]*;\s*[\w ]+=`)
 	// knownParameter matches the beginning of a parameter of libpq. What follows may have an @ of its own.
 	knownParameter = regexp.MustCompile(
 		`(?i)[?&] *(user|dbname|host|options|passfile|service\w*|\w*(password|application_name|secret)|ssl\w+|krb\w+|\w*%[\w%]+) *=`)
@@ -41,6 +43,19 @@ func ParseDSN(text string) (DSN, error) {
 		return "", errors.New("has a parameter without =: an & in a password is written as %26")
 	}
 	return DSN(dsn), nil
+}
+
+// ParseSharedDSN is ParseDSN for a connection string that is to stand in the topology, where no password may.
+func ParseSharedDSN(text string) (string, error) {
+	dsn, err := ParseDSN(text)
+	if err != nil {
+		return "", err
+	}
+	if dsn.HasPassword() {
+		return "", errors.New("carries a password, which must not travel: put the shard with its password under shards " +
+			"in every sidecar's file, send each SIGHUP, and then add it here without the password")
+	}
+	return string(dsn), nil
 }
 
 // isFragment reports whether a parameter of a URI is only the rest of the one before it, which has an unescaped &.

@@ -15,7 +15,9 @@ var (
 	passwordLabel = regexp.MustCompile(
 		`(?i)(pass(word\w*|wd)?|pwd|auth|token|secret|scram_\w+_key)\s*=|password["']\s*:|password:\s|\s(-a|--pass)\s`)
 	// hostsAndPorts matches what follows the login of a URL if that is well formed.
-	hostsAndPorts = regexp.MustCompile(`^((\[[^\]]*\]|[\w.%-]*)(:[0-9]*)?,?)*($|[/?])`)
+	hostsAndPorts = regexp.MustCompile(`^((\[[^\]]*\]|[\w.%-]*)(:[0-9]*)?,)*(\[[^\]]*\]|[\w.%-]*)(:[0-9]*)?($|[/?])`)
+	// loginAndPort matches "user:password@host:port" and "user:password@host/database".
+	loginAndPort = regexp.MustCompile(`(?s)^[^/]*:.*@[^@]*(:[0-9]|/)`)
 )
 
 // Redact returns one address, URL or connection string with its passwords masked. The text may be malformed or be meant
@@ -80,7 +82,7 @@ func loginSpan(text string) (from, to int) {
 // what only may be one, such as the key "user:ada@example.com".
 func holdsPassword(text string) bool {
 	from, to := passwordSpan(text)
-	return from < to && (strings.Contains(text, "://") || isSecret(text))
+	return from < to && (strings.Contains(text, "://") || isSecret(text) || loginAndPort.MatchString(text))
 }
 
 // RedactIn returns a message without the passwords of the given addresses, URLs and connection strings, which the
@@ -89,10 +91,10 @@ func RedactIn(message string, texts []string) string {
 	// The longest first: one password may be the beginning of another.
 	texts = slices.SortedFunc(slices.Values(texts), func(a, b string) int { return len(b) - len(a) })
 	for _, text := range texts {
-		from, to := passwordSpan(text)
-		if from == to || !holdsPassword(text) && !loginAndPort.MatchString(text) {
+		if !holdsPassword(text) {
 			continue
 		}
+		from, to := passwordSpan(text)
 		// The characters around the password keep a short one from matching ordinary words.
 		before, after := text[max(from-1, 0):from], text[to:min(to+1, len(text))]
 		plain := before + text[from:to] + after
@@ -102,6 +104,3 @@ func RedactIn(message string, texts []string) string {
 	}
 	return message
 }
-
-// loginAndPort matches "user:password@host:port" and "user:password@host/database".
-var loginAndPort = regexp.MustCompile(`(?s):.*@[^@]*(:[0-9]|/)`)

@@ -39,7 +39,7 @@ func (d *decoder) syntax(text []byte, err error) {
 	line, reason := describeSyntax(err)
 	if at, cause := encodingSlip(text); cause != "" {
 		line, reason = at, cause
-	} else if at, cause := findSlip(text, line); cause != "" {
+	} else if at, cause := findSlip(text, line, reason); cause != "" {
 		line, reason = at, cause
 	}
 	d.faultAt(position{line: line}, "this is not YAML: %s", reason)
@@ -78,7 +78,7 @@ func encodingSlip(text []byte) (line int, cause string) {
 
 // findSlip returns the slip that made the parser fail at a line. That line is often the beginning of the enclosing
 // block, and most matches of a slip are harmless. So a slip counts only if the parser gets further once it is repaired.
-func findSlip(text []byte, failedAt int) (line int, cause string) {
+func findSlip(text []byte, failedAt int, reason string) (line int, cause string) {
 	written := strings.Split(string(text), "\n")
 	for _, s := range slips {
 		lines, repairs := slices.Clone(written), 0
@@ -92,7 +92,7 @@ func findSlip(text []byte, failedAt int) (line int, cause string) {
 			if err == nil {
 				return i + 1, s.cause
 			}
-			if next, _ := describeSyntax(err); next > failedAt {
+			if next, why := describeSyntax(err); next > failedAt || next == failedAt && why != reason {
 				return i + 1, s.cause
 			}
 		}

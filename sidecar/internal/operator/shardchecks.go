@@ -35,12 +35,12 @@ func checkNewShard(want admin.NewShard) error {
 
 // checkSharedDSN checks a connection string that is to stand in the topology. key is its name in the configuration.
 func checkSharedDSN(key, dsn string) error {
-	if err := config.CheckDSN(dsn); err != nil {
+	parsed, err := config.ParseSharedDSN(dsn)
+	if err != nil {
 		return badChange("%s %v", key, err)
 	}
-	if config.DSN(dsn).HasPassword() {
-		return badChange("%[1]s carries a password, which must not travel: "+
-			"give each sidecar the whole %[1]s under shards: in its configuration, and leave the password out here", key)
+	if parsed != dsn { // the request's own text is stored
+		return badChange("%s must be written as %q", key, parsed)
 	}
 	return nil
 }
