@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
 
@@ -29,8 +31,8 @@ Example: ringside cache add c4 10.0.0.4:6379 --wait`
 }
 
 type cacheAddCmd struct {
-	Name      string      `arg:"" help:"Its name, which places it on the ring for good."`
-	Addr      string      `arg:"" help:"host:port, as all sidecars reach it."`
+	Name      string      `arg:"" type:"name" help:"Its name, which places it on the ring for good."`
+	Addr      string      `arg:"" help:"host, host:port or a redis:// URL, as all sidecars reach it."`
 	Weight    int64       `default:"1" placeholder:"1" help:"Its share of the ring is weight / sum of all weights (default: 1)."`
 	Flush     bool        `xor:"keys" help:"Add it although it holds keys. They are deleted."`
 	Adopt     bool        `xor:"keys" help:"Add it with the keys that it holds, and with weight 0, for ringside cache adopt."`
@@ -39,24 +41,24 @@ type cacheAddCmd struct {
 }
 
 type cacheDrainCmd struct {
-	Name   string      `arg:"" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"Its name."`
 	Change changeFlags `embed:""`
 }
 
 type cacheWeightCmd struct {
-	Name   string      `arg:"" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"Its name."`
 	Weight int64       `arg:"" help:"Its new weight."`
 	Change changeFlags `embed:""`
 }
 
 type cacheSetCmd struct {
-	Name      string      `arg:"" help:"Its name."`
+	Name      string      `arg:"" type:"name" help:"Its name."`
 	PlainKeys string      `required:"" enum:"auto,keep,disposable" placeholder:"MODE" help:"keep: they give errors while it is away, and it is never emptied. disposable: the others take over. Or auto."`
 	Change    changeFlags `embed:""`
 }
 
 type cacheClaimCmd struct {
-	Name   string      `arg:"" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"Its name."`
 	Change changeFlags `embed:""`
 }
 
@@ -65,22 +67,32 @@ type cacheCancelCmd struct {
 }
 
 type cacheRemoveCmd struct {
-	Name     string      `arg:"" help:"Its name."`
+	Name     string      `arg:"" type:"name" help:"Its name."`
 	LoseKeys bool        `help:"Forget it although it is away with plain keys or whole databases. They are given up; nothing on it is deleted."`
 	Change   changeFlags `embed:""`
 }
 
 // Run adds the server.
 func (c *cacheAddCmd) Run(ctx context.Context, env *environment) error {
-	if c.PlainKeys != "" && !topology.Mode(c.PlainKeys).Valid() {
+	mode := strings.ToLower(c.PlainKeys)
+	if mode != "" && !topology.Mode(mode).Valid() {
 		return misusef("--plain-keys is %q: it must be auto, keep or disposable", c.PlainKeys)
+	}
+	server, err := config.ParseCacheAddress(c.Addr)
+	if err != nil {
+		return fmt.Errorf("addr %w", err)
+	}
+	if server.Username != "" || server.Password != "" || server.TLS != nil {
+		printWarning(env, fmt.Sprintf("only %s is passed on: each sidecar takes credentials and TLS from its own file. "+
+			"Unless default_cache has them, first add the URL under caches in every file, with name: %s, and send SIGHUP",
+			server.Addr, config.Redact(c.Name)))
 	}
 	if c.Adopt && c.Weight == 1 { // the default; the sidecar refuses any other weight
 		c.Weight = 0
 	}
 	return c.Change.run(ctx, env, admin.Change{
-		Verb: admin.AddCache, Name: c.Name, Addr: c.Addr, Weight: c.Weight,
-		Flush: c.Flush, Adopt: c.Adopt, PlainKeys: c.PlainKeys,
+		Verb: admin.AddCache, Name: c.Name, Addr: server.Addr, Weight: c.Weight,
+		Flush: c.Flush, Adopt: c.Adopt, PlainKeys: mode,
 	})
 }
 

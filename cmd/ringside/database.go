@@ -35,7 +35,7 @@ type databaseListCmd struct {
 
 type databaseMoveCmd struct {
 	Number int           `arg:"" help:"The database, from 0 to 15."`
-	To     string        `required:"" placeholder:"SERVER" help:"The name of the cache server."`
+	To     string        `required:"" type:"name" placeholder:"SERVER" help:"The name of the cache server."`
 	Flags  databaseFlags `embed:""`
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 type flushCmd struct {
-	Keyspace string     `arg:"" help:"The keyspace, by its name in the configuration."`
+	Keyspace string     `arg:"" type:"name" help:"The keyspace, by its name in the configuration."`
 	Admin    adminFlags `embed:""`
 	JSON     bool       `name:"json" help:"Print the answer as JSON."`
 }

@@ -82,10 +82,10 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout,
 	case errors.As(err, &helped):
 		return int(helped)
 	case err != nil:
-		fmt.Fprintf(stderr, "ringside: %v\nringside: try %s --help\n", err, asFarAs(err))
+		fmt.Fprintf(stderr, "ringside: %v\nringside: try %s --help\n", withoutPasswords(err, args), asFarAs(err))
 		return exitUsage
 	}
-	if err := command.Run(ctx, env); err != nil {
+	if err := withoutPasswords(command.Run(ctx, env), args); err != nil {
 		if command.wantsJSON() && !printed.any {
 			_ = json.NewEncoder(stdout).Encode(map[string]string{"error": err.Error()}) // as the sidecars say it; stderr has it too
 		}
@@ -149,6 +149,7 @@ func parseArgs(args []string, env *environment) (_ command, err error) {
 		kong.Exit(func(code int) { panic(helpPrinted(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true}),
 		kong.PostBuild(addExamples),
+		valueMappers(),
 	)
 	if err != nil {
 		panic("the subcommands are declared wrongly: " + err.Error())

@@ -207,9 +207,9 @@ func TestCheckConfig(t *testing.T) {
 	if got.code != 0 || got.stderr != "" || !strings.HasPrefix(got.stdout, "name: a1\ndata_dir: /d\nredis:\n") || strings.Contains(got.stdout, "hunter2") {
 		t.Errorf("got %v", got)
 	}
-	write("nam: a1\ncaches: [{ name: c1, addr: x }]\n")
+	write("nam: a1\ncaches: [{ name: c1, addr: x:y }]\n")
 	ringside(t, nil, "check-config", path).want(t, 1, "", fmt.Sprintf(`%[1]s:1:1: unknown key "nam" (did you mean "name"?)
-%[1]s:2:28: caches[0].addr is "x": it must be host:port, such as 10.0.0.1:6379
+%[1]s:2:28: caches[0].addr is "x:y": a port is a number from 1 to 65535
 `, path))
 	ringside(t, nil, "check-config", path+"x").want(t, 1, "",
 		fmt.Sprintf("ringside: configuration: open %sx: no such file or directory\n", path))

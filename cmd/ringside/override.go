@@ -25,7 +25,7 @@ Example: ringside override set acme s3 --dry-run; ringside override set acme s3 
 
 type overrideSetCmd struct {
 	ShardKey string      `arg:"" help:"The shard key."`
-	Shard    string      `arg:"" help:"The shard that is to have its rows."`
+	Shard    string      `arg:"" type:"name" help:"The shard that is to have its rows."`
 	DryRun   bool        `help:"Show what would be moved, and what speaks against it; change nothing."`
 	Change   changeFlags `embed:""`
 }

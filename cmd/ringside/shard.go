@@ -8,6 +8,7 @@ import (
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
 )
 
 type shardCmd struct {
@@ -26,8 +27,8 @@ Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --wait; ringside
 }
 
 type shardAddCmd struct {
-	Name           string      `arg:"" help:"Its name, for good."`
-	DSN            string      `arg:"" help:"Its connection string, without a password: that belongs into the configuration of each sidecar."`
+	Name           string      `arg:"" type:"name" help:"Its name, for good."`
+	DSN            string      `arg:"" help:"Its connection string, without a password: put that under shards in each sidecar's file, and send SIGHUP first."`
 	Weight         int64       `default:"1" placeholder:"1" help:"Its share of the rows is weight / sum of all weights, once they have moved (default: 1)."`
 	MaxConnections int64       `default:"64" placeholder:"64" help:"How many connections all sidecars together may open to it (default: 64)."`
 	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"The server itself, without a password, where DSN names a transaction pooler."`
@@ -36,8 +37,16 @@ type shardAddCmd struct {
 
 // Run adds the shard. With --wait it returns when the shard has been set up.
 func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
-	shard := admin.NewShard{
-		Name: c.Name, DSN: c.DSN, DirectDSN: c.DirectDSN, Weight: c.Weight, MaxConnections: c.MaxConnections,
+	// The sidecar checks the same, but a password must not be sent to it.
+	dsn, err := config.ParseSharedDSN(c.DSN)
+	if err != nil {
+		return fmt.Errorf("dsn %w", err)
+	}
+	shard := admin.NewShard{Name: c.Name, DSN: dsn, Weight: c.Weight, MaxConnections: c.MaxConnections}
+	if c.DirectDSN != "" {
+		if shard.DirectDSN, err = config.ParseSharedDSN(c.DirectDSN); err != nil {
+			return fmt.Errorf("direct_dsn %w", err)
+		}
 	}
 	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
 		return client.AddShard(ctx, shard)
@@ -45,7 +54,7 @@ func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type shardWeightCmd struct {
-	Name   string      `arg:"" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"Its name."`
 	Weight int64       `arg:"" help:"Its new weight."`
 	Change changeFlags `embed:""`
 }
@@ -58,7 +67,7 @@ func (c *shardWeightCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type shardSetCmd struct {
-	Name           string      `arg:"" help:"Its name."`
+	Name           string      `arg:"" type:"name" help:"Its name."`
 	MaxConnections int64       `required:"" placeholder:"N" help:"Its new budget, for all sidecars together."`
 	Change         changeFlags `embed:""`
 }
@@ -75,7 +84,7 @@ func (c *shardSetCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type shardRemoveCmd struct {
-	Name  string     `arg:"" help:"Its name."`
+	Name  string     `arg:"" type:"name" help:"Its name."`
 	Admin adminFlags `embed:""`
 	JSON  bool       `name:"json" help:"Print the answer as JSON."`
 }
