@@ -46,13 +46,15 @@ type database struct {
 
 // parseDatabase reads the value of --postgres.
 func (d *draft) parseDatabase(flag string) error {
-	dsn, name, err := d.fromEnvironment("--postgres", flag)
+	text, name, err := d.fromEnvironment("--postgres", flag)
 	if err != nil {
 		return err
 	}
-	if err := config.CheckDSN(dsn); err != nil {
+	parsed, err := config.ParseDSN(text)
+	if err != nil {
 		return inputErrorf("--postgres %w", err)
 	}
+	dsn := string(parsed)
 	hasPassword := func(dsn string) bool { return config.DSN(dsn).HasPassword() || config.Redact(dsn) != dsn }
 	d.database = &database{dsn: dsn}
 	switch before, password, after := splitPassword(dsn); {
@@ -234,7 +236,7 @@ func (d *draft) warnOfTables(use prefixUse) {
 	db := d.database
 	if db.unfollowed != "" {
 		d.warnf("changes that other programs make cannot be followed, so a cached row may be as old as its ttl (%s): %s. "+
-			"Then run init again", shortTTL, db.unfollowed)
+			"Then remove `invalidation: off`", shortTTL, db.unfollowed)
 	}
 	for _, t := range db.tables {
 		if t.collision != "" {
