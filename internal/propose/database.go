@@ -132,7 +132,8 @@ func explainConnect(dsn string, err error) error {
 	} else if network, ok := errors.AsType[*net.OpError](err); ok {
 		err = network.Err
 	} else {
-		err, cure = errors.New(strings.Join(strings.Fields(err.Error()), " ")), "--postgres must lead to a primary"
+		err = errors.New(strings.Join(strings.Fields(err.Error()), " "))
+		cure = "--postgres must lead to a PostgreSQL primary"
 	}
 	return fmt.Errorf("PostgreSQL at %s cannot be used (%w): %s", config.Redact(dsn), err, cure)
 }

@@ -45,6 +45,7 @@ type draft struct {
 	getenv func(string) string
 
 	servers  []server
+	common   login     // of all servers, and of those that are added later; zero if they differ
 	database *database // nil: plain keys only
 	pool     *pool     // nil: not from twemproxy
 
@@ -70,7 +71,7 @@ func (d *draft) refer(v variable) {
 // flagNames turns the keys in a fault of the rendered text into the flags and variables that gave their values.
 var flagNames = strings.NewReplacer(
 	"redis.listen", "--listen", "admin.listen", "--admin", "gossip.listen", "--gossip", "gossip.join", "--join",
-	"data_dir", "--data-dir", "name is", "--name is", "admin.token", tokenVariable, "gossip.keys[0]", gossipKeyVariable,
+	"data_dir", "--data-dir", "admin.token", tokenVariable, "gossip.keys[0]", gossipKeyVariable,
 )
 
 // load returns the configuration that the draft comes to once its variables are set.
@@ -86,7 +87,11 @@ func (d *draft) load() (*config.Config, error) {
 		return d.variables[i].value
 	})
 	if faults, ok := errors.AsType[config.Errors](err); ok {
-		return nil, InputError{errors.New(flagNames.Replace(faults[0].Msg))}
+		message := flagNames.Replace(faults[0].Msg)
+		if strings.HasPrefix(message, "name ") {
+			message = "--" + message
+		}
+		return nil, InputError{errors.New(message)}
 	}
 	return cfg, err
 }

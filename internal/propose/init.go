@@ -50,7 +50,6 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	if err := cmp.Or(d.surveyServers(ctx, dep)...); err != nil {
 		return nil, err
 	}
-	d.warnOfDatabases()
 	if d.pool != nil {
 		if err := d.warnOfPool(); err != nil {
 			return nil, err
@@ -61,9 +60,9 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 			return nil, err
 		}
 	}
-	nameServers(d.servers, func(s server) string { return cmp.Or(s.marker.Server, s.Name) })
-	d.whole = len(d.servers) == 1
+	d.placeKeys()
 	d.keep = d.whole || d.hasKeys()
+	d.warnOfDatabases()
 	d.warnOfServers()
 	if _, err := d.load(); err != nil {
 		return nil, err
@@ -85,7 +84,7 @@ func (d *draft) parseSources(from Sources) (err error) {
 	case from.Pool != "":
 		return inputErrorf("--pool names a pool of twemproxy: add --from-twemproxy FILE")
 	case len(d.Redis) == 0:
-		return inputErrorf("name the Redis servers with --redis URL, or take them from twemproxy with --from-twemproxy FILE")
+		return inputErrorf("name the Redis servers with --redis URL, or with --from-twemproxy FILE")
 	default:
 		err = d.parseServers()
 	}
@@ -157,21 +156,13 @@ func (d *draft) warnOfServers() {
 			d.warnf("the Redis server at %s is limited: %s", s.Addr, lacks)
 		}
 		if d.isForeign(s) {
-			d.warnf("the Redis server at %s has the marker of another ringside cluster, such as an earlier `serve --redis`, "+
-				"and is not used until you claim it. Stop that cluster's sidecars first", s.Addr)
+			d.warnf("the Redis server at %s has the marker of another ringside cluster, such as an earlier "+
+				"`serve --redis`, and is not used until you claim it. Stop that cluster's sidecars first", s.Addr)
 		}
 	}
-}
-
-// catalogScope is the Scope in the markers of a cluster that has a catalog.
-const catalogScope = "catalog"
-
-// isForeign reports whether the server's marker is of a cluster that a sidecar with this draft would not join.
-func (d *draft) isForeign(s server) bool {
-	if d.database == nil {
-		return s.marker.Scope == catalogScope
+	if d.hadOtherRing() {
+		d.warnf("%s. If that cluster runs, use its file. If not, run `ringside cache adopt` after the start", otherRing)
 	}
-	return s.marker.Cluster != "" && s.marker.Cluster != d.database.cluster
 }
 
 func (d *draft) summary() string {
@@ -182,7 +173,8 @@ func (d *draft) summary() string {
 	text := fmt.Sprintf("Found %s with %s", count(len(d.servers), "Redis server"), count(keys, "key"))
 	if db := d.database; db != nil {
 		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
-		text += fmt.Sprintf(", and %s, %d of them with a keyspace", count(len(db.tables)+db.unexamined, "table"), len(enabled))
+		text += fmt.Sprintf(", and %s, %d of them with a keyspace",
+			count(len(db.tables)+db.unexamined, "table"), len(enabled))
 	}
 	return text + ". Nothing was changed."
 }
@@ -199,16 +191,17 @@ func (d *draft) steps() []Step {
 	if d.Admin != config.Default().Admin.Listen {
 		admin = " --admin " + d.Admin
 	}
-	if (d.needsAdoption() || slices.ContainsFunc(d.servers, d.isForeign)) && d.getenv(tokenVariable) == "" {
+	adopt := d.needsAdoption() || d.hadOtherRing()
+	if (adopt || slices.ContainsFunc(d.servers, d.isForeign)) && d.getenv(tokenVariable) == "" {
 		add("export "+tokenVariable+"=$(openssl rand -hex 16)", "and uncomment admin.token in the file")
 	}
-	if d.database != nil {
+	if d.database != nil && slices.ContainsFunc(d.database.tables, table.enabled) {
 		add("", "Read the keyspaces in the file: SET of such a key writes a row, and DEL deletes it.")
 	}
 	add("ringside doctor -c ringside.yaml", "what will be installed, and what is missing")
 	if d.pool != nil {
 		add("", "Stop the application's traffic, then twemproxy.")
-	} else if d.needsAdoption() {
+	} else if adopt {
 		add("", "Stop the application's traffic.")
 	}
 	add("ringside serve -c ringside.yaml", "keeps running")
@@ -217,11 +210,11 @@ func (d *draft) steps() []Step {
 			add("ringside cache claim "+s.Name+admin, "keeps its keys")
 		}
 	}
-	if d.needsAdoption() {
+	if adopt {
 		add("ringside cache adopt"+admin, "the keys lie by another hash: this carries each to its owner")
 	}
 	add("ringside status"+admin, "")
-	if host, port, err := net.SplitHostPort(d.Listen); err == nil && d.password == "" && host != "unix" {
+	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && d.password == "" && host != "unix" {
 		if key := d.database.exampleKey(); key != "" {
 			add(fmt.Sprintf("redis-cli -h %s -p %s GET %s", host, port, key), "a row, if the table has that one")
 		}

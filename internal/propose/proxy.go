@@ -30,13 +30,9 @@ func Proxy(ctx context.Context, o Options, getenv func(string) string) (*config.
 		return nil, nil, err
 	}
 	stored, _ := dep.Saved() // the sidecar warns of a file that it cannot read, and starts without it
-	if stored != nil && !slices.Equal(addressesIn(stored), d.addresses()) {
-		return nil, nil, fmt.Errorf("the last start left a cluster of other servers, which own its keys: start with "+
-			"--redis %s, and change the servers with `ringside cache add` and `cache remove`. To forget that cluster, delete %s",
-			strings.Join(addressesIn(stored), " --redis "), deployment.TopologyFile(dep.Config))
-	}
 	errs := d.surveyServers(ctx, dep)
-	if stored != nil && cmp.Or(errs...) == nil && !slices.ContainsFunc(d.servers, isMarked) {
+	if stored != nil && cmp.Or(errs...) == nil && !slices.ContainsFunc(d.servers, isMarked) &&
+		slices.Equal(addressesIn(stored), d.addresses()) {
 		// The servers were replaced or uninstalled. By the stored topology, the sidecar would refuse those that have keys.
 		if err := os.Remove(deployment.TopologyFile(dep.Config)); err != nil {
 			return nil, nil, err
@@ -56,8 +52,6 @@ func Proxy(ctx context.Context, o Options, getenv func(string) string) (*config.
 	return cfg, d.warnings, err
 }
 
-func isMarked(s server) bool { return s.marker.Epoch > 0 }
-
 // parseProxy fills the draft with all that needs no server.
 func (d *draft) parseProxy() (err error) {
 	if err := d.parseServers(); err != nil {
@@ -70,8 +64,8 @@ func (d *draft) parseProxy() (err error) {
 		return err
 	}
 	if d.exposed() && d.getenv(passwordVariable) == "" {
-		return inputErrorf("--listen %s can be reached from other machines: set %s to the password that clients must send, "+
-			"or listen on 127.0.0.1", d.Listen, passwordVariable)
+		return inputErrorf("--listen %s can be reached from other machines: set %s to the password that clients "+
+			"must send, or listen on 127.0.0.1", d.Listen, passwordVariable)
 	}
 	if d.DataDir == "" {
 		cfg, err := d.load()
@@ -91,16 +85,16 @@ var notInFileName = regexp.MustCompile(`[^\w.]`)
 // that of a cluster with one of the given servers if there is one, since `cache add` and `cache remove` may have changed
 // the cluster since its directory was named.
 func (d *draft) chooseDataDir(parent string) string {
-	given, chosen := d.addresses(), ""
+	chosen := ""
 	entries, _ := os.ReadDir(parent) // none before the first start
 	for _, entry := range entries {
 		dir := filepath.Join(parent, entry.Name())
 		t, _ := topology.LoadFile(deployment.TopologyFile(&config.Config{DataDir: dir}))
 		switch {
 		case t == nil || t.Undecided():
-		case slices.Equal(addressesIn(t), given):
+		case slices.Equal(addressesIn(t), d.addresses()):
 			return dir
-		case slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return slices.Contains(given, c.Addr) }):
+		case d.sharesServer(t):
 			chosen = dir
 		}
 	}
@@ -122,26 +116,46 @@ func (d *draft) begin(errs []error) error {
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
+	d.placeKeys()
+	d.keep = d.whole // of several servers, auto keeps those that come with keys
 	if i := slices.IndexFunc(d.servers, d.isForeign); i >= 0 {
-		return fmt.Errorf("the Redis server at %s belongs to a ringside cluster with a database: serve it with that "+
+		return fmt.Errorf("the Redis server at %s belongs to another ringside cluster: leave it out, serve it with that "+
 			"cluster's file, or release it with `ringside uninstall -c FILE`", d.servers[i].Addr)
 	}
-	// The names place the keys, so they must be those that other proxies of these servers use, in whatever order.
-	nameServers(d.servers, func(s server) string { return s.marker.Server })
-	d.whole = len(d.servers) == 1
-	d.keep = d.whole // of several servers, auto keeps those that come with keys
+	if d.hadOtherRing() && len(d.Join) == 0 { // a sidecar that it joins would tell it that ring
+		return errors.New(otherRing + ". Start as before, or --join a sidecar of that cluster. If that cluster is gone, " +
+			"start from the file that `ringside init` proposes")
+	}
 	return nil
 }
 
-// resume makes the draft agree with the stored topology, which has the same servers. errs are those of the survey.
+// resume makes the draft agree with the stored topology. errs are those of the survey.
 func (d *draft) resume(stored *topology.Topology, errs []error) error {
-	for i := range d.servers {
-		if errors.Is(errs[i], errLogin) {
-			return errs[i]
-		}
-		s := &d.servers[i]
-		c := stored.Caches[slices.IndexFunc(stored.Caches, func(c topology.Cache) bool { return c.Addr == s.Addr })]
-		s.Name, s.Weight = c.Name, int(c.Weight)
+	flags := "--redis " + strings.Join(addressesIn(stored), " --redis ")
+	switch {
+	case slices.Equal(addressesIn(stored), d.addresses()):
+	case filepath.Base(d.DataDir) == d.digest() && d.sharesServer(stored):
+		// These flags have founded the cluster. A supervisor repeats them after `cache add`, and that start must succeed.
+		d.warnf("the cluster's servers were changed since its first start, and are served as they are: write %s", flags)
+	default:
+		return fmt.Errorf("the topology in %s has other servers, which own its keys: start with %s and use `ringside "+
+			"cache add` and `cache remove`, or give another --data-dir for another cluster", d.DataDir, flags)
 	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, errLogin) }); i >= 0 {
+		return errs[i]
+	}
+	servers := make([]server, len(stored.Caches))
+	for i, c := range stored.Caches {
+		if given := slices.IndexFunc(d.servers, func(s server) bool { return s.Addr == c.Addr }); given >= 0 {
+			servers[i] = d.servers[given]
+		}
+		servers[i].Name, servers[i].Addr, servers[i].Weight = c.Name, c.Addr, int(c.Weight)
+	}
+	d.servers = servers
 	return nil
+}
+
+// sharesServer reports whether t has one of the draft's servers.
+func (d *draft) sharesServer(t *topology.Topology) bool {
+	return slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return slices.Contains(d.addresses(), c.Addr) })
 }

@@ -154,15 +154,14 @@ func (d *draft) renderServers(p *page) {
 		if s.Weight != 1 {
 			p.linef("    weight: %d", s.Weight)
 		}
-		if s.Username != "" {
-			p.linef("    username: %s", quote(s.Username))
+		if d.common == (login{}) {
+			s.login().render(p, "    ")
 		}
-		if s.variable != "" {
-			p.linef("    password: %s", reference(s.variable))
-		}
-		if s.TLS != nil {
-			p.linef("    tls: {}")
-		}
+	}
+	if d.common != (login{}) {
+		p.section("For these servers, and for those that are added later.")
+		p.linef("default_cache:")
+		d.common.render(p, "  ")
 	}
 	if d.keep {
 		p.section("ringside never empties these servers. While one is away, its keys give an error rather than a miss.")
@@ -174,6 +173,18 @@ func (d *draft) renderServers(p *page) {
 	} else if len(d.servers) > 1 {
 		p.section("Database 0 is spread over the servers: keys that are used together in a transaction or a script need " +
 			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/WHOLE-DATABASES.md).")
+	}
+}
+
+func (l login) render(p *page, indent string) {
+	if l.username != "" {
+		p.linef("%susername: %s", indent, quote(l.username))
+	}
+	if l.variable != "" {
+		p.linef("%spassword: %s", indent, reference(l.variable))
+	}
+	if l.tls {
+		p.linef("%stls: {}", indent)
 	}
 }
 
@@ -199,7 +210,7 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
 		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
 	p.comment("", "`sharded: false` leaves a table as it is: no index, column or trigger is added.")
-	if slices.ContainsFunc(db.tables, func(t table) bool { return t.enabled() }) {
+	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
 	} else {
 		p.linef("# keyspaces:")

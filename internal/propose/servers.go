@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,6 +18,14 @@ type server struct {
 	variable string // holds its password; empty: it has none
 	found
 }
+
+// login is what the text says of how a server is spoken to.
+type login struct {
+	username, variable string
+	tls                bool
+}
+
+func (s server) login() login { return login{s.Username, s.variable, s.TLS != nil} }
 
 // urlDatabase matches the end of a URL that names a database. A password cannot match, since the host follows it.
 var urlDatabase = regexp.MustCompile(`(?:/|/?\?db=)([0-9]{1,9})$`)
@@ -63,7 +72,8 @@ func parseServer(text string) (s server, err error) {
 func (d *draft) prepareServers() error {
 	for i, s := range d.servers {
 		if slices.ContainsFunc(d.servers[:i], func(earlier server) bool { return earlier.Addr == s.Addr }) {
-			return inputErrorf("the server %s is given twice: name each server once, whichever of its databases you use", s.Addr)
+			return inputErrorf("the server %s is given twice: name each server once, whichever of its databases you use",
+				s.Addr)
 		}
 	}
 	nameServers(d.servers, func(s server) string { return s.Name })
@@ -86,6 +96,9 @@ func (d *draft) prepareServers() error {
 			s.variable = cachePasswordVariable + "_" + strconv.Itoa(i+1)
 		}
 		d.refer(variable{s.variable, string(s.Password), "the password of Redis at " + s.Addr})
+	}
+	if !slices.ContainsFunc(d.servers, func(s server) bool { return s.login() != d.servers[0].login() }) {
+		d.common = d.servers[0].login()
 	}
 	return nil
 }
@@ -142,7 +155,15 @@ func (d *draft) clientURL() string {
 	if path, ok := strings.CutPrefix(d.Listen, "unix:"); ok {
 		return "unix://" + path
 	}
-	return "redis://" + d.Listen
+	return "redis://" + d.clientAddr()
+}
+
+// clientAddr is Listen as a client on this machine dials it.
+func (d *draft) clientAddr() string {
+	if addr, err := netip.ParseAddrPort(d.Listen); err == nil && addr.Addr().IsUnspecified() {
+		return freeLoopback(int(addr.Port()), nil)
+	}
+	return d.Listen
 }
 
 // hasKeys reports whether a server holds keys in any database.
@@ -153,7 +174,7 @@ func (d *draft) hasKeys() bool {
 // needsAdoption reports whether keys that will be in the spread database lie by another hash than ringside's.
 func (d *draft) needsAdoption() bool {
 	return len(d.servers) > 1 && slices.ContainsFunc(d.servers, func(s server) bool {
-		return s.keys[d.spreadDatabase()] > 0 && s.marker.Epoch == 0
+		return s.keys[d.spreadDatabase()] > 0 && !isMarked(s)
 	})
 }
 

@@ -116,11 +116,14 @@ func (s *server) explain(err error) error {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "NOAUTH"):
-		return fmt.Errorf("%w: it wants a password. Write redis://:PASSWORD@%s, or set %s", errLogin, s.Addr, cachePasswordVariable)
+		return fmt.Errorf("%w: it wants a password. Write redis://:PASSWORD@%s, or set %s",
+			errLogin, s.Addr, cachePasswordVariable)
 	case strings.Contains(text, "WRONGPASS"):
 		return fmt.Errorf("%w: the user or the password is wrong", errLogin)
 	case strings.Contains(text, "without any password configured"):
 		return fmt.Errorf("%w: it has no password, so give none", errLogin)
+	case strings.Contains(text, "ringside's own"):
+		return errors.New("is a ringside sidecar: give the Redis servers behind it")
 	case cache.IsMissing(err):
 		// The reply is left out: Redis repeats the arguments of a command that it does not know, also those of AUTH.
 		return errors.New("refuses INFO, GET or SCAN: allow them (docs/SERVERS.md has the ACL)")
@@ -131,7 +134,8 @@ func (s *server) explain(err error) error {
 	case s.TLS != nil && !cache.Answered(err):
 		return fmt.Errorf("does not answer over TLS (%w): if it has none, write redis:// for rediss://", err)
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return errors.New("closes the connection: write rediss:// if it wants TLS; if it is a proxy, give the servers behind it")
+		return errors.New("closes the connection: write rediss:// if it wants TLS; " +
+			"if it is a proxy, give the servers behind it")
 	}
 	return fmt.Errorf("does not answer as expected: %w", err)
 }

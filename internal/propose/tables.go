@@ -37,7 +37,7 @@ type table struct {
 	disabled, collision string
 }
 
-func (t *table) enabled() bool { return t.unfit == "" && t.disabled == "" && t.collision == "" }
+func (t table) enabled() bool { return t.unfit == "" && t.disabled == "" && t.collision == "" }
 
 // nameTables gives each table a keyspace name of its own, and a prefix that no other one begins with.
 func nameTables(tables []table) {
@@ -59,7 +59,7 @@ func nameTables(tables []table) {
 	}
 }
 
-func (t *table) pattern() string {
+func (t table) pattern() string {
 	fields := make([]string, len(t.fields))
 	for i, f := range t.fields {
 		if fields[i] = "{" + f.Name + ":" + f.Type.String() + "}"; f.Type == keyspace.Text {
@@ -70,7 +70,7 @@ func (t *table) pattern() string {
 }
 
 // compile returns the table's keyspace, or nil if the name of the table or of a field cannot stand in one.
-func (t *table) compile() *keyspace.Keyspace {
+func (t table) compile() *keyspace.Keyspace {
 	ks, err := keyspace.Compile(keyspace.Spec{
 		Name: t.name, Pattern: t.pattern(), Table: t.table, TTL: time.Minute, Home: true,
 	})

@@ -43,7 +43,7 @@ func parsePool(text []byte, name string) (*pool, error) {
 		if line := yamlLine.FindString(fmt.Sprint(err)); line != "" {
 			where = " (" + line + ")"
 		}
-		return nil, fmt.Errorf("it is not a configuration of twemproxy, which is YAML with settings under each pool's name%s", where)
+		return nil, fmt.Errorf("it is not a configuration of twemproxy, which is YAML with a mapping of pools%s", where)
 	}
 	var names, forRedis []string
 	for n, settings := range file {
@@ -63,7 +63,7 @@ func parsePool(text []byte, name string) (*pool, error) {
 		name = append(forRedis, names...)[0]
 	}
 	if !slices.Contains(forRedis, name) {
-		return nil, fmt.Errorf("pool %s is for memcached, since it lacks `redis: true`, and ringside speaks only Redis", name)
+		return nil, fmt.Errorf("pool %s is for memcached (no `redis: true`), and ringside speaks only Redis", name)
 	}
 	p := &pool{name: name}
 	for _, key := range slices.Sorted(maps.Keys(file[name])) {
@@ -161,7 +161,8 @@ func (d *draft) takePool(p *pool) {
 		d.Listen = "unix:" + p.listen
 	case isRemote(p.listen):
 		d.Listen, p.socketMode = freeLoopback(portOf(p.listen), nil), ""
-		d.warnf("twemproxy listens on %s, and the sidecar on loopback: run one beside each application, or give --listen", p.listen)
+		d.warnf("twemproxy listens on %s, and the sidecar on loopback: run one beside each application, "+
+			"or give --listen", p.listen)
 	default:
 		d.Listen, p.socketMode = p.listen, ""
 	}
@@ -176,15 +177,16 @@ func (d *draft) warnOfPool() error {
 		d.warnf("twemproxy shows redis_db %d to its clients as database 0, and ringside does not: the application must "+
 			"select database %[1]d, as in %s/%[1]d", p.database, d.clientURL())
 	case !spread || slices.ContainsFunc(d.servers, func(s server) bool { return s.keys[0] > 0 }):
-		return fmt.Errorf("pool %s has redis_db %d, and ringside needs its keys in database 0: move other keys out of "+
-			"that, stop twemproxy, run SWAPDB 0 %[2]d on each server, and remove redis_db from the file", p.name, p.database)
+		return fmt.Errorf("pool %s has redis_db %d, and ringside needs its keys in database 0: move other keys "+
+			"out of that, stop twemproxy, run SWAPDB 0 %[2]d on each server, and remove redis_db from the file",
+			p.name, p.database)
 	default:
 		d.warnf("redis_db %d has no counterpart, since ringside spreads database 0 only: stop twemproxy, then run "+
 			"SWAPDB 0 %[1]d on each server before the sidecar starts", p.database)
 	}
 	if spread && p.hashTag != "" && p.hashTag != "{}" {
-		d.warnf("hash_tag %q has no counterpart: ringside's tag is always in braces. Keys that share such a tag will be on "+
-			"different servers, and scripts or commands that use them together get CROSSSLOT", p.hashTag)
+		d.warnf("hash_tag %q has no counterpart: ringside's tag is always in braces. Keys that share such a tag "+
+			"will be on different servers, and scripts or commands that use them together get CROSSSLOT", p.hashTag)
 	}
 	if spread && p.ejects {
 		d.warnf("auto_eject_hosts is not taken over: while a server is away, its keys give CACHEDOWN. " +

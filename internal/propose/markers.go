@@ -1,0 +1,69 @@
+package propose
+
+import (
+	"cmp"
+	"slices"
+
+	"ringside/sidecar/topology"
+)
+
+// This file reads the markers that an earlier cluster has left on the servers. It is pure.
+
+// catalogScope is the Scope in the markers of a cluster that has a catalog.
+const catalogScope = "catalog"
+
+// otherRing says what hadOtherRing has found.
+const otherRing = "a ringside cluster has placed the keys of these servers by another ring, so clients would miss some"
+
+func isMarked(s server) bool { return s.marker.Epoch > 0 }
+
+// placeKeys decides what places the plain keys. A server keeps the name in its marker, so that the order in which the
+// servers are given does not matter.
+func (d *draft) placeKeys() {
+	nameServers(d.servers, func(s server) string {
+		if slices.ContainsFunc(d.servers, func(other server) bool { return other.marker.Server == s.Name }) {
+			return s.marker.Server
+		}
+		return cmp.Or(s.marker.Server, s.Name)
+	})
+	d.whole = len(d.servers) == 1
+}
+
+// joinedCluster returns the id of the existing cluster that a sidecar with this draft would join, or "". Without a
+// catalog, the sidecar takes it from the first server by name.
+func (d *draft) joinedCluster() string {
+	if d.database != nil {
+		return d.database.cluster
+	}
+	byName := slices.SortedFunc(slices.Values(d.servers), func(a, b server) int { return cmp.Compare(a.Name, b.Name) })
+	for _, s := range byName {
+		if s.marker.Cluster != "" && s.marker.Scope != catalogScope {
+			return s.marker.Cluster
+		}
+	}
+	return ""
+}
+
+// isForeign reports whether the server's marker is of a cluster that a sidecar with this draft would not join.
+func (d *draft) isForeign(s server) bool {
+	return s.marker.Cluster != "" && s.marker.Cluster != d.joinedCluster()
+}
+
+// hadOtherRing reports whether the cluster that a sidecar without a catalog would join places keys otherwise than the
+// draft does.
+func (d *draft) hadOtherRing() bool {
+	var caches []topology.Cache
+	var markers []topology.Marker
+	var whole []topology.Database
+	for _, s := range d.servers {
+		caches = append(caches, topology.Cache{
+			Name: s.Name, Addr: s.Addr, Weight: uint32(s.Weight), State: topology.Active,
+		})
+		markers = append(markers, s.marker)
+	}
+	if d.whole {
+		whole = []topology.Database{{Number: 0, Server: d.servers[0].Name, Listed: true}}
+	}
+	t, err := topology.FoundWith("", caches, nil, whole, false)
+	return err == nil && d.database == nil && t.OtherRing(topology.Latest(markers, d.joinedCluster()))
+}
