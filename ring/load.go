@@ -135,7 +135,8 @@ func (p *loadPlan) keep(node int) {
 func (p *loadPlan) step() bool {
 	from, to := -1, -1
 	for i := range p.have {
-		if over := p.have[i] - p.want[i]; !p.stuck[i] && (from < 0 || over > p.have[from]-p.want[from]) {
+		if over := p.have[i] - p.want[i]; !p.stuck[i] && over > loadTolerance*p.want[i] &&
+			(from < 0 || over > p.have[from]-p.want[from]) {
 			from = i
 		}
 		if p.want[i] > 0 && (to < 0 || p.want[i]-p.have[i] > p.want[to]-p.have[to]) {
@@ -146,7 +147,7 @@ func (p *loadPlan) step() bool {
 		return false
 	}
 	over, under := p.have[from]-p.want[from], p.want[to]-p.have[to]
-	if from == to || over <= loadTolerance*p.want[from] {
+	if from == to {
 		return false
 	}
 	fits := min(over, under)

@@ -1,7 +1,7 @@
 package shard
 
 // ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
-const ownRelations = `'{catalog,cdc,change,driver,fingerprint,forwarding,key_ownership,move,move_part,outbox,` +
+const ownRelations = `'{balancer,catalog,cdc,change,driver,fingerprint,forwarding,key_ownership,move,move_part,outbox,` +
 	`override,owner,owner_changed,owner_summary,ownership,part,schema_version,sharded_table,table_change,view,` +
 	`watcher}'::pg_catalog.name[]`
 

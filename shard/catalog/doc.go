@@ -17,6 +17,8 @@
 // It also keeps the journal of moves of vnodes between shards: what is to be moved, how far it is, and who drives it, by a lease whose token rises with each
 // new holder. The token is what the shards check; the lease only keeps two from driving at once.
 //
+// Once the balancer has been switched on, it keeps the balancer's switch, lease and memory too.
+//
 // The database may be a shard as well: the table stands in the schema "ringside" beside the shard's own, and is installed under the same
 // advisory lock.
 //

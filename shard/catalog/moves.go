@@ -132,6 +132,18 @@ func setPace(ctx context.Context, tx pgx.Tx, move int64, rate int) error {
 
 // CreatePacedMove is CreateMoveAfter for a move of rate rows a second, which every driver reads as Part.Pace; 0: none.
 func (c *Catalog) CreatePacedMove(ctx context.Context, after int64, rate int, parts []NewPart) (id int64, err error) {
+	return c.createMove(ctx, after, parts, func(ctx context.Context, tx pgx.Tx, move int64) error {
+		if rate <= 0 {
+			return nil
+		}
+		return setPace(ctx, tx, move, rate)
+	})
+}
+
+// createMove calls prepare when the move has its id and no parts yet, and no other move can be created.
+func (c *Catalog) createMove(
+	ctx context.Context, after int64, parts []NewPart, prepare func(ctx context.Context, tx pgx.Tx, move int64) error,
+) (id int64, err error) {
 	if len(parts) == 0 {
 		return 0, errors.New("catalog: a move without parts")
 	}
@@ -143,10 +155,8 @@ func (c *Catalog) CreatePacedMove(ctx context.Context, after int64, rate int, pa
 			if err := tx.QueryRow(ctx, `insert into ringside.move default values returning id`).Scan(&id); err != nil {
 				return err
 			}
-			if rate > 0 {
-				if err := setPace(ctx, tx, id, rate); err != nil {
-					return err
-				}
+			if err := prepare(ctx, tx, id); err != nil {
+				return err
 			}
 			// Compared here: PostgreSQL, which takes arrays for short, would compare each vnode with each.
 			open, err := tx.Query(ctx, `select vnodes from ringside.move_part where state in ('waiting', 'running')`)

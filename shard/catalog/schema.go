@@ -8,8 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"ringside/shard"
 )
 
 const tablesExist = `select to_regclass('ringside.catalog') is not null and exists (
@@ -69,12 +67,6 @@ func (c *Catalog) install(ctx context.Context) error {
 	if _, err := tx.Conn().PgConn().Exec(ctx, createMoves).ReadAll(); err != nil {
 		return fmt.Errorf("creating the tables of moves: %w", err)
 	}
-	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, shard.GrantBackupsSQL)
-		return err
-	})
-	if err != nil { // the catalog works without it
-		c.log.Warn("roles that make backups may not be able to read the schema ringside", "error", err)
-	}
+	c.grantBackups(ctx, tx)
 	return tx.Commit(ctx)
 }

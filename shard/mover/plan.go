@@ -19,6 +19,8 @@ type Request struct {
 	Fixed  []float64 // with Load: what each shard has besides, in the order of Ring.Shards
 	Key    string    // this shard key: to To, by an override; without To its override ends
 	Rate   int       // rows a second, for the whole move; 0: the pace adapts to the load of the shards
+	// Placed, without To, Key and Load, names the vnodes that each shard is to get.
+	Placed map[string][]uint16
 }
 
 const (
@@ -37,7 +39,11 @@ func flows(r Ring, want Request) ([]catalog.NewPart, error) {
 		return []catalog.NewPart{part}, err
 	}
 	target := slices.Clone(r.Owners)
-	if want.To == "" {
+	placed := want.Placed
+	if want.To != "" {
+		placed = map[string][]uint16{want.To: want.Vnodes}
+	}
+	if placed == nil {
 		nodes := make([]ring.Node, len(r.Shards))
 		for i, name := range r.Shards {
 			nodes[i] = ring.Node{Name: name, Weight: r.Weights[i]}
@@ -51,15 +57,16 @@ func flows(r Ring, want Request) ([]catalog.NewPart, error) {
 		if err != nil {
 			return nil, err
 		}
-	} else {
-		to := slices.Index(r.Shards, want.To)
+	}
+	for name, vnodes := range placed {
+		to := slices.Index(r.Shards, name)
 		switch {
 		case to < 0:
-			return nil, fmt.Errorf("there is no shard %s", want.To)
-		case len(want.Vnodes) == 0:
+			return nil, fmt.Errorf("there is no shard %s", name)
+		case len(vnodes) == 0:
 			return nil, errors.New("no vnodes are named")
 		}
-		for _, v := range want.Vnodes {
+		for _, v := range vnodes {
 			target[v] = uint16(to)
 		}
 	}

@@ -21,6 +21,8 @@ type Plan struct {
 	Parts []catalog.NewPart
 	// Refused says why the move would not be begun; empty: nothing speaks against it.
 	Refused []string
+	// Full names the destinations that would exceed their max_size, which is among the reasons of Refused.
+	Full []string
 	// Notes are what an operator should know besides.
 	Notes []string
 	Took  time.Duration // expected
@@ -150,7 +152,7 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 		note, refusal := room(name, what, need, facts[name].size, limit)
 		p.Notes = append(p.Notes, note)
 		if refusal != "" {
-			p.Refused = append(p.Refused, refusal)
+			p.Refused, p.Full = append(p.Refused, refusal), append(p.Full, name)
 		}
 	}
 	slices.Sort(p.Notes)
@@ -296,6 +298,19 @@ func (m *Mover) Start(ctx context.Context, want Request) (id int64, p Plan, err 
 		m.Wake()
 	}
 	return id, p, err
+}
+
+// StartForBalancer writes down a plan that nothing speaks against as the balancer's move. The error is
+// catalog.ErrConflict when the claim no longer holds.
+func (m *Mover) StartForBalancer(ctx context.Context, p Plan, claim catalog.BalancerClaim) (id int64, err error) {
+	journal, err := m.deps.Journal(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if id, err = journal.CreateBalancerMove(ctx, p.after, p.Parts, claim); err == nil {
+		m.Wake()
+	}
+	return id, err
 }
 
 func (m *Mover) facts(
