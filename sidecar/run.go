@@ -46,6 +46,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.caches.Adopter.Run)
 	start(s.follower.Run)
 	start(s.shards.Run)
+	start(s.balancer.Run)
 	start(s.outbox.Run)
 	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })
 	s.starter.AwaitCluster(ctx, t)

@@ -12,6 +12,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/balancer"
 	"ringside/sidecar/internal/bootstrap"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
@@ -52,6 +53,7 @@ type Sidecar struct {
 	proxy    *proxy.Server
 	caches   *operator.Caches
 	shards   *operator.Shards
+	balancer *balancer.Balancer
 	reporter *operator.Reporter
 	admin    *admin.Server
 

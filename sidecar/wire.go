@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -16,6 +17,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/balancer"
 	"ringside/sidecar/internal/bootstrap"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
@@ -31,12 +33,14 @@ import (
 // seams are what tests replace in the wiring.
 type seams struct {
 	timing reconcile.Timing
+	round  time.Duration // of the balancer
 	watch  func(servers *cache.Servers, name string) reconcile.Watcher
 }
 
 func defaultSeams() seams {
 	return seams{
 		timing: reconcile.DefaultTiming(),
+		round:  balancer.Round,
 		watch:  func(servers *cache.Servers, name string) reconcile.Watcher { return servers.Watch(name) },
 	}
 }
@@ -170,6 +174,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.outbox = rows.NewOutbox(backend, s.peers.Rank, reg, log) // a strict sidecar works off the others' writes too
 	s.verifier = rows.NewVerifier(backend, s.servers, cfg.Set(), reg, log)
 	heat := rows.NewHeat(held, proxy.HotHalfLife)
+	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
@@ -194,12 +199,16 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
-		Caches: s.caches, Fleet: s.fleet, Heat: heat, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,
+		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,
 		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 	}, reg, log)
 	if err != nil {
 		return nil, err
 	}
+	s.balancer = balancer.New(balancer.Deps{
+		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
+		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
+	}, reg)
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
@@ -214,7 +223,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
 		Status:  report.Status,
-		Latency: report.Latency, Samples: askSamples,
+		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(),
 		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err

@@ -42,6 +42,7 @@ type cli struct {
 	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, weigh and remove shards, and set their budgets."`
 	Table    tableCmd    `cmd:"" group:"shards" help:"Shard, detach and list tables."`
 	Move     moveCmd     `cmd:"" group:"shards" help:"Move vnodes between shards while everything runs."`
+	Balancer balancerCmd `cmd:"" group:"shards" help:"Move vnodes automatically when a shard stays above its share of the load."`
 	Override overrideCmd `cmd:"" group:"shards" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
 
 	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the format of the cluster."`

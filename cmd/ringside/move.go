@@ -29,8 +29,8 @@ Example: ringside shard weight s1 0; ringside move plan; ringside move start --w
 // whichFlags say what is to be moved, and how fast.
 type whichFlags struct {
 	Vnodes string `placeholder:"A-B" help:"Vnodes to move, with --to."`
-	To     string `placeholder:"NAME" help:"The shard to move them to."`
-	By     string `enum:"vnodes,load" default:"vnodes" placeholder:"load" help:"What the weights divide: vnodes, or the load of the shards as the sidecar that is asked knows it (default: vnodes)."`
+	To     string `type:"name" placeholder:"NAME" help:"The shard to move them to."`
+	By     string `enum:"vnodes,load" default:"vnodes" placeholder:"load" help:"What the weights divide: vnodes, or the load that all sidecars have put on the shards lately (default: vnodes)."`
 	Rate   int64  `placeholder:"ROWS" help:"Rows to copy a second (default: a pace that adapts to the load of the shards)."`
 }
 
@@ -69,6 +69,11 @@ func (c *movePlanCmd) Run(ctx context.Context, env *environment) error {
 	plan, err := client.PlanMove(ctx, c.Which.selection())
 	if err != nil {
 		return err
+	}
+	if c.Which.By == "load" && plan.Value.Vnodes == 0 && plan.Value.Load.Sidecars > 0 && !c.JSON {
+		if _, err := fmt.Fprintln(env.stdout, display.Printable(plan.Value.Load.String())); err != nil {
+			return err
+		}
 	}
 	return showPlan(env, plan, "", c.JSON)
 }
@@ -113,6 +118,9 @@ func printPlan(env *environment, p admin.MovePlan, key string) error {
 	for _, n := range p.Notes {
 		notes.Add(display.OneLine(n))
 	}
+	if p.Load.Sidecars > 0 { // a sidecar of an earlier build knows only its own load, and does not say so
+		notes.Add(p.Load.String())
+	}
 	shards := display.NewTable("SHARD", "WEIGHT", "VNODES", "THEN", "LOAD/S", "THEN")
 	for _, s := range p.Shards {
 		shards.Add(s.Name, s.Weight, s.Vnodes, s.VnodesThen, fmt.Sprintf("%.1f", s.Load), fmt.Sprintf("%.1f", s.LoadThen))
@@ -153,6 +161,9 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 		return err
 	}
 	started, body := answer.Value, answer.JSON
+	if started.Warning != "" {
+		printWarning(env, started.Warning)
+	}
 	if !c.Change.JSON {
 		vnodes, parts := display.Count(started.Vnodes, "vnode"), display.Count(started.Parts, "part")
 		if _, err := fmt.Fprintf(env.stdout, "move %d: %s in %s\n", started.ID, vnodes, parts); err != nil {
@@ -209,7 +220,7 @@ func (c *moveStatusCmd) Run(ctx context.Context, env *environment) error {
 		if p.ShardKey != "" {
 			what = "key " + shownKey(p.ShardKey)
 		}
-		parts.Add(p.Move, p.Part, p.From, p.To, what, state, p.Step, p.Copied, p.Rows, fmt.Sprintf("%.0f", p.Rate), eta, p.Changes, p.Attempts,
+		parts.Add(p.Move, p.Part, p.From, p.To, what, state, p.Activity(), p.Copied, p.Rows, fmt.Sprintf("%.0f", p.Rate), eta, p.Changes, p.Attempts,
 			fmt.Sprintf("%.0f ms", p.Blocked), seconds(p.Seconds), display.OneLine(p.Why))
 	}
 	return display.WriteTables(env.stdout, parts)

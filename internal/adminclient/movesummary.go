@@ -42,7 +42,7 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 			}
 		case "running":
 			rate += p.Rate
-			text := fmt.Sprintf("%s to %s: %s", p.From, p.To, p.Step)
+			text := fmt.Sprintf("%s to %s: %s", p.From, p.To, p.Activity())
 			if p.Why != "" {
 				text += " (" + p.Why + ")"
 			}

@@ -63,6 +63,8 @@ type Deps struct {
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.
 	Tables Tables
+	// Balancer may be left empty.
+	Balancer Balancer
 	// Databases asks the cache servers for their databases, within ctx. It may be nil.
 	Databases func(ctx context.Context) DatabaseList
 	// HotKeys returns the n keys of each kind that were used most lately.

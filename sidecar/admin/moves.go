@@ -40,7 +40,7 @@ type MoveRequest struct {
 	To          string
 	First, Last int // with To
 	Key         string
-	ByLoad      bool // without the others: the weights ask for shares of the load, as far as this sidecar knows it, not of the vnodes
+	ByLoad      bool // without the others: the weights ask for shares of the load, not of the vnodes
 	Rate        int  // rows a second to copy; 0: the mover adapts its pace to the load of the shards
 }
 
@@ -69,9 +69,11 @@ type MovePlan struct {
 	Notes   []string   `json:"notes"`
 	// Shards are all of them, now and then.
 	Shards []PlannedShard `json:"shards"`
+	// Load says whose requests the loads count.
+	Load LoadSurvey `json:"load,omitzero"`
 }
 
-// PlannedShard is what a shard has, and would have after the move. Loads are of this sidecar's requests to it, a second.
+// PlannedShard is what a shard has, and would have after the move. Loads are requests a second.
 type PlannedShard struct {
 	Name       string  `json:"name"`
 	Weight     uint32  `json:"weight"`
@@ -88,7 +90,7 @@ type MoveFlow struct {
 	Vnodes int    `json:"vnodes"`
 	Rows   int64  `json:"rows"`
 	Bytes  int64  `json:"bytes"`
-	// Load is that of the vnodes, in requests of this sidecar a second.
+	// Load is that of the vnodes, in requests a second.
 	Load float64 `json:"load"`
 }
 
@@ -98,6 +100,8 @@ type MoveStarted struct {
 	Parts  int   `json:"parts"`
 	Vnodes int   `json:"vnodes"`
 	Rows   int64 `json:"rows"` // about
+	// Warning is what the operator should know; empty: nothing.
+	Warning string `json:"warning,omitempty"`
 }
 
 // MoveCancelled is the answer of /moves/cancel.

@@ -33,6 +33,7 @@ func (s *Server) newRoutes() routes {
 		movesPath:       http.HandlerFunc(s.serveMoves),
 		movePlanPath:    http.HandlerFunc(s.serveMovePlan),
 		moveVerifyPath:  http.HandlerFunc(s.serveMoveVerify),
+		balancerPath:    http.HandlerFunc(s.serveBalancer),
 		tablesPath:      http.HandlerFunc(s.serveTables),
 		databasesPath:   http.HandlerFunc(s.serveDatabases),
 		changesPath:     http.HandlerFunc(s.serveChanges),

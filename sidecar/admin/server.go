@@ -62,6 +62,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.moves = newShared(askMoves, movesWithin, movesFresh, s.log)
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
 	maps.Copy(s.orders, s.tableOrders())
+	maps.Copy(s.orders, s.balancerOrders())
 	return s, nil
 }
 

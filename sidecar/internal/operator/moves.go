@@ -14,12 +14,12 @@ import (
 	"ringside/shard/catalog"
 	"ringside/shard/mover"
 	"ringside/sidecar/admin"
-	"ringside/sidecar/internal/rows"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
-// request translates an operator's request into the mover's, by the latest topology.
+// request translates an operator's request into the mover's, by the latest topology. For a request by load, the
+// caller adds that.
 func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Request, error) {
 	if err := s.requireShards(); err != nil {
 		return mover.Request{}, err
@@ -45,15 +45,6 @@ func (s *Shards) request(ctx context.Context, want admin.MoveRequest) (mover.Req
 		if err := checkOverrideLimit(s.topology.Current(), open, want.Key); err != nil {
 			return mover.Request{}, err
 		}
-	}
-	if want.ByLoad {
-		load, fixed := s.Heat.Load(s.topology.Current())
-		if load == nil {
-			return mover.Request{}, &topology.Refusal{
-				Reason: "this sidecar has asked nothing of the shards lately, so it knows no load: ask another one, or later",
-			}
-		}
-		return mover.Request{Load: load, Fixed: fixed, Rate: want.Rate}, nil
 	}
 	if want.To == "" {
 		return mover.Request{Key: want.Key, Rate: want.Rate}, nil
@@ -118,15 +109,23 @@ func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePl
 	if err != nil {
 		return admin.MovePlan{}, err
 	}
+	t, load := s.survey(ctx)
+	if want.ByLoad {
+		if request.Load, request.Fixed, err = loadToPlanBy(t, load); err != nil {
+			return admin.MovePlan{}, err
+		}
+	}
 	p, err := s.mover.Plan(ctx, request)
 	if err != nil {
 		return admin.MovePlan{}, &topology.Refusal{Reason: err.Error()}
 	}
 	out := admin.MovePlan{
 		Parts: len(p.Parts), Seconds: p.Took.Seconds(), Refused: p.Refused, Notes: p.Notes,
-		Shards: plannedShards(s.Heat, s.topology.Current(), p.Parts),
+		Shards: plannedShards(t, load, p.Parts), Load: admin.NewLoadSurvey(load.Sidecars, load.Silent, load.Seconds),
 	}
-	rates := s.Heat.Vnodes.Rates(time.Now())
+	if note := s.undoesBalancer(ctx, want); note != "" && len(p.Parts) > 0 {
+		out.Notes = append(out.Notes, note)
+	}
 	for _, part := range p.Parts {
 		at := slices.IndexFunc(out.Flows, func(f admin.MoveFlow) bool { return f.From == part.From && f.To == part.To })
 		if at < 0 {
@@ -135,7 +134,7 @@ func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePl
 		}
 		f := &out.Flows[at]
 		for _, v := range part.Vnodes {
-			f.Load += rates[v]
+			f.Load += load.Rate(load.Vnodes[v])
 		}
 		f.Vnodes, f.Rows, f.Bytes = f.Vnodes+len(part.Vnodes), f.Rows+part.Rows, f.Bytes+part.Bytes
 		out.Vnodes, out.Rows, out.Bytes = out.Vnodes+len(part.Vnodes), out.Rows+part.Rows, out.Bytes+part.Bytes
@@ -147,6 +146,16 @@ func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveS
 	request, err := s.request(ctx, want)
 	if err != nil {
 		return admin.MoveStarted{}, err
+	}
+	warning := s.undoesBalancer(ctx, want)
+	if want.ByLoad {
+		t, load := s.survey(ctx)
+		if request.Load, request.Fixed, err = loadToPlanBy(t, load); err != nil {
+			return admin.MoveStarted{}, err
+		}
+		if len(load.Silent) > 0 {
+			warning = admin.NewLoadSurvey(load.Sidecars, load.Silent, load.Seconds).String()
+		}
 	}
 	id, p, err := s.mover.Start(ctx, request)
 	refused, isRefused := errors.AsType[*mover.RefusedError](err)
@@ -171,7 +180,7 @@ func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveS
 	if err := s.yieldToTableChange(ctx, id); err != nil {
 		return admin.MoveStarted{}, err
 	}
-	out := admin.MoveStarted{ID: id, Parts: len(p.Parts)}
+	out := admin.MoveStarted{ID: id, Parts: len(p.Parts), Warning: warning}
 	for _, part := range p.Parts {
 		out.Vnodes += len(part.Vnodes)
 		out.Rows += part.Rows
@@ -249,33 +258,4 @@ func (s *Shards) verify(ctx context.Context) (admin.MoveVerification, error) {
 		})
 	}
 	return out, nil
-}
-
-// plannedShards returns each shard's vnodes and load, now and after the parts have moved.
-func plannedShards(h *rows.Heat, t *topology.Topology, parts []catalog.NewPart) []admin.PlannedShard {
-	now := time.Now()
-	rates, fixed := h.Vnodes.Rates(now), h.OverrideLoad(t, now)
-	out := make([]admin.PlannedShard, len(t.Shards))
-	for i, s := range t.Shards {
-		out[i] = admin.PlannedShard{Name: s.Name, Weight: s.Weight, Load: fixed[i], LoadThen: fixed[i]}
-	}
-	after := slices.Clone(t.ShardTable())
-	for _, p := range parts {
-		if to := t.ShardIndex(p.To); p.Key == "" && to >= 0 {
-			for _, v := range p.Vnodes {
-				after[v] = uint16(to)
-			}
-		}
-	}
-	for v, owner := range t.ShardTable() { // sum both anew: subtracting would leave rounding errors as load
-		if owner != ring.None {
-			out[owner].Vnodes++
-			out[owner].Load += rates[v]
-		}
-		if after[v] != ring.None {
-			out[after[v]].VnodesThen++
-			out[after[v]].LoadThen += rates[v]
-		}
-	}
-	return out
 }

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"fmt"
-	"math"
 	"testing"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/shardload"
 	"ringside/sidecar/topology"
 )
 
@@ -35,7 +35,11 @@ func TestLoadOfVnodesAndOverrides(t *testing.T) {
 	holder := &topology.Holder{}
 	holder.Publish(top)
 	h := rows.NewHeat(holder, time.Minute)
-	if load, _ := h.Load(top); load != nil {
+	measured := func() shardload.Load {
+		answer := h.Meter.Answer(shardload.Question{Period: shardload.History, UpToNow: true})
+		return shardload.Sum(top, map[string]shardload.Answer{"a1": answer}, nil).Expected(top.ShardTable())
+	}
+	if _, _, err := loadToPlanBy(top, measured()); err == nil {
 		t.Error("a load is known, and there was none")
 	}
 	hasher := ring.NewHasher()
@@ -46,11 +50,14 @@ func TestLoadOfVnodesAndOverrides(t *testing.T) {
 		h.Record(&big)
 		h.Record(&big)
 	}
-	load, fixed := h.Load(top)
-	if load[small.ShardVnode] < 1000*load[big.ShardVnode] || fixed[0] != 0 || math.Abs(fixed[1]/load[small.ShardVnode]-2) > 0.4 {
+	load, fixed, err := loadToPlanBy(top, measured())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if load[small.ShardVnode] != 8000 || load[big.ShardVnode] != 0 || fixed[0] != 0 || fixed[1] != 16000 {
 		t.Errorf("small %v, big's vnode %v, fixed %v", load[small.ShardVnode], load[big.ShardVnode], fixed)
 	}
-	p := plannedShards(h, top, []catalog.NewPart{{From: "s1", To: "s2", Vnodes: []uint16{small.ShardVnode}}})
+	p := plannedShards(top, measured(), []catalog.NewPart{{From: "s1", To: "s2", Vnodes: []uint16{small.ShardVnode}}})
 	if p[0].Vnodes != ring.Vnodes || p[0].VnodesThen != ring.Vnodes-1 || p[1].VnodesThen != 1 ||
 		p[0].LoadThen > p[0].Load/100 || p[1].LoadThen < p[0].Load {
 		t.Errorf("%+v", p)
@@ -61,7 +68,7 @@ func TestLoadOfVnodesAndOverrides(t *testing.T) {
 			h.Record(&other)
 		}
 	}
-	p = plannedShards(h, top, []catalog.NewPart{{From: "s1", To: "s2", Vnodes: all}})
+	p = plannedShards(top, measured(), []catalog.NewPart{{From: "s1", To: "s2", Vnodes: all}})
 	if p[0].Vnodes != ring.Vnodes || p[0].VnodesThen != 0 || p[0].LoadThen != 0 {
 		t.Errorf("a shard without vnodes has a load: %+v", p)
 	}

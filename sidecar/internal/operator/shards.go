@@ -20,7 +20,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
-	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/shardload"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
@@ -40,7 +40,7 @@ type Shards struct {
 type ShardDeps struct {
 	Caches *Caches // commits the changes
 	Fleet  *origin.Fleet
-	Heat   *rows.Heat
+	Load   shardload.Asker
 	Tables *tables.Registry
 	Boot   string // tells this process from other runs of the same sidecar
 	// DSN returns the connection string of a shard's server itself, past any pooler, with this sidecar's password.

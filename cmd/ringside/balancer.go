@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
+)
+
+type balancerCmd struct {
+	On     balancerOnCmd     `cmd:"" help:"Start moves automatically, one at a time, when a shard stays above its share."`
+	Off    balancerOffCmd    `cmd:"" help:"Start no more moves; one that is under way goes on."`
+	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and what the balancer waits for."`
+}
+
+// Help is shown by ringside balancer --help.
+func (c *balancerCmd) Help() string {
+	return "Load is the rows that all sidecars load and write; the weights set each shard's share of it. The balancer " +
+		"is off until it is switched on, for the whole cluster. Switching needs the token: RINGSIDE_TOKEN, or --token."
+}
+
+type balancerFlags struct {
+	Admin adminFlags `embed:""`
+	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+}
+
+type balancerOnCmd struct {
+	Flags balancerFlags `embed:""`
+}
+
+// Run switches the balancer on.
+func (c *balancerOnCmd) Run(ctx context.Context, env *environment) error {
+	return c.Flags.switchTo(ctx, env, true)
+}
+
+type balancerOffCmd struct {
+	Flags balancerFlags `embed:""`
+}
+
+// Run switches the balancer off.
+func (c *balancerOffCmd) Run(ctx context.Context, env *environment) error {
+	return c.Flags.switchTo(ctx, env, false)
+}
+
+func (f balancerFlags) switchTo(ctx context.Context, env *environment, on bool) error {
+	client, err := f.Admin.client(env)
+	if err != nil {
+		return err
+	}
+	answer, err := client.SwitchBalancer(ctx, on)
+	if err != nil {
+		return err
+	}
+	if f.JSON {
+		return writeJSON(env.stdout, answer.JSON)
+	}
+	text := "the balancer is off"
+	if last := answer.Value.LastMove; on {
+		text = "the balancer is on: `ringside balancer status` shows what it does"
+	} else if last != nil && last.State == "running" {
+		text += fmt.Sprintf("; its move %d goes on (%s): `ringside move cancel %[1]d` stops it", last.ID, last.What)
+	}
+	_, err = fmt.Fprintln(env.stdout, display.Printable(text))
+	return err
+}
+
+type balancerStatusCmd struct {
+	Flags balancerFlags `embed:""`
+}
+
+// Run shows what the balancer does.
+func (c *balancerStatusCmd) Run(ctx context.Context, env *environment) error {
+	client, err := c.Flags.Admin.client(env)
+	if err != nil {
+		return err
+	}
+	answer, err := client.Balancer(ctx)
+	if err != nil {
+		return err
+	}
+	if c.Flags.JSON {
+		return writeJSON(env.stdout, answer.JSON)
+	}
+	return printBalancer(env.stdout, answer.Value)
+}
+
+func printBalancer(w io.Writer, b admin.BalancerStatus) error {
+	var text strings.Builder
+	say := func(format string, args ...any) {
+		text.WriteString(display.Printable(display.OneLine(fmt.Sprintf(format, args...))) + "\n")
+	}
+	switch {
+	case !b.On:
+		say("the balancer is off: %s", b.Why)
+	case b.Sidecar == "":
+		say("the balancer is on: %s", b.Why)
+	default:
+		say("the balancer is on, run by sidecar %s", b.Sidecar)
+		say("%s: %s", b.State, b.Why)
+	}
+	if m := b.LastMove; m != nil {
+		state := m.State
+		if m.Why != "" {
+			state += " (" + m.Why + ")"
+		}
+		say("last move: %d, started %s, %s: %s", m.ID, m.Started.Local().Format(time.DateTime), state, m.What)
+	}
+	for _, spot := range b.Hot {
+		say("warning: %v", spot.Problem())
+	}
+	if len(b.Shards) > 0 {
+		say("%v", b.Load)
+		text.WriteString("\n")
+	}
+	if _, err := io.WriteString(w, text.String()); err != nil {
+		return err
+	}
+	shards := display.NewTable("SHARD", "WEIGHT", "LOAD/S", "SHARE/S", "DEVIATION", "NOT MOVABLE/S")
+	for _, s := range b.Shards {
+		deviation := "-"
+		if s.Share > 0 {
+			deviation = fmt.Sprintf("%+.0f%%", 100*(s.Load/s.Share-1))
+		}
+		shards.Add(s.Name, s.Weight, fmt.Sprintf("%.1f", s.Load), fmt.Sprintf("%.1f", s.Share), deviation,
+			fmt.Sprintf("%.1f", s.Fixed))
+	}
+	return display.WriteTables(w, shards)
+}
