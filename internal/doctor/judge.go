@@ -1,0 +1,265 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"ringside/internal/display"
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+// superuser is the role of most cures in SQL. On a managed service it is the administrator's role.
+const superuser = "a superuser"
+
+// judge decides on the facts. It and all that it calls are pure.
+func (f *facts) judge() *Report {
+	r := &Report{File: f.file, Cluster: f.describeCluster(), Servers: f.describeServers(), Tables: []Table{}}
+	var all findings
+	f.judgeMachine(&all)
+	f.judgeCaches(&all)
+	var usable []*database
+	for i := range f.databases {
+		if db := &f.databases[i]; f.judgeDatabase(&all, db, usable) {
+			usable = append(usable, db)
+		}
+	}
+	f.judgeTopology(&all)
+	for _, db := range usable {
+		f.judgeConnections(&all, db, usable)
+		f.judgeFollowing(&all, db, usable)
+		for _, ks := range db.keyspaces {
+			f.judgeKeyspace(&all, db, ks)
+		}
+		if db.shard {
+			r.Tables = append(r.Tables, f.judgeSharding(&all, db)...)
+		}
+	}
+	r.Findings, r.Installs = all.merged(), f.installs(usable)
+	r.Summary = f.summary(r)
+	return r
+}
+
+func (f *facts) describeCluster() string {
+	switch {
+	case f.machine.running:
+		return fmt.Sprintf("sidecar %s is running in %v", f.cfg.Name, f.identity())
+	case f.exists, f.identity() != f.topology.Identity():
+		return fmt.Sprintf("sidecar %s will join %v", f.cfg.Name, f.identity())
+	case !f.known():
+		return "the catalog cannot say whether the cluster exists"
+	}
+	return "the first start will create a cluster"
+}
+
+// identity returns the cluster that the sidecar would belong to. A sidecar without a topology takes it from the cache
+// servers' markers or, with a catalog, from shards of format 1.
+func (f *facts) identity() topology.Identity {
+	if f.exists {
+		return f.topology.Identity()
+	}
+	for i := range f.databases {
+		if c := f.databases[i].cluster; c != nil && c.Format == topology.Format1 {
+			return topology.Identity{Format: topology.Format1}
+		}
+	}
+	for i := range f.caches {
+		switch m := f.caches[i].marker; {
+		case f.cfg.Catalog.DSN != "":
+		case m.Cluster != "" && m.Scope == f.cfg.MarkerScope():
+			return topology.Identity{Format: topology.NewestFormat, ID: m.Cluster}
+		case m.Cluster == "" && m.Epoch > 0:
+			return topology.Identity{Format: topology.Format1}
+		}
+	}
+	return f.topology.Identity()
+}
+
+func (f *facts) describeServers() []Server {
+	servers := []Server{}
+	for i := range f.caches {
+		if c := &f.caches[i]; c.err == nil && c.facts.RunID != "" {
+			servers = append(servers, Server{c.Name, fmt.Sprintf("%s at %s, %s", c.product, c.Addr, c.keys.describe(c.keys.all))})
+		}
+	}
+	for i := range f.databases {
+		if db := &f.databases[i]; db.Release != "" {
+			what := fmt.Sprintf("PostgreSQL %s at %s, database %s, role %s", db.Release, db.at.addr(), db.Database, db.Role)
+			if db.shard && db.catalog {
+				what += "; also the catalog"
+			}
+			servers = append(servers, Server{db.name, what})
+		}
+	}
+	return servers
+}
+
+// judgeTopology reports why the topology is not known, unless the catalog has a fault that explains it, and where the
+// file differs from it.
+func (f *facts) judgeTopology(all *findings) {
+	explained := slices.ContainsFunc(f.databases, func(db database) bool {
+		return db.catalog && (db.err != nil || !db.Schema.usable())
+	})
+	switch {
+	case f.topologyErr == nil, explained:
+	case f.cfg.Catalog.DSN == "":
+		all.add(Warning, "topology", "", "the topology in data_dir is unreadable, and the start will replace it",
+			display.OneLine(f.topologyErr.Error())).shell("", "ls -l "+shellWord(f.cfg.DataDir))
+	default:
+		all.add(Fault, "topology", catalogName, "the cluster's topology cannot be read; a newer ringside may have written it",
+			display.OneLine(f.topologyErr.Error())).shell("", "ringside version")
+	}
+	const ignored = "the file lists servers that the cluster does not have, and the cluster counts"
+	for _, c := range f.cfg.Caches {
+		switch i := f.topology.CacheIndex(c.Name); {
+		case i < 0:
+			all.add(Warning, "unlisted", "", ignored, c.Name).
+				cure(f.ask("cache", "add", c.Name, c.Addr, "--wait"))
+		case f.topology.Caches[i].Addr != c.Addr:
+			all.add(Warning, "address", c.Name, "the file has another address than the cluster, which counts").
+				file(f.caches[i].entry, "addr: "+strconv.Quote(f.topology.Caches[i].Addr))
+		}
+	}
+	for _, sh := range f.cfg.Shards {
+		if f.topology.ShardIndex(sh.Name) < 0 {
+			all.add(Warning, "unlisted", "", ignored, sh.Name).
+				cure(f.ask("shard", "add", sh.Name, sh.DSN.Bare(), "--wait"))
+		}
+	}
+}
+
+// ask returns the cure that is a command to the configuration's sidecar.
+func (f *facts) ask(words ...string) Cure {
+	if addr := adminAddr(f.cfg); addr != config.Default().Admin.Listen {
+		words = append(words, "--admin", addr)
+	}
+	return Cure{Language: Shell, Later: !f.machine.running, Commands: []string{"ringside " + shellLine(words...)}}
+}
+
+func (f *facts) judgeMachine(all *findings) {
+	m := &f.machine
+	for _, l := range m.listeners {
+		addr, notIP := netip.ParseAddrPort(l.addr)
+		inUse := errors.Is(l.err, syscall.EADDRINUSE)
+		switch {
+		case l.err == nil, inUse && m.running:
+		case notIP != nil:
+			all.add(Fault, "listen", "", "the sidecar cannot listen at its socket", l.err.Error()).
+				file(l.entry, `listen: "unix:/tmp/ringside.sock"`)
+		case inUse:
+			other := netip.AddrPortFrom(addr.Addr(), addr.Port()%65000+10)
+			all.add(Fault, "listen", "", "another process has the sidecar's addresses; stop it, or choose others", l.addr).
+				file(l.entry, "listen: "+strconv.Quote(other.String()))
+		default:
+			all.add(Fault, "listen", "", "the sidecar cannot listen at its addresses", l.err.Error()).
+				file(l.entry, fmt.Sprintf(`listen: "127.0.0.1:%d"`, max(addr.Port(), addr.Port()%1024+6000)))
+		}
+		switch {
+		case notIP != nil, addr.Addr().IsLoopback():
+		case l.entry != "gossip":
+			all.add(Warning, "exposed", "", "other machines can connect, and passwords and data travel unencrypted", l.addr).
+				file(l.entry, fmt.Sprintf(`listen: "127.0.0.1:%d"`, addr.Port()))
+		case len(f.cfg.Gossip.Keys) == 0:
+			all.add(Warning, "gossip", "", "gossip has no key, so any machine that reaches it can join the cluster", l.addr).
+				shell("", "export GOSSIP_KEY=$(openssl rand -base64 32)").remark("and give all sidecars that key").
+				file("gossip", `keys: ["env:GOSSIP_KEY"]`)
+		}
+	}
+	for _, text := range f.cfg.Warnings() { // each names its line and its cure
+		all.add(Warning, "file", "", text)
+	}
+	if text := f.cfg.Solitude(); text != "" {
+		all.add(Warning, "gossip", "", text).file("gossip", `join: ["HOST:PORT"]`).remark("naming another sidecar")
+	}
+	if m.dataDirErr != nil {
+		all.add(Warning, "data_dir", "", "this user cannot write data_dir, so a sidecar of this user keeps no topology "+
+			"for its next start", m.dataDirErr.Error()).
+			shell("root", fmt.Sprintf("install -d -m 700 -o %d %s", m.uid, shellWord(f.cfg.DataDir)))
+	}
+}
+
+// installs lists what the next start will put on the servers that have answered.
+func (f *facts) installs(usable []*database) []Install {
+	list := []Install{}
+	add := func(server, what string) {
+		if i := slices.IndexFunc(list, func(in Install) bool { return in.What == what }); i >= 0 {
+			list[i].Servers = append(list[i].Servers, server)
+		} else {
+			list = append(list, Install{[]string{server}, what})
+		}
+	}
+	for i := range f.caches {
+		if c := &f.caches[i]; c.err == nil && c.facts.RunID != "" && c.marker.Epoch == 0 {
+			add(c.Name, "keys that begin with rs: in database 0 (markers, and cached rows with a TTL)")
+		}
+	}
+	for _, db := range usable {
+		if db.catalog && (db.Schema == nil || !db.Schema.AsCatalog) {
+			add(db.name, "the catalog's tables, in the schema ringside")
+		}
+		if db.shard && (db.Schema == nil || !db.Schema.AsShard) {
+			add(db.name, "a shard's tables and functions, in the schema ringside, and one large object")
+			add(db.name, "the right to read those, for the database's owner and roles that can read all your tables")
+			if db.Role == "ringside" {
+				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")
+			}
+		}
+		var tables []string
+		for _, ks := range db.keyspaces {
+			if p := db.publication.Tables[ks.Name]; f.follows(db) && !p.Published && db.table(db.served[ks.Name].oid) != nil {
+				tables = append(tables, ks.Table)
+			}
+		}
+		if len(tables) > 0 {
+			add(db.name, "the publication ringside, of "+abridge(distinct(tables), shownItems))
+		}
+		if f.follows(db) && f.ownSlot(db).Name == "" {
+			add(db.name, "a replication slot, which retains WAL while no sidecar runs")
+		}
+	}
+	return list
+}
+
+func (f *facts) summary(r *Report) string {
+	counts := fmt.Sprintf("%s, %s, %s", display.Count(r.Count(Fault), "fault"), display.Count(r.Count(Warning), "warning"),
+		display.Count(r.Count(Note), "note"))
+	needsSidecar := func(c Cure) bool { return c.Later }
+	curableNow := slices.ContainsFunc(r.Findings, func(x Finding) bool {
+		return x.Level == Fault && !slices.ContainsFunc(x.Cures, needsSidecar)
+	})
+	file := shellWord(f.file)
+	switch faulty := r.Count(Fault) > 0; {
+	case curableNow:
+		return counts + ". Next: cure each fault, then run: ringside doctor -c " + file
+	case faulty:
+		return counts + ". Next: the cures need a running sidecar, so run: ringside serve -c " + file
+	case f.machine.running:
+		return counts + ". Next: " + f.ask("status").Commands[0]
+	}
+	return counts + ". Next: ringside serve -c " + file
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellLine joins the words of a command.
+func shellLine(words ...string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = shellWord(word)
+	}
+	return strings.Join(quoted, " ")
+}
+
+// shellWord quotes a text for a POSIX shell, if it needs that.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
