@@ -23,6 +23,7 @@ import (
 type cli struct {
 	Demo        demoCmd        `cmd:"" group:"start" help:"Run a whole cluster on this machine, with real servers, to try things out."`
 	Init        initCmd        `cmd:"" group:"start" help:"Look at your Redis and PostgreSQL, change nothing, and print a configuration for them."`
+	Doctor      doctorCmd      `cmd:"" group:"start" help:"Check the servers of a configuration, and change nothing: exit 0 or 1."`
 	Serve       serveCmd       `cmd:"" group:"start" help:"Run a sidecar."`
 	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
 	Uninstall   uninstallCmd   `cmd:"" group:"start" help:"Take out all that ringside has put into databases and cache servers."`
