@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"ringside/internal/deployment"
 	"ringside/internal/display"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -72,7 +73,7 @@ func (f *facts) identity() topology.Identity {
 	for i := range f.caches {
 		switch m := f.caches[i].marker; {
 		case f.cfg.Catalog.DSN != "":
-		case m.Cluster != "" && m.Scope == f.cfg.MarkerScope():
+		case m.Cluster != "" && m.Scope == deployment.Scope(f.cfg):
 			return topology.Identity{Format: topology.NewestFormat, ID: m.Cluster}
 		case m.Cluster == "" && m.Epoch > 0:
 			return topology.Identity{Format: topology.Format1}
