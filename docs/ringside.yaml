@@ -1,5 +1,5 @@
 # Every configuration key. The values shown are the defaults, unless a comment gives another default
-# or marks the value as an example. CONFIGURATION.md explains secrets, keyspaces and reloading.
+# or marks the value as an example. CONFIGURATION.md explains ${NAME}, env:, file:, keyspaces and reloading.
 
 # Unique in the cluster: 1 to 63 characters from a-z 0-9 . _ -
 name: app-1                       # default: the host name
@@ -43,7 +43,7 @@ default_cache:                    # for servers without their own credentials or
 
 caches:
   - name: c1                      # example
-    addr: "cache-1.internal:6379" # example. Resolved at each connection
+    addr: "cache-1.internal:6379" # example; or a redis:// or rediss:// URL. Resolved at each connection
     weight: 1                     # its share is weight / sum of all weights
     username: other               # default: from default_cache
     password: "env:C1_PASSWORD"   # default: from default_cache

@@ -99,7 +99,8 @@ func (s *Cache) takeAddress(d *decoder, path string) {
 		d.fault(at, "%s %v", at, err)
 		return
 	}
-	if s.Password != "" && url.Username == "" && loneLogin.MatchString(text) { // redis://user@host, and the password beside it
+	// In redis://user@host with a password beside it, the login is the user.
+	if s.Password != "" && url.Username == "" && loneLogin.MatchString(text) {
 		url.Username, url.Password = string(url.Password), ""
 	}
 	switch {

@@ -93,8 +93,10 @@ func maskValue(setting string) string {
 	return key + "=" + masked
 }
 
-// secretKey matches the key of a setting that holds a password. The last three are libpq's, from version 18.
-var secretKey = regexp.MustCompile(`(?i)(password\w*|pwd|oauth_client_secret|scram_client_key|scram_server_key)\s*=`)
+// secretKey matches the key of a setting that holds a password, also as other drivers spell it. The last three are
+// libpq's, from version 18.
+var secretKey = regexp.MustCompile(
+	`(?i)(pass?w\w*|\bpass|pwd|\bpsw|oauth_client_secret|scram_client_key|scram_server_key)\s*=`)
 
 // loginInValue matches a setting whose value is a URL or a host with a password before it.
 var loginInValue = regexp.MustCompile(`(?s)://[^:]*:.*@|^host\s*=[^/]*:.*@`)

@@ -14,7 +14,8 @@ var (
 		`^(Password|(?i:host|server|data source|user ?id|username|database|port))\s*=[^'\s;]*;\s*[\w ]+=`)
 	// knownParameter matches the beginning of a parameter of libpq. What follows may have an @ of its own.
 	knownParameter = regexp.MustCompile(
-		`(?i)[?&] *(user|dbname|host|options|passfile|service\w*|\w*(password|application_name|secret)|ssl\w+|krb\w+|\w*%[\w%]+) *=`)
+		`(?i)[?&] *(user|dbname|host|options|passfile|service\w*|` +
+			`\w*(password|application_name|secret)|ssl\w+|krb\w+|\w*%[\w%]+) *=`)
 	unsafeInLogin = regexp.MustCompile(`[^\w.~!$&'()*+,;=:%-]`)
 )
 
@@ -96,7 +97,8 @@ func escapeLogin(dsn string) string {
 func cutParameters(rest string) (head, parameters string) {
 	for _, at := range knownParameter.FindAllStringIndex(rest, -1) {
 		head, parameters = rest[:at[0]], rest[at[0]:]
-		if hostsAndPorts.MatchString(head[strings.LastIndexByte(head, '@')+1:]) { // else this is within the password
+		inQuery := parameters[0] == '?' || strings.Contains(head, "?")
+		if inQuery && hostsAndPorts.MatchString(head[strings.LastIndexByte(head, '@')+1:]) { // else it is in the password
 			return head, parameters
 		}
 	}

@@ -13,7 +13,7 @@ var (
 	// passwordLabel matches what stands before a password in the connection strings of other drivers, in JSON, and in a
 	// command line of redis-cli.
 	passwordLabel = regexp.MustCompile(
-		`(?i)(pass(word\w*|wd)?|pwd|auth|token|secret|scram_\w+_key)\s*=|password["']\s*:|password:\s|\s(-a|--pass)\s`)
+		`(?i)(pass?w\w*|pass|pwd|psw|auth|token|secret|scram_\w+_key)\s*=|password["']\s*:|password:\s|\s(-a|--pass)\s`)
 	// hostsAndPorts matches what follows the login of a URL if that is well formed.
 	hostsAndPorts = regexp.MustCompile(`^((\[[^\]]*\]|[\w.%-]*)(:[0-9]*)?,)*(\[[^\]]*\]|[\w.%-]*)(:[0-9]*)?($|[/?])`)
 	// loginAndPort matches "user:password@host:port" and "user:password@host/database".

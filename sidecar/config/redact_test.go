@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,6 +24,8 @@ func TestRedact(t *testing.T) {
 		"postgres://h/db;password=pw":               "postgres://h/db;password=***",
 		"postgres://h/db?password=p&w":              "postgres://h/db?password=***",
 		"host=h password='p w' dbname=app":          "host=h password=*** dbname=app",
+		"host=h passwd=pw":                          "host=h passwd=***",
+		"postgres://h/db?pass=pw&passfile=f":        "postgres://h/db?pass=***&passfile=f",
 		"host=h password=p w":                       "host=h password=***",
 		"Host=h;Password=p w;Database=app":          "Host=h;Password=***",
 		"jdbc:postgresql://h/db?user=u&password=pw": "jdbc:postgresql://h/db?user=u&password=***",
@@ -81,7 +84,7 @@ func TestParseDSN(t *testing.T) {
 // awkward are pieces of passwords that mean something in a URL, a connection string or YAML.
 var awkward = []string{
 	"", "@", "#", "/", " ", "?", ":", "%", "%40", "'", `"`, `\`, "&", ";", ",", "=", "+", "[", "\n", "\t", "ü", "$&", "${X}",
-	"@h/", "@h:1/db?", "/a@b", "://", ": ", " #", "?password=",
+	"@h/", "@h:1/db?", "/a@b", "@h&user=", "://", ": ", " #", "?password=",
 }
 
 // FuzzAPasswordArrivesIntact puts a variable in each place of a password, and asks the driver what it reads.
@@ -118,6 +121,8 @@ func FuzzAPasswordArrivesIntact(f *testing.F) {
 	})
 }
 
+var likeAQuery = regexp.MustCompile(`(?s)@.*\?.*=`)
+
 // FuzzNoPasswordIsShown writes an unescaped password into each form of address, and that into each kind of key. Its two
 // ends must be in no output, nor in what the driver prints of a connection that fails.
 func FuzzNoPasswordIsShown(f *testing.F) {
@@ -125,8 +130,9 @@ func FuzzNoPasswordIsShown(f *testing.F) {
 		f.Add(piece)
 	}
 	f.Fuzz(func(t *testing.T, middle string) {
-		if !utf8.ValidString(middle) {
-			return // a file and a command line are UTF-8
+		// A file and a command line are UTF-8. With "@host?key=" in its password, a URL is another well-formed one.
+		if !utf8.ValidString(middle) || likeAQuery.MatchString(middle) {
+			return
 		}
 		password := "Hush" + middle + "Hush"
 		quoted := "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password) + "'"
