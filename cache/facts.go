@@ -27,6 +27,7 @@ type Facts struct {
 	AOF        bool
 	// Evicts is the maxmemory-policy of a server that has a limit and may evict any key; else empty.
 	Evicts string
+	Usage  Usage
 	Marker string // the text of rs:ring; empty: there is none
 	Fitness
 }
@@ -86,9 +87,9 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 	pipe := c.Pipeline()
 	replication, marker := pipe.Info(ctx, "replication"), pipe.Get(ctx, markerName)
-	var disk, memory *redis.StringCmd
+	var all *redis.StringCmd
 	if persistence {
-		disk, memory = pipe.Info(ctx, "persistence"), pipe.Info(ctx, "memory")
+		all = pipe.Info(ctx)
 	}
 	// The error may be the marker's. A handshake that the server has refused leaves the commands without any.
 	if _, err := pipe.Exec(ctx); err != nil && (!isReply(err) || replication.Val() == "") {
@@ -100,23 +101,16 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 	}
 	f.ReplID, f.Replica = infoField(info, "master_replid"), infoField(info, "role") != "master"
 	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
-	if disk != nil {
-		f.AOF = InfoNumber(disk.Val(), "aof_enabled") > 0
-		f.Evicts = evicts(memory.Val())
+	if all != nil {
+		f.AOF = InfoNumber(all.Val(), "aof_enabled") > 0
+		if f.Evicts, f.Usage = "", usageOf(all.Val()); f.Usage.EvictsAny() {
+			f.Evicts = f.Usage.Policy
+		}
 	}
 	if f.Marker, err = marker.Result(); err != nil && !errors.Is(err, redis.Nil) && !f.Replica {
 		return fmt.Errorf("GET %s: %w", markerName, err)
 	}
 	return nil
-}
-
-// evicts reads INFO memory for Facts.Evicts.
-func evicts(info string) string {
-	policy := infoField(info, "maxmemory_policy")
-	if !strings.HasPrefix(policy, "allkeys-") || InfoNumber(info, "maxmemory") == 0 {
-		return ""
-	}
-	return policy
 }
 
 // modeOf reads INFO server. Valkey calls the field server_mode.

@@ -34,7 +34,7 @@ type Watcher struct {
 }
 
 const (
-	// persistenceEvery is how often a watcher asks whether its server has AOF on.
+	// persistenceEvery is how often a watcher asks whether its server has AOF on, and for its Usage.
 	persistenceEvery = time.Second
 	// A watcher tries the commands of its server anew after so long: rights are given and taken while a server runs.
 	retryLacking = 5 * time.Second
@@ -120,7 +120,7 @@ func (w *Watcher) connect(cfg ServerConfig) {
 		}
 		return nil
 	}
-	w.client = redis.NewClient(o)
+	w.client = newClient(o)
 }
 
 func (w *Watcher) ask(ctx context.Context) (Health, error) {

@@ -8,7 +8,10 @@ import (
 
 // RingLost tells the operator, in the log and in the status report, how to recover from the loss of the ring.
 const RingLost = "the cluster's ring was lost with the sidecars that had it, and this one differs: some plain keys " +
-	"cannot be read. Run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
+	"cannot be read; " + RingLostCure
+
+// RingLostCure is what an operator does about RingLost.
+const RingLostCure = "run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
 	"`ringside cache add NAME ADDR --adopt`"
 
 // overtake commits a topology later than any that the cache servers know of, if no sidecar has the latest one: its

@@ -76,6 +76,9 @@ type record struct {
 	alive     bool      // the server replies or may be running a script, even if its probes fail
 	usable    bool      // the last probe reached a master that ringside may use, even if it refuses writes for now
 	busy      bool      // the last probe failed only because of a script, loading, or paused writes
+	replied   bool      // see Condition.Replies
+	refuses   string    // see Condition.Refuses
+	evictions evictions
 	facts     cache.Facts
 	objection string // why the process must not be used: it is unfit, or belongs to another cluster
 	rejection rejection
@@ -125,17 +128,18 @@ func (r *record) updateLiveness(p probe) {
 		r.lastHeard = r.lastHealthy
 	}
 	replica := p.health.Refuses == "READONLY"
-	if r.usable = p.err == nil && !replica; p.err == nil || cache.Answered(p.err) {
+	if r.usable, r.replied = p.err == nil && !replica, p.err == nil || cache.Answered(p.err); r.replied {
 		r.lastHeard = p.ended
 	}
 	if r.usable && p.health.RunID != r.runID {
 		r.runID, r.healthySince, r.lastHealthy, r.against = p.health.RunID, time.Time{}, p.began, false
 	}
-	r.busy = cache.Occupied(p.err)
+	r.busy, r.refuses = cache.Occupied(p.err), p.health.Refuses
 	r.alive = !replica && !isGone(p.err) && p.ended.Sub(r.lastHeard) < max(r.downAfter, scriptSilence)
 	if !p.hasFacts {
 		return
 	}
+	r.evictions.note(p.facts.Usage.Evicted, p.ended)
 	if r.facts = p.facts; r.kept == "" && p.facts.RunID == p.server.RunID {
 		r.kept = handover.KeepReasonOf(p.facts)
 	}

@@ -1,0 +1,44 @@
+package cache
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Usage is what a cache server says of its memory and its keys.
+type Usage struct {
+	// Used is the memory that counts against Max, which leaves out the buffers of replicas and of the AOF.
+	Used     int64
+	Max      int64  // maxmemory; 0: no limit
+	Policy   string // maxmemory-policy; empty: the server has not been asked yet
+	Keys     int64  // in all databases
+	Expiring int64  // those of Keys that have a TTL
+	Evicted  int64  // keys, since the process started or its statistics were reset
+}
+
+// EvictsAny reports whether the server has a limit, and evicts any key when it reaches that.
+func (u Usage) EvictsAny() bool { return u.Max > 0 && strings.HasPrefix(u.Policy, "allkeys-") }
+
+// CanEvict reports whether the server can make room by evicting keys.
+func (u Usage) CanEvict() bool {
+	return u.EvictsAny() || strings.HasPrefix(u.Policy, "volatile-") && u.Expiring > 0
+}
+
+// usageOf reads the default sections of INFO.
+func usageOf(info string) Usage {
+	u := Usage{
+		Used: InfoNumber(info, "used_memory") - InfoNumber(info, "mem_not_counted_for_evict"),
+		Max:  InfoNumber(info, "maxmemory"), Policy: infoField(info, "maxmemory_policy"),
+		Evicted: InfoNumber(info, "evicted_keys"),
+	}
+	for line := range strings.Lines(info) {
+		if !strings.HasPrefix(line, "db") {
+			continue
+		}
+		var db, keys, expiring int64
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d,expires=%d", &db, &keys, &expiring); err == nil {
+			u.Keys, u.Expiring = u.Keys+keys, u.Expiring+expiring
+		}
+	}
+	return u
+}
