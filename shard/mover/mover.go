@@ -25,6 +25,7 @@ type Mover struct {
 	wakeup  chan struct{}
 	toll    toll
 	failure atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
+	stall   atomic.Pointer[Stall]           // nil unless this sidecar drives, and no part gets on
 	after   func(step shard.MoveStep) error // tests
 }
 
@@ -161,6 +162,8 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 	under := map[int64]*running{}
 	turn := newTurn()
 	paces := map[int64]*pace{} // by move
+	var watch stallWatch
+	defer m.stall.Store(nil)
 	ctx, stop := context.WithCancel(ctx)
 	defer func() {
 		stop()
@@ -174,6 +177,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 		if err != nil {
 			return err
 		}
+		m.stall.Store(watch.observe(parts, time.Now()))
 		if len(parts) == 0 && len(under) == 0 {
 			return nil
 		}

@@ -37,7 +37,7 @@ func (t *turn) take(ctx context.Context, p *part) bool {
 	case <-ctx.Done():
 	}
 	if ahead := t.holder.Load(); ahead != nil {
-		p.holdUp(fmt.Sprintf("part %d of move %d goes first", ahead.spec.ID, ahead.spec.Move))
+		p.holdUp(fmt.Sprintf("part %d of move %d"+goesFirst, ahead.spec.ID, ahead.spec.Move))
 	}
 	return false
 }
