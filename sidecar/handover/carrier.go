@@ -56,6 +56,8 @@ type Carrier struct {
 	drivers map[topology.Handover]*driver
 	closed  bool
 
+	emptyings []Emptying // the newest first
+
 	ctx    context.Context // of the work that is done for callers of Carry
 	cancel context.CancelFunc
 	work   sync.WaitGroup

@@ -216,6 +216,9 @@ func (c *Carrier) takeIn(ctx context.Context, conn *redis.Conn, t *topology.Topo
 			w.cause = causeFlushFlag
 		}
 		err = c.emptyServer(ctx, conn, met.name, w, met.keys, was, next)
+		if err == nil && !w.ordered && met.keys > 0 {
+			c.noteEmptying(met.name, met.keys)
+		}
 	}
 	kept := met.keep || len(t.DatabasesOn(met.name)) > 0
 	if err == nil && kept && met.owner == unmarked && met.keys+met.whole == 0 && !met.first && !met.known {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/cache"
 	"ringside/sidecar/topology"
 )
 
@@ -83,6 +84,9 @@ func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (top
 	}
 	for pause := stopPauseMin; err == nil; pause = min(2*pause, stopPauseMax) {
 		err = d.attempt(copying, from)
+		if cache.IsMissing(err) { // such as an ACL on keys, which no repetition gets past
+			err = stop("the keys of %s cannot be carried: %v", d.h.From, err)
+		}
 		stopped, ok := errors.AsType[*StopError](err)
 		if !ok || d.get().Step != topology.Open {
 			break
