@@ -210,10 +210,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
 	}, reg)
 	s.reporter = &operator.Reporter{
-		Config: cfg, Topology: held, Catalog: s.catalog, Gossip: s.peers.Gossip, Fleet: s.fleet, Handover: s.handover,
+		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
-		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, KeyspacesDiffer: s.peers.KeyspacesDiffer,
-		MoreProblems: s.events.Problems,
+		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
+		Shards: s.shards, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
 	}
 	report := s.reporter
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
@@ -222,7 +222,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
-		Status:  report.Status,
+		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(),
 		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})

@@ -92,7 +92,7 @@ func TestDatabaseMove(t *testing.T) {
 	}
 	s.expect(t, "nodes --json", 0, `…"databases":[{"number":1,"state":"whole","server":"c2"}]…`, "")
 	s.expect(t, "lookup --database 1 a", 0, "…cache     c2 (whole database 1)\n…", "")
-	s.expect(t, "status", 0, "…all is well\n", "")
+	s.expect(t, "status", 0, "all is well\n…", "")
 
 	// Keys of the same database on the destination must be neither overwritten nor served.
 	commandIn(t, s.servers[2].Addr(), 1, "SET", "a", "other")
@@ -192,7 +192,11 @@ func TestCancelTakesAMoveBack(t *testing.T) {
 		return ringside(t, s.env, "database", "move", "1", "--to", "c2", "--admin", s.admin).code == exitDone
 	})
 	s.expect(t, "database list", 0, "…\n1         moving  from c1 to c2  …", "")
-	s.expect(t, "status", 0, "…under way: database 1 moves from c1 to c2…", "")
+	until(t, "the refusal stops the move", func() bool {
+		got := ringside(t, s.env, "status", "--admin", s.admin)
+		return got.code == 1 && strings.HasPrefix(got.stdout, "the hand-over from c1 is stopped\n") &&
+			strings.Contains(got.stdout, "NOPERM")
+	})
 	s.expect(t, "cache cancel --wait", 0, "the change is taken back, epoch …\n", "…")
 	s.expect(t, "database list", 0, "…\n1         whole   c1        5001 on c1\n", "")
 }

@@ -131,5 +131,5 @@ func TestTheRecipeForOneExistingRedis(t *testing.T) {
 		t.Errorf("the existing keys: %s", got)
 	}
 	s.expect(t, "database list", 0, "…\n0         whole  c1 …\n3         whole  c1      1 on c1\n", "")
-	s.expect(t, "status", 0, "…all is well\n", "")
+	s.expect(t, "status", 0, "all is well\n…", "")
 }

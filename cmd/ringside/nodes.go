@@ -65,6 +65,7 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 	for _, p := range progress.Value.Problems {
 		problems.Add(display.OneLine(p))
 	}
-	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches), databaseTable(ring.Value.Databases),
-		shardTable(ring.Value.Shards), connections, replicas, blockers, problems)
+	status := knownProblems(ctx, client)
+	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches, status),
+		databaseTable(ring.Value.Databases), shardTable(ring.Value.Shards, status), connections, replicas, blockers, problems)
 }

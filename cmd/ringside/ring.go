@@ -34,16 +34,17 @@ func (c *ringCmd) Run(ctx context.Context, env *environment) error {
 	for _, o := range ring.Overrides {
 		overrides.Add(o.ShardKey, o.Shard)
 	}
-	return display.WriteTables(env.stdout, cacheTable(ring.Caches), databaseTable(ring.Databases),
-		shardTable(ring.Shards), overrides)
+	status := knownProblems(ctx, client)
+	return display.WriteTables(env.stdout, cacheTable(ring.Caches, status), databaseTable(ring.Databases),
+		shardTable(ring.Shards, status), overrides)
 }
 
-func cacheTable(caches []admin.RingCache) *display.Table {
+func cacheTable(caches []admin.RingCache, status admin.Status) *display.Table {
 	heading := []string{"CACHE", "ADDRESS", "STATE", "WEIGHT", "VNODES", "SHARE"}
 	if len(caches) == 0 || caches[0].PlainKeys == "" { // format 1 has no modes
 		t := display.NewTable(heading...)
 		for _, s := range caches {
-			t.Add(s.Name, s.Addr, s.State, s.Weight, s.Vnodes, display.Percent(s.Share))
+			t.Add(s.Name, s.Addr, status.CacheState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share))
 		}
 		return t
 	}
@@ -53,15 +54,15 @@ func cacheTable(caches []admin.RingCache) *display.Table {
 		if s.Mode == topology.Auto {
 			mode += " (auto)"
 		}
-		t.Add(s.Name, s.Addr, s.State, s.Weight, s.Vnodes, display.Percent(s.Share), mode)
+		t.Add(s.Name, s.Addr, status.CacheState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share), mode)
 	}
 	return t
 }
 
-func shardTable(shards []admin.RingShard) *display.Table {
+func shardTable(shards []admin.RingShard, status admin.Status) *display.Table {
 	t := display.NewTable("SHARD", "STATE", "WEIGHT", "VNODES", "SHARE")
 	for _, s := range shards {
-		t.Add(s.Name, s.State, s.Weight, s.Vnodes, display.Percent(s.Share))
+		t.Add(s.Name, status.ShardState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share))
 	}
 	return t
 }

@@ -52,6 +52,8 @@ type follower struct {
 	hazard    string // see State.Hazard
 	asOf      time.Time
 	wellAt    time.Time // when the shard was last seen not to be degraded, or the follower was made
+	excusedAt time.Time // when it was last seen not to be complete; zero until it has been well once
+	lostAt    time.Time // when its slot was last seen to be gone
 	complete  bool      // nothing is owed, and the follower knows our keyspaces
 	heard     sight
 	heardAt   time.Time // when heard was asked for
@@ -258,10 +260,14 @@ func (f *follower) hear(s sight, asked time.Time) {
 		return
 	}
 	f.heard, f.heardAt = s, asked
+	wasComplete := f.complete
 	f.complete, f.trouble = false, ""
 	switch {
 	case s.past.slot != "" && (s.slot == nil || s.slot.walStatus == "lost"):
 		f.trouble = "the replication slot is gone"
+		if s.past.slot == f.slot { // else the slot is getting another name
+			f.lostAt = asked
+		}
 	case len(s.due.keyspaces) > 0:
 		f.trouble = "cached rows must be flushed first: " + s.due.why
 	case includes(s.keyspaces, f.known):
@@ -273,7 +279,10 @@ func (f *follower) hear(s sight, asked time.Time) {
 		f.asOf = later(f.asOf, asked.Add(-s.age))
 	}
 	if !degraded(f.role, f.asOf, asked, f.complete, f.cfg.LagLimit) {
-		f.wellAt = asked
+		f.noteWell(asked)
+	}
+	if !(f.complete && wasComplete) && !f.excusedAt.IsZero() {
+		f.excusedAt = asked
 	}
 	if s.slot == nil || s.slot.database != s.database || s.slot.walStatus == f.walSaid {
 		return
@@ -283,6 +292,14 @@ func (f *follower) hear(s sight, asked time.Time) {
 		f.log.Log(context.Background(), level, text, "slot", f.slot, "wal_status", s.slot.walStatus,
 			"retained_bytes", s.slot.retained, "safe_bytes", s.slot.safe)
 	}
+}
+
+// noteWell records that the shard was not degraded at that time. The caller holds mu.
+func (f *follower) noteWell(at time.Time) {
+	if f.excusedAt.IsZero() {
+		f.excusedAt = f.wellAt
+	}
+	f.wellAt = later(f.wellAt, at)
 }
 
 // notePublication takes in what the publication covers and what harm it can do, and logs what is new. following says

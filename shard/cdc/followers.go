@@ -171,6 +171,10 @@ type State struct {
 	Degraded bool
 	// DegradedFor is about how long the shard has been Degraded.
 	DegradedFor time.Duration
+	// Stalled is the part of Lag that neither this sidecar's start nor a flush explains.
+	Stalled time.Duration
+	// SlotLostAgo is how long ago this sidecar last saw that the slot was dropped or invalidated; 0: never.
+	SlotLostAgo time.Duration
 	// Left are the keyspaces that cannot be followed, with the reason: their TTL is the bound.
 	Left map[string]string
 	// Unfollowed counts the keyspaces whose TTL is the bound: those that are Left, or all while the shard is Off.
@@ -254,6 +258,12 @@ func (f *follower) snapshot(now time.Time) State {
 	}
 	if s.Degraded {
 		s.DegradedFor = now.Sub(f.wellAt)
+	}
+	if f.complete && !f.excusedAt.IsZero() {
+		s.Stalled = now.Sub(later(f.asOf, f.excusedAt))
+	}
+	if !f.lostAt.IsZero() {
+		s.SlotLostAgo = max(1, now.Sub(f.lostAt))
 	}
 	s.Reason = cmp.Or(s.Reason, f.hindrance, f.trouble)
 	switch {

@@ -101,7 +101,7 @@ func TestBehindAPoolerWithoutADirectDSN(t *testing.T) {
 	g, _ := pooled.follow(quick(), &s)
 	for _, each := range []*Followers{f, g} {
 		state := b.awaitRole(each, Off)
-		if problems := state.Problems(); len(problems) != 1 || !strings.Contains(problems[0], "direct_dsn") || state.Unfollowed != 4 {
+		if problems := state.Problems(); len(problems) != 1 || !strings.Contains(problems[0].Cure, "direct_dsn") || state.Unfollowed != 4 {
 			t.Errorf("%+v", state)
 		}
 	}
@@ -111,23 +111,4 @@ func TestBehindAPoolerWithoutADirectDSN(t *testing.T) {
 	b.awaitRole(direct, Active)
 	b.awaitRole(f, StandBy)
 	b.probe(&s)
-}
-
-func TestProblems(t *testing.T) {
-	for name, c := range map[string]struct {
-		state State
-		want  string
-	}{
-		"well":        {State{Role: Active}, ""},
-		"a hand-over": {State{Role: StandBy, Degraded: true, DegradedFor: time.Second, Reason: "cause"}, ""},
-		"degraded":    {State{Role: StandBy, Degraded: true, DegradedFor: time.Minute, Reason: "cause"}, "briefly: cause"},
-		"off":         {State{Role: Off, Reason: "cause", Advice: "cure"}, "ttl: cause; cure"},
-		"left":        {State{Role: StandBy, Left: map[string]string{"k": "cause"}}, "ttl: cause"},
-		"a hazard":    {State{Role: Active, Hazard: "cure"}, "run cure"},
-	} {
-		got := strings.Join(c.state.Problems(), "\n")
-		if !strings.HasSuffix(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "\n") {
-			t.Errorf("%s: %q, want one line that ends in %q", name, got, c.want)
-		}
-	}
 }

@@ -28,7 +28,7 @@ create publication ringside for table users (id), orders (tenant, id), docs (id)
 	var s sink
 	f, stop := b.follow(quick(), &s)
 	if state := b.awaitRole(f, Active); len(state.Problems()) > 0 {
-		t.Errorf("problems: %q", state.Problems())
+		t.Errorf("problems: %+v", state.Problems())
 	}
 	stop()
 	for _, migration := range []string{
@@ -80,8 +80,8 @@ func TestATableThatCannotBeUpdatedIsTakenOut(t *testing.T) {
 			return err == nil
 		})
 		s.setFail(nil)
-		if problems := b.awaitLeft(f, "doc").Problems(); len(problems) != 1 || !strings.Contains(problems[0], "alter table") {
-			t.Errorf("%s: problems are %q", c[0], problems)
+		if problems := b.awaitLeft(f, "doc").Problems(); len(problems) != 1 || !strings.Contains(problems[0].Cause, "alter table") {
+			t.Errorf("%s: problems are %+v", c[0], problems)
 		}
 		b.script("alter table docs " + c[1])
 		eventually(t, "the keyspace is flushed", func() bool { return slices.Contains(s.flushes()[flushed:], "doc") })

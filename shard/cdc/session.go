@@ -323,7 +323,7 @@ func (s *session) beatPassed(ctx context.Context, number uint64) error {
 	s.mu.Lock()
 	s.asOf = later(s.asOf, s.beats.local)
 	if s.complete {
-		s.wellAt = later(s.wellAt, s.beats.local)
+		s.noteWell(s.beats.local)
 	}
 	s.follower.acked = s.queue.acked
 	s.mu.Unlock()

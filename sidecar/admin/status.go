@@ -28,16 +28,6 @@ type Problem struct {
 	SeenBy []string `json:"seen_by,omitempty"`
 }
 
-// ProblemKind tells problems apart for programs. The word before the first underscore says what the Subject is.
-type ProblemKind string
-
-// The kinds of problems.
-const (
-	ShardDown ProblemKind = "shard_down"
-	CacheDown ProblemKind = "cache_down"
-	CacheFull ProblemKind = "cache_full"
-)
-
 // NewStatus returns the Status that has these problems, the worst first, and these warnings.
 func NewStatus(problems, warnings []Problem) Status {
 	s := Status{Headline: AllIsWell, Problems: append([]Problem{}, problems...), Warnings: append([]Problem{}, warnings...)}
@@ -98,9 +88,6 @@ type CacheUsage struct {
 const statusPath = "/status"
 
 func (s *Server) serveStatus(w http.ResponseWriter, r *http.Request) {
-	if s.current(w, r) == nil {
-		return
-	}
 	if s.deps.Status == nil {
 		writeError(w, r, http.StatusNotImplemented, "%v", errNotOffered)
 		return

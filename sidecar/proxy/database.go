@@ -146,9 +146,18 @@ const crossSlotEvery = time.Minute
 func (w *worker) crossSlot() error {
 	next := &w.server.nextCrossSlot
 	if due := next.Load(); w.now >= due && next.CompareAndSwap(due, w.now+int64(crossSlotEvery)) {
+		w.server.lastCrossSlot.Store(new(time.Now()))
 		w.server.log.Warn("a client got CROSSSLOT: database 0 is spread, so keys that are used together need one {tag}. " +
 			"To allow any keys, run `ringside database move 0 --to SERVER`, which keeps the present ones, " +
 			"or end the client's URL in /1 or the number of another unused database")
 	}
 	return errCrossSlot
+}
+
+// LastCrossSlot returns when a client last got CROSSSLOT, to within a minute; the zero time if none has.
+func (s *Server) LastCrossSlot() time.Time {
+	if at := s.lastCrossSlot.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }

@@ -80,12 +80,13 @@ type Server struct {
 	clients        atomic.Int64
 	refusedClients atomic.Uint64
 	rowOps         atomic.Int64
-	privates       atomic.Int64 // connections of clients' own
-	departures     atomic.Int64 // of subscribers, which the cache servers have not confirmed: see hub.departed
-	lastSlow       atomic.Int64 // entries that the slow log ever had
-	latencyReset   atomic.Int64 // those before are hidden from LATENCY
-	sweeps         atomic.Int64 // commands under way that go through all names
-	nextCrossSlot  atomic.Int64 // worker.now from which CROSSSLOT is logged again
+	privates       atomic.Int64              // connections of clients' own
+	departures     atomic.Int64              // of subscribers, which the cache servers have not confirmed: see hub.departed
+	lastSlow       atomic.Int64              // entries that the slow log ever had
+	latencyReset   atomic.Int64              // those before are hidden from LATENCY
+	sweeps         atomic.Int64              // commands under way that go through all names
+	nextCrossSlot  atomic.Int64              // worker.now from which CROSSSLOT is logged again
+	lastCrossSlot  atomic.Pointer[time.Time] // when it was last logged
 	draining       atomic.Bool
 	slowSeed       maphash.Seed
 	rule           rowroute.Rule

@@ -67,7 +67,7 @@ func (s *sidecar) wantRefused(words string, args ...string) {
 	}
 }
 
-// awaitProblem waits until `ringside status` ends with exit 1, and has a line with all the parts.
+// awaitProblem waits until `ringside status` ends with exit 1, and has an entry with all the parts.
 func (s *sidecar) awaitProblem(parts ...string) {
 	s.r.Helper()
 	named := func(line string) bool { return containsAll(line, parts...) }
@@ -75,7 +75,7 @@ func (s *sidecar) awaitProblem(parts ...string) {
 		if p, err := s.progress(); err != nil || !slices.ContainsFunc(p.Problems, named) {
 			return errors.Join(err, fmt.Errorf("%s has no problem with %q: %+v", s.name, parts, p))
 		}
-		if got := s.run("status"); got.code != 1 || !slices.ContainsFunc(strings.Split(got.stdout, "\n"), named) {
+		if got := s.run("status"); got.code != 1 || !slices.ContainsFunc(strings.Split(got.stdout, "\n\n"), named) {
 			return fmt.Errorf("status of %s: %+v, want exit 1 with %q", s.name, got, parts)
 		}
 		return nil

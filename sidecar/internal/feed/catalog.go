@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"ringside/shard/catalog"
 	"ringside/sidecar/topology"
@@ -21,22 +22,36 @@ type Catalog struct {
 	open    *catalog.Catalog                // guarded by mu; nil until connected
 	opened  atomic.Pointer[catalog.Catalog] // a copy of open, for callers that must not wait for mu
 	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
-	failed  atomic.Pointer[error]           // set while the last read of the topology has failed
+	failed  atomic.Pointer[failure]         // set while the last read of the topology has failed
+}
+
+// failure is a run of failed reads.
+type failure struct {
+	last  error
+	since time.Time
 }
 
 // NewCatalog returns a Catalog that connects on first use.
 func NewCatalog(dsn string, log *slog.Logger) *Catalog { return &Catalog{dsn: dsn, log: log} }
 
-// Problem returns what kept this sidecar from using the catalog at its last read, or nil.
-func (c *Catalog) Problem() error {
-	if err := c.failed.Load(); err != nil {
-		return fmt.Errorf("the catalog cannot be asked, so the ring cannot change: %w", *err)
+// Failure returns why this sidecar's last read of the catalog has failed, or nil.
+func (c *Catalog) Failure() error {
+	if f := c.failed.Load(); f != nil {
+		return f.last
 	}
-	return c.foreignError()
+	return nil
 }
 
-// foreignError returns an error if the catalog belonged to another cluster at the last read.
-func (c *Catalog) foreignError() error {
+// FailingFor returns for how long all reads of the catalog have failed; 0 if the last one has not.
+func (c *Catalog) FailingFor() time.Duration {
+	if f := c.failed.Load(); f != nil {
+		return time.Since(f.since)
+	}
+	return 0
+}
+
+// Foreign returns an error if the catalog belonged to another cluster at the last read.
+func (c *Catalog) Foreign() error {
 	if err := c.foreign.Load(); err != nil {
 		return *err
 	}
@@ -45,7 +60,7 @@ func (c *Catalog) foreignError() error {
 
 // Get returns the connected catalog. It fails if the last read showed that the catalog belongs to another cluster.
 func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
-	if err := c.foreignError(); err != nil {
+	if err := c.Foreign(); err != nil {
 		return nil, err
 	}
 	return c.connect(ctx)
@@ -71,7 +86,7 @@ func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
 // pooler, or belongs to another cluster.
 func (c *Catalog) Admit(ctx context.Context, name string, width int) (release func(), ok bool) {
 	db := c.opened.Load()
-	if db == nil || c.foreignError() != nil {
+	if db == nil || c.Foreign() != nil {
 		return nil, true
 	}
 	release, err := db.Enter(ctx, name, width)
@@ -107,7 +122,7 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 	return t, err
 }
 
-// read returns the catalog's record, without its body if that is known, and keeps a failure for Problem.
+// read returns the catalog's record, without its body if that is known, and keeps a failure for Failure.
 func (c *Catalog) read(ctx context.Context, known *topology.Topology) (record catalog.Record, found bool, err error) {
 	var epoch uint64
 	var digest string
@@ -120,10 +135,10 @@ func (c *Catalog) read(ctx context.Context, known *topology.Topology) (record ca
 	if err == nil {
 		record, found, err = db.LoadUnless(readCtx, epoch, digest)
 	}
-	if failure := err; failure == nil {
+	if err == nil {
 		c.failed.Store(nil)
 	} else if ctx.Err() == nil { // a cancelled read says nothing about the catalog
-		c.failed.Store(&failure)
+		c.failed.Store(&failure{last: err, since: time.Now().Add(-c.FailingFor())})
 	}
 	return record, found, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ringside/shard/catalog"
@@ -20,6 +21,8 @@ const (
 
 	// pollInterval is how often the catalog is read without news, in case a hint was lost.
 	pollInterval = 5 * time.Second
+	// retryInterval replaces it while the catalog fails, so that its return is soon known.
+	retryInterval = time.Second
 	// suspectInterval limits the reads of the catalog that Inbox.Suspect causes.
 	suspectInterval = 50 * time.Millisecond
 	// debounce turns a burst of wake-ups into one step.
@@ -47,8 +50,10 @@ type Feed struct {
 	*Inbox
 	deps Deps
 
-	publishing sync.Mutex // held while a topology takes effect, so that none is published after a newer one
-	polled     time.Time  // only Run uses it
+	publishing  sync.Mutex                // held while a topology takes effect, so that none is published after a newer one
+	polled      time.Time                 // only Run uses it
+	warnedAt    atomic.Pointer[time.Time] // of a failure of the catalog
+	publishedAt atomic.Pointer[time.Time]
 }
 
 // New returns a Feed. It does no I/O.
@@ -79,14 +84,15 @@ func (f *Feed) Run(ctx context.Context) error {
 
 // step acts on the news once, and returns the longest time until the next step.
 func (f *Feed) step(ctx context.Context) time.Duration {
-	next := pollInterval
+	next := f.interval()
 	suspected, pending := f.takeSuspicion(time.Since(f.polled) < suspectInterval)
 	if pending {
 		next = suspectInterval
 	}
-	if suspected || f.behind() || time.Since(f.polled) >= pollInterval {
+	if suspected || f.behind() || time.Since(f.polled) >= f.interval() {
 		f.polled = time.Now()
 		f.Refresh(ctx)
+		next = min(next, f.interval())
 		if f.behind() {
 			next = min(next, 500*time.Millisecond) // the source of the later topology did not answer
 		}
@@ -95,6 +101,22 @@ func (f *Feed) step(ctx context.Context) time.Duration {
 		next = min(next, time.Second)
 	}
 	return next
+}
+
+// interval returns the longest time between two reads of the catalog.
+func (f *Feed) interval() time.Duration {
+	if f.deps.Catalog != nil && f.deps.Catalog.Failure() != nil {
+		return retryInterval
+	}
+	return pollInterval
+}
+
+// Age returns how long this sidecar has had its topology.
+func (f *Feed) Age() time.Duration {
+	if at := f.publishedAt.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return 0
 }
 
 // behind reports whether a peer, a cache server or a shard has a later topology than this sidecar.
@@ -124,7 +146,10 @@ func (f *Feed) Refresh(ctx context.Context) {
 		return
 	}
 	if t, err := f.deps.Catalog.Load(ctx, best); err != nil {
-		f.deps.Log.Warn("the catalog cannot be asked for the topology", "error", err)
+		if last := f.warnedAt.Load(); last == nil || time.Since(*last) >= pollInterval {
+			f.warnedAt.Store(new(time.Now()))
+			f.deps.Log.Warn("the catalog cannot be asked for the topology", "error", err)
+		}
 	} else if t != nil && t.Epoch > best.Epoch {
 		best = t
 	}
@@ -154,6 +179,7 @@ func (f *Feed) publishLocked(t *topology.Topology) (published bool) {
 	}
 	f.identity().follow(t, f.deps.Peers.SetCluster)
 	f.deps.BeforePublish(t)
+	f.publishedAt.Store(new(time.Now()))
 	f.publish(t)
 	f.deps.AfterPublish()
 	f.deps.Peers.SetTopology(t)

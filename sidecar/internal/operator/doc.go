@@ -3,4 +3,8 @@
 // Caches and Shards check a request, try it on the servers, and commit the change; packages reconcile, handover and
 // mover then carry it out. Caches also moves whole databases. Adopter runs `ringside cache adopt`. Reporter fills the
 // answers of the read-only routes.
+//
+// Problems have one source. Reporter.ownFindings lists what this sidecar knows without I/O, which /changes shows.
+// Overseer collects those lists from all sidecars for /status, and adds what it has to ask servers for. The decisions
+// are pure: cacheproblems.go, shardproblems.go, and merge.go, which also drops what follows from another problem.
 package operator

@@ -2,150 +2,224 @@ package operator
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
-// problems lists what needs an operator's attention, each with its remedy if there is one.
-func (r *Reporter) problems(t *topology.Topology, p admin.Progress) []string {
-	statuses := r.Health.Statuses()
-	all := ringProblems(t, p, statuses)
+// lately is how long an event that is over is still reported.
+const lately = 10 * time.Minute
+
+// findings are problems and warnings, in no particular order.
+type findings struct {
+	Problems []admin.Problem `json:"problems,omitempty"`
+	Warnings []admin.Problem `json:"warnings,omitempty"`
+}
+
+func (f *findings) add(p ...admin.Problem)  { f.Problems = append(f.Problems, p...) }
+func (f *findings) warn(p ...admin.Problem) { f.Warnings = append(f.Warnings, p...) }
+
+func (f *findings) include(more findings) {
+	f.add(more.Problems...)
+	f.warn(more.Warnings...)
+}
+
+// ownFindings returns what this sidecar knows to be wrong, without I/O. /changes shows these, and /status merges those
+// of all sidecars.
+func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings {
+	now := time.Now()
+	var f findings
+	conditions := r.Health.Conditions()
+	for i, server := range p.Servers {
+		f.include(cacheFindings(t, &t.Caches[i], server, conditions[server.Name]))
+	}
+	f.add(ringProblems(t, p, r.Feed.Age())...)
+	f.add(identityProblems(t, r.Config.Name)...)
 	if r.Catalog == nil {
-		all = append(all, divergenceProblems(t, statuses, feed.Scope(r.Config))...)
-	} else if err := r.Catalog.Problem(); err != nil {
-		all = append(all, err.Error())
+		f.add(divergenceProblems(t, r.Health.Statuses(), feed.Scope(r.Config), r.Config.Name)...)
+	} else {
+		f.add(r.storageProblems(now)...)
+	}
+	for _, state := range r.Follower.States() {
+		f.include(invalidationFindings(state, r.silenceOf(state.Shard, now)))
+	}
+	for _, text := range r.Tables.Problems() {
+		f.add(problemOf(admin.TableMisplaced, text))
+	}
+	for _, text := range r.Events.Problems() {
+		f.add(problemOf(admin.CacheLacks, text))
+	}
+	f.add(r.sidecarProblems()...)
+	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
+	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
+	if r.MoreWarnings != nil {
+		f.warn(r.MoreWarnings()...)
+	}
+	return findings{withoutConsequences(f.Problems), f.Warnings}
+}
+
+// storageProblems reports the shards, their tables and moves, and the catalog. It needs a cluster that has one.
+func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
+	var all []admin.Problem
+	var beside []string
+	failure := r.Catalog.Failure()
+	if failure != nil {
+		beside = r.Fleet.OnServerOf(string(r.Config.Catalog.DSN))
 	}
 	for _, pool := range r.Fleet.Pools() {
-		all = append(all, poolProblems(pool)...)
+		silent := isSilent(r.silenceOf(pool.Name, now), r.Config.ViewTTL, slices.Contains(beside, pool.Name))
+		all = append(all, poolProblems(pool, silent, now)...)
 	}
-	for _, problem := range r.Fleet.Problems() {
-		all = append(all, problem.Error())
+	all = append(all, tableProblems(r.Fleet.Problems())...)
+	if stall, ok := r.Shards.mover.Stall(); ok {
+		all = append(all, stallProblems(stall, now)...)
 	}
-	all = append(all, r.Follower.Problems()...)
-	for _, x := range r.Gossip.Refused() {
-		all = append(all, fmt.Sprintf("sidecar %s at %s is not let in: %s", x.Name, x.Addr, x.Reason))
+	if failure != nil {
+		return withCatalogFailure(all, failure, beside)
 	}
-	all = append(all, r.Tables.Problems()...)
-	if others := r.KeyspacesDiffer(); len(others) > 0 {
-		all = append(all, keyspacesProblem(r.Config.Name, others))
-	}
-	if r.MoreProblems != nil {
-		all = append(all, r.MoreProblems()...)
-	}
-	return all
-}
-
-// poolProblems reports what keeps this sidecar from using a shard in full.
-func poolProblems(p origin.PoolStats) []string {
-	var all []string
-	down := !p.DownSince.IsZero()
-	if down {
-		all = append(all, fmt.Sprintf("shard %s is down: %s", p.Name, p.LastError))
-	}
-	if p.SetupError != "" && (!down || p.SetupError != p.LastError) {
-		all = append(all, fmt.Sprintf("the set-up of shard %s fails: %s", p.Name, p.SetupError))
-	}
-	if p.Warning != "" {
-		all = append(all, fmt.Sprintf("shard %s: %s", p.Name, p.Warning))
+	if err := r.Catalog.Foreign(); err != nil {
+		detail, cure := cutCure(err.Error())
+		all = append(all, admin.Problem{
+			Kind: admin.CatalogForeign, What: "the catalog belongs to another cluster", Detail: detail, Cure: cure,
+		})
 	}
 	return all
 }
 
-// keyspacesProblem reports the sidecars whose keyspaces differ from those of self. It names the first few.
-func keyspacesProblem(self string, others []string) string {
-	const shown = 10
-	names := strings.Join(others[:min(len(others), shown)], ", ")
-	if len(others) > shown {
-		names += fmt.Sprintf(" and %d more", len(others)-shown)
+// silenceOf returns how long ago a shard last answered a poll; 0 if it never has.
+func (r *Reporter) silenceOf(shard string, now time.Time) time.Duration {
+	if _, asked := r.Fleet.Confirmation(shard).View(); !asked.IsZero() {
+		return now.Sub(asked)
 	}
-	return fmt.Sprintf("the keyspaces of %s differ from those of %s, so one key may name different things: give all "+
-		"sidecars the same name, pattern, table, value and shard_by, and reload or restart them", names, self)
+	return 0
 }
 
-// divergenceProblems reports, in a cluster without a catalog, that this sidecar's topology differs from the one that
-// the cache servers know.
-func divergenceProblems(t *topology.Topology, statuses map[string]reconcile.Status, scope string) []string {
-	const remedy = "gossip.join must lead to the cluster's other sidecars, and another cluster needs servers of its own"
+// longOutages returns the servers that this sidecar has not reached for so long that every other sidecar would have
+// noticed an outage too.
+func (r *Reporter) longOutages(now time.Time) []outage {
+	var all []outage
+	for _, pool := range r.Fleet.Pools() {
+		if !pool.DownSince.IsZero() && now.Sub(pool.DownSince) >= outagePatience {
+			all = append(all, outage{admin.ShardDown, pool.Name})
+		}
+	}
+	for name, c := range r.Health.Conditions() {
+		if c.Silence >= outagePatience {
+			all = append(all, outage{admin.CacheDown, name})
+		}
+	}
+	if r.Catalog != nil && r.Catalog.FailingFor() >= 2*outagePatience { // the others read it only every few seconds
+		all = append(all, outage{Kind: admin.CatalogDown})
+	}
+	return all
+}
+
+// sidecarProblems reports this sidecar's configuration, and the peers that do not fit it.
+func (r *Reporter) sidecarProblems() []admin.Problem {
+	var all []admin.Problem
+	self := r.Config.Name
+	for _, x := range r.Peers.Refused() {
+		all = append(all, admin.Problem{
+			Kind: admin.SidecarRefused, Subject: x.Name, What: fmt.Sprintf("sidecar %s at %s is not let in", x.Name, x.Addr),
+			Detail: x.Reason, Cure: "stop it, or correct gossip.join and gossip.cluster in its file",
+		})
+	}
+	if others := r.Peers.KeyspacesDiffer(); len(others) > 0 {
+		all = append(all, keyspacesProblem(self, others))
+	}
+	if err := r.ReloadError(); err != nil {
+		all = append(all, admin.Problem{
+			Kind: admin.SidecarReloadFailed, Subject: self, What: "sidecar " + self + " has not taken over its configuration",
+			Detail: err.Error(), Cure: "correct the file and send SIGHUP again, or restart the sidecar",
+		})
+	}
+	return all
+}
+
+// keyspacesProblem reports the sidecars whose keyspaces differ from those of self.
+func keyspacesProblem(self string, others []string) admin.Problem {
+	return admin.Problem{
+		Kind:   admin.KeyspacesDiffer,
+		What:   fmt.Sprintf("the keyspaces of %s differ from those of %s", admin.FewNames(others), self),
+		Detail: "one key may name different things",
+		Cure:   "give all sidecars the same name, pattern, table, value and shard_by, and reload or restart them",
+	}
+}
+
+// identityProblems reports a sidecar that has no cluster yet.
+func identityProblems(t *topology.Topology, self string) []admin.Problem {
+	if !t.Undecided() {
+		return nil
+	}
+	return []admin.Problem{{
+		Kind: admin.SidecarUndecided, Subject: self, What: "sidecar " + self + " does not know its cluster yet",
+		Detail: "it can use no cache server, and no peer has told it",
+		Cure:   "start one of its cache servers, or let gossip.join lead to a sidecar of the cluster",
+	}}
+}
+
+// divergenceProblems reports, in a cluster without a catalog, that the topology of sidecar self differs from the one
+// that the cache servers know.
+func divergenceProblems(t *topology.Topology, statuses map[string]reconcile.Status, scope, self string) []admin.Problem {
+	p := admin.Problem{
+		Kind: admin.SidecarDiverged, Subject: self, What: "sidecar " + self + " does not have the cluster's ring",
+		Cure: "gossip.join must lead to the cluster's other sidecars, and another cluster needs servers of its own",
+	}
 	switch latest := topology.Latest(reconcile.MarkersOf(t, statuses), t.ID()); {
 	case reconcile.AwaitsRing(t, statuses, scope):
-		return []string{"the cache servers are used by another ring than that of this sidecar's file: " + remedy}
+		p.Detail = "the cache servers are used by another ring than that of its file"
 	case latest.Epoch > t.Epoch:
-		return []string{fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys "+
-			"give errors: %s", latest.Epoch, t.Epoch, remedy)}
+		p.Detail = fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys give errors",
+			latest.Epoch, t.Epoch)
 	case t.RingLost():
-		return []string{reconcile.RingLost}
+		p = admin.Problem{
+			Kind: admin.RingLost, What: "the cluster's ring was lost with the sidecars that had it",
+			Detail: "the present one differs, so some plain keys cannot be read", Cure: reconcile.RingLostCure,
+		}
+	default:
+		return nil
 	}
-	return nil
+	return []admin.Problem{p}
 }
 
-// ringProblems reports the problems of the cache servers and their hand-overs.
-func ringProblems(t *topology.Topology, p admin.Progress, statuses map[string]reconcile.Status) []string {
-	var all []string
-	if t.Undecided() {
-		all = append(all, "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it")
-	} else if len(t.Caches) == 0 {
-		all = append(all, "the cluster has no cache server, so plain keys give errors: run `ringside cache add`")
+// crossSlotWarnings reports that clients of a spread database 0 have lately used keys together that lie apart.
+func crossSlotWarnings(t *topology.Topology, last, now time.Time) []admin.Problem {
+	if now.Sub(last) >= lately || admin.DatabaseIn(t, 0).Server != "" {
+		return nil
 	}
-	for i, server := range p.Servers {
-		c := &t.Caches[i]
-		if server.Fault != "" && (c.State != topology.Draining || t.InUse(c)) {
-			text := fmt.Sprintf("cache server %s fails: %s", c.Name, server.Fault)
-			if t.InUse(c) && t.KeepsPlainKeys(c) {
-				text += fmt.Sprintf(". Its plain keys stay with it until it is back; if it is gone for good, "+
-					"`ringside cache remove %s --lose-keys` gives them up", c.Name)
-			}
-			all = append(all, text)
-		} else if server.Well && t.InUse(c) && statuses[c.Name].RunID != c.RunID {
-			all = append(all, fmt.Sprintf("cache server %s answers as a process that is not taken in yet: its plain keys "+
-				"give errors meanwhile. If that lasts, the log says why", c.Name))
-		} else if server.Lacks != "" {
-			all = append(all, fmt.Sprintf("cache server %s: %s", c.Name, server.Lacks))
-		}
-		if c.Strays.Count > 0 {
-			all = append(all, fmt.Sprintf("cache server %s holds %d keys that it does not own (%s): clients cannot read them. "+
-				"`ringside cache adopt` carries them to their owners", c.Name, c.Strays.Count, c.Strays.Names))
-		}
-	}
-	if t.Unadopted() {
-		all = append(all, "the ring cannot change until `ringside cache adopt` has run to its end")
-	}
-	for _, h := range p.Handovers {
-		if h.Stopped {
-			all = append(all, fmt.Sprintf(
-				"the hand-over from %s is stopped: %s. Mend that, or run %s", h.From, h.Fault, p.WayOut(h)))
-		}
-	}
-	return all
+	return []admin.Problem{{
+		Kind: admin.ClientsCrossSlot, What: "clients have lately got CROSSSLOT",
+		Detail: "database 0 is spread, so keys that are used together need one {tag}",
+		Cure:   "make database 0 whole with `ringside database move 0 --to SERVER`",
+	}}
 }
 
-// strayCollector exports the numbers of stray keys that the topology records.
-type strayCollector struct {
-	topology *topology.Holder
-	desc     *prometheus.Desc
+// problemOf makes a Problem of a component's message.
+func problemOf(kind admin.ProblemKind, message string) admin.Problem {
+	what, cure := cutCure(message)
+	return admin.Problem{Kind: kind, What: what, Cure: cure}
 }
 
-// NewStrayCollector returns the metric ringside_cache_stray_keys.
-func NewStrayCollector(h *topology.Holder) prometheus.Collector {
-	return &strayCollector{h, prometheus.NewDesc("ringside_cache_stray_keys",
-		"Keys on a cache server that does not own them, as last counted: at the first start, by a hand-over or by an adoption.",
-		[]string{"server"}, nil)}
-}
-
-// Describe implements prometheus.Collector.
-func (c *strayCollector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
-
-// Collect implements prometheus.Collector.
-func (c *strayCollector) Collect(out chan<- prometheus.Metric) {
-	if t := c.topology.Current(); t != nil {
-		for _, s := range t.Caches {
-			out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(s.Strays.Count), s.Name)
+// cutCure splits a message of the form "cause: cure", which the components also log and return as errors. Colons
+// between backquotes or parentheses do not count.
+func cutCure(message string) (cause, cure string) {
+	quoted, depth := false, 0
+	for i, c := range message {
+		switch {
+		case c == '`':
+			quoted = !quoted
+		case c == '(':
+			depth++
+		case c == ')':
+			depth--
+		case !quoted && depth == 0 && strings.HasPrefix(message[i:], ": "):
+			return message[:i], message[i+2:]
 		}
 	}
+	return message, ""
 }

@@ -12,12 +12,21 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Progress returns the state of the change under way and the cluster's problems, for /changes.
+// Progress returns the state of the change under way and the problems that this sidecar sees, for /changes.
 func (r *Reporter) Progress() admin.Progress {
 	t := r.Topology.Current()
 	if t == nil {
 		return admin.Progress{}
 	}
+	p := r.progress(t)
+	for _, problem := range r.ownFindings(t, p).Problems {
+		p.Problems = append(p.Problems, problem.String())
+	}
+	return p
+}
+
+// progress is Progress without the problems.
+func (r *Reporter) progress(t *topology.Topology) admin.Progress {
 	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: handovers(r.Handover.Progress())}
 	p.Cluster, p.Format, p.Cancelling, p.Adoption = t.ID(), t.Format(), t.Cancelling(), r.Adopter.progress()
 	for i, st := range reconcile.ShardStatuses(r.Fleet, t) {
@@ -51,7 +60,7 @@ func (r *Reporter) Progress() admin.Progress {
 		})
 	}
 	p.Lost, p.Databases = r.Losses.list(), admin.WholeDatabases(t)
-	p.Summary, p.Problems = summary(p, t.FormerEpoch()), r.problems(t, p)
+	p.Summary = summary(p, t.FormerEpoch())
 	return p
 }
 

@@ -3,12 +3,12 @@ package operator
 import (
 	"context"
 
-	"ringside/membership"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
 	"ringside/sidecar/internal/tables"
@@ -21,7 +21,8 @@ type Reporter struct {
 	Config    *config.Config
 	Topology  *topology.Holder
 	Catalog   *feed.Catalog // nil: the cluster has none
-	Gossip    *membership.Gossip
+	Feed      *feed.Feed
+	Peers     *peers.Peers
 	Fleet     *origin.Fleet
 	Handover  *handover.Carrier
 	Health    *reconcile.Health
@@ -33,15 +34,17 @@ type Reporter struct {
 	Verifier  *rows.Verifier
 	Heat      *rows.Heat
 	Proxy     *proxy.Server
-	// KeyspacesDiffer names the live sidecars whose keyspaces differ from this one's.
-	KeyspacesDiffer func() []string
-	// MoreProblems, if set, lists the problems of components that the Reporter does not know. It must not block.
-	MoreProblems func() []string
+	Events    *reconcile.EventsKeeper
+	Shards    *Shards
+	// ReloadError returns why the last reload of the configuration has failed, or nil.
+	ReloadError func() error
+	// MoreWarnings, if set, lists the warnings of components that the Reporter does not know. It must not block.
+	MoreWarnings func() []admin.Problem
 }
 
 // Members returns the sidecars that gossip knows, for /members.
 func (r *Reporter) Members() []admin.Member {
-	all := r.Gossip.Members()
+	all := r.Peers.Members()
 	out := make([]admin.Member, len(all))
 	for i, x := range all {
 		out[i] = admin.Member{
@@ -79,6 +82,25 @@ func (r *Reporter) Pools() []admin.Pool {
 		}
 	}
 	return out
+}
+
+// CacheUsage returns the memory and the keys of the cache servers that answer, for the ring page.
+func (r *Reporter) CacheUsage() []admin.CacheUsage {
+	t := r.Topology.Current()
+	if t == nil {
+		return nil
+	}
+	var all []admin.CacheUsage
+	conditions := r.Health.Conditions()
+	for _, c := range t.Caches {
+		if now := conditions[c.Name]; now.Usage.Policy != "" && now.Silence < silenceLimit {
+			all = append(all, admin.CacheUsage{
+				Name: c.Name, UsedBytes: now.Usage.Used, MaxBytes: now.Usage.Max, Policy: now.Usage.Policy,
+				Keys: now.Usage.Keys, Evicted: now.Usage.Evicted, EvictedLately: now.EvictedLately,
+			})
+		}
+	}
+	return all
 }
 
 // Counts returns the request counters that /history samples.

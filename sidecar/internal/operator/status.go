@@ -2,15 +2,200 @@ package operator
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
 
+	"ringside/membership"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/peers"
 )
 
-// Status returns the problems of the cluster, for /status.
-func (r *Reporter) Status(context.Context) admin.Status {
-	var problems []admin.Problem
-	for _, text := range r.Progress().Problems {
-		problems = append(problems, admin.Problem{What: text})
+const (
+	// statusWithin bounds the wait for all that /status asks, and peersWithin that for the other sidecars.
+	statusWithin = 1300 * time.Millisecond
+	peersWithin  = 1100 * time.Millisecond
+	// How long callers share the answers of the other sidecars and the catalog, and those of all servers.
+	askEvery     = 500 * time.Millisecond
+	inspectEvery = 3 * time.Second
+)
+
+// Overseer answers /status: it collects the findings of all sidecars, and asks the servers what no sidecar watches by
+// itself. It does nothing between calls. Safe for concurrent use.
+type Overseer struct {
+	reporter *Reporter
+	caches   *Caches
+	ready    func() error
+	query    *peers.Query[struct{}, sidecarReport]
+
+	answers                   shared[peerAnswers]
+	moves, databases, columns shared[findings]
+}
+
+type peerAnswers struct {
+	reports map[string]sidecarReport
+	silent  []string
+}
+
+// NewOverseer returns an Overseer, and makes this sidecar answer those of the others. Call it before the peers run.
+// ready says why this sidecar takes no clients.
+func NewOverseer(r *Reporter, caches *Caches, ready func() error) *Overseer {
+	query := peers.NewQuery(r.Peers, peers.TopicProblems, func(struct{}) sidecarReport { return r.ownReport() })
+	return &Overseer{reporter: r, caches: caches, ready: ready, query: query}
+}
+
+func (r *Reporter) ownReport() sidecarReport {
+	t := r.Topology.Current()
+	if t == nil {
+		return sidecarReport{}
 	}
-	return admin.NewStatus(problems, nil)
+	return sidecarReport{
+		findings: r.ownFindings(t, r.progress(t)), Epoch: t.Epoch, EpochAge: r.Feed.Age(),
+		Outages: r.longOutages(time.Now()),
+	}
+}
+
+// Status returns the problems of the cluster. It implements admin.Deps.Status.
+func (o *Overseer) Status(ctx context.Context) admin.Status {
+	r := o.reporter
+	t := r.Topology.Current()
+	if t == nil {
+		return admin.NewStatus(o.readinessProblems(), nil)
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusWithin)
+	defer cancel()
+	var answers peerAnswers
+	var moves, databases, columns findings
+	var asking sync.WaitGroup
+	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
+	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
+	asking.Go(func() { databases = o.databases.get(ctx, t.Epoch, inspectEvery, o.inspectDatabases) })
+	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
+	asking.Wait()
+
+	v := clusterView{
+		self: r.Config.Name, reports: map[string]sidecarReport{}, silent: answers.silent, degraded: map[string][]string{},
+	}
+	maps.Copy(v.reports, answers.reports)
+	v.reports[v.self] = r.ownReport() // the wait may have taken a second
+	for _, state := range r.Follower.States() {
+		if state.Degraded && r.silenceOf(state.Shard, time.Now()) < pollMissed {
+			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
+		}
+	}
+	for _, f := range []findings{moves, databases, columns} {
+		v.inspected.include(f)
+	}
+	v.inspected.add(o.readinessProblems()...)
+	return v.status()
+}
+
+// readinessProblems reports that this sidecar takes no clients. That others start or stop is no problem.
+func (o *Overseer) readinessProblems() []admin.Problem {
+	err := o.ready()
+	if err == nil {
+		return nil
+	}
+	name := o.reporter.Config.Name
+	return []admin.Problem{{
+		Kind: admin.SidecarNotReady, Subject: name, What: "sidecar " + name + " is not ready", Detail: err.Error(),
+		Cure: "if that lasts, its log says what it waits for",
+	}}
+}
+
+// askPeers leaves out of the silent sidecars those of a build without queries, and those that have left meanwhile.
+func (o *Overseer) askPeers() peerAnswers {
+	ctx, cancel := context.WithTimeout(context.Background(), peersWithin)
+	defer cancel()
+	reports, silent := o.query.Ask(ctx, struct{}{})
+	answers := peerAnswers{reports: reports}
+	for _, m := range o.reporter.Peers.Members() {
+		if m.State == membership.Alive && peers.KnowsQueries(m) && slices.Contains(silent, m.Name) {
+			answers.silent = append(answers.silent, m.Name)
+		}
+	}
+	return answers
+}
+
+// askCatalog looks for a failed move. It reads the topology first, so that Catalog.Failure need not wait for the feed's
+// next poll. A catalog that has failed is left to the feed.
+func (o *Overseer) askCatalog() findings {
+	r := o.reporter
+	t := r.Topology.Current()
+	if r.Catalog == nil || r.Catalog.Failure() != nil {
+		return findings{}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*feed.Timeout)
+	defer cancel()
+	if _, err := r.Catalog.Load(ctx, t); err != nil {
+		r.Feed.Wake()
+		return findings{}
+	}
+	journal, err := r.Catalog.Get(ctx)
+	if err != nil {
+		return findings{}
+	}
+	parts, _ := journal.Parts(ctx, 1, 0) // after an error there are none
+	return failedMoveFindings(parts, time.Now())
+}
+
+// inspectDatabases returns the warnings about whole databases. It asks no server while there are none.
+func (o *Overseer) inspectDatabases() (f findings) {
+	t := o.reporter.Topology.Current()
+	if len(admin.WholeDatabases(t)) == 0 {
+		return f
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
+	defer cancel()
+	for _, text := range o.caches.Placer.Surveyor.Survey(ctx, t).Problems(t) {
+		f.warn(problemOf(admin.DatabaseAtRisk, text))
+	}
+	return f
+}
+
+// inspectColumns compares the sharded tables of the keyspaces across the shards that have rows. A shard that cannot be
+// asked is left out.
+func (o *Overseer) inspectColumns() (f findings) {
+	r := o.reporter
+	t := r.Topology.Current()
+	var tables []string
+	for _, ks := range r.Shards.shardedKeyspaces() {
+		if !slices.Contains(tables, ks.Table) {
+			tables = append(tables, ks.Table)
+		}
+	}
+	if len(tables) == 0 {
+		return f
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
+	defer cancel()
+	var mu sync.Mutex                           // guards columns
+	columns := map[string]map[string][]string{} // by table and shard
+	for _, table := range tables {
+		columns[table] = map[string][]string{}
+	}
+	var asking sync.WaitGroup
+	for i, sh := range t.Shards {
+		if !slices.Contains(t.ShardTable(), uint16(i)) {
+			continue
+		}
+		asking.Go(func() {
+			for _, table := range tables {
+				names, err := r.Fleet.Columns(ctx, sh.Name, table)
+				if err != nil {
+					return
+				}
+				mu.Lock()
+				columns[table][sh.Name] = names
+				mu.Unlock()
+			}
+		})
+	}
+	asking.Wait()
+	for _, table := range tables {
+		f.add(columnProblems(table, columns[table])...)
+	}
+	return f
 }

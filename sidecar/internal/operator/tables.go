@@ -48,7 +48,7 @@ func (s *Shards) requireSameKeyspaces(ctx context.Context) error {
 			return s.requireShards()
 		}
 		if time.Since(begun) > keyspacesSpread || ctx.Err() != nil {
-			return &topology.Refusal{Reason: keyspacesProblem(s.Caches.Config.Name, others)}
+			return &topology.Refusal{Reason: keyspacesProblem(s.Caches.Config.Name, others).String()}
 		}
 	}
 }

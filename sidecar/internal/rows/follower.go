@@ -86,15 +86,8 @@ func (f *Follower) Run(ctx context.Context) error { return f.followers.Run(ctx) 
 // Degraded reports whether changes of the shard's rows may be noticed late.
 func (f *Follower) Degraded(shardName string) bool { return !f.off && f.followers.Degraded(shardName) }
 
-// Problems returns one line, with cause and cure, for each shard and each keyspace whose changes are not followed as
-// they should be. It is empty if all is well, and if invalidation is off.
-func (f *Follower) Problems() []string {
-	var lines []string
-	for _, state := range f.followers.State() {
-		lines = append(lines, state.Problems()...)
-	}
-	return lines
-}
+// States returns how each shard is followed. It is empty if invalidation is off.
+func (f *Follower) States() []cdc.State { return f.followers.State() }
 
 // invalidate implements cdc.Deps.Invalidate. An unreachable cache server is an error, so package cdc delivers the rows
 // again until the server is back or the shard has reached a topology without it.

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"ringside/internal/adminclient"
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
+)
+
+type statusCmd struct {
+	Admin adminFlags `embed:""`
+	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+}
+
+// clusterStatus is what status and cluster upgrade print.
+type clusterStatus struct {
+	Headline string   `json:"headline,omitempty"`
+	Cluster  string   `json:"cluster"`
+	Format   int      `json:"format"`
+	Epoch    uint64   `json:"epoch"`
+	Summary  string   `json:"summary"`
+	Problems []string `json:"problems"`
+	Warnings []string `json:"warnings,omitempty"` // they do not make the command fail
+	// The same problems and warnings, field by field.
+	ProblemDetails []admin.Problem `json:"problem_details,omitzero"`
+	WarningDetails []admin.Problem `json:"warning_details,omitzero"`
+}
+
+func statusOf(p admin.Progress) clusterStatus {
+	return clusterStatus{
+		Cluster: p.Cluster, Format: p.Format, Epoch: p.Epoch, Summary: p.Summary,
+		Problems: append([]string{}, p.Problems...), // [] in JSON, not null
+	}
+}
+
+// Run says what is wrong in the cluster, and fails if anything is.
+func (c *statusCmd) Run(ctx context.Context, env *environment) error {
+	client, err := c.Admin.client(env)
+	if err != nil {
+		return err
+	}
+	progress, err := client.Progress(ctx)
+	if err != nil {
+		return err
+	}
+	s := statusOf(progress.Value)
+	if s.Format == 0 {
+		return errors.New("the sidecar that was asked is of a build without `status`: ask another one with --admin")
+	}
+	answer, err := client.Status(ctx)
+	if err != nil {
+		return err
+	}
+	s.Headline, s.ProblemDetails, s.WarningDetails = answer.Value.Headline, answer.Value.Problems, answer.Value.Warnings
+	s.Problems, s.Warnings = linesOf(s.ProblemDetails), linesOf(s.WarningDetails)
+	if c.JSON {
+		err = encodeJSON(env.stdout, s)
+	} else {
+		_, err = fmt.Fprint(env.stdout, s.text())
+	}
+	if err == nil && len(s.Problems) > 0 {
+		err = fmt.Errorf("not all is well: %d to see to", len(s.Problems))
+	}
+	return err
+}
+
+func linesOf(problems []admin.Problem) []string {
+	lines := make([]string, len(problems))
+	for i, p := range problems {
+		lines[i] = p.String()
+	}
+	return lines
+}
+
+func (s *clusterStatus) text() string {
+	var b strings.Builder
+	line := func(label, text string) { b.WriteString(label + display.Printable(display.OneLine(text)) + "\n") }
+	list := func(label string, problems []admin.Problem) {
+		for _, p := range problems {
+			if line("\n"+label, p.Statement()); p.Cure != "" {
+				line("  cure: ", p.Cure)
+			}
+		}
+	}
+	line("", s.Headline)
+	list("- ", s.ProblemDetails)
+	list("warning: ", s.WarningDetails)
+	if len(s.Problems)+len(s.Warnings) > 0 {
+		b.WriteString("\n")
+	}
+	if s.Cluster == "" {
+		line("", fmt.Sprintf("cluster without an id, format %d, epoch %d", s.Format, s.Epoch))
+	} else {
+		line("", fmt.Sprintf("cluster %s, format %d, epoch %d", s.Cluster, s.Format, s.Epoch))
+	}
+	if s.Format == 1 {
+		line("", "`ringside cluster upgrade` gives it an id, and modes for plain keys")
+	}
+	if s.Summary != "" && len(s.Problems) == 0 {
+		line("under way: ", s.Summary)
+	}
+	return b.String()
+}
+
+// knownProblems returns the cluster's status for tables of servers. A sidecar of an older build has none, and the
+// tables then show the states of the topology alone.
+func knownProblems(ctx context.Context, client *adminclient.Client) admin.Status {
+	answer, _ := client.Status(ctx)
+	return answer.Value
+}

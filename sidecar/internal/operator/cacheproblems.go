@@ -1,0 +1,190 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/cache"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+// This file decides what is wrong with the cache servers and the ring. It is pure.
+
+const (
+	// downFailures is how many probes in a row must fail. One does on a busy machine.
+	downFailures = 2
+	// silenceLimit is how long a server or a shard may be silent, however long the configured timeouts are.
+	silenceLimit = 3 * time.Second
+	// handoverPatience is how long after the start of a change a failing hand-over is only being tried again.
+	handoverPatience = 10 * time.Second
+)
+
+// cacheFindings reports one cache server. It has at most one problem of its health.
+func cacheFindings(t *topology.Topology, c *topology.Cache, s admin.ServerProgress, now reconcile.Condition) findings {
+	var f findings
+	if c.Strays.Count > 0 {
+		f.add(admin.Problem{
+			Kind: admin.CacheStrays, Subject: c.Name,
+			What:   fmt.Sprintf("cache server %s holds %d keys that it does not own", c.Name, c.Strays.Count),
+			Detail: "clients cannot read " + c.Strays.Names, Cure: "`ringside cache adopt` carries them to their owners",
+		})
+	}
+	if c.State == topology.Draining && !t.InUse(c) {
+		return f // it may be stopped
+	}
+	if p, ok := healthProblem(t, c, s, now); ok {
+		f.add(p)
+	} else {
+		f.include(memoryFindings(t, c, now))
+	}
+	return f
+}
+
+func cacheProblem(kind admin.ProblemKind, name, state, detail, cure string) admin.Problem {
+	return admin.Problem{Kind: kind, Subject: name, What: "cache server " + name + " " + state, Detail: detail, Cure: cure}
+}
+
+// healthProblem returns the worst that keeps a cache server from serving.
+func healthProblem(
+	t *topology.Topology, c *topology.Cache, s admin.ServerProgress, now reconcile.Condition,
+) (admin.Problem, bool) {
+	problem := func(kind admin.ProblemKind, state, detail, cure string) (admin.Problem, bool) {
+		if kind != admin.CacheFull && s.Fault != "" && t.InUse(c) && t.KeepsPlainKeys(c) {
+			cure += fmt.Sprintf(". Its plain keys stay with it until it is back; if it is gone for good, "+
+				"`ringside cache remove %s --lose-keys` gives them up", c.Name)
+		}
+		return cacheProblem(kind, c.Name, state, detail, cure), true
+	}
+	fault := strings.TrimPrefix(s.Fault, "cache server "+c.Name+": ")
+	switch {
+	case now.Silence >= silenceLimit && !now.Busy, now.Failures >= downFailures && !now.Replies:
+		return problem(admin.CacheDown, "is down", cmp.Or(fault, "it does not answer"), "start it at "+c.Addr)
+	case s.Refused || reconcile.Aliased(t, c, now.RunID):
+		detail, cure := cutCure(fault)
+		return problem(admin.CacheRefused, "is not used", detail, cmp.Or(cure, "let "+c.Addr+" lead to the right server"))
+	case now.Refuses == "READONLY":
+		return problem(admin.CacheReadOnly, "is a read-only replica", "it refuses all writes",
+			"let "+c.Addr+" lead to the primary, or promote the server with REPLICAOF NO ONE")
+	case s.Well && t.InUse(c) && now.RunID != c.RunID:
+		return problem(admin.CacheRefused, "answers as a process that is not taken in yet",
+			"its plain keys give errors meanwhile", "if that lasts, the sidecar's log says why")
+	case now.Refuses == "OOM" || isFull(now.Usage):
+		detail := "it refuses writes (OOM)"
+		if nearlyFull(now.Usage) { // else the figures are from before
+			detail += ": " + describeMemory(now.Usage)
+		}
+		return problem(admin.CacheFull, "is full", detail, moreMemory)
+	case now.Refuses != "":
+		return problem(admin.CacheRefusesWrites, "refuses writes ("+now.Refuses+")", "", refusalCure(now.Refuses))
+	case now.Failures >= downFailures && now.Busy:
+		return problem(admin.CacheBusy, "is busy", fault,
+			"wait while it loads its data; end a script with SCRIPT KILL, and a pause with CLIENT UNPAUSE")
+	case now.Failures >= downFailures && fault != "":
+		return problem(admin.CacheRefused, "refuses the sidecars", fault, "check its user, its password and its ACL")
+	case s.Lacks != "":
+		return problem(admin.CacheLacks, "lacks something that ringside needs", s.Lacks, "allow that, or upgrade the server")
+	}
+	return admin.Problem{}, false
+}
+
+const moreMemory = "raise its maxmemory, delete keys, or add a server with `ringside cache add`"
+
+func refusalCure(word string) string {
+	if word == "NOREPLICAS" {
+		return "bring its replicas back, or lower min-replicas-to-write"
+	}
+	return "it cannot save its data: make room on its disk or correct its dir, and run BGSAVE there"
+}
+
+// isFull reports whether a server that cannot evict is as good as at its limit. A probe's write may pass there although
+// those of clients do not, because a request's own buffers count too, and are freed when it has been refused.
+func isFull(u cache.Usage) bool {
+	const buffers = 256 << 10
+	return u.Max > 0 && !u.CanEvict() && u.Max-u.Used < max(u.Max/200, min(buffers, u.Max/10))
+}
+
+func nearlyFull(u cache.Usage) bool { return u.Max > 0 && u.Used >= u.Max-u.Max/10 }
+
+func describeMemory(u cache.Usage) string {
+	const mib = 1 << 20
+	return fmt.Sprintf("it uses %.1f of %.1f MiB, and its maxmemory-policy is %s",
+		float64(u.Used)/mib, float64(u.Max)/mib, u.Policy)
+}
+
+// memoryFindings reports a server that takes writes, and is near its limit.
+func memoryFindings(t *topology.Topology, c *topology.Cache, now reconcile.Condition) (f findings) {
+	evicted := fmt.Sprintf("%d in about the last minute; %s", now.EvictedLately, describeMemory(now.Usage))
+	switch {
+	case !nearlyFull(now.Usage):
+	case !now.Usage.CanEvict():
+		f.warn(cacheProblem(admin.CacheNearlyFull, c.Name, "is nearly full", describeMemory(now.Usage), moreMemory))
+	case now.EvictedLately <= 0:
+	case now.Usage.EvictsAny() && mustKeep(t, c, now.Status):
+		f.add(cacheProblem(admin.CacheEvicts, c.Name, "is full and evicts keys that must be kept", evicted,
+			"raise its maxmemory and set its maxmemory-policy to noeviction; if it is only a cache, run "+
+				"`ringside cache set "+c.Name+" --plain-keys disposable`"))
+	default:
+		f.warn(cacheProblem(admin.CacheEvicts, c.Name, "evicts keys", evicted, "unless that is meant, "+moreMemory))
+	}
+	return f
+}
+
+// mustKeep reports whether an operator has shown that a server's keys are data. The mode keep alone does not show it:
+// a plain cache gets that too, if it is the only server, has replicas or came with keys.
+func mustKeep(t *topology.Topology, c *topology.Cache, s reconcile.Status) bool {
+	if c.PlainKeys != "" {
+		return c.PlainKeys == topology.Keep
+	}
+	return c.Kept == topology.HasAOF || s.Kept == topology.HasAOF || s.Kept == reconcile.KeptByConfiguration ||
+		slices.ContainsFunc(t.DatabasesOn(c.Name), func(n int) bool { return n > 0 })
+}
+
+// ringProblems reports the ring and its hand-overs. age is how long this sidecar has had t.
+func ringProblems(t *topology.Topology, p admin.Progress, age time.Duration) []admin.Problem {
+	var all []admin.Problem
+	if len(t.Caches) == 0 && !t.Undecided() {
+		all = append(all, admin.Problem{
+			Kind: admin.RingEmpty, What: "the cluster has no cache server", Detail: "plain keys give errors",
+			Cure: "run `ringside cache add`",
+		})
+	}
+	if t.Unadopted() {
+		all = append(all, admin.Problem{
+			Kind: admin.RingUnadopted, What: "the ring cannot change until `ringside cache adopt` has run to its end",
+			Cure: "run `ringside cache adopt`",
+		})
+	}
+	for _, h := range p.Handovers {
+		problem := admin.Problem{Subject: h.From, Detail: h.Fault, Cure: "mend that, or run " + p.WayOut(h)}
+		switch {
+		case h.Stopped:
+			problem.Kind, problem.What = admin.HandoverStopped, "the hand-over from "+h.From+" is stopped"
+		case h.Fault != "" && age >= handoverPatience:
+			problem.Kind, problem.What = admin.HandoverStuck, "the hand-over from "+h.From+" is stuck"
+		default:
+			continue
+		}
+		all = append(all, problem)
+	}
+	return all
+}
+
+// emptiedWarnings reports the disposable servers that were lately emptied.
+func emptiedWarnings(emptyings []handover.Emptying, now time.Time) []admin.Problem {
+	var all []admin.Problem
+	for _, e := range emptyings {
+		if now.Sub(e.At) < lately {
+			all = append(all, cacheProblem(admin.CacheEmptied, e.Server, "was emptied",
+				fmt.Sprintf("it is disposable and was away, so its %d plain keys were deleted %v ago",
+					e.Keys, now.Sub(e.At).Round(time.Second)),
+				"if such keys must be kept, run `ringside cache set "+e.Server+" --plain-keys keep`"))
+		}
+	}
+	return all
+}
