@@ -16,7 +16,7 @@ import (
 )
 
 type uninstallCmd struct {
-	Config string `short:"c" required:"" help:"Configuration file of a sidecar of the cluster." type:"path" placeholder:"FILE"`
+	Config string `short:"c" required:"" help:"A sidecar's configuration file." type:"path" placeholder:"FILE"`
 	DryRun bool   `help:"Print the plan, and change nothing."`
 	Yes    bool   `short:"y" help:"Do not ask."`
 }

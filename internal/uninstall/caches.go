@@ -47,8 +47,8 @@ func (s *survey) openCaches(ctx context.Context) {
 			cure = "start it, or list it under caches with its credentials"
 		}
 		if err != nil {
-			s.plan.refuse("cache server %s (%s) cannot be read (%v): %s. If it is gone for good, start a sidecar and run "+
-				"`ringside cache remove %[1]s --lose-keys`", c.Name, c.Addr, err, cure)
+			s.plan.refuse("cache server %s (%s) cannot be read (%v): %s. If it is gone for good, start a sidecar "+
+				"and run `ringside cache remove %[1]s --lose-keys`", c.Name, c.Addr, err, cure)
 		}
 	}
 	for _, c := range s.d.Config.Caches {
@@ -56,8 +56,8 @@ func (s *survey) openCaches(ctx context.Context) {
 			continue
 		}
 		if err := s.openCache(ctx, c.Name, c.Addr); err != nil {
-			s.plan.refuse("cache server %s (%s), which is not in the ring, cannot be read (%v): start it, correct it, or "+
-				"take it out of the file", c.Name, c.Addr, err)
+			s.plan.refuse("cache server %s (%s), which is not in the ring, cannot be read (%v): start it, "+
+				"correct it, or take it out of the file", c.Name, c.Addr, err)
 		}
 	}
 	cluster := s.identity()
@@ -149,7 +149,8 @@ func (s *survey) planCache(ctx context.Context, c *cacheServer) {
 			return
 		}
 		if c.keys[db] -= found.own; found.others > 0 {
-			s.plan.leave("%v: %s of yours whose names begin with %s", c, display.Count(int(found.others), "key"), cache.Prefix)
+			s.plan.leave("%v: %s of yours named %s* in database %d", c, display.Count(int(found.others), "key"),
+				cache.Prefix, db)
 		}
 		what := "the keys that hand-overs have staged in database " + strconv.Itoa(db)
 		if db == 0 {
@@ -191,8 +192,8 @@ func (s *survey) locateKeys() {
 		}
 	}
 	if len(spread) > 1 {
-		s.plan.warn("the plain keys are spread over %d servers, and only ringside knows which has which. To gather them "+
-			"on %s before uninstalling, start a sidecar and run `ringside cache drain NAME --wait` for %s",
+		s.plan.warn("the plain keys are spread over %d servers, and only ringside knows which has which. To gather "+
+			"them on %s before uninstalling, start a sidecar and run `ringside cache drain NAME --wait` for %s",
 			len(spread), spread[0], some(spread[1:]))
 	}
 	if s.topology != nil && s.topology.KeyspaceEvents != nil {

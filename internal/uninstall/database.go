@@ -108,8 +108,8 @@ func (s *survey) openShards(ctx context.Context) {
 			s.plan.refuse("shard %s, which the file does not list, cannot be read (%v): start it, or list it under "+
 				"shards with a dsn that has its password", sh.Name, err)
 		case i >= current:
-			s.plan.refuse("shard %s, which is not in the cluster, cannot be read (%v): start it, or take it out of the "+
-				"file", sh.Name, err)
+			s.plan.refuse("shard %s, which is not in the cluster, cannot be read (%v): start it, or take it out of "+
+				"the file", sh.Name, err)
 		default:
 			s.plan.refuse("shard %s cannot be read (%v): start it, or correct its dsn", sh.Name, err)
 		}

@@ -132,8 +132,8 @@ func (s *survey) lockDatabases(ctx context.Context) {
 		if err != nil {
 			s.plan.refuse("%v cannot be read (%v): run the command again", db, err)
 		} else if !got {
-			s.plan.refuse("%v: a sidecar is starting, or another uninstall is at work: let it end, and run the command "+
-				"again", db)
+			s.plan.refuse("%v: a sidecar is starting, or another uninstall is at work: let it end, and run the "+
+				"command again", db)
 		}
 	}
 }

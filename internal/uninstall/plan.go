@@ -67,11 +67,13 @@ func (p *Plan) Run(ctx context.Context, done func(place string)) error {
 		return err
 	}
 	if place, what := s.plan.beyond(p); what != "" {
-		return fmt.Errorf("nothing was changed: %s has got %s since the plan was made: run the command again", place, what)
+		return fmt.Errorf("nothing was changed: %s has got %s since the plan was made: run the command again",
+			place, what)
 	}
 	for _, place := range s.plan.Places {
 		if err := s.empty(ctx, place); err != nil {
-			return fmt.Errorf("%s: %w\nuninstalling is not complete: run the command again to finish it", place.Name, err)
+			return fmt.Errorf("%s: %w\nuninstalling is not complete: run the command again to finish it",
+				place.Name, err)
 		}
 		done(place.Name)
 	}

@@ -45,8 +45,8 @@ func (s *survey) findSlots(ctx context.Context, tx pgx.Tx, db *database) (own, r
 		case !strings.HasPrefix(one.Name, "ringside_"):
 			readers = append(readers, one)
 		case !db.asShard.foreign:
-			s.plan.leave("%v: the replication slot %s is not this cluster's. It retains WAL: if its cluster is gone, run "+
-				"select pg_drop_replication_slot('%[2]s')", db, one.Name)
+			s.plan.leave("%v: the replication slot %s is not this cluster's. It retains WAL: if its cluster is "+
+				"gone, run select pg_drop_replication_slot('%[2]s')", db, one.Name)
 		}
 	}
 	if len(own) == 0 || err != nil {
@@ -69,8 +69,8 @@ func mayDropSlots(ctx context.Context, tx pgx.Tx) bool {
 	})) != codeNotPermitted
 }
 
-// publicationSQL describes the publication $1. An operator has made it if it is of a form that ringside never makes, has
-// another owner than ringside's, or is older than the schema.
+// publicationSQL describes the publication $1. An operator has made it if it is of a form that ringside never makes,
+// has another owner than ringside's, or is older than the schema.
 const publicationSQL = `select p.tableoid::bigint, p.oid::bigint,
 	case when pg_has_role(p.pubowner, 'usage') then '' else p.pubowner::regrole::text end,
 	p.puballtables or obj_description(p.oid, 'pg_publication') is not null

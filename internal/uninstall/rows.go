@@ -1,6 +1,7 @@
 package uninstall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -47,7 +48,8 @@ func (s *survey) refuseUnfinishedWork(ctx context.Context) {
 		if moving, err := db.moving(ctx, t); err != nil {
 			s.plan.refuse("%v cannot be read (%v): run the command again", db, err)
 		} else if moving {
-			s.plan.refuse("a move of rows is not finished: start a sidecar, and let it end or run `ringside move cancel`")
+			s.plan.refuse("a move of rows is not finished: start a sidecar, and let it end or run " +
+				"`ringside move cancel ID`")
 		}
 	}
 }
@@ -72,39 +74,34 @@ func (s *survey) locateRows(ctx context.Context) {
 	if t == nil {
 		return
 	}
-	var home *database
-	var filled []*database
-	var where, others []string
+	var holder string // the shard that has rows, or else the home shard
+	var filled, others []string
 	for _, db := range s.databases {
 		i := slices.IndexFunc(db.shards, func(name string) bool { return name == t.Home() || len(t.Holding(name)) > 0 })
 		if i < 0 || db.asShard.foreign {
 			continue
 		}
 		name := db.shards[i]
-		if name == t.Home() {
-			if home = db; t.HomeOwnsAll() {
-				continue
-			}
-		} else {
+		here := fmt.Sprintf("shard %s (%s)", name, db.location)
+		if name != t.Home() {
 			others = append(others, name)
+		} else if holder = cmp.Or(holder, here); t.HomeOwnsAll() {
+			break
 		}
 		table, err := db.tableWithRows(ctx, s.shardedTables(), name == t.Home())
 		if err != nil {
 			s.plan.refuse("it is not known whether %v has rows (%v): run the command again", db, err)
 		}
 		if table != "" {
-			filled, where = append(filled, db), append(where, fmt.Sprintf("%s (table %s)", name, table))
+			holder, filled = here, append(filled, fmt.Sprintf("%s (table %s)", name, table))
 		}
 	}
-	switch {
-	case len(filled) > 1:
+	if len(filled) > 1 {
 		s.plan.refuse("rows lie on several shards, %s: start a sidecar, run `ringside shard weight NAME 0` for %s, "+
 			"`ringside override clear KEY` for each override, and then `ringside move start --wait`",
-			strings.Join(where, " and "), some(others))
-	case len(filled) == 1:
-		s.plan.tell("all rows are in %v", filled[0])
-	case home != nil:
-		s.plan.tell("all rows are in %v", home)
+			strings.Join(filled, " and "), some(others))
+	} else if holder != "" {
+		s.plan.tell("all rows are on %s", holder)
 	}
 }
 

@@ -187,7 +187,7 @@ func dropStatements(objects []object) (sql []string, counts string) {
 		case len(names) == 0:
 			continue
 		case k == largeObject:
-			sql = append(sql, `select pg_catalog.lo_unlink(o) from pg_catalog.unnest('{`+strings.Join(names, ",")+`}'::oid[]) o`)
+			sql = append(sql, `select pg_catalog.lo_unlink('`+strings.Join(names, `'), pg_catalog.lo_unlink('`)+`')`)
 		default:
 			sql = append(sql, fmt.Sprintf("drop %s %s", k, strings.Join(names, ", ")))
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"ringside/internal/deployment"
@@ -82,6 +83,10 @@ func (s *survey) planDataDir(saved *topology.Topology) {
 			continue
 		}
 		steps = append(steps, Step{"the file " + entry.Name(), func(context.Context) error { return os.Remove(path) }})
+	}
+	const writable = 2 // W_OK
+	if err := syscall.Access(dir, writable); err != nil && len(steps) > 0 {
+		s.plan.refuse("data_dir %s cannot be changed (%v): run the command as the user that ran the sidecar", dir, err)
 	}
 	s.plan.add("data_dir "+dir, steps)
 }

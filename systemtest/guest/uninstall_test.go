@@ -66,7 +66,8 @@ var dumpKey = regexp.MustCompile(`(?m)^\\(un)?restrict .*$`)
 // whole is the database as pg_dump shows it, and its replication slots.
 func (d *database) whole() string {
 	d.c.Helper()
-	out, err := exec.CommandContext(d.c.Context(), d.c.server.Program(d.c, "pg_dump"), "--create", d.SuperuserDSN).Output()
+	program := d.c.server.Program(d.c, "pg_dump")
+	out, err := exec.CommandContext(d.c.Context(), program, "--create", d.SuperuserDSN).Output()
 	d.c.must(err)
 	return dumpKey.ReplaceAllString(string(out), "") +
 		d.query(`select array(select slot_name from pg_replication_slots where database = current_database())::text`)
@@ -81,7 +82,8 @@ func (c *cluster) keysOf(addr string) string {
 	c.must(err)
 	var b strings.Builder
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		fmt.Fprintf(&b, "%s %q %v\n", name, client.Dump(c.Context(), name).Val(), client.PExpireTime(c.Context(), name).Val())
+		value, expiry := client.Dump(c.Context(), name), client.PExpireTime(c.Context(), name)
+		fmt.Fprintf(&b, "%s %q %v\n", name, value.Val(), expiry.Val())
 	}
 	return b.String()
 }
@@ -129,7 +131,7 @@ redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD',
 	c.eventually(func() error { return a1.cached("film:1") })
 
 	c.must(a1.Signal(syscall.SIGSTOP))
-	c.expect(a1.uninstall("", "--yes"), 1, "nothing was changed", "sidecars are running", "cache server c1", "as process")
+	c.expect(a1.uninstall("", "--yes"), 1, "sidecars are running", "cache server c1", "as process")
 	c.must(a1.Kill())
 	installed := d.whole()
 	c.expect(a1.uninstall("yes\n", "--dry-run"), 0, "the publication ringside", "the replication slot ringside_s1_",
@@ -139,7 +141,7 @@ redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD',
 	c.expect(a1.uninstall("y\nyes\n"), 1, "the answer was not yes")
 	c.same("the database", d.whole(), installed)
 
-	c.expect(a1.uninstall("yes\n"), 0, "ringside is uninstalled", "all rows are in shard s1", "5 in database 0")
+	c.expect(a1.uninstall("yes\n"), 0, "ringside is uninstalled", "all rows are on shard s1", "5 in database 0")
 	c.same("the database", d.whole(), dump)
 	c.same("the cache server", c.keysOf(addr), keys)
 	if left, err := os.ReadDir(a1.setting("data_dir")); err != nil || len(left) > 0 {
@@ -176,7 +178,7 @@ func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
 	a1.mustRun("shard", "weight", "s2", "0")
 	a1.mustRun("move", "start", "--wait")
 	c.must(a1.Stop())
-	c.expect(a1.uninstall("", "--yes"), 0, "done: shard s2", "done: cache server c2", "all rows are in shard s1")
+	c.expect(a1.uninstall("", "--yes"), 0, "done: shard s2", "done: cache server c2", "all rows are on shard s1")
 	c.same("shard s2", s2.whole(), blank)
 	keys := c.keysOf(a1.setting("addr")) + c.keysOf(c2.Addr())
 	if rows := s1.query("select count(*)::text from users"); rows != "50" || strings.Count(keys, "\n") != 40 {
