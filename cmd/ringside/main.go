@@ -208,6 +208,9 @@ func negativeLast(args []string) []string {
 
 // report prints why a command failed. Faults of a configuration file begin with file:line:col, as editors expect.
 func report(stderr io.Writer, err error) {
+	if errors.Is(err, errReported) {
+		return
+	}
 	if faults, ok := errors.AsType[config.Errors](err); ok {
 		fmt.Fprintln(stderr, faults)
 		return

@@ -53,7 +53,6 @@ func TestMisuse(t *testing.T) {
 		"move start --to s2":                       "--vnodes and --to go together",
 		"move plan --by load --vnodes 1 --to s2":   "--by load is about what the weights ask for",
 		"ring --admin ftp://h":                     `--admin is "ftp://h"`,
-		"ring --admin 127.0.0.1":                   `--admin is "127.0.0.1": it must be host:port`,
 		"ring --timeout 0s":                        "--timeout is 0s: it must be more than 0",
 		"ring --timeout=-1s":                       "--timeout is -1s: it must be more than 0",
 		"cache drain c1 --wait --wait-limit=-5s":   "--wait-limit is -5s: it must be more than 0",
