@@ -2,16 +2,12 @@ package examples
 
 import (
 	"encoding/json"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 )
-
-// demoFlags are added to the README's `ringside demo`.
-func demoFlags(base int) string { return fmt.Sprintf(" --rows 5000 --base-port %d", base) }
 
 // runHints runs all that the demo has suggested since it was ready.
 func runHints(t *testing.T, term terminal, demo job) {

@@ -3,19 +3,12 @@ package examples
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"reflect"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
-
-	"ringside/internal/localcluster"
 )
-
-// sidecarIsReady matches the line that a sidecar logs when it serves clients.
-const sidecarIsReady = `msg=ready`
 
 // step is a command of the README, and the lines that are shown as its output.
 type step struct {
@@ -66,7 +59,8 @@ func TestStepsAreRead(t *testing.T) {
 }
 
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
-// demo prints. It runs the program that `make install` has installed, in an empty folder. Only addresses are replaced.
+// demo prints. It runs the program that `make install` has installed, in an empty folder. Addresses are replaced, and
+// the load test is shortened. Afterwards the user's own database and Redis are as they were.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	t.Parallel()
 	readme := read(t, "../README.md")
@@ -75,8 +69,18 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 		t.Fatal(err)
 	}
 	u := newUser(t)
+	dump, keys := u.own.dump(t), u.own.keys(t)
 	for _, s := range all {
 		said(t, u.follow(t, u.localize(s.line)), s.output...)
+	}
+	if !u.cachedARow {
+		t.Error("the README has not cached a row of the user's database")
+	}
+	if got := u.own.dump(t); got != dump {
+		t.Errorf("pg_dump was\n%s\nand is\n%s", dump, got)
+	}
+	if got := u.own.keys(t); !slices.Equal(got, keys) {
+		t.Errorf("the keys were %q and are %q", keys, got)
 	}
 	if u.demo.Process == nil {
 		t.Fatal("the README does not start the demo")
@@ -92,56 +96,4 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	}
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
-}
-
-// user follows the README.
-type user struct {
-	clone checkout
-	term  terminal
-	base  int // the demo's --base-port
-	demo  job
-}
-
-func newUser(t *testing.T) *user {
-	t.Helper()
-	base, reservation, err := localcluster.ReserveBase(localcluster.DefaultOptions())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
-	// The demo must quote this folder in the commands that it prints.
-	prefix, temp := t.TempDir(), filepath.Join(t.TempDir(), "it's here")
-	if err := os.Mkdir(temp, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	u := &user{clone: newCheckout(t), base: base}
-	u.clone.env = append(u.clone.env, "PREFIX="+prefix)
-	u.term = terminal{t.TempDir(), []string{"PATH=" + prefix + "/bin:" + os.Getenv("PATH"), "TMPDIR=" + temp}}
-	return u
-}
-
-// localize replaces the README's addresses by those of the test's servers.
-func (u *user) localize(text string) string {
-	return regexp.MustCompile(`\b16[0-4]\d\d\b`).ReplaceAllStringFunc(text, func(port string) string {
-		n, _ := strconv.Atoi(port) // it is digits
-		return strconv.Itoa(n - localcluster.DefaultOptions().BasePort + u.base)
-	})
-}
-
-// follow runs one command and returns what it printed.
-func (u *user) follow(t *testing.T, line string) string {
-	t.Helper()
-	switch {
-	case line == "make install":
-		return u.clone.make(t, "install")
-	case line == "make test" || line == "make test-fast": // this test is a part of what they run
-		return u.clone.make(t, "--dry-run", strings.TrimPrefix(line, "make "))
-	case line == "ringside demo":
-		u.demo = u.term.start(t, line+demoFlags(u.base))
-		return u.demo.printed(t, `(?s).*\nready .*`)[0]
-	case strings.HasPrefix(line, "redis-cli -p "):
-		return u.term.run(t, strings.Replace(line, " ", " --no-raw -e ", 1)) // prints as on a terminal; an error fails
-	}
-	t.Fatalf("the test has no way to run this command of the README: %s", line)
-	return ""
 }
