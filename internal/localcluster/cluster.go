@@ -171,7 +171,7 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.createTables(ctx); err != nil {
 		return err
 	}
-	c.say("starting %d sidecars", c.o.Sidecars)
+	c.say("starting %s", count(c.o.Sidecars, "sidecar"))
 	// The first one makes the topology; so the others' start is as in a cluster that exists.
 	for i := range c.o.Sidecars {
 		s := c.NewSidecar(fmt.Sprintf("a%d", i+1), i+1)
@@ -193,6 +193,13 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 
 func (c *Cluster) say(format string, args ...any) {
 	_, _ = fmt.Fprintf(c.o.Progress, format+"\n", args...) // progress only
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func (c *Cluster) makeDir() (err error) {
@@ -234,7 +241,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 	if err := c.makeDir(); err != nil {
 		return err
 	}
-	c.say("starting %d cache servers and %d shards in %s", c.o.Caches, c.o.Shards, c.Dir)
+	c.say("starting %s and %s in %s", count(c.o.Caches, "cache server"), count(c.o.Shards, "shard"), c.Dir)
 	c.Caches = make([]*Cache, c.o.Caches)
 	c.Shards = make([]*Shard, c.o.Shards)
 	c.Spares = make([]*Cache, 1)
