@@ -3,6 +3,7 @@ package examples
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -36,8 +37,12 @@ func build(t *testing.T) string {
 		if err := localcluster.LookAtSources(".."); err != nil {
 			t.Fatal(err)
 		}
-		run(t, "..", nil, "go", "build", "-ldflags=-s -w", "-o", built.dir+string(filepath.Separator),
-			"./cmd/ringside", "./examples/goredis", "./examples/addcache")
+		// Only go test's timeout bounds this: with an empty build cache it may take longer than an example may.
+		cmd := exec.CommandContext(t.Context(), "go", "-C", "..", "build", "-ldflags=-s -w",
+			"-o", built.dir+string(filepath.Separator), "./cmd/ringside", "./examples/goredis", "./examples/addcache")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
 		built.done = true
 	}
 	return built.dir
