@@ -276,7 +276,8 @@ func TestPools(t *testing.T) {
 		cfg.Redis.MaxClients != 50 || cfg.Limits.ReplyTimeout != 400*time.Millisecond || strings.Contains(string(d.render()), "zq7") {
 		t.Errorf("alpha:\n%s", d.render())
 	}
-	if err := d.warnOfPool(); err != nil {
+	d.servers[0].keys = map[int]int64{2: 1}
+	if err := d.warnOfPool(); err != nil || !d.needsAdoption() {
 		t.Fatal(err)
 	}
 	wantAll(t, d.warnings, "the sidecar on loopback", "SWAPDB 0 2", `hash_tag "::"`, "auto_eject_hosts",
@@ -285,8 +286,13 @@ func TestPools(t *testing.T) {
 	if err := d.warnOfPool(); err == nil || !strings.Contains(err.Error(), "move other keys out") {
 		t.Errorf("with keys in database 0: %v", err)
 	}
+	d.servers[0].keys = nil
+	if err := d.warnOfPool(); err != nil || !d.needsAdoption() || d.spreadDatabase() != 0 {
+		t.Errorf("with keys in database 0 only: %v", err)
+	}
 
 	d, cfg = loaded(t, Options{}, Sources{Twemproxy: path, Pool: "beta"}, nil)
+	d.servers[0].keys = map[int]int64{5: 1}
 	if err := d.warnOfPool(); err != nil || cfg.Redis.Listen != "unix:/run/beta.sock" || cfg.Redis.SocketMode != 0o666 {
 		t.Errorf("beta: %v\n%s", err, d.render())
 	}

@@ -173,6 +173,11 @@ func (d *draft) warnOfPool() error {
 	p, spread := d.pool, len(d.servers) > 1
 	switch {
 	case p.database == 0:
+	case !slices.ContainsFunc(d.servers, func(s server) bool { return s.keys[p.database] > 0 }):
+		// With redis_auth too, twemproxy sends SELECT before AUTH, and goes on in database 0 after the refusal.
+		d.warnf("redis_db %d holds no keys, so ringside takes those of database 0 for the pool's. twemproxy itself "+
+			"uses database 0 if the servers want a password", p.database)
+		p.database = 0
 	case !spread && p.database < topology.Databases:
 		d.warnf("twemproxy shows redis_db %d to its clients as database 0, and ringside does not: the application must "+
 			"select database %[1]d, as in %s/%[1]d", p.database, d.clientURL())
