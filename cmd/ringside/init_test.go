@@ -183,7 +183,7 @@ func TestInitForADatabase(t *testing.T) {
 		cure := `alter role "` + db.Other + `" replication`
 		wantSaid(t, got.stdout, cure, "invalidation: off", `- { name: tag, pattern: "tag:{name}"`)
 		wantSaid(t, got.stderr, cure)
-		wantAccepted(t, path)
+		wantAccepted(t, nil, path)
 	})
 
 	s, path, got := proposed(t, nil, "--redis", "redis://"+existing+"/3", "--postgres", db.DSN)
@@ -211,7 +211,7 @@ func TestInitForADatabase(t *testing.T) {
 	if unlisted := regexp.MustCompile(`event_rest|films|of_extension`).FindString(got.stdout); unlisted != "" {
 		t.Errorf("%s is listed:\n%s", unlisted, got.stdout)
 	}
-	wantAccepted(t, path)
+	wantAccepted(t, nil, path)
 
 	s.start(t, path)
 	const script = "return redis.call('GET', KEYS[1]) .. redis.call('GET', KEYS[2])"
@@ -237,11 +237,11 @@ func TestInitForADatabase(t *testing.T) {
 	wantSaid(t, refused.stderr, "belongs to another ringside cluster")
 }
 
-// wantAccepted runs the commands that check a file, with an empty environment.
-func wantAccepted(t *testing.T, path string) {
+// wantAccepted runs the commands that check a file.
+func wantAccepted(t *testing.T, env map[string]string, path string) {
 	t.Helper()
-	for _, args := range [][]string{{"check-config", path}} {
-		if got := ringside(t, nil, args...); got.code != 0 {
+	for _, args := range [][]string{{"check-config", path}, {"doctor", "-c", path}} {
+		if got := ringside(t, env, args...); got.code != 0 {
 			t.Errorf("%s: %v", args[0], got)
 		}
 	}
@@ -293,6 +293,7 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 	s, path, got := proposed(t, nil, "--redis", right)
 	wantSaid(t, got.stderr, "export RINGSIDE_CACHE_PASSWORD=")
 	s.env = map[string]string{"RINGSIDE_CACHE_PASSWORD": "zq7right"}
+	wantAccepted(t, s.env, path)
 	s.start(t, path)
 	if reply := commandIn(t, s.redis, 0, "SET", "a", "1"); reply != "OK" || strings.Contains(got.String(), "zq7") {
 		t.Errorf("SET gives %s after %v", reply, got)
@@ -329,4 +330,5 @@ func TestInitFromTwemproxy(t *testing.T) {
 	if got := commandIn(t, s.redis, 0, mget...); got != fmt.Sprint(want) {
 		t.Errorf("the keys after their adoption: %s", got)
 	}
+	wantAccepted(t, s.env, path)
 }

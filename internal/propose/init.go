@@ -204,6 +204,9 @@ func (d *draft) steps() []Step {
 	} else if adopt {
 		add("", "Stop the application's traffic.")
 	}
+	if n := d.spreadDatabase(); n != 0 {
+		add("", fmt.Sprintf("Run SWAPDB 0 %d on each Redis server.", n))
+	}
 	add("ringside serve -c ringside.yaml", "keeps running")
 	for _, s := range d.servers {
 		if d.isForeign(s) {

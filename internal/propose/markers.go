@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"slices"
 
+	"ringside/internal/deployment"
+	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
 
 // This file reads the markers that an earlier cluster has left on the servers. It is pure.
-
-// catalogScope is the Scope in the markers of a cluster that has a catalog.
-const catalogScope = "catalog"
 
 // otherRing says what hadOtherRing has found.
 const otherRing = "a ringside cluster has placed the keys of these servers by another ring, so clients would miss some"
@@ -30,14 +29,14 @@ func (d *draft) placeKeys() {
 }
 
 // joinedCluster returns the id of the existing cluster that a sidecar with this draft would join, or "". Without a
-// catalog, the sidecar takes it from the first server by name.
+// catalog, the sidecar takes it from the first server by name that a cluster with its gossip label has marked.
 func (d *draft) joinedCluster() string {
 	if d.database != nil {
 		return d.database.cluster
 	}
 	byName := slices.SortedFunc(slices.Values(d.servers), func(a, b server) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range byName {
-		if s.marker.Cluster != "" && s.marker.Scope != catalogScope {
+		if s.marker.Cluster != "" && s.marker.Scope == deployment.Scope(config.Default()) {
 			return s.marker.Cluster
 		}
 	}
