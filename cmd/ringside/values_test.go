@@ -25,7 +25,8 @@ func TestFlagsTakeWhatTheFileTakes(t *testing.T) {
 		With  []string `enum:"a,b"`
 	}
 	parser := kong.Must(&flags, valueMappers())
-	if _, err := parser.Parse([]string{"C1", "Key", "--wait=1d", "--limit", "10 MIN", "--by=LOAD", "--with=A,b"}); err != nil {
+	args := []string{"C1", "Key", "--wait=1d", "--limit", "10 MIN", "--by=LOAD", "--with=A,b"}
+	if _, err := parser.Parse(args); err != nil {
 		t.Fatal(err)
 	}
 	got := fmt.Sprintln(flags.Name, flags.Key, flags.Wait, *flags.Limit, flags.By, flags.With)
@@ -39,7 +40,9 @@ func TestFlagsTakeWhatTheFileTakes(t *testing.T) {
 func TestCheckConfigReadsStandardInput(t *testing.T) {
 	check := func(text string) (string, string, error) {
 		var stdout, stderr bytes.Buffer
-		env := &environment{getenv: func(string) string { return "" }, stdin: strings.NewReader(text), stdout: &stdout, stderr: &stderr}
+		env := &environment{
+			getenv: func(string) string { return "" }, stdin: strings.NewReader(text), stdout: &stdout, stderr: &stderr,
+		}
 		command, err := parseArgs([]string{"check-config", "-"}, env)
 		if err == nil {
 			err = command.Run(t.Context(), env)
@@ -68,7 +71,8 @@ func TestNoArgumentShowsItsPassword(t *testing.T) {
 		for _, line := range []string{
 			"ARG", "ring ARG", "ring --admin ARG", "ring --admin=ARG --json", "ring --dsn=ARG", "ring --timeout ARG",
 			"check-config ARG", "serve -c ARG", "completion ARG", "flush ARG", "database move 1 --to ARG",
-			"cache add c2 ARG", "cache add ARG rediss://" + nobody, "cache add c2 " + nobody + " --plain-keys ARG", "cache drain ARG",
+			"cache add c2 ARG", "cache add ARG rediss://" + nobody,
+			"cache add c2 " + nobody + " --plain-keys ARG", "cache drain ARG",
 			"cache weight c1 ARG", "shard add s2 ARG", "shard add ARG host=/none", "shard add s2 host=/none ARG",
 			"shard add s2 host=/none --direct-dsn ARG", "shard remove ARG",
 		} {
@@ -90,7 +94,9 @@ func TestCacheServersByURL(t *testing.T) {
 	const password = "Hush @#/%&Hush"
 	c1, c2 := realredis.T(t, "--requirepass", password), realredis.T(t, "--requirepass", password)
 	s := &served{admin: freeAddr(t), redis: freeAddr(t)}
-	s.env = map[string]string{"RINGSIDE_TOKEN": "secret", "PW": password, "C1": c1.Addr(), "ADMIN": s.admin, "REDIS": s.redis}
+	s.env = map[string]string{
+		"RINGSIDE_TOKEN": "secret", "PW": password, "C1": c1.Addr(), "ADMIN": s.admin, "REDIS": s.redis,
+	}
 	path := filepath.Join(t.TempDir(), "ringside.yaml")
 	const text = `
 name: A1

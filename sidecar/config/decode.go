@@ -264,6 +264,9 @@ func (d *decoder) integer(n *yaml.Node, v reflect.Value, path string) {
 	if n = d.referred(n, path); n == nil {
 		return
 	}
+	if canonicalInt.MatchString(n.Value) { // templates put numbers in quotes
+		n = &yaml.Node{Kind: yaml.ScalarNode, Value: n.Value}
+	}
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!float" && canonicalInt.MatchString(n.Value) { // YAML makes one of what no integer holds
 		d.fault(path, "%s is too large a number", path)
 		return

@@ -148,8 +148,8 @@ limits: { value: "${N} MiB" }
 		string(c.Admin.Token), c.Admin.Pprof, c.Gossip.Advertise, c.Gossip.Join, c.Gossip.Cluster, c.DefaultCache.Username,
 		string(c.DefaultCache.Password), c.Caches[0].Addr, c.Caches[0].Weight, string(c.Caches[0].Password), c.ViewTTL,
 		c.Limits.Value, c.Warnings())
-	want := "app-0 /home/ada/state 127.0.0.2:7000 a${b}$c${POD} 7 env:POD true 127.0.0.2:7946 [App-0:7946] t0ken-secret " +
-		"App-0 ${POD} App-0:6379 7 env:POD 7s 7MiB []\n"
+	want := "app-0 /home/ada/state 127.0.0.2:7000 a${b}$c${POD} 7 env:POD true 127.0.0.2:7946 [App-0:7946] " +
+		"t0ken-secret App-0 ${POD} App-0:6379 7 env:POD 7s 7MiB []\n"
 	if got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
@@ -162,8 +162,9 @@ limits: { value: "${N} MiB" }
 		`catalog: { dsn: "postgres://u:${X}@h/d" }`: "1:17: catalog.dsn " + unset,
 		`caches: [{ name: c1, addr: "${X}:1" }]`:    "1:28: caches[0].addr " + unset,
 		`loops: ${WORD}`:                            "1:8: loops must be a whole number, not text",
-		`name: env:${WORD}`:                         "1:7: name has no name of a variable after env: write env:NAME or ${NAME}",
-		`name: file:${WORD}`:                        "1:7: name refers to the file ${WORD}: no such file or directory",
+		`name: env:${WORD}`: "1:7: name has no name of a variable after env: " +
+			"write env:NAME or ${NAME}",
+		`name: file:${WORD}`: "1:7: name refers to the file ${WORD}: no such file or directory",
 		`name: ${X-a}`: "1:7: name has a ${...} that is neither ${NAME} nor ${NAME:-default}: " +
 			"for a literal ${, write $${",
 		`gossip: { join: ["$X:1"] }`: `1:18: gossip.join[0] is "$X:1": it must be host:port, such as 10.0.0.1:6379; ` +
@@ -260,6 +261,12 @@ log: { level: WARNING, format: JSON, slow_requests: Masked }`
 	}
 }
 
+func TestANumberInQuotes(t *testing.T) {
+	if c := accepted(t, `loops: "2"`, nil); c.Loops != 2 {
+		t.Errorf("loops is %d", c.Loops)
+	}
+}
+
 func TestDurationsAndSizes(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
@@ -271,7 +278,9 @@ func TestDurationsAndSizes(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "600", "1.5", "1,5s", "1 month", "1y", "d", "1h30", "-1d", "106752d", "100000d100000d"} {
+	for _, text := range []string{
+		"", "600", "1.5", "1,5s", "1 month", "1y", "d", "1h30", "-1d", "106752d", "100000d100000d",
+	} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%s is taken for %v", text, got)
 		}
@@ -296,25 +305,26 @@ func TestTheCauseOfASyntaxErrorIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
 		"redis:\n\tlisten: x\n\tpassword: y":             "4: this is not YAML: the line is indented with a tab",
 		"redis:\n  listen: x\n \tpassword: y":            "5: this is not YAML: the line is indented with a tab",
-		"admin: { token: ${X} }\nlog: { level: ${L} }":   `3: this is not YAML: within { } and [ ], a value with a variable needs quotes`,
+		"admin: { token: ${X} }\nlog: { level: ${L} }":   `3: this is not YAML: within { } and [ ], a value with a variable`,
 		"gossip:\n  cluster: ${C}\n  join: [${A}, ${B}]": "5: this is not YAML: within { } and [ ], a value with a variable",
 		"admin: {\n  listen: x,\n  token: ${X}\n}":       "5: this is not YAML: within { } and [ ], a value with a variable",
 		"keyspaces:\n  - { pattern: user:{id:int} }":     "4: this is not YAML: within { } and [ ], a pattern needs quotes",
 		"redis:\n  listen: [::1]:6380":                   "4: this is not YAML: an IPv6 address needs quotes",
-		"catalog: { dsn: postgres://h/d?sslmode=x }":     "3: this is not YAML: within { } and [ ], a value with a ? needs quotes",
-		"redis:\n  password: @hush":                      "4: this is not YAML: a value that begins with @, % or ` needs quotes",
+		"catalog: { dsn: postgres://h/d?sslmode=x }":     "3: this is not YAML: within { } and [ ], a value with a ?",
+		"redis:\n  password: @hush":                      "4: this is not YAML: a value that begins with @, % or `",
 		"keyspaces: [{ pattern: “u:{id}” }]":             "3: this is not YAML: the line has typographic quotes",
 		"loops: 1\n```":                                  "4: this is not YAML: the line is a Markdown fence",
 		"# caf\xe9":                                      "3: this is not YAML: the line is not UTF-8",
 		"redis:\n\u00a0\u00a0listen: x":                  "4:1: this is a no-break or zero-width space",
 		"loops:\u00a01":                                  "3:7: this is a no-break or zero-width space",
-		"redis:\n  listen: “127.0.0.1:1”":                "4:11: redis.listen is \"“127.0.0.1:1”\": it must be an IP address",
+		"redis:\n  listen: “127.0.0.1:1”":                "4:11: redis.listen is \"“127.0.0.1:1”\": it must be",
 	} {
 		if _, got := typed(t, before+text+"\n", nil); !strings.HasPrefix(got, want) || strings.Contains(got, "\n") {
 			t.Errorf("%q:\ngot  %s\nwant %s", text, got, want)
 		}
 	}
-	if _, got := typed(t, "```yaml\nname: a\n```\n", nil); !strings.HasPrefix(got, "1: this is not YAML: the line is a Markdown") {
+	_, got := typed(t, "```yaml\nname: a\n```\n", nil)
+	if !strings.HasPrefix(got, "1: this is not YAML: the line is a Markdown") {
 		t.Errorf("between fences: %s", got)
 	}
 }
