@@ -297,7 +297,7 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	clustered := realredis.T(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 
 	e := newExaminee(t, nil)
-	for i, addr := range []string{good.Addr(), "[::ffff:127.0.0.1]:" + port, full.Addr(), replica.Addr(), clustered.Addr(), freeAddr(t)} {
+	for i, addr := range []string{good.Addr(), `"[::ffff:127.0.0.1]:` + port + `"`, full.Addr(), replica.Addr(), clustered.Addr(), freeAddr(t)} {
 		e.set(fmt.Sprintf("caches[%d]", i), fmt.Sprintf("name: c%d", i+1), "addr: "+addr)
 	}
 	e.set("redis", "listen: "+full.Addr())

@@ -116,7 +116,8 @@ type slot struct {
 }
 
 // settingsSQL looks ringside's relations up in pg_class, since to_regclass fails without USAGE on their schema. $1 and
-// $2 say whether the database is to be a shard, and the catalog.
+// $2 say whether the database is to be a shard, and the catalog. A stream of ringside's without a slot is not
+// counted: it is the trial of another shard of the same server.
 const settingsSQL = `select json_build_object(
 	'server', concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port')),
 	'address', host(inet_server_addr()), 'port', current_setting('port')::int,
@@ -140,7 +141,8 @@ const settingsSQL = `select json_build_object(
 	'walLevel', current_setting('wal_level'), 'slotKeep', current_setting('max_slot_wal_keep_size', true),
 	'synchronous', current_setting('synchronous_standby_names'),
 	'maxSlots', current_setting('max_replication_slots')::int, 'maxSenders', current_setting('max_wal_senders')::int,
-	'senders', (select count(*) from pg_stat_replication),
+	'senders', (select count(*) from pg_stat_replication s where s.application_name <> 'ringside changes'
+		or exists (select from pg_replication_slots where active_pid = s.pid)),
 	'slots', (select json_agg(json_build_object('name', slot_name, 'active', active, 'here', database = d.datname)
 		order by slot_name) from pg_replication_slots),
 	'connections', current_setting('max_connections')::int,

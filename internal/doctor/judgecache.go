@@ -109,7 +109,7 @@ func (c *cacheServer) judgeRights(all *findings) bool {
 	// The cure only adds rights, since other programs may have the same user.
 	switch {
 	case len(r.denied) > 0:
-		all.add(Fault, "acl", c.Name, "the ACL refuses commands that ringside needs, or their keys rs:*", r.denied...).
+		all.add(Fault, "acl", c.Name, "the ACL does not let ringside run these commands", r.denied...).
 			shell(redisAdmin, c.cli(allow...)).remark(inRedisConf)
 	case r.someKeys || r.someChannels:
 		all.add(Warning, "acl", c.Name, "the ACL limits keys or channels, and clients get NOPERM for the others").
@@ -238,8 +238,8 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 	volatile := []string{"config", "set", "maxmemory-policy", "volatile-lru"}
 	switch {
 	case c.facts.Evicts != "" && (kept || len(c.others) > 0):
-		all.add(Warning, "eviction", c.Name, "Redis may evict any key when it is full, also those that ringside keeps",
-			c.facts.Evicts).shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
+		all.add(Warning, "eviction", c.Name, "with "+c.facts.Evicts+", a full Redis evicts also the keys that "+
+			"ringside keeps").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory > 0 && c.policy == "noeviction" && c.refusal == "":
 		all.add(Warning, "eviction", c.Name, "cached rows can fill maxmemory, and noeviction then refuses all writes; "+
 			"volatile-lru evicts only keys that have a TTL").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)

@@ -196,17 +196,17 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 			ofDatabase += n
 		}
 	}
-	const what = "ringside may open more sessions than PostgreSQL allows; lower the shard's max_connections, or raise the limit"
+	const what = "the shards' max_connections in the file let ringside open more sessions than PostgreSQL allows"
 	if free := db.Connections - db.Reserved - db.Others; ofServer > free {
-		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d, where max_connections leaves %d", ofServer, free)).
+		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against %d that are free", ofServer, free)).
 			sql(superuser, fmt.Sprintf("alter system set max_connections = %d;", db.Connections+ofServer)).remark(thenRestart)
 	}
 	if db.RoleLimit >= 0 && ofRole > db.RoleLimit {
-		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d, where the role has %d", ofRole, db.RoleLimit)).
+		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against the role's %d", ofRole, db.RoleLimit)).
 			sql(superuser, fmt.Sprintf("alter role %s connection limit %d;", db.Role, db.RoleLimit+ofRole))
 	}
 	if db.DatabaseLimit >= 0 && ofDatabase > db.DatabaseLimit {
-		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d, where the database has %d", ofDatabase, db.DatabaseLimit)).
+		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against the database's %d", ofDatabase, db.DatabaseLimit)).
 			sql(superuser, fmt.Sprintf("alter database %s connection limit %d;", db.Database, db.DatabaseLimit+ofDatabase))
 	}
 }

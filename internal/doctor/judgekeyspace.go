@@ -11,7 +11,10 @@ import (
 	"ringside/sidecar/topology"
 )
 
-const tableOwner = "the table's owner"
+const (
+	tableOwner = "the table's owner"
+	removal    = "# remove this keyspace"
+)
 
 // judgeKeyspace checks a keyspace against its table on one shard.
 func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace) {
@@ -25,7 +28,7 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 	// The cure of ownership brings the rights on the table, and ends row security unless that is forced.
 	mustOwn := f.mustOwn(db, ks, t)
 	if mustOwn {
-		x := all.add(Fault, "ownership", db.name, "the role must own tables to publish or shard them, and does not", t.Name)
+		x := all.add(Fault, "ownership", db.name, "the role does not own tables that it has to publish or shard", t.Name)
 		x.sql(superuser, db.takeOver(t)...)
 	}
 	if !t.SchemaUsable {
@@ -46,18 +49,18 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 		f.judgeMisfit(all, db, ks, t)
 		return
 	}
+	hides := unreadable && t.Secured // the sidecar looks at the policies only of a table that it can read
 	for _, limit := range s.Limits {
-		switch {
-		case strings.HasPrefix(limit.Reason, "row security"):
-			if !mustOwn || t.Forced {
-				db.rowSecurity(all, t)
-			}
-		case strings.HasPrefix(limit.Reason, "the table has rules"):
-			all.add(Fault, "rules", db.name, "PostgreSQL refuses ringside's writes on tables with rules; use triggers instead",
-				t.Name).sql(tableOwner, t.Rules...)
-		default:
-			all.add(Fault, "keyspace", db.name, limit.Reason).file(f.keyspaceEntry(ks), "# remove this keyspace")
+		if hides = hides || limit.IsRowSecurity(); !limit.IsRowSecurity() && !limit.IsRules() {
+			all.add(Fault, "keyspace", db.name, limit.Reason).file(f.keyspaceEntry(ks), removal)
 		}
+	}
+	if hides && (!mustOwn || t.Forced) {
+		db.rowSecurity(all, t)
+	}
+	if len(t.Rules) > 0 {
+		all.add(Fault, "rules", db.name, "PostgreSQL refuses ringside's writes on tables with rules", t.Name).
+			sql(tableOwner, t.Rules...).remark("after replacing them by triggers")
 	}
 	if followed.Unfit != "" && db.Version >= followedFrom {
 		f.judgeUnfollowed(all, db, ks, t)
@@ -139,7 +142,7 @@ func (f *facts) judgeMisfit(all *findings, db *database, ks *keyspace.Keyspace, 
 	case s.Refusal.Column == "":
 		x.sql(tableOwner, fmt.Sprintf("alter table %s add unique (%s);", t.Full, t.quoted(fieldNames(ks))))
 	default:
-		x.file(f.keyspaceEntry(ks), "# remove this keyspace").remark("since no key of the table fits a pattern")
+		x.file(f.keyspaceEntry(ks), removal).remark("since no key of the table fits a pattern")
 	}
 }
 
@@ -190,7 +193,7 @@ func (f *facts) judgeUnfollowed(all *findings, db *database, ks *keyspace.Keyspa
 		}
 	default:
 		all.add(Fault, "unfollowed", db.name, followed.Unfit+effect, t.Name).
-			file(f.keyspaceEntry(ks), "# remove this keyspace")
+			file(f.keyspaceEntry(ks), removal)
 	}
 }
 

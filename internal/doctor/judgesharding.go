@@ -92,7 +92,8 @@ func (f *facts) judgeSharding(all *findings, db *database) (list []Table) {
 			} else if !home {
 				continue
 			}
-			if o.cause == secured && o.binding {
+			if o.cause == secured && (o.binding || all.has(secured.kind, c.Name)) { // as its keyspace's finding
+				x.Kind = secured.kind
 				db.rowSecurity(all, c.table)
 			} else {
 				found = append(found, x)

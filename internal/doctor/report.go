@@ -108,6 +108,10 @@ func (all *findings) add(level Level, kind, server, what string, items ...string
 	return &(*all)[len(*all)-1]
 }
 
+func (all findings) has(kind, item string) bool {
+	return slices.ContainsFunc(all, func(f Finding) bool { return f.Kind == kind && slices.Contains(f.Items, item) })
+}
+
 func (f *Finding) sql(role string, commands ...string) *Finding {
 	return f.cure(Cure{Language: SQL, As: role, On: f.Servers, Commands: commands})
 }

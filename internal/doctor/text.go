@@ -35,7 +35,7 @@ func (r *Report) WriteText(w io.Writer) error {
 			sharding = append(sharding, f)
 		} else {
 			out.WriteByte('\n')
-			out.finding(f, r.File)
+			out.finding(f)
 		}
 	}
 	if len(r.Installs) > 0 {
@@ -52,7 +52,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 	for _, f := range sharding {
 		out.WriteByte('\n')
-		out.finding(abridged(f), r.File)
+		out.finding(abridged(f))
 	}
 	fmt.Fprintf(&out, "\n%s\n", r.Summary)
 	_, err := out.WriteTo(w)
@@ -96,7 +96,7 @@ func (p *page) wrap(first, rest, text string) {
 	p.WriteString(line + "\n")
 }
 
-func (p *page) finding(f Finding, file string) {
+func (p *page) finding(f Finding) {
 	text := f.What
 	if len(f.Servers) > 0 {
 		text = abridge(f.Servers, shownItems) + ": " + text
@@ -110,17 +110,17 @@ func (p *page) finding(f Finding, file string) {
 	}
 	p.wrap(level+indent[len(level):], indent, text)
 	for _, c := range f.Cures {
-		p.wrap(indent, indent, c.heading(file))
+		p.wrap(indent, indent, c.heading())
 		for _, command := range c.Commands { // never wrapped, so that it can be pasted
 			p.WriteString(indent + "    " + display.Printable(command) + "\n")
 		}
 	}
 }
 
-func (c Cure) heading(file string) string {
+func (c Cure) heading() string {
 	text, on := "Run", " on "
 	if c.Language == File {
-		text, on = "Write in "+file, ", under "
+		text, on = "Write in the file", " under "
 	}
 	if len(c.On) > 0 {
 		text += on + abridge(c.On, shownItems)

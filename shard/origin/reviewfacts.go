@@ -23,3 +23,9 @@ func ReadHost(ctx context.Context, conn *pgx.Conn) (h HostFacts, err error) {
 func InspectTable(ctx context.Context, conn *pgx.Conn, q TableQuery) (TableFacts, error) {
 	return inspectTable(ctx, conn, q)
 }
+
+// IsRowSecurity reports whether a limit of a keyspace is that row security may hide its rows.
+func (e *TableError) IsRowSecurity() bool { return e.Reason == reasonHidden }
+
+// IsRules reports whether a limit of a keyspace is that its table has rules.
+func (e *TableError) IsRules() bool { return e.Reason == reasonRules }

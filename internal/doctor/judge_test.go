@@ -1,0 +1,219 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/cache"
+	"ringside/shard/cdc"
+	"ringside/shard/origin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+const twoOfEach = `name: a1
+data_dir: /data
+gossip: { listen: "127.0.0.1:7946" }
+catalog: { dsn: "postgres://app:hunter2@pg1/app" }
+caches: [{ name: c1, addr: "r1:6379", password: hunter2 }, { name: c2, addr: "r2:6379" }]
+shards:
+  - { name: s1, dsn: "postgres://app:hunter2@pg1/app", max_connections: 20 }
+  - { name: s2, dsn: "postgres://app:hunter2@pg2/app", max_connections: 20 }
+keyspaces:
+  - { name: user, pattern: "user:{id:int}", table: users, ttl: 1m }
+  - { name: item, pattern: "item:{id:int}", table: items, ttl: 1m }
+`
+
+// wellFacts are those of servers that lack nothing, before a first start. users, items and notes have the oids 1 to 3.
+func wellFacts(t *testing.T) *facts {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "ringside.yaml")
+	if err := os.WriteFile(path, []byte(twoOfEach), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.Load(path, func(string) string { return "" })
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &facts{cfg: cfg, file: "my file.yaml"}
+	if f.topology, err = firstTopology(cfg); err != nil {
+		t.Fatal(err)
+	}
+	f.listServers()
+	for i := range f.caches {
+		c := &f.caches[i]
+		c.facts, c.maxMemory, c.policy = cache.Facts{RunID: c.Name, AOF: true}, 1<<30, "volatile-lru"
+	}
+	f.caches[0].access.Password = "hunter2"
+	for i := range f.databases {
+		db := &f.databases[i]
+		db.at, db.mayMute = endpointOf("dsn", db.dsn), true
+		db.settings = settings{
+			Server: db.name, Version: 150000, Release: "15.0", Database: "app", Role: "app", Replication: true,
+			CreatesSchemas: true, OwnsPublication: true, WALLevel: "logical", SlotKeep: "1GB", MaxSlots: 1, MaxSenders: 1,
+			Connections: 40, RoleLimit: -1, DatabaseLimit: -1,
+		}
+		for n, name := range []string{"users", "items", "notes"} {
+			db.tables = append(db.tables, table{
+				OID: uint32(n + 1), Root: uint32(n + 1), Name: name, Full: "public." + name, Plain: "public." + name,
+				Relation: name, Schema: "public", SchemaUsable: true, SchemaOpen: true, Key: []string{"id"},
+				Columns: []column{{Name: "id", Quoted: "id", NotNull: true, Placeable: true}},
+			})
+		}
+		db.served = map[string]served{"user": {oid: 1}, "item": {oid: 2}}
+	}
+	return f
+}
+
+// onBoth makes one change to both shards.
+func onBoth(change func(*database)) func(*facts) {
+	return func(f *facts) {
+		change(&f.databases[0])
+		change(&f.databases[1])
+	}
+}
+
+func refer(to uint32, name, column string) []foreignKey {
+	return []foreignKey{{Name: "fk", Table: "public.t", To: to, ToName: name, Columns: []string{column}, Referred: []string{"id"}}}
+}
+
+func TestJudge(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*facts)
+		want   []string // faults and warnings, as "level kind servers: commands"
+	}{
+		{"all is well", func(*facts) {}, nil},
+		{"one cause on two shards", onBoth(func(db *database) { db.WALLevel = "replica" }),
+			[]string{"fault wal_level s1,s2: alter system set wal_level = logical;"}},
+		{"ownership cures the rights and row security", onBoth(func(db *database) {
+			for i := range 2 {
+				x := &db.tables[i]
+				x.Others, x.Lacks, x.Secured = []owned{{Table: x.Full, Owner: "boss"}}, []string{"select"}, true
+				db.served[db.keyspaces[i].Name] = served{oid: x.OID, TableReview: origin.TableReview{Refusal: &origin.TableError{}}}
+			}
+		}), []string{"fault ownership s1,s2: grant boss to app;"}},
+		{"forced row security is told once", onBoth(func(db *database) {
+			db.tables[0].Secured, db.tables[0].Forced = true, true
+		}), []string{"fault row_security s1,s2: alter role app bypassrls;"}},
+		{"a table that is published and guarded need not be owned", onBoth(func(db *database) {
+			db.tables[0].Others, db.tables[0].Guarded = []owned{{Table: "public.users", Owner: "boss"}}, true
+			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Published: true}}
+		}), nil},
+		{"a primary key cures the replica identity too", onBoth(func(db *database) {
+			db.tables[0].Key = nil
+			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Unfit: "keyless", Identity: true}}
+		}), []string{"fault primary_key s1,s2: alter table public.users add primary key (id);"}},
+		{"a foreign key between shard keys holds", onBoth(func(db *database) { db.tables[1].Foreign = refer(1, "users", "id") }), nil},
+		{"a foreign key across shard keys is told from one side", onBoth(func(db *database) {
+			db.tables[1].Foreign = refer(1, "users", "owner")
+		}), []string{"fault foreign_keys s1,s2: alter table public.t drop constraint fk;"}},
+		{"a home table may not refer to a sharded one", func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
+			[]string{"fault foreign_keys s1: alter table public.t drop constraint fk;"}},
+		{"obstacles of other tables are notes", onBoth(func(db *database) { db.tables[2].Key = nil }), nil},
+		{"shards of one server share its limits", func(f *facts) { f.databases[1].Server, f.databases[1].Database = "s1", "other" },
+			[]string{
+				"fault slots s1,s2: alter system set max_replication_slots = 6;",
+				"fault senders s1,s2: alter system set max_wal_senders = 6;",
+				"warning connections s1,s2: alter system set max_connections = 93;",
+			}},
+		{"a shard's own slot and sender count as free", func(f *facts) {
+			db := &f.databases[0]
+			db.Senders, db.Slots = 1, []slot{{Name: cdc.ClusterSlotName(f.topology.ID(), "s1"), Active: true, Here: true}}
+		}, nil},
+		{"the attempt at replication counts, not the attribute", onBoth(func(db *database) { db.Replication = false }), nil},
+		{"a refused attempt", func(f *facts) { f.databases[1].streamErr = &pgconn.PgError{Code: codePrivilege} },
+			[]string{"fault replication s2: alter role app replication;"}},
+		{"PostgreSQL 14", onBoth(func(db *database) { db.Version, db.WALLevel = 140000, "replica" }),
+			[]string{"fault version s1,s2: invalidation: off"}},
+		{"synchronous standbys", func(f *facts) { f.databases[0].Synchronous, f.databases[1].Synchronous = "ANY 1 (*)", "b" },
+			[]string{"warning synchronous_standby_names s1: alter system set synchronous_standby_names = 'NAME'; " + reload}},
+		{"without the catalog nothing is said of markers", func(f *facts) {
+			f.topologyErr = errors.New("refused")
+			f.databases[0].err, f.databases[0].failed = f.topologyErr, f.databases[0].at
+			f.caches[0].marker = topology.Marker{Epoch: 4, Cluster: "abc"}
+			f.databases[1].cluster, f.databases[1].WALLevel = &topology.Identity{Format: 2, ID: "abc"}, "replica"
+		}, []string{
+			"fault unreachable s1: pg_isready -h pg1 -p 5432 -U app -d app",
+			"fault wal_level s2: alter system set wal_level = logical;",
+		}},
+		{"the marker of a cluster that is gone", func(f *facts) { f.caches[1].marker = topology.Marker{Epoch: 4, Cluster: "abc"} },
+			[]string{"fault marker c2: ringside cache claim c2"}},
+		{"keys on a disposable server", func(f *facts) {
+			f.caches[0].PlainKeys, f.caches[0].facts.AOF, f.caches[0].keys.all = topology.Disposable, false, 5
+		}, []string{"warning disposable c1: plain_keys: keep"}},
+		{"eviction matters only for kept keys", func(f *facts) {
+			f.caches[0].facts.Evicts, f.caches[1].facts = "allkeys-lru", cache.Facts{RunID: "c2", Evicts: "allkeys-lru"}
+		}, []string{"warning eviction c1: redis-cli -h r1 -p 6379 --askpass config set maxmemory-policy volatile-lru"}},
+		{"a taken address", func(f *facts) { f.machine.listeners = []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}} },
+			[]string{`fault listen : listen: "127.0.0.1:6390"`}},
+		{"the sidecar's own address", func(f *facts) {
+			f.machine = machine{running: true, listeners: []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}}}
+		}, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := wellFacts(t)
+			c.change(f)
+			report := f.judge()
+			var got []string
+			for _, x := range report.Findings {
+				var commands []string
+				for _, cure := range x.Cures {
+					commands = append(commands, cure.Commands...)
+				}
+				if x.Level != Note {
+					got = append(got, fmt.Sprintf("%s %s %s: %s", x.Level, x.Kind, strings.Join(x.Servers, ","), strings.Join(commands, " ")))
+				}
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(c.want, "\n"))
+			}
+			var text strings.Builder
+			if err := report.WriteText(&text); err != nil || strings.Contains(text.String(), "hunter2") {
+				t.Errorf("%v:\n%s", err, &text)
+			}
+		})
+	}
+}
+
+func TestSummaryNamesTheNextStep(t *testing.T) {
+	for want, change := range map[string]func(*facts){
+		"0 faults, 0 warnings, 1 note. Next: ringside serve -c 'my file.yaml'": func(*facts) {},
+		"0 faults, 0 warnings, 1 note. Next: ringside status":                  func(f *facts) { f.machine.running = true },
+		"1 fault, 0 warnings, 1 note. Next: cure each fault, then run: ringside doctor -c 'my file.yaml'": func(f *facts) {
+			f.databases[0].WALLevel = "minimal"
+		},
+		"1 fault, 0 warnings, 1 note. Next: the cures need a running sidecar, so run: ringside serve -c 'my file.yaml'": func(f *facts) {
+			f.caches[0].keys.strays.count = 1
+		},
+	} {
+		f := wellFacts(t)
+		if change(f); f.judge().Summary != want {
+			t.Errorf("got %q, want %q", f.judge().Summary, want)
+		}
+	}
+}
+
+func TestTextStaysShortAndPrintable(t *testing.T) {
+	f := wellFacts(t)
+	for n := range uint32(500) {
+		name := fmt.Sprintf("\x1b[2J%d", n)
+		f.databases[0].tables = append(f.databases[0].tables, table{OID: n + 10, Root: n + 10, Name: name, Full: name, Schema: name})
+	}
+	report := f.judge()
+	var text strings.Builder
+	if err := report.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+	if len(report.Tables) != 503 || strings.Count(text.String(), "\n") > 80 || strings.Contains(text.String(), "\x1b") {
+		t.Errorf("%d tables:\n%q", len(report.Tables), &text)
+	}
+}
