@@ -1,6 +1,7 @@
 package uninstall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,7 +104,9 @@ func (s *survey) openShards(ctx context.Context) {
 		db, err := s.openDatabase(ctx, deployment.DirectDSN(cfg, sh))
 		switch {
 		case err == nil:
-			db.shards = append(db.shards, sh.Name)
+			if !slices.Contains(db.shards, sh.Name) {
+				db.shards = append(db.shards, sh.Name)
+			}
 		case cfg.Shard(sh.Name).DSN == "":
 			s.plan.refuse("shard %s, which the file does not list, cannot be read (%v): start it, or list it under "+
 				"shards with a dsn that has its password", sh.Name, err)
@@ -117,6 +120,17 @@ func (s *survey) openShards(ctx context.Context) {
 	for _, db := range s.databases {
 		db.judge(s.topology)
 	}
+}
+
+// newerCopy returns the newest topology that the cluster's shards hold, if it is newer than the one in use; else nil.
+func (s *survey) newerCopy() *topology.Topology {
+	var newest *topology.Topology
+	for _, db := range s.databases {
+		if t := db.asShard.topology; t != nil && db.asShard.ours() && t.Epoch > cmp.Or(newest, s.topology).Epoch {
+			newest = t
+		}
+	}
+	return newest
 }
 
 // The tables of a half are known by their columns too, since an application may have a schema ringside of its own.

@@ -10,6 +10,8 @@ import (
 	"ringside/internal/childproc"
 	"ringside/internal/deployment"
 	"ringside/internal/realpg"
+	"ringside/internal/realpgbouncer"
+	"ringside/internal/testtier"
 	"ringside/shard/cdc"
 	"ringside/sidecar/topology"
 )
@@ -22,6 +24,7 @@ create table logs_0 partition of logs for values with (modulus 1, remainder 0)`
 
 // Invariant U4. The role is named ringside, so that it gets a search_path, and the catalog is another database.
 func TestEveryStepMayBeTheLastOfARun(t *testing.T) {
+	testtier.Slow(t)
 	addr, client := startRedis(t)
 	shardDSN, catalogDSN := realpg.T(t).Database(t), realpg.T(t).Database(t)
 	f := configure(t, addr, catalogDSN, shardDSN)
@@ -121,7 +124,8 @@ insert into ringside.part (id, side, state, peer) values (1, 'source', 'moved', 
 	f.wantDump(db.SuperuserDSN, before)
 }
 
-// An administrator has made the schema, the publication and the search_path for a role that has few rights.
+// An administrator has made the schema, the publication and the search_path for a role that has few rights, and
+// reaches its database through a transaction pooler.
 func TestWhatAnOperatorHasMadeForRingsideStays(t *testing.T) {
 	db := owned(t, users+`; create table copies (id int, ringside_vnode int); select lo_from_bytea(70000, 'x')`)
 	f := configure(t, "", db.DSN, db.DSN)
@@ -134,6 +138,8 @@ alter role ringside in database %[2]s set search_path = public`, db.Owner, db.Na
 	// As after a restore that has given the number of ringside's large object to one of the application.
 	f.exec(db.DSN, `select lo_unlink(lo) from ringside.forwarding; update ringside.forwarding set lo = 70000`)
 
+	pooled := realpgbouncer.Start(t, db.DSN, realpgbouncer.Options{Mode: realpgbouncer.Transaction}).DSN()
+	f = configure(t, "", pooled, pooled)
 	f.wantLines(f.uninstall().Left, "the schema ringside itself", "the publication ringside", "the search_path")
 	f.wantDump(db.SuperuserDSN, before)
 	if p := f.survey(); len(p.Places) > 0 || p.Err() != nil {
@@ -226,10 +232,11 @@ func TestRowsOnSeveralShards(t *testing.T) {
 	const tables = `create table users (id bigint primary key); create table films (id int)`
 	s1, s2 := owned(t, tables), owned(t, tables)
 	f := configure(t, "", s1.DSN, s1.DSN, s2.DSN)
-	var err error
-	f.t, err = topology.SetTables(f.t, topology.Table{Name: "public.users", Kind: topology.ShardedTable, Column: "id"})
+	sharded := topology.Table{Name: "public.users", Kind: topology.ShardedTable, Column: "id"}
+	newer, err := topology.SetTables(f.t, sharded)
 	f.must(err)
-	f.installCatalog(s1.DSN, f.t)
+	f.installCatalog(s1.DSN, f.t) // as restored from a backup: only a shard knows that the table is sharded
+	f.installShard("s1", s1.DSN, newer)
 	f.exec(s2.DSN, `insert into films values (1)`)
 	f.wantLines(f.survey().Whereabouts, "all rows are on shard s1")
 	f.exec(s2.DSN, `insert into users values (1)`)

@@ -49,6 +49,10 @@ func (s *survey) run(ctx context.Context) {
 		return
 	}
 	s.openShards(ctx)
+	if newer := s.newerCopy(); newer != nil { // the catalog was lost, or restored from a backup
+		s.topology = newer
+		s.openShards(ctx)
+	}
 	s.openCaches(ctx)
 	s.refuseWhileSidecarsRun(ctx)
 	for _, c := range s.caches {

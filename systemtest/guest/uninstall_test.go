@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/testtier"
 )
 
 // rentals has the shapes of a schema that was not written for ringside.
@@ -158,6 +159,7 @@ redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD',
 
 // The servers are those of the topology, whatever the file lists.
 func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1})
 	a1, s1, s2, c2 := c.first(), c.databases[0], c.databases[1], realredis.T(t)
