@@ -16,12 +16,18 @@
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change
 //	   sidecar/internal/tables     the records of tables; sharding and detaching them
 //	   sidecar/internal/databases  the servers of whole databases
+//	   sidecar/internal/balancer   moves that even out the load of the shards
+//	   internal/doctor             what would go wrong with a configuration's servers, and the cures
 //	   internal/top                the terminal view
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
 //	   sidecar/internal/feed       where topologies come from
+//	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
+//	   internal/propose            a configuration for the servers that a user has
+//	   internal/uninstall          ringside taken out of databases and cache servers
 //	   internal/adminclient        the client of the admin API
 //	3  internal/rowroute           where a row's copy is, and whether it may be served
 //	   sidecar/internal/peers      the other sidecars
+//	   internal/deployment         a configuration's servers, reached as a sidecar reaches them
 //	   sidecar/handover            plain keys moved from a former owner to the new one
 //	   sidecar/admin               HTTP: the ring page, JSON, metrics, changes
 //	   shard/mover                 online moves of rows between shards

@@ -34,9 +34,10 @@ const (
 
 func floors() map[string]place {
 	const (
-		pure   = "pure packages know nothing of the rest, so that everything else may stand on them"
-		single = "packages of floor 2 do one thing each and never import each other; what they share is on a lower floor"
-		narrow = "it sees the topology and the small interfaces that it declares itself, so that it can be tested without the rest"
+		pure    = "pure packages know nothing of the rest, so that everything else may stand on them"
+		single  = "packages of floor 2 do one thing each and never import each other; what they share is on a lower floor"
+		narrow  = "it sees the topology and the small interfaces that it declares itself, so that it can be tested without the rest"
+		offline = "it judges servers by the sidecar's own rules, and needs no running sidecar"
 	)
 	serving := []string{
 		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "sidecar/topology", "sidecar/config", "cache", "membership",
@@ -44,7 +45,8 @@ func floors() map[string]place {
 	}
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
-		"sidecar/internal/tables", "sidecar/internal/databases",
+		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
+		"internal/deployment",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -77,7 +79,7 @@ func floors() map[string]place {
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
-			"internal/failpoint", "internal/heat", "internal/rowroute", "sidecar/internal/feed",
+			"internal/failpoint", "internal/heat", "internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
 		}, "every front end calls the row service, so it imports none of them"},
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
@@ -89,6 +91,26 @@ func floors() map[string]place {
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
 			"it chooses the servers of whole databases, and knows no client and no operator"},
+		"sidecar/internal/shardload": {4, []string{"ring", "shard", "shard/keyspace", "internal/heat", "sidecar/topology"},
+			"it counts requests and acts on none"},
+		"sidecar/internal/balancer": {5, []string{
+			"ring", "shard", "shard/catalog", "shard/mover", "sidecar/admin", "sidecar/topology", "internal/display",
+			"sidecar/internal/shardload",
+		}, "it decides on moves, and leaves them to the mover"},
+		"internal/deployment": {3, []string{"cache", "internal/pgpool", "sidecar/config", "sidecar/topology"},
+			"it opens connections as a sidecar would, and writes nothing"},
+		"internal/propose": {4, []string{
+			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
+			"internal/deployment", "internal/display",
+		}, offline},
+		"internal/uninstall": {4, []string{
+			"cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
+			"internal/display", "internal/pgpool",
+		}, offline},
+		"internal/doctor": {5, []string{
+			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
+			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
+		}, offline},
 		"sidecar/internal/bootstrap": {6, slices.Concat(serving, services), "it runs before the front ends"},
 		"sidecar/internal/operator":  {6, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{
@@ -99,7 +121,7 @@ func floors() map[string]place {
 		"internal/top":         {5, []string{"internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
 		"internal/testtier":    {beside, nil, "every package's tests import it"},
 		"sidecar":              {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
-		"cmd/ringside":         {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display"}, serving...), "nothing imports a program"},
+		"cmd/ringside":         {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall"}, serving...), "nothing imports a program"},
 		"loadtest":             {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
 		"loadtest/sidebyside": {programs, []string{"resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build of them"},
@@ -156,18 +178,18 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},
 		{[]string{"net/http/..."}, []string{"sidecar/admin", "internal/adminclient", "internal/localcluster", "cmd/...", "loadtest", "loadtest/...", "examples/..."}, true, "HTTP is served by the admin part alone, and asked by programs"},
 		{[]string{"net", "net/url/...", "os/...", "log/...", "syscall", "database/sql/..."}, everybodyButPure, true, "pure packages touch nothing outside the process"},
 		{[]string{"github.com/alecthomas/kong/..."}, []string{"cmd/...", "loadtest/..."}, false, "flags are parsed only by programs"},
-		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "loadtest"}, false, "one package reads the configuration file, another the scenarios of load tests"},
-		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "cmd/..."}, true,
+		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "internal/propose", "loadtest"}, false, "one package reads the configuration file, one twemproxy's, and one the scenarios of load tests"},
+		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
 		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/testtier", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
