@@ -133,14 +133,20 @@ func (p *loadPlan) keep(node int) {
 
 // step moves one vnode, or finds a node that has none to give; false: nothing is left to do, or nothing helps.
 func (p *loadPlan) step() bool {
-	from, to := -1, -1
+	from, to, tolerance := -1, -1, loadTolerance
 	for i := range p.have {
-		if over := p.have[i] - p.want[i]; !p.stuck[i] && over > loadTolerance*p.want[i] &&
-			(from < 0 || over > p.have[from]-p.want[from]) {
-			from = i
-		}
-		if p.want[i] > 0 && (to < 0 || p.want[i]-p.have[i] > p.want[to]-p.have[to]) {
+		under := p.want[i] - p.have[i]
+		if p.want[i] > 0 && (to < 0 || under > p.want[to]-p.have[to]) {
 			to = i
+		}
+		if under > 2*loadTolerance*p.want[i] {
+			tolerance = 0 // what many shards have within their tolerance adds up to much for one
+		}
+	}
+	for i := range p.have {
+		over := p.have[i] - p.want[i]
+		if !p.stuck[i] && over > tolerance*p.want[i] && (from < 0 || over > p.have[from]-p.want[from]) {
+			from = i
 		}
 	}
 	if from < 0 {

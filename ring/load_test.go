@@ -173,3 +173,30 @@ func TestPlanByLoadRefuses(t *testing.T) {
 		}
 	}
 }
+
+// The tolerance is for each shard by itself: it neither hides a small shard nor adds up for an empty one.
+func TestPlanByLoadLeavesNoShardFarFromItsShare(t *testing.T) {
+	for name, test := range map[string]struct {
+		weights []uint32
+		vnodes  []int
+	}{
+		"a small shard behind a large one": {[]uint32{20, 1, 20}, []int{32_500, 2000, 31_036}},
+		"an empty shard among many":        {slices.Repeat([]uint32{1}, 17), append(slices.Repeat([]int{4096}, 16), 0)},
+	} {
+		var nodes []Node
+		var table []uint16
+		for i, w := range test.weights {
+			nodes = append(nodes, Node{Name: string(rune('a' + i)), Weight: w})
+			table = append(table, slices.Repeat([]uint16{uint16(i)}, test.vnodes[i])...)
+		}
+		planned, err := PlanShardsByLoad(table, nodes, slices.Repeat([]float64{1}, Vnodes), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, n := range Counts(planned, len(nodes)) {
+			if ratio := Share(n) * float64(totalWeight(nodes)) / float64(nodes[i].Weight); ratio < 0.95 || ratio > 1.05 {
+				t.Errorf("%s: shard %d has %.2f of its share", name, i, ratio)
+			}
+		}
+	}
+}

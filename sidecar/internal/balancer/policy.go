@@ -49,6 +49,7 @@ type memory struct {
 	Seen      int64          `json:"seen"`       // the balancer's last move whose end is accounted for
 	Doublings int            `json:"doublings"`  // of the patience
 	FollowUps int            `json:"follow_ups"` // that the present correction has left
+	Excess    float64        `json:"excess"`     // that the last move was to correct
 	Calm      int            `json:"calm"`       // rounds since a shard was overloaded
 	Failures  int            `json:"failures"`   // in a row
 	Pause     int            `json:"pause"`      // rounds in which no move is started
@@ -102,11 +103,14 @@ func (p *policy) observe(f facts) (due []bool) {
 		return nil
 	}
 	at := p.withoutFull(f)
+	round := divide(at, f.load, nil)
+	if round.worst(certain) > max(p.Excess/2, trigger) {
+		p.FollowUps = 0 // this is not what the last move has left, but a new imbalance
+	}
 	limit := trigger
 	if p.FollowUps > 0 {
 		limit = aim
 	}
-	round := divide(at, f.load, nil)
 	p.nameHotSpots(f, round)
 	p.add(at, f.load, round.overloaded(limit, possible))
 	if slices.Max(p.streaks) == 0 {
@@ -139,6 +143,7 @@ func (p *policy) observe(f facts) (due []bool) {
 		p.say(admin.BalancerWatching, "shard %s has been at %.0f%% of its share for %v; a move starts if that lasts %v",
 			at.shards[worst].Name, 100*s.have[worst]/s.share[worst], span(p.streaks[worst]), span(p.patience()))
 	default:
+		p.Excess = s.worst(0)
 		return due
 	}
 	return nil

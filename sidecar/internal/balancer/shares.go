@@ -102,6 +102,14 @@ func (s shares) fraction(i int, requests float64) float64 {
 	return requests / max(s.target[i], s.share[i])
 }
 
+// worst returns the highest excess of any shard, less so many standard deviations, or 0.
+func (s shares) worst(deviations float64) (excess float64) {
+	for i, have := range s.have {
+		excess = max(excess, s.excess(i, have)-deviations*s.noise(i))
+	}
+	return excess
+}
+
 // overloaded reports for each shard whether its excess is beyond limit by so many standard deviations. If a shard is
 // more than trigger below its target, the limit is aim: beside many others, an empty one raises each only a little.
 func (s shares) overloaded(limit, deviations float64) []bool {

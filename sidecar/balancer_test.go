@@ -1,0 +1,246 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/realpg"
+	"ringside/internal/realredis"
+	"ringside/internal/testtier"
+	"ringside/ring"
+	"ringside/sidecar/admin"
+)
+
+// balancedCluster has three shards with the table counters, and two sidecars whose balancers have short rounds.
+type balancedCluster struct {
+	cluster
+	shards []*pgx.Conn
+	stop   []func()
+}
+
+func newBalancedCluster(t *testing.T) *balancedCluster {
+	c := &balancedCluster{}
+	text := fmt.Sprintf(`view_ttl: 300ms
+limits: { cache_down_after: 20s, connect_timeout: 10s }
+redis: { listen: "127.0.0.1:0" }
+admin: { listen: "127.0.0.1:0" }
+caches: [{ name: c1, addr: %q }]
+keyspaces: [{ name: counter, pattern: "counter:{id:int}", table: counters, value: n, ttl: 1ms }]
+shards:
+`, realredis.T(t).Addr())
+	var dsn string
+	for i := range 3 {
+		dsn = realpg.T(t).Database(t)
+		conn, err := pgx.Connect(t.Context(), dsn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close(context.Background()) })
+		if _, err := conn.Exec(t.Context(), `create table public.counters (id bigint primary key, n bigint)`); err != nil {
+			t.Fatal(err)
+		}
+		c.shards = append(c.shards, conn)
+		text += fmt.Sprintf("  - { name: s%d, dsn: %q, max_connections: 8 }\n", i+1, dsn)
+	}
+	text += fmt.Sprintf("catalog: { dsn: %q }\n", dsn)
+	for i, join := 0, ""; i < 2; i++ {
+		cfg := load(t, t.TempDir(), text+fmt.Sprintf("gossip: { listen: \"127.0.0.1:0\", join: [%s] }\n", join))
+		cfg.Name = fmt.Sprint("a", i+1)
+		with := defaultSeams()
+		with.timing, with.round = testTiming, 500*time.Millisecond
+		s, err := wire(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)), with)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() {
+			if err := s.Run(ctx); err != nil {
+				t.Errorf("Run: %v", err)
+			}
+		})
+		c.sidecars, c.stop = append(c.sidecars, s), append(c.stop, func() { cancel(); running.Wait() })
+		t.Cleanup(c.stop[i])
+		for _, ready := range []<-chan struct{}{s.Ready(), s.peers.Ready()} {
+			select {
+			case <-ready:
+			case <-time.After(patience):
+				t.Fatalf("%s is not ready", cfg.Name)
+			}
+		}
+		join = s.peers.Addr()
+	}
+	c.eventually(t, "both sidecars know each other", func(s *Sidecar) bool { return s.peers.Sidecars() == 2 })
+	if _, err := c.sidecars[0].shards.Handlers().Attach(t.Context(), "counters"); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// skewedIDs returns ids of which 80 % are on s1, and 10 % on each other shard.
+func (c *balancedCluster) skewedIDs() (ids []int64) {
+	left, top := []int{480, 60, 60}, c.sidecars[0].topology.Current()
+	for id := int64(1); len(ids) < 600; id++ {
+		if owner := top.ShardTable()[ring.NewHasher().Vnode(fmt.Append(nil, id))]; left[owner] > 0 {
+			ids, left[owner] = append(ids, id), left[owner]-1
+		}
+	}
+	return ids
+}
+
+// traffic reads rows at random, all equally often and each from its shard, and writes rising values.
+type traffic struct {
+	ids          []int64
+	through      atomic.Pointer[redis.Client]
+	acknowledged map[int64]int64 // by id
+	reads        atomic.Int64
+}
+
+func (w *traffic) write(ctx context.Context, id, n int64) error {
+	err := w.through.Load().Set(ctx, fmt.Sprint("counter:", id), n, 0).Err()
+	if err == nil {
+		w.acknowledged[id] = n
+	}
+	return err
+}
+
+// run goes on after errors: a cut-over on a busy machine may turn a request away.
+func (w *traffic) run(ctx context.Context) {
+	pace := time.NewTicker(40 * time.Millisecond)
+	defer pace.Stop()
+	keys := make([]string, 100)
+	for n := int64(1); ctx.Err() == nil; n++ {
+		for i, at := range rand.Perm(len(w.ids))[:len(keys)] {
+			keys[i] = fmt.Sprint("counter:", w.ids[at])
+		}
+		if w.through.Load().MGet(ctx, keys...).Err() == nil {
+			w.reads.Add(int64(len(keys)))
+		}
+		_ = w.write(ctx, w.ids[rand.IntN(len(w.ids))], n)
+		<-pace.C
+	}
+}
+
+func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
+	t.Helper()
+	time.Sleep(200 * time.Millisecond) // callers poll, and each call asks the catalog and all sidecars
+	status, err := s.balancer.Status(t.Context())
+	if err != nil {
+		t.Log(err)
+	}
+	return status
+}
+
+func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := newBalancedCluster(t)
+	var clients []*redis.Client
+	for _, s := range c.sidecars {
+		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr(), ReadTimeout: patience, MaxRetries: -1})
+		defer client.Close()
+		clients = append(clients, client)
+	}
+	w := &traffic{ids: c.skewedIDs(), acknowledged: map[int64]int64{}}
+	w.through.Store(clients[1])
+	for _, id := range w.ids {
+		c.eventually(t, "a row is written", func(s *Sidecar) bool { return s != c.sidecars[0] || w.write(t.Context(), id, 0) == nil })
+	}
+
+	// The idle sidecar plans by the other's load.
+	var flows []string
+	for _, s := range c.sidecars {
+		plan, err := s.shards.Handlers().Plan(t.Context(), admin.MoveRequest{ByLoad: true})
+		if err != nil || plan.Load.Sidecars != 2 || len(plan.Flows) != 2 || math.Abs(plan.Shards[0].Load/plan.Shards[1].Load-8) > 0.5 {
+			t.Fatalf("the plan of %s: %+v, %v", s.cfg.Name, plan, err)
+		}
+		flows = append(flows, fmt.Sprint(plan.Shards[0].VnodesThen, plan.Shards[1].VnodesThen, plan.Shards[2].VnodesThen))
+	}
+	if flows[0] != flows[1] {
+		t.Errorf("the sidecars plan differently: %q", flows)
+	}
+
+	ctx, stopTraffic := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stopTraffic()
+	running.Go(func() { w.run(ctx) })
+	if status := balancerOf(t, c.sidecars[0]); status.On || status.State != admin.BalancerOff {
+		t.Fatalf("at first: %+v", status)
+	}
+	if _, err := c.sidecars[0].balancer.Switch(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+
+	// All rows are equally popular, so a shard's share of the rows is its share of the load.
+	var status admin.BalancerStatus
+	rows := make([]int, len(c.shards))
+	balanced := func(s *Sidecar) bool {
+		if status = balancerOf(t, s); status.State != admin.BalancerBalanced {
+			return false
+		}
+		within := true
+		for i, conn := range c.shards {
+			if err := conn.QueryRow(t.Context(), `select count(*) from public.counters`).Scan(&rows[i]); err != nil {
+				t.Fatal(err)
+			}
+			within = within && math.Abs(float64(3*rows[i])/float64(len(w.ids))-1) <= 0.15
+		}
+		return within
+	}
+	c.eventually(t, "the balancer has moved rows", func(s *Sidecar) bool {
+		last := balancerOf(t, s).LastMove
+		return last != nil && last.State == "done"
+	})
+	c.eventually(t, "every shard is within 15 % of its share", balanced)
+	t.Logf("rows %v: %+v, %+v", rows, status, status.LastMove)
+	plan, err := c.sidecars[0].shards.Handlers().Plan(t.Context(), admin.MoveRequest{})
+	if err != nil || !strings.Contains(strings.Join(plan.Notes, "\n"), "undoes what the balancer has done") {
+		t.Errorf("a plan by vnodes does not warn: %q, %v", plan.Notes, err)
+	}
+
+	// The other sidecar takes over, and has nothing to move either.
+	acting := 0
+	if status.Sidecar == "a2" {
+		acting = 1
+	}
+	w.through.Store(clients[1-acting])
+	c.stop[acting]()
+	c.sidecars = c.sidecars[1-acting:][:1]
+	c.eventually(t, "it acts", func(s *Sidecar) bool { return balanced(s) && status.Sidecar == s.cfg.Name })
+	last, reads := status.LastMove.ID, w.reads.Load()
+	c.eventually(t, "three times the patience has passed", func(*Sidecar) bool { return w.reads.Load() > reads+15_000 })
+	if c.eventually(t, "it is still balanced", balanced); status.LastMove.ID != last || last > 3 {
+		t.Errorf("move %d, and then %+v", last, status.LastMove)
+	}
+
+	stopTraffic()
+	running.Wait()
+	for _, conn := range c.shards {
+		found, _ := conn.Query(t.Context(), `select id, n from public.counters`)
+		var id, n int64
+		if _, err := pgx.ForEachRow(found, []any{&id, &n}, func() error {
+			if want, first := w.acknowledged[id]; !first || n < want {
+				t.Errorf("row %d has %d, want %d, on one shard only", id, n, want)
+			}
+			delete(w.acknowledged, id)
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(w.acknowledged) > 0 {
+		t.Errorf("rows are lost: %v", w.acknowledged)
+	}
+}
