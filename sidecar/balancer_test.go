@@ -148,21 +148,25 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 	c := newBalancedCluster(t)
 	var clients []*redis.Client
 	for _, s := range c.sidecars {
-		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr(), ReadTimeout: patience, MaxRetries: -1})
+		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), ReadTimeout: patience, MaxRetries: -1})
 		defer client.Close()
 		clients = append(clients, client)
 	}
 	w := &traffic{ids: c.skewedIDs(), acknowledged: map[int64]int64{}}
 	w.through.Store(clients[1])
 	for _, id := range w.ids {
-		c.eventually(t, "a row is written", func(s *Sidecar) bool { return s != c.sidecars[0] || w.write(t.Context(), id, 0) == nil })
+		c.eventually(t, "a row is written", func(*Sidecar) bool {
+			_, written := w.acknowledged[id]
+			return written || w.write(t.Context(), id, 0) == nil
+		})
 	}
 
 	// The idle sidecar plans by the other's load.
 	var flows []string
 	for _, s := range c.sidecars {
 		plan, err := s.shards.Handlers().Plan(t.Context(), admin.MoveRequest{ByLoad: true})
-		if err != nil || plan.Load.Sidecars != 2 || len(plan.Flows) != 2 || math.Abs(plan.Shards[0].Load/plan.Shards[1].Load-8) > 0.5 {
+		if err != nil || plan.Load.Sidecars != 2 || len(plan.Flows) != 2 ||
+			math.Abs(plan.Shards[0].Load/plan.Shards[1].Load-8) > 0.5 {
 			t.Fatalf("the plan of %s: %+v, %v", s.cfg.Name, plan, err)
 		}
 		flows = append(flows, fmt.Sprint(plan.Shards[0].VnodesThen, plan.Shards[1].VnodesThen, plan.Shards[2].VnodesThen))

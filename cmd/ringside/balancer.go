@@ -14,7 +14,7 @@ import (
 type balancerCmd struct {
 	On     balancerOnCmd     `cmd:"" help:"Start moves automatically, one at a time, when a shard stays above its share."`
 	Off    balancerOffCmd    `cmd:"" help:"Start no more moves; one that is under way goes on."`
-	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and what the balancer waits for."`
+	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and what it waits for."`
 }
 
 // Help is shown by ringside balancer --help.

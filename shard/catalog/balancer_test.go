@@ -70,10 +70,12 @@ func TestOneBalancerStartsOneMoveAtATime(t *testing.T) {
 		}
 	}
 	refused("by figures from before a move", BalancerClaim{Term: b.Term})
-	own, err := c.CreateBalancerMove(ctx, 0, []NewPart{{From: "s1", To: "s2", Vnodes: vnodes(10, 13)}}, BalancerClaim{b.Term, operators})
+	part := NewPart{From: "s1", To: "s2", Vnodes: vnodes(10, 13)}
+	own, err := c.CreateBalancerMove(ctx, 0, []NewPart{part}, BalancerClaim{b.Term, operators})
 	must(err)
 	finish()
-	if parts, err := c.CompletedParts(ctx, []int64{own}); err != nil || len(parts) != 1 || !slices.Equal(parts[0].Vnodes, vnodes(10, 13)) {
+	parts, err := c.CompletedParts(ctx, []int64{own})
+	if err != nil || len(parts) != 1 || !slices.Equal(parts[0].Vnodes, vnodes(10, 13)) {
 		t.Errorf("%+v, %v", parts, err)
 	}
 

@@ -28,8 +28,10 @@ func activityOf(step shard.MoveStep) string {
 		return "copying recent changes"
 	case step == shard.MoveCompare:
 		return "checking the copy"
-	case step <= shard.MoveRelease:
+	case step <= shard.MovePublish:
 		return "switching over"
+	case step == shard.MoveRelease:
+		return "switched over"
 	case step <= shard.MoveForget:
 		return "deleting the old rows"
 	case step == shard.MoveThaw:

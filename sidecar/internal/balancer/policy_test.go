@@ -54,7 +54,8 @@ func TestWhenAMoveIsDue(t *testing.T) {
 		{name: "10 % above", facts: steady(44000, 38000, 38000), state: admin.BalancerBalanced},
 		{name: "10 % above, left by a move", memory: memory{Doublings: 1, FollowUps: 1, Excess: 1},
 			facts: steady(44000, 38000, 38000), rounds: 4},
-		{name: "much above, just after a move", memory: memory{Doublings: 1, FollowUps: 1, Excess: 1}, facts: skewed, rounds: 8},
+		{name: "much above, just after a move", memory: memory{Doublings: 1, FollowUps: 1, Excess: 1},
+			facts: skewed, rounds: 8},
 		{name: "18 % above, of few requests", facts: steady(118, 91, 91), state: admin.BalancerBalanced, why: "chance"},
 		{name: "negligible", facts: steady(200, 10, 10), state: admin.BalancerIdle, why: "44 requests a second"},
 		{name: "a silent sidecar", facts: changed(func(f *facts) { f.load.Silent = []string{"a2"} }),
@@ -132,7 +133,8 @@ func TestAFullShardIsShownAndThenLeftOut(t *testing.T) {
 	p, f := &policy{}, steady(8000, 1000, 1000)
 	roundsUntilDue(p, f, 4)
 	p.refused("shard s2 has no room", []string{"s2"})
-	if w := warningsOf(p.memory); len(w) != 1 || w[0].Kind != admin.BalancerFailing || !strings.Contains(w[0].Detail, "no room") {
+	w := warningsOf(p.memory)
+	if len(w) != 1 || w[0].Kind != admin.BalancerFailing || !strings.Contains(w[0].Detail, "no room") {
 		t.Errorf("warnings: %+v", w)
 	}
 	if got := roundsUntilDue(p, f, 20); got != failureRounds {
@@ -190,7 +192,9 @@ func TestObstacles(t *testing.T) {
 	changing := edited(func(c *topology.Content) { c.Epoch, c.Former = 2, &topology.Former{Epoch: 1} })
 	sharding := edited(func(c *topology.Content) {
 		c.Format, c.ID = topology.Format2, "id"
-		c.Tables = []topology.Table{{Name: "public.t", Kind: topology.HomeTable, Column: "id", Step: topology.TablePreparing, Flush: 1}}
+		c.Tables = []topology.Table{
+			{Name: "public.t", Kind: topology.HomeTable, Column: "id", Step: topology.TablePreparing, Flush: 1},
+		}
 	})
 	for _, test := range []struct {
 		top   *topology.Topology

@@ -97,7 +97,8 @@ func (s *simulation) skewed(keys int, skew float64, fractions ...float64) (w wor
 }
 
 func (s *simulation) run(rounds int, w workload) {
-	load := shardload.Load{Seconds: Round.Seconds(), Vnodes: make([]float64, ring.Vnodes), Fixed: make([]float64, len(s.shards))}
+	load := shardload.Load{Seconds: Round.Seconds()}
+	load.Vnodes, load.Fixed = make([]float64, ring.Vnodes), make([]float64, len(s.shards))
 	for range rounds {
 		if s.round++; s.round == s.ends {
 			s.finishMove()
@@ -187,7 +188,7 @@ func TestSkewedLoadIsBalancedAndThenLeftAlone(t *testing.T) {
 		moves          int
 	}{
 		{"few keys", []uint32{1, 1, 1}, 2500, 100, 0, []float64{.8, .1, .1}, []float64{third, third, third}, 2},
-		{"more keys than requests", []uint32{1, 1, 1}, 2500, 50_000, 0, []float64{.8, .1, .1}, []float64{third, third, third}, 2},
+		{"many keys", []uint32{1, 1, 1}, 2500, 50_000, 0, []float64{.8, .1, .1}, []float64{third, third, third}, 2},
 		{"little load", []uint32{1, 1, 1}, 400, 300, 0, []float64{.8, .1, .1}, []float64{third, third, third}, 2},
 		{"Zipf", []uint32{1, 1, 1}, 2500, 10_000, 1, []float64{.8, .1, .1}, []float64{third, third, third}, 2},
 		{"weights", []uint32{1, 2, 5}, 2500, 5000, 0.5, []float64{.6, .3, .1}, []float64{.125, .25, .625}, 2},

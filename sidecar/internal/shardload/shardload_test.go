@@ -18,7 +18,8 @@ import (
 // twoShards has the shards s1, the home shard, and s2, to which an override gives the shard key acme.
 func twoShards(t *testing.T) *topology.Topology {
 	t.Helper()
-	top, err := topology.Found("id", nil, []topology.Shard{{Name: "s1", Weight: 1, DSN: "a"}, {Name: "s2", Weight: 1, DSN: "b"}}, false)
+	shards := []topology.Shard{{Name: "s1", Weight: 1, DSN: "a"}, {Name: "s2", Weight: 1, DSN: "b"}}
+	top, err := topology.Found("id", nil, shards, false)
 	if err == nil {
 		top, err = topology.SetOverride(top, "acme", "s2")
 	}
@@ -35,7 +36,8 @@ func meterOf(top *topology.Topology) *Meter {
 }
 
 func row(text, shardKey string) *keyspace.Key {
-	return &keyspace.Key{Text: []byte(text), ShardKey: []byte(shardKey), ShardVnode: ring.NewHasher().Vnode([]byte(shardKey))}
+	key := []byte(shardKey)
+	return &keyspace.Key{Text: []byte(text), ShardKey: key, ShardVnode: ring.NewHasher().Vnode(key)}
 }
 
 func request(m *Meter, k *keyspace.Key, times int) {
@@ -132,7 +134,8 @@ func TestAPlanByExpectedLoadMovesWhatItMeansTo(t *testing.T) {
 		l.Vnodes[random.IntN(ring.Vnodes)]++
 	}
 	moved := func(l Load) float64 {
-		planned, err := ring.PlanShardsByLoad(owners, []ring.Node{{Name: "s1", Weight: 1}, {Name: "s2", Weight: 1}}, l.Vnodes, nil)
+		shards := []ring.Node{{Name: "s1", Weight: 1}, {Name: "s2", Weight: 1}}
+		planned, err := ring.PlanShardsByLoad(owners, shards, l.Vnodes, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
