@@ -41,7 +41,7 @@ const (
 const (
 	maxDoublings  = 12 // of the patience, which is then about a day
 	maxFollowUps  = 2  // moves that may finish what a first one has begun
-	leastLoadRate = 50 // requests a second, below which no shard is in need
+	leastLoadRate = 20 // requests a second, below which no shard is in need
 )
 
 // memory is what the policy knows beyond the figures. It is saved after each round, for successors and for status.

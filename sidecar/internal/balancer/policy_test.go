@@ -57,7 +57,7 @@ func TestWhenAMoveIsDue(t *testing.T) {
 		{name: "much above, just after a move", memory: memory{Doublings: 1, FollowUps: 1, Excess: 1},
 			facts: skewed, rounds: 8},
 		{name: "18 % above, of few requests", facts: steady(118, 91, 91), state: admin.BalancerBalanced, why: "chance"},
-		{name: "negligible", facts: steady(200, 10, 10), state: admin.BalancerIdle, why: "44 requests a second"},
+		{name: "negligible", facts: steady(70, 10, 10), state: admin.BalancerIdle, why: "18 requests a second"},
 		{name: "a silent sidecar", facts: changed(func(f *facts) { f.load.Silent = []string{"a2"} }),
 			state: admin.BalancerWaiting, why: "no answer from a2"},
 		{name: "an obstacle", facts: changed(func(f *facts) { f.obstacle = "shard s2 is down" }),
