@@ -12,7 +12,7 @@ import (
 // formats are the ways in which the page's templates write numbers and keys.
 var formats = template.FuncMap{
 	"grouped": grouped, "percent": percent, "remaining": remaining, "readable": readable, "rate": rate,
-	"ratio": ratio, "duration": duration, "size": size,
+	"ratio": ratio, "duration": duration, "size": size, "spans": spans,
 }
 
 // notMeasured stands for a figure that is unknown.
@@ -33,6 +33,24 @@ func readable(text string) string {
 		return strconv.Quote(text)
 	}
 	return text
+}
+
+// span is a piece of a message.
+type span struct {
+	Text string
+	Code bool // it stood in backquotes: a command, or a setting
+}
+
+// spans cuts a message at its backquotes, unless one of them has no partner.
+func spans(message string) []span {
+	if strings.Count(message, "`")%2 != 0 {
+		return []span{{Text: message}}
+	}
+	var all []span
+	for i, text := range strings.Split(message, "`") {
+		all = append(all, span{text, i%2 == 1})
+	}
+	return all
 }
 
 // rate writes how often something happens, each second.

@@ -16,9 +16,9 @@ var (
 		Kind: ShardDown, Subject: "s2", What: "shard s2 is down", Cure: "start the server",
 		Detail: "connection refused by " + strings.Repeat("a-very-long-name.", 30),
 	}
-	cacheFull = Problem{Kind: CacheFull, Subject: "c1", What: "cache server c1 is full", Cure: "raise maxmemory"}
+	cacheFull = Problem{Kind: CacheFull, Subject: "c1", What: "cache server c1 is full", Cure: "raise `maxmemory`"}
 	degraded  = Problem{Kind: "invalidation_degraded", Subject: "s1", What: "invalidation of s1 is degraded"}
-	evicting  = Problem{Kind: "cache_evicting", Subject: "c2", What: "cache server c2 evicts", Cure: "add memory"}
+	evicting  = Problem{Kind: "cache_evicting", Subject: "c2", What: "cache server c2 evicts", Cure: "add `memory"}
 )
 
 // rowOf returns the words of a server's row in its table, and its markup.
@@ -42,10 +42,10 @@ func TestThePageBeginsWithTheStatus(t *testing.T) {
 		class, line, rest  string
 	}{
 		{nil, nil, "good", "✓ all is well", ""},
-		{nil, []Problem{evicting}, "warn", "⚠\ufe0e all is well; 1 warning", " warning cache server c2 evicts Cure: add memory"},
+		{nil, []Problem{evicting}, "warn", "⚠\ufe0e all is well; 1 warning", " warning cache server c2 evicts Cure: add `memory"},
 		{[]Problem{shardDown, cacheFull}, []Problem{evicting}, "bad", "✕ shard s2 is down; 1 more problem",
 			" problem shard s2 is down : " + shardDown.Detail + " Cure: start the server" +
-				" problem cache server c1 is full Cure: raise maxmemory warning cache server c2 evicts Cure: add memory"},
+				" problem cache server c1 is full Cure: raise maxmemory warning cache server c2 evicts Cure: add `memory"},
 	} {
 		s := newSetup(t, small(t))
 		s.deps.Status = func(context.Context) Status { return NewStatus(test.problems, test.warnings) }
