@@ -14,7 +14,11 @@ import (
 // page returns the page as a browser without scripts shows it.
 func pageOfServer(t *testing.T, s *setup, target string) (body string, header http.Header) {
 	t.Helper()
-	w := get(s.server(t), target, "Accept: text/html")
+	server := s.server(t)
+	// The page does not wait long for these answers, and the machine may be busy.
+	_, _, _ = server.moves.get(t.Context())
+	_, _, _ = server.figures.get(t.Context())
+	w := get(server, target, "Accept: text/html")
 	if w.Code != http.StatusOK {
 		t.Fatalf("%s: %d\n%s", target, w.Code, w.Body)
 	}
