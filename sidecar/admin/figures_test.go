@@ -56,7 +56,8 @@ func TestHistoryOfLatencyAndLag(t *testing.T) {
 	if !reflect.DeepEqual(a.LagMS, []int64{800, -1, 0}) {
 		t.Errorf("lag %v", a.LagMS)
 	}
-	if want := (Sample{Seconds: 5, Latency: histogram(0, 100, 0, 0), Clients: 9, Sessions: 7}); !reflect.DeepEqual(h.latest, want) {
+	want := Sample{Seconds: 5, Latency: histogram(0, 100, 0, 0), Clients: 9, Sessions: 7}
+	if !reflect.DeepEqual(h.latest, want) {
 		t.Errorf("the latest slot is %+v, want %+v", h.latest, want)
 	}
 }

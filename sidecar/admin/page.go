@@ -156,6 +156,7 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 	defer cancel()
 	s.figures.start(ctx)
 	s.moves.start(ctx)
+	s.balancer.start(ctx)
 	read := readings{status: s.pageStatus(ctx)}
 	if figures, recent, _ := s.figures.get(brief); recent {
 		read.figures = &figures
@@ -169,6 +170,9 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 	}
 	v := newView(t, s.deps.Members(), s.deps.Ready())
 	read.addTo(v)
+	if len(t.Shards) > 0 {
+		v.Balancer = newBalancerView(s.balancer.get(brief))
+	}
 	answer, _ := s.rings.documents(t)
 	v.Version, v.RingTag, v.Keyspaces = s.deps.Version, answer.etag, s.deps.Keyspaces.Keyspaces()
 	v.Change, v.Moving, v.Hot = progress.Summary, newMoving(progress, parts, partsErr), s.deps.HotKeys(hotKeysOnPage)

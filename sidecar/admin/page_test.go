@@ -18,6 +18,7 @@ func pageOfServer(t *testing.T, s *setup, target string) (body string, header ht
 	// The page does not wait long for these answers, and the machine may be busy.
 	_, _, _ = server.moves.get(t.Context())
 	_, _, _ = server.figures.get(t.Context())
+	_, _, _ = server.balancer.get(t.Context())
 	w := get(server, target, "Accept: text/html")
 	if w.Code != http.StatusOK {
 		t.Fatalf("%s: %d\n%s", target, w.Code, w.Body)

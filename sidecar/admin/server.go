@@ -40,6 +40,7 @@ type Server struct {
 	recorder  recorder
 	previews  previews
 	moves     *shared[[]MovePart]
+	balancer  *shared[BalancerStatus]
 	figures   *shared[Figures]
 	verifying atomic.Bool // one verification at a time
 
@@ -60,6 +61,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.figures = newShared(s.askFigures, figuresWithin, figuresFresh, s.log)
 	askMoves := func(ctx context.Context) ([]MovePart, error) { return deps.Shards.Moves(ctx, 0) }
 	s.moves = newShared(askMoves, movesWithin, movesFresh, s.log)
+	s.balancer = newShared(s.askBalancer, balancerWithin, balancerFresh, s.log)
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
 	maps.Copy(s.orders, s.tableOrders())
 	maps.Copy(s.orders, s.balancerOrders())

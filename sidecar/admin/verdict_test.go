@@ -42,7 +42,8 @@ func TestThePageBeginsWithTheStatus(t *testing.T) {
 		class, line, rest  string
 	}{
 		{nil, nil, "good", "✓ all is well", ""},
-		{nil, []Problem{evicting}, "warn", "⚠\ufe0e all is well; 1 warning", " warning cache server c2 evicts Cure: add `memory"},
+		{nil, []Problem{evicting}, "warn", "⚠\ufe0e all is well; 1 warning",
+			" warning cache server c2 evicts Cure: add `memory"},
 		{[]Problem{shardDown, cacheFull}, []Problem{evicting}, "bad", "✕ shard s2 is down; 1 more problem",
 			" problem shard s2 is down : " + shardDown.Detail + " Cure: start the server" +
 				" problem cache server c1 is full Cure: raise maxmemory warning cache server c2 evicts Cure: add `memory"},
@@ -73,7 +74,8 @@ func TestRowsOfServers(t *testing.T) {
 	s := newSetup(t, small(t))
 	s.deps.CacheUsage = func() []CacheUsage {
 		return []CacheUsage{
-			{Name: "c1", UsedBytes: 3 << 29, MaxBytes: 2 << 30, Policy: "allkeys-lru", Keys: 12345, Evicted: 70, EvictedLately: 7},
+			{Name: "c1", UsedBytes: 3 << 29, MaxBytes: 2 << 30, Policy: "allkeys-lru",
+				Keys: 12345, Evicted: 70, EvictedLately: 7},
 			{Name: "c2", UsedBytes: 1 << 20, Policy: "noeviction"},
 		}
 	}

@@ -29,7 +29,8 @@ type view struct {
 	Members   []memberRow
 	Dissent   int // members whose view of the ring is not this one
 	Pools     []poolRow
-	Figures   *Figures // nil: the sidecars have not answered yet
+	Balancer  *balancerView // nil: there is none
+	Figures   *Figures      // nil: the sidecars have not answered yet
 	Keyspaces []*keyspace.Keyspace
 	Lookup    *lookupRow // nil: no key was asked for
 	Moving    *moving
