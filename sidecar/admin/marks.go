@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -13,13 +14,20 @@ type mark struct {
 	Word  string
 }
 
+// kindWords are for the kinds of problems whose name does not read well in a table.
+var kindWords = map[ProblemKind]string{
+	ShardSetUp: "needs set-up", ShardTable: "table unusable", ShardColumns: "columns differ",
+	CacheReadOnly: "read-only", CacheStrays: "stray keys", CacheLacks: "lacks features",
+	InvalidationSlot: "slot near its limit", InvalidationHazard: "can block writes",
+}
+
 // about returns a mark for each of problems that is about this subject of this sort, such as shard s2. Its word is
-// the rest of the problem's kind.
+// the rest of the problem's kind, unless kindWords has a better one.
 func about(problems []Problem, l level, sort, subject string) []mark {
 	var marks []mark
 	for _, p := range problems {
 		if word, ok := strings.CutPrefix(string(p.Kind), sort+"_"); ok && p.Subject == subject {
-			marks = append(marks, mark{l, strings.ReplaceAll(word, "_", " ")})
+			marks = append(marks, mark{l, cmp.Or(kindWords[p.Kind], strings.ReplaceAll(word, "_", " "))})
 		}
 	}
 	return marks
