@@ -30,6 +30,10 @@ const hotKeysOnPage = 5
 // pageWaits is how long the page waits for figures from other machines. After that it shows the last ones.
 const pageWaits = 300 * time.Millisecond
 
+// pollWaits is how long a poll of the first line waits for other machines, so that one that hangs does not slow the
+// polls down. An answer that comes later is in the next poll.
+const pollWaits = 600 * time.Millisecond
+
 type page struct {
 	template *template.Template
 	style    template.CSS
@@ -117,7 +121,9 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case onlyStatus:
 		if t != nil {
-			data.Verdict = newVerdict(name, s.pageStatus(r.Context()))
+			ctx, cancel := context.WithTimeout(r.Context(), pollWaits)
+			defer cancel()
+			data.Verdict = newVerdict(name, s.pageStatus(ctx))
 		}
 		err = s.page.template.ExecuteTemplate(&out, "verdict", data.Verdict)
 	case t == nil:
