@@ -32,7 +32,7 @@ func newBalancerView(status BalancerStatus, recent bool, err error) *balancerVie
 	case err != nil:
 		return &balancerView{Mark: mark{levelWarn, "not known"}, Why: err.Error()}
 	case !recent:
-		return &balancerView{Mark: mark{Word: "not known"}, Why: "it has been asked"}
+		return &balancerView{Mark: mark{Word: "not known"}, Why: "its answer has not come yet"}
 	case status.State == "":
 		return nil
 	}

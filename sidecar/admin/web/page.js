@@ -259,7 +259,7 @@
   refresh();
   // The tables must not contradict the first line, so they are renewed as soon as it changes.
   Verdict.watch((reached, changed) => {
-    if (!reached) document.body.classList.add("lost");
-    else if (changed) refresh();
+    document.body.classList.toggle("unreached", !reached);
+    if (reached && changed) refresh();
   });
 })();

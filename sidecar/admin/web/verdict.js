@@ -52,8 +52,9 @@ const Verdict = (() => {
       } catch (error) {
         reached = false;
         next = unreached.cloneNode(true);
+        const why = error.name === "TimeoutError" ? `no answer within ${PATIENCE / 1000} s` : error.message;
         next.querySelector(".detail").textContent =
-          `: its last answer came at ${Chart.clock(answered, true)} (${error.message}), so what is shown is old`;
+          `: its last answer came at ${Chart.clock(answered, true)} (${why}), so what is shown is old`;
       }
       patch(box, next);
       label();
