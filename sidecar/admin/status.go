@@ -30,7 +30,9 @@ type Problem struct {
 
 // NewStatus returns the Status that has these problems, the worst first, and these warnings.
 func NewStatus(problems, warnings []Problem) Status {
-	s := Status{Headline: AllIsWell, Problems: append([]Problem{}, problems...), Warnings: append([]Problem{}, warnings...)}
+	s := Status{
+		Headline: AllIsWell, Problems: append([]Problem{}, problems...), Warnings: append([]Problem{}, warnings...),
+	}
 	switch len(problems) {
 	case 0:
 	case 1:

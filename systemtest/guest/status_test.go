@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -21,7 +22,9 @@ type failure struct {
 
 // failures starts a cluster whose shard is the catalog too, and returns the ways to break it.
 func failures(t testing.TB) (*cluster, []failure) {
-	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, ownServer: true, viewTTL: "1s"})
+	c := prepare(t, plan{
+		schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, ownServer: true, viewTTL: "1s",
+	})
 	follower := c.sidecars[1]
 	follower.start() // alone, so that it gets the shard's lease
 	c.eventually(follower.following)
@@ -56,8 +59,13 @@ func failures(t testing.TB) (*cluster, []failure) {
 			cause: func() { c.must(c.server.Pause()) }, cure: func() { c.must(c.server.Resume()) },
 		},
 		{
-			name: "stopped-shard", headline: down,
-			cause: func() { c.must(c.server.Stop()) }, cure: func() { c.must(c.server.Restart(c.Context())) },
+			name: "smart-shutdown", headline: down, // the server waits for the sidecars' sessions
+			cause: func() { c.must(syscall.Kill(c.server.PID(), syscall.SIGTERM)) },
+			cure:  func() { c.must(errors.Join(c.server.Kill(), c.server.Restart(c.Context()))) },
+		},
+		{
+			name: "killed-shard", headline: down,
+			cause: func() { c.must(c.server.Kill()) }, cure: func() { c.must(c.server.Restart(c.Context())) },
 		},
 	}
 }
@@ -110,7 +118,7 @@ func TestStatusAndThePageNameEachFailureUntilItIsCured(t *testing.T) {
 				return // the other sidecar soon follows in its place
 			}
 			c.eventually(func() error { return c.first().shows("bad", f.headline) })
-			if f.name != "stopped-shard" {
+			if f.name != "killed-shard" {
 				return
 			}
 			for _, command := range []string{"ring", "nodes"} {

@@ -46,7 +46,13 @@ type clusterView struct {
 // status lists each problem once, the worst first.
 func (v clusterView) status() admin.Status {
 	problems := v.merged(func(r sidecarReport) []admin.Problem { return r.Problems })
-	problems = slices.Concat(problems, v.inspected.Problems, v.lagProblems())
+	for _, p := range v.inspected.Problems {
+		reported := func(q admin.Problem) bool { return q.Kind == admin.ShardDown && q.Subject == p.Subject }
+		if p.Kind != admin.ShardDown || !slices.ContainsFunc(problems, reported) {
+			problems = append(problems, p)
+		}
+	}
+	problems = append(problems, v.lagProblems()...)
 	problems = withoutConsequences(v.withSilent(problems))
 	warnings := append(v.merged(func(r sidecarReport) []admin.Problem { return r.Warnings }), v.inspected.Warnings...)
 	warnings = slices.DeleteFunc(warnings, func(w admin.Problem) bool { return isExplained(w, problems) })

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 )
 
@@ -43,7 +44,8 @@ func TestTheStatusOfACluster(t *testing.T) {
 		"one has noticed first": {a1: has(), a2: has(down), headline: "s2 is down", problems: []string{"s2 is down"}},
 		"one is cut off": {a1: has(), a2: cutOff,
 			headline: "s2 is down for sidecar a2", problems: []string{"s2 is down for sidecar a2 (seen by a2)"}},
-		"consequences of a shard": {a1: has(withCatalog, late("s1", "")), a2: has(catalog, late("s2", ""), stuck, late("s1", "")),
+		"consequences of a shard": {
+			a1: has(withCatalog, late("s1", "")), a2: has(catalog, late("s2", ""), stuck, late("s1", "")),
 			headline: "s2 is down; 1 more problem", problems: []string{withCatalog.Statement(), "s1 is late"}},
 		"consequences of a cache server": {
 			a1: has(full, late("s1", "cache server c1: OOM"), late("s2", "cache server c10: no")), a2: has(full),
@@ -78,6 +80,18 @@ func TestTheStatusOfACluster(t *testing.T) {
 		if got.Headline != c.headline || !slices.EqualFunc(got.Problems, c.problems, same) {
 			t.Errorf("%s: %q with %q, want %q with %q", name, got.Headline, got.Problems, c.headline, c.problems)
 		}
+	}
+}
+
+func TestAShardThatLetsNoSessionInIsDownOnce(t *testing.T) {
+	closed := closedShardProblem("s1", context.DeadlineExceeded)
+	down := poolProblems(origin.PoolStats{Name: "s1"}, true, time.Now())
+	for want, own := range map[string][]admin.Problem{
+		"shard s1 is down: it answers only": nil, "shard s1 is down: it does not answer": down,
+	} {
+		v := clusterView{self: "a1", reports: map[string]sidecarReport{"a1": {findings: findings{Problems: own}, Epoch: 1}}}
+		v.inspected.add(closed)
+		wantProblems(t, want, v.status().Problems, want)
 	}
 }
 

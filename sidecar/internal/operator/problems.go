@@ -174,7 +174,7 @@ func divergenceProblems(t *topology.Topology, statuses map[string]reconcile.Stat
 	case reconcile.AwaitsRing(t, statuses, scope):
 		p.Detail = "the cache servers are used by another ring than that of its file"
 	case latest.Epoch > t.Epoch:
-		p.Detail = fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys give errors",
+		p.Detail = fmt.Sprintf("the cache servers are at epoch %d, and this sidecar still at %d, so plain keys fail",
 			latest.Epoch, t.Epoch)
 	case t.RingLost():
 		p = admin.Problem{

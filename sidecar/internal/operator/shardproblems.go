@@ -63,6 +63,15 @@ func poolProblems(p origin.PoolStats, silent bool, now time.Time) []admin.Proble
 	return nil
 }
 
+// closedShardProblem reports a shard that lets no new session in.
+func closedShardProblem(name string, err error) admin.Problem {
+	return admin.Problem{
+		Kind: admin.ShardDown, Subject: name, What: "shard " + name + " is down",
+		Detail: fmt.Sprintf("it answers only over the sessions that are open: %v", err),
+		Cure:   "restart its server; a smart shutdown waits for the sidecars' sessions, so use `pg_ctl restart -m fast`",
+	}
+}
+
 func explainQueue(p origin.PoolStats) (cause, cure string) {
 	switch p.Diagnosis {
 	case origin.LongTransaction:

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// statusWithin bounds the wait for all that /status asks, and peersWithin that for the other sidecars.
+	// statusWithin bounds the wait for all that /status asks, and answerWithin that for a sidecar or a new session.
 	statusWithin = 1300 * time.Millisecond
-	peersWithin  = 1100 * time.Millisecond
+	answerWithin = 1100 * time.Millisecond
 	// How long callers share the answers of the other sidecars and the catalog, and those of all servers.
 	askEvery     = 500 * time.Millisecond
-	inspectEvery = 3 * time.Second
+	inspectEvery = 2 * time.Second
 )
 
 // Overseer answers /status: it collects the findings of all sidecars, and asks the servers what no sidecar watches by
@@ -30,8 +30,8 @@ type Overseer struct {
 	ready    func() error
 	query    *peers.Query[struct{}, sidecarReport]
 
-	answers                   shared[peerAnswers]
-	moves, databases, columns shared[findings]
+	answers                             shared[peerAnswers]
+	moves, sessions, databases, columns shared[findings]
 }
 
 type peerAnswers struct {
@@ -67,10 +67,11 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, databases, columns findings
+	var moves, sessions, databases, columns findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
+	asking.Go(func() { sessions = o.sessions.get(ctx, t.Epoch, inspectEvery, o.inspectSessions) })
 	asking.Go(func() { databases = o.databases.get(ctx, t.Epoch, inspectEvery, o.inspectDatabases) })
 	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
 	asking.Wait()
@@ -85,7 +86,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, databases, columns} {
+	for _, f := range []findings{moves, sessions, databases, columns} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)
@@ -107,7 +108,7 @@ func (o *Overseer) readinessProblems() []admin.Problem {
 
 // askPeers leaves out of the silent sidecars those of a build without queries, and those that have left meanwhile.
 func (o *Overseer) askPeers() peerAnswers {
-	ctx, cancel := context.WithTimeout(context.Background(), peersWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 	defer cancel()
 	reports, silent := o.query.Ask(ctx, struct{}{})
 	answers := peerAnswers{reports: reports}
@@ -139,6 +140,28 @@ func (o *Overseer) askCatalog() findings {
 	}
 	parts, _ := journal.Parts(ctx, 1, 0) // after an error there are none
 	return failedMoveFindings(parts, time.Now())
+}
+
+// inspectSessions reports the shards that serve over their open sessions and let no new one in.
+func (o *Overseer) inspectSessions() (f findings) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*feed.Timeout)
+	defer cancel()
+	var mu sync.Mutex // guards f
+	var asking sync.WaitGroup
+	for _, pool := range o.reporter.Fleet.Pools() {
+		if !pool.DownSince.IsZero() {
+			continue
+		}
+		asking.Go(func() {
+			if err := o.reporter.Fleet.RefusesSessions(ctx, pool.Name, answerWithin); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				f.add(closedShardProblem(pool.Name, err))
+			}
+		})
+	}
+	asking.Wait()
+	return f
 }
 
 // inspectDatabases returns the warnings about whole databases. It asks no server while there are none.
