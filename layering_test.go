@@ -76,6 +76,7 @@ func floors() map[string]place {
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
+			"internal/deployment",
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
