@@ -184,6 +184,9 @@ func TestInitForADatabase(t *testing.T) {
 		wantSaid(t, got.stdout, cure, "invalidation: off", `- { name: tag, pattern: "tag:{name}"`)
 		wantSaid(t, got.stderr, cure)
 		wantAccepted(t, nil, path)
+
+		queryText(t, db.SuperuserDSN, "alter role "+db.Other+" set default_transaction_read_only = on")
+		wantSaid(t, ringside(t, nil, "init", "--redis", existing, "--postgres", db.OtherDSN).stderr, "give the DSN of the primary")
 	})
 
 	s, path, got := proposed(t, nil, "--redis", "redis://"+existing+"/3", "--postgres", db.DSN)

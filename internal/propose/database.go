@@ -126,19 +126,23 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 
 // explainConnect returns one line for a failed connection, where the driver has one for each attempt.
 func explainConnect(dsn string, err error) error {
-	cure := "start it, or correct --postgres"
-	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
-		err, cure = errors.New(refusal.Message), "correct --postgres"
-	} else if network, ok := errors.AsType[*net.OpError](err); ok {
-		err = network.Err
-	} else {
+	refusal, _ := errors.AsType[*pgconn.PgError](err)
+	network, _ := errors.AsType[*net.OpError](err)
+	cure := "correct --postgres"
+	switch {
+	case errors.Is(err, pgconn.ErrReadOnlyConnection):
+		err, cure = errors.New("it is read-only, as a standby is"), "give the DSN of the primary"
+	case refusal != nil:
+		err = errors.New(refusal.Message)
+	case network != nil:
+		err, cure = network.Err, "start it, or "+cure
+	default:
 		err = errors.New(strings.Join(strings.Fields(err.Error()), " "))
-		cure = "--postgres must lead to a PostgreSQL primary"
 	}
 	return fmt.Errorf("PostgreSQL at %s cannot be used (%w): %s", config.Redact(dsn), err, cure)
 }
 
-const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int, pg_catalog.pg_is_in_recovery(),
+const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int,
 	least(pg_catalog.current_setting('max_connections')::int, nullif(r.rolconnlimit, -1), nullif(b.datconnlimit, -1)),
 	coalesce(pg_catalog.has_schema_privilege(n.oid, 'create'), pg_catalog.has_database_privilege(b.oid, 'create')),
 	case when n.oid is null then pg_catalog.format('grant create on database %I to %I', b.datname, r.rolname)
@@ -149,13 +153,10 @@ where r.rolname = current_user and b.datname = pg_catalog.current_database()`
 // readSettings finds out whether the database can be a shard at all, and how many sessions it can spare.
 func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
 	var version, limit int
-	var standby, mayInstall bool
+	var mayInstall bool
 	var grant string
-	if err := conn.QueryRow(ctx, settingsSQL).Scan(&version, &standby, &limit, &mayInstall, &grant); err != nil {
+	if err := conn.QueryRow(ctx, settingsSQL).Scan(&version, &limit, &mayInstall, &grant); err != nil {
 		return err
-	}
-	if standby {
-		return errors.New("--postgres leads to a standby: give the DSN of the primary")
 	}
 	if err := origin.CheckVersion(shardName, version); err != nil {
 		return err
