@@ -21,8 +21,9 @@ const Chart = (() => {
   // logarithmic spans whole decades, so that one slow moment does not flatten all the rest.
   function logarithmic(values) {
     const logs = values.length ? values.map((v) => Math.log10(Math.max(0.01, v))) : [-1];
-    const low = Math.floor(Math.min(...logs)), high = Math.max(low + 2, Math.ceil(Math.max(...logs))), ticks = [];
-    for (let n = high; n >= low; n -= high - low > 4 ? 2 : 1) ticks.push(10 ** n);
+    const least = Math.floor(Math.min(...logs)), high = Math.max(least + 2, Math.ceil(Math.max(...logs))), ticks = [];
+    const step = high - least > 4 ? 2 : 1, low = least - (high - least) % step;
+    for (let n = high; n >= low; n -= step) ticks.push(10 ** n);
     return { ticks, height: (v) => Math.max(0, (Math.log10(v) - low) / (high - low)) };
   }
 

@@ -8,7 +8,7 @@ const Past = (() => {
   const rate = (n) => count(n) + "/s";
   const percent = (n) => (100 * n).toLocaleString("en", { maximumFractionDigits: n > 0.99 && n < 1 ? 2 : 1 }) + "%";
   const duration = (ms) => ms >= 1000 ? digits(ms / 1000) + " s"
-    : ms.toLocaleString("en", { maximumFractionDigits: ms < 1 ? 2 : ms < 10 ? 1 : 0 }) + " ms";
+    : ms.toLocaleString("en", { maximumFractionDigits: ms < 0.01 ? 3 : ms < 1 ? 2 : ms < 10 ? 1 : 0 }) + " ms";
 
   const known = (values) => values.map((v) => v < 0 ? null : v);
   const sum = (values) => values.reduce((a, b) => a + b, 0);
