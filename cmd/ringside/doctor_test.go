@@ -40,7 +40,8 @@ func TestDoctorWithPostgreSQL(t *testing.T) {
 		t.Fatal(err)
 	}
 	options := realpg.Options{Dir: filepath.Join(dir, "data"), Settings: map[string]string{
-		"fsync": "off", "autovacuum": "off", "wal_level": "replica", "max_replication_slots": "0", "max_connections": "40",
+		"fsync": "off", "autovacuum": "off", "wal_level": "replica", "max_replication_slots": "0",
+		"max_connections": "40",
 	}}
 	pg, err := realpg.Start(t.Context(), options)
 	if err != nil {
@@ -49,7 +50,8 @@ func TestDoctorWithPostgreSQL(t *testing.T) {
 	t.Cleanup(func() { _, _ = pg.Stop(), os.RemoveAll(dir) })
 	// The rig passes its settings as arguments, which go before those of ALTER SYSTEM. So restart passes those too.
 	restart := func(t *testing.T) {
-		const altered = `select json_object_agg(name, setting) from pg_file_settings where sourcefile like '%.auto.conf'`
+		const altered = `select json_object_agg(name, setting) from pg_file_settings
+where sourcefile like '%.auto.conf'`
 		if err := json.Unmarshal([]byte(runSQL(t, pg.AdminDSN(), altered)), &options.Settings); err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +65,8 @@ func TestDoctorWithPostgreSQL(t *testing.T) {
 		}
 		pg = next
 	}
-	if !t.Run("it changes nothing, and its cures lead to a well cluster", func(t *testing.T) { doctorCures(t, pg, restart) }) {
+	if !t.Run("it changes nothing, and its cures lead to a well cluster",
+		func(t *testing.T) { doctorCures(t, pg, restart) }) {
 		return // the others need the cured settings
 	}
 	t.Run("several shards", func(t *testing.T) { doctorShards(t, pg) })
@@ -88,7 +91,8 @@ create table locked (id serial primary key); insert into "Sales"."Order" values 
 	server := realredis.T(t, "--maxmemory", "50mb", "--maxmemory-policy", "allkeys-lru")
 	direct := redisOf(t, server.Addr())
 	direct.MSet(t.Context(), "session:1", "a", "order:7", "b")
-	direct.Do(t.Context(), "acl", "setuser", "side", "on", ">"+doctorPassword, "~*", "&*", "+@all", "-unlink", "-client|kill")
+	direct.Do(t.Context(), "acl", "setuser", "side", "on", ">"+doctorPassword, "~*", "&*", "+@all", "-unlink",
+		"-client|kill")
 
 	e := newExaminee(t, pg)
 	e.superusers["s1"] = super
@@ -104,7 +108,8 @@ create table locked (id serial primary key); insert into "Sales"."Order" values 
 	state := func() string {
 		dump := e.shell("pg_dumpall -d " + super)
 		return regexp.MustCompile(`(?m)^\\(un)?restrict .*$`).ReplaceAllString(dump, "") +
-			runSQL(t, super, `select pg_snapshot_xmax(pg_current_snapshot()) || '/' || count(*) from pg_replication_slots`) +
+			runSQL(t, super, `select pg_snapshot_xmax(pg_current_snapshot()) || '/' || count(*)
+from pg_replication_slots`) +
 			direct.InfoMap(t.Context(), "persistence").Item("Persistence", "rdb_changes_since_last_save")
 	}
 	migration, err := pgx.Connect(t.Context(), super)
@@ -195,7 +200,8 @@ create table pay1 partition of pay default; alter table pay1 add foreign key (id
 	e.set("catalog", "dsn: "+doctorDSN(pg, "shop", "s1"))
 	e.set("caches[0]", "name: c1", "addr: "+realredis.T(t).Addr())
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h")
-	e.set("keyspaces[1]", "name: order", `pattern: "order:{user_id:int}:{id:int}"`, "shard_by: user_id", "table: orders", "ttl: 1h")
+	e.set("keyspaces[1]", "name: order", `pattern: "order:{user_id:int}:{id:int}"`, "shard_by: user_id",
+		"table: orders", "ttl: 1h")
 	e.set("keyspaces[2]", "name: cart", `pattern: "cart:{id:int}"`, "table: carts", "ttl: 1h")
 	e.set("keyspaces[3]", "name: film", `pattern: "film:{id:int}"`, "table: films", "ttl: 1h")
 	e.set("keyspaces[4]", "name: country", `pattern: "country:{id}"`, "table: country", "ttl: 1h", "sharded: false")
@@ -211,7 +217,8 @@ create table pay1 partition of pay default; alter table pay1 add foreign key (id
 		refused := slices.ContainsFunc(table.Obstacles, func(o doctor.Obstacle) bool {
 			return slices.Contains([]string{"sharding/primary_key", "sharding/column", "sharding/inheritance"}, o.Kind)
 		})
-		check := fmt.Sprintf(`do $$ begin perform ringside.check_table('%s', '%s'); perform set_config('x.y', 'false', false);
+		check := fmt.Sprintf(`do $$ begin perform ringside.check_table('%s', '%s');
+perform set_config('x.y', 'false', false);
 exception when others then perform set_config('x.y', 'true', false); end $$; show x.y`, table.Name, table.By)
 		if verdict := runSQL(t, e.superusers["s1"], check); verdict != fmt.Sprint(refused) {
 			t.Errorf("doctor says %v, but the sidecar's refusal is %s", table, verdict)
@@ -228,7 +235,8 @@ exception when others then perform set_config('x.y', 'true', false); end $$; sho
 		t.Errorf("the tables are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	for _, command := range []string{
-		"table shard users --by id --wait", "table shard orders --by user_id --wait", "table shard carts --by id --wait",
+		"table shard users --by id --wait", "table shard orders --by user_id --wait",
+		"table shard carts --by id --wait",
 		"shard weight s2 2", "move plan",
 	} {
 		e.paste(doctor.Cure{}, "ringside "+command+" --admin "+e.admin)
@@ -277,7 +285,8 @@ alter database `+readOnly.Name+` set default_transaction_read_only = on`)
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h", "sharded: false")
 	e.write()
 	got := ringside(t, e.env, "doctor", "-c", e.path, "--json")
-	e.judged(got, "fault unreachable c1", "fault rights s1", "fault duplicate s2", "fault standby s3", "fault database s4",
+	e.judged(got, "fault unreachable c1", "fault rights s1", "fault duplicate s2", "fault standby s3",
+		"fault database s4",
 		"fault credentials s5", "fault unreachable s6,s7", "warning invalidation s1", "warning publications s1",
 		"warning rights s1")
 	if strings.Contains(got.String(), doctorPassword) {
@@ -288,7 +297,8 @@ alter database `+readOnly.Name+` set default_transaction_read_only = on`)
 func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	good, full := realredis.T(t), realredis.T(t)
 	redisOf(t, full.Addr()).ConfigSet(t.Context(), "maxmemory", "1")
-	redisOf(t, good.Addr()).Do(t.Context(), "acl", "setuser", "reader", "on", "nopass", "~app:*", "+@read", "+@connection")
+	redisOf(t, good.Addr()).Do(t.Context(), "acl", "setuser", "reader", "on", "nopass", "~app:*", "+@read",
+		"+@connection")
 	_, port, _ := net.SplitHostPort(good.Addr())
 	replica := realredis.T(t)
 	_, nowhere, _ := net.SplitHostPort(freeAddr(t))
@@ -297,7 +307,8 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	clustered := realredis.T(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 
 	e := newExaminee(t, nil)
-	for i, addr := range []string{good.Addr(), `"[::ffff:127.0.0.1]:` + port + `"`, full.Addr(), replica.Addr(), clustered.Addr(), freeAddr(t)} {
+	for i, addr := range []string{good.Addr(), `"[::ffff:127.0.0.1]:` + port + `"`, full.Addr(), replica.Addr(),
+		clustered.Addr(), freeAddr(t)} {
 		e.set(fmt.Sprintf("caches[%d]", i), fmt.Sprintf("name: c%d", i+1), "addr: "+addr)
 	}
 	e.set("redis", "listen: "+full.Addr())

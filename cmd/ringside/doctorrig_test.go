@@ -33,8 +33,9 @@ type examinee struct {
 func newExaminee(t *testing.T, pg *realpg.Server) *examinee {
 	dir := t.TempDir()
 	e := &examinee{
-		served: served{admin: freeAddr(t), redis: freeAddr(t), env: map[string]string{"RINGSIDE_TOKEN": "0123456789abcdef"}},
-		t:      t, path: filepath.Join(dir, "ringside.yaml"), pg: pg,
+		served: served{admin: freeAddr(t), redis: freeAddr(t),
+			env: map[string]string{"RINGSIDE_TOKEN": "0123456789abcdef"}},
+		t: t, path: filepath.Join(dir, "ringside.yaml"), pg: pg,
 		entries: map[string]map[string]string{}, superusers: map[string]string{},
 	}
 	e.set("", "name: a1", "data_dir: "+dir, "limits: { cache_down_after: 20s }")
@@ -94,7 +95,8 @@ func (e *examinee) judged(got result, want ...string) *doctor.Report {
 	var found []string
 	for _, f := range report.Findings {
 		if f.Level != doctor.Note {
-			found = append(found, strings.TrimSpace(fmt.Sprintf("%s %s %s", f.Level, f.Kind, strings.Join(f.Servers, ","))))
+			found = append(found, strings.TrimSpace(fmt.Sprintf("%s %s %s", f.Level, f.Kind,
+				strings.Join(f.Servers, ","))))
 		}
 	}
 	code := exitDone

@@ -82,7 +82,8 @@ func firstTopology(cfg *config.Config) (*topology.Topology, error) {
 	var caches []topology.Cache
 	for _, c := range cfg.Caches {
 		caches = append(caches, topology.Cache{
-			Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), Gen: 1, PlainKeys: topology.Mode(cfg.PlainKeysOf(c.Name)),
+			Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), Gen: 1,
+			PlainKeys: topology.Mode(cfg.PlainKeysOf(c.Name)),
 		})
 	}
 	var shards []topology.Shard
@@ -158,5 +159,6 @@ func entry(list string, i int) string {
 }
 
 func (f *facts) keyspaceEntry(ks *keyspace.Keyspace) string {
-	return entry("keyspaces", slices.IndexFunc(f.cfg.Keyspaces, func(k config.Keyspace) bool { return k.Name == ks.Name }))
+	i := slices.IndexFunc(f.cfg.Keyspaces, func(k config.Keyspace) bool { return k.Name == ks.Name })
+	return entry("keyspaces", i)
 }

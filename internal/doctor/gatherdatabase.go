@@ -121,14 +121,17 @@ type slot struct {
 const settingsSQL = `select json_build_object(
 	'server', concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port')),
 	'address', host(inet_server_addr()), 'port', current_setting('port')::int,
-	'version', current_setting('server_version_num')::int, 'release', split_part(current_setting('server_version'), ' ', 1),
+	'version', current_setting('server_version_num')::int,
+	'release', split_part(current_setting('server_version'), ' ', 1),
 	'database', quote_ident(d.datname), 'role', quote_ident(r.rolname), 'encoding', getdatabaseencoding(),
 	'replication', r.rolreplication or r.rolsuper, 'createsSchemas', has_database_privilege(d.oid, 'create'),
 	'schema', (select json_build_object('owner', quote_ident(o.rolname), 'ownerIsSuperuser', o.rolsuper,
 			'asShard', v.oid is not null, 'asCatalog', c.oid is not null,
 			'usable', has_schema_privilege(n.oid, 'usage')
-				and (not $1::boolean or coalesce(has_table_privilege(v.oid, 'update'), has_schema_privilege(n.oid, 'create')))
-				and (not $2::boolean or coalesce(has_table_privilege(c.oid, 'update'), has_schema_privilege(n.oid, 'create'))))
+				and (not $1::boolean or coalesce(has_table_privilege(v.oid, 'update'),
+					has_schema_privilege(n.oid, 'create')))
+				and (not $2::boolean or coalesce(has_table_privilege(c.oid, 'update'),
+					has_schema_privilege(n.oid, 'create'))))
 		from pg_namespace n
 		left join pg_class v on v.relnamespace = n.oid and v.relname = 'view'
 		left join pg_class c on c.relnamespace = n.oid and c.relname = 'catalog'

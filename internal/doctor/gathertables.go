@@ -108,20 +108,24 @@ select json_agg(json_build_object(
 				union all select y.typbasetype from base join pg_type y on y.oid = base.oid and y.typtype = 'd')
 			select y.oid from base join pg_type y on y.oid = base.oid and y.typtype <> 'd') b
 		where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped),
-	'key', (select ` + columnsSQL("c.oid", "k.conkey") + ` from pg_constraint k where k.conrelid = c.oid and k.contype = 'p'),
+	'key', (select ` + columnsSQL("c.oid", "k.conkey") + ` from pg_constraint k
+		where k.conrelid = c.oid and k.contype = 'p'),
 	'guarded', exists (select from pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_guard'),
 	'secured', row_security_active(c.oid), 'forced', c.relforcerowsecurity,
 	'schemaUsable', has_schema_privilege(s.oid, 'usage'), 'schemaOpen', has_schema_privilege(s.oid, 'create'),
-	'lacks', array(select p from unnest('{select,insert,update,delete}'::text[]) p where not has_table_privilege(c.oid, p)),
-	'others', (select json_agg(json_build_object('table', m.name, 'owner', quote_ident(o.rolname), 'superuser', o.rolsuper)
-			order by m.oid <> c.oid, m.name)
-		from unnest(tree.oids, tree.names) m(oid, name) join pg_class l on l.oid = m.oid join pg_roles o on o.oid = l.relowner
+	'lacks', array(select p from unnest('{select,insert,update,delete}'::text[]) p
+		where not has_table_privilege(c.oid, p)),
+	'others', (select json_agg(json_build_object('table', m.name, 'owner', quote_ident(o.rolname),
+			'superuser', o.rolsuper) order by m.oid <> c.oid, m.name)
+		from unnest(tree.oids, tree.names) m(oid, name) join pg_class l on l.oid = m.oid
+			join pg_roles o on o.oid = l.relowner
 		where not pg_has_role(o.oid, 'usage')),
 	'leaves', array(select m.name from unnest(tree.oids, tree.names) m(oid, name)
 		join pg_class l on l.oid = m.oid and l.relkind = 'r' order by 1),
 	'unlogged', array(select m.name from unnest(tree.oids, tree.names) m(oid, name)
 		join pg_class l on l.oid = m.oid and l.relpersistence = 'u' order by 1),
-	'inherits', array(select format('alter table %s no inherit %s;', (pg_identify_object(l.tableoid, l.oid, 0)).identity,
+	'inherits', array(select format('alter table %s no inherit %s;',
+			(pg_identify_object(l.tableoid, l.oid, 0)).identity,
 			(pg_identify_object(l.tableoid, h.inhparent, 0)).identity)
 		from pg_inherits h join pg_class l on l.oid = h.inhrelid and not l.relispartition
 		where h.inhrelid = c.oid or h.inhparent = c.oid order by 1),
@@ -134,7 +138,8 @@ select json_agg(json_build_object(
 		from pg_index x join pg_class i on i.oid = x.indexrelid and (x.indrelid = c.oid or not i.relispartition)
 		where x.indrelid = any (tree.oids) and (x.indisunique or x.indisexclusion)),
 	'foreign', (select json_agg(json_build_object('name', quote_ident(k.conname), 'table', m.name,
-			'to', r.oid::bigint, 'toName', r.oid::regclass::text, 'columns', ` + columnsSQL("k.conrelid", "k.conkey") + `,
+			'to', r.oid::bigint, 'toName', r.oid::regclass::text,
+			'columns', ` + columnsSQL("k.conrelid", "k.conkey") + `,
 			'referred', ` + columnsSQL("k.confrelid", "k.confkey") + `) order by m.name, k.conname)
 		from unnest(tree.oids, tree.names) m(oid, name)
 		join pg_constraint k on k.conrelid = m.oid and k.contype = 'f' and k.conparentid = 0,
@@ -144,7 +149,8 @@ select json_agg(json_build_object(
 		from (select f.adnum, d.refobjid from pg_attrdef f join pg_depend d on d.objid = f.oid
 				where f.adrelid = c.oid and d.classid = 'pg_attrdef'::regclass and d.refclassid = 'pg_class'::regclass
 			union select d.refobjsubid, d.objid from pg_depend d
-				where d.refobjid = c.oid and d.classid = 'pg_class'::regclass and d.refclassid = d.classid) u(attnum, seq)
+				where d.refobjid = c.oid and d.classid = 'pg_class'::regclass and d.refclassid = d.classid
+		) u(attnum, seq)
 		join pg_sequence q on q.seqrelid = u.seq join pg_attribute a on a.attrelid = c.oid and a.attnum = u.attnum),
 	'triggers', (select json_agg(json_build_object('name', quote_ident(g.name), 'table', m.name, 'keyword', g.keyword,
 			'enabled', g.enabled) order by g.name, m.name)

@@ -86,12 +86,14 @@ func (f *facts) describeServers() []Server {
 	servers := []Server{}
 	for i := range f.caches {
 		if c := &f.caches[i]; c.err == nil && c.facts.RunID != "" {
-			servers = append(servers, Server{c.Name, fmt.Sprintf("%s at %s, %s", c.product, c.Addr, c.keys.describe(c.keys.all))})
+			servers = append(servers, Server{c.Name,
+				fmt.Sprintf("%s at %s, %s", c.product, c.Addr, c.keys.describe(c.keys.all))})
 		}
 	}
 	for i := range f.databases {
 		if db := &f.databases[i]; db.Release != "" {
-			what := fmt.Sprintf("PostgreSQL %s at %s, database %s, role %s", db.Release, db.at.addr(), db.Database, db.Role)
+			what := fmt.Sprintf("PostgreSQL %s at %s, database %s, role %s", db.Release, db.at.addr(), db.Database,
+				db.Role)
 			if db.shard && db.catalog {
 				what += "; also the catalog"
 			}
@@ -113,7 +115,8 @@ func (f *facts) judgeTopology(all *findings) {
 		all.add(Warning, "topology", "", "the topology in data_dir is unreadable, and the start will replace it",
 			display.OneLine(f.topologyErr.Error())).shell("", "ls -l "+shellWord(f.cfg.DataDir))
 	default:
-		all.add(Fault, "topology", catalogName, "the cluster's topology cannot be read; a newer ringside may have written it",
+		all.add(Fault, "topology", catalogName,
+			"the cluster's topology cannot be read; a newer ringside may have written it",
 			display.OneLine(f.topologyErr.Error())).shell("", "ringside version")
 	}
 	const ignored = "the file lists servers that the cluster does not have, and the cluster counts"
@@ -155,7 +158,8 @@ func (f *facts) judgeMachine(all *findings) {
 				file(l.entry, `listen: "unix:/tmp/ringside.sock"`)
 		case inUse:
 			other := netip.AddrPortFrom(addr.Addr(), addr.Port()%65000+10)
-			all.add(Fault, "listen", "", "another process has the sidecar's addresses; stop it, or choose others", l.addr).
+			all.add(Fault, "listen", "", "another process has the sidecar's addresses; stop it, or choose others",
+				l.addr).
 				file(l.entry, "listen: "+strconv.Quote(other.String()))
 		default:
 			all.add(Fault, "listen", "", "the sidecar cannot listen at its addresses", l.err.Error()).
@@ -164,10 +168,12 @@ func (f *facts) judgeMachine(all *findings) {
 		switch {
 		case notIP != nil, addr.Addr().IsLoopback():
 		case l.entry != "gossip":
-			all.add(Warning, "exposed", "", "other machines can connect, and passwords and data travel unencrypted", l.addr).
+			all.add(Warning, "exposed", "", "other machines can connect, and passwords and data travel unencrypted",
+				l.addr).
 				file(l.entry, fmt.Sprintf(`listen: "127.0.0.1:%d"`, addr.Port()))
 		case len(f.cfg.Gossip.Keys) == 0:
-			all.add(Warning, "gossip", "", "gossip has no key, so any machine that reaches it can join the cluster", l.addr).
+			all.add(Warning, "gossip", "", "gossip has no key, so any machine that reaches it can join the cluster",
+				l.addr).
 				shell("", "export GOSSIP_KEY=$(openssl rand -base64 32)").remark("and give all sidecars that key").
 				file("gossip", `keys: ["env:GOSSIP_KEY"]`)
 		}
@@ -179,8 +185,9 @@ func (f *facts) judgeMachine(all *findings) {
 		all.add(Warning, "gossip", "", text).file("gossip", `join: ["HOST:PORT"]`).remark("naming another sidecar")
 	}
 	if m.dataDirErr != nil {
-		all.add(Warning, "data_dir", "", "this user cannot write data_dir, so a sidecar of this user keeps no topology "+
-			"for its next start", m.dataDirErr.Error()).
+		all.add(Warning, "data_dir", "",
+			"this user cannot write data_dir, so a sidecar of this user keeps no topology for its next start",
+			m.dataDirErr.Error()).
 			shell("root", fmt.Sprintf("install -d -m 700 -o %d %s", m.uid, shellWord(f.cfg.DataDir)))
 	}
 }
@@ -213,7 +220,8 @@ func (f *facts) installs(usable []*database) []Install {
 		}
 		var tables []string
 		for _, ks := range db.keyspaces {
-			if p := db.publication.Tables[ks.Name]; f.follows(db) && !p.Published && db.table(db.served[ks.Name].oid) != nil {
+			if p := db.publication.Tables[ks.Name]; f.follows(db) && !p.Published &&
+				db.table(db.served[ks.Name].oid) != nil {
 				tables = append(tables, ks.Table)
 			}
 		}
@@ -228,7 +236,8 @@ func (f *facts) installs(usable []*database) []Install {
 }
 
 func (f *facts) summary(r *Report) string {
-	counts := fmt.Sprintf("%s, %s, %s", display.Count(r.Count(Fault), "fault"), display.Count(r.Count(Warning), "warning"),
+	counts := fmt.Sprintf("%s, %s, %s", display.Count(r.Count(Fault), "fault"),
+		display.Count(r.Count(Warning), "warning"),
 		display.Count(r.Count(Note), "note"))
 	needsSidecar := func(c Cure) bool { return c.Later }
 	curableNow := slices.ContainsFunc(r.Findings, func(x Finding) bool {

@@ -58,7 +58,8 @@ func wellFacts(t *testing.T) *facts {
 		db.at, db.mayMute = endpointOf("dsn", db.dsn), true
 		db.settings = settings{
 			Server: db.name, Version: 150000, Release: "15.0", Database: "app", Role: "app", Replication: true,
-			CreatesSchemas: true, OwnsPublication: true, WALLevel: "logical", SlotKeep: "1GB", MaxSlots: 1, MaxSenders: 1,
+			CreatesSchemas: true, OwnsPublication: true, WALLevel: "logical", SlotKeep: "1GB", MaxSlots: 1,
+			MaxSenders:  1,
 			Connections: 40, RoleLimit: -1, DatabaseLimit: -1,
 		}
 		for n, name := range []string{"users", "items", "notes"} {
@@ -82,7 +83,8 @@ func onBoth(change func(*database)) func(*facts) {
 }
 
 func refer(to uint32, name, column string) []foreignKey {
-	return []foreignKey{{Name: "fk", Table: "public.t", To: to, ToName: name, Columns: []string{column}, Referred: []string{"id"}}}
+	return []foreignKey{{Name: "fk", Table: "public.t", To: to, ToName: name, Columns: []string{column},
+		Referred: []string{"id"}}}
 }
 
 func TestJudge(t *testing.T) {
@@ -98,7 +100,8 @@ func TestJudge(t *testing.T) {
 			for i := range 2 {
 				x := &db.tables[i]
 				x.Others, x.Lacks, x.Secured = []owned{{Table: x.Full, Owner: "boss"}}, []string{"select"}, true
-				db.served[db.keyspaces[i].Name] = served{oid: x.OID, TableReview: origin.TableReview{Refusal: &origin.TableError{}}}
+				db.served[db.keyspaces[i].Name] = served{oid: x.OID,
+					TableReview: origin.TableReview{Refusal: &origin.TableError{}}}
 			}
 		}), []string{"fault ownership s1,s2: grant boss to app;"}},
 		{"forced row security is told once", onBoth(func(db *database) {
@@ -112,14 +115,17 @@ func TestJudge(t *testing.T) {
 			db.tables[0].Key = nil
 			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Unfit: "keyless", Identity: true}}
 		}), []string{"fault primary_key s1,s2: alter table public.users add primary key (id);"}},
-		{"a foreign key between shard keys holds", onBoth(func(db *database) { db.tables[1].Foreign = refer(1, "users", "id") }), nil},
+		{"a foreign key between shard keys holds",
+			onBoth(func(db *database) { db.tables[1].Foreign = refer(1, "users", "id") }), nil},
 		{"a foreign key across shard keys is told from one side", onBoth(func(db *database) {
 			db.tables[1].Foreign = refer(1, "users", "owner")
 		}), []string{"fault foreign_keys s1,s2: alter table public.t drop constraint fk;"}},
-		{"a home table may not refer to a sharded one", func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
+		{"a home table may not refer to a sharded one",
+			func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
 			[]string{"fault foreign_keys s1: alter table public.t drop constraint fk;"}},
 		{"obstacles of other tables are notes", onBoth(func(db *database) { db.tables[2].Key = nil }), nil},
-		{"shards of one server share its limits", func(f *facts) { f.databases[1].Server, f.databases[1].Database = "s1", "other" },
+		{"shards of one server share its limits",
+			func(f *facts) { f.databases[1].Server, f.databases[1].Database = "s1", "other" },
 			[]string{
 				"fault slots s1,s2: alter system set max_replication_slots = 6;",
 				"fault senders s1,s2: alter system set max_wal_senders = 6;",
@@ -127,15 +133,20 @@ func TestJudge(t *testing.T) {
 			}},
 		{"a shard's own slot and sender count as free", func(f *facts) {
 			db := &f.databases[0]
-			db.Senders, db.Slots = 1, []slot{{Name: cdc.ClusterSlotName(f.topology.ID(), "s1"), Active: true, Here: true}}
+			db.Senders, db.Slots = 1, []slot{{Name: cdc.ClusterSlotName(f.topology.ID(), "s1"), Active: true,
+				Here: true}}
 		}, nil},
-		{"the attempt at replication counts, not the attribute", onBoth(func(db *database) { db.Replication = false }), nil},
+		{"the attempt at replication counts, not the attribute",
+			onBoth(func(db *database) { db.Replication = false }), nil},
 		{"a refused attempt", func(f *facts) { f.databases[1].streamErr = &pgconn.PgError{Code: codePrivilege} },
 			[]string{"fault replication s2: alter role app replication;"}},
 		{"PostgreSQL 14", onBoth(func(db *database) { db.Version, db.WALLevel = 140000, "replica" }),
 			[]string{"fault version s1,s2: invalidation: off"}},
-		{"synchronous standbys", func(f *facts) { f.databases[0].Synchronous, f.databases[1].Synchronous = "ANY 1 (*)", "b" },
-			[]string{"warning synchronous_standby_names s1: alter system set synchronous_standby_names = 'NAME'; " + reload}},
+		{"synchronous standbys", func(f *facts) {
+			f.databases[0].Synchronous, f.databases[1].Synchronous = "ANY 1 (*)", "b"
+		},
+			[]string{"warning synchronous_standby_names s1: alter system set synchronous_standby_names = 'NAME'; " +
+				reload}},
 		{"without the catalog nothing is said of markers", func(f *facts) {
 			f.topologyErr = errors.New("refused")
 			f.databases[0].err, f.databases[0].failed = f.topologyErr, f.databases[0].at
@@ -145,7 +156,8 @@ func TestJudge(t *testing.T) {
 			"fault unreachable s1: pg_isready -h pg1 -p 5432 -U app -d app",
 			"fault wal_level s2: alter system set wal_level = logical;",
 		}},
-		{"the marker of a cluster that is gone", func(f *facts) { f.caches[1].marker = topology.Marker{Epoch: 4, Cluster: "abc"} },
+		{"the marker of a cluster that is gone",
+			func(f *facts) { f.caches[1].marker = topology.Marker{Epoch: 4, Cluster: "abc"} },
 			[]string{"fault marker c2: ringside cache claim c2"}},
 		{"keys on a disposable server", func(f *facts) {
 			f.caches[0].PlainKeys, f.caches[0].facts.AOF, f.caches[0].keys.all = topology.Disposable, false, 5
@@ -153,7 +165,9 @@ func TestJudge(t *testing.T) {
 		{"eviction matters only for kept keys", func(f *facts) {
 			f.caches[0].facts.Evicts, f.caches[1].facts = "allkeys-lru", cache.Facts{RunID: "c2", Evicts: "allkeys-lru"}
 		}, []string{"warning eviction c1: redis-cli -h r1 -p 6379 --askpass config set maxmemory-policy volatile-lru"}},
-		{"a taken address", func(f *facts) { f.machine.listeners = []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}} },
+		{"a taken address", func(f *facts) {
+			f.machine.listeners = []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}}
+		},
 			[]string{`fault listen : listen: "127.0.0.1:6390"`}},
 		{"the sidecar's own address", func(f *facts) {
 			f.machine = machine{running: true, listeners: []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}}}
@@ -170,7 +184,8 @@ func TestJudge(t *testing.T) {
 					commands = append(commands, cure.Commands...)
 				}
 				if x.Level != Note {
-					got = append(got, fmt.Sprintf("%s %s %s: %s", x.Level, x.Kind, strings.Join(x.Servers, ","), strings.Join(commands, " ")))
+					got = append(got, fmt.Sprintf("%s %s %s: %s", x.Level, x.Kind, strings.Join(x.Servers, ","),
+						strings.Join(commands, " ")))
 				}
 			}
 			if !slices.Equal(got, c.want) {
@@ -185,19 +200,21 @@ func TestJudge(t *testing.T) {
 }
 
 func TestSummaryNamesTheNextStep(t *testing.T) {
-	for want, change := range map[string]func(*facts){
-		"0 faults, 0 warnings, 1 note. Next: ringside serve -c 'my file.yaml'": func(*facts) {},
-		"0 faults, 0 warnings, 1 note. Next: ringside status":                  func(f *facts) { f.machine.running = true },
-		"1 fault, 0 warnings, 1 note. Next: cure each fault, then run: ringside doctor -c 'my file.yaml'": func(f *facts) {
-			f.databases[0].WALLevel = "minimal"
-		},
-		"1 fault, 0 warnings, 1 note. Next: the cures need a running sidecar, so run: ringside serve -c 'my file.yaml'": func(f *facts) {
-			f.caches[0].keys.strays.count = 1
-		},
+	for _, c := range []struct {
+		change func(*facts)
+		want   string
+	}{
+		{func(*facts) {}, "0 faults, 0 warnings, 1 note. Next: ringside serve -c 'my file.yaml'"},
+		{func(f *facts) { f.machine.running = true }, "0 faults, 0 warnings, 1 note. Next: ringside status"},
+		{func(f *facts) { f.databases[0].WALLevel = "minimal" },
+			"1 fault, 0 warnings, 1 note. Next: cure each fault, then run: ringside doctor -c 'my file.yaml'"},
+		{func(f *facts) { f.caches[0].keys.strays.count = 1 }, "1 fault, 0 warnings, 1 note. " +
+			"Next: the cures need a running sidecar, so run: ringside serve -c 'my file.yaml'"},
 	} {
 		f := wellFacts(t)
-		if change(f); f.judge().Summary != want {
-			t.Errorf("got %q, want %q", f.judge().Summary, want)
+		c.change(f)
+		if got := f.judge().Summary; got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
 }
@@ -206,7 +223,8 @@ func TestTextStaysShortAndPrintable(t *testing.T) {
 	f := wellFacts(t)
 	for n := range uint32(500) {
 		name := fmt.Sprintf("\x1b[2J%d", n)
-		f.databases[0].tables = append(f.databases[0].tables, table{OID: n + 10, Root: n + 10, Name: name, Full: name, Schema: name})
+		f.databases[0].tables = append(f.databases[0].tables,
+			table{OID: n + 10, Root: n + 10, Name: name, Full: name, Schema: name})
 	}
 	report := f.judge()
 	var text strings.Builder

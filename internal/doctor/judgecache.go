@@ -40,7 +40,8 @@ func (f *facts) judgeCaches(all *findings) {
 			}
 		}
 		if len(holders) > 1 {
-			all.add(Warning, "databases", "", "databases have keys on several servers, and each can be served by only one",
+			all.add(Warning, "databases", "",
+				"databases have keys on several servers, and each can be served by only one",
 				fmt.Sprintf("%d on %s", n, strings.Join(holders, " and "))).
 				cure(f.ask("database", "move", strconv.Itoa(n), "--to", holders[0], "--wait"))
 		}
@@ -95,9 +96,11 @@ func (c *cacheServer) judgeRights(all *findings) bool {
 	allow := []string{"acl", "setuser", cmp.Or(c.access.Username, "default")}
 	if len(r.unknown) > 0 {
 		all.add(Fault, "commands", c.Name, "commands that ringside needs are renamed or missing", r.unknown...).
-			shell("", "grep -n rename-command /etc/redis/redis.conf").remark("on its host; remove those lines and restart it")
+			shell("", "grep -n rename-command /etc/redis/redis.conf").
+			remark("on its host; remove those lines and restart it")
 	}
-	if r.someKeys || slices.ContainsFunc(r.denied, func(name string) bool { return !strings.HasPrefix(name, "client|") }) {
+	mayHaveKeys := func(command string) bool { return !strings.HasPrefix(command, "client|") }
+	if r.someKeys || slices.ContainsFunc(r.denied, mayHaveKeys) {
 		allow = append(allow, "allkeys")
 	}
 	if r.someChannels {
@@ -127,7 +130,8 @@ func (c *cacheServer) judgeFitness(all *findings, lacksRights bool) {
 	switch c.refusal {
 	case "OOM":
 		all.add(Fault, "full", c.Name, "it has reached maxmemory, and refuses writes").
-			shell(redisAdmin, c.cli("config", "set", "maxmemory", strconv.FormatInt(2*max(c.maxMemory, c.usedMemory), 10))).
+			shell(redisAdmin, c.cli("config", "set", "maxmemory",
+				strconv.FormatInt(2*max(c.maxMemory, c.usedMemory), 10))).
 			remark(inRedisConf)
 	case "MISCONF":
 		all.add(Fault, "disk", c.Name, "it cannot write to its disk, and refuses writes").
@@ -138,7 +142,8 @@ func (c *cacheServer) judgeFitness(all *findings, lacksRights bool) {
 	}
 	for _, n := range c.unselected {
 		all.add(Fault, "databases", c.Name, "it refuses to select databases of the file", strconv.Itoa(n)).
-			shell(redisAdmin, c.cli("config", "get", "databases")).remark("then raise that setting, or allow +select in the ACL")
+			shell(redisAdmin, c.cli("config", "get", "databases")).
+			remark("then raise that setting, or allow +select in the ACL")
 	}
 }
 
@@ -158,7 +163,8 @@ func (f *facts) judgeMarker(all *findings, c *cacheServer) bool {
 		all.add(Fault, "marker", c.Name, "sidecars of another cluster use it").
 			file(c.entry, otherServer).remark("naming a server of its own")
 	case foreign:
-		all.add(Fault, "marker", c.Name, "it has the marker of another cluster; name another server unless that cluster is gone").
+		all.add(Fault, "marker", c.Name,
+			"it has the marker of another cluster; name another server unless that cluster is gone").
 			cure(f.ask("cache", "claim", c.Name))
 	case c.marker.Server != "" && c.marker.Server != c.Name:
 		all.add(Fault, "marker", c.Name, "the cluster knows the server at this address as "+c.marker.Server).
@@ -185,18 +191,21 @@ func (f *facts) judgeKeys(all *findings, c *cacheServer) {
 	// A count means nothing while the cluster moves keys, or by another ring than its own; then its record counts.
 	switch {
 	case f.exists && c.Strays.Count > 0:
-		all.add(Fault, "strays", "", strays, fmt.Sprintf("%s on %s", display.Count(int(c.Strays.Count), "key"), c.Name)).
+		all.add(Fault, "strays", "", strays, fmt.Sprintf("%s on %s", display.Count(int(c.Strays.Count), "key"),
+			c.Name)).
 			cure(f.ask("cache", "adopt"))
 	case !f.exists && f.known() && c.marker.Epoch <= 1 && c.keys.strays.count > 0:
 		all.add(Fault, "strays", "", strays, c.describe(c.keys.strays)).cure(f.ask("cache", "adopt"))
 	}
 	if c.keys.reserved.count > 0 {
 		all.add(Warning, "reserved", "", "clients cannot use keys that begin with "+cache.Prefix+"; rename them",
-			c.describe(c.keys.reserved)).shell("", c.cli("--scan", "--pattern", cache.Prefix+"*")).remark("to list them")
+			c.describe(c.keys.reserved)).shell("", c.cli("--scan", "--pattern", cache.Prefix+"*")).
+			remark("to list them")
 	}
 	for _, ks := range f.cfg.Set().Keyspaces() {
 		if hidden := c.keys.hidden[ks.Name]; hidden.count > 0 {
-			all.add(Warning, "hidden", "", "existing keys match a keyspace's pattern, so clients will get rows in their place",
+			all.add(Warning, "hidden", "",
+				"existing keys match a keyspace's pattern, so clients will get rows in their place",
 				c.describe(hidden)).file(f.keyspaceEntry(ks), "pattern: "+strconv.Quote("row:"+ks.Pattern))
 		}
 	}
@@ -214,7 +223,8 @@ func (f *facts) modeOf(c *cacheServer) topology.Mode {
 
 // judgeRetention says what persistence and eviction mean for the application's keys.
 func (f *facts) judgeRetention(all *findings, c *cacheServer) {
-	const disposable = "plain keys are disposable: ringside empties the server when it has restarted, whatever it has persisted"
+	const disposable = "plain keys are disposable: ringside empties the server when it has restarted, whatever it " +
+		"has persisted"
 	kept := f.modeOf(c) == topology.Keep
 	switch {
 	case !kept:
@@ -228,10 +238,12 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 			x.file(c.entry, "plain_keys: keep").remark("to keep them")
 		}
 	case c.facts.AOF:
-		all.add(Note, "persistence", c.Name, "plain keys are kept: ringside never empties the server, and its AOF restores them")
+		all.add(Note, "persistence", c.Name,
+			"plain keys are kept: ringside never empties the server, and its AOF restores them")
 	default:
-		all.add(Note, "persistence", c.Name, "plain keys are kept: ringside never empties the server. AOF is off, so a crash "+
-			"loses what was written since the last snapshot, as with Redis alone").
+		all.add(Note, "persistence", c.Name,
+			"plain keys are kept: ringside never empties the server. AOF is off, so a crash loses what was written "+
+				"since the last snapshot, as with Redis alone").
 			shell(redisAdmin, c.cli("config", "set", "appendonly", "yes")).remark(inRedisConf)
 	}
 	rows := len(f.cfg.Keyspaces) > 0
@@ -241,12 +253,15 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 		all.add(Warning, "eviction", c.Name, "with "+c.facts.Evicts+", a full Redis evicts also the keys that "+
 			"ringside keeps").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory > 0 && c.policy == "noeviction" && c.refusal == "":
-		all.add(Warning, "eviction", c.Name, "cached rows can fill maxmemory, and noeviction then refuses all writes; "+
-			"volatile-lru evicts only keys that have a TTL").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
+		all.add(Warning, "eviction", c.Name,
+			"cached rows can fill maxmemory, and noeviction then refuses all writes; volatile-lru evicts only keys "+
+				"that have a TTL").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory == 0:
 		half := max(c.systemMemory/2, 2*c.usedMemory)
-		all.add(Note, "eviction", c.Name, "there is no maxmemory, so only their ttl bounds the cached rows; "+
-			"volatile-lru evicts only keys that have a TTL").
-			shell(redisAdmin, c.cli(append(volatile, "maxmemory", fmt.Sprintf("%dmb", half>>20))...)).remark(inRedisConf)
+		all.add(Note, "eviction", c.Name,
+			"there is no maxmemory, so only their ttl bounds the cached rows; volatile-lru evicts only keys that "+
+				"have a TTL").
+			shell(redisAdmin, c.cli(append(volatile, "maxmemory", fmt.Sprintf("%dmb", half>>20))...)).
+			remark(inRedisConf)
 	}
 }

@@ -47,7 +47,9 @@ func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 
 // judgeDatabase reports whether the database can be used, so that more can be said of it. earlier are those that can.
 func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) bool {
-	twin := slices.IndexFunc(earlier, func(o *database) bool { return o.Server == db.Server && o.Database == db.Database })
+	twin := slices.IndexFunc(earlier, func(o *database) bool {
+		return o.Server == db.Server && o.Database == db.Database
+	})
 	switch {
 	case db.failed != endpoint{}:
 		db.judgeConnecting(all)
@@ -65,7 +67,8 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 		all.add(Fault, "duplicate", db.name, "its dsn leads to the same database as that of "+earlier[twin].name).
 			file(db.entry, db.at.line("dsn", "HOST:PORT")).remark("naming a database of its own")
 	case f.isForeign(db):
-		all.add(Fault, "foreign", db.name, fmt.Sprintf("the database is a shard of %v, which the catalog does not hold", db.cluster)).
+		all.add(Fault, "foreign", db.name,
+			fmt.Sprintf("the database is a shard of %v, which the catalog does not hold", db.cluster)).
 			file("catalog", `dsn: "env:CATALOG_DSN"`).
 			remark("naming that cluster's catalog; or run ringside uninstall with that cluster's file")
 	case db.holds != "" && db.holds != db.name:
@@ -122,7 +125,8 @@ func (db *database) judgeConnecting(all *findings) {
 
 func (f *facts) judgeSchema(all *findings, db *database) {
 	if !db.CreatesSchemas && (db.Schema == nil || f.follows(db) && !db.publication.Exists) {
-		all.add(Fault, "rights", db.name, "the role lacks CREATE on the database, for ringside's schema and publication").
+		all.add(Fault, "rights", db.name,
+			"the role lacks CREATE on the database, for ringside's schema and publication").
 			sql(superuser, fmt.Sprintf("grant create on database %s to %s;", db.Database, db.Role))
 	}
 	if s := db.Schema; !s.usable() {
@@ -151,16 +155,19 @@ func (db *database) judgeHost(all *findings, earlier []*database) {
 			sql("their owner", "alter table ringside."+name+" set schema public;")
 	}
 	if len(db.host.Publications) > 0 {
-		all.add(Warning, "publications", db.name, "publications FOR ALL TABLES include ringside's tables, and stop a "+
-			"subscriber that lacks them; publish tables or schemas instead, or give subscribers the schema",
+		all.add(Warning, "publications", db.name,
+			"publications FOR ALL TABLES include ringside's tables, and stop a subscriber that lacks them; publish "+
+				"tables or schemas instead, or give subscribers the schema",
 			db.host.Publications...).
-			cure(Cure{Language: Shell, Later: true, Commands: []string{"pg_dump " + db.at.flags() + " --schema-only -n ringside"}}).
+			cure(Cure{Language: Shell, Later: true,
+				Commands: []string{"pg_dump " + db.at.flags() + " --schema-only -n ringside"}}).
 			remark("to get the schema for each subscriber")
 	}
 	if len(earlier) > 0 && db.shard && earlier[0].Encoding != db.Encoding {
-		all.add(Warning, "encoding", db.name, "the encoding differs from that of "+earlier[0].name+", so rows cannot move",
-			db.Encoding).
-			sql(superuser, fmt.Sprintf("create database NAME owner %s encoding '%s' template template0;", db.Role, earlier[0].Encoding)).
+		all.add(Warning, "encoding", db.name,
+			"the encoding differs from that of "+earlier[0].name+", so rows cannot move", db.Encoding).
+			sql(superuser, fmt.Sprintf("create database NAME owner %s encoding '%s' template template0;", db.Role,
+				earlier[0].Encoding)).
 			remark("and make that the shard")
 	}
 	for i, err := range db.replicas {
@@ -199,15 +206,18 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 	const what = "the shards' max_connections in the file let ringside open more sessions than PostgreSQL allows"
 	if free := db.Connections - db.Reserved - db.Others; ofServer > free {
 		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against %d that are free", ofServer, free)).
-			sql(superuser, fmt.Sprintf("alter system set max_connections = %d;", db.Connections+ofServer)).remark(thenRestart)
+			sql(superuser, fmt.Sprintf("alter system set max_connections = %d;", db.Connections+ofServer)).
+			remark(thenRestart)
 	}
 	if db.RoleLimit >= 0 && ofRole > db.RoleLimit {
 		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against the role's %d", ofRole, db.RoleLimit)).
 			sql(superuser, fmt.Sprintf("alter role %s connection limit %d;", db.Role, db.RoleLimit+ofRole))
 	}
 	if db.DatabaseLimit >= 0 && ofDatabase > db.DatabaseLimit {
-		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against the database's %d", ofDatabase, db.DatabaseLimit)).
-			sql(superuser, fmt.Sprintf("alter database %s connection limit %d;", db.Database, db.DatabaseLimit+ofDatabase))
+		all.add(Warning, "connections", db.name, what,
+			fmt.Sprintf("%d against the database's %d", ofDatabase, db.DatabaseLimit)).
+			sql(superuser, fmt.Sprintf("alter database %s connection limit %d;", db.Database,
+				db.DatabaseLimit+ofDatabase))
 	}
 }
 
@@ -234,19 +244,21 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 			level = Fault
 		}
 		addr := net.JoinHostPort(cmp.Or(db.Address, db.at.host), strconv.Itoa(db.Port))
-		all.add(level, "pooler", db.name, "the "+db.at.key+" leads to a pooler, through which the WAL cannot be followed "+
-			"and tables cannot be sharded").file(db.entry, db.at.line("direct_dsn", addr)).remark("with the password")
+		all.add(level, "pooler", db.name,
+			"the "+db.at.key+" leads to a pooler, which can neither stream the WAL nor shard tables").
+			file(db.entry, db.at.line("direct_dsn", addr)).remark("with the password")
 	}
 	switch {
 	case len(db.keyspaces) == 0:
 		return
 	case db.Version < followedFrom && f.follows(db):
-		all.add(Fault, "version", db.name, "the WAL of PostgreSQL 14 cannot be followed; upgrade it, or rely on the ttl").
+		all.add(Fault, "version", db.name,
+			"the WAL of PostgreSQL 14 cannot be followed; upgrade it, or rely on the ttl").
 			file("", "invalidation: off")
 		return
 	case !f.follows(db):
-		x := all.add(Warning, "invalidation", db.name, "invalidation is off, so a row that another program changes stays "+
-			"cached until its ttl ends")
+		x := all.add(Warning, "invalidation", db.name,
+			"invalidation is off, so a row that another program changes stays cached until its ttl ends")
 		if !db.Replication {
 			x.sql(superuser, replicate)
 		}
@@ -266,7 +278,8 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 	case code(db.streamErr) == codePrivilege, (!tried || pgpool.NeedsDirectDSN(db.streamErr)) && !db.Replication:
 		all.add(Fault, "replication", db.name, "the role lacks REPLICATION"+unfollowed+accept).sql(superuser, replicate)
 	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && code(db.streamErr) != codeTooMany:
-		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed, display.OneLine(db.streamErr.Error())).
+		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed,
+			display.OneLine(db.streamErr.Error())).
 			file("", "invalidation: off").remark("unless you can cure that")
 	}
 	f.judgeSlots(all, db, usable)
@@ -292,19 +305,23 @@ func (f *facts) judgeSlots(all *findings, db *database, usable []*database) {
 			sql(superuser, fmt.Sprintf("alter system set max_wal_senders = %d;", senders+spare)).remark(thenRestart)
 	}
 	for _, s := range db.Slots {
-		if strings.HasPrefix(s.Name, "ringside_") && s.Here && !s.Active && s != f.ownSlot(db) && f.known() && db.holds == "" {
+		if strings.HasPrefix(s.Name, "ringside_") && s.Here && !s.Active && s != f.ownSlot(db) && f.known() &&
+			db.holds == "" {
 			all.add(Warning, "slots", db.name, "slots of a former cluster retain WAL", s.Name).
 				sql(superuser, "select pg_drop_replication_slot('"+s.Name+"');")
 		}
 	}
 	if db.SlotKeep == "-1" {
-		all.add(Warning, "max_slot_wal_keep_size", db.name, "max_slot_wal_keep_size is unlimited, so ringside's slot can "+
-			"fill the disk while no sidecar runs").sql(superuser, "alter system set max_slot_wal_keep_size = '10GB';", reload)
+		all.add(Warning, "max_slot_wal_keep_size", db.name,
+			"max_slot_wal_keep_size is unlimited, so ringside's slot can fill the disk while no sidecar runs").
+			sql(superuser, "alter system set max_slot_wal_keep_size = '10GB';", reload)
 	}
 	if cdc.MayBeSynchronous(db.Synchronous) {
-		all.add(Warning, "synchronous_standby_names", db.name, "synchronous_standby_names matches ringside's stream, which "+
-			"therefore has to reconnect regularly", db.Synchronous).
-			sql(superuser, "alter system set synchronous_standby_names = 'NAME';", reload).remark("naming your standbys")
+		all.add(Warning, "synchronous_standby_names", db.name,
+			"synchronous_standby_names matches ringside's stream, which therefore has to reconnect regularly",
+			db.Synchronous).
+			sql(superuser, "alter system set synchronous_standby_names = 'NAME';", reload).
+			remark("naming your standbys")
 	}
 }
 
@@ -317,12 +334,14 @@ func (f *facts) judgePublication(all *findings, db *database) {
 		if lacks {
 			level = Fault
 		}
-		all.add(level, "publication", db.name, "the publication ringside has to be changed, and belongs to another role").
+		all.add(level, "publication", db.name,
+			"the publication ringside has to be changed, and belongs to another role").
 			sql(superuser, "alter publication ringside owner to "+db.Role+";")
 	}
 	if len(p.Dropped) > 0 && db.holds == "" && db.Schema.usable() {
-		all.add(Warning, "publication", db.name, "a publication named ringside exists, and ringside will take the tables "+
-			"without a keyspace out of it", p.Dropped...).
+		all.add(Warning, "publication", db.name,
+			"a publication named ringside exists, and ringside will take the tables without a keyspace out of it",
+			p.Dropped...).
 			sql("its owner", "alter publication ringside rename to application;").remark("if it is yours")
 	}
 }

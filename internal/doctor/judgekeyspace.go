@@ -28,7 +28,8 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 	// The cure of ownership brings the rights on the table, and ends row security unless that is forced.
 	mustOwn := f.mustOwn(db, ks, t)
 	if mustOwn {
-		x := all.add(Fault, "ownership", db.name, "the role does not own tables that it has to publish or shard", t.Name)
+		x := all.add(Fault, "ownership", db.name, "the role does not own tables that it has to publish or shard",
+			t.Name)
 		x.sql(superuser, db.takeOver(t)...)
 	}
 	if !t.SchemaUsable {
@@ -90,8 +91,9 @@ func (db *database) takeOver(t *table) (statements []string) {
 }
 
 func (db *database) rowSecurity(all *findings, t *table) {
-	all.add(Fault, "row_security", db.name, "row-level security may hide rows from the role, so an absent row gives an "+
-		"error and rows cannot move", t.Name).sql(superuser, "alter role "+db.Role+" bypassrls;")
+	all.add(Fault, "row_security", db.name,
+		"row-level security may hide rows from the role, so an absent row gives an error and rows cannot move", t.Name).
+		sql(superuser, "alter role "+db.Role+" bypassrls;")
 }
 
 // judgeMissing handles a keyspace whose name leads to no table.
@@ -178,7 +180,8 @@ func (f *facts) judgeUnfollowed(all *findings, db *database, ks *keyspace.Keyspa
 			return db.served[o.Name].oid == t.OID && !o.HasColumns(fieldNames(ks))
 		})
 		if own >= 0 && !shared && !t.Partitioned {
-			statements = []string{fmt.Sprintf("alter table %s replica identity using index %s;", t.Full, t.Uniques[own].Name)}
+			statements = []string{fmt.Sprintf("alter table %s replica identity using index %s;", t.Full,
+				t.Uniques[own].Name)}
 		} else {
 			for _, leaf := range t.Leaves {
 				statements = append(statements, "alter table "+leaf+" replica identity full;")
@@ -204,15 +207,19 @@ func (f *facts) judgePlacement(all *findings, db *database, ks *keyspace.Keyspac
 	case ks.Home && f.topology.RecordsTables() != nil:
 		all.add(Fault, "format", "", "sharded: false needs cluster format 2", ks.Name).
 			shell("", "ringside cluster upgrade").remark("while sidecars run without that setting")
-	case record == nil && f.staysHome(db, ks), record != nil && record.Step == "" && record.Kind == topology.HomeTable && !ks.Home:
-		all.add(Fault, "placement", "", "tables are to be sharded, but all their rows are on "+db.name+", where they stay "+
-			"until you run ringside table shard", ks.Table).file(at, "sharded: false").remark("for the time being")
+	case record == nil && f.staysHome(db, ks),
+		record != nil && record.Step == "" && record.Kind == topology.HomeTable && !ks.Home:
+		all.add(Fault, "placement", "", "tables are to be sharded, but all their rows are on "+db.name+
+			", where they stay until you run ringside table shard", ks.Table).
+			file(at, "sharded: false").remark("for the time being")
 	case record == nil, record.Step != "", record.Kind == topology.HomeTable:
 	case ks.Home && (db.table(db.served[ks.Name].oid).Guarded || !f.topology.HomeOwnsAll()):
-		all.add(Fault, "placement", "", "keyspaces say sharded: false, but the cluster has sharded their tables", ks.Name).
+		all.add(Fault, "placement", "", "keyspaces say sharded: false, but the cluster has sharded their tables",
+			ks.Name).
 			file(at, "sharded: true")
 	case f.topology.Misplaces(ks) != nil:
-		all.add(Fault, "placement", "", "keyspaces look for rows by another column than the one that has placed them", ks.Name).
+		all.add(Fault, "placement", "",
+			"keyspaces look for rows by another column than the one that has placed them", ks.Name).
 			file(at, "shard_by: "+strconv.Quote(record.Column)).remark("with that field in the pattern")
 	}
 }

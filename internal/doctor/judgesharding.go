@@ -16,34 +16,46 @@ const shardingKind = "sharding/"
 // cause is a kind of obstacle.
 type cause struct {
 	kind   string
-	level  Level // where the table is to be sharded over several shards; otherwise it is a note
-	what   string
+	level  Level  // where the table is to be sharded over several shards; otherwise it is a note
 	prefix string // of its names in the list of tables
+	what   string
 }
 
 var (
-	noKey       = cause{"primary_key", Fault, "rows are moved by their primary key, and tables have none", "no primary key"}
-	badColumn   = cause{"column", Fault, "a shard key must be NOT NULL, and an integer, uuid, text or varchar", "column"}
-	inheritance = cause{"inheritance", Fault, "tables that take part in inheritance cannot be sharded", "inheritance"}
-	notOwned    = cause{"ownership", Fault, "the role must own a table to shard it", "not owned"}
-	noCreate    = cause{"schema", Fault, "the role needs CREATE on a table's schema, for the index", "no CREATE on"}
-	secured     = cause{"row_security", Fault, "rows cannot move while row-level security applies to the role", "row security"}
-	foreignKeys = cause{"foreign_keys", Fault, "foreign keys across shard keys cannot hold once rows are on different " +
-		"shards; shard both tables by the columns that one joins, keep both whole, or drop it", "references"}
-	triggers = cause{"triggers", Fault, "a move must keep triggers and foreign keys from firing, and the role may not",
-		"trigger"}
-	stubborn     = cause{"enabled_triggers", Fault, "a move cannot keep ALWAYS and REPLICA triggers from firing", "always on"}
-	largeObjects = cause{"large_objects", Fault, "large objects do not move with the rows that refer to them", "large objects in"}
-	uniques      = cause{"unique", Warning, "a unique index without the shard key holds only within each shard", "unique"}
-	sequences    = cause{"sequences", Warning, "sequences do not move, so shards would draw the same numbers", "sequence"}
-	partitions   = cause{"partitions", Note, "every shard needs the same partitions", "partitions:"}
+	noKey = cause{"primary_key", Fault, "no primary key",
+		"rows are moved by their primary key, and tables have none"}
+	badColumn = cause{"column", Fault, "column",
+		"a shard key must be NOT NULL, and an integer, uuid, text or varchar"}
+	inheritance = cause{"inheritance", Fault, "inheritance",
+		"tables that take part in inheritance cannot be sharded"}
+	notOwned = cause{"ownership", Fault, "not owned",
+		"the role must own a table to shard it"}
+	noCreate = cause{"schema", Fault, "no CREATE on",
+		"the role needs CREATE on a table's schema, for the index"}
+	secured = cause{"row_security", Fault, "row security",
+		"rows cannot move while row-level security applies to the role"}
+	foreignKeys = cause{"foreign_keys", Fault, "references",
+		"foreign keys across shard keys cannot hold once rows are on different shards; shard both tables by the " +
+			"columns that one joins, keep both whole, or drop it"}
+	triggers = cause{"triggers", Fault, "trigger",
+		"a move must keep triggers and foreign keys from firing, and the role may not"}
+	stubborn = cause{"enabled_triggers", Fault, "always on",
+		"a move cannot keep ALWAYS and REPLICA triggers from firing"}
+	largeObjects = cause{"large_objects", Fault, "large objects in",
+		"large objects do not move with the rows that refer to them"}
+	uniques = cause{"unique", Warning, "unique",
+		"a unique index without the shard key holds only within each shard"}
+	sequences = cause{"sequences", Warning, "sequence",
+		"sequences do not move, so shards would draw the same numbers"}
+	partitions = cause{"partitions", Note, "partitions:",
+		"every shard needs the same partitions"}
 )
 
 // causes is the order in which obstacles are told.
 func causes() []cause {
 	return []cause{
-		noKey, badColumn, inheritance, notOwned, noCreate, secured, foreignKeys, triggers, stubborn, largeObjects, uniques,
-		sequences, partitions,
+		noKey, badColumn, inheritance, notOwned, noCreate, secured, foreignKeys, triggers, stubborn, largeObjects,
+		uniques, sequences, partitions,
 	}
 }
 
@@ -83,7 +95,8 @@ func (f *facts) judgeSharding(all *findings, db *database) (list []Table) {
 		}
 		row := Table{Name: c.Name, By: c.by, Obstacles: []Obstacle{}}
 		for _, o := range f.obstacles(db, c, candidates) {
-			x := Finding{Level: Note, Kind: shardingKind + o.kind, What: o.what, Items: []string{c.Name}, Cures: []Cure{o.cure}}
+			x := Finding{Level: Note, Kind: shardingKind + o.kind, What: o.what, Items: []string{c.Name},
+				Cures: []Cure{o.cure}}
 			if o.binding && o.level != Note {
 				x.Level, x.Kind, x.Servers = o.level, o.kind, []string{db.name}
 				if o.name != "" {
@@ -127,8 +140,12 @@ func (t *Table) add(kind, name string) {
 // the primary key that has a fitting type.
 func (f *facts) candidate(db *database, t *table) candidate {
 	c := candidate{table: t}
-	if i := slices.IndexFunc(t.Key, func(name string) bool { col, _ := t.column(name); return col.Placeable }); len(t.Key) > 0 {
-		c.by = t.Key[max(i, 0)]
+	placeable := func(name string) bool {
+		col, _ := t.column(name)
+		return col.Placeable
+	}
+	if len(t.Key) > 0 {
+		c.by = t.Key[max(slices.IndexFunc(t.Key, placeable), 0)]
 	}
 	for _, ks := range slices.Backward(db.keyspaces) {
 		s := db.served[ks.Name]
@@ -166,7 +183,8 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 		add(badColumn, by.Quoted+" is "+by.Type,
 			ask("to try another column", "table", "shard", c.Plain, "--by", "COLUMN", "--dry-run"))
 	case !by.NotNull:
-		add(badColumn, by.Quoted+" may be null", sql(tableOwner, fmt.Sprintf("alter table %s alter %s set not null;", c.Full, by.Quoted)))
+		add(badColumn, by.Quoted+" may be null",
+			sql(tableOwner, fmt.Sprintf("alter table %s alter %s set not null;", c.Full, by.Quoted)))
 	}
 	if len(c.Inherits) > 0 {
 		add(inheritance, "", sql(tableOwner, c.Inherits...))
@@ -203,13 +221,15 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 	muted := joined || slices.ContainsFunc(c.Triggers, func(g trigger) bool { return g.Enabled != "R" })
 	for _, g := range c.Triggers {
 		if g.Enabled == "A" || g.Enabled == "R" && muted {
-			add(stubborn, g.Name, sql(tableOwner, fmt.Sprintf("alter table %s enable %s %s;", g.Table, g.Keyword, g.Name)))
+			add(stubborn, g.Name, sql(tableOwner,
+				fmt.Sprintf("alter table %s enable %s %s;", g.Table, g.Keyword, g.Name)))
 		}
 	}
 	for _, col := range c.Columns {
 		if col.OID && db.LargeObjects {
 			add(largeObjects, col.Quoted,
-				sql(tableOwner, fmt.Sprintf("alter table %s alter %s type bytea using lo_get(%[2]s);", c.Full, col.Quoted)))
+				sql(tableOwner, fmt.Sprintf("alter table %s alter %s type bytea using lo_get(%[2]s);", c.Full,
+					col.Quoted)))
 		}
 	}
 	for _, u := range c.Uniques {

@@ -64,7 +64,8 @@ func abridged(f Finding) Finding {
 	f.Items, f.Cures = nil, slices.Clone(f.Cures)
 	for i := range f.Cures {
 		if c := &f.Cures[i]; len(c.Commands) > 1 {
-			c.Remark = strings.TrimPrefix(fmt.Sprintf("%s, one of %d that --json lists", c.Remark, len(c.Commands)), ", ")
+			c.Remark = strings.TrimPrefix(fmt.Sprintf("%s, one of %d that --json lists", c.Remark, len(c.Commands)),
+				", ")
 			c.Commands = c.Commands[:1]
 		}
 	}
