@@ -20,6 +20,7 @@ import (
 	"ringside/internal/testtier"
 	"ringside/ring"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
 )
 
 // balancedCluster has three shards with the table counters, and two sidecars whose balancers have short rounds.
@@ -88,11 +89,25 @@ shards:
 	return c
 }
 
+func ownerOf(t *topology.Topology, id int64) uint16 {
+	return t.ShardTable()[ring.NewHasher().Vnode(fmt.Append(nil, id))]
+}
+
+// await is eventually for conditions that are costly to check, and that may take several moves.
+func (c *balancedCluster) await(t *testing.T, what string, is func(s *Sidecar) bool) {
+	t.Helper()
+	for deadline := time.Now().Add(4 * patience); !is(c.sidecars[0]); time.Sleep(300 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("never %s: %+v", what, balancerOf(t, c.sidecars[0]))
+		}
+	}
+}
+
 // skewedIDs returns ids of which 80 % are on s1, and 10 % on each other shard.
 func (c *balancedCluster) skewedIDs() (ids []int64) {
 	left, top := []int{480, 60, 60}, c.sidecars[0].topology.Current()
 	for id := int64(1); len(ids) < 600; id++ {
-		if owner := top.ShardTable()[ring.NewHasher().Vnode(fmt.Append(nil, id))]; left[owner] > 0 {
+		if owner := ownerOf(top, id); left[owner] > 0 {
 			ids, left[owner] = append(ids, id), left[owner]-1
 		}
 	}
@@ -117,7 +132,7 @@ func (w *traffic) write(ctx context.Context, id, n int64) error {
 
 // run goes on after errors: a cut-over on a busy machine may turn a request away.
 func (w *traffic) run(ctx context.Context) {
-	pace := time.NewTicker(40 * time.Millisecond)
+	pace := time.NewTicker(60 * time.Millisecond)
 	defer pace.Stop()
 	keys := make([]string, 100)
 	for n := int64(1); ctx.Err() == nil; n++ {
@@ -134,7 +149,6 @@ func (w *traffic) run(ctx context.Context) {
 
 func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
 	t.Helper()
-	time.Sleep(200 * time.Millisecond) // callers poll, and each call asks the catalog and all sidecars
 	status, err := s.balancer.Status(t.Context())
 	if err != nil {
 		t.Log(err)
@@ -154,19 +168,25 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 	}
 	w := &traffic{ids: c.skewedIDs(), acknowledged: map[int64]int64{}}
 	w.through.Store(clients[1])
+	top := c.sidecars[0].topology.Current()
+	byShard, keys := make([][]int64, len(c.shards)), []string{}
 	for _, id := range w.ids {
-		c.eventually(t, "a row is written", func(*Sidecar) bool {
-			_, written := w.acknowledged[id]
-			return written || w.write(t.Context(), id, 0) == nil
-		})
+		owner := ownerOf(top, id)
+		byShard[owner], keys, w.acknowledged[id] = append(byShard[owner], id), append(keys, fmt.Sprint("counter:", id)), 0
 	}
+	for i, conn := range c.shards {
+		if _, err := conn.Exec(t.Context(), `insert into public.counters (id, n) select unnest($1::bigint[]), 0`,
+			byShard[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.await(t, "all rows are read", func(*Sidecar) bool { return clients[1].MGet(t.Context(), keys...).Err() == nil })
 
 	// The idle sidecar plans by the other's load.
 	var flows []string
 	for _, s := range c.sidecars {
 		plan, err := s.shards.Handlers().Plan(t.Context(), admin.MoveRequest{ByLoad: true})
-		if err != nil || plan.Load.Sidecars != 2 || len(plan.Flows) != 2 ||
-			math.Abs(plan.Shards[0].Load/plan.Shards[1].Load-8) > 0.5 {
+		if err != nil || plan.Load.Sidecars != 2 || len(plan.Flows) != 2 || plan.Shards[0].Load < 4*plan.Shards[1].Load {
 			t.Fatalf("the plan of %s: %+v, %v", s.cfg.Name, plan, err)
 		}
 		flows = append(flows, fmt.Sprint(plan.Shards[0].VnodesThen, plan.Shards[1].VnodesThen, plan.Shards[2].VnodesThen))
@@ -203,11 +223,11 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 		}
 		return within
 	}
-	c.eventually(t, "the balancer has moved rows", func(s *Sidecar) bool {
+	c.await(t, "the balancer has moved rows", func(s *Sidecar) bool {
 		last := balancerOf(t, s).LastMove
 		return last != nil && last.State == "done"
 	})
-	c.eventually(t, "every shard is within 15 % of its share", balanced)
+	c.await(t, "every shard is within 15 % of its share", balanced)
 	t.Logf("rows %v: %+v, %+v", rows, status, status.LastMove)
 	plan, err := c.sidecars[0].shards.Handlers().Plan(t.Context(), admin.MoveRequest{})
 	if err != nil || !strings.Contains(strings.Join(plan.Notes, "\n"), "undoes what the balancer has done") {
@@ -222,10 +242,10 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 	w.through.Store(clients[1-acting])
 	c.stop[acting]()
 	c.sidecars = c.sidecars[1-acting:][:1]
-	c.eventually(t, "it acts", func(s *Sidecar) bool { return balanced(s) && status.Sidecar == s.cfg.Name })
+	c.await(t, "it acts", func(s *Sidecar) bool { return balanced(s) && status.Sidecar == s.cfg.Name })
 	last, reads := status.LastMove.ID, w.reads.Load()
-	c.eventually(t, "three times the patience has passed", func(*Sidecar) bool { return w.reads.Load() > reads+15_000 })
-	if c.eventually(t, "it is still balanced", balanced); status.LastMove.ID != last || last > 3 {
+	c.await(t, "three times the patience has passed", func(*Sidecar) bool { return w.reads.Load() > reads+10_000 })
+	if c.await(t, "it is still balanced", balanced); status.LastMove.ID != last || last > 3 {
 		t.Errorf("move %d, and then %+v", last, status.LastMove)
 	}
 

@@ -26,8 +26,9 @@ import (
 const (
 	// intervalsPerRound is how many intervals the Meter closes in a round.
 	intervalsPerRound = 5
-	// leaseRounds is how long a holder that has died is waited for.
-	leaseRounds = 3
+	// lease is how long a holder that has died is waited for. planLease covers the mover's look at the shards too.
+	lease     = 3 * Round
+	planLease = lease + 30*time.Second
 	// candidates is how many sidecars ask the catalog for the lease, so that a large fleet does not.
 	candidates = 3
 )
@@ -124,7 +125,7 @@ func (b *Balancer) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	record, leads, err := journal.LeadBalancer(ctx, b.deps.Name+"/"+b.deps.Boot, leaseRounds*b.deps.Round)
+	record, leads, err := journal.LeadBalancer(ctx, b.holder(), lease)
 	switch {
 	case err != nil:
 		return err
@@ -148,6 +149,8 @@ func (b *Balancer) round(ctx context.Context) error {
 	saved, _ := json.Marshal(b.policy.memory) // its numbers are finite
 	return errors.Join(err, journal.SaveBalancer(ctx, b.term, saved))
 }
+
+func (b *Balancer) holder() string { return b.deps.Name + "/" + b.deps.Boot }
 
 // recall returns the memory of a record. One that cannot be read is as good as none.
 func recall(record catalog.Balancer) (m memory) {
@@ -241,6 +244,10 @@ func (b *Balancer) move(ctx context.Context, journal *catalog.Catalog, due []boo
 	placed := b.policy.propose(due, held)
 	if placed == nil {
 		return nil
+	}
+	// Otherwise slow shards would cost every holder its lease before it can start its move.
+	if _, leads, err := journal.LeadBalancer(ctx, b.holder(), planLease); err != nil || !leads {
+		return err
 	}
 	p, err := b.deps.Mover.PlanPlaced(ctx, placed)
 	if err == nil && len(p.Refused) > 0 {
