@@ -20,7 +20,6 @@ const limit = 2 * time.Minute
 // TestExamples runs every example against one cluster, each with the command that its README names, or that command's own steps where it would
 // write into the sources.
 func TestExamples(t *testing.T) {
-	t.Parallel()
 	programs := build(t)
 	c := start(t, filepath.Join(programs, "ringside"))
 	environment := []string{

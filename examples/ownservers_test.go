@@ -17,7 +17,7 @@ const application = `
 create type rating as enum ('G', 'PG');
 create table film (film_id serial primary key, title text not null, rating rating, features text[]);
 create table customer (customer_id serial primary key, first_name text not null, favorite integer references film);
-create table payment (customer_id integer references customer, amount numeric(5,2), paid date) partition by range (paid);
+create table payment (customer_id integer references customer, amount numeric, paid date) partition by range (paid);
 create table payment_rest partition of payment default;
 create view customer_list as select * from customer;
 insert into film (title, rating, features) values ('ACADEMY DINOSAUR', 'PG', '{Trailers}');

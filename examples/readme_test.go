@@ -51,7 +51,7 @@ func TestStepsAreRead(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%q, %v", got, err)
 	}
-	for _, unknown := range []string{"```\nringside x\n```\n", "```sql\nselect 1\n```\n", "```console\nringside x\n```\n"} {
+	for _, unknown := range []string{"```\nls\n```\n", "```sql\nselect 1\n```\n", "```console\nringside x\n```\n"} {
 		if _, err := steps(unknown); err == nil {
 			t.Errorf("%q was accepted", unknown)
 		}
@@ -62,7 +62,6 @@ func TestStepsAreRead(t *testing.T) {
 // demo prints. It runs the program that `make install` has installed, in an empty folder. Addresses are replaced, and
 // the load test is shortened. Afterwards the user's own database and Redis are as they were.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
-	t.Parallel()
 	readme := read(t, "../README.md")
 	all, err := steps(readme)
 	if err != nil {

@@ -49,7 +49,8 @@ func TestCheckMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	if got := fmt.Sprint(CheckMachine(t.Context(), o)); !strings.Contains(got, addr) || !strings.Contains(got, "--base-port") {
+	got := fmt.Sprint(CheckMachine(t.Context(), o))
+	if !strings.Contains(got, addr) || !strings.Contains(got, "--base-port") {
 		t.Errorf("a port that is taken: %s", got)
 	}
 
