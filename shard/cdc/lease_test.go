@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
