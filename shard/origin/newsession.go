@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"ringside/internal/pgpool"
 )
 
@@ -27,11 +25,7 @@ func (f *Fleet) RefusesSessions(ctx context.Context, name string, patience time.
 		return nil
 	}
 	began := time.Now()
-	conn, err := pgconn.ConnectConfig(ctx, &conf.ConnConfig.Config)
-	if err == nil {
-		_ = conn.Close(ctx) // it has done nothing
-		return nil
-	}
+	err = p.sessions.TryConnect(ctx, &conf.ConnConfig.Config)
 	// A poll that was answered meanwhile shows that neither this machine nor the network is to blame for a timeout.
 	_, polled := p.word.confirmation.View()
 	if code(err) == codeCannotConnectNow || pgpool.IsTimeout(err) && ctx.Err() == nil && polled.After(began) {
