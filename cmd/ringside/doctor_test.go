@@ -302,7 +302,7 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	_, port, _ := net.SplitHostPort(good.Addr())
 	replica := realredis.T(t)
 	_, nowhere, _ := net.SplitHostPort(freeAddr(t))
-	redisOf(t, replica.Addr()).SlaveOf(t.Context(), "127.0.0.1", nowhere)
+	redisOf(t, replica.Addr()).ReplicaOf(t.Context(), "127.0.0.1", nowhere)
 	_, bus, _ := net.SplitHostPort(freeAddr(t))
 	clustered := realredis.T(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 

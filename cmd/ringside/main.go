@@ -28,7 +28,7 @@ type cli struct {
 	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
 	Uninstall   uninstallCmd   `cmd:"" group:"start" help:"Take out all that ringside has put into databases and cache servers."`
 
-	Status statusCmd `cmd:"" group:"watch" help:"Say which cluster this is and what is wrong with it: exit 0 or 1."`
+	Status statusCmd `cmd:"" group:"watch" help:"Say what is wrong in the cluster, and the cure: exit 0 if all is well."`
 	Nodes  nodesCmd  `cmd:"" group:"watch" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
 	Top    topCmd    `cmd:"" group:"watch" help:"Show live what sidecars do: requests, hit ratio, latency, queues, hot keys, per shard and cache server."`
 	Ring   ringCmd   `cmd:"" group:"watch" help:"Show the ring: servers, shards and what each owns."`

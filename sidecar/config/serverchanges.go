@@ -37,7 +37,7 @@ func changedShards(before, next []Shard, inCluster []string) (changed, refused [
 		}
 		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(s), &changed)
 		if slices.Contains(inCluster, s.Name) {
-			differences(path, reflect.ValueOf(before[at].fixed()), reflect.ValueOf(s.fixed()), &refused)
+			differences(path, reflect.ValueOf(fixedPart(before[at])), reflect.ValueOf(fixedPart(s)), &refused)
 		}
 	}
 	for _, b := range before {
@@ -48,8 +48,8 @@ func changedShards(before, next []Shard, inCluster []string) (changed, refused [
 	return changed, refused
 }
 
-// fixed returns the part of the entry that a reload cannot change.
-func (s Shard) fixed() Shard {
+// fixedPart returns the part of an entry that a reload cannot change.
+func fixedPart(s Shard) Shard {
 	s.MaxSize, s.MaxWALRate = 0, 0
 	s.DSN, s.DirectDSN = DSN(s.DSN.Bare()), DSN(s.DirectDSN.Bare())
 	s.Replicas = slices.Clone(s.Replicas)

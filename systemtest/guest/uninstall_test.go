@@ -169,6 +169,8 @@ func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
 	a1.mustRun("shard", "add", "s2", s2.DSN, "--max-connections", "16", "--wait")
 	a1.mustRun("table", "shard", "users", "--by", "id", "--wait")
 	a1.mustRun("move", "start", "--wait")
+	c.expect(a1.run("balancer", "status"), 0, "the balancer is off", "\ns2 ")
+	c.expect(a1.run("balancer", "on"), 0, "the balancer is on") // which adds a table to the catalog
 	for _, key := range numbered("plain", 40) {
 		a1.want("OK", "SET", key, "v")
 	}
@@ -177,11 +179,14 @@ func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
 		"the plain keys are spread over 2 servers")
 
 	a1.start()
+	c.expect(a1.run("balancer", "status", "--json"), 0, `"on":true`)
+	c.expect(a1.run("balancer", "off"), 0, "the balancer is off")
 	a1.mustRun("shard", "weight", "s2", "0")
 	a1.mustRun("move", "start", "--wait")
 	c.must(a1.Stop())
 	c.expect(a1.uninstall("", "--yes"), 0, "done: shard s2", "done: cache server c2", "all rows are on shard s1")
 	c.same("shard s2", s2.whole(), blank)
+	c.same("the catalog's schema", s1.query("select (to_regnamespace('ringside') is null)::text"), "true")
 	keys := c.keysOf(a1.setting("addr")) + c.keysOf(c2.Addr())
 	if rows := s1.query("select count(*)::text from users"); rows != "50" || strings.Count(keys, "\n") != 40 {
 		t.Errorf("%s rows, and the keys:\n%s", rows, keys)
