@@ -183,7 +183,7 @@ caches:
 			`9:23: caches[4].addr "h:4" is taken: caches[3].addr has it, line 8`,
 		}},
 		{"listens", "redis: { listen: \"6380\" }\nadmin: { listen: \"app:80\" }\ngossip: { listen: \"[::]:99999\", join: [\"/\", \":1\", \"h:0\"] }\n", []string{
-			`1:18: redis.listen is "6380": it must be an IP address and a port, such as 127.0.0.1:6380`,
+			`1:18: redis.listen is only a port: write 127.0.0.1:6380, or 0.0.0.0:6380 to admit other machines`,
 			`2:18: admin.listen is "app:80": it must be an IP address and a port, such as 127.0.0.1:6380 (names are not looked up)`,
 			`3:19: gossip.listen is "[::]:99999": a port is a number from 1 to 65535`,
 			`3:40: gossip.join[0] is "/": it must be host:port, such as 10.0.0.1:6379`,

@@ -119,6 +119,9 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	case n.Kind == yaml.AliasNode:
 		d.fault(path, "%s: aliases are not supported, write the value out", name(path))
 		return
+	case isNull(n) && n.Anchor != "":
+		d.fault(path, "%s has no value: text that begins with & must stand in quotes", name(path))
+		return
 	case isNull(n):
 		d.fault(path, "%s has no value: give it one, or remove the key", name(path))
 		return
@@ -180,7 +183,9 @@ func (d *decoder) text(n *yaml.Node, path, wanted string, quote quoter) (string,
 		d.fault(path, "%s must be %s, not %s", name(path), wanted, kind(n))
 		return "", false
 	}
-	if n.ShortTag() != "!!str" && wanted == "text" {
+	// Quotes would not cure a port without a host. The check of the address says what does.
+	barePort := (isAddress(path) || isOwnAddress(path)) && digits.MatchString(n.Value)
+	if n.ShortTag() != "!!str" && wanted == "text" && !barePort {
 		d.fault(path, "%s must be text, and this is %s: put it in quotes", path, kind(n))
 		return "", false
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 
 var (
 	anyCaseScheme = regexp.MustCompile(`^(?i)postgres(ql)?://`)
+	// withDriver matches the scheme of SQLAlchemy's "postgresql+psycopg2://".
+	withDriver = regexp.MustCompile(`^(?i)postgres(?:ql)?(\+\w+)://`)
 	// dotNet matches the first setting of "Host=h;Database=app".
 	dotNet = regexp.MustCompile(
 		`^(Password|(?i:host|server|data source|user ?id|username|database|port))\s*=[^'\s;]*;\s*[\w ]+=`)
@@ -21,7 +24,7 @@ var (
 
 // ParseDSN reads a connection string as people type it, and returns it as the driver needs it. It refuses the forms in
 // which the driver would take a password for a host or a database, and print it. The error continues the name of the
-// key or flag, and quotes nothing.
+// key or flag, and quotes nothing that follows the scheme.
 func ParseDSN(text string) (DSN, error) {
 	const write = "write postgres://USER:PASSWORD@HOST:PORT/DATABASE"
 	dsn := strings.TrimLeft(text, " \t\r\n")
@@ -31,6 +34,8 @@ func ParseDSN(text string) (DSN, error) {
 	switch {
 	case strings.HasPrefix(strings.ToLower(dsn), "jdbc:"):
 		return "", errors.New("is a JDBC URL: " + write)
+	case withDriver.MatchString(dsn):
+		return "", fmt.Errorf("names a driver, as for SQLAlchemy: leave out %q", withDriver.FindStringSubmatch(dsn)[1])
 	case dotNet.MatchString(dsn):
 		return "", errors.New("has semicolons between its settings, as for .NET: " + write)
 	}

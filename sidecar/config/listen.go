@@ -84,6 +84,10 @@ func parseListen(text, defaultPort string) (netip.AddrPort, error) {
 	if strings.HasPrefix(text, unixPrefix) {
 		return netip.AddrPort{}, fmt.Errorf("is %q: only redis.listen can be a Unix socket, this %s", text, rule)
 	}
+	if _, err := parsePort(text, 0); err == nil {
+		const cure = "write 127.0.0.1:%s, or 0.0.0.0:%[1]s to admit other machines"
+		return netip.AddrPort{}, fmt.Errorf("is only a port: "+cure, text)
+	}
 	host, port, err := net.SplitHostPort(withPort(text, defaultPort))
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("is %q: it %s", text, rule)

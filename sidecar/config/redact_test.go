@@ -72,7 +72,9 @@ func TestParseDSN(t *testing.T) {
 		"postgres://h/db&password=pw":    "has a password within another of its parts",
 		"postgres://h/db?password=p&w":   "has a parameter without =",
 		"postgres://app:100%@h/db":       "must be a PostgreSQL connection string",
-		"postgresql+psycopg://u:p@h/app": "must be a PostgreSQL connection string",
+		"postgresql+psycopg://u:p@h/app": `names a driver, as for SQLAlchemy: leave out "+psycopg"`,
+		"Postgres+pg8000://u:p@h/app":    `names a driver, as for SQLAlchemy: leave out "+pg8000"`,
+		"mysql+pymysql://u:p@h/app":      "must be a PostgreSQL connection string",
 	} {
 		dsn, err := ParseDSN(text)
 		if string(dsn) != want && (err == nil || !strings.HasPrefix(err.Error(), want)) {
@@ -142,6 +144,7 @@ func FuzzNoPasswordIsShown(f *testing.F) {
 			"host=h password=" + quoted + " dbname=db", "sslpassword=" + quoted, "h:6379,password=" + password,
 			"Host=h;Username=u;Password=" + password + ";Database=db", "URL=postgres://u:" + password + "@h/db",
 			"jdbc:postgresql://h/db?user=u&password=" + password, "postgres://h/db;password=" + password,
+			"postgresql+psycopg2://u:" + password + "@h/db",
 		}
 		if !strings.Contains(middle, "=") { // else the rest of the password is a well-formed setting of its own
 			forms = append(forms, "postgres://h/db?password="+password, "host=h password="+password)

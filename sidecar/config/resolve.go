@@ -53,6 +53,10 @@ func isPattern(path string) bool { return strings.HasSuffix(path, ".pattern") }
 
 func isAddress(path string) bool { return isCacheAddress(path) || parent(path) == "gossip.join" }
 
+func isOwnAddress(path string) bool {
+	return strings.HasSuffix(path, ".listen") || path == "gossip.advertise"
+}
+
 func isCacheAddress(path string) bool { return strings.HasSuffix(path, ".addr") }
 
 func (d *decoder) fromEnv(name string) (string, error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"regexp"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -29,6 +30,9 @@ var slips = []slip{
 	{regexp.MustCompile(`\[[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]`), "x", `an IPv6 address needs quotes: write "[::1]:6379"`},
 	{regexp.MustCompile(`\?`), "x", inBrackets + "a value with a ? needs quotes"},
 	{regexp.MustCompile("(: +)[@%`]"), "${1}x", "a value that begins with @, % or ` needs quotes"},
+	{regexp.MustCompile(`([:-] +)\*`), "${1}x", "a value that begins with * needs quotes"},
+	{regexp.MustCompile(`((?:password|token): +)[&!|>,\[\]{}]\S+`), "${1}x",
+		"a password or token that begins with punctuation needs quotes"},
 }
 
 // maxRepairs bounds how often a file is parsed again, for each kind of slip.
@@ -39,6 +43,8 @@ func (d *decoder) syntax(text []byte, err error) {
 	line, reason := describeSyntax(err)
 	if at, cause := encodingSlip(text); cause != "" {
 		line, reason = at, cause
+	} else if reason == unknownAlias {
+		line = unknownAliasLine(text)
 	} else if at, cause := findSlip(text, line, reason); cause != "" {
 		line, reason = at, cause
 	}
@@ -58,9 +64,29 @@ func describeSyntax(err error) (line int, reason string) {
 		reason = m[2]
 	}
 	if strings.HasPrefix(reason, "unknown anchor") {
-		reason = "aliases are not supported; text that begins with * must stand in quotes"
+		reason = unknownAlias
 	}
 	return line, reason
+}
+
+const unknownAlias = "aliases are not supported; text that begins with * must stand in quotes"
+
+// unknownAliasLine returns the line of the first alias without an anchor, which the parser does not tell: the last line
+// of the shortest beginning of the text that has this fault.
+func unknownAliasLine(text []byte) int {
+	lines := bytes.SplitAfter(text, []byte("\n"))
+	before := sort.Search(len(lines), func(i int) bool {
+		err := yaml.Unmarshal(bytes.Join(lines[:i+1], nil), &yaml.Node{})
+		if err == nil {
+			return false
+		}
+		_, reason := describeSyntax(err)
+		return reason == unknownAlias
+	})
+	if before == len(lines) { // it is in a second document
+		return 1
+	}
+	return before + 1
 }
 
 // encodingSlip returns the first line that is not UTF-8. The parser also reads UTF-16 that has a byte order mark.

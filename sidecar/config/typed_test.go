@@ -329,6 +329,50 @@ func TestTheCauseOfASyntaxErrorIsNamed(t *testing.T) {
 	}
 }
 
+func TestAPasswordThatYAMLTakesForSyntax(t *testing.T) {
+	const before = "name: a # not: *Hush\ndata_dir: '*Hush ${X}'\nlog: {\n  level: info }\n" // harmless here
+	const punctuation = "6: this is not YAML: a password or token that begins with punctuation needs quotes"
+	for text, want := range map[string]string{
+		"redis:\n  password: *Hush":                         "6: this is not YAML: " + unknownAlias,
+		"redis:\n  password: *Hush\nadmin:\n  token: *Hush": "6: this is not YAML: " + unknownAlias,
+		"redis: {\n  password: *Hush,\n  max_clients: 1 }":  "6: this is not YAML: " + unknownAlias,
+		"gossip:\n  keys:\n    - *Hush":                     "7: this is not YAML: " + unknownAlias,
+		"redis:\n  password: &Hush!1":                       punctuation,
+		"redis:\n  password: !Hush^1":                       punctuation,
+		"redis:\n  password: |Hush":                         punctuation,
+		"redis:\n  password: [Hush":                         punctuation,
+		"redis:\n  password: ,Hush":                         punctuation,
+		"admin:\n  token: >Hush":                            punctuation,
+
+		"redis:\n  password: *Hush!1": "6: this is not YAML: a value that begins with * needs quotes",
+		"redis:\n  password: &Hush":   "6:13: redis.password has no value: text that begins with & must stand in quotes",
+		"redis:\n  password: !Hush": "6:13: redis.password must be text, and this is a value with a tag: " +
+			"put it in quotes",
+	} {
+		if _, got := typed(t, before+text+"\nloops: 1\n", map[string]string{"X": "x"}); got != want {
+			t.Errorf("%q:\ngot  %s\nwant %s", text, got, want)
+		}
+	}
+}
+
+func TestABarePortHasOneMessageWithAndWithoutQuotes(t *testing.T) {
+	const cure = " is only a port: write 127.0.0.1:28380, or 0.0.0.0:28380 to admit other machines"
+	for text, want := range map[string]string{
+		"redis: { listen: %s }":            "redis.listen" + cure,
+		"admin: { listen: %s }":            "admin.listen" + cure,
+		"gossip: { listen: %s }":           "gossip.listen" + cure,
+		"gossip: { advertise: %s }":        `gossip.advertise is "28380": it must be an IP address and a port`,
+		"gossip: { join: [%s] }":           `gossip.join[0] is "28380": it must be host:port`,
+		"caches: [{ name: c1, addr: %s }]": `caches[0].addr is "28380": it must be host:port`,
+	} {
+		_, plain := typed(t, fmt.Sprintf(text, "28380"), nil)
+		_, quoted := typed(t, fmt.Sprintf(text, `"28380"`), nil)
+		if plain != quoted || !strings.Contains(plain, want) || strings.Contains(plain, "\n") {
+			t.Errorf("%s:\ngot  %s\nand  %s\nwant %s", text, plain, quoted, want)
+		}
+	}
+}
+
 func TestFilesAsWindowsSavesThem(t *testing.T) {
 	const text = "name: a\r\nredis:\r\n  password: ü\u00a0x\r\n"
 	var wide []byte
