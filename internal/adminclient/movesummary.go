@@ -46,7 +46,9 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 			if p.Why != "" {
 				text += " (" + p.Why + ")"
 			}
-			running = append(running, text)
+			if !slices.Contains(running, text) {
+				running = append(running, text)
+			}
 		}
 	}
 	s := moveSummary{parts: all, ended: all > 0 && done+len(failures)+cancelled == all}
