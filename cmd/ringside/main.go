@@ -171,7 +171,7 @@ func parseArgs(args []string, env *environment) (_ command, err error) {
 		}
 	}
 	parsed, err := parser.Parse(negativeLast(spellOut(args)))
-	return command{parsed}, err
+	return command{parsed}, withHint(err)
 }
 
 // asFarAs is the command whose help explains an error of the command line.
