@@ -49,7 +49,13 @@ type DownError struct {
 	Err   error
 }
 
-func (e *DownError) Error() string { return fmt.Sprintf("shard %s: %v", e.Shard, e.Err) }
+func (e *DownError) Error() string {
+	if e.Err == nil {
+		return "shard " + e.Shard + " is down"
+	}
+	return "shard " + e.Shard + ": " + Cause(e.Err)
+}
+
 func (e *DownError) Unwrap() error { return e.Err }
 
 // BadRowError says that a row cannot be written or read, and that trying again will not help: the JSON is broken, a

@@ -42,8 +42,8 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 	})
 	const invalidPassword = "28P01"
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == invalidPassword {
-		return fmt.Errorf("%w: list shard %s with the right password under shards: in every sidecar's file, "+
-			"and send each sidecar SIGHUP", err, name)
+		return fmt.Errorf("shard %s: %w: list it with the right password under shards: in every sidecar's file, "+
+			"and send each sidecar SIGHUP", name, refused)
 	}
 	return err
 }
