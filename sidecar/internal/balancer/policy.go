@@ -18,13 +18,14 @@ const Round = 5 * time.Second
 // Fractions of a shard's target.
 const (
 	trigger   = 0.15 // an excess beyond it is corrected
-	aim       = 0.05 // a correction goes on until the excess is within it
+	aim       = 0.05 // a move takes load from the shards that are beyond it
 	leastGain = 0.04 // a move must lower the excess by it
 )
 
 // Allowances for chance, in standard deviations.
 const (
 	certain  = 3  // to act on an excess
+	measured = 0  // to follow a move up
 	possible = -1 // to go on watching one
 )
 
@@ -107,12 +108,8 @@ func (p *policy) observe(f facts) (due []bool) {
 	if round.worst(certain) > max(p.Excess/2, trigger) {
 		p.FollowUps = 0 // this is not what the last move has left, but a new imbalance
 	}
-	limit := trigger
-	if p.FollowUps > 0 {
-		limit = aim
-	}
 	p.nameHotSpots(f, round)
-	p.add(at, f.load, round.overloaded(limit, possible))
+	p.add(at, f.load, round.overloaded(trigger, possible))
 	if slices.Max(p.streaks) == 0 {
 		p.rest()
 		p.endCorrection()
@@ -121,7 +118,7 @@ func (p *policy) observe(f facts) (due []bool) {
 	}
 
 	s := divide(at, p.sum, nil)
-	over, worst := s.overloaded(limit, certain), -1
+	over, worst := p.overloaded(s), -1
 	due = make([]bool, len(over))
 	for i := range over {
 		due[i] = over[i] && p.streaks[i] >= p.patience()
@@ -147,6 +144,19 @@ func (p *policy) observe(f facts) (due []bool) {
 		return due
 	}
 	return nil
+}
+
+// overloaded reports which shards need a move. What a move has left beyond the trigger needs less evidence, since
+// that shard is known to have been overloaded. Within the trigger nothing moves, also then.
+func (p *policy) overloaded(s shares) []bool {
+	if p.FollowUps == 0 {
+		return s.overloaded(trigger, certain)
+	}
+	over := s.overloaded(aim, certain)
+	for i, beyond := range s.overloaded(trigger, measured) {
+		over[i] = over[i] && beyond
+	}
+	return over
 }
 
 // usable reports whether the load of a round counts, and else says why.
