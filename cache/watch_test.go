@@ -173,8 +173,8 @@ func TestAServerKnowsWhoLooksAfterIt(t *testing.T) {
 			t.Errorf("%v looks after it: %v, want %v", who, err, want)
 		}
 	}
-	list := "id=3 addr=1:2 name=ringside-watch:x age=90 idle=61 db=0\nid=4 addr=1:3 name=ringside-watch:y idle=59\nid=5 name= idle=0\nid=6 name=ringside:1::z idle=0\n"
-	if got := onlookers(list); !slices.Equal(got, []Onlooker{{Process: "y", Addr: "1:3", Cluster: NoID, Uses: true, OldOnly: true}}) {
+	list := "id=3 addr=1:2 name=ringside-watch:x age=90 idle=61 db=0\nid=4 addr=1:3 name=ringside-watch:y age=70 idle=59\nid=5 name= idle=0\nid=6 name=ringside:1::z idle=0\n"
+	if got := onlookers(list); !slices.Equal(got, []Onlooker{{Process: "y", Addr: "1:3", Cluster: NoID, Uses: true, OldOnly: true, Age: 70 * time.Second, Idle: 59 * time.Second}}) {
 		t.Errorf("%v", got)
 	}
 }

@@ -28,6 +28,8 @@ type Onlooker struct {
 	Cluster string // its id, or NoID; empty: the sidecar does not know it yet
 	Uses    bool   // its cluster uses the server
 	OldOnly bool   // its build knows only format 1
+	// How long its connection has been open, and how long it has been silent, in whole seconds.
+	Age, Idle time.Duration
 }
 
 func watcherName(process string, c ServerConfig, runID string) string {
@@ -49,27 +51,33 @@ func onlookers(list string) []Onlooker {
 	var out []Onlooker
 	for line := range strings.Lines(list) {
 		var name, addr string
-		var idle time.Duration
+		var age, idle time.Duration
 		for field := range strings.FieldsSeq(line) {
 			switch key, value, _ := strings.Cut(field, "="); key {
 			case "name":
 				name = value
 			case "addr":
 				addr = value
+			case "age":
+				age = wholeSeconds(value)
 			case "idle":
-				seconds, _ := strconv.Atoi(value) // 0 if it is no number
-				idle = time.Duration(seconds) * time.Second
+				idle = wholeSeconds(value)
 			}
 		}
 		if o, ok := ParseWatcher(name); ok && idle < watcherIdle {
-			o.Addr = addr
+			o.Addr, o.Age, o.Idle = addr, age, idle
 			out = append(out, o)
 		}
 	}
 	return out
 }
 
-// ParseWatcher reads the name of a connection; false: it is not a watcher's. The result has no Addr.
+func wholeSeconds(text string) time.Duration {
+	n, _ := strconv.Atoi(text) // 0 if it is no number
+	return time.Duration(n) * time.Second
+}
+
+// ParseWatcher reads the name of a connection; false: it is not a watcher's. The result has only what that says.
 func ParseWatcher(name string) (Onlooker, bool) {
 	name, ok := strings.CutPrefix(name, watcherPrefix)
 	if !ok {

@@ -62,6 +62,7 @@ const (
 	MoveFailed      ProblemKind = "move_failed"
 	MoveStuck       ProblemKind = "move_stuck"
 
+	GossipSplit      ProblemKind = "gossip_split"
 	KeyspacesDiffer  ProblemKind = "keyspaces_differ"
 	TableMisplaced   ProblemKind = "table_misplaced"
 	DatabaseAtRisk   ProblemKind = "database_at_risk"
@@ -76,7 +77,7 @@ var severity = [...]ProblemKind{
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused,
-	CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
+	GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 }
 
 // CompareProblems orders problems, the worst first. Kinds that this build does not know come last.

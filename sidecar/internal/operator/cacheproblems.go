@@ -79,7 +79,7 @@ func healthProblem(
 		if nearlyFull(now.Usage) { // else the figures are from before
 			detail += ": " + describeMemory(now.Usage)
 		}
-		return problem(admin.CacheFull, "is full", detail, moreMemory)
+		return problem(admin.CacheFull, "is full", detail, moreMemory(t, c))
 	case now.Refuses != "":
 		return problem(admin.CacheRefusesWrites, "refuses writes ("+now.Refuses+")", "", refusalCure(now.Refuses))
 	case now.Failures >= downFailures && now.Busy:
@@ -93,7 +93,13 @@ func healthProblem(
 	return admin.Problem{}, false
 }
 
-const moreMemory = "raise its maxmemory, delete keys, or add a server with `ringside cache add`"
+func moreMemory(t *topology.Topology, c *topology.Cache) string {
+	const cure = "raise its maxmemory, delete keys, or "
+	if whole := t.DatabasesOn(c.Name); len(whole) > 0 { // a new server would take none of their keys
+		return cure + fmt.Sprintf("give its keys a larger server with `ringside database move %d --to SERVER`", whole[0])
+	}
+	return cure + "add a server with `ringside cache add`"
+}
 
 func refusalCure(word string) string {
 	if word == "NOREPLICAS" {
@@ -123,14 +129,14 @@ func memoryFindings(t *topology.Topology, c *topology.Cache, now reconcile.Condi
 	switch {
 	case !nearlyFull(now.Usage):
 	case !now.Usage.CanEvict():
-		f.warn(cacheProblem(admin.CacheNearlyFull, c.Name, "is nearly full", describeMemory(now.Usage), moreMemory))
+		f.warn(cacheProblem(admin.CacheNearlyFull, c.Name, "is nearly full", describeMemory(now.Usage), moreMemory(t, c)))
 	case now.EvictedLately <= 0:
 	case now.Usage.EvictsAny() && mustKeep(t, c, now.Status):
 		f.add(cacheProblem(admin.CacheEvicts, c.Name, "is full and evicts keys that must be kept", evicted,
 			"raise its maxmemory and set its maxmemory-policy to noeviction; if it is only a cache, run "+
 				"`ringside cache set "+c.Name+" --plain-keys disposable`"))
 	default:
-		f.warn(cacheProblem(admin.CacheEvicts, c.Name, "evicts keys", evicted, "unless that is meant, "+moreMemory))
+		f.warn(cacheProblem(admin.CacheEvicts, c.Name, "evicts keys", evicted, "unless that is meant, "+moreMemory(t, c)))
 	}
 	return f
 }

@@ -30,8 +30,8 @@ type Overseer struct {
 	ready    func() error
 	query    *peers.Query[struct{}, sidecarReport]
 
-	answers                             shared[peerAnswers]
-	moves, sessions, databases, columns shared[findings]
+	answers                                     shared[peerAnswers]
+	moves, sessions, databases, columns, gossip shared[findings]
 }
 
 type peerAnswers struct {
@@ -67,13 +67,14 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, columns findings
+	var moves, sessions, databases, columns, gossip findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
 	asking.Go(func() { sessions = o.sessions.get(ctx, t.Epoch, inspectEvery, o.inspectSessions) })
 	asking.Go(func() { databases = o.databases.get(ctx, t.Epoch, inspectEvery, o.inspectDatabases) })
 	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
+	asking.Go(func() { gossip = o.gossip.get(ctx, t.Epoch, inspectEvery, o.inspectGossip) })
 	asking.Wait()
 
 	v := clusterView{
@@ -86,7 +87,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, columns} {
+	for _, f := range []findings{moves, sessions, databases, columns, gossip} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)

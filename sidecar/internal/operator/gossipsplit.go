@@ -1,0 +1,71 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/cache"
+	"ringside/membership"
+	"ringside/sidecar/admin"
+)
+
+const (
+	// joinPatience is how long a sidecar may use the cache servers outside of gossip: it connects before it joins, and
+	// answers its last requests after it has left.
+	joinPatience = 15 * time.Second
+	// probingStill is the longest silence of a sidecar that runs. It probes each server several times a second.
+	probingStill = 2 * time.Second
+)
+
+// inspectGossip warns of the sidecars that gossip does not reach. Every sidecar probes every cache server, so the first
+// server that answers lists them all.
+func (o *Overseer) inspectGossip() findings {
+	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
+	defer cancel()
+	for _, c := range o.reporter.Topology.Current().Caches {
+		if onlookers, err := o.caches.Servers.Onlookers(ctx, c.Name); err == nil {
+			return splitFindings(onlookers, o.reporter.Peers.Members(), time.Now())
+		}
+	}
+	return findings{}
+}
+
+// splitFindings reports the sidecars that a cache server sees and gossip does not. It is a warning because the catalog
+// and the markers keep such a cluster correct. Pure.
+func splitFindings(onlookers []cache.Onlooker, members []membership.Member, now time.Time) (f findings) {
+	starting := func(m membership.Member) bool { return m.Self && now.Sub(m.Meta.Started) < joinPatience }
+	if slices.ContainsFunc(members, starting) {
+		return f
+	}
+	var processes, hosts []string
+	for _, o := range onlookers {
+		known := func(m membership.Member) bool { // a boot id is the beginning of the process's id
+			present := m.State == membership.Alive || now.Sub(m.Since) < joinPatience
+			return present && m.Meta.Boot != "" && strings.HasPrefix(o.Process, m.Meta.Boot)
+		}
+		if !o.Uses || o.OldOnly || o.Age < joinPatience || o.Idle > probingStill || slices.ContainsFunc(members, known) {
+			continue
+		}
+		host, _, err := net.SplitHostPort(o.Addr)
+		if err != nil {
+			host = o.Addr
+		}
+		processes, hosts = append(processes, o.Process), append(hosts, host)
+	}
+	slices.Sort(processes)
+	slices.Sort(hosts)
+	if n := len(slices.Compact(processes)); n > 0 {
+		f.warn(admin.Problem{
+			Kind: admin.GossipSplit, What: fmt.Sprintf("gossip does not reach %d of the sidecars", n),
+			Detail: "they use the cache servers from " + admin.FewNames(slices.Compact(hosts)) +
+				", and their votes, problems and load are not counted here",
+			Cure: "compare gossip.join, gossip.cluster, gossip.keys and gossip.encryption in all files, " +
+				"and open the gossip port for TCP and UDP",
+		})
+	}
+	return f
+}
