@@ -91,26 +91,26 @@ func (c *Config) completeCache(d *decoder, path string, s *Cache) {
 var loneLogin = regexp.MustCompile(`^[^:]*://[^:]*@`)
 
 // takeAddress replaces Addr by host:port, and moves what else a URL says to the other fields.
-func (s *Cache) takeAddress(d *decoder, path string) {
-	at, text := path+".addr", s.Addr
+func (c *Cache) takeAddress(d *decoder, path string) {
+	at, text := path+".addr", c.Addr
 	url, err := ParseCacheAddress(text)
-	s.Addr = url.Addr
+	c.Addr = url.Addr
 	if err != nil {
 		d.fault(at, "%s %v", at, err)
 		return
 	}
 	// In redis://user@host with a password beside it, the login is the user.
-	if s.Password != "" && url.Username == "" && loneLogin.MatchString(text) {
+	if c.Password != "" && url.Username == "" && loneLogin.MatchString(text) {
 		url.Username, url.Password = string(url.Password), ""
 	}
 	switch {
-	case s.Password != "" && url.Password != "" && s.Password != url.Password:
+	case c.Password != "" && url.Password != "" && c.Password != url.Password:
 		d.fault(at, "%s has another password than %s.password: remove one of them", at, path)
-	case s.Username != "" && url.Username != "" && s.Username != url.Username:
+	case c.Username != "" && url.Username != "" && c.Username != url.Username:
 		d.fault(at, "%s has another user than %s.username: remove one of them", at, path)
-	case url.Username != "" && url.Password == "" && s.Password == "" && !d.failed[path+".password"]:
+	case url.Username != "" && url.Password == "" && c.Password == "" && !d.failed[path+".password"]:
 		d.fault(at, "%s has a user without a password: write redis://USER:PASSWORD@HOST, or set %s.password", at, path)
 	}
-	s.Username, s.Password = cmp.Or(s.Username, url.Username), cmp.Or(s.Password, url.Password)
-	s.TLS = cmp.Or(s.TLS, url.TLS)
+	c.Username, c.Password = cmp.Or(c.Username, url.Username), cmp.Or(c.Password, url.Password)
+	c.TLS = cmp.Or(c.TLS, url.TLS)
 }
