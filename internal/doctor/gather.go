@@ -158,6 +158,9 @@ func entry(list string, i int) string {
 	return fmt.Sprintf("%s[%d]", list, i)
 }
 
+// isListed reports whether a server's entry is one of the file's. A server that a command has added need not have one.
+func isListed(entry string) bool { return entry != "caches" && entry != "shards" }
+
 func (f *facts) keyspaceEntry(ks *keyspace.Keyspace) string {
 	i := slices.IndexFunc(f.cfg.Keyspaces, func(k config.Keyspace) bool { return k.Name == ks.Name })
 	return entry("keyspaces", i)

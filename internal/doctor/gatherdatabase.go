@@ -62,6 +62,7 @@ type endpoint struct {
 	key                  string // dsn or direct_dsn
 	host, database, role string
 	port                 uint16
+	hasPassword          bool // in the string, in PGPASSWORD or in a password file
 }
 
 func endpointOf(key, dsn string) endpoint {
@@ -69,7 +70,9 @@ func endpointOf(key, dsn string) endpoint {
 	if err != nil {
 		return endpoint{key: key}
 	}
-	return endpoint{key: key, host: c.Host, port: c.Port, database: c.Database, role: c.User}
+	return endpoint{
+		key: key, host: c.Host, port: c.Port, database: c.Database, role: c.User, hasPassword: c.Password != "",
+	}
 }
 
 // served is what a database says of a keyspace.

@@ -86,8 +86,11 @@ func (f *facts) describeServers() []Server {
 	servers := []Server{}
 	for i := range f.caches {
 		if c := &f.caches[i]; c.err == nil && c.facts.RunID != "" {
-			servers = append(servers, Server{c.Name,
-				fmt.Sprintf("%s at %s, %s", c.product, c.Addr, c.keys.describe(c.keys.all))})
+			what := fmt.Sprintf("%s at %s, %s in database 0", c.product, c.Addr, c.keys.describe(c.keys.all))
+			if len(c.others) > 0 {
+				what += ", and keys in " + display.Count(len(c.others), "other database")
+			}
+			servers = append(servers, Server{c.Name, what})
 		}
 	}
 	for i := range f.databases {
@@ -253,6 +256,13 @@ func (f *facts) summary(r *Report) string {
 		return counts + ". Next: " + f.ask("status").Commands[0]
 	}
 	return counts + ". Next: ringside serve -c " + file
+}
+
+var notInVariable = regexp.MustCompile(`\W`)
+
+// variable proposes the name of an environment variable for a secret of a server, such as DSN_S1.
+func variable(key, server string) string {
+	return strings.ToUpper(key + "_" + notInVariable.ReplaceAllString(server, "_"))
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)

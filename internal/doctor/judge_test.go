@@ -87,6 +87,14 @@ func refer(to uint32, name, column string) []foreignKey {
 		Referred: []string{"id"}}}
 }
 
+func refusePassword(db *database) { db.err, db.failed = &pgconn.PgError{Code: codePassword}, db.at }
+
+// redisError is a reply of Redis, as go-redis knows one.
+type redisError string
+
+func (e redisError) Error() string { return string(e) }
+func (redisError) RedisError()     {}
+
 func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -140,6 +148,20 @@ func TestJudge(t *testing.T) {
 			onBoth(func(db *database) { db.Replication = false }), nil},
 		{"a refused attempt", func(f *facts) { f.databases[1].streamErr = &pgconn.PgError{Code: codePrivilege} },
 			[]string{"fault replication s2: alter role app replication;"}},
+		{"the cure of invalidation: off is complete", func(f *facts) {
+			f.cfg.Invalidation = "off"
+			onBoth(func(db *database) { db.Replication, db.WALLevel, db.SlotKeep = false, "replica", unlimited })(f)
+		}, []string{"warning invalidation s1,s2: alter role app replication; " + limitSlots + " " + reload +
+			" alter system set wal_level = logical; invalidation: wal"}},
+		{"a wrong password is corrected in the file", func(f *facts) { refusePassword(&f.databases[0]) },
+			[]string{`fault credentials s1: dsn: "env:DSN_S1"`}},
+		{"a shard that the file lacks is listed", func(f *facts) {
+			f.databases[1].entry = entry("shards", -1)
+			refusePassword(&f.databases[1])
+		}, []string{`fault credentials s2: - { name: "s2", dsn: "env:DSN_S2" }`}},
+		{"a cache server that the file lacks is listed", func(f *facts) {
+			f.caches[1].entry, f.caches[1].err = entry("caches", -1), redisError("NOAUTH Authentication required.")
+		}, []string{`fault credentials c2: - { name: "c2", addr: "r2:6379", password: "env:PASSWORD_C2" }`}},
 		{"PostgreSQL 14", onBoth(func(db *database) { db.Version, db.WALLevel = 140000, "replica" }),
 			[]string{"fault version s1,s2: invalidation: off"}},
 		{"synchronous standbys", func(f *facts) {
@@ -196,6 +218,47 @@ func TestJudge(t *testing.T) {
 				t.Errorf("%v:\n%s", err, &text)
 			}
 		})
+	}
+}
+
+func TestTextSays(t *testing.T) {
+	for _, c := range []struct {
+		change func(*facts)
+		want   []string // in this order
+	}{
+		{func(f *facts) { f.caches[0].keys.all, f.caches[0].others = 750, []int{2} },
+			[]string{"750 keys in database 0, and keys in 1 other database"}},
+		{func(f *facts) { f.caches[0].maxMemory = 0 }, []string{"also your own keys that have a TTL", "volatile-lru"}},
+		{func(f *facts) { f.caches[0].facts.Evicts = "allkeys-lru" }, []string{"also your own keys that have a TTL"}},
+		{func(f *facts) {
+			db := &f.databases[1]
+			db.err, db.failed = errors.New("failed:\n\ta: server refused TLS connection\n\ta: timeout"), db.at
+		}, []string{"failed: a: timeout"}},
+		{func(f *facts) { f.cfg.Invalidation = "off" }, []string{"raise each keyspace's ttl", "invalidation: wal"}},
+		{func(f *facts) { refusePassword(&f.databases[0]) }, []string{"refuses the password", "shards[0], catalog"}},
+		{func(f *facts) {
+			f.databases[0].at.hasPassword = false
+			refusePassword(&f.databases[0])
+		}, []string{"neither the dsn nor PGPASSWORD has one"}},
+		{func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
+			[]string{"FAULT", "only if you can do without", "-- alter table public.t drop constraint fk;"}},
+		{func(f *facts) { f.databases[0].tables[2].Key = nil }, []string{
+			"ONLY IF YOU WANT TO SHARD", "Nothing is in the way of users (by id), items (by id).",
+			"notes", "no primary key", "-- alter table public.notes add primary key",
+		}},
+	} {
+		f := wellFacts(t)
+		c.change(f)
+		var text strings.Builder
+		if err := f.judge().WriteText(&text); err != nil {
+			t.Fatal(err)
+		}
+		rest, found := strings.Join(strings.Fields(text.String()), " "), false
+		for _, phrase := range c.want {
+			if _, rest, found = strings.Cut(rest, phrase); !found {
+				t.Errorf("%q is missing or misplaced in:\n%s", phrase, &text)
+			}
+		}
 	}
 }
 

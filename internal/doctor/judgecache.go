@@ -66,6 +66,11 @@ func (c *cacheServer) judgeServer(all *findings, earlier []*cacheServer) bool {
 	twin := slices.IndexFunc(earlier, func(o *cacheServer) bool { return o.facts.RunID == c.facts.RunID })
 	lacksRights := c.judgeRights(all)
 	switch {
+	case redis.IsAuthError(c.err) && !isListed(c.entry):
+		all.add(Fault, "credentials", c.Name, "the cluster has this cache server, and the file lacks its password").
+			file(c.entry, fmt.Sprintf(`- { name: %q, addr: %q, password: "env:%s" }`, c.Name, c.Addr,
+				variable("password", c.Name))).
+			remark("with the password in that variable, and its username if it has one")
 	case redis.IsAuthError(c.err):
 		all.add(Fault, "credentials", c.Name, "Redis refuses the credentials", display.OneLine(c.err.Error())).
 			file(c.entry, `password: "env:CACHE_PASSWORD"`).remark("with the right password in that variable")
@@ -164,8 +169,9 @@ func (f *facts) judgeMarker(all *findings, c *cacheServer) bool {
 			file(c.entry, otherServer).remark("naming a server of its own")
 	case foreign:
 		all.add(Fault, "marker", c.Name,
-			"it has the marker of another cluster; name another server unless that cluster is gone").
-			cure(f.ask("cache", "claim", c.Name))
+			"it has the marker of another cluster, such as an earlier serve --redis; name another server unless "+
+				"that cluster is gone").
+			cure(f.ask("cache", "claim", c.Name)).remark("it keeps the keys, and needs admin.token")
 	case c.marker.Server != "" && c.marker.Server != c.Name:
 		all.add(Fault, "marker", c.Name, "the cluster knows the server at this address as "+c.marker.Server).
 			file(c.entry, otherServer).remark("naming the right server")
@@ -246,21 +252,20 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 				"since the last snapshot, as with Redis alone").
 			shell(redisAdmin, c.cli("config", "set", "appendonly", "yes")).remark(inRedisConf)
 	}
+	const price = "; volatile-lru evicts cached rows, but also your own keys that have a TTL, such as sessions and locks"
 	rows := len(f.cfg.Keyspaces) > 0
 	volatile := []string{"config", "set", "maxmemory-policy", "volatile-lru"}
 	switch {
 	case c.facts.Evicts != "" && (kept || len(c.others) > 0):
 		all.add(Warning, "eviction", c.Name, "with "+c.facts.Evicts+", a full Redis evicts also the keys that "+
-			"ringside keeps").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
+			"ringside keeps"+price).shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory > 0 && c.policy == "noeviction" && c.refusal == "":
 		all.add(Warning, "eviction", c.Name,
-			"cached rows can fill maxmemory, and noeviction then refuses all writes; volatile-lru evicts only keys "+
-				"that have a TTL").shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
+			"cached rows can fill maxmemory, and noeviction then refuses all writes"+price).
+			shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory == 0:
 		half := max(c.systemMemory/2, 2*c.usedMemory)
-		all.add(Note, "eviction", c.Name,
-			"there is no maxmemory, so only their ttl bounds the cached rows; volatile-lru evicts only keys that "+
-				"have a TTL").
+		all.add(Note, "eviction", c.Name, "there is no maxmemory, so only their ttl bounds the cached rows"+price).
 			shell(redisAdmin, c.cli(append(volatile, "maxmemory", fmt.Sprintf("%dmb", half>>20))...)).
 			remark(inRedisConf)
 	}

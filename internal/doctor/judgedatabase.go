@@ -15,14 +15,19 @@ import (
 
 	"ringside/internal/display"
 	"ringside/internal/pgpool"
+	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/config"
 )
 
 const (
 	thenRestart = "then restart PostgreSQL"
 	reload      = "select pg_reload_conf();"
+	limitSlots  = "alter system set max_slot_wal_keep_size = '10GB';"
+	// unlimited is the max_slot_wal_keep_size with which a slot can fill the disk.
+	unlimited = "-1"
 	// followedFrom is the first server_version_num whose WAL is followed.
 	followedFrom = 150000
 
@@ -88,14 +93,13 @@ func (f *facts) isForeign(db *database) bool {
 }
 
 func (db *database) judgeConnecting(all *findings) {
-	at, why := db.failed, display.OneLine(db.err.Error())
+	at, why := db.failed, shard.Cause(db.err)
 	if pg, ok := errors.AsType[*pgconn.PgError](db.err); ok {
 		why = pg.Message
 	}
 	switch c := code(db.err); {
 	case c == codePassword:
-		all.add(Fault, "credentials", db.name, "PostgreSQL refuses the password of the "+at.key, why).
-			sql(superuser, `\password `+quote(at.role)).remark("in psql, unless you correct the file")
+		db.judgePassword(all, why)
 	case c == codeAuthorization && strings.Contains(why, "does not exist"):
 		all.add(Fault, "credentials", db.name, "the role does not exist", quote(at.role)).
 			sql(superuser, "create role "+quote(at.role)+" login;").remark("in any database, then set its password")
@@ -121,6 +125,33 @@ func (db *database) judgeConnecting(all *findings) {
 		all.add(Fault, "unreachable", db.name, "PostgreSQL does not answer; start it, or correct the "+at.key, why).
 			shell("", "pg_isready "+at.flags()).remark("until it answers")
 	}
+}
+
+// judgePassword cures the file and never the role, whose password other sidecars and programs may be using.
+func (db *database) judgePassword(all *findings, why string) {
+	const remark = "with the whole connection string, password included, in that variable"
+	at := db.failed
+	line := func(key string) string { return fmt.Sprintf(`%s: "env:%s"`, key, variable(key, db.name)) }
+	if !isListed(db.entry) {
+		keys := line("dsn")
+		if db.directDSN != db.dsn {
+			keys += ", " + line("direct_dsn")
+		}
+		all.add(Fault, "credentials", db.name, "the cluster has this shard, and the file lacks its password",
+			config.Redact(db.dsn)).
+			file(db.entry, fmt.Sprintf("- { name: %q, %s }", db.name, keys)).remark(remark)
+		return
+	}
+	what := "PostgreSQL refuses the password of the " + at.key
+	if !at.hasPassword {
+		what = "PostgreSQL wants a password, and neither the " + at.key + " nor PGPASSWORD has one"
+	}
+	entries := []string{db.entry}
+	if db.shard && db.catalog && at.key == "dsn" {
+		entries = append(entries, "catalog")
+	}
+	all.add(Fault, "credentials", db.name, what, why).
+		cure(Cure{Language: File, On: entries, Commands: []string{line(at.key)}, Remark: remark})
 }
 
 func (f *facts) judgeSchema(all *findings, db *database) {
@@ -173,7 +204,7 @@ func (db *database) judgeHost(all *findings, earlier []*database) {
 	for i, err := range db.replicas {
 		if err != nil {
 			all.add(Warning, "replicas", db.name, "replicas cannot be used, so the primary loads all rows",
-				fmt.Sprintf("replicas[%d]: %s", i, display.OneLine(err.Error()))).
+				fmt.Sprintf("replicas[%d]: %s", i, shard.Cause(err))).
 				file(db.entry, "replicas: []").remark("unless you bring them back as standbys")
 		}
 	}
@@ -262,10 +293,13 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 		if !db.Replication {
 			x.sql(superuser, replicate)
 		}
+		if db.SlotKeep == unlimited {
+			x.sql(superuser, limitSlots, reload).remark("or ringside's slot can fill the disk while no sidecar runs")
+		}
 		if db.WALLevel != "logical" {
 			x.sql(superuser, logical).remark(thenRestart)
 		}
-		x.file("", "invalidation: wal")
+		x.file("", "invalidation: wal").remark("then raise each keyspace's ttl that is short for this reason")
 		return
 	}
 	if db.WALLevel != "logical" {
@@ -279,7 +313,7 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 		all.add(Fault, "replication", db.name, "the role lacks REPLICATION"+unfollowed+accept).sql(superuser, replicate)
 	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && code(db.streamErr) != codeTooMany:
 		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed,
-			display.OneLine(db.streamErr.Error())).
+			shard.Cause(db.streamErr)).
 			file("", "invalidation: off").remark("unless you can cure that")
 	}
 	f.judgeSlots(all, db, usable)
@@ -308,13 +342,13 @@ func (f *facts) judgeSlots(all *findings, db *database, usable []*database) {
 		if strings.HasPrefix(s.Name, "ringside_") && s.Here && !s.Active && s != f.ownSlot(db) && f.known() &&
 			db.holds == "" {
 			all.add(Warning, "slots", db.name, "slots of a former cluster retain WAL", s.Name).
-				sql(superuser, "select pg_drop_replication_slot('"+s.Name+"');")
+				sql(superuser, "select pg_drop_replication_slot('"+s.Name+"');").destructive()
 		}
 	}
-	if db.SlotKeep == "-1" {
+	if db.SlotKeep == unlimited {
 		all.add(Warning, "max_slot_wal_keep_size", db.name,
 			"max_slot_wal_keep_size is unlimited, so ringside's slot can fill the disk while no sidecar runs").
-			sql(superuser, "alter system set max_slot_wal_keep_size = '10GB';", reload)
+			sql(superuser, limitSlots, reload)
 	}
 	if cdc.MayBeSynchronous(db.Synchronous) {
 		all.add(Warning, "synchronous_standby_names", db.name,

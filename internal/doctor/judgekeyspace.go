@@ -61,7 +61,7 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 	}
 	if len(t.Rules) > 0 {
 		all.add(Fault, "rules", db.name, "PostgreSQL refuses ringside's writes on tables with rules", t.Name).
-			sql(tableOwner, t.Rules...).remark("after replacing them by triggers")
+			sql(tableOwner, t.Rules...).remark("after replacing them by triggers").destructive()
 	}
 	if followed.Unfit != "" && db.Version >= followedFrom {
 		f.judgeUnfollowed(all, db, ks, t)

@@ -170,6 +170,11 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 	sql := func(role string, statements ...string) Cure {
 		return Cure{Language: SQL, As: role, On: []string{db.name}, Commands: statements}
 	}
+	destructive := func(statements ...string) Cure {
+		cure := sql(tableOwner, statements...)
+		cure.Destructive = true
+		return cure
+	}
 	ask := func(remark string, words ...string) Cure {
 		cure := f.ask(words...)
 		cure.Remark = remark
@@ -187,7 +192,7 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 			sql(tableOwner, fmt.Sprintf("alter table %s alter %s set not null;", c.Full, by.Quoted)))
 	}
 	if len(c.Inherits) > 0 {
-		add(inheritance, "", sql(tableOwner, c.Inherits...))
+		add(inheritance, "", destructive(c.Inherits...))
 	}
 	if len(c.Others) > 0 && !c.Guarded && !c.told {
 		add(notOwned, "", sql(superuser, db.takeOver(c.table)...))
@@ -207,7 +212,7 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 			joined = true
 			continue
 		}
-		drop := sql(tableOwner, fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name))
+		drop := destructive(fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name))
 		list = append(list, obstacle{foreignKeys, k.ToName, drop, c.asked || to.asked})
 	}
 	if joined && !db.mayMute && len(c.Triggers) == 0 {
@@ -228,8 +233,7 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 	for _, col := range c.Columns {
 		if col.OID && db.LargeObjects {
 			add(largeObjects, col.Quoted,
-				sql(tableOwner, fmt.Sprintf("alter table %s alter %s type bytea using lo_get(%[2]s);", c.Full,
-					col.Quoted)))
+				destructive(fmt.Sprintf("alter table %s alter %s type bytea using lo_get(%[2]s);", c.Full, col.Quoted)))
 		}
 	}
 	for _, u := range c.Uniques {

@@ -64,6 +64,8 @@ type Cure struct {
 	Commands []string `json:"commands"`
 	// Later says that the commands need a running sidecar.
 	Later bool `json:"later,omitempty"`
+	// Destructive says that the SQL drops or rewrites something that the user may need. The text has it as comments.
+	Destructive bool `json:"destructive,omitempty"`
 }
 
 // Install is something that ringside will put on servers.
@@ -140,6 +142,12 @@ func (f *Finding) remark(text string) *Finding {
 	return f
 }
 
+// destructive marks the last cure.
+func (f *Finding) destructive() *Finding {
+	f.Cures[len(f.Cures)-1].Destructive = true
+	return f
+}
+
 // merged returns one finding for all that have the same kind and words, at the gravest of their levels.
 func (all findings) merged() []Finding {
 	out := []Finding{}
@@ -166,7 +174,8 @@ func (all findings) merged() []Finding {
 // mergeCures gathers the commands of each place, and then the places that have the same commands.
 func mergeCures(cures []Cure) []Cure {
 	alike := func(a, b Cure) bool {
-		return a.Language == b.Language && a.As == b.As && a.Remark == b.Remark && a.Later == b.Later
+		return a.Language == b.Language && a.As == b.As && a.Remark == b.Remark && a.Later == b.Later &&
+			a.Destructive == b.Destructive
 	}
 	var byPlace, out []Cure
 	for _, c := range cures {

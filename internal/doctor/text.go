@@ -44,32 +44,12 @@ func (r *Report) WriteText(w io.Writer) error {
 	for _, in := range r.Installs {
 		out.wrap("  ", "    ", abridge(in.Servers, shownItems)+": "+in.What)
 	}
-	if err := out.tables(r.Tables); err != nil {
+	if err := out.sharding(r.Tables, sharding); err != nil {
 		return err
-	}
-	if len(sharding) > 0 {
-		out.WriteString("\nThese notes matter only for a table that you shard. Caching needs none of their cures.\n")
-	}
-	for _, f := range sharding {
-		out.WriteByte('\n')
-		out.finding(abridged(f))
 	}
 	fmt.Fprintf(&out, "\n%s\n", r.Summary)
 	_, err := out.WriteTo(w)
 	return err
-}
-
-// abridged returns a note on sharding without its tables, which the list of tables shows, and with one command.
-func abridged(f Finding) Finding {
-	f.Items, f.Cures = nil, slices.Clone(f.Cures)
-	for i := range f.Cures {
-		if c := &f.Cures[i]; len(c.Commands) > 1 {
-			c.Remark = strings.TrimPrefix(fmt.Sprintf("%s, one of %d that --json lists", c.Remark, len(c.Commands)),
-				", ")
-			c.Commands = c.Commands[:1]
-		}
-	}
-	return f
 }
 
 // page collects the text. Names come from the servers, so it quotes what would disturb a terminal.
@@ -112,9 +92,17 @@ func (p *page) finding(f Finding) {
 	p.wrap(level+indent[len(level):], indent, text)
 	for _, c := range f.Cures {
 		p.wrap(indent, indent, c.heading())
-		for _, command := range c.Commands { // never wrapped, so that it can be pasted
-			p.WriteString(indent + "    " + display.Printable(command) + "\n")
-		}
+		p.commands(indent+"    ", c.Commands, c.Destructive)
+	}
+}
+
+// commands never wraps, so that they can be pasted. As comments of SQL, they do not run when they are.
+func (p *page) commands(prefix string, commands []string, asComments bool) {
+	if asComments {
+		prefix += "-- "
+	}
+	for _, command := range commands {
+		p.WriteString(prefix + display.Printable(command) + "\n")
 	}
 }
 
@@ -135,30 +123,52 @@ func (c Cure) heading() string {
 	if c.Remark != "" {
 		text += " (" + c.Remark + ")"
 	}
+	if c.Destructive {
+		text += ", only if you can do without what it removes"
+	}
 	return text + ":"
 }
 
-func (p *page) tables(tables []Table) error {
+// sharding prints what would keep each table from being sharded, and then one cure of each cause. None of it is due,
+// so all SQL is commented out.
+func (p *page) sharding(tables []Table, notes []Finding) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	list := display.NewTable("TABLE", "SHARD BY", "IN THE WAY OF SHARDING")
-	for _, t := range tables[:min(len(tables), shownTables)] {
-		var parts []string
-		for _, o := range t.Obstacles {
-			parts = append(parts, o.describe())
+	p.WriteString("\nONLY IF YOU WANT TO SHARD A TABLE. Caching needs none of this, so the SQL is commented out.\n")
+	var free []string
+	list, hindered := display.NewTable("TABLE", "SHARD BY", "IN THE WAY OF SHARDING"), 0
+	for _, t := range tables {
+		if len(t.Obstacles) == 0 {
+			free = append(free, fmt.Sprintf("%s (by %s)", t.Name, t.By))
+		} else if hindered++; hindered <= shownTables {
+			var parts []string
+			for _, o := range t.Obstacles {
+				parts = append(parts, o.describe())
+			}
+			list.Add(t.Name, t.By, strings.Join(parts, "; "))
 		}
-		if len(parts) == 0 {
-			parts = []string{"nothing"}
-		}
-		list.Add(t.Name, t.By, strings.Join(parts, "; "))
+	}
+	if len(free) > 0 {
+		p.wrap("", "  ", "Nothing is in the way of "+abridge(free, shownItems)+".")
+	}
+	if hindered == 0 {
+		return nil
 	}
 	p.WriteByte('\n')
 	if err := display.WriteTables(p, list); err != nil {
 		return err
 	}
-	if more := len(tables) - shownTables; more > 0 {
+	if more := hindered - shownTables; more > 0 {
 		fmt.Fprintf(p, "and %d more, which --json lists\n", more)
+	}
+	if len(notes) > 0 {
+		p.WriteString("\nWhy, with one example of each cure (--json has all):\n")
+	}
+	for _, f := range notes {
+		c := f.Cures[0] // each obstacle has one
+		p.wrap("- ", "  ", f.What+". "+c.heading())
+		p.commands("      ", c.Commands[:1], c.Language == SQL)
 	}
 	return nil
 }
