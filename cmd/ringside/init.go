@@ -42,7 +42,7 @@ func (c *initCmd) Run(ctx context.Context, env *environment) error {
 	for _, warning := range p.Warnings {
 		fmt.Fprintf(env.stderr, "ringside: warning: %s\n", warning)
 	}
-	fmt.Fprintf(env.stderr, "%s\nSave the output as ringside.yaml. Then:\n", p.Summary)
+	fmt.Fprintf(env.stderr, "%s\nSave the output as %s. Then:\n", p.Summary, p.File)
 	for _, step := range p.Steps {
 		switch {
 		case step.Command == "":

@@ -181,7 +181,7 @@ func TestInitForADatabase(t *testing.T) {
 		queryText(t, db.SuperuserDSN, "grant "+db.Owner+" to "+db.Other)
 		_, path, got := proposed(t, nil, "--redis", existing, "--postgres", db.OtherDSN)
 		cure := `alter role "` + db.Other + `" replication`
-		wantSaid(t, got.stdout, cure, "invalidation: off", `- { name: tag, pattern: "tag:{name}"`)
+		wantSaid(t, got.stdout, cure, "invalidation: off", "raise each ttl", `- { name: tag, pattern: "tag:{name}"`)
 		wantSaid(t, got.stderr, cure)
 		wantAccepted(t, nil, path)
 
@@ -210,7 +210,8 @@ func TestInitForADatabase(t *testing.T) {
 		"optional: key column id: it is part of the key and must be NOT NULL", "order items: the names of a table",
 		"private: the role of the dsn may not select", "has no replica identity", "is unlogged", "row security may hide rows",
 		`only the table's owner can publish it: grant "postgres" to`, "plain_keys: keep")
-	wantSaid(t, got.stderr, "keyspace customer is commented out", "keeps its database number", "ringside doctor -c")
+	wantSaid(t, got.stderr, "keyspace customer is commented out", "keeps its database number", "ringside doctor -c",
+		"4 keys (3 in database 0)", "Save the output as ringside.yaml")
 	if unlisted := regexp.MustCompile(`event_rest|films|of_extension`).FindString(got.stdout); unlisted != "" {
 		t.Errorf("%s is listed:\n%s", unlisted, got.stdout)
 	}
@@ -293,6 +294,7 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 		t.Errorf("without PostgreSQL: %v", got)
 	}
 
+	proposed(t, map[string]string{"REDIS_URL": right}, "--redis", "env:REDIS_URL")
 	s, path, got := proposed(t, nil, "--redis", right)
 	wantSaid(t, got.stderr, "export RINGSIDE_CACHE_PASSWORD=")
 	s.env = map[string]string{"RINGSIDE_CACHE_PASSWORD": "zq7right"}

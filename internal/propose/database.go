@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,11 +20,14 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
 )
 
 const (
-	// shardName is the name of the only shard.
-	shardName = "s1"
+	// firstShard is the name of the only shard of a new cluster.
+	firstShard = "s1"
+	// codePassword is the SQLSTATE of a wrong password, and of none.
+	codePassword = "28P01"
 	// maxTables is how many tables are examined. A sidecar compares each pair of its patterns, and checks each table at
 	// its start.
 	maxTables = 200
@@ -37,11 +40,24 @@ type database struct {
 	dsn    string
 	scalar string // stands for dsn in the text, and has no password
 
-	sessions   int    // the shard's max_connections; 0 before the survey
-	cluster    string // the id of the cluster whose catalog it holds, if any
+	sessions   int                // the shard's max_connections; 0 before the survey
+	cluster    *topology.Topology // of the catalog that it holds; nil: none
+	wal        walSettings
 	unfollowed string // why changes of other programs cannot be followed, and the cure; empty: they can
 	tables     []table
 	unexamined int // how many more tables it has
+}
+
+// shardName returns the name under which the file lists the database: the one that its cluster has for it, if any.
+func (db *database) shardName() string {
+	if db.cluster != nil {
+		for _, sh := range db.cluster.Shards {
+			if sh.DSN == config.DSN(db.dsn).Bare() {
+				return sh.Name
+			}
+		}
+	}
+	return firstShard
 }
 
 // parseDatabase reads the value of --postgres.
@@ -102,17 +118,21 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 		return err
 	}
 	nameTables(db.tables)
+	noteSharded(db.tables, db.cluster)
 	if err := findKeys(ctx, conn, db.tables); err != nil {
 		return err
 	}
 	keyspaces := compileAll(db.tables)
-	reviews, err := origin.ReviewTables(ctx, conn, shardName, keyspaces)
+	reviews, err := origin.ReviewTables(ctx, conn, db.shardName(), keyspaces)
 	if err != nil {
 		return err
 	}
 	outlook, err := cdc.Foresee(ctx, conn, dsn, keyspaces)
 	if err != nil {
 		return err
+	}
+	if outlook.Hindrance != "" { // which is only the first
+		outlook.Advice = cmp.Or(db.wal.cure(conn.Config().User), outlook.Advice)
 	}
 	db.unfollowed = applyVerdicts(db.tables, keyspaces, reviews, outlook)
 	use, err := d.scanPrefixes(ctx, dep, prefixesOf(db.tables))
@@ -132,33 +152,47 @@ func explainConnect(dsn string, err error) error {
 	switch {
 	case errors.Is(err, pgconn.ErrReadOnlyConnection):
 		err, cure = errors.New("it is read-only, as a standby is"), "give the DSN of the primary"
+	case refusal != nil && refusal.Code == codePassword && !hasLoginPassword(dsn):
+		err = errors.New("it wants a password, and none was given")
+		cure = "set PGPASSWORD, or write it into --postgres as in postgres://USER:PASSWORD@HOST/DATABASE"
 	case refusal != nil:
 		err = errors.New(refusal.Message)
 	case network != nil:
 		err, cure = network.Err, "start it, or "+cure
 	default:
-		err = errors.New(strings.Join(strings.Fields(err.Error()), " "))
+		err = errors.New(shard.Cause(err))
 	}
 	return fmt.Errorf("PostgreSQL at %s cannot be used (%w): %s", config.Redact(dsn), err, cure)
+}
+
+// hasLoginPassword reports whether the driver finds a password: in the DSN, in PGPASSWORD or in a password file.
+func hasLoginPassword(dsn string) bool {
+	c, err := pgconn.ParseConfig(dsn)
+	return err == nil && c.Password != ""
 }
 
 const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int,
 	least(pg_catalog.current_setting('max_connections')::int, nullif(r.rolconnlimit, -1), nullif(b.datconnlimit, -1)),
 	coalesce(pg_catalog.has_schema_privilege(n.oid, 'create'), pg_catalog.has_database_privilege(b.oid, 'create')),
 	case when n.oid is null then pg_catalog.format('grant create on database %I to %I', b.datname, r.rolname)
-		else pg_catalog.format('grant %I to %I', pg_catalog.pg_get_userbyid(n.nspowner), r.rolname) end
+		else pg_catalog.format('grant %I to %I', pg_catalog.pg_get_userbyid(n.nspowner), r.rolname) end,
+	r.rolreplication or r.rolsuper, pg_catalog.current_setting('wal_level') = 'logical',
+	pg_catalog.current_setting('max_slot_wal_keep_size', true) is distinct from '-1'
 from pg_catalog.pg_roles r, pg_catalog.pg_database b left join pg_catalog.pg_namespace n on n.nspname = 'ringside'
 where r.rolname = current_user and b.datname = pg_catalog.current_database()`
 
 // readSettings finds out whether the database can be a shard at all, and how many sessions it can spare.
 func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
-	var version, limit int
+	var limit int
 	var mayInstall bool
 	var grant string
-	if err := conn.QueryRow(ctx, settingsSQL).Scan(&version, &limit, &mayInstall, &grant); err != nil {
+	w := &d.database.wal
+	err := conn.QueryRow(ctx, settingsSQL).
+		Scan(&w.version, &limit, &mayInstall, &grant, &w.replication, &w.logical, &w.slotsLimited)
+	if err != nil {
 		return err
 	}
-	if err := origin.CheckVersion(shardName, version); err != nil {
+	if err := origin.CheckVersion(firstShard, w.version); err != nil {
 		return err
 	}
 	d.database.sessions = min(max(limit/4, 2), 16) // the application needs its own
@@ -167,12 +201,7 @@ func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
 			"Before the first start, let the database's owner run: %s", grant)
 		return nil
 	}
-	t, err := deployment.ReadCatalog(ctx, conn)
-	if t != nil {
-		d.database.cluster = t.ID()
-		d.warnf("the database holds the catalog of a ringside cluster already. A sidecar with this file joins it, and " +
-			"uses its servers and its records of tables: prefer the file that its sidecars have")
-	}
+	d.database.cluster, err = deployment.ReadCatalog(ctx, conn)
 	return err
 }
 
@@ -228,6 +257,7 @@ func findKeys(ctx context.Context, conn *pgx.Conn, tables []table) error {
 		}
 		if t.unfit = reason; reason == "" {
 			t.chooseKey(keys)
+			t.followSharding(keys)
 		}
 	}
 	return nil
@@ -238,7 +268,7 @@ func (d *draft) warnOfTables(use prefixUse) {
 	db := d.database
 	if db.unfollowed != "" {
 		d.warnf("changes that other programs make cannot be followed, so a cached row may be as old as its ttl (%s): %s. "+
-			"Then remove `invalidation: off`", shortTTL, db.unfollowed)
+			"Then remove `invalidation: off`, and raise each ttl", shortTTL, db.unfollowed)
 	}
 	for _, t := range db.tables {
 		if t.collision != "" {

@@ -26,9 +26,10 @@ type Sources struct {
 // Proposal is the outcome of Init.
 type Proposal struct {
 	Text     []byte   // the configuration file
+	File     string   // a name for it
 	Summary  string   // what was found
 	Warnings []string // Text has them too
-	Steps    []Step   // from saving Text as ringside.yaml to a first read
+	Steps    []Step   // from saving Text as File to a first read
 }
 
 // Step is something for the user to do.
@@ -62,6 +63,7 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	}
 	d.placeKeys()
 	d.keep = d.whole || d.hasKeys()
+	d.warnOfCluster()
 	d.warnOfDatabases()
 	d.warnOfServers()
 	if _, err := d.load(); err != nil {
@@ -71,7 +73,9 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	for i, warning := range d.warnings {
 		warnings[i] = printable(warning)
 	}
-	return &Proposal{Text: d.render(), Summary: d.summary(), Warnings: warnings, Steps: d.steps()}, nil
+	return &Proposal{
+		Text: d.render(), File: d.fileName(), Summary: d.summary(), Warnings: warnings, Steps: d.steps(),
+	}, nil
 }
 
 // parseSources fills the draft with all that needs no server.
@@ -166,11 +170,14 @@ func (d *draft) warnOfServers() {
 }
 
 func (d *draft) summary() string {
-	var keys int64
+	var keys, first int64
 	for _, s := range d.servers {
-		keys += s.keyCount()
+		keys, first = keys+s.keyCount(), first+s.keys[0]
 	}
 	text := fmt.Sprintf("Found %s with %s", count(len(d.servers), "Redis server"), count(keys, "key"))
+	if first < keys {
+		text += fmt.Sprintf(" (%d in database 0)", first)
+	}
 	if db := d.database; db != nil {
 		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
 		text += fmt.Sprintf(", and %s, %d of them with a keyspace",
@@ -198,7 +205,7 @@ func (d *draft) steps() []Step {
 	if d.database != nil && slices.ContainsFunc(d.database.tables, table.enabled) {
 		add("", "Read the keyspaces in the file: SET of such a key writes a row, and DEL deletes it.")
 	}
-	add("ringside doctor -c ringside.yaml", "what will be installed, and what is missing")
+	add("ringside doctor -c "+d.fileName(), "what will be installed, and what is missing")
 	if d.pool != nil {
 		add("", "Stop the application's traffic, then twemproxy.")
 	} else if adopt {
@@ -207,7 +214,7 @@ func (d *draft) steps() []Step {
 	if n := d.spreadDatabase(); n != 0 {
 		add("", fmt.Sprintf("Run SWAPDB 0 %d on each Redis server.", n))
 	}
-	add("ringside serve -c ringside.yaml", "keeps running")
+	add("ringside serve -c "+d.fileName(), "keeps running")
 	for _, s := range d.servers {
 		if d.isForeign(s) {
 			add("ringside cache claim "+s.Name+admin, "keeps its keys")

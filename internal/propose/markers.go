@@ -31,8 +31,11 @@ func (d *draft) placeKeys() {
 // joinedCluster returns the id of the existing cluster that a sidecar with this draft would join, or "". Without a
 // catalog, the sidecar takes it from the first server by name that a cluster with its gossip label has marked.
 func (d *draft) joinedCluster() string {
+	if t := d.cluster(); t != nil {
+		return t.ID()
+	}
 	if d.database != nil {
-		return d.database.cluster
+		return ""
 	}
 	byName := slices.SortedFunc(slices.Values(d.servers), func(a, b server) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range byName {

@@ -15,6 +15,7 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
 )
 
 // These tests ask no server. Those that do are in cmd/ringside.
@@ -224,6 +225,77 @@ func TestVerdicts(t *testing.T) {
 		if unfollowed != test.unfollowed || !slices.Equal([]bool{tables[0].enabled(), tables[1].enabled()}, test.enabled) {
 			t.Errorf("%+v: %q, %+v", test, unfollowed, tables)
 		}
+	}
+}
+
+func TestCureOfTheWALSettings(t *testing.T) {
+	const role, keep = `alter role "app" replication;`, "alter system set max_slot_wal_keep_size = '10GB';"
+	for w, want := range map[walSettings]string{
+		{version: 150000}: "`" + role + " " + keep +
+			" alter system set wal_level = logical;` and restart PostgreSQL",
+		{version: 150000, logical: true}:                     "`" + role + " " + keep + " select pg_reload_conf();`",
+		{version: 150000, logical: true, slotsLimited: true}: "`" + role + "`",
+		{version: 150000, logical: true, replication: true}:  "",
+		{version: 140000}: "",
+	} {
+		if got := strings.TrimPrefix(w.cure("app"), "let a superuser run "); got != want {
+			t.Errorf("%+v: %s, want %s", w, got, want)
+		}
+	}
+}
+
+func TestRefusedPassword(t *testing.T) {
+	t.Setenv("PGPASSWORD", "")
+	t.Setenv("PGPASSFILE", filepath.Join(t.TempDir(), "absent"))
+	for dsn, want := range map[string]string{
+		"postgres://app@127.0.0.1/app":     "none was given): set PGPASSWORD, or write it into --postgres",
+		"postgres://app:zq7@127.0.0.1/app": "(refused): correct --postgres",
+	} {
+		got := explainConnect(dsn, &pgconn.PgError{Code: codePassword, Message: "refused"}).Error()
+		if !strings.Contains(got, want) || strings.Contains(got, "zq7") {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+func TestAFurtherSidecar(t *testing.T) {
+	const dsn = "postgres://app@127.0.0.1/app"
+	d, _ := loaded(t, Options{Redis: []string{"127.0.0.1:1"}, Name: "second"}, Sources{Postgres: dsn}, nil)
+	if d.fileName() != "ringside.yaml" {
+		t.Errorf("the file of a new cluster is %s", d.fileName())
+	}
+	cluster, err := topology.FoundWith(topology.NewID(), []topology.Cache{
+		{Name: "c1", Addr: "127.0.0.1:1", Weight: 1, Gen: 1}, {Name: "c2", Addr: "127.0.0.1:2", Weight: 1, Gen: 1},
+	}, []topology.Shard{
+		{Name: "main", DSN: dsn, Weight: 1, MaxConnections: 8},
+		{Name: "s1", DSN: dsn + "2", Weight: 1, MaxConnections: 8},
+	}, nil, false)
+	if err == nil {
+		cluster, err = topology.SetTables(cluster,
+			topology.Table{Name: "public.orders", Visible: true, Kind: topology.ShardedTable, Column: "tenant"},
+			topology.Table{Name: "public.log", Visible: true, Kind: topology.ShardedTable, Column: "day"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	db := d.database
+	db.cluster, db.tables = cluster, tablesOf("orders", "log", "notes")
+	noteSharded(db.tables, cluster)
+	for i := range db.tables {
+		db.tables[i].followSharding([][]keyspace.Field{{{Name: "id"}}, {{Name: "tenant"}, {Name: "n"}}})
+	}
+	d.warnOfCluster()
+	wantAll(t, d.warnings, "holds the catalog", "also has cache server c2 (127.0.0.1:2), shard s1 ("+dsn+"2). ")
+	cfg, err := d.load()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, d.render())
+	}
+	if k := cfg.Keyspaces; len(k) != 2 || !k[0].Sharded || k[0].ShardBy != "tenant" || k[1].Sharded ||
+		cfg.Shards[0].Name != "main" {
+		t.Errorf("the file is:\n%s", d.render())
+	}
+	if !slices.ContainsFunc(d.steps(), func(s Step) bool { return s.Command == "ringside serve -c second.yaml" }) {
+		t.Errorf("the steps are %v", d.steps())
 	}
 }
 

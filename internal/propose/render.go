@@ -189,16 +189,21 @@ func (l login) render(p *page, indent string) {
 }
 
 func (db *database) render(p *page) {
-	p.section("The database is the only shard, and holds the cluster's catalog. The first start creates the schema " +
-		"ringside in it: `ringside doctor` lists all that is installed, and `ringside uninstall` takes it out.")
+	if db.cluster != nil {
+		p.section("The database holds the catalog of the cluster that the sidecar joins.")
+	} else {
+		p.section("The database is the only shard, and holds the cluster's catalog. The first start creates the " +
+			"schema ringside in it: `ringside doctor` lists all that is installed, and `ringside uninstall` takes " +
+			"it out.")
+	}
 	p.linef("catalog:\n  dsn: %s", db.scalar)
-	p.linef("shards:\n  - name: %s\n    dsn: %s", shardName, db.scalar)
+	p.linef("shards:\n  - name: %s\n    dsn: %s", word(db.shardName()), db.scalar)
 	p.linef("    max_connections: %d  # for all sidecars together", cmp.Or(db.sessions, 1))
 	ttl := longTTL
 	if db.unfollowed != "" {
 		ttl = shortTTL
 		p.section("Changes that other programs make are not followed (see the warning above), which is why each ttl is " +
-			"short. After the cure, remove this line.")
+			"short. After the cure, remove this line, and raise each ttl to " + longTTL + " or so.")
 		p.linef("invalidation: off")
 	}
 	db.renderKeyspaces(p, ttl)
@@ -216,8 +221,12 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 		p.linef("# keyspaces:")
 	}
 	entry := func(t table) string {
-		return fmt.Sprintf("- { name: %s, pattern: %s, table: %s, sharded: false, ttl: %s }",
-			word(t.name), quote(t.pattern()), word(t.table), ttl)
+		placement := "sharded: false"
+		if t.shardBy != "" {
+			placement = "shard_by: " + word(t.shardBy)
+		}
+		return fmt.Sprintf("- { name: %s, pattern: %s, table: %s, %s, ttl: %s }",
+			word(t.name), quote(t.pattern()), word(t.table), placement, ttl)
 	}
 	for _, t := range db.tables {
 		if t.enabled() && t.readOnly {

@@ -26,6 +26,7 @@ const (
 // table is a table of the user's, and the keyspace that is proposed for it.
 type table struct {
 	table    string // as a keyspace names it
+	shardBy  string // the column by which an existing cluster has sharded it; empty: it is whole
 	readOnly bool   // the role may not insert, update or delete
 
 	name   string // of the keyspace
