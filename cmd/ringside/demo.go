@@ -119,7 +119,8 @@ func spareIsFree(c *localcluster.Cluster, o localcluster.Options) bool {
 	return err != nil || t == nil || t.CacheIndex(c.Spares[0].Name) < 0
 }
 
-// goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has servers by number and address.
+// goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has
+// servers by number and address.
 func (c *demoCmd) goesOn() error {
 	kept := c.kept()
 	if len(kept.Caches) == 0 {

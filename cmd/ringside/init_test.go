@@ -27,7 +27,8 @@ import (
 	"ringside/sidecar/config"
 )
 
-// proposed runs init with free ports, and saves its output. It returns the sidecar that the file describes, not started.
+// proposed runs init with free ports, and saves its output. It returns the sidecar that the file describes, not
+// started.
 func proposed(t *testing.T, env map[string]string, args ...string) (s *served, path string, got result) {
 	t.Helper()
 	s = &served{admin: freeAddr(t), redis: freeAddr(t), env: env}

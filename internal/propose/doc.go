@@ -4,6 +4,6 @@
 // Both fill a draft, render it as YAML and load that with package config, so the sidecar accepts what is proposed.
 // Whether a server or a table fits is decided by the sidecar's own checks, in the packages cache, origin and cdc.
 //
-// It writes nothing to a server: its PostgreSQL sessions are read-only, and it sends Redis no write command. No password
-// is part of the text, a warning or an error; the text refers to environment variables instead.
+// It writes nothing to a server: its PostgreSQL sessions are read-only, and it sends Redis no write command. No
+// password is part of the text, a warning or an error; the text refers to environment variables instead.
 package propose

@@ -96,7 +96,8 @@ func (d *draft) load() (*config.Config, error) {
 	return cfg, err
 }
 
-// fromEnvironment follows a flag's value of the form env:NAME, and returns that name. Other values stand for themselves.
+// fromEnvironment follows a flag's value of the form env:NAME, and returns that name. Other values stand for
+// themselves.
 func (d *draft) fromEnvironment(flag, text string) (value, name string, err error) {
 	name, ok := strings.CutPrefix(text, "env:")
 	if !ok {

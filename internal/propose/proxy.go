@@ -33,7 +33,8 @@ func Proxy(ctx context.Context, o Options, getenv func(string) string) (*config.
 	errs := d.surveyServers(ctx, dep)
 	if stored != nil && cmp.Or(errs...) == nil && !slices.ContainsFunc(d.servers, isMarked) &&
 		slices.Equal(addressesIn(stored), d.addresses()) {
-		// The servers were replaced or uninstalled. By the stored topology, the sidecar would refuse those that have keys.
+		// The servers were replaced or uninstalled. By the stored topology, the sidecar would refuse those that have
+		// keys.
 		if err := os.Remove(deployment.TopologyFile(dep.Config)); err != nil {
 			return nil, nil, err
 		}
@@ -82,8 +83,8 @@ func (d *draft) parseProxy() (err error) {
 var notInFileName = regexp.MustCompile(`[^\w.]`)
 
 // chooseDataDir returns a directory in parent, which has one for each cluster that was served at this address. It is
-// that of a cluster with one of the given servers if there is one, since `cache add` and `cache remove` may have changed
-// the cluster since its directory was named.
+// that of a cluster with one of the given servers if there is one, since `cache add` and `cache remove` may have
+// changed the cluster since its directory was named.
 func (d *draft) chooseDataDir(parent string) string {
 	chosen := ""
 	entries, _ := os.ReadDir(parent) // none before the first start
@@ -135,7 +136,8 @@ func (d *draft) resume(stored *topology.Topology, errs []error) error {
 	switch {
 	case slices.Equal(addressesIn(stored), d.addresses()):
 	case filepath.Base(d.DataDir) == d.digest() && d.sharesServer(stored):
-		// These flags have founded the cluster. A supervisor repeats them after `cache add`, and that start must succeed.
+		// These flags have founded the cluster. A supervisor repeats them after `cache add`, and that start must
+		// succeed.
 		d.warnf("the cluster's servers were changed since its first start, and are served as they are: write %s", flags)
 	default:
 		return fmt.Errorf("the topology in %s has other servers, which own its keys: start with %s and use `ringside "+

@@ -138,8 +138,8 @@ func prefixesOf(tables []table) []string {
 	return prefixes
 }
 
-// avoidKeys disables each keyspace whose prefix existing keys have, and gives it a pattern that none has. It goes by the
-// prefix rather than by the pattern: an application with "user:42:cart" today may write "user:42" tomorrow.
+// avoidKeys disables each keyspace whose prefix existing keys have, and gives it a pattern that none has. It goes by
+// the prefix rather than by the pattern: an application with "user:42:cart" today may write "user:42" tomorrow.
 func avoidKeys(tables []table, use prefixUse) {
 	for i := range tables {
 		t := &tables[i]

@@ -9,10 +9,10 @@ import (
 
 const codeCannotConnectNow = "57P03"
 
-// RefusesSessions opens one session on a shard and closes it. It returns why that failed if the server answers the polls
-// over its open sessions and lets no new one in, as when it waits for them to end before it shuts down, or when its
-// postmaster alone is frozen. Other failures give nil, since the poller reports those. patience is the least time that
-// each host gets.
+// RefusesSessions opens one session on a shard and closes it. It returns why that failed if the server answers the
+// polls over its open sessions and lets no new one in, as when it waits for them to end before it shuts down, or when
+// its postmaster alone is frozen. Other failures give nil, since the poller reports those. patience is the least time
+// that each host gets.
 func (f *Fleet) RefusesSessions(ctx context.Context, name string, patience time.Duration) error {
 	p, err := f.pool(name)
 	if err != nil {
