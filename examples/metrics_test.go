@@ -123,8 +123,12 @@ func checkExplained(t *testing.T, names map[string]bool) {
 			t.Errorf("%s is not explained in %s", name, metricsReference)
 		}
 	}
-	// There only while keys are handed over, and only for replicas (shard/origin looks for those).
-	occasional := []string{"ringside_handover_step", "ringside_shard_replica_up", "ringside_shard_replica_loads_total"}
+	// There only while keys are handed over, only for replicas (shard/origin looks for those), and only on the sidecar
+	// that balances (package sidecar looks for that).
+	occasional := []string{
+		"ringside_handover_step", "ringside_shard_replica_up", "ringside_shard_replica_loads_total",
+		"ringside_balancer_load_ratio",
+	}
 	for name := range explained {
 		if !names[name] && !slices.Contains(occasional, name) {
 			t.Errorf("%s explains %s, which no sidecar has", metricsReference, name)

@@ -1,11 +1,14 @@
 package sidecar
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -248,6 +251,16 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 	if c.await(t, "it is still balanced", balanced); status.LastMove.ID != last || last > 3 {
 		t.Errorf("move %d, and then %+v", last, status.LastMove)
 	}
+
+	c.await(t, "its metrics show the load", func(s *Sidecar) bool {
+		response, err := http.Get("http://" + s.admin.Addr() + "/metrics")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		text, err := io.ReadAll(response.Body)
+		return err == nil && bytes.Contains(text, []byte(`ringside_balancer_load_ratio{shard="s1"}`))
+	})
 
 	stopTraffic()
 	running.Wait()
