@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,8 +15,12 @@ func TestCommandsAndFlagsAreStillThere(t *testing.T) {
 	before, after := set{}, set{}
 	for _, command := range commandsOf(t, release) {
 		args := append(strings.Fields(command), "--help")
-		readHelp(before, command, release.mustRun(t, nil, args...))
-		readHelp(after, command, present.run(t, nil, args...).stdout)
+		required := readHelp(before, command, release.mustRun(t, nil, args...))
+		for _, flag := range readHelp(after, command, present.run(t, nil, args...).stdout) {
+			if !slices.Contains(required, flag) {
+				t.Errorf("%s requires%s, which the release does not", command, flag)
+			}
+		}
 	}
 	wantKept(t, before, after, "cache add: flag --wait-limit with a value")
 }
@@ -36,17 +41,16 @@ func commandsOf(t *testing.T, b *build) (commands []string) {
 	return commands
 }
 
-// readHelp adds what the help of a command offers. What the command requires is one item, since a further mandatory
-// argument or flag breaks a script too.
-func readHelp(offered set, command, help string) {
+// readHelp adds what the help of a command offers, and returns its mandatory flags. The number of its mandatory
+// arguments is one item. A further mandatory argument or flag breaks a script too.
+func readHelp(offered set, command, help string) (mandatoryFlags []string) {
 	usage, _, _ := strings.Cut(help, "\n")
 	usage, ok := strings.CutPrefix(usage+" ", "Usage: ringside "+command+" ")
 	if !ok || strings.HasPrefix(usage, "<command>") {
-		return
+		return nil
 	}
 	required, _, _ := strings.Cut(" "+usage, "[")
-	offered[fmt.Sprintf("%s: requires %d arguments and the flags %v", command,
-		len(argument.FindAllString(required, -1)), mandatory.FindAllString(required, -1))] = true
+	offered[fmt.Sprintf("%s: requires %d arguments", command, len(argument.FindAllString(required, -1)))] = true
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
 	for _, found := range flagLine.FindAllStringSubmatch(flags, -1) {
 		short, long, value := found[1], found[2], " without a value"
@@ -58,4 +62,5 @@ func readHelp(offered set, command, help string) {
 			offered[command+": flag "+short+" for "+long] = true
 		}
 	}
+	return mandatory.FindAllString(required, -1)
 }
