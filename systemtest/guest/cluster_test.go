@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -146,6 +147,23 @@ func (c *cluster) awaitFollowing() {
 	c.Helper()
 	for _, s := range c.sidecars {
 		c.eventually(s.following)
+	}
+}
+
+// awaitMembers waits until gossip has joined all sidecars. A sidecar is ready before that.
+func (c *cluster) awaitMembers() {
+	c.Helper()
+	type member struct{ Name, State string }
+	for _, s := range c.sidecars {
+		c.eventually(func() error {
+			members := decode[struct{ Members []member }](c, s.mustRun("nodes", "--json")).Members
+			for _, peer := range c.sidecars {
+				if !slices.Contains(members, member{peer.Name, "alive"}) {
+					return fmt.Errorf("%s does not see %s alive: %v", s.Name, peer.Name, members)
+				}
+			}
+			return nil
+		})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,22 +18,17 @@ type failure struct {
 	name        string
 	headline    string
 	cause, cure func()
-	frozen      *sidecar // that cannot be asked meanwhile
 }
 
-// failures starts a cluster whose shard is the catalog too, and returns the ways to break it.
+// failures starts a cluster whose shard is the catalog too, and returns failures that last until their cure.
 func failures(t testing.TB) (*cluster, []failure) {
-	c := prepare(t, plan{
+	c := start(t, plan{
 		schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, ownServer: true, viewTTL: "1s",
 	})
-	follower := c.sidecars[1]
-	follower.start() // alone, so that it gets the shard's lease
-	c.eventually(follower.following)
-	c.first().start()
 	c.awaitFollowing()
 
 	type server struct{ Addr string }
-	addr := decode[struct{ Caches []server }](c, follower.mustRun("ring", "--json")).Caches[0].Addr
+	addr := decode[struct{ Caches []server }](c, c.first().mustRun("ring", "--json")).Caches[0].Addr
 	cache := redis.NewClient(&redis.Options{Addr: addr})
 	c.Cleanup(func() { _ = cache.Close() }) // no reply is wanted any more
 	limitMemory := func(bytes string) {
@@ -40,11 +36,6 @@ func failures(t testing.TB) (*cluster, []failure) {
 	}
 	const down = "shard s1 is down"
 	return c, []failure{
-		{
-			name: "frozen-follower", headline: "sidecar a2 does not answer, so invalidation is degraded on shard s1",
-			cause: func() { c.must(follower.Signal(syscall.SIGSTOP)) },
-			cure:  func() { c.must(follower.Signal(syscall.SIGCONT)) }, frozen: follower,
-		},
 		{
 			name: "unfollowed-keyspace", headline: "invalidation is off for keyspace user on shard s1",
 			cause: func() { c.exec("alter table users replica identity nothing") },
@@ -68,6 +59,36 @@ func failures(t testing.TB) (*cluster, []failure) {
 			cause: func() { c.must(c.server.Kill()) }, cure: func() { c.must(c.server.Restart(c.Context())) },
 		},
 	}
+}
+
+// frozenFollower returns the failure of the sidecar that follows the shard now, and the other sidecar. The failure ends
+// by itself within seconds, when the other sidecar takes the lease.
+func (c *cluster) frozenFollower() (f failure, other *sidecar) {
+	c.Helper()
+	c.awaitMembers() // status can name only a sidecar that gossip knows
+	var follower *sidecar
+	c.eventually(func() error {
+		if follower, other = c.sidecars[0], c.sidecars[1]; other.hasLease() {
+			follower, other = other, follower
+		}
+		if !follower.hasLease() || other.hasLease() {
+			return errors.New("not exactly one sidecar follows the shard")
+		}
+		return other.following()
+	})
+	return failure{
+		name:     "frozen-follower",
+		headline: "sidecar " + follower.Name + " does not answer, so invalidation is degraded on shard s1",
+		cause:    func() { c.must(follower.Signal(syscall.SIGSTOP)) },
+		cure:     func() { c.must(follower.Signal(syscall.SIGCONT)) },
+	}, other
+}
+
+// hasLease reports whether the sidecar follows the changes of the only shard.
+func (s *sidecar) hasLease() bool {
+	s.c.Helper()
+	type shard struct{ State string }
+	return slices.Equal(decode[struct{ Shards []shard }](s.c, s.get("/invalidation")).Shards, []shard{{"active"}})
 }
 
 // says returns nil if status has this first line and the exit code that goes with it.
@@ -104,18 +125,27 @@ func TestStatusAndThePageNameEachFailureUntilItIsCured(t *testing.T) {
 	c, all := failures(t)
 	c.awaitAllSayWell()
 	c.eventually(func() error { return c.first().shows("good", "all is well") })
+	c.eventually(func() (err error) { // on a busy machine the failure may end before status has been asked
+		f, other := c.frozenFollower()
+		f.cause()
+		defer f.cure()
+		c.eventually(func() error {
+			if err = other.says(f.headline); other.hasLease() {
+				return nil
+			}
+			return err
+		})
+		return err
+	})
+	c.awaitAllSayWell()
+
 	markedDown := regexp.MustCompile(`\ns1 +active, down `)
 	for _, f := range all {
 		func() {
 			f.cause()
 			defer f.cure() // nothing may stay frozen
 			for _, s := range c.sidecars {
-				if s != f.frozen {
-					c.eventually(func() error { return s.says(f.headline) })
-				}
-			}
-			if f.frozen != nil {
-				return // the other sidecar soon follows in its place
+				c.eventually(func() error { return s.says(f.headline) })
 			}
 			c.eventually(func() error { return c.first().shows("bad", f.headline) })
 			if f.name != "killed-shard" {
@@ -144,7 +174,8 @@ func TestStatusAndThePageNameEachFailureUntilItIsCured(t *testing.T) {
 func BenchmarkStatus(b *testing.B) {
 	const namedWithin, answerWithin = 5 * time.Second, 1600 * time.Millisecond
 	c, all := failures(b)
-	for _, f := range all {
+	frozen, other := c.frozenFollower()
+	for _, f := range slices.Insert(all, 0, frozen) {
 		c.awaitAllSayWell()
 		var slowest time.Duration
 		f.cause()
@@ -152,7 +183,7 @@ func BenchmarkStatus(b *testing.B) {
 		c.eventually(func() error {
 			asked := time.Now()
 			defer func() { slowest = max(slowest, time.Since(asked)) }()
-			return c.first().says(f.headline)
+			return other.says(f.headline)
 		})
 		took := time.Since(began)
 		f.cure()
