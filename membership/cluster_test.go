@@ -54,6 +54,8 @@ type node struct {
 	err   error // once ended is closed
 	net   *cuttable
 
+	slowDetection bool // see productionTimes
+
 	mu         sync.Mutex
 	topology   []byte
 	hints      map[string]Hint
@@ -75,6 +77,10 @@ func keys(k ...string) option {
 	}
 }
 func rejoinEvery(d time.Duration) option { return func(_ *node, c *Config) { c.RejoinInterval = d } }
+
+// productionTimes is for a test in which no member may die: on a busy machine the sped-up failure detection takes a
+// stall of a second for a death.
+func productionTimes(n *node, _ *Config) { n.slowDetection = true }
 
 // prepare makes a node with memberlist's failure detection sped up sevenfold; the rest is as in production.
 func prepare(t *testing.T, name string, opts ...option) *node {
@@ -111,6 +117,9 @@ func prepare(t *testing.T, name string, opts ...option) *node {
 		},
 	}, nil, slog.New(slog.NewTextHandler(&n.logs, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	n.tune = func(c *memberlist.Config) {
+		if n.slowDetection {
+			return
+		}
 		c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 300*time.Millisecond, 250*time.Millisecond, 3
 		c.DeadNodeReclaimTime = 500 * time.Millisecond
 		c.GossipToTheDeadTime = time.Second

@@ -117,8 +117,9 @@ func TestKeysChangeUnderReaders(t *testing.T) {
 // The procedure of the package comment: nobody is lost, and everything is heard, at every step.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
+	const unreadable = "no installed keys could decrypt" // memberlist's words
 	k1, k2 := key('1', 16), key('2', 32)
-	nodes := startCluster(t, 3, keys(string(k1)))
+	nodes := startCluster(t, 3, keys(string(k1)), productionTimes)
 	changes := make([]int, len(nodes))
 	epoch := uint64(1)
 	everyone := func(step string) {
@@ -170,11 +171,20 @@ func TestKeyRotation(t *testing.T) {
 			}
 			everyone(fmt.Sprintf("%s at %s", step.name, n.name))
 		}
+		// Only once the old key is dropped may a late packet be unreadable.
+		for _, n := range nodes {
+			if logs := n.logs.String(); len(step.keys) == 2 && strings.Contains(logs, unreadable) {
+				t.Fatalf("%s: %s could not read a peer:\n%s", step.name, n.name, logs)
+			}
+		}
 	}
 	// The old key is worth nothing now, the new one is.
 	old := start(t, "old", keys(string(k1)), seeds(nodes[0].Addr()))
 	late := start(t, "late", keys(string(k2)), seeds(nodes[0].Addr()))
 	eventually(t, time.Minute, "one with the new key joins", func() bool { return late.sees("a1", Alive) && nodes[0].sees("late", Alive) })
+	eventually(t, time.Minute, "a1 cannot read the old key", func() bool {
+		return strings.Contains(nodes[0].logs.String(), unreadable)
+	})
 	if got := old.alive(); len(got) != 1 {
 		t.Errorf("with the old key one sees %v", got)
 	}
