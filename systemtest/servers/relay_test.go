@@ -19,9 +19,10 @@ type relay struct {
 	listener net.Listener
 	running  sync.WaitGroup
 
-	mu     sync.Mutex // guards the following
-	target string
-	cuts   chan struct{} // closed to end the present connections
+	mu      sync.Mutex // guards the following
+	target  string
+	cuts    chan struct{}  // closed to end the present connections
+	serving sync.WaitGroup // of the present connections
 }
 
 type relayOptions struct {
@@ -64,11 +65,12 @@ func (l *relay) moveTo(s *server) {
 	l.target = s.addr
 }
 
-// cut ends the present connections.
+// cut ends the present connections. It waits for that, or the test's next command could still reach the former server.
 func (l *relay) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	close(l.cuts)
+	l.serving.Wait()
 	l.cuts = make(chan struct{})
 }
 
@@ -80,8 +82,8 @@ func (l *relay) accept() {
 		}
 		l.mu.Lock()
 		target, cut := l.target, l.cuts
+		l.serving.Go(func() { l.serve(front, target, cut) })
 		l.mu.Unlock()
-		l.running.Go(func() { l.serve(front, target, cut) })
 	}
 }
 
