@@ -165,6 +165,8 @@ func (r *tour) changeShards(t *testing.T) {
 	dsn := r.emptyShard(t)
 	r.post(t, "/shards/add", fmt.Sprintf(`{"name":"s3","dsn":%q,"weight":1,"max_connections":8}`, dsn))
 	r.post(t, "/shards/weight", `{"name":"s3","weight":0}`)
+	// A sidecar of the release crashes if the shard goes while it is fetching an earlier topology.
+	settle(t, r.cluster.Sidecars...)
 	r.post(t, "/shards/remove", `{"name":"s3"}`)
 }
 
