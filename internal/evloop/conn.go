@@ -46,7 +46,7 @@ type Conn struct {
 	linger time.Duration
 	err    error // for OnClose
 
-	coupling *coupling // of a connection by DialFunc; else nil
+	coupling *coupling // of a stream that cannot be polled; else nil
 	local    net.Addr
 	remote   net.Addr
 }

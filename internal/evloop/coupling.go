@@ -56,6 +56,11 @@ func (k *coupling) run(c *Conn, timeout time.Duration, dial func(context.Context
 		c.loop.Submit(func() { c.Close(err) }) // false: the loop has closed it
 		return
 	}
+	k.serve(c, stream)
+}
+
+// serve copies between an established stream and c until either ends, and closes the stream.
+func (k *coupling) serve(c *Conn, stream io.ReadWriteCloser) {
 	near, far, err := pair()
 	if err != nil {
 		_ = stream.Close() // nothing was sent by it
@@ -113,7 +118,7 @@ func pair() (near int, far *os.File, err error) {
 	return fds[0], os.NewFile(uintptr(fds[1]), "socketpair"), nil // non-blocking, so the runtime polls it
 }
 
-// coupled opens the connection by its end of the socket pair.
+// coupled opens the connection by its end of the socket pair, or by the socket that Attach took over.
 func (c *Conn) coupled(fd int) {
 	if c.state != connDialing {
 		closeDescriptor(fd) // closed meanwhile

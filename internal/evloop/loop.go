@@ -19,7 +19,7 @@ type Loop struct {
 	slots     []slot // by descriptor number
 	conns     map[*Conn]struct{}
 	listeners map[*Listener]struct{}
-	couplings sync.WaitGroup // goroutines of DialFunc; added to on the loop only
+	couplings sync.WaitGroup // goroutines of DialFunc and Attach; added to on the loop only
 	timers    timerHeap
 
 	// What this turn still has to do at its end. A Conn is at most once in each; its own flags say whether it is.
