@@ -1,0 +1,63 @@
+package sqlroute
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Scanned is one statement as the Scanner found it. It aliases the scanned text and the Scanner's buffers.
+type Scanned struct {
+	// Text is the statement with its comments, without its semicolon. It is empty if there is no statement.
+	Text   []byte
+	Offset int // of Text in the scanned text
+	// Shape is equal for statements that differ only in what their comments say and, if they begin with SELECT,
+	// INSERT, UPDATE, DELETE, MERGE, WITH, VALUES, TABLE or a parenthesis, in the values of their literals.
+	Shape    []byte
+	Literals []Literal // of every kind of statement, in the order of the text
+	Hint     Hint
+}
+
+// Clone returns a copy that shares no memory with s.
+func (s *Scanned) Clone() Scanned {
+	return Scanned{
+		Text:     bytes.Clone(s.Text),
+		Offset:   s.Offset,
+		Shape:    bytes.Clone(s.Shape),
+		Literals: slices.Clone(s.Literals),
+		Hint:     Hint{Shard: bytes.Clone(s.Hint.Shard), Key: bytes.Clone(s.Hint.Key)},
+	}
+}
+
+// Literal is a number or a string in a statement. A number has no sign, and a string includes its prefix and quotes.
+type Literal struct {
+	Start, End int32 // in Text
+	Kind       LiteralKind
+}
+
+// LiteralKind tells how a literal is written.
+type LiteralKind uint8
+
+// The kinds of literals.
+const (
+	IntegerLiteral         LiteralKind = iota + 1 // 42, 1_000, 0x2a
+	DecimalLiteral                                // 4.2, 42e0
+	StringLiteral                                 // 'a'
+	EscapeStringLiteral                           // E'a\n'
+	DollarStringLiteral                           // $tag$a$tag$
+	UnicodeStringLiteral                          // U&'\0061'
+	NationalStringLiteral                         // N'a'
+	BitStringLiteral                              // B'01', X'2a'
+	BackslashStringLiteral                        // 'a\n' or N'a\n' while standard_conforming_strings is off
+)
+
+// Hint is what a comment such as /* ringside: key=42 */ says. A field is nil if it is not given.
+type Hint struct {
+	Shard, Key []byte
+}
+
+// Params are the parameters of one execution of a prepared statement.
+type Params struct {
+	Types   []uint32 // as declared by Parse; may be short, and 0 is undeclared
+	Formats []int16  // as in Bind: none, one for all, or one for each
+	Values  [][]byte // nil is NULL
+}
