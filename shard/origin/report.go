@@ -1,0 +1,170 @@
+package origin
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// The SQLSTATEs of the notices of ringside.report (sql/41-report.sql). Their message is a Reporter's ID.
+const (
+	codeReportedRow  = "RS101" // DETAIL is the row's old key, its new key, or both
+	codeReportedMany = "RS102" // rows have changed that are not reported
+)
+
+// The bounds of a Report. A client can raise the trigger's notices itself, so the trigger's own bound is not enough.
+const (
+	mostReportedKeys = OutboxLimit
+	mostReporters    = 256
+)
+
+// Reporter is the trigger that reports the changed keys of a keyspace. Keyspaces on one table that have the same key
+// columns share it.
+type Reporter struct {
+	ID      string   // in the trigger's name and in its notices
+	Columns []string // whose values it reports, sorted
+}
+
+const reporterIDLength = 16
+
+// ReporterOf returns the Reporter of a keyspace. It depends on no other keyspace, so sidecars agree on it even while
+// their configurations differ.
+func ReporterOf(ks *keyspace.Keyspace) Reporter {
+	columns := make([]string, len(ks.Fields))
+	for i, f := range ks.Fields {
+		columns[i] = f.Name
+	}
+	slices.Sort(columns)
+	sum := sha256.Sum256([]byte(ks.Table + "\x00" + strings.Join(columns, "\x00")))
+	return Reporter{ID: hex.EncodeToString(sum[:reporterIDLength/2]), Columns: columns}
+}
+
+// Report collects what one transaction of a SQL client has changed in the tables of keyspaces. It keeps the keys of
+// changes that were rolled back to a savepoint, since invalidating too much is harmless. The zero value is ready for
+// use. It is for one goroutine at a time.
+type Report struct {
+	changes  map[string]*changes // by Reporter.ID
+	keys     int                 // in all of changes
+	overflow bool                // there were too many reporters, so any keyspace may have changed
+	view     shard.View
+}
+
+// changes is what one Reporter has reported.
+type changes struct {
+	keys map[string]struct{} // each is the hexadecimal values of the columns, joined by commas
+	many bool                // other rows have changed too; keys is nil
+}
+
+// Note takes a NoticeResponse of the client's session. It reports whether the notice is ringside's, which the client
+// is not to see. It keeps none of its arguments.
+func (r *Report) Note(code, message, detail []byte) bool {
+	if len(message) != reporterIDLength {
+		return false
+	}
+	switch string(code) {
+	case codeReportedRow:
+		for key := range bytes.FieldsSeq(detail) {
+			r.addKey(message, key)
+		}
+	case codeReportedMany:
+		r.addMany(message)
+	default:
+		return false
+	}
+	return true
+}
+
+func (r *Report) addKey(id, key []byte) {
+	if len(key) > 3*keyspace.MaxKeyLen { // two digits a byte, and the commas: no key names that row
+		return
+	}
+	c := r.of(id)
+	if c == nil || c.many {
+		return
+	}
+	switch _, known := c.keys[string(key)]; {
+	case known:
+	case r.keys == mostReportedKeys:
+		r.addMany(id)
+	default:
+		c.keys[string(key)] = struct{}{}
+		r.keys++
+	}
+}
+
+func (r *Report) addMany(id []byte) {
+	if c := r.of(id); c != nil {
+		r.keys -= len(c.keys)
+		*c = changes{many: true}
+	}
+}
+
+// of returns the changes of a Reporter, or nil if there is no room for another one.
+func (r *Report) of(id []byte) *changes {
+	if c := r.changes[string(id)]; c != nil {
+		return c
+	}
+	if len(r.changes) == mostReporters {
+		r.overflow = true
+		return nil
+	}
+	if r.changes == nil {
+		r.changes = map[string]*changes{}
+	}
+	c := &changes{keys: map[string]struct{}{}}
+	r.changes[string(id)] = c
+	return c
+}
+
+// Prepared takes the last row of the statements of PrepareSQL.
+func (r *Report) Prepared(row [][]byte) error {
+	if len(row) != 1 {
+		return fmt.Errorf("ringside.prepare_commit returned %d columns instead of one", len(row))
+	}
+	view, unreported, _ := bytes.Cut(row[0], []byte(" "))
+	if r.view = (shard.View{}); len(view) > 0 {
+		r.view = parseView(string(view))
+	}
+	for id := range bytes.FieldsSeq(unreported) {
+		r.addMany(id)
+	}
+	return nil
+}
+
+// Empty reports whether there is nothing to invalidate.
+func (r *Report) Empty() bool { return len(r.changes) == 0 }
+
+// Reset empties the Report for the next transaction, and frees its memory.
+func (r *Report) Reset() { *r = Report{} }
+
+// Keys returns the reported keys of a keyspace, whose Reporter is by. If many is set, other rows of it may have changed
+// too, and keys is empty. Rows that no key names are left out, since they are not cached.
+func (r *Report) Keys(ks *keyspace.Keyspace, by Reporter) (keys [][]byte, many bool) {
+	c := r.changes[by.ID]
+	if c == nil {
+		return nil, r.overflow
+	}
+	values := make([][]byte, len(ks.Fields))
+	for reported := range c.keys {
+		texts := strings.Split(reported, ",")
+		if len(texts) != len(by.Columns) {
+			return nil, true
+		}
+		for i, f := range ks.Fields {
+			var err error
+			if values[i], err = hex.DecodeString(texts[slices.Index(by.Columns, f.Name)]); err != nil {
+				return nil, true
+			}
+		}
+		if key, ok := ks.AppendKey(nil, values); ok {
+			keys = append(keys, key)
+		}
+	}
+	return keys, c.many
+}
