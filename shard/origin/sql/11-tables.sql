@@ -6,6 +6,9 @@
 --   ringside.guard(key, ...)    the vnode is stored in the generated column ringside_vnode
 -- The mover of schema version 10 finds both, and moves a table only if the arguments are the columns of its primary
 -- key. No column has an empty name, so it refuses the first form instead of leaving such a table behind.
+--
+-- Where the SQL endpoint is in use the guard is a pair. The constraint trigger ringside_guard_deferred, with the same
+-- arguments, fires in the endpoint's sessions, and ringside_guard in all others.
 
 -- The vnode is part of indexes: no operator in a writer's search path may change it, or run as another role.
 alter function ringside.vnode(text) set search_path = pg_catalog, pg_temp;
@@ -139,6 +142,19 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 	from pg_attribute a where a.attrelid = tbl and a.attname = col
 $$;
 
+-- row_guard(table) describes the row guard of one table or partition; no row: ringside_guard is missing or disabled.
+--   split   ringside_guard leaves the endpoint's sessions out: its condition has the bytes of the word "endpoint".
+--           pg_get_triggerdef would wait for a lock on the table.
+--   paired  ringside_guard_deferred is there to guard them
+create or replace function ringside.row_guard(tbl regclass)
+returns table (func oid, arguments bytea, split boolean, paired boolean)
+language sql stable rows 1 set search_path = pg_catalog, pg_temp as $$
+	select t.tgfoid, t.tgargs, coalesce(t.tgqual::text like '% 101 110 100 112 111 105 110 116 %', false),
+		exists (select from pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred'
+			and d.tgenabled = 'A' and (d.tgfoid, d.tgtype, d.tgargs) = (t.tgfoid, t.tgtype, t.tgargs))
+	from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard' and t.tgenabled = 'A'
+$$;
+
 -- Each table that the guard was put on.
 --   shard_by  null if the column is gone
 --   stored    the vnode is the column ringside_vnode, not ringside.vnode(shard_by::text)
@@ -152,8 +168,7 @@ select g.tbl, s.shard_by, g.stored,
 		and exists (select from pg_catalog.pg_trigger t
 			where t.tgrelid = g.tbl and t.tgname = 'ringside_guard_truncate' and t.tgenabled = 'A')
 		and not exists (select from ringside.table_tree(g.tbl) p(rel) where not exists (
-			select from pg_catalog.pg_trigger t
-			where t.tgrelid = p.rel and t.tgname = 'ringside_guard' and t.tgenabled = 'A')) as guarded,
+			select from ringside.row_guard(p.rel) r where r.paired or not r.split)) as guarded,
 	exists (select from ringside.vnode_indexes(g.tbl) i
 		where i.fits and case when g.stored then i.shard_by is null else i.shard_by = s.shard_by end) as indexed
 from (

@@ -74,11 +74,12 @@ end $$;
 -- guard() refuses a change of a row that this shard does not own, and notes it while the row is being moved away.
 -- For its arguments see 11-tables.sql. The mover's transactions do not fire it: they set ringside.mover, and hold the
 -- row of the part instead. Nor has it anything to do for the vnode in ringside.fenced, for which a sidecar's
--- transaction has passed the fence: that holds the locks, so the vnode stays here and no capture begins.
+-- transaction has passed the fence: that holds the locks, so the vnode stays here and no capture begins. The SQL
+-- endpoint's sessions do neither, so the deferred guard heeds neither setting.
 create or replace function ringside.guard() returns trigger
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 declare
-	fenced text := current_setting('ringside.fenced', true);
+	fenced text := case when tg_name <> 'ringside_guard_deferred' then current_setting('ringside.fenced', true) end;
 	col text;
 	-- Of the old and the new row. All are null where there is no such row, or it has no shard key.
 	old_text text;

@@ -48,36 +48,79 @@ begin
 	end if;
 end $$;
 
--- has_guard(table, arguments) says that the row trigger has those arguments, and fires always in every partition.
+-- has_guard(table, arguments) says that the row guard has those arguments, and fires always in every partition.
 create or replace function ringside.has_guard(tbl regclass, arguments text[]) returns boolean
 language sql stable set search_path = pg_catalog, pg_temp as $$
 	select not exists (select from ringside.table_tree(tbl) p(rel) where not exists (
-		select from pg_trigger t
-		where t.tgrelid = p.rel and t.tgname = 'ringside_guard' and t.tgenabled = 'A'
-			and t.tgfoid = 'ringside.guard()'::regprocedure and t.tgargs = (
-				select string_agg(convert_to(a.word, getdatabaseencoding()) || decode('00', 'hex'), '' order by a.n)
-				from unnest(arguments) with ordinality as a(word, n))))
+		select from ringside.row_guard(p.rel) r
+		where (r.paired or not r.split) and r.func = 'ringside.guard()'::regprocedure and r.arguments = (
+			select string_agg(convert_to(a.word, getdatabaseencoding()) || decode('00', 'hex'), '' order by a.n)
+			from unnest(has_guard.arguments) with ordinality as a(word, n))))
 $$;
+
+-- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair (11-tables.sql).
+create or replace function ringside.put_guard(tbl regclass, keys text[], pair boolean) returns void
+language plpgsql volatile as $$
+declare
+	arguments text := (select pg_catalog.string_agg(pg_catalog.quote_literal(k), ', ') from pg_catalog.unnest(keys) k);
+	endpoint text := 'pg_catalog.current_setting(''ringside.endpoint'', true)';
+	rel regclass;
+begin
+	execute pg_catalog.format('create or replace trigger ringside_guard
+		after insert or update or delete on %s for each row
+		when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'' %s)
+		execute function ringside.guard(%s)',
+		tbl, case when pair then 'and ' || endpoint || ' is distinct from ''on''' end, arguments);
+	-- A constraint trigger cannot be replaced, and to drop it blocks readers too. So one that is right is kept.
+	if exists (select from pg_catalog.pg_trigger d join pg_catalog.pg_trigger t using (tgrelid)
+		where tgrelid = tbl and d.tgname = 'ringside_guard_deferred' and t.tgname = 'ringside_guard'
+			and (d.tgfoid, d.tgtype, d.tgargs) <> (t.tgfoid, t.tgtype, t.tgargs)) then
+		execute pg_catalog.format('drop trigger ringside_guard_deferred on %s', tbl);
+	end if;
+	if pair and not exists (
+		select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred') then
+		execute pg_catalog.format('create constraint trigger ringside_guard_deferred
+			after insert or update or delete on %s deferrable initially deferred for each row
+			when (%s = ''on'') execute function ringside.guard(%s)', tbl, endpoint, arguments);
+	end if;
+	for rel in select ringside.table_tree(tbl) loop
+		execute pg_catalog.format('alter table only %s enable always trigger ringside_guard %s',
+			rel, case when pair then ', enable always trigger ringside_guard_deferred' end);
+	end loop;
+end $$;
 
 -- guarded(table, arguments) puts the triggers on a table and its partitions, so that they fire in every session.
 -- What is right already is neither changed nor locked.
 create or replace function ringside.guarded(tbl regclass, keys text[]) returns void
 language plpgsql volatile as $$
-declare
-	rel regclass;
 begin
 	if not ringside.has_guard(tbl, keys) then
-		execute pg_catalog.format('create or replace trigger ringside_guard
-			after insert or update or delete on %s for each row
-			when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'')
-			execute function ringside.guard(%s)',
-			tbl, (select pg_catalog.string_agg(pg_catalog.quote_literal(k), ', ') from pg_catalog.unnest(keys) k));
-		for rel in select ringside.table_tree(tbl) loop
-			execute pg_catalog.format('alter table only %s enable always trigger ringside_guard', rel);
-		end loop;
+		perform ringside.put_guard(tbl, keys, exists (
+			select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred'));
 	end if;
 	perform ringside.guard_truncation(p.rel) from ringside.table_tree(tbl) p(rel);
 end $$;
+
+-- undeferred() lists the sharded tables whose guard is yet to become the pair, with its arguments. It takes no lock on
+-- them. A table on which ringside_guard was disabled is left to its owner, and to `ringside table shard`.
+create or replace function ringside.undeferred() returns table (tbl regclass, arguments text[])
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	with lacking as materialized (
+		select t.tgrelid as tbl from pg_trigger t
+		where t.tgname = 'ringside_guard' and t.tgparentid = 0 and (
+			select bool_and(r.func is not null) and not bool_and(r.split and r.paired)
+			from ringside.table_tree(t.tgrelid) p(rel) left join ringside.row_guard(p.rel) r on true))
+	select s.tbl, case when s.stored then ringside.key_columns(s.tbl) else array['', s.shard_by::text] end
+	from ringside.sharded_table s
+	where exists (select from lacking) and s.tbl in (select l.tbl from lacking l)
+		and s.shard_by is not null and exists (select from ringside.primary_key(s.tbl))
+$$;
+
+-- defer_guard(table) makes the pair of a table that is listed there. The caller has locked the table.
+create or replace function ringside.defer_guard(tbl regclass) returns void
+language sql volatile as $$
+	select ringside.put_guard(u.tbl, u.arguments, true) from ringside.undeferred() u where u.tbl = defer_guard.tbl
+$$;
 
 -- guard_arguments(table, column) gives the arguments of a table's row trigger: see 11-tables.sql.
 create or replace function ringside.guard_arguments(tbl regclass, shard_by name) returns text[]
@@ -151,7 +194,7 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 			select 'pg_class'::regclass, i.idx from ringside.vnode_indexes(p.rel) i where i.fits or i.own))
 $$;
 
--- detach(table) takes the triggers and ringside's indexes off a table, and the column ringside_vnode unless it is used.
+-- detach(table) takes the guard and ringside's indexes off a table, and the column ringside_vnode unless it is used.
 create or replace function ringside.detach(tbl regclass) returns void
 language plpgsql volatile as $$
 declare
@@ -164,7 +207,7 @@ begin
 	for statement in
 		select pg_catalog.format('drop trigger %I on %s', t.tgname, p.rel)
 		from ringside.table_tree(tbl) p(rel) join pg_catalog.pg_trigger t on t.tgrelid = p.rel
-		where t.tgname in ('ringside_guard', 'ringside_guard_truncate') and t.tgparentid = 0
+		where t.tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate') and t.tgparentid = 0
 		union all
 		select pg_catalog.format('drop index %s', i.idx)
 		from ringside.table_tree(tbl) p(rel) cross join lateral ringside.vnode_indexes(p.rel) i
