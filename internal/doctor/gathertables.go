@@ -156,7 +156,7 @@ select json_agg(json_build_object(
 			'enabled', g.enabled) order by g.name, m.name)
 		from unnest(tree.oids, tree.names) m(oid, name), lateral (
 			select tgname, 'trigger', tgenabled from pg_trigger where tgrelid = m.oid and not tgisinternal
-				and tgname not in ('ringside_guard', 'ringside_guard_truncate')
+				and not ` + shard.OwnTriggerSQL + `
 			union all select rulename, 'rule', ev_enabled from pg_rewrite where ev_class = m.oid and ev_type <> '1'
 		) g(name, keyword, enabled) where g.enabled <> 'D')
 ) order by c.oid::regclass::text collate "C")

@@ -82,8 +82,7 @@ found (kind, class, oid, sub, name, tbl, owner) as (
 		union all select $4::bigint::oid)
 	union all
 	select 'trigger', tableoid, oid, 0, quote_ident(tgname), tgrelid, null from pg_trigger
-	where $1 and tgname in ('ringside_guard', 'ringside_guard_truncate') and tgparentid = 0
-		and tgfoid in (to_regprocedure('ringside.guard()'), to_regprocedure('ringside.guard_truncate()'))
+	where $1 and ` + shard.OwnTriggerSQL + ` and tgparentid = 0
 	union all
 	select case c.relkind when 'I' then 'partitioned index' else 'index' end, c.tableoid, c.oid, 0,
 		c.oid::regclass::text, x.indrelid, null

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
 )
 
 // tablePatience is how long Attach and DetachTable try for a table's lock. They report no progress, so they end with
@@ -54,7 +56,7 @@ func detachTable(ctx context.Context, conn *pgx.Conn, table string, waiting func
 		err := t.conn.QueryRow(ctx, `select exists (select from ringside.table_tree($1::oid) p(rel)
 	where exists (select from ringside.vnode_indexes(p.rel) i where i.own) or exists (
 		select from pg_catalog.pg_trigger g
-		where g.tgrelid = p.rel and g.tgname in ('ringside_guard', 'ringside_guard_truncate')))
+		where g.tgrelid = p.rel and `+shard.GuardTriggerSQL+`))
 	or ringside.stored_from($1::oid) is not null`, t.oid).Scan(&left)
 		if err != nil || !left {
 			return err

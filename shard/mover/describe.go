@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
 )
 
 // tablesSQL describes each guarded table as JSON for the type table. What holds for a partition counts for its root.
@@ -25,7 +27,7 @@ with sharded as materialized (
 ), fires as (
 	select m.root, g.tgname as name, g.tgenabled as enabled
 	from member m join pg_catalog.pg_trigger g on g.tgrelid = m.oid
-	where not g.tgisinternal and g.tgname not in ('ringside_guard', 'ringside_guard_truncate')
+	where not g.tgisinternal and not ` + shard.OwnTriggerSQL + `
 	union select m.root, r.rulename, r.ev_enabled
 	from member m join pg_catalog.pg_rewrite r on r.ev_class = m.oid where r.ev_type <> '1'
 )

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
 )
 
 // What the plan has checked can change during a move, and DDL changes rows without any trigger noting it (I10):
@@ -31,7 +33,8 @@ with recursive guarded (root, oid) as (
 // VACUUM and ANALYZE update pg_class in place, and leave its xmin alone.
 const stampsSQL = guardedSQL + `
 select m.root::regclass::text, pg_catalog.md5(string_agg(row(c.oid, c.xmin, c.relfilenode,
-	array(select g.xmin from pg_catalog.pg_trigger g where g.tgrelid = c.oid order by g.oid),
+	array(select g.xmin from pg_catalog.pg_trigger g where g.tgrelid = c.oid and not ` + shard.ReportTriggerSQL + `
+		order by g.oid),
 	array(select r.xmin from pg_catalog.pg_rewrite r where r.ev_class = c.oid order by r.oid),
 	array(select x.indexrelid from pg_catalog.pg_index x where x.indrelid = c.oid and x.indisprimary),
 	array(select row(a.xmin, array(select e.xmin from pg_catalog.pg_type y

@@ -34,10 +34,9 @@ begin
 		from ringside.owner o where o.vnode = k.vnode) is not true;
 end $$;
 
-create index if not exists owner_away on ringside.owner (vnode) where state <> 'owned';
-
--- serves_all() is serves_key for every shard key. It avoids reading all of ringside.owner. No row of that table is ever
--- deleted, so a summary with every bit set shows that no vnode lacks its row, even when the summary is void.
+-- serves_all() is serves_key for every shard key. It avoids reading all of ringside.owner, by the summary and by the
+-- index owner_away, which package mover builds for the endpoint. No row of that table is ever deleted, so a summary
+-- with every bit set shows that no vnode lacks its row, even when the summary is void.
 create or replace function ringside.serves_all() returns void
 language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 declare
