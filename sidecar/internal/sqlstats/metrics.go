@@ -1,0 +1,75 @@
+package sqlstats
+
+import (
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// collector takes one snapshot for each scrape.
+type collector struct{ snapshot func() Snapshot }
+
+// NewCollector returns the metrics ringside_sql_*.
+func NewCollector(snapshot func() Snapshot) prometheus.Collector { return collector{snapshot} }
+
+// Describe takes no snapshot: it is called before the endpoint runs. One shard is enough to show every metric.
+func (collector) Describe(out chan<- *prometheus.Desc) {
+	emit(Snapshot{Shards: []string{""}}, func(m prometheus.Metric) { out <- m.Desc() })
+}
+
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	emit(c.snapshot(), func(m prometheus.Metric) { out <- m })
+}
+
+// metrics receives the series of a snapshot.
+type metrics func(prometheus.Metric)
+
+// add sends one series. It is a counter if its name ends in _total, and otherwise a gauge.
+func (send metrics) add(name, help string, value float64, labels prometheus.Labels) {
+	kind := prometheus.GaugeValue
+	if strings.HasSuffix(name, "_total") {
+		kind = prometheus.CounterValue
+	}
+	var names, values []string
+	for name, value := range labels { // the library sorts them
+		names, values = append(names, name), append(values, value)
+	}
+	send(prometheus.MustNewConstMetric(prometheus.NewDesc("ringside_sql_"+name, help, names, nil), kind, value, values...))
+}
+
+func emit(s Snapshot, m metrics) {
+	c := s.Total
+	clients, _ := s.CountClients()
+	count := func(name, help string, n uint64) { m.add(name, help, float64(n), nil) }
+
+	m.add("clients", "Connected SQL clients.", float64(clients), nil)
+	count("clients_refused_total", "Connections refused because max_clients was reached.", c.RefusedClients)
+	count("login_failures_total", "Logins with a wrong password or an unknown user.", c.FailedLogins)
+	count("received_bytes_total", "Bytes received from SQL clients.", c.Received)
+	count("sent_bytes_total", "Bytes sent to SQL clients.", c.Sent)
+	count("transactions_total", "Transactions ended.", c.Transactions)
+	count("queries_total", "Queries answered.", c.Queries)
+	m.add("transaction_seconds_total", "Time spent in transactions.", c.TransactionTime.Seconds(), nil)
+	m.add("query_seconds_total", "Time spent in queries.", c.QueryTime.Seconds(), nil)
+	m.add("wait_seconds_total", "Time that clients have waited for sessions.", c.WaitTime.Seconds(), nil)
+	count("retries_total", "Statements repeated because their keys had moved.", c.Retries)
+	count("cancels_total", "Cancel requests.", c.Cancels)
+	count("idle_timeouts_total", "Clients that idled in a transaction for too long.", c.IdleTimeouts)
+	count("plan_hits_total", "Statements whose analysis was cached.", c.PlanHits)
+	count("plan_misses_total", "Statements that had to be parsed.", c.PlanMisses)
+	count("invalidating_commits_total", "Commits that invalidated cached rows.", c.InvalidatingCommits)
+	for code, n := range map[string]uint64{
+		"40001": c.Conflicts, "0A000": c.Unsupported, "53300": c.Overloaded, "08007": c.UnknownOutcomes,
+	} {
+		m.add("errors_total", "Errors made by this sidecar, by SQLSTATE.", float64(n), prometheus.Labels{"code": code})
+	}
+	for _, shard := range s.Shards {
+		sum := s.Sum(func(p Pool) bool { return p.Shard == shard })
+		gauge := func(name, help string, v float64) { m.add(name, help, v, prometheus.Labels{"shard": shard}) }
+		gauge("sessions_in_use", "Sessions that serve a SQL client.", float64(sum.InUse))
+		gauge("sessions_kept", "Sessions in use that stay with their client between transactions.", float64(sum.Kept))
+		gauge("sessions_idle", "Sessions that are ready for a SQL client.", float64(sum.Idle))
+		gauge("queue_waiting", "SQL clients that wait for a session.", float64(sum.Waiting))
+		gauge("queue_oldest_seconds", "The longest wait of those clients.", sum.OldestWait.Seconds())
+	}
+}

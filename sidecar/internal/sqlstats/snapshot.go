@@ -1,0 +1,103 @@
+package sqlstats
+
+import (
+	"net"
+	"time"
+)
+
+// Snapshot is the state of the SQL endpoint at one moment. It has no password and no statement's text.
+type Snapshot struct {
+	At     time.Time
+	Total  Counts // since the start
+	Recent Recent
+	Shards []string // those of the topology
+	Users  []User   // those that have clients or pools, by name
+	Pools  []Pool   // by shard and user
+
+	SessionLimit int // how many sessions the endpoint may have, on all shards together
+
+	// The connections, oldest first. They are listed only on request, since they may be many.
+	Clients, Sessions []Connection
+}
+
+// Counts only grow.
+type Counts struct {
+	Transactions, Queries uint64
+	Received, Sent        uint64 // bytes from and to clients
+
+	TransactionTime, QueryTime time.Duration
+	WaitTime                   time.Duration // for a session
+
+	Retries             uint64 // statements repeated at a key's new shard
+	Conflicts           uint64 // SQLSTATE 40001
+	Unsupported         uint64 // SQLSTATE 0A000
+	Overloaded          uint64 // SQLSTATE 53300, for want of a session
+	UnknownOutcomes     uint64 // SQLSTATE 08007
+	IdleTimeouts        uint64 // clients that idled in a transaction for too long
+	Cancels             uint64
+	PlanHits            uint64
+	PlanMisses          uint64
+	InvalidatingCommits uint64
+	RefusedClients      uint64 // over max_clients
+	FailedLogins        uint64
+}
+
+// User is the clients of one user.
+type User struct {
+	Name        string
+	SessionMode bool
+	Clients     int // the waiting ones included
+	Waiting     int // for a session
+}
+
+// Pool is the sessions of one user on one shard.
+type Pool struct {
+	Shard, User string
+	InUse       int
+	Kept        int // of those in use: the ones that stay with their client between transactions
+	Idle        int
+	Opening     int
+	Waiting     int // clients
+	OldestWait  time.Duration
+}
+
+// Connection is a client, or a session on a shard.
+type Connection struct {
+	ID            uint32 // of a client, its process id as the endpoint has told it; of a session, that on the server
+	User          string
+	Shard         string   // of a session
+	Remote, Local net.Addr // nil: unknown
+	Connected     time.Time
+	Used          time.Time // of a client, its last request
+	WaitingSince  time.Time // zero unless a client waits for a session
+	TLS           bool
+	Application   string
+	Client        *uint32 // the ID of the client that a session serves; nil: it is idle
+}
+
+// CountClients returns the number of clients, and of those among them that wait for a session.
+func (s Snapshot) CountClients() (all, waiting int) {
+	for _, u := range s.Users {
+		all, waiting = all+u.Clients, waiting+u.Waiting
+	}
+	return all, waiting
+}
+
+// Sum adds up the pools that match. Its OldestWait is the longest of them.
+func (s Snapshot) Sum(match func(Pool) bool) Pool {
+	var sum Pool
+	for _, p := range s.Pools {
+		if match(p) {
+			sum.InUse += p.InUse
+			sum.Kept += p.Kept
+			sum.Idle += p.Idle
+			sum.Opening += p.Opening
+			sum.Waiting += p.Waiting
+			sum.OldestWait = max(sum.OldestWait, p.OldestWait)
+		}
+	}
+	return sum
+}
+
+// AllPools matches every pool.
+func AllPools(Pool) bool { return true }
