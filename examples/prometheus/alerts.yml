@@ -49,6 +49,29 @@ groups:
           summary: "{{ $labels.instance }} has told clients that it does not know whether their writes were made."
           runbook: docs/OPERATIONS.md#ringsidewritesunknown
 
+      # The SQL endpoint.
+      - alert: RingsideSQLOverloaded
+        expr: |
+          sum by (instance) (rate(ringside_sql_errors_total{code="53300"}[5m]))
+            > 0.001 * sum by (instance) (rate(ringside_sql_queries_total[5m]))
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses SQL statements because no session is free."
+          runbook: docs/OPERATIONS.md#ringsidesqloverloaded
+      - alert: RingsideSQLCommitsUnknown
+        expr: sum by (instance) (increase(ringside_sql_errors_total{code="08007"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has told SQL clients that it does not know whether they have committed."
+          runbook: docs/OPERATIONS.md#ringsidesqlcommitsunknown
+      - alert: RingsideSQLClientsRefused
+        expr: increase(ringside_sql_clients_refused_total[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses SQL clients because postgres.max_clients is reached."
+          runbook: docs/OPERATIONS.md#ringsidesqlclientsrefused
+
       # Sidecars.
       - alert: RingsideSidecarDown
         expr: up{job="ringside"} == 0

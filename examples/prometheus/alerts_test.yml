@@ -134,3 +134,18 @@ tests:
             exp_annotations:
               summary: "Changes that others make on the shard s1 are not followed: cached rows may be as old as their ttl."
               runbook: docs/OPERATIONS.md#ringsidekeyspacenotfollowed
+  - name: refused SQL statements count by their share, also when no query is answered
+    interval: 15s
+    input_series:
+      - { series: 'ringside_sql_queries_total{instance="a"}', values: "7x60" }
+      - { series: 'ringside_sql_errors_total{instance="a",code="53300"}', values: "0+1x60" }
+      - { series: 'ringside_sql_queries_total{instance="b"}', values: "0+10000x60" }
+      - { series: 'ringside_sql_errors_total{instance="b",code="53300"}', values: "0+1x60" }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: RingsideSQLOverloaded
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              summary: a refuses SQL statements because no session is free.
+              runbook: docs/OPERATIONS.md#ringsidesqloverloaded

@@ -92,6 +92,7 @@ type RawNodes struct {
 // RawPools is the undecoded answer of /pools.
 type RawPools struct {
 	Shards json.RawMessage `json:"shards"`
+	SQL    json.RawMessage `json:"sql,omitempty"`
 }
 
 // RawNodes fetches the four routes.

@@ -11,7 +11,7 @@ import (
 func (v *view) lines() []string {
 	var b strings.Builder
 	_ = display.WriteTables(&b, // a strings.Builder does not fail
-		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.databaseTable(), v.shardTable(),
+		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.databaseTable(), v.shardTable(), v.sqlTable(),
 		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
 	writeRates(&b, "commands/s", v.Commands)
 	writeRates(&b, "errors/s", v.Errors)

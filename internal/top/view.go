@@ -26,6 +26,7 @@ type view struct {
 	HotShardKeys []hotKey `json:"hot_shard_keys"`
 
 	Databases []admin.Database `json:"databases,omitempty"` // those that are whole or moving
+	SQL       *sqlTotals       `json:"sql,omitempty"`       // nil: no sidecar has the SQL endpoint
 }
 
 // How many entries the lists of a view have at most.
@@ -116,6 +117,7 @@ func newView(samples []sample) view {
 		v.All.add(row.totals)
 		addCaches(caches, m)
 		addShards(shards, m)
+		v.addSQL(m)
 		sumInto(commands, m.rates("commands_total", "command"))
 		sumInto(errs, m.rates("error_replies_total", "code"))
 		for _, k := range s.hot.Keys {

@@ -63,6 +63,8 @@ type Deps struct {
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.
 	Tables Tables
+	// SQL returns the state of the SQL endpoint, or nil if it is off. It may take a second, and it may be nil.
+	SQL func() *SQLEndpoint
 	// Balancer may be left empty.
 	Balancer Balancer
 	// Databases asks the cache servers for their databases, within ctx. It may be nil.
@@ -104,7 +106,8 @@ type Member struct {
 
 // PoolList is the answer of /pools: this sidecar's own connections to the shards.
 type PoolList struct {
-	Shards []Pool `json:"shards"`
+	Shards []Pool       `json:"shards"`
+	SQL    *SQLEndpoint `json:"sql,omitempty"` // nil: the endpoint is off
 }
 
 // Pool is one shard in the answer of /pools.

@@ -176,6 +176,7 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 	}
 	v := newView(t, s.deps.Members(), s.deps.Ready())
 	read.addTo(v)
+	v.SQL = s.sqlEndpoint()
 	if len(t.Shards) > 0 {
 		v.Balancer = newBalancerView(s.balancer.get(brief))
 	}

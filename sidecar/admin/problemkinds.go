@@ -67,6 +67,7 @@ const (
 	TableMisplaced   ProblemKind = "table_misplaced"
 	DatabaseAtRisk   ProblemKind = "database_at_risk"
 	ClientsCrossSlot ProblemKind = "clients_crossslot"
+	SQLOverloaded    ProblemKind = "sql_overloaded"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
@@ -77,7 +78,7 @@ var severity = [...]ProblemKind{
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused,
-	GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
+	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 }
 
 // CompareProblems orders problems, the worst first. Kinds that this build does not know come last.

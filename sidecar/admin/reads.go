@@ -57,7 +57,7 @@ func (s *Server) serveMembers(w http.ResponseWriter, r *http.Request) {
 
 // servePools shows this sidecar's own connections to the shards.
 func (s *Server) servePools(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, r, PoolList{append([]Pool{}, s.deps.Pools()...)})
+	writeJSON(w, r, PoolList{Shards: append([]Pool{}, s.deps.Pools()...), SQL: s.sqlEndpoint()})
 }
 
 // serveHealth says that the process lives, and nothing else: it must not be restarted for the troubles of others.

@@ -29,6 +29,7 @@ type view struct {
 	Members   []memberRow
 	Dissent   int // members whose view of the ring is not this one
 	Pools     []poolRow
+	SQL       *SQLEndpoint  // nil: it is off
 	Balancer  *balancerView // nil: there is none
 	Figures   *Figures      // nil: the sidecars have not answered yet
 	Keyspaces []*keyspace.Keyspace

@@ -57,6 +57,9 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.add(r.sidecarProblems()...)
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
+	if r.SQLStats != nil {
+		f.warn(sqlWarnings(r.SQLStats())...)
+	}
 	if r.MoreWarnings != nil {
 		f.warn(r.MoreWarnings()...)
 	}

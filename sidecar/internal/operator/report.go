@@ -11,6 +11,7 @@ import (
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
@@ -36,6 +37,8 @@ type Reporter struct {
 	Proxy     *proxy.Server
 	Events    *reconcile.EventsKeeper
 	Shards    *Shards
+	// SQLStats returns the state of the SQL endpoint. It waits only for the endpoint's event loop. Nil: there is none.
+	SQLStats func() sqlstats.Snapshot
 	// ReloadError returns why the last reload of the configuration has failed, or nil.
 	ReloadError func() error
 	// MoreWarnings, if set, lists the warnings of components that the Reporter does not know. It must not block.

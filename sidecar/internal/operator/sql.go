@@ -1,0 +1,47 @@
+package operator
+
+import (
+	"fmt"
+
+	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/sqlstats"
+)
+
+// SQL returns the state of the SQL endpoint for /pools, or nil if it is off.
+func (r *Reporter) SQL() *admin.SQLEndpoint {
+	if r.SQLStats == nil {
+		return nil
+	}
+	s := r.SQLStats()
+	sum := s.Sum(sqlstats.AllPools)
+	out := &admin.SQLEndpoint{
+		InUse: sum.InUse, Idle: sum.Idle, Transactions: s.Total.Transactions, Shed: s.Total.Overloaded,
+		Pools: make([]admin.SQLPool, len(s.Pools)),
+	}
+	out.Clients, out.Waiting = s.CountClients()
+	for i, p := range s.Pools {
+		out.Pools[i] = admin.SQLPool{
+			Shard: p.Shard, User: p.User, InUse: p.InUse, Kept: p.Kept, Idle: p.Idle, Waiting: p.Waiting,
+			OldestWaitMS: p.OldestWait.Milliseconds(),
+		}
+	}
+	return out
+}
+
+// sqlWarnings reports that SQL clients have lately been refused for want of sessions.
+func sqlWarnings(s sqlstats.Snapshot) []admin.Problem {
+	if s.Recent.Overloaded == 0 {
+		return nil
+	}
+	p := admin.Problem{
+		Kind: admin.SQLOverloaded, What: "SQL clients have lately been refused for want of sessions",
+		Detail: "they get SQLSTATE 53300 if none is free within postgres.query_wait",
+		Cure:   "shorten their transactions, or raise the budget with `ringside shard set NAME --max-connections N`",
+	}
+	if sum := s.Sum(sqlstats.AllPools); 2*sum.Kept > sum.InUse {
+		p.Detail += fmt.Sprintf(", and %d of the %d in use stay with their clients", sum.Kept, sum.InUse)
+		p.Cure = "have fewer clients use pool_mode session, LISTEN, session locks or temporary tables, or " +
+			"raise the budget with `ringside shard set NAME --max-connections N`"
+	}
+	return []admin.Problem{p}
+}
