@@ -12,12 +12,18 @@ type CatalogRelation struct {
 	Schema string `json:"schema"`
 	Name   string `json:"name"`
 	Kind   string `json:"kind"` // relkind
-	// Parents are the tables that it is a partition of or inherits from.
-	Parents []uint32 `json:"parents"`
-	Table   uint32   `json:"table"` // of an index
-	// Columns are in their order. Only sharded tables and their descendants need them.
-	Columns []CatalogColumn `json:"columns"`
-	Uses    Uses            `json:"uses"` // by its rules, which include the definition of a view
+	// Parents are the table that it is a partition of, or those that it inherits from.
+	Parents []uint32        `json:"parents"`
+	Columns []CatalogColumn `json:"columns"` // in their order; none for indexes, sequences and system catalogs
+	Uses    Uses            `json:"uses"`    // by its policies and rules, which include the definition of a view
+	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
+	GuardedBy string `json:"guarded_by"`
+
+	Table uint32 `json:"table"` // of an index
+	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
+	Unique bool `json:"unique"`
+	// Distinguishes are the columns in which rows may differ to be no conflict for a unique index.
+	Distinguishes []string `json:"distinguishes"`
 }
 
 // CatalogColumn is a column that is not dropped. For a domain it has the type at the bottom.
@@ -31,11 +37,12 @@ type CatalogColumn struct {
 
 // CatalogFunction is a function, procedure or aggregate.
 type CatalogFunction struct {
-	OID    uint32 `json:"oid"`
-	Schema string `json:"schema"`
-	Name   string `json:"name"`
-	Source string `json:"source"` // empty for compiled code
-	Uses   Uses   `json:"uses"`
+	OID       uint32 `json:"oid"`
+	Schema    string `json:"schema"`
+	Name      string `json:"name"`
+	Source    string `json:"source"` // empty for compiled code
+	Uses      Uses   `json:"uses"`
+	Immutable bool   `json:"immutable"`
 }
 
 // Uses are the objects that pg_depend records as used by another.

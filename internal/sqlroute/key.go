@@ -1,35 +1,17 @@
 package sqlroute
 
+import (
+	"bytes"
+	"strconv"
+	"unicode/utf8"
+
+	"ringside/ring"
+)
+
 // Key is the text of a shard column's stored value, with its vnode.
 type Key struct {
 	Text  []byte
 	Vnode uint16
-}
-
-// keyType is the type of a shard column.
-type keyType struct{}
-
-// operand is a literal or a parameter with its casts. It holds for every statement of one shape.
-type operand struct {
-	param    int32 // n of $n; 0 for a literal
-	literal  int32 // index in Scanned.Literals
-	negative bool
-	casts    []cast // innermost first
-}
-
-type cast struct{}
-
-// paramOperand returns the operand $n.
-func paramOperand(n int32) operand { return operand{param: n} }
-
-// literalOperand returns the operand for the constant that the parser found at location, which is that of its sign if
-// it has one. It fails for NULL, TRUE and FALSE.
-func (s *Scanned) literalOperand(location int32) (operand, bool) { return operand{}, false }
-
-// castTo returns o with one more cast. names is the type's name as the parser gives it, and modifiers are the constants
-// in the parentheses after it. It fails for a type that keys are not read through.
-func (o operand) castTo(names []string, array bool, modifiers ...operand) (operand, bool) {
-	return o, false
 }
 
 // keyUse says what a statement does with an operand.
@@ -50,17 +32,223 @@ const (
 	keyNotUnderstood                  // any row may match
 )
 
+// value is a value of a class, as the server would print it.
+type value struct {
+	class valueClass
+	text  []byte
+}
+
 // keyReader turns operands into keys. The zero value is ready, and it allocates nothing once warm.
-type keyReader struct{}
+//
+// It accepts more than any one version of the server does. That is harmless, because an input that the server rejects
+// is rejected on every shard. The reverse is not, so keyMatchesNone is only for what no version accepts.
+type keyReader struct {
+	text   *Scanned
+	params *Params
+	utf8   bool // client_encoding
+
+	buf    []byte // the texts of all values since reset
+	hasher *ring.Hasher
+}
 
 // reset begins a statement. It invalidates the keys read so far. params may be nil.
-func (r *keyReader) reset(text *Scanned, params *Params, utf8 bool) {}
+func (r *keyReader) reset(text *Scanned, params *Params, utf8 bool) {
+	if r.hasher == nil {
+		r.hasher = ring.NewHasher()
+	}
+	if len(r.buf) > keptBytes {
+		r.buf = nil
+	}
+	r.text, r.params, r.utf8, r.buf = text, params, utf8, r.buf[:0]
+}
+
+// since returns what was appended to buf from start on.
+func (r *keyReader) since(start int) []byte { return r.buf[start:len(r.buf):len(r.buf)] }
 
 // appendKeys appends the keys that an operand stands for, which may repeat, and only if the result is keyFound.
 func (r *keyReader) appendKeys(keys []Key, o *operand, t keyType, use keyUse) ([]Key, keyResult) {
-	return keys, keyNotUnderstood
+	if t.class == otherClass || t.loose && use != assigned {
+		return keys, keyNotUnderstood
+	}
+	in, result := r.input(o, t.class, use == comparedAny)
+	switch {
+	case result != keyFound:
+		return keys, result
+	case use != comparedAny:
+		return r.appendKey(keys, in, o, t, use)
+	}
+	var elements arrayReader
+	if !elements.open(in) {
+		return keys, keyNotUnderstood
+	}
+	before := len(keys)
+	for element, more := elements.next(r); more; element, more = elements.next(r) {
+		if keys, result = r.appendKey(keys, element, o, t, use); result == keyNotUnderstood {
+			return keys[:before], result
+		}
+	}
+	switch {
+	case elements.failed:
+		return keys[:before], keyNotUnderstood
+	case len(keys) == before:
+		return keys, keyMatchesNone
+	}
+	return keys, keyFound
+}
+
+func (r *keyReader) appendKey(keys []Key, in input, o *operand, t keyType, use keyUse) ([]Key, keyResult) {
+	v, result := r.evaluate(in, o.casts)
+	if result == keyFound {
+		v, result = r.stored(v, t, use)
+	}
+	if result != keyFound {
+		return keys, result
+	}
+	// The key is a copy, so that it outlasts the message that it came in, and is not nil even if it is empty.
+	start := len(r.buf)
+	r.buf = append(append(r.buf, v.text...), 0)
+	text := r.since(start)[:len(v.text)]
+	return append(keys, Key{Text: text, Vnode: r.hasher.Vnode(text)}), keyFound
 }
 
 // stringAt returns the value of an operand that is a string, such as the name in set_config. It fails for NULL and for
 // what is not understood. The result is valid until the next reset.
-func (r *keyReader) stringAt(o *operand) ([]byte, bool) { return nil, false }
+func (r *keyReader) stringAt(o *operand) ([]byte, bool) {
+	in, result := r.input(o, textClass, false)
+	if result != keyFound {
+		return nil, false
+	}
+	v, result := r.evaluate(in, o.casts)
+	return v.text, result == keyFound && v.class == textClass
+}
+
+// input returns an operand before its casts. An operand without a type takes that of its first cast, or else the
+// class of its context.
+func (r *keyReader) input(o *operand, context valueClass, array bool) (input, keyResult) {
+	for _, c := range o.casts {
+		if c.array != array {
+			return input{}, keyNotUnderstood
+		}
+	}
+	if len(o.casts) > 0 {
+		context = o.casts[0].class
+	}
+	if o.param == 0 {
+		return r.literalInput(o, context)
+	}
+	if o.negative {
+		return input{}, keyNotUnderstood
+	}
+	return r.params.input(int(o.param)-1, context, array)
+}
+
+func (r *keyReader) evaluate(in input, casts []cast) (value, keyResult) {
+	v, result := r.decode(in)
+	for i := 0; i < len(casts) && result == keyFound; i++ {
+		if v, result = r.convert(v, casts[i].class); casts[i].limited {
+			limit, err := strconv.Atoi(string(r.text.literalText(casts[i].limit)))
+			if err != nil {
+				return v, keyNotUnderstood
+			}
+			v.text = firstCharacters(v.text, limit)
+		}
+	}
+	return v, result
+}
+
+// convert casts a value.
+func (r *keyReader) convert(v value, to valueClass) (value, keyResult) {
+	switch {
+	case v.class == to:
+		return v, keyFound
+	case v.class == paddedClass:
+		return v, keyNotUnderstood // a varchar column would be compared without its trailing blanks
+	case v.class == numericClass && to == integerClass:
+		return value{integerClass, r.rounded(v.text)}, keyFound
+	}
+	return r.parse(v.text, to)
+}
+
+// stored returns the value that a column has if v is assigned to it or equal to it.
+func (r *keyReader) stored(v value, t keyType, use keyUse) (value, keyResult) {
+	to := t.class
+	if to == numericClass {
+		to = integerClass
+	}
+	if v.class == numericClass && to == integerClass && use != assigned && !isWhole(v.text) {
+		return v, keyMatchesNone
+	}
+	v, result := r.convert(v, to)
+	if use == assigned && t.length > 0 {
+		v.text = firstCharacters(v.text, int(t.length)) // the server drops blanks, and rejects other characters
+	}
+	if to == paddedClass {
+		v.text = bytes.TrimRight(v.text, " ")
+	}
+	return v, result
+}
+
+// parse does what the input function of a type does.
+func (r *keyReader) parse(text []byte, class valueClass) (value, keyResult) {
+	switch class {
+	case integerClass, numericClass:
+		// A parameter that is also used as a numeric is one, and is then compared with an integer column as such.
+		v, result := r.parseNumber(text)
+		if class == numericClass {
+			v.class = class
+		}
+		return v, result
+	case uuidClass:
+		return r.parseUUID(text)
+	case textClass, paddedClass:
+		switch {
+		case !r.utf8 && !isASCII(text):
+			return value{}, keyNotUnderstood
+		case !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0:
+			return value{}, keyMatchesNone
+		}
+		return value{class, text}, keyFound
+	}
+	return value{}, keyNotUnderstood
+}
+
+func (r *keyReader) parseUUID(text []byte) (value, keyResult) {
+	var id [16]byte
+	digits := 0
+	for _, c := range text {
+		switch digit := digitValue(c); {
+		case digit < 16 && digits < 2*len(id):
+			id[digits/2] = id[digits/2]<<4 | digit
+			digits++
+		case c != '-' && c != '{' && c != '}':
+			return value{}, keyMatchesNone
+		}
+	}
+	if digits < 2*len(id) {
+		return value{}, keyMatchesNone
+	}
+	return r.uuid(id[:]), keyFound
+}
+
+func (r *keyReader) uuid(id []byte) value {
+	const digits = "0123456789abcdef"
+	start := len(r.buf)
+	for i, b := range id {
+		if i == 4 || i == 6 || i == 8 || i == 10 {
+			r.buf = append(r.buf, '-')
+		}
+		r.buf = append(r.buf, digits[b>>4], digits[b&0xf])
+	}
+	return value{uuidClass, r.since(start)}
+}
+
+func firstCharacters(text []byte, n int) []byte {
+	for i, c := range text {
+		if utf8.RuneStart(c) {
+			if n--; n < 0 {
+				return text[:i]
+			}
+		}
+	}
+	return text
+}

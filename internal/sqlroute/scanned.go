@@ -3,6 +3,7 @@ package sqlroute
 import (
 	"bytes"
 	"slices"
+	"unicode/utf8"
 )
 
 // Scanned is one statement as the Scanner found it. It aliases the scanned text and the Scanner's buffers.
@@ -26,6 +27,33 @@ func (s *Scanned) Clone() Scanned {
 		Literals: slices.Clone(s.Literals),
 		Hint:     Hint{Shard: bytes.Clone(s.Hint.Shard), Key: bytes.Clone(s.Hint.Key)},
 	}
+}
+
+// parserText returns the text to give to the parser, which reads only UTF-8 and standard conforming strings. Tokens
+// keep their positions, but the values of strings in another form are lost.
+func (s *Scanned) parserText() string {
+	escaped := func(l Literal) bool { return l.Kind == BackslashStringLiteral }
+	valid, backslashes := utf8.Valid(s.Text), slices.ContainsFunc(s.Literals, escaped)
+	if valid && !backslashes {
+		return string(s.Text)
+	}
+	text := bytes.Clone(s.Text)
+	l := lexer{text: text, backslashes: backslashes}
+	for kind := l.next(); kind != endToken; kind = l.next() {
+		if kind != literalToken && kind != commentToken {
+			continue
+		}
+		token := l.token()
+		for i := 0; i < len(token); i++ {
+			switch c := token[i]; {
+			case c >= 0x80 && !valid:
+				token[i] = '_'
+			case c == '\\' && kind == literalToken && l.literal == BackslashStringLiteral && i+1 < len(token):
+				token[i], token[i+1] = '_', '_'
+			}
+		}
+	}
+	return string(text)
 }
 
 // Literal is a number or a string in a statement. A number has no sign, and a string includes its prefix and quotes.
@@ -53,11 +81,4 @@ const (
 // Hint is what a comment such as /* ringside: key=42 */ says. A field is nil if it is not given.
 type Hint struct {
 	Shard, Key []byte
-}
-
-// Params are the parameters of one execution of a prepared statement.
-type Params struct {
-	Types   []uint32 // as declared by Parse; may be short, and 0 is undeclared
-	Formats []int16  // as in Bind: none, one for all, or one for each
-	Values  [][]byte // nil is NULL
 }

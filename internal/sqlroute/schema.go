@@ -10,6 +10,7 @@ type Schema struct {
 	sharded   bool
 	relations map[objectName]*relation
 	functions map[objectName]function
+	words     map[string]*shardedTable // see mentioned
 }
 
 type objectName struct{ schema, name string }
@@ -18,19 +19,23 @@ type objectName struct{ schema, name string }
 type relation struct {
 	kind relationKind
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
-	// first to be reached from it (dependentRelation). Otherwise it is nil.
+	// first to be reached from it (dependentRelation, materializedRelation). Otherwise it is nil.
 	table *shardedTable
-	// columns are those of a shardedRelation in their order, which for a partition may not be that of its root.
+	// columns are in their order, which for a partition may not be that of its root. They are nil if not known.
 	columns []string
+	// crossUnique names the unique indexes and the constraints of a shardedRelation and its partitions for which rows
+	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
+	crossUnique []string
 }
 
 type relationKind uint8
 
 const (
-	homeRelation      relationKind = iota // a table or view whose rows are all on the home shard
-	shardedRelation                       // a sharded table or one of its partitions
-	dependentRelation                     // a view, or a table with rules or children, that reaches a sharded table
-	catalogRelation                       // in pg_catalog or information_schema
+	homeRelation         relationKind = iota // a table or view whose rows are all on the home shard
+	shardedRelation                          // a sharded table or one of its partitions
+	dependentRelation                        // a view, or a table with rules, policies or children, that reaches a sharded table
+	catalogRelation                          // in pg_catalog or information_schema
+	materializedRelation                     // its rows are on the home shard, whatever its definition reaches
 	sequenceRelation
 	indexRelation
 	temporaryRelation // named with the schema pg_temp
@@ -47,6 +52,8 @@ type function struct {
 	builtIn bool          // one of them is in pg_catalog or information_schema
 	user    bool          // one of them is not
 	table   *shardedTable // a sharded table that one of them may reach, or nil
+	// needsHome says that one of them may use a relation, dynamic SQL or other state that only the home shard has.
+	needsHome bool
 }
 
 var (
@@ -54,11 +61,6 @@ var (
 	anyCatalogRelation   = &relation{kind: catalogRelation}
 	anyTemporaryRelation = &relation{kind: temporaryRelation}
 )
-
-// NewSchema returns the schema of a catalog. Without sharded tables it needs no catalog, and knows every name.
-func NewSchema(c Catalog, sharded []ShardedTable) *Schema {
-	return &Schema{sharded: len(sharded) > 0}
-}
 
 // relation returns what a name stands for, or nil if it is unknown. schema is empty if the name is not qualified.
 func (s *Schema) relation(path []string, schema, name string) *relation {
@@ -72,6 +74,7 @@ func (s *Schema) relation(path []string, schema, name string) *relation {
 	case schema != "":
 		return s.relations[objectName{schema, name}]
 	}
+	// The server looks at temporary relations first, which no catalog query of another session can tell.
 	if r := s.relations[objectName{"pg_catalog", name}]; r != nil && !slices.Contains(path, "pg_catalog") {
 		return r
 	}
@@ -90,7 +93,7 @@ func (s *Schema) function(path []string, schema, name string) (f function, known
 	case !s.sharded:
 		return function{}, true
 	case isTemporarySchema(schema):
-		return function{user: true}, true
+		return function{user: true, needsHome: true}, true
 	case schema != "":
 		f, known = s.functions[objectName{schema, name}]
 		return f, known
@@ -102,11 +105,31 @@ func (s *Schema) function(path []string, schema, name string) (f function, known
 	return f, f.builtIn || f.user
 }
 
-func (f function) merge(g function) function {
-	if f.table == nil || g.table != nil && g.table.Switching {
-		f.table = g.table
+// mentioned returns a sharded table that the source of a routine, such as the body of DO, may reach, or nil. It goes
+// by words alone, also within strings and comments, whatever their schema or case.
+func (s *Schema) mentioned(source string) *shardedTable {
+	var table *shardedTable
+	for word := range wordsOf(source) {
+		table = preferSwitching(table, s.words[word])
 	}
-	return function{builtIn: f.builtIn || g.builtIn, user: f.user || g.user, table: f.table}
+	return table
+}
+
+// preferSwitching returns one of two tables that may be nil: the one that makes writes wait, if either does.
+func preferSwitching(a, b *shardedTable) *shardedTable {
+	if a == nil || b != nil && b.Switching {
+		return b
+	}
+	return a
+}
+
+func (f function) merge(g function) function {
+	return function{
+		builtIn:   f.builtIn || g.builtIn,
+		user:      f.user || g.user,
+		table:     preferSwitching(f.table, g.table),
+		needsHome: f.needsHome || g.needsHome,
+	}
 }
 
 func isSystemSchema(name string) bool {
