@@ -4,7 +4,7 @@ import "net"
 
 // Request is what a client has asked for: a session, or the cancellation of another client's statement.
 type Request struct {
-	// Conn is the socket, or a *tls.Conn over it. It has no deadline, and nothing has been read ahead from it.
+	// Conn is the socket, or a *tls.Conn over it. Nothing has been read ahead from it.
 	Conn net.Conn
 	TLS  bool
 
