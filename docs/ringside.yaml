@@ -14,6 +14,25 @@ redis:
   password: "env:REDIS_PASSWORD"  # default: none
   max_clients: 10000              # further clients get an error and are closed. Needs as many file descriptors
 
+postgres:                         # the SQL endpoint: see SQL.md. Default: none. Needs shards
+  listen: "127.0.0.1:6432"        # IP:port; beyond loopback only with tls. Or unix:/directory/, in which the
+                                  # socket is .s.PGSQL.6432, or unix:/directory/.s.PGSQL.PORT
+  socket_mode: 600                # of a Unix socket, in octal
+  database: app                   # the name that clients ask for. Default: that in the first shard's dsn
+  users:                          # required. Each logs in to the shards as that role, with that password
+    - name: app                   # example
+      password: "env:APP_PASSWORD" # required
+      pool_mode: transaction      # transaction or session
+  # tls:                          # default: off. Version 1.2 or newer; beyond loopback clients must use it
+  #   cert: server.pem            # the certificate, followed by its intermediates
+  #   key: server.key
+  max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
+  max_waiting: 10000              # clients that wait for a session of one shard; then 53300
+  query_wait: 3s                  # how long one of them waits; then 53300
+  idle_transaction: 5m            # a client that idles in a transaction for so long is closed; 0s is unlimited
+  max_message: 64MiB              # one message of a client, such as a statement or its parameters
+  max_statements: 10000           # prepared statements of one client
+
 admin:
   listen: "127.0.0.1:6381"
   token: "env:RINGSIDE_TOKEN"     # default: none

@@ -12,10 +12,11 @@ import (
 
 // The ports of an address that names none.
 const (
-	cachePort  = "6379"
-	redisPort  = "6380"
-	adminPort  = "6381"
-	gossipPort = "7946"
+	cachePort    = "6379"
+	redisPort    = "6380"
+	adminPort    = "6381"
+	gossipPort   = "7946"
+	postgresPort = "6432"
 )
 
 var (

@@ -39,7 +39,7 @@ keyspaces:
 			`1:1: unknown key "nmae" (did you mean "name"?)`,
 			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
-			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, plain_keys, default_cache, caches, databases, shards, ` +
+			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
 				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{
@@ -192,7 +192,7 @@ caches:
 		}},
 		{"unix socket", "redis: { listen: \"unix:run/sock\" }\nadmin: { listen: \"unix:/run/sock\" }\n", []string{
 			`1:18: redis.listen is "unix:run/sock": the path of a Unix socket must be absolute, such as unix:/run/ringside/redis.sock`,
-			`2:18: admin.listen is "unix:/run/sock": only redis.listen can be a Unix socket, this must be an IP address and a port, such as 127.0.0.1:6380`,
+			`2:18: admin.listen is "unix:/run/sock": only redis.listen and postgres.listen can be a Unix socket, this must be an IP address and a port, such as 127.0.0.1:6380`,
 		}},
 		{"long socket path", "redis: { listen: \"unix:/" + strings.Repeat("s", 103) + "\" }\n",
 			[]string{"1:18: redis.listen has a path of 104 bytes: a Unix socket's has at most 103"}},

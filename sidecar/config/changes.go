@@ -16,7 +16,8 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // place in next; it is one line, and nothing of next may be used then.
 //
 // What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
-// log.slow_requests; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
+// log.slow_requests; of postgres the users, max_clients and the certificate, which counts as changed if its file
+// holds another; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
 // negative_ttl and sharded. The caller must check sharded against the cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
@@ -33,6 +34,9 @@ func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	add(changedCaches(c, next, cluster.Caches))
 	add(changedShards(c.Shards, next.Shards, cluster.Shards))
 	add(changedKeyspaces(c.Keyspaces, next.Keyspaces))
+	if certificateRenewed(c.Postgres, next.Postgres) && !slices.Contains(all, "postgres.tls.cert") {
+		all = append(all, "postgres.tls.cert")
+	}
 	if len(refused) == 0 {
 		return all, nil
 	}
@@ -56,10 +60,12 @@ func changeable(path string) bool {
 	case "limits.shard_queue", "limits.shard_queue_wait", "limits.shard_connect_timeout", "limits.shard_read_timeout", "limits.shard_write_timeout",
 		"limits.shard_lock_timeout":
 		return false
-	case "redis.max_clients", "log.level", "log.slow_requests":
+	case "redis.max_clients", "log.level", "log.slow_requests", "postgres.max_clients", "postgres.tls.cert",
+		"postgres.tls.key":
 		return true
 	}
-	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys")
+	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
+		strings.HasPrefix(path, "postgres.users")
 }
 
 // differences collects the paths of the values that differ. A list that has another length differs as a whole.

@@ -59,7 +59,7 @@ const (
 func (c *Config) check(d *decoder) {
 	checkName(d, "name", c.Name)
 	c.checkListens(d)
-	c.checkSocketMode(d)
+	checkSocketMode(d, "redis", c.Redis.SocketMode, c.Redis.Listen)
 	c.checkGossip(d)
 	if tokenHasSpace(c.Admin.Token) {
 		d.fault("admin.token", "admin.token must be printable ASCII without spaces")
@@ -71,6 +71,7 @@ func (c *Config) check(d *decoder) {
 	c.checkDatabases(d)
 	c.checkShards(d)
 	c.checkKeyspaces(d)
+	c.checkPostgres(d)
 
 	checkChoice(d, "when_shard_unreachable", c.WhenShardUnreachable, "serve", "refuse")
 	checkChoice(d, "when_cache_unreachable", c.WhenCacheUnreachable, "error", "close")

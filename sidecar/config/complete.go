@@ -19,6 +19,7 @@ func (c *Config) complete(d *decoder) {
 		}
 	}
 	c.completeDataDir(d)
+	c.completePostgres(d)
 	d.relativeTLS(c.DefaultCache.TLS)
 	for i := range c.Caches {
 		c.completeCache(d, fmt.Sprintf("caches[%d]", i), &c.Caches[i])

@@ -20,6 +20,8 @@ type Config struct {
 	Gossip  Gossip  `yaml:"gossip"`
 	Catalog Catalog `yaml:"catalog"`
 
+	Postgres *Postgres `yaml:"postgres"` // nil: no SQL endpoint
+
 	// PlainKeys says what the failure of a cache server means for its plain keys: "keep", "disposable" or "auto". It
 	// counts when a server is taken in; afterwards the topology does. Default auto.
 	PlainKeys string `yaml:"plain_keys"`

@@ -152,6 +152,9 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 		d.list(n, v, path)
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
+		if e, ok := v.Interface().(element); ok {
+			e.setDefaults()
+		}
 		d.value(n, v.Elem(), path)
 	case reflect.String:
 		v.SetString(d.plain(n, path))
@@ -316,7 +319,7 @@ func kind(n *yaml.Node) string {
 	return "a value with a tag"
 }
 
-// element is a list's element that has defaults of its own.
+// element is a list's element, or an optional section, that has defaults of its own.
 type element interface{ setDefaults() }
 
 func (d *decoder) list(n *yaml.Node, v reflect.Value, path string) {

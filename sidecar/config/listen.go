@@ -22,24 +22,30 @@ func (c *Config) checkListens(d *decoder) {
 		path string
 		addr netip.AddrPort
 	}
-	var taken []listener
-	for _, l := range []struct {
+	type setting struct {
 		path string
 		addr *string
 		port string
-	}{
-		{"redis.listen", &c.Redis.Listen, redisPort},
-		{"admin.listen", &c.Admin.Listen, adminPort},
-		{"gossip.listen", &c.Gossip.Listen, gossipPort},
-	} {
-		if l.path == "redis.listen" && strings.HasPrefix(*l.addr, unixPrefix) {
+		unix bool // it may be a Unix socket
+	}
+	settings := []setting{
+		{"redis.listen", &c.Redis.Listen, redisPort, true},
+		{"admin.listen", &c.Admin.Listen, adminPort, false},
+		{"gossip.listen", &c.Gossip.Listen, gossipPort, false},
+	}
+	if c.Postgres != nil {
+		settings = append(settings, setting{"postgres.listen", &c.Postgres.Listen, postgresPort, true})
+	}
+	var taken []listener
+	for _, l := range settings {
+		if l.unix && strings.HasPrefix(*l.addr, unixPrefix) {
 			if err := checkSocket(*l.addr); err != nil {
 				d.fault(l.path, "%s %v", l.path, err)
 			}
 			continue
 		}
 		addr, err := parseListen(*l.addr, l.port)
-		if err != nil && l.path == "redis.listen" && filepath.IsAbs(*l.addr) {
+		if err != nil && l.unix && filepath.IsAbs(*l.addr) {
 			err = fmt.Errorf("is %q: for a Unix socket, write %q", *l.addr, unixPrefix+*l.addr)
 		}
 		if err != nil {
@@ -61,13 +67,12 @@ func (c *Config) checkListens(d *decoder) {
 
 // checkSocketMode wants the owner's bits set. That also catches a mode that was converted to decimal: 0660 as 432 would
 // let every user connect.
-func (c *Config) checkSocketMode(d *decoder) {
-	const path = "redis.socket_mode"
-	switch mode := c.Redis.SocketMode; {
+func checkSocketMode(d *decoder, section string, mode FileMode, listen string) {
+	switch path := section + ".socket_mode"; {
 	case mode&ownerOnly != ownerOnly:
 		d.fault(path, "%s is %v, in octal: it must let the owner read and write, as 600, 660 and 666 do", path, mode)
-	case mode != ownerOnly && !strings.HasPrefix(c.Redis.Listen, unixPrefix):
-		d.fault(path, "%s is for a Unix socket: set redis.listen to unix:/path, or remove the key", path)
+	case mode != ownerOnly && !strings.HasPrefix(listen, unixPrefix):
+		d.fault(path, "%s is for a Unix socket: set %s.listen to unix:/path, or remove the key", path, section)
 	}
 }
 
@@ -82,7 +87,8 @@ func inTheWay(a, b netip.AddrPort) bool {
 func parseListen(text, defaultPort string) (netip.AddrPort, error) {
 	const rule = "must be an IP address and a port, such as 127.0.0.1:6380"
 	if strings.HasPrefix(text, unixPrefix) {
-		return netip.AddrPort{}, fmt.Errorf("is %q: only redis.listen can be a Unix socket, this %s", text, rule)
+		const only = "only redis.listen and postgres.listen can be a Unix socket"
+		return netip.AddrPort{}, fmt.Errorf("is %q: %s, this %s", text, only, rule)
 	}
 	if _, err := parsePort(text, 0); err == nil {
 		const cure = "write 127.0.0.1:%s, or 0.0.0.0:%[1]s to admit other machines"

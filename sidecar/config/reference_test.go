@@ -11,14 +11,14 @@ const reference = "../../docs/ringside.yaml"
 // withoutDefault are the settings for which the reference shows an example, because they have no default or depend on the machine.
 var withoutDefault = []string{
 	"name", "data_dir", "redis.password", "admin.token", "gossip.advertise", "gossip.join", "gossip.keys", "catalog", "default_cache", "caches", "shards", "keyspaces",
-	"databases",
+	"databases", "postgres",
 }
 
 func loadReference(t *testing.T) *Config {
 	t.Helper()
 	env := map[string]string{
 		"REDIS_PASSWORD": "a", "RINGSIDE_TOKEN": "b", "GOSSIP_KEY": "MDEyMzQ1Njc4OWFiY2RlZg==", "CACHE_PASSWORD": "c", "C1_PASSWORD": "d",
-		"S2_DSN": "postgres://ringside@pg-2:5432/app",
+		"APP_PASSWORD": "e", "S2_DSN": "postgres://ringside@pg-2:5432/app",
 	}
 	c, err := Load(reference, func(name string) string { return env[name] })
 	if err != nil {
@@ -39,6 +39,9 @@ func TestReferenceHasEveryKey(t *testing.T) {
 					look(typ.Field(i).Type, join(path, key))
 				}
 			}
+			return
+		case reflect.Pointer:
+			look(typ.Elem(), path)
 			return
 		case reflect.Slice:
 			path += "[0]"
@@ -76,6 +79,10 @@ func TestReferenceShowsTheDefaults(t *testing.T) {
 	}
 	c := loadReference(t)
 	compare(reflect.ValueOf(*c), reflect.ValueOf(*Default()), "")
+
+	postgres := Postgres{Database: c.Postgres.Database, Users: c.Postgres.Users}
+	postgres.setDefaults()
+	compare(reflect.ValueOf(*c.Postgres), reflect.ValueOf(postgres), "postgres (section)")
 
 	// What a list's elements have by default.
 	var cache Cache

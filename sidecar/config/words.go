@@ -28,6 +28,11 @@ func (c *Config) foldWords() {
 	for i := range c.Shards {
 		words = append(words, &c.Shards[i].Name)
 	}
+	if c.Postgres != nil {
+		for i := range c.Postgres.Users {
+			words = append(words, &c.Postgres.Users[i].PoolMode)
+		}
+	}
 	for i := range c.Keyspaces {
 		k := &c.Keyspaces[i]
 		words = append(words, &k.Name)
