@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"context"
 	"crypto/tls"
 	"io/fs"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/shard"
+	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
 
@@ -17,6 +19,10 @@ type Config struct {
 	Listen     string      // IP:port, or unix:/path of the socket file
 	SocketMode fs.FileMode // of a Unix socket
 	Database   string      // the name that clients ask for
+
+	Users       map[string]User
+	Certificate *tls.Certificate // nil: no TLS
+	RequireTLS  bool
 
 	MaxClients    int // including those that are logging in
 	MaxMessage    int // bytes
@@ -32,10 +38,11 @@ type Config struct {
 type Deps struct {
 	Topology *topology.Holder
 	Shards   Shards
-	// User looks up a user of the configuration as it was last read. Any goroutine calls it.
+	Rows     Rows
+	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
-	// Certificate returns the certificate as it was last read. Nil: the endpoint offers no TLS.
-	Certificate func() *tls.Certificate
+	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.
+	Descriptors Descriptors
 	// Suspect has the catalog read, because a shard has contradicted the topology.
 	Suspect    func()
 	Registerer prometheus.Registerer
@@ -46,6 +53,19 @@ type Deps struct {
 type User struct {
 	Password    string
 	SessionMode bool // a client keeps its sessions until it leaves
+}
+
+// Descriptors is the budget of file descriptors that the clients of all ports share.
+type Descriptors interface {
+	Borrow(n int) bool
+	Return(n int)
+}
+
+// Rows is what the endpoint needs of the row service, to invalidate the cached rows that a transaction changes.
+type Rows interface {
+	PrepareSQL(shard string, altered bool) string
+	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
+	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
 // Shards is what the endpoint needs of *origin.Fleet.
