@@ -44,7 +44,14 @@ func (s *Sidecar) budgetDescriptors(t *topology.Topology) {
 		// A sidecar that is alone has the whole budget, on the primary and on each standby.
 		reserve += filesOfShard + sh.MaxConnections*(1+len(s.loaded.current().Shard(sh.Name).Replicas))
 	}
-	s.proxy.SetDescriptors(proxy.Descriptors{
-		Limit: int(min(limit.Cur, math.MaxInt32)), Reserve: reserve, PerPrivate: perUpstream,
-	})
+	d := proxy.Descriptors{Limit: int(min(limit.Cur, math.MaxInt32)), Reserve: reserve, PerPrivate: perUpstream}
+	if s.postgres != nil {
+		own, clients := s.postgres.Descriptors()
+		d.Reserve, d.Lendable = d.Reserve+own, clients
+		for _, sh := range t.Shards {
+			// Each session may be coupled for TLS, and have a cancel request under way.
+			d.Reserve += sh.MaxConnections * filesOfTLSUpstream
+		}
+	}
+	s.proxy.SetDescriptors(d)
 }

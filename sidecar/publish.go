@@ -30,7 +30,12 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 }
 
 // afterPublish has the event loops take the new topology, including the idle ones.
-func (s *Sidecar) afterPublish() { s.proxy.Wake() }
+func (s *Sidecar) afterPublish() {
+	s.proxy.Wake()
+	if s.postgres != nil {
+		s.postgres.Wake()
+	}
+}
 
 // applyShards gives the shards of t, with this sidecar's passwords, to the components that connect to them. With nil
 // it gives them the last shards again, after a reload.

@@ -88,6 +88,9 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 		return nil, next.At("limits", err)
 	}
 	// From here on nothing fails but what was looked at above.
+	if s.postgres != nil {
+		s.postgres.Reload(postgresConfig(next))
+	}
 	s.prober.SetDownAfter(reconcile.DownAfter(next.Limits))
 	if len(added) > 0 {
 		// First whoever follows the changes of others: until they know the new ones, rows of the shards are cached for a moment only.

@@ -51,6 +51,9 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })
 	s.starter.AwaitCluster(ctx, t)
 	start(s.proxy.Run)
+	if s.postgres != nil {
+		start(s.postgres.Run)
+	}
 	start(s.announceReady)
 
 	select {
@@ -68,8 +71,17 @@ func (s *Sidecar) announceReady(ctx context.Context) error {
 		return nil
 	case <-s.proxy.Ready():
 	}
+	log := s.log.With("redis", s.proxy.Addr())
+	if s.postgres != nil {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.postgres.Ready():
+		}
+		log = log.With("postgres", s.postgres.Addr())
+	}
 	close(s.ready)
-	s.log.Info("ready", "redis", s.proxy.Addr(), "admin", s.admin.Addr(), "gossip", s.cfg.Gossip.Listen, "name", s.cfg.Name)
+	log.Info("ready", "admin", s.admin.Addr(), "gossip", s.cfg.Gossip.Listen, "name", s.cfg.Name)
 	return nil
 }
 
@@ -80,7 +92,11 @@ func (s *Sidecar) drain(ctx context.Context) {
 	s.prober.Withdraw()
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	if err := s.proxy.Drain(ctx); err != nil {
+	var sql errgroup.Group
+	if s.postgres != nil {
+		sql.Go(func() error { return s.postgres.Drain(ctx) })
+	}
+	if err := errors.Join(s.proxy.Drain(ctx), sql.Wait()); err != nil {
 		s.log.Warn("not everything was finished", "error", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"ringside/cache"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/pgwire"
 	"ringside/sidecar/proxy"
 )
 
@@ -59,6 +60,21 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.UpstreamCalls, c.PrivateUpstreams = l.UpstreamRequests, l.PrivateConnections
 	c.OutputSoft = min(c.OutputSoft, c.OutputHard)
 	c.ViewTTL, c.ServeUnconfirmed = cfg.ViewTTL, cfg.WhenShardUnreachable == "serve"
+	return c
+}
+
+// postgresConfig wants a configuration that has the section.
+func postgresConfig(cfg *config.Config) pgwire.Config {
+	p := cfg.Postgres
+	c := pgwire.Config{
+		Listen: p.Listen, SocketMode: fs.FileMode(p.SocketMode), Database: p.Database, Users: map[string]pgwire.User{},
+		Certificate: p.Certificate(), RequireTLS: p.Exposed(),
+		MaxClients: p.MaxClients, MaxMessage: int(p.MaxMessage), MaxStatements: p.MaxStatements,
+		QueueLimit: p.MaxWaiting, QueryWait: p.QueryWait, IdleTransaction: p.IdleTransaction, ViewTTL: cfg.ViewTTL,
+	}
+	for _, u := range p.Users {
+		c.Users[u.Name] = pgwire.User{Password: string(u.Password), SessionMode: u.PoolMode == "session"}
+	}
 	return c
 }
 

@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/pgwire"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )
@@ -51,6 +52,7 @@ type Sidecar struct {
 	outbox   *rows.Outbox
 	verifier *rows.Verifier
 	proxy    *proxy.Server
+	postgres *pgwire.Server // nil: none is configured
 	caches   *operator.Caches
 	shards   *operator.Shards
 	balancer *balancer.Balancer

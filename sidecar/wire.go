@@ -26,6 +26,7 @@ import (
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
 	"ringside/sidecar/internal/tables"
+	"ringside/sidecar/pgwire"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )
@@ -190,6 +191,17 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}, process)
 	if err != nil {
 		return nil, err
+	}
+
+	// The PostgreSQL front end.
+	if cfg.Postgres != nil {
+		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
+			Topology: held, Shards: s.fleet, Rows: service, Descriptors: s.proxy, Suspect: inbox.Suspect,
+			Registerer: reg, Log: log,
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	// The admin API.

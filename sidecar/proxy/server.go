@@ -81,6 +81,7 @@ type Server struct {
 	refusedClients atomic.Uint64
 	rowOps         atomic.Int64
 	privates       atomic.Int64              // connections of clients' own
+	lent           atomic.Int64              // descriptors, by Borrow
 	departures     atomic.Int64              // of subscribers, which the cache servers have not confirmed: see hub.departed
 	lastSlow       atomic.Int64              // entries that the slow log ever had
 	latencyReset   atomic.Int64              // those before are hidden from LATENCY
