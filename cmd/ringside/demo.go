@@ -47,6 +47,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	}
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
+	o.Endpoint = &localcluster.Endpoint{}
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}
@@ -175,11 +176,12 @@ type demoReady struct {
 }
 
 type demoSidecar struct {
-	Name   string `json:"name"`
-	Redis  string `json:"redis"`
-	Admin  string `json:"admin"`
-	PID    int    `json:"pid"`
-	Config string `json:"config"`
+	Name     string `json:"name"`
+	Redis    string `json:"redis"`
+	Postgres string `json:"postgres"` // a connection string
+	Admin    string `json:"admin"`
+	PID      int    `json:"pid"`
+	Config   string `json:"config"`
 }
 
 type demoServer struct {
@@ -197,7 +199,7 @@ type demoShard struct {
 func readyOf(c *localcluster.Cluster) demoReady {
 	r := demoReady{Ready: true, Catalog: c.Catalog(), Token: c.Token, Dir: c.Dir}
 	for _, s := range c.Sidecars {
-		r.Sidecars = append(r.Sidecars, demoSidecar{s.Name, s.Redis, s.Admin, s.PID(), s.ConfigFile})
+		r.Sidecars = append(r.Sidecars, demoSidecar{s.Name, s.Redis, s.DSN(), s.Admin, s.PID(), s.ConfigFile})
 	}
 	for _, s := range c.Caches {
 		r.Caches = append(r.Caches, demoServer{s.Name, s.Addr(), s.PID()})
@@ -234,6 +236,7 @@ func (r demoReady) hint(program string, spareIsFree bool) string {
 	} else {
 		fmt.Fprintf(&b, "to write a row: redis-cli -p %s HSET user:1 name Ada\n", port)
 	}
+	fmt.Fprintf(&b, "to run SQL: %s\n", line("psql", first.Postgres))
 	if spareIsFree {
 		fmt.Fprintf(&b, "to add the spare cache server: RINGSIDE_TOKEN=$(%s) %s\n", line("cat", filepath.Join(r.Dir, "token")),
 			line(program, "cache", "add", r.Spares[0].Name, r.Spares[0].Addr, "--admin", first.Admin, "--wait"))

@@ -44,6 +44,8 @@ type Options struct {
 	NegativeTTL time.Duration
 	// Settings of the PostgreSQL servers beyond realpg's own.
 	Settings map[string]string
+	// Endpoint gives the sidecars a SQL endpoint, and the shards its users' roles; nil: none.
+	Endpoint *Endpoint
 	// Config is added to each sidecar's configuration.
 	Config string
 	// Env is what a sidecar has in its environment besides that of this process; nil: nothing. When it is asked the servers run.
@@ -52,7 +54,7 @@ type Options struct {
 	Progress, Log io.Writer
 }
 
-// DefaultOptions are those of `ringside demo`.
+// DefaultOptions are those of `ringside demo`, which adds an Endpoint.
 func DefaultOptions() Options {
 	return Options{
 		Caches: 3, Shards: 2, Sidecars: 2, BasePort: 16000, Rows: 100_000, MaxConnections: 64,
@@ -158,7 +160,7 @@ func StartServers(ctx context.Context, o Options) (*Cluster, error) {
 		o.Progress = io.Discard
 	}
 	if o.CachesOnly {
-		o.Shards, o.Rows = 0, 0
+		o.Shards, o.Rows, o.Endpoint = 0, 0, nil
 	}
 	c := &Cluster{o: o, Dir: o.Dir}
 	if err := c.startServers(ctx); err != nil {
@@ -169,6 +171,9 @@ func StartServers(ctx context.Context, o Options) (*Cluster, error) {
 
 func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.createTables(ctx); err != nil {
+		return err
+	}
+	if err := c.createRoles(ctx); err != nil {
 		return err
 	}
 	c.say("starting %s", count(c.o.Sidecars, "sidecar"))
@@ -281,6 +286,9 @@ func (c *Cluster) startServers(ctx context.Context) error {
 // settings are those of the PostgreSQL servers: sidecars read their logs, and one that stays away must not fill the disk.
 func (c *Cluster) settings() map[string]string {
 	settings := map[string]string{"wal_level": "logical", "max_slot_wal_keep_size": "1GB"}
+	if c.o.Endpoint != nil {
+		settings["max_prepared_transactions"] = "200" // one for each of realpg's max_connections
+	}
 	maps.Copy(settings, c.o.Settings)
 	return settings
 }

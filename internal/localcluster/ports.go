@@ -45,7 +45,7 @@ func blockIsFree(base int, o Options) bool { return checkPorts(base, o, 4) == ni
 func checkPorts(base int, o Options, moreSidecars int) error {
 	ports := []int{base + 350}
 	for i := 1; i <= o.Sidecars+moreSidecars; i++ {
-		ports = append(ports, base+i, base+100+i, base+200+i)
+		ports = append(ports, base+i, base+100+i, base+200+i, base+450+i)
 	}
 	for i := 1; i <= o.Caches; i++ {
 		ports = append(ports, base+300+i)

@@ -22,6 +22,7 @@ import (
 type Sidecar struct {
 	Name       string
 	Redis      string // host:port
+	Postgres   string // host:port of the SQL endpoint, if it has one; see DSN
 	Admin      string
 	Gossip     string
 	ConfigFile string
@@ -33,6 +34,8 @@ type Sidecar struct {
 	Pprof bool
 	// Extra is added to its configuration at its next start or reload: the cluster's Config, unless a test changes it.
 	Extra string
+	// Endpoint is its SQL endpoint after its next start or reload: the cluster's, unless a test replaces it.
+	Endpoint *Endpoint
 
 	cluster *Cluster
 	proc    *childproc.Process
@@ -44,7 +47,7 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.o.BasePort+offset+i))
 	}
 	s := &Sidecar{
-		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200),
+		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), Postgres: at(450), Endpoint: c.o.Endpoint,
 		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, Extra: c.o.Config, cluster: c,
 	}
 	if i != 1 {
@@ -94,6 +97,7 @@ func (s *Sidecar) Config() string {
 		}
 		fmt.Fprintf(&b, "  - { name: %s, dsn: %q, max_connections: %d%s }\n", x.Name, x.DSN(), c.o.MaxConnections, replicas)
 	}
+	b.WriteString(s.Endpoint.config(s.Postgres))
 	b.WriteString("keyspaces:\n")
 	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, ")
 	fmt.Fprintf(&b, "negative_ttl: %v }\n", c.o.NegativeTTL)
