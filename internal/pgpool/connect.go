@@ -56,12 +56,18 @@ func (p *Pool) beforeConnect(_ context.Context, cc *pgx.ConnConfig) error {
 			return nil, errNoCancel
 		case connected.Load(), p.cfg.Semaphore == nil, p.slots.behindPooler.Load():
 			return dial(ctx, network, addr)
-		case p.silent.has(addr):
-			return p.dialThenPermit(ctx, dial, network, addr)
 		}
-		return p.permitThenDial(ctx, dial, network, addr)
+		return p.dialWithPermit(ctx, dial, network, addr)
 	}
 	return nil
+}
+
+// dialWithPermit returns a gatedConn.
+func (p *Pool) dialWithPermit(ctx context.Context, dial pgconn.DialFunc, network, addr string) (net.Conn, error) {
+	if p.silent.has(addr) {
+		return p.dialThenPermit(ctx, dial, network, addr)
+	}
+	return p.permitThenDial(ctx, dial, network, addr)
 }
 
 // permitThenDial is the usual order. The server starts a process for every connection, even for one that sends nothing,
@@ -127,17 +133,27 @@ func (p *Pool) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	}
-	if gated, ok := underTLS(conn.PgConn().Conn()).(*gatedConn); ok {
-		if !l.proxied { // a proxy decides by itself when the server's processes end
-			if err := p.awaitListed(ctx, conn); err != nil {
-				return err
-			}
-		}
-		gated.releasePermit()
+	if err := p.returnPermit(ctx, conn); err != nil {
+		return err
 	}
 	if started, ok := conn.PgConn().CustomData()[startedKey].(time.Time); ok {
 		p.admission.opened(time.Since(started))
 	}
+	return nil
+}
+
+// returnPermit returns the connect permit of a session that has got its slot, if it has a permit.
+func (p *Pool) returnPermit(ctx context.Context, conn *pgx.Conn) error {
+	gated, ok := underTLS(conn.PgConn().Conn()).(*gatedConn)
+	if !ok {
+		return nil
+	}
+	if !linkOf(conn.PgConn()).proxied { // a proxy decides by itself when the server's processes end
+		if err := p.awaitListed(ctx, conn); err != nil {
+			return err
+		}
+	}
+	gated.releasePermit()
 	return nil
 }
 

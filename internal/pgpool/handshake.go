@@ -18,8 +18,9 @@ const (
 	linkKey = "ringside.link"
 )
 
-// helloSQL is the first statement of every connection. It changes nothing that outlives its transaction.
-const helloSQL = NoSlotYet + " " + readCommittedSQL + `; select pg_catalog.pg_backend_pid(),
+// helloSQL is the first statement of every connection. It changes nothing that outlives its transaction. It begins like
+// readCommittedSQL, but with LOCAL, without which pg_settings would list the level as set by the session.
+const helloSQL = NoSlotYet + ` set local transaction_isolation = 'read committed'; select pg_catalog.pg_backend_pid(),
 pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_is_in_recovery(), current_user,
 pg_catalog.current_setting('search_path'), pg_catalog.current_setting('default_transaction_isolation'),
 pg_catalog.current_setting('transaction_timeout', true)`
@@ -55,6 +56,15 @@ type link struct {
 
 	slot       int         // that the session holds; 0 if it has none
 	translator *translator // of a shared connection in a pool
+	server     string      // the value of serverSQL; empty until it is needed
+	claim      []int32     // the keys of class LockClaim that the session holds, without the flag
+	flag       bool
+}
+
+// backend returns the id of the server's process.
+func (l *link) backend() uint32 {
+	pid, _ := strconv.ParseUint(l.pid, 10, 32) // it is the text of an integer
+	return uint32(pid)
 }
 
 // linkOf returns the link of a connection; the zero value if it was not made by Configure.

@@ -28,6 +28,7 @@ const (
 // With a limit of 2 or more, one session is set aside for the Monitor, so that a full queue cannot delay its probes.
 type limiter struct {
 	share   atomic.Int32 // as given to SetShare
+	beside  atomic.Int32 // the share of the slots that client sessions leave; 0 while there are none
 	limit   atomic.Int32 // the result of limitOf
 	surplus atomic.Int32 // sessions to close: the next ones that are released
 
@@ -60,6 +61,25 @@ func (p *Pool) SetBudget(n int) {
 	p.applyLimit()
 }
 
+// leaveToClients bounds the share by n, or ends that if n is 0.
+func (p *Pool) leaveToClients(n int) {
+	if p.limiter.beside.Swap(int32(n)) == int32(n) {
+		return
+	}
+	p.limiter.resizing.Lock()
+	defer p.limiter.resizing.Unlock()
+	p.applyLimit()
+}
+
+// effectiveShare is the share after client sessions have got theirs.
+func (l *limiter) effectiveShare() int {
+	share, beside := int(l.share.Load()), int(l.beside.Load())
+	if beside == 0 {
+		return share
+	}
+	return min(share, beside)
+}
+
 // Budget returns what SetBudget has set.
 func (p *Pool) Budget() int { return int(p.slots.budget.Load()) }
 
@@ -86,7 +106,7 @@ func limitOf(share, slots int, pooled bool) int {
 
 // applyLimit follows a change of the inputs of limitOf. The caller holds limiter.resizing.
 func (p *Pool) applyLimit() {
-	limit := int32(limitOf(int(p.limiter.share.Load()), p.slots.count(), p.slots.behindPooler.Load()))
+	limit := int32(limitOf(p.limiter.effectiveShare(), p.slots.count(), p.slots.behindPooler.Load()))
 	if p.limiter.limit.Swap(limit) == limit {
 		return
 	}

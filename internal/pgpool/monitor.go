@@ -14,9 +14,11 @@ import (
 // it borrows one from the callers. A round goes like this:
 //
 //  1. MustShare says whether the probe may keep a session.
-//  2. The probe runs on Conn, after Reserve if that is nil, or on a session from Borrow. It includes NoneStarvingSQL.
-//  3. Yield, if a sidecar is starving.
-//  4. Maintain.
+//  2. The probe runs on Conn, after Reserve if that is nil, or on a session from Borrow. It includes NoneStarvingSQL
+//     and, on a server that takes SQL clients, NoClaimsSQL.
+//  3. Arbitrate, on such a server and the same session.
+//  4. Yield, if a sidecar is starving.
+//  5. Maintain.
 //
 // Behind a transaction pooler a probe is one statement for the server too: it runs without the pool's settings. So it
 // must name tables with their schema, depend on no format, and end with its context.
@@ -26,7 +28,8 @@ type Monitor struct {
 	pool *Pool
 	conn *pgxpool.Conn // the reserved session, or nil
 
-	warned bool // of the present shortfall
+	arbiter arbiter
+	warned  bool // of the present shortfall
 }
 
 // NewMonitor returns the Monitor of p. Its Release must be called before p is closed.
@@ -98,7 +101,7 @@ func (m *Monitor) Yield() {
 	p := m.pool
 	held := p.Held()
 	switch {
-	case !shouldYield(held, int(p.limiter.share.Load()), p.slots.count(), p.slots.heldFor(), rand.Float64()):
+	case !shouldYield(held, p.limiter.effectiveShare(), p.slots.count(), p.slots.heldFor(), rand.Float64()):
 	case held == 1 && m.conn != nil:
 		discard(m.conn)
 		m.Release()

@@ -35,6 +35,8 @@ type Config struct {
 	AcquireTimeout time.Duration
 	// SlotTimeout bounds each of the two steps in which a new session takes its slot.
 	SlotTimeout time.Duration
+	// ClientConnectTimeout is Options.ConnectTimeout for client sessions. It may be zero if there are none.
+	ClientConnectTimeout time.Duration
 
 	// Semaphore bounds how many sessions the cluster opens at a time. It may be nil.
 	Semaphore ConnectSemaphore
@@ -60,6 +62,7 @@ type Pool struct {
 	silent    silentAddrs
 	activity  lastActivity
 	closing   closing
+	clients   Clients
 
 	connectTimeout time.Duration // for all hosts of the DSN together, before Config.Patience
 	reserved       atomic.Bool   // the Monitor holds a session of its own
@@ -78,6 +81,7 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 		limiter:        limiter{ceiling: noCeiling},
 		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 	}
+	p.clients.pool = p
 	p.rest.created = time.Now()
 	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable

@@ -169,7 +169,7 @@ func (s *Session) Release() {
 // broken connection counts until pgx has cleaned it up.
 func (p *Pool) putBack(conn *pgxpool.Conn, hasPermit bool) {
 	omitPrelude(conn.Conn(), false)
-	if !conn.Conn().IsClosed() && (p.limiter.takeSurplus() || p.slots.abolished(conn.Conn())) {
+	if !conn.Conn().IsClosed() && (p.limiter.takeSurplus() || p.slots.unwanted(conn.Conn())) {
 		discard(conn)
 	}
 	if conn.Conn().IsClosed() {

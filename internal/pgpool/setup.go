@@ -66,13 +66,21 @@ type Options struct {
 // The error begins with "dsn" and shows no secret. It leaves out the parser's message, which quotes the DSN: in a
 // malformed one, any part may be the password.
 func Configure(dsn string, o Options) (*pgxpool.Config, error) {
-	conf, err := pgxpool.ParseConfig(dsn)
-	if dsn == "" || err != nil {
-		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
+	conf, err := parseDSN(dsn)
+	if err != nil {
+		return nil, err
 	}
 	o.applyDialing(conf.ConnConfig)
 	o.applyParameters(conf.ConnConfig.RuntimeParams)
 	(&handshake{options: o, settings: o.settings()}).install(&conf.ConnConfig.Config)
+	return conf, nil
+}
+
+func parseDSN(dsn string) (*pgxpool.Config, error) {
+	conf, err := pgxpool.ParseConfig(dsn)
+	if dsn == "" || err != nil {
+		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
+	}
 	return conf, nil
 }
 

@@ -8,7 +8,11 @@ import (
 )
 
 // Refuse makes every class but Control fail at once with err, also the callers that are waiting, until Resume.
-func (p *Pool) Refuse(err error) { p.admission.refuse(err) }
+// Clients.Report returns err meanwhile.
+func (p *Pool) Refuse(err error) {
+	p.admission.refuse(err)
+	p.clients.invalidate()
+}
 
 // Resume ends Refuse.
 func (p *Pool) Resume() { p.admission.resume() }

@@ -44,14 +44,13 @@ const (
 // NoneStarvingSQL is a boolean expression that is false while a sidecar is starving.
 var NoneStarvingSQL = fmt.Sprintf("pg_try_advisory_xact_lock_shared(%d, 0)", LockSlot)
 
-// slotSQL takes the first free one of $2 slots, starting after $1, and returns its number; LIMIT ends the scan at the
-// first lock that it gets. It returns 0 if none is free. It also turns on TCP keep-alives: by default, a server would
-// keep the slots of a machine that has vanished for two hours.
+// slotSQL takes the lowest free one of $2 slots, and returns its number; LIMIT ends the scan at the first lock that it
+// gets. It returns 0 if none is free. It also turns on TCP keep-alives: by default, a server would keep the slots of a
+// machine that has vanished for two hours.
 const slotSQL = NoSlotYet + ` select coalesce((select case when
 set_config('tcp_keepalives_idle', '15', false) || set_config('tcp_keepalives_interval', '5', false)
 || set_config('tcp_keepalives_count', '3', false) || set_config('tcp_user_timeout', '30000', false) is not null
-then n end from (select ($1::int + i) % $2::int + 1 as n from generate_series(0, $2::int - 1) i) as slots
-where pg_try_advisory_lock($3::int, n) limit 1), 0)`
+then n end from generate_series(1, $2::int) n where pg_try_advisory_lock($1::int, n) limit 1), 0)`
 
 // signalSQL raises the starving signal, and returns no row if another session has raised it. Other sidecars yield to
 // the signal, so it must not outlive a sidecar that is paused or gone: the server ends the session after $2 of
@@ -69,12 +68,20 @@ where datname = current_database() and application_name = current_setting('appli
 and query not in ('', 'show transaction_read_only', 'select pg_is_in_recovery()')
 and query not like '` + NoSlotYet + `%'`
 
+// listedWithClientsSQL is listedSQL while there are client sessions, whose names and statements can be anything. It
+// counts the processes that hold a slot, and those of $1, which have held one.
+var listedWithClientsSQL = fmt.Sprintf(`select count(*) from pg_catalog.pg_stat_activity
+where pid = any($1::int[]) or pid in (select pid from %s and classid = %d and objid <> 0)`, ownLocksSQL, LockSlot)
+
 // slots is what a pool knows of the server's slots.
 type slots struct {
 	budget       atomic.Int32
 	denials      atomic.Uint64 // new sessions that found none free
 	contested    atomic.Bool   // a session has tried to take one
 	behindPooler atomic.Bool   // the last new session was a shared one: the pooler is the budget
+
+	claimant    atomic.Pointer[link] // of the session that has published the latest claim
+	vacateAbove atomic.Int32         // if not 0, the slots above it are wanted for client sessions
 
 	mu    sync.Mutex
 	since time.Time // when the pool last went from no session to one
@@ -84,6 +91,13 @@ func (s *slots) count() int { return Slots(int(s.budget.Load())) }
 
 // abolished reports whether conn holds a slot that the budget has no more.
 func (s *slots) abolished(conn *pgx.Conn) bool { return linkOf(conn.PgConn()).slot > s.count() }
+
+// unwanted reports whether conn must be closed when it is idle: its slot is abolished or wanted for a client session,
+// or it holds an outdated claim.
+func (s *slots) unwanted(conn *pgx.Conn) bool {
+	l, vacate := linkOf(conn.PgConn()), int(s.vacateAbove.Load())
+	return l.slot > s.count() || l != s.claimant.Load() && (l.claim != nil || vacate > 0 && l.slot > vacate)
+}
 
 func (s *slots) gotFirst() {
 	s.mu.Lock()
@@ -153,7 +167,7 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 // trySlot reports whether the session has got a slot.
 func (p *Pool) trySlot(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	l, count := linkOf(conn.PgConn()), int32(p.slots.count())
-	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, rand.N(count), count, int32(LockSlot)).Scan(&l.slot)
+	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, int32(LockSlot), count).Scan(&l.slot)
 	return l.slot != 0, err
 }
 
@@ -194,9 +208,13 @@ func (s *starvingSignal) lower(ctx context.Context, conn *pgx.Conn) error {
 func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout)
 	defer cancel()
+	sql, args := listedSQL, []any{pgx.QueryExecModeExec}
+	if holders := p.clients.holders(); holders != nil {
+		sql, args = listedWithClientsSQL, append(args, holders)
+	}
 	for started, pause := time.Now(), listedPause; ; pause *= 2 {
 		var listed int
-		if err := conn.QueryRow(ctx, listedSQL, pgx.QueryExecModeExec).Scan(&listed); err != nil {
+		if err := conn.QueryRow(ctx, sql, args...).Scan(&listed); err != nil {
 			return err
 		}
 		if listed <= p.slots.count() || time.Since(started) > listedWait {

@@ -105,6 +105,8 @@ type ShardConfig struct {
 	Name string
 	// DSN is a PostgreSQL connection string, URI or key=value. It may hold a password and is never printed.
 	DSN string
+	// DirectDSN is how the sessions of SQL clients reach the server, where DSN names a transaction pooler. Empty: by DSN.
+	DirectDSN string
 	// MaxConnections is the budget of the whole cluster for this shard. Doors of them are kept for sessions that are being opened; the rest, Seats, is the
 	// upper end of what SetLimit may grant.
 	MaxConnections int
@@ -141,6 +143,9 @@ func (s ShardConfig) Validate() error {
 		return fmt.Errorf("shard %q: max_connections is %d, must be at least 1", s.Name, s.MaxConnections)
 	}
 	err := s.checkDSN()
+	if err == nil && s.DirectDSN != "" {
+		err = ShardConfig{Name: s.Name, DSN: s.DirectDSN}.checkDSN()
+	}
 	for i := 0; err == nil && i < len(s.Replicas); i++ {
 		err = s.replica(i).checkDSN()
 	}

@@ -27,17 +27,18 @@ type Fleet struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	mu      sync.RWMutex
-	pools   map[string]*pool
-	words   map[string]*word
-	limits  map[string]int // as given to SetLimit
-	heard   func(name string, v shard.View)
-	holds   func(name string)
-	door    Door
-	owns    func(topology []byte) error
-	closed  bool
-	changed chan struct{}                    // capacity 1: there are pools that nobody watches
-	current atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
+	mu       sync.RWMutex
+	pools    map[string]*pool
+	words    map[string]*word
+	limits   map[string]int // as given to SetLimit
+	sidecars int            // as given to SetSidecars
+	heard    func(name string, v shard.View)
+	holds    func(name string)
+	door     Door
+	owns     func(topology []byte) error
+	closed   bool
+	changed  chan struct{}                    // capacity 1: there are pools that nobody watches
+	current  atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
 
 	closing sync.WaitGroup // pools that were taken out
 }
@@ -151,6 +152,8 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		p.word.listen(p)
 	}
 	for name, p := range f.pools {
+		p.sessions.Clients().SetDSN(cmp.Or(wanted[name].DirectDSN, wanted[name].DSN))
+		p.sessions.Clients().SetSidecars(f.sidecars)
 		if budget := wanted[name].MaxConnections; budget != p.sessions.Budget() {
 			p.setBudget(budget)
 			p.setLimit(f.limitLocked(wanted[name]))

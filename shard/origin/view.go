@@ -109,10 +109,12 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, and for the value of probe.
+// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, and for
+// the value of probe.
 func askSQL(probe string) string {
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
-o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, coalesce(` + probe + `, '') from ringside.view v, ` + outboxSQL
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `,
+coalesce(` + probe + `, '') from ringside.view v, ` + outboxSQL
 }
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
@@ -301,10 +303,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var name string
 	var v viewRow
 	var box outboxRow
-	var readOnly, calm bool
+	var readOnly, calm, unclaimed bool
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
 		err = conn.QueryRow(ctx, askSQL(probe), args...).
-			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm, &value)
+			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
+				&unclaimed, &value)
 		return value, err
 	})
 	switch {
@@ -320,6 +323,9 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	p.word.said(p, v.view(), asked, box)
 	q.crowded = !calm
 	loads, _ := p.queuedLoads(time.Now())
+	if err := q.monitor.Arbitrate(ctx, conn, !unclaimed); err != nil {
+		p.log.Warn("dividing the shard's connections among SQL clients", "shard", p.name, "error", err)
+	}
 	q.monitor.SampleActivity(ctx, conn, loads)
 	return nil
 }

@@ -124,6 +124,7 @@ func (p *Peers) ShareBudget(t *topology.Topology) {
 		return
 	}
 	n := p.Sidecars()
+	p.fleet.SetSidecars(n)
 	for i := range t.Shards {
 		p.fleet.SetLimit(t.Shards[i].Name, origin.Share(t.Shards[i].MaxConnections, n))
 	}

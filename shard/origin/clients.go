@@ -1,0 +1,29 @@
+package origin
+
+import (
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+// Clients returns the class of a shard's budget that belongs to SQL clients. The result changes with the shard's DSN,
+// and allows sessions only while Run runs. The error is a *shard.DownError for a shard that the fleet does not have.
+// Any goroutine; it takes no lock.
+func (f *Fleet) Clients(name string) (*pgpool.Clients, error) {
+	if pools := f.current.Load(); pools != nil {
+		if p := (*pools)[name]; p != nil {
+			return p.sessions.Clients(), nil
+		}
+	}
+	return nil, &shard.DownError{Shard: name, Err: errNotInTopology}
+}
+
+// SetSidecars sets the number of live sidecars, this one included. SQL clients leave each of them a connection slot on
+// every shard.
+func (f *Fleet) SetSidecars(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sidecars = n
+	for _, p := range f.pools {
+		p.sessions.Clients().SetSidecars(n)
+	}
+}
