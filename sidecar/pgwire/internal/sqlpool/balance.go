@@ -1,0 +1,205 @@
+package sqlpool
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+// cancelTimeout bounds the request to cancel the statement of a session that is evicted.
+const cancelTimeout = 5 * time.Second
+
+// balance reports the pool's demand, and opens and closes sessions by its allowance. Everything that depends on time
+// or on the other sidecars happens here.
+func (p *shardPool[C]) balance() {
+	now := p.now()
+	p.serve()
+	usage, needy := p.measure(now)
+	refusal := p.report(usage)
+
+	p.taker = nil
+	settled := p.opening == nil && usage.Held == p.live
+	if settled && p.allowance.Denied && usage.Held >= p.allowance.Open {
+		p.taker = needy
+	}
+	for _, u := range p.users {
+		p.prune(u, now)
+	}
+	if refusal == nil && needy != nil && p.opening == nil && usage.Held < p.allowance.Open {
+		p.open(needy)
+	}
+	for _, u := range p.users {
+		if refusal != nil {
+			u.refuse(now, refusal)
+		}
+		u.refuseLate(now)
+	}
+	p.scheduleNext(usage, now)
+}
+
+// measure returns the pool's usage, and the user that the next session should be for; nil if none wants one.
+func (p *shardPool[C]) measure(now time.Time) (usage pgpool.Usage, needy *userPool[C]) {
+	var spare, more int
+	for _, u := range p.users {
+		usage.Held += len(u.sessions)
+		u.shared = 0
+		for _, s := range u.sessions {
+			switch age := now.Sub(s.since); {
+			case s.state == closing:
+			case s.state == inUse && age >= pinnedAfter:
+				usage.Pinned++
+			case s.state == idle && age >= spareAfter:
+				spare++
+				fallthrough
+			default:
+				u.shared++
+			}
+		}
+		u.backlog.advance(now, u.queue.Len() > 0)
+		wants := growth(u.queue.Len(), u.shared, u.backlog.time)
+		if p.opening == u {
+			usage.Held++
+			wants = max(wants, 1)
+		}
+		more += wants
+		if wants > 0 && !now.Before(u.retryAt) && (needy == nil || u.needsMore(needy)) {
+			needy = u
+		}
+	}
+	// A user that needs a session takes the place of another user's spare one only if the budget has no room for both.
+	if usage.Wanted = p.live + more; more == 0 {
+		usage.Wanted -= spare
+	}
+	return usage, needy
+}
+
+// needsMore reports whether u should get a session before other.
+func (u *userPool[C]) needsMore(other *userPool[C]) bool {
+	if u.shared != other.shared {
+		return u.shared < other.shared
+	}
+	return u.servedAt.Before(other.servedAt)
+}
+
+// report exchanges usage for an allowance. With an error, no client may wait.
+func (p *shardPool[C]) report(usage pgpool.Usage) error {
+	source, err := p.pools.deps.Shards.Clients(p.name)
+	if p.pools.closed {
+		usage, err = pgpool.Usage{}, down(p.name, errClosed)
+	}
+	p.source, p.allowance = source, pgpool.Allowance{}
+	if source == nil {
+		return err
+	}
+	allowance, refusal := source.Report(usage, p.notify)
+	if err != nil {
+		return err
+	}
+	p.allowance = allowance
+	return refusal
+}
+
+// prune closes those of u's sessions that must go.
+func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
+	for _, s := range slices.Clone(u.idle) { // the longest idle first
+		if !p.keeps(s, now) || p.givesWay(s, now) {
+			u.close(s)
+		}
+	}
+	for _, s := range u.sessions {
+		if s.state == closing {
+			continue
+		}
+		switch a := p.allowance; {
+		case p.source == nil:
+			p.evict(s, "the shard has been removed")
+		case a.Server != "" && a.Server != s.server.Server:
+			p.evict(s, "the shard is on another server")
+		case s.server.Slot <= a.Evict:
+			p.evict(s, "a sidecar has no connection to the shard; raise the shard's max_connections")
+		}
+	}
+}
+
+// evict ends a session, even if it is in use. The server does not notice a closed connection while it runs a statement.
+func (p *shardPool[C]) evict(s *session[C], reason string) {
+	if s.state == inUse {
+		p.pools.deps.Log.Warn("ending the session of a SQL client", "shard", p.name, "user", s.user.name, "reason", reason)
+		p.pools.goroutines.Go(func() {
+			ctx, cancel := context.WithTimeout(p.pools.ctx, cancelTimeout)
+			defer cancel()
+			_ = s.server.Cancel(ctx) // if it fails, the session ends after its statement
+		})
+	}
+	s.user.close(s)
+}
+
+// scheduleNext sets the timer, unless the pool has reported that it has and wants nothing.
+func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
+	if reported != (pgpool.Usage{}) && !p.pools.closed {
+		p.balanceBy(now.Add(calmTick))
+	}
+	for _, u := range p.users {
+		if u.queue.Len() > 0 {
+			p.balanceBy(now.Add(busyTick))
+			p.balanceBy(u.oldest().Add(patience(p.pools.cfg.QueryWait)))
+		}
+	}
+}
+
+// open opens a session for u on a goroutine.
+func (p *shardPool[C]) open(u *userPool[C]) {
+	pools, source := p.pools, p.source
+	p.opening, u.backlog.time = u, 0
+	login := pgpool.Login{
+		User: u.name, Password: pools.deps.Password(u.name), IdleInTransactionTimeout: backstop(pools.cfg.IdleTransaction),
+	}
+	pools.goroutines.Go(func() {
+		server, err := source.Open(pools.ctx, login)
+		if !pools.deps.Loop.Submit(func() { p.opened(u, server, err) }) && err == nil {
+			_ = server.Conn.Close() // it has done nothing
+		}
+	})
+}
+
+func (p *shardPool[C]) opened(u *userPool[C], server *pgpool.ClientSession, err error) {
+	now := p.now()
+	p.opening, u.failure = nil, err
+	switch {
+	case p.pools.closed && err == nil:
+		_ = server.Conn.Close() // it has done nothing
+	case p.pools.closed:
+	case err == nil:
+		s := &session[C]{server: server, user: u, since: now, opened: now, expires: now.Add(maxLife + rand.N(maxLife/10))}
+		s.conn = p.pools.deps.Attach(p.name, u.name, server)
+		p.pools.sessions[s.conn] = s
+		u.sessions, u.idle = append(u.sessions, s), append(u.idle, s)
+		u.failures = 0
+		u.totals.Opened++
+		p.live++
+	default:
+		p.failed(u, err, now)
+	}
+	p.balance()
+}
+
+// failed handles a failure to open a session. Clients that arrive during the pause wait for the next attempt.
+func (p *shardPool[C]) failed(u *userPool[C], err error, now time.Time) {
+	u.failures++
+	u.retryAt = now.Add(min(retryPause(u.failures), p.pools.cfg.QueryWait/2))
+	if u.failures == 1 && !pgpool.IsNoSlot(err) {
+		p.pools.deps.Log.Warn("opening a session for SQL clients", "shard", p.name, "user", u.name,
+			"error", shard.Cause(err))
+	}
+	switch judgeFailure(err, u.failures, u.shared) {
+	case loginRefused:
+		u.refuse(now, fmt.Errorf("shard %s: %w", p.name, err))
+	case shardDown:
+		u.refuse(now, down(p.name, err))
+	}
+}

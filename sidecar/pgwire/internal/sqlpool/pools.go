@@ -1,0 +1,132 @@
+package sqlpool
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"ringside/internal/evloop"
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+var errClosed = errors.New("the SQL endpoint is shutting down")
+
+// Config holds the limits of Pools. It has no defaults.
+type Config struct {
+	// QueryWait is the time within which a client gets a session or a refusal.
+	QueryWait time.Duration
+	// QueueLimit is how many clients may wait for one shard.
+	QueueLimit int
+	// IdleTransaction is how long the caller lets a transaction be idle; 0: for ever. The server ends the session
+	// somewhat later, in case the sidecar is paused.
+	IdleTransaction time.Duration
+}
+
+// Conn is a session as the caller knows it.
+type Conn interface {
+	comparable
+	// Close begins to end the session, and must not call the Pools. The caller of New calls Pools.Closed once the server
+	// has closed its side. The session may be in use: its client must then be told that it has lost it.
+	Close()
+}
+
+// Shards is what Pools needs of *origin.Fleet.
+type Shards interface {
+	Clients(shard string) (*pgpool.Clients, error)
+}
+
+// Deps is what Pools works with. The functions are called on the loop.
+type Deps[C Conn] struct {
+	Loop     *evloop.Loop
+	Shards   Shards
+	Password func(user string) string
+	// Attach takes over a new session. It must not call the Pools.
+	Attach func(shard, user string, s *pgpool.ClientSession) C
+	Log    *slog.Logger
+}
+
+// Pools holds the sessions of all shards and users. All methods but Wait must be called on the loop.
+type Pools[C Conn] struct {
+	cfg      Config
+	deps     Deps[C]
+	shards   map[string]*shardPool[C]
+	sessions map[C]*session[C]
+
+	ctx        context.Context // ends with Close
+	cancel     context.CancelFunc
+	closed     bool
+	goroutines sync.WaitGroup
+}
+
+// New returns pools without sessions.
+func New[C Conn](cfg Config, deps Deps[C]) *Pools[C] {
+	if deps.Log == nil {
+		deps.Log = slog.New(slog.DiscardHandler)
+	}
+	p := &Pools[C]{cfg: cfg, deps: deps, shards: map[string]*shardPool[C]{}, sessions: map[C]*session[C]{}}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p
+}
+
+// TryAcquire returns an idle session, unless other clients wait for one. It returns prefer if that is among the user's
+// idle sessions on the shard. It does not allocate.
+func (p *Pools[C]) TryAcquire(shard, user string, prefer C) (c C, ok bool) {
+	pool := p.shards[shard]
+	if pool == nil {
+		return c, false
+	}
+	u := pool.users[user]
+	if u == nil || u.queue.Len() > 0 {
+		return c, false
+	}
+	s := u.take(p.sessions[prefer])
+	if s == nil {
+		return c, false
+	}
+	return s.conn, true
+}
+
+// Acquire waits for a session. done is called once, by a task or timer of the loop, or by Close; never after cancel.
+// Its error wraps shard.ErrOverloaded, is a *shard.DownError, or wraps the *pgconn.PgError of a refused login.
+func (p *Pools[C]) Acquire(shard, user string, done func(C, error)) (cancel func()) {
+	pool := p.shards[shard]
+	if pool == nil {
+		pool = newShardPool(p, shard)
+		p.shards[shard] = pool
+	}
+	return pool.user(user).wait(done)
+}
+
+// Release returns a session that is fit for another client. It does nothing for one that is being closed.
+func (p *Pools[C]) Release(c C) {
+	if s := p.sessions[c]; s != nil && s.state == inUse {
+		s.user.release(s)
+	}
+}
+
+// Closed says that a session is gone. It must be called once for each session that Attach has returned, whichever side
+// has ended it and whether it was idle or not.
+func (p *Pools[C]) Closed(c C) {
+	if s := p.sessions[c]; s != nil {
+		delete(p.sessions, c)
+		s.user.forget(s)
+	}
+}
+
+// Close refuses the waiting clients, and all later ones. It closes the idle sessions, and the others when they are
+// released.
+func (p *Pools[C]) Close() {
+	p.closed = true
+	p.cancel()
+	for _, pool := range p.shards {
+		pool.balance()
+	}
+}
+
+// Wait returns when the goroutines of p have ended. It must be called after Close, and not on the loop.
+func (p *Pools[C]) Wait() { p.goroutines.Wait() }
+
+func down(name string, err error) error { return &shard.DownError{Shard: name, Err: err} }

@@ -1,0 +1,99 @@
+package sqlpool
+
+import (
+	"time"
+
+	"ringside/internal/evloop"
+	"ringside/internal/pgpool"
+)
+
+// shardPool is the sessions and queues of all users on one shard.
+type shardPool[C Conn] struct {
+	pools *Pools[C]
+	name  string
+	users map[string]*userPool[C]
+
+	live    int          // sessions that are idle or in use
+	waiting int          // clients in all queues
+	opening *userPool[C] // for which a session is being opened; nil: none is
+
+	// As of the last balance.
+	source    *pgpool.Clients // nil if the shard is not in the topology
+	allowance pgpool.Allowance
+	taker     *userPool[C] // needs the place of another user's session; nil: none does
+
+	timer                      *evloop.Timer // runs balance
+	timerAt                    time.Time     // zero while the timer is not set
+	serveQueued, balanceQueued bool
+	serveTask, balanceTask     func() // made once, so that submitting them allocates nothing
+	notify                     func() // has balance run; any goroutine
+}
+
+func newShardPool[C Conn](pools *Pools[C], name string) *shardPool[C] {
+	p := &shardPool[C]{pools: pools, name: name, users: map[string]*userPool[C]{}}
+	p.serveTask = func() { p.serveQueued = false; p.serve() }
+	p.balanceTask = func() { p.balanceQueued = false; p.balance() }
+	p.notify = func() { pools.deps.Loop.Submit(p.balanceTask) }
+	p.timer = pools.deps.Loop.AfterFunc(calmTick, func() { p.timerAt = time.Time{}; p.balance() })
+	return p
+}
+
+func (p *shardPool[C]) now() time.Time { return p.pools.deps.Loop.Now() }
+
+func (p *shardPool[C]) user(name string) *userPool[C] {
+	u := p.users[name]
+	if u == nil {
+		u = &userPool[C]{pool: p, name: name}
+		p.users[name] = u
+	}
+	return u
+}
+
+func (p *shardPool[C]) serve() {
+	for _, u := range p.users {
+		u.serve()
+	}
+}
+
+// scheduleServe has serve run as a task, so that no client goes on from within the call of another one.
+func (p *shardPool[C]) scheduleServe() {
+	if !p.serveQueued {
+		p.serveQueued = p.pools.deps.Loop.Submit(p.serveTask)
+	}
+}
+
+// scheduleBalance has balance run as a task.
+func (p *shardPool[C]) scheduleBalance() {
+	if !p.balanceQueued {
+		p.balanceQueued = p.pools.deps.Loop.Submit(p.balanceTask)
+	}
+}
+
+// balanceBy has balance run no later than at.
+func (p *shardPool[C]) balanceBy(at time.Time) {
+	if p.timerAt.IsZero() || at.Before(p.timerAt) {
+		p.timerAt = at
+		p.timer.Reset(at.Sub(p.now()))
+	}
+}
+
+// reusable reports whether s may be given to a client.
+func (p *shardPool[C]) reusable(s *session[C]) bool {
+	return p.source != nil && p.source.Reusable(s.server)
+}
+
+// keeps reports whether the idle session s stays in the pool.
+func (p *shardPool[C]) keeps(s *session[C], now time.Time) bool {
+	return p.live <= p.allowance.Keep && p.reusable(s) && now.Before(s.expires) && now.Sub(s.since) < maxIdle
+}
+
+// givesWay reports whether the idle session s is to be closed for the sake of another user. It does so for one session
+// per balance.
+func (p *shardPool[C]) givesWay(s *session[C], now time.Time) bool {
+	if p.taker == nil || p.taker == s.user ||
+		!shouldReplace(s.user.shared, p.taker.shared, now.Sub(s.opened), now.Sub(s.since)) {
+		return false
+	}
+	p.taker = nil
+	return true
+}

@@ -1,0 +1,69 @@
+package sqlpool
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Stats describes the sessions and the queue of one user on one shard.
+type Stats struct {
+	Shard, User string
+	InUse       int // sessions that a client has
+	Idle        int
+	Opening     int // sessions that are logging in
+	Closing     int
+	Waiting     int           // clients in the queue
+	OldestWait  time.Duration // how long the first of them has waited
+	// Limit is how many sessions all users of this sidecar together may have on the shard at present. It follows the
+	// demand of the other sidecars, and is 0 while this one has had no SQL client for a while.
+	Limit int
+	Totals
+}
+
+// Totals are counted from a user's first request for a shard.
+type Totals struct {
+	Served  uint64        // times that a client got a session
+	Refused uint64        // times that it got an error instead
+	Waited  time.Duration // the time that clients have spent in the queue, however they left it
+	Opened  uint64        // sessions
+}
+
+// Stats returns a snapshot, by shard and user. It forgets the shards that have been removed.
+func (p *Pools[C]) Stats() []Stats {
+	var all []Stats
+	for name, pool := range p.shards {
+		if _, err := p.deps.Shards.Clients(name); err != nil && pool.live+pool.waiting == 0 && pool.opening == nil {
+			delete(p.shards, name)
+			continue
+		}
+		for _, u := range pool.users {
+			all = append(all, u.stats())
+		}
+	}
+	slices.SortFunc(all, func(a, b Stats) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.User, b.User)) })
+	return all
+}
+
+func (u *userPool[C]) stats() Stats {
+	pool := u.pool
+	s := Stats{
+		Shard: pool.name, User: u.name, Idle: len(u.idle), Waiting: u.queue.Len(), Limit: pool.allowance.Keep,
+		Totals: u.totals,
+	}
+	for _, session := range u.sessions {
+		switch session.state {
+		case inUse:
+			s.InUse++
+		case closing:
+			s.Closing++
+		}
+	}
+	if pool.opening == u {
+		s.Opening = 1
+	}
+	if s.Waiting > 0 {
+		s.OldestWait = pool.now().Sub(u.oldest())
+	}
+	return s
+}

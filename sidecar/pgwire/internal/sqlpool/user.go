@@ -1,0 +1,202 @@
+package sqlpool
+
+import (
+	"container/list"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+type state uint8
+
+const (
+	idle state = iota
+	inUse
+	closing
+)
+
+// session is one session on a shard.
+type session[C Conn] struct {
+	conn    C
+	server  *pgpool.ClientSession
+	user    *userPool[C]
+	state   state
+	since   time.Time // when it became idle or in use
+	opened  time.Time
+	expires time.Time
+}
+
+// waiter is a client in a queue.
+type waiter[C Conn] struct {
+	since time.Time
+	done  func(C, error) // nil once it has been called or cancelled
+}
+
+// userPool is the sessions and the queue of one user on one shard.
+type userPool[C Conn] struct {
+	pool     *shardPool[C]
+	name     string
+	sessions []*session[C]
+	idle     []*session[C] // the last one was released last
+	queue    list.List     // of *waiter[C], the oldest in front
+	backlog  backlog
+	shared   int       // sessions that are neither pinned nor being closed, as of the last balance
+	servedAt time.Time // when a client last got a session
+
+	failure  error // of the last attempt to open a session
+	failures int   // in a row
+	retryAt  time.Time
+
+	totals Totals
+}
+
+// take gives out an idle session, or returns nil. It takes the one that was released last, so that the others become
+// idle for long if they are not needed.
+func (u *userPool[C]) take(prefer *session[C]) *session[C] {
+	for len(u.idle) > 0 {
+		s := u.idle[len(u.idle)-1]
+		if prefer != nil && prefer.user == u && prefer.state == idle {
+			s = prefer
+		}
+		if !u.pool.reusable(s) {
+			u.close(s)
+			continue
+		}
+		u.leaveIdle(s)
+		s.state, s.since = inUse, u.pool.now()
+		u.servedAt = s.since
+		u.totals.Served++
+		return s
+	}
+	return nil
+}
+
+func (u *userPool[C]) leaveIdle(s *session[C]) {
+	i := slices.Index(u.idle, s)
+	u.idle = slices.Delete(u.idle, i, i+1)
+}
+
+func (u *userPool[C]) release(s *session[C]) {
+	pool, now := u.pool, u.pool.now()
+	wasPinned := now.Sub(s.since) >= pinnedAfter
+	s.state, s.since = idle, now
+	u.idle = append(u.idle, s)
+	switch {
+	case wasPinned && pool.allowance.Yield, !pool.keeps(s, now), pool.givesWay(s, now):
+		u.close(s)
+	case u.queue.Len() > 0:
+		pool.scheduleServe()
+	}
+}
+
+func (u *userPool[C]) close(s *session[C]) {
+	if s.state == idle {
+		u.leaveIdle(s)
+	}
+	s.state = closing
+	u.pool.live--
+	s.conn.Close()
+}
+
+func (u *userPool[C]) forget(s *session[C]) {
+	if s.state == idle {
+		u.leaveIdle(s)
+	}
+	if s.state != closing {
+		u.pool.live--
+	}
+	s.state = closing
+	u.sessions = slices.DeleteFunc(u.sessions, func(other *session[C]) bool { return other == s })
+	u.pool.scheduleBalance()
+}
+
+// wait implements Pools.Acquire.
+func (u *userPool[C]) wait(done func(C, error)) (cancel func()) {
+	pool := u.pool
+	w := &waiter[C]{since: pool.now(), done: done}
+	if pool.waiting >= pool.pools.cfg.QueueLimit {
+		u.totals.Refused++
+		pool.pools.deps.Loop.Submit(func() {
+			var none C
+			w.finish(none, fmt.Errorf("shard %s: %d SQL clients wait for a connection already: %w",
+				pool.name, pool.pools.cfg.QueueLimit, shard.ErrOverloaded))
+		})
+		return func() { w.done = nil }
+	}
+	u.backlog.advance(w.since, u.queue.Len() > 0)
+	place := u.queue.PushBack(w)
+	pool.waiting++
+	switch {
+	case u.queue.Len() > 1:
+	case u.shared == 0:
+		pool.scheduleBalance()
+	default:
+		pool.balanceBy(w.since.Add(min(busyTick, patience(pool.pools.cfg.QueryWait))))
+	}
+	if len(u.idle) > 0 {
+		pool.scheduleServe()
+	}
+	return func() {
+		if w.done != nil {
+			u.dequeue(place).done = nil
+		}
+	}
+}
+
+func (w *waiter[C]) finish(c C, err error) {
+	if done := w.done; done != nil {
+		w.done = nil
+		done(c, err)
+	}
+}
+
+func (u *userPool[C]) dequeue(place *list.Element) *waiter[C] {
+	now := u.pool.now()
+	u.backlog.advance(now, true)
+	w := u.queue.Remove(place).(*waiter[C])
+	u.pool.waiting--
+	u.totals.Waited += now.Sub(w.since)
+	return w
+}
+
+// oldest returns when the first of the waiting clients arrived. There must be one.
+func (u *userPool[C]) oldest() time.Time { return u.queue.Front().Value.(*waiter[C]).since }
+
+// serve gives idle sessions to waiting clients.
+func (u *userPool[C]) serve() {
+	for u.queue.Len() > 0 {
+		s := u.take(nil)
+		if s == nil {
+			return
+		}
+		u.dequeue(u.queue.Front()).finish(s.conn, nil)
+	}
+}
+
+// refuse fails the clients that wait at present and arrived no later than until. A client that asks again at once
+// joins the queue behind them.
+func (u *userPool[C]) refuse(until time.Time, err error) {
+	var none C
+	for n := u.queue.Len(); n > 0 && u.queue.Len() > 0 && !u.oldest().After(until); n-- {
+		u.totals.Refused++
+		u.dequeue(u.queue.Front()).finish(none, err)
+	}
+}
+
+// refuseLate fails the clients whose time is up.
+func (u *userPool[C]) refuseLate(now time.Time) {
+	wait := u.pool.pools.cfg.QueryWait
+	until := now.Add(-patience(wait))
+	if u.queue.Len() == 0 || u.oldest().After(until) {
+		return
+	}
+	cause := ""
+	if u.failure != nil {
+		cause = " (the last attempt to open one: " + shard.Cause(u.failure) + ")"
+	}
+	u.refuse(until, fmt.Errorf("shard %s: no connection became free within query_wait (%v)%s: %w",
+		u.pool.name, wait, cause, shard.ErrOverloaded))
+}
