@@ -48,7 +48,9 @@ func (s *Sidecar) applyShards(t *topology.Topology) {
 	s.applied = t
 	shards := make([]origin.ShardConfig, len(t.Shards))
 	for i, sh := range t.Shards {
-		shards[i] = origin.ShardConfig{Name: sh.Name, DSN: s.loaded.dsn(sh), MaxConnections: sh.MaxConnections}
+		shards[i] = origin.ShardConfig{
+			Name: sh.Name, DSN: s.loaded.dsn(sh), DirectDSN: s.loaded.directDSN(sh), MaxConnections: sh.MaxConnections,
+		}
 		for _, dsn := range s.loaded.current().Shard(sh.Name).Replicas {
 			shards[i].Replicas = append(shards[i].Replicas, string(dsn))
 		}
