@@ -1,0 +1,112 @@
+package origin
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// userRelationsSQL are the relations that were made after initdb, without temporary and TOAST ones.
+const userRelationsSQL = `select c.xmin as version, c.* from pg_class c
+	where c.oid >= 16384 and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace and c.relkind <> 'c'`
+
+// catalogStampSQL sums up the row versions of all that systemCatalogSQL reads. DDL that changes pg_depend or pg_index
+// in a way that matters changes one of these catalogs too.
+const catalogStampSQL = `with relation as (` + userRelationsSQL + `),
+schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
+select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
+	select r.version from relation r
+	union all select a.xmin from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0
+		where r.relkind in ('r', 'p', 'v', 'm', 'f')
+	union all select w.xmin from relation r join pg_rewrite w on w.ev_class = r.oid
+	union all select p.xmin from relation r join pg_policy p on p.polrelid = r.oid
+	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
+	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and t.tgname = 'ringside_guard'
+	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
+	union all select s.xmin from schema s
+) versions`
+
+// systemCatalogSQL describes the relations and functions as JSON. It locks none of them, so no migration holds it up.
+const systemCatalogSQL = `with recursive relation as (` + userRelationsSQL + `),
+domain (oid, base, modifier) as (
+	select t.oid, t.typbasetype, t.typtypmod from pg_type t where t.typtype = 'd'
+	union all
+	select d.oid, t.typbasetype, greatest(d.modifier, t.typtypmod)
+	from domain d join pg_type t on t.oid = d.base and t.typtype = 'd'
+),
+columns as (
+	select a.attrelid, json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
+		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic) order by a.attnum) as list
+	from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped
+	left join (select d.* from domain d join pg_type t on t.oid = d.base and t.typtype <> 'd') d on d.oid = a.atttypid
+	left join pg_collation l on l.oid = a.attcollation
+	where r.relkind in ('r', 'p', 'v', 'm', 'f') group by a.attrelid
+),
+uses as (
+	select o.of_relation, o.owner, json_build_object(
+		'relations', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_class'::regclass),
+		'functions', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_proc'::regclass)) as used
+	from (
+		select true, w.ev_class, w.tableoid, w.oid from pg_rewrite w where w.oid >= 16384
+		union all select true, p.polrelid, p.tableoid, p.oid from pg_policy p
+		union all select false, p.oid, p.tableoid, p.oid from pg_proc p where p.oid >= 16384
+	) o (of_relation, owner, classid, objid)
+	join pg_depend d on (d.classid, d.objid) = (o.classid, o.objid) group by 1, 2
+)
+select (` + catalogStampSQL + `), json_build_object('relations', (select json_agg(described) from (
+	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
+		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
+		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
+		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
+		'distinguishes', (
+			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
+			join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
+			where x.indisunique and a.attnum > 0)))
+	from relation r join pg_namespace n on n.oid = r.relnamespace
+	left join columns c on c.attrelid = r.oid
+	left join uses u on u.of_relation and u.owner = r.oid
+	left join pg_index x on x.indexrelid = r.oid
+	left join ringside.sharded_table g on g.tbl::oid = r.oid
+	union all
+	select json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind)
+	from pg_class c join pg_namespace n on n.oid = c.relnamespace
+	where c.oid < 16384 and n.nspname in ('pg_catalog', 'information_schema')
+) relations (described)), 'functions', (select json_agg(described) from (
+	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
+		'immutable', p.provolatile = 'i',
+		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
+	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
+	left join uses u on not u.of_relation and u.owner = p.oid
+	where p.oid >= 16384 and n.nspname !~ '^pg_temp_'
+	union all
+	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname)
+	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
+) functions (described)))`
+
+// SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
+// sqlroute.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
+func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
+	err = f.readCatalogs(ctx, name, systemCatalogSQL, &stamp, &catalog)
+	return stamp, catalog, err
+}
+
+// CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
+func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
+	err = f.readCatalogs(ctx, name, catalogStampSQL, &stamp)
+	return stamp, err
+}
+
+func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {
+	p, err := f.pool(name)
+	if err != nil {
+		return err
+	}
+	return p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		// A batch is one transaction. Compiling these queries would take longer than running them.
+		var batch pgx.Batch
+		batch.Queue(`select pg_catalog.set_config('statement_timeout', $1, true), pg_catalog.set_config('jit', 'off', true),
+	pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true)`, milliseconds(p.cfg.AdminTimeout))
+		batch.Queue(sql).QueryRow(func(row pgx.Row) error { return row.Scan(into...) })
+		return conn.SendBatch(ctx, &batch).Close()
+	})
+}

@@ -1,0 +1,201 @@
+package schemas
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"ringside/internal/sqlroute"
+	"ringside/sidecar/topology"
+)
+
+// Run looks for migrations every minInterval, and less often where the catalogs are so large that looking would keep
+// a session busy for more than one part in restFactor.
+const (
+	minInterval = time.Second
+	maxInterval = 10 * time.Second
+	restFactor  = 20
+)
+
+// Shards reads the system catalogs of a shard. *origin.Fleet is one.
+type Shards interface {
+	CatalogStamp(ctx context.Context, shard string) (string, error)
+	SystemCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
+}
+
+// Source hands out the current schema. It is safe for concurrent use.
+type Source struct {
+	topologies *topology.Holder
+	shards     Shards
+	log        *slog.Logger
+
+	unsharded *sqlroute.Schema
+	loaded    atomic.Pointer[loaded]
+
+	begun atomic.Uint64 // loads
+	turn  chan struct{} // held during a load; guards the fields below
+	ended uint64        // the last load that its caller did not cancel
+	err   error         // of that load
+}
+
+// loaded is a schema with what it was built from.
+type loaded struct {
+	schema   *sqlroute.Schema
+	stamp    string
+	catalog  sqlroute.Catalog
+	topology atomic.Pointer[topology.Topology] // the last one found to have its records
+}
+
+// New returns a Source that has loaded nothing.
+func New(topologies *topology.Holder, shards Shards, log *slog.Logger) *Source {
+	return &Source{
+		topologies: topologies,
+		shards:     shards,
+		log:        log,
+		unsharded:  sqlroute.NewSchema(sqlroute.Catalog{}, nil),
+		turn:       make(chan struct{}, 1),
+	}
+}
+
+// Current returns the schema for a topology, or nil if none is loaded for its tables: then call Reload, and ask again
+// with the topology that is current by then. It neither blocks nor allocates.
+func (s *Source) Current(t *topology.Topology) *sqlroute.Schema {
+	l := s.loaded.Load()
+	if l != nil && l.fits(t) {
+		return l.schema
+	}
+	if !needsCatalog(t) {
+		return s.unsharded
+	}
+	return nil
+}
+
+func (l *loaded) fits(t *topology.Topology) bool {
+	known := l.topology.Load()
+	if known == t {
+		return true
+	}
+	same := func(a, b topology.Table) bool { return a.Kind == b.Kind && shardedTable(a) == shardedTable(b) }
+	if known.Home() != t.Home() || !slices.EqualFunc(known.Tables(), t.Tables(), same) || !needsCatalog(t) {
+		return false
+	}
+	l.topology.Store(t)
+	return true
+}
+
+func needsCatalog(t *topology.Topology) bool {
+	return len(t.Shards) > 1 || len(t.Shards) == 1 && slices.ContainsFunc(t.Tables(), isSharded)
+}
+
+func isSharded(t topology.Table) bool { return t.Kind == topology.ShardedTable }
+
+func shardedTable(t topology.Table) sqlroute.ShardedTable {
+	return sqlroute.ShardedTable{Name: t.Name, Column: t.Column, Switching: t.Step == topology.TableSwitching}
+}
+
+// Reload returns once a load that began after the call has ended. Concurrent calls share one. If the catalogs have not
+// changed, it costs the home shard one small query.
+func (s *Source) Reload(ctx context.Context) error {
+	earlier := s.begun.Load()
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if s.ended > earlier {
+		return s.err
+	}
+	number := s.begun.Add(1)
+	err := s.load(ctx)
+	if ctx.Err() == nil {
+		s.ended, s.err = number, err
+	}
+	return err
+}
+
+func (s *Source) load(ctx context.Context) error {
+	t := s.topologies.Current()
+	if t == nil || !needsCatalog(t) {
+		s.loaded.Store(nil)
+		return nil
+	}
+	last := s.loaded.Load()
+	stamp, catalog, err := s.read(ctx, t.Home(), last)
+	if err != nil {
+		return fmt.Errorf("reading the system catalogs of shard %s: %w", t.Home(), err)
+	}
+	if last != nil && last.stamp == stamp && last.fits(t) {
+		return nil
+	}
+	next := &loaded{schema: sqlroute.NewSchema(catalog, shardedTables(t, catalog)), stamp: stamp, catalog: catalog}
+	next.topology.Store(t)
+	s.loaded.Store(next)
+	return nil
+}
+
+// read returns the catalog of a shard, which is that of last if it has not changed.
+func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c sqlroute.Catalog, err error) {
+	if last != nil {
+		if stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || stamp == last.stamp {
+			return stamp, last.catalog, err
+		}
+	}
+	stamp, encoded, err := s.shards.SystemCatalog(ctx, shard)
+	if err == nil {
+		err = json.Unmarshal(encoded, &c)
+	}
+	return stamp, c, err
+}
+
+// shardedTables lists the tables that are recorded as sharded, and those that have the guard and no record. The guard
+// names the column, since it follows a renaming.
+func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedTable {
+	var tables []sqlroute.ShardedTable
+	guardedBy := map[string]string{}
+	for _, r := range c.Relations {
+		if r.GuardedBy == "" {
+			continue
+		}
+		name := r.Schema + "." + r.Name
+		if guardedBy[name] = r.GuardedBy; t.Table(name) == nil {
+			tables = append(tables, sqlroute.ShardedTable{Name: name, Column: r.GuardedBy})
+		}
+	}
+	for _, record := range t.Tables() {
+		if isSharded(record) {
+			record.Column = cmp.Or(guardedBy[record.Name], record.Column)
+			tables = append(tables, shardedTable(record))
+		}
+	}
+	return tables
+}
+
+// Run keeps the schema up to date until ctx ends. While the home shard cannot be read, the last schema stays.
+func (s *Source) Run(ctx context.Context) error {
+	failing := false
+	for {
+		start := time.Now()
+		err := s.Reload(ctx)
+		rest := minInterval
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err == nil:
+			rest = min(max(restFactor*time.Since(start), minInterval), maxInterval)
+		case !failing && s.loaded.Load() != nil: // at the start, the shard may not be installed yet
+			s.log.Warn("the SQL endpoint cannot notice migrations for now", "error", err)
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(rest):
+		}
+	}
+}
