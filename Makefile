@@ -23,6 +23,7 @@ SIDE        ?=
 COST        ?=
 MOVE        ?=
 OVERLOAD    ?=
+SQLCOST     ?=
 ARGS        ?=
 
 .PHONY: build install uninstall dist demo test test-fast vet lint fmt-check staticcheck bench proof fuzz clean
@@ -73,7 +74,7 @@ staticcheck: # tests too; the tag failpoint changes the files of one package onl
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple'
 	@scripts/setup bench pooler
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest
@@ -81,6 +82,7 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/rowcost $(COST)
 	$(GO) run ./loadtest/movecost $(MOVE)
 	$(GO) run ./loadtest/overload $(OVERLOAD)
+	$(GO) run ./loadtest/sqlcost $(SQLCOST)
 
 proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked; RINGSIDE_SEED=1 repeats a schedule
 	@scripts/setup race

@@ -39,13 +39,16 @@ type Options struct {
 	Mode       Mode // default Transaction
 	PoolSize   int  // server connections per database and role; default 20
 	MaxClients int  // default 100
+
+	Settings []string // further lines of the section [pgbouncer], such as "log_stats = 0"
 }
 
 // Pooler is a running PgBouncer.
 type Pooler struct {
-	proc *childproc.Process
-	dir  string
-	dsn  url.URL
+	proc    *childproc.Process
+	dir     string
+	dsn     url.URL
+	version string
 }
 
 // TB is what Start needs of *testing.T and *testing.B.
@@ -93,6 +96,12 @@ func New(serverDSN string, o Options) (*Pooler, error) {
 // DSN is the server's DSN with the pooler's address.
 func (p *Pooler) DSN() string { return p.dsn.String() }
 
+// PID is the process id.
+func (p *Pooler) PID() int { return p.proc.PID() }
+
+// Version is what the pooler has called itself at its start, such as "PgBouncer 1.18.0".
+func (p *Pooler) Version() string { return p.version }
+
 // Stop ends the pooler at once, with all its connections. It may be called more than once.
 func (p *Pooler) Stop() error {
 	var err error
@@ -127,7 +136,8 @@ func (p *Pooler) start(server *url.URL, o Options) error {
 		return err
 	}
 	for end := time.Now().Add(startLimit); p.proc.Running() && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if strings.Contains(p.proc.Output(), "process up") {
+		if _, rest, up := strings.Cut(p.proc.Output(), "process up: "); up {
+			p.version, _, _ = strings.Cut(rest, ",")
 			return nil
 		}
 	}
@@ -150,8 +160,10 @@ admin_users = %s
 pool_mode = %s
 default_pool_size = %d
 max_client_conn = %d
+%s
 `, server.Hostname(), server.Port(), port, users, server.User.Username(),
-		cmp.Or(o.Mode, Transaction), cmp.Or(o.PoolSize, 20), cmp.Or(o.MaxClients, 100))
+		cmp.Or(o.Mode, Transaction), cmp.Or(o.PoolSize, 20), cmp.Or(o.MaxClients, 100),
+		strings.Join(o.Settings, "\n"))
 	return ini, errors.Join(
 		os.Chmod(p.dir, 0o755),
 		os.WriteFile(ini, []byte(text), 0o644),

@@ -1,0 +1,10 @@
+// Command sqlcost measures what the SQL endpoint costs beside PgBouncer, and says which of the targets of
+// docs/BENCHMARKS.md are reached. `make bench` runs it.
+//
+// Both proxies stand in front of the same server and take turns, round by round. A figure is the median of the rounds'
+// ratios. The table that pgbench reads is sharded, so ringside routes each statement by its key and has the shard check
+// its ownership.
+//
+// Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
+// the wire only.
+package main

@@ -1,0 +1,31 @@
+package main
+
+import (
+	"context"
+	"io"
+
+	"ringside/loadtest/gauge"
+)
+
+// options are the flags.
+type options struct {
+	gauge.Options
+	BasePort int    `default:"19000" help:"First of the ports of the cluster."`
+	Profiles string `type:"existingdir" placeholder:"DIR" help:"Also write a profile of the sidecar for each measure."`
+}
+
+func main() {
+	var o options
+	gauge.Suite{
+		Name: "sqlcost", About: "Measures what the SQL endpoint costs, beside PgBouncer.",
+		Flags: &o, Options: &o.Options, Names: []string{"simple", "extended", "idle"},
+		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
+			r, err := newRig(ctx, o, log)
+			if err != nil {
+				return nil, "", nil, err
+			}
+			measures := []gauge.Measure{r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients}}
+			return measures, "ringside : PgBouncer", r.stop, nil
+		},
+	}.Main()
+}
