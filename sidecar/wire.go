@@ -227,6 +227,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
 		Shards: s.shards, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
 	}
+	if s.postgres != nil {
+		s.reporter.SQLStats = s.postgres.Stats
+	}
 	report := s.reporter
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
 	askSamples := func(ctx context.Context) (map[string]admin.Sample, []string) { return samples.Ask(ctx, struct{}{}) }
@@ -235,7 +238,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
-		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(),
+		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
 		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err

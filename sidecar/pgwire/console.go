@@ -3,10 +3,23 @@ package pgwire
 import (
 	"context"
 
+	"ringside/sidecar/pgwire/internal/console"
 	"ringside/sidecar/pgwire/internal/login"
 )
 
 // consoleDatabase is the database in which PgBouncer's SHOW commands are answered.
-const consoleDatabase = "pgbouncer"
+const consoleDatabase = console.Database
 
-func (s *Server) serveConsole(context.Context, *login.Request) {}
+// serveConsole answers a client of consoleDatabase until it leaves or ctx ends. It runs on the login's goroutine.
+func (s *Server) serveConsole(ctx context.Context, r *login.Request) {
+	c := console.Console{Settings: s.consoleSettings, Snapshot: s.takeSnapshot}
+	c.Serve(ctx, r.Conn)
+}
+
+func (s *Server) consoleSettings() console.Settings {
+	return console.Settings{
+		Listen: s.cfg.Listen, Database: s.cfg.Database,
+		MaxClients: s.access.Load().maxClients, MaxMessage: s.cfg.MaxMessage, MaxStatements: s.cfg.MaxStatements,
+		QueryWait: s.cfg.QueryWait, IdleTransaction: s.cfg.IdleTransaction,
+	}
+}

@@ -20,6 +20,8 @@ type Server struct {
 	loop   *evloop.Loop
 	engine *engine
 
+	snapshots snapshots
+
 	listener *evloop.Listener // set before ready is closed
 	ready    chan struct{}
 	closing  bool // no client is taken any more; on the loop only
@@ -54,6 +56,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.Reload(cfg)
 	s.deps.User = s.user
 	s.engine = newEngine(loop, cfg, s.deps)
+	s.startStats()
 	return s, nil
 }
 

@@ -1,7 +1,9 @@
 package sqlstats
 
 import (
+	"cmp"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -11,12 +13,12 @@ type Snapshot struct {
 	Total  Counts // since the start
 	Recent Recent
 	Shards []string // those of the topology
-	Users  []User   // those that have clients or pools, by name
+	Users  []User   // those of the configuration, and removed ones that still have clients, by name
 	Pools  []Pool   // by shard and user
 
-	SessionLimit int // how many sessions the endpoint may have, on all shards together
+	SessionLimit int // how many sessions the endpoint may have at present, on all shards together
 
-	// The connections, oldest first. They are listed only on request, since they may be many.
+	// The connections are listed only on request, since they may be many.
 	Clients, Sessions []Connection
 }
 
@@ -73,6 +75,13 @@ type Connection struct {
 	TLS           bool
 	Application   string
 	Client        *uint32 // the ID of the client that a session serves; nil: it is idle
+}
+
+// SortConnections puts the oldest connections first.
+func (s Snapshot) SortConnections() {
+	byAge := func(a, b Connection) int { return cmp.Or(a.Connected.Compare(b.Connected), cmp.Compare(a.ID, b.ID)) }
+	slices.SortFunc(s.Clients, byAge)
+	slices.SortFunc(s.Sessions, byAge)
 }
 
 // CountClients returns the number of clients, and of those among them that wait for a session.

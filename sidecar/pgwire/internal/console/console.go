@@ -33,7 +33,7 @@ type Settings struct {
 
 // Console answers the clients of Database. Safe for concurrent use.
 type Console struct {
-	Settings Settings
+	Settings func() Settings
 	// Snapshot returns the endpoint's state, with its Clients and Sessions if connections is set.
 	Snapshot func(connections bool) (sqlstats.Snapshot, error)
 }
@@ -199,7 +199,7 @@ func (s *session) show(v *view) error {
 		})
 	}
 	s.backend.Send(description)
-	for i, r := range v.rows(s.Settings, snapshot) {
+	for i, r := range v.rows(s.Settings(), snapshot) {
 		s.backend.Send(&pgproto3.DataRow{Values: r})
 		if (i+1)%rowsPerWrite == 0 {
 			if err := s.flush(); err != nil {
