@@ -72,8 +72,11 @@ case "$*" in
 		npm) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "npm")+` ;;
 		prometheus) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "promtool")+` ;;
 		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
-		ruby-sidekiq) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
-		python3-celery) mkdir -p "$SETUP_ROOT"/usr/bin
+		ruby-sidekiq | ruby-activerecord) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
+		default-jdk-headless) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "javac")+` ;;
+		libpostgresql-jdbc-java) mkdir -p "$SETUP_ROOT"/usr/share/java
+			: >"$SETUP_ROOT"/usr/share/java/postgresql.jar ;;
+		python3-celery | python3-psycopg2) mkdir -p "$SETUP_ROOT"/usr/bin
 			cp `+filepath.Join(m.bin, "id")+` "$SETUP_ROOT"/usr/bin/python3 ;;
 		nutcracker) mkdir -p "$SETUP_ROOT"/usr/sbin
 			cp `+filepath.Join(m.bin, "id")+` "$SETUP_ROOT"/usr/sbin/nutcracker ;;
@@ -159,14 +162,34 @@ func TestSetupFindsCeleryWithTheSystemsPython(t *testing.T) {
 	}
 }
 
+func TestSetupInstallsTheClientsOfTheSQLEndpoint(t *testing.T) {
+	for words, packages := range map[string]string{
+		"clients sql": "nodejs npm python3-django python3-psycopg2",
+		"drivers": "python3-asyncpg python3-psycopg python3-psycopg2 default-jdk-headless libpostgresql-jdbc-java " +
+			"ruby-activerecord ruby-pg",
+	} {
+		m := newMachine(t, "0")
+		m.withApt()
+		out, status := m.setup(strings.Fields(words)...)
+		contains(t, out, "install redis-server postgresql "+packages+"\n")
+		if status != 0 {
+			t.Fatalf("%s: status %d: %s", words, status, out)
+		}
+		if out, status := m.setup(strings.Fields(words)...); out != "" || status != 0 {
+			t.Errorf("%s, a second run: status %d, %q", words, status, out)
+		}
+	}
+}
+
 func TestSetupWithHomebrewSaysHowToInstallLibraries(t *testing.T) {
 	m := newMachine(t, "501")
 	for _, name := range []string{"redis-server", "initdb", "postgres"} {
 		m.program(name, "exit 0")
 	}
 	m.program("brew", `echo "brew $*" >>`+m.log)
-	out, status := m.setup("queues")
-	contains(t, out, "gem install sidekiq", `pip install "celery[redis]"`)
+	out, status := m.setup("queues", "drivers")
+	contains(t, out, "gem install sidekiq", `pip install "celery[redis]"`, "pip install asyncpg", "RINGSIDE_JDBC_JAR",
+		"gem install activerecord pg")
 	if status != 1 || m.calls() != "" {
 		t.Errorf("status %d, calls %q", status, m.calls())
 	}
@@ -273,7 +296,7 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, bench, page, metrics, pooler and dist`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, sql, drivers, bench, page, metrics, pooler and dist`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }
