@@ -26,7 +26,7 @@ OVERLOAD    ?=
 SQLCOST     ?=
 ARGS        ?=
 
-.PHONY: build install uninstall dist demo test test-fast vet lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build install uninstall dist demo test test-fast drivers vet lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
@@ -46,17 +46,22 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@exec bin/ringside demo $(ARGS)
 
 test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
-	@scripts/setup race clients queues bench metrics page pooler dist
+	@scripts/setup race clients queues sql bench metrics page pooler dist
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
 test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
 	@scripts/setup bench metrics page pooler
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test-fast $(TESTFLAGS)
 
+drivers: ## psycopg, asyncpg, JDBC and ActiveRecord through the SQL endpoint; TESTFLAGS as above
+	@scripts/setup drivers
+	$(GO) test -tags drivers -count=1 -timeout $(TIMEOUT) -run '^TestDriver' $(TESTFLAGS) ./systemtest/sql
+
 vet: # both systems: what the other one builds must compile here too
 	GOOS=linux $(GO) vet ./...
 	GOOS=darwin $(GO) vet ./...
 	$(GO) vet -tags failpoint ./...
+	$(GO) vet -tags drivers ./systemtest/sql
 	$(GO) -C examples/lint vet ./...
 	$(GO) -C systemtest/keys/testdata/asynq vet ./...
 	$(GO) -C systemtest/apps/testdata/rueidis vet ./...
@@ -67,9 +72,10 @@ lint: fmt-check vet staticcheck
 fmt-check:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 
-staticcheck: # tests too; the tag failpoint changes the files of one package only
+staticcheck: # tests too; each tag changes the files of one package only
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags failpoint ./internal/failpoint
+	$(GO) run $(STATICCHECK) -tags drivers ./systemtest/sql
 	$(GO) -C examples/lint run $(STATICCHECK) ./...
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
