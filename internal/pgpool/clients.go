@@ -42,8 +42,9 @@ type Allowance struct {
 // Clients is the class of a Pool's budget that belongs to SQL clients. It opens their sessions and says how many there
 // may be. Its one user, the SQL endpoint, keeps the sessions. It is safe for concurrent use.
 type Clients struct {
-	pool       *Pool
-	generation atomic.Uint64 // rises when the open sessions should not be used again
+	pool           *Pool
+	connectTimeout time.Duration // for one host
+	generation     atomic.Uint64 // rises when the open sessions should not be used again
 
 	mu        sync.Mutex
 	dsn       string

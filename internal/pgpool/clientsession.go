@@ -110,7 +110,7 @@ func (c *Clients) configure(dsn string, login Login, server string) (*pgx.ConnCo
 		return nil, err
 	}
 	cc := conf.ConnConfig
-	Options{ConnectTimeout: p.cfg.ClientConnectTimeout, BoundLookup: true}.applyDialing(cc)
+	Options{ConnectTimeout: c.connectTimeout, BoundLookup: true}.applyDialing(cc)
 	cc.Database = cmp.Or(cc.Database, cc.User)
 	cc.User, cc.Password, cc.RuntimeParams = login.User, login.Password, login.parameters()
 	cc.DefaultQueryExecMode = pgx.QueryExecModeExec

@@ -25,6 +25,14 @@
 //
 // The owner of a pool runs one goroutine that probes the server through a Monitor.
 //
+// # Sessions of SQL clients
+//
+// SQL clients bring their own role and settings, and keep a session for as long as they like. So their sessions are a
+// class of their own (Clients). They pass steps 3 and 4 too (clientsession.go), but never enter the pool, and can take
+// only the slots that are not reserved for pools (allot.go). With each probe, the sidecars publish their demand on the
+// server and read that of the others (census.go). Each derives the same division from it, and opens or closes its own
+// sessions accordingly (arbiter.go). While no sidecar has SQL clients, none of this happens.
+//
 // # Settings and poolers
 //
 // A new connection first asks the server for its process and its defaults (handshake.go). If that process is not the
@@ -41,6 +49,7 @@
 //     exceptions are a transaction pooler in front of the server, the second connection to a proxy, and a moment of
 //     overshoot after the budget is lowered or while the connect semaphore is unavailable (backoff.go).
 //   - The sessions of one pool stay within its limit: a permit is returned only when its session is idle again or gone.
+//   - Client sessions leave a slot to every sidecar. If more sidecars come, the client sessions in their slots end.
 //   - Waiting requests are bounded in number and in time. A request that is shed has sent nothing.
 //   - Cancelling a caller's context ends its wait in the queue and nothing else. Cancelling a connection attempt or a
 //     statement would cost a connection just when connections are scarce.

@@ -35,8 +35,6 @@ type Config struct {
 	AcquireTimeout time.Duration
 	// SlotTimeout bounds each of the two steps in which a new session takes its slot.
 	SlotTimeout time.Duration
-	// ClientConnectTimeout is Options.ConnectTimeout for client sessions. It may be zero if there are none.
-	ClientConnectTimeout time.Duration
 
 	// Semaphore bounds how many sessions the cluster opens at a time. It may be nil.
 	Semaphore ConnectSemaphore
@@ -72,6 +70,7 @@ type Pool struct {
 // connection.
 func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 	cc := conf.ConnConfig
+	perHost := cc.ConnectTimeout
 	if cfg.Semaphore != nil {
 		cc.ConnectTimeout += connectPermitWait // pgx counts that wait as part of connecting
 	}
@@ -81,7 +80,7 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 		limiter:        limiter{ceiling: noCeiling},
 		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 	}
-	p.clients.pool = p
+	p.clients.pool, p.clients.connectTimeout = p, perHost
 	p.rest.created = time.Now()
 	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable

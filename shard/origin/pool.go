@@ -111,8 +111,6 @@ func (p *pool) sessionsConfig(limit int) pgpool.Config {
 		Patience:       &p.patience,
 		WakeMonitor:    p.askNow,
 		Log:            p.log,
-
-		ClientConnectTimeout: p.cfg.ConnectTimeout,
 	}
 }
 

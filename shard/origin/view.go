@@ -323,7 +323,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	p.word.said(p, v.view(), asked, box)
 	q.crowded = !calm
 	loads, _ := p.queuedLoads(time.Now())
-	if err := q.monitor.Arbitrate(ctx, conn, !unclaimed); err != nil {
+	if err := q.monitor.Arbitrate(ctx, conn, !unclaimed); err != nil && !errors.Is(err, context.Canceled) {
 		p.log.Warn("dividing the shard's connections among SQL clients", "shard", p.name, "error", err)
 	}
 	q.monitor.SampleActivity(ctx, conn, loads)

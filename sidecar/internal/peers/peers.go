@@ -113,7 +113,8 @@ func (p *Peers) allOthers(ok func(membership.Hint) bool) bool {
 	return true
 }
 
-// ShareBudget sets this sidecar's share of each shard's sessions. The share is a target; the shards enforce the total.
+// ShareBudget sets this sidecar's share of each shard's sessions, and tells the fleet how many sidecars SQL clients
+// must leave a session to. The share is a target; the shards enforce the total.
 // t is the topology that is about to be published, or nil to repeat the last call with the present number of sidecars.
 func (p *Peers) ShareBudget(t *topology.Topology) {
 	p.sharing.Lock()

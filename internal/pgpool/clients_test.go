@@ -1,0 +1,264 @@
+package pgpool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/realpg"
+	"ringside/internal/realpgbouncer"
+	"ringside/shard"
+)
+
+// endpoint is a sidecar's pool with SQL clients. The test runs its probes.
+type endpoint struct {
+	*Pool
+	t       *testing.T
+	monitor *Monitor
+}
+
+func newEndpoint(t *testing.T, dsn string, cfg Config) *endpoint {
+	t.Helper()
+	p := newPool(t, dsn, cfg)
+	p.Clients().SetDSN(dsn)
+	e := &endpoint{Pool: p, t: t, monitor: NewMonitor(p)}
+	t.Cleanup(e.monitor.Release)
+	return e
+}
+
+// probe reports u, runs a round of the Monitor on its reserved session, and returns the allowance.
+func (e *endpoint) probe(u Usage) Allowance {
+	e.t.Helper()
+	_, _ = e.Clients().Report(u, nil)
+	ctx := e.t.Context()
+	if e.monitor.Conn() == nil {
+		if err := e.monitor.Reserve(ctx); err != nil {
+			e.t.Fatal(err)
+		}
+	}
+	var unclaimed bool
+	if err := e.monitor.Conn().QueryRow(ctx, "select "+NoClaimsSQL).Scan(&unclaimed); err != nil {
+		e.t.Fatal(err)
+	}
+	if err := e.monitor.Arbitrate(ctx, e.monitor.Conn(), !unclaimed); err != nil {
+		e.t.Fatal(err)
+	}
+	e.monitor.Maintain()
+	a, _ := e.Clients().Report(u, nil)
+	return a
+}
+
+func (e *endpoint) open(login Login) *ClientSession {
+	e.t.Helper()
+	s, err := e.Clients().Open(e.t.Context(), login)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	e.t.Cleanup(func() { _ = s.Conn.Close() })
+	return s
+}
+
+// speak continues a client session with pgconn.
+func speak(t *testing.T, s *ClientSession) *pgconn.PgConn {
+	t.Helper()
+	cfg, err := pgconn.ParseConfig("host=127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := pgconn.Construct(&pgconn.HijackedConn{
+		Conn: s.Conn, ParameterStatuses: s.Parameters, TxStatus: 'I', Config: cfg,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
+var superuser = Login{User: "ringside"}
+
+func (db *database) claimLocks() int {
+	db.t.Helper()
+	return db.count(`select count(*) from `+ownLocksSQL+` and classid = $1`, LockClaim)
+}
+
+func TestClientSessionIsTheRolesOwn(t *testing.T) {
+	owned := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := &database{t: t, conn: connect(t, owned.SuperuserDSN)}
+	db.exec(`alter role ` + owned.Other + ` set default_transaction_read_only = on`)
+	db.exec(`alter role ` + owned.Other + ` set default_transaction_isolation = serializable`)
+	var permits atomic.Int32
+	semaphore := func(context.Context, string, int) (func(), bool) {
+		permits.Add(1)
+		return func() { permits.Add(-1) }, true
+	}
+	e := newEndpoint(t, owned.DSN+"&application_name=theirs&work_mem=5MB&options=-c%20search_path%3Dx", Config{
+		Semaphore: semaphore,
+	})
+	e.probe(Usage{Wanted: 1})
+	s := e.open(Login{User: owned.Other, IdleInTransactionTimeout: time.Minute})
+	if _, raw := s.Conn.(*net.TCPConn); !raw || permits.Load() != 0 || s.Parameters["server_version"] == "" {
+		t.Errorf("a %T with %d permits and the parameters %v", s.Conn, permits.Load(), s.Parameters)
+	}
+
+	conn := speak(t, s)
+	const settings = `select string_agg(name, ' ' order by name) from pg_settings where source in ('session', 'client')`
+	for _, c := range [][2]string{
+		{`select count(*) from pg_settings where source = 'session'`, "0"},
+		{settings, "application_name idle_in_transaction_session_timeout tcp_keepalives_count tcp_keepalives_idle " +
+			"tcp_keepalives_interval"},
+		{`select count(*) from pg_prepared_statements`, "0"},
+		{`select string_agg(classid || '/' || objid, ' ') from pg_locks where locktype = 'advisory'
+			and pid = pg_backend_pid()`, fmt.Sprintf("%d/%d", LockSlot, s.Slot)},
+		{`reset all; select concat_ws('|', session_user, pg_backend_pid(), current_setting('ringside.endpoint'),
+			current_setting('application_name'), current_setting('idle_in_transaction_session_timeout'),
+			current_setting('transaction_isolation'))`,
+			fmt.Sprintf("%s|%d|on|ringside sql|1min|serializable", owned.Other, s.PID)},
+	} {
+		results, err := conn.Exec(t.Context(), c[0]).ReadAll()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := string(results[len(results)-1].Rows[0][0]); got != c[1] {
+			t.Errorf("%s: got %q, want %q", c[0], got, c[1])
+		}
+	}
+
+	sleeping := conn.Exec(t.Context(), "select pg_sleep(600)")
+	eventually(t, "the statement runs", func() bool {
+		return db.count(`select count(*) from pg_stat_activity where pid = $1 and wait_event = 'PgSleep'`, s.PID) == 1
+	})
+	if err := s.Cancel(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if pg, ok := errors.AsType[*pgconn.PgError](sleeping.Close()); !ok || pg.Code != "57014" {
+		t.Errorf("after Cancel: %v", pg)
+	}
+
+	_, err := e.Clients().Open(t.Context(), Login{User: "no such role"})
+	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" {
+		t.Errorf("an unknown role: %v", err)
+	}
+	eventually(t, "the permit is returned", func() bool { return permits.Load() == 0 })
+}
+
+func TestClientSessionNeedsTheProbedDatabase(t *testing.T) {
+	db := newDatabase(t)
+	e := newEndpoint(t, db.dsn, Config{})
+	e.probe(Usage{Wanted: 1})
+	s := e.open(superuser)
+	if !e.Clients().Reusable(s) {
+		t.Error("a new session is not reusable")
+	}
+	e.Clients().SetDSN(realpg.T(t).DSN())
+	if e.Clients().Reusable(s) {
+		t.Error("a session of the former DSN is reusable")
+	}
+	if _, err := e.Clients().Open(t.Context(), superuser); !errors.Is(err, errOtherServer) {
+		t.Errorf("another database: %v", err)
+	}
+}
+
+func TestClientSessionsBesideAPooler(t *testing.T) {
+	db := newDatabase(t)
+	pooler := realpgbouncer.Start(t, db.dsn, realpgbouncer.Options{})
+	e := newEndpoint(t, pooler.DSN(), Config{})
+	e.Clients().SetSidecars(2)
+	if a := e.probe(Usage{Wanted: 9}); a.Open != 4 || !a.Denied || db.claimLocks() != 0 {
+		t.Errorf("allowed %+v with %d locks, want half of 8 slots and no lock", a, db.claimLocks())
+	}
+	if _, err := e.Clients().Open(t.Context(), superuser); !errors.Is(err, ErrPooler) {
+		t.Errorf("through the pooler: %v", err)
+	}
+	e.Clients().SetDSN(db.dsn)
+	e.open(superuser)
+	if n := db.slotsTaken(); n != 1 {
+		t.Errorf("%d slots are taken, want 1", n)
+	}
+}
+
+func TestClientsCannotTakeReservedSlots(t *testing.T) {
+	db := newDatabase(t)
+	e := newEndpoint(t, db.dsn, Config{Budget: 5})
+	e.Clients().SetSidecars(2)
+	e.probe(Usage{Wanted: 4})
+	if first, second := e.open(superuser), e.open(superuser); first.Slot != 4 || second.Slot != 3 {
+		t.Errorf("the sessions have the slots %d and %d, want 4 and 3", first.Slot, second.Slot)
+	}
+	if _, err := e.Clients().Open(t.Context(), superuser); !IsNoSlot(err) {
+		t.Errorf("a third session: %v", err)
+	}
+	newEndpoint(t, db.dsn, Config{Budget: 5}).probe(Usage{})
+
+	e.Clients().SetSidecars(4)
+	_, err := e.Clients().Report(Usage{Wanted: 1}, nil)
+	const cure = "at least 6 (ringside shard set s1 --max-connections N)"
+	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), cure) {
+		t.Errorf("four sidecars at four slots: %v", err)
+	}
+}
+
+// The pool that has grown belongs to a sidecar without SQL clients, and its Monitor has the last slot.
+func TestPoolGivesWayToClients(t *testing.T) {
+	db := newDatabase(t)
+	busy, grown := newEndpoint(t, db.dsn, Config{Share: 1}), newEndpoint(t, db.dsn, Config{QueueWait: 4 * time.Second})
+	busy.probe(Usage{})
+	var held []*Session
+	for range 6 {
+		s, err := grown.Acquire(t.Context(), Request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		held = append(held, s)
+	}
+	grown.probe(Usage{})
+	for _, s := range held {
+		s.Release()
+	}
+	if db.slotsTaken() != 8 || db.claimLocks() != 0 {
+		t.Fatalf("without clients: %d slots and %d claim locks, want 8 and 0", db.slotsTaken(), db.claimLocks())
+	}
+
+	var sessions []*ClientSession
+	eventually(t, "the clients have all client slots", func() bool {
+		if a := busy.probe(Usage{Held: len(sessions), Wanted: 9}); len(sessions) < a.Open {
+			sessions = append(sessions, busy.open(superuser))
+		}
+		grown.probe(Usage{})
+		return len(sessions) == 6
+	})
+	if grown.Limit() != 1 || grown.Held() != 1 {
+		t.Errorf("the pool has %d sessions and a limit of %d, want 1", grown.Held(), grown.Limit())
+	}
+
+	for _, s := range sessions {
+		_ = s.Conn.Close()
+	}
+	busy.probe(Usage{})
+	grown.probe(Usage{})
+	if grown.Limit() != 8 || db.claimLocks() != 0 {
+		t.Errorf("after the clients: a limit of %d and %d claim locks, want 8 and 0", grown.Limit(), db.claimLocks())
+	}
+}
+
+func TestOutdatedClaimEndsWithItsSession(t *testing.T) {
+	db := newDatabase(t)
+	e := newEndpoint(t, db.dsn, Config{})
+	e.probe(Usage{Wanted: 1})
+	e.monitor.Release()
+	former, err := e.Acquire(t.Context(), Request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.probe(Usage{Wanted: 1})
+	former.Release()
+	eventually(t, "one session has a claim", func() bool {
+		return db.count(`select count(distinct pid) from `+ownLocksSQL+` and classid = $1`, LockClaim) == 1
+	})
+}

@@ -1,0 +1,216 @@
+package sqlpool
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/shard"
+)
+
+// With one sidecar, these budgets leave one and two sessions to SQL clients.
+const oneSession, twoSessions = 3, 4
+
+// The tests take turns at one database, because installing a shard costs more than any of them.
+func TestPools(t *testing.T) {
+	db := newDatabase(t)
+	for _, c := range []struct {
+		name string
+		test func(*testing.T, *database)
+	}{
+		{"reuse", testReuse},
+		{"queue", testQueue},
+		{"deadline", testDeadline},
+		{"refusals", testRefusals},
+		{"users take turns", testUsersTakeTurns},
+		{"changes of the shard", testChangesOfTheShard},
+		{"a busy sidecar gets most, then its part", testBusySidecar},
+		{"sidecars take turns", testSidecarsTakeTurns},
+		{"a late sidecar gets a slot", testLateSidecar},
+	} {
+		eventually(t, "the sessions of the last test are gone", func() bool {
+			var n int
+			const sql = `select count(*) from pg_stat_activity where datname = current_database() and usename <> user`
+			must(t, db.conn.QueryRow(t.Context(), sql).Scan(&n))
+			return n == 0
+		})
+		t.Run(c.name, func(t *testing.T) { c.test(t, db) })
+	}
+}
+
+func testReuse(t *testing.T, db *database) {
+	s := newSidecar(t, db, twoSessions, Config{})
+	a, b := s.acquire(db.Other), s.acquire(db.Other)
+	s.release(a)
+	s.release(b)
+	s.do(func() {
+		if c, ok := s.pools.TryAcquire("s1", db.Owner, a); ok {
+			t.Errorf("got the session of %s", c.user)
+		}
+		for _, c := range [][2]*conn{{nil, b}, {a, a}, {b, b}} {
+			allocations := testing.AllocsPerRun(1000, func() {
+				got, _ := s.pools.TryAcquire("s1", db.Other, c[0])
+				if got != c[1] {
+					t.Errorf("preferring %p gives %p, want %p", c[0], got, c[1])
+				}
+				s.pools.Release(got)
+			})
+			if allocations > 0 {
+				t.Errorf("%v allocations", allocations)
+			}
+		}
+	})
+
+	_, err := db.conn.Exec(t.Context(), `select pg_terminate_backend($1)`, b.PID)
+	must(t, err)
+	<-b.gone
+	if first, second := s.acquire(db.Other), s.acquire(db.Other); first != a || second == b {
+		t.Errorf("after the end of %p: got %p and %p, want %p and a new one", b, first, second, a)
+	}
+}
+
+func testQueue(t *testing.T, db *database) {
+	s := newSidecar(t, db, oneSession, Config{QueueLimit: 3})
+	held := s.acquire(db.Other)
+	first, cancelled, last := s.ask(db.Other), s.ask(db.Other), s.ask(db.Other)
+	if _, err := s.ask(db.Other).wait(); !errors.Is(err, shard.ErrOverloaded) {
+		t.Errorf("a fourth waiter: %v", err)
+	}
+	s.do(func() {
+		cancelled.cancel()
+		s.pools.Release(held)
+		if _, ok := s.pools.TryAcquire("s1", db.Other, held); ok {
+			t.Error("TryAcquire has passed the queue")
+		}
+	})
+	c, err := first.wait()
+	must(t, err)
+	s.do(first.cancel)
+	want := Stats{InUse: 1, Waiting: 1, Totals: Totals{Served: 2, Refused: 1, Opened: 1}}
+	if got := s.stats(); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	s.release(c)
+	c, err = last.wait()
+	must(t, err)
+
+	waiting := s.ask(db.Other)
+	s.do(s.pools.Close)
+	if _, err := waiting.wait(); !errors.Is(err, errClosed) {
+		t.Errorf("a waiter at Close: %v", err)
+	}
+	s.release(c)
+	<-c.gone
+	if cancelled.conn != nil || cancelled.err != nil {
+		t.Errorf("a cancelled request got %p, %v", cancelled.conn, cancelled.err)
+	}
+}
+
+func testDeadline(t *testing.T, db *database) {
+	s := newSidecar(t, db, oneSession, Config{QueryWait: 50 * time.Millisecond})
+	eventually(t, "a session", func() bool { _, err := s.ask(db.Other).wait(); return err == nil })
+	_, err := s.ask(db.Other).wait()
+	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), "query_wait (50ms)") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func testRefusals(t *testing.T, db *database) {
+	s := newSidecar(t, db, oneSession, Config{})
+	_, err := s.ask("no such role").wait()
+	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" {
+		t.Errorf("an unknown role: %v", err)
+	}
+	s.fleet.SetSidecars(2)
+	_, err = s.ask(db.Other).wait()
+	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), "raise it to at least 4") {
+		t.Errorf("a small budget: %v", err)
+	}
+	s.apply(db.DSN+"&dbname=missing", twoSessions)
+	_, err = s.ask(db.Other).wait()
+	if _, ok := errors.AsType[*shard.DownError](err); !ok {
+		t.Errorf("a shard that is down: %v", err)
+	}
+}
+
+func testUsersTakeTurns(t *testing.T, db *database) {
+	s := newSidecar(t, db, oneSession, Config{})
+	idle := s.acquire(db.Owner)
+	s.release(idle)
+	c := s.acquire(db.Other)
+	if c.user != db.Other || !idle.isGone() {
+		t.Errorf("got a session of %s; the other user's is gone: %v", c.user, idle.isGone())
+	}
+	s.release(c)
+
+	counters := []*int{s.keepBusy(db.Owner, 5), s.keepBusy(db.Other, 5)}
+	for i := range 3 {
+		before := s.read(counters[i%2])
+		eventually(t, "the other user is served", func() bool { return s.read(counters[i%2]) > before })
+	}
+}
+
+func testChangesOfTheShard(t *testing.T, db *database) {
+	s := newSidecar(t, db, twoSessions, Config{})
+	idle, held := s.acquire(db.Other), s.acquire(db.Other)
+	s.release(idle)
+	s.apply(db.DSN+"&connect_timeout=60", twoSessions)
+	<-idle.gone
+	fresh := s.acquire(db.Other)
+	if held.isGone() {
+		t.Error("another DSN of the same server has ended a session that is in use")
+	}
+	s.release(held)
+	<-held.gone
+
+	must(t, s.fleet.Apply(nil))
+	<-fresh.gone
+	_, err := s.ask(db.Other).wait()
+	if _, ok := errors.AsType[*shard.DownError](err); !ok {
+		t.Errorf("a shard that was removed: %v", err)
+	}
+	if got := s.stats(); got != (Stats{}) {
+		t.Errorf("a shard that was removed has %+v", got)
+	}
+}
+
+func testBusySidecar(t *testing.T, db *database) {
+	const budget, clientSlots = 9, 6
+	a, b := newSidecar(t, db, budget, Config{}), newSidecar(t, db, budget, Config{})
+	has := func(s *sidecar, n int) bool { of := s.stats(); return of.InUse+of.Idle == n }
+	a.keepBusy(db.Other, 20)
+	eventually(t, "the busy sidecar has all client slots", func() bool { return has(a, clientSlots) })
+	b.keepBusy(db.Other, 20)
+	eventually(t, "each has half", func() bool { return has(a, clientSlots/2) && has(b, clientSlots/2) })
+}
+
+func testSidecarsTakeTurns(t *testing.T, db *database) {
+	const sidecars, budget = 3, 5 // one client slot
+	var all []*sidecar
+	for range sidecars {
+		s := newSidecar(t, db, budget, Config{})
+		s.fleet.SetSidecars(sidecars)
+		s.keepBusy(db.Other, 3)
+		all = append(all, s)
+	}
+	for _, s := range all {
+		eventually(t, "each sidecar gets a turn", func() bool { return s.stats().Served > 0 })
+	}
+}
+
+// Gossip does not tell of the second sidecar, and the clients never release their sessions.
+func testLateSidecar(t *testing.T, db *database) {
+	s := newSidecar(t, db, twoSessions, Config{})
+	kept, evicted := s.acquire(db.Other), s.acquire(db.Other)
+	late := newSidecar(t, db, twoSessions, Config{})
+	<-evicted.gone
+	eventually(t, "both sidecars have a session", func() bool {
+		return s.fleet.Pools()[0].Idle > 0 && late.fleet.Pools()[0].Idle > 0
+	})
+	if kept.isGone() {
+		t.Error("a session was evicted without need")
+	}
+}

@@ -1,0 +1,207 @@
+package sqlpool
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"go.uber.org/goleak"
+
+	"ringside/internal/evloop"
+	"ringside/internal/pgpool"
+	"ringside/internal/realpg"
+	"ringside/shard"
+	"ringside/shard/origin"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+
+// plenty is the time that a busy machine is given.
+const plenty = time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(plenty); !ok(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("not within %v: %s", plenty, what)
+		}
+	}
+}
+
+// database is an installed shard s1, with two roles.
+type database struct {
+	realpg.Owned
+	conn *pgx.Conn
+}
+
+func newDatabase(t *testing.T) *database {
+	t.Helper()
+	db := &database{Owned: realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})}
+	fleet := origin.New(origin.Config{ConnectTimeout: plenty, AdminTimeout: plenty}, nil, nil)
+	defer fleet.Close()
+	must(t, fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: db.DSN, MaxConnections: 2}}))
+	must(t, fleet.Install(t.Context(), "s1", shard.View{Epoch: 1, Phase: shard.Done}, nil, nil))
+	var err error
+	db.conn, err = pgx.Connect(t.Context(), db.SuperuserDSN)
+	must(t, err)
+	t.Cleanup(func() { _ = db.conn.Close(context.Background()) })
+	return db
+}
+
+// conn is a session that runs no statement.
+type conn struct {
+	*pgpool.ClientSession
+	user string
+	gone chan struct{} // closed after Pools.Closed
+}
+
+func (c *conn) Close() { _ = c.Conn.(*net.TCPConn).CloseWrite() }
+
+func (c *conn) isGone() bool {
+	select {
+	case <-c.gone:
+		return true
+	default:
+		return false
+	}
+}
+
+// sidecar is Pools with a loop and a fleet. Its methods are for the goroutines of a test.
+type sidecar struct {
+	t     *testing.T
+	fleet *origin.Fleet
+	loop  *evloop.Loop
+	pools *Pools[*conn]
+}
+
+func newSidecar(t *testing.T, db *database, budget int, cfg Config) *sidecar {
+	t.Helper()
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	loop, err := evloop.New(evloop.Config{})
+	must(t, err)
+	s := &sidecar{t: t, loop: loop, fleet: origin.New(origin.Config{ConnectTimeout: plenty, LoadTimeout: plenty}, nil, log)}
+	s.apply(db.DSN, budget)
+	var running sync.WaitGroup
+	var attached []*conn
+	cfg.QueryWait, cfg.QueueLimit = cmp.Or(cfg.QueryWait, plenty), cmp.Or(cfg.QueueLimit, 100)
+	s.pools = New(cfg, Deps[*conn]{
+		Loop: loop, Shards: s.fleet, Log: log, Password: func(string) string { return "" },
+		Attach: func(_, user string, server *pgpool.ClientSession) *conn {
+			c := &conn{ClientSession: server, user: user, gone: make(chan struct{})}
+			attached = append(attached, c)
+			running.Go(func() {
+				_, _ = io.Copy(io.Discard, c.Conn)
+				_ = c.Conn.Close()
+				loop.Submit(func() { s.pools.Closed(c); close(c.gone) })
+			})
+			return c
+		},
+	})
+	running.Go(func() { _ = loop.Run() })
+	running.Go(func() { _ = s.fleet.Run(t.Context()) })
+	t.Cleanup(func() {
+		s.do(func() {
+			s.pools.Close()
+			for _, c := range attached {
+				c.Close()
+			}
+		})
+		s.pools.Wait()
+		loop.Stop()
+		running.Wait()
+		s.fleet.Close()
+	})
+	return s
+}
+
+func (s *sidecar) apply(dsn string, budget int) {
+	must(s.t, s.fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: dsn, MaxConnections: budget}}))
+}
+
+// do runs fn on the loop, and waits for it.
+func (s *sidecar) do(fn func()) {
+	done := make(chan struct{})
+	s.loop.Submit(func() { fn(); close(done) })
+	<-done
+}
+
+// request is one call of Acquire.
+type request struct {
+	cancel func()
+	done   chan struct{}
+	conn   *conn
+	err    error
+}
+
+func (s *sidecar) ask(user string) *request {
+	r := &request{done: make(chan struct{})}
+	s.do(func() {
+		r.cancel = s.pools.Acquire("s1", user, func(c *conn, err error) { r.conn, r.err = c, err; close(r.done) })
+	})
+	return r
+}
+
+func (r *request) wait() (*conn, error) {
+	<-r.done
+	return r.conn, r.err
+}
+
+func (s *sidecar) acquire(user string) *conn {
+	s.t.Helper()
+	c, err := s.ask(user).wait()
+	must(s.t, err)
+	return c
+}
+
+func (s *sidecar) release(c *conn) { s.do(func() { s.pools.Release(c) }) }
+
+// stats returns the sum of all users' sessions and totals.
+func (s *sidecar) stats() (sum Stats) {
+	s.do(func() {
+		for _, of := range s.pools.Stats() {
+			sum.InUse, sum.Idle, sum.Waiting = sum.InUse+of.InUse, sum.Idle+of.Idle, sum.Waiting+of.Waiting
+			sum.Served, sum.Refused, sum.Opened = sum.Served+of.Served, sum.Refused+of.Refused, sum.Opened+of.Opened
+		}
+	})
+	return sum
+}
+
+// keepBusy runs n clients on the loop, each of which holds a session for a moment again and again, until the test ends.
+// served counts their turns, and belongs to the loop.
+func (s *sidecar) keepBusy(user string, n int) (served *int) {
+	served = new(int)
+	var next func()
+	next = func() {
+		s.pools.Acquire("s1", user, func(c *conn, err error) {
+			if err != nil {
+				return
+			}
+			*served++
+			s.loop.AfterFunc(20*time.Millisecond, func() { s.pools.Release(c); next() })
+		})
+	}
+	s.do(func() {
+		for range n {
+			next()
+		}
+	})
+	return served
+}
+
+func (s *sidecar) read(counter *int) (n int) {
+	s.do(func() { n = *counter })
+	return n
+}
