@@ -20,8 +20,12 @@ type coupling struct {
 	cancel context.CancelCauseFunc
 }
 
-// coupledBuffer is how much a goroutine of a coupling moves at a time. A TLS record holds 16 KiB.
-const coupledBuffer = 32 << 10
+// A goroutine of a coupling moves up to coupledBuffer at a time; a TLS record holds 16 KiB. Its buffer starts small and
+// grows when a read fills it, because thousands of clients may be coupled that only ever exchange short messages.
+const (
+	minCoupledBuffer = 2 << 10
+	coupledBuffer    = 32 << 10
+)
 
 // lastWords is how long a stream that takes no more may go on being read.
 const lastWords = 100 * time.Millisecond
@@ -95,7 +99,7 @@ func (k *coupling) dial(timeout time.Duration, dial func(context.Context) (io.Re
 
 // pump copies until one side ends and returns what ended it: io.EOF if the source did so in order.
 func pump(to io.Writer, from io.Reader) error {
-	buf := make([]byte, coupledBuffer)
+	buf := make([]byte, minCoupledBuffer)
 	for {
 		n, err := from.Read(buf)
 		if n > 0 {
@@ -105,6 +109,9 @@ func pump(to io.Writer, from io.Reader) error {
 		}
 		if err != nil {
 			return err
+		}
+		if n == len(buf) && n < coupledBuffer {
+			buf = make([]byte, 4*n)
 		}
 	}
 }

@@ -70,6 +70,10 @@ func lockFile(name string) (*os.File, error) {
 			return nil, sysError("flock", err)
 		}
 		held, err := f.Stat()
+		if err == nil && held.Size() > 0 { // PostgreSQL names its lock the same way, and writes its process id there
+			_ = f.Close()
+			return nil, fmt.Errorf("%s is another program's: choose another path, or remove it if that has ended", name)
+		}
 		if err == nil {
 			var now os.FileInfo
 			if now, err = os.Stat(name); err == nil && os.SameFile(now, held) {
