@@ -80,13 +80,15 @@ func TestMisuse(t *testing.T) {
 // The demo names commands as the user has called it, and keeps for ringside loadtest what --json prints.
 func TestTheDemoSaysWhatToTry(t *testing.T) {
 	r := demoReady{Ready: true, Dir: t.TempDir(), Token: "secret", Sidecars: []demoSidecar{{Name: "a1", Redis: "h:1", Admin: "h:2"}}, Spares: []demoServer{{Name: "spare", Addr: "h:3"}}}
-	want := "to write a row: redis-cli -p 1 HSET user:1 name Ada\n"
+	r.Sidecars[0].Postgres = "postgres://app:app@h:4/app?sslmode=disable"
+	const psql = "to run SQL: psql 'postgres://app:app@h:4/app?sslmode=disable'\n"
+	want := "to write a row: redis-cli -p 1 HSET user:1 name Ada\n" + psql
 	if got := r.hint("bin/ringside", false); got != want {
 		t.Errorf("without rows, and with the spare in the ring: %s", got)
 	}
 	r.Rows = 5000
 	want = "to read a row: redis-cli -p 1 GET user:1\n" +
-		"to load it: bin/ringside loadtest --demo DIR/demo.json --warm\n" +
+		"to load it: bin/ringside loadtest --demo DIR/demo.json --warm\n" + psql +
 		"to add the spare cache server: RINGSIDE_TOKEN=$(cat DIR/token) bin/ringside cache add spare h:3 --admin h:2 --wait\n"
 	if got := r.hint("bin/ringside", true); got != strings.ReplaceAll(want, "DIR", r.Dir) {
 		t.Error(got)

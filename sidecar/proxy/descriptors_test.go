@@ -13,12 +13,12 @@ func TestClientsThatFit(t *testing.T) {
 		want              int
 	}{
 		"no budget":                        {unlimitedDescriptors, 1_000_000, 1_000_000, 1_000_000},
-		"enough":                           {Descriptors{65536, 300, 1}, 10000, 1024, 10000},
-		"one short":                        {Descriptors{11331, 300, 1}, 10000, 1024, 9999},
-		"private connections with TLS":     {Descriptors{13379, 300, 3}, 10000, 1024, 9999},
-		"a quarter for private ones":       {Descriptors{1108, 300, 1}, 10000, 1024, 600},
-		"few private connections":          {Descriptors{1108, 300, 1}, 10000, 10, 790},
-		"a reserve that exceeds the limit": {Descriptors{256, 300, 1}, 10000, 1024, 96},
+		"enough":                           {Descriptors{65536, 300, 1, 0}, 10000, 1024, 10000},
+		"one short":                        {Descriptors{11331, 300, 1, 0}, 10000, 1024, 9999},
+		"private connections with TLS":     {Descriptors{13379, 300, 3, 0}, 10000, 1024, 9999},
+		"a quarter for private ones":       {Descriptors{1108, 300, 1, 0}, 10000, 1024, 600},
+		"few private connections":          {Descriptors{1108, 300, 1, 0}, 10000, 10, 790},
+		"a reserve that exceeds the limit": {Descriptors{256, 300, 1, 0}, 10000, 1024, 96},
 	} {
 		c := &Config{MaxClients: test.clients, PrivateUpstreams: test.privates}
 		if got := test.files.clients(c); got != test.want {
@@ -51,5 +51,24 @@ func TestPrivateConnectionsShareTheBudget(t *testing.T) {
 	}
 	clients[0].want("RESET", "+RESET\r\n")
 	eventually(t, "a private connection is closed", func() bool { return b.server.privates.Load() == 2 })
+	b.dial().want("PING", "+PONG\r\n")
+}
+
+// Clients of another port draw on the same budget, and leave what is held back for private connections.
+func TestAnotherPortBorrowsFromTheBudget(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1, func(*Config) {})
+	b.server.SetDescriptors(Descriptors{Limit: 8 + maxLingering, PerPrivate: 1, Lendable: 100})
+	first := b.dial()
+	first.want("PING", "+PONG\r\n")
+	if !b.server.Borrow(5) || b.server.Borrow(1) {
+		t.Fatal("of 8 descriptors, a client has 1 and 2 are held back: want 5 lent, and no more")
+	}
+	first.want("WATCH k", "+OK\r\n")
+	b.dial().want("PING", "+PONG\r\n")
+	if got := b.dial().rest(); got != string(tooManyClients) {
+		t.Errorf("a ninth descriptor for a client: %q", got)
+	}
+	b.server.Return(5)
 	b.dial().want("PING", "+PONG\r\n")
 }
