@@ -5,6 +5,9 @@
 // takes as long as on a shard that waits for its disks (--row-time). What the shards can do is measured on the same machine, by the same generator and in the same
 // round: by clients that always have something waiting, before and after. Then more is offered, whether it is served or not: half of it writes, half misses.
 //
+// The measure "sql" comes first, and has a cluster of its own: 10 sidecars with 100 SQL clients each, and a budget of
+// 20. It offers half of what the sessions for SQL clients can do, and five times as much, beside cache misses.
+//
 // The measure "pooler" comes last. It starts all sidecars anew in this process, behind a PgBouncer in transaction mode
 // with 8 server connections for each shard, finds what the shards can do through it, and offers half of that.
 //

@@ -38,17 +38,37 @@ func main() {
 	gauge.Suite{
 		Name: "overload", About: "Measures what many sidecars do to shards that are asked for more than they can do.", Flags: &o, Options: &o.Options, Names: names(),
 		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
-			r, err := newRig(ctx, o, log)
-			if err != nil {
-				return nil, "", nil, err
-			}
-			var list []gauge.Measure
-			for _, m := range measures() {
-				list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) { return m.run(ctx, r) }})
-			}
-			return list, "what is offered : what the shards can do", r.stop, nil
+			list, stop := schedule(o, log)
+			return list, "what is offered : what the shards can do", stop, nil
 		},
 	}.Main()
+}
+
+// schedule returns all measures in their order. The first has a cluster of its own, so the cluster of the others starts
+// only when one of them needs it.
+func schedule(o options, log io.Writer) (list []gauge.Measure, stop func() error) {
+	list = []gauge.Measure{
+		{Name: "sql", Run: func(ctx context.Context) ([]gauge.Figure, error) { return sqlOverload(ctx, o, log) }},
+	}
+	var r *rig
+	var failed error
+	for _, m := range measures() {
+		list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) {
+			if r == nil && failed == nil {
+				r, failed = newRig(ctx, o, nil, log)
+			}
+			if failed != nil {
+				return nil, failed
+			}
+			return m.run(ctx, r)
+		}})
+	}
+	return list, func() error {
+		if r == nil || failed != nil {
+			return nil
+		}
+		return r.stop()
+	}
 }
 
 // measure is one part of the table.
@@ -62,7 +82,7 @@ func measures() []measure {
 }
 
 func names() []string {
-	var list []string
+	list := []string{"sql"}
 	for _, m := range measures() {
 		list = append(list, m.name)
 	}

@@ -43,7 +43,8 @@ create policy dawdle on public.users using (public.dawdle()) with check (true);
 alter table public.users enable row level security;
 alter table public.users force row level security`
 
-func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
+// newRig starts a cluster. endpoint may be nil.
+func newRig(ctx context.Context, o options, endpoint *localcluster.Endpoint, log io.Writer) (_ *rig, err error) {
 	if err := gauge.RaiseDescriptorLimit(); err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
 	}
 	c := localcluster.DefaultOptions()
 	c.Binary, c.Caches, c.Shards, c.Sidecars, c.Rows, c.BasePort, c.Progress = program, cacheCount, shardCount, 1, rowCount, o.BasePort, log
-	c.MaxConnections = o.Budget
+	c.MaxConnections, c.Endpoint = o.Budget, endpoint
 	// What is read by this name is cached for a second only, so that there are always rows that are not. Nobody but the clients reads rows.
 	c.Config = "  - { name: cold, pattern: \"cold:{id:int}\", table: users, value: row, ttl: 1s, negative_ttl: 1s }\nverify_rate: 0\n"
 	c.Settings = map[string]string{"max_connections": strconv.Itoa(10*o.Sidecars + 100)}

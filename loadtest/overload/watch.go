@@ -16,14 +16,21 @@ type watch struct{ conns []*pgx.Conn }
 
 // seen is what was seen in some time.
 type seen struct {
-	most  int // sessions on one shard at a time
-	looks int
+	most   int // sessions on one shard at a time
+	looks  int
+	opened int // sessions that came after the first look, on all shards
 }
 
-func (s seen) and(o seen) seen { return seen{max(s.most, o.most), s.looks + o.looks} }
+func (s seen) and(o seen) seen {
+	return seen{max(s.most, o.most), s.looks + o.looks, s.opened + o.opened}
+}
 
 // lookAgain is the time between two looks.
 const lookAgain = 10 * time.Millisecond
+
+// sessionsSQL lists the sidecars' own sessions, and those of the role of their SQL clients.
+const sessionsSQL = `select coalesce(array_agg(pid), '{}') from pg_stat_activity
+where application_name = 'ringside' or usename = 'app'`
 
 func newWatch(ctx context.Context, shards []*localcluster.Shard) (*watch, error) {
 	w := &watch{}
@@ -68,7 +75,7 @@ func look(ctx context.Context, conn *pgx.Conn) (s seen, err error) {
 	last := map[int32]bool{}
 	for ctx.Err() == nil {
 		var pids []int32
-		err := conn.QueryRow(context.Background(), `select coalesce(array_agg(pid), '{}') from pg_stat_activity where application_name = 'ringside'`).Scan(&pids)
+		err := conn.QueryRow(context.Background(), sessionsSQL).Scan(&pids)
 		if err != nil {
 			return s, err
 		}
@@ -77,6 +84,8 @@ func look(ctx context.Context, conn *pgx.Conn) (s seen, err error) {
 			now[pid] = true
 			if last[pid] {
 				both++
+			} else if s.looks > 0 {
+				s.opened++
 			}
 		}
 		s.most, s.looks, last = max(s.most, both), s.looks+1, now
