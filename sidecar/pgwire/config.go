@@ -11,6 +11,8 @@ import (
 
 	"ringside/shard"
 	"ringside/shard/origin"
+	"ringside/sidecar/pgwire/internal/schemas"
+	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
 )
 
@@ -70,5 +72,7 @@ type Rows interface {
 
 // Shards is what the endpoint needs of *origin.Fleet.
 type Shards interface {
+	sqlpool.Shards
+	schemas.Shards
 	Confirmation(name string) *shard.Confirmation
 }

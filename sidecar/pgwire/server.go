@@ -86,6 +86,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.engine.wait()
 		return err
 	}
+	s.engine.start()
 	close(s.ready)
 	defer context.AfterFunc(ctx, func() { s.loop.Submit(s.stop) })()
 	err := s.loop.Run()

@@ -1,0 +1,156 @@
+package pgwire
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ringside/internal/sqlroute"
+	"ringside/shard"
+)
+
+// commit ends the transaction in its sessions by sql, which is COMMIT or COMMIT AND CHAIN. A nil result may be
+// acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
+func (w *worker) commit(sql string) error {
+	tx, be := w.c.tx, w.c.tx.backend
+	tx.committing = true
+	mayHaveWritten := tx.effects.Has(sqlroute.Writes|sqlroute.Alters) || !be.report.Empty()
+	if mayHaveWritten {
+		w.sendPrepare(be) // behind the client's last statement, which saves a round trip
+		if tx.explicit && len(tx.claims.keys) > 1 {
+			w.sendRecheck(be) // the guard knows nothing of a row that was only read or locked
+		}
+	}
+	err := w.confirm(be)
+	if err == nil && mayHaveWritten {
+		err = be.takePrepared()
+	}
+	if err != nil {
+		return w.explainRefusal(be, err)
+	}
+	if err := w.interrupted(); err != nil {
+		return err
+	}
+	defer w.shield()()
+	if len(tx.others) > 0 {
+		return w.commitEverywhere(sql)
+	}
+	return w.commitPrepared(be, sql)
+}
+
+// sendPrepare has the deferred guard fence the transaction, and asks for the shard's view.
+func (w *worker) sendPrepare(be *backend) {
+	be.rows = nil
+	sendQuery(be, w.e.deps.Rows.PrepareSQL(be.shard, w.c.tx.effects.Has(sqlroute.Alters)), collect)
+}
+
+func (be *backend) takePrepared() error { return be.report.Prepared(be.takeLastRow()) }
+
+func (be *backend) takeLastRow() (row [][]byte) {
+	if len(be.rows) > 0 {
+		row = be.rows[len(be.rows)-1]
+	}
+	be.rows = nil
+	return row
+}
+
+// commitPrepared commits, and has the row service invalidate around that what the shard has reported.
+func (w *worker) commitPrepared(be *backend, sql string) error {
+	if be.report.Empty() {
+		return w.sendCommit(be, sql)
+	}
+	w.e.counts.invalidatingCommits++
+	var err error
+	w.offload(func(ctx context.Context) {
+		err = w.e.deps.Rows.CommitSQL(ctx, be.shard, clientTx{w: w, be: be, commit: sql}, &be.report)
+	})
+	return err
+}
+
+// sendCommit runs sql, which ends with COMMIT. If the session ends before the answer, the outcome is unknown.
+func (w *worker) sendCommit(be *backend, sql string) error {
+	switch {
+	case be.lost != nil:
+		return be.lost
+	case be.status != statusOpen:
+		return errFailedTransaction // the server would answer COMMIT with ROLLBACK
+	}
+	err := w.exec(be, sql)
+	if err == nil || be.lost != nil {
+		w.batch.mark.valid = false
+	}
+	if err != nil && be.lost != nil {
+		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, be.lost)
+	}
+	return err
+}
+
+// clientTx implements origin.ClientTx for the goroutine that runs the row service's commit.
+type clientTx struct {
+	w      *worker
+	be     *backend
+	commit string
+}
+
+var errStopped = errors.New("the sidecar stops")
+
+func (t clientTx) Exec(sql string) ([][]byte, error) {
+	var row [][]byte
+	var err error
+	if !t.w.onLoop(func() {
+		sendQuery(t.be, sql, collect)
+		err = t.w.settle(t.be)
+		row = t.be.takeLastRow()
+	}) {
+		return nil, errStopped
+	}
+	return row, err
+}
+
+func (t clientTx) Commit(before string) error {
+	sql := t.commit
+	if before != "" {
+		sql = before + "; " + sql
+	}
+	var err error
+	if !t.w.onLoop(func() { err = t.w.sendCommit(t.be, sql) }) {
+		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, errStopped)
+	}
+	return err
+}
+
+// invalidateUnwrapped handles keys that a statement has reported although it looked like a read, as one of a view that
+// calls a function. The change is committed, and has not been acknowledged.
+func (w *worker) invalidateUnwrapped(be *backend) error {
+	if w.c.tx.open() || be.report.Empty() {
+		return nil
+	}
+	w.batch.mark.valid = false
+	return w.invalidateCommitted(be)
+}
+
+func (w *worker) invalidateCommitted(be *backend) error {
+	var err error
+	w.offload(func(ctx context.Context) { err = w.e.deps.Rows.CommittedSQL(ctx, be.shard, &be.report) })
+	be.report.Reset()
+	if err != nil {
+		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, err)
+	}
+	return nil
+}
+
+// explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If the transaction's
+// own keys are still here, no move has happened, and repeating it would not help.
+func (w *worker) explainRefusal(be *backend, err error) error {
+	refusal, ok := errors.AsType[*conflictError](err)
+	t := w.e.deps.Topology.Current()
+	if !ok || refusal.byCheck || refusal.cause.Code != stateNotOwner || t.ChangingTable() != nil {
+		return err
+	}
+	w.rollback()
+	if w.servedSince(be, w.c.tx.began) != nil || w.c.tx.claims.many {
+		return err
+	}
+	return refuse(stateNotSupported, "Its statements, triggers and functions must keep to rows of the same shard key.",
+		"the transaction needs several shards: it has changed a row that is not on %s: %s", be.shard, refusal.cause.Message)
+}

@@ -1,0 +1,252 @@
+package pgwire
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"ringside/internal/sqlroute"
+)
+
+// control runs a statement that is no query. It waits for the session before and after, since the engine's state
+// depends on the outcome.
+func (w *worker) control(st *statement) error {
+	if err := w.drain(); err != nil {
+		return err
+	}
+	if st.plan == nil {
+		w.out.writeEmpty(msgEmptyQuery)
+		return nil
+	}
+	if st.plan.Kind != sqlroute.DDL { // which admit counts
+		w.e.counts.queries++
+	}
+	switch st.plan.Kind {
+	case sqlroute.Commit, sqlroute.Rollback:
+		return w.end(st)
+	case sqlroute.RollbackTo:
+		return w.rollbackTo(st)
+	}
+	if err := w.transaction().usable(); err != nil {
+		return err
+	}
+	switch st.plan.Kind {
+	case sqlroute.Begin:
+		return w.begin(st)
+	case sqlroute.Savepoint, sqlroute.Release:
+		return w.savepoint(st)
+	case sqlroute.Set:
+		return w.set(st)
+	case sqlroute.Deallocate, sqlroute.DeallocateAll:
+		return w.deallocate(st)
+	case sqlroute.DiscardAll:
+		return w.discardAll(st)
+	case sqlroute.DDL:
+		return w.define(st)
+	}
+	return st.plan.Refusal
+}
+
+// pass runs a statement in the transaction's session, and gives the client its answer.
+func (w *worker) pass(st *statement) error {
+	be, err := w.attachAnywhere()
+	if err != nil {
+		return err
+	}
+	sendQuery(be, st.sql, relay)
+	return w.settle(be)
+}
+
+// step runs a statement of the prelude. If mayWait is set and the transaction has no session yet, it is held back and
+// answered at once.
+func (w *worker) step(st *statement, mayWait bool) error {
+	tx := w.c.tx
+	if mayWait && tx.backend == nil && tx.preludeSize+len(st.sql) < maxPrelude/2 {
+		w.out.writeComplete(st.plan.Tag)
+	} else if err := w.pass(st); err != nil {
+		return err
+	}
+	tx.record(st, noArguments)
+	return nil
+}
+
+func (w *worker) begin(st *statement) error {
+	tx := w.c.tx
+	if tx.explicit {
+		return w.pass(st) // the server warns
+	}
+	if err := w.step(st, true); err != nil {
+		return err
+	}
+	tx.explicit, tx.override = true, overrideOf(st.scanned.Hint)
+	tx.override.key = bytes.Clone(tx.override.key)
+	return nil
+}
+
+func needsBlock(command string) error {
+	return refuse(stateNoTransaction, "", "%s can only be used in transaction blocks", command)
+}
+
+func (w *worker) savepoint(st *statement) error {
+	switch {
+	case w.c.tx.explicit:
+		return w.step(st, st.plan.Kind == sqlroute.Savepoint)
+	case st.plan.Kind == sqlroute.Release:
+		return needsBlock("RELEASE SAVEPOINT")
+	}
+	return needsBlock("SAVEPOINT")
+}
+
+func (w *worker) rollbackTo(st *statement) error {
+	tx := w.transaction()
+	switch {
+	case !tx.explicit:
+		return needsBlock("ROLLBACK TO SAVEPOINT")
+	case tx.abandoned != nil:
+		return tx.abandoned
+	}
+	if err := w.step(st, false); err != nil {
+		return err
+	}
+	tx.failed, tx.pathStale = false, tx.pathChanged
+	return nil
+}
+
+// set holds a SET back only in a transaction that has shards to choose from, and only if the next statement can be
+// read and routed without it.
+func (w *worker) set(st *statement) error {
+	tx := w.c.tx
+	if _, err := w.locate(st, &noParams); err != nil {
+		return err
+	}
+	if err := w.noteEffects(st); err != nil {
+		return err
+	}
+	if w.batch.block {
+		tx.wrap()
+	}
+	hasChoice := tx.explicit && len(w.e.deps.Topology.Current().Shards) > 1
+	return w.step(st, hasChoice && !slices.ContainsFunc(w.route.Settings, changesDialect))
+}
+
+// end serves COMMIT and ROLLBACK.
+func (w *worker) end(st *statement) error {
+	tx := w.transaction()
+	commits, chains := st.plan.Kind == sqlroute.Commit && !tx.failed, st.plan.Effects.Has(sqlroute.Chain)
+	if !tx.explicit && chains {
+		return needsBlock(st.plan.Tag + " AND CHAIN")
+	}
+	if !tx.explicit {
+		w.out.write(appendReport(nil, "WARNING", refuse(stateNoTransaction, "", "there is no transaction in progress")))
+	}
+	tx.committing = true
+	if commits && tx.abandoned != nil {
+		return tx.abandoned
+	}
+	if chains || commits && tx.effects != 0 { // a SET that was held back may fail, or last
+		if _, err := w.attachAnywhere(); err != nil {
+			return err
+		}
+	}
+	tag, err := "ROLLBACK", error(nil)
+	switch {
+	case tx.backend == nil:
+	case commits && !tx.open():
+		err = w.confirm(tx.backend)
+	case commits && chains:
+		err = w.commit("commit and chain")
+	case commits:
+		err = w.commit("commit")
+	case chains:
+		err = w.rollbackAndChain()
+	default:
+		w.rollback()
+	}
+	if err != nil {
+		return err
+	}
+	if commits {
+		tag = "COMMIT"
+	}
+	if chains {
+		tx.chain()
+		w.batch.mark.valid = false
+	} else if err := w.endTransaction(); err != nil {
+		return err
+	}
+	w.out.writeComplete(tag)
+	return nil
+}
+
+func (w *worker) rollbackAndChain() error {
+	for _, be := range w.c.tx.sessions() {
+		if err := w.exec(be, "rollback and chain"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// chain makes tx the transaction that AND CHAIN has begun in the same sessions.
+func (tx *transaction) chain() {
+	since := tx.claims.since
+	tx.claims.reset()
+	tx.claims.since = since
+	tx.failed, tx.committing, tx.abandoned, tx.portals = false, false, nil, portals{}
+	tx.pinned, tx.overflowed, tx.pathStale = true, true, tx.pathChanged
+	for _, be := range tx.sessions() {
+		be.report.Reset()
+	}
+}
+
+// deallocate frees the client's own names only. Those of SQL's PREPARE are in the session that it has kept.
+func (w *worker) deallocate(st *statement) error {
+	c, name := w.c, st.plan.Name
+	switch {
+	case st.plan.Kind == sqlroute.DeallocateAll:
+		c.statements.freeNamed()
+		if !c.hasPreparedInSQL {
+			break
+		}
+		c.tx.effects |= sqlroute.SessionState
+		if err := w.pass(st); err != nil {
+			return err
+		}
+		c.tx.backend.prepared.dropAll()
+		c.hasPreparedInSQL, c.preparedOnAll = false, false
+		return nil
+	case c.statements.named[name] != nil:
+		c.statements.set(name, nil)
+	case !c.hasPreparedInSQL || strings.HasPrefix(name, preparedPrefix):
+		return refuse(stateNoStatement, "", "prepared statement %q does not exist", name)
+	default:
+		c.tx.effects |= sqlroute.SessionState
+		return w.pass(st)
+	}
+	w.out.writeComplete(st.plan.Tag)
+	return nil
+}
+
+// discardAll never reaches a server, where it would free the session's slot of the budget.
+func (w *worker) discardAll(st *statement) error {
+	c := w.c
+	if c.tx.explicit || c.tx.backend != nil || w.batch.block {
+		return refuse(stateInTransaction, "", "DISCARD ALL cannot run inside a transaction block")
+	}
+	w.batch.mark.valid = false
+	for _, be := range slices.Clone(c.backends) {
+		if w.discardState(be); c.sessionMode && be.lost == nil {
+			be.kept = true
+		} else {
+			w.release(be)
+		}
+	}
+	c.statements.freeNamed()
+	c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false
+	if c.settings.sql != c.startup.sql {
+		w.adoptStartupSettings()
+	}
+	c.generation = w.e.newGeneration()
+	w.out.writeComplete(st.plan.Tag)
+	return nil
+}

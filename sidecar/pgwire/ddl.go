@@ -1,0 +1,178 @@
+package pgwire
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"ringside/shard"
+)
+
+// define runs DDL on the home shard, whose answer the client gets, and then on the others. In a transaction all of
+// them stay open, so that a failure on one changes none.
+func (w *worker) define(st *statement) error {
+	tx := w.c.tx
+	home, p, err := w.choose(st, &noParams)
+	if err != nil {
+		return err
+	}
+	if p.every && tx.overflowed {
+		return refuse(stateNotSupported, "Give the DDL a transaction of its own.",
+			"DDL cannot follow AND CHAIN, or so many savepoints and settings, on several shards")
+	}
+	if err := w.admit(home, st, p, noArguments); err != nil {
+		return err
+	}
+	sharded := w.route.Sharded
+	tx.pinned, tx.changedSchema, tx.alteredSharded = true, true, tx.alteredSharded || sharded
+	if !tx.open() {
+		w.batch.mark.valid = false
+	}
+	sendQuery(home, st.sql, discard)
+	if err := w.settle(home); err != nil {
+		return err
+	}
+	tag, done := home.tag, []string{home.shard}
+	for _, other := range w.e.deps.Topology.Current().Shards {
+		if !p.every || other.Name == home.shard {
+			continue
+		}
+		if err := w.defineOn(other.Name, st, sharded); err != nil {
+			if tx.open() {
+				done = nil
+			}
+			return failedOn(other.Name, done, err)
+		}
+		done = append(done, other.Name)
+	}
+	w.out.writeComplete(tag)
+	return nil
+}
+
+// defineOn runs DDL on a shard that is not the home shard. A home table need not exist there, so DDL that names no
+// sharded table is left out where its object is missing.
+func (w *worker) defineOn(name string, st *statement, sharded bool) error {
+	tx := w.c.tx
+	be, err := w.include(name)
+	if err != nil {
+		return err
+	}
+	optional := !sharded && tx.open()
+	if optional {
+		if err := w.exec(be, "savepoint ringside_ddl"); err != nil {
+			return err
+		}
+	}
+	sendQuery(be, st.sql, discard)
+	err = w.settle(be)
+	switch missing := !sharded && isUndefined(stateOf(err)); {
+	case missing:
+		w.out.write(appendReport(nil, "NOTICE", refuse("00000", "", "skipped on shard %s: %s", name, forClient(err).Message)))
+		if optional {
+			return w.exec(be, "rollback to ringside_ddl; release ringside_ddl")
+		}
+		return nil
+	case err == nil && optional:
+		return w.exec(be, "release ringside_ddl")
+	}
+	return err
+}
+
+// isUndefined reports whether a SQLSTATE says that a table, object, function or schema does not exist.
+func isUndefined(state string) bool {
+	return state == "42P01" || state == stateUndefinedObject || state == "42883" || state == "3F000"
+}
+
+// include returns the transaction's session on a further shard, brought up to the present step.
+func (w *worker) include(name string) (*backend, error) {
+	tx := w.c.tx
+	for _, be := range tx.others {
+		if be.shard == name {
+			if tx.wrapped && be.status == statusIdle { // it joined for a statement that cannot be wrapped
+				be.run(beginStatement, noArguments, discard)
+			}
+			tx.replay(be)
+			return be, w.settle(be)
+		}
+	}
+	be, err := w.acquireConfigured(name, w.c.settings)
+	if err != nil {
+		return nil, err
+	}
+	be.quiet = true
+	tx.others = append(tx.others, be)
+	tx.join(be)
+	return be, w.settle(be)
+}
+
+// failedOn adds to an error the shard that it came from, and the shards that have the change nonetheless.
+func failedOn(name string, done []string, err error) error {
+	if errors.Is(err, errGone) || isConflict(err) && len(done) == 0 {
+		return err
+	}
+	report := *forClient(err)
+	if !strings.Contains(report.Message, "shard "+name) {
+		report.Message = fmt.Sprintf("shard %s: %s", name, report.Message)
+	}
+	outcome := "No shard has been changed."
+	if len(done) > 0 {
+		outcome = fmt.Sprintf("The change is committed on %s only.", strings.Join(done, ", "))
+		report.Hint = "Repeat it on each other shard, with a comment such as /* ringside: shard=" + name + " */."
+		if report.Code == stateSerialization {
+			report.Code = stateSystemError // repeating the transaction is no cure
+		}
+	}
+	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
+	return &report
+}
+
+// commitEverywhere commits DDL on one shard after the other, once all have passed their deferred checks. The home shard
+// comes last, and the flushes after that: a reader could fill a flushed keyspace from a shard that has not committed.
+func (w *worker) commitEverywhere(sql string) error {
+	tx := w.c.tx
+	if tx.overflowed {
+		return refuse(stateLimitExceeded, "Give the DDL a transaction of its own.",
+			"the transaction has too many savepoints and settings to repeat them on every shard")
+	}
+	for _, be := range tx.others {
+		tx.replay(be)
+		w.sendPrepare(be)
+		err := w.settle(be)
+		if err == nil {
+			err = be.takePrepared()
+		}
+		if err != nil {
+			return failedOn(be.shard, nil, err)
+		}
+	}
+	var done []string
+	var failed error
+	for _, be := range tx.others {
+		if err := w.sendCommit(be, sql); err != nil {
+			failed = failedOn(be.shard, done, err)
+			break
+		}
+		done = append(done, be.shard)
+	}
+	if failed == nil {
+		if err := w.commitPrepared(tx.backend, sql); errors.Is(err, shard.ErrOutcomeUnknown) {
+			failed = err
+		} else if err != nil {
+			failed = failedOn(tx.backend.shard, done, err)
+		}
+	}
+	committed := tx.others[:len(done)]
+	if failed != nil {
+		for _, be := range tx.sessions() {
+			if be.status != statusIdle && w.exec(be, "rollback") != nil { // its locks would hold up the flush
+				be.Close()
+			}
+		}
+	}
+	for _, be := range committed {
+		if !be.report.Empty() {
+			failed = errors.Join(failed, w.invalidateCommitted(be))
+		}
+	}
+	return failed
+}

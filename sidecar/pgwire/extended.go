@@ -1,0 +1,328 @@
+package pgwire
+
+import (
+	"bytes"
+	"slices"
+
+	"ringside/internal/sqlroute"
+)
+
+// This file serves the messages of the extended protocol. Those of a query are passed on without waiting for the
+// answer, under the name that the statement has in the session.
+
+func (w *worker) parse(m message) error {
+	c, body := w.c, m.body()
+	name, sql, types := body.text(), body.text(), body.types(nil)
+	if !body.whole() {
+		return errMalformed
+	}
+	last := c.statements.unnamed
+	if len(name) == 0 {
+		c.statements.set("", nil) // also if this Parse fails
+	} else if err := w.mayName(name, len(sql)); err != nil {
+		return err
+	}
+	st := last
+	if len(name) > 0 || last == nil || !bytes.Equal(last.sql, sql) || !slices.Equal(last.types, types) {
+		var err error
+		if st, err = w.newStatement(sql, types, len(name) > 0); err != nil {
+			return err
+		}
+	}
+	if err := w.parseInSession(name, st); err != nil {
+		return err
+	}
+	c.statements.set(string(name), st)
+	return nil
+}
+
+// mayName checks a new named statement against those that the client has.
+func (w *worker) mayName(name []byte, size int) error {
+	s, cfg := &w.c.statements, &w.e.cfg
+	switch {
+	case s.get(name) != nil:
+		return refuse(stateDuplicateStatement, "", "prepared statement %q already exists", name)
+	case len(s.named) >= cfg.MaxStatements:
+		return refuse(stateLimitExceeded, cureOfStatements+"max_statements.",
+			"a client can have at most %d prepared statements", cfg.MaxStatements)
+	case s.size+len(name)+size > cfg.MaxMessage:
+		return refuse(stateLimitExceeded, cureOfStatements+"max_message.",
+			"the prepared statements of a client can have at most %d bytes", cfg.MaxMessage)
+	}
+	return nil
+}
+
+const cureOfStatements = "Close those that are not needed, or raise postgres."
+
+func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*statement, error) {
+	rest, err := w.plan(sql, &w.current)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(rest) > 0:
+		return nil, refuse(stateSyntax, "", "cannot insert multiple commands into a prepared statement")
+	}
+	st := &statement{
+		sql: bytes.Clone(sql), types: types, scanned: w.current.scanned.Clone(), plan: w.current.plan, named: named,
+	}
+	if named {
+		st.key = keyOf(sql, types, w.c.settings.parsing)
+	}
+	return st, nil
+}
+
+// parseInSession has a server parse a new statement, even if it has done so for another client: this client is owed
+// the errors and the columns of today's schema.
+func (w *worker) parseInSession(name []byte, st *statement) error {
+	if !st.isQuery() {
+		return w.answer(msgParseComplete)
+	}
+	if err := w.transaction().usable(); err != nil {
+		return err
+	}
+	bound, err := w.peekBind(name)
+	if err != nil {
+		return err
+	}
+	var be *backend
+	if bound {
+		w.binding.params.Types = st.types
+		be, _, err = w.choose(st, &w.binding.params)
+	} else {
+		be, err = w.attachAnywhere()
+	}
+	switch {
+	case err != nil:
+		return err
+	case st.named:
+		be.parseNamed(st, relay).parsedFor = st
+	default:
+		be.parseUnnamed(st, relay)
+	}
+	return nil
+}
+
+// peekBind decodes into w.binding the Bind that follows a Parse, if there is one, so that the Parse goes to the right
+// shard at once. Waiting for the next message is safe: a client gets no answer before its Flush or Sync.
+func (w *worker) peekBind(name []byte) (found bool, err error) {
+	m, err := w.peek(0)
+	if err == nil && m.kind() == msgDescribe {
+		m, err = w.peek(len(m))
+	}
+	return err == nil && m.kind() == msgBind && w.binding.decode(m) && bytes.Equal(w.binding.statement, name), err
+}
+
+// answer gives the client a message without a body, behind the answers that its session owes.
+func (w *worker) answer(kind byte) error {
+	err := w.drain()
+	if err == nil {
+		w.out.writeEmpty(kind)
+	}
+	return err
+}
+
+func (w *worker) lookUp(name []byte) (*statement, error) {
+	st := w.c.statements.get(name)
+	switch {
+	case st != nil:
+		return st, nil
+	case len(name) == 0:
+		return nil, refuse(stateNoStatement, "", "unnamed prepared statement does not exist")
+	}
+	return nil, refuse(stateNoStatement, "", "prepared statement %q does not exist", name)
+}
+
+// nameIn returns the name that a client's statement has in a session, and prepares it there if need be.
+//
+// A server refuses to run a statement whose columns have changed since its Parse. A session that parses it later cannot
+// know, and the client would read new rows by the old description. So the signatures are compared here.
+func (w *worker) nameIn(be *backend, st *statement) (string, error) {
+	if !st.named {
+		if be.unnamed != st {
+			be.parseUnnamed(st, discard)
+		}
+		return "", nil
+	}
+	p := be.prepared.get(st.key)
+	if p != nil && (p.parsedFor == st || p.signature == st.signature && p.signature != 0) {
+		return p.name, nil
+	}
+	p = be.parseNamed(st, discard)
+	if err := w.await(be); err != nil {
+		return "", err
+	}
+	if p.signature != st.signature {
+		err := refuse(stateNotSupported, "", "cached plan must not change result type")
+		err.Routine = "RevalidateCachedQuery" // by which drivers know that they should prepare it again
+		return "", err
+	}
+	return p.name, nil
+}
+
+func (w *worker) bind(m message) error {
+	b := &w.binding
+	if !b.decode(m) {
+		return errMalformed
+	}
+	st, err := w.lookUp(b.statement)
+	if err != nil {
+		return err
+	}
+	tx := w.transaction()
+	if len(b.portal) > 0 && len(tx.portals.named) >= w.e.cfg.MaxStatements {
+		return refuse(stateLimitExceeded, cureOfStatements+"max_statements.",
+			"a transaction can have at most %d portals", w.e.cfg.MaxStatements)
+	}
+	if !st.isQuery() {
+		kept := &binding{}
+		kept.decode(bytes.Clone(m))
+		kept.params.Types = st.types
+		tx.portals.set(b.portal, portal{statement: st, binding: kept})
+		return w.answer(msgBindComplete)
+	}
+	b.params.Types = st.parameterTypes()
+	be, p, err := w.choose(st, &b.params)
+	if err != nil {
+		return err
+	}
+	if err := w.admit(be, st, p, b.arguments); err != nil {
+		return err
+	}
+	name, err := w.nameIn(be, st)
+	if err != nil {
+		return err
+	}
+	be.conn.SetOut(appendBind(be.conn.Out(len(m)+len(name)), b.portal, name, b.arguments))
+	be.expect(reply{to: msgBind, use: relay})
+	tx.portals.set(b.portal, portal{statement: st})
+	tx.pinned = tx.pinned || len(b.portal) > 0
+	return nil
+}
+
+// reference decodes a Describe or a Close.
+func reference(m message) (of byte, name []byte, err error) {
+	body := m.body()
+	of, name = body.byte(), body.text()
+	if !body.whole() || of != ofStatement && of != ofPortal {
+		return 0, nil, errMalformed
+	}
+	return of, name, nil
+}
+
+func (w *worker) describe(m message) error {
+	of, name, err := reference(m)
+	switch {
+	case err != nil:
+		return err
+	case of == ofStatement:
+		return w.describeStatement(name)
+	}
+	if p := w.transaction().portals.get(name); p.statement != nil && !p.statement.isQuery() {
+		return w.describeControl(p.statement, p.binding)
+	}
+	_, err = w.forwardToPortal(m, name)
+	return err
+}
+
+func (w *worker) describeStatement(name []byte) error {
+	st, err := w.lookUp(name)
+	if err != nil {
+		return err
+	}
+	if !st.isQuery() {
+		return w.describeControl(st, nil)
+	}
+	if err := w.transaction().usable(); err != nil {
+		return err
+	}
+	be, err := w.attachAnywhere()
+	if err != nil {
+		return err
+	}
+	there, err := w.nameIn(be, st)
+	if err != nil {
+		return err
+	}
+	be.conn.SetOut(appendReference(be.conn.Out(32), msgDescribe, ofStatement, there))
+	be.expect(reply{to: msgDescribe, use: relay})
+	return nil
+}
+
+// describeControl describes a statement that is no query, or with a binding its portal.
+func (w *worker) describeControl(st *statement, b *binding) error {
+	if err := w.drain(); err != nil {
+		return err
+	}
+	explains := st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute
+	if b == nil {
+		types := slices.Clone(st.types)
+		for explains && len(types) < 0 {
+			types = append(types, 0) // drivers send any value as text then
+		}
+		w.out.write(appendTypes(appendHeader(nil, msgParameterDescription, 2+4*len(types)), types))
+	}
+	if explains {
+		w.out.write(explainColumns(b))
+	} else {
+		w.out.writeEmpty(msgNoData)
+	}
+	return nil
+}
+
+// forwardToPortal sends a message to the session that has a portal. That may be a cursor of DECLARE.
+func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error) {
+	tx := w.transaction()
+	if err := tx.usable(); err != nil {
+		return nil, err
+	}
+	if shard := w.c.cursors[string(name)]; shard != "" && !tx.pinned {
+		be, err = w.attach(shard)
+	} else {
+		be, err = w.attachAnywhere()
+	}
+	if err == nil {
+		be.forward(m)
+	}
+	return be, err
+}
+
+func (w *worker) execute(m message) error {
+	body := m.body()
+	name := body.text()
+	if body.uint32(); !body.whole() {
+		return errMalformed
+	}
+	p := w.transaction().portals.get(name)
+	switch st := p.statement; {
+	case st == nil || st.isQuery():
+		be, err := w.forwardToPortal(m, name)
+		if err != nil || st == nil {
+			return err
+		}
+		return w.afterStatement(be, st)
+	case st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute:
+		return w.explain(st, p.binding)
+	default:
+		return w.control(st)
+	}
+}
+
+func (w *worker) close(m message) error {
+	of, name, err := reference(m)
+	if err != nil {
+		return err
+	}
+	if of == ofStatement {
+		if err = w.answer(msgCloseComplete); err == nil {
+			w.c.statements.set(string(name), nil)
+		}
+		return err
+	}
+	tx := w.transaction()
+	tx.portals.set(name, portal{})
+	if tx.backend == nil {
+		return w.answer(msgCloseComplete)
+	}
+	tx.backend.forward(m)
+	return nil
+}

@@ -1,0 +1,172 @@
+package pgwire
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"ringside/internal/sqlroute"
+	"ringside/shard/origin"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// maxClaims is how many keys a transaction remembers one by one.
+	maxClaims = 64
+	// recheckAfter is how long a check covers the statement behind it. It is well below the time for which a move
+	// leaves the rows on their former owner.
+	recheckAfter = time.Second
+)
+
+var (
+	servesKeyStatement   = ownStatement(origin.ServesKeySQL)
+	servesKeysStatement  = ownStatement(origin.ServesKeysSQL)
+	servesAllStatement   = ownStatement(origin.ServesAllSQL)
+	servedSinceStatement = ownStatement(origin.ServedSinceSQL)
+	servesEpochStatement = ownStatement(origin.ServesEpochSQL)
+	guardNowStatement    = ownStatement(origin.GuardNowSQL)
+)
+
+// claims are the keys that a transaction relies on its shard to own.
+type claims struct {
+	keys       []sqlroute.Key
+	texts      []byte // of the keys
+	many       bool   // there are more keys than these
+	all        bool
+	redirected bool               // the shard owns some of them by its own word, ahead of the map
+	since      *topology.Topology // when the transaction got its session
+}
+
+func (c *claims) reset() { *c = claims{keys: c.keys[:0], texts: spare(c.texts)} }
+
+func (c *claims) add(keys []sqlroute.Key) {
+	for _, key := range keys {
+		switch {
+		case slices.ContainsFunc(c.keys, func(k sqlroute.Key) bool { return bytes.Equal(k.Text, key.Text) }):
+		case len(c.keys) == maxClaims:
+			c.many = true
+			return
+		default:
+			c.texts = append(c.texts, key.Text...)
+			c.keys = append(c.keys, sqlroute.Key{Text: c.texts[len(c.texts)-len(key.Text):], Vnode: key.Vnode})
+		}
+	}
+}
+
+// lost reports whether t has taken from a shard something that the transaction claims, or may claim.
+func (c *claims) lost(t *topology.Topology, shard string) bool {
+	switch {
+	case t == c.since:
+		return false
+	case c.all:
+		return !t.HomeOwnsAll()
+	case c.many:
+		owned := t.Owned(shard)
+		return !slices.Equal(t.Overrides, c.since.Overrides) ||
+			slices.ContainsFunc(c.since.Owned(shard), func(vnode uint16) bool {
+				_, still := slices.BinarySearch(owned, vnode)
+				return !still
+			})
+	}
+	return slices.ContainsFunc(c.keys, func(key sqlroute.Key) bool {
+		owner := ownerOf(t, key)
+		return owner != shard && owner != ownerOf(c.since, key)
+	})
+}
+
+// sendCheck puts a statement's ownership check ahead of it. If the check fails, the server skips the statement, which
+// would find an old row or none. The guard cannot do that: it sees only rows that are changed.
+func (w *worker) sendCheck(be *backend, p placement) {
+	claims, t := &w.c.tx.claims, w.e.deps.Topology.Current()
+	switch p.check {
+	case checkNothing:
+		return
+	case checkHome:
+		// Sharding a table waits until every confirmation of an earlier view has expired.
+		if _, asked := w.e.deps.Shards.Confirmation(be.shard).View(); w.e.loop.Now().Sub(asked) > w.e.cfg.ViewTTL {
+			be.run(servesEpochStatement, int8Argument(t.Epoch), verify)
+		}
+		return
+	case checkAll:
+		claims.all = true
+		be.run(servesAllStatement, noArguments, verify)
+	case checkKeys:
+		claims.add(p.keys)
+		claims.redirected = claims.redirected || be.shard == w.batch.retry.to
+		w.checkKeys(be, p.keys)
+	}
+	if w.batch.checked.IsZero() {
+		w.batch.checked = w.e.loop.Now()
+	}
+}
+
+func (w *worker) checkKeys(be *backend, keys []sqlroute.Key) {
+	if len(keys) == 1 {
+		vnode := [4]byte{2: byte(keys[0].Vnode >> 8), 3: byte(keys[0].Vnode)}
+		w.scratch = appendArguments(w.scratch[:0], vnode[:], keys[0].Text)
+		be.run(servesKeyStatement, w.scratch, verify)
+		return
+	}
+	vnodes, texts := make([][]byte, len(keys)), make([][]byte, len(keys))
+	for i, key := range keys {
+		vnodes[i], texts[i] = binary.BigEndian.AppendUint32(nil, uint32(key.Vnode)), key.Text
+	}
+	be.run(servesKeysStatement, appendArguments(nil, binaryArray(oidInt4, vnodes), binaryArray(oidBytea, texts)), verify)
+}
+
+func int8Argument(n uint64) []byte {
+	return appendArguments(nil, binary.BigEndian.AppendUint64(nil, n))
+}
+
+// sendRecheck checks all claims of the transaction again.
+func (w *worker) sendRecheck(be *backend) {
+	claims := &w.c.tx.claims
+	if claims.many && claims.lost(w.e.deps.Topology.Current(), be.shard) {
+		be.fail(conflict(be.shard, "rows have left the shard during the transaction"), w.c.statements.version())
+	}
+	if claims.all {
+		be.run(servesAllStatement, noArguments, verify)
+	}
+	if len(claims.keys) > 0 {
+		w.checkKeys(be, claims.keys)
+	}
+}
+
+// confirm settles a session, and checks again if its statements have taken long:
+//
+//  1. The check passes. The statement waits for a lock.
+//  2. The key moves, and the mover deletes its rows here.
+//  3. The statement takes its snapshot, and finds no row.
+func (w *worker) confirm(be *backend) error {
+	if err := w.settle(be); err != nil {
+		return err
+	}
+	checked := w.batch.checked
+	if checked.IsZero() || w.e.loop.Now().Sub(checked) <= recheckAfter {
+		return nil
+	}
+	w.batch.checked = time.Time{}
+	return w.servedSince(be, checked)
+}
+
+// servedSince returns nil if the shard has owned the transaction's claims from a time until now.
+func (w *worker) servedSince(be *backend, then time.Time) error {
+	age := w.e.loop.Now().Sub(then) + recheckAfter // with a margin for the way there
+	w.sendRecheck(be)
+	be.run(servedSinceStatement, int8Argument(uint64(age.Milliseconds())), verify)
+	return w.settle(be)
+}
+
+// abandonIfMoved rolls back an idle transaction whose keys have left its shard. It could not commit, and its row locks
+// would keep the mover from deleting those rows. It also notices that the transaction's session has ended.
+func (w *worker) abandonIfMoved() {
+	tx, be := w.c.tx, w.primary()
+	switch {
+	case be == nil:
+	case be.lost != nil:
+		w.abandon(be.lost)
+	case tx.effects.Has(sqlroute.Writes|sqlroute.Locks) && tx.claims.lost(w.e.deps.Topology.Current(), be.shard):
+		w.abandon(conflict(be.shard, "rows of the transaction have moved"))
+	}
+}

@@ -1,0 +1,73 @@
+package pgwire
+
+import (
+	"context"
+
+	"ringside/internal/sqlroute"
+)
+
+const (
+	// planCacheSize is the memory for the plans of all clients, in bytes.
+	planCacheSize = 16 << 20
+	// longText is the size from which a text is scanned off the loop, and parsed only while no other long one is: its
+	// tree takes many times as much memory.
+	longText = 128 << 10
+)
+
+// planner is what all workers share to turn texts into plans.
+type planner struct {
+	cache *sqlroute.Cache
+	long  chan struct{} // a semaphore
+}
+
+func newPlanner() *planner {
+	return &planner{cache: sqlroute.NewCache(planCacheSize), long: make(chan struct{}, 1)}
+}
+
+// analyze runs on a goroutine. It returns nil if ctx ends first.
+func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlroute.Statement {
+	if len(scanned.Text) >= longText {
+		select {
+		case p.long <- struct{}{}:
+			defer func() { <-p.long }()
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return sqlroute.Analyze(scanned)
+}
+
+// plan fills st with the first statement of sql, and returns the rest. st aliases sql and the worker's scanner.
+func (w *worker) plan(sql []byte, st *statement) (rest []byte, err error) {
+	*st = statement{scanned: st.scanned}
+	w.scanner.Backslashes, w.scanner.ASCIIOnly = w.c.dialect.backslashes, w.c.dialect.asciiOnly
+	if len(sql) < longText {
+		rest, err = w.scanner.Next(sql, &st.scanned)
+	} else {
+		rest, err = w.scanOffLoop(sql, &st.scanned)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if st.sql = sql; len(rest) > 0 {
+		st.sql = sql[:len(sql)-len(rest)]
+	}
+	if len(st.scanned.Text) == 0 {
+		return nil, nil
+	}
+	if st.plan = w.e.planner.cache.Get(st.scanned.Shape); st.plan != nil {
+		w.e.counts.planHits++
+		return rest, nil
+	}
+	w.e.counts.planMisses++
+	w.offload(func(ctx context.Context) { st.plan = w.e.planner.analyze(ctx, &st.scanned) })
+	if st.plan.Cacheable {
+		w.e.planner.cache.Put(st.scanned.Shape, st.plan)
+	}
+	return rest, nil
+}
+
+func (w *worker) scanOffLoop(sql []byte, into *sqlroute.Scanned) (rest []byte, err error) {
+	w.offload(func(context.Context) { rest, err = w.scanner.Next(sql, into) })
+	return rest, err
+}

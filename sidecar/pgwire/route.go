@@ -1,0 +1,229 @@
+package pgwire
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/internal/sqlroute"
+	"ringside/shard"
+	"ringside/sidecar/topology"
+)
+
+// This file takes a statement to its session: locate says where, choose attaches, and admit prepares the session.
+
+const (
+	// topologyPoll is how often a worker looks whether the sidecar has caught up with the home shard.
+	topologyPoll = 5 * time.Millisecond
+	// maxSetNames bounds the custom settings of a client.
+	maxSetNames = 256
+	// pinning are the effects that a transaction cannot take along to another shard.
+	pinning = sqlroute.Writes | sqlroute.Locks | sqlroute.SessionState | sqlroute.Unlocks | sqlroute.Alters |
+		sqlroute.DeclaresCursor | sqlroute.CopyIn
+)
+
+var noParams sqlroute.Params
+
+func (w *worker) standingOverride() override {
+	if tx := w.c.tx; tx != nil && (tx.override.shard != "" || tx.override.key != nil) {
+		return tx.override
+	}
+	return override{shard: w.c.shard}
+}
+
+// locate routes a statement into w.route, and places it under the present topology.
+func (w *worker) locate(st *statement, params *sqlroute.Params) (placement, error) {
+	c, tx, r := w.c, w.transaction(), &w.route
+	if tx.pathStale && tx.backend != nil && st.plan.Kind != sqlroute.Set && needsSchema(w.e.deps.Topology.Current()) {
+		if err := w.readSearchPath(tx.backend); err != nil {
+			return placement{}, err
+		}
+	}
+	for reloaded := false; ; {
+		t := w.e.deps.Topology.Current()
+		if schema := w.e.schemas.Current(t); schema != nil {
+			if err := st.plan.Route(schema, &c.dialect.session, &st.scanned, params, r); err != nil {
+				return placement{}, err
+			}
+			// The name may be of a view that another sidecar has just made.
+			if !r.Unknown || reloaded || t.HomeOwnsAll() || tx.changedSchema {
+				return w.placeRoute(t, st)
+			}
+		}
+		if err := errors.Join(w.interrupted(), w.reloadSchema()); err != nil {
+			return placement{}, err
+		}
+		reloaded = true
+	}
+}
+
+// needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
+func needsSchema(t *topology.Topology) bool {
+	return len(t.Shards) > 1 || slices.ContainsFunc(t.Tables(), func(table topology.Table) bool { return table.Column != "" })
+}
+
+func (w *worker) reloadSchema() (err error) {
+	w.offload(func(ctx context.Context) { err = w.e.schemas.Reload(ctx) })
+	return err
+}
+
+// placeRoute is place with what only the client's history tells.
+func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, error) {
+	c, r, effects := w.c, &w.route, st.plan.Effects
+	switch {
+	case effects.Has(sqlroute.UsesCursor) && c.cursors[st.plan.Name] != "":
+		return placement{shard: c.cursors[st.plan.Name], reason: "the cursor is there"}, nil
+	case effects.Has(sqlroute.UsesCursor) && !effects.Has(sqlroute.Writes):
+		return placement{}, nil // a function has opened it, in the transaction's session
+	case effects.Has(sqlroute.Executes) && c.preparedOnAll:
+		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
+	case r.Unknown && c.tx.alteredSharded && r.Target != sqlroute.EveryShard:
+		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "it names what this transaction has created", "Commit first."
+	}
+	p, err := place(t, r, overrideOf(st.scanned.Hint), w.standingOverride())
+	if retry := &w.batch.retry; p.check == checkKeys && p.shard == retry.from && t.ShardIndex(retry.to) >= 0 {
+		p.shard = retry.to
+	}
+	return p, err
+}
+
+// choose attaches the transaction to the session in which a statement runs.
+func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, placement, error) {
+	tx := w.transaction()
+	if err := tx.usable(); err != nil {
+		return nil, placement{}, err
+	}
+	p, err := w.locate(st, params)
+	if err == nil && p.check == checkHome && w.behind(p.shard) {
+		if err = w.catchUp(p.shard); err == nil {
+			p, err = w.locate(st, params)
+		}
+	}
+	var be *backend
+	switch {
+	case err != nil:
+	case w.route.Switching && st.plan.Effects.Has(sqlroute.Writes):
+		err = conflict(p.shard, "the table's rows are being distributed")
+	case p.shard == "":
+		be, err = w.attachAnywhere()
+	case tx.pinned && tx.backend != nil && tx.backend.shard != p.shard:
+		err = tx.refuseSecondShard(p)
+	default:
+		be, err = w.attach(p.shard)
+	}
+	if err == nil {
+		err = w.interrupted()
+	}
+	return be, p, err
+}
+
+// refuseSecondShard tells a move, after which the client should try again, from a transaction that cannot work.
+func (tx *transaction) refuseSecondShard(p placement) error {
+	first := tx.backend.shard
+	if p.check == checkKeys && (tx.claims.redirected || ownerOf(tx.claims.since, p.keys[0]) == first) {
+		return conflict(first, "shard key %s has moved", shard.QuoteKey(string(p.keys[0].Text)))
+	}
+	return refuse(stateNotSupported, "Keep a transaction to tables that are sharded alike, and to one key.",
+		"the transaction needs several shards: it runs on %s, and this statement needs %s", first, p.shard)
+}
+
+// behind reports whether a shard has been heard at a later epoch than the sidecar's.
+func (w *worker) behind(name string) bool {
+	view, _ := w.e.deps.Shards.Confirmation(name).View()
+	return view.Epoch > w.e.deps.Topology.Current().Epoch
+}
+
+// catchUp waits for the topology that a shard is at, in which a home table may be sharded.
+func (w *worker) catchUp(name string) error {
+	w.e.deps.Suspect()
+	for end := w.e.loop.Now().Add(w.e.cfg.QueryWait); w.behind(name); {
+		if w.e.loop.Now().After(end) {
+			w.batch.mark.valid = false
+			return conflict(name, "the sidecar has not learnt the topology that the shard is at")
+		}
+		if err := w.sleep(topologyPoll); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admit sends what must come before a statement in its session, and notes what the statement may do. arguments are
+// those of its Bind.
+func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte) error {
+	c, tx, effects := w.c, w.c.tx, st.plan.Effects
+	if err := w.noteEffects(st); err != nil {
+		return err
+	}
+	mayWrite := effects.Has(sqlroute.Writes | sqlroute.Alters | sqlroute.Unlocks)
+	if w.batch.block || mayWrite && !effects.Has(sqlroute.NoTransaction) {
+		tx.wrap()
+	}
+	setsOnly := w.route.Target == sqlroute.Anywhere && effects.Has(sqlroute.ChangesSettings|sqlroute.LocalSettings)
+	if effects.Has(pinning) || tx.explicit && p.shard != "" {
+		tx.pinned = true
+	}
+	if setsOnly {
+		tx.record(st, arguments)
+	}
+	if effects.Has(sqlroute.SessionState) {
+		w.batch.mark.valid = false // a rollback does not release a session lock
+	}
+	if effects.Has(sqlroute.DeclaresCursor) {
+		c.noteCursor(st.plan.Name, be.shard)
+	}
+	if effects.Has(sqlroute.Prepares) {
+		c.hasPreparedInSQL, c.preparedOnAll = true, c.preparedOnAll || p.check == checkAll
+	}
+	if effects.Has(sqlroute.Alters) && tx.open() {
+		be.run(guardNowStatement, noArguments, discard)
+	}
+	if effects.Has(sqlroute.Unlocks) {
+		be.run(holdSlotStatement, slotArguments(be), discard)
+	}
+	w.sendCheck(be, p)
+	w.e.counts.queries++
+	return nil
+}
+
+// noteEffects adds what a routed statement may do to its transaction.
+func (w *worker) noteEffects(st *statement) error {
+	tx, effects := w.c.tx, st.plan.Effects
+	tx.effects |= effects
+	for _, name := range w.route.Settings {
+		if changesSearchPath(name) {
+			tx.pathChanged, tx.pathStale = true, true
+		}
+		if !effects.Has(sqlroute.ChangesSettings) || !isCustom(name) || slices.Contains(tx.settings, name) {
+			continue
+		}
+		if _, has := w.c.settings.values[name]; !has && len(tx.settings)+len(w.c.settings.values) >= maxSetNames {
+			return refuse(stateLimitExceeded, "Use SET LOCAL.", "a client can have at most %d settings", maxSetNames)
+		}
+		tx.settings = append(tx.settings, strings.Clone(name))
+	}
+	return nil
+}
+
+// noteCursor remembers a cursor's shard. Names of closed cursors stay until there are many, or the session is released.
+func (c *client) noteCursor(name, shard string) {
+	if c.cursors == nil || len(c.cursors) >= c.engine.cfg.MaxStatements {
+		c.cursors = map[string]string{}
+	}
+	c.cursors[name] = shard
+}
+
+// afterStatement sends what must follow a statement in its session, and runs a COPY FROM STDIN that it has begun.
+func (w *worker) afterStatement(be *backend, st *statement) error {
+	if st.plan.Effects.Has(sqlroute.CopyIn) {
+		if err := w.copyIn(be); err != nil {
+			return err
+		}
+	}
+	if st.plan.Effects.Has(sqlroute.Unlocks) {
+		be.run(retakeSlotStatement, slotArguments(be), discard)
+	}
+	return nil
+}

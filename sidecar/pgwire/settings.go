@@ -1,0 +1,107 @@
+package pgwire
+
+import (
+	"cmp"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+
+	"ringside/internal/sqlroute"
+)
+
+// The run-time parameters that the engine knows.
+const (
+	applicationName      = "application_name"
+	clientEncoding       = "client_encoding"
+	conformingStrings    = "standard_conforming_strings"
+	role                 = "role"
+	searchPath           = "search_path"
+	sessionAuthorization = "session_authorization"
+	// anySetting stands for the names of RESET ALL, and for one that cannot be read from the statement.
+	anySetting = "*"
+)
+
+func changesSearchPath(name string) bool { // $user follows the role
+	return name == searchPath || name == role || name == sessionAuthorization || name == anySetting
+}
+
+// changesDialect reports whether a setting decides how later statements are scanned or routed.
+func changesDialect(name string) bool {
+	return changesSearchPath(name) || name == clientEncoding || name == conformingStrings
+}
+
+// isCustom reports whether a setting is an application's own, which pg_settings does not list.
+func isCustom(name string) bool { return strings.Contains(name, ".") }
+
+// settings are the run-time parameters in which a client differs from its role's defaults. They are immutable once a
+// client has them, and clients that log in alike share them.
+type settings struct {
+	values map[string]string // by lower-case name, in UTF-8
+	sql    string            // applies them; equal for equal settings
+	// parsing is equal for settings under which a server parses alike.
+	parsing string
+
+	searchPath []string          // as a session with these settings has it
+	reported   map[string]string // what such a session reports by ParameterStatus; only for start-up settings
+}
+
+// unknownSettings differs from the settings of every client.
+var unknownSettings = &settings{sql: "unknown"}
+
+func newSettings(values map[string]string) *settings {
+	// The role comes last, since it may lack the right to set the others.
+	rank := map[string]int{sessionAuthorization: 1, role: 2}
+	names := slices.SortedFunc(maps.Keys(values), func(a, b string) int {
+		return cmp.Or(cmp.Compare(rank[a], rank[b]), cmp.Compare(a, b))
+	})
+	var calls, parsing []string
+	for _, name := range names {
+		call := "pg_catalog.set_config(" + literal(name) + ", " + literal(values[name]) + ", false)"
+		if calls = append(calls, call); name != applicationName {
+			parsing = append(parsing, call)
+		}
+	}
+	s := &settings{values: values, parsing: strings.Join(parsing, "")}
+	if len(calls) > 0 {
+		s.sql = "select " + strings.Join(calls, ", ")
+	}
+	return s
+}
+
+// literal is an SQL expression for s that means the same under any settings.
+func literal(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' || r == '\\' || r == '\'' }) {
+		return "pg_catalog.convert_from(pg_catalog.decode('" + hex.EncodeToString([]byte(s)) + "', 'hex'), 'UTF8')"
+	}
+	return "'" + s + "'"
+}
+
+// afterReset returns the values of a client whose session has these. RESET takes a session back to the role's default,
+// but a client back to its start-up value.
+func afterReset(inSession, startup map[string]string) map[string]string {
+	values := maps.Clone(inSession)
+	for name, value := range startup {
+		if now, set := values[name]; !set || now == "" && isCustom(name) {
+			values[name] = value
+		}
+	}
+	return values
+}
+
+// dialect is what the scanner and the router must know of a client's settings.
+type dialect struct {
+	session     sqlroute.Session
+	backslashes bool // they escape in every string
+	asciiOnly   bool // the encoding cannot be scanned beyond ASCII
+}
+
+// follow takes a parameter that the client is told.
+func (d *dialect) follow(name, value []byte) {
+	switch string(name) {
+	case clientEncoding:
+		d.session.UTF8, d.asciiOnly = string(value) == "UTF8", !sqlroute.SafeEncoding(string(value))
+	case conformingStrings:
+		d.backslashes = string(value) == "off"
+	}
+}
