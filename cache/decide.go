@@ -134,3 +134,15 @@ func onCommit(err error) aftermath {
 	}
 	return afterLift
 }
+
+// dueEntries returns the entries that a writer may clean at the same time: the first one of each row that is not done.
+// The entries of a row are adjacent, the former owner's first, and begins marks the first one.
+func dueEntries(begins, done []bool) (due []int) {
+	waits := false // for an earlier entry of the row
+	for i := range begins {
+		if waits = waits && !begins[i]; !waits && !done[i] {
+			due, waits = append(due, i), true
+		}
+	}
+	return due
+}

@@ -6,7 +6,7 @@ import (
 	"ringside/internal/failpoint"
 )
 
-// Intent is the cache's side of one write of a row, in steps: BeginWrite, Poison before COMMIT, Finish after it.
+// Intent is the cache's side of one transaction, in steps: BeginWrite, Poison before COMMIT, Finish after it.
 // Cache.Write states the contract, and runs the same steps around a callback. An Intent is for one goroutine.
 type Intent struct {
 	write  *write
@@ -22,7 +22,8 @@ func (c *Cache) BeginWrite(ctx context.Context, refs []Ref) Intent {
 	return in
 }
 
-// Add pins the servers of further entries, of the same row under another key. Call it before Poison.
+// Add pins the servers of the entries of a further key, the former owner's first. The keys of an Intent are poisoned
+// and cleaned together, in one pipeline for each server. Call it before Poison.
 func (in Intent) Add(refs []Ref) { in.write.pin(refs) }
 
 // Context bounds the transaction by Config.WriteTimeout, so that it cannot outlive its poison.

@@ -39,7 +39,7 @@ func (m *model) ring(s modelState, next func(modelState)) {
 			next(n)
 		}
 	}
-	if m.down && !s.unreachable {
+	if m.down && !s.unreachable && (m.sql == nil || !m.sql.flushes) {
 		n := s
 		n.unreachable = true
 		next(n)
@@ -70,6 +70,9 @@ func (m *model) ring(s modelState, next func(modelState)) {
 		if m.fence && s.writers[k].step == inTransaction {
 			return
 		}
+	}
+	if m.fence && s.sql.step == poisoning {
+		return
 	}
 	if s.phase == phaseActive && m.closing && !s.closed {
 		return

@@ -97,12 +97,14 @@ type modelState struct {
 	writers               [2]modelWriter
 	readers               [3]modelReader
 	carrier               modelCarrier
+	sql                   sqlWriter
 	losses                uint8
 }
 
 // model is one space to search.
 type model struct {
 	rules
+	sql                      *sqlRules // of a writer through the SQL endpoint; nil: there is none
 	writers, readers, losses int
 	carrier                  bool // there is one
 	refreshes                bool // readers that find a value may refresh it
@@ -209,6 +211,9 @@ func (m *model) follow(s modelState, next func(modelState), stale func(string)) 
 	}
 	for k := range m.writers {
 		m.write(s, k, next)
+	}
+	if m.sql != nil {
+		m.writeSQL(s, next)
 	}
 	for k := range m.readers {
 		m.read(s, k, next, stale)
@@ -414,9 +419,7 @@ func (m *model) read(s modelState, k int, next func(modelState), stale func(stri
 		if r.value < r.floor {
 			stale(fmt.Sprintf("reader %d got version %d, %d was acknowledged before: %+v", k, r.value, r.floor, s))
 		}
-		n := r
-		n.step = stopped
-		to(n, func(n *modelState) {
+		to(modelReader{step: stopped}, func(n *modelState) { // what it has read makes no further states
 			if m.losses == 0 {
 				n.returned = max(n.returned, r.value)
 			}

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,6 +56,7 @@ type write struct {
 	c      *Cache
 	ctx    context.Context // the caller's, but it does not end with it
 	refs   []Ref
+	begins []bool // by ref: it is the first one of its row
 	pinned []*server
 	absent []error // by ref: why pinned is nil
 	ours   []bool  // by ref: our poison is there
@@ -68,11 +70,11 @@ func (c *Cache) newWrite(ctx context.Context, refs []Ref) *write {
 	return w
 }
 
-// pin adds entries, with the servers that they are on.
+// pin adds the entries of one row, with the servers that they are on.
 func (w *write) pin(refs []Ref) {
-	for _, r := range refs {
+	for i, r := range refs {
 		srv, err := w.c.servers.of(r)
-		w.refs, w.ours = append(w.refs, r), append(w.ours, false)
+		w.refs, w.begins, w.ours = append(w.refs, r), append(w.begins, i == 0), append(w.ours, false)
 		w.pinned, w.absent = append(w.pinned, srv), append(w.absent, err)
 	}
 }
@@ -127,66 +129,85 @@ func (w *write) poison() error {
 	return failed
 }
 
-// tryClean cleans once what was poisoned, one entry after the other as clean does.
+// tryClean cleans once what was poisoned, in the order of clean. An entry that fails does not hold up the next one.
 func (w *write) tryClean() {
-	for i := range w.refs {
-		if w.ours[i] {
-			if err := w.cleanOne(w.ctx, i); err != nil {
+	tried := make([]bool, len(w.refs))
+	for i, poisoned := range w.ours {
+		tried[i] = !poisoned
+	}
+	for due := dueEntries(w.begins, tried); len(due) > 0; due = dueEntries(w.begins, tried) {
+		for n, err := range w.cleanRound(w.ctx, due) {
+			if tried[due[n]] = true; err != nil {
 				w.c.metrics.cleanFailures.Inc()
 			}
 		}
 	}
 }
 
-// clean deletes whatever is there but other writers' poison, and tries until it is done everywhere. It takes one entry after the other: see Write.
+// clean deletes whatever is there but other writers' poison, and tries until it is done everywhere. Each round takes
+// the next entry of every row (see Write), so a server that fails holds up only the rows that have an entry on it.
 func (w *write) clean() error {
 	ctx, cancel := context.WithTimeout(w.ctx, w.c.cfg.CleanTimeout)
 	defer cancel()
 	end, _ := ctx.Deadline()
-	next := 0
+	cleaned := make([]bool, len(w.refs))
 	var why error
-	for pause := firstCleanPause; ; pause = min(2*pause, lastCleanPause) {
-		var err error
-		for next < len(w.refs) {
-			if err = w.cleanOne(ctx, next); err != nil {
-				break
+	pause := firstCleanPause
+	for due := dueEntries(w.begins, cleaned); len(due) > 0; due = dueEntries(w.begins, cleaned) {
+		if why != nil && ctx.Err() != nil {
+			return w.unclean(cleaned, why)
+		}
+		advanced := false
+		for n, err := range w.cleanRound(ctx, due) {
+			if err == nil {
+				cleaned[due[n]], advanced = true, true
+			} else if why == nil || time.Now().Before(end) { // a try that our own time cut short tells less
+				why = err
 			}
-			next++
 		}
-		if err == nil {
-			return nil
-		}
-		if why == nil || time.Now().Before(end) { // a try that our own time cut short tells less than the one before
-			why = err
-		}
-		if ctx.Err() == nil {
+		if !advanced {
 			sleep(ctx, pause)
-		}
-		if ctx.Err() != nil {
-			cerr := &CleanError{Refs: w.refs[next:], Err: why}
-			w.c.metrics.cleanFailures.Add(float64(len(cerr.Refs)))
-			w.c.log.Warn("a committed write could not be cleaned in time", "error", cerr)
-			return cerr
+			pause = min(2*pause, lastCleanPause)
 		}
 	}
+	return nil
 }
 
-func (w *write) cleanOne(ctx context.Context, i int) error {
-	r := w.refs[i]
-	srv := w.server(i)
-	if srv == nil {
-		return &ServerError{Server: r.Server, Err: w.absent[i]}
+// unclean counts and logs the entries that clean has given up on, and returns its error.
+func (w *write) unclean(cleaned []bool, why error) error {
+	err := &CleanError{Err: why}
+	for i, r := range w.refs {
+		if !cleaned[i] {
+			err.Refs = append(err.Refs, r)
+		}
 	}
-	if failpoint.Without(failpoint.Clean) {
-		return nil
+	w.c.metrics.cleanFailures.Add(float64(len(err.Refs)))
+	w.c.log.Warn("a committed write could not be cleaned in time", "error", err)
+	return err
+}
+
+// cleanRound cleans entries of different rows, in one pipeline for each server. It returns the result for each of due.
+func (w *write) cleanRound(ctx context.Context, due []int) []error {
+	errs := make([]error, len(due))
+	steps, of := make([]*step, 0, len(due)), make([]int, 0, len(due))
+	for n, i := range due {
+		if srv := w.server(i); srv == nil {
+			errs[n] = &ServerError{Server: w.refs[i].Server, Err: w.absent[i]}
+		} else if !failpoint.Without(failpoint.Clean) {
+			steps, of = append(steps, w.step(srv, w.c.scripts.clean, w.refs[i])), append(of, n)
+		}
 	}
-	s := w.step(srv, w.c.scripts.clean, r)
-	w.c.exec(ctx, []*step{s})
-	if _, err := s.number(); err != nil {
-		return &ServerError{Server: r.Server, Err: inOurWords(err)}
+	w.c.exec(ctx, steps)
+	for at, s := range steps {
+		n := of[at]
+		if _, err := s.number(); err != nil {
+			errs[n] = &ServerError{Server: w.refs[due[n]].Server, Err: inOurWords(err)}
+		}
 	}
-	failpoint.At(failpoint.CleanedOne)
-	return nil
+	if slices.Contains(errs, nil) {
+		failpoint.At(failpoint.CleanedOne)
+	}
+	return errs
 }
 
 // server returns the way to the process that was poisoned. If it has another address or password now, that one is taken. What was not poisoned is
