@@ -26,7 +26,10 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	summarize() table_tree(regclass) unchanged() unfit_column(regclass,name) unindexed(regclass,name) vnode(text)
 	vnode_argument(text) vnode_column_used(regclass) vnode_indexes(regclass)
 	defer_guard(regclass) guard_now() put_guard(regclass,text[],boolean) row_guard(regclass) served_since(bigint)
-	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()`)
+	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()
+	has_report(regclass,text) has_snapshot() hold_view() holds_view() prepare_commit(text[],text[],text[],boolean,text)
+	remember_keys(text[],int[],int[],text[]) report() report_table(regclass,text,text[]) report_tree(oid)
+	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)`)
 
 // kind says how an object is dropped.
 type kind string

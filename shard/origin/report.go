@@ -52,6 +52,7 @@ type Report struct {
 	changes  map[string]*changes // by Reporter.ID
 	keys     int                 // in all of changes
 	overflow bool                // there were too many reporters, so any keyspace may have changed
+	notices  int
 	view     shard.View
 }
 
@@ -77,8 +78,12 @@ func (r *Report) Note(code, message, detail []byte) bool {
 	default:
 		return false
 	}
+	r.notices++
 	return true
 }
+
+// Notices returns how many of ringside's notices the Report has taken.
+func (r *Report) Notices() int { return r.notices }
 
 func (r *Report) addKey(id, key []byte) {
 	if len(key) > 3*keyspace.MaxKeyLen { // two digits a byte, and the commas: no key names that row
@@ -143,11 +148,14 @@ func (r *Report) Empty() bool { return len(r.changes) == 0 }
 // Reset empties the Report for the next transaction, and frees its memory.
 func (r *Report) Reset() { *r = Report{} }
 
+// View returns the view that the transaction holds the shard at. It is zero if the last statement has not told it.
+func (r *Report) View() shard.View { return r.view }
+
 // Keys returns the reported keys of a keyspace, whose Reporter is by. If many is set, other rows of it may have changed
 // too, and keys is empty. Rows that no key names are left out, since they are not cached.
 func (r *Report) Keys(ks *keyspace.Keyspace, by Reporter) (keys [][]byte, many bool) {
 	c := r.changes[by.ID]
-	if c == nil {
+	if c == nil || r.overflow {
 		return nil, r.overflow
 	}
 	values := make([][]byte, len(ks.Fields))

@@ -191,7 +191,8 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	f.exec(`update ringside.owner set overrides = true where vnode = $1`, vnodeOf("7"))
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
-	const want = "guard true, guard_truncate true, note_owner_changed false, served_since true, serves_all true, " +
+	const want = "guard true, guard_truncate true, hold_view true, note_owner_changed false, prepare_commit true, " +
+		"remember_keys true, report true, served_since true, serves_all true, " +
 		"serves_epoch true, serves_key true, serves_keys true"
 	if got := f.text(definers, f.Other); got != want {
 		t.Errorf("functions that run as ringside's role, and whether any role may call them: %s", got)
