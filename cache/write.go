@@ -42,11 +42,18 @@ func (c *Cache) Write(ctx context.Context, refs []Ref, commit func(ctx context.C
 
 // Clean deletes entries as a writer does after its commit, without a transaction: for a write that is committed and cleaned whose row has meanwhile
 // come to be cached in further places. The error is a *CleanError.
-func (c *Cache) Clean(ctx context.Context, refs []Ref) error {
-	w := c.newWrite(ctx, refs)
+func (c *Cache) Clean(ctx context.Context, refs []Ref) error { return c.CleanRows(ctx, [][]Ref{refs}) }
+
+// CleanRows is Clean for the entries of several rows, which go together. Unlike CleanMany it tries until
+// Config.CleanTimeout is over.
+func (c *Cache) CleanRows(ctx context.Context, rows [][]Ref) error {
+	w := c.newWrite(ctx, nil)
 	defer w.close()
+	for _, refs := range rows {
+		w.pin(refs)
+	}
 	err := w.clean()
-	c.detach(refs)
+	c.detach(w.refs)
 	return err
 }
 

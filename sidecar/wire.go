@@ -177,6 +177,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	heat := rows.NewHeat(held, proxy.HotHalfLife)
 	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
+	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
 	}

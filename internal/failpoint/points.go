@@ -73,6 +73,7 @@ const (
 	Generation Rule = "generation" // what was cached under an earlier owner is out of reach
 	Fence      Rule = "fence"      // the shard refuses a writer with an older view
 	Mark       Rule = "mark"       // a replica answers only when it has replayed all that its primary has written
+	SQLCommit  Rule = "sql commit" // the SQL endpoint invalidates what a transaction has changed
 )
 
 // Environment is the environment variable that names the file of Orders.

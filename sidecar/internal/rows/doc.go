@@ -1,11 +1,10 @@
-// Package rows is the row service that a sidecar's front ends call: Read, Write and Invalidate. It knows no wire
-// protocol.
+// Package rows is the row service that a sidecar's front ends call. It knows no wire protocol.
 //
-// Read (read.go) loads what the cache lacks, and fills the cache under a lease. Write (write.go) shows the whole write
-// protocol in one function, for the written key and
-// those that other keyspaces have for the row. Invalidate (invalidate.go) deletes the copies of rows that were changed
-// by other means.
-// Package rowroute decides where a copy is and whether it may be served.
+// Read (read.go) loads what the cache lacks, and fills the cache under a lease. Write (write.go) is the write protocol,
+// for the written key and those that other keyspaces have for the row. CommitSQL (sqlcommit.go) is the same for a SQL
+// client's transaction, whose keys the shard reports; commit.go has the steps that the two share. Invalidate
+// (invalidate.go) deletes the copies of rows that were changed by other means. Package rowroute decides where a copy is
+// and whether it may be served.
 //
 // Three background workers share the service's Backend: Follower invalidates what the write-ahead log reports, Outbox
 // retries the invalidations that writers could not make, and Verifier compares cached rows with the shards.

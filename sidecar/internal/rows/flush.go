@@ -3,6 +3,7 @@ package rows
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -12,23 +13,30 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// flushKeyspaces commits a flush of what is cached of the keyspaces' rows on the named shard; no keyspaces stand for
-// all. The shard reconcilers of any live sidecar then carry it out. It commits nothing if a flush under way covers this
-// one.
-func (f *Follower) flushKeyspaces(ctx context.Context, name string, keyspaces []string, why string) error {
+// Flusher commits flushes to the cluster's topology. Safe for concurrent use.
+type Flusher struct {
+	Backend *Backend
+	// Commit makes next the cluster's topology, if that still is t (feed.Feed.Commit).
+	Commit func(ctx context.Context, t, next *topology.Topology) error
+	Log    *slog.Logger
+}
+
+// flush commits a flush of what is cached of the keyspaces' rows on the named shard; no keyspaces stand for all.
+// The shard reconcilers of any live sidecar then carry it out. It commits nothing if a flush under way covers this one.
+func (f *Flusher) flush(ctx context.Context, name string, keyspaces []string, why string) error {
 	for range feed.CommitTries {
-		view, _, err := f.backend.History.View(ctx, name)
+		view, _, err := f.Backend.History.View(ctx, name)
 		if err != nil {
 			return err
 		}
-		t := f.backend.current()
+		t := f.Backend.current()
 		next, err := planFlush(t, name, keyspaces, view)
 		if err != nil || next == t {
 			return err
 		}
-		switch err = f.feed.Commit(ctx, t, next); {
+		switch err = f.Commit(ctx, t, next); {
 		case err == nil:
-			f.log.Warn("what is cached of a shard's rows is flushed",
+			f.Log.Warn("what is cached of a shard's rows is flushed",
 				"shard", name, "keyspace", strings.Join(keyspaces, ","), "reason", why, "epoch", next.Epoch)
 			return nil
 		case !errors.Is(err, catalog.ErrConflict):

@@ -21,9 +21,7 @@ import (
 // the writes that bypass the sidecars: psql, migrations, other services.
 type Follower struct {
 	backend   *Backend
-	feed      *feed.Feed
 	keyspaces *keyspace.Set
-	log       *slog.Logger
 	off       bool // invalidation: off
 	followers *cdc.Followers
 }
@@ -41,7 +39,7 @@ type FollowerConfig struct {
 func NewFollower(
 	cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger,
 ) (*Follower, error) {
-	f := &Follower{backend: b, feed: topologies, keyspaces: cfg.Keyspaces, log: log, off: cfg.Off}
+	f := &Follower{backend: b, keyspaces: cfg.Keyspaces, off: cfg.Off}
 	streams := cdc.Config{Sidecar: cfg.Sidecar, Keyspaces: cfg.Keyspaces.Keyspaces(), Polled: true, NoLog: cfg.Off}
 	if err := streams.Validate(); err != nil {
 		return nil, fmt.Errorf("following changes: %w", err)
@@ -49,7 +47,8 @@ func NewFollower(
 	if cfg.Off {
 		reg = nil // its metrics are of following the log
 	}
-	deps := cdc.Deps{Invalidate: f.invalidate, FlushKeyspaces: f.flushKeyspaces, Owns: cfg.OwnsShard}
+	flusher := &Flusher{Backend: b, Commit: topologies.Commit, Log: log}
+	deps := cdc.Deps{Invalidate: f.invalidate, FlushKeyspaces: flusher.flush, Owns: cfg.OwnsShard}
 	f.followers = cdc.New(streams, deps, reg, log)
 	return f, nil
 }

@@ -2,7 +2,6 @@ package rows
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -58,7 +57,7 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 	reconciling, following := c.newSide(true), c.newSide(false)
 	const n = 16
 	c.Fill(n)
-	v := &Follower{backend: following.Backend, keyspaces: c.Keyspaces, log: slog.New(slog.DiscardHandler)}
+	v := &Follower{backend: following.Backend, keyspaces: c.Keyspaces}
 	var keys []keyspace.Key
 	var changed []cdc.Key
 	for id := 1; id <= n; id++ {
@@ -130,7 +129,7 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 	c := newRowCluster(t, 2)
 	s := c.newSide(true)
 	c.Fill(40)
-	v := &Follower{backend: s.Backend, keyspaces: c.Keyspaces, log: slog.New(slog.DiscardHandler)}
+	v := &Follower{backend: s.Backend, keyspaces: c.Keyspaces}
 	var changed []cdc.Key
 	for id := 1; id <= 40; id++ {
 		k := c.Key(id)

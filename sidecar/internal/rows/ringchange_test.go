@@ -287,10 +287,11 @@ func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	name := next.Shards[next.ShardOf(k.ShardKey, k.ShardVnode)].Name
 	c.Settle()
 	// As if its commit had been sent before the change.
-	late := &write{Service: s.Service, op: keyspace.Op{Key: k}, committedAt: time.Now().Add(-time.Minute)}
+	late := &commit{Service: s.Service, keys: []keyspace.Key{k}, sentAt: time.Now().Add(-time.Minute)}
 	view := shard.View{Epoch: before.Epoch, Phase: shard.Done}
 	copies := before.Copies(view, k.CacheVnode, k.ShardVnode)
 	done := rowroute.Written(before, &copies, &k)
+	late.loc.shard, late.entries = name, done
 
 	if row := s.read(t.Context(), []keyspace.Key{k})[0]; row.Err != nil {
 		t.Fatal(row.Err)
@@ -309,18 +310,18 @@ func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	if !there() {
 		t.Fatal("the row is not cached in its new place")
 	}
-	if err := late.guard(t.Context(), name, done); err != nil || there() {
+	if err := late.guard(t.Context()); err != nil || there() {
 		t.Errorf("guard: %v; the entry in the new place is still there: %v", err, there())
 	}
 	// A write within view_ttl does not ask the shard.
 	s.read(t.Context(), []keyspace.Key{k})
-	late.committedAt = time.Now()
-	if err := late.guard(t.Context(), name, done); err != nil || !there() {
+	late.sentAt, late.entries = time.Now(), done
+	if err := late.guard(t.Context()); err != nil || !there() {
 		t.Errorf("guard: %v; the entry in the new place is gone: %v", err, !there())
 	}
 	// If the shard cannot be asked, the outcome is unknown.
-	late.committedAt = time.Now().Add(-time.Minute)
-	if err := late.guard(t.Context(), "s9", done); publicError(err) == nil {
+	late.sentAt, late.loc.shard = time.Now().Add(-time.Minute), "s9"
+	if err := late.guard(t.Context()); publicError(err) == nil {
 		t.Error("a late write was acknowledged although its shard could not be asked")
 	}
 }

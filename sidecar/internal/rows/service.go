@@ -1,6 +1,9 @@
 package rows
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Config is what a Service needs beside its Backend.
 type Config struct {
@@ -13,6 +16,8 @@ type Config struct {
 	Outbox *Outbox
 	// Heat counts the rows that go to the shards. It may be nil.
 	Heat *Heat
+	// Flusher invalidates for SQL transactions whose keys are not known. Only CommitSQL and CommittedSQL need it.
+	Flusher *Flusher
 }
 
 // Service reads and writes rows, and retries when the ring or the shard map changes under a request. Safe for
@@ -21,6 +26,7 @@ type Service struct {
 	*Backend
 	cfg      Config
 	cutOvers *cutOvers
+	sql      atomic.Pointer[sqlTables] // the last result of sqlTables
 }
 
 // mapRetry is how often a request is repeated that a shard refused as not its own, while the map stays the same.

@@ -93,8 +93,9 @@ func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
 	if err := c.Client(entries[1].Server).Set(t.Context(), entries[1].Name, warmed, time.Hour).Err(); err != nil {
 		t.Fatal(err)
 	}
-	late := &write{Service: s.Service, op: keyspace.Op{Key: k}, committedAt: time.Now().Add(-2 * c.ViewTTL)}
-	if err := late.guard(t.Context(), name, entries[:1]); err != nil || c.EntryAt(entries[1]) != nil {
+	late := &commit{Service: s.Service, keys: []keyspace.Key{k}, sentAt: time.Now().Add(-2 * c.ViewTTL)}
+	late.loc.shard, late.entries = name, entries[:1:1]
+	if err := late.guard(t.Context()); err != nil || c.EntryAt(entries[1]) != nil {
 		t.Errorf("guard: %v; the entry in the new place is %q", err, c.EntryAt(entries[1]))
 	}
 }

@@ -1,0 +1,137 @@
+package rows
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/cache"
+	"ringside/internal/rowroute"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/sidecar/topology"
+)
+
+// commit is the cache's side of one attempt to commit a transaction, for Write and for CommitSQL. The shard's lock
+// holds it at loc.View until the transaction ends.
+type commit struct {
+	*Service
+	loc        source
+	redirected bool // the current topology has a row on another shard
+
+	keys    []keyspace.Key
+	entries []cache.Ref // of keys
+	sentAt  time.Time   // taken just before COMMIT was sent
+}
+
+// add adds keys, and their entries to the intent. The error is a *shard.StaleViewError if the view freezes one of them.
+func (c *commit) add(intent cache.Intent, keys []keyspace.Key) error {
+	for i := range keys {
+		k := &keys[i]
+		copies := c.loc.By.RowCopies(c.loc.View, topology.RowOf(k))
+		if copies.Frozen {
+			return c.stale()
+		}
+		entries := rowroute.Written(c.loc.By, &copies, k)
+		intent.Add(entries)
+		c.keys, c.entries = append(c.keys, *k), append(c.entries, entries...)
+	}
+	return nil
+}
+
+func (c *commit) stale() error { return &shard.StaleViewError{Shard: c.loc.shard, View: c.loc.View} }
+
+// mayEnqueue reports whether a write whose poison failed may commit with a pending invalidation. A redirected write may
+// not: only sidecars whose map has the row on that shard would learn of the invalidation.
+func (c *commit) mayEnqueue(poisonErr error) bool {
+	return c.cfg.Outbox != nil && !c.redirected && isUnpoisoned(poisonErr) && !c.outdated()
+}
+
+// finish does what follows a transaction that has ended with err. After a nil result the write may be acknowledged.
+// W is this writer, R a reader, and S the rows' shard.
+func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) error {
+	// Clean. Finish deletes whatever the entries hold, not just W's poison, because Redis may evict poison:
+	//
+	//  1. Redis evicts W's poison before W commits.
+	//  2. R misses, takes a lease, and loads the old row.
+	//  3. W commits.
+	//  4. R fills the entry. If W has cleaned by now, the lease is gone and the fill fails; if not, W deletes the fill.
+	err = intent.Finish(err)
+	if err != nil && c.cfg.Outbox != nil && c.cfg.Outbox.complete(ctx, c.loc.shard, c.keys, err) {
+		return nil // the copies are deleted, or every sidecar knows to bypass them
+	}
+	if err != nil {
+		return c.classify(err)
+	}
+
+	// Guard. The fence holds S's view only until COMMIT, so a slow writer has to look for new copies:
+	//
+	//  1. Server A evicts W's poison. R takes a lease there and loads the old row.
+	//  2. W commits, and stalls before it cleans. R fills A.
+	//  3. A ring change begins, and the warmer copies that entry to server B.
+	//  4. W cleans A only. After the change, readers find the old row on B.
+	return c.guard(ctx)
+}
+
+// classify turns the failure of a cache server into a retryable error where a later topology avoids that server.
+func (c *commit) classify(err error) error {
+	switch {
+	case !isUnpoisoned(err):
+		return err
+	case c.cfg.Outbox != nil && c.redirected: // the outbox can take the write once the map has caught up
+		return fmt.Errorf("%w by the map that is known here: %w", shard.ErrNotOwner, err)
+	case c.outdated(): // the server was replaced under the write; it did not fail
+		return c.stale()
+	}
+	return err
+}
+
+// outdated reports whether a later attempt will find other entries: the topology or the shard's view has changed, or
+// the shard is still at a topology with a server process that the current one has dropped.
+func (c *commit) outdated() bool {
+	loc := &c.loc
+	view, _ := c.Fleet.Confirmation(loc.shard).View()
+	if c.current() != loc.current || !view.Same(loc.View) && view != (shard.View{}) {
+		return true
+	}
+	for _, entry := range c.entries {
+		was := &loc.By.Caches[loc.By.CacheIndex(entry.Server)]
+		if i := loc.current.CacheIndex(was.Name); i < 0 || !was.SameCopies(&loc.current.Caches[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// guardRounds limits how often a slow writer asks its shard for the view.
+const guardRounds = 3
+
+// guard deletes the entries that later views have added to the cleaned ones. It has nothing to do within view_ttl of
+// the commit, because no entry reaches a new server sooner (rowroute.WarmAfter).
+func (c *commit) guard(ctx context.Context) error {
+	name, asOf := c.loc.shard, c.sentAt
+	for round := 0; time.Since(asOf) > c.Rule.ViewTTL; round++ {
+		if round == guardRounds {
+			return fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
+		}
+		ctx := context.WithoutCancel(ctx) // the write is committed
+		asOf = time.Now()
+		view, t, err := c.History.View(ctx, name)
+		if err != nil {
+			return &shard.DownError{Shard: name, Err: fmt.Errorf(
+				"%w: it took so long that its cached copies may be in other places by now, and the shard does not say: %w",
+				shard.ErrOutcomeUnknown, err)}
+		}
+		var added [][]cache.Ref
+		for i := range c.keys {
+			copies := t.RowCopies(view, topology.RowOf(&c.keys[i]))
+			added = append(added, without(rowroute.Written(t, &copies, &c.keys[i]), c.entries))
+		}
+		if err := c.Cache.CleanRows(ctx, added); err != nil {
+			return err
+		}
+		c.entries = append(c.entries, slices.Concat(added...)...)
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package rows
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ringside/internal/failpoint"
+	"ringside/internal/rowroute"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// flushWait bounds the wait for a shard to begin a flush. A ring change that is under way there comes first.
+const flushWait = time.Minute
+
+// CommittedSQL invalidates what r reports of a transaction that has committed on the named shard without PrepareSQL. A
+// nil result means what it does for CommitSQL. The error wraps shard.ErrOutcomeUnknown.
+func (s *Service) CommittedSQL(ctx context.Context, name string, r *origin.Report) error {
+	if failpoint.Without(failpoint.SQLCommit) {
+		return nil
+	}
+	return unacknowledged(s.invalidateCommitted(ctx, name, s.changesOf(r), s.current()))
+}
+
+// invalidateCommitted returns when no reader can be given a row from before the changes, which are visible on the named
+// shard. before is the topology from when they were made. ctx ends only the waits: the invalidation is begun anyway.
+func (s *Service) invalidateCommitted(ctx context.Context, name string, c sqlChanges, before *topology.Topology) error {
+	if len(c.whole) == 0 {
+		return s.invalidateKeys(ctx, name, c.keys)
+	}
+	names := make([]string, len(c.whole))
+	for i, ks := range c.whole {
+		names[i] = ks.Name
+	}
+	const why = "a SQL transaction has changed their table, and the keys are too many or were not reported"
+	flushErr := s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, names, why)
+	if err := s.invalidateKeys(ctx, name, c.keys); err != nil {
+		return err
+	}
+	if flushErr != nil {
+		return fmt.Errorf("committed, but keyspace %s could not be flushed; run `ringside flush %[1]s`: %w",
+			names[0], flushErr)
+	}
+	if err := s.awaitFlush(ctx, name, before); err != nil {
+		return fmt.Errorf("committed, but readers may get old rows of keyspace %s until its flush is done: %w",
+			names[0], err)
+	}
+	return nil
+}
+
+// invalidateKeys is Invalidate that waits out frozen copies, and uses the outbox if it may.
+func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspace.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	for deadline := time.Now().Add(2 * s.cfg.PhaseTimeout); ; {
+		changed := s.Inbox.Changed()
+		gone, err := s.Invalidate(context.WithoutCancel(ctx), name, keys)
+		switch {
+		case err == nil && !slices.Contains(gone, false):
+			return nil
+		case err != nil && s.cfg.Outbox != nil && s.cfg.Outbox.complete(ctx, name, keys, err):
+			return nil
+		case err != nil:
+			return err
+		case !feed.Await(ctx, changed, time.Until(deadline)):
+			return fmt.Errorf("committed, but %w", errCopyUnreachable)
+		}
+	}
+}
+
+// awaitFlush returns when no reader uses the entries from before the flushes in the current topology, for rows that the
+// named shard had under the topology before.
+func (s *Service) awaitFlush(ctx context.Context, name string, before *topology.Topology) error {
+	ctx, cancel := context.WithTimeout(ctx, flushWait)
+	defer cancel()
+	epoch := s.current().Epoch
+	if err := s.awaitReaders(ctx, name, epoch); err != nil {
+		return err
+	}
+	t := s.current()
+	if slices.Equal(t.Owned(name), before.Owned(name)) && slices.Equal(t.Overrides, before.Overrides) {
+		return nil
+	}
+	// Rows may have moved since the commit, and are read by the view of their new shard.
+	for i := range t.Shards {
+		if err := s.awaitReaders(ctx, t.Shards[i].Name, epoch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitReaders returns when no reader acts by a view of the named shard from before an epoch's flushes.
+func (s *Service) awaitReaders(ctx context.Context, name string, epoch uint64) error {
+	hold := rowroute.PhaseHold(s.Rule.ViewTTL)
+	var reached time.Time // when the shard was first seen at the epoch
+	for {
+		changed := s.Inbox.Changed()
+		view, _ := s.Fleet.Confirmation(name).View()
+		if reached.IsZero() && view.Epoch >= epoch {
+			reached = time.Now()
+		}
+		left := hold
+		if !reached.IsZero() {
+			// A shard that has rows to flush stays in phase Preparing for hold.
+			if left -= time.Since(reached); left <= 0 || view.Phase != shard.Preparing {
+				return nil
+			}
+		}
+		if feed.Await(ctx, changed, left); ctx.Err() != nil {
+			return fmt.Errorf("shard %s is at %v, not at epoch %d: %w", name, view, epoch, context.Cause(ctx))
+		}
+	}
+}
