@@ -127,13 +127,22 @@ var errTableInUse = errors.New("it is in use")
 
 // briefly runs sql in a transaction that has locked a table and its partitions, which it gets by short attempts.
 func (t *tableSession) briefly(ctx context.Context, r relation, mode lockMode, sql string) error {
-	var before []holder
+	return t.brieflyAfter(ctx, nil, r, mode, sql)
+}
+
+// holders lists the transactions whose locks on a table or its partitions conflict with a mode.
+func (t *tableSession) holders(ctx context.Context, r relation, mode lockMode) ([]holder, error) {
+	rows, err := t.conn.Query(ctx, holdersSQL, r.OID, mode == blockAll)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[holder])
+}
+
+// brieflyAfter is briefly for a caller that has listed the holders a moment before.
+func (t *tableSession) brieflyAfter(ctx context.Context, before []holder, r relation, mode lockMode, sql string) error {
 	for start := time.Now(); ; {
-		rows, err := t.conn.Query(ctx, holdersSQL, r.OID, mode == blockAll)
-		if err != nil {
-			return err
-		}
-		holders, err := pgx.CollectRows(rows, pgx.RowToStructByPos[holder])
+		holders, err := t.holders(ctx, r, mode)
 		if err != nil {
 			return err
 		}

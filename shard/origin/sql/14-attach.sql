@@ -90,12 +90,13 @@ begin
 end $$;
 
 -- guarded(table, arguments) puts the triggers on a table and its partitions, so that they fire in every session.
--- What is right already is neither changed nor locked.
+-- What is right already is neither changed nor locked. The index owner_away shows that an SQL endpoint uses this shard:
+-- the pair then comes at once, before an open transaction can keep a sidecar from locking the table for it.
 create or replace function ringside.guarded(tbl regclass, keys text[]) returns void
 language plpgsql volatile as $$
 begin
 	if not ringside.has_guard(tbl, keys) then
-		perform ringside.put_guard(tbl, keys, exists (
+		perform ringside.put_guard(tbl, keys, pg_catalog.to_regclass('ringside.owner_away') is not null or exists (
 			select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred'));
 	end if;
 	perform ringside.guard_truncation(p.rel) from ringside.table_tree(tbl) p(rel);

@@ -35,7 +35,7 @@ begin
 end $$;
 
 -- serves_all() is serves_key for every shard key. It avoids reading all of ringside.owner, by the summary and by the
--- index owner_away, which package mover builds for the endpoint. No row of that table is ever deleted, so a summary
+-- index owner_away, which comes later (endpointsetup.go). No row of that table is ever deleted, so a summary
 -- with every bit set shows that no vnode lacks its row, even when the summary is void.
 create or replace function ringside.serves_all() returns void
 language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$

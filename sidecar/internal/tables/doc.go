@@ -1,7 +1,8 @@
 // Package tables keeps the cluster's records of its tables (topology.Table) and the shards in step.
 //
 // A Registry records the table of each keyspace before the keyspace is served. A Reconciler carries out the changes
-// that operators have recorded: sharding a table, which includes distributing its rows, and detaching it.
+// that operators have recorded: sharding a table, which includes distributing its rows, and detaching it. A
+// Supplier adds the triggers and grants that the SQL endpoint needs.
 //
 // # Invariants
 //

@@ -1,0 +1,101 @@
+package origin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+)
+
+// EndpointNeed is something that the SQL endpoint needs of a shard and that the shard lacks.
+type EndpointNeed struct {
+	What    string // tells it from the shard's other needs, as in "the deferred guard on table public.users"
+	Without string // what happens while it is lacking
+	SQL     string // supplies it; may be repeated, by any sidecar
+	// Table is to be locked against writers before SQL runs; 0: none is.
+	Table     uint32
+	TableName string // quoted
+	// Cure is what an operator must do because the sidecar's role may not run SQL; empty: it may.
+	Cure string
+}
+
+// endpointNeedsSQL lists EndpointNeed. $1: the endpoint's users; $2, $3, $4: the tables of keyspaces, the ids of their
+// reporters, and their columns in JSON. It takes no lock on a table of the application.
+var endpointNeedsSQL = fmt.Sprintf(`
+with recursive assumed (oid) as ( -- by SET ROLE
+	select r.oid from pg_catalog.pg_roles r where r.rolname = any ($1::text[])
+	union select m.roleid from assumed a join pg_catalog.pg_auth_members m on m.member = a.oid
+), locking (what, without, sql, tbl) as (
+	select 'the deferred guard', 'an open transaction that has written it holds up moves and changes of the ring',
+		pg_catalog.format('select ringside.defer_guard(%%s::oid)', u.tbl::oid), u.tbl::oid
+	from ringside.undeferred() u
+	union all
+	select 'the trigger ringside_report_' || k.id, 'each SQL write of it flushes its keyspaces',
+		pg_catalog.format('select ringside.report_table(%%s::oid, %%L, %%L)', c.oid, k.id,
+			array(select pg_catalog.jsonb_array_elements_text(k.columns::jsonb))), c.oid
+	from (select distinct * from unnest($2::text[], $3::text[], $4::text[])) k(tbl, id, columns)
+	join pg_catalog.pg_class c on c.oid = %s::oid
+	where case when c.relkind in ('r', 'p') then not ringside.has_report(c.oid, k.id) end
+	union all
+	select 'the index owner_away', 'statements without a shard key are slower during a move',
+		'create index if not exists owner_away on ringside.owner (vnode) where state <> ''owned''',
+		'ringside.owner'::regclass
+	where pg_catalog.to_regclass('ringside.owner_away') is null
+)
+select 'USAGE on the schema ringside for ' || g.roles, 'their statements fail with "permission denied"',
+	'select pg_catalog.pg_advisory_xact_lock(%d, 0); ' || s.sql, 0::oid, '',
+	case when pg_catalog.has_schema_privilege('ringside', 'usage with grant option') then ''
+		else pg_catalog.format('run "%%s" there, as the owner of that schema', s.sql) end
+from (select pg_catalog.string_agg(a.oid::regrole::text, ', ' order by a.oid) from assumed a
+	where not pg_catalog.has_schema_privilege(a.oid, 'ringside', 'usage')) g(roles),
+	lateral (select 'grant usage on schema ringside to ' || g.roles) s(sql)
+where g.roles is not null
+union all
+select l.what || ' on table ' || t.name, l.without, l.sql, l.tbl, t.name, coalesce((
+	select pg_catalog.format('run "grant %%s to %%I" there, or make %%2$I the owner of the table',
+		c.relowner::regrole, current_user)
+	from ringside.table_tree(l.tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
+	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), '')
+from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, l.tbl, 0)).identity) t(name)
+where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema)
+
+// EndpointNeeds lists what a shard lacks for an SQL endpoint with these users and keyspaces, the most urgent first. It
+// also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it.
+func (f *Fleet) EndpointNeeds(
+	ctx context.Context, name string, users []string, keyspaces []*keyspace.Keyspace,
+) (needs []EndpointNeed, err error) {
+	p, err := f.pool(name)
+	if err != nil {
+		return nil, err
+	}
+	var tables, ids, columns []string
+	for _, ks := range keyspaces {
+		r := ReporterOf(ks)
+		names, _ := json.Marshal(r.Columns) // strings always encode
+		tables, ids, columns = append(tables, ks.Table), append(ids, r.ID), append(columns, string(names))
+	}
+	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+		var batch pgx.Batch
+		batch.Queue(endpointNeedsSQL, users, tables, ids, columns).Query(func(rows pgx.Rows) (err error) {
+			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
+			return err
+		})
+		batch.Queue(`select ` + summaryWanted).QueryRow(func(row pgx.Row) error {
+			var wanted bool
+			err := row.Scan(&wanted)
+			p.summary.heard(wanted)
+			return err
+		})
+		return conn.SendBatch(ctx, &batch).Close()
+	})
+	if err != nil {
+		return nil, err
+	}
+	p.summarize()
+	return needs, nil
+}
