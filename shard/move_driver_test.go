@@ -14,6 +14,9 @@ func (e *moveExplorer) driver(w moveWorld, i int) {
 	say := func(format string, args ...any) string {
 		return fmt.Sprintf("driver %d: ", i) + fmt.Sprintf(format, args...)
 	}
+	if (d.pc == driverWrites || d.pc == driverApplies) && e.moverWaits(&w, true) {
+		return
+	}
 	switch d.pc {
 	case driverWaits:
 		if w.drivers[i-1].pc != driverWaits {
@@ -154,6 +157,10 @@ func (e *moveExplorer) act(w moveWorld, i int, token uint64) {
 		if e.freeze && w.inside(false) {
 			return
 		}
+	case MoveClean, MoveWipe:
+		if e.moverWaits(&w, step == MoveWipe) {
+			return
+		}
 	}
 	row := &w.from
 	switch step {
@@ -175,6 +182,7 @@ func (e *moveExplorer) act(w moveWorld, i int, token uint64) {
 	}
 	*row = after
 	d.pc = driverLooks
+	w.client.notice(step)
 	switch step {
 	case MoveClean:
 		w.cleaned, w.noted = true, 0

@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"slices"
 	"testing"
 
 	"ringside/internal/testtier"
@@ -50,6 +51,48 @@ func TestSearchNeedsEachRuleOfAMove(t *testing.T) {
 			t.Errorf("without %s nothing is found in %d states", c.name, len(e.nodes))
 		case wrong != c.want:
 			t.Errorf("without %s: %s, want %s", c.name, wrong, c.want)
+		}
+	}
+}
+
+// Promise P4 for clients of the SQL endpoint, over a move there and back: none reads an old row or misses one, none
+// loses a write, and one that idles in its transaction holds up only the deletion of its row.
+func TestSearchOfAMoveWithSQLClients(t *testing.T) {
+	testtier.Slow(t)
+	for _, role := range []sqlRole{sqlReads, sqlWrites, sqlIdles} {
+		e := moveExplorer{moveRules: allMoveRules(), sqlRules: allSQLRules(), role: role, oneDriver: role != sqlWrites}
+		e.compare = false // it would hide a change that is missed
+		if wrong, way := e.explore(); wrong != "" {
+			t.Errorf("role %d: %s after\n\t%s", role, wrong, way)
+		}
+		if !slices.ContainsFunc(e.nodes, func(w moveWorld) bool { return w.client.returned }) {
+			t.Errorf("role %d: no statement has lasted for a move there and back", role)
+		}
+		t.Logf("role %d: %d states", role, len(e.nodes))
+	}
+}
+
+func TestSearchNeedsEachRuleOfSQLClients(t *testing.T) {
+	testtier.Slow(t)
+	for _, c := range []struct {
+		name, want string
+		role       sqlRole
+		off        func(r *sqlRules)
+	}{
+		{"the check of a query", "stale read", sqlReads, func(r *sqlRules) { r.check = false }},
+		{"the check of an UPDATE", "stale read", sqlWrites, func(r *sqlRules) { r.check = false }},
+		{"the second check", "stale read", sqlReads, func(r *sqlRules) { r.recheck = false }},
+		{"asking whether rows have come back", "stale read", sqlReads, func(r *sqlRules) { r.since = false }},
+		{"the guard at the commit", "lost write", sqlWrites, func(r *sqlRules) { r.guard = false }},
+		{"noting at the commit", "lost write", sqlWrites, func(r *sqlRules) { r.noteLate = false }},
+		{"the clean-up's wait for the row", "lost write", sqlWrites, func(r *sqlRules) { r.rowLock = false }},
+		{"deferring the guard", "held up", sqlIdles, func(r *sqlRules) { r.deferred = false }},
+	} {
+		e := moveExplorer{moveRules: allMoveRules(), sqlRules: allSQLRules(), role: c.role, oneDriver: true}
+		e.compare = false
+		c.off(&e.sqlRules)
+		if wrong, _ := e.explore(); wrong != c.want {
+			t.Errorf("without %s: %q in %d states, want %s", c.name, wrong, len(e.nodes), c.want)
 		}
 	}
 }

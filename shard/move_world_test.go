@@ -78,6 +78,8 @@ type moveWorld struct {
 	cancel          bool
 	cleaned, forgot bool
 	thawed          bool
+	client          sqlClient
+	back            bool // this is the second move
 }
 
 func (w *moveWorld) fromState() MoveState {
@@ -103,7 +105,7 @@ func (w *moveWorld) inside(to bool) bool {
 			return true
 		}
 	}
-	return false
+	return w.client.inside && w.client.to == to
 }
 
 // fault says what is wrong with a world.
@@ -134,7 +136,10 @@ func (w *moveWorld) rest() string {
 
 type moveExplorer struct {
 	moveRules
-	faulty bool // what is copied may arrive changed
+	sqlRules
+	faulty    bool // what is copied may arrive changed
+	role      sqlRole
+	oneDriver bool // no other takes over, as none does in the move back
 
 	seen  map[moveWorld]int32
 	nodes []moveWorld
@@ -164,6 +169,15 @@ func (e *moveExplorer) add(w moveWorld, how string) {
 func (e *moveExplorer) explore() (wrong, way string) {
 	first := moveWorld{source: 0, copy: nothing}
 	first.drivers[0].pc = driverLooks
+	if e.role != noSQL { // the client takes the place of the reader and of one writer
+		first.readers[0].pc, first.writers[1].pc = 2, 2
+	}
+	if e.oneDriver {
+		first.drivers[1].pc = driverEnded
+	}
+	if e.role == sqlIdles { // a writer that waits for the client's row does hold the move up, until its own timeout
+		first.writers[0].pc = 2
+	}
 	e.seen = map[moveWorld]int32{first: 0}
 	e.nodes, e.back, e.how = []moveWorld{first}, []int32{0}, []string{""}
 	for e.at = 0; int(e.at) < len(e.nodes); e.at++ {
@@ -173,7 +187,9 @@ func (e *moveExplorer) explore() (wrong, way string) {
 			e.next(w)
 		}
 		if e.wrong == "" && !e.moved {
-			e.wrong = w.rest()
+			if e.wrong = w.rest(); e.role == sqlIdles {
+				e.wrong = w.heldUp()
+			}
 		}
 		if e.wrong != "" {
 			var steps []string
@@ -193,6 +209,10 @@ func (e *moveExplorer) next(w moveWorld) {
 	}
 	for i := range w.readers {
 		e.reader(w, i)
+	}
+	if e.role != noSQL {
+		e.sqlClient(w)
+		e.moveBack(w)
 	}
 	if !w.cancel && w.to.State != MoveGone {
 		w := w
@@ -218,10 +238,10 @@ func (e *moveExplorer) writer(w moveWorld, i int) {
 			e.add(w, fmt.Sprintf("writer %d enters the destination", i))
 		}
 	case 1:
-		at := &w.source
-		if x.to {
-			at = &w.copy
+		if w.locked(x.to) {
+			return
 		}
+		at := w.row(x.to)
 		*at = max(*at, 0) + 1
 		w.acked = max(w.acked, *at)
 		if x.capture && e.log {
