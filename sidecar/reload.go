@@ -100,6 +100,9 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	s.loaded.store(next, access)
 	s.applyShards(nil)
+	if s.postgres != nil {
+		s.supplier.Now(ctx) // for new users and keyspaces
+	}
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {
 		if err := s.SetGossipKeys(next.Gossip.Keys); err != nil {
 			return changed, fmt.Errorf("everything else was taken over: %w", err)

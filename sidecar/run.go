@@ -52,6 +52,8 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	s.starter.AwaitCluster(ctx, t)
 	start(s.proxy.Run)
 	if s.postgres != nil {
+		s.supplier.Now(ctx)
+		start(s.supplier.Run)
 		start(s.postgres.Run)
 	}
 	start(s.announceReady)

@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/pgwire"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
@@ -55,6 +56,7 @@ type Sidecar struct {
 	postgres *pgwire.Server // nil: none is configured
 	caches   *operator.Caches
 	shards   *operator.Shards
+	supplier *tables.Supplier // nil if postgres is
 	balancer *balancer.Balancer
 	reporter *operator.Reporter
 	admin    *admin.Server

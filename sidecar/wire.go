@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -217,6 +219,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}, reg, log)
 	if err != nil {
 		return nil, err
+	}
+	if s.postgres != nil {
+		s.supplier = tables.NewSupplier(tables.SupplierDeps{
+			Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
+			Users: func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) },
+			Needs: s.fleet.EndpointNeeds, Supply: s.shards.Supply, Log: log,
+		})
 	}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,

@@ -23,31 +23,41 @@ const (
 	longestSupplyPause = 30 * time.Second
 	// supplyStagger is how much later than the sidecar before it a sidecar looks at a new topology.
 	supplyStagger = 100 * time.Millisecond
-	// firstRoundLimit bounds the round that the start waits for, and roundLimit any other.
-	firstRoundLimit = 5 * time.Second
-	roundLimit      = time.Minute
+	// awaitedRoundLimit bounds a round that the start or a reload waits for, and roundLimit any other.
+	awaitedRoundLimit = 5 * time.Second
+	roundLimit        = time.Minute
 	// warnAfter is the number of failures in a row that earns a warning. A table in use explains the first ones.
 	warnAfter = 5
 )
 
-// Supplier keeps on every shard what the SQL endpoint needs there: triggers, and the right of its users to call
-// ringside's checks. Only a sidecar with that endpoint runs one. Set the fields, call Start, then Run.
-type Supplier struct {
+// SupplierDeps is what a Supplier works with.
+type SupplierDeps struct {
 	Topology  *topology.Holder
 	Changed   func() <-chan struct{} // closed at the next topology
 	Keyspaces *keyspace.Set
-	Users     func() []string
-	Rank      func() int // this sidecar's position among the live ones, from 0
+	Users     func() []string // of the endpoint
+	Rank      func() int      // this sidecar's position among the live ones, from 0
 	// Needs and Supply are origin.Fleet.EndpointNeeds and mover.Mover.Supply.
 	Needs  func(ctx context.Context, shard string, users []string, of []*keyspace.Keyspace) ([]origin.EndpointNeed, error)
 	Supply func(ctx context.Context, shard string, needs []origin.EndpointNeed) []error
 	Log    *slog.Logger
-
-	failures map[string]failures // by shard
 }
 
-// Start makes a first round, so that the endpoint's first statement finds everything whose locks were free.
-func (s *Supplier) Start(ctx context.Context) { s.round(ctx, firstRoundLimit) }
+// Supplier keeps on every shard what the SQL endpoint needs there: triggers, and the right of its users to call
+// ringside's checks. Only a sidecar with that endpoint runs one. Safe for concurrent use.
+type Supplier struct {
+	SupplierDeps
+	working  chan struct{}       // holds a value during a round
+	failures map[string]failures // by shard; guarded by working
+}
+
+// NewSupplier does no I/O.
+func NewSupplier(deps SupplierDeps) *Supplier {
+	return &Supplier{SupplierDeps: deps, working: make(chan struct{}, 1)}
+}
+
+// Now makes a round at once, so that the endpoint's next statement finds everything whose locks were free.
+func (s *Supplier) Now(ctx context.Context) { s.round(ctx, awaitedRoundLimit) }
 
 // Run works until ctx ends.
 func (s *Supplier) Run(ctx context.Context) error {
@@ -67,9 +77,19 @@ func (s *Supplier) Run(ctx context.Context) error {
 func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	select {
+	case s.working <- struct{}{}:
+		defer func() { <-s.working }()
+	case <-ctx.Done():
+		return
+	}
+	t := s.Topology.Current()
+	if t.RecordsTables() != nil {
+		return // in format 1 a released sidecar may drive a move, and would take the triggers for the application's
+	}
 	next := map[string]failures{}
 	var shards sync.WaitGroup
-	for _, sh := range s.Topology.Current().Shards {
+	for _, sh := range t.Shards {
 		failed := s.failures[sh.Name]
 		if failed == nil {
 			failed = failures{}
