@@ -160,6 +160,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 		ended chan error
 	}
 	under := map[int64]*running{}
+	var aside asideParts
 	turn := newTurn()
 	paces := map[int64]*pace{} // by move
 	var watch stallWatch
@@ -173,7 +174,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 	}()
 	for {
 		quiet := true
-		parts, err := journal.OpenParts(ctx, slices.Collect(maps.Keys(under))...)
+		parts, err := journal.OpenParts(ctx, slices.AppendSeq(aside.ids(), maps.Keys(under))...)
 		if err != nil {
 			return err
 		}
@@ -181,7 +182,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 		if len(parts) == 0 && len(under) == 0 {
 			return nil
 		}
-		for _, spec := range parts {
+		for _, spec := range aside.last(parts) {
 			r := under[spec.ID]
 			switch {
 			case r != nil && spec.Cancel:
@@ -206,7 +207,10 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 					}
 				}
 				quiet = false
-				p := m.newPart(spec, token, turn)
+				p := aside.take(spec.ID)
+				if p == nil {
+					p = m.newPart(spec, token, turn)
+				}
 				if spec.Pace > 0 && paces[spec.Move] == nil {
 					paces[spec.Move] = newPace(spec.Pace)
 				}
@@ -224,7 +228,9 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 			case err := <-r.ended:
 				quiet = false
 				r.ended <- nil // for whoever waits for the end of all
-				if err != nil {
+				if errors.Is(err, errAside) {
+					aside = append(aside, r.part)
+				} else if err != nil {
 					return err
 				}
 				state, progress := r.progress()

@@ -124,7 +124,7 @@ const (
 	afterError = 500 * time.Millisecond
 )
 
-// run drives the part until it has ended (true), or ctx ends, or another driver has taken over.
+// run drives the part until it has ended (true), or ctx ends, or another driver has taken over, or it is set aside.
 func (p *part) run(ctx context.Context) (ended bool, err error) {
 	defer p.from.close()
 	defer p.to.close()
@@ -144,6 +144,9 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 		case ctx.Err() != nil:
 		default:
 			p.trouble(ctx, step, err)
+			if step == shard.MoveClean && code(err) == "55P03" {
+				return false, errAside
+			}
 			if p.late() && !p.committing {
 				// The destination may be out of reach. This driver has not committed, and by its token nobody else can have.
 				if err := p.thaw(ctx); err == nil || p.frozen.IsZero() {

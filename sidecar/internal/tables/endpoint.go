@@ -84,7 +84,7 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 		return
 	}
 	t := s.Topology.Current()
-	if t.RecordsTables() != nil {
+	if t == nil || t.Format() < topology.Format2 {
 		return // in format 1 a released sidecar may drive a move, and would take the triggers for the application's
 	}
 	next := map[string]failures{}
