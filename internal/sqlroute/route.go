@@ -1,5 +1,12 @@
 package sqlroute
 
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"unicode/utf8"
+)
+
 // Target says where a statement gives what one PostgreSQL with all rows would give.
 type Target uint8
 
@@ -12,6 +19,11 @@ const (
 	EveryShard               // DDL
 )
 
+// String returns the name of the target.
+func (t Target) String() string {
+	return [...]string{"Anywhere", "Home", "ByKey", "AllRows", "EveryShard"}[t]
+}
+
 // Session is what routing needs of a client's settings.
 type Session struct {
 	SearchPath []string // with $user resolved
@@ -21,17 +33,75 @@ type Session struct {
 // Route is where one execution of a statement must run. Its slices are valid until it is filled again.
 type Route struct {
 	Target    Target
-	Keys      []Key    // for ByKey; distinct
+	Keys      []Key    // for ByKey: one or more, distinct
 	Reason    string   // why; for AllRows the message of the error 0A000
 	Hint      string   // for AllRows the cure
 	Unknown   bool     // the statement names a relation or function that the schema lacks
 	Sharded   bool     // it names a sharded table
 	Switching bool     // it names a table that is being sharded or detached
 	Settings  []string // the settings that it changes, in lower case
+
+	reader keyReader
 }
 
-// Route fills r, reusing its memory.
+// Route fills r, reusing its memory. params may be nil. For ExplainRoute it routes the inner statement. It fails only if
+// set_config names one of ringside's own settings.
+//
+// A Statement keeps its plan for the last schema and search path, so only one goroutine may call Route.
 func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, params *Params, r *Route) error {
-	*r = Route{Target: Home}
+	p := s.plan
+	if p == nil || p.schema != schema || !slices.Equal(p.path, session.SearchPath) {
+		p = newPlan(s, schema, slices.Clone(session.SearchPath))
+		s.plan = p
+	}
+	r.Target, r.Reason, r.Hint = p.target, p.reason, p.hint
+	r.Unknown, r.Sharded, r.Switching = p.unknown, p.sharded, p.switching
+	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
+	r.reader.reset(text, params, session.UTF8)
+
+	for i := range s.settingNames {
+		if name, ok := r.reader.stringAt(&s.settingNames[i]); ok {
+			setting := lowerASCII(string(name))
+			if refusal := reservedSetting(setting); refusal != nil {
+				return refusal
+			}
+			r.Settings = append(r.Settings, setting)
+		}
+	}
+	switch {
+	case p.target == ByKey:
+		r.readKeys(p)
+	case p.unknown && !session.UTF8 && slices.ContainsFunc(text.Shape, func(c byte) bool { return c >= utf8.RuneSelf }):
+		r.needAllRows(foreignName) // the unknown name may be that of a sharded table
+	}
 	return nil
+}
+
+// readKeys turns the operands of a plan into keys.
+func (r *Route) readKeys(p *plan) {
+	for _, k := range p.keys {
+		var result keyResult
+		if r.Keys, result = r.reader.appendKeys(r.Keys, k.operand, k.as, k.use); result == keyNotUnderstood {
+			r.needAllRows(unreadableKey.about(k.table, ""))
+			return
+		}
+	}
+	switch len(r.Keys) {
+	case 0:
+		r.Target, r.Reason = Anywhere, "no row has such a key"
+		return
+	case 1:
+		return
+	}
+	slices.SortFunc(r.Keys, func(a, b Key) int {
+		return cmp.Or(cmp.Compare(len(a.Text), len(b.Text)), bytes.Compare(a.Text, b.Text))
+	})
+	r.Keys = slices.CompactFunc(r.Keys, func(a, b Key) bool { return bytes.Equal(a.Text, b.Text) })
+	if len(r.Keys) > 1 && p.setsKey != nil {
+		r.needAllRows(changedKey.about(p.setsKey, ""))
+	}
+}
+
+func (r *Route) needAllRows(v verdict) {
+	r.Target, r.Keys, r.Reason, r.Hint = AllRows, r.Keys[:0], v.reason, v.hint
 }

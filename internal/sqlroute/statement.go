@@ -56,7 +56,18 @@ type Statement struct {
 	Tag       string // the CommandComplete of the kinds Begin to DeallocateAll
 	Refusal   *Error // for the kind Refused
 	Cacheable bool   // the Statement is valid for every text of the same Shape
-}
 
-// Analyze parses a statement.
-func Analyze(s *Scanned) *Statement { return &Statement{} }
+	relations    []objectName // every mention of a relation that exists already
+	functions    []objectName // distinct
+	body         string       // code that is not parsed, and so is searched for names
+	outline      *query       // nil if no key can confine the statement
+	unconfined   verdict      // why none can, with %s for the table
+	home         string       // what needs the home shard, whatever the names stand for
+	temporary    string       // the name of the temporary relation that it creates
+	size         int          // of the shape
+	refreshes    bool         // REFRESH MATERIALIZED VIEW
+	settings     []string     // those that SET or RESET names
+	settingNames []operand    // the first arguments of set_config
+
+	plan *plan // for the schema and the search path of the last call of Route
+}

@@ -1,0 +1,238 @@
+package sqlroute
+
+import (
+	"strings"
+
+	"github.com/sqlc-dev/oliphant/ast"
+)
+
+// Analyze parses a statement. It is slow, may run on any goroutine, and never fails: a text that does not parse is a
+// Query that may do anything.
+func Analyze(text *Scanned) *Statement {
+	tree, err := parse(text.parserText())
+	if err != nil {
+		s := &Statement{Effects: Writes | Opaque | CopyIn | Alters, home: "the statement does not parse"}
+		s.unconfined = unparsable(err)
+		s.search(string(text.Text))
+		return s
+	}
+	a := analyzer{Statement: &Statement{Cacheable: true, size: len(text.Shape), unconfined: noKey}, text: text}
+	a.statement(tree)
+	return a.Statement
+}
+
+// analyzer fills a Statement from a parse tree.
+type analyzer struct {
+	*Statement
+	text *Scanned
+}
+
+const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
+
+func (a *analyzer) statement(tree *ast.Node) {
+	switch n := tree.Node.(type) {
+	case *ast.Node_SelectStmt, *ast.Node_InsertStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt, *ast.Node_MergeStmt:
+		a.query(tree)
+	case *ast.Node_TransactionStmt:
+		a.transaction(n.TransactionStmt)
+	case *ast.Node_VariableSetStmt:
+		a.set(n.VariableSetStmt)
+	case *ast.Node_ConstraintsSetStmt:
+		a.Kind, a.Tag, a.Effects = Set, "SET CONSTRAINTS", LocalSettings
+	case *ast.Node_VariableShowStmt:
+	case *ast.Node_DiscardStmt:
+		a.discard(n.DiscardStmt.Target)
+	case *ast.Node_DeallocateStmt:
+		a.Kind, a.Tag, a.Name = Deallocate, "DEALLOCATE", n.DeallocateStmt.Name
+		if n.DeallocateStmt.Isall {
+			a.Kind, a.Tag = DeallocateAll, "DEALLOCATE ALL"
+		}
+	case *ast.Node_ExplainStmt:
+		a.explain(n.ExplainStmt)
+	case *ast.Node_CopyStmt:
+		a.copy(n.CopyStmt)
+	case *ast.Node_DeclareCursorStmt:
+		a.query(n.DeclareCursorStmt.Query)
+		a.Name = n.DeclareCursorStmt.Portalname
+		a.Effects |= DeclaresCursor
+		if n.DeclareCursorStmt.Options&cursorWithHold != 0 {
+			a.Effects |= SessionState
+		}
+	case *ast.Node_FetchStmt:
+		a.Name, a.Effects = n.FetchStmt.Portalname, UsesCursor
+	case *ast.Node_ClosePortalStmt:
+		a.Name, a.Effects = n.ClosePortalStmt.Portalname, SessionState
+		if a.Name != "" {
+			a.Effects |= UsesCursor
+		}
+	case *ast.Node_PrepareStmt:
+		a.query(n.PrepareStmt.Query)
+		a.outline, a.unconfined, a.home = nil, prepared, "PREPARE is kept in a session"
+		a.Name, a.Effects = n.PrepareStmt.Name, a.Effects&Unlocks|Prepares|SessionState
+	case *ast.Node_ExecuteStmt:
+		a.collect(tree, nil)
+	case *ast.Node_CallStmt:
+		a.collect(tree, nil)
+		a.Effects |= Writes | Opaque
+	case *ast.Node_DoStmt:
+		a.Effects, a.unconfined, a.home = Writes|Opaque|Alters, inBlock, "DO may use home tables"
+		a.search(option(n.DoStmt.Args, "as").GetArg().GetString_().GetSval())
+	case *ast.Node_CreateTableAsStmt:
+		a.query(n.CreateTableAsStmt.Query)
+		a.into(n.CreateTableAsStmt.Into)
+	case *ast.Node_RefreshMatViewStmt:
+		a.collect(tree, nil)
+		a.Effects, a.refreshes, a.home = Writes, true, materializedViews
+	case *ast.Node_LockStmt:
+		a.collect(tree, nil)
+		a.Effects, a.unconfined = Locks, lockedTable
+	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
+		a.Effects, a.home = SessionState, notifications
+	case *ast.Node_NotifyStmt:
+		a.home = notifications
+	case *ast.Node_LoadStmt:
+		a.Effects, a.home = Writes|Opaque, "LOAD acts on a session"
+	default:
+		a.definition(tree)
+	}
+}
+
+// query analyzes SELECT, INSERT, UPDATE, DELETE or MERGE, or the EXECUTE that stands in the place of one.
+func (a *analyzer) query(tree *ast.Node) {
+	o := newOutliner(a.text)
+	a.outline = o.query(tree)
+	a.collect(tree, o.mentions)
+}
+
+// into notes that the statement stores its result in a new relation.
+func (a *analyzer) into(into *ast.IntoClause) {
+	a.Effects |= Writes
+	a.outline, a.unconfined, a.home = nil, storedResult, "it creates a relation on the home shard"
+	if isTemporary(into.Rel) {
+		a.Effects |= SessionState
+		a.temporary = into.Rel.Relname
+	}
+}
+
+func (a *analyzer) transaction(t *ast.TransactionStmt) {
+	a.Name = t.SavepointName
+	if t.Chain {
+		a.Effects = Chain
+	}
+	switch t.Kind {
+	case ast.TransactionStmtKind_TRANS_STMT_BEGIN:
+		a.Kind, a.Tag = Begin, "BEGIN"
+	case ast.TransactionStmtKind_TRANS_STMT_START:
+		a.Kind, a.Tag = Begin, "START TRANSACTION"
+	case ast.TransactionStmtKind_TRANS_STMT_COMMIT:
+		a.Kind, a.Tag = Commit, "COMMIT"
+	case ast.TransactionStmtKind_TRANS_STMT_ROLLBACK:
+		a.Kind, a.Tag = Rollback, "ROLLBACK"
+	case ast.TransactionStmtKind_TRANS_STMT_SAVEPOINT:
+		a.Kind, a.Tag = Savepoint, "SAVEPOINT"
+	case ast.TransactionStmtKind_TRANS_STMT_RELEASE:
+		a.Kind, a.Tag = Release, "RELEASE"
+	case ast.TransactionStmtKind_TRANS_STMT_ROLLBACK_TO:
+		a.Kind, a.Tag = RollbackTo, "ROLLBACK"
+	default:
+		a.Kind, a.Refusal = Refused, errTwoPhase
+	}
+}
+
+func (a *analyzer) set(set *ast.VariableSetStmt) {
+	if a.refuseReserved(set) {
+		return
+	}
+	a.Kind, a.Tag, a.Effects = Set, "SET", ChangesSettings
+	if set.IsLocal {
+		a.Effects = LocalSettings
+	}
+	switch set.Kind {
+	case ast.VariableSetKind_VAR_RESET_ALL:
+		a.Tag = "RESET"
+	case ast.VariableSetKind_VAR_RESET:
+		a.Tag, a.settings = "RESET", []string{lowerASCII(set.Name)}
+	case ast.VariableSetKind_VAR_SET_MULTI:
+		prefix := "default_"
+		if set.Name != "SESSION CHARACTERISTICS" {
+			prefix, a.Effects = "", LocalSettings
+		}
+		for _, arg := range set.Args {
+			if mode := arg.GetDefElem(); mode != nil {
+				a.settings = append(a.settings, prefix+mode.Defname)
+			}
+		}
+	default:
+		a.settings = []string{lowerASCII(set.Name)}
+	}
+}
+
+// refuseReserved refuses the statement, and returns true, if set names one of ringside's own settings.
+func (a *analyzer) refuseReserved(set *ast.VariableSetStmt) bool {
+	refusal := reservedSetting(lowerASCII(set.Name))
+	if refusal != nil {
+		a.Kind, a.Refusal = Refused, refusal
+	}
+	return refusal != nil
+}
+
+func (a *analyzer) discard(what ast.DiscardMode) {
+	switch what {
+	case ast.DiscardMode_DISCARD_ALL:
+		a.Kind, a.Tag, a.Effects = DiscardAll, "DISCARD ALL", NoTransaction
+	case ast.DiscardMode_DISCARD_TEMP:
+		a.Effects, a.home = SessionState, temporaryObjects
+	case ast.DiscardMode_DISCARD_SEQUENCES:
+		a.home = sequences
+	}
+}
+
+func (a *analyzer) explain(e *ast.ExplainStmt) {
+	a.statement(e.Query)
+	a.Effects &^= DeclaresCursor
+	switch {
+	case option(e.Options, "route") != nil:
+		a.Kind, a.Effects = ExplainRoute, 0
+	case option(e.Options, "analyze") == nil:
+		// The server only plans the statement. EXECUTE still computes its arguments.
+		if !a.Effects.Has(Executes) {
+			a.Effects &= UsesCursor
+		}
+	}
+}
+
+func (a *analyzer) copy(c *ast.CopyStmt) {
+	if c.Query != nil {
+		a.query(c.Query)
+	} else {
+		a.collect(c, nil)
+		a.unconfined = copiedOut
+	}
+	if c.IsFrom {
+		a.Effects |= Writes
+		a.unconfined = copiedIn
+	}
+	if c.Filename != "" || c.IsProgram {
+		a.home = "it uses a file or a program of the server"
+	} else if c.IsFrom {
+		a.Effects |= CopyIn
+	}
+}
+
+// search keeps code that is not parsed, and infers from its words what it may do to the session.
+func (s *Statement) search(code string) {
+	s.body = code
+	isSeparator := func(r rune) bool { return r != '_' && (r < 'a' || r > 'z') }
+	for word := range strings.FieldsFuncSeq(lowerASCII(code), isSeparator) {
+		switch word {
+		case "set", "reset", "set_config":
+			s.Effects |= ChangesSettings | LocalSettings
+		case "listen", "unlisten", "temp", "temporary", "pg_temp", "prepare", "hold":
+			s.Effects |= SessionState
+		default:
+			if strings.Contains(word, "_advisory_") {
+				s.Effects |= builtinOf(objectName{name: word}).effects & (SessionState | Unlocks)
+			}
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package sqlroute
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestAnalyze(t *testing.T) {
+	const opaque, settings = Writes | Opaque, ChangesSettings | LocalSettings
+	for _, want := range []struct {
+		sql       string
+		kind      Kind
+		effects   Effects
+		name, tag string
+	}{
+		{"begin isolation level serializable", Begin, 0, "", "BEGIN"},
+		{"start transaction", Begin, 0, "", "START TRANSACTION"},
+		{"end", Commit, 0, "", "COMMIT"},
+		{"commit and chain", Commit, Chain, "", "COMMIT"},
+		{"abort", Rollback, 0, "", "ROLLBACK"},
+		{`savepoint "S1"`, Savepoint, 0, "S1", "SAVEPOINT"},
+		{"release savepoint S1", Release, 0, "s1", "RELEASE"},
+		{"rollback to s1", RollbackTo, 0, "s1", "ROLLBACK"},
+		{"set a.b = 1", Set, ChangesSettings, "", "SET"},
+		{"set local role a", Set, LocalSettings, "", "SET"},
+		{"set transaction read only", Set, LocalSettings, "", "SET"},
+		{"set transaction snapshot '1'", Set, LocalSettings, "", "SET"},
+		{"set session characteristics as transaction read only", Set, ChangesSettings, "", "SET"},
+		{"set constraints all deferred", Set, LocalSettings, "", "SET CONSTRAINTS"},
+		{"reset all", Set, ChangesSettings, "", "RESET"},
+		{"discard all", DiscardAll, NoTransaction, "", "DISCARD ALL"},
+		{"deallocate a1", Deallocate, 0, "a1", "DEALLOCATE"},
+		{`deallocate "all"`, Deallocate, 0, "all", "DEALLOCATE"},
+		{"deallocate prepare all", DeallocateAll, 0, "", "DEALLOCATE ALL"},
+
+		{sql: "select count(*), now(), pg_sleep(1), nextval('a'), pg_advisory_xact_lock(1) from t"},
+		{sql: "select extract(year from a), trim(b), a at time zone 'UTC', b like 'a' escape '!', b similar to 'a'"},
+		{sql: "show ringside.endpoint"},
+		{sql: "select * from t for key share", effects: Locks},
+		{sql: "lock t", effects: Locks},
+		{sql: "select f()", effects: opaque},
+		{sql: "select public.lower('a')", effects: opaque},
+		{sql: "call lower('a')", effects: opaque},
+		{sql: "with d as (delete from t returning 1) table d", effects: Writes},
+		{sql: "merge into t using s on true when matched then delete", effects: Writes},
+		{sql: "update pg_settings set setting = '1'", effects: Writes | ChangesSettings},
+		{sql: "select set_config('a', 'b', false)", effects: ChangesSettings},
+		{sql: "select set_config('a', 'b', true)", effects: LocalSettings},
+		{sql: "select set_config('a', 'b', $1)", effects: settings},
+		{sql: "select pg_try_advisory_lock(1)", effects: SessionState},
+		{sql: "select pg_advisory_unlock_all()", effects: SessionState | Unlocks},
+		{sql: "unlisten *", effects: SessionState},
+		{sql: "discard temp", effects: SessionState},
+		{sql: "do 'begin null; end'", effects: opaque | Alters},
+		{sql: "do 'begin perform PG_ADVISORY_UNLOCK_ALL(); end'", effects: opaque | Alters | SessionState | Unlocks},
+		{sql: "do language plpgsql 'begin set a.b = 1; listen a; end'", effects: opaque | Alters | settings | SessionState},
+		{sql: "selec 1", effects: opaque | CopyIn | Alters},
+		{sql: "copy t from stdin", effects: Writes | CopyIn},
+		{sql: "copy t from '/a'", effects: Writes},
+		{sql: "copy t to stdout"},
+		{sql: "copy (delete from t returning *) to stdout", effects: Writes},
+		{sql: "explain delete from t"},
+		{sql: "explain analyze delete from t", effects: Writes},
+		{sql: "explain analyze declare c cursor for select 1", name: "c"},
+		{sql: "explain (route) delete from t", kind: ExplainRoute},
+		{sql: "declare c cursor for select 1 from t for update", effects: DeclaresCursor | Locks, name: "c"},
+		{sql: "declare c cursor with hold for select 1", effects: DeclaresCursor | SessionState, name: "c"},
+		{sql: "move 1 in c", effects: UsesCursor, name: "c"},
+		{sql: "close c", effects: UsesCursor | SessionState, name: "c"},
+		{sql: "close all", effects: SessionState},
+		{sql: "delete from t where current of c", effects: Writes | UsesCursor, name: "c"},
+		{sql: "prepare p as delete from t", effects: Prepares | SessionState, name: "p"},
+		{sql: "execute p", effects: opaque | Executes, name: "p"},
+		{sql: "create table a as execute p", effects: opaque | Executes, name: "p"},
+		{sql: "select 1 into temp a", effects: Writes | SessionState},
+		{sql: "create temp table a (id int default f())", effects: Alters | SessionState},
+		{sql: "create temp view a as select f()", effects: Alters | SessionState},
+		{sql: "refresh materialized view concurrently a", effects: Writes},
+		{sql: "drop database a", effects: Alters | NoTransaction},
+		{sql: "alter database a set work_mem = 1", effects: Alters},
+
+		{sql: "create table a (id int default f())", kind: DDL, effects: Alters},
+		{sql: "create rule r as on insert to t do (delete from a; notify b)", kind: DDL, effects: Alters},
+		{sql: "create function f() returns int set a.b = 1 return 1", kind: DDL, effects: Alters},
+		{sql: "grant select on t to a", kind: DDL, effects: Alters},
+		{sql: "truncate t", kind: DDL, effects: Alters | Writes},
+		{sql: "analyze t", kind: DDL, effects: Alters},
+		{sql: "vacuum analyze t", kind: DDL, effects: Alters | NoTransaction},
+		{sql: "create index concurrently on t (a)", kind: DDL, effects: Alters | NoTransaction},
+		{sql: "drop index concurrently a", kind: DDL, effects: Alters | NoTransaction},
+		{sql: "alter table t detach partition a concurrently", kind: DDL, effects: Alters | NoTransaction},
+	} {
+		got, _ := analyzeText(t, want.sql)
+		if got.Kind != want.kind || got.Effects != want.effects || got.Name != want.name || got.Tag != want.tag {
+			t.Errorf("got kind %d, effects %d, name %q, tag %q, want %+v", got.Kind, got.Effects, got.Name, got.Tag, want)
+		}
+		if got.Cacheable != (want.sql != "selec 1") {
+			t.Errorf("%s: Cacheable is %v", want.sql, got.Cacheable)
+		}
+	}
+}
+
+func TestAnalyzeRefuses(t *testing.T) {
+	for sql, code := range map[string]string{
+		"prepare transaction 'a'":                                                 "0A000",
+		"commit prepared 'a'":                                                     "0A000",
+		"rollback prepared 'a'":                                                   "0A000",
+		"set ringside.mover = on":                                                 "42501",
+		`set local "RINGSIDE.mover" to default`:                                   "42501",
+		"reset ringside.endpoint":                                                 "42501",
+		"alter role a set ringside.mover = on":                                    "42501",
+		"alter database a set ringside.mover = on":                                "42501",
+		"alter system set ringside.mover = on":                                    "42501",
+		"alter function f set ringside.mover = on":                                "42501",
+		"create procedure p() set ringside.mover = on language sql as 'select 1'": "42501",
+	} {
+		if s, _ := analyzeText(t, sql); s.Kind != Refused || s.Refusal.Code != code || s.Refusal.Hint == "" {
+			t.Errorf("%s has the kind %d and the refusal %v, want %s", sql, s.Kind, s.Refusal, code)
+		}
+	}
+}
+
+func TestParseSearchPath(t *testing.T) {
+	for setting, want := range map[string][]string{
+		``:                     nil,
+		`""`:                   nil,
+		`"$user", public`:      {"Ann", "public"},
+		` A,$user ,"B, ""c"""`: {"a", "Ann", `B, "c"`},
+		`"unterminated`:        {"unterminated"},
+	} {
+		if got := ParseSearchPath(setting, "Ann"); !slices.Equal(got, want) {
+			t.Errorf("%s names %q, want %q", setting, got, want)
+		}
+	}
+}

@@ -1,0 +1,225 @@
+package sqlroute
+
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+)
+
+// condition outlines a WHERE or ON clause.
+func (o *outliner) condition(tree *ast.Node) *condition {
+	switch n := tree.GetNode().(type) {
+	case *ast.Node_BoolExpr:
+		if n.BoolExpr.Boolop == ast.BoolExprType_NOT_EXPR {
+			return nil
+		}
+		parts := make([]*condition, len(n.BoolExpr.Args))
+		for i, arg := range n.BoolExpr.Args {
+			parts[i] = o.condition(arg)
+		}
+		if n.BoolExpr.Boolop == ast.BoolExprType_AND_EXPR {
+			return allOf(parts)
+		}
+		return anyOf(parts)
+	case *ast.Node_AExpr:
+		if e := n.AExpr; isEquals(e.Name) {
+			switch e.Kind {
+			case ast.A_Expr_Kind_AEXPR_OP:
+				return o.oneOf(e.Lexpr, []*ast.Node{e.Rexpr})
+			case ast.A_Expr_Kind_AEXPR_IN:
+				return o.oneOf(e.Lexpr, e.Rexpr.GetList().GetItems())
+			case ast.A_Expr_Kind_AEXPR_OP_ANY:
+				return equality(o.expr(e.Lexpr), o.elements(e.Rexpr))
+			}
+		}
+	case *ast.Node_SubLink:
+		link := n.SubLink
+		if link.SubLinkType != ast.SubLinkType_ANY_SUBLINK || len(link.OperName) > 0 && !isEquals(link.OperName) {
+			return nil
+		}
+		if row := link.Testexpr.GetRowExpr(); row != nil {
+			return &condition{row: o.exprs(row.Args), subquery: o.sublinks[link]}
+		}
+		return &condition{row: []expr{o.expr(link.Testexpr)}, subquery: o.sublinks[link]}
+	}
+	return nil
+}
+
+func isEquals(operator []*ast.Node) bool {
+	name := qualifiedName(operator)
+	return name.name == "=" && isCatalogName(name)
+}
+
+func isCatalogName(name objectName) bool { return name.schema == "" || name.schema == "pg_catalog" }
+
+func allOf(parts []*condition) *condition {
+	parts = slices.DeleteFunc(parts, func(c *condition) bool { return c == nil })
+	if len(parts) == 0 {
+		return nil
+	}
+	return &condition{all: parts}
+}
+
+func anyOf(parts []*condition) *condition {
+	if slices.Contains(parts, nil) {
+		return nil
+	}
+	return &condition{any: parts}
+}
+
+func equality(left expr, right []expr) *condition {
+	isOther := func(e expr) bool { return e.kind == otherExpr }
+	if isOther(left) || slices.ContainsFunc(right, isOther) {
+		return nil
+	}
+	return &condition{left: left, right: right}
+}
+
+// oneOf outlines left IN (right). If left is a row, each of its columns equals that column of one of the rows.
+func (o *outliner) oneOf(left *ast.Node, right []*ast.Node) *condition {
+	if left.GetRowExpr() == nil {
+		return equality(o.expr(left), o.exprs(right))
+	}
+	row := o.exprs(left.GetRowExpr().Args)
+	columns := make([][]expr, len(row))
+	for _, n := range right {
+		other := o.exprs(n.GetRowExpr().GetArgs())
+		for i := range row {
+			columns[i] = append(columns[i], exprAt(other, i))
+		}
+	}
+	parts := make([]*condition, len(row))
+	for i := range row {
+		parts[i] = equality(row[i], columns[i])
+	}
+	return allOf(parts)
+}
+
+// exprAt returns the expression for a column of a row. If the row is too short, that is the column's default.
+func exprAt(row []expr, i int) expr {
+	switch {
+	case i < len(row):
+		return row[i]
+	case len(row) > 0 && row[len(row)-1].kind == fieldsExpr:
+		return expr{}
+	}
+	return expr{kind: defaultExpr}
+}
+
+// exprs outlines the expressions of a row. It ends with the first that may stand for several columns.
+func (o *outliner) exprs(list []*ast.Node) []expr {
+	out := make([]expr, 0, len(list))
+	for _, n := range list {
+		e := o.expr(n)
+		if e.kind == starExpr || e.kind == fieldsExpr {
+			return append(out, expr{kind: fieldsExpr})
+		}
+		out = append(out, e)
+	}
+	return out
+}
+
+func (o *outliner) expr(tree *ast.Node) expr {
+	if value, ok := operandOf(o.text, tree); ok {
+		return expr{kind: operandExpr, operand: &value}
+	}
+	switch n := tree.GetNode().(type) {
+	case *ast.Node_ColumnRef:
+		parts := names(n.ColumnRef.Fields)
+		if last := len(parts) - 1; parts[last] == "" {
+			return expr{kind: starExpr, column: parts[:last]}
+		}
+		return expr{kind: columnExpr, column: parts}
+	case *ast.Node_AIndirection:
+		if steps := n.AIndirection.Indirection; steps[len(steps)-1].GetAStar() != nil {
+			return expr{kind: fieldsExpr}
+		}
+	case *ast.Node_AConst:
+		if n.AConst.Isnull {
+			return expr{kind: nullExpr}
+		}
+	case *ast.Node_SetToDefault:
+		return expr{kind: defaultExpr}
+	case *ast.Node_SubLink:
+		if n.SubLink.SubLinkType == ast.SubLinkType_EXPR_SUBLINK {
+			return expr{kind: subqueryExpr, subquery: o.sublinks[n.SubLink]}
+		}
+	case *ast.Node_TypeCast:
+		if cast := columnCastOf(n.TypeCast.TypeName); cast != noCast && n.TypeCast.Arg.GetColumnRef() != nil {
+			if e := o.expr(n.TypeCast.Arg); e.kind == columnExpr {
+				e.cast = cast
+				return e
+			}
+		}
+	}
+	return expr{}
+}
+
+func columnCastOf(t *ast.TypeName) columnCast {
+	name := qualifiedName(t.Names)
+	switch {
+	case !isCatalogName(name) || len(t.Typmods) > 0 || len(t.ArrayBounds) > 0:
+		return noCast
+	case name.name == "text" || name.name == "varchar":
+		return toText
+	case name.name == "int8":
+		return toBigint
+	}
+	return noCast
+}
+
+// elements outlines the array in = ANY (array).
+func (o *outliner) elements(array *ast.Node) []expr {
+	if value, ok := operandOf(o.text, array); ok {
+		return []expr{{kind: arrayExpr, operand: &value}}
+	}
+	cast := array.GetTypeCast()
+	if cast != nil {
+		array = cast.Arg
+	}
+	if array.GetAArrayExpr() == nil {
+		return []expr{{}}
+	}
+	elements := o.exprs(array.GetAArrayExpr().Elements)
+	if cast == nil {
+		return elements
+	}
+	for _, e := range elements {
+		ok := e.kind == nullExpr
+		if e.kind == operandExpr {
+			*e.operand, ok = castOperand(o.text, *e.operand, cast.TypeName, false)
+		}
+		if !ok {
+			return []expr{{}}
+		}
+	}
+	return elements
+}
+
+// operandOf returns the operand that an expression is: a literal or a parameter, with casts.
+func operandOf(text *Scanned, tree *ast.Node) (operand, bool) {
+	switch n := tree.GetNode().(type) {
+	case *ast.Node_AConst:
+		if !n.AConst.Isnull && n.AConst.GetBoolval() == nil {
+			return text.literalOperand(n.AConst.Location)
+		}
+	case *ast.Node_ParamRef:
+		return paramOperand(n.ParamRef.Number), n.ParamRef.Number > 0
+	case *ast.Node_TypeCast:
+		if inner, ok := operandOf(text, n.TypeCast.Arg); ok {
+			return castOperand(text, inner, n.TypeCast.TypeName, len(n.TypeCast.TypeName.ArrayBounds) > 0)
+		}
+	}
+	return operand{}, false
+}
+
+func castOperand(text *Scanned, value operand, t *ast.TypeName, array bool) (operand, bool) {
+	modifiers := make([]operand, len(t.Typmods))
+	for i, n := range t.Typmods {
+		var ok bool
+		if modifiers[i], ok = operandOf(text, n); !ok {
+			return operand{}, false
+		}
+	}
+	return value.castTo(names(t.Names), array, modifiers...)
+}
