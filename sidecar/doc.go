@@ -10,6 +10,8 @@
 //	internal/rows       reads, writes and invalidation of rows
 //	internal/reconcile  health of cache servers, and the phases of a ring change
 //	internal/operator   what operators ask for
+//	proxy               the Redis port
+//	pgwire              the PostgreSQL port, if one is configured
 //
 // Only programs and tests import this package.
 package sidecar
