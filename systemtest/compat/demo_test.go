@@ -8,8 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
@@ -43,6 +46,10 @@ func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
 	stored.write(t, second.sidecar)
 	awaitRestartedCache(t, second.sidecar)
 	newFormatCheck(t).check(t, second.sidecar)
+	const cure = "run `ringside cluster upgrade`"
+	if _, err := pgconn.Connect(t.Context(), second.postgres); err == nil || !strings.Contains(err.Error(), cure) {
+		t.Errorf("the SQL endpoint of a cluster of format 1: %v", err)
+	}
 	second.stop(t)
 
 	third := startDemo(t, release, o)
@@ -66,10 +73,11 @@ func awaitRestartedCache(t *testing.T, s *localcluster.Sidecar) {
 
 // A demo is a running ringside demo.
 type demo struct {
-	process *childproc.Process
-	sidecar *localcluster.Sidecar // its name and addresses only
-	token   string
-	fields  set // of the line that says it is ready
+	process  *childproc.Process
+	sidecar  *localcluster.Sidecar // its name and addresses only
+	token    string
+	postgres string // the DSN of its SQL endpoint
+	fields   set    // of the line that says it is ready
 }
 
 func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
@@ -93,11 +101,12 @@ func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	t.Cleanup(func() { d.stop(t) })
 	line := d.readyLine(t, logFile.Name())
 	ready := decode[struct {
-		Sidecars []struct{ Name, Redis, Admin string }
+		Sidecars []struct{ Name, Redis, Admin, Postgres string }
 		Token    string
 	}](t, line)
 	s := ready.Sidecars[0]
 	d.sidecar, d.token = &localcluster.Sidecar{Name: s.Name, Redis: s.Redis, Admin: s.Admin}, ready.Token
+	d.postgres = s.Postgres
 	addPaths(t, d.fields, "demo --json ", line)
 	return d
 }
