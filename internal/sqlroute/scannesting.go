@@ -11,10 +11,13 @@ const (
 	workPerToken = 8
 
 	// An attempt that fails costs the parser as much as failureWork tokens, and one more for every bytesPerWork bytes
-	// before it, whose characters it counts. It looks past bracketsPerWork brackets in the time of one token.
-	failureWork     = 8
-	bytesPerWork    = 512
+	// before it, whose characters it counts.
+	failureWork  = 8
+	bytesPerWork = 512
+
+	// The parser looks past so many brackets or symbols in the time that it needs for one token.
 	bracketsPerWork = 32
+	symbolsPerWork  = 64
 )
 
 var (
@@ -25,8 +28,8 @@ var (
 	}
 	errTooAmbiguous = &Error{
 		Code:    "54001",
-		Message: `statement is too complex for ringside: it nests too many "((SELECT", SUBSTRING, OVERLAY or JSON_OBJECT`,
-		Hint:    "Move the inner expressions to a WITH clause, or split the statement.",
+		Message: "statement is too complex for ringside: parsing it could take too long",
+		Hint:    `Split it, or move nested "((SELECT", SUBSTRING, OVERLAY and JSON_OBJECT to a WITH clause.`,
 	}
 )
 
@@ -35,7 +38,7 @@ var (
 //
 // Work: at a parenthesis that further ones and a query follow, the parser tries a query first and an expression second.
 // So it reads what is in the nth parenthesis of such a run up to n times. It reads the arguments of a retriedWord
-// twice. These factors multiply when they are nested.
+// twice. These factors multiply when they are nested. At each operator, it reads to the end of the run of symbols.
 //
 // Height: every token may add a level, but expressions that a separator parts are side by side.
 type nesting struct {
@@ -43,8 +46,10 @@ type nesting struct {
 	outer []group // those around it
 
 	tokens, work int64
-	run          int  // opening brackets just before this token
-	retried      bool // the last token was a retriedWord
+	offset       int   // of the last token
+	symbols      int64 // symbolTokens just before this token
+	run          int   // opening brackets just before this token
+	retried      bool  // the last token was a retriedWord
 }
 
 // group is a pair of brackets.
@@ -78,6 +83,7 @@ func (n *nesting) depth() int { return len(n.outer) }
 func (n *nesting) see(kind tokenKind, word keyword, offset int) bool {
 	n.tokens++
 	n.addWork(n.readings)
+	n.advance(kind, offset)
 	run, retried := n.run, n.retried
 	n.run, n.retried = 0, word == retriedWord
 	n.chain++
@@ -98,6 +104,14 @@ func (n *nesting) see(kind tokenKind, word keyword, offset int) bool {
 		n.seeWord(word, run)
 	}
 	return true
+}
+
+// advance counts the work of the symbols before a token, which may each be read together with the bytes up to it.
+func (n *nesting) advance(kind tokenKind, offset int) {
+	n.addWork(n.symbols * int64(offset-n.offset) / symbolsPerWork)
+	if n.offset, n.symbols = offset, n.symbols+1; kind != symbolToken {
+		n.symbols = 0
+	}
 }
 
 func (n *nesting) seeWord(word keyword, run int) {
@@ -140,6 +154,7 @@ func (n *nesting) close(offset int) {
 
 // finish returns the verdict on a statement of so many bytes.
 func (n *nesting) finish(length int) error {
+	n.advance(endToken, length)
 	for len(n.outer) > 0 {
 		n.close(length)
 	}

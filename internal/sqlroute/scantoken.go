@@ -15,7 +15,8 @@ const (
 	commaToken
 	dotToken
 	semicolonToken
-	otherToken // a quoted identifier, a parameter, one character of an operator, or a comment without an end
+	symbolToken // one character, mostly of an operator
+	otherToken  // a quoted identifier, a parameter, or a comment without an end
 )
 
 // lexer cuts a text into tokens where PostgreSQL does. It reports no errors: a quote without an end lasts to the end
@@ -113,6 +114,7 @@ func (l *lexer) next() tokenKind {
 		return literalToken
 	case '"':
 		l.end = after(text, i+1, text[i:i+1]) // a doubled quote begins another token, which does no harm
+		return otherToken
 	case '-':
 		if following == '-' {
 			l.end = lineEnd(text, i)
@@ -123,7 +125,7 @@ func (l *lexer) next() tokenKind {
 			return l.blockComment()
 		}
 	}
-	return otherToken
+	return symbolToken
 }
 
 // after returns the position after the first delimiter from i on, or the end of the text.
