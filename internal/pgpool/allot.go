@@ -129,8 +129,9 @@ type verdict struct {
 	vacate bool
 	// crowded says that client sessions leave fewer slots than there are sidecars.
 	crowded bool
-	// holders are the processes that have had a slot lately.
-	holders []uint32
+
+	slots   map[int]uint32 // the process in each slot; nil if there was no census
+	holders []uint32       // the processes that have had a slot lately
 }
 
 // judge draws the conclusions from a census for the sidecar whose claim is held by the process own.

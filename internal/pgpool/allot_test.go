@@ -182,6 +182,38 @@ func TestEvictionNeedsAStarvingSidecarAndAGrace(t *testing.T) {
 	}
 }
 
+func TestPausedSidecarIsNotWaitedFor(t *testing.T) {
+	var a arbiter
+	begun := time.Now()
+	for _, c := range []struct {
+		after time.Duration
+		want  int // for the first sidecar, whose turn is over
+	}{{0, 1}, {staleAfter / 2, 1}, {staleAfter, 0}} {
+		age := shortTurn + c.after
+		paused := claimOf(1, 0, 0, time.Second)
+		seen := census{holders: taken(1, 2, 3, 4, 5), claims: claims(claimOf(1, 0, 2, age), claimOf(0, 0, 1, age), paused)}
+		if got := a.conclude(seen, 1, 5, 3, begun.Add(c.after)).Keep; got != c.want {
+			t.Errorf("after %v: keeps %d sessions, want %d", c.after, got, c.want)
+		}
+	}
+}
+
+func TestClaimsAsLocks(t *testing.T) {
+	for _, c := range [][2]claim{
+		{{}, {}},
+		{claimOf(3, 1, 6, time.Second), claimOf(3, 1, 6, time.Second)},
+		{claimOf(1, 1, 1, 1000*oldAge+time.Second), claimOf(1, 1, 1, oldAge+time.Second)},
+	} {
+		var seen census
+		for _, key := range c[0].keys() {
+			seen.add(LockClaim, key, 0)
+		}
+		if !slices.Equal(seen.claims, c[1:]) {
+			t.Errorf("%+v is read as %+v", c[0], seen.claims)
+		}
+	}
+}
+
 func TestNextCensus(t *testing.T) {
 	const never = time.Duration(-1)
 	allowed := func(open, target int, denied bool) verdict {

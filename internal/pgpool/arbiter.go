@@ -1,6 +1,7 @@
 package pgpool
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -18,6 +19,8 @@ const (
 	evictionGrace = 2 * time.Second
 	// holderMemory is how long a process is remembered after a census last saw it in a slot.
 	holderMemory = 2 * time.Second
+	// staleAfter is how long a claim must have stayed the same, its age too, for its sidecar to count as paused.
+	staleAfter = 2 * time.Second
 )
 
 // arbiter is what a Monitor remembers from one census to the next.
@@ -27,7 +30,8 @@ type arbiter struct {
 	starvingAt   time.Time
 	withStarving int // the number of sidecars then
 	crowdedSince time.Time
-	holders      map[uint32]time.Time
+	holders      map[uint32]time.Time // when each process was last seen in a slot
+	claims       map[claim]time.Time  // when each claim of the last census was first seen
 }
 
 // Arbitrate divides the server's slots between the sidecars' pools and their SQL clients. conn must be the session
@@ -45,12 +49,11 @@ func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, claimed bool) e
 	if err != nil {
 		return err
 	}
-	v := judgePooled(own.Usage, p.slots.count(), sidecars)
-	a.active = a.active && !Shared(conn)
-	if !Shared(conn) {
-		if v, err = m.divide(ctx, conn, own, sidecars); err != nil {
-			return err
-		}
+	var v verdict
+	if Shared(conn) {
+		v, a.active = judgePooled(own.Usage, p.slots.count(), sidecars), false
+	} else if v, err = m.divide(ctx, conn, own, sidecars); err != nil {
+		return err
 	}
 	v.Server = server
 	p.clients.decided(v, now)
@@ -100,7 +103,9 @@ func (a *arbiter) conclude(c census, own uint32, slots, sidecars int, now time.T
 	if starving {
 		sidecars = max(sidecars, a.withStarving)
 	}
+	c.claims = a.pinStale(c.claims, now)
 	v := judge(c, own, slots, sidecars)
+	v.slots, v.holders = c.holders, a.recentHolders(c, now)
 	switch {
 	case !v.crowded || !starving:
 		a.crowdedSince = time.Time{}
@@ -109,7 +114,25 @@ func (a *arbiter) conclude(c census, own uint32, slots, sidecars int, now time.T
 	case now.Sub(a.crowdedSince) >= evictionGrace:
 		v.Evict = min(sidecars, slots)
 	}
+	return v
+}
 
+// pinStale returns the claims, with all sessions of paused sidecars as pinned. Otherwise a waiting sidecar would be
+// allotted a slot that is never given up.
+func (a *arbiter) pinStale(claims []claim, now time.Time) []claim {
+	before := a.claims
+	a.claims, claims = make(map[claim]time.Time, len(claims)), slices.Clone(claims)
+	for i, c := range claims {
+		a.claims[c] = cmp.Or(before[c], now)
+		if now.Sub(a.claims[c]) >= staleAfter {
+			claims[i].Pinned, claims[i].Wanted = c.Held, c.Held
+		}
+	}
+	return claims
+}
+
+// recentHolders returns the processes that have had a slot in c or within holderMemory before.
+func (a *arbiter) recentHolders(c census, now time.Time) []uint32 {
 	if a.holders == nil {
 		a.holders = map[uint32]time.Time{}
 	}
@@ -117,6 +140,5 @@ func (a *arbiter) conclude(c census, own uint32, slots, sidecars int, now time.T
 		a.holders[pid] = now
 	}
 	maps.DeleteFunc(a.holders, func(_ uint32, seen time.Time) bool { return now.Sub(seen) > holderMemory })
-	v.holders = slices.Collect(maps.Keys(a.holders))
-	return v
+	return slices.Collect(maps.Keys(a.holders))
 }

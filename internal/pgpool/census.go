@@ -25,6 +25,8 @@ const (
 	fieldShift  = 24
 	maxClaimed  = 1<<fieldShift - 1
 	ageUnit     = 10 * time.Millisecond
+	// Beyond oldAge, an age runs in circles. It must fit its key, and keep changing to show that its sidecar runs.
+	oldAge = time.Hour
 )
 
 // NoClaimsSQL is a boolean expression that is false while another sidecar has SQL clients.
@@ -59,8 +61,9 @@ func (c claim) keys() []int32 {
 	if c.Usage == (Usage{}) {
 		return []int32{key(fieldHeld, 0)}
 	}
+	age := min(c.age, oldAge) + max(c.age-oldAge, 0)%oldAge
 	return []int32{
-		key(fieldHeld, c.Held), key(fieldPinned, c.Pinned), key(fieldWanted, c.Wanted), key(fieldAge, int(c.age/ageUnit)),
+		key(fieldHeld, c.Held), key(fieldPinned, c.Pinned), key(fieldWanted, c.Wanted), key(fieldAge, int(age/ageUnit)),
 	}
 }
 

@@ -53,7 +53,7 @@ type Clients struct {
 	usageAge  time.Time // when usage.Held last changed, or the first session was wanted
 	notify    func()
 	verdict   verdict
-	verdictAt time.Time
+	verdictAt time.Time // before its census began
 	dueSince  time.Time // since when a slot is due to this sidecar that is not free; zero if none is
 }
 
@@ -81,6 +81,13 @@ func (c *Clients) SetSidecars(n int) {
 // DSN since s was opened, or if the budget has its slot no more. It takes no lock.
 func (c *Clients) Reusable(s *ClientSession) bool {
 	return s.source == c && s.generation == c.generation.Load() && s.Slot <= c.pool.slots.count()
+}
+
+// LostSlot reports whether the last census has found s without its slot. A function or a trigger may have released it.
+func (c *Clients) LostSlot(s *ClientSession) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.verdict.slots != nil && c.verdictAt.After(s.opened) && c.verdict.slots[s.Slot] != s.backend
 }
 
 // Report tells the other sidecars of u, and returns the latest allowance. notify is called on another goroutine when

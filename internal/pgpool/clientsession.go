@@ -63,6 +63,8 @@ type ClientSession struct {
 
 	source     *Clients
 	generation uint64
+	opened     time.Time      // after it took its slot
+	backend    uint32         // the server's process; a proxy makes up PID
 	hijacked   *pgconn.PgConn // knows the address and the key for a cancel request
 }
 
@@ -195,7 +197,8 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, v verdict) (*Client
 		return nil, err
 	}
 	s := &ClientSession{
-		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot, hijacked: conn.PgConn(),
+		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
+		opened: time.Now(), backend: l.backend(), hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {
 		s.Conn = gated.Conn

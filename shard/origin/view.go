@@ -206,7 +206,8 @@ type poller struct {
 	pool    *pool
 	monitor *pgpool.Monitor
 
-	crowded bool // by the last answer: a sidecar without any session waits for one
+	crowded   bool // by the last answer: a sidecar without any session waits for one
+	undivided bool // the last call of arbitrate has failed
 
 	probeAfter time.Time // a probe has failed: polls carry none until then
 }
@@ -323,11 +324,18 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	p.word.said(p, v.view(), asked, box)
 	q.crowded = !calm
 	loads, _ := p.queuedLoads(time.Now())
-	if err := q.monitor.Arbitrate(ctx, conn, !unclaimed); err != nil && !errors.Is(err, context.Canceled) {
-		p.log.Warn("dividing the shard's connections among SQL clients", "shard", p.name, "error", err)
-	}
+	q.arbitrate(ctx, conn, !unclaimed)
 	q.monitor.SampleActivity(ctx, conn, loads)
 	return nil
+}
+
+// arbitrate divides the shard's connections between rows and SQL clients. A failure does not fail the poll.
+func (q *poller) arbitrate(ctx context.Context, conn *pgx.Conn, claimed bool) {
+	err := q.monitor.Arbitrate(ctx, conn, claimed)
+	if err != nil && !q.undivided && !errors.Is(err, context.Canceled) {
+		q.pool.log.Warn("dividing the shard's connections among SQL clients", "shard", q.pool.name, "error", err)
+	}
+	q.undivided = err != nil
 }
 
 // viewRow is a row of ringside.view as it is scanned.

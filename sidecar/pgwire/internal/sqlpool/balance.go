@@ -122,6 +122,8 @@ func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
 			p.evict(s, "the shard is on another server")
 		case s.server.Slot <= a.Evict:
 			p.evict(s, "a sidecar has no connection to the shard; raise the shard's max_connections")
+		case p.source.LostSlot(s.server):
+			s.expires = now
 		}
 	}
 }

@@ -6,8 +6,8 @@
 //
 //   - It opens one session at a time, for a user that has none to share or whose queue has not drained for a while.
 //   - At its limit, it replaces the session of one user by one for another.
-//   - It closes sessions that are idle for long, old, beyond the allowance, or from before the shard was down or got
-//     another DSN. A session that is in use is closed when it is released.
+//   - It closes sessions that are idle for long, old, beyond the allowance, without their slot, or from before the
+//     shard was down or got another DSN. One that is in use is closed when it is released.
 //   - It ends a session that is in use only if that no longer leads to the shard, or has the slot of a starving
 //     sidecar.
 //

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ringside/shard"
 )
@@ -22,6 +23,7 @@ func TestPools(t *testing.T) {
 		test func(*testing.T, *database)
 	}{
 		{"reuse", testReuse},
+		{"a session without its slot", testLostSlot},
 		{"queue", testQueue},
 		{"deadline", testDeadline},
 		{"refusals", testRefusals},
@@ -69,6 +71,21 @@ func testReuse(t *testing.T, db *database) {
 	<-b.gone
 	if first, second := s.acquire(db.Other), s.acquire(db.Other); first != a || second == b {
 		t.Errorf("after the end of %p: got %p and %p, want %p and a new one", b, first, second, a)
+	}
+}
+
+func testLostSlot(t *testing.T, db *database) {
+	s := newSidecar(t, db, twoSessions, Config{})
+	lost, kept := s.acquire(db.Other), s.acquire(db.Other)
+	query, err := (&pgproto3.Query{String: "select pg_advisory_unlock_all()"}).Encode(nil)
+	must(t, err)
+	_, err = lost.Conn.Write(query)
+	must(t, err)
+	s.release(lost)
+	s.release(kept)
+	eventually(t, "the session without a slot is closed", lost.isGone)
+	if s.acquire(db.Other) != kept {
+		t.Error("the session with a slot was closed too")
 	}
 }
 
