@@ -69,6 +69,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.query(n.PrepareStmt.Query)
 		a.outline, a.unconfined, a.home = nil, prepared, "PREPARE is kept in a session"
 		a.Name, a.Effects = n.PrepareStmt.Name, a.Effects&Unlocks|Prepares|SessionState
+		a.Parameters = 0 // they are those of EXECUTE
 	case *ast.Node_ExecuteStmt:
 		a.collect(tree, nil)
 	case *ast.Node_CallStmt:
@@ -149,7 +150,7 @@ func (a *analyzer) set(set *ast.VariableSetStmt) {
 	}
 	switch set.Kind {
 	case ast.VariableSetKind_VAR_RESET_ALL:
-		a.Tag = "RESET"
+		a.Tag, a.settings = "RESET", []string{AnySetting}
 	case ast.VariableSetKind_VAR_RESET:
 		a.Tag, a.settings = "RESET", []string{lowerASCII(set.Name)}
 	case ast.VariableSetKind_VAR_SET_MULTI:
@@ -227,6 +228,7 @@ func (s *Statement) search(code string) {
 		switch word {
 		case "set", "reset", "set_config":
 			s.Effects |= ChangesSettings | LocalSettings
+			s.settings = []string{AnySetting}
 		case "listen", "unlisten", "temp", "temporary", "pg_temp", "prepare", "hold":
 			s.Effects |= SessionState
 		default:

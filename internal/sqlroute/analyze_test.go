@@ -33,7 +33,8 @@ func TestAnalyze(t *testing.T) {
 		{`deallocate "all"`, Deallocate, 0, "all", "DEALLOCATE"},
 		{"deallocate prepare all", DeallocateAll, 0, "", "DEALLOCATE ALL"},
 
-		{sql: "select count(*), now(), pg_sleep(1), nextval('a'), pg_advisory_xact_lock(1) from t"},
+		{sql: "select count(*), now(), pg_sleep(1), pg_advisory_xact_lock(1), pg_notify('a', 'b') from t"},
+		{sql: "select nextval('a')", effects: Traces},
 		{sql: "select extract(year from a), trim(b), a at time zone 'UTC', b like 'a' escape '!', b similar to 'a'"},
 		{sql: "show ringside.endpoint"},
 		{sql: "select * from t for key share", effects: Locks},
@@ -116,6 +117,16 @@ func TestAnalyzeRefuses(t *testing.T) {
 	} {
 		if s, _ := analyzeText(t, sql); s.Kind != Refused || s.Refusal.Code != code || s.Refusal.Hint == "" {
 			t.Errorf("%s has the kind %d and the refusal %v, want %s", sql, s.Kind, s.Refusal, code)
+		}
+	}
+}
+
+func TestAnalyzeCountsParameters(t *testing.T) {
+	for sql, want := range map[string]int{
+		"select 1": 0, "explain (route) select $3 from t where a = $1": 3, "prepare p as select $1": 0,
+	} {
+		if s, _ := analyzeText(t, sql); s.Parameters != want {
+			t.Errorf("%s has %d parameters, want %d", sql, s.Parameters, want)
 		}
 	}
 }

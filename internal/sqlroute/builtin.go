@@ -43,7 +43,11 @@ func builtinOf(f objectName) builtin {
 	switch f.name {
 	case "set_config":
 		return setConfig
-	case "nextval", "setval", "currval", "lastval", "pg_sequence_last_value", "pg_get_sequence_data":
+	case "setseed":
+		return builtin{effects: Traces}
+	case "nextval", "setval":
+		return builtin{effects: Traces, home: sequences}
+	case "currval", "lastval", "pg_sequence_last_value", "pg_get_sequence_data":
 		return builtin{home: sequences}
 	case "pg_advisory_lock", "pg_advisory_lock_shared", "pg_try_advisory_lock", "pg_try_advisory_lock_shared":
 		return builtin{effects: SessionState, home: advisoryLocks}

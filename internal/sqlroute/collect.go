@@ -26,6 +26,8 @@ func (a *analyzer) collect(tree proto.Message, mentions map[*ast.RangeVar]*item)
 				a.functions = append(a.functions, name)
 			}
 			a.call(name, n.Args)
+		case *ast.ParamRef:
+			a.Parameters = max(a.Parameters, int(n.Number))
 		case *ast.InsertStmt:
 			a.write(n.Relation)
 		case *ast.UpdateStmt:
@@ -55,6 +57,7 @@ func (a *analyzer) write(target *ast.RangeVar) {
 	a.Effects |= Writes
 	if target.Relname == "pg_settings" { // its rule turns UPDATE into set_config
 		a.Effects |= ChangesSettings
+		a.settings = []string{AnySetting}
 	}
 }
 
@@ -74,5 +77,7 @@ func (a *analyzer) call(name objectName, args []*ast.Node) {
 	}
 	if setting, ok := operandOf(a.text, args[0]); ok {
 		a.settingNames = append(a.settingNames, setting)
+	} else {
+		a.settings = []string{AnySetting}
 	}
 }

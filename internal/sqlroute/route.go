@@ -30,6 +30,9 @@ type Session struct {
 	UTF8       bool     // the client_encoding is UTF8
 }
 
+// AnySetting stands in Route.Settings for all settings, or for one whose name cannot be read.
+const AnySetting = "*"
+
 // Route is where one execution of a statement must run. Its slices are valid until it is filled again.
 type Route struct {
 	Target    Target
@@ -39,7 +42,7 @@ type Route struct {
 	Unknown   bool     // the statement names a relation or function that the schema lacks
 	Sharded   bool     // it names a sharded table
 	Switching bool     // it names a table that is being sharded or detached
-	Settings  []string // the settings that it changes, in lower case
+	Settings  []string // the settings that it changes, in lower case; AnySetting if it may change others
 
 	reader keyReader
 }
@@ -60,13 +63,14 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 	r.reader.reset(text, params, session.UTF8)
 
 	for i := range s.settingNames {
+		setting := AnySetting
 		if name, ok := r.reader.stringAt(&s.settingNames[i]); ok {
-			setting := lowerASCII(string(name))
-			if refusal := reservedSetting(setting); refusal != nil {
-				return refusal
-			}
-			r.Settings = append(r.Settings, setting)
+			setting = lowerASCII(string(name))
 		}
+		if refusal := reservedSetting(setting); refusal != nil {
+			return refusal
+		}
+		r.Settings = append(r.Settings, setting)
 	}
 	switch {
 	case p.target == ByKey:

@@ -534,10 +534,14 @@ func TestRouteInAnotherEncoding(t *testing.T) {
 func TestRouteNamesAndRefusesSettings(t *testing.T) {
 	schema := shopSchema()
 	for sql, want := range map[string]string{
-		"set time zone 'UTC'":  "timezone",
-		`set "App".Tenant = 1`: "app.tenant",
-		"reset role":           "role",
-		"reset all":            "",
+		"set time zone 'UTC'":                      "timezone",
+		`set "App".Tenant = 1`:                     "app.tenant",
+		"reset role":                               "role",
+		"reset all":                                "*",
+		"set names 'latin1'":                       "client_encoding",
+		"set schema 'a'":                           "search_path",
+		"set session authorization a":              "session_authorization",
+		"select set_config(lower('A'), '', false)": "*",
 		"set session characteristics as transaction read only":                  "default_transaction_read_only",
 		"select set_config('App.A', '1', true), set_config($2::text, '', true)": "app.a app.b",
 		"select current_setting('ringside.mover')":                              "",

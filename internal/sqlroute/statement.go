@@ -43,6 +43,7 @@ const (
 	UsesCursor                          // FETCH, MOVE, CLOSE name, WHERE CURRENT OF
 	Prepares                            // PREPARE name AS
 	Executes                            // EXECUTE name
+	Traces                              // leaves a value in the session that the next client could read, as nextval does
 )
 
 // Has reports whether e has any of the given effects.
@@ -50,12 +51,13 @@ func (e Effects) Has(some Effects) bool { return e&some != 0 }
 
 // Statement is what Analyze found in a statement. It holds no parse tree and depends on no schema.
 type Statement struct {
-	Kind      Kind
-	Effects   Effects
-	Name      string // of the savepoint, cursor or prepared statement
-	Tag       string // the CommandComplete of the kinds Begin to DeallocateAll
-	Refusal   *Error // for the kind Refused
-	Cacheable bool   // the Statement is valid for every text of the same Shape
+	Kind       Kind
+	Effects    Effects
+	Name       string // of the savepoint, cursor or prepared statement
+	Tag        string // the CommandComplete of the kinds Begin to DeallocateAll
+	Refusal    *Error // for the kind Refused
+	Parameters int    // the highest n of $n
+	Cacheable  bool   // the Statement is valid for every text of the same Shape
 
 	relations    []objectName // every mention of a relation that exists already
 	functions    []objectName // distinct
@@ -66,7 +68,7 @@ type Statement struct {
 	temporary    string       // the name of the temporary relation that it creates
 	size         int          // of the shape
 	refreshes    bool         // REFRESH MATERIALIZED VIEW
-	settings     []string     // those that SET or RESET names
+	settings     []string     // those that it changes, as far as no operand names them
 	settingNames []operand    // the first arguments of set_config
 
 	plan *plan // for the schema and the search path of the last call of Route
