@@ -36,7 +36,7 @@ create constraint trigger touch after insert on later initially deferred for eac
 create function run(statements text) returns void language plpgsql as 'begin execute statements; end';
 insert into users values (1), (2); insert into "Orders" values ('é', 5, 1); insert into events values (1)`
 
-func newReporting(t *testing.T) *reporting {
+func newReporting(t testing.TB) *reporting {
 	t.Helper()
 	f := &reporting{guest: newGuest(t, realpg.T(t))}
 	f.wantCode(connect(t, f.SuperuserDSN), fmt.Sprintf(`grant %s to %s; grant create on schema public to %[1]s;
@@ -349,5 +349,26 @@ func TestAReportIsBounded(t *testing.T) {
 	note(by.ID, 1)
 	if _, many := r.Keys(ks, by); !many || len(r.changes) != mostReporters {
 		t.Errorf("with %d reporters: many: %v", len(r.changes), many)
+	}
+}
+
+// BenchmarkReport is a transaction that is rolled back, beside five tables of keyspaces.
+func BenchmarkReport(b *testing.B) {
+	f := newReporting(b)
+	f.exec(`insert into users select generate_series(3, 1000); analyze`)
+	s, prepare := f.session(f.OtherDSN), f.PrepareSQL(f.tables, false)
+	for _, c := range []struct{ name, sql string }{
+		{"not cached", "insert into plain values (1)"},
+		{"not cached, prepared", "insert into plain values (1);" + prepare},
+		{"one row, prepared", "update users set name = 'x' where id = 1;" + prepare},
+		{"1000 rows, not cached", "insert into plain select generate_series(1, 1000)"},
+		{"1000 rows", "insert into base select gen_random_uuid() from generate_series(1, 1000)"},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			for b.Loop() {
+				s.run("begin;" + c.sql + "; rollback")
+				s.report.Reset()
+			}
+		})
 	}
 }

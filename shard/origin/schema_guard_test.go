@@ -16,7 +16,7 @@ type guest struct {
 	realpg.Owned
 }
 
-func newGuest(t *testing.T, server *realpg.Server, tables ...string) guest {
+func newGuest(t testing.TB, server *realpg.Server, tables ...string) guest {
 	t.Helper()
 	db := server.OwnedDatabase(t, realpg.OwnedOptions{})
 	return guest{fixtureAt(t, db.DSN, Config{}, tables...), db}

@@ -200,39 +200,39 @@ $$;
 create or replace function ringside.prepare_commit(
 	ids text[], schemas text[], tables text[], altered boolean, time_limit text) returns text
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp
-	set plan_cache_mode = force_generic_plan set jit = off as $$
+	set plan_cache_mode = force_generic_plan set enable_seqscan = off set jit = off as $$
 declare
 	snapshot boolean := ringside.has_snapshot();
-	nsp name;
-	rel name;
+	doubt_all boolean := altered or current_setting('ringside.endpoint', true) is null;
+	reporter text;
 	reported int;
 	has_rows boolean := false;
-	flush text := '';
+	flush text;
 begin
 	if pg_current_xact_id_if_assigned() is null then
 		return null; -- it has written nothing
 	end if;
-	perform set_config('statement_timeout', time_limit, true),
-		set_config('idle_in_transaction_session_timeout', time_limit, true);
-	for i in 1 .. cardinality(ids) loop
-		nsp := convert_from(decode(schemas[i], 'hex'), 'UTF8');
-		rel := convert_from(decode(tables[i], 'hex'), 'UTF8');
-		reported := coalesce(nullif(current_setting('ringside.reported_' || ids[i], true), '')::int, 0);
+	time_limit := set_config('statement_timeout', time_limit, true);
+	time_limit := set_config('idle_in_transaction_session_timeout', time_limit, true);
+	-- Nearly every table is a plain one that is as it should be, which three lookups in an index show.
+	select coalesce(string_agg(' ' || k.id, ''), '') into flush
+	from (
+		select u.id, convert_from(decode(u.nsp, 'hex'), 'UTF8')::name, convert_from(decode(u.rel, 'hex'), 'UTF8')::name
+		from unnest(ids, schemas, tables) as u(id, nsp, rel) offset 0
+	) as k(id, nsp, rel)
+	where case when not doubt_all and (
+		select not c.relhassubclass and age(c.xmin) > 0 and (
+			select t.tgenabled = 'A' and t.tgfoid = 'ringside.report()'::regprocedure and age(t.xmin) > 0
+				and (not snapshot or c.xmax = '0' and t.xmax = '0')
+			from pg_trigger t where t.tgrelid = c.oid and t.tgname = ('ringside_report_' || k.id)::name)
+		from pg_class c
+		where c.relname = k.rel and c.relnamespace = (select n.oid from pg_namespace n where n.nspname = k.nsp))
+	then false else ringside.unreported(k.id, k.nsp, k.rel, altered) end;
+	foreach reporter in array ids loop
+		reported := coalesce(nullif(current_setting('ringside.reported_' || reporter, true), '')::int, 0);
+		has_rows := has_rows or reported between 1 and 1000;
 		if reported > 1000 then
-			flush := flush || ' ' || ids[i];
-			continue;
-		end if;
-		has_rows := has_rows or reported > 0;
-		-- Nearly always this is a plain table that is as it should be, which one cheap query shows.
-		continue when not altered and current_setting('ringside.endpoint', true) is not null and exists (
-			select from pg_class c
-			where c.relname = rel and c.relnamespace = (select n.oid from pg_namespace n where n.nspname = nsp)
-				and not c.relhassubclass and age(c.xmin) > 0 and (
-					select t.tgenabled = 'A' and t.tgfoid = 'ringside.report()'::regprocedure and age(t.xmin) > 0
-						and (not snapshot or c.xmax = '0' and t.xmax = '0')
-					from pg_trigger t where t.tgrelid = c.oid and t.tgname = ('ringside_report_' || ids[i])::name));
-		if ringside.unreported(ids[i], nsp, rel, altered) then
-			flush := flush || ' ' || ids[i];
+			flush := flush || ' ' || reporter;
 		end if;
 	end loop;
 	return case when has_rows then ringside.hold_view() else '' end || flush;
