@@ -149,7 +149,9 @@ func judge(c census, own uint32, slots, sidecars int) verdict {
 		allotted += targets[i]
 		held += other.Held
 		due += max(targets[i]-other.Held, 0)
-		v.Yield = v.Yield || i != self && other.Wanted > other.Held && other.Held < mine.Held && targets[i] < other.Wanted
+		if other.Held < mine.Held && max(other.Held, targets[i]) < other.Wanted {
+			v.Yield = true
+		}
 	}
 	free := c.free(reserved+1, slots)
 	v.Open = min(v.target, mine.Held+free)

@@ -42,19 +42,23 @@ func TestAllot(t *testing.T) {
 		capacity int
 		want     []int
 	}{
-		"no demand":                 {claims(claim{}, claim{}), 9, []int{0, 0}},
-		"no capacity":               {claims(claimOf(0, 0, 1, old)), 0, []int{0}},
-		"one busy among idle":       {claims(claim{}, claimOf(8, 0, 16, 0), claim{}), 13, []int{0, 13, 0}},
-		"a small demand is met":     {claims(claimOf(9, 0, 18, 0), claimOf(0, 0, 2, 0)), 9, []int{7, 2}},
-		"equal demand":              {claims(claimOf(8, 0, 16, 0), claimOf(2, 0, 8, 0)), 10, []int{5, 5}},
-		"the odd slot stays":        {claims(claimOf(2, 0, 4, old), claimOf(1, 0, 2, old)), 3, []int{2, 1}},
-		"but not for ever":          {claims(claimOf(2, 0, 4, longTurn), claimOf(1, 0, 2, longTurn)), 3, []int{1, 2}},
-		"spare sessions stay":       {claims(claimOf(5, 0, 0, old), claimOf(1, 0, 2, 0)), 9, []int{5, 2}},
-		"until they are wanted":     {claims(claimOf(5, 0, 0, young), claimOf(4, 0, 8, 0)), 9, []int{1, 8}},
-		"the waiter is too new":     {claims(claimOf(1, 0, 2, old), claimOf(0, 0, 1, young)), 1, []int{1, 0}},
-		"the holder is too new":     {claims(claimOf(1, 0, 2, young), claimOf(0, 0, 1, old)), 1, []int{1, 0}},
-		"the oldest holder goes":    {claims(claimOf(1, 0, 2, older), claimOf(1, 0, 2, old), claimOf(0, 0, 1, old)), 2, []int{0, 1, 1}},
-		"the oldest waiter comes":   {claims(claimOf(1, 0, 2, old), claimOf(0, 0, 1, old), claimOf(0, 0, 1, older)), 1, []int{0, 0, 1}},
+		"no demand":             {claims(claim{}, claim{}), 9, []int{0, 0}},
+		"no capacity":           {claims(claimOf(0, 0, 1, old)), 0, []int{0}},
+		"one busy among idle":   {claims(claim{}, claimOf(8, 0, 16, 0), claim{}), 13, []int{0, 13, 0}},
+		"a small demand is met": {claims(claimOf(9, 0, 18, 0), claimOf(0, 0, 2, 0)), 9, []int{7, 2}},
+		"equal demand":          {claims(claimOf(8, 0, 16, 0), claimOf(2, 0, 8, 0)), 10, []int{5, 5}},
+		"the odd slot stays":    {claims(claimOf(2, 0, 4, old), claimOf(1, 0, 2, old)), 3, []int{2, 1}},
+		"but not for ever":      {claims(claimOf(2, 0, 4, longTurn), claimOf(1, 0, 2, longTurn)), 3, []int{1, 2}},
+		"spare sessions stay":   {claims(claimOf(5, 0, 0, old), claimOf(1, 0, 2, 0)), 9, []int{5, 2}},
+		"until they are wanted": {claims(claimOf(5, 0, 0, young), claimOf(4, 0, 8, 0)), 9, []int{1, 8}},
+		"the waiter is too new": {claims(claimOf(1, 0, 2, old), claimOf(0, 0, 1, young)), 1, []int{1, 0}},
+		"the holder is too new": {claims(claimOf(1, 0, 2, young), claimOf(0, 0, 1, old)), 1, []int{1, 0}},
+		"the oldest holder goes": {
+			claims(claimOf(1, 0, 2, older), claimOf(1, 0, 2, old), claimOf(0, 0, 1, old)), 2, []int{0, 1, 1},
+		},
+		"the oldest waiter comes": {
+			claims(claimOf(1, 0, 2, old), claimOf(0, 0, 1, old), claimOf(0, 0, 1, older)), 1, []int{0, 0, 1},
+		},
 		"a free slot needs no turn": {claims(claimOf(0, 0, 1, 0), claimOf(0, 0, 1, young)), 1, []int{0, 1}},
 		"a pinned holder stays": {
 			claims(claimOf(1, 1, 1, older), claimOf(1, 0, 2, old), claimOf(0, 0, 1, old)), 2, []int{1, 0, 1},
@@ -191,7 +195,8 @@ func TestPausedSidecarIsNotWaitedFor(t *testing.T) {
 	}{{0, 1}, {staleAfter / 2, 1}, {staleAfter, 0}} {
 		age := shortTurn + c.after
 		paused := claimOf(1, 0, 0, time.Second)
-		seen := census{holders: taken(1, 2, 3, 4, 5), claims: claims(claimOf(1, 0, 2, age), claimOf(0, 0, 1, age), paused)}
+		all := claims(claimOf(1, 0, 2, age), claimOf(0, 0, 1, age), paused)
+		seen := census{holders: taken(1, 2, 3, 4, 5), claims: all}
 		if got := a.conclude(seen, 1, 5, 3, begun.Add(c.after)).Keep; got != c.want {
 			t.Errorf("after %v: keeps %d sessions, want %d", c.after, got, c.want)
 		}

@@ -137,9 +137,9 @@ func (c *Clients) checkBudget() error {
 	for clientSlots(Slots(enough), sidecars, pooled) == 0 {
 		enough++
 	}
-	return fmt.Errorf("shard %s: a budget of %d connections leaves none for SQL clients, since each sidecar (there are "+
-		"%d) needs one of its own: raise it to at least %d (ringside shard set %[1]s --max-connections N): %[5]w",
-		p.cfg.Name, budget, sidecars, enough, shard.ErrOverloaded)
+	return fmt.Errorf("shard %s: a budget of %d connections leaves none for SQL clients, since each sidecar (there "+
+		"are %d) needs one of its own: raise it to at least %d (ringside shard set %s --max-connections N): %w",
+		p.cfg.Name, budget, sidecars, enough, p.cfg.Name, shard.ErrOverloaded)
 }
 
 // claim returns what this sidecar tells the others, given what it has told them last, and the number of sidecars.

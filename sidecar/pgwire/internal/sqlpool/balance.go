@@ -131,7 +131,8 @@ func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
 // evict ends a session, even if it is in use. The server does not notice a closed connection while it runs a statement.
 func (p *shardPool[C]) evict(s *session[C], reason string) {
 	if s.state == inUse {
-		p.pools.deps.Log.Warn("ending the session of a SQL client", "shard", p.name, "user", s.user.name, "reason", reason)
+		p.pools.deps.Log.Warn("ending the session of a SQL client", "shard", p.name, "user", s.user.name,
+			"reason", reason)
 		p.pools.goroutines.Go(func() {
 			ctx, cancel := context.WithTimeout(p.pools.ctx, cancelTimeout)
 			defer cancel()
@@ -159,7 +160,8 @@ func (p *shardPool[C]) open(u *userPool[C]) {
 	pools, source := p.pools, p.source
 	p.opening, u.backlog.time = u, 0
 	login := pgpool.Login{
-		User: u.name, Password: pools.deps.Password(u.name), IdleInTransactionTimeout: backstop(pools.cfg.IdleTransaction),
+		User: u.name, Password: pools.deps.Password(u.name),
+		IdleInTransactionTimeout: backstop(pools.cfg.IdleTransaction),
 	}
 	pools.goroutines.Go(func() {
 		server, err := source.Open(pools.ctx, login)
@@ -177,7 +179,8 @@ func (p *shardPool[C]) opened(u *userPool[C], server *pgpool.ClientSession, err 
 		_ = server.Conn.Close() // it has done nothing
 	case p.pools.closed:
 	case err == nil:
-		s := &session[C]{server: server, user: u, since: now, opened: now, expires: now.Add(maxLife + rand.N(maxLife/10))}
+		life := maxLife + rand.N(maxLife/10)
+		s := &session[C]{server: server, user: u, since: now, opened: now, expires: now.Add(life)}
 		s.conn = p.pools.deps.Attach(p.name, u.name, server)
 		p.pools.sessions[s.conn] = s
 		u.sessions, u.idle = append(u.sessions, s), append(u.idle, s)

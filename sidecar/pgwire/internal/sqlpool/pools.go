@@ -28,8 +28,8 @@ type Config struct {
 // Conn is a session as the caller knows it.
 type Conn interface {
 	comparable
-	// Close begins to end the session, and must not call the Pools. The caller of New calls Pools.Closed once the server
-	// has closed its side. The session may be in use: its client must then be told that it has lost it.
+	// Close begins to end the session, and must not call the Pools. The caller of New calls Pools.Closed once the
+	// server has closed its side. The session may be in use: its client must then be told that it has lost it.
 	Close()
 }
 

@@ -92,7 +92,8 @@ func newSidecar(t *testing.T, db *database, budget int, cfg Config) *sidecar {
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	loop, err := evloop.New(evloop.Config{})
 	must(t, err)
-	s := &sidecar{t: t, loop: loop, fleet: origin.New(origin.Config{ConnectTimeout: plenty, LoadTimeout: plenty}, nil, log)}
+	fleet := origin.New(origin.Config{ConnectTimeout: plenty, LoadTimeout: plenty}, nil, log)
+	s := &sidecar{t: t, loop: loop, fleet: fleet}
 	s.apply(db.DSN, budget)
 	var running sync.WaitGroup
 	var attached []*conn

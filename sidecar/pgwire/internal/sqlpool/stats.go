@@ -41,7 +41,9 @@ func (p *Pools[C]) Stats() []Stats {
 			all = append(all, u.stats())
 		}
 	}
-	slices.SortFunc(all, func(a, b Stats) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.User, b.User)) })
+	slices.SortFunc(all, func(a, b Stats) int {
+		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.User, b.User))
+	})
 	return all
 }
 
