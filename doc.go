@@ -1,9 +1,9 @@
 // Package ringside is the root of the module. It holds no code, only this map of the packages and the tests that keep
 // it true.
 //
-// Ringside is a sidecar: it runs beside each application pod, speaks the Redis protocol to the application, and stands
-// between it and two fleets on one ring, Redis servers that cache and PostgreSQL shards that own the data.
-// docs/ARCHITECTURE.md says how.
+// Ringside is a sidecar: it runs beside each application pod, speaks the protocols of Redis and PostgreSQL to the
+// application, and stands between it and two fleets on one ring, Redis servers that cache and PostgreSQL shards that
+// own the data. docs/ARCHITECTURE.md says how.
 //
 // The packages stand on floors, and imports lead only downward:
 //
@@ -20,6 +20,7 @@
 //	   internal/doctor             what would go wrong with a configuration's servers, and the cures
 //	   internal/top                the terminal view
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
+//	   sidecar/pgwire              the PostgreSQL front end: pooling, routing, commits that invalidate
 //	   sidecar/internal/feed       where topologies come from
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
 //	   internal/propose            a configuration for the servers that a user has
@@ -30,6 +31,8 @@
 //	   internal/deployment         a configuration's servers, reached as a sidecar reaches them
 //	   sidecar/handover            plain keys moved from a former owner to the new one
 //	   sidecar/admin               HTTP: the ring page, JSON, metrics, changes
+//	   sidecar/pgwire/internal/sqlpool  the sessions and queues of SQL clients
+//	   sidecar/pgwire/internal/schemas  the home shard's catalogs, kept for routing
 //	   shard/mover                 online moves of rows between shards
 //	2  sidecar/topology            the immutable topology and the one pointer that publishes it
 //	   sidecar/config              the configuration file
@@ -38,8 +41,12 @@
 //	   shard/catalog               the authoritative topology, in PostgreSQL
 //	   shard/origin                the shards: row statements, views, fence, schema
 //	   shard/cdc                   changes read from the write-ahead log
+//	   sidecar/pgwire/internal/console  PgBouncer's SHOW commands
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
+//	   internal/sqlroute           a statement in, its effects and shard keys out
+//	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
+//	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards
 //	   resp                        the Redis protocol and its command table, without sockets

@@ -42,11 +42,12 @@ func floors() map[string]place {
 	serving := []string{
 		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "sidecar/topology", "sidecar/config", "cache", "membership",
 		"shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "sidecar/proxy", "sidecar/handover", "sidecar/admin",
+		"sidecar/pgwire",
 	}
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
-		"internal/deployment",
+		"internal/deployment", "sidecar/internal/sqlstats",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -72,6 +73,18 @@ func floors() map[string]place {
 		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
+		"internal/sqlroute":               {1, []string{"ring"}, "it is pure: a statement in, its keys out"},
+		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
+		"sidecar/pgwire/internal/login":   {1, nil, "it authenticates a connection and knows no shard"},
+		"sidecar/pgwire/internal/console": {2, []string{"sidecar/internal/sqlstats"}, single},
+		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
+			"it hands out sessions and knows no statement"},
+		"sidecar/pgwire/internal/schemas": {3, []string{"internal/sqlroute", "sidecar/topology"}, narrow},
+		"sidecar/pgwire": {4, []string{
+			"ring", "shard", "shard/origin", "internal/evloop", "internal/pgpool", "internal/sqlroute", "sidecar/topology",
+			"sidecar/internal/sqlstats", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login",
+			"sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool",
+		}, narrow},
 		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
@@ -145,6 +158,10 @@ func floors() map[string]place {
 			"it asks the real program from outside, and must not link what it tests"},
 		"systemtest/guest": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/testtier"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"systemtest/sql": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "internal/testtier"},
+			"it asks the real program from outside, and must not link what it tests"},
+		"loadtest/sqlcost": {programs, []string{"internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
+			"it compares programs over the wire: it must be able to measure any build"},
 		"systemtest/keys": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realredis", "internal/realpg", "internal/twemproxy", "resp"},
 			"it asks the real program from outside, and must not link what it tests"},
 		"internal/display":   {0, nil, pure},
@@ -179,8 +196,11 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
+		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqlroute"}, false,
+			"one package hides the parser, so that it can be replaced"},
+		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
 		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},

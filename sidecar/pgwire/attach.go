@@ -17,11 +17,11 @@ var beginStatement = ownStatement("begin")
 // acquire waits for a session on a shard: the one that the client has kept, or one of the pool.
 func (w *worker) acquire(shard string) (*backend, error) {
 	c := w.c
-	if be := c.backendOn(shard); be != nil {
+	if be := onShard(c.backends, shard); be != nil {
 		be.conn.ResumeRead()
 		return be, nil
 	}
-	be, ok := w.e.pools.TryAcquire(shard, c.user, c.last)
+	be, ok := w.e.pools.TryAcquire(shard, c.user, onShard(c.recent, shard))
 	if !ok {
 		var err error
 		if be, err = w.queue(shard); err != nil {
@@ -33,8 +33,11 @@ func (w *worker) acquire(shard string) (*backend, error) {
 }
 
 func (w *worker) hold(be *backend) {
-	be.client, be.used = w.c, w.e.loop.Now()
-	w.c.backends = append(w.c.backends, be)
+	c := w.c
+	// A client's own traces mislead it too, once it has worked in another session: lastval would be an older one.
+	be.foreign = be.foreign || be.dirty && (be.owner != c.id || onShard(c.recent, be.shard) != be)
+	be.client, be.owner, be.used = c, c.id, w.e.loop.Now()
+	c.backends = append(c.backends, be)
 }
 
 // queue waits for the pool, at most for query_wait.
@@ -66,7 +69,8 @@ func (w *worker) release(be *backend) {
 		be.Close()
 		return
 	}
-	c.last, be.used = be, w.e.loop.Now()
+	c.recent = append(slices.DeleteFunc(c.recent, func(old *backend) bool { return old.shard == be.shard }), be)
+	be.used = w.e.loop.Now()
 	be.conn.ResumeRead()
 	w.e.pools.Release(be)
 }
@@ -78,7 +82,7 @@ func (w *worker) acquireConfigured(shard string, s *settings) (*backend, error) 
 		if err != nil {
 			return nil, err
 		}
-		used := be.owner != 0
+		used := be.settings != nil
 		if err = w.configure(be, s); err == nil || be.kept {
 			return be, err
 		}

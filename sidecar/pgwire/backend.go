@@ -28,8 +28,9 @@ type backend struct {
 
 	// What the session has in it.
 	settings *settings // nil: those of its start; unknownSettings: any
-	owner    uint64    // the generation of the client that used it last
-	dirty    bool      // that client may have left something that the next one must not see
+	owner    uint32    // the client that held it last
+	dirty    bool      // a client may have left something in it
+	foreign  bool      // which the present one must not see
 	prepared preparedSet
 	unnamed  *statement // nil: none, or not a client's
 

@@ -34,15 +34,13 @@ type client struct {
 	dialect    dialect
 	statements statements
 	cursors    map[string]string // the shard of each cursor, by name
-	// generation tells the sessions that this client has used from all others. DISCARD ALL renews it.
-	generation uint64
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
 
 	worker        *worker      // nil while the client is idle
 	tx            *transaction // nil between transactions
 	backends      []*backend   // that it holds, at most one for each shard
-	last          *backend     // that it released last, and prefers
+	recent        []*backend   // that it has released last on each shard, and prefers
 	notifications []byte
 
 	timer                              *evloop.Timer // of the idle limit; after EOF, of the grace
@@ -65,9 +63,9 @@ func (c *client) applicationName() string {
 // holds reports whether the client has a session.
 func (c *client) holds() bool { return len(c.backends) > 0 }
 
-// backendOn returns the session that the client holds on a shard, or nil.
-func (c *client) backendOn(shard string) *backend {
-	for _, be := range c.backends {
+// onShard returns the session of a list that is on a shard, or nil.
+func onShard(list []*backend, shard string) *backend {
+	for _, be := range list {
 		if be.shard == shard {
 			return be
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
 	"ringside/internal/sqlroute"
 	"ringside/shard"
 )
@@ -129,14 +131,25 @@ func (w *worker) invalidateUnwrapped(be *backend) error {
 	return w.invalidateCommitted(be)
 }
 
-func (w *worker) invalidateCommitted(be *backend) error {
+// invalidateCommitted invalidates what sessions have reported. It does so for all at once, so that they share a flush.
+func (w *worker) invalidateCommitted(sessions ...*backend) error {
+	var all errgroup.Group
 	var err error
-	w.offload(func(ctx context.Context) { err = w.e.deps.Rows.CommittedSQL(ctx, be.shard, &be.report) })
-	be.report.Reset()
-	if err != nil {
+	w.offload(func(ctx context.Context) {
+		for _, be := range sessions {
+			if !be.report.Empty() {
+				all.Go(func() error { return w.e.deps.Rows.CommittedSQL(ctx, be.shard, &be.report) })
+			}
+		}
+		err = all.Wait()
+	})
+	for _, be := range sessions {
+		be.report.Reset()
+	}
+	if err != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, err)
 	}
-	return nil
+	return err
 }
 
 // explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If the transaction's

@@ -246,7 +246,7 @@ func (w *worker) discardAll(st *statement) error {
 	if c.settings.sql != c.startup.sql {
 		w.adoptStartupSettings()
 	}
-	c.generation = w.e.newGeneration()
+	c.recent = nil // so any session is cleaned before the client gets it again
 	w.out.writeComplete(st.plan.Tag)
 	return nil
 }

@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -161,7 +162,6 @@ func (w *worker) commitEverywhere(sql string) error {
 			failed = failedOn(tx.backend.shard, done, err)
 		}
 	}
-	committed := tx.others[:len(done)]
 	if failed != nil {
 		for _, be := range tx.sessions() {
 			if be.status != statusIdle && w.exec(be, "rollback") != nil { // its locks would hold up the flush
@@ -169,10 +169,5 @@ func (w *worker) commitEverywhere(sql string) error {
 			}
 		}
 	}
-	for _, be := range committed {
-		if !be.report.Empty() {
-			failed = errors.Join(failed, w.invalidateCommitted(be))
-		}
-	}
-	return failed
+	return cmp.Or(failed, w.invalidateCommitted(tx.others[:len(done)]...))
 }

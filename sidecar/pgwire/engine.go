@@ -33,7 +33,6 @@ type engine struct {
 	clients      map[uint32]*client
 	backends     map[*backend]struct{}
 	lastID       uint32
-	generations  uint64
 	workers      spares[worker]
 	transactions spares[transaction]
 
@@ -134,7 +133,7 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	c := &client{
 		engine: e, id: e.newID(), secret: binary.BigEndian.Uint32(secret[:]), user: r.User, shard: shard,
 		sessionMode: user.SessionMode, tls: r.TLS, connected: e.loop.Now(), closed: closed,
-		startup: newSettings(r.Settings), generation: e.newGeneration(),
+		startup: newSettings(r.Settings),
 	}
 	c.conn = e.loop.Attach(r.Conn, c)
 	e.clients[c.id] = c
@@ -149,11 +148,6 @@ func (e *engine) newID() uint32 {
 			return e.lastID
 		}
 	}
-}
-
-func (e *engine) newGeneration() uint64 {
-	e.generations++
-	return e.generations
 }
 
 // remove forgets a client whose connection is closed and whose sessions are released.

@@ -256,7 +256,7 @@ func (w *worker) describeControl(st *statement, b *binding) error {
 	explains := st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute
 	if b == nil {
 		types := slices.Clone(st.types)
-		for explains && len(types) < 0 {
+		for explains && len(types) < st.plan.Parameters {
 			types = append(types, 0) // drivers send any value as text then
 		}
 		w.out.write(appendTypes(appendHeader(nil, msgParameterDescription, 2+4*len(types)), types))

@@ -18,12 +18,10 @@ const (
 	role                 = "role"
 	searchPath           = "search_path"
 	sessionAuthorization = "session_authorization"
-	// anySetting stands for the names of RESET ALL, and for one that cannot be read from the statement.
-	anySetting = "*"
 )
 
 func changesSearchPath(name string) bool { // $user follows the role
-	return name == searchPath || name == role || name == sessionAuthorization || name == anySetting
+	return name == searchPath || name == role || name == sessionAuthorization || name == sqlroute.AnySetting
 }
 
 // changesDialect reports whether a setting decides how later statements are scanned or routed.
@@ -46,8 +44,10 @@ type settings struct {
 	reported   map[string]string // what such a session reports by ParameterStatus; only for start-up settings
 }
 
-// unknownSettings differs from the settings of every client.
-var unknownSettings = &settings{sql: "unknown"}
+var (
+	noSettings      = &settings{}
+	unknownSettings = &settings{sql: "unknown"} // differs from those of every client
+)
 
 func newSettings(values map[string]string) *settings {
 	// The role comes last, since it may lack the right to set the others.

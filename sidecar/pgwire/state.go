@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -62,23 +63,21 @@ func slotArguments(be *backend) []byte { return appendArguments(nil, slotOf(be))
 // configure gives a session the settings s, and removes what another client may have left in it. It waits for the
 // result, since the client's statement must not run if that fails.
 func (w *worker) configure(be *backend, s *settings) error {
-	foreign := be.dirty && be.owner != w.c.generation
-	be.owner = w.c.generation
 	if be.lost != nil {
 		return be.lost
 	}
-	if !foreign && (be.settings == s || be.settings == nil && s.sql == "" || be.settings != nil && be.settings.sql == s.sql) {
+	if !be.foreign && cmp.Or(be.settings, noSettings).sql == s.sql {
 		be.settings = s
 		return nil
 	}
 	sql := resetSettingsSQL
-	if foreign {
+	if be.foreign {
 		sql += resetRestSQL
 	}
 	be.quiet, be.settings = true, unknownSettings
 	err := w.exec(be, sql+s.sql)
 	if be.quiet = false; err == nil {
-		be.settings, be.dirty = s, be.dirty && !foreign
+		be.settings, be.dirty, be.foreign = s, be.dirty && !be.foreign, false
 	}
 	return err
 }
@@ -115,7 +114,7 @@ func (w *worker) discardState(be *backend) {
 	if w.exec(be, sql) != nil {
 		be.Close()
 	}
-	be.quiet, be.dirty, be.settings = false, false, nil
+	be.quiet, be.dirty, be.settings = false, false, noSettings
 }
 
 // readSettings makes the settings of a session the client's. If that fails, the client is disconnected: it would go on
