@@ -2,7 +2,6 @@ package sqlpool
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -203,7 +202,7 @@ func (p *shardPool[C]) failed(u *userPool[C], err error, now time.Time) {
 	}
 	switch judgeFailure(err, u.failures, u.shared) {
 	case loginRefused:
-		u.refuse(now, fmt.Errorf("shard %s: %w", p.name, err))
+		u.refuse(now, refusedBy(p.name, err))
 	case shardDown:
 		u.refuse(now, down(p.name, err))
 	}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
@@ -90,7 +93,7 @@ func (p *Pools[C]) TryAcquire(shard, user string, prefer C) (c C, ok bool) {
 }
 
 // Acquire waits for a session. done is called once, by a task or timer of the loop, or by Close; never after cancel.
-// Its error wraps shard.ErrOverloaded, is a *shard.DownError, or wraps the *pgconn.PgError of a refused login.
+// Its error wraps shard.ErrOverloaded, is a *shard.DownError, or is the *pgconn.PgError of a refused login.
 func (p *Pools[C]) Acquire(shard, user string, done func(C, error)) (cancel func()) {
 	pool := p.shards[shard]
 	if pool == nil {
@@ -128,5 +131,17 @@ func (p *Pools[C]) Close() {
 
 // Wait returns when the goroutines of p have ended. It must be called after Close, and not on the loop.
 func (p *Pools[C]) Wait() { p.goroutines.Wait() }
+
+// refusedBy rewords the *pgconn.PgError in err for a client, which has passed the endpoint's own check of its password.
+func refusedBy(name string, err error) error {
+	pg, _ := errors.AsType[*pgconn.PgError](err)
+	named := *pg
+	named.Message = "shard " + name + " refuses the sidecar's login: " + pg.Message
+	if strings.HasPrefix(pg.Code, "28") {
+		named.Hint = "Each of postgres.users needs a role on every shard, with the same password, that " +
+			"pg_hba.conf admits."
+	}
+	return &named
+}
 
 func down(name string, err error) error { return &shard.DownError{Shard: name, Err: err} }

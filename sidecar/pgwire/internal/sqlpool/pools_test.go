@@ -138,7 +138,7 @@ func testDeadline(t *testing.T, db *database) {
 func testRefusals(t *testing.T, db *database) {
 	s := newSidecar(t, db, oneSession, Config{})
 	_, err := s.ask("no such role").wait()
-	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" || !strings.Contains(pg.Message, "s1") {
 		t.Errorf("an unknown role: %v", err)
 	}
 	s.fleet.SetSidecars(2)
