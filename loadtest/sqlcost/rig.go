@@ -20,8 +20,10 @@ import (
 )
 
 const (
-	// clients is the number of pgbench's clients. Neither proxy needs more sessions than that, and both may have them.
+	// clients is the number of pgbench's clients. Each proxy may have as many sessions.
 	clients = 16
+	// budget is the shard's max_connections, of which the endpoint may take as many as there are clients.
+	budget = 22
 	// role is the endpoint's user, as which both proxies log in to the shard.
 	role = "app"
 )
@@ -64,6 +66,7 @@ func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
 		return nil, err
 	}
 	c.Caches, c.Shards, c.Sidecars, c.Rows, c.BasePort, c.Progress = 1, 1, 1, 0, o.BasePort, log
+	c.MaxConnections = budget
 	c.Endpoint = &localcluster.Endpoint{Users: []localcluster.User{{Name: role}}}
 	if r.cluster, err = localcluster.Start(ctx, c); err != nil {
 		return nil, err

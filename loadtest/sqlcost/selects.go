@@ -28,6 +28,7 @@ const (
 type turns struct {
 	processor, shard []float64 // us per transaction, of the proxy and of the server's sessions
 	rate             []float64 // transactions per second
+	sessions         []float64 // that have done any work
 }
 
 // selects compares pgbench -S in one of its query modes.
@@ -39,7 +40,7 @@ func (r *rig) selects(mode string) gauge.Measure {
 			into *turns
 		}{{r.ringside(), &ours}, {r.pgbouncer(), &theirs}}
 		for _, c := range contestants { // opens the sessions and fills the caches
-			if _, _, err := pgbench(ctx, c.proxy, mode, 1); err != nil {
+			if _, _, err := pgbench(ctx, c.proxy, mode, turnSeconds); err != nil {
 				return nil, err
 			}
 		}
@@ -58,6 +59,7 @@ func (r *rig) selects(mode string) gauge.Measure {
 			compare("processor time", gauge.Limit{Most: 1.25}, ours.processor, theirs.processor, "%.1f : %.1f us"),
 			compare("throughput", gauge.Limit{}, ours.rate, theirs.rate, "%.0f : %.0f tps"),
 			compare("the shard's processor time", gauge.Limit{}, ours.shard, theirs.shard, "%.1f : %.1f us"),
+			compare("sessions used", gauge.Limit{}, ours.sessions, theirs.sessions, "%.0f : %.0f"),
 		}, r.profileSelects(ctx, mode)
 	}}
 }
@@ -76,16 +78,18 @@ func (r *rig) turn(ctx context.Context, p proxy, mode string, into *turns) error
 	if err != nil {
 		return err
 	}
-	var own, shard float64
+	var own, shard, sessions float64
 	for pid, used := range after {
 		each := float64((used - before[pid]).Microseconds()) / transactions // a new session began at 0
-		if pid == p.pid {
+		switch {
+		case pid == p.pid:
 			own = each
-		} else {
-			shard += each
+		case each > 0:
+			shard, sessions = shard+each, sessions+1
 		}
 	}
-	into.processor, into.shard, into.rate = append(into.processor, own), append(into.shard, shard), append(into.rate, rate)
+	into.processor, into.shard = append(into.processor, own), append(into.shard, shard)
+	into.rate, into.sessions = append(into.rate, rate), append(into.sessions, sessions)
 	return nil
 }
 
