@@ -87,7 +87,7 @@ func (s *Server) snapshot(connections bool) sqlstats.Snapshot {
 	}
 	s.snapshots.latest.Store(new(out))
 	if connections {
-		out.Clients, out.Sessions = s.engine.connections()
+		out.Clients, out.Sessions = s.engine.connections(s.Addr())
 	}
 	return out
 }

@@ -1,0 +1,121 @@
+package sql
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// consoleRows returns the rows of a SHOW command that have all the values, each by the names of its columns.
+func consoleRows(t *testing.T, console *client, command string, having map[string]string) (rows []map[string]string) {
+	t.Helper()
+	results, err := console.PgConn().Exec(t.Context(), command).ReadAll()
+	must(t, err)
+	for _, values := range results[0].Rows {
+		row, matches := map[string]string{}, true
+		for i, column := range results[0].FieldDescriptions {
+			row[column.Name] = string(values[i])
+			if want, asked := having[column.Name]; asked && want != row[column.Name] {
+				matches = false
+			}
+		}
+		if matches {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// consoleRow waits until exactly one row has all the values.
+func consoleRow(t *testing.T, console *client, command string, having map[string]string) (row map[string]string) {
+	t.Helper()
+	eventually(t, func() error {
+		rows := consoleRows(t, console, command, having)
+		if len(rows) != 1 {
+			return fmt.Errorf("%s has %d rows with %v: %v", command, len(rows), having, consoleRows(t, console, command, nil))
+		}
+		row = rows[0]
+		return nil
+	})
+	return row
+}
+
+func TestConsolePairsAClientWithItsSession(t *testing.T) {
+	t.Parallel()
+	c := oneShard(t)
+	console := connect(t, c.first().dsn("other", "pgbouncer"))
+	a := connect(t, c.endpoint()+"&application_name=console_test")
+	a.exec("begin")
+	pid, _, _ := strings.Cut(a.exec("select pg_backend_pid(), 'private text'"), "|")
+
+	session := consoleRow(t, console, "show servers",
+		map[string]string{"remote_pid": pid, "database": "app/s1", "user": "app", "state": "active", "addr": "127.0.0.1"})
+	consoleRow(t, console, "show clients", map[string]string{
+		"application_name": "console_test", "database": "app", "user": "app", "state": "active", "addr": "127.0.0.1",
+		"ptr": session["link"], "link": session["ptr"],
+	})
+	if pool := consoleRow(t, console, "show pools", map[string]string{"user": "app"}); pool["sv_active"] == "0" {
+		t.Errorf("no session is active: %v", pool)
+	}
+	consoleRow(t, console, "show pools", map[string]string{"user": "batch", "pool_mode": "session"})
+	for _, view := range []string{"clients", "servers", "config", "databases", "users"} {
+		if text := console.exec("show " + view); strings.Contains(text, password) || strings.Contains(text, "private") {
+			t.Errorf("show %s has a password or a statement: %s", view, text)
+		}
+	}
+
+	a.exec("commit")
+	consoleRow(t, console, "show clients", map[string]string{"application_name": "console_test", "link": ""})
+	for column, value := range consoleRow(t, console, "show stats_totals", map[string]string{"database": "app"}) {
+		if value == "0" && column != "wait_time" {
+			t.Errorf("%s is 0 after a transaction", column)
+		}
+	}
+	psql := tool{}.run(t, c.postgresTool("psql"), "-X", "-c", "SHOW POOLS", c.first().dsn("app", "pgbouncer"))
+	if out := psql.succeeded(t); !strings.Contains(out, "cl_waiting") {
+		t.Errorf("psql printed %s", out)
+	}
+}
+
+func TestAWantOfSessionsShowsEverywhere(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{maxConnections: 6, queryWait: "1s"})
+	s := c.first()
+	held := 0
+	eventually(t, func() error { // each client keeps a session, until one is refused
+		_, err := connect(t, s.dsn("batch", "app")).try("select 1")
+		if err == nil {
+			held++
+		}
+		if held == 0 || sqlState(err) != "53300" {
+			return fmt.Errorf("%d sessions are held, and the next client got %v", held, err)
+		}
+		return nil
+	})
+
+	consoleRow(t, connect(t, s.dsn("app", "pgbouncer")), "show pools",
+		map[string]string{"user": "batch", "sv_active": fmt.Sprint(held), "cl_waiting": "0"})
+	var pools struct {
+		SQL struct {
+			InUse int `json:"in_use"`
+			Shed  int
+		}
+	}
+	must(t, json.Unmarshal([]byte(s.page("/pools")), &pools))
+	if pools.SQL.InUse != held || pools.SQL.Shed == 0 {
+		t.Errorf("/pools has %+v, while %d sessions are held", pools.SQL, held)
+	}
+	metrics := s.page("/metrics")
+	for _, want := range []string{
+		fmt.Sprintf("ringside_sql_sessions_kept{shard=\"s1\"} %d\n", held),
+		fmt.Sprintf("ringside_sql_errors_total{code=\"53300\"} %d\n", pools.SQL.Shed),
+	} {
+		if !strings.Contains(metrics, want) {
+			t.Errorf("/metrics lacks %s", want)
+		}
+	}
+	if status := s.run("status").stdout; !strings.Contains(status, "refused for want of sessions") {
+		t.Errorf("status says %s", status)
+	}
+}
