@@ -61,7 +61,7 @@ func emit(s Snapshot, m metrics) {
 	for code, n := range map[string]uint64{
 		"40001": c.Conflicts, "0A000": c.Unsupported, "53300": c.Overloaded, "08007": c.UnknownOutcomes,
 	} {
-		m.add("errors_total", "Errors made by this sidecar, by SQLSTATE.", float64(n), prometheus.Labels{"code": code})
+		m.add("errors_total", "Errors sent to SQL clients, for four SQLSTATEs.", float64(n), prometheus.Labels{"code": code})
 	}
 	for _, shard := range s.Shards {
 		sum := s.Sum(func(p Pool) bool { return p.Shard == shard })
