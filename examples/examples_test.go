@@ -87,6 +87,7 @@ func start(t *testing.T, program string) *localcluster.Cluster {
 	defer printed.Close()
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Rows, o.Log = program, 6000, printed
+	o.Endpoint = &localcluster.Endpoint{} // as in the demo, so that the sidecars have every metric
 	o.Settings = map[string]string{"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB"}
 	o.Config = "view_ttl: 500ms\nlimits: { cache_down_after: 20s }\n" // changes take less time, and a server that waits for a busy machine is not dead
 	var c *localcluster.Cluster

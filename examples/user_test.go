@@ -49,16 +49,18 @@ func newUser(t *testing.T) *user {
 		t.Fatal(err)
 	}
 	u.clone.env = append(u.clone.env, "PREFIX="+prefix)
+	// psql need not be in PATH, but it is beside pg_dump.
 	u.term = terminal{t.TempDir(), []string{
-		"PATH=" + prefix + "/bin:" + os.Getenv("PATH"), "TMPDIR=" + temp,
+		"PATH=" + prefix + "/bin:" + os.Getenv("PATH") + ":" + filepath.Dir(u.own.pgDump),
+		"TMPDIR=" + temp, "PSQLRC=" + os.DevNull,
 		"STATE_DIRECTORY=", "XDG_STATE_HOME=" + t.TempDir(), fmt.Sprintf("RINGSIDE_ADMIN=127.0.0.1:%d", u.admin),
 	}}
 	return u
 }
 
-// localize replaces the README's addresses by those of the test's servers.
+// localize replaces the README's addresses by those of the test's servers. Only the demo's DSN has a password.
 func (u *user) localize(text string) string {
-	address := regexp.MustCompile(`(redis|postgres)://\S+|\b(6380|6381|16[0-4]\d\d)\b`)
+	address := regexp.MustCompile(`redis://\S+|postgres://app@\S+|\b(6380|6381|16[0-4]\d\d)\b`)
 	return address.ReplaceAllStringFunc(text, func(found string) string {
 		switch scheme, _, _ := strings.Cut(found, ":"); scheme {
 		case "redis":
@@ -91,6 +93,8 @@ func (u *user) follow(t *testing.T, line string) string {
 	case strings.HasPrefix(line, "ringside init "):
 		return u.term.run(t, fmt.Sprintf("%s --listen 127.0.0.1:%d --admin 127.0.0.1:%d --gossip 127.0.0.1:%d",
 			line, u.redis, u.admin, u.gossip))
+	case strings.HasPrefix(line, "psql postgres://"):
+		return u.term.run(t, line)
 	case strings.HasPrefix(line, "ringside doctor ") || line == "ringside status":
 		return u.term.run(t, line)
 	case strings.HasPrefix(line, "ringside serve -c ") && strings.HasSuffix(line, " &"):
