@@ -3,6 +3,7 @@ package sql
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -37,8 +38,12 @@ func TestNodePostgres(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/node")))
-	tool{dir: dir}.run(t, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--omit=optional",
-		"--no-audit", "--no-fund", "--no-update-notifier").succeeded(t)
+	// Only go test's timeout bounds this, since npm may have to fetch.
+	npm := exec.CommandContext(t.Context(), "npm", "ci", "--prefix", dir, "--prefer-offline", "--ignore-scripts",
+		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier")
+	if out, err := npm.CombinedOutput(); err != nil {
+		t.Fatalf("%s (`scripts/setup sql` installs npm): %v\n%s", npm, err, out)
+	}
 	runApp(t, oneShard(t), "node", filepath.Join(dir, "pg.mjs"))
 }
 

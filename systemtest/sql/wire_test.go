@@ -60,22 +60,34 @@ const closed = "Closed"
 // until reads up to the first answer that begins with prefix, or to the end of the connection.
 func (w *wire) until(prefix string) string {
 	w.t.Helper()
-	must(w.t, w.Conn.SetReadDeadline(time.Now().Add(waitLimit)))
+	answers, err := w.read(prefix)
+	must(w.t, err)
+	return answers
+}
+
+// read is until for any one goroutine.
+func (w *wire) read(prefix string) (string, error) {
+	_ = w.Conn.SetReadDeadline(time.Now().Add(waitLimit)) // it fails on a closed connection, and so does Receive
 	var answers []string
 	for {
 		message, err := w.Frontend.Receive()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			w.t.Fatalf("no %s within %v, after: %.2000s", prefix, waitLimit, strings.Join(answers, " "))
+			return "", fmt.Errorf("no %s within %v, after: %.2000s", prefix, waitLimit, strings.Join(answers, " "))
 		}
 		if err != nil {
-			return strings.Join(append(answers, closed), " ")
+			return strings.Join(append(answers, closed), " "), nil
 		}
-		if refusal, ok := message.(*pgproto3.ErrorResponse); ok {
-			w.lastError = *refusal
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			w.lastError = *m
+		case *pgproto3.ReadyForQuery:
+			w.TxStatus = m.TxStatus
+		case *pgproto3.ParameterStatus:
+			w.ParameterStatuses[m.Name] = m.Value
 		}
 		answer := describe(message)
 		if answers = append(answers, answer); strings.HasPrefix(answer, prefix) {
-			return strings.Join(answers, " ")
+			return strings.Join(answers, " "), nil
 		}
 	}
 }
