@@ -43,7 +43,8 @@ func TestAFailingServerHoldsUpOnlyItsRows(t *testing.T) {
 	if left, ok := errors.AsType[*CleanError](intent.Finish(nil)); !ok || !slices.Equal(left.Refs, held) {
 		t.Errorf("left: %v", left)
 	}
-	if names, err := admin(t, working).Keys(ctxb, "rs:*").Result(); err != nil || !slices.Equal(names, []string{held[1].Name}) {
+	names, err := admin(t, working).Keys(ctxb, "rs:*").Result()
+	if err != nil || !slices.Equal(names, []string{held[1].Name}) {
 		t.Errorf("the other server holds %q, %v", names, err)
 	}
 }

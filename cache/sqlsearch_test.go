@@ -167,7 +167,7 @@ func sqlSpaces(t *testing.T) map[string]func() *model {
 		"loses touch":  space(false, bothSides),
 		"beside a SET": space(false, func(m *model) { m.writers, m.writeBy, m.readers = 1, []uint8{0}, 1 }),
 		"down":         space(true, func(m *model) { bothSides(m); m.losses = 1 }),
-		// No poison hides the old entry until the flush, so reads may go back before the acknowledgement, as after a loss.
+		// No poison hides the old entry, so reads may go back until the acknowledgement, as after a loss.
 		"flush": space(true, func(m *model) { bothSides(m); m.losses, m.sql.flushes = 1, true }),
 	}
 }

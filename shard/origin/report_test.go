@@ -174,8 +174,9 @@ func TestWhatATransactionReports(t *testing.T) {
 			want: "order:a, b:1"},
 
 		// The client's settings.
-		{sql: "set local client_encoding = latin1; set local client_min_messages = error; set local search_path = ''; " +
-			"set local standard_conforming_strings = off; delete from public.users", want: "alias:1 alias:2 order:é:5 user:1 user:2"},
+		{sql: "set local client_encoding = latin1; set local client_min_messages = error; " +
+			"set local search_path = ''; set local standard_conforming_strings = off; delete from public.users",
+			want: "alias:1 alias:2 order:é:5 user:1 user:2"},
 		{sql: "set local ringside.endpoint = off;" + update, want: one},
 		{sql: "set local session_replication_role = replica;" + update, want: one, in: super},
 		{sql: "set local role " + f.Other + ";" + update, want: one, in: super},
@@ -317,7 +318,8 @@ create cast (own as json) with function own_json;
 create domain checked as own check (public.check_role() = 7);
 create temp table pg_class (oid oid); create domain pg_temp.text as int check (public.check_role() = 0);
 create table t (id own, other checked);
-create trigger a after insert or update or delete on t for each row execute function ringside.report('a', 'id', 'other');
+create trigger a after insert or update or delete on t for each row
+	execute function ringside.report('a', 'id', 'other');
 create trigger b after insert or update or delete on t for each row execute function ringside.report('b', 'to_json');
 insert into t values ('7', '7'); update t set id = id; delete from t`)
 }

@@ -119,9 +119,8 @@ func (c *commit) guard(ctx context.Context) error {
 		asOf = time.Now()
 		view, t, err := c.History.View(ctx, name)
 		if err != nil {
-			return &shard.DownError{Shard: name, Err: fmt.Errorf(
-				"%w: it took so long that its cached copies may be in other places by now, and the shard does not say: %w",
-				shard.ErrOutcomeUnknown, err)}
+			return &shard.DownError{Shard: name, Err: fmt.Errorf("%w: it took so long that its cached copies may be "+
+				"in other places by now, and the shard does not say: %w", shard.ErrOutcomeUnknown, err)}
 		}
 		var added [][]cache.Ref
 		for i := range c.keys {

@@ -29,7 +29,9 @@ type sqlClient struct {
 }
 
 // newSQLCluster returns two sidecars that share 200 cached rows, and the keys of those that are on s1.
-func newSQLCluster(t *testing.T, reconciles bool) (c *rowCluster, client *sqlClient, reader *rowSide, keys []keyspace.Key) {
+func newSQLCluster(
+	t *testing.T, reconciles bool,
+) (c *rowCluster, client *sqlClient, reader *rowSide, keys []keyspace.Key) {
 	c = newRowCluster(t, 2)
 	writer, reader := c.newSide(reconciles), c.newSide(false)
 	writer.cfg.Flusher = &Flusher{Backend: writer.Backend, Log: slog.New(slog.DiscardHandler),
@@ -53,7 +55,7 @@ func newSQLCluster(t *testing.T, reconciles bool) (c *rowCluster, client *sqlCli
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.conn.Conn().Close() }) // the test is over
-	client.must(fmt.Sprintf("select ringside.report_table('users', '%s', '{id}')", origin.ReporterOf(keys[0].Keyspace).ID))
+	client.must("select ringside.report_table('users', '" + origin.ReporterOf(keys[0].Keyspace).ID + "', '{id}')")
 	c.Settle()
 	c.wantCached(reader, keys, 0)
 	return c, client, reader, keys
@@ -182,7 +184,8 @@ func TestASQLCommitInvalidatesItsKeys(t *testing.T) {
 
 	// COMMIT runs the rest of a held cursor's query.
 	client.onCommit = nil
-	client.must("create function bump() returns int language sql as 'update users set version = version + 1 returning 1'")
+	client.must("create function bump() returns int language sql as " +
+		"'update users set version = version + 1 returning 1'")
 	client.write("declare held cursor with hold for select bump()", false)
 	c.wantCached(reader, keys, 3)
 
