@@ -12,7 +12,7 @@ func Analyze(text *Scanned) *Statement {
 	tree, err := parse(text.parserText())
 	if err != nil {
 		s := &Statement{Effects: Writes | Opaque | CopyIn | Alters, home: "the statement does not parse"}
-		s.unconfined = unparsable(err)
+		s.Unparsed, s.unconfined = true, unparsable(err)
 		s.search(string(text.Text))
 		return s
 	}
@@ -148,6 +148,8 @@ func (a *analyzer) set(set *ast.VariableSetStmt) {
 	if set.IsLocal {
 		a.Effects = LocalSettings
 	}
+	a.Resets = set.Kind == ast.VariableSetKind_VAR_RESET_ALL || set.Kind == ast.VariableSetKind_VAR_RESET ||
+		set.Kind == ast.VariableSetKind_VAR_SET_DEFAULT
 	switch set.Kind {
 	case ast.VariableSetKind_VAR_RESET_ALL:
 		a.Tag, a.settings = "RESET", []string{AnySetting}

@@ -57,6 +57,8 @@ type Statement struct {
 	Tag        string // the CommandComplete of the kinds Begin to DeallocateAll
 	Refusal    *Error // for the kind Refused
 	Parameters int    // the highest n of $n
+	Unparsed   bool   // the parser has refused the text
+	Resets     bool   // RESET, or SET ... TO DEFAULT
 	Cacheable  bool   // the Statement is valid for every text of the same Shape
 
 	relations    []objectName // every mention of a relation that exists already

@@ -202,10 +202,11 @@ func (w *worker) giveBack(be *backend) {
 	c, effects := w.c, w.c.tx.effects
 	be.quiet = false
 	be.dirty = be.dirty || effects != 0
-	if effects.Has(sqlroute.ChangesSettings) && !(be == c.tx.backend && c.tx.settingsRead) {
+	if effects.Has(maySet) && !(be == c.tx.backend && c.tx.settingsRead) {
 		be.settings = unknownSettings
 	}
-	if effects.Has(sqlroute.Opaque|sqlroute.SessionState|sqlroute.Unlocks) && be.lost == nil {
+	mayDropTemporary := be.kept && effects.Has(sqlroute.Alters)
+	if (effects.Has(sqlroute.Opaque|sqlroute.SessionState|sqlroute.Unlocks) || mayDropTemporary) && be.lost == nil {
 		w.inspect(be)
 	}
 	if be.kept = be.lost == nil && (be.kept || c.sessionMode); !be.kept {
@@ -246,7 +247,7 @@ func (w *worker) endTransaction() (err error) {
 		if !tx.open() {
 			err = w.invalidateUnwrapped(be)
 		}
-		if tx.effects.Has(sqlroute.ChangesSettings) && !c.gone {
+		if tx.effects.Has(maySet) && !c.gone {
 			w.readSettings(be)
 		}
 		w.e.counts.transactions++
@@ -259,7 +260,7 @@ func (w *worker) endTransaction() (err error) {
 	if !c.holds() {
 		c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false
 	}
-	c.dialect.session.SearchPath = c.settings.searchPath
+	c.dialect = c.settings.dialect
 	c.tx = nil
 	tx.reset()
 	w.e.transactions.put(tx)

@@ -83,6 +83,7 @@ func (w *worker) runBatch() {
 	c.statements.commit()
 	if w.batch.synced {
 		w.e.counts.queryTime += w.e.loop.Now().Sub(c.requested)
+		w.out.confirm()
 		w.deliverNotifications()
 		w.ready()
 	}
@@ -184,7 +185,7 @@ func (w *worker) setMark() {
 	w.batch.mark = mark{valid: true, input: w.in.read, version: c.statements.version()}
 	w.out.seen = false
 	if tx := c.tx; tx != nil {
-		w.batch.mark.valid = !tx.pinned && !tx.failed && tx.abandoned == nil
+		w.batch.mark.valid = !tx.pinned && !tx.failed && tx.abandoned == nil && (tx.explicit || !tx.portals.used)
 		w.batch.mark.prelude, w.batch.mark.explicit = len(tx.prelude), tx.explicit
 	}
 }
@@ -231,7 +232,7 @@ func (w *worker) prepareRetry(err error) error {
 		return err
 	}
 	w.e.counts.retries++
-	w.in.read, w.out.held = b.mark.input, w.out.held[:0]
+	w.in.read, w.out.held, w.out.pending = b.mark.input, w.out.held[:0], w.out.pending[:0]
 	c.statements.revert(b.mark.version)
 	b.synced, b.block = false, false
 	if pause == 0 {
@@ -251,6 +252,7 @@ func (w *worker) fail(err error) {
 		report.Hint = "The sidecar commits every write itself, to invalidate the cache. Commit from the client instead."
 	}
 	w.e.counts.countError(report.Code)
+	w.out.pending = w.out.pending[:0]
 	w.out.write(appendReport(nil, severityError, report))
 	w.batch.mark.valid = false
 	switch tx := c.tx; {

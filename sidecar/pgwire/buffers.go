@@ -29,15 +29,23 @@ func (in *input) discardRead() {
 }
 
 // output holds a client's replies back, as a server's send buffer does. What the client has not seen can be dropped
-// when a batch is repeated, and the last message is always held, so that CommandComplete waits for the commit.
+// when a batch is repeated. The last message is always held, so that CommandComplete waits for the commit.
 type output struct {
 	conn *evloop.Conn
 	sent *uint64
 	held []byte
-	seen bool // output was released since the worker last cleared this
+	// pending is the CommandComplete of a Query's statement, which a failed commit takes back.
+	pending []byte
+	seen    bool // output was released since the worker last cleared this
+}
+
+// confirm makes the pending message part of the output.
+func (out *output) confirm() {
+	out.held, out.pending = append(out.held, out.pending...), out.pending[:0]
 }
 
 func (out *output) write(m message) {
+	out.confirm()
 	if len(out.held)+len(m) > maxHeld {
 		out.release()
 	}

@@ -112,21 +112,38 @@ func (w *worker) rollbackTo(st *statement) error {
 	return nil
 }
 
-// set holds a SET back only in a transaction that has shards to choose from, and only if the next statement can be
-// read and routed without it.
+// set holds a SET back only in a transaction that has shards to choose from, and only if neither the client nor the
+// router must know its effect at once.
 func (w *worker) set(st *statement) error {
-	tx := w.c.tx
+	c, tx := w.c, w.c.tx
 	if _, err := w.locate(st, &noParams); err != nil {
 		return err
 	}
 	if err := w.noteEffects(st); err != nil {
 		return err
 	}
-	if w.batch.block {
-		tx.wrap()
+	if w.batch.block || !w.batch.synced && st.plan.Effects.Has(sqlroute.ChangesSettings) {
+		tx.wrap() // an error later in the batch takes it back
 	}
-	hasChoice := tx.explicit && len(w.e.deps.Topology.Current().Shards) > 1
-	return w.step(st, hasChoice && !slices.ContainsFunc(w.route.Settings, changesDialect))
+	names := w.route.Settings
+	mayWait := tx.explicit && len(w.e.deps.Topology.Current().Shards) > 1 &&
+		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
+	if err := w.step(st, mayWait); err != nil || !st.plan.Resets {
+		return err
+	}
+	// The session has gone back to the role's default, but the client means its start-up value.
+	sql := setSQL(c.startup.values, !st.plan.Effects.Has(sqlroute.ChangesSettings), func(name string) bool {
+		return slices.Contains(names, name) ||
+			slices.Contains(names, sqlroute.AnySetting) && name != role && name != sessionAuthorization
+	})
+	if sql == "" {
+		return nil
+	}
+	tx.record(&statement{sql: []byte(sql)}, noArguments)
+	if tx.backend == nil {
+		return nil
+	}
+	return w.exec(tx.backend, sql)
 }
 
 // end serves COMMIT and ROLLBACK.
@@ -230,10 +247,12 @@ func (w *worker) deallocate(st *statement) error {
 // discardAll never reaches a server, where it would free the session's slot of the budget.
 func (w *worker) discardAll(st *statement) error {
 	c := w.c
-	if c.tx.explicit || c.tx.backend != nil || w.batch.block {
+	if c.tx.open() || w.batch.block {
 		return refuse(stateInTransaction, "", "DISCARD ALL cannot run inside a transaction block")
 	}
-	w.batch.mark.valid = false
+	if err := w.conclude(); err != nil {
+		return err
+	}
 	for _, be := range slices.Clone(c.backends) {
 		if w.discardState(be); c.sessionMode && be.lost == nil {
 			be.kept = true

@@ -46,7 +46,7 @@ func (w *worker) define(st *statement) error {
 		}
 		done = append(done, other.Name)
 	}
-	w.out.writeComplete(tag)
+	w.out.pending = appendTextMessage(w.out.pending, msgCommandComplete, tag)
 	return nil
 }
 

@@ -74,18 +74,18 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*statemen
 // parseInSession has a server parse a new statement, even if it has done so for another client: this client is owed
 // the errors and the columns of today's schema.
 func (w *worker) parseInSession(name []byte, st *statement) error {
+	if err := w.transaction().allows(st); err != nil {
+		return err
+	}
 	if !st.isQuery() {
 		return w.answer(msgParseComplete)
-	}
-	if err := w.transaction().usable(); err != nil {
-		return err
 	}
 	bound, err := w.peekBind(name)
 	if err != nil {
 		return err
 	}
 	var be *backend
-	if bound {
+	if bound && !st.plan.Unparsed {
 		w.binding.params.Types = st.types
 		be, _, err = w.choose(st, &w.binding.params)
 	} else {
@@ -173,12 +173,11 @@ func (w *worker) bind(m message) error {
 		return refuse(stateLimitExceeded, cureOfStatements+"max_statements.",
 			"a transaction can have at most %d portals", w.e.cfg.MaxStatements)
 	}
+	if len(b.portal) > 0 && tx.portals.get(b.portal).binding != nil {
+		return duplicatePortal(b.portal)
+	}
 	if !st.isQuery() {
-		kept := &binding{}
-		kept.decode(bytes.Clone(m))
-		kept.params.Types = st.types
-		tx.portals.set(b.portal, portal{statement: st, binding: kept})
-		return w.answer(msgBindComplete)
+		return w.bindControl(m, st)
 	}
 	b.params.Types = st.parameterTypes()
 	be, p, err := w.choose(st, &b.params)
@@ -197,6 +196,32 @@ func (w *worker) bind(m message) error {
 	tx.portals.set(b.portal, portal{statement: st})
 	tx.pinned = tx.pinned || len(b.portal) > 0
 	return nil
+}
+
+func duplicatePortal(name []byte) error {
+	return refuse(stateDuplicatePortal, "", "cursor %q already exists", name)
+}
+
+// bindControl makes the portal of a statement that is no query.
+func (w *worker) bindControl(m message, st *statement) error {
+	tx, b := w.c.tx, &binding{}
+	b.decode(bytes.Clone(m))
+	b.params.Types = st.types
+	if got, want := len(b.params.Values), st.parameters(); got != want {
+		return refuse(stateProtocolViolation, "",
+			"bind message supplies %d parameters, but prepared statement %q requires %d", got, b.statement, want)
+	}
+	if err := tx.allows(st); err != nil {
+		return err
+	}
+	if len(b.portal) > 0 && tx.portals.get(b.portal).statement != nil {
+		return duplicatePortal(b.portal)
+	}
+	err := w.answer(msgBindComplete)
+	if err == nil {
+		tx.portals.set(b.portal, portal{statement: st, binding: b})
+	}
+	return err
 }
 
 // reference decodes a Describe or a Close.
@@ -255,10 +280,8 @@ func (w *worker) describeControl(st *statement, b *binding) error {
 	}
 	explains := st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute
 	if b == nil {
-		types := slices.Clone(st.types)
-		for explains && len(types) < st.plan.Parameters {
-			types = append(types, 0) // drivers send any value as text then
-		}
+		types := make([]uint32, st.parameters()) // for 0, drivers send any value as text
+		copy(types, st.types)
 		w.out.write(appendTypes(appendHeader(nil, msgParameterDescription, 2+4*len(types)), types))
 	}
 	if explains {
@@ -302,8 +325,16 @@ func (w *worker) execute(m message) error {
 		return w.afterStatement(be, st)
 	case st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute:
 		return w.explain(st, p.binding)
+	case p.done:
+		return refuse(stateWrongState, "", "portal %q cannot be run", name)
 	default:
-		return w.control(st)
+		p.done = st.plan != nil
+		w.c.tx.portals.set(name, p)
+		err := w.control(st)
+		if err == nil {
+			w.out.confirm()
+		}
+		return err
 	}
 }
 

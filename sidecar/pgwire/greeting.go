@@ -46,11 +46,9 @@ func (w *worker) greet() {
 // adoptStartupSettings gives the client its start-up settings, and reports them.
 func (w *worker) adoptStartupSettings() {
 	c := w.c
-	c.settings, c.dialect.session.SearchPath = c.startup, c.startup.searchPath
+	c.settings, c.dialect = c.startup, c.startup.dialect
 	for _, name := range slices.Sorted(maps.Keys(c.startup.reported)) {
-		value := c.startup.reported[name]
-		c.dialect.follow([]byte(name), []byte(value))
-		w.out.write(appendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: value}))
+		w.out.write(appendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: c.startup.reported[name]}))
 	}
 }
 
@@ -79,7 +77,7 @@ func (w *worker) learnStartupSettings() error {
 		c.startup = known.settings
 		return nil
 	}
-	if c.startup.searchPath, err = w.fetchSearchPath(be); err != nil {
+	if c.startup.dialect, err = w.fetchDialect(be); err != nil {
 		return err
 	}
 	c.startup.reported = maps.Clone(be.session.Parameters)

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"context"
+	"runtime"
 
 	"ringside/internal/sqlroute"
 )
@@ -17,24 +18,30 @@ const (
 // planner is what all workers share to turn texts into plans.
 type planner struct {
 	cache *sqlroute.Cache
-	long  chan struct{} // a semaphore
+	// Semaphores, which bound the memory of parsing.
+	short, long chan struct{}
 }
 
 func newPlanner() *planner {
-	return &planner{cache: sqlroute.NewCache(planCacheSize), long: make(chan struct{}, 1)}
+	return &planner{
+		cache: sqlroute.NewCache(planCacheSize), short: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
+		long: make(chan struct{}, 1),
+	}
 }
 
-// analyze runs on a goroutine. It returns nil if ctx ends first.
+// analyze runs on a goroutine. It returns nil if ctx ends first, when no worker runs any more.
 func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlroute.Statement {
+	turns := p.short
 	if len(scanned.Text) >= longText {
-		select {
-		case p.long <- struct{}{}:
-			defer func() { <-p.long }()
-		case <-ctx.Done():
-			return nil
-		}
+		turns = p.long
 	}
-	return sqlroute.Analyze(scanned)
+	select {
+	case turns <- struct{}{}:
+		defer func() { <-turns }()
+		return sqlroute.Analyze(scanned)
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // plan fills st with the first statement of sql, and returns the rest. st aliases sql and the worker's scanner.

@@ -104,6 +104,10 @@ func (be *backend) receive(m message) {
 func (be *backend) receiveAnswer(m message) {
 	r, kind := be.replies.first(), m.kind()
 	switch {
+	case r.use == relay && r.to == msgQuery && kind == msgCommandComplete:
+		out := &be.client.worker.out
+		out.confirm()
+		out.pending = append(out.pending, m...)
 	case r.use == relay:
 		be.client.worker.out.write(m)
 		be.copying = be.copying || kind == msgCopyIn
@@ -191,10 +195,10 @@ func (be *backend) receiveAsynchronous(m message) {
 		c.worker.out.pass(m)
 	default:
 		body := m.body()
-		c.dialect.follow(body.text(), body.text())
+		c.dialect.follow(string(body.text()), string(body.text()))
 		c.worker.out.write(m)
-		if c.tx != nil && c.tx.effects.Has(sqlroute.Opaque) {
-			c.tx.effects |= sqlroute.ChangesSettings // a function has, which the client now knows of
+		if c.tx != nil && c.tx.effects.Has(sqlroute.Writes) {
+			c.tx.effects |= sqlroute.ChangesSettings // a trigger may have
 		}
 	}
 }
@@ -213,5 +217,6 @@ func (be *backend) hidesNotice(m message) bool {
 		}
 	}
 	tx := be.client.tx
-	return be.report.Note(state, text, detail) || string(state) == stateInTransaction && tx != nil && tx.wrapped
+	second := tx != nil && tx.wrapped && (!tx.explicit || be.busy() && be.replies.first().use != relay)
+	return be.report.Note(state, text, detail) || second && string(state) == stateInTransaction
 }

@@ -3,6 +3,7 @@ package pgwire
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -24,11 +25,6 @@ func changesSearchPath(name string) bool { // $user follows the role
 	return name == searchPath || name == role || name == sessionAuthorization || name == sqlroute.AnySetting
 }
 
-// changesDialect reports whether a setting decides how later statements are scanned or routed.
-func changesDialect(name string) bool {
-	return changesSearchPath(name) || name == clientEncoding || name == conformingStrings
-}
-
 // isCustom reports whether a setting is an application's own, which pg_settings does not list.
 func isCustom(name string) bool { return strings.Contains(name, ".") }
 
@@ -40,8 +36,8 @@ type settings struct {
 	// parsing is equal for settings under which a server parses alike.
 	parsing string
 
-	searchPath []string          // as a session with these settings has it
-	reported   map[string]string // what such a session reports by ParameterStatus; only for start-up settings
+	dialect  dialect           // of a session with these settings
+	reported map[string]string // what such a session reports by ParameterStatus; only for start-up settings
 }
 
 var (
@@ -50,23 +46,40 @@ var (
 )
 
 func newSettings(values map[string]string) *settings {
+	return &settings{
+		values:  values,
+		sql:     setSQL(values, false, func(string) bool { return true }),
+		parsing: setSQL(values, false, func(name string) bool { return name != applicationName }),
+	}
+}
+
+// setSQL is a statement that applies the chosen values, to the transaction if local is set. It is empty if there are
+// none.
+func setSQL(values map[string]string, local bool, chosen func(name string) bool) string {
 	// The role comes last, since it may lack the right to set the others.
 	rank := map[string]int{sessionAuthorization: 1, role: 2}
-	names := slices.SortedFunc(maps.Keys(values), func(a, b string) int {
+	var calls []string
+	for _, name := range slices.SortedFunc(maps.Keys(values), func(a, b string) int {
 		return cmp.Or(cmp.Compare(rank[a], rank[b]), cmp.Compare(a, b))
-	})
-	var calls, parsing []string
-	for _, name := range names {
-		call := "pg_catalog.set_config(" + literal(name) + ", " + literal(values[name]) + ", false)"
-		if calls = append(calls, call); name != applicationName {
-			parsing = append(parsing, call)
+	}) {
+		if chosen(name) {
+			calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %t)", literal(name), literal(values[name]), local))
 		}
 	}
-	s := &settings{values: values, parsing: strings.Join(parsing, "")}
-	if len(calls) > 0 {
-		s.sql = "select " + strings.Join(calls, ", ")
+	if len(calls) == 0 {
+		return ""
 	}
-	return s
+	return "select " + strings.Join(calls, ", ")
+}
+
+// reports says whether a server tells its client of each change of a setting.
+func (s *settings) reports(name string) bool {
+	for reported := range s.reported {
+		if strings.EqualFold(reported, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // literal is an SQL expression for s that means the same under any settings.
@@ -96,12 +109,12 @@ type dialect struct {
 	asciiOnly   bool // the encoding cannot be scanned beyond ASCII
 }
 
-// follow takes a parameter that the client is told.
-func (d *dialect) follow(name, value []byte) {
-	switch string(name) {
+// follow takes a parameter that a session reports.
+func (d *dialect) follow(name, value string) {
+	switch name {
 	case clientEncoding:
-		d.session.UTF8, d.asciiOnly = string(value) == "UTF8", !sqlroute.SafeEncoding(string(value))
+		d.session.UTF8, d.asciiOnly = value == "UTF8", !sqlroute.SafeEncoding(value)
 	case conformingStrings:
-		d.backslashes = string(value) == "off"
+		d.backslashes = value == "off"
 	}
 }

@@ -11,8 +11,11 @@ import (
 
 // query serves a Query. Its statements run one at a time, since each may go to another shard or end the transaction.
 func (w *worker) query(m message) error {
-	if err := w.drain(); err != nil {
-		return err // so the Query is skipped
+	// Only with ReadyForQuery does a server report the settings by which the text has to be scanned.
+	if be := w.primary(); be != nil {
+		if err := w.settle(be); err != nil {
+			return err // so the Query is skipped
+		}
 	}
 	w.batch.synced = true
 	body := m.body()
@@ -21,20 +24,54 @@ func (w *worker) query(m message) error {
 		return errMalformed
 	}
 	w.c.statements.set("", nil)
-	for rest := sql; ; {
-		before := sql[:len(sql)-len(rest)]
-		var err error
-		if rest, err = w.plan(rest, &w.current); err != nil {
+	rest, err := w.plan(sql, &w.current)
+	if err != nil {
+		return err
+	}
+	if len(rest) == 0 {
+		if err := w.checkSyntax(&w.current); err != nil {
 			return err
 		}
-		w.batch.block = w.batch.block || len(rest) > 0
-		if err = w.runSimple(&w.current); err == nil && w.batch.block {
-			err = w.drain()
+		return w.runSimple(&w.current)
+	}
+	w.batch.block = true
+	if err := w.eachStatement(sql, w.checkSyntax); err != nil { // a server runs none of them then
+		return err
+	}
+	return w.eachStatement(sql, func(st *statement) error {
+		w.out.confirm()
+		if err := w.runSimple(st); err != nil {
+			return err
 		}
-		if err != nil || len(rest) == 0 {
+		return w.drain()
+	})
+}
+
+func (w *worker) eachStatement(sql []byte, do func(*statement) error) error {
+	for rest := sql; len(rest) > 0; {
+		before := sql[:len(sql)-len(rest)]
+		var err error
+		if rest, err = w.plan(rest, &w.current); err == nil {
+			err = do(&w.current)
+		}
+		if err != nil {
 			return positionAfter(before, err)
 		}
 	}
+	return nil
+}
+
+// checkSyntax asks a server about a text that the sidecar cannot parse, so that the client gets the server's error.
+func (w *worker) checkSyntax(st *statement) error {
+	if st.plan == nil || !st.plan.Unparsed {
+		return nil
+	}
+	be, err := w.attachAnywhere()
+	if err != nil {
+		return err
+	}
+	be.parseUnnamed(&statement{sql: st.sql}, discard)
+	return w.await(be)
 }
 
 func (w *worker) runSimple(st *statement) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"ringside/internal/pgpool"
@@ -16,11 +17,17 @@ import (
 // This file keeps what a client has put into a session with that client, and from all others. The engine does not
 // interpret statements for that: it asks the session after each transaction that may have changed something.
 
-const (
-	resetSettingsSQL = "set session authorization default; reset all; "
-	// resetRestSQL removes what a function or a trigger may have left unnoticed, and the values for lastval.
-	resetRestSQL = "close all; unlisten *; discard temp; discard sequences; "
-)
+const resetSettingsSQL = "set session authorization default; reset all; "
+
+// resetRestSQL removes the other things that a client may have left in a session, the values for lastval among them.
+func resetRestSQL(be *backend) string {
+	unlock := "select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; "
+	return "close all; unlisten *; discard temp; discard sequences; " +
+		strings.ReplaceAll(unlock, "$1", strconv.Itoa(be.session.Slot))
+}
+
+// maySet are the effects after which a session's settings are read.
+const maySet = sqlroute.ChangesSettings | sqlroute.Opaque
 
 // A session's slot of the budget is an advisory lock, which pg_advisory_unlock_all() would release. So the session
 // holds it for the transaction too before such a statement, and takes it again afterwards.
@@ -30,7 +37,6 @@ var (
 
 	holdSlotStatement   = ownStatement("select " + holdSlotSQL)
 	retakeSlotStatement = ownStatement("select " + retakeSlotSQL)
-	unlockAllStatement  = ownStatement("select pg_catalog.pg_advisory_unlock_all()")
 )
 
 // inspectStatement says whether the session has its slot, and whether it has state of the client.
@@ -72,7 +78,7 @@ func (w *worker) configure(be *backend, s *settings) error {
 	}
 	sql := resetSettingsSQL
 	if be.foreign {
-		sql += resetRestSQL
+		sql += resetRestSQL(be)
 	}
 	be.quiet, be.settings = true, unknownSettings
 	err := w.exec(be, sql+s.sql)
@@ -103,10 +109,7 @@ func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 func (w *worker) discardState(be *backend) {
 	defer w.shield()()
 	be.kept, be.quiet = false, true
-	be.run(holdSlotStatement, slotArguments(be), discard)
-	be.run(unlockAllStatement, noArguments, discard)
-	be.run(retakeSlotStatement, slotArguments(be), discard)
-	sql := resetSettingsSQL + resetRestSQL
+	sql := resetSettingsSQL + resetRestSQL(be)
 	if w.c.hasPreparedInSQL || be.dirty {
 		sql += "deallocate all"
 		be.prepared.dropAll()
@@ -157,19 +160,23 @@ func (w *worker) adoptSettings(be *backend) error {
 	}
 	if s.sql == c.settings.sql {
 		s = c.settings
-	} else if s.searchPath, err = w.fetchSearchPath(be); err != nil {
+	} else if s.dialect, err = w.fetchDialect(be); err != nil {
 		return err
 	}
 	c.settings, be.settings = s, s
 	return nil
 }
 
-func (w *worker) fetchSearchPath(be *backend) ([]string, error) {
+func (w *worker) fetchDialect(be *backend) (d dialect, err error) {
 	rows, err := w.fetch(be, searchPathStatement)
 	if err != nil {
-		return nil, err
+		return d, err
 	}
-	return searchPathOf(rows[0]), nil
+	for name, value := range be.session.Parameters {
+		d.follow(name, value)
+	}
+	d.session.SearchPath = searchPathOf(rows[0])
+	return d, nil
 }
 
 func searchPathOf(row [][]byte) []string {

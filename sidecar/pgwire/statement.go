@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"crypto/sha256"
+	"math"
 	"slices"
 
 	"ringside/internal/sqlroute"
@@ -34,6 +35,14 @@ func keyOf(sql []byte, types []uint32, settings string) (key statementKey) {
 
 func ownStatement(sql string) *statement {
 	return &statement{sql: []byte(sql), named: true, key: keyOf([]byte(sql), nil, "own")}
+}
+
+// parameters counts the values that a statement which is no query is bound to.
+func (st *statement) parameters() int {
+	if st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute {
+		return max(len(st.types), min(st.plan.Parameters, math.MaxUint16))
+	}
+	return len(st.types)
 }
 
 // parameterTypes returns the best knowledge of the types in which the client sends its parameters.

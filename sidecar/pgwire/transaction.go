@@ -89,6 +89,18 @@ func (tx *transaction) usable() error {
 	return nil
 }
 
+// allows is usable for the Parse and Bind of a statement, which may be one that ends the transaction.
+func (tx *transaction) allows(st *statement) error {
+	if st.plan == nil {
+		return nil
+	}
+	switch st.plan.Kind {
+	case sqlroute.Commit, sqlroute.Rollback, sqlroute.RollbackTo:
+		return nil
+	}
+	return tx.usable()
+}
+
 // record adds a step that the transaction's session, if it has one, is running.
 func (tx *transaction) record(st *statement, arguments []byte) {
 	const stepSize = 256
@@ -115,7 +127,7 @@ func (tx *transaction) replay(be *backend) {
 // rewind takes a transaction that has no session back to a mark.
 func (tx *transaction) rewind(m mark) {
 	tx.explicit, tx.wrapped, tx.committing, tx.pinned = m.explicit, false, false, false
-	tx.prelude = slices.Delete(tx.prelude, m.prelude, len(tx.prelude))
+	tx.prelude, tx.portals = slices.Delete(tx.prelude, m.prelude, len(tx.prelude)), portals{}
 }
 
 // reset keeps only the memory that most transactions need.
@@ -134,6 +146,7 @@ type portals struct {
 // portal has a nil statement if it does not exist.
 type portal struct {
 	statement *statement
+	done      bool     // it is no query, and has run
 	binding   *binding // for EXPLAIN (ROUTE)
 }
 

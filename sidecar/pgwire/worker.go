@@ -57,7 +57,7 @@ func (w *worker) reset() {
 	if cap(w.in.buf) > maxSpareBuffer { // these alias it, and have grown with it
 		w.scanner, w.current, w.binding, w.route = sqlroute.Scanner{}, statement{}, binding{}, sqlroute.Route{}
 	}
-	w.c, w.in, w.out = nil, input{buf: spare(w.in.buf)}, output{held: spare(w.out.held)}
+	w.c, w.in, w.out = nil, input{buf: spare(w.in.buf)}, output{held: spare(w.out.held), pending: w.out.pending[:0]}
 	w.scratch = spare(w.scratch)
 }
 
