@@ -20,7 +20,7 @@ var (
 )
 
 // harmlessList names the functions of PostgreSQL 15 to 18 that change nothing and read no user table, without those
-// that only implement an operator, an aggregate or a type. TestHarmlessFunctionsMatchTheServer compares it with pg_proc.
+// that only implement an operator, an aggregate or a type. A test compares it with pg_proc.
 //
 //go:embed harmless.txt
 var harmlessList string

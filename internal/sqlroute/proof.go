@@ -2,13 +2,13 @@ package sqlroute
 
 import "slices"
 
-// A statement may run on the shard of a set K of keys if every access to a sharded table is confined: putting the filter
-// "the key is in K" on it leaves the result unchanged, whatever the tables hold. The shard's other rows then do not
-// matter, nor do the rows that it lacks.
+// A statement may run on the shard of a set K of keys if every access to a sharded table is confined: putting the
+// filter "the key is in K" on it leaves the result unchanged, whatever the tables hold. The shard's other rows then do
+// not matter, nor do the rows that it lacks.
 //
 // The proof adds these filters one at a time. Once an access has its filter, each column that descends from its key is
-// in K or NULL. A further access may get its filter if its key must equal such a column, or an operand, which then joins
-// K, in a condition that discards the access's rows otherwise:
+// in K or NULL. A further access may get its filter if its key must equal such a column, or an operand, which then
+// joins K, in a condition that discards the access's rows otherwise:
 //
 //   - WHERE discards rows of all items of its level, and ON those of the sides that the join does not keep. Equality is
 //     never true for NULL, so the rows that an outer join makes up for filtered ones are discarded as well.
@@ -51,8 +51,8 @@ func (o origin) keyType() keyType {
 	return o.access.table.key
 }
 
-// sourceID numbers the sources of a statement from 1, in the order in which they are resolved. So those of one side of a
-// join are a span, and those of outer levels lie before it.
+// sourceID numbers the sources of a statement from 1, in the order in which they are resolved. So those of one side of
+// a join are a span, and those of outer levels lie before it.
 type sourceID int
 
 type span struct{ first, end sourceID }
@@ -183,7 +183,7 @@ func (p *prover) offer(r rule, t *test) {
 	}
 }
 
-// confineMore confines each access that its rules allow, by as few operands as it can, and reports whether there was one.
+// confineMore confines each access that its rules allow, by the fewest operands, and reports whether there was one.
 func (p *prover) confineMore() (progress bool) {
 	for _, a := range p.accesses {
 		if !p.spend(0) {

@@ -47,8 +47,8 @@ type Route struct {
 	reader keyReader
 }
 
-// Route fills r, reusing its memory. params may be nil. For ExplainRoute it routes the inner statement. It fails only if
-// set_config names one of ringside's own settings.
+// Route fills r, reusing its memory. params may be nil. For ExplainRoute it routes the inner statement. It fails only
+// if set_config names one of ringside's own settings.
 //
 // A Statement keeps its plan for the last schema and search path, so only one goroutine may call Route.
 func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, params *Params, r *Route) error {
