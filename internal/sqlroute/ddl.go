@@ -49,6 +49,17 @@ func (a *analyzer) definition(tree *ast.Node) {
 	}
 }
 
+// Relations returns the names without a schema that DDL has for relations, which may be a session's temporary ones, and
+// whether it has others too.
+func (s *Statement) Relations() (unqualified []string, others bool) {
+	for _, r := range s.relations {
+		if r.schema == "" {
+			unqualified = append(unqualified, r.name)
+		}
+	}
+	return unqualified, len(unqualified) < len(s.relations)
+}
+
 // noteObjects notes the relations and settings that one node of a definition names.
 func (a *analyzer) noteObjects(node proto.Message) {
 	switch n := node.(type) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/sqlroute"
 	"ringside/shard"
 )
 
@@ -16,6 +17,13 @@ func (w *worker) define(st *statement) error {
 	home, p, err := w.choose(st, &noParams)
 	if err != nil {
 		return err
+	}
+	if p.every {
+		temporary, err := w.namesTemporary(home, st)
+		if err != nil {
+			return err
+		}
+		p.every = !temporary
 	}
 	if p.every && tx.overflowed {
 		return refuse(stateNotSupported, "Give the DDL a transaction of its own.",
@@ -48,6 +56,31 @@ func (w *worker) define(st *statement) error {
 	}
 	w.out.pending = appendTextMessage(w.out.pending, msgCommandComplete, tag)
 	return nil
+}
+
+var temporaryStatement = ownStatement(`
+	select pg_catalog.bool_or(c.oid is not null), pg_catalog.bool_or(c.oid is null)
+	from pg_catalog.unnest($1::pg_catalog.bytea[]) n left join pg_catalog.pg_class c
+	on c.relnamespace = pg_catalog.pg_my_temp_schema()
+		and pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8') = n`)
+
+// namesTemporary reports whether DDL acts on temporary relations of the home shard's session. It must not reach the
+// other shards then, where the same names would stand for permanent tables.
+func (w *worker) namesTemporary(home *backend, st *statement) (bool, error) {
+	names, others := st.plan.Relations()
+	mayHave := home.kept || w.c.tx.effects.Has(sqlroute.SessionState|sqlroute.Opaque)
+	if len(names) == 0 || !mayHave {
+		return false, nil
+	}
+	rows, err := w.fetch(home, temporaryStatement, binaryArray(oidBytea, names))
+	if err != nil || !isTrue(rows[0][0]) {
+		return false, err
+	}
+	if others || isTrue(rows[0][1]) {
+		return false, refuse(stateNotSupported, "Give the temporary ones a statement of their own.",
+			"DDL cannot name both temporary and permanent relations on several shards")
+	}
+	return true, nil
 }
 
 // defineOn runs DDL on a shard that is not the home shard. A home table need not exist there, so DDL that names no

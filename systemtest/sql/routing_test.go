@@ -275,3 +275,19 @@ func TestDDLRunsOnEveryShard(t *testing.T) {
 		t.Errorf("DDL that failed on s2 alone says %q, %q and %q", refusal.Message, refusal.Detail, refusal.Hint)
 	}
 }
+
+func TestDDLOnATemporaryTableSparesItsNamesake(t *testing.T) {
+	r := newRoutingTest(t, 310_000)
+	r.exec("create table routing_namesake (id int)")
+	t.Cleanup(func() { r.exec("rollback; discard temp; drop table public.routing_namesake") })
+	r.exec("/* ringside: shard=s2 */ insert into routing_namesake values (1)")
+
+	r.exec("create temp table routing_namesake (id int)")
+	r.refuses("both temporary and permanent", "truncate routing_namesake, public.routing_namesake")
+	r.exec("truncate routing_namesake")
+	r.exec("vacuum routing_namesake")
+	r.exec("drop table routing_namesake")
+	r.exec("begin; create temp table routing_namesake (id int); drop table routing_namesake; commit")
+	r.shardsGive("0", "1", "select count(*) from routing_namesake")
+	r.refuses("would hide", "create temp table users (id int)")
+}
