@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,13 +32,18 @@ func newComparison(t *testing.T) *comparison {
 	return &comparison{cluster: c, keys: c.keysOn(1, 200_000, 2), shard: connect(t, c.direct(1, "app"))}
 }
 
+// errorAfterFailure finds the error of a message in a failed transaction. If the message has a fault of its own too, it
+// does not matter which of the two is reported.
+var errorAfterFailure = regexp.MustCompile(`Ready\(E\) ((?:\w+Complete |NoData |Parameters\S+ )*)Error\(\w+\)`)
+
 // outcome returns the answers to a script, and the rows that it leaves.
 func (c *comparison) outcome(dsn string, s script) string {
 	c.Helper()
 	c.shard.exec(fmt.Sprintf("delete from probes; insert into probes values (%d, 1)", c.keys[0]))
 	w := dial(c, dsn)
 	defer w.drop()
-	return w.play(s, c.keys) + " " + c.shard.exec("select array_agg(p order by id)::text from probes p")
+	answers := errorAfterFailure.ReplaceAllString(w.play(s, c.keys), "Ready(E) ${1}Error")
+	return answers + " " + c.shard.exec("select array_agg(p order by id)::text from probes p")
 }
 
 func (c *comparison) check(s script) {
