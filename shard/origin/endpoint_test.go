@@ -143,7 +143,7 @@ func TestTheDeferredGuard(t *testing.T) {
 		for _, level := range isolationLevels {
 			f.part(1, "owned", false, vnode)
 			f.wantCode(client, fmt.Sprintf(`begin isolation level %s; set local ringside.mover = on;
-set local ringside.fenced = %d; %s`, level, vnode, c.write), "")
+set local ringside.endpoint = off; set local ringside.fenced = %d; %s`, level, vnode, c.write), "")
 			if n := f.text(advisoryLocks, client.PgConn().PID()); n != "0" {
 				t.Fatalf("%s: the open transaction has %s advisory locks", c.write, n)
 			}
@@ -218,5 +218,22 @@ where tbl = 'events'::regclass`
 		f.text(`select count(*)::text from pg_trigger where tgfoid = 'ringside.guard'::regproc`)
 	if left != "00" {
 		t.Errorf("constraints and triggers after detach: %s", left)
+	}
+}
+
+// The triggers of the endpoint survive a dump, in every partition.
+func TestThePairIsRestored(t *testing.T) {
+	t.Parallel()
+	server := realpg.T(t)
+	f := newDeferred(t)
+	f.exec(`select ringside.report_table('events', 'id', '{day,tenant}'); insert into events values ('a', 11)`)
+	restored := server.OwnedDatabase(t, realpg.OwnedOptions{})
+	dump := pipe(t, server, nil, "pg_dump", "--no-owner", "--no-acl", "--exclude-table-data=ringside.owner", f.DSN)
+	pipe(t, server, dump, "psql", "-X", "-v", "ON_ERROR_STOP=1", restored.DSN)
+	after := fixture{t: t, sql: connect(t, restored.DSN)}
+	got := after.text(`select concat_ws(' ', (select count(*) from events), ringside.has_report('events', 'id'),
+	(select count(*) from ringside.sharded_table where guarded), (select count(*) from ringside.undeferred()))`)
+	if got != "1 t 2 0" {
+		t.Errorf("rows, reported, guarded tables and those without the pair: %s", got)
 	}
 }

@@ -58,7 +58,8 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 			from unnest(has_guard.arguments) with ordinality as a(word, n))))
 $$;
 
--- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair (11-tables.sql).
+-- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair (11-tables.sql). The
+-- endpoint's sessions are those that have the setting ringside.endpoint: they can change it, but not make it null.
 create or replace function ringside.put_guard(tbl regclass, keys text[], pair boolean) returns void
 language plpgsql volatile as $$
 declare
@@ -70,7 +71,7 @@ begin
 		after insert or update or delete on %s for each row
 		when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'' %s)
 		execute function ringside.guard(%s)',
-		tbl, case when pair then 'and ' || endpoint || ' is distinct from ''on''' end, arguments);
+		tbl, case when pair then 'and ' || endpoint || ' is null' end, arguments);
 	-- A constraint trigger cannot be replaced, and to drop it blocks readers too. So one that is right is kept.
 	if exists (select from pg_catalog.pg_trigger d join pg_catalog.pg_trigger t using (tgrelid)
 		where tgrelid = tbl and d.tgname = 'ringside_guard_deferred' and t.tgname = 'ringside_guard'
@@ -81,7 +82,7 @@ begin
 		select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred') then
 		execute pg_catalog.format('create constraint trigger ringside_guard_deferred
 			after insert or update or delete on %s deferrable initially deferred for each row
-			when (%s = ''on'') execute function ringside.guard(%s)', tbl, endpoint, arguments);
+			when (%s is not null) execute function ringside.guard(%s)', tbl, endpoint, arguments);
 	end if;
 	for rel in select ringside.table_tree(tbl) loop
 		execute pg_catalog.format('alter table only %s enable always trigger ringside_guard %s',
