@@ -112,7 +112,7 @@ func (db *database) tableSteps(objects []object) []Step {
 
 // schemaSQL describes the schema. An operator has made it for ringside if it has a comment, if its owner could not have
 // made it, or if that role owns none of ringside's tables. Its readers are the roles that have only the right that
-// ringside gives to backups and to the owners of sharded tables.
+// ringside gives to backups, to the owners of sharded tables and to the users of the SQL endpoint.
 const schemaSQL = `select obj_description(n.oid, 'pg_namespace') is not null
 		or not has_database_privilege(n.nspowner, current_database(), 'create')
 		or not exists (select from pg_class where relnamespace = n.oid and relowner = n.nspowner),
