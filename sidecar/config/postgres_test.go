@@ -36,8 +36,8 @@ func newEndpointFolder(t *testing.T) endpointFolder {
 
 // parse reads a file with one shard and these keys under postgres.
 func (f endpointFolder) parse(keys string) (*Config, error) {
-	keys = strings.NewReplacer("A_CERT", filepath.Base(f.a.Cert), "A_KEY", f.a.Key, "B_CERT", f.b.Cert, "B_KEY", f.b.Key).Replace(keys)
-	text := "postgres: { " + keys + ` }
+	files := strings.NewReplacer("A_CERT", filepath.Base(f.a.Cert), "A_KEY", f.a.Key, "B_CERT", f.b.Cert, "B_KEY", f.b.Key)
+	text := "postgres: { " + files.Replace(keys) + ` }
 catalog: { dsn: "postgres://c/catalog" }
 shards: [{ name: s1, dsn: "postgres://s1/shop" }]`
 	return parse(filepath.Join(f.dir, "ringside.yaml"), []byte(text), testMachine())
@@ -68,7 +68,8 @@ postgres:
   max_message: 64MiB
   max_statements: 10000
 `
-	c := newEndpointFolder(t).mustParse("users: [{ name: App, password: a }, { name: batch, password: b, pool_mode: Session }]")
+	f := newEndpointFolder(t)
+	c := f.mustParse("users: [{ name: App, password: a }, { name: batch, password: b, pool_mode: Session }]")
 	if got := string(c.Masked()); !strings.Contains(got, want) {
 		t.Errorf("got\n%s\nwant in it%s", got, want)
 	}
@@ -160,15 +161,17 @@ func TestChangedPostgres(t *testing.T) {
 	before := f.mustParse(oneUser + tls)
 	for keys, want := range map[string]string{
 		oneUser + tls: "",
-		"users: [{ name: app, password: x }]" + tls:                                         "postgres.users[0].password",
-		"users: [{ name: a, password: x }, { name: b, password: y }], max_clients: 5" + tls: "postgres.users postgres.max_clients",
-		oneUser + ", tls: { cert: B_CERT, key: B_KEY }":                                     "postgres.tls.cert postgres.tls.key",
+		"users: [{ name: app, password: x }]" + tls:                         "postgres.users[0].password",
+		"users: [{ name: a, password: x }, { name: b, password: y }]" + tls: "postgres.users",
+		oneUser + tls + ", max_clients: 5":                                  "postgres.max_clients",
+		oneUser + ", tls: { cert: B_CERT, key: B_KEY }":                     "postgres.tls.cert postgres.tls.key",
 		oneUser:                             "postgres.tls cannot be changed",
 		oneUser + tls + ", database: other": "postgres.database cannot be changed",
 		oneUser + tls + ", query_wait: 1s":  "postgres.query_wait cannot be changed",
 	} {
 		changed, err := before.Changed(f.mustParse(keys))
-		if err == nil && strings.Join(changed, " ") != want || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
+		if err == nil && strings.Join(changed, " ") != want ||
+			err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %q and %v, want %s", keys, changed, err, want)
 		}
 	}

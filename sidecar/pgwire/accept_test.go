@@ -150,7 +150,8 @@ func TestRunSaysThatThePortIsTaken(t *testing.T) {
 	}
 	defer taken.Close()
 	s := newShardlessServer(t, taken.Addr().String(), nil)
-	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "PostgreSQL clients on "+taken.Addr().String()) {
+	want := "listening for PostgreSQL clients on " + taken.Addr().String()
+	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v", err)
 	}
 	if err := s.Drain(t.Context()); err != nil {

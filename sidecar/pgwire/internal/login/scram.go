@@ -71,7 +71,8 @@ func (a *Acceptor) authenticate(r *Request, pending []byte) error {
 	case !exchange.Valid():
 		return errMalformed
 	}
-	_, err = r.Conn.Write(encode(&pgproto3.AuthenticationSASLFinal{Data: []byte(serverFinal)}, &pgproto3.AuthenticationOk{}))
+	final := &pgproto3.AuthenticationSASLFinal{Data: []byte(serverFinal)}
+	_, err = r.Conn.Write(encode(final, &pgproto3.AuthenticationOk{}))
 	return err
 }
 
