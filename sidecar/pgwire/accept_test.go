@@ -63,6 +63,13 @@ func (f *countedFiles) Borrow(n int) bool {
 	return true
 }
 
+// absentShards fail the only request that the server makes without a client.
+type absentShards struct{ Shards }
+
+func (absentShards) SystemCatalog(context.Context, string) (string, []byte, error) {
+	return "", nil, net.ErrClosed
+}
+
 // newShardlessServer returns a server for a cluster of format 1, so that no client reaches a shard.
 func newShardlessServer(t *testing.T, listen string, files Descriptors) *Server {
 	t.Helper()
@@ -75,7 +82,10 @@ func newShardlessServer(t *testing.T, listen string, files Descriptors) *Server 
 	s, err := New(Config{
 		Listen: listen, Database: "app", Users: map[string]User{"app": {Password: "sesame"}}, MaxClients: 100,
 		MaxMessage: 1 << 20, MaxStatements: 1, QueueLimit: 1, QueryWait: time.Second, ViewTTL: time.Second,
-	}, Deps{Topology: held, Descriptors: files, Registerer: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler)})
+	}, Deps{
+		Topology: held, Shards: absentShards{}, Descriptors: files,
+		Registerer: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
