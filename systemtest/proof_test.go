@@ -64,7 +64,8 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 // sidecars are killed, paused and started again and the ring changes, each on a schedule of its own that RINGSIDE_SEED repeats. All that clients saw is
 // recorded and compared, row by row, with what the shards say of the order of writes (package history). RINGSIDE_PROOF=10m is the long run.
 //
-// The table is migrated and its keyspace flushed meanwhile, during moves too.
+// Some clients write the rows by SQL, through the endpoint. The table is migrated and its keyspace flushed meanwhile,
+// during moves too.
 //
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 func TestProof(t *testing.T) {
@@ -88,11 +89,11 @@ func prove(t *testing.T, seed uint64) {
 	}
 	if long && runtime.GOOS == "linux" { // building for it takes longer than a short run
 		k := newClocks(t)
-		c, r = proofCluster(t, config, keepPlainKeys, tables, k.fit)
+		c, r = proofCluster(t, config, keepPlainKeys, withEndpoint, tables, k.fit)
 		k.mustStep(t, c)
 		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
 	} else {
-		c, r = proofCluster(t, config, keepPlainKeys, tables)
+		c, r = proofCluster(t, config, keepPlainKeys, withEndpoint, tables)
 	}
 	if shardedByCommand(seed) {
 		c.command(t, "table", "shard", "users", "--by", "id", "--wait")
@@ -108,6 +109,7 @@ func prove(t *testing.T, seed uint64) {
 	defer p.keepOutput()
 	p.run()
 	defer p.end() // also after a Fatal
+	p.runSQL()
 	p.runPlain(staysOnKeepServers(t))
 	s := &schedule{p: p, caches: cachesToHurt(c)}
 	s.firstHandover()
@@ -269,6 +271,9 @@ func (p *proof) tell() {
 	seconds := p.elapsed().Seconds()
 	p.t.Logf("%d reads (%.0f/s), %d writes acknowledged (%.0f/s), %d of unknown outcome, %d refused", p.counted.reads.Load(), float64(p.counted.reads.Load())/seconds,
 		p.counted.acknowledged.Load(), float64(p.counted.acknowledged.Load())/seconds, p.counted.unknown.Load(), p.counted.refused.Load())
+	if n := p.sqlWrites.Load(); n > 0 {
+		p.t.Logf("%d of the acknowledged writes were by SQL", n)
+	}
 	if n := &p.countedPlain; len(p.plain) > 0 {
 		p.t.Logf("plain keys: %d reads, %d writes acknowledged, %d of unknown outcome",
 			n.reads.Load(), n.acknowledged.Load(), n.unknown.Load())

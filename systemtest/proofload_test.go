@@ -89,6 +89,8 @@ type proof struct {
 	// unfollowed: no sidecar follows the shards' logs, so a write past ringside may stay unseen for a copy's whole
 	// life.
 	unfollowed bool
+	// sqlWrites counts the acknowledged writes that went through the SQL endpoint.
+	sqlWrites atomic.Int64
 	// migrations counts those that every shard has run.
 	migrations atomic.Int64
 	// countedPlain is counted for plain keys, of which no write counts as refused.
@@ -473,6 +475,11 @@ func (p *proof) noteWrite(r *row, name string, o history.Op, v resp.Value, err e
 		p.noteRead(r, history.Op{Begin: o.Begin, End: o.End, Outcome: history.Acknowledged, By: o.By}, nothing)
 		return false
 	}
+	return p.recordWrite(r, o)
+}
+
+// recordWrite notes a write whose outcome is set, and reports whether it was acknowledged.
+func (p *proof) recordWrite(r *row, o history.Op) bool {
 	if o.Outcome != history.Acknowledged && o.Mark == markDeleted {
 		o.Mark = "" // which deletion it is cannot be told
 	}

@@ -21,7 +21,7 @@ const second = time.Second
 // Guards the proof itself: as soon as one rule of the protocol is left out, the same load and the same checks find a read that is too old. For each
 // rule the failures are those from which it guards.
 func TestProofCanFail(t *testing.T) {
-	c, r := proofCluster(t, proofConfig(true)+quickPhases)
+	c, r := proofCluster(t, proofConfig(true)+quickPhases, withEndpoint)
 	afterwards := deathAfterCommit(t, c, r)
 	for number, rule := range []struct {
 		rule   failpoint.Rule
@@ -38,6 +38,8 @@ func TestProofCanFail(t *testing.T) {
 		{failpoint.Fence, nil, []lane{{"late", second / 10, (*schedule).writeThroughAChange}}},
 		// A sidecar dies between commit and clean-up, and another one, which does not reach the cache server, reads from the shard what everybody else is to see.
 		{failpoint.Poison, []failpoint.Point{failpoint.Cleaning}, []lane{{"dies", second / 4, (*schedule).dieAtPoint}, {"alone", second / 10, (*schedule).cutFromCaches}}},
+		// Rows are written by SQL. No failure is needed.
+		{failpoint.SQLCommit, nil, nil},
 	} {
 		t.Run(string(rule.rule), func(t *testing.T) {
 			p := newProof(t, c, r, 1+number)
@@ -45,7 +47,7 @@ func TestProofCanFail(t *testing.T) {
 			if err := r.without(rule.rule); err != nil {
 				t.Fatal(err)
 			}
-			if rule.rule == failpoint.Clean || rule.rule == failpoint.Poison || rule.rule == failpoint.Fence { // who follows the log would soon delete what the writer has left
+			if rule.rule != failpoint.Lease && rule.rule != failpoint.Generation { // the follower would soon delete what the writer has left
 				for _, a := range c.Sidecars {
 					if err := r.order(a.Name, func(o *failpoint.Orders) { o.At[failpoint.Forgetting] = failpoint.Order{Sleep: 5000} }); err != nil {
 						t.Fatal(err)
@@ -54,6 +56,10 @@ func TestProofCanFail(t *testing.T) {
 			}
 			if rule.rule == failpoint.Fence {
 				p.patience = longPatience
+			}
+			if rule.rule == failpoint.SQLCommit {
+				defer p.end() // also after a Fatal
+				p.runSQL()
 			}
 			findsOldReads(t, p, rule.points, rule.lanes)
 		})
