@@ -70,6 +70,7 @@ where sourcefile like '%.auto.conf'`
 		return // the others need the cured settings
 	}
 	t.Run("several shards", func(t *testing.T) { doctorShards(t, pg) })
+	t.Run("the SQL endpoint", func(t *testing.T) { doctorEndpoint(t, pg) })
 	t.Run("a pooler", func(t *testing.T) { doctorPooler(t, pg) })
 	t.Run("unusable databases", func(t *testing.T) { doctorUnusable(t, pg) })
 }

@@ -1,7 +1,8 @@
 // Package doctor says what would go wrong if a sidecar were started with a configuration, and how to cure it.
 //
 // Examine works in two steps. It first gathers facts from all servers at once (gather*.go), and then judges them by
-// pure functions (judge*.go). Where the sidecar has a rule that works without the schema ringside, the facts hold that
+// pure functions (judge*.go); endpoint.go has both for the SQL endpoint.
+// Where the sidecar has a rule that works without the schema ringside, the facts hold that
 // rule's verdict, so that the two cannot disagree.
 //
 // It keeps these invariants:

@@ -52,6 +52,8 @@ type database struct {
 	streamErr error              // of a replication connection
 	replicas  []error            // of each of the file's
 
+	sqlUsers []sqlUser // of the SQL endpoint
+
 	tables      []table
 	served      map[string]served // by the name of a keyspace
 	publication cdc.PublicationReview
@@ -189,6 +191,12 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	}) == nil
 	if err := db.readTables(ctx, conn, f); err != nil {
 		return err
+	}
+	if p := f.cfg.Postgres; p != nil {
+		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, sqlUsersSQL, userNames(p)) })
+		if err != nil {
+			return err
+		}
 	}
 	if f.follows(db) && !db.noSession && db.Senders < db.MaxSenders && !f.ownSlot(db).Active {
 		db.streamErr = cdc.TryStream(ctx, db.directDSN)

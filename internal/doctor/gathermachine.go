@@ -44,6 +44,9 @@ func gatherMachine(ctx context.Context, cfg *config.Config) machine {
 		{"admin", cfg.Admin.Listen, tryListening(ctx, cfg.Admin.Listen, false)},
 		{"gossip", cfg.Gossip.Listen, tryListening(ctx, cfg.Gossip.Listen, true)},
 	}
+	if p := cfg.Postgres; p != nil {
+		m.listeners = append(m.listeners, listener{"postgres", p.Listen, tryListening(ctx, p.Listen, false)})
+	}
 	m.running = errors.Is(m.listeners[1].err, syscall.EADDRINUSE) && isRunning(ctx, cfg)
 	return m
 }

@@ -38,6 +38,9 @@ func (f *facts) judge() *Report {
 		for _, ks := range db.keyspaces {
 			f.judgeKeyspace(&all, db, ks)
 		}
+		if db.shard && f.cfg.Postgres != nil {
+			f.judgeEndpoint(&all, db)
+		}
 		if db.shard {
 			r.Tables = append(r.Tables, f.judgeSharding(&all, db)...)
 		}
@@ -149,6 +152,14 @@ func (f *facts) ask(words ...string) Cure {
 	return Cure{Language: Shell, Later: !f.machine.running, Commands: []string{"ringside " + shellLine(words...)}}
 }
 
+// socketName proposes a name for a listener's socket. PostgreSQL's clients find theirs only by its port.
+func socketName(entry string) string {
+	if entry == "postgres" {
+		return ".s.PGSQL.6432"
+	}
+	return "ringside.sock"
+}
+
 func (f *facts) judgeMachine(all *findings) {
 	m := &f.machine
 	for _, l := range m.listeners {
@@ -158,7 +169,7 @@ func (f *facts) judgeMachine(all *findings) {
 		case l.err == nil, inUse && m.running:
 		case notIP != nil:
 			all.add(Fault, "listen", "", "the sidecar cannot listen at its socket", l.err.Error()).
-				file(l.entry, `listen: "unix:/tmp/ringside.sock"`)
+				file(l.entry, `listen: "unix:/tmp/`+socketName(l.entry)+`"`)
 		case inUse:
 			other := netip.AddrPortFrom(addr.Addr(), addr.Port()%65000+10)
 			all.add(Fault, "listen", "", "another process has the sidecar's addresses; stop it, or choose others",
@@ -169,7 +180,7 @@ func (f *facts) judgeMachine(all *findings) {
 				file(l.entry, fmt.Sprintf(`listen: "127.0.0.1:%d"`, max(addr.Port(), addr.Port()%1024+6000)))
 		}
 		switch {
-		case notIP != nil, addr.Addr().IsLoopback():
+		case notIP != nil, addr.Addr().IsLoopback(), l.entry == "postgres": // beyond loopback, that requires TLS
 		case l.entry != "gossip":
 			all.add(Warning, "exposed", "", "other machines can connect, and passwords and data travel unencrypted",
 				l.addr).
@@ -217,6 +228,9 @@ func (f *facts) installs(usable []*database) []Install {
 		if db.shard && (db.Schema == nil || !db.Schema.AsShard) {
 			add(db.name, "a shard's tables and functions, in the schema ringside, and one large object")
 			add(db.name, "the right to read those, for the database's owner and roles that can read all your tables")
+			if f.cfg.Postgres != nil {
+				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL endpoint's users")
+			}
 			if db.Role == "ringside" {
 				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")
 			}

@@ -39,7 +39,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		}
 	}
 	if len(r.Installs) > 0 {
-		out.WriteString("\nThe start will install this, and change no table of yours; ringside uninstall removes it:\n")
+		out.WriteString("\nThe start will install this, and change no row or column of yours; ringside uninstall removes it:\n")
 	}
 	for _, in := range r.Installs {
 		out.wrap("  ", "    ", abridge(in.Servers, shownItems)+": "+in.What)

@@ -1,0 +1,59 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+
+	"ringside/sidecar/config"
+)
+
+// sqlUser is what a shard says of a user of the SQL endpoint.
+type sqlUser struct {
+	Name             string // quoted
+	Exists, MayLogIn bool
+	// Ungranted are the roles, of the user and those that it is a member of, to which the sidecar would have to grant
+	// USAGE on the schema ringside, and may not.
+	Ungranted []string
+}
+
+// sqlUsersSQL describes the users $1.
+const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
+	'name', quote_ident(u.name), 'exists', r.oid is not null, 'mayLogIn', r.rolcanlogin,
+	'ungranted', array(
+		with recursive assumed (oid) as (
+			select r.oid union select m.roleid from assumed a join pg_auth_members m on m.member = a.oid)
+		select a.oid::regrole::text from assumed a join pg_namespace n on n.nspname = 'ringside'
+		where not has_schema_privilege(a.oid, n.oid, 'usage')
+			and not has_schema_privilege(n.oid, 'usage with grant option') order by 1)) order by u.name), '[]')::text
+from unnest($1::text[]) u(name) left join pg_roles r on r.rolname = u.name`
+
+func userNames(p *config.Postgres) (names []string) {
+	for _, u := range p.Users {
+		names = append(names, u.Name)
+	}
+	return names
+}
+
+// judgeEndpoint checks what the SQL endpoint needs of a shard.
+func (f *facts) judgeEndpoint(all *findings, db *database) {
+	for _, u := range db.sqlUsers {
+		const unknown = "users of the SQL endpoint cannot log in to the shard"
+		switch {
+		case !u.Exists:
+			all.add(Fault, "sql_users", db.name, unknown, u.Name).
+				sql(superuser, "create role "+u.Name+" login;").remark("and give it the user's password")
+		case !u.MayLogIn:
+			all.add(Fault, "sql_users", db.name, unknown, u.Name).sql(superuser, "alter role "+u.Name+" login;")
+		case len(u.Ungranted) > 0:
+			all.add(Fault, "sql_rights", db.name,
+				"users of the SQL endpoint need USAGE on the schema ringside, which the role may not grant", u.Name).
+				sql(superuser, fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
+		}
+	}
+	for _, ks := range db.keyspaces {
+		if t := db.table(db.served[ks.Name].oid); t != nil && len(t.Others) > 0 && !f.mustOwn(db, ks, t) {
+			all.add(Warning, "sql_triggers", db.name, "the role does not own tables that need the SQL endpoint's "+
+				"triggers; without those each SQL write flushes the keyspace", t.Name).sql(superuser, db.takeOver(t)...)
+		}
+	}
+}
