@@ -90,6 +90,9 @@ func (w *worker) runBatch() {
 }
 
 func (w *worker) ready() {
+	if w.c.mayBeOutdated {
+		w.reportParameters()
+	}
 	var space [headerSize + 1]byte
 	w.out.write(append(appendHeader(space[:0], msgReady, 1), w.c.tx.status()))
 	w.out.release()

@@ -29,11 +29,13 @@ type client struct {
 	sessionMode bool
 	tls         bool
 
-	startup    *settings // of its start-up message
-	settings   *settings // in force; nil until the client has been greeted
-	dialect    dialect
-	statements statements
-	cursors    map[string]string // the shard of each cursor, by name
+	startup       *settings // of its start-up message
+	settings      *settings // in force; nil until the client has been greeted
+	dialect       dialect
+	told          map[string]string // by ParameterStatus; may be shared
+	mayBeOutdated bool              // what it was told
+	statements    statements
+	cursors       map[string]string // the shard of each cursor, by name
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
 

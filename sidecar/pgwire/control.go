@@ -2,10 +2,12 @@ package pgwire
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 
 	"ringside/internal/sqlroute"
+	"ringside/shard"
 )
 
 // control runs a statement that is no query. It waits for the session before and after, since the engine's state
@@ -125,6 +127,9 @@ func (w *worker) set(st *statement) error {
 	if w.batch.block || !w.batch.synced && st.plan.Effects.Has(sqlroute.ChangesSettings) {
 		tx.wrap() // an error later in the batch takes it back
 	}
+	if !tx.open() && !st.plan.Effects.Has(sqlroute.ChangesSettings) {
+		return w.pass(st) // the server warns that it has no effect
+	}
 	names := w.route.Settings
 	mayWait := tx.explicit && len(w.e.deps.Topology.Current().Shards) > 1 &&
 		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
@@ -175,7 +180,7 @@ func (w *worker) end(st *statement) error {
 	case commits:
 		err = w.commit("commit")
 	case chains:
-		err = w.rollbackAndChain()
+		err = w.exec(tx.backend, "rollback and chain")
 	default:
 		w.rollback()
 	}
@@ -186,34 +191,37 @@ func (w *worker) end(st *statement) error {
 		tag = "COMMIT"
 	}
 	if chains {
-		tx.chain()
-		w.batch.mark.valid = false
-	} else if err := w.endTransaction(); err != nil {
+		err = w.chain()
+	} else {
+		err = w.endTransaction()
+	}
+	if err != nil {
 		return err
 	}
 	w.out.writeComplete(tag)
 	return nil
 }
 
-func (w *worker) rollbackAndChain() error {
-	for _, be := range w.c.tx.sessions() {
-		if err := w.exec(be, "rollback and chain"); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+var beginAgainStatement = ownStatement(`select 'begin isolation level ' || pg_catalog.current_setting('transaction_isolation')
+|| case pg_catalog.current_setting('transaction_read_only') when 'on' then ' read only' else ' read write' end
+|| case pg_catalog.current_setting('transaction_deferrable') when 'on' then ' deferrable' else ' not deferrable' end`)
 
-// chain makes tx the transaction that AND CHAIN has begun in the same sessions.
-func (tx *transaction) chain() {
-	since := tx.claims.since
-	tx.claims.reset()
-	tx.claims.since = since
-	tx.failed, tx.committing, tx.abandoned, tx.portals = false, false, nil, portals{}
-	tx.pinned, tx.overflowed, tx.pathStale = true, true, tx.pathChanged
-	for _, be := range tx.sessions() {
-		be.report.Reset()
+// chain exchanges the transaction that AND CHAIN has begun in the session for an equal one that is held back, and so
+// may go to any shard.
+func (w *worker) chain() error {
+	rows, err := w.fetch(w.c.tx.backend, beginAgainStatement)
+	if err != nil {
+		return fmt.Errorf("%w: the transaction has ended, but the next has not begun: %w", shard.ErrOutcomeUnknown, err)
 	}
+	standing := w.c.tx.override
+	w.rollback()
+	if err := w.endTransaction(); err != nil {
+		return err
+	}
+	tx := w.transaction()
+	tx.explicit, tx.override = true, standing
+	tx.record(&statement{sql: rows[0][0]}, noArguments)
+	return nil
 }
 
 // deallocate frees the client's own names only. Those of SQL's PREPARE are in the session that it has kept.
@@ -262,9 +270,7 @@ func (w *worker) discardAll(st *statement) error {
 	}
 	c.statements.freeNamed()
 	c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false
-	if c.settings.sql != c.startup.sql {
-		w.adoptStartupSettings()
-	}
+	c.adoptStartupSettings()
 	c.recent = nil // so any session is cleaned before the client gets it again
 	w.out.writeComplete(st.plan.Tag)
 	return nil

@@ -27,7 +27,7 @@ func (w *worker) define(st *statement) error {
 	}
 	if p.every && tx.overflowed {
 		return refuse(stateNotSupported, "Give the DDL a transaction of its own.",
-			"DDL cannot follow AND CHAIN, or so many savepoints and settings, on several shards")
+			"DDL cannot follow so many savepoints and settings on several shards")
 	}
 	if err := w.admit(home, st, p, noArguments); err != nil {
 		return err

@@ -74,7 +74,7 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*statemen
 // parseInSession has a server parse a new statement, even if it has done so for another client: this client is owed
 // the errors and the columns of today's schema.
 func (w *worker) parseInSession(name []byte, st *statement) error {
-	if err := w.transaction().allows(st); err != nil {
+	if err := w.transaction().usable(); err != nil && st.plan != nil && !st.endsTransaction() {
 		return err
 	}
 	if !st.isQuery() {
@@ -211,7 +211,7 @@ func (w *worker) bindControl(m message, st *statement) error {
 		return refuse(stateProtocolViolation, "",
 			"bind message supplies %d parameters, but prepared statement %q requires %d", got, b.statement, want)
 	}
-	if err := tx.allows(st); err != nil {
+	if err := tx.usable(); err != nil && !st.endsTransaction() {
 		return err
 	}
 	if len(b.portal) > 0 && tx.portals.get(b.portal).statement != nil {

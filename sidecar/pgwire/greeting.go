@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/pgpool"
 )
 
 const (
@@ -37,19 +39,39 @@ func (w *worker) greet() {
 		c.disconnect(report)
 		return
 	}
-	w.adoptStartupSettings()
+	c.adoptStartupSettings()
+	w.reportParameters()
 	key := &pgproto3.BackendKeyData{ProcessID: c.id, SecretKey: binary.BigEndian.AppendUint32(nil, c.secret)}
 	w.out.write(appendMessage(nil, key))
 	w.ready()
 }
 
-// adoptStartupSettings gives the client its start-up settings, and reports them.
-func (w *worker) adoptStartupSettings() {
+func (c *client) adoptStartupSettings() {
+	c.settings, c.dialect, c.mayBeOutdated = c.startup, c.startup.dialect, true
+}
+
+// reportParameters tells the client the net change of its parameters, as a server does before ReadyForQuery.
+func (w *worker) reportParameters() {
 	c := w.c
-	c.settings, c.dialect = c.startup, c.startup.dialect
-	for _, name := range slices.Sorted(maps.Keys(c.startup.reported)) {
-		w.out.write(appendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: c.startup.reported[name]}))
+	now, be := c.settings.reported, w.primary()
+	if c.mayBeOutdated = be != nil; be != nil { // the end of the transaction may change them back
+		now = be.parameters()
 	}
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if was, told := c.told[name]; !told || was != now[name] {
+			w.out.write(appendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: now[name]}))
+		}
+	}
+	c.told = now
+}
+
+// parameters returns a copy of what the session has reported, without the name that it has for want of a client's.
+func (be *backend) parameters() map[string]string {
+	reported := maps.Clone(be.session.Parameters)
+	if reported[applicationName] == pgpool.ClientApplicationName {
+		reported[applicationName] = ""
+	}
+	return reported
 }
 
 // learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so.
@@ -80,7 +102,7 @@ func (w *worker) learnStartupSettings() error {
 	if c.startup.dialect, err = w.fetchDialect(be); err != nil {
 		return err
 	}
-	c.startup.reported = maps.Clone(be.session.Parameters)
+	c.startup.reported = be.parameters()
 	if len(e.greeting) >= maxGreetings {
 		clear(e.greeting)
 	}

@@ -196,7 +196,7 @@ func (be *backend) receiveAsynchronous(m message) {
 	default:
 		body := m.body()
 		c.dialect.follow(string(body.text()), string(body.text()))
-		c.worker.out.write(m)
+		c.mayBeOutdated = true
 		if c.tx != nil && c.tx.effects.Has(sqlroute.Writes) {
 			c.tx.effects |= sqlroute.ChangesSettings // a trigger may have
 		}

@@ -37,7 +37,7 @@ type settings struct {
 	parsing string
 
 	dialect  dialect           // of a session with these settings
-	reported map[string]string // what such a session reports by ParameterStatus; only for start-up settings
+	reported map[string]string // what such a session reports by ParameterStatus
 }
 
 var (

@@ -154,11 +154,11 @@ func (w *worker) adoptSettings(be *backend) error {
 	}
 	s := newSettings(afterReset(inSession, c.startup.values))
 	if !maps.Equal(s.values, inSession) {
-		if err := w.exec(be, s.sql); err != nil { // the client gets the ParameterStatus
+		if err := w.exec(be, s.sql); err != nil {
 			return err
 		}
 	}
-	if s.sql == c.settings.sql {
+	if s.reported = be.parameters(); s.sql == c.settings.sql {
 		s = c.settings
 	} else if s.dialect, err = w.fetchDialect(be); err != nil {
 		return err

@@ -53,6 +53,12 @@ func (st *statement) parameterTypes() []uint32 {
 	return st.types
 }
 
+// endsTransaction reports whether a failed transaction accepts the statement.
+func (st *statement) endsTransaction() bool {
+	return st.plan != nil &&
+		(st.plan.Kind == sqlroute.Commit || st.plan.Kind == sqlroute.Rollback || st.plan.Kind == sqlroute.RollbackTo)
+}
+
 // isQuery reports whether the statement's messages are passed on to a session. For all others the engine answers
 // Parse, Bind and Describe itself, and acts at Execute.
 func (st *statement) isQuery() bool { return st.plan != nil && st.plan.Kind == sqlroute.Query }

@@ -89,18 +89,6 @@ func (tx *transaction) usable() error {
 	return nil
 }
 
-// allows is usable for the Parse and Bind of a statement, which may be one that ends the transaction.
-func (tx *transaction) allows(st *statement) error {
-	if st.plan == nil {
-		return nil
-	}
-	switch st.plan.Kind {
-	case sqlroute.Commit, sqlroute.Rollback, sqlroute.RollbackTo:
-		return nil
-	}
-	return tx.usable()
-}
-
 // record adds a step that the transaction's session, if it has one, is running.
 func (tx *transaction) record(st *statement, arguments []byte) {
 	const stepSize = 256

@@ -8,5 +8,7 @@
 //	sidecar_test.go  a sidecar's commands, pages and Redis port
 //	client_test.go   clients by pgx
 //	wire_test.go     clients that send single messages of the protocol
+//	play_test.go     scenarios that run on the endpoint and on PostgreSQL, and are compared
+//	script_test.go   sequences of messages, written as text
 //	tool_test.go     psql, pgbench and other programs
 package sql

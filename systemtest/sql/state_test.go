@@ -165,14 +165,14 @@ func TestSessionStateKeepsItsSession(t *testing.T) {
 				a.query("select * from {name}")
 			}
 		}},
-		{name: "a session lock of a trigger", sessions: 2, run: func(p *play) {
+		{name: "a session lock of a trigger does not stay in the pool", sessions: 2, run: func(p *play) {
 			a, b := p.client(), p.client()
 			a.query(`create table {name} (n int); create function {name}() returns trigger language plpgsql
 				as $$ begin perform pg_advisory_lock({id}); return new; end $$;
 				create trigger lock before insert on {name} for each row execute function {name}()`,
 				"insert into {name} values (1)")
 			p.shuffle()
-			a.query("select pg_advisory_unlock({id})")
+			a.query("select pg_advisory_unlock_all()") // a pooled session has lost the lock by now: see docs/SQL.md
 			b.query("select pg_try_advisory_xact_lock({id})")
 		}},
 		{name: "held cursors", sessions: 2, run: func(p *play) {
