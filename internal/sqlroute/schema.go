@@ -33,7 +33,7 @@ type relationKind uint8
 const (
 	homeRelation         relationKind = iota // a table or view whose rows are all on the home shard
 	shardedRelation                          // a sharded table or one of its partitions
-	dependentRelation                        // a view, or a table with rules, policies or children, that reaches a sharded table
+	dependentRelation                        // reaches a sharded table by its definition, rules, policies or children
 	catalogRelation                          // in pg_catalog or information_schema
 	materializedRelation                     // its rows are on the home shard, whatever its definition reaches
 	sequenceRelation

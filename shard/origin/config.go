@@ -105,7 +105,7 @@ type ShardConfig struct {
 	Name string
 	// DSN is a PostgreSQL connection string, URI or key=value. It may hold a password and is never printed.
 	DSN string
-	// DirectDSN is how the sessions of SQL clients reach the server, where DSN names a transaction pooler. Empty: by DSN.
+	// DirectDSN is how SQL clients' sessions reach the server, where DSN names a transaction pooler. Empty: by DSN.
 	DirectDSN string
 	// MaxConnections is the budget of the whole cluster for this shard. Doors of them are kept for sessions that are being opened; the rest, Seats, is the
 	// upper end of what SetLimit may grant.

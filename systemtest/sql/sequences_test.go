@@ -127,8 +127,8 @@ func FuzzLegalSequences(f *testing.F) {
 	f.Fuzz(func(t *testing.T, choices []byte) { newComparison(t).check(scriptOf(choices)) })
 }
 
-// FuzzDamagedSequences overwrites bytes of a legal sequence, and leaves in the middle of it. Whatever the endpoint makes
-// of that, it must close the connection, give its session back, and leave another client alone.
+// FuzzDamagedSequences overwrites bytes of a legal sequence, and leaves in the middle of it. Whatever the endpoint
+// makes of that, it must close the connection, give its session back, and leave another client alone.
 func FuzzDamagedSequences(f *testing.F) {
 	for seed := range uint64(30) {
 		f.Add(randomChoices(seed, 60), randomChoices(seed+1000, 3*int(seed%4)), uint8(seed))
