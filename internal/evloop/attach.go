@@ -46,6 +46,9 @@ func (c *Conn) takeOver(s socket) {
 		c.Close(err)
 		return
 	}
+	if peer, ok := c.remote.(*net.TCPAddr); ok && peer.IP.IsLoopback() {
+		setUnpaced(fd)
+	}
 	c.loop.Submit(func() { c.coupled(fd) }) // a loop that is not stopping takes every task
 }
 
