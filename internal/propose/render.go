@@ -215,6 +215,7 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
 		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
 	p.comment("", "`sharded: false` leaves a table as it is: no index, column or trigger is added.")
+	p.comment("", "Only a `postgres:` section, for the SQL endpoint, adds triggers: see docs/SQL.md.")
 	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
 	} else {

@@ -37,7 +37,7 @@ func (s *Service) invalidateCommitted(ctx context.Context, name string, c sqlCha
 	for i, ks := range c.whole {
 		names[i] = ks.Name
 	}
-	const why = "a SQL transaction has changed their table, and the keys are too many or were not reported"
+	const why = "a SQL transaction has altered their table, or changed too many rows or unreported ones"
 	flushErr := s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, names, why)
 	if err := s.invalidateKeys(ctx, name, c.keys); err != nil {
 		return err
