@@ -49,8 +49,13 @@ func (e *Endpoint) config(listen string) string {
 	return b.String()
 }
 
-// DSN leads to the sidecar's SQL endpoint as its first user. A sidecar without one must not be asked.
-func (s *Sidecar) DSN() string { return s.DSNOf(s.Endpoint.users()[0].Name) }
+// DSN leads to the sidecar's SQL endpoint as its first user. It is empty if the sidecar has none.
+func (s *Sidecar) DSN() string {
+	if s.Endpoint == nil {
+		return ""
+	}
+	return s.DSNOf(s.Endpoint.users()[0].Name)
+}
 
 // DSNOf leads to the sidecar's SQL endpoint as a user.
 func (s *Sidecar) DSNOf(user string) string {
