@@ -25,8 +25,8 @@ create schema ringside; grant usage, create on schema ringside to %[1]s; create 
 	e.set("postgres", fmt.Sprintf("listen: %q", freeAddr(t)),
 		"users: [{ name: Web, password: sesame }, { name: jobs, password: sesame }]")
 	e.cure(e.finds("fault sql_users s1", "warning sql_triggers s1", "warning invalidation s1"))
-	e.cure(e.finds("fault sql_rights s1"))
-	e.finds()
+	e.cure(e.finds("fault sql_rights s1", "warning invalidation s1"))
+	e.finds("warning invalidation s1")
 
 	e.serve()
 	e.paste(doctor.Cure{}, "ringside table shard users --by id --wait --admin "+e.admin)
@@ -34,7 +34,7 @@ create schema ringside; grant usage, create on schema ringside to %[1]s; create 
 	if got := runSQL(t, db.DSN, triggers); !strings.Contains(got, "_deferred") || !strings.Contains(got, "_report_") {
 		t.Errorf("the triggers are %s", got)
 	}
-	if tables := e.finds().Tables; fmt.Sprint(tables) != "[{users id []}]" {
+	if tables := e.finds("warning invalidation s1").Tables; fmt.Sprint(tables) != "[{users id []}]" {
 		t.Errorf("ringside's triggers are taken for obstacles: %v", tables)
 	}
 }
