@@ -24,7 +24,7 @@ func runHints(t *testing.T, term terminal, demo job) {
 			line += " --duration 1s"
 		}
 		if strings.HasPrefix(line, "psql ") {
-			line = "echo 'select name from users where id = 1' | " + line
+			line = `echo "select 'user ' || id from users where id = 1" | ` + line // the load test has changed the name
 		}
 		said(t, term.run(t, line), results[i])
 	}
