@@ -1,12 +1,17 @@
 package origin
 
+// OldSnapshot is the constraint name of an RS002 which says that a row's move has advanced since the snapshot of the
+// transaction. The shard may own the row still.
+const OldSnapshot = "ringside_snapshot"
+
 // Statements that the SQL endpoint prepares on its clients' sessions (sql/40-endpoint.sql). The session's role needs
-// USAGE on the schema ringside and no other right. Each returns one row without content. The checks take no lock that
+// USAGE on the schema ringside and no other right. None returns any content. The checks take no lock that
 // a move or a change of the view waits for, and work in READ ONLY and at every isolation level.
 const (
 	// ServesKeySQL passes if the shard owns a shard key, frozen or not. $1 int4: its vnode; $2 bytea: its text in
 	// UTF-8. It fails with RS002, or with RS004 during a cut-over; DETAIL is the new shard, if that is known.
-	ServesKeySQL = `select ringside.serves_key($1, $2)`
+	ServesKeySQL = `select ringside.serves_key($1, $2)
+where not exists (select from ringside.plain_vnode p where p.vnode operator(pg_catalog.=) $1)`
 	// ServesKeysSQL is ServesKeySQL for each pair of $1 int4[] and $2 bytea[].
 	ServesKeysSQL = `select ringside.serves_keys($1, $2)`
 	// ServesAllSQL is ServesKeySQL for every shard key.

@@ -181,6 +181,29 @@ func TestAWriterWithAnOldSnapshotNotesARenamedKey(t *testing.T) {
 	f.wantNoted(old, `insert into flags values ('a', true); commit`, `flags["a", "true"]`)
 }
 
+// The mover locks a part and then its vnodes. A writer that held its vnode while it waits for the part would deadlock.
+func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
+	t.Parallel()
+	f := newGuest(t, realpg.T(t), `create table flags (tenant text primary key)`)
+	f.shardBy("flags", "tenant")
+	f.part(1, "owned", false, vnodeOf("a"))
+	mover, writer := connect(t, f.dsn), connect(t, f.dsn)
+	f.wantCode(mover, `begin; select from ringside.part where id = 1 for update`, "")
+	written := make(chan error)
+	go func() {
+		_, err := writer.Exec(t.Context(), `begin isolation level repeatable read; insert into flags values ('a'); commit`)
+		written <- err
+	}()
+	eventually(t, "the writer waits", func() bool {
+		return f.text(`select cardinality(pg_blocking_pids($1))::text`, writer.PgConn().PID()) == "1"
+	})
+	f.wantCode(mover, `select from ringside.owner where move_id = 1 for update nowait`, "")
+	f.wantCode(mover, `rollback`, "")
+	if err := <-written; err != nil {
+		t.Error(err)
+	}
+}
+
 // Guards P9: a role that puts the guard on a table of its own runs no code as ringside's role, and disturbs no move.
 func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	t.Parallel()

@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/sqlroute"
 	"ringside/shard"
+	"ringside/shard/origin"
 )
 
 // commit ends the transaction in its sessions by sql, which is COMMIT or COMMIT AND CHAIN. A nil result may be
@@ -157,7 +158,8 @@ func (w *worker) invalidateCommitted(sessions ...*backend) error {
 func (w *worker) explainRefusal(be *backend, err error) error {
 	refusal, ok := errors.AsType[*conflictError](err)
 	t := w.e.deps.Topology.Current()
-	if !ok || refusal.byCheck || refusal.cause.Code != stateNotOwner || t.ChangingTable() != nil {
+	if !ok || refusal.byCheck || refusal.cause.Code != stateNotOwner ||
+		refusal.cause.ConstraintName == origin.OldSnapshot || t.ChangingTable() != nil {
 		return err
 	}
 	w.rollback()

@@ -56,6 +56,11 @@ update accounts set balance = balance + :delta where aid = :aid;
 select balance from accounts where aid = :aid;
 insert into history (aid, delta) values (:aid, :delta);
 end;`)
+	snapshots := moveStartPgbench(t, c, c.sidecars[0], "extended", `begin isolation level repeatable read;
+select from accounts where aid = :aid;
+\sleep 50 ms
+update accounts set hits = hits where aid = :aid;
+end;`)
 	// \gset aborts the client unless there is exactly one row.
 	hits := moveStartPgbench(t, c, c.sidecars[1], "simple", `select balance from accounts where aid = :aid \gset
 update accounts set hits = hits + 1 where aid = :aid returning hits \gset`)
@@ -69,6 +74,7 @@ update accounts set hits = hits + 1 where aid = :aid returning hits \gset`)
 
 	transferred, refused := transfers()
 	hit, unrepeated := hits()
+	snapshots()
 	t.Logf("%d transactions, %d got 40001; %d in autocommit", transferred, refused, hit)
 	if unrepeated > 0 {
 		t.Errorf("%d statements in autocommit got 40001", unrepeated)

@@ -4,6 +4,12 @@
 -- them has a younger snapshot. Under REPEATABLE READ and above it has not: there FOR SHARE fails if the row was changed
 -- since, and the vnode's present owner is looked up past the snapshot. A transaction that adds or takes away a key's
 -- row changes its vnode's too.
+--
+-- The rows are locked in the mover's order, the part's first. The other order would deadlock:
+--   1. the mover locks the part, to end it
+--   2. the writer locks its vnode, and waits for the part
+--   3. the mover waits for the vnode
+-- A writer of several vnodes can still deadlock with a part that begins; it then gets 40001, as it would have anyway.
 drop function if exists ringside.admit(int); -- before version 5
 create or replace function ringside.admit(vnode int, key text) returns bigint
 language plpgsql volatile as $$
@@ -15,6 +21,7 @@ declare
 	what text := 'vnode ' || admit.vnode;
 	snapshot boolean := pg_catalog.current_setting('transaction_isolation')
 		not in ('read committed', 'read uncommitted');
+	overridden boolean := false;
 	more boolean := snapshot; -- than the vnode's state is needed
 begin
 	perform pg_catalog.pg_advisory_xact_lock_shared(x'52530001'::int, 0);
@@ -28,7 +35,7 @@ begin
 		begin
 			if snapshot then
 				select x.state, false as capture, x.move_id, x.moved_to, x.overrides into o
-					from ringside.owner x where x.vnode = admit.vnode for share;
+					from ringside.owner x where x.vnode = admit.vnode;
 			end if;
 			if o.overrides or o.state is distinct from 'owned' then
 				if key is null and exists (select from ringside.override x where x.vnode = admit.vnode) then
@@ -36,7 +43,7 @@ begin
 				end if;
 				if snapshot then
 					select x.state, false as capture, x.move_id, x.moved_to into k
-						from ringside.override x where x.shard_key = key for share;
+						from ringside.override x where x.shard_key = key;
 				else
 					select x.state, x.capture, x.move_id, x.moved_to into k
 						from ringside.key_ownership x where x.shard_key = key;
@@ -47,6 +54,7 @@ begin
 					o.move_id := k.move_id;
 					o.moved_to := k.moved_to;
 					what := 'shard key ' || pg_catalog.left(key, 100);
+					overridden := true;
 				end if;
 			end if;
 			if snapshot and o.move_id is not null then
@@ -58,7 +66,15 @@ begin
 					o.moved_to := p.peer;
 				end if;
 			end if;
-		exception when serialization_failure then
+			if snapshot then
+				perform from ringside.owner x where x.vnode = admit.vnode for share;
+				if overridden then
+					perform from ringside.override x where x.shard_key = key for share;
+				end if;
+			end if;
+		exception when deadlock_detected then
+			raise serialization_failure using message = 'a move of ' || what || ' begins', hint = 'Try again.';
+		when serialization_failure then
 			if key is null then
 				return -1; -- where the key moves to is told with it
 			end if;
@@ -68,7 +84,8 @@ begin
 			end if;
 			raise exception 'shard key % moves to shard %, since this transaction has begun',
 				pg_catalog.left(key, 100), whither
-				using errcode = 'RS002', detail = whither, hint = 'Begin a new transaction.';
+				using errcode = 'RS002', detail = whither, hint = 'Begin a new transaction.',
+					constraint = 'ringside_snapshot';
 		end;
 	end if;
 	if o.state = 'owned' then

@@ -4,16 +4,23 @@
 -- They run as ringside's role, since a client's role has no rights on these tables. They take no advisory or row lock
 -- and write nothing, and read in the snapshot of their statement: under REPEATABLE READ that of the client's rows.
 
+-- plain_vnode lists the vnodes for whose keys serves_key need not be called, which would cost twice as much as
+-- this lookup. It is never replaced, since every open transaction of a client has a lock on it.
+do $$
+begin
+	if to_regclass('ringside.plain_vnode') is null then
+		create view ringside.plain_vnode as
+		select o.vnode from ringside.owner o where o.state = 'owned' and o.move_id is null and not o.overrides;
+		grant select on ringside.plain_vnode to public;
+	end if;
+end $$;
+
 -- serves_key(vnode, key) raises RS002 or RS004 unless this shard may be read for a shard key, which is given in UTF-8.
 create or replace function ringside.serves_key(vnode int, key bytea) returns void
 language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 declare
 	own record;
 begin
-	if exists (select from ringside.owner o
-		where o.vnode = serves_key.vnode and o.state = 'owned' and o.move_id is null and not o.overrides) then
-		return;
-	end if;
 	select 'shard key ' || left(k.shard_key, 100) as what, k.state, k.moved_to into own
 	from ringside.key_ownership k where k.vnode = serves_key.vnode and convert_to(k.shard_key, 'UTF8') = key;
 	if not found then
@@ -30,8 +37,7 @@ create or replace function ringside.serves_keys(vnodes int[], keys bytea[]) retu
 language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 begin
 	perform ringside.serves_key(k.vnode, k.key) from unnest(vnodes, keys) k(vnode, key)
-	where (select o.state = 'owned' and o.move_id is null and not o.overrides
-		from ringside.owner o where o.vnode = k.vnode) is not true;
+	where (select true from ringside.plain_vnode p where p.vnode = k.vnode) is null;
 end $$;
 
 -- serves_all() is serves_key for every shard key. It avoids reading all of ringside.owner, by the summary and by the
