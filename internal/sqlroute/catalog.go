@@ -13,9 +13,10 @@ type CatalogRelation struct {
 	Name   string `json:"name"`
 	Kind   string `json:"kind"` // relkind
 	// Parents are the table that it is a partition of, or those that it inherits from.
-	Parents []uint32        `json:"parents"`
-	Columns []CatalogColumn `json:"columns"` // in their order; none for indexes, sequences and system catalogs
-	Uses    Uses            `json:"uses"`    // by its policies and rules, which include the definition of a view
+	Parents  []uint32        `json:"parents"`
+	Columns  []CatalogColumn `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
+	Uses     Uses            `json:"uses"`     // by its policies and rules, which include the definition of a view
+	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
 	GuardedBy string `json:"guarded_by"`
 

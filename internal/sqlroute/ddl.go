@@ -1,6 +1,8 @@
 package sqlroute
 
 import (
+	"slices"
+
 	"github.com/sqlc-dev/oliphant/ast"
 	"google.golang.org/protobuf/proto"
 )
@@ -50,10 +52,11 @@ func (a *analyzer) definition(tree *ast.Node) {
 }
 
 // Relations returns the names without a schema that DDL has for relations, which may be a session's temporary ones, and
-// whether it has others too.
+// whether it has others too. The relation that it creates is one of the others.
 func (s *Statement) Relations() (unqualified []string, others bool) {
-	for _, r := range s.relations {
-		if r.schema == "" {
+	created := slices.Index(s.relations, s.created)
+	for i, r := range s.relations {
+		if r.schema == "" && i != created {
 			unqualified = append(unqualified, r.name)
 		}
 	}
@@ -65,6 +68,14 @@ func (a *analyzer) noteObjects(node proto.Message) {
 	switch n := node.(type) {
 	case *ast.RangeVar:
 		a.relations = append(a.relations, relationName(n))
+	case *ast.CreateStmt:
+		a.created = relationName(n.Relation)
+	case *ast.ViewStmt:
+		a.created = relationName(n.View)
+	case *ast.CreateSeqStmt:
+		a.created = relationName(n.Sequence)
+	case *ast.CompositeTypeStmt:
+		a.created = relationName(n.Typevar)
 	case *ast.VariableSetStmt:
 		a.refuseReserved(n)
 	case *ast.DropStmt:

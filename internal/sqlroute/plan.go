@@ -15,6 +15,7 @@ type plan struct {
 	verdict
 	unknown, sharded, switching bool
 
+	tables  []*relation   // the sharded ones, by index in Statement.relations; nil for the others
 	keys    []keyOperand  // of ByKey
 	setsKey *shardedTable // a table whose shard key the statement sets: it stays the same only if all keys are equal
 }
@@ -30,7 +31,6 @@ type keyOperand struct {
 // planner gathers what the names in a statement demand.
 type planner struct {
 	*plan
-	tables   []*relation // the sharded ones, by index in Statement.relations; nil for the others
 	first    *shardedTable
 	refusal  verdict // the first reason for AllRows that no key can cure
 	home     string  // the first reason for Home

@@ -81,6 +81,20 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 	return nil
 }
 
+// Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would
+// take such a relation for the sharded table of its name, and only one shard has it.
+func (s *Statement) Hide(temporary []string, r *Route) {
+	if len(temporary) == 0 || r.Target != ByKey {
+		return
+	}
+	for i, name := range s.relations {
+		if t := s.plan.tables[i]; t != nil && name.schema == "" && slices.Contains(temporary, name.name) {
+			r.needAllRows(hiddenName.about(t.table, name.name))
+			return
+		}
+	}
+}
+
 // readKeys turns the operands of a plan into keys.
 func (r *Route) readKeys(p *plan) {
 	for _, k := range p.keys {

@@ -44,7 +44,8 @@ const (
 // shardedTable is shared by a sharded table and its partitions.
 type shardedTable struct {
 	ShardedTable
-	key keyType // of Column
+	key         keyType // of Column
+	triggerUses string  // a home table that a trigger of it or of a partition uses; empty: none
 }
 
 // function is what routing needs to know of all functions that a name may stand for, whatever their arguments.

@@ -16,6 +16,7 @@ func NewSchema(c Catalog, sharded []ShardedTable) *Schema {
 	b.markIndexes()
 	b.markDependents()
 	b.markNeedsHome()
+	b.markTriggers()
 	for _, o := range b.objects {
 		if o.relation == nil {
 			b.schema.functions[o.name] = b.schema.functions[o.name].merge(o.function)
@@ -35,12 +36,15 @@ type object struct {
 
 	function  function
 	immutable bool
+	source    string
+	homeTable string // one that the function uses, or a function that it calls
 }
 
 type schemaBuilder struct {
 	schema    *Schema
 	objects   []*object
 	relations map[uint32]*object
+	functions map[uint32]*object
 	mentions  map[string][]*object // the functions that have a word in their source
 }
 
@@ -53,14 +57,14 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 			words:     map[string]*shardedTable{},
 		},
 		relations: map[uint32]*object{},
+		functions: map[uint32]*object{},
 		mentions:  map[string][]*object{},
 	}
-	functions := map[uint32]*object{}
 	for i := range c.Relations {
 		b.relations[c.Relations[i].OID] = b.addRelation(&c.Relations[i])
 	}
 	for _, f := range c.Functions {
-		functions[f.OID] = b.addFunction(f)
+		b.functions[f.OID] = b.addFunction(f)
 	}
 	link := func(user *object, used []uint32, among map[uint32]*object) {
 		for _, oid := range used {
@@ -72,7 +76,7 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 	for _, r := range c.Relations {
 		o := b.relations[r.OID]
 		link(o, r.Uses.Relations, b.relations)
-		link(o, r.Uses.Functions, functions)
+		link(o, r.Uses.Functions, b.functions)
 		for _, oid := range r.Parents {
 			if parent := b.relations[oid]; parent != nil {
 				parent.children, o.users = append(parent.children, o), append(o.users, parent)
@@ -80,8 +84,8 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 		}
 	}
 	for _, f := range c.Functions {
-		link(functions[f.OID], f.Uses.Relations, b.relations)
-		link(functions[f.OID], f.Uses.Functions, functions)
+		link(b.functions[f.OID], f.Uses.Relations, b.relations)
+		link(b.functions[f.OID], f.Uses.Functions, b.functions)
 	}
 	return b
 }
@@ -112,6 +116,7 @@ func (b *schemaBuilder) addFunction(f CatalogFunction) *object {
 		name:      objectName{f.Schema, f.Name},
 		function:  function{builtIn: builtIn, user: !builtIn},
 		immutable: f.Immutable,
+		source:    f.Source,
 	}
 	for word := range wordsOf(f.Source) {
 		if others := b.mentions[word]; len(others) == 0 || others[len(others)-1] != o {

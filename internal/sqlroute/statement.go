@@ -61,8 +61,9 @@ type Statement struct {
 	Resets     bool   // RESET, or SET ... TO DEFAULT
 	Cacheable  bool   // the Statement is valid for every text of the same Shape
 
-	relations    []objectName // every mention of a relation that exists already
+	relations    []objectName // every mention of a relation
 	functions    []objectName // distinct
+	created      objectName   // the relation that DDL creates, which is among relations too
 	body         string       // code that is not parsed, and so is searched for names
 	outline      *query       // nil if no key can confine the statement
 	unconfined   verdict      // why none can, with %s for the table

@@ -34,6 +34,8 @@ var (
 		"Name a conflict target that includes {column}."}
 	besideHome = verdict{"the statement uses the sharded table {table} and needs the home shard: {name}",
 		"Split it into two statements, or shard its tables by the same key."}
+	throughTrigger = verdict{"a trigger of the sharded table {table} uses the home table {name}",
+		"Shard {name} by the same key, or have the application do what the trigger does."}
 	throughRelation = verdict{"{name} reaches the sharded table {table}",
 		"Name the table itself, with a condition on {column}." + orOverride}
 	throughFunction = verdict{"the function {name} may use the sharded table {table}",
@@ -50,6 +52,8 @@ var (
 		"Name the table itself in your queries."}
 	hiddenTable = verdict{"the temporary relation would hide the sharded table {table}",
 		"Give it another name."}
+	hiddenName = verdict{"the temporary relation {name} hides the sharded table {table}",
+		"Rename or drop it, or write the name that you mean with its schema."}
 	lockedTable = verdict{"LOCK would lock the sharded table {table} on one shard alone",
 		"Lock rows with SELECT ... FOR UPDATE, or " + onEachShard}
 	copiedOut = verdict{"COPY reads all rows of the sharded table {table}",

@@ -31,6 +31,9 @@ func (p *prover) write(q *query, outer *scope) []column {
 		if w.conflict != nil && !w.conflict.withinKey(a.relation) {
 			p.fail(foreignConflict, a.table)
 		}
+		if uses := a.table.triggerUses; uses != "" && p.failure.reason == "" {
+			p.failure = throughTrigger.about(a.table, uses)
+		}
 		p.assignments(w, a, in)
 	}
 	return p.outputs(q.outputs, in)

@@ -106,6 +106,11 @@ func (t *table) notes() (out []string) {
 			"the move fails if both shards have one value",
 			t.Name, strings.Join(t.Local, ", ")))
 	}
+	if len(t.Triggers) > 0 {
+		out = append(out, fmt.Sprintf("table %s: %s will run on each row's shard, where home tables are empty: "+
+			"if it uses one, the SQL endpoint refuses writes of the table, so shard that one by the same key first",
+			t.Name, strings.Join(t.Triggers, ", ")))
+	}
 	if len(t.OIDColumns) > 0 {
 		out = append(out, fmt.Sprintf("table %s: large objects that column %s refers to do not move",
 			t.Name, strings.Join(t.OIDColumns, ", ")))

@@ -21,7 +21,7 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select w.xmin from relation r join pg_rewrite w on w.ev_class = r.oid
 	union all select p.xmin from relation r join pg_policy p on p.polrelid = r.oid
 	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
-	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and t.tgname = 'ringside_guard'
+	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
 	union all select s.xmin from schema s
 ) versions`
@@ -57,6 +57,8 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
 		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
+		'triggers', (select json_agg(distinct t.tgfoid::int8) from pg_trigger t
+			where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled in ('O', 'A')),
 		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
 		'distinguishes', (
 			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k

@@ -64,7 +64,7 @@ func (w *worker) queue(shard string) (be *backend, err error) {
 func (w *worker) release(be *backend) {
 	c := w.c
 	c.backends = slices.DeleteFunc(c.backends, func(held *backend) bool { return held == be })
-	be.client, be.kept, be.failure, be.relaying, be.rows = nil, false, failure{}, 0, nil
+	be.client, be.kept, be.temporary, be.failure, be.relaying, be.rows = nil, false, nil, failure{}, 0, nil
 	if be.lost != nil || be.busy() || be.unsynced || be.skipping || be.cancels > 0 || be.status != statusIdle {
 		be.Close()
 		return

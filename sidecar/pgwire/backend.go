@@ -26,6 +26,8 @@ type backend struct {
 	client *client // nil while it is in the pool
 	kept   bool    // the client has it between transactions too
 
+	temporary []string // the names of its temporary relations, as of its last transaction
+
 	// What the session has in it.
 	settings *settings // nil: those of its start; unknownSettings: any
 	owner    uint32    // the client that held it last

@@ -156,6 +156,10 @@ func failedOn(name string, done []string, err error) error {
 			report.Code = stateSystemError // repeating the transaction is no cure
 		}
 	}
+	if len(done) == 0 && report.Hint == "" && isUndefined(report.Code) {
+		report.Hint = "DDL in a DO block or a function runs on the home shard alone. Create what is missing with a " +
+			"comment such as /* ringside: shard=" + name + " */."
+	}
 	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
 	return &report
 }

@@ -82,6 +82,9 @@ func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, err
 	case r.Unknown && c.tx.alteredSharded && r.Target != sqlroute.EveryShard:
 		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "it names what this transaction has created", "Commit first."
 	}
+	for _, be := range c.backends {
+		st.plan.Hide(be.temporary, r)
+	}
 	p, err := place(t, r, overrideOf(st.scanned.Hint), w.standingOverride())
 	if retry := &w.batch.retry; p.check == checkKeys && p.shard == retry.from && t.ShardIndex(retry.to) >= 0 {
 		p.shard = retry.to

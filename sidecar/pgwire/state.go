@@ -39,7 +39,8 @@ var (
 	retakeSlotStatement = ownStatement("select " + retakeSlotSQL)
 )
 
-// inspectStatement says whether the session has its slot, and whether it has state of the client.
+// inspectStatement says whether the session has its slot, whether it has state of the client, and the names of its
+// temporary relations, with zero bytes between them.
 var inspectStatement = ownStatement(fmt.Sprintf(`select %s,
 exists (select from pg_catalog.pg_listening_channels())
 or exists (select from pg_catalog.pg_cursors where is_holdable)
@@ -47,7 +48,11 @@ or exists (select from pg_catalog.pg_prepared_statements where from_sql)
 or exists (select from pg_catalog.pg_depend where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass
 	and refobjid = pg_catalog.pg_my_temp_schema())
 or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
-	and (classid, objid::pg_catalog.int8, objsubid) <> (%d, $1, 2))`, retakeSlotSQL, pgpool.LockSlot))
+	and (classid, objid::pg_catalog.int8, objsubid) <> (%d, $1, 2)),
+(select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
+	from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
+	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
+		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass)`, retakeSlotSQL, pgpool.LockSlot))
 
 // settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides.
 var settingsStatement = ownStatement(`select pg_catalog.convert_to(pg_catalog.lower(name), 'UTF8'),
@@ -99,7 +104,10 @@ func (w *worker) inspect(be *backend) {
 	case !isTrue(rows[0][0]):
 		be.end(errors.New("a function has released its slot of the budget"))
 	default:
-		be.kept = isTrue(rows[0][1])
+		be.kept, be.temporary = isTrue(rows[0][1]), nil
+		if names := rows[0][2]; len(names) > 0 {
+			be.temporary = strings.Split(string(names), "\x00")
+		}
 	}
 }
 
@@ -108,7 +116,7 @@ func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 // discardState does to a kept session what DISCARD ALL does, except that the slot and the shared statements stay.
 func (w *worker) discardState(be *backend) {
 	defer w.shield()()
-	be.kept, be.quiet = false, true
+	be.kept, be.temporary, be.quiet = false, nil, true
 	sql := resetSettingsSQL + resetRestSQL(be)
 	if w.c.hasPreparedInSQL || be.dirty {
 		sql += "deallocate all"

@@ -291,3 +291,42 @@ func TestDDLOnATemporaryTableSparesItsNamesake(t *testing.T) {
 	r.shardsGive("0", "1", "select count(*) from routing_namesake")
 	r.refuses("would hide", "create temp table users (id int)")
 }
+
+func TestAPermanentTableIsCreatedEverywhereBesideATemporaryOne(t *testing.T) {
+	r := newRoutingTest(t, 311_000)
+	r.exec("create temp table routing_beside (id int)")
+	r.refuses("both temporary and permanent", "create table routing_beside (like routing_beside)")
+	r.exec("create table routing_beside (id int)")
+	t.Cleanup(func() { r.exec("rollback; discard temp; drop table routing_beside") })
+	r.shardsGive("0", "0", "select count(*) from routing_beside")
+}
+
+func TestATemporaryTableThatHidesAShardedOneLeadsToNoOtherShard(t *testing.T) {
+	r := newRoutingTest(t, 312_000)
+	r.exec("create temp table routing_hider (id bigint, name text)")
+	t.Cleanup(func() { r.exec("rollback; discard temp") })
+	r.exec("alter table routing_hider rename to users")
+	r.refuses("hides the sharded table public.users", "delete from users where id = $b1")
+	r.refuses("hides the sharded table public.users", "select from users where id = $a1")
+	r.gives("b1", "select name from public.users where id = $b1")
+	r.gives("0", "select count(*) from pg_temp.users")
+	r.exec("drop table users")
+	r.gives("b1", "select name from users where id = $b1")
+}
+
+func TestATriggerWritesNoHomeTableOnAnotherShard(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{shards: 2, sharded: map[string]string{"accounts": "aid"},
+		schema: `create table accounts (aid int primary key, balance int)`})
+	r := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: strings.NewReplacer()}
+	id := c.keysOn(1, 1, 1)[0]
+	r.exec("insert into accounts values ($1, 0)", id)
+	r.exec(`create table audit (aid int);
+create function audit() returns trigger language plpgsql as 'begin insert into audit values (new.aid); return new; end';
+create trigger audit after update on accounts for each row execute function audit()`)
+	update := fmt.Sprintf("update accounts set balance = 1 where aid = %d", id)
+	r.refuses("uses the home table public.audit", update)
+	r.exec("alter table accounts disable trigger audit")
+	r.exec(update)
+	r.shardsGive("0", "0", "select count(*) from audit")
+}
