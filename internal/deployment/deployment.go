@@ -88,6 +88,8 @@ type Session struct {
 	ReadOnly bool   // the server refuses every change
 	// The server's statement_timeout and lock_timeout; 0 leaves the default.
 	StatementTimeout, LockTimeout time.Duration
+	// User, unless it is empty, logs in with Password in place of the connection string's role.
+	User, Password string
 }
 
 // Shard connects to a shard by its DirectDSN.
@@ -116,6 +118,9 @@ func (d *Deployment) Connect(ctx context.Context, dsn string, s Session) (*pgx.C
 	conf, err := pgpool.Configure(dsn, o)
 	if err != nil {
 		return nil, err
+	}
+	if c := conf.ConnConfig; s.User != "" {
+		c.Database, c.User, c.Password = cmp.Or(c.Database, c.User), s.User, s.Password
 	}
 	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
 	if err != nil || !pgpool.Shared(conn) {

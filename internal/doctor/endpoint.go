@@ -1,9 +1,11 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
+	"ringside/internal/deployment"
 	"ringside/sidecar/config"
 )
 
@@ -14,9 +16,11 @@ type sqlUser struct {
 	// Ungranted are the roles, of the user and those that it is a member of, to which the sidecar would have to grant
 	// USAGE on the schema ringside, and may not.
 	Ungranted []string
+
+	refusal error // of its login, with the password of the file
 }
 
-// sqlUsersSQL describes the users $1.
+// sqlUsersSQL describes the users $1, in their order.
 const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
 	'name', quote_ident(u.name), 'exists', r.oid is not null, 'mayLogIn', r.rolcanlogin,
 	'ungranted', array(
@@ -24,14 +28,28 @@ const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
 			select r.oid union select m.roleid from assumed a join pg_auth_members m on m.member = a.oid)
 		select a.oid::regrole::text from assumed a join pg_namespace n on n.nspname = 'ringside'
 		where not has_schema_privilege(a.oid, n.oid, 'usage')
-			and not has_schema_privilege(n.oid, 'usage with grant option') order by 1)) order by u.name), '[]')::text
-from unnest($1::text[]) u(name) left join pg_roles r on r.rolname = u.name`
+			and not has_schema_privilege(n.oid, 'usage with grant option') order by 1)) order by u.n), '[]')::text
+from unnest($1::text[]) with ordinality u(name, n) left join pg_roles r on r.rolname = u.name`
 
 func userNames(p *config.Postgres) (names []string) {
 	for _, u := range p.Users {
 		names = append(names, u.Name)
 	}
 	return names
+}
+
+// trySQLUsers logs in as each user that has a role, as the endpoint would.
+func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, users []config.PostgresUser) {
+	for i, u := range users {
+		if !db.sqlUsers[i].MayLogIn || db.noSession {
+			continue
+		}
+		session := deployment.Session{Name: application, User: u.Name, Password: string(u.Password)}
+		conn, err := d.Connect(ctx, db.directDSN, session)
+		if db.sqlUsers[i].refusal = err; err == nil {
+			_ = conn.Close(ctx) // it has done nothing
+		}
+	}
 }
 
 // judgeEndpoint checks what the SQL endpoint needs of a shard.
@@ -44,6 +62,16 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 				sql(superuser, "create role "+u.Name+" login;").remark("and give it the user's password")
 		case !u.MayLogIn:
 			all.add(Fault, "sql_users", db.name, unknown, u.Name).sql(superuser, "alter role "+u.Name+" login;")
+		case code(u.refusal) == codePassword:
+			all.add(Fault, "sql_users", db.name, "the shard refuses the password that postgres.users has for a user",
+				u.Name).file("postgres.users", `password: "env:APP_PASSWORD"`).
+				remark("with the password of the user's role in that variable")
+		case code(u.refusal) == codeAuthorization:
+			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL endpoint", u.Name).
+				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
+		case code(u.refusal) == codePrivilege:
+			all.add(Fault, "sql_users", db.name, "users of the SQL endpoint may not connect to the database", u.Name).
+				sql(superuser, fmt.Sprintf("grant connect on database %s to %s;", db.Database, u.Name))
 		case len(u.Ungranted) > 0:
 			all.add(Fault, "sql_rights", db.name,
 				"users of the SQL endpoint need USAGE on the schema ringside, which the role may not grant", u.Name).

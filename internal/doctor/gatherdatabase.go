@@ -197,6 +197,7 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		if err != nil {
 			return err
 		}
+		db.trySQLUsers(ctx, d, p.Users)
 	}
 	if f.follows(db) && !db.noSession && db.Senders < db.MaxSenders && !f.ownSlot(db).Active {
 		db.streamErr = cdc.TryStream(ctx, db.directDSN)

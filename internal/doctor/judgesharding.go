@@ -240,6 +240,9 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 		if c.by != "" && !slices.Contains(u.Columns, c.by) {
 			whole := Cure{Language: File, On: []string{"the table's keyspace"}, Commands: []string{"sharded: false"},
 				Remark: "if it has to hold across shards"}
+			if c.Guarded {
+				whole.Remark += "; first move all rows to the home shard, and run ringside table detach"
+			}
 			if c.asked && c.keyspace != nil {
 				whole.On = []string{f.keyspaceEntry(c.keyspace)}
 			}

@@ -206,8 +206,17 @@ func (db *database) render(p *page) {
 			"short. After the cure, remove this line, and raise each ttl to " + longTTL + " or so.")
 		p.linef("invalidation: off")
 	}
+	renderEndpoint(p)
 	db.renderKeyspaces(p, ttl)
 	db.renderUnfit(p)
+}
+
+// renderEndpoint leaves the endpoint off, since it changes the tables and needs the password of the application's role.
+func renderEndpoint(p *page) {
+	p.section("With this section the application can send its SQL through the sidecar too (docs/SQL.md). It adds " +
+		"triggers to the tables of the keyspaces, also with `sharded: false`. Each user is a role of the database.")
+	p.linef("# postgres:\n#   listen: \"127.0.0.1:6432\"")
+	p.linef("#   users: [{ name: app, password: \"env:APP_PASSWORD\" }]")
 }
 
 func (db *database) renderKeyspaces(p *page, ttl string) {
@@ -215,7 +224,6 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
 		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
 	p.comment("", "`sharded: false` leaves a table as it is: no index, column or trigger is added.")
-	p.comment("", "Only a `postgres:` section, for the SQL endpoint, adds triggers: see docs/SQL.md.")
 	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
 	} else {

@@ -68,6 +68,7 @@ const (
 	DatabaseAtRisk   ProblemKind = "database_at_risk"
 	ClientsCrossSlot ProblemKind = "clients_crossslot"
 	SQLOverloaded    ProblemKind = "sql_overloaded"
+	SQLLoginRefused  ProblemKind = "sql_login_refused"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
@@ -77,7 +78,7 @@ var severity = [...]ProblemKind{
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
-	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused,
+	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 }
 

@@ -35,7 +35,7 @@ func (e *engine) poolStats() (pools []sqlstats.Pool, limit int) {
 		}
 		pools = append(pools, sqlstats.Pool{
 			Shard: p.Shard, User: p.User, InUse: p.InUse, Kept: kept[poolKey{p.Shard, p.User}], Idle: p.Idle,
-			Opening: p.Opening, Waiting: p.Waiting, OldestWait: p.OldestWait,
+			Opening: p.Opening, Waiting: p.Waiting, OldestWait: p.OldestWait, Refusal: p.Refusal,
 		})
 	}
 	return pools, limit

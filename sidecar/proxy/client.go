@@ -86,6 +86,9 @@ func (cl *client) parse(c *evloop.Conn, in []byte) int {
 			break
 		}
 		if n == 0 {
+			if consumed == 0 && cl.answerPostgres(in) {
+				break
+			}
 			c.Want(cl.parser.Want())
 			return consumed
 		}

@@ -52,6 +52,11 @@ func TestLoginsThatAreRefused(t *testing.T) {
 	must(t, loginRefused(c.endpoint()+"&options=--ringside.mover%3Don", "42501", "ringside.mover"))
 	must(t, loginRefused(c.endpoint()+"&replication=database", "0A000", "replication"))
 	must(t, loginRefused(c.endpoint()+"&work_mem=plenty", "22023", "work_mem"))
+	must(t, loginRefused(dsn(s.Redis, "app", "app"), "08P01", "postgres.listen"))
+	psql := tool{}.run(t, c.postgresTool("psql"), "postgres://app@"+s.Redis+"/app")
+	if !strings.Contains(psql.stderr, "this is ringside's Redis port") {
+		t.Errorf("on the Redis port psql says %q", psql.stderr)
+	}
 	connect(t, s.dsn("app", "app/s1")+"&options=--work-mem%3D5MB").want("5MB", "show work_mem")
 }
 
@@ -184,6 +189,15 @@ func (e *securedEndpoint) testTLS(t *testing.T) {
 func (e *securedEndpoint) testShardRefuses(t *testing.T) {
 	must(t, loginRefused(e.dsn("other", "app"), "28P01", "s1"))
 	connect(t, e.dsn("app", "app")).want("1", "select 1")
+
+	s := e.handle(t).first()
+	const warning, fault = "s1 has lately refused the SQL user other", "refuses the password that postgres.users has"
+	if said := s.run("status").stdout; !strings.Contains(said, warning) || strings.Contains(said, "SQL user app") {
+		t.Errorf("status says:\n%s", said)
+	}
+	if said := (tool{}).run(t, program(t), "doctor", "-c", s.ConfigFile).stdout; !strings.Contains(said, fault) {
+		t.Errorf("doctor says:\n%s", said)
+	}
 }
 
 func (e *securedEndpoint) testReload(t *testing.T) {

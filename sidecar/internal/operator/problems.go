@@ -58,7 +58,9 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
 	if r.SQLStats != nil {
-		f.warn(sqlWarnings(r.SQLStats())...)
+		stats := r.SQLStats()
+		f.warn(sqlLoginWarnings(stats)...)
+		f.warn(sqlWarnings(stats)...)
 	}
 	if r.MoreWarnings != nil {
 		f.warn(r.MoreWarnings()...)

@@ -28,6 +28,20 @@ func (r *Reporter) SQL() *admin.SQLEndpoint {
 	return out
 }
 
+// sqlLoginWarnings reports the users of the SQL endpoint that a shard has lately not let in.
+func sqlLoginWarnings(s sqlstats.Snapshot) (all []admin.Problem) {
+	for _, p := range s.Pools {
+		if p.Refusal != "" {
+			all = append(all, admin.Problem{
+				Kind: admin.SQLLoginRefused, Subject: p.Shard + "/" + p.User, Detail: p.Refusal,
+				What: fmt.Sprintf("shard %s has lately refused the SQL user %s", p.Shard, p.User),
+				Cure: "run `ringside doctor`, which tries each of postgres.users on each shard",
+			})
+		}
+	}
+	return all
+}
+
 // sqlWarnings reports that SQL clients have lately been refused for want of sessions.
 func sqlWarnings(s sqlstats.Snapshot) []admin.Problem {
 	if s.Recent.Overloaded == 0 {

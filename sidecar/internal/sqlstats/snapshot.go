@@ -61,6 +61,7 @@ type Pool struct {
 	Opening     int
 	Waiting     int // clients
 	OldestWait  time.Duration
+	Refusal     string // why the shard has lately refused the user's login; empty: it has not
 }
 
 // Connection is a client, or a session on a shard.

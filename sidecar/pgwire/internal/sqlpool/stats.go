@@ -4,7 +4,12 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"ringside/shard"
 )
+
+// refusalShown is how long Stats reports a refused login. The pool tries again only when a client asks.
+const refusalShown = time.Minute
 
 // Stats describes the sessions and the queue of one user on one shard.
 type Stats struct {
@@ -18,6 +23,8 @@ type Stats struct {
 	// Limit is how many sessions all users of this sidecar together may have on the shard at present. It follows the
 	// demand of the other sidecars, and is 0 while this one has had no SQL client for a while.
 	Limit int
+	// Refusal is why the shard has lately refused the user's login; empty if it has not, or has let it in since.
+	Refusal string
 	Totals
 }
 
@@ -63,6 +70,9 @@ func (u *userPool[C]) stats() Stats {
 	}
 	if pool.opening == u {
 		s.Opening = 1
+	}
+	if u.failure != nil && pool.now().Sub(u.retryAt) < refusalShown && judgeFailure(u.failure, 0, 0) == loginRefused {
+		s.Refusal = shard.Cause(u.failure)
 	}
 	if s.Waiting > 0 {
 		s.OldestWait = pool.now().Sub(u.oldest())
