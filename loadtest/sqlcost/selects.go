@@ -28,7 +28,6 @@ const (
 type turns struct {
 	processor, shard []float64 // us per transaction, of the proxy and of the server's sessions
 	rate             []float64 // transactions per second
-	sessions         []float64 // that have done any work
 }
 
 // selects compares pgbench -S in one of its query modes.
@@ -59,7 +58,6 @@ func (r *rig) selects(mode string) gauge.Measure {
 			compare("processor time", gauge.Limit{Most: 1.25}, ours.processor, theirs.processor, "%.1f : %.1f us"),
 			compare("throughput", gauge.Limit{}, ours.rate, theirs.rate, "%.0f : %.0f tps"),
 			compare("the shard's processor time", gauge.Limit{}, ours.shard, theirs.shard, "%.1f : %.1f us"),
-			compare("sessions used", gauge.Limit{}, ours.sessions, theirs.sessions, "%.0f : %.0f"),
 		}, r.profileSelects(ctx, mode)
 	}}
 }
@@ -78,18 +76,17 @@ func (r *rig) turn(ctx context.Context, p proxy, mode string, into *turns) error
 	if err != nil {
 		return err
 	}
-	var own, shard, sessions float64
+	var own, shard float64
 	for pid, used := range after {
 		each := float64((used - before[pid]).Microseconds()) / transactions // a new session began at 0
-		switch {
-		case pid == p.pid:
+		if pid == p.pid {
 			own = each
-		case each > 0:
-			shard, sessions = shard+each, sessions+1
+		} else {
+			shard += each
 		}
 	}
 	into.processor, into.shard = append(into.processor, own), append(into.shard, shard)
-	into.rate, into.sessions = append(into.rate, rate), append(into.sessions, sessions)
+	into.rate = append(into.rate, rate)
 	return nil
 }
 

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"ringside/internal/evloop"
 	"ringside/sidecar/pgwire/internal/login"
@@ -45,9 +47,17 @@ type access struct {
 	acceptor   *login.Acceptor
 }
 
+// yieldSeldom is as long as the runtime lets any goroutine run. Each yield moves the loop to another thread, and the
+// engine yields by itself whenever it has given a goroutine work.
+const yieldSeldom = 10 * time.Millisecond
+
 // New returns a server. It opens the event loop's descriptors and nothing else.
 func New(cfg Config, deps Deps) (*Server, error) {
-	loop, err := evloop.New(evloop.Config{})
+	var loopConfig evloop.Config
+	if runtime.GOMAXPROCS(0) > 1 {
+		loopConfig.YieldEvery = yieldSeldom
+	}
+	loop, err := evloop.New(loopConfig)
 	if err != nil {
 		return nil, fmt.Errorf("opening an event loop: %w", err)
 	}
