@@ -109,14 +109,14 @@ func prove(t *testing.T, seed uint64) {
 	defer p.keepOutput()
 	p.run()
 	defer p.end() // also after a Fatal
-	p.runSQL()
+	bySQL := p.runSQL()
 	p.runPlain(staysOnKeepServers(t))
 	s := &schedule{p: p, caches: cachesToHurt(c)}
 	s.firstHandover()
 	lanes = chosen(t, lanes)
 	s.start(seed, lanes)
 	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
-	clients := &pace{p: p, goal: wanted}
+	clients := &pace{p: p, goal: wanted, sql: bySQL}
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())

@@ -49,9 +49,10 @@ func (g goal) missing(p *proof) (lacks []string) {
 // A pace adds clients to a run that falls behind its goal. While everything fails a client mostly waits for a server
 // that is paused or cut off, so more clients get more checked in the same time, and more of their requests overlap.
 type pace struct {
-	p                *proof
-	goal             goal
-	readers, writers int // that were added
+	p                            *proof
+	goal                         goal
+	sql                          *sqlWriter
+	readers, writers, sqlWriters int // that were added
 }
 
 // keep is called now and then, with the time for which the schedule has run.
@@ -72,6 +73,7 @@ func (k *pace) keep(past time.Duration) {
 	}
 	catchUp(k.p.counted.reads.Load(), k.goal.reads, &k.readers, proofReaders, k.p.reader)
 	catchUp(k.p.counted.acknowledged.Load(), k.goal.writes, &k.writers, proofWriters, k.p.writer)
-	k.p.t.Logf("after %v, with %d readers and %d writers, not yet reached: %q",
-		past.Round(time.Second), proofReaders+k.readers, proofWriters+k.writers, k.goal.missing(k.p))
+	catchUp(k.p.sqlWrites.Load(), k.goal.writes/sqlFewer, &k.sqlWriters, proofSQLWriters, k.sql.run)
+	k.p.t.Logf("after %v, with %d readers, %d writers and %d by SQL, not yet reached: %q", past.Round(time.Second),
+		proofReaders+k.readers, proofWriters+k.writers, proofSQLWriters+k.sqlWriters, k.goal.missing(k.p))
 }

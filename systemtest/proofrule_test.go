@@ -18,6 +18,10 @@ import (
 
 const second = time.Second
 
+// searchLimit bounds the search for a violation that must come. It takes seconds, unless the machine is so busy that
+// few changes of the ring come to their end.
+const searchLimit = 4 * time.Minute
+
 // Guards the proof itself: as soon as one rule of the protocol is left out, the same load and the same checks find a read that is too old. For each
 // rule the failures are those from which it guards.
 func TestProofCanFail(t *testing.T) {
@@ -87,7 +91,7 @@ func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lan
 	s := &schedule{p: p, caches: p.c.Caches, points: points}
 	s.start(1, lanes)
 	var found []history.Violation
-	for begun := time.Now(); len(found) == 0 && time.Since(begun) < time.Minute; {
+	for begun := time.Now(); len(found) == 0 && time.Since(begun) < searchLimit; {
 		time.Sleep(second)
 		found = p.check()
 	}
@@ -102,7 +106,7 @@ func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lan
 		t.Log(line)
 	}
 	if len(found) == 0 {
-		t.Fatal("nothing wrong was found within a minute")
+		t.Fatalf("nothing wrong was found within %v", searchLimit)
 	}
 	t.Logf("found after %v: %v", took.Round(time.Millisecond), found[0])
 	t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))

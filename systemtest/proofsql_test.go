@@ -32,7 +32,7 @@ func withEndpoint(o *localcluster.Options) {
 }
 
 // runSQL starts the SQL clients, once the shards report keys. Before that each write would flush the keyspace.
-func (p *proof) runSQL() {
+func (p *proof) runSQL() *sqlWriter {
 	p.t.Helper()
 	for _, s := range p.c.Shards {
 		conn := sql(p.t, s.DSN())
@@ -48,12 +48,14 @@ where tgrelid = 'public.users'::regclass and tgname like 'ringside_report_%'`
 	for _, r := range p.rows {
 		shardOf[r] = lookup(p.t, p.c.Sidecars[0], r.key).Shard
 	}
+	w := &sqlWriter{p: p, shardOf: shardOf}
 	for range proofSQLWriters {
-		p.group.Go((&sqlWriter{p: p, shardOf: shardOf}).run)
+		p.group.Go(w.run)
 	}
+	return w
 }
 
-// sqlWriter is one SQL client.
+// sqlWriter is what the SQL clients share. Each call of run is one client.
 type sqlWriter struct {
 	p       *proof
 	shardOf map[*row]string
