@@ -26,7 +26,7 @@ OVERLOAD    ?=
 SQLCOST     ?=
 ARGS        ?=
 
-.PHONY: build install uninstall dist demo test test-fast drivers vet lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build install uninstall dist demo test-setup test test-fast drivers vet lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
@@ -45,8 +45,10 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@$(MAKE) --no-print-directory build PROFILE=off
 	@exec bin/ringside demo $(ARGS)
 
-test: ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
+test-setup:
 	@scripts/setup race clients queues sql bench metrics page pooler dist
+
+test: test-setup ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
 	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
 
 test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above

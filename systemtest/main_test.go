@@ -83,7 +83,7 @@ func build(args []string) (path string, err error) {
 		return "", err
 	}
 	path = filepath.Join(suite.dir, strings.Join(append([]string{"ringside"}, args...), ""))
-	args = append([]string{"build", "-o", path}, args...)
+	args = append([]string{"build", "-ldflags=-w", "-o", path}, args...)
 	if raceDetector {
 		args = append(args, "-race", "-gcflags=ringside/ring=-race=false") // as scripts/test has it
 	}

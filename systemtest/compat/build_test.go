@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,21 +23,19 @@ const (
 type build struct {
 	version string // what its sidecars show in /members
 	source  string
-	flags   []string // of every go command, so that they all use the same entries of the build cache
 	binary  string
 }
 
 var (
 	buildRelease = sync.OnceValues(func() (*build, error) {
-		// Without -trimpath the build cache would compile and keep the release anew for each temporary folder.
-		b := &build{version: "release", source: filepath.Join(scratch, "source"), flags: []string{"-trimpath"}}
+		// With -trimpath it would share nothing with the other tests' builds, not even the standard library.
+		b := &build{version: "release", source: filepath.Join(scratch, "source")}
 		if err := extract(moduleRoot, releaseCommit, b.source); err != nil {
 			return nil, err
 		}
 		return b, b.compile()
 	})
 	buildPresent = sync.OnceValues(func() (*build, error) {
-		// No -trimpath here: the other tests have compiled these packages without it.
 		b := &build{version: "present", source: moduleRoot}
 		if err := localcluster.LookAtSources(moduleRoot); err != nil {
 			return nil, err
@@ -82,7 +79,7 @@ func (b *build) compile() error {
 }
 
 func (b *build) goCommand(verb string, args ...string) ([]byte, error) {
-	return output(b.source, "go", slices.Concat([]string{verb, "-pgo=off", "-buildvcs=false"}, b.flags, args)...)
+	return output(b.source, "go", append([]string{verb, "-pgo=off", "-buildvcs=false"}, args...)...)
 }
 
 // read returns a file of the source tree.
