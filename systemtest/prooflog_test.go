@@ -34,7 +34,7 @@ begin
 end $$;
 
 create function public.proof_note() returns trigger language plpgsql as $$
-begin
+begin /* ringside: each shard */
 	if tg_op = 'DELETE' then
 		insert into public.proof_log (id, mark) values (old.id, 'deleted');
 	elsif new.name is null or tg_op = 'UPDATE' and new.visits is distinct from old.visits then

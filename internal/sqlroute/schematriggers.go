@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// eachShard is the comment by which a function says that it means each shard's own copy of a table.
+const eachShard = "/* ringside: each shard */"
+
 var (
 	comments = regexp.MustCompile(`--.*|(?s:/\*.*?\*/)`)
 	// relationMentions finds a name, with or without its schema, where SQL expects a relation. A search for mere words
@@ -67,6 +70,9 @@ func (b *schemaBuilder) homeTablesByMention() map[objectName]string {
 
 // firstMention returns the first of tables that the source of a function names, or nothing.
 func firstMention(source string, tables map[objectName]string) string {
+	if strings.Contains(source, eachShard) {
+		return ""
+	}
 	code := comments.ReplaceAllString(strings.ToLower(source), " ")
 	for _, m := range relationMentions.FindAllStringSubmatch(code, -1) {
 		if name := tables[objectName{m[1], m[2]}]; name != "" {

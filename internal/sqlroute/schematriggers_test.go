@@ -8,6 +8,7 @@ func TestATriggerThatUsesAHomeTableNeedsAllRows(t *testing.T) {
 		`begin UPDATE ONLY "public"."audit" set n = 1; end`:        true,
 		"begin perform from users u\n\tjoin\n\taudit on true; end": true,
 		`begin perform log_it(); end`:                              true,
+		eachShard + ` delete from audit`:                           false,
 		`begin new.audit := now(); end`:                            false,
 		`begin if new.audit is distinct from old.audit then end`:   false,
 		`begin update users set audit = 1; end`:                    false,

@@ -35,7 +35,8 @@ var (
 	besideHome = verdict{"the statement uses the sharded table {table} and needs the home shard: {name}",
 		"Split it into two statements, or shard its tables by the same key."}
 	throughTrigger = verdict{"a trigger of the sharded table {table} uses the home table {name}",
-		"Shard {name} by the same key, or have the application do what the trigger does."}
+		"Shard {name} by the same key. If each shard is meant to have its own, write " + eachShard +
+			" into the function that names it."}
 	throughRelation = verdict{"{name} reaches the sharded table {table}",
 		"Name the table itself, with a condition on {column}." + orOverride}
 	throughFunction = verdict{"the function {name} may use the sharded table {table}",
