@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -117,6 +118,8 @@ func prove(t *testing.T, seed uint64) {
 	s.start(seed, lanes)
 	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
 	clients := &pace{p: p, goal: wanted, sql: bySQL}
+	// Without failures to hold them up, the added clients would overload a slow machine, and status would say so.
+	whileFailing, dismiss := context.WithCancel(t.Context())
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
@@ -124,10 +127,11 @@ func prove(t *testing.T, seed uint64) {
 		if past > 3*length || past > length && len(wanted.missing(p)) == 0 {
 			break
 		}
-		clients.keep(past)
+		clients.keep(whileFailing, past)
 		p.report(p.checkReachablePlain())
 	}
 	s.end()
+	dismiss()
 	missing := wanted.missing(p)
 	p.settle(long)
 	if long && !t.Failed() {

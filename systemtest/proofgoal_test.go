@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"testing"
@@ -55,20 +56,21 @@ type pace struct {
 	readers, writers, sqlWriters int // that were added
 }
 
-// keep is called now and then, with the time for which the schedule has run.
-func (k *pace) keep(past time.Duration) {
+// keep is called now and then, with the time for which the schedule has run. The clients that it adds leave when
+// stays ends.
+func (k *pace) keep(stays context.Context, past time.Duration) {
 	const (
 		lead      = 1.1 // a little ahead of the goal, since the rate varies with the failures
 		mostAdded = 3   // times as many clients as a run begins with
 	)
 	share := min(1, lead*past.Seconds()/k.goal.length.Seconds())
-	catchUp := func(got, wanted int64, added *int, first int, client func()) {
+	catchUp := func(got, wanted int64, added *int, first int, client func(context.Context)) {
 		if float64(got) >= share*float64(wanted) || *added >= mostAdded*first {
 			return
 		}
 		for range first / 2 {
 			*added++
-			k.p.group.Go(client)
+			k.p.group.Go(func() { client(stays) })
 		}
 	}
 	catchUp(k.p.counted.reads.Load(), k.goal.reads, &k.readers, proofReaders, k.p.reader)

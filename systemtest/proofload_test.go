@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -129,10 +130,10 @@ func (p *proof) elapsed() time.Duration { return time.Since(p.begun) }
 
 func (p *proof) run() {
 	for range proofReaders {
-		p.group.Go(p.reader)
+		p.group.Go(func() { p.reader(p.t.Context()) })
 	}
 	for range proofWriters {
-		p.group.Go(p.writer)
+		p.group.Go(func() { p.writer(p.t.Context()) })
 	}
 	p.group.Go(p.other)
 }
@@ -197,9 +198,9 @@ func (p *proof) failed(what string, v resp.Value) bool {
 }
 
 // reader reads through one sidecar for a while, then through another one.
-func (p *proof) reader() {
+func (p *proof) reader(stays context.Context) {
 	z := p.zipf()
-	for p.pause(readThink) {
+	for stays.Err() == nil && p.pause(readThink) {
 		at := rand.IntN(len(p.addrs))
 		w, err := open(p.addrs[at])
 		if err != nil {
@@ -347,7 +348,7 @@ func valueText(name *string, visits *int64) string {
 }
 
 // writer writes some rows at a time, each time through any sidecar, and reads what was acknowledged through another one at once.
-func (p *proof) writer() {
+func (p *proof) writer(stays context.Context) {
 	z := p.zipf()
 	conns := make([]*wire, len(p.addrs))
 	// on lets f ask a sidecar, and closes the connection if that fails.
@@ -367,7 +368,7 @@ func (p *proof) writer() {
 		}
 		return err
 	}
-	for p.pause(writeThink) {
+	for stays.Err() == nil && p.pause(writeThink) {
 		at := rand.IntN(len(p.addrs))
 		var done []*row
 		_ = on(at, func(w *wire) (err error) { // what it did not do is noted

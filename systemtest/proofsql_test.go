@@ -50,7 +50,7 @@ where tgrelid = 'public.users'::regclass and tgname like 'ringside_report_%'`
 	}
 	w := &sqlWriter{p: p, shardOf: shardOf}
 	for range proofSQLWriters {
-		p.group.Go(w.run)
+		p.group.Go(func() { w.run(p.t.Context()) })
 	}
 	return w
 }
@@ -72,10 +72,10 @@ type sqlChange struct {
 }
 
 // run writes through one sidecar for a while, then through another one.
-func (w *sqlWriter) run() {
+func (w *sqlWriter) run(stays context.Context) {
 	p := w.p
 	z := p.zipf()
-	for p.pause(writeThink) {
+	for stays.Err() == nil && p.pause(writeThink) {
 		at := rand.IntN(len(p.addrs))
 		ctx, cancel := context.WithTimeout(context.Background(), p.patience)
 		conn, err := pgx.Connect(ctx, p.c.Sidecars[at].DSN())
