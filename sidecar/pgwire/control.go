@@ -3,6 +3,7 @@ package pgwire
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -75,7 +76,7 @@ func (w *worker) step(st *statement, mayWait bool) error {
 func (w *worker) begin(st *statement) error {
 	tx := w.c.tx
 	if tx.explicit {
-		return w.pass(st) // the server warns
+		return w.step(st, false) // the server warns, but takes the isolation level
 	}
 	if err := w.step(st, true); err != nil {
 		return err
@@ -111,6 +112,8 @@ func (w *worker) rollbackTo(st *statement) error {
 		return err
 	}
 	tx.failed, tx.pathStale = false, tx.pathChanged
+	// A server frees the names of the portals since the savepoint. One that has run is of no use, whatever its age.
+	maps.DeleteFunc(tx.portals.named, func(_ string, p portal) bool { return p.done })
 	return nil
 }
 

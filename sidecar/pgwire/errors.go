@@ -26,6 +26,7 @@ const (
 	stateSerialization      = "40001"
 	stateSyntax             = "42601"
 	stateUndefinedObject    = "42704"
+	stateNoPortal           = "34000"
 	stateDuplicatePortal    = "42P03"
 	stateDuplicateStatement = "42P05"
 	stateNoSession          = "53300"

@@ -298,6 +298,9 @@ func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error
 	if err := tx.usable(); err != nil {
 		return nil, err
 	}
+	if len(name) == 0 && tx.portals.unnamed.statement == nil { // the session may have it still
+		return nil, refuse(stateNoPortal, "", `portal "" does not exist`)
+	}
 	if shard := w.c.cursors[string(name)]; shard != "" && !tx.pinned {
 		be, err = w.attach(shard)
 	} else {

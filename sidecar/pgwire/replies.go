@@ -203,7 +203,7 @@ func (be *backend) receiveAsynchronous(m message) {
 	}
 }
 
-// hidesNotice takes a report of changed keys, and recognizes the warning about a BEGIN that follows the engine's own.
+// hidesNotice takes a report of changed keys, and recognizes the warning about a second BEGIN of the engine's making.
 func (be *backend) hidesNotice(m message) bool {
 	var state, text, detail []byte
 	for body := m.body(); len(body.rest) > 1; {
@@ -217,6 +217,6 @@ func (be *backend) hidesNotice(m message) bool {
 		}
 	}
 	tx := be.client.tx
-	second := tx != nil && tx.wrapped && (!tx.explicit || be.busy() && be.replies.first().use != relay)
+	second := tx != nil && (tx.wrapped && !tx.explicit || be.busy() && be.replies.first().use != relay)
 	return be.report.Note(state, text, detail) || second && string(state) == stateInTransaction
 }

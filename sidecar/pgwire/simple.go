@@ -75,6 +75,9 @@ func (w *worker) checkSyntax(st *statement) error {
 }
 
 func (w *worker) runSimple(st *statement) error {
+	if tx := w.c.tx; tx != nil && st.plan != nil {
+		tx.portals.unnamed = portal{} // a server runs the statement in it
+	}
 	if !st.isQuery() {
 		if st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute {
 			return w.explain(st, nil)

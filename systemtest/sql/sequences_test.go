@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -69,6 +70,10 @@ func TestOddSequencesAreAnsweredAsByAServer(t *testing.T) {
 		"P a select 1|P a select 2|S|B - a|E -|S",
 		"P a begin|P a commit|S|DS a|B - a 1|S",
 		"P - select 1|Q select 2|B - -|S",
+		"Q begin; savepoint a|P - reset all|B p -|E p|S|Q rollback to a|P - select 1|B p -|E p|S",
+		"Q begin|Q begin isolation level serializable|Q " + write + "|Q show transaction_isolation",
+		"Q begin|P - set work_mem = '1MB'|B - -|S|Q deallocate all|DP -|S",
+		"Q begin|P - select 1|B - -|S|Q |DP -|S|Q deallocate all|E -|S",
 		"P - select 1|P - nonsense|S|B - -|S",
 		"P - select 1; select 2|S|P - select 1;;|B - -|E -|S",
 		"P - select 1|H|W ParseComplete|DS -|H|W Columns|B - -|H|W BindComplete|E -|H|W Complete|S",
@@ -119,12 +124,38 @@ func randomChoices(seed uint64, n int) []byte {
 	return choices
 }
 
+// answeredAfterFailure finds what a server still answers in a failed transaction: Describe of a statement without rows,
+// and Execute of a portal whose Bind has failed.
+var answeredAfterFailure = regexp.MustCompile(
+	`Ready\(E\) (?:\w+Complete )*((?:Parameters\S+ )?NoData|EmptyQueryResponse)`)
+
+// differsAsDocumented reports whether the answers agree up to a difference that the docs announce.
+func differsAsDocumented(s script, got, want string) bool {
+	// A named portal of a statement without a key ties the transaction to the home shard, which lacks the keys.
+	if before, _, refused := strings.Cut(got, "Error(0A000)"); refused && strings.Contains(string(s), "|B p ") {
+		return strings.HasPrefix(want, before)
+	}
+	if before, _, late := strings.Cut(want, "Error(25001)"); late && strings.HasPrefix(got, before+"Complete(BEGIN)") {
+		return true
+	}
+	return slices.ContainsFunc(answeredAfterFailure.FindAllStringSubmatchIndex(want, -1), func(at []int) bool {
+		return strings.HasPrefix(got, want[:at[2]]+"Error ")
+	})
+}
+
 // FuzzLegalSequences compares the endpoint with a server.
 func FuzzLegalSequences(f *testing.F) {
 	for seed := range uint64(30) {
 		f.Add(randomChoices(seed, 60))
 	}
-	f.Fuzz(func(t *testing.T, choices []byte) { newComparison(t).check(scriptOf(choices)) })
+	sharedLimited.get(f) // the fuzzer gives an input 10 s, which is too little to start it
+	f.Fuzz(func(t *testing.T, choices []byte) {
+		c, s := newComparison(t), scriptOf(choices)
+		want, got := c.outcome(c.direct(1, "app"), s), c.outcome(c.endpoint(), s)
+		if got != want && !differsAsDocumented(s, got, want) {
+			t.Errorf("%s\nendpoint: %s\n  server: %s", s, got, want)
+		}
+	})
 }
 
 // FuzzDamagedSequences overwrites bytes of a legal sequence, and leaves in the middle of it. Whatever the endpoint
@@ -133,6 +164,7 @@ func FuzzDamagedSequences(f *testing.F) {
 	for seed := range uint64(30) {
 		f.Add(randomChoices(seed, 60), randomChoices(seed+1000, 3*int(seed%4)), uint8(seed))
 	}
+	sharedLimited.get(f) // as above
 	f.Fuzz(func(t *testing.T, choices, damage []byte, cut uint8) {
 		c := sharedLimited.get(t)
 		keys := c.keysOn(1, 200_000, 2)
