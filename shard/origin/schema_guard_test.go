@@ -191,7 +191,8 @@ func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
 	f.wantCode(mover, `begin; select from ringside.part where id = 1 for update`, "")
 	written := make(chan error)
 	go func() {
-		_, err := writer.Exec(t.Context(), `begin isolation level repeatable read; insert into flags values ('a'); commit`)
+		const write = `begin isolation level repeatable read; insert into flags values ('a'); commit`
+		_, err := writer.Exec(t.Context(), write)
 		written <- err
 	}()
 	eventually(t, "the writer waits", func() bool {
