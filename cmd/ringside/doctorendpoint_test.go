@@ -26,6 +26,11 @@ create schema ringside; grant usage, create on schema ringside to %[1]s; create 
 		"users: [{ name: Web, password: sesame }, { name: jobs, password: sesame }]")
 	e.cure(e.finds("fault sql_users s1", "warning sql_triggers s1", "warning invalidation s1"))
 	e.cure(e.finds("fault sql_rights s1", "warning invalidation s1"))
+	runSQL(t, db.SuperuserDSN, `alter role jobs connection limit 0`)
+	e.finds("warning sql_users s1", "warning invalidation s1")
+	runSQL(t, db.SuperuserDSN, `alter role jobs connection limit -1; revoke connect on database `+
+		runSQL(t, db.DSN, `select current_database()::text`)+` from public`)
+	e.cure(e.finds("fault sql_users s1", "warning invalidation s1"))
 	e.finds("warning invalidation s1")
 
 	e.serve()

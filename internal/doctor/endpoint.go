@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/shard"
 	"ringside/sidecar/config"
 )
 
@@ -76,6 +77,11 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 			all.add(Fault, "sql_rights", db.name,
 				"users of the SQL endpoint need USAGE on the schema ringside, which the role may not grant", u.Name).
 				sql(superuser, fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
+		case u.refusal != nil:
+			all.add(Warning, "sql_users", db.name, "a user of the SQL endpoint could not log in",
+				u.Name+": "+shard.Cause(u.refusal)).
+				sql(superuser, "select rolname, rolconnlimit from pg_roles where rolconnlimit >= 0;").
+				remark("and raise a limit that is reached; else run doctor again")
 		}
 	}
 	for _, ks := range db.keyspaces {
