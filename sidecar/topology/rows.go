@@ -33,7 +33,7 @@ func (t *Topology) exception(ks *keyspace.Keyspace) *Table {
 // OnHome reports whether all rows of a keyspace are on the home shard.
 func (t *Topology) OnHome(ks *keyspace.Keyspace) bool {
 	table := t.exception(ks)
-	return table != nil && table.Kind == HomeTable
+	return table != nil && table.Kind.OnHome()
 }
 
 // Switching reports whether writes of a keyspace must wait, because other sidecars may still read its rows from the
@@ -62,7 +62,7 @@ func (t *Topology) RowFlushFrom(ks *keyspace.Keyspace, ofVnode uint64) uint64 {
 	}
 	flush := ofVnode
 	if table := t.exception(ks); table != nil {
-		if table.Kind == HomeTable {
+		if table.Kind.OnHome() {
 			flush = 0
 		}
 		flush = max(flush, table.Flush)

@@ -15,9 +15,13 @@ type TableKind string
 
 // The kinds of tables.
 const (
-	HomeTable    TableKind = "home"    // all on the home shard
-	ShardedTable TableKind = "sharded" // by the vnode of one column
+	HomeTable      TableKind = "home"      // all on the home shard
+	ShardedTable   TableKind = "sharded"   // by the vnode of one column
+	ReferenceTable TableKind = "reference" // all on the home shard, and a copy of them on every other shard
 )
+
+// OnHome reports whether the home shard has all rows of such a table, so that keyspaces read them there.
+func (k TableKind) OnHome() bool { return k == HomeTable || k == ReferenceTable }
 
 // TableStep is how far a change of a table has come. The empty step means that none is under way.
 type TableStep string
@@ -45,7 +49,7 @@ type Table struct {
 	Visible bool      `json:"visible,omitempty"`
 	Kind    TableKind `json:"kind"`
 	Column  string    `json:"column,omitempty"` // that it is sharded by, or is being sharded by
-	// Flush is the epoch in which it was last flushed. It is never 0 in a home table.
+	// Flush is the epoch in which it was last flushed. It is never 0 in a home table or a reference table.
 	Flush uint64 `json:"flush,omitempty"`
 
 	Step  TableStep `json:"step,omitempty"`
@@ -143,7 +147,7 @@ func (c *Content) setTable(table Table) {
 
 func (c *Content) flushHomeTables() {
 	for i := range c.Tables {
-		if c.Tables[i].Kind == HomeTable {
+		if c.Tables[i].Kind.OnHome() {
 			c.Tables[i].Flush = c.Epoch
 		}
 	}
@@ -155,10 +159,10 @@ func (c *Content) checkTables(shards map[string]bool) error {
 	}
 	for _, table := range c.Tables {
 		switch {
-		case table.Kind != HomeTable && table.Kind != ShardedTable:
+		case !table.Kind.OnHome() && table.Kind != ShardedTable:
 			return fmt.Errorf("table %s is of the unknown kind %q", table.Name, table.Kind)
-		case table.Kind == HomeTable && table.Flush == 0:
-			return fmt.Errorf("home table %s has no flush generation", table.Name)
+		case table.Kind.OnHome() && table.Flush == 0:
+			return fmt.Errorf("%s table %s has no flush generation", table.Kind, table.Name)
 		}
 	}
 	return nil
