@@ -19,6 +19,10 @@ type CatalogRelation struct {
 	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
 	GuardedBy string `json:"guarded_by"`
+	// RowSecurity says that row-level security is enabled.
+	RowSecurity bool `json:"row_security"`
+	// SecurityBarrier is the option of a view.
+	SecurityBarrier bool `json:"security_barrier"`
 
 	Table uint32 `json:"table"` // of an index
 	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
@@ -33,10 +37,21 @@ type CatalogColumn struct {
 	Type     uint32 `json:"type"`
 	Modifier int32  `json:"modifier"` // atttypmod
 	// Loose says that its collation is nondeterministic, so that different texts may be equal.
-	Loose bool `json:"loose"`
+	Loose   bool `json:"loose"`
+	NotNull bool `json:"not_null"`
+
+	// Default says that it or its domain has a default expression. An identity or a generated column has none.
+	Default bool `json:"default"`
+	// Sequence is that of an identity column, or the one whose nextval is the whole default. Otherwise it is 0.
+	Sequence uint32 `json:"sequence"`
+	// UsesSequence says that it is an identity column, or that its default calls nextval anywhere.
+	UsesSequence bool   `json:"uses_sequence"`
+	Identity     string `json:"identity"` // attidentity: a (always), d (by default) or empty
+	Generated    bool   `json:"generated"`
 }
 
-// CatalogFunction is a function, procedure or aggregate.
+// CatalogFunction is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an
+// aggregate if any of them is, returns a set if any does, and is as volatile as the most volatile.
 type CatalogFunction struct {
 	OID       uint32 `json:"oid"`
 	Schema    string `json:"schema"`
@@ -44,6 +59,12 @@ type CatalogFunction struct {
 	Source    string `json:"source"` // empty for compiled code
 	Uses      Uses   `json:"uses"`
 	Immutable bool   `json:"immutable"`
+
+	Kind       string `json:"kind"`       // prokind: f, p, a (aggregate) or w (window function)
+	Volatility string `json:"volatility"` // provolatile: i, s or v
+	ReturnsSet bool   `json:"returns_set"`
+	// Extreme says that a user's aggregate declares, by a sort operator, that it gives the least or greatest input.
+	Extreme bool `json:"extreme"`
 }
 
 // Uses are the objects that pg_depend records as used by another.

@@ -18,6 +18,7 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	select r.version from relation r
 	union all select a.xmin from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0
 		where r.relkind in ('r', 'p', 'v', 'm', 'f')
+	union all select f.xmin from relation r join pg_attrdef f on f.adrelid = r.oid
 	union all select w.xmin from relation r join pg_rewrite w on w.ev_class = r.oid
 	union all select p.xmin from relation r join pg_policy p on p.polrelid = r.oid
 	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
@@ -25,6 +26,11 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
 	union all select s.xmin from schema s
 ) versions`
+
+// onlyNextval matches the stored tree of a default that is nextval (1574) of a constant, converted at most to int4
+// (480), int2 (714) or numeric (1781), and to a domain. pg_get_expr would be plainer, but it locks the table.
+const onlyNextval = `^(\{COERCETODOMAIN :arg )?(\{FUNCEXPR :funcid (480|714|1781) [^{]*)?` +
+	`\{FUNCEXPR :funcid 1574 [^{]*\{CONST [^{]*$`
 
 // systemCatalogSQL describes the relations and functions as JSON. It locks none of them, so no migration holds it up.
 const systemCatalogSQL = `with recursive relation as (` + userRelationsSQL + `),
@@ -36,8 +42,22 @@ domain (oid, base, modifier) as (
 ),
 columns as (
 	select a.attrelid, json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
-		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic) order by a.attnum) as list
+		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic,
+		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
+		'generated', nullif(a.attgenerated <> '', false),
+		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
+		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
+		'sequence', case
+			when a.attidentity <> '' then (select min(p.objid::int8) from pg_depend p
+				where (p.refclassid, p.refobjid, p.refobjsubid) = ('pg_class'::regclass, r.oid, a.attnum)
+					and p.classid = p.refclassid and p.deptype = 'i')
+			when f.adbin::text ~ $re$` + onlyNextval + `$re$ then (select min(p.refobjid::int8) from pg_depend p
+				where (p.classid, p.objid) = (f.tableoid, f.oid) and p.refclassid = 'pg_class'::regclass
+					and p.refobjid <> r.oid)
+		end) order by a.attnum) as list
 	from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped
+	join pg_type y on y.oid = a.atttypid
+	left join pg_attrdef f on (f.adrelid, f.adnum) = (a.attrelid, a.attnum)
 	left join (select d.* from domain d join pg_type t on t.oid = d.base and t.typtype <> 'd') d on d.oid = a.atttypid
 	left join pg_collation l on l.oid = a.attcollation
 	where r.relkind in ('r', 'p', 'v', 'm', 'f') group by a.attrelid
@@ -56,6 +76,9 @@ uses as (
 select (` + catalogStampSQL + `), json_build_object('relations', (select json_agg(described) from (
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
 		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
+		'row_security', nullif(r.relrowsecurity, false),
+		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
+			where o.option_name = 'security_barrier'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
 		'triggers', (select json_agg(distinct t.tgfoid::int8) from pg_trigger t
 			where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled in ('O', 'A')),
@@ -75,13 +98,15 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	where c.oid < 16384 and n.nspname in ('pg_catalog', 'information_schema')
 ) relations (described)), 'functions', (select json_agg(described) from (
 	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
-		'immutable', p.provolatile = 'i',
+		'immutable', p.provolatile = 'i', 'kind', p.prokind, 'volatility', p.provolatile, 'returns_set', p.proretset,
+		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid
 	where p.oid >= 16384 and n.nspname !~ '^pg_temp_'
 	union all
-	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname)
+	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,
+		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset))
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
 ) functions (described)))`
 

@@ -21,6 +21,11 @@ create function total() returns bigint begin atomic select count(*) from users; 
 create function twice(int) returns int immutable language sql as 'select 2 * $1';
 create view active as select total() from users_1;
 create table notes (id int); create policy mine on notes using (exists (table active));
+create table orders (a serial, b bigint generated always as identity, c bigint default nextval('orders_a_seq') + 1,
+	d int default 1, e int generated always as (d + 1) stored);
+alter table orders enable row level security;
+create view hidden with (security_barrier) as table orders;
+create aggregate latest(date) (sfunc = date_larger, stype = date, sortop = >);
 create temporary table scratch (id int)`)
 	f.exec(`select ringside.guard_table('users', 'tenant')`)
 
@@ -43,9 +48,24 @@ create temporary table scratch (id int)`)
 		functions[fn.Name] = fn
 	}
 	users, partition, index := relations["users"], relations["users_1"], relations["by_id"]
-	columns := []sqlroute.CatalogColumn{{Name: "tenant", Type: 1043, Modifier: 3 + 4}, {Name: "id", Type: 23, Modifier: -1}}
+	columns := []sqlroute.CatalogColumn{
+		{Name: "tenant", Type: 1043, Modifier: 3 + 4, NotNull: true}, {Name: "id", Type: 23, Modifier: -1, NotNull: true},
+	}
+	a, b := relations["orders_a_seq"].OID, relations["orders_b_seq"].OID
+	defaults := []sqlroute.CatalogColumn{
+		{Name: "a", Type: 23, Modifier: -1, NotNull: true, Default: true, Sequence: a, UsesSequence: true},
+		{Name: "b", Type: 20, Modifier: -1, NotNull: true, Identity: "a", Sequence: b, UsesSequence: true},
+		{Name: "c", Type: 20, Modifier: -1, Default: true, UsesSequence: true},
+		{Name: "d", Type: 23, Modifier: -1, Default: true},
+		{Name: "e", Type: 23, Modifier: -1, Generated: true},
+	}
 	for what, holds := range map[string]bool{
 		"columns":        reflect.DeepEqual(users.Columns, columns),
+		"defaults":       reflect.DeepEqual(relations["orders"].Columns, defaults),
+		"security":       relations["orders"].RowSecurity && relations["hidden"].SecurityBarrier && !users.RowSecurity,
+		"aggregates":     functions["sum"].Kind == "a" && functions["latest"].Kind == "a" && functions["latest"].Extreme,
+		"volatility":     functions["random"].Volatility == "v" && functions["twice"].Volatility == "i",
+		"sets":           functions["unnest"].ReturnsSet && !functions["total"].ReturnsSet,
 		"guard":          users.GuardedBy == "tenant" && partition.GuardedBy == "",
 		"partition":      users.Kind == "p" && slices.Equal(partition.Parents, []uint32{users.OID}),
 		"index":          index.Unique && index.Table == partition.OID && slices.Equal(index.Distinguishes, []string{"id"}),
@@ -70,6 +90,7 @@ create temporary table scratch (id int)`)
 		{`create temporary table more (id serial primary key); create function pg_temp.f() returns int return 1`, false},
 		{`alter table users rename tenant to customer`, true},
 		{`alter table notes add body text`, true},
+		{`alter table orders alter d set default 2`, true},
 		{`create or replace view active as select 1::bigint as total`, true},
 		{`create or replace function twice(int) returns int language sql as 'select $1 + $1'`, true},
 		{`drop policy mine on notes`, true},
