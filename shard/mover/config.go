@@ -68,6 +68,7 @@ type Ring struct {
 	Epoch uint64
 	// Settled: no change of the cache servers is being carried out.
 	Settled bool
+	Home    string   // the home shard
 	Shards  []string // sorted
 	Weights []uint32 // of Shards
 	Owners  []uint16 // vnode -> index in Shards, or ring.None. Read only
@@ -134,6 +135,8 @@ type Placement struct {
 	Column string // unquoted; empty: any
 	// Home says the opposite: the table is served from the home shard, so its rows must not move.
 	Home bool
+	// Reference says of a Home table that every shard needs a copy of it before it gets any row.
+	Reference bool
 }
 
 // Use is how requests use a shard.

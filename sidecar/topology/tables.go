@@ -41,6 +41,12 @@ const (
 	TableDetaching  TableStep = "detaching"  // the table becomes a home table
 )
 
+// The steps of reference tables. Tables that have the same step and the same Begun go through it together.
+const (
+	TableReplicating TableStep = "replicating" // every shard gets its copy, or has it repaired
+	TableReleasing   TableStep = "releasing"   // it is a home table again, and the other shards delete their copies
+)
+
 // Table is what the cluster has recorded of one table. A record is never deleted, because its flush generation must
 // not go back.
 type Table struct {
@@ -54,9 +60,16 @@ type Table struct {
 
 	Step  TableStep `json:"step,omitempty"`
 	Begun uint64    `json:"begun,omitempty"` // the epoch in which the last change began, which identifies it
-	// Guarded says that the table had its guard before the change, so that cancelling must leave it.
+	// Guarded says that the table had its guard before the change, so that cancelling must leave it. In
+	// TableReleasing it says that the table was a reference table.
 	Guarded bool   `json:"guarded,omitempty"`
 	Failure string `json:"failure,omitempty"` // why the last change was called off
+}
+
+// MayHaveCopies reports whether a write of the table must look for copies on other shards. Reads may use them only if
+// its Kind is ReferenceTable.
+func (t Table) MayHaveCopies() bool {
+	return t.Kind == ReferenceTable || t.Step == TableReplicating || t.Step == TableReleasing
 }
 
 // Home returns the name of the home shard, which has the rows of every table that is not sharded. It is empty in a

@@ -125,6 +125,7 @@ func (s *Shards) currentRing() mover.Ring {
 		return r.ring
 	}
 	r := mover.Ring{Epoch: t.Epoch, Settled: !t.Changing(), Owners: t.ShardTable(), Overrides: map[string]string{}}
+	r.Home = t.Home()
 	for _, sh := range t.Shards {
 		r.Shards, r.Weights = append(r.Shards, sh.Name), append(r.Weights, sh.Weight)
 	}
@@ -293,9 +294,9 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 	if err != nil {
 		return admin.Attached{}, err
 	}
-	if record := s.topology.Current().Table(table); record != nil && (record.Kind == topology.HomeTable || record.Step != "") {
+	if record := s.topology.Current().Table(table); record != nil && (record.Kind.OnHome() || record.Step != "") {
 		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
-			"table %s is a home table, or is being changed: run `ringside table shard %[1]s --by %s`", table, column)}
+			"table %s is not sharded, or is being changed: run `ringside table shard %[1]s --by %s`", table, column)}
 	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {
