@@ -14,6 +14,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/ids"
 	"ringside/internal/rowroute"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
@@ -184,13 +185,14 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		rowsCfg.Outbox = s.outbox
 	}
 	service := rows.New(backend, rowsCfg)
+	sequences := ids.New(held, s.fleet)
 
 	// The Redis front end.
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
 		Credentials: loaded.credentials, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
 		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents, VersionOf: health.Version,
-		Registerer: reg, Log: log,
+		NextIDs: sequences.ForKeyspace, Registerer: reg, Log: log,
 	}, process)
 	if err != nil {
 		return nil, err

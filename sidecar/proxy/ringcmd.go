@@ -7,7 +7,7 @@ import (
 	"ringside/ring"
 )
 
-// ring is RING LOOKUP key, RING NODES and RING INFO: what the admin endpoint shows, for those who have only a Redis client at hand.
+// ring serves RING. LOOKUP, NODES and INFO give what the admin endpoint shows, to those who have only a Redis client.
 func (w *worker) ring(cl *client, cmd resp.Command) {
 	r := w.local(cl)
 	t := w.routes.topology
@@ -48,8 +48,11 @@ func (w *worker) ring(cl *client, cmd resp.Command) {
 	case sub == "info" && len(cmd.Args) == 2:
 		dst = appendFields(dst, cl.proto, "epoch", int64(t.Epoch), "digest", t.Digest().String(), "vnodes", int64(ring.Vnodes),
 			"caches", int64(len(t.Caches)), "shards", int64(len(t.Shards)), "overrides", int64(len(t.Overrides)), "sidecars", int64(w.server.deps.Cluster.Sidecars()))
+	case sub == "nextid" && (len(cmd.Args) == 3 || len(cmd.Args) == 4):
+		w.nextID(r, cmd.Args[2:])
+		return
 	default:
-		w.fail(r, resp.Refusal("ERR syntax: RING LOOKUP key, RING NODES or RING INFO"))
+		w.fail(r, resp.Refusal("ERR syntax: RING LOOKUP key, RING NODES, RING INFO or RING NEXTID keyspace [count]"))
 		return
 	}
 	w.scratch = dst

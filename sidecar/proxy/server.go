@@ -46,6 +46,8 @@ type Deps struct {
 	PlaceDatabase func(ctx context.Context, n int) error
 	// SetKeyspaceEvents, if set, records notify-keyspace-events for all cache servers. It blocks.
 	SetKeyspaceEvents func(ctx context.Context, value string) error
+	// NextIDs, if set, draws ids for new rows of a keyspace. It blocks.
+	NextIDs func(ctx context.Context, ks *keyspace.Keyspace, count int) ([]int64, error)
 
 	Registerer prometheus.Registerer
 	Log        *slog.Logger

@@ -1,0 +1,99 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+// nextValuesSQL draws $2 values of the sequence $1, and up to $3 more while they are few of those that it has left.
+//
+// The message makes the commit wait for the log, which nextval alone does only once in 32 values:
+//
+//  1. Another session's nextval logs the next 32 values, and does not commit yet.
+//  2. This one draws one of them. A row with it is committed on another shard.
+//  3. This shard crashes before the record is on disk, and gives the value again.
+const nextValuesSQL = `with drawn as materialized (
+	select array(select pg_catalog.nextval($1::oid) from pg_catalog.generate_series(1, $2::int + coalesce((
+		select least($3::int, (case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric
+			- coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart)) / q.seqincrement / 1024)::int
+		from pg_catalog.pg_sequence q where q.seqrelid = $1::oid and $3::int > 0), 0))) as list)
+select list, case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
+	then pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')::text end,
+	case when pg_catalog.current_setting('synchronous_commit') = 'off'
+	then pg_catalog.set_config('synchronous_commit', 'local', true) end
+from drawn`
+
+// columnSequencesSQL lists the columns of the table $1 that take a sequence's values as they are. The table has one row
+// at least, if it exists.
+var columnSequencesSQL = `select coalesce(n.attname, ''), coalesce(n.sequence, 0)
+from (select ` + shard.ResolveTableSQL("$1") + `) t(id) left join lateral (
+	select a.attname, d.refobjid from pg_catalog.pg_attribute a
+	join pg_catalog.pg_attrdef f on (f.adrelid, f.adnum) = (a.attrelid, a.attnum)
+	join pg_catalog.pg_depend d on (d.classid, d.objid) = (f.tableoid, f.oid)
+	join pg_catalog.pg_sequence q on (d.refclassid, d.refobjid) = ('pg_catalog.pg_class'::regclass, q.seqrelid)
+	where a.attrelid = t.id and pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ $$^nextval\('[^']*'::regclass\)$$
+	union all
+	select a.attname, d.objid from pg_catalog.pg_attribute a
+	join pg_catalog.pg_depend d on (d.refobjid, d.refobjsubid) = (a.attrelid, a.attnum) and d.deptype = 'i'
+	where a.attrelid = t.id and d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid
+) n(attname, sequence) on true where t.id is not null`
+
+// NextValues draws needed values of a sequence, given by its OID, and at most spare more. They are on disk when it
+// returns. If the server refuses, as at the end of the sequence, the error is no *shard.DownError.
+func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, needed, spare int) ([]int64, error) {
+	var values []int64
+	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, nextValuesSQL, sequence, needed, spare).Scan(&values, nil, nil)
+	})
+	return values, err
+}
+
+// ColumnSequences returns the OIDs of the sequences that number the columns of a keyspace's table, by column.
+func (f *Fleet) ColumnSequences(ctx context.Context, name, table string) (map[string]uint32, error) {
+	sequences := map[string]uint32{}
+	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		var column string
+		var oid uint32
+		rows, _ := conn.Query(ctx, columnSequencesSQL, table) // ForEachRow returns the error
+		_, err := pgx.ForEachRow(rows, []any{&column, &oid}, func() error {
+			sequences[column] = oid
+			return nil
+		})
+		return err
+	})
+	if err == nil && len(sequences) == 0 {
+		err = fmt.Errorf("shard %s has no table %s", name, table)
+	}
+	delete(sequences, "")
+	return sequences, err
+}
+
+// askOfSequences keeps the errors that concern one sequence from counting against the shard.
+func (f *Fleet) askOfSequences(ctx context.Context, name string, ask work) error {
+	p, err := f.pool(name)
+	if err != nil {
+		return err
+	}
+	var refusal error
+	err = p.run(ctx, pgpool.Request, func(ctx context.Context, conn *pgx.Conn) error {
+		err := ask(ctx, conn)
+		pg, ok := errors.AsType[*pgconn.PgError](err)
+		switch {
+		case ok && pg.Code == "42501":
+			refusal = fmt.Errorf("shard %s: %s: grant usage on it to %s", name, pg.Message, quote(conn.Config().User))
+		case ok && (pg.Code[:2] == "22" || pg.Code[:2] == "42" || pg.Code == "XX000"): // used up, or dropped
+			refusal = fmt.Errorf("shard %s: %s", name, pg.Message)
+		default:
+			return err
+		}
+		return nil
+	})
+	return errors.Join(err, refusal)
+}
