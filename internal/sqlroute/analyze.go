@@ -31,7 +31,13 @@ const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
 
 func (a *analyzer) statement(tree *ast.Node) {
 	switch n := tree.Node.(type) {
-	case *ast.Node_SelectStmt, *ast.Node_InsertStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt, *ast.Node_MergeStmt:
+	case *ast.Node_SelectStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt:
+		a.method = Scatter
+		a.query(tree)
+	case *ast.Node_InsertStmt:
+		a.method = Insert
+		a.query(tree)
+	case *ast.Node_MergeStmt:
 		a.query(tree)
 	case *ast.Node_TransactionStmt:
 		a.transaction(n.TransactionStmt)
@@ -69,6 +75,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.query(n.PrepareStmt.Query)
 		a.outline, a.unconfined, a.home = nil, prepared, "PREPARE is kept in a session"
 		a.Name, a.Effects = n.PrepareStmt.Name, a.Effects&Unlocks|Prepares|SessionState
+		a.written = nil
 		a.Parameters = 0 // they are those of EXECUTE
 	case *ast.Node_ExecuteStmt:
 		a.collect(tree, nil)
@@ -86,7 +93,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.Effects, a.refreshes, a.home = Writes, true, materializedViews
 	case *ast.Node_LockStmt:
 		a.collect(tree, nil)
-		a.Effects, a.unconfined = Locks, lockedTable
+		a.Effects, a.unconfined, a.method = Locks, lockedTable, Lock
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home = SessionState, notifications
 	case *ast.Node_NotifyStmt:
@@ -107,7 +114,7 @@ func (a *analyzer) query(tree *ast.Node) {
 
 // into notes that the statement stores its result in a new relation.
 func (a *analyzer) into(into *ast.IntoClause) {
-	a.Effects |= Writes
+	a.Effects, a.method = a.Effects|Writes, NoMethod
 	a.outline, a.unconfined, a.home = nil, storedResult, "it creates a relation on the home shard"
 	if isTemporary(into.Rel) {
 		a.Effects |= SessionState
@@ -196,12 +203,15 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 	switch {
 	case option(e.Options, "route") != nil:
 		a.Kind, a.Effects = ExplainRoute, 0
+		return
 	case option(e.Options, "analyze") == nil:
 		// The server only plans the statement. EXECUTE still computes its arguments.
 		if !a.Effects.Has(Executes) {
 			a.Effects &= UsesCursor
 		}
+		a.written = nil
 	}
+	a.method = NoMethod
 }
 
 func (a *analyzer) copy(c *ast.CopyStmt) {
@@ -212,12 +222,14 @@ func (a *analyzer) copy(c *ast.CopyStmt) {
 		a.unconfined = copiedOut
 	}
 	if c.IsFrom {
-		a.Effects |= Writes
+		a.write(c.Relation)
 		a.unconfined = copiedIn
 	}
 	if c.Filename != "" || c.IsProgram {
 		a.home = "it uses a file or a program of the server"
-	} else if c.IsFrom {
+		return
+	}
+	if a.method = Copy; c.IsFrom {
 		a.Effects |= CopyIn
 	}
 }

@@ -55,6 +55,7 @@ func (a *analyzer) collect(tree proto.Message, mentions map[*ast.RangeVar]*item)
 
 func (a *analyzer) write(target *ast.RangeVar) {
 	a.Effects |= Writes
+	a.written = append(a.written, relationName(target))
 	if target.Relname == "pg_settings" { // its rule turns UPDATE into set_config
 		a.Effects |= ChangesSettings
 		a.settings = []string{AnySetting}

@@ -12,8 +12,9 @@ type plan struct {
 	path   []string
 
 	target Target
+	method Method
 	verdict
-	unknown, sharded, switching bool
+	unknown, sharded, switching, drawsIDs bool
 
 	tables  []*relation   // the sharded ones, by index in Statement.relations; nil for the others
 	keys    []keyOperand  // of ByKey
@@ -34,6 +35,7 @@ type planner struct {
 	first    *shardedTable
 	refusal  verdict // the first reason for AllRows that no key can cure
 	home     string  // the first reason for Home
+	copied   string  // the first reference table
 	function string  // the first function that may use home tables
 	userCode string  // the first function that runs on any shard, but is taken to the home shard if no key is given
 }
@@ -60,6 +62,7 @@ func newPlan(s *Statement, schema *Schema, path []string) *plan {
 		}
 	}
 	p.decide(s)
+	p.chooseMethod(s)
 	return p.plan
 }
 
@@ -105,6 +108,8 @@ func (p *planner) relation(s *Statement, name objectName) *relation {
 		p.refuse(throughRelation, r.table, displayName(name))
 	case r.kind == materializedRelation && r.table != nil && s.refreshes:
 		p.refuse(storedResult, r.table, "")
+	case r.kind == referenceRelation:
+		p.copied = cmp.Or(p.copied, displayName(name))
 	case r.kind == catalogRelation:
 		p.home = cmp.Or(p.home, homeCatalog(name.name))
 	default:
@@ -130,7 +135,7 @@ func (p *planner) call(name objectName) {
 		p.refuse(throughFunction, f.table, displayName(name))
 	case b.queries && p.schema.sharded:
 		p.refusal = cmp.Or(p.refusal, runsQueries)
-	case f.needsHome, b == unlisted && (f.builtIn || !f.user):
+	case f.mayUseHome(b):
 		p.function = cmp.Or(p.function, displayName(name))
 	case b == unlisted:
 		p.userCode = cmp.Or(p.userCode, displayName(name))
@@ -145,6 +150,8 @@ func (p *planner) decide(s *Statement) {
 		p.decideByKey(s)
 	case p.home != "":
 		p.target, p.reason = Home, p.home
+	case p.copied != "":
+		p.target, p.reason = Home, "the home shard has the original of the reference table "+p.copied
 	case p.function != "" || p.userCode != "":
 		p.target, p.reason = Home, "it calls the function "+cmp.Or(p.function, p.userCode)
 	case s.Effects.Has(Writes), s.Effects.Has(DeclaresCursor) && s.Effects.Has(SessionState):
@@ -166,6 +173,7 @@ func (p *planner) decideByKey(s *Statement) {
 		p.verdict = besideFunction.about(p.first, p.function)
 	default:
 		proof := prove(s, p.schema, p.path, p.tables)
+		p.drawsIDs = proof.drawsIDs
 		switch p.verdict = proof.failure; {
 		case p.reason != "":
 		case len(proof.keys) == 0 && s.Effects.Has(UsesCursor):

@@ -19,9 +19,10 @@ import "slices"
 
 // proof is the outcome: the operands that make up K, or why there is no such set.
 type proof struct {
-	keys    []keyOperand
-	setsKey *shardedTable
-	failure verdict
+	keys     []keyOperand
+	setsKey  *shardedTable
+	drawsIDs bool // it leaves a column of a sharded table to a default that uses a sequence
+	failure  verdict
 }
 
 // access is one mention of a sharded table.

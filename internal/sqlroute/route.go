@@ -36,6 +36,8 @@ const AnySetting = "*"
 // Route is where one execution of a statement must run. Its slices are valid until it is filled again.
 type Route struct {
 	Target    Target
+	Method    Method   // if the target is no single shard; Reference also holds beside the target Home
+	DrawsIDs  bool     // it leaves a column of a sharded table to a sequence
 	Keys      []Key    // for ByKey: one or more, distinct
 	Reason    string   // why; for AllRows the message of the error 0A000
 	Hint      string   // for AllRows the cure
@@ -58,6 +60,7 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 		s.plan = p
 	}
 	r.Target, r.Reason, r.Hint = p.target, p.reason, p.hint
+	r.Method, r.DrawsIDs = p.method, p.drawsIDs
 	r.Unknown, r.Sharded, r.Switching = p.unknown, p.sharded, p.switching
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	r.reader.reset(text, params, session.UTF8)
@@ -77,21 +80,31 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 		r.readKeys(p)
 	case p.unknown && !session.UTF8 && slices.ContainsFunc(text.Shape, func(c byte) bool { return c >= utf8.RuneSelf }):
 		r.needAllRows(foreignName) // the unknown name may be that of a sharded table
+		r.Method = NoMethod
 	}
 	return nil
 }
 
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would
-// take such a relation for the sharded table of its name, and only one shard has it.
+// take such a relation for the sharded or reference table of its name, and only one shard has it.
 func (s *Statement) Hide(temporary []string, r *Route) {
-	if len(temporary) == 0 || r.Target != ByKey {
+	if len(temporary) == 0 || !r.Sharded || s.Kind == DDL {
 		return
 	}
 	for i, name := range s.relations {
-		if t := s.plan.tables[i]; t != nil && name.schema == "" && slices.Contains(temporary, name.name) {
-			r.needAllRows(hiddenName.about(t.table, name.name))
-			return
+		if name.schema != "" || !slices.Contains(temporary, name.name) {
+			continue
 		}
+		switch known := s.plan.schema.relation(s.plan.path, "", name.name); {
+		case known == nil, known.kind == homeRelation:
+			continue
+		case s.plan.tables[i] != nil:
+			r.needAllRows(hiddenName.about(known.table, name.name))
+		default:
+			r.needAllRows(hiddenRelation)
+		}
+		r.Method = NoMethod
+		return
 	}
 }
 

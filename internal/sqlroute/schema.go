@@ -9,6 +9,7 @@ import (
 type Schema struct {
 	sharded   bool
 	relations map[objectName]*relation
+	rows      map[uint32]*CatalogRelation
 	functions map[objectName]function
 	words     map[string]*shardedTable // see mentioned
 }
@@ -18,6 +19,7 @@ type objectName struct{ schema, name string }
 // relation is what routing needs to know of a table, view, index or sequence.
 type relation struct {
 	kind relationKind
+	row  *CatalogRelation // nil if no catalog has told of it
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
 	// first to be reached from it (dependentRelation, materializedRelation). Otherwise it is nil.
 	table *shardedTable
@@ -33,6 +35,7 @@ type relationKind uint8
 const (
 	homeRelation         relationKind = iota // a table or view whose rows are all on the home shard
 	shardedRelation                          // a sharded table or one of its partitions
+	referenceRelation                        // every shard has its rows
 	dependentRelation                        // reaches a sharded table by its definition, rules, policies or children
 	catalogRelation                          // in pg_catalog or information_schema
 	materializedRelation                     // its rows are on the home shard, whatever its definition reaches
@@ -55,6 +58,12 @@ type function struct {
 	table   *shardedTable // a sharded table that one of them may reach, or nil
 	// needsHome says that one of them may use a relation, dynamic SQL or other state that only the home shard has.
 	needsHome bool
+	overloads []*CatalogFunction
+}
+
+// mayUseHome reports whether a call may use state of the home shard, where b is what its name alone tells.
+func (f function) mayUseHome(b builtin) bool {
+	return f.needsHome || b == unlisted && (f.builtIn || !f.user)
 }
 
 var (
@@ -130,6 +139,7 @@ func (f function) merge(g function) function {
 		user:      f.user || g.user,
 		table:     preferSwitching(f.table, g.table),
 		needsHome: f.needsHome || g.needsHome,
+		overloads: slices.Concat(f.overloads, g.overloads),
 	}
 }
 

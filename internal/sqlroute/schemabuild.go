@@ -6,15 +6,17 @@ import (
 	"strings"
 )
 
-// NewSchema returns the schema of a catalog. Without sharded tables it needs no catalog, and knows every name.
-func NewSchema(c Catalog, sharded []ShardedTable) *Schema {
-	if len(sharded) == 0 {
+// NewSchema returns the schema of a catalog. references are the reference tables, as schema.table. Without tables of
+// either kind it needs no catalog, and knows every name.
+func NewSchema(c Catalog, sharded []ShardedTable, references ...string) *Schema {
+	if len(sharded) == 0 && len(references) == 0 {
 		return &Schema{}
 	}
 	b := newSchemaBuilder(c)
 	b.markSharded(sharded)
 	b.markIndexes()
 	b.markDependents()
+	b.markReferences(references)
 	b.markNeedsHome()
 	b.markTriggers()
 	for _, o := range b.objects {
@@ -53,6 +55,7 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 		schema: &Schema{
 			sharded:   true,
 			relations: map[objectName]*relation{},
+			rows:      map[uint32]*CatalogRelation{},
 			functions: map[objectName]function{},
 			words:     map[string]*shardedTable{},
 		},
@@ -91,7 +94,8 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 }
 
 func (b *schemaBuilder) addRelation(row *CatalogRelation) *object {
-	r := &relation{kind: homeRelation}
+	r := &relation{kind: homeRelation, row: row}
+	b.schema.rows[row.OID] = row
 	switch {
 	case isSystemSchema(row.Schema):
 		r.kind = catalogRelation
@@ -114,7 +118,7 @@ func (b *schemaBuilder) addFunction(f CatalogFunction) *object {
 	builtIn := isSystemSchema(f.Schema)
 	o := &object{
 		name:      objectName{f.Schema, f.Name},
-		function:  function{builtIn: builtIn, user: !builtIn},
+		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*CatalogFunction{&f}},
 		immutable: f.Immutable,
 		source:    f.Source,
 	}
@@ -157,6 +161,35 @@ func (o *object) shard(table *shardedTable) {
 			partition.shard(table)
 		}
 	}
+}
+
+// markReferences marks the reference tables, their partitions, and the views that read nothing else and call no user's
+// function.
+func (b *schemaBuilder) markReferences(names []string) {
+	var mark func(o *object)
+	mark = func(o *object) {
+		o.relation.kind = referenceRelation
+		for _, other := range slices.Concat(o.children, o.users) {
+			if other.relation == nil || other.relation.kind != homeRelation {
+				continue
+			}
+			if o.row.Kind == "p" && slices.Contains(o.children, other) || b.viewsReferences(other.row) {
+				mark(other)
+			}
+		}
+	}
+	for _, o := range b.objects {
+		if o.relation != nil && o.relation.kind == homeRelation && slices.Contains(names, displayName(o.name)) {
+			mark(o)
+		}
+	}
+}
+
+func (b *schemaBuilder) viewsReferences(view *CatalogRelation) bool {
+	return view.Kind == "v" && len(view.Uses.Functions) == 0 &&
+		!slices.ContainsFunc(view.Uses.Relations, func(oid uint32) bool {
+			return oid != view.OID && (b.relations[oid] == nil || b.relations[oid].relation.kind != referenceRelation)
+		})
 }
 
 func (b *schemaBuilder) markIndexes() {
@@ -237,7 +270,7 @@ func (b *schemaBuilder) markNeedsHome() {
 	}
 	for _, o := range b.objects {
 		if o.relation != nil && o.relation.kind != catalogRelation && o.relation.kind != indexRelation &&
-			o.name.schema != "ringside" {
+			o.relation.kind != referenceRelation && o.name.schema != "ringside" {
 			b.spread(o, mark)
 		}
 	}

@@ -46,7 +46,7 @@ func (b *schemaBuilder) markTriggers() {
 }
 
 // homeTablesByMention returns the full name of each home table, by its names in lower case with and without the
-// schema. A name that a sharded table has too stands for that one.
+// schema. A name that a sharded or a reference table has too stands for that one.
 func (b *schemaBuilder) homeTablesByMention() map[objectName]string {
 	tables := map[objectName]string{}
 	for _, o := range b.objects {
@@ -56,7 +56,7 @@ func (b *schemaBuilder) homeTablesByMention() map[objectName]string {
 		name := strings.ToLower(o.name.name)
 		_, taken := tables[objectName{name: name}]
 		switch kind := o.relation.kind; {
-		case kind == shardedRelation:
+		case kind == shardedRelation, kind == referenceRelation:
 			tables[objectName{name: name}] = ""
 		case kind == materializedRelation, kind == homeRelation && (o.row.Kind == "r" || o.row.Kind == "p"):
 			tables[objectName{strings.ToLower(o.name.schema), name}] = displayName(o.name)

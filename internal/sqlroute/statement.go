@@ -62,6 +62,8 @@ type Statement struct {
 	Cacheable  bool   // the Statement is valid for every text of the same Shape
 
 	relations    []objectName // every mention of a relation
+	written      []objectName // the targets of its writes, the outermost first
+	method       Method       // that fits its syntax
 	functions    []objectName // distinct
 	created      objectName   // the relation that DDL creates, which is among relations too
 	body         string       // code that is not parsed, and so is searched for names

@@ -26,6 +26,8 @@ var (
 		"Pass it as a plain literal or parameter of the column's type, in UTF8 if it is not ASCII." + orOverride}
 	defaultKey = verdict{"the statement leaves {column}, the shard key of {table}, to its default",
 		"Give {column} a value. For a serial column, get it first with SELECT nextval(...)."}
+	defaultID = verdict{"the statement leaves the column {name} of the sharded table {table} to its sequence",
+		"Use a plain INSERT, or get the value first with SELECT nextval(...)."}
 	computedKey = verdict{"the statement computes {column}, the shard key of the new rows of {table}",
 		"Compute it first, and pass it as a literal or a parameter." + orOverride}
 	changedKey = verdict{"the statement may change {column}, the shard key of {table}",
@@ -33,7 +35,7 @@ var (
 	foreignConflict = verdict{"ON CONFLICT may meet a row of {table} that has another {column}, on another shard",
 		"Name a conflict target that includes {column}."}
 	besideHome = verdict{"the statement uses the sharded table {table} and needs the home shard: {name}",
-		"Split it into two statements, or shard its tables by the same key."}
+		"Split it in two, shard its tables by the same key, or run ringside table reference."}
 	throughTrigger = verdict{"a trigger of the sharded table {table} uses the home table {name}",
 		"Shard {name} by the same key. If each shard is meant to have its own, write " + eachShard +
 			" into the function that names it."}
@@ -62,7 +64,11 @@ var (
 	copiedIn = verdict{"COPY may bring rows for any shard of the table {table}",
 		"Use INSERT, or send the rows of one key with /* ringside: key=VALUE */."}
 
-	// These two name no table.
+	// These name no table.
+	referenceFromSharded = verdict{"the statement writes a reference table, and uses a sharded table",
+		"Read the rows first, and write them in a statement of their own."}
+	hiddenRelation = verdict{"the statement uses a sharded table, and a temporary relation that hides a permanent one",
+		"Rename or drop it, or write the name that you mean with its schema."}
 	runsQueries = verdict{"the statement calls a function that runs queries of its own, which may read sharded tables",
 		"Send the query itself." + orOverride}
 	foreignName = verdict{"the statement has a name that is not ASCII, and client_encoding is not UTF8",

@@ -1,6 +1,9 @@
 package sqlroute
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // write resolves INSERT, UPDATE, DELETE or MERGE, and returns the columns of RETURNING.
 func (p *prover) write(q *query, outer *scope) []column {
@@ -31,9 +34,6 @@ func (p *prover) write(q *query, outer *scope) []column {
 		if w.conflict != nil && !w.conflict.withinKey(a.relation) {
 			p.fail(foreignConflict, a.table)
 		}
-		if uses := a.table.triggerUses; uses != "" && p.failure.reason == "" {
-			p.failure = throughTrigger.about(a.table, uses)
-		}
 		p.assignments(w, a, in)
 	}
 	return p.outputs(q.outputs, in)
@@ -57,6 +57,12 @@ func (p *prover) insertions(w *write, in *scope) {
 			p.fail(defaultKey, target.table)
 		} else {
 			p.stored = append(p.stored, storedKey{target.table, columnAt(columns, i)[0].value, computedKey})
+		}
+		for _, c := range target.row.Columns {
+			if i := slices.Index(order, c.Name); c.UsesSequence && (i < 0 || leavesToDefault(insertion.rows, columns, i)) {
+				p.drawsIDs = true
+				p.failure = cmp.Or(p.failure, defaultID.about(target.table, c.Name))
+			}
 		}
 	}
 }

@@ -89,8 +89,10 @@ func (l *loaded) fits(t *topology.Topology) bool {
 }
 
 func needsCatalog(t *topology.Topology) bool {
-	return len(t.Shards) > 1 || len(t.Shards) == 1 && slices.ContainsFunc(t.Tables(), isSharded)
+	return len(t.Shards) > 1 || len(t.Shards) == 1 && slices.ContainsFunc(t.Tables(), isPlaced)
 }
+
+func isPlaced(t topology.Table) bool { return t.Kind != topology.HomeTable }
 
 func isSharded(t topology.Table) bool { return t.Kind == topology.ShardedTable }
 
@@ -133,7 +135,8 @@ func (s *Source) load(ctx context.Context) error {
 	if last != nil && last.stamp == stamp && last.fits(t) {
 		return nil
 	}
-	next := &loaded{schema: sqlroute.NewSchema(catalog, shardedTables(t, catalog)), stamp: stamp, catalog: catalog}
+	schema := sqlroute.NewSchema(catalog, shardedTables(t, catalog), referenceTables(t)...)
+	next := &loaded{schema: schema, stamp: stamp, catalog: catalog}
 	next.topology.Store(t)
 	s.loaded.Store(next)
 	return nil
@@ -174,6 +177,15 @@ func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedT
 		}
 	}
 	return tables
+}
+
+func referenceTables(t *topology.Topology) (names []string) {
+	for _, record := range t.Tables() {
+		if record.Kind == topology.ReferenceTable {
+			names = append(names, record.Name)
+		}
+	}
+	return names
 }
 
 // Run keeps the schema up to date until ctx ends. While the home shard cannot be read, the last schema stays.

@@ -1,0 +1,115 @@
+package sqlroute
+
+// This file is what the packages that split statements see of a Schema.
+
+// Placement says where the rows of a relation are.
+type Placement uint8
+
+// The placements of relations.
+const (
+	PlacedHome      Placement = iota // a table, view or materialized view whose rows are all on the home shard
+	PlacedSharded                    // a sharded table or one of its partitions
+	PlacedReference                  // a reference table, one of its partitions, or a view of such tables alone
+	PlacedDependent                  // it reaches a sharded table by its definition, rules, policies or children
+	PlacedCatalog                    // in pg_catalog or information_schema
+	PlacedOther                      // a sequence, an index, or a relation in pg_temp
+)
+
+// Relation describes a relation. It is shared: read only.
+type Relation struct {
+	*CatalogRelation // never nil, but empty for a system catalog that is named with its schema
+	Placement        Placement
+
+	// These are set for PlacedSharded only.
+	Root        string // schema.table of the sharded table that it is, or is a partition of
+	Column      string // the shard key
+	TriggerUses string // a home table that one of its triggers uses; empty: none
+	// CrossUnique names the unique indexes and constraints for which rows with different shard keys can conflict.
+	CrossUnique []string
+
+	key keyType
+}
+
+// Lookup returns what a name stands for. schema is empty if the name is not qualified. A session's temporary
+// relations are unknown, unless they are named with pg_temp.
+func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
+	r := s.relation(path, schema, name)
+	if r == nil {
+		return Relation{CatalogRelation: &CatalogRelation{}}, false
+	}
+	out := Relation{CatalogRelation: r.row, Placement: PlacedOther}
+	if r.row == nil {
+		out.CatalogRelation = &CatalogRelation{}
+	}
+	switch r.kind {
+	case homeRelation, materializedRelation:
+		out.Placement = PlacedHome
+	case referenceRelation:
+		out.Placement = PlacedReference
+	case dependentRelation:
+		out.Placement = PlacedDependent
+	case catalogRelation:
+		out.Placement = PlacedCatalog
+	case shardedRelation:
+		t := r.table
+		out.Placement, out.Root, out.Column, out.key = PlacedSharded, t.Name, t.Column, t.key
+		out.TriggerUses, out.CrossUnique = t.triggerUses, r.crossUnique
+	}
+	return out, true
+}
+
+// ByOID returns the relation that has an OID on the home shard, or nil.
+func (s *Schema) ByOID(oid uint32) *CatalogRelation { return s.rows[oid] }
+
+// SameKey reports whether rows of two sharded relations are on one shard if their shard keys are equal.
+func (r Relation) SameKey(other Relation) bool { return r.key.joins(other.key) }
+
+// TextKey reports whether the shard key is text. It is then co-located with any other key that is cast to text.
+func (r Relation) TextKey() bool { return r.key.isText() }
+
+// Function describes all functions that a name may stand for, whatever their arguments. It is shared: read only.
+type Function struct {
+	Overloads []*CatalogFunction // one for all that are built in
+	Sharded   string             // a sharded table that one of them may use; empty: none
+	Queries   bool               // it runs queries that it is given as text or by name
+	// Home says why it must run on the home shard; empty: any shard will do.
+	Home string
+}
+
+// Function returns what the name of a function may stand for. schema is empty if the name is not qualified.
+func (s *Schema) Function(path []string, schema, name string) (Function, bool) {
+	f, known := s.function(path, schema, name)
+	b := builtinOf(objectName{schema, name})
+	out := Function{Overloads: f.overloads, Queries: b.queries, Home: b.home}
+	if f.table != nil {
+		out.Sharded = f.table.Name
+	}
+	if out.Home == "" && f.mayUseHome(b) {
+		out.Home = "the function " + name + " may use home tables"
+	}
+	return out, known
+}
+
+// KeyReader reads values as the shard keys that they are stored as. The zero value is ready, and it allocates nothing
+// once warm.
+type KeyReader struct{ reader keyReader }
+
+// Stored returns the key of a row of r whose shard column is given a value, in text or in binary. oid is the value's
+// type; 0 stands for that of the column. utf8 says that the client's encoding is UTF8. The key is valid until the next
+// call. Stored fails for a value that it does not understand, or that a server would reject.
+func (k *KeyReader) Stored(r Relation, value []byte, oid uint32, binary, utf8 bool) (Key, bool) {
+	in := input{class: r.key.class, binary: binary, data: value}
+	if oid != 0 && oid != oidUnknown {
+		in.class = classOfType(oid)
+	}
+	if value == nil || r.key.class == otherClass {
+		return Key{}, false
+	}
+	k.reader.reset(nil, nil, utf8)
+	var space [1]Key
+	keys, result := k.reader.appendKey(space[:0], in, &operand{}, r.key, assigned)
+	if result != keyFound {
+		return Key{}, false
+	}
+	return keys[0], true
+}
