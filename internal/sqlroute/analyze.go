@@ -251,4 +251,5 @@ func (s *Statement) search(code string) {
 			}
 		}
 	}
+	s.settings = appendCustomSettings(s.settings, code)
 }

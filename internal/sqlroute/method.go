@@ -35,7 +35,7 @@ func (p *planner) chooseMethod(s *Statement) {
 		return r.kind == shardedRelation && r.table.triggerUses != ""
 	})
 	switch {
-	case slices.ContainsFunc(written, func(r *relation) bool { return r.kind == referenceRelation }):
+	case slices.ContainsFunc(written, func(r *relation) bool { return r.copied }):
 		if p.method = Reference; p.sharded {
 			p.target, p.verdict = AllRows, referenceFromSharded
 		}

@@ -12,14 +12,16 @@ type Schema struct {
 	rows      map[uint32]*CatalogRelation
 	functions map[objectName]function
 	words     map[string]*shardedTable // see mentioned
+	settings  []string                 // see Settings
 }
 
 type objectName struct{ schema, name string }
 
 // relation is what routing needs to know of a table, view, index or sequence.
 type relation struct {
-	kind relationKind
-	row  *CatalogRelation // nil if no catalog has told of it
+	kind   relationKind
+	row    *CatalogRelation // nil if no catalog has told of it
+	copied bool             // it is, or is becoming, a reference table: a write must reach every copy
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
 	// first to be reached from it (dependentRelation, materializedRelation). Otherwise it is nil.
 	table *shardedTable

@@ -1,6 +1,7 @@
 package sqlroute
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 )
@@ -107,7 +108,8 @@ func TestSchemaResolvesFunctions(t *testing.T) {
 		"pure":    {user: true},
 		"absent":  {},
 	} {
-		if got, known := s.function(public, "", name); got != want || known != (name != "absent") {
+		got, known := s.function(public, "", name)
+		if got.overloads = nil; !reflect.DeepEqual(got, want) || known != (name != "absent") {
 			t.Errorf("%s: %+v, known %v; want %+v", name, got, known, want)
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// NewSchema returns the schema of a catalog. references are the reference tables, as schema.table. Without tables of
-// either kind it needs no catalog, and knows every name.
-func NewSchema(c Catalog, sharded []ShardedTable, references ...string) *Schema {
+// NewSchema returns the schema of a catalog. Without sharded and reference tables it needs no catalog, and knows every
+// name.
+func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) *Schema {
 	if len(sharded) == 0 && len(references) == 0 {
 		return &Schema{}
 	}
@@ -21,6 +21,7 @@ func NewSchema(c Catalog, sharded []ShardedTable, references ...string) *Schema 
 	b.markTriggers()
 	for _, o := range b.objects {
 		if o.relation == nil {
+			b.schema.settings = appendCustomSettings(b.schema.settings, o.source)
 			b.schema.functions[o.name] = b.schema.functions[o.name].merge(o.function)
 		}
 	}
@@ -161,35 +162,6 @@ func (o *object) shard(table *shardedTable) {
 			partition.shard(table)
 		}
 	}
-}
-
-// markReferences marks the reference tables, their partitions, and the views that read nothing else and call no user's
-// function.
-func (b *schemaBuilder) markReferences(names []string) {
-	var mark func(o *object)
-	mark = func(o *object) {
-		o.relation.kind = referenceRelation
-		for _, other := range slices.Concat(o.children, o.users) {
-			if other.relation == nil || other.relation.kind != homeRelation {
-				continue
-			}
-			if o.row.Kind == "p" && slices.Contains(o.children, other) || b.viewsReferences(other.row) {
-				mark(other)
-			}
-		}
-	}
-	for _, o := range b.objects {
-		if o.relation != nil && o.relation.kind == homeRelation && slices.Contains(names, displayName(o.name)) {
-			mark(o)
-		}
-	}
-}
-
-func (b *schemaBuilder) viewsReferences(view *CatalogRelation) bool {
-	return view.Kind == "v" && len(view.Uses.Functions) == 0 &&
-		!slices.ContainsFunc(view.Uses.Relations, func(oid uint32) bool {
-			return oid != view.OID && (b.relations[oid] == nil || b.relations[oid].relation.kind != referenceRelation)
-		})
 }
 
 func (b *schemaBuilder) markIndexes() {

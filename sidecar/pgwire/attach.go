@@ -96,8 +96,10 @@ func (w *worker) acquireConfigured(shard string, s *settings) (*backend, error) 
 }
 
 // join begins the transaction in a session.
-func (tx *transaction) join(be *backend) {
-	be.replayed = 0
+func (w *worker) join(be *backend) {
+	tx := w.c.tx
+	be.replayed, be.effects, be.limited = 0, 0, false
+	be.claims.reset(w.e.deps.Topology.Current())
 	be.report.Reset()
 	if tx.wrapped {
 		be.run(beginStatement, noArguments, discard)
@@ -105,12 +107,15 @@ func (tx *transaction) join(be *backend) {
 	tx.replay(be)
 }
 
-// attach makes the transaction run on a shard. If it has a session on another one, it must not be pinned.
+// attach makes the transaction's next statement run on a shard.
 func (w *worker) attach(shard string) (*backend, error) {
 	tx := w.transaction()
 	if be := tx.backend; be != nil {
 		if be.shard == shard {
 			return be, nil
+		}
+		if tx.pinned {
+			return w.switchTo(shard)
 		}
 		if err := w.confirm(be); err != nil {
 			return nil, err
@@ -125,8 +130,8 @@ func (w *worker) attach(shard string) (*backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx.backend, tx.claims.since = be, w.e.deps.Topology.Current()
-	tx.join(be)
+	tx.backend = be
+	w.join(be)
 	return be, nil
 }
 
@@ -166,9 +171,15 @@ func (tx *transaction) sessions() []*backend {
 // rollback ends the transaction in its sessions. One that fails to is closed, which has the same effect.
 func (w *worker) rollback() {
 	defer w.shield()()
-	for _, be := range w.c.tx.sessions() {
+	sessions := w.c.tx.sessions()
+	for _, be := range sessions {
 		_ = w.settle(be) // the caller has an error already, or the client wants none
-		if be.status != statusIdle && w.exec(be, "rollback") != nil {
+		if be.status != statusIdle {
+			sendQuery(be, "rollback", discard)
+		}
+	}
+	for _, be := range sessions {
+		if w.settle(be) != nil {
 			be.Close()
 		}
 		if w.c.tx.open() {
@@ -195,7 +206,6 @@ func (w *worker) detach() {
 		w.giveBack(tx.backend)
 	}
 	tx.backend, tx.others, w.batch.checked = nil, nil, time.Time{}
-	tx.claims.reset()
 }
 
 func (w *worker) giveBack(be *backend) {
@@ -243,6 +253,9 @@ func (w *worker) abandon(why error) {
 func (w *worker) endTransaction() (err error) {
 	c, tx := w.c, w.c.tx
 	w.batch.mark.valid = false
+	if i := slices.IndexFunc(tx.others, func(be *backend) bool { return be.effects.Has(sqlroute.Opaque) }); i >= 0 {
+		tx.backend, tx.others[i] = tx.others[i], tx.backend // it alone has what a function has set for the session
+	}
 	if be := tx.backend; be != nil {
 		if !tx.open() {
 			err = w.invalidateUnwrapped(be)
@@ -262,7 +275,7 @@ func (w *worker) endTransaction() (err error) {
 	}
 	c.dialect = c.settings.dialect
 	c.tx = nil
-	tx.reset()
+	*tx = transaction{}
 	w.e.transactions.put(tx)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
+	"ringside/internal/sqlroute"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -40,6 +41,9 @@ type backend struct {
 	status   byte // of the last ReadyForQuery
 	replayed int  // steps of the transaction's prelude that the session has run
 	report   origin.Report
+	claims   claims
+	effects  sqlroute.Effects // of the statements that it was sent
+	limited  bool             // the engine has limited its waits for locks
 
 	// The protocol.
 	replies  replyQueue
@@ -51,6 +55,8 @@ type backend struct {
 	rows     [][][]byte // collected for the worker
 	tag      string     // of the last Query that was not relayed
 	failure  failure    // the first one that the worker has not taken
+	awaited  bool       // the worker waits for all its answers, so no cursor may pause it
+	paused   bool       // by a cursor that has enough rows
 	cancels  int        // CancelRequests on their way
 	lost     error      // why the session has ended; nil while it lasts
 }
@@ -69,6 +75,7 @@ const (
 	discard                    // only an error matters
 	collect                    // the rows go to backend.rows
 	verify                     // like discard, for an ownership check
+	stream                     // a cursor takes it
 )
 
 // reply is an answer that the server owes.
@@ -77,6 +84,7 @@ type reply struct {
 	use      disposition
 	version  int       // of the client's statements at that time
 	prepared *prepared // that the message creates, describes or closes
+	cursor   *cursor   // for stream
 }
 
 // replyQueue lists the answers that are owed, oldest first.

@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ func (w *worker) commit(sql string) error {
 	mayHaveWritten := tx.effects.Has(sqlroute.Writes|sqlroute.Alters) || !be.report.Empty()
 	if mayHaveWritten {
 		w.sendPrepare(be) // behind the client's last statement, which saves a round trip
-		if tx.explicit && len(tx.claims.keys) > 1 {
+		if tx.explicit && len(be.claims.keys) > 1 {
 			w.sendRecheck(be) // the guard knows nothing of a row that was only read or locked
 		}
 	}
@@ -163,9 +164,54 @@ func (w *worker) explainRefusal(be *backend, err error) error {
 		return err
 	}
 	w.rollback()
-	if w.servedSince(be, w.c.tx.began) != nil || w.c.tx.claims.many {
+	if w.servedSince(be, w.c.tx.began) != nil || be.claims.many {
 		return err
 	}
 	return refuse(stateNotSupported, "Its statements, triggers and functions must keep to rows of the same shard key.",
 		"the transaction needs several shards: it has changed a row that is not on %s: %s", be.shard, refusal.cause.Message)
+}
+
+// commitEverywhere commits on one shard after the other, once all have passed their deferred checks. The home shard
+// comes last, and the flushes after that: a reader could fill a flushed keyspace from a shard that has not committed.
+func (w *worker) commitEverywhere(sql string) error {
+	tx := w.c.tx
+	if tx.overflowed {
+		return refuse(stateLimitExceeded, "Give the DDL a transaction of its own.",
+			"the transaction has too many savepoints and settings to repeat them on every shard")
+	}
+	for _, be := range tx.others {
+		tx.replay(be)
+		w.sendPrepare(be)
+		err := w.settle(be)
+		if err == nil {
+			err = be.takePrepared()
+		}
+		if err != nil {
+			return failedOn(be.shard, nil, err)
+		}
+	}
+	var done []string
+	var failed error
+	for _, be := range tx.others {
+		if err := w.sendCommit(be, sql); err != nil {
+			failed = failedOn(be.shard, done, err)
+			break
+		}
+		done = append(done, be.shard)
+	}
+	if failed == nil {
+		if err := w.commitPrepared(tx.backend, sql); errors.Is(err, shard.ErrOutcomeUnknown) {
+			failed = err
+		} else if err != nil {
+			failed = failedOn(tx.backend.shard, done, err)
+		}
+	}
+	if failed != nil {
+		for _, be := range tx.sessions() {
+			if be.status != statusIdle && w.exec(be, "rollback") != nil { // its locks would hold up the flush
+				be.Close()
+			}
+		}
+	}
+	return cmp.Or(failed, w.invalidateCommitted(tx.others[:len(done)]...))
 }

@@ -92,8 +92,16 @@ func needsBlock(command string) error {
 
 func (w *worker) savepoint(st *statement) error {
 	switch {
+	case w.c.tx.explicit && st.plan.Kind == sqlroute.Savepoint:
+		if err := w.carrySettings(); err != nil { // a rollback to it must keep them
+			return err
+		}
+		return w.step(st, true)
 	case w.c.tx.explicit:
-		return w.step(st, st.plan.Kind == sqlroute.Savepoint)
+		if err := w.step(st, false); err != nil {
+			return err
+		}
+		return w.forgetSavepoint(st.plan.Name)
 	case st.plan.Kind == sqlroute.Release:
 		return needsBlock("RELEASE SAVEPOINT")
 	}
@@ -110,6 +118,12 @@ func (w *worker) rollbackTo(st *statement) error {
 	}
 	if err := w.step(st, false); err != nil {
 		return err
+	}
+	if err := w.catchUpOthers(); err != nil {
+		return err
+	}
+	for _, be := range tx.sessions() {
+		be.limited = false // the limit may be of after the savepoint
 	}
 	tx.failed, tx.pathStale = false, tx.pathChanged
 	// A server frees the names of the portals since the savepoint. One that has run is of no use, whatever its age.
@@ -183,7 +197,7 @@ func (w *worker) end(st *statement) error {
 	case commits:
 		err = w.commit("commit")
 	case chains:
-		err = w.exec(tx.backend, "rollback and chain")
+		err = w.exec(tx.backend, "rollback and chain") // chain rolls the other sessions back
 	default:
 		w.rollback()
 	}

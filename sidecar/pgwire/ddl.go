@@ -1,13 +1,11 @@
 package pgwire
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 
 	"ringside/internal/sqlroute"
-	"ringside/shard"
 )
 
 // define runs DDL on the home shard, whose answer the client gets, and then on the others. In a transaction all of
@@ -26,8 +24,7 @@ func (w *worker) define(st *statement) error {
 		p.every = !temporary
 	}
 	if p.every && tx.overflowed {
-		return refuse(stateNotSupported, "Give the DDL a transaction of its own.",
-			"DDL cannot follow so many savepoints and settings on several shards")
+		return errPreludeOverflow
 	}
 	if err := w.admit(home, st, p, noArguments); err != nil {
 		return err
@@ -40,6 +37,11 @@ func (w *worker) define(st *statement) error {
 	sendQuery(home, st.sql, discard)
 	if err := w.settle(home); err != nil {
 		return err
+	}
+	if p.every {
+		if err := w.carrySettings(); err != nil {
+			return err
+		}
 	}
 	tag, done := home.tag, []string{home.shard}
 	for _, other := range w.e.deps.Topology.Current().Shards {
@@ -91,6 +93,14 @@ func (w *worker) defineOn(name string, st *statement, sharded bool) error {
 	if err != nil {
 		return err
 	}
+	be.quiet, be.effects = true, be.effects|st.plan.Effects
+	defer func() { be.quiet = false }()
+	if tx.open() {
+		be.run(guardNowStatement, noArguments, discard)
+	}
+	if err := w.settle(be); err != nil {
+		return err
+	}
 	optional := !sharded && tx.open()
 	if optional {
 		if err := w.exec(be, "savepoint ringside_ddl"); err != nil {
@@ -117,28 +127,6 @@ func isUndefined(state string) bool {
 	return state == "42P01" || state == stateUndefinedObject || state == "42883" || state == "3F000"
 }
 
-// include returns the transaction's session on a further shard, brought up to the present step.
-func (w *worker) include(name string) (*backend, error) {
-	tx := w.c.tx
-	for _, be := range tx.others {
-		if be.shard == name {
-			if tx.wrapped && be.status == statusIdle { // it joined for a statement that cannot be wrapped
-				be.run(beginStatement, noArguments, discard)
-			}
-			tx.replay(be)
-			return be, w.settle(be)
-		}
-	}
-	be, err := w.acquireConfigured(name, w.c.settings)
-	if err != nil {
-		return nil, err
-	}
-	be.quiet = true
-	tx.others = append(tx.others, be)
-	tx.join(be)
-	return be, w.settle(be)
-}
-
 // failedOn adds to an error the shard that it came from, and the shards that have the change nonetheless.
 func failedOn(name string, done []string, err error) error {
 	if errors.Is(err, errGone) || isConflict(err) && len(done) == 0 {
@@ -162,49 +150,4 @@ func failedOn(name string, done []string, err error) error {
 	}
 	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
 	return &report
-}
-
-// commitEverywhere commits DDL on one shard after the other, once all have passed their deferred checks. The home shard
-// comes last, and the flushes after that: a reader could fill a flushed keyspace from a shard that has not committed.
-func (w *worker) commitEverywhere(sql string) error {
-	tx := w.c.tx
-	if tx.overflowed {
-		return refuse(stateLimitExceeded, "Give the DDL a transaction of its own.",
-			"the transaction has too many savepoints and settings to repeat them on every shard")
-	}
-	for _, be := range tx.others {
-		tx.replay(be)
-		w.sendPrepare(be)
-		err := w.settle(be)
-		if err == nil {
-			err = be.takePrepared()
-		}
-		if err != nil {
-			return failedOn(be.shard, nil, err)
-		}
-	}
-	var done []string
-	var failed error
-	for _, be := range tx.others {
-		if err := w.sendCommit(be, sql); err != nil {
-			failed = failedOn(be.shard, done, err)
-			break
-		}
-		done = append(done, be.shard)
-	}
-	if failed == nil {
-		if err := w.commitPrepared(tx.backend, sql); errors.Is(err, shard.ErrOutcomeUnknown) {
-			failed = err
-		} else if err != nil {
-			failed = failedOn(tx.backend.shard, done, err)
-		}
-	}
-	if failed != nil {
-		for _, be := range tx.sessions() {
-			if be.status != statusIdle && w.exec(be, "rollback") != nil { // its locks would hold up the flush
-				be.Close()
-			}
-		}
-	}
-	return cmp.Or(failed, w.invalidateCommitted(tx.others[:len(done)]...))
 }

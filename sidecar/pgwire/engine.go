@@ -27,12 +27,14 @@ type engine struct {
 	pools    *sqlpool.Pools[*backend]
 	planner  *planner
 	schemas  *schemas.Source
+	shares   shares
 	greeting greetings
 	counts   counts
 
 	clients      map[uint32]*client
 	backends     map[*backend]struct{}
 	lastID       uint32
+	lastPortal   uint64 // numbers the portals of cursors
 	workers      spares[worker]
 	transactions spares[transaction]
 

@@ -56,7 +56,10 @@ func (w *worker) explain(st *statement, b *binding) error {
 }
 
 func listShards(t *topology.Topology, p placement) string {
-	if !p.every {
+	if p.method != sqlroute.NoMethod && p.method != sqlroute.Reference {
+		return strings.Join(shardsWith(t, p.keys), ", ")
+	}
+	if !p.every && p.method == sqlroute.NoMethod {
 		return cmp.Or(p.shard, t.Home())
 	}
 	var names []string

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"ringside/internal/sqlroute"
@@ -193,7 +194,11 @@ func (w *worker) bind(m message) error {
 	}
 	be.conn.SetOut(appendBind(be.conn.Out(len(m)+len(name)), b.portal, name, b.arguments))
 	be.expect(reply{to: msgBind, use: relay})
-	tx.portals.set(b.portal, portal{statement: st})
+	bound := portal{statement: st, shard: be.shard}
+	if p.method != sqlroute.NoMethod {
+		bound.execution = w.newExecution(be, st, name, m, p)
+	}
+	tx.portals.set(b.portal, bound)
 	tx.pinned = tx.pinned || len(b.portal) > 0
 	return nil
 }
@@ -301,7 +306,7 @@ func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error
 	if len(name) == 0 && tx.portals.unnamed.statement == nil { // the session may have it still
 		return nil, refuse(stateNoPortal, "", `portal "" does not exist`)
 	}
-	if shard := w.c.cursors[string(name)]; shard != "" && !tx.pinned {
+	if shard := cmp.Or(tx.portals.get(name).shard, w.c.cursors[string(name)]); shard != "" {
 		be, err = w.attach(shard)
 	} else {
 		be, err = w.attachAnywhere()
@@ -315,11 +320,18 @@ func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error
 func (w *worker) execute(m message) error {
 	body := m.body()
 	name := body.text()
-	if body.uint32(); !body.whole() {
+	limit := max(int(int32(body.uint32())), 0)
+	if !body.whole() {
 		return errMalformed
 	}
 	p := w.transaction().portals.get(name)
 	switch st := p.statement; {
+	case p.execution != nil:
+		err := p.execution.run(limit)
+		if err == nil {
+			w.out.confirm()
+		}
+		return err
 	case st == nil || st.isQuery():
 		be, err := w.forwardToPortal(m, name)
 		if err != nil || st == nil {
@@ -353,9 +365,17 @@ func (w *worker) close(m message) error {
 		return err
 	}
 	tx := w.transaction()
+	shard := cmp.Or(tx.portals.get(name).shard, w.c.cursors[string(name)])
 	tx.portals.set(name, portal{})
 	if tx.backend == nil {
 		return w.answer(msgCloseComplete)
+	}
+	if be := onShard(tx.others, shard); be != nil {
+		if err := w.drain(); err != nil {
+			return err
+		}
+		be.forward(m)
+		return w.settle(be)
 	}
 	tx.backend.forward(m)
 	return nil

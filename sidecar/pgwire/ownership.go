@@ -28,17 +28,18 @@ var (
 	guardNowStatement    = ownStatement(origin.GuardNowSQL)
 )
 
-// claims are the keys that a transaction relies on its shard to own.
+// claims are the keys that a transaction relies on one shard to own.
 type claims struct {
-	keys       []sqlroute.Key
-	texts      []byte // of the keys
-	many       bool   // there are more keys than these
-	all        bool
-	redirected bool               // the shard owns some of them by its own word, ahead of the map
-	since      *topology.Topology // when the transaction got its session
+	keys  []sqlroute.Key
+	texts []byte // of the keys
+	many  bool   // there are more keys than these
+	all   bool
+	since *topology.Topology // when the transaction got its session
 }
 
-func (c *claims) reset() { *c = claims{keys: c.keys[:0], texts: spare(c.texts)} }
+func (c *claims) reset(since *topology.Topology) {
+	*c = claims{keys: c.keys[:0], texts: spare(c.texts), since: since}
+}
 
 func (c *claims) add(keys []sqlroute.Key) {
 	for _, key := range keys {
@@ -78,7 +79,7 @@ func (c *claims) lost(t *topology.Topology, shard string) bool {
 // sendCheck puts a statement's ownership check ahead of it. If the check fails, the server skips the statement, which
 // would find an old row or none. The guard cannot do that: it sees only rows that are changed.
 func (w *worker) sendCheck(be *backend, p placement) {
-	claims, t := &w.c.tx.claims, w.e.deps.Topology.Current()
+	claims, t := &be.claims, w.e.deps.Topology.Current()
 	switch p.check {
 	case checkNothing:
 		return
@@ -93,7 +94,6 @@ func (w *worker) sendCheck(be *backend, p placement) {
 		be.run(servesAllStatement, noArguments, verify)
 	case checkKeys:
 		claims.add(p.keys)
-		claims.redirected = claims.redirected || be.shard == w.batch.retry.to
 		w.checkKeys(be, p.keys)
 	}
 	if w.batch.checked.IsZero() {
@@ -121,7 +121,7 @@ func int8Argument(n uint64) []byte {
 
 // sendRecheck checks all claims of the transaction again.
 func (w *worker) sendRecheck(be *backend) {
-	claims := &w.c.tx.claims
+	claims := &be.claims
 	if claims.many && claims.lost(w.e.deps.Topology.Current(), be.shard) {
 		be.fail(conflict(be.shard, "rows have left the shard during the transaction"), w.c.statements.version())
 	}
@@ -158,15 +158,20 @@ func (w *worker) servedSince(be *backend, then time.Time) error {
 	return w.settle(be)
 }
 
-// abandonIfMoved rolls back an idle transaction whose keys have left its shard. It could not commit, and its row locks
-// would keep the mover from deleting those rows. It also notices that the transaction's session has ended.
+// abandonIfMoved rolls back an idle transaction whose keys have left their shard. It could not commit, and its row
+// locks would keep the mover from deleting those rows. It also notices that a session of the transaction has ended.
 func (w *worker) abandonIfMoved() {
-	tx, be := w.c.tx, w.primary()
-	switch {
-	case be == nil:
-	case be.lost != nil:
-		w.abandon(be.lost)
-	case tx.effects.Has(sqlroute.Writes|sqlroute.Locks) && tx.claims.lost(w.e.deps.Topology.Current(), be.shard):
-		w.abandon(conflict(be.shard, "rows of the transaction have moved"))
+	if w.primary() == nil {
+		return
+	}
+	for _, be := range w.c.tx.sessions() {
+		switch {
+		case be.lost != nil:
+			w.abandon(be.lost)
+			return
+		case be.effects.Has(sqlroute.Writes|sqlroute.Locks) && be.claims.lost(w.e.deps.Topology.Current(), be.shard):
+			w.abandon(conflict(be.shard, "rows of the transaction have moved"))
+			return
+		}
 	}
 }

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"cmp"
+	"slices"
 
 	"ringside/internal/sqlroute"
 	"ringside/ring"
@@ -28,15 +29,17 @@ const (
 
 // placement is where a statement runs.
 type placement struct {
-	shard  string // empty: any
-	check  check
-	keys   []sqlroute.Key
-	every  bool   // the other shards run it too
+	shard string // empty: any
+	check check
+	keys  []sqlroute.Key
+	every bool // the other shards run it too
+	// method is how the engine runs the statement on several shards, beginning with shard. Keys then narrows these.
+	method sqlroute.Method
 	reason string // empty: the route's
 }
 
 // place decides where a statement runs under t. own is the statement's override, and standing that of its transaction
-// or its connection. The error is 0A000 for a statement that needs several shards.
+// or its connection. The error is 0A000 for a statement that needs several shards, and has no method.
 func place(t *topology.Topology, r *sqlroute.Route, own, standing override) (placement, error) {
 	named := own.shard
 	if own.key == nil {
@@ -49,20 +52,44 @@ func place(t *topology.Topology, r *sqlroute.Route, own, standing override) (pla
 		return placement{shard: named, reason: "the client names the shard"}, nil
 	case r.Target == sqlroute.EveryShard:
 		return placement{shard: t.Home(), every: len(t.Shards) > 1}, nil
+	case r.Method == sqlroute.Reference && (r.Target == sqlroute.Home || t.HomeOwnsAll()):
+		p := spread(t, r)
+		if r.Target != sqlroute.Home {
+			p.check = checkAll
+		}
+		return p, nil
+	case r.Method == sqlroute.Reference:
+		return placement{}, needsSeveral(r)
+	case r.Method == sqlroute.Insert && r.DrawsIDs && !t.HomeOwnsAll():
+		return spread(t, r), nil
 	case own.key != nil:
 		return placeNamedKey(t, own.key)
 	case r.Target == sqlroute.ByKey:
-		return placeKeys(t, r.Keys)
+		p, err := placeKeys(t, r.Keys)
+		if err != nil && r.Method != sqlroute.NoMethod {
+			return spread(t, r), nil
+		}
+		return p, err
 	case standing.key != nil && r.Target != sqlroute.Home:
 		return placeNamedKey(t, standing.key)
+	case r.Target == sqlroute.AllRows && !t.HomeOwnsAll() && r.Method != sqlroute.NoMethod:
+		return spread(t, r), nil
 	case r.Target == sqlroute.AllRows && !t.HomeOwnsAll():
-		return placement{}, refuse(stateNotSupported, r.Hint, "the statement needs several shards: %s", r.Reason)
+		return placement{}, needsSeveral(r)
 	case r.Target == sqlroute.AllRows, r.Unknown && t.HomeOwnsAll():
 		return placement{shard: t.Home(), check: checkAll}, nil
 	case r.Target == sqlroute.Home:
 		return placement{shard: t.Home(), check: checkHome}, nil
 	}
 	return placement{}, nil
+}
+
+func spread(t *topology.Topology, r *sqlroute.Route) placement {
+	return placement{shard: t.Home(), method: r.Method, keys: r.Keys, reason: r.Method.String()}
+}
+
+func needsSeveral(r *sqlroute.Route) error {
+	return refuse(stateNotSupported, r.Hint, "the statement needs several shards: %s", r.Reason)
 }
 
 func placeNamedKey(t *topology.Topology, key []byte) (placement, error) {
@@ -83,6 +110,30 @@ func placeKeys(t *topology.Topology, keys []sqlroute.Key) (placement, error) {
 		}
 	}
 	return placement{shard: shard, check: checkKeys, keys: keys}, nil
+}
+
+// shardsWith returns the shards that own any of the keys, or without keys any row. The home shard comes first and the
+// others by name: if all workers take their sessions in one order, no two wait for each other.
+func shardsWith(t *topology.Topology, keys []sqlroute.Key) (names []string) {
+	owns := make([]bool, len(t.Shards))
+	for _, key := range keys {
+		owns[t.ShardIndex(ownerOf(t, key))] = true
+	}
+	for i, s := range t.Shards {
+		switch {
+		case !owns[i] && (len(keys) > 0 || !ownsRows(t, i)):
+		case s.Name == t.Home():
+			names = slices.Insert(names, 0, s.Name)
+		default:
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+func ownsRows(t *topology.Topology, shard int) bool {
+	return slices.Contains(t.ShardTable(), uint16(shard)) ||
+		slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.Shard == t.Shards[shard].Name })
 }
 
 // ownerOf returns the name of a key's shard.

@@ -111,6 +111,8 @@ func (be *backend) receiveAnswer(m message) {
 	case r.use == relay:
 		be.client.worker.out.write(m)
 		be.copying = be.copying || kind == msgCopyIn
+	case r.use == stream:
+		r.cursor.take(m)
 	case r.use == collect && kind == msgDataRow:
 		row := message(bytes.Clone(m)).body()
 		be.rows = append(be.rows, row.values(nil))
@@ -163,6 +165,11 @@ func (be *backend) receiveError(m message) {
 	switch pg.Code {
 	case stateLaterEpoch, stateNotOwner, stateFrozen, stateClosed:
 		be.fail(&conflictError{shard: be.shard, cause: pg, byCheck: r.use == verify}, r.version)
+	case stateLockNotAvailable:
+		if be.limited && pg.Routine == "ProcessInterrupts" { // and not NOWAIT
+			pg = suspectedDeadlock(be, pg)
+		}
+		be.fail(pg, r.version)
 	case stateNoStatement:
 		if r.to == msgBind {
 			be.prepared.dropAll() // a function has run DEALLOCATE

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"ringside/internal/sqlroute"
-	"ringside/shard"
 	"ringside/sidecar/topology"
 )
 
@@ -61,7 +60,8 @@ func (w *worker) locate(st *statement, params *sqlroute.Params) (placement, erro
 
 // needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
 func needsSchema(t *topology.Topology) bool {
-	return len(t.Shards) > 1 || slices.ContainsFunc(t.Tables(), func(table topology.Table) bool { return table.Column != "" })
+	return len(t.Shards) > 1 ||
+		slices.ContainsFunc(t.Tables(), func(table topology.Table) bool { return table.Column != "" || table.MayHaveCopies() })
 }
 
 func (w *worker) reloadSchema() (err error) {
@@ -81,6 +81,7 @@ func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, err
 		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
 	case r.Unknown && c.tx.alteredSharded && r.Target != sqlroute.EveryShard:
 		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "it names what this transaction has created", "Commit first."
+		r.Method = sqlroute.NoMethod
 	}
 	for _, be := range c.backends {
 		st.plan.Hide(be.temporary, r)
@@ -105,14 +106,14 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 		}
 	}
 	var be *backend
-	switch {
+	switch home := w.e.deps.Topology.Current().Home(); {
 	case err != nil:
 	case w.route.Switching && st.plan.Effects.Has(sqlroute.Writes):
 		err = conflict(p.shard, "the table's rows are being distributed")
+	case p.shard == "" && onShard(tx.others, home) != nil && !st.plan.Effects.Has(sqlroute.UsesCursor):
+		be, err = w.attach(home) // whose OIDs and clock the client has seen
 	case p.shard == "":
 		be, err = w.attachAnywhere()
-	case tx.pinned && tx.backend != nil && tx.backend.shard != p.shard:
-		err = tx.refuseSecondShard(p)
 	default:
 		be, err = w.attach(p.shard)
 	}
@@ -120,16 +121,6 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 		err = w.interrupted()
 	}
 	return be, p, err
-}
-
-// refuseSecondShard tells a move, after which the client should try again, from a transaction that cannot work.
-func (tx *transaction) refuseSecondShard(p placement) error {
-	first := tx.backend.shard
-	if p.check == checkKeys && (tx.claims.redirected || ownerOf(tx.claims.since, p.keys[0]) == first) {
-		return conflict(first, "shard key %s has moved", shard.QuoteKey(string(p.keys[0].Text)))
-	}
-	return refuse(stateNotSupported, "Keep a transaction to tables that are sharded alike, and to one key.",
-		"the transaction needs several shards: it runs on %s, and this statement needs %s", first, p.shard)
 }
 
 // behind reports whether a shard has been heard at a later epoch than the sidecar's.
@@ -161,16 +152,23 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 		return err
 	}
 	mayWrite := effects.Has(sqlroute.Writes | sqlroute.Alters | sqlroute.Unlocks)
-	if w.batch.block || mayWrite && !effects.Has(sqlroute.NoTransaction) {
+	spreads := p.method != sqlroute.NoMethod
+	if w.batch.block || spreads || mayWrite && !effects.Has(sqlroute.NoTransaction) {
 		tx.wrap()
 	}
 	setsOnly := w.route.Target == sqlroute.Anywhere && effects.Has(sqlroute.ChangesSettings|sqlroute.LocalSettings)
-	if effects.Has(pinning) || tx.explicit && p.shard != "" {
+	if spreads || effects.Has(pinning) || tx.explicit && p.shard != "" {
 		tx.pinned = true
 	}
 	if setsOnly {
 		tx.record(st, arguments)
+	} else if effects.Has(maySet | sqlroute.LocalSettings) {
+		tx.noteUnrecorded(w.route.Settings)
 	}
+	if !spreads {
+		be.effects |= effects
+	}
+	w.limitLockWaits(be)
 	if effects.Has(sqlroute.SessionState) {
 		w.batch.mark.valid = false // a rollback does not release a session lock
 	}
@@ -199,6 +197,7 @@ func (w *worker) noteEffects(st *statement) error {
 		if changesSearchPath(name) {
 			tx.pathChanged, tx.pathStale = true, true
 		}
+		tx.ownLockTimeout = tx.ownLockTimeout || name == lockTimeout
 		if !effects.Has(sqlroute.ChangesSettings) || !isCustom(name) || slices.Contains(tx.settings, name) {
 			continue
 		}

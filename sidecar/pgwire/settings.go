@@ -16,6 +16,7 @@ const (
 	applicationName      = "application_name"
 	clientEncoding       = "client_encoding"
 	conformingStrings    = "standard_conforming_strings"
+	lockTimeout          = "lock_timeout"
 	role                 = "role"
 	searchPath           = "search_path"
 	sessionAuthorization = "session_authorization"

@@ -76,7 +76,7 @@ func (w *worker) checkSyntax(st *statement) error {
 
 func (w *worker) runSimple(st *statement) error {
 	if tx := w.c.tx; tx != nil && st.plan != nil {
-		tx.portals.unnamed = portal{} // a server runs the statement in it
+		tx.portals.dropUnnamed() // a server runs the statement in it
 	}
 	if !st.isQuery() {
 		if st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute {
@@ -90,6 +90,9 @@ func (w *worker) runSimple(st *statement) error {
 	}
 	if err := w.admit(be, st, p, noArguments); err != nil {
 		return err
+	}
+	if p.method != sqlroute.NoMethod {
+		return w.spreadQuery(be, st, p)
 	}
 	sendQuery(be, st.sql, relay)
 	return w.afterStatement(be, st)
@@ -119,9 +122,6 @@ func (w *worker) callFunction(m message) error {
 	p, err := place(w.e.deps.Topology.Current(), &w.route, override{}, w.standingOverride())
 	if err != nil {
 		return err
-	}
-	if tx.pinned && tx.backend != nil && tx.backend.shard != p.shard {
-		return tx.refuseSecondShard(p)
 	}
 	be, err := w.attach(p.shard)
 	if err != nil {

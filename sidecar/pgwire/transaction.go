@@ -13,8 +13,8 @@ const maxPrelude = 1 << 20
 
 // transaction is what a client does between two idle states: a transaction block, or one batch.
 //
-// It runs in one session, but chooses that late. Until it is pinned, it has done nothing that its prelude would not
-// repeat, so it can be rolled back and begun again on another shard.
+// It chooses its first session late. Until it is pinned, it has done nothing that its prelude would not repeat, so it
+// can be rolled back and begun again on another shard. After that it takes a further session for each further shard.
 type transaction struct {
 	explicit   bool  // the client has sent BEGIN
 	wrapped    bool  // the engine has, so that it decides when to commit
@@ -22,22 +22,25 @@ type transaction struct {
 	committing bool  // an error ends it
 	abandoned  error // why the engine has rolled it back; the client is told at its next statement
 
-	backend *backend
-	others  []*backend // the other shards' sessions, for DDL
+	backend *backend   // the session of the last statement; it has run all of the prelude
+	others  []*backend // the other shards' sessions, which owe no answer between statements
 	pinned  bool
-	claims  claims
 
 	prelude     []step
 	preludeSize int
 	overflowed  bool     // the prelude lacks steps
 	override    override // by a comment on BEGIN
 
-	effects        sqlroute.Effects // of all statements so far
-	settings       []string         // names that they may have set for the session
-	settingsRead   bool             // from its session, after its end
-	pathChanged    bool             // they may have changed the search path
-	pathStale      bool             // since the engine last read it
-	alteredSharded bool             // DDL has named a sharded table, so names that the schema lacks may lead to it
+	effects        sqlroute.Effects  // of all statements so far
+	settings       []string          // names that they may have set for the session
+	unrecorded     bool              // they may have changed settings in a way that the prelude lacks
+	carried        []string          // custom settings that such statements have named
+	carriedValues  map[string]string // the settings as the prelude has them since
+	ownLockTimeout bool              // they have set lock_timeout
+	settingsRead   bool              // from its session, after its end
+	pathChanged    bool              // they may have changed the search path
+	pathStale      bool              // since the engine last read it
+	alteredSharded bool              // DDL has named a sharded table, so names that the schema lacks may lead to it
 	changedSchema  bool
 
 	portals portals
@@ -48,6 +51,7 @@ type transaction struct {
 type step struct {
 	statement *statement
 	arguments []byte
+	plan      *sqlroute.Statement // nil: it is the engine's own
 }
 
 var noArguments = appendArguments(nil)
@@ -91,17 +95,18 @@ func (tx *transaction) usable() error {
 
 // record adds a step that the transaction's session, if it has one, is running.
 func (tx *transaction) record(st *statement, arguments []byte) {
-	const stepSize = 256
-	if tx.preludeSize += stepSize + len(st.sql) + len(arguments); tx.preludeSize > maxPrelude {
+	if tx.preludeSize += sizeOfStep(st, arguments); tx.preludeSize > maxPrelude {
 		tx.overflowed, tx.pinned = true, true
 		return
 	}
 	copied := &statement{sql: bytes.Clone(st.sql), types: st.types}
-	tx.prelude = append(tx.prelude, step{statement: copied, arguments: bytes.Clone(arguments)})
+	tx.prelude = append(tx.prelude, step{statement: copied, arguments: bytes.Clone(arguments), plan: st.plan})
 	if tx.backend != nil {
 		tx.backend.replayed = len(tx.prelude)
 	}
 }
+
+func sizeOfStep(st *statement, arguments []byte) int { return 256 + len(st.sql) + len(arguments) }
 
 // replay sends be the steps that it has not run.
 func (tx *transaction) replay(be *backend) {
@@ -118,12 +123,6 @@ func (tx *transaction) rewind(m mark) {
 	tx.prelude, tx.portals = slices.Delete(tx.prelude, m.prelude, len(tx.prelude)), portals{}
 }
 
-// reset keeps only the memory that most transactions need.
-func (tx *transaction) reset() {
-	tx.claims.reset()
-	*tx = transaction{claims: tx.claims}
-}
-
 // portals are the portals that the client has bound in a transaction.
 type portals struct {
 	unnamed portal
@@ -134,8 +133,10 @@ type portals struct {
 // portal has a nil statement if it does not exist.
 type portal struct {
 	statement *statement
-	done      bool     // it is no query, and has run
-	binding   *binding // for EXPLAIN (ROUTE)
+	done      bool       // it is no query, and has run
+	binding   *binding   // for EXPLAIN (ROUTE)
+	shard     string     // of a query
+	execution *execution // of a query that runs on several shards
 }
 
 func (p *portals) get(name []byte) portal {
@@ -146,7 +147,10 @@ func (p *portals) get(name []byte) portal {
 }
 
 func (p *portals) set(name []byte, to portal) {
-	switch p.used = true; {
+	if old := p.get(name).execution; old != nil && old != to.execution {
+		old.close()
+	}
+	switch {
 	case len(name) == 0:
 		p.unnamed = to
 	case to.statement == nil:
@@ -156,4 +160,11 @@ func (p *portals) set(name []byte, to portal) {
 	default:
 		p.named[string(name)] = to
 	}
+}
+
+func (p *portals) dropUnnamed() {
+	if x := p.unnamed.execution; x != nil {
+		x.close()
+	}
+	p.unnamed = portal{}
 }

@@ -204,9 +204,11 @@ func appendArguments(dst []byte, values ...[]byte) []byte {
 
 // The OIDs of the types that the endpoint's own statements use.
 const (
-	oidBytea = 17
-	oidInt4  = 23
-	oidText  = 25
+	oidBytea      = 17
+	oidInt4       = 23
+	oidText       = 25
+	oidByteaArray = 1001
+	oidVarbit     = 1562
 	// firstUserOID is the lowest OID of a type that is not built in. Those differ from shard to shard.
 	firstUserOID = 16384
 )

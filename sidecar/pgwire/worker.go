@@ -187,9 +187,12 @@ func (w *worker) await(be *backend) error {
 	if be.busy() && be.unsynced {
 		be.sendEmpty(msgFlush)
 	}
+	be.awaited = true
+	be.resume()
 	for be.busy() || be.cancels > 0 {
 		w.suspend()
 	}
+	be.awaited = false
 	return be.takeError()
 }
 

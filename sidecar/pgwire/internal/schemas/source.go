@@ -80,7 +80,9 @@ func (l *loaded) fits(t *topology.Topology) bool {
 	if known == t {
 		return true
 	}
-	same := func(a, b topology.Table) bool { return a.Kind == b.Kind && shardedTable(a) == shardedTable(b) }
+	same := func(a, b topology.Table) bool {
+		return a.Kind == b.Kind && a.MayHaveCopies() == b.MayHaveCopies() && shardedTable(a) == shardedTable(b)
+	}
 	if known.Home() != t.Home() || !slices.EqualFunc(known.Tables(), t.Tables(), same) || !needsCatalog(t) {
 		return false
 	}
@@ -92,7 +94,7 @@ func needsCatalog(t *topology.Topology) bool {
 	return len(t.Shards) > 1 || len(t.Shards) == 1 && slices.ContainsFunc(t.Tables(), isPlaced)
 }
 
-func isPlaced(t topology.Table) bool { return t.Kind != topology.HomeTable }
+func isPlaced(t topology.Table) bool { return isSharded(t) || t.MayHaveCopies() }
 
 func isSharded(t topology.Table) bool { return t.Kind == topology.ShardedTable }
 
@@ -179,13 +181,13 @@ func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedT
 	return tables
 }
 
-func referenceTables(t *topology.Topology) (names []string) {
+func referenceTables(t *topology.Topology) (tables []sqlroute.ReferenceTable) {
 	for _, record := range t.Tables() {
-		if record.Kind == topology.ReferenceTable {
-			names = append(names, record.Name)
+		if record.MayHaveCopies() {
+			tables = append(tables, sqlroute.ReferenceTable{Name: record.Name, Complete: record.Kind == topology.ReferenceTable})
 		}
 	}
-	return names
+	return tables
 }
 
 // Run keeps the schema up to date until ctx ends. While the home shard cannot be read, the last schema stays.

@@ -1,0 +1,69 @@
+-- What the SQL endpoint puts into a statement that runs on several shards. sidecar/pgwire/share.go says why it is right.
+
+-- serves_share(vnodes, here, away, alone) is true, or raises RS002 or RS004. It is true if this shard may be read for
+-- each shard key of a share: those in here, and those of the vnodes whose bit is set that are not in away. Keys are in
+-- UTF-8. With alone, the shard must also have no rows of other keys.
+create or replace function ringside.serves_share(vnodes varbit, here bytea[], away bytea[], alone boolean)
+returns boolean language plpgsql stable parallel restricted security definer
+	set search_path = pg_catalog, pg_temp set jit = off as $$
+declare
+	plain varbit;
+	doubtful varbit;
+	lacking record;
+begin
+	select s.plain into plain from ringside.owner_summary s where not exists (select from ringside.owner_changed);
+	if alone and (plain is null or bit_count(plain & ~vnodes) > 0
+		or exists (select from ringside.part p where p.state not in ('', 'gone'))) then
+		raise exception 'the shard may have rows that are counted on another one' using errcode = 'RS002', detail = '';
+	end if;
+	if plain = vnodes and cardinality(here || away) = 0 and not exists (select from ringside.override) then
+		return true;
+	end if;
+
+	-- The summary is void throughout a move. Otherwise few words of the bitmap are left to look up.
+	doubtful := coalesce(vnodes & ~plain, vnodes);
+	if bit_count(doubtful) > (
+		select count(*) from generate_series(0, 65535, 64) w(first) cross join lateral (
+			select from ringside.owner o
+			where o.vnode between w.first and w.first + 63 and get_bit(doubtful, o.vnode) = 1
+				and case when o.move_id is null then o.state
+					else coalesce((select p.state from ringside.part p where p.id = o.move_id), o.state) end
+					in ('owned', 'frozen')
+			offset 0) served
+		where bit_count(substring(doubtful from w.first + 1 for 64)) > 0) then
+		perform ringside.refuse('a part of the rows', null, null);
+	end if;
+
+	perform ringside.serves_key(ringside.vnode(convert_from(k, 'UTF8')), k) from unnest(here) k;
+	select k.shard_key, k.state, k.moved_to into lacking
+	from ringside.key_ownership k join ringside.owner o on o.vnode = k.vnode
+	cross join lateral (select convert_to(k.shard_key, 'UTF8')) u(key)
+	cross join lateral (select u.key = any(here) or u.key <> all(away) and get_bit(vnodes, k.vnode) = 1) c(counted)
+	where c.counted and k.state not in ('owned', 'frozen')
+		or alone and (not c.counted and k.state = 'owned' or o.state = 'owned' and get_bit(vnodes, o.vnode) = 0)
+	limit 1;
+	if found then
+		perform ringside.refuse('shard key ' || left(lacking.shard_key, 100), lacking.state, lacking.moved_to);
+	end if;
+	-- The map may take a key from a vnode of this shard before the shard has heard of it.
+	if alone and exists (select from unnest(away) k
+		where get_bit(vnodes, ringside.vnode(convert_from(k, 'UTF8'))) = 1
+			and not exists (select from ringside.override o where o.shard_key = convert_from(k, 'UTF8'))) then
+		raise exception 'the shard may have rows that are counted on another one' using errcode = 'RS002', detail = '';
+	end if;
+	return true;
+end $$;
+
+-- same_key(old, unchanged) stands for the new value of a shard key in an UPDATE, which must be the old one.
+create or replace function ringside.same_key(old anyelement, unchanged boolean) returns anyelement
+language plpgsql volatile as $$
+begin
+	if unchanged then
+		return old;
+	end if;
+	raise feature_not_supported using message = 'the statement changes the shard key of a row',
+		hint = 'To give a row another key, insert the new row and delete the old one.';
+end $$;
+
+grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean),
+	ringside.same_key(anyelement, boolean) to public;

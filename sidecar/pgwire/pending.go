@@ -1,0 +1,5 @@
+package pgwire
+
+func (w *worker) scatter(*execution) error {
+	return refuse(stateNotSupported, "", "the statement needs several shards")
+}
