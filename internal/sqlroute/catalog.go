@@ -19,6 +19,8 @@ type CatalogRelation struct {
 	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
 	GuardedBy string `json:"guarded_by"`
+	// PrimaryKey has the columns of its primary key, unless that is deferrable.
+	PrimaryKey []string `json:"primary_key"`
 	// RowSecurity says that row-level security is enabled.
 	RowSecurity bool `json:"row_security"`
 	// SecurityBarrier is the option of a view.

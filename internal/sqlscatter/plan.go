@@ -15,6 +15,8 @@ type Input struct {
 	View func(schema, name string) (string, error)
 	// Now returns an SQL constant of type timestamptz for now(), which is then the same on every shard.
 	Now func() (string, error)
+	// StatementTime does the same for statement_timestamp().
+	StatementTime func() (string, error)
 	// Describe returns the OIDs of the types of a SELECT's columns, without running it. The SELECT may have the
 	// client's parameters, and has none of Confine.
 	Describe func(sql string) ([]uint32, error)

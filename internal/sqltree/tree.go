@@ -1,5 +1,3 @@
-// Package sqltree reads and writes the syntax trees of PostgreSQL statements, for the packages that analyze or rewrite
-// them. It knows no schema.
 package sqltree
 
 import (
@@ -47,20 +45,6 @@ func AsUTF8(text string) string {
 		}
 	}
 	return string(b)
-}
-
-// Deparse returns the text of a statement.
-func Deparse(statement *ast.Node) (text string, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			text, err = "", fmt.Errorf("the deparser failed: %v", cause)
-		}
-	}()
-	encoded, err := proto.Marshal(&ast.ParseResult{Stmts: []*ast.RawStmt{{Stmt: statement}}})
-	if err != nil {
-		return "", err
-	}
-	return parser.DeparseFromProtobuf(encoded)
 }
 
 // ParseExpr returns the tree of an expression.

@@ -76,6 +76,9 @@ uses as (
 select (` + catalogStampSQL + `), json_build_object('relations', (select json_agg(described) from (
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
 		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
+		'primary_key', (select json_agg(a.attname) from pg_constraint k
+			join pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
+			where k.conrelid = r.oid and k.contype = 'p' and not k.condeferrable),
 		'row_security', nullif(r.relrowsecurity, false),
 		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
 			where o.option_name = 'security_barrier'),

@@ -66,6 +66,7 @@ create temporary table scratch (id int)`)
 		"aggregates":     functions["sum"].Kind == "a" && functions["latest"].Kind == "a" && functions["latest"].Extreme,
 		"volatility":     functions["random"].Volatility == "v" && functions["twice"].Volatility == "i",
 		"sets":           functions["unnest"].ReturnsSet && !functions["total"].ReturnsSet,
+		"primary key":    slices.Equal(slices.Sorted(slices.Values(users.PrimaryKey)), []string{"id", "tenant"}),
 		"guard":          users.GuardedBy == "tenant" && partition.GuardedBy == "",
 		"partition":      users.Kind == "p" && slices.Equal(partition.Parents, []uint32{users.OID}),
 		"index":          index.Unique && index.Table == partition.OID && slices.Equal(index.Distinguishes, []string{"id"}),
