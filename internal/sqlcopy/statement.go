@@ -1,0 +1,166 @@
+package sqlcopy
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sqlroute"
+	"ringside/internal/sqltree"
+)
+
+// Session is what the meaning of a statement and of its data depends on.
+type Session struct {
+	Version     int    // the server's major version
+	Encoding    string // client_encoding
+	Backslashes bool   // standard_conforming_strings is off
+}
+
+// Statement is COPY FROM STDIN or COPY TO STDOUT.
+type Statement struct {
+	From          bool
+	Schema, Table string   // Schema is empty if the name is not qualified; both are for a query
+	Columns       []string // as listed; nil: all but the generated ones
+
+	session Session
+	tree    *ast.CopyStmt
+}
+
+// Parse reads a statement. Its errors, like those of Statement's methods, are *sqlroute.Error.
+func Parse(sql string, session Session) (*Statement, error) {
+	if err := session.canWrite(sql); err != nil {
+		return nil, err
+	}
+	if session.Backslashes && strings.Contains(sql, `\`) {
+		return nil, refuse("Set standard_conforming_strings to on.", "its text has a backslash")
+	}
+	node, err := sqltree.Parse(sql)
+	if err != nil {
+		return nil, refuse("", "%v", err)
+	}
+	tree := node.GetCopyStmt()
+	if tree == nil || tree.Filename != "" || tree.IsProgram {
+		return nil, refuse(`Use STDIN or STDOUT, as psql's \copy does.`, "it uses a file or a program of the server")
+	}
+	s := &Statement{From: tree.IsFrom, session: session, tree: tree}
+	s.Schema, s.Table = tree.Relation.GetSchemaname(), tree.Relation.GetRelname()
+	if len(tree.Attlist) > 0 {
+		s.Columns = sqltree.Names(tree.Attlist)
+	}
+	return s, nil
+}
+
+// canWrite refuses a text that the sidecar, which works in UTF-8, and the server would read differently.
+func (s Session) canWrite(text string) error {
+	if s.Encoding != "UTF8" && !isASCII(text) {
+		return refuse("Set client_encoding to UTF8. The option ENCODING names that of the data.",
+			"its names or options are not ASCII, and the client's encoding is %s", s.Encoding)
+	}
+	return nil
+}
+
+func isASCII(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
+}
+
+func refuse(hint, format string, args ...any) error {
+	return &sqlroute.Error{Code: stateNotSupported, Hint: hint,
+		Message: "COPY cannot be spread over several shards: " + fmt.Sprintf(format, args...)}
+}
+
+// Name returns the table's name in SQL.
+func (s *Statement) Name() string {
+	if s.Schema == "" {
+		return sqltree.Quote(s.Table)
+	}
+	return sqltree.Quote(s.Schema, s.Table)
+}
+
+// Query returns the text of the query of COPY (query) TO.
+func (s *Statement) Query() (string, error) {
+	query, err := sqltree.Deparse(s.tree.Query)
+	if err != nil || s.tree.Query.GetSelectStmt() == nil {
+		return "", refuse("Run the statement without COPY.", "its query is no SELECT")
+	}
+	return query, nil
+}
+
+// To returns COPY TO with the statement's options, for a query.
+func (s *Statement) To(query string) (string, error) {
+	sql := "copy (" + query + "\n) to stdout" + s.options()
+	return sql, s.session.canWrite(sql)
+}
+
+// withColumns returns COPY FROM with other columns.
+func (s *Statement) withColumns(columns []string) (string, error) {
+	sql := "copy " + s.Name() + " (" + QuoteList(columns) + ") from stdin" + s.options()
+	if where := s.tree.WhereClause; where != nil {
+		query, err := sqltree.Deparse(&ast.Node{Node: &ast.Node_SelectStmt{SelectStmt: &ast.SelectStmt{
+			WhereClause: where, Op: ast.SetOperation_SETOP_NONE}}})
+		if err != nil {
+			return "", refuse("Leave WHERE out.", "%v", err)
+		}
+		sql += strings.TrimPrefix(query, "SELECT")
+	}
+	return sql, s.session.canWrite(sql)
+}
+
+// QuoteList returns names as SQL, with commas between them.
+func QuoteList(names []string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = sqltree.Quote(name)
+	}
+	return strings.Join(quoted, ", ")
+}
+
+// options returns the options in parentheses, whichever syntax they were given in.
+func (s *Statement) options() string {
+	var options []string
+	for _, node := range s.tree.Options {
+		o := node.GetDefElem()
+		text := sqltree.Quote(o.Defname)
+		switch arg := o.Arg; {
+		case arg == nil:
+		case arg.GetAStar() != nil:
+			text += " *"
+		case arg.GetList() != nil:
+			text += " (" + QuoteList(sqltree.Names(arg.GetList().Items)) + ")"
+		case arg.GetString_() != nil:
+			text += " E'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(argument(o)) + "'"
+		default:
+			text += " " + argument(o)
+		}
+		options = append(options, text)
+	}
+	if len(options) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(options, ", ") + ")"
+}
+
+// argument returns the value of an option that takes a single one. An option without it is true.
+func argument(o *ast.DefElem) string {
+	switch arg := o.Arg; {
+	case arg == nil:
+		return "true"
+	case arg.GetBoolean() != nil:
+		return strconv.FormatBool(arg.GetBoolean().Boolval)
+	case arg.GetInteger() != nil:
+		return strconv.Itoa(int(arg.GetInteger().Ival))
+	case arg.GetFloat() != nil:
+		return arg.GetFloat().Fval
+	default:
+		return arg.GetString_().GetSval()
+	}
+}
+
+// lists reports whether an option such as FORCE_NULL applies to a column.
+func (s *Statement) lists(option, column string) bool {
+	arg := sqltree.Option(s.tree.Options, option).GetArg()
+	return arg.GetAStar() != nil || slices.Contains(sqltree.Names(arg.GetList().GetItems()), column)
+}
