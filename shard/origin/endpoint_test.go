@@ -214,7 +214,8 @@ where tbl = 'events'::regclass`
 
 	f.wantCode(client, `alter table events detach partition events_3; insert into events_3 values ('a', 21)`, "")
 	f.exec(`select ringside.detach('events'), ringside.detach('users')`)
-	left := f.text(`select count(*)::text from pg_constraint where conname like 'ringside%'`) +
+	left := f.text(`select count(*)::text from pg_constraint where conname like 'ringside%'
+and connamespace <> 'ringside'::regnamespace`) +
 		f.text(`select count(*)::text from pg_trigger where tgfoid = 'ringside.guard'::regproc`)
 	if left != "00" {
 		t.Errorf("constraints and triggers after detach: %s", left)

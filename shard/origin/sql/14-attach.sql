@@ -60,6 +60,7 @@ $$;
 
 -- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair (11-tables.sql). The
 -- endpoint's sessions are those that have the setting ringside.endpoint: they can change it, but not make it null.
+-- For ringside.loading see 16-load.sql.
 create or replace function ringside.put_guard(tbl regclass, keys text[], pair boolean) returns void
 language plpgsql volatile as $$
 declare
@@ -82,7 +83,9 @@ begin
 		select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred') then
 		execute pg_catalog.format('create constraint trigger ringside_guard_deferred
 			after insert or update or delete on %s deferrable initially deferred for each row
-			when (%s is not null) execute function ringside.guard(%s)', tbl, endpoint, arguments);
+			when (%s is not null and pg_catalog.current_setting(''ringside.loading'', true)
+				is distinct from %L::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text)
+			execute function ringside.guard(%s)', tbl, endpoint, tbl, arguments);
 	end if;
 	for rel in select ringside.table_tree(tbl) loop
 		execute pg_catalog.format('alter table only %s enable always trigger ringside_guard %s',
