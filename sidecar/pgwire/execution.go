@@ -126,12 +126,9 @@ func (x *execution) run(limit int) error {
 
 func (x *execution) begin() error {
 	w := x.worker()
-	x.begun, x.topology = true, w.e.deps.Topology.Current()
-	for x.schema = w.e.schemas.Current(x.topology); x.schema == nil; x.schema = w.e.schemas.Current(x.topology) {
-		if err := cmp.Or(w.reloadSchema(), w.interrupted()); err != nil {
-			return err
-		}
-		x.topology = w.e.deps.Topology.Current()
+	x.begun = true
+	if err := x.readTopology(); err != nil {
+		return err
 	}
 	params := &x.bound.params
 	x.arguments = arguments{x.described.types, eachFormat(params.Formats, len(params.Values)), params.Values}
@@ -151,6 +148,20 @@ func (x *execution) begin() error {
 		return w.writeReference(x)
 	}
 	return w.scatter(x)
+}
+
+// readTopology takes the present topology, and the schema for it.
+func (x *execution) readTopology() error {
+	w := x.worker()
+	for {
+		x.topology = w.e.deps.Topology.Current()
+		if x.schema = w.e.schemas.Current(x.topology); x.schema != nil {
+			return nil
+		}
+		if err := cmp.Or(w.reloadSchema(), w.interrupted()); err != nil {
+			return err
+		}
+	}
 }
 
 // full reports whether the present Execute has all the rows that it has asked for.

@@ -207,6 +207,7 @@ const (
 	oidBytea      = 17
 	oidInt4       = 23
 	oidText       = 25
+	oidOID        = 26
 	oidByteaArray = 1001
 	oidVarbit     = 1562
 	// firstUserOID is the lowest OID of a type that is not built in. Those differ from shard to shard.

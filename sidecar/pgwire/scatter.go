@@ -1,0 +1,319 @@
+package pgwire
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sqlroute"
+	"ringside/internal/sqlscatter"
+)
+
+const (
+	stateBadLimit    = "2201W"
+	stateBadOffset   = "2201X"
+	stateNoPrivilege = "42501"
+)
+
+var (
+	savepointStatement = ownStatement("savepoint ringside_scatter")
+	releaseStatement   = ownStatement("release ringside_scatter")
+)
+
+// scatter is one attempt to run the plan of a statement on the shards that can have its rows.
+type scatter struct {
+	*execution
+	plan     *sqlscatter.Plan
+	formats  []int16    // of the result's columns
+	sessions []*backend // that run the parts
+	saved    []*backend // that have a savepoint from before the attempt
+
+	// These are set by start.
+	columns []column
+	parts   []*cursor               // whose rows are streamed
+	rows    func() (message, error) // nil after the last; a row is valid until the next call
+}
+
+// scatter runs SELECT, UPDATE or DELETE.
+func (w *worker) scatter(x *execution) error {
+	s, err := x.startScatter(string(x.statement.scanned.Text), x.formats, x.limit)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(s.columns, x.columns, sameType) {
+		return refuse(stateNotSupported, "Cast the columns of the result to the types that you want.",
+			"the statement needs several shards, and its result would have other types")
+	}
+	if err := s.send(); err != nil {
+		return err
+	}
+	s.keep()
+	return nil
+}
+
+// sameType compares columns of different shards, on which the types of users have different OIDs.
+func sameType(a, b column) bool { return min(a.oid, firstUserOID) == min(b.oid, firstUserOID) }
+
+// selectAll runs a valid SELECT with the client's parameters across the shards, and returns all its rows.
+func (x *execution) selectAll(sql string, formats []int16) (columns []column, rows []message, err error) {
+	s, err := x.startScatter(sql, formats, 0)
+	for size := 0; err == nil; {
+		var row message
+		if row, err = s.rows(); err == nil && row == nil {
+			s.keep()
+			return s.columns, rows, nil
+		}
+		if rows, size = append(rows, bytes.Clone(row)), size+len(row); size > maxGathered {
+			err = errTooManyRows
+		}
+	}
+	return nil, nil, err
+}
+
+// send gives the client rows, until it has all or as many as it has asked for.
+func (s *scatter) send() error {
+	for !s.full() {
+		row, err := s.rows()
+		if err != nil {
+			return ofRewritten(err, s.plan.Views)
+		}
+		if row == nil {
+			s.finish(s.tag())
+			return nil
+		}
+		if err := s.emit(row); err != nil {
+			return err
+		}
+	}
+	s.resume = s.send
+	return nil
+}
+
+func (s *scatter) tag() string {
+	if len(s.parts) == 0 || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
+		return "SELECT 0" // portionTag has the number
+	}
+	var sum int64
+	for _, c := range s.parts {
+		sum += c.count()
+	}
+	verb, _, _ := strings.Cut(s.parts[0].tag, " ")
+	return verb + " " + strconv.FormatInt(sum, 10)
+}
+
+// startScatter returns once every shard has passed its check, so that no row has to be taken back. It repeats a
+// statement that meets a move, from a savepoint if the batch cannot be repeated. fetch is how many rows the client
+// takes at a time; 0: all.
+func (x *execution) startScatter(sql string, formats []int16, fetch int) (*scatter, error) {
+	w := x.worker()
+	var attempts retry
+	for {
+		s := &scatter{execution: x, formats: formats}
+		var err error
+		if s.plan, err = x.planScatter(sql, x.confinement().condition); err != nil {
+			return nil, err
+		}
+		if err = s.enlistShards(); err != nil {
+			return nil, err
+		}
+		if err = s.start(fetch); !isConflict(err) {
+			return s, ofRewritten(err, s.plan.Views)
+		}
+		w.e.expectMove()
+		pause, again := attempts.next(err, w.e.loop.Now(), w.e.cfg.QueryWait)
+		if !again || s.saved == nil || s.undo() != nil {
+			return nil, err
+		}
+		w.e.counts.retries++
+		w.e.deps.Suspect()
+		if err := w.sleep(pause); err != nil {
+			return nil, err
+		}
+		if err := x.readTopology(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (s *scatter) enlistShards() (err error) {
+	w := s.worker()
+	if s.sessions, err = s.enlist(shardsWith(s.topology, s.keys)...); err != nil {
+		return err
+	}
+	for _, be := range s.sessions {
+		// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
+		be.claims.scattered, be.claims.many = true, be.claims.many || s.statement.plan.Effects.Has(sqlroute.Locks)
+	}
+	if w.repeatable() {
+		return nil
+	}
+	if s.saved = s.sessions; !slices.Contains(s.saved, s.home) {
+		s.saved = append(slices.Clip(s.saved), s.home)
+	}
+	for _, be := range s.saved {
+		be.run(savepointStatement, noArguments, discard)
+	}
+	return nil
+}
+
+// keep makes the attempt a part of the transaction.
+func (s *scatter) keep() {
+	for _, be := range s.saved {
+		be.run(releaseStatement, noArguments, discard)
+	}
+}
+
+// undo takes the sessions back to before the attempt.
+func (s *scatter) undo() error {
+	s.abandon()
+	for _, be := range s.saved {
+		sendQuery(be, "rollback to ringside_scatter; release ringside_scatter", discard)
+	}
+	return s.worker().settleAll(s.saved)
+}
+
+// ofRewritten restates an error for the client, which has never seen the text that it is about. The client's own
+// statement is valid, so a server's complaint about the text means that the plan does not fit it. views says
+// that the text has the definitions of views.
+func ofRewritten(err error, views bool) error {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case !ok || isConflict(err) || pg.Position == 0 && !strings.HasPrefix(pg.Code, "42"):
+		return err
+	case pg.Code == stateNoPrivilege && views:
+		return refuse(stateNotSupported, "Grant the role SELECT on the tables of the view.",
+			"a view over several shards is read with the client's own rights: %s", pg.Message)
+	case strings.HasPrefix(pg.Code, "42") && pg.Code != stateNoPrivilege && pg.Where == "":
+		return refuse(stateNotSupported, "Add a condition on the shard key, or simplify the statement.",
+			"the statement needs several shards, and cannot be split: %s", pg.Message)
+	}
+	restated := *pg
+	restated.Position = 0
+	return &restated
+}
+
+func (s *scatter) start(fetch int) error {
+	if s.plan.Final != nil {
+		return s.gather(fetch)
+	}
+	limit, offset, err := s.bounds()
+	if err != nil {
+		return err
+	}
+	if len(s.plan.Order) > 0 {
+		err = s.startMerge(fetch, limit <= mergeWindow && offset <= mergeWindow-limit)
+	} else if s.parts, err = s.openPart(s.plan.Parts[0].SQL, s.formats, fetch); err == nil {
+		s.columns, s.rows = s.parts[0].columns, s.anyRow(s.parts)
+	}
+	if limit < math.MaxInt64 || offset > 0 {
+		s.rows = page(s.rows, limit, offset)
+	}
+	return err
+}
+
+// openPart sends a part to the shards, and waits for the beginning of each answer.
+func (s *scatter) openPart(sql string, formats []int16, fetch int) ([]*cursor, error) {
+	cursors := make([]*cursor, len(s.sessions))
+	for i, be := range s.sessions {
+		r := s.share(be).addTo(s.arguments).request(sql, formats)
+		r.fetch = fetch
+		var err error
+		if cursors[i], err = s.open(be, r); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range cursors {
+		if err := s.waitFor(c.ready); err != nil {
+			return nil, err
+		}
+		if err := sameColumns(cursors[0].be, cursors[0].columns, c); err != nil {
+			return nil, err
+		}
+	}
+	return cursors, nil
+}
+
+// sameColumns checks that a cursor has the columns that its statement has in another session.
+func sameColumns(other *backend, columns []column, c *cursor) error {
+	if slices.EqualFunc(c.columns, columns, sameType) {
+		return nil
+	}
+	return refuse(stateNotSupported, "Run the same migrations on every shard.",
+		"the statement's columns have other types on shard %s than on %s", c.be.shard, other.shard)
+}
+
+// anyRow returns the rows of all cursors as they arrive, so that the shards work at the same time.
+func (x *execution) anyRow(cursors []*cursor) func() (message, error) {
+	current := 0
+	advance := func() bool {
+		done := true
+		for range cursors {
+			current = (current + 1) % len(cursors)
+			ready := cursors[current].ready()
+			if ready && cursors[current].buffered() > 0 {
+				return true
+			}
+			done = done && ready
+		}
+		return done
+	}
+	return func() (message, error) {
+		if cursors[current].buffered() == 0 {
+			if err := x.waitFor(advance); err != nil {
+				return nil, err
+			}
+		}
+		return cursors[current].pop(), nil
+	}
+}
+
+// bounds has the home shard compute LIMIT and OFFSET.
+func (s *scatter) bounds() (limit, offset int64, err error) {
+	if limit = math.MaxInt64; s.plan.Bounds == "" {
+		return limit, 0, nil
+	}
+	c, err := s.open(s.home, s.arguments.request(s.plan.Bounds, []int16{binaryFormat}))
+	if err == nil {
+		err = s.worker().settle(s.home)
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	body := c.pop().body()
+	values := body.values(nil)
+	if values[0] != nil {
+		limit = int64(binary.BigEndian.Uint64(values[0]))
+	}
+	if values[1] != nil {
+		offset = int64(binary.BigEndian.Uint64(values[1]))
+	}
+	switch {
+	case offset < 0:
+		err = refuse(stateBadOffset, "", "OFFSET must not be negative")
+	case limit < 0:
+		err = refuse(stateBadLimit, "", "LIMIT must not be negative")
+	}
+	return limit, offset, err
+}
+
+// page returns at most limit of the rows that follow the first offset ones.
+func page(rows func() (message, error), limit, offset int64) func() (message, error) {
+	return func() (message, error) {
+		if limit == 0 {
+			return nil, nil
+		}
+		for ; offset > 0; offset-- {
+			if row, err := rows(); row == nil {
+				return nil, err
+			}
+		}
+		limit--
+		return rows()
+	}
+}
