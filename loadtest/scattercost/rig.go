@@ -81,7 +81,7 @@ func (s *shard) connect(ctx context.Context, server *localcluster.Shard) error {
 	if s.direct, err = pgx.Connect(ctx, dsn.String()); err != nil {
 		return err
 	}
-	if s.admin, err = pgx.Connect(ctx, server.AdminDSN()); err != nil {
+	if s.admin, err = pgx.Connect(ctx, server.DSN()); err != nil {
 		return err
 	}
 	return s.admin.QueryRow(ctx, `select array(select i from generate_series(0, $1::int - 1) i
@@ -103,7 +103,7 @@ func (r *rig) create(ctx context.Context, table string, rows int) error {
 		return nil
 	}
 	if err := r.onShards(func(_ int, s shard) error {
-		return execute(ctx, s.admin, "set role ringside", "create table public."+table+columns, "reset role")
+		return execute(ctx, s.admin, "create table public."+table+columns)
 	}); err != nil {
 		return err
 	}
