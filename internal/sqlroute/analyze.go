@@ -58,6 +58,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 	case *ast.Node_CopyStmt:
 		a.copy(n.CopyStmt)
 	case *ast.Node_DeclareCursorStmt:
+		a.method = Cursor
 		a.query(n.DeclareCursorStmt.Query)
 		a.Name = n.DeclareCursorStmt.Portalname
 		a.Effects |= DeclaresCursor

@@ -12,6 +12,7 @@ const (
 	Insert                  // INSERT into a sharded table, split by the keys of its rows
 	Copy                    // COPY from or to the client
 	Lock                    // LOCK, on each shard
+	Cursor                  // DECLARE, on the home shard over the rows of a scatter
 	Reference               // it writes a reference table, on the home shard and then on the others
 )
 
@@ -19,7 +20,7 @@ const (
 func (m Method) String() string {
 	return [...]string{
 		"refused", "scattered and merged", "split by the keys of its rows", "copied to or from each shard",
-		"locked on each shard", "written on each shard that has the reference table",
+		"locked on each shard", "gathered into a cursor on the home shard", "written on each shard that has the reference table",
 	}[m]
 }
 
@@ -42,7 +43,7 @@ func (p *planner) chooseMethod(s *Statement) {
 	case triggered >= 0:
 		t := written[triggered].table
 		p.target, p.verdict = AllRows, throughTrigger.about(t, t.triggerUses)
-	case !p.sharded, s.Effects.Has(UsesCursor | SessionState):
+	case !p.sharded, s.Effects.Has(UsesCursor), s.Effects.Has(SessionState) && s.method != Cursor:
 	case s.method == Insert && (len(written) == 0 || written[0].kind != shardedRelation):
 	default:
 		p.method = s.method

@@ -29,6 +29,17 @@ func (s *Scanned) Clone() Scanned {
 	}
 }
 
+// CutCursor cuts a DECLARE statement after the FOR that precedes its query.
+func (s *Scanned) CutCursor() (head, query string) {
+	l := lexer{text: s.Text}
+	for kind := l.next(); kind != endToken; kind = l.next() {
+		if kind == wordToken && isWord(l.token(), "for") { // a reserved word, so no cursor has that name unquoted
+			break
+		}
+	}
+	return string(s.Text[:l.end]), string(s.Text[l.end:])
+}
+
 // parserText returns the text to give to the parser, which reads only UTF-8 and standard conforming strings. Tokens
 // keep their positions, but the values of strings in another form are lost.
 func (s *Scanned) parserText() string {

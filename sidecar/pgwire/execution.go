@@ -142,6 +142,8 @@ func (x *execution) begin() error {
 		return w.insert(x)
 	case sqlroute.Copy:
 		return w.copy(x)
+	case sqlroute.Cursor:
+		return w.declare(x)
 	case sqlroute.Lock:
 		return w.lock(x)
 	case sqlroute.Reference:

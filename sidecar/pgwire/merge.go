@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ringside/internal/sqlscatter"
 )
 
 // This file merges the sorted rows of several shards. The last columns of each row are its sort keys.
@@ -188,12 +190,26 @@ func (m *merger) sort(windows [][]message, keys *columnArrays) (turns []int, err
 // sortSQL numbers the n rows of a select list of keys from 0, and returns the numbers in the order of the keys. The
 // first arm is never run. It gives the keys their collations.
 func (m *merger) sortSQL(list string, n int) string {
-	names := make([]string, m.visible+len(m.plan.Order))
+	names := columnNames(m.visible + len(m.plan.Order))
+	keys := names[m.visible:]
+	return fmt.Sprintf("select n from (select %s, 0 as n from (%s) part (%s) where false "+
+		"union all select %s, pg_catalog.generate_series(0, %d)) r order by %s, n",
+		strings.Join(keys, ", "), m.plan.Parts[0].SQL, strings.Join(names, ", "), list, n-1,
+		orderBy(m.plan.Order, keys))
+}
+
+func columnNames(n int) []string {
+	names := make([]string, n)
 	for i := range names {
 		names[i] = fmt.Sprintf("c%d", i)
 	}
-	var order strings.Builder
-	for i, key := range m.plan.Order {
+	return names
+}
+
+// orderBy returns the list of an ORDER BY for keys that are the named columns of the relation r.
+func orderBy(keys []sqlscatter.SortKey, names []string) string {
+	list := make([]string, len(keys))
+	for i, key := range keys {
 		direction, nulls := "asc", "last"
 		if key.Descending {
 			direction = "desc"
@@ -201,9 +217,7 @@ func (m *merger) sortSQL(list string, n int) string {
 		if key.NullsFirst {
 			nulls = "first"
 		}
-		fmt.Fprintf(&order, "%s %s nulls %s, ", names[m.visible+i], direction, nulls)
+		list[i] = "r." + names[i] + " " + direction + " nulls " + nulls
 	}
-	return fmt.Sprintf("select n from (select %s, 0 as n from (%s) part (%s) where false "+
-		"union all select %s, pg_catalog.generate_series(0, %d)) keys order by %sn",
-		strings.Join(names[m.visible:], ", "), m.plan.Parts[0].SQL, strings.Join(names, ", "), list, n-1, &order)
+	return strings.Join(list, ", ")
 }

@@ -199,6 +199,11 @@ func ofRewritten(err error, views bool) error {
 }
 
 func (s *scatter) start(fetch int) error {
+	if s.method == sqlroute.Cursor {
+		if err := s.finishInCursor(); err != nil {
+			return err
+		}
+	}
 	if s.plan.Final != nil {
 		return s.gather(fetch)
 	}

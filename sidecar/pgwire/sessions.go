@@ -53,7 +53,7 @@ func (x *execution) enlist(shards ...string) ([]*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		sessions[i], be.effects = be, be.effects|x.statement.plan.Effects&^sqlroute.Opaque
+		sessions[i], be.effects = be, be.effects|x.statement.plan.Effects&(sqlroute.Writes|sqlroute.Locks)
 	}
 	for _, be := range sessions {
 		w.limitLockWaits(be)
