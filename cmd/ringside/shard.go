@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
 
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
+	"ringside/internal/schemacopy"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 )
@@ -23,7 +25,7 @@ type shardCmd struct {
 func (c *shardCmd) Help() string {
 	return `Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
 
-Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --wait; ringside table shard users --by id --wait; ringside move start --wait`
+Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --copy-schema --wait; ringside table shard users --by id --wait; ringside move start --wait`
 }
 
 type shardAddCmd struct {
@@ -32,11 +34,18 @@ type shardAddCmd struct {
 	Weight         int64       `default:"1" placeholder:"1" help:"Its share of the rows is weight / sum of all weights, once they have moved (default: 1)."`
 	MaxConnections int64       `default:"64" placeholder:"64" help:"How many connections all sidecars together may open to it (default: 64)."`
 	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"The server itself, without a password, where DSN names a transaction pooler."`
+	CopySchema     bool        `help:"First give the empty database the home shard's schema. This runs pg_dump here, with the passwords of PGPASSWORD or ~/.pgpass."`
+	CopyAs         string      `placeholder:"ROLE" help:"The role that reads and creates the schema, if the sidecars' role may not."`
+	CopyFrom       string      `placeholder:"DSN" help:"The home shard, without a password, if this host cannot use the sidecars' DSN."`
 	Change         changeFlags `embed:""`
 }
 
-// Run adds the shard. With --wait it returns when the shard has been set up.
+// Run adds the shard. With --wait it returns when the shard has been set up, and with --copy-schema
+// when it has the rows of the reference tables too.
 func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
+	if !c.CopySchema && c.CopyAs+c.CopyFrom != "" {
+		return misusef("--copy-as and --copy-from need --copy-schema")
+	}
 	// The sidecar checks the same, but a password must not be sent to it.
 	dsn, err := config.ParseSharedDSN(c.DSN)
 	if err != nil {
@@ -49,8 +58,48 @@ func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
 		}
 	}
 	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
-		return client.AddShard(ctx, shard)
+		if c.CopySchema {
+			if err := c.copySchema(ctx, env, client, shard); err != nil {
+				return shardChanged{}, err
+			}
+		}
+		answer, err := client.AddShard(ctx, shard)
+		if err != nil || !c.Change.Wait || !c.CopySchema { // without the tables, their rows would never come
+			return answer, err
+		}
+		if err := client.AwaitShard(ctx, c.Name, answer.Value.Epoch, c.Change.WaitLimit); err != nil {
+			return answer, err
+		}
+		wait, end := c.Change.waiting(env)
+		defer end()
+		_, err = client.AwaitTables(ctx, wait)
+		return answer, err
 	})
+}
+
+// copySchema asks the sidecar first, so that a shard which it would refuse is left empty.
+func (c *shardAddCmd) copySchema(
+	ctx context.Context, env *environment, client *adminclient.Client, shard admin.NewShard,
+) error {
+	source, err := client.CheckShard(ctx, shard)
+	if err != nil {
+		return err
+	}
+	from, err := config.ParseSharedDSN(cmp.Or(c.CopyFrom, source.Value.DSN))
+	if err != nil {
+		return fmt.Errorf("--copy-from %w", err)
+	}
+	home := source.Value.Home
+	copied, err := schemacopy.Copy(ctx,
+		schemacopy.Request{Home: home, From: from, To: cmp.Or(shard.DirectDSN, shard.DSN), Role: c.CopyAs})
+	switch {
+	case err != nil || c.Change.JSON:
+	case copied:
+		_, err = fmt.Fprintf(env.stdout, "the schema of shard %s was copied\n", display.Printable(home))
+	default:
+		_, err = fmt.Fprintf(env.stdout, "the schema of shard %s is there already\n", display.Printable(home))
+	}
+	return err
 }
 
 type shardWeightCmd struct {

@@ -20,6 +20,11 @@ func (c *Client) AddShard(ctx context.Context, shard admin.NewShard) (Answer[adm
 	return post[admin.Changed](ctx, c, "/shards/add", shard)
 }
 
+// CheckShard asks whether a database could be added once it has the schema, and where that is. It changes nothing.
+func (c *Client) CheckShard(ctx context.Context, shard admin.NewShard) (Answer[admin.SchemaSource], error) {
+	return post[admin.SchemaSource](ctx, c, "/shards/check", shard)
+}
+
 // SetShardWeight sets the weight of a shard. It moves no vnodes.
 func (c *Client) SetShardWeight(ctx context.Context, name string, weight int64) (Answer[admin.Changed], error) {
 	type request struct {

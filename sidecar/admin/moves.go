@@ -28,6 +28,8 @@ type Shards struct {
 	Attach func(ctx context.Context, table string) (Attached, error)
 	// Set changes a shard's settings. It may be nil; its route then answers 501.
 	Set func(ctx context.Context, want ShardSettings) (Changed, error)
+	// Check says whether Add would take the database once it has the schema, and where that is. It may be nil too.
+	Check func(ctx context.Context, s NewShard) (SchemaSource, error)
 }
 
 func (s Shards) complete() bool {
@@ -228,6 +230,7 @@ func (s *Server) newOrders() map[string]order {
 			}
 			return s.deps.Shards.Add(ctx, in)
 		}},
+		"/shards/check": {`{"name":"s3","dsn":"postgres://ringside@10.0.0.3/app"}`, changeWithin, s.checkShard},
 		"/shards/weight": {`{"name":"s3","weight":2}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
 			var in struct {
 				Name   string

@@ -165,7 +165,7 @@ func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) 
 func (s *Shards) Handlers() admin.Shards {
 	return admin.Shards{
 		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify,
-		Add: s.add, Weigh: s.weigh, Set: s.set, Remove: s.remove, Attach: s.attach,
+		Check: s.check, Add: s.add, Weigh: s.weigh, Set: s.set, Remove: s.remove, Attach: s.attach,
 	}
 }
 
@@ -257,25 +257,48 @@ func (s *Shards) change(ctx context.Context, name string, next change) (admin.Ch
 	return admin.Changed{Epoch: t.Epoch, State: string(t.Shards[t.ShardIndex(name)].State)}, nil
 }
 
-// add adds a shard, provided that this sidecar can reach it and that it has the tables.
-func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
+// admit checks that this sidecar can reach a new shard, and that it has the tables of the given keyspaces.
+func (s *Shards) admit(ctx context.Context, want admin.NewShard, keyspaces []*keyspace.Keyspace) (topology.Shard, error) {
 	if err := checkNewShard(want); err != nil {
-		return admin.Changed{}, err
+		return topology.Shard{}, err
+	}
+	if err := s.requireShards(); err != nil {
+		return topology.Shard{}, err
 	}
 	joining := topology.Shard{
 		Name: want.Name, DSN: want.DSN, DirectDSN: want.DirectDSN,
 		Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections),
 	}
-	next := func(t *topology.Topology) (*topology.Topology, error) { return topology.AddShard(t, joining) }
-	if err := s.requireShards(); err != nil {
+	if _, err := topology.AddShard(s.topology.Current(), joining); err != nil {
+		return topology.Shard{}, err // do not connect to a shard that the topology refuses
+	}
+	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), keyspaces); err != nil {
+		return topology.Shard{}, &topology.Refusal{Reason: err.Error()}
+	}
+	return joining, nil
+}
+
+// check says whether a database could be added once it has the schema, and where that schema is.
+func (s *Shards) check(ctx context.Context, want admin.NewShard) (admin.SchemaSource, error) {
+	if _, err := s.admit(ctx, want, nil); err != nil {
+		return admin.SchemaSource{}, err
+	}
+	s.feed.Refresh(ctx)
+	if err := s.requireNoTableChange(); err != nil {
+		return admin.SchemaSource{}, err
+	}
+	t := s.topology.Current()
+	home := t.Shards[t.ShardIndex(t.Home())]
+	return admin.SchemaSource{Home: home.Name, DSN: config.DSN(s.DSN(home)).Bare()}, nil
+}
+
+// add adds a shard, provided that this sidecar can reach it and that it has the tables.
+func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
+	joining, err := s.admit(ctx, want, s.shardedKeyspaces())
+	if err != nil {
 		return admin.Changed{}, err
 	}
-	if _, err := next(s.topology.Current()); err != nil {
-		return admin.Changed{}, err // do not connect to a shard that the topology refuses
-	}
-	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), s.shardedKeyspaces()); err != nil {
-		return admin.Changed{}, &topology.Refusal{Reason: err.Error()}
-	}
+	next := func(t *topology.Topology) (*topology.Topology, error) { return topology.AddShard(t, joining) }
 	warnings, err := s.mover.AdmitWarnings(ctx, want.Name, s.DSN(joining))
 	if err != nil {
 		warnings = append(warnings, fmt.Sprintf("its settings could not all be checked: %v", err))

@@ -1,0 +1,14 @@
+// Package schemacopy gives an empty database the schema of the home shard, for `ringside shard add --copy-schema`.
+//
+// It runs in the command, not in the sidecar: the sidecar's image has no pg_dump, and owners and extensions may need a
+// role that a sidecar should not have. The dump includes the definitions in the schema ringside, because the guard and
+// the index of a sharded table refer to them. It has no rows, so the new database is no shard until a sidecar has
+// installed it.
+//
+// It keeps these invariants:
+//
+//	I1  The home shard is only read.
+//	I2  The target changes in one transaction, and only if it is empty.
+//	I3  That transaction records a digest of the dump, by which a repeated copy finds its work done.
+//	I4  It is given no password and passes none. The driver and pg_dump both read PGPASSWORD and the password file.
+package schemacopy
