@@ -50,6 +50,9 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 		if err := p.within(ctx, p.checkSequences); err != nil {
 			return err
 		}
+		if err := p.checkLinks(ctx); err != nil {
+			return err
+		}
 		return p.hold(ctx)
 	case shard.MoveFreeze:
 		err := p.within(ctx, p.polish)
@@ -448,7 +451,12 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 					return err
 				}
 			}
-			tag, err := tx.Exec(ctx, fmt.Sprintf(`delete from %s where %s and %s`, next.table.Name, next.where, local.enlisted(next, s.part)))
+			where, checked := next.where+" and "+local.enlisted(next, s.part), time.Now()
+			if err := checkOrphans(ctx, tx, tables, next.table, where); err != nil {
+				return err
+			}
+			start = start.Add(time.Since(checked)) // a smaller page might not be checked any sooner
+			tag, err := tx.Exec(ctx, `delete from `+next.table.Name+` where `+where)
 			n = tag.RowsAffected()
 			return err
 		})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,6 +56,9 @@ func (p *part) compareAll(ctx context.Context) error {
 			return err
 		}
 		pages.taken(next, time.Since(start), p.page())
+		if err := p.checkLinksOf(ctx, next.table, next.where); err != nil {
+			return err
+		}
 		rows := differ.rows
 		for round := 0; len(differ.vnodes) > 0 && round < 4; round++ {
 			if err := p.catchUp(ctx); err != nil {
@@ -190,6 +194,9 @@ func (p *part) stillDiffering(ctx context.Context, changed map[touch]struct{}) (
 			for _, key := range unequal(some, hashes[0], hashes[1]) {
 				differ[touch{at, key}] = struct{}{}
 			}
+			if err := p.checkLinksOf(ctx, t, t.among("["+strings.Join(some, ",")+"]", p.scope.mine(t, p.from.part))); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return differ, nil
@@ -229,6 +236,9 @@ func (p *part) compareChanged(ctx context.Context) error {
 		if len(keys) > 0 {
 			list := keyList(keys)
 			if err := p.equal(ctx, t, fmt.Sprintf("of %d changed ones", len(keys)), func(part int64) string { return t.among(list, p.scope.mine(t, part)) }); err != nil {
+				return err
+			}
+			if err := p.checkLinksOf(ctx, t, t.among(list, p.scope.mine(t, p.from.part))); err != nil {
 				return err
 			}
 		}

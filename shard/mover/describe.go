@@ -13,7 +13,7 @@ import (
 )
 
 // tablesSQL describes each guarded table as JSON for the type table. What holds for a partition counts for its root.
-const tablesSQL = `
+var tablesSQL = `
 with sharded as materialized (
 	select c.oid, c.relname, n.nspname, c.relkind, s.shard_by, s.stored, s.guarded, s.indexed
 	from ringside.sharded_table s
@@ -69,11 +69,14 @@ select pg_catalog.json_build_object(
 	'replica', (select json_agg(f.name order by f.name) from fires f where f.root = t.oid and f.enabled = 'R'),
 	'foreign', (select json_agg(json_build_object('name', k.conname,
 			'from', k.conrelid::regclass::text, 'to', k.confrelid::regclass::text,
-			'together', exists (select from unnest(k.conkey, k.confkey) as p(f, r)
-				where p.f = f.shard_by and p.r = r.shard_by)) order by k.conname)
+			'root', coalesce(pg_catalog.pg_partition_root(k.conrelid), k.conrelid::regclass)::text,
+			'from_sharded', f.oid is not null, 'to_sharded', r.oid is not null,
+			'to_reference', exists (select from pg_catalog.pg_trigger g
+				where g.tgrelid = k.confrelid and g.tgname = 'ringside_reference')) order by k.conname)
 		from pg_catalog.pg_constraint k
 		left join member f on f.oid = k.conrelid left join member r on r.oid = k.confrelid
-		where k.contype = 'f' and k.conparentid = 0 and t.oid in (f.root, r.root)))
+		where k.contype = 'f' and k.conparentid = 0 and t.oid in (f.root, r.root)),
+	'links', ` + linksSQL + `)
 from sharded t`
 
 // describe lists the guarded tables of a shard, by name.

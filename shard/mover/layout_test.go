@@ -220,15 +220,14 @@ func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
 
 	r.both(`alter table notes add constraint counted foreign key (v) references counters`)
 	p, err := m.Plan(t.Context(), ask)
-	if said := strings.Join(p.Refused, "\n"); err != nil || strings.Count(said, "foreign key counted") != 1 ||
-		strings.Count(said, "session_replication_role") != 2 {
+	if said := strings.Join(p.Refused, "\n"); err != nil || strings.Count(said, "session_replication_role") != 2 {
 		t.Errorf("%v, refused: %s", err, said)
 	}
 	for name, db := range r.db {
 		r.asSuperuser(name, `grant set on parameter session_replication_role to `+db.Owner)
 		t.Cleanup(func() { r.asSuperuser(name, `revoke set on parameter session_replication_role from `+db.Owner) })
 	}
-	r.wantPlan(m, ask, "foreign key counted joins table notes and counters across shard keys")
+	r.wantPlan(m, ask, "", "foreign key counted does not include the shard key")
 	r.both(`alter table notes drop constraint counted`)
 
 	r.exec("s1", `select ringside.attach('part', 'id')`)

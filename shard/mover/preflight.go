@@ -204,7 +204,9 @@ func (m *Mover) judgeFlow(ctx context.Context, flow catalog.NewPart, from, to sh
 				found.add(partitions)
 				found.add(sequences)
 			}
-			return nil
+			links, err := r.judgeLinks(ctx, source)
+			found.add(links)
+			return err
 		})
 	})
 	if err != nil {

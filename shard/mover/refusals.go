@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
 )
 
 // refusals says what on one shard speaks against the move, without naming the shard. Pure.
@@ -89,11 +87,8 @@ func (t *table) refusals(keyspaces []string) (out []string) {
 			strings.Join(t.OIDColumns, ", "), t.Name)
 	}
 	for _, k := range t.Foreign {
-		if !k.Together {
-			refuse("foreign key %s joins table %s and %s across shard keys, and cannot hold once rows are on "+
-				"different shards: shard both tables by columns that it joins, keep both whole (ringside table detach "+
-				"TABLE), or run alter table %[2]s drop constraint %[4]s on each shard",
-				k.Name, k.From, k.To, pgx.Identifier{k.Name}.Sanitize())
+		if why := k.refusal(); why != "" {
+			out = append(out, why)
 		}
 	}
 	return out
@@ -115,7 +110,7 @@ func (t *table) notes() (out []string) {
 		out = append(out, fmt.Sprintf("table %s: large objects that column %s refers to do not move",
 			t.Name, strings.Join(t.OIDColumns, ", ")))
 	}
-	return out
+	return append(out, t.linkNotes()...)
 }
 
 // is reports whether it is the table that a keyspace names, as far as the name tells.

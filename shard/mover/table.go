@@ -27,7 +27,8 @@ type table struct {
 	Heirs    bool     `json:"heirs"`   // other tables inherit from it
 	// Foreign are foreign keys from or to it, each with what speaks against moving the table, if anything does.
 	Foreign []foreignKey `json:"foreign"`
-	Kind    string       `json:"kind"` // pg_class.relkind
+	Links   []link       `json:"links"` // those of them that hold only if the rows that they join have one shard key
+	Kind    string       `json:"kind"`  // pg_class.relkind
 	Secured bool         `json:"secured"`
 	May     bool         `json:"may"`      // read, insert and delete
 	Mute    bool         `json:"mute"`     // triggers of others can be kept from firing; tried only if a table has some
@@ -54,10 +55,13 @@ type column struct {
 }
 
 type foreignKey struct {
-	Name     string `json:"name"`
-	From     string `json:"from"`
-	To       string `json:"to"`
-	Together bool   `json:"together"` // the rows that it joins have one shard key, and both tables are attached
+	Name        string `json:"name"`
+	From        string `json:"from"`
+	Root        string `json:"root"` // the table that From is a partition of, or From
+	To          string `json:"to"`
+	FromSharded bool   `json:"from_sharded"`
+	ToSharded   bool   `json:"to_sharded"`
+	ToReference bool   `json:"to_reference"`
 }
 
 // vnode is the SQL expression of a row's vnode, as the table's index has it.
