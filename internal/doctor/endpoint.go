@@ -55,6 +55,12 @@ func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, u
 
 // judgeEndpoint checks what the SQL endpoint needs of a shard.
 func (f *facts) judgeEndpoint(all *findings, db *database) {
+	if db.MaxPrepared == 0 && len(f.topology.Shards) > 1 {
+		all.add(Warning, "prepared_transactions", db.name,
+			"max_prepared_transactions is 0, so a transaction that writes on several shards, or a reference table, fails").
+			sql(superuser, fmt.Sprintf("alter system set max_prepared_transactions = %d;", db.Connections)).
+			remark("on its standbys first, " + thenRestart)
+	}
 	for _, u := range db.sqlUsers {
 		const unknown = "users of the SQL endpoint cannot log in to the shard"
 		switch {

@@ -102,6 +102,7 @@ type settings struct {
 
 	WALLevel, SlotKeep, Synchronous string
 	MaxSlots, MaxSenders, Senders   int
+	MaxPrepared                     int
 	Slots                           []slot
 	// Connections is max_connections, of which Reserved are not for ringside, and Others in use by other programs.
 	Connections, Reserved, Others int
@@ -149,6 +150,7 @@ const settingsSQL = `select json_build_object(
 	'walLevel', current_setting('wal_level'), 'slotKeep', current_setting('max_slot_wal_keep_size', true),
 	'synchronous', current_setting('synchronous_standby_names'),
 	'maxSlots', current_setting('max_replication_slots')::int, 'maxSenders', current_setting('max_wal_senders')::int,
+	'maxPrepared', current_setting('max_prepared_transactions')::int,
 	'senders', (select count(*) from pg_stat_replication s where s.application_name <> 'ringside changes'
 		or exists (select from pg_replication_slots where active_pid = s.pid)),
 	'slots', (select json_agg(json_build_object('name', slot_name, 'active', active, 'here', database = d.datname)

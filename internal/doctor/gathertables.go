@@ -34,8 +34,9 @@ type table struct {
 type column struct {
 	Name, Quoted, Type string
 	NotNull            bool
-	Placeable          bool // its type can be a shard key's
-	OID                bool // it can refer to large objects
+	Placeable          bool    // its type can be a shard key's
+	OID                bool    // it can refer to large objects
+	Values             float64 // how many different ones it has, by the statistics; 0: unknown
 }
 
 type owned struct {
@@ -103,7 +104,9 @@ select json_agg(json_build_object(
 			'type', format_type(a.atttypid, null), 'notNull', a.attnotnull,
 			'placeable', b.oid = any ('{int2,int4,int8,uuid,text,varchar}'::regtype[]) and a.attgenerated <> 'v'
 				and not exists (select from pg_collation l where l.oid = a.attcollation and not l.collisdeterministic),
-			'oid', b.oid = 'oid'::regtype) order by a.attnum)
+			'oid', b.oid = 'oid'::regtype,
+			'values', (select max(case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
+				from pg_stats z where z.schemaname = s.nspname and z.tablename = c.relname and z.attname = a.attname)) order by a.attnum)
 		from pg_attribute a, lateral (with recursive base(oid) as (select a.atttypid
 				union all select y.typbasetype from base join pg_type y on y.oid = base.oid and y.typtype = 'd')
 			select y.oid from base join pg_type y on y.oid = base.oid and y.typtype <> 'd') b

@@ -42,7 +42,11 @@ func (f *facts) judge() *Report {
 			f.judgeEndpoint(&all, db)
 		}
 		if db.shard {
-			r.Tables = append(r.Tables, f.judgeSharding(&all, db)...)
+			l := f.layout(db)
+			r.Tables = append(r.Tables, f.judgeSharding(&all, db, l)...)
+			if l != nil {
+				r.Proposal = f.propose(db, l)
+			}
 		}
 	}
 	r.Findings, r.Installs = all.merged(), f.installs(usable)

@@ -125,9 +125,15 @@ func TestJudge(t *testing.T) {
 		}), []string{"fault primary_key s1,s2: alter table public.users add primary key (id);"}},
 		{"a foreign key between shard keys holds",
 			onBoth(func(db *database) { db.tables[1].Foreign = refer(1, "users", "id") }), nil},
-		{"a foreign key across shard keys is told from one side", onBoth(func(db *database) {
+		{"a foreign key without the shard key depends on the rows", onBoth(func(db *database) {
 			db.tables[1].Foreign = refer(1, "users", "owner")
+		}), []string{"warning links s1,s2: ringside move plan"}},
+		{"a sharded table may not refer to a home table", onBoth(func(db *database) {
+			db.tables[1].Foreign = refer(3, "notes", "owner")
 		}), []string{"fault foreign_keys s1,s2: alter table public.t drop constraint fk;"}},
+		{"the SQL endpoint commits in two phases", func(f *facts) {
+			f.cfg.Postgres, f.databases[0].MaxPrepared = &config.Postgres{}, 10
+		}, []string{"warning prepared_transactions s2: alter system set max_prepared_transactions = 40;"}},
 		{"a home table may not refer to a sharded one",
 			func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
 			[]string{"fault foreign_keys s1: alter table public.t drop constraint fk;"}},

@@ -212,7 +212,7 @@ func (f *facts) judgePlacement(all *findings, db *database, ks *keyspace.Keyspac
 		all.add(Fault, "placement", "", "tables are to be sharded, but all their rows are on "+db.name+
 			", where they stay until you run ringside table shard", ks.Table).
 			file(at, "sharded: false").remark("for the time being")
-	case record == nil, record.Step != "", record.Kind == topology.HomeTable:
+	case record == nil, record.Step != "", record.Kind.OnHome():
 	case ks.Home && (db.table(db.served[ks.Name].oid).Guarded || !f.topology.HomeOwnsAll()):
 		all.add(Fault, "placement", "", "keyspaces say sharded: false, but the cluster has sharded their tables",
 			ks.Name).

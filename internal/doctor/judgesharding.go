@@ -35,8 +35,10 @@ var (
 	secured = cause{"row_security", Fault, "row security",
 		"rows cannot move while row-level security applies to the role"}
 	foreignKeys = cause{"foreign_keys", Fault, "references",
-		"foreign keys across shard keys cannot hold once rows are on different shards; shard both tables by the " +
-			"columns that one joins, keep both whole, or drop it"}
+		"a foreign key holds between sharded tables, or to a reference table; shard both tables by one key, run " +
+			"ringside table reference for the one that is referred to, keep both whole, or drop the key"}
+	links = cause{"links", Warning, "other key to",
+		"a foreign key without the shard key holds only if each row has its parent's shard key"}
 	triggers = cause{"triggers", Fault, "trigger",
 		"a move must keep triggers and foreign keys from firing, and the role may not"}
 	stubborn = cause{"enabled_triggers", Fault, "always on",
@@ -55,17 +57,18 @@ var (
 func causes() []cause {
 	return []cause{
 		noKey, badColumn, inheritance, notOwned, noCreate, secured, foreignKeys, triggers, stubborn, largeObjects,
-		uniques, sequences, partitions,
+		links, uniques, sequences, partitions,
 	}
 }
 
 // candidate is a table with the column by which it would be sharded.
 type candidate struct {
 	*table
-	by       string             // unquoted; empty if nothing suggests one
-	asked    bool               // it is to be sharded over several shards
-	keyspace *keyspace.Keyspace // the first of its own; nil if it has none
-	told     bool               // a finding of a keyspace asks the role to own it
+	by        string             // unquoted; empty if nothing suggests one
+	asked     bool               // it is to be sharded over several shards
+	keyspace  *keyspace.Keyspace // the first of its own; nil if it has none
+	reference bool               // the cluster has it on every shard
+	told      bool               // a finding of a keyspace asks the role to own it
 }
 
 // obstacle is one thing in the way of sharding a table.
@@ -78,13 +81,13 @@ type obstacle struct {
 }
 
 // judgeSharding reports the obstacles of the tables that are to be sharded. For the home shard it adds those of all
-// other tables as notes, and returns the list of tables.
-func (f *facts) judgeSharding(all *findings, db *database) (list []Table) {
+// other tables as notes, and returns the list of tables. proposed may be nil.
+func (f *facts) judgeSharding(all *findings, db *database, proposed *layout) (list []Table) {
 	home := db.name == f.topology.Home()
 	candidates := map[uint32]candidate{}
 	for i := range db.tables {
 		if t := &db.tables[i]; t.Root == t.OID {
-			candidates[t.OID] = f.candidate(db, t)
+			candidates[t.OID] = f.candidate(db, t, proposed)
 		}
 	}
 	var found []Finding
@@ -94,7 +97,7 @@ func (f *facts) judgeSharding(all *findings, db *database) (list []Table) {
 			continue
 		}
 		row := Table{Name: c.Name, By: c.by, Obstacles: []Obstacle{}}
-		for _, o := range f.obstacles(db, c, candidates) {
+		for _, o := range f.obstacles(db, c, candidates, proposed) {
 			x := Finding{Level: Note, Kind: shardingKind + o.kind, What: o.what, Items: []string{c.Name},
 				Cures: []Cure{o.cure}}
 			if o.binding && o.level != Note {
@@ -136,9 +139,9 @@ func (t *Table) add(kind, name string) {
 	}
 }
 
-// candidate chooses the column: the one that the cluster has recorded, else a keyspace's shard_by, else the first of
-// the primary key that has a fitting type.
-func (f *facts) candidate(db *database, t *table) candidate {
+// candidate chooses the column: the one that the cluster has recorded, else a keyspace's shard_by, else the proposed
+// one, else the first of the primary key that has a fitting type.
+func (f *facts) candidate(db *database, t *table, proposed *layout) candidate {
 	c := candidate{table: t}
 	placeable := func(name string) bool {
 		col, _ := t.column(name)
@@ -146,6 +149,9 @@ func (f *facts) candidate(db *database, t *table) candidate {
 	}
 	if len(t.Key) > 0 {
 		c.by = t.Key[max(slices.IndexFunc(t.Key, placeable), 0)]
+	}
+	if proposed.shards(t.OID) {
+		c.by = proposed.sharded[t.OID]
 	}
 	for _, ks := range slices.Backward(db.keyspaces) {
 		s := db.served[ks.Name]
@@ -160,12 +166,14 @@ func (f *facts) candidate(db *database, t *table) candidate {
 	}
 	if record := f.topology.Table(t.Plain); record != nil && record.Kind == topology.ShardedTable {
 		c.by, c.asked = record.Column, len(f.topology.Shards) > 1
+	} else if record != nil {
+		c.reference = record.Kind == topology.ReferenceTable
 	}
 	return c
 }
 
 // obstacles applies the rules of `ringside table shard` and `ringside move plan` to a table. others are by oid.
-func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate) (list []obstacle) {
+func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate, proposed *layout) (list []obstacle) {
 	add := func(why cause, name string, cure Cure) { list = append(list, obstacle{why, name, cure, c.asked}) }
 	sql := func(role string, statements ...string) Cure {
 		return Cure{Language: SQL, As: role, On: []string{db.name}, Commands: statements}
@@ -207,13 +215,18 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 	joined := false // by a foreign key that can stay
 	for _, k := range c.Foreign {
 		to := others[k.To]
-		// Rows of a home table stay behind, whatever column joins them.
-		if k.joins(c.by, to.by) && c.asked == to.asked {
+		switch {
+		case to.reference, k.joins(c.by, to.by) && c.asked == to.asked:
 			joined = true
-			continue
+		case c.asked && to.asked:
+			joined = true
+			add(links, k.ToName, ask("to look for rows that do not", "move", "plan"))
+		case !c.asked && !to.asked && proposed.keeps(c.OID, k.To):
+			joined = true
+		default: // rows of a home table stay behind, whatever column joins them
+			drop := destructive(fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name))
+			list = append(list, obstacle{foreignKeys, k.ToName, drop, c.asked || to.asked})
 		}
-		drop := destructive(fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name))
-		list = append(list, obstacle{foreignKeys, k.ToName, drop, c.asked || to.asked})
 	}
 	if joined && !db.mayMute && len(c.Triggers) == 0 {
 		add(triggers, "of a foreign key", mute)
@@ -250,13 +263,14 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 		}
 	}
 	for _, s := range c.Sequences {
-		if max(s.Increment, -s.Increment) < int64(max(len(f.topology.Shards), 2)) {
+		// The SQL endpoint draws all numbers from the home shard.
+		if f.cfg.Postgres == nil && max(s.Increment, -s.Increment) < int64(max(len(f.topology.Shards), 2)) {
 			add(sequences, s.Column, ask("to get the statements that set them apart", "move", "plan"))
 		}
 	}
 	if c.Partitioned {
-		add(partitions, strconv.Itoa(c.Partitions), Cure{Language: Shell, Remark: "to get the schema for a new shard",
-			Commands: []string{"pg_dump " + db.at.flags() + " --schema-only"}})
+		add(partitions, strconv.Itoa(c.Partitions),
+			ask("to give them to a new shard", "shard", "add", "NAME", "DSN", "--copy-schema"))
 	}
 	return list
 }

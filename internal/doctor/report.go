@@ -13,6 +13,7 @@ type Report struct {
 	Findings []Finding `json:"findings"` // the gravest first
 	Installs []Install `json:"installs"`
 	Tables   []Table   `json:"tables"`
+	Proposal *Proposal `json:"proposal,omitempty"`
 	Summary  string    `json:"summary"` // the counts and the next step
 }
 

@@ -44,6 +44,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	for _, in := range r.Installs {
 		out.wrap("  ", "    ", abridge(in.Servers, shownItems)+": "+in.What)
 	}
+	out.proposal(r.Proposal)
 	if err := out.sharding(r.Tables, sharding); err != nil {
 		return err
 	}

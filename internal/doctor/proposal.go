@@ -1,0 +1,142 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"ringside/sidecar/topology"
+)
+
+// Proposal is a way to spread the tables that keeps their foreign keys.
+type Proposal struct {
+	Sharded   []Sharded `json:"sharded"`
+	Reference []string  `json:"reference"`
+	Home      []string  `json:"home"`
+	// Blocking are tables that refer to sharded ones without having the shard key. No row can move until they have it.
+	Blocking []string `json:"blocking"`
+	// Links are foreign keys that hold only while each row has its parent's shard key.
+	Links []string `json:"links"`
+	// Unique are the unique indexes that would hold only within each shard.
+	Unique   []string `json:"unique"`
+	Commands []string `json:"commands"` // of those that are not carried out yet
+}
+
+// Sharded is a table with its shard column.
+type Sharded struct {
+	Name string `json:"name"`
+	By   string `json:"by"`
+}
+
+// layout returns the layout to propose for a database; nil if there is none, or it is too late, since rows are spread.
+func (f *facts) layout(db *database) *layout {
+	if db.name != f.topology.Home() || !f.topology.HomeOwnsAll() {
+		return nil
+	}
+	return chooseLayout(db.tables)
+}
+
+// propose words a layout of the home shard's tables.
+func (f *facts) propose(db *database, l *layout) *Proposal {
+	p := &Proposal{
+		Reference: []string{}, Home: []string{}, Blocking: []string{}, Links: []string{}, Unique: []string{},
+		Commands: []string{},
+	}
+	var detach, reference []string
+	shard := map[string][]string{} // by column
+	for i := range db.tables {
+		t := &db.tables[i]
+		kind, column, name := topology.HomeTable, "", t.argument()
+		if record := f.topology.Table(t.Plain); record != nil {
+			kind, column = record.Kind, record.Column
+		}
+		switch by := l.sharded[t.OID]; {
+		case t.Root != t.OID:
+		case by != "":
+			p.Sharded = append(p.Sharded, Sharded{t.Name, by})
+			p.addLimits(t, l)
+			if kind != topology.HomeTable && column != by {
+				detach = append(detach, name)
+			}
+			if column != by || !t.Guarded {
+				shard[by] = append(shard[by], name)
+			}
+		case l.blocking[t.OID]:
+			p.Blocking = append(p.Blocking, t.Name)
+		case l.reference[t.OID]:
+			p.Reference = append(p.Reference, t.Name)
+			if kind == topology.ShardedTable {
+				detach = append(detach, name)
+			}
+			if kind != topology.ReferenceTable {
+				reference = append(reference, name)
+			}
+		case kind == topology.HomeTable:
+			p.Home = append(p.Home, t.Name)
+		}
+	}
+	command := func(verb string, tables []string, flags ...string) {
+		if len(tables) > 0 {
+			words := slices.Concat([]string{"table", verb}, tables, flags, []string{"--wait"})
+			p.Commands = append(p.Commands, f.ask(words...).Commands...)
+		}
+	}
+	command("detach", detach)
+	command("reference", reference)
+	for _, by := range slices.Sorted(maps.Keys(shard)) {
+		command("shard", shard[by], "--by", by)
+	}
+	return p
+}
+
+// addLimits adds what holds less than before once t is sharded.
+func (p *Proposal) addLimits(t *table, l *layout) {
+	by := l.sharded[t.OID]
+	for _, u := range t.Uniques {
+		if !slices.Contains(u.Columns, by) {
+			p.Unique = append(p.Unique, u.Name)
+		}
+	}
+	for _, k := range t.Foreign {
+		link := fmt.Sprintf("%s (%s) to %s", t.Name, t.quoted(k.Columns), k.ToName)
+		if l.shards(k.To) && !k.joins(by, l.sharded[k.To]) && !slices.Contains(p.Links, link) {
+			p.Links = append(p.Links, link)
+		}
+	}
+}
+
+// argument is the table's name for a command: without its schema if the search path finds it.
+func (t *table) argument() string {
+	if t.Name == t.Full {
+		return t.Plain
+	}
+	return t.Relation
+}
+
+// proposal prints x, which may be nil.
+func (p *page) proposal(x *Proposal) {
+	if x == nil {
+		return
+	}
+	p.WriteString("\nIF YOU WANT SEVERAL SHARDS, the foreign keys suggest this. Take it only if most queries name that key.\n")
+	line := func(what string, items []string) {
+		if len(items) > 0 {
+			p.wrap("- ", "  ", what+": "+abridge(items, shownItems)+".")
+		}
+	}
+	var sharded []string
+	for _, t := range x.Sharded {
+		sharded = append(sharded, t.Name+" by "+t.By)
+	}
+	line("Shard together", sharded)
+	line("Keep on every shard, as reference tables", x.Reference)
+	line("These stay on the home shard, and cannot be joined with sharded tables unless you make them reference tables too",
+		x.Home)
+	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
+	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
+	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)
+	if len(x.Commands) > 0 {
+		p.WriteString("Run, once a sidecar is up, and then add shards with ringside shard add --copy-schema:\n")
+		p.commands("    ", x.Commands, false)
+	}
+}

@@ -1,0 +1,148 @@
+package doctor
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"ringside/sidecar/config"
+)
+
+// sketch makes tables of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column is
+// the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
+func sketch(text string) (tables []table) {
+	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
+		name, columns, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		t := table{OID: uint32(i + 1), Root: uint32(i + 1), Name: name, Relation: name, Full: "public." + name,
+			Plain: "public." + name, SchemaOpen: true}
+		for word := range strings.FieldsSeq(columns) {
+			word, values, _ := strings.Cut(word, "=")
+			word, to, refers := strings.Cut(word, ">")
+			word, nullable := strings.CutSuffix(word, "?")
+			n, _ := strconv.ParseFloat(values, 64)
+			t.Columns = append(t.Columns, column{Name: word, Quoted: word, NotNull: !nullable, Placeable: true, Values: n})
+			if refers {
+				t.Foreign = append(t.Foreign, foreignKey{Name: word, Table: name, ToName: to, Columns: []string{word}})
+			}
+		}
+		t.Key = []string{t.Columns[0].Name}
+		t.Uniques = []unique{{Name: name + "_pkey", Columns: t.Key}}
+		tables = append(tables, t)
+	}
+	for _, t := range tables {
+		for i := range t.Foreign {
+			k := &t.Foreign[i]
+			to := tables[slices.IndexFunc(tables, func(t table) bool { return t.Name == k.ToName })]
+			k.To, k.Referred = to.OID, to.Key
+		}
+	}
+	return tables
+}
+
+const rentals = `
+	address: address_id city_id>city
+	city: city_id
+	clerk: clerk_id address_id>address store_id>store
+	customer: customer_id address_id>address store_id>store
+	film: film_id language_id>language original_language_id?>language
+	film_tag: tag film_id>film
+	inventory: inventory_id film_id>film store_id>store
+	language: language_id
+	payment: payment_id customer_id>customer rental_id>rental clerk_id>clerk
+	rental: rental_id customer_id>customer=600 inventory_id>inventory=4000 clerk_id>clerk=2
+	store: store_id address_id>address`
+
+func TestProposal(t *testing.T) {
+	for _, c := range []struct{ name, tables, want string }{
+		{"a rental shop, where clerks have as many tables as customers", rentals, `
+sharded [{customer customer_id} {payment customer_id} {rental customer_id}]
+home [film_tag] blocking [] links [payment (rental_id) to rental] unique [payment_pkey rental_pkey]
+ringside table reference address city clerk film inventory language store --wait
+ringside table shard customer payment rental --by customer_id --wait`},
+		{"tenant_id without a table of tenants", `
+			events: id tenant_id
+			items: id tenant_id order_id>orders
+			orders: id tenant_id currency>currencies
+			currencies: code
+			migrations: version`, `
+sharded [{events tenant_id} {items tenant_id} {orders tenant_id}]
+home [migrations] blocking [] links [items (order_id) to orders] unique [events_pkey items_pkey orders_pkey]
+ringside table reference currencies --wait
+ringside table shard events items orders --by tenant_id --wait`},
+		{"the root's id is the children's tenant_id", `
+			app_plan: id
+			app_project: id tenant_id>app_tenant parent_id?>app_project
+			app_task: id billed_to_id>app_tenant tenant_id>app_tenant project_id>app_project
+			app_tenant: id plan_id>app_plan
+			app_audit: id tenant_id
+			django_session: session_key`, `
+sharded [{app_project tenant_id} {app_task tenant_id} {app_tenant id} {app_audit tenant_id}]
+home [django_session] blocking [] links [app_project (parent_id) to app_project app_task (billed_to_id) to app_tenant ` +
+			`app_task (project_id) to app_project] unique [app_project_pkey app_task_pkey app_audit_pkey]
+ringside table reference app_plan --wait
+ringside table shard app_tenant --by id --wait
+ringside table shard app_project app_task app_audit --by tenant_id --wait`},
+		{"a grandchild lacks the key", `
+			a: tenant_id>tenants
+			b: tenant_id>tenants
+			c: tenant_id>tenants
+			posts: id tenant_id>tenants
+			comments: id post_id>posts
+			tenants: tenant_id`, `
+sharded [{a tenant_id} {b tenant_id} {c tenant_id} {posts tenant_id} {tenants tenant_id}]
+home [] blocking [comments] links [] unique [posts_pkey]
+ringside table shard a b c posts tenants --by tenant_id --wait`},
+		{"no two tables share a key", "a: id parent_id>a\nb: id\nc: id b_id?>b", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			report := oneShard(t, sketch(c.tables)).judge()
+			got := ""
+			if p := report.Proposal; p != nil {
+				got = fmt.Sprintf("\nsharded %v\nhome %v blocking %v links %v unique %v\n%s",
+					p.Sharded, p.Home, p.Blocking, p.Links, p.Unique, strings.Join(p.Commands, "\n"))
+			}
+			if got != c.want {
+				t.Errorf("got %s\nwant %s", got, c.want)
+			}
+			if text, err := json.Marshal(report.Proposal); err != nil || strings.Contains(string(text), ":null") {
+				t.Errorf("%v: %s", err, text)
+			}
+		})
+	}
+}
+
+// oneShard returns the facts of a cluster that is yet to be created, with one shard and no keyspace.
+func oneShard(t *testing.T, tables []table) *facts {
+	f := wellFacts(t)
+	f.cfg.Shards, f.databases = []config.Shard{f.cfg.Shards[0]}, f.databases[:1]
+	var err error
+	if f.topology, err = firstTopology(f.cfg); err != nil {
+		t.Fatal(err)
+	}
+	f.databases[0].tables, f.databases[0].keyspaces = tables, nil
+	return f
+}
+
+func TestTheProposalKeepsItsForeignKeysOutOfTheObstacles(t *testing.T) {
+	report := oneShard(t, sketch(rentals)).judge()
+	rental := report.Tables[slices.IndexFunc(report.Tables, func(t Table) bool { return t.Name == "rental" })]
+	if got, want := fmt.Sprint(rental), "{rental customer_id [{sharding/unique [rental_pkey]}]}"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	var text strings.Builder
+	if err := report.WriteText(&text); err != nil ||
+		!strings.Contains(text.String(), "\n    ringside table shard customer payment rental --by customer_id --wait\n") {
+		t.Errorf("%v:\n%s", err, &text)
+	}
+}
+
+func TestNothingIsProposedOnceRowsAreSpread(t *testing.T) {
+	f := wellFacts(t)
+	f.databases[0].tables[1].Foreign = refer(1, "users", "id")
+	if p := f.judge().Proposal; p != nil {
+		t.Errorf("proposed: %+v", p)
+	}
+}
