@@ -169,7 +169,9 @@ func (s *servers) start(t testing.TB) {
 
 func (s *servers) startShard(t testing.TB) {
 	t.Helper()
-	settings := map[string]string{"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB"}
+	settings := map[string]string{
+		"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB", "max_prepared_transactions": "40",
+	}
 	maps.Copy(settings, s.plan.settings)
 	server, err := realpg.Start(context.Background(), realpg.Options{Settings: settings})
 	must(t, err)

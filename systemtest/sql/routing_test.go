@@ -78,10 +78,9 @@ func TestRoutingReachesTheShardOfTheKey(t *testing.T) {
 	r.shardsGive("0", "3", "select count(*) from orders where tenant in ('$b1', '$b2')")
 	r.gives("b1|tea\nb1|b1", "select name, item from users u join orders o on o.tenant = u.id::text where u.id = $b1 order by o.id")
 	r.gives("a1|0", "select name, (select count(*) from orders where tenant = u.id::text) from users u where id = $a1")
-	r.refuses("public.orders", "select from users u join orders o on o.id = u.id where u.id = $b1")
-	r.refuses("notes is on the home shard", "select from users u join notes using (id) where u.id = $b1")
-	r.refuses("does not confine the sharded table public.users", "select count(*) from users")
-	r.refuses("default", "insert into users (name) values ('none')")
+	r.refuses("public.orders", "explain select from users u join orders o on o.id = u.id where u.id = $b1")
+	r.refuses("notes is on the home shard", "explain select from users u join notes using (id) where u.id = $b1")
+	r.refuses("does not confine the sharded table public.users", "explain select count(*) from users")
 }
 
 func TestRoutingReadsParametersInTextAndBinary(t *testing.T) {
@@ -121,15 +120,16 @@ func TestRoutingReadsParametersInTextAndBinary(t *testing.T) {
 func TestRoutingNeverAnswersFromOneOfSeveralShards(t *testing.T) {
 	r := newRoutingTest(t, 302_000)
 	r.gives("b1\nb2", "select name from users where id in ($b1, $b2) order by name")
-	r.refuses("its keys are on", "select name from users where id in ($a1, $b1)")
-	r.refuses("its keys are on", "update users set visits = 1 where id = $b1 or id = $a1")
-	r.wantError("0A000", "select name from users where id = any($1)", r.fill("{$b1,$a1}"))
+	r.gives("a1\nb1", "select name from users where id in ($a1, $b1) order by name")
+	r.want("a1\nb1", "select name from users where id = any($1) order by name", r.fill("{$b1,$a1}"))
+	r.gives("", "update users set visits = 1 where id = $b1 or id = $a1")
+	r.shardsGive("1", "1", "select sum(visits) from users where id in ($a1, $b1, $b2)")
 
-	r.gives("", "begin; update users set visits = 1 where id = $b1; update users set visits = 1 where id = $b2")
-	r.refuses("the transaction needs several shards", "update users set visits = 1 where id = $a1")
+	r.gives("", "begin; update users set visits = 2 where id = $b1; update users set visits = 2 where id = $a1")
+	r.refuses("its keys are on", "explain select name from users where id in ($a1, $b1)")
 	r.wantError("25P02", "select 1")
 	r.exec("commit")
-	r.shardsGive("0", "0", "select sum(visits) from users where id in ($a1, $b1, $b2)")
+	r.shardsGive("1", "1", "select sum(visits) from users where id in ($a1, $b1, $b2)")
 }
 
 func TestRoutingLetsAnUpdateRepeatItsKeyButNotChangeIt(t *testing.T) {
@@ -137,14 +137,14 @@ func TestRoutingLetsAnUpdateRepeatItsKeyButNotChangeIt(t *testing.T) {
 	const save = "update users set id = $1, name = 'saved' where id = $2 returning name"
 	r.want("saved", save, r.fill("$b1"), r.fill("$b1"))
 	r.wantError("0A000", save, r.fill("$a1"), r.fill("$b2"))
-	r.refuses("may change id", "update users set id = id + 1 where id = $b2")
+	r.refuses("shard key", "update users set id = id + 1 where id = $b2")
 	r.shardsGive("a1", "saved\nb2", "select name from users where id in ($a1, $b1, $b2) order by id")
 }
 
 func TestRoutingFollowsOverrides(t *testing.T) {
 	r := newRoutingTest(t, 304_000)
-	const both = "select name from users where id between $a1 and $a1 or id between $b1 and $b1"
-	r.refuses("does not confine", both)
+	const both = "select name from users where id between $a1 and $a1 or id between $b1 and $b1 order by 1"
+	r.gives("a1\nb1", both)
 	r.gives("b1", "/* ringside: key=$b2 */ "+both)
 	r.gives("a1", both+" /* ringside: shard=s1 */")
 	r.gives("b1", "/* ringside: shard=s2 */ "+both)
@@ -154,7 +154,7 @@ func TestRoutingFollowsOverrides(t *testing.T) {
 	r.gives("", "begin /* ringside: key=$b1 */")
 	r.gives("b1", both)
 	r.exec("commit")
-	r.refuses("does not confine", both)
+	r.gives("a1\nb1", both)
 
 	second := connect(t, r.first().dsn("app", "app/s2"))
 	second.want("b1", r.fill(both))
@@ -175,8 +175,10 @@ func TestExplainRoute(t *testing.T) {
 	r.gives("s1|NULL|notes is on the home shard", "explain (route) select * from notes")
 	r.gives("s2|$b1|the client names the key", "/* ringside: key=$b1 */ explain (route) select * from users")
 	r.want(r.fill("s2|$b1|by public.users.id"), "explain (route) select * from users where id = $1", r.fill("$b1"))
-	if row := r.exec("explain (route) select * from users"); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "id = $1") {
-		t.Errorf("a statement without a key is explained as %q", row)
+	r.gives("s1, s2|NULL|scattered and merged", "explain (route) select * from users")
+	const merge = "explain (route) merge into users u using notes n on u.name = n.body when matched then delete"
+	if row := r.exec(merge); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "ringside table reference") {
+		t.Errorf("a statement that would be refused is explained as %q", row)
 	}
 	must(t, differ("the columns", dial(t, r.endpoint()).query("explain (route) select 1"),
 		"Columns(shard:25,keys:25,reason:25) Row(s1|NULL|it uses no user table) Complete(EXPLAIN) Ready(I)"))
@@ -228,7 +230,7 @@ func TestRoutingSeesThroughNamesAndDefinitions(t *testing.T) {
 
 	// The other sidecar has had no time to notice them.
 	other := routingTest{r.cluster, connect(t, r.sidecars[1].dsn("app", "app")), r.ids}
-	other.refuses("everyone reaches", "select count(*) from routing_names.everyone")
+	other.gives("2", "select count(*) from routing_names.everyone where id in ($a1, $b1)")
 	other.refuses("headcount", "select routing_names.headcount()")
 
 	r.exec("set search_path = routing_names, public")

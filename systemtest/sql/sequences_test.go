@@ -130,11 +130,7 @@ var answeredAfterFailure = regexp.MustCompile(
 	`Ready\(E\) (?:\w+Complete )*((?:Parameters\S+ )?NoData|EmptyQueryResponse)`)
 
 // differsAsDocumented reports whether the answers agree up to a difference that the docs announce.
-func differsAsDocumented(s script, got, want string) bool {
-	// A named portal of a statement without a key ties the transaction to the home shard, which lacks the keys.
-	if before, _, refused := strings.Cut(got, "Error(0A000)"); refused && strings.Contains(string(s), "|B p ") {
-		return strings.HasPrefix(want, before)
-	}
+func differsAsDocumented(got, want string) bool {
 	if before, _, late := strings.Cut(want, "Error(25001)"); late && strings.HasPrefix(got, before+"Complete(BEGIN)") {
 		return true
 	}
@@ -152,7 +148,7 @@ func FuzzLegalSequences(f *testing.F) {
 	f.Fuzz(func(t *testing.T, choices []byte) {
 		c, s := newComparison(t), scriptOf(choices)
 		want, got := c.outcome(c.direct(1, "app"), s), c.outcome(c.endpoint(), s)
-		if got != want && !differsAsDocumented(s, got, want) {
+		if got != want && !differsAsDocumented(got, want) {
 			t.Errorf("%s\nendpoint: %s\n  server: %s", s, got, want)
 		}
 	})
