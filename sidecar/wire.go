@@ -201,8 +201,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The PostgreSQL front end.
 	if cfg.Postgres != nil {
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
-			Topology: held, Shards: s.fleet, Rows: service, Descriptors: s.proxy, Suspect: inbox.Suspect,
-			Registerer: reg, Log: log,
+			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
+			Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

@@ -209,3 +209,8 @@ func mentions(text []byte, backslashes bool, words ...string) bool {
 	}
 	return false
 }
+
+// HasQuery reports whether an INSERT may take its rows from a query, so that its length says nothing of their number.
+func HasQuery(text []byte, backslashes bool) bool {
+	return mentions(text, backslashes, "select", "table")
+}

@@ -267,6 +267,7 @@ func (w *worker) endTransaction() (err error) {
 		w.e.counts.transactionTime += w.e.loop.Now().Sub(tx.began)
 	}
 	w.detach()
+	w.dropIDs()
 	if tx.changedSchema && needsSchema(w.e.deps.Topology.Current()) {
 		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
 	}

@@ -36,6 +36,7 @@ type client struct {
 	mayBeOutdated bool              // what it was told
 	statements    statements
 	cursors       map[string]string // the shard of each cursor, by name
+	drawn         []uint32          // the sequences from which the engine has drawn for it
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
 

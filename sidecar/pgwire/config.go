@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/ids"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/schemas"
@@ -41,6 +42,7 @@ type Deps struct {
 	Topology *topology.Holder
 	Shards   Shards
 	Rows     Rows
+	IDs      *ids.Source
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.

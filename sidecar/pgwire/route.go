@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -148,7 +149,7 @@ func (w *worker) catchUp(name string) error {
 // those of its Bind.
 func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte) error {
 	c, tx, effects := w.c, w.c.tx, st.plan.Effects
-	if err := w.noteEffects(st); err != nil {
+	if err := cmp.Or(w.watchSequences(st), w.noteEffects(st)); err != nil {
 		return err
 	}
 	mayWrite := effects.Has(sqlroute.Writes | sqlroute.Alters | sqlroute.Unlocks)

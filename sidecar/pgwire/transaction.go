@@ -42,6 +42,7 @@ type transaction struct {
 	pathStale      bool              // since the engine last read it
 	alteredSharded bool              // DDL has named a sharded table, so names that the schema lacks may lead to it
 	changedSchema  bool
+	setsSequence   bool
 
 	portals portals
 	began   time.Time

@@ -1,0 +1,103 @@
+package pgwire
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"ringside/internal/ids"
+	"ringside/internal/sqlinsert"
+	"ringside/internal/sqlroute"
+	"ringside/shard"
+)
+
+// This file gives new rows the values of the home shard's sequences, and keeps the client's own use of them right.
+
+var nextValuesStatement = ownStatement(`select pg_catalog.nextval($1::pg_catalog.oid)
+from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
+
+// nextIDs returns values of the sequence of a column. If the sidecar's own session cannot draw them, as while the
+// sequence is locked or used up, the client's session does: it waits or fails as it would on a single server.
+func (w *worker) nextIDs(r ids.Request) (values []int64, err error) {
+	if w.drawsInSession() {
+		return w.drawInSession(r, nil)
+	}
+	w.noteDrawn(r.Sequence)
+	source := w.e.deps.IDs
+	if values = source.Begin(r); len(values) == r.Count {
+		return values, nil
+	}
+	w.offload(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, w.e.cfg.QueryWait)
+		defer cancel()
+		values, err = source.Complete(ctx, r, values)
+	})
+	if _, down := errors.AsType[*shard.DownError](err); err != nil && !down && w.interrupted() == nil {
+		return w.drawInSession(r, values)
+	}
+	if interruption := w.interrupted(); interruption != nil {
+		return nil, interruption
+	}
+	return values, err
+}
+
+// drawsInSession reports whether the transaction may have changed a sequence. Blocks are then out of date, and another
+// session would wait for the transaction's lock.
+func (w *worker) drawsInSession() bool {
+	return w.c.tx.setsSequence || w.c.tx.effects.Has(sqlroute.Alters)
+}
+
+// drawInSession appends the values that are missing, from the transaction's session on the home shard.
+func (w *worker) drawInSession(r ids.Request, values []int64) ([]int64, error) {
+	w.noteDrawn(r.Sequence)
+	home, err := w.include(w.e.deps.Topology.Current().Home())
+	switch {
+	case err != nil:
+		return nil, err
+	case home.copying:
+		return nil, refuse(stateNotSupported, "Give the column values, or let ringside's role use its sequence.",
+			"ids cannot be drawn in the client's session during COPY")
+	}
+	home.effects |= sqlroute.Traces
+	w.limitLockWaits(home)
+	return w.e.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
+		rows, err := w.fetch(home, nextValuesStatement,
+			binary.BigEndian.AppendUint32(nil, r.Sequence), binary.BigEndian.AppendUint32(nil, uint32(n)))
+		drawn := make([]int64, len(rows))
+		for i, row := range rows {
+			drawn[i] = int64(binary.BigEndian.Uint64(row[0]))
+		}
+		return drawn, errors.Join(err, w.interrupted())
+	})
+}
+
+func (w *worker) noteDrawn(sequence uint32) {
+	if c := w.c; !slices.Contains(c.drawn, sequence) {
+		c.drawn = append(c.drawn, sequence)
+	}
+}
+
+// watchSequences notes a statement that sets a sequence. It refuses one that asks for a value which the sidecar has
+// drawn for the client: the session would answer with an older one.
+func (w *worker) watchSequences(st *statement) error {
+	c := w.c
+	c.tx.setsSequence = c.tx.setsSequence || st.plan.Calls("setval")
+	if len(c.drawn) == 0 || !st.plan.Calls("currval") && !st.plan.Calls("lastval") {
+		return nil
+	}
+	schema := w.e.schemas.Current(w.e.deps.Topology.Current())
+	if schema != nil &&
+		!sqlinsert.ReadsDrawn(st.scanned.Text, c.dialect.backslashes, schema, c.dialect.session.SearchPath, c.drawn) {
+		return nil
+	}
+	return refuse(stateNotSupported, "Read the id with INSERT ... RETURNING.",
+		"currval and lastval do not know the ids that the sidecar has drawn for rows of sharded tables")
+}
+
+// dropIDs follows the end of a transaction, before the client learns of it.
+func (w *worker) dropIDs() {
+	if w.drawsInSession() {
+		w.e.deps.IDs.Drop()
+	}
+}
