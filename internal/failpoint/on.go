@@ -90,7 +90,27 @@ func (b *book) read(path string, last os.FileInfo) os.FileInfo {
 }
 
 // At is a point. Any goroutine may pass it, but for that of an event loop.
-func At(p Point) { time.Sleep(open().at(p)) }
+func At(p Point) {
+	b := open()
+	if o := b.present(); o.At[p].Hold {
+		b.hold(p, o)
+		return
+	}
+	time.Sleep(b.at(p))
+}
+
+// hold waits at a point for as long as o are the present orders.
+func (b *book) hold(p Point, o *orders) {
+	if o.passed[p].Add(1) <= int64(o.At[p].After) {
+		return
+	}
+	if err := os.WriteFile(os.Getenv(Environment)+Held, []byte(p), 0o600); err != nil {
+		panic(fmt.Sprintf("%s: %v", Environment, err))
+	}
+	for b.present() == o {
+		time.Sleep(look)
+	}
+}
 
 // at kills the program, or returns how long to wait. Once other orders are there, nobody dies by the earlier ones any more.
 func (b *book) at(p Point) time.Duration {
@@ -98,7 +118,7 @@ func (b *book) at(p Point) time.Duration {
 	defer b.mu.RUnlock()
 	order, ok := b.now.At[p]
 	switch {
-	case !ok || b.now.passed[p].Add(1) <= int64(order.After):
+	case !ok || order.Hold || b.now.passed[p].Add(1) <= int64(order.After):
 		return 0
 	case order.Sleep > 0:
 		return time.Duration(order.Sleep) * time.Millisecond

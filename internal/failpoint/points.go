@@ -53,7 +53,17 @@ const (
 	Settled     Point = "settled"
 )
 
-// Points returns all of them.
+// The points of a two-phase commit that follow Poisoned, in its order, and those of its recovery.
+const (
+	Preparing         Point = "preparing"          // the deciding branch has added the decision; nobody sees it
+	Prepared          Point = "prepared"           // the other branches are; the next thing is the deciding COMMIT
+	Decided           Point = "decided"            // the next thing is to commit the prepared branches
+	BranchesCommitted Point = "branches committed" // the next thing is to clean
+	Resolving         Point = "resolving"          // the outcome of an orphan is known; nothing is poisoned yet
+	Resolved          Point = "resolved"           // the orphan is committed; the next thing is to clean
+)
+
+// Points returns all of them but those of a two-phase commit, which most traffic does not reach.
 func Points() []Point {
 	return []Point{
 		WriteBegins, Poisoned, Begun, Fenced, Stated, Committing, Committed, Cleaning, CleanedOne, Acknowledging, Lifting,
@@ -74,6 +84,8 @@ const (
 	Fence      Rule = "fence"      // the shard refuses a writer with an older view
 	Mark       Rule = "mark"       // a replica answers only when it has replayed all that its primary has written
 	SQLCommit  Rule = "sql commit" // the SQL endpoint invalidates what a transaction has changed
+	Resolver   Rule = "resolver"   // any sidecar completes an overdue two-phase commit
+	Recovery   Rule = "recovery"   // and invalidates the keys that its decision lists
 )
 
 // Environment is the environment variable that names the file of Orders.
@@ -81,6 +93,9 @@ const Environment = "RINGSIDE_FAILPOINTS"
 
 // Seen ends the name of the file in which a program says which Orders it has; the beginning is that of their file.
 const Seen = ".seen"
+
+// Held likewise ends the name of the file in which a program says at which Point it holds somebody.
+const Held = ".held"
 
 // Orders are what a program with the build tag failpoint is to do, as JSON in the file that Environment names. The file must be replaced whole.
 type Orders struct {
@@ -98,4 +113,6 @@ type Order struct {
 	After int `json:"after,omitempty"`
 	// Sleep is how long, in ms, everybody who comes by from then on waits; 0: the program kills itself, as by SIGKILL.
 	Sleep int `json:"sleep_ms,omitempty"`
+	// Hold makes everybody wait instead until there are other orders.
+	Hold bool `json:"hold,omitempty"`
 }

@@ -25,6 +25,9 @@ type ClientTx interface {
 
 const commitSavepoint = "ringside_commit"
 
+// UndoPrepareSQL takes back the statements of PrepareSQL, and with them its limits on time.
+const UndoPrepareSQL = "rollback to savepoint " + commitSavepoint
+
 // deferredLimit bounds a transaction's deferred triggers, whose work grows with the rows that it has written. It need
 // not fit into the life of the poison, which is put afterwards.
 const deferredLimit = 10 * time.Minute
@@ -77,11 +80,24 @@ func (f *Fleet) ReleaseView(tx ClientTx, wait time.Duration) (released bool, err
 
 // CommitWithOutbox adds keys to the shard's outbox and commits a prepared transaction, as Tx.CommitWithOutbox does.
 func CommitWithOutbox(tx ClientTx, keys []keyspace.Key) error {
-	err := tx.Commit(fmt.Sprintf("select ringside.remember_keys(%s, %s, %s, %s)",
+	return outboxError(tx.Commit(rememberKeysSQL(keys)))
+}
+
+// AddToOutbox is CommitWithOutbox for a branch of a two-phase commit. It does not commit.
+func AddToOutbox(tx ClientTx, keys []keyspace.Key) error {
+	_, err := tx.Exec(rememberKeysSQL(keys))
+	return outboxError(err)
+}
+
+func rememberKeysSQL(keys []keyspace.Key) string {
+	return fmt.Sprintf("select ringside.remember_keys(%s, %s, %s, %s)",
 		arrayLiteral(keys, func(k keyspace.Key) string { return hexElement(k.Text) }),
 		arrayLiteral(keys, func(k keyspace.Key) string { return strconv.Itoa(int(k.CacheVnode)) }),
 		arrayLiteral(keys, func(k keyspace.Key) string { return strconv.Itoa(int(k.ShardVnode)) }),
-		arrayLiteral(keys, func(k keyspace.Key) string { return hexElement(k.ShardKey) })))
+		arrayLiteral(keys, func(k keyspace.Key) string { return hexElement(k.ShardKey) }))
+}
+
+func outboxError(err error) error {
 	if code(err) == codeOutboxFull {
 		return ErrOutboxFull
 	}

@@ -34,6 +34,7 @@ type Fleet struct {
 	sidecars int            // as given to SetSidecars
 	heard    func(name string, v shard.View)
 	holds    func(name string)
+	overdue  func(name string, overdue bool)
 	door     Door
 	owns     func(topology []byte) error
 	closed   bool
@@ -130,6 +131,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 			}
 			return err
 		}
+		p.overdue = f.overdue
 		fresh[name] = p
 	}
 	for name, old := range f.pools {
@@ -152,7 +154,9 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		p.word.listen(p)
 	}
 	for name, p := range f.pools {
-		p.sessions.Clients().SetDSN(cmp.Or(wanted[name].DirectDSN, wanted[name].DSN))
+		direct := cmp.Or(wanted[name].DirectDSN, wanted[name].DSN)
+		p.directDSN.Store(&direct)
+		p.sessions.Clients().SetDSN(direct)
 		p.sessions.Clients().SetSidecars(f.sidecars)
 		if budget := wanted[name].MaxConnections; budget != p.sessions.Budget() {
 			p.setBudget(budget)

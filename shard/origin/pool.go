@@ -32,6 +32,9 @@ type pool struct {
 	door Door                        // see Fleet.GuardDoors; may be nil
 	owns func(topology []byte) error // see Fleet.GuardOwner; nil: no check
 
+	overdue   func(name string, overdue bool) // see Fleet.OnOverdue; may be nil
+	directDSN atomic.Pointer[string]          // leads past a pooler; it changes without another pool
+
 	locked atomic.Uint64 // statements that ended because of another transaction's lock
 
 	poke chan struct{}

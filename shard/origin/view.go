@@ -109,11 +109,11 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, and for
-// the value of probe.
-func askSQL(probe string) string {
+// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, whether
+// a two-phase commit is overdue, and for the value of probe.
+func askSQL(hasDecisions bool, probe string) string {
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
-o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `,
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `, ` + overdueSQL(hasDecisions) + `,
 coalesce(` + probe + `, '') from ringside.view v, ` + outboxSQL
 }
 
@@ -208,6 +208,8 @@ type poller struct {
 
 	crowded   bool // by the last answer: a sidecar without any session waits for one
 	undivided bool // the last call of arbitrate has failed
+
+	hasDecisions bool // by the last answer: the shard has the table ringside.decision
 
 	probeAfter time.Time // a probe has failed: polls carry none until then
 }
@@ -304,13 +306,14 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var name string
 	var v viewRow
 	var box outboxRow
-	var readOnly, calm, unclaimed bool
+	var readOnly, calm, unclaimed, hasDecisions, overdue bool
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
-		err = conn.QueryRow(ctx, askSQL(probe), args...).
+		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, probe), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &value)
+				&unclaimed, &hasDecisions, &overdue, &value)
 		return value, err
 	})
+	q.hasDecisions = hasDecisions
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
 		return &shard.DownError{Shard: p.name, Err: errNotSetUp}
@@ -322,6 +325,9 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		return &shard.DownError{Shard: p.name, Err: errReadOnly}
 	}
 	p.word.said(p, v.view(), asked, box)
+	if p.overdue != nil {
+		p.overdue(p.name, overdue)
+	}
 	q.crowded = !calm
 	loads, _ := p.queuedLoads(time.Now())
 	q.arbitrate(ctx, conn, !unclaimed)

@@ -18,6 +18,8 @@ type Config struct {
 	Heat *Heat
 	// Flusher invalidates for SQL transactions whose keys are not known. Only CommitSQL and CommittedSQL need it.
 	Flusher *Flusher
+	// Resolver deletes the decisions of two-phase commits. Only CommitBranches needs it.
+	Resolver *Resolver
 }
 
 // Service reads and writes rows, and retries when the ring or the shard map changes under a request. Safe for

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/ring"
 	"ringside/shard"
@@ -35,23 +36,15 @@ func (s *Service) CommitSQL(ctx context.Context, name string, tx origin.ClientTx
 	}
 	w := &sqlWrite{Service: s, shard: name, tx: tx, report: r}
 	before := s.current()
-	err := w.run(ctx)
+	err := s.repeatWhileStale(ctx, w.attempt, w)
 	if !w.committed && !errors.Is(err, shard.ErrOutcomeUnknown) {
 		return publicError(err)
 	}
-
-	// What no poison has covered: keyspaces whose keys are not known, and rows that COMMIT itself has changed, as it
-	// does for a held cursor over a function that writes. If the outcome is unknown, this is better than nothing.
-	left := w.changes
-	if r.Notices() != w.notices {
-		left = s.changesOf(r)
-	} else {
-		left.keys = nil
-	}
-	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, name, left, before)))
+	// If the outcome is unknown, this is better than nothing.
+	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, name, w.unpoisoned(), before)))
 }
 
-// sqlWrite is one call of Service.CommitSQL.
+// sqlWrite is the commit of a client's transaction on one shard.
 type sqlWrite struct {
 	*Service
 	shard  string
@@ -64,63 +57,94 @@ type sqlWrite struct {
 	committed bool
 }
 
-// run makes attempts until one has sent COMMIT. While a ring change or a flush freezes the copies, it waits without the
-// lock that the change needs. The client could not repeat its transaction as easily as Write repeats a statement.
-func (w *sqlWrite) run(ctx context.Context) error {
-	limit := 2 * w.cfg.PhaseTimeout
+// unpoisoned returns the changes that no poison has covered: keyspaces whose keys are not known, and rows that COMMIT
+// itself has changed, as it does for a held cursor over a function that writes.
+func (w *sqlWrite) unpoisoned() sqlChanges {
+	if w.report.Notices() != w.notices {
+		return w.changesOf(w.report)
+	}
+	return sqlChanges{whole: w.changes.whole}
+}
+
+// repeatWhileStale makes attempts to commit one transaction until one has gone too far to be repeated. While a ring
+// change or a flush freezes the copies, it waits without the lock that the change needs, on any of its shards. The
+// client could not repeat its transaction as easily as Write repeats a statement.
+func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Context) error, on ...*sqlWrite) error {
+	limit := 2 * s.cfg.PhaseTimeout
 	deadline := time.Now().Add(limit)
 	for {
-		changed := w.Inbox.Changed()
-		err := w.attempt(ctx)
+		changed := s.Inbox.Changed()
+		err := attempt(ctx)
 		if !isStale(err) {
 			return err
 		}
 		if errors.Is(err, shard.ErrNotOwner) {
-			w.Inbox.Suspect()
+			s.Inbox.Suspect()
 		}
-		w.Inbox.Wake()
-		stale := &shard.StaleViewError{Shard: w.shard, View: w.report.View()}
-		if w.sent || time.Now().After(deadline) {
+		s.Inbox.Wake()
+		stale, named := errors.AsType[*shard.StaleViewError](err)
+		if !named {
+			stale = &shard.StaleViewError{Shard: on[0].shard, View: on[0].report.View()}
+		}
+		if on[0].sent || time.Now().After(deadline) {
 			return stale
 		}
-		released, err := w.Fleet.ReleaseView(w.tx, limit)
-		if err != nil {
-			return err
+		for _, w := range on {
+			if released, err := s.Fleet.ReleaseView(w.tx, limit); err != nil {
+				return err
+			} else if !released {
+				return stale
+			}
 		}
-		if !released || !feed.Await(ctx, changed, time.Until(deadline)) {
+		if !feed.Await(ctx, changed, time.Until(deadline)) {
 			return stale
 		}
-		row, err := w.tx.Exec(w.PrepareSQL(w.shard, false)) // the report keeps what was altered
-		if err == nil {
-			err = w.report.Prepared(row)
-		}
-		if err != nil {
-			return err
+		for _, w := range on {
+			row, err := w.tx.Exec(s.PrepareSQL(w.shard, false)) // the report keeps what was altered
+			if err == nil {
+				err = w.report.Prepared(row)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
+}
+
+// begin finds the cached copies of the changed rows. The caller must finish the intent, unless c is nil: then there
+// are no keys, or there is an error.
+func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, err error) {
+	w.changes, w.notices = w.changesOf(w.report), w.report.Notices()
+	c = &commit{Service: w.Service, loc: source{shard: w.shard, current: w.current()}}
+	c.loc.View = w.report.View()
+	if w.changes.anyKeyspace(c.loc.current.Switching) {
+		return nil, intent, c.stale()
+	}
+	if len(w.changes.keys) == 0 {
+		return nil, intent, nil
+	}
+	if err := w.locate(ctx, c); err != nil {
+		return nil, intent, err
+	}
+	intent = w.Cache.BeginWrite(ctx, nil)
+	if err := c.add(intent, w.changes.keys); err != nil {
+		return nil, intent, intent.Finish(err)
+	}
+	return c, intent, nil
 }
 
 // attempt is the write protocol of write.attempt, with one difference: the rows were changed before the lock was taken.
 // That is harmless, because no reader sees them before COMMIT. And the view need not be checked, since it is the one
 // that the shard has under the lock.
 func (w *sqlWrite) attempt(ctx context.Context) error {
-	w.changes, w.notices = w.changesOf(w.report), w.report.Notices()
-	c := commit{Service: w.Service, loc: source{shard: w.shard, current: w.current()}}
-	if w.changes.anyKeyspace(c.loc.current.Switching) {
-		return c.stale()
-	}
-	if len(w.changes.keys) == 0 {
-		return w.send(false)
-	}
-	if err := w.locate(ctx, &c); err != nil {
+	c, intent, err := w.begin(ctx)
+	if err != nil {
 		return err
 	}
-
-	intent := w.Cache.BeginWrite(ctx, nil)
-	if err := c.add(intent, w.changes.keys); err != nil {
-		return intent.Finish(err)
+	if c == nil {
+		return w.send(false)
 	}
-	err := intent.Poison()
+	err = intent.Poison()
 	c.sentAt = time.Now()
 	switch {
 	case err == nil:

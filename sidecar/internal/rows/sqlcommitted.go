@@ -30,25 +30,38 @@ func (s *Service) CommittedSQL(ctx context.Context, name string, r *origin.Repor
 // invalidateCommitted returns when no reader can be given a row from before the changes, which are visible on the named
 // shard. before is the topology from when they were made. ctx ends only the waits: the invalidation is begun anyway.
 func (s *Service) invalidateCommitted(ctx context.Context, name string, c sqlChanges, before *topology.Topology) error {
-	if len(c.whole) == 0 {
-		return s.invalidateKeys(ctx, name, c.keys)
+	if err := s.beginInvalidation(ctx, name, c); err != nil {
+		return err
 	}
-	names := make([]string, len(c.whole))
-	for i, ks := range c.whole {
-		names[i] = ks.Name
+	return s.awaitInvalidation(ctx, name, c, before)
+}
+
+const whySQLFlushes = "a SQL transaction has altered their table, or changed too many rows or unreported ones"
+
+// beginInvalidation is the part of invalidateCommitted after which the rest happens without this sidecar.
+func (s *Service) beginInvalidation(ctx context.Context, name string, c sqlChanges) error {
+	var flushErr error
+	if len(c.whole) > 0 {
+		flushErr = s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, c.wholeNames(), whySQLFlushes)
 	}
-	const why = "a SQL transaction has altered their table, or changed too many rows or unreported ones"
-	flushErr := s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, names, why)
 	if err := s.invalidateKeys(ctx, name, c.keys); err != nil {
 		return err
 	}
 	if flushErr != nil {
 		return fmt.Errorf("committed, but keyspace %s could not be flushed; run `ringside flush %[1]s`: %w",
-			names[0], flushErr)
+			c.whole[0].Name, flushErr)
+	}
+	return nil
+}
+
+// awaitInvalidation is the rest of invalidateCommitted.
+func (s *Service) awaitInvalidation(ctx context.Context, name string, c sqlChanges, before *topology.Topology) error {
+	if len(c.whole) == 0 {
+		return nil
 	}
 	if err := s.awaitFlush(ctx, name, before); err != nil {
 		return fmt.Errorf("committed, but readers may get old rows of keyspace %s until its flush is done: %w",
-			names[0], err)
+			c.whole[0].Name, err)
 	}
 	return nil
 }

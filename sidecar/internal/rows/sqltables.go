@@ -88,6 +88,14 @@ func (s *Service) changesOf(r *origin.Report) sqlChanges {
 	return changes
 }
 
+// wholeNames returns the names of the keyspaces whose changed keys are not known.
+func (c sqlChanges) wholeNames() (names []string) {
+	for _, ks := range c.whole {
+		names = append(names, ks.Name)
+	}
+	return names
+}
+
 // anyKeyspace reports whether is holds for a keyspace that has changed.
 func (c sqlChanges) anyKeyspace(is func(*keyspace.Keyspace) bool) bool {
 	return slices.ContainsFunc(c.whole, is) ||

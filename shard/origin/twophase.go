@@ -1,0 +1,120 @@
+package origin
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strconv"
+)
+
+// This file has what the coordinator of a two-phase commit sends in a client's sessions (sql/42-twophase.sql). A branch
+// is the part of the transaction on one shard. recovery.go has what a sidecar does in sessions of its own.
+
+// Branch is a client's open transaction on one of several shards. PrepareSQL has run in it.
+type Branch struct {
+	Shard  string
+	Tx     ClientTx
+	Report *Report
+}
+
+// ExecEach runs statements[i] in the session of branch i, all at the same time, and returns their errors. It skips
+// empty statements. After an error that is no *pgconn.PgError, the statement may have succeeded.
+type ExecEach func(statements []string) []error
+
+// BranchName is the name of a prepared branch. It tells any sidecar where to find the decision.
+type BranchName struct {
+	Cluster string // its id; empty in format 1
+	ID      string // of the decision
+	Decider string // the shard that has the decision
+	Number  int    // names are unique on a server, which may have several shards
+}
+
+const branchPrefix = "ringside:"
+
+var branchPattern = regexp.MustCompile(
+	`^` + branchPrefix + `([0-9a-f]*):([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}):([a-z0-9._-]+):([1-9][0-9]{0,4})$`)
+
+// String returns the name that pg_prepared_xacts shows. It needs no escapes in SQL.
+func (n BranchName) String() string {
+	return fmt.Sprintf("%s%s:%s:%s:%d", branchPrefix, n.Cluster, n.ID, n.Decider, n.Number)
+}
+
+// parseBranchName reports false for a name that String cannot have returned.
+func parseBranchName(gid string) (BranchName, bool) {
+	parts := branchPattern.FindStringSubmatch(gid)
+	if parts == nil {
+		return BranchName{}, false
+	}
+	number, _ := strconv.Atoi(parts[4]) // it has at most five digits
+	return BranchName{Cluster: parts[1], ID: parts[2], Decider: parts[3], Number: number}, true
+}
+
+// PrepareSQL is the statement that prepares the branch.
+func (n BranchName) PrepareSQL() string { return "prepare transaction '" + n.String() + "'" }
+
+// FinishSQL is the statement that commits the prepared branch, or rolls it back.
+func (n BranchName) FinishSQL(commit bool) string {
+	if commit {
+		return "commit prepared '" + n.String() + "'"
+	}
+	return "rollback prepared '" + n.String() + "'"
+}
+
+// Decision is the record that a transaction is committed. It has what a sidecar needs to complete the commit.
+type Decision struct {
+	ID       string
+	Epoch    uint64          // of a topology that has the shards of all branches
+	Branches []BranchChanges // by BranchName.Number; the first is the deciding one
+}
+
+// BranchChanges is what one branch has changed of cached rows.
+type BranchChanges struct {
+	Shard     string       `json:"shard"`
+	Keys      []ChangedKey `json:"keys,omitempty"`
+	Keyspaces []string     `json:"keyspaces,omitempty"` // whose changed keys are not known
+}
+
+// ChangedKey has a key's vnodes, so that a sidecar which lacks its keyspace can find its cached copies.
+type ChangedKey struct {
+	Key        []byte `json:"key"`
+	CacheVnode uint16 `json:"vnode"`
+	ShardVnode uint16 `json:"shard_vnode"`
+}
+
+// Decide makes tx the deciding branch, and returns the id of the decision. It must precede the preparing of any other.
+func Decide(tx ClientTx, epoch uint64, branches []BranchChanges) (id string, err error) {
+	encoded, _ := json.Marshal(branches) // strings and numbers always encode
+	row, err := tx.Exec(fmt.Sprintf("select ringside.decide(%d, '%s')", epoch, hex.EncodeToString(encoded)))
+	if err != nil {
+		return "", err
+	}
+	if len(row) != 1 {
+		return "", fmt.Errorf("ringside.decide returned %d columns instead of one", len(row))
+	}
+	return string(row[0]), nil
+}
+
+// BranchState is what a branch has done, and whether it can be prepared.
+type BranchState struct {
+	HasID        bool // so PrepareSQL has limited its time
+	Wrote        bool // it may have changed rows or definitions
+	Serializable bool
+	HasRoom      bool   // max_prepared_transactions allows one more; known only if Wrote
+	LackingGrant string // the statement without which no sidecar could finish the branch; known only if Wrote
+}
+
+// DescribeBranchSQL returns the statement whose row ParseBranchState takes. byID says that the branch counts as having
+// written if it has a transaction id. That is cheaper, and necessary if it may have run DDL.
+func DescribeBranchSQL(byID bool) string {
+	return "select * from ringside.describe_branch(current_user, " + strconv.FormatBool(byID) + ")"
+}
+
+// ParseBranchState reads the row of DescribeBranchSQL, which is in text format.
+func ParseBranchState(row [][]byte) (BranchState, error) {
+	if len(row) != 5 {
+		return BranchState{}, fmt.Errorf("ringside.describe_branch returned %d columns instead of five", len(row))
+	}
+	is := func(column int) bool { return string(row[column]) == "t" }
+	return BranchState{HasID: is(0), Wrote: is(1), Serializable: is(2), HasRoom: is(3), LackingGrant: string(row[4])}, nil
+}
