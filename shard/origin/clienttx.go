@@ -25,9 +25,6 @@ type ClientTx interface {
 
 const commitSavepoint = "ringside_commit"
 
-// UndoPrepareSQL takes back the statements of PrepareSQL, and with them its limits on time.
-const UndoPrepareSQL = "rollback to savepoint " + commitSavepoint
-
 // deferredLimit bounds a transaction's deferred triggers, whose work grows with the rows that it has written. It need
 // not fit into the life of the poison, which is put afterwards.
 const deferredLimit = 10 * time.Minute

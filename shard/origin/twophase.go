@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"time"
 )
 
 // This file has what the coordinator of a two-phase commit sends in a client's sessions (sql/42-twophase.sql). A branch
@@ -97,24 +98,38 @@ func Decide(tx ClientTx, epoch uint64, branches []BranchChanges) (id string, err
 
 // BranchState is what a branch has done, and whether it can be prepared.
 type BranchState struct {
-	HasID        bool // so PrepareSQL has limited its time
 	Wrote        bool // it may have changed rows or definitions
 	Serializable bool
 	HasRoom      bool   // max_prepared_transactions allows one more; known only if Wrote
 	LackingGrant string // the statement without which no sidecar could finish the branch; known only if Wrote
 }
 
-// DescribeBranchSQL returns the statement whose row ParseBranchState takes. byID says that the branch counts as having
-// written if it has a transaction id. That is cheaper, and necessary if it may have run DDL.
-func DescribeBranchSQL(byID bool) string {
-	return "select * from ringside.describe_branch(current_user, " + strconv.FormatBool(byID) + ")"
+// FenceBranchSQL returns steps 1 and 2 of PrepareSQL, and then the statement whose row ParseBranchState takes. The other
+// steps follow when all branches have got so far: they limit the time for which a branch may idle, and one shard's
+// deferred triggers may take much longer than another's.
+//
+// byID says that the branch counts as having written if it has a transaction id. That is cheaper, and necessary if it
+// may have run DDL.
+func FenceBranchSQL(lockWait time.Duration, byID bool) string {
+	return fmt.Sprintf("savepoint %s; set local statement_timeout = %s; set local lock_timeout = %s; "+
+		"set constraints all immediate; select * from ringside.describe_branch(current_user, %t)",
+		commitSavepoint, milliseconds(deferredLimit), milliseconds(lockWait), byID)
 }
 
-// ParseBranchState reads the row of DescribeBranchSQL, which is in text format.
+// AfterFenceSQL adapts the statements of PrepareSQL to a branch that has run FenceBranchSQL. ReleaseView has to go back
+// to the earlier savepoint, since the guard has taken its locks after that.
+func AfterFenceSQL(prepareSQL string) string {
+	return prepareSQL + "; release savepoint " + commitSavepoint
+}
+
+// KeptSinceSQL fails with RS002 if any rows may have left the shard lately. $1 int8: within how many milliseconds.
+const KeptSinceSQL = `select ringside.kept_since($1)`
+
+// ParseBranchState reads the row of FenceBranchSQL, which is in text format.
 func ParseBranchState(row [][]byte) (BranchState, error) {
-	if len(row) != 5 {
-		return BranchState{}, fmt.Errorf("ringside.describe_branch returned %d columns instead of five", len(row))
+	if len(row) != 4 {
+		return BranchState{}, fmt.Errorf("ringside.describe_branch returned %d columns instead of four", len(row))
 	}
 	is := func(column int) bool { return string(row[column]) == "t" }
-	return BranchState{HasID: is(0), Wrote: is(1), Serializable: is(2), HasRoom: is(3), LackingGrant: string(row[4])}, nil
+	return BranchState{Wrote: is(0), Serializable: is(1), HasRoom: is(2), LackingGrant: string(row[3])}, nil
 }

@@ -18,7 +18,7 @@ type mark struct {
 var kindWords = map[ProblemKind]string{
 	ShardSetUp: "needs set-up", ShardTable: "table unusable", ShardColumns: "columns differ",
 	CacheReadOnly: "read-only", CacheStrays: "stray keys", CacheLacks: "lacks features",
-	InvalidationSlot: "slot near its limit", InvalidationHazard: "can block writes",
+	InvalidationSlot: "slot near its limit", InvalidationHazard: "can block writes", ShardOrphan: "unfinished commit",
 }
 
 // about returns a mark for each of problems that is about this subject of this sort, such as shard s2. Its word is

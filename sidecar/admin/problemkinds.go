@@ -23,6 +23,7 @@ const (
 	ShardTable      ProblemKind = "shard_table" // a keyspace cannot use its table there
 	ShardColumns    ProblemKind = "shard_columns"
 	ShardOverloaded ProblemKind = "shard_overloaded"
+	ShardOrphan     ProblemKind = "shard_orphan" // a two-phase commit cannot be completed there
 
 	CatalogDown    ProblemKind = "catalog_down"
 	CatalogForeign ProblemKind = "catalog_foreign"
@@ -76,6 +77,7 @@ const (
 var severity = [...]ProblemKind{
 	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
+	ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,

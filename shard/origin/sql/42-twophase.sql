@@ -34,14 +34,13 @@ end $$;
 -- A transaction also gets an id by locking a row or advancing a sequence. Its locks tell that from a change of rows,
 -- but not from DDL, so by_id says that an id is enough. Only a superuser and the role that has prepared a transaction
 -- can finish it, so ringside's role must be able to become that role.
-create or replace function ringside.describe_branch(preparer name, by_id boolean, out has_id boolean, out wrote boolean,
-	out serializable boolean, out has_room boolean, out lacking_grant text)
+create or replace function ringside.describe_branch(preparer name, by_id boolean,
+	out wrote boolean, out serializable boolean, out has_room boolean, out lacking_grant text)
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 begin
-	has_id := pg_current_xact_id_if_assigned() is not null;
 	serializable := current_setting('transaction_isolation') = 'serializable';
-	wrote := has_id;
-	if has_id and not by_id then
+	wrote := pg_current_xact_id_if_assigned() is not null;
+	if wrote and not by_id then
 		wrote := exists (
 			select from pg_locks l
 			where l.pid = pg_backend_pid() and l.locktype = 'relation'
@@ -58,5 +57,16 @@ begin
 	end if;
 end $$;
 
+-- kept_since(milliseconds) raises RS002 if any rows may have left this shard within that time.
+create or replace function ringside.kept_since(milliseconds bigint) returns void
+language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	if exists (select from ringside.part p where p.side = 'source' and p.state in ('closed', 'moved', 'gone')
+		and p.changed_at >= clock_timestamp() - milliseconds * interval '1 millisecond') then
+		raise exception 'rows have moved from this shard' using errcode = 'RS002', detail = '', hint = 'Try again.';
+	end if;
+end $$;
+
 -- Default privileges may withhold this.
-grant execute on function ringside.decide(bigint, text), ringside.describe_branch(name, boolean) to public;
+grant execute on function ringside.decide(bigint, text), ringside.describe_branch(name, boolean),
+	ringside.kept_since(bigint) to public;

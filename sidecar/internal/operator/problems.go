@@ -81,6 +81,11 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 		all = append(all, poolProblems(pool, silent, now)...)
 	}
 	all = append(all, tableProblems(r.Fleet.Problems())...)
+	if r.Resolver != nil {
+		for _, u := range r.Resolver.Unresolved() {
+			all = append(all, unresolvedProblem(u))
+		}
+	}
 	if stall, ok := r.Shards.mover.Stall(); ok {
 		all = append(all, stallProblems(stall, now)...)
 	}

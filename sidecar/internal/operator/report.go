@@ -33,6 +33,7 @@ type Reporter struct {
 	Follower  *rows.Follower
 	Tables    *tables.Registry
 	Verifier  *rows.Verifier
+	Resolver  *rows.Resolver // may be nil
 	Heat      *rows.Heat
 	Proxy     *proxy.Server
 	Events    *reconcile.EventsKeeper
