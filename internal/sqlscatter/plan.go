@@ -24,7 +24,8 @@ type Input struct {
 
 // Plan tells how to answer a statement from several shards.
 type Plan struct {
-	// Parts each run on all shards that can have rows, with the client's parameters, which keep their numbers and types.
+	// Parts each run on all shards that can have rows, with the client's parameters, which keep their numbers and
+	// types. There are none if the statement names a sharded table only in a WITH query that it does not use.
 	Parts []Part
 	// Final is nil if there is one Part whose rows, merged by Order and cut by Bounds, or whose summed tags are the
 	// answer. Otherwise the engine gathers all rows of each Part, and the home shard runs the result of Final with the
@@ -45,8 +46,3 @@ type Part struct{ SQL string }
 
 // SortKey is the direction of a column by which rows are merged. Its type and collation give the order.
 type SortKey struct{ Descending, NullsFirst bool }
-
-// New returns the plan for a statement. The error is a *sqlroute.Error with the code 0A000, or one of a callback.
-func New(in Input) (*Plan, error) {
-	return nil, &sqlroute.Error{Code: "0A000", Message: "the statement needs more than one shard"}
-}

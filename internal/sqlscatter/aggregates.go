@@ -1,0 +1,195 @@
+package sqlscatter
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sqlroute"
+	"ringside/internal/sqltree"
+)
+
+// OIDs of built-in types.
+const (
+	oidBool        = 16
+	oidInt8        = 20
+	oidInt2        = 21
+	oidInt4        = 23
+	oidText        = 25
+	oidFloat4      = 700
+	oidFloat8      = 701
+	oidMoney       = 790
+	oidVarchar     = 1043
+	oidDate        = 1082
+	oidTimestamp   = 1114
+	oidTimestamptz = 1184
+	oidInterval    = 1186
+	oidNumeric     = 1700
+	oidUUID        = 2950
+)
+
+// ignoresRepeats reports whether an aggregate gives the same if a row is repeated. It then combines its own results.
+func ignoresRepeats(name string) bool {
+	return slices.Contains([]string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or"}, name)
+}
+
+// combinable returns the name of an aggregate that can be computed from its results for parts of the rows, or nothing.
+func (p *planner) combinable(n *ast.Node) string {
+	call := n.GetFuncCall()
+	if call == nil || len(call.AggOrder) > 0 || len(call.Args) > 1 || call.FuncVariadic {
+		return ""
+	}
+	name, overloads := lastName(call.Funcname), p.function(call).Overloads
+	users := slices.DeleteFunc(slices.Clone(overloads), func(f *sqlroute.CatalogFunction) bool { return !isUsers(f) })
+	ok := len(users) < len(overloads)
+	switch name {
+	case "min", "max":
+		ok = ok && !slices.ContainsFunc(users, func(f *sqlroute.CatalogFunction) bool { return !f.Extreme })
+	case "sum", "avg":
+		// combine takes only the types for which the built-in one is chosen, if it comes first on the path.
+		ok = ok && (len(users) == 0 || slices.Index(p.in.Path, "pg_catalog") <= 0 && !call.AggDistinct)
+	default:
+		ok = ok && len(users) == 0 && (name == "count" || ignoresRepeats(name))
+	}
+	if !ok {
+		return ""
+	}
+	return name
+}
+
+// needsValues reports whether a call is a DISTINCT aggregate of a value that several shards may have.
+func (p *planner) needsValues(n *ast.Node, f *fragment) bool {
+	call := n.GetFuncCall()
+	if !call.AggDistinct || ignoresRepeats(p.combinable(n)) {
+		return false
+	}
+	k := f.keys.of(call.Args[0])
+	k.nullable = false // these aggregates pass over NULL
+	return !f.free.keepTogether([]key{k})
+}
+
+// combineValues returns the expression for the home shard that computes a DISTINCT aggregate from the shards' values.
+func (p *planner) combineValues(n *ast.Node, out *partial) *ast.Node {
+	n = sqltree.Clone(n)
+	call := n.GetFuncCall()
+	value := call.Args[0]
+	if p.isRecord(value) || p.traitsOf(n)&volatile != 0 {
+		return nil
+	}
+	if call.AggFilter != nil {
+		value = expr("case when $1 then $2 end", call.AggFilter, value)
+	}
+	call.Args[0], call.AggFilter = out.distinctValue(value), nil
+	return n
+}
+
+// combine returns the expression for the home shard that computes an aggregate from those of the shards, with the type
+// and the digits that the server's own gives. It returns nil for an argument of another type than the built-in ones.
+func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
+	call, name := n.GetFuncCall(), p.combinable(n)
+	switch {
+	case name == "count":
+		return expr("coalesce(pg_catalog.sum($1), 0)::pg_catalog.int8", out.column(n))
+	case ignoresRepeats(name):
+		again := sqltree.Clone(n)
+		again.GetFuncCall().Args, again.GetFuncCall().AggFilter = []*ast.Node{out.column(n)}, nil
+		return again
+	}
+	oid := p.describe(call.Args[0], f)
+	if !slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval, oidMoney}, oid) {
+		return nil
+	}
+	if name == "sum" {
+		if oid == oidInt2 || oid == oidInt4 {
+			return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(n))
+		}
+		return expr("pg_catalog.sum($1)", out.column(n))
+	}
+	if p.traitsOf(n)&volatile != 0 || oid == oidMoney {
+		return nil // the sum and the count would see different values
+	}
+	sum, count := sqltree.Clone(n), sqltree.Clone(n)
+	sum.GetFuncCall().Funcname = sqltree.NameList("pg_catalog", "sum")
+	count.GetFuncCall().Funcname = sqltree.NameList("pg_catalog", "count")
+	// The sum of no values is NULL, so nothing is divided by zero.
+	quotient := "pg_catalog.sum($1) / pg_catalog.sum($2)"
+	switch oid {
+	case oidFloat4:
+		sum.GetFuncCall().Args[0] = expr("$1::pg_catalog.float8", call.Args[0])
+		fallthrough
+	case oidFloat8, oidInterval:
+		quotient += "::pg_catalog.float8"
+	}
+	return expr(quotient, out.column(sum), out.column(count))
+}
+
+// describe returns the type of an expression over a fragment. It asks the server unless the catalog tells.
+func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
+	if oid := p.typeOf(value); oid != 0 {
+		return oid
+	}
+	text := p.deparse(selectNode(newSelect([]*ast.Node{value}, f.items, nil)))
+	if p.err != nil {
+		return 0
+	}
+	types, err := p.in.Describe(text)
+	if err == nil && len(types) != 1 {
+		err = fmt.Errorf("the server described %d columns instead of one", len(types))
+	}
+	if err != nil {
+		p.fail(err)
+		return 0
+	}
+	return types[0]
+}
+
+// earlyAggregates returns the aggregates of q that shards can begin before a fragment is joined with the rest of FROM:
+// rows that are the same in all columns that anything else uses meet the same fate, so one can stand for all. It returns
+// none unless every other aggregate ignores repeated rows.
+func (p *planner) earlyAggregates(q *ast.SelectStmt, f *fragment) (early []*ast.Node) {
+	if p.traitsOf(q)&volatile != 0 {
+		return nil
+	}
+	for _, n := range p.aggregatesOf(q) {
+		call, name := n.GetFuncCall(), p.combinable(n)
+		switch {
+		case name == "":
+			return nil
+		case call.AggFilter == nil && !call.AggDistinct && (call.AggStar || p.isEarlyArgument(name, call.Args[0], f)):
+			early = append(early, n)
+		case !call.AggDistinct && !ignoresRepeats(name):
+			return nil
+		}
+	}
+	// Equal values of other types can differ, as 1.0 and 1.00 do.
+	identical := []uint32{
+		oidBool, oidInt2, oidInt4, oidInt8, oidText, oidVarchar, oidUUID, oidDate, oidTimestamp, oidTimestamptz,
+	}
+	if slices.ContainsFunc(f.refsOutside(q, early), func(n *ast.Node) bool { return !slices.Contains(identical, p.typeOf(n)) }) {
+		return nil
+	}
+	return early
+}
+
+// isEarlyArgument allows only columns. They are NULL if an outer join finds no row, and cannot fail for a row that the
+// join would have dropped.
+func (p *planner) isEarlyArgument(aggregate string, value *ast.Node, f *fragment) bool {
+	if _, isColumn := columnIDOf(value); !isColumn || !f.aliases[aliasOf(value)] {
+		return false
+	}
+	numbers := []uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval}
+	return aggregate != "sum" && aggregate != "avg" || slices.Contains(numbers, p.typeOf(value))
+}
+
+// combineEarly is combine for one of earlyAggregates.
+func (p *planner) combineEarly(n *ast.Node, f *fragment, out *partial) *ast.Node {
+	if len(out.keys) == 0 {
+		out.key(expr("true::pg_catalog.bool")) // so that a shard without rows gives none
+	}
+	if n.GetFuncCall().AggStar {
+		// The NULLs that an outer join puts for the fragment are one row.
+		return expr("coalesce(pg_catalog.sum(coalesce($1, 1)), 0)::pg_catalog.int8", out.column(n))
+	}
+	return p.combine(n, f, out)
+}
