@@ -1,6 +1,8 @@
 package sqlroute
 
 import (
+	"strings"
+
 	"github.com/sqlc-dev/oliphant/ast"
 	"google.golang.org/protobuf/proto"
 )
@@ -26,6 +28,10 @@ func (a *analyzer) collect(tree proto.Message, mentions map[*ast.RangeVar]*item)
 				a.functions = append(a.functions, name)
 			}
 			a.call(name, n.Args)
+			a.usesOIDs = a.usesOIDs || strings.HasPrefix(name.name, "to_reg") || name.name == "format_type" ||
+				name.name == "pg_typeof"
+		case *ast.TypeName:
+			a.usesOIDs = a.usesOIDs || strings.HasPrefix(qualifiedName(n.Names).name, "reg")
 		case *ast.ParamRef:
 			a.Parameters = max(a.Parameters, int(n.Number))
 		case *ast.InsertStmt:

@@ -35,11 +35,18 @@ func (p *planner) chooseMethod(s *Statement) {
 	triggered := slices.IndexFunc(written, func(r *relation) bool {
 		return r.kind == shardedRelation && r.table.triggerUses != ""
 	})
+	reaching := slices.IndexFunc(written, func(r *relation) bool { return r.triggerUses != "" })
+	if slices.ContainsFunc(written, func(r *relation) bool { return r.copied }) {
+		p.method = Reference
+	}
 	switch {
-	case slices.ContainsFunc(written, func(r *relation) bool { return r.copied }):
-		if p.method = Reference; p.sharded {
-			p.target, p.verdict = AllRows, referenceFromSharded
-		}
+	case reaching >= 0:
+		r := written[reaching]
+		table := &shardedTable{ShardedTable: ShardedTable{Name: r.triggerUses}}
+		p.target, p.verdict = AllRows, triggerOnHome.about(table, r.row.Name)
+	case p.method == Reference && p.sharded:
+		p.target, p.verdict = AllRows, referenceFromSharded
+	case p.method == Reference:
 	case triggered >= 0:
 		t := written[triggered].table
 		p.target, p.verdict = AllRows, throughTrigger.about(t, t.triggerUses)

@@ -14,7 +14,7 @@ type plan struct {
 	target Target
 	method Method
 	verdict
-	unknown, sharded, switching, drawsIDs bool
+	unknown, sharded, switching, drawsIDs, catalog, copies bool
 
 	tables  []*relation   // the sharded ones, by index in Statement.relations; nil for the others
 	keys    []keyOperand  // of ByKey
@@ -41,7 +41,7 @@ type planner struct {
 }
 
 func newPlan(s *Statement, schema *Schema, path []string) *plan {
-	p := planner{plan: &plan{schema: schema, path: path}, home: s.home}
+	p := planner{plan: &plan{schema: schema, path: path, catalog: s.usesOIDs}, home: s.home}
 	if s.Kind == DDL {
 		p.definition(s)
 		return p.plan
@@ -72,6 +72,8 @@ func (p *planner) definition(s *Statement) {
 	for _, name := range s.relations {
 		switch r := p.schema.relation(p.path, name.schema, name.name); {
 		case r == nil:
+		case r.kind == referenceRelation:
+			p.copies = true
 		case r.kind == materializedRelation:
 			materialized = true
 		case r.kind != dependentRelation && r.table != nil:
@@ -111,7 +113,7 @@ func (p *planner) relation(s *Statement, name objectName) *relation {
 	case r.kind == referenceRelation:
 		p.copied = cmp.Or(p.copied, displayName(name))
 	case r.kind == catalogRelation:
-		p.home = cmp.Or(p.home, homeCatalog(name.name))
+		p.home, p.catalog = cmp.Or(p.home, homeCatalog(name.name)), true
 	default:
 		p.needHome(name, " is on the home shard")
 	}

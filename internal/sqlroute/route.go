@@ -42,6 +42,8 @@ type Route struct {
 	Reason    string   // why; for AllRows the message of the error 0A000
 	Hint      string   // for AllRows the cure
 	Unknown   bool     // the statement names a relation or function that the schema lacks
+	Catalog   bool     // it reads system catalogs or OIDs, which differ from shard to shard
+	Copied    bool     // it is DDL, and names a reference table
 	Sharded   bool     // it names a sharded table
 	Switching bool     // it names a table that is being sharded or detached
 	Settings  []string // the settings that it changes, in lower case; AnySetting if it may change others
@@ -60,7 +62,7 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 		s.plan = p
 	}
 	r.Target, r.Reason, r.Hint = p.target, p.reason, p.hint
-	r.Method, r.DrawsIDs = p.method, p.drawsIDs
+	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.drawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching = p.unknown, p.sharded, p.switching
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	r.reader.reset(text, params, session.UTF8)

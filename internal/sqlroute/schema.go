@@ -22,6 +22,8 @@ type relation struct {
 	kind   relationKind
 	row    *CatalogRelation // nil if no catalog has told of it
 	copied bool             // it is, or is becoming, a reference table: a write must reach every copy
+	// triggerUses is a sharded table that a trigger of it uses, unless it is sharded itself.
+	triggerUses string
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
 	// first to be reached from it (dependentRelation, materializedRelation). Otherwise it is nil.
 	table *shardedTable

@@ -40,7 +40,6 @@ type object struct {
 	function  function
 	immutable bool
 	source    string
-	homeTable string // one that the function uses, or a function that it calls
 }
 
 type schemaBuilder struct {

@@ -1,6 +1,7 @@
 package sqlroute
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 )
@@ -16,16 +17,35 @@ var (
 		`\b(?:from|join|into|update|using)\s+(?:only\s+)?(?:"?([\pL\w$]+)"?\.)?"?([\pL\w$]+)`)
 )
 
-// markTriggers notes the sharded tables with a trigger that uses a home table. On another shard the trigger would find
-// that table empty, and what it wrote there would be hidden from every statement.
+// markTriggers notes the triggers that would see a part of the rows. That of a sharded table would find a home table
+// empty, and what it wrote there would be hidden from every statement. That of any other table runs on the home shard
+// alone.
 func (b *schemaBuilder) markTriggers() {
-	homeTables := b.homeTablesByMention()
+	home := b.functionsUsing(b.homeTablesByMention())
+	sharded := b.functionsUsing(b.shardedTablesByMention())
 	for _, o := range b.objects {
-		name := firstMention(o.source, homeTables)
+		if o.relation == nil {
+			continue
+		}
+		for _, oid := range o.row.Triggers {
+			if f := b.functions[oid]; o.relation.kind != shardedRelation {
+				o.relation.triggerUses = cmp.Or(sharded[f], o.relation.triggerUses)
+			} else {
+				o.relation.table.triggerUses = cmp.Or(home[f], o.relation.table.triggerUses)
+			}
+		}
+	}
+}
+
+// functionsUsing returns for each function one of the tables that it names, or a function that it calls.
+func (b *schemaBuilder) functionsUsing(tables map[objectName]string) map[*object]string {
+	uses := map[*object]string{}
+	for _, o := range b.objects {
+		name := firstMention(o.source, tables)
 		mark := func(user *object) bool {
-			changes := user.relation == nil && user.homeTable == ""
+			changes := user.relation == nil && uses[user] == ""
 			if changes {
-				user.homeTable = name
+				uses[user] = name
 			}
 			return changes
 		}
@@ -33,16 +53,20 @@ func (b *schemaBuilder) markTriggers() {
 			b.spread(o, mark)
 		}
 	}
+	return uses
+}
+
+// shardedTablesByMention is homeTablesByMention for the sharded tables.
+func (b *schemaBuilder) shardedTablesByMention() map[objectName]string {
+	tables := map[objectName]string{}
 	for _, o := range b.objects {
-		if o.relation == nil || o.relation.kind != shardedRelation {
-			continue
-		}
-		for _, oid := range o.row.Triggers {
-			if f := b.functions[oid]; f != nil && f.homeTable != "" {
-				o.relation.table.triggerUses = f.homeTable
-			}
+		if o.relation != nil && o.relation.kind == shardedRelation {
+			name := strings.ToLower(o.name.name)
+			tables[objectName{name: name}] = o.relation.table.Name
+			tables[objectName{strings.ToLower(o.name.schema), name}] = o.relation.table.Name
 		}
 	}
+	return tables
 }
 
 // homeTablesByMention returns the full name of each home table, by its names in lower case with and without the

@@ -39,6 +39,8 @@ var (
 	throughTrigger = verdict{"a trigger of the sharded table {table} uses the home table {name}",
 		"Shard {name} by the same key. If each shard is meant to have its own, write " + eachShard +
 			" into the function that names it."}
+	triggerOnHome = verdict{"a trigger of {name} uses the sharded table {table}, and would run on the home shard alone",
+		"Shard {name} by the same key, or do the trigger's work in a statement of its own."}
 	throughRelation = verdict{"{name} reaches the sharded table {table}",
 		"Name the table itself, with a condition on {column}." + orOverride}
 	throughFunction = verdict{"the function {name} may use the sharded table {table}",

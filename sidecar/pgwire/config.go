@@ -77,4 +77,5 @@ type Shards interface {
 	sqlpool.Shards
 	schemas.Shards
 	Confirmation(name string) *shard.Confirmation
+	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
 }

@@ -34,6 +34,7 @@ type cursor struct {
 	types       []uint32 // of the parameters, if a statement was described
 	columns     []column
 	description message // the RowDescription; nil if the statement returns no rows
+	nested      []nestedColumn
 
 	rows      []byte // DataRow or CopyData messages
 	read      int    // bytes of them
@@ -105,6 +106,8 @@ func (c *cursor) take(m message) {
 	case msgRowDescription:
 		c.description = bytes.Clone(m)
 		c.columns = columnsOf(c.description)
+	case msgCopyIn:
+		c.be.copying = true
 	case msgPortalSuspended:
 		c.suspended = true
 	case msgCommandComplete:

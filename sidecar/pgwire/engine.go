@@ -27,6 +27,7 @@ type engine struct {
 	pools    *sqlpool.Pools[*backend]
 	planner  *planner
 	schemas  *schemas.Source
+	types    map[string]*shardTypes // by shard
 	shares   shares
 	greeting greetings
 	counts   counts

@@ -205,7 +205,7 @@ func (x *execution) finish(tag string) { x.tag = tag }
 
 // portionTag returns the tag for the present Execute. If a statement returns rows, a server counts those of that one.
 func (x *execution) portionTag() string {
-	if x.described.description == nil {
+	if x.described.description == nil || !strings.Contains(x.tag, " ") {
 		return x.tag
 	}
 	return x.tag[:strings.LastIndexByte(x.tag, ' ')+1] + strconv.Itoa(x.sent)

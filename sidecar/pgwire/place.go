@@ -54,6 +54,9 @@ func place(t *topology.Topology, r *sqlroute.Route, own, standing override) (pla
 		return placement{shard: t.Home(), every: len(t.Shards) > 1}, nil
 	case r.Method == sqlroute.Reference && (r.Target == sqlroute.Home || t.HomeOwnsAll()):
 		p := spread(t, r)
+		if len(t.Shards) == 1 { // the table's trigger refuses the write if a copy exists by now
+			p = placement{shard: t.Home()}
+		}
 		if r.Target != sqlroute.Home {
 			p.check = checkAll
 		}

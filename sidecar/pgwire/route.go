@@ -111,7 +111,8 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 	case err != nil:
 	case w.route.Switching && st.plan.Effects.Has(sqlroute.Writes):
 		err = conflict(p.shard, "the table's rows are being distributed")
-	case p.shard == "" && onShard(tx.others, home) != nil && !st.plan.Effects.Has(sqlroute.UsesCursor):
+	case p.shard == "" && (w.route.Catalog || onShard(tx.others, home) != nil) &&
+		!st.plan.Effects.Has(sqlroute.UsesCursor):
 		be, err = w.attach(home) // whose OIDs and clock the client has seen
 	case p.shard == "":
 		be, err = w.attachAnywhere()

@@ -137,6 +137,7 @@ type portal struct {
 	done      bool       // it is no query, and has run
 	binding   *binding   // for EXPLAIN (ROUTE)
 	shard     string     // of a query
+	plain     bool       // its rows are known to contain no OIDs
 	execution *execution // of a query that runs on several shards
 }
 

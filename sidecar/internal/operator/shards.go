@@ -226,6 +226,9 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 				"move %d goes from shard %s to shard %s: wait until it is done, or cancel it", p.Move, p.From, p.To)}
 		}
 	}
+	if err := s.requireNoOpenCommit(ctx, name); err != nil {
+		return admin.Changed{}, err
+	}
 	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
 		for _, ks := range s.keyspaces.Keyspaces() {
 			if name == t.Home() && t.OnHome(ks) {
