@@ -25,6 +25,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	t, err := s.starter.Start(ctx)
 	if err == nil {
 		start(s.fleet.Run)
+		start(s.resolver.Run) // an orphan's locks could hold up the set-up
 		err = s.starter.SetUpShards(ctx, t)
 	}
 	if err != nil {

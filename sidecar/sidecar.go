@@ -51,6 +51,7 @@ type Sidecar struct {
 	placer   *databases.Placer
 	follower *rows.Follower
 	outbox   *rows.Outbox
+	resolver *rows.Resolver
 	verifier *rows.Verifier
 	proxy    *proxy.Server
 	postgres *pgwire.Server // nil: none is configured

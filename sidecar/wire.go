@@ -181,6 +181,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
+	s.resolver = rows.NewResolver(backend, rows.ResolverDeps{Flusher: rowsCfg.Flusher, Rank: s.peers.Rank, Log: log}, reg)
+	rowsCfg.Resolver = s.resolver
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
 	}
@@ -237,7 +239,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
-		Shards: s.shards, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
+		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
 	}
 	if s.postgres != nil {
 		s.reporter.SQLStats = s.postgres.Stats

@@ -69,6 +69,7 @@ type Descriptors interface {
 type Rows interface {
 	PrepareSQL(shard string, altered bool) string
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
+	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
 	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
