@@ -29,10 +29,16 @@ func (w *worker) define(st *statement) error {
 	if err := w.admit(home, st, p, noArguments); err != nil {
 		return err
 	}
-	sharded := w.route.Sharded
-	tx.pinned, tx.changedSchema, tx.alteredSharded = true, true, tx.alteredSharded || sharded
+	required := w.route.Sharded || w.route.Copied
+	tx.pinned, tx.changedSchema, tx.alteredSharded = true, true, tx.alteredSharded || w.route.Sharded
 	if !tx.open() {
 		w.batch.mark.valid = false
+	}
+	t, references := w.e.deps.Topology.Current(), p.every && tx.open()
+	if references {
+		if err := w.beginDefinition(home, t); err != nil {
+			return err
+		}
 	}
 	sendQuery(home, st.sql, discard)
 	if err := w.settle(home); err != nil {
@@ -44,17 +50,22 @@ func (w *worker) define(st *statement) error {
 		}
 	}
 	tag, done := home.tag, []string{home.shard}
-	for _, other := range w.e.deps.Topology.Current().Shards {
+	for _, other := range t.Shards {
 		if !p.every || other.Name == home.shard {
 			continue
 		}
-		if err := w.defineOn(other.Name, st, sharded); err != nil {
+		if err := w.defineOn(other.Name, st, required); err != nil {
 			if tx.open() {
 				done = nil
 			}
 			return failedOn(other.Name, done, err)
 		}
 		done = append(done, other.Name)
+	}
+	if references {
+		if err := w.endDefinition(home, st, t); err != nil {
+			return err
+		}
 	}
 	w.out.pending = appendTextMessage(w.out.pending, msgCommandComplete, tag)
 	return nil
@@ -86,22 +97,23 @@ func (w *worker) namesTemporary(home *backend, st *statement) (bool, error) {
 }
 
 // defineOn runs DDL on a shard that is not the home shard. A home table need not exist there, so DDL that names no
-// sharded table is left out where its object is missing.
-func (w *worker) defineOn(name string, st *statement, sharded bool) error {
+// sharded or reference table is left out where its object is missing.
+func (w *worker) defineOn(name string, st *statement, required bool) error {
 	tx := w.c.tx
 	be, err := w.include(name)
 	if err != nil {
 		return err
 	}
-	be.quiet, be.effects = true, be.effects|st.plan.Effects
+	be.quiet, be.effects = true, be.effects|st.plan.Effects&^sqlroute.Writes // commit tells DDL from DML by Writes
 	defer func() { be.quiet = false }()
 	if tx.open() {
 		be.run(guardNowStatement, noArguments, discard)
+		be.run(beginDefinitionStatement, noArguments, discard)
 	}
 	if err := w.settle(be); err != nil {
 		return err
 	}
-	optional := !sharded && tx.open()
+	optional := !required && tx.open()
 	if optional {
 		if err := w.exec(be, "savepoint ringside_ddl"); err != nil {
 			return err
@@ -109,7 +121,7 @@ func (w *worker) defineOn(name string, st *statement, sharded bool) error {
 	}
 	sendQuery(be, st.sql, discard)
 	err = w.settle(be)
-	switch missing := !sharded && isUndefined(stateOf(err)); {
+	switch missing := !required && isUndefined(stateOf(err)); {
 	case missing:
 		w.out.write(appendReport(nil, "NOTICE", refuse("00000", "", "skipped on shard %s: %s", name, forClient(err).Message)))
 		if optional {

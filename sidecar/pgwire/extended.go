@@ -92,15 +92,27 @@ func (w *worker) parseInSession(name []byte, st *statement) error {
 	} else {
 		be, err = w.attachAnywhere()
 	}
+	if err != nil {
+		return err
+	}
+	p, err := w.parseOn(be, st, relay)
+	if p != nil {
+		p.parsedFor = st
+	}
+	return err
+}
+
+// parseOn has a session parse a client's statement. It returns nil for an unnamed one.
+func (w *worker) parseOn(be *backend, st *statement, use disposition) (*prepared, error) {
+	types, err := w.typesOn(be, st.types)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case st.named:
-		be.parseNamed(st, relay).parsedFor = st
-	default:
-		be.parseUnnamed(st, relay)
+		return be.parseNamed(st, types, use), nil
 	}
-	return nil
+	be.parseUnnamedAs(st, types, use)
+	return nil, nil
 }
 
 // peekBind decodes into w.binding the Bind that follows a Parse, if there is one, so that the Parse goes to the right
@@ -139,16 +151,20 @@ func (w *worker) lookUp(name []byte) (*statement, error) {
 // know, and the client would read new rows by the old description. So the signatures are compared here.
 func (w *worker) nameIn(be *backend, st *statement) (string, error) {
 	if !st.named {
+		var err error
 		if be.unnamed != st {
-			be.parseUnnamed(st, discard)
+			_, err = w.parseOn(be, st, discard)
 		}
-		return "", nil
+		return "", err
 	}
 	p := be.prepared.get(st.key)
 	if p != nil && (p.parsedFor == st || p.signature == st.signature && p.signature != 0) {
 		return p.name, nil
 	}
-	p = be.parseNamed(st, discard)
+	p, err := w.parseOn(be, st, discard)
+	if err != nil {
+		return "", err
+	}
 	if err := w.await(be); err != nil {
 		return "", err
 	}
@@ -194,7 +210,7 @@ func (w *worker) bind(m message) error {
 	}
 	be.conn.SetOut(appendBind(be.conn.Out(len(m)+len(name)), b.portal, name, b.arguments))
 	be.expect(reply{to: msgBind, use: relay})
-	bound := portal{statement: st, shard: be.shard}
+	bound := portal{statement: st, shard: be.shard, plain: be.plainRows(st, b.resultFormats)}
 	if p.method != sqlroute.NoMethod {
 		bound.execution = w.newExecution(be, st, name, m, p)
 	}
@@ -311,7 +327,11 @@ func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error
 	} else {
 		be, err = w.attachAnywhere()
 	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case m.kind() == msgExecute && !tx.portals.get(name).plain && be.translates():
+		be.executeDescribed(m, name)
+	default:
 		be.forward(m)
 	}
 	return be, err

@@ -24,6 +24,7 @@ type prepared struct {
 	signature signature  // 0 until the server has described it
 	pending   signature  // the part that has arrived
 	parsedFor *statement // the client's statement that awaits this signature
+	plain     bool       // it is described, and no result has a type whose values may contain OIDs of a user's types
 }
 
 // signature stands for the types of a statement's parameters and results.
@@ -55,6 +56,7 @@ func (p *prepared) describe(m message) {
 		}
 		return
 	}
+	p.plain = m.kind() != msgRowDescription || !hasNestingType(m)
 	if p.signature = p.pending; p.parsedFor != nil {
 		p.parsedFor.signature, p.parsedFor = p.signature, nil
 	}
@@ -117,14 +119,17 @@ func (s *preparedSet) dropAll() {
 }
 
 // parseUnnamed makes st the session's unnamed statement.
-func (be *backend) parseUnnamed(st *statement, use disposition) {
-	be.conn.SetOut(appendParse(be.conn.Out(32+len(st.sql)), "", st.sql, st.types))
+func (be *backend) parseUnnamed(st *statement, use disposition) { be.parseUnnamedAs(st, st.types, use) }
+
+// parseUnnamedAs is parseUnnamed with the types of the parameters as the session knows them.
+func (be *backend) parseUnnamedAs(st *statement, types []uint32, use disposition) {
+	be.conn.SetOut(appendParse(be.conn.Out(32+len(st.sql)), "", st.sql, types))
 	be.unnamed = st
 	be.expect(reply{to: msgParse, use: use})
 }
 
-// parseNamed prepares st under a new name, and asks for its signature.
-func (be *backend) parseNamed(st *statement, use disposition) *prepared {
+// parseNamed prepares st under a new name, and asks for its signature. types are as for parseUnnamedAs.
+func (be *backend) parseNamed(st *statement, types []uint32, use disposition) *prepared {
 	p := be.prepared.add(st.key, len(st.sql))
 	unwanted := be.prepared.unwanted
 	be.prepared.unwanted = nil
@@ -132,7 +137,7 @@ func (be *backend) parseNamed(st *statement, use disposition) *prepared {
 		be.conn.SetOut(appendReference(be.conn.Out(32), msgClose, ofStatement, old.name))
 		be.expect(reply{to: msgClose, use: discard, prepared: old})
 	}
-	out := appendParse(be.conn.Out(64+len(st.sql)), p.name, st.sql, st.types)
+	out := appendParse(be.conn.Out(64+len(st.sql)), p.name, st.sql, types)
 	be.conn.SetOut(appendReference(out, msgDescribe, ofStatement, p.name))
 	be.expect(reply{to: msgParse, use: use, prepared: p})
 	be.expect(reply{to: msgDescribe, use: discard, prepared: p})
@@ -144,5 +149,5 @@ func (be *backend) prepareOwn(st *statement) string {
 	if p := be.prepared.get(st.key); p != nil {
 		return p.name
 	}
-	return be.parseNamed(st, discard).name
+	return be.parseNamed(st, st.types, discard).name
 }

@@ -68,11 +68,13 @@ func (be *backend) consume(in []byte) int {
 	case size < headerSize:
 		be.end(errors.New("the server sent a malformed message"))
 		return 0
-	case size >= relayFrom && (kind == msgDataRow || kind == msgCopyData) && be.busy() && be.replies.first().use == relay:
+	case size >= relayFrom && (kind == msgDataRow || kind == msgCopyData) && be.busy() && be.replies.first().unchanged():
 		be.relaying = size
 		return be.consume(in)
 	case size > len(in):
 		be.conn.Want(size)
+		return 0
+	case be.busy() && !be.translate(in[:size]):
 		return 0
 	default:
 		be.receive(in[:size])
@@ -164,7 +166,11 @@ func (be *backend) receiveError(m message) {
 	r := *be.replies.first()
 	switch pg.Code {
 	case stateLaterEpoch, stateNotOwner, stateFrozen, stateClosed:
-		be.fail(&conflictError{shard: be.shard, cause: pg, byCheck: r.use == verify}, r.version)
+		if refusal := unseenReferenceWrite(be.claims.since, pg); refusal != nil {
+			be.fail(refusal, r.version)
+		} else {
+			be.fail(&conflictError{shard: be.shard, cause: pg, byCheck: r.use == verify}, r.version)
+		}
 	case stateLockNotAvailable:
 		if be.limited && pg.Routine == "ProcessInterrupts" { // and not NOWAIT
 			pg = suspectedDeadlock(be, pg)

@@ -90,8 +90,9 @@ end $$;
 -- count_reference_row() counts the changed rows since the state was set.
 create or replace function ringside.count_reference_row() returns bigint
 language sql volatile as $$
-	select pg_catalog.set_config('ringside.reference_rows', (pg_catalog.current_setting('ringside.reference_rows')::bigint
-		operator(pg_catalog.+) 1)::pg_catalog.text, true)::bigint
+	select pg_catalog.set_config('ringside.reference_rows',
+		(pg_catalog.current_setting('ringside.reference_rows')::bigint operator(pg_catalog.+) 1)::pg_catalog.text,
+		true)::bigint
 $$;
 
 -- guard_reference('home' or 'copy') notes a change that the SQL endpoint will take to the copies, and refuses others.
@@ -130,7 +131,8 @@ begin
 	if home then
 		if coalesce(state, '') = '' then
 			perform ringside.hold_references('');
-			perform set_config('ringside.reference', 'alone', true) where not exists (select from ringside.reference_copy);
+			perform set_config('ringside.reference', 'alone', true)
+			where not exists (select from ringside.reference_copy);
 		end if;
 		if not exists (select from ringside.reference_copy c where c.tbl = tg_relid) then
 			return null;

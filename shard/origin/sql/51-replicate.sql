@@ -14,10 +14,10 @@ language sql stable set search_path = pg_catalog, pg_temp set quote_all_identifi
 	from pg_attribute a where a.attrelid = tbl and a.attnum > 0 and not a.attisdropped
 $$;
 
--- has_lock(table, mode) says that this transaction has such a lock. It goes through the locks of all sessions.
-create or replace function ringside.has_lock(tbl oid, lock_mode text) returns boolean
+-- has_lock(table, modes) says that this transaction has such a lock. It goes through the locks of all sessions.
+create or replace function ringside.has_lock(tbl oid, modes text[]) returns boolean
 language sql volatile set search_path = pg_catalog, pg_temp as $$
-	select exists (select from pg_locks l where l.pid = pg_backend_pid() and l.relation = tbl and l.mode = lock_mode)
+	select exists (select from pg_locks l where l.pid = pg_backend_pid() and l.relation = tbl and l.mode = any(modes))
 $$;
 
 -- net_references() gives each row that the statement has changed once, as it was before and as it is now. The order of
@@ -29,7 +29,7 @@ language sql stable set search_path = pg_catalog, pg_temp set enable_seqscan = o
 		select c.xid, c.tbl, c.n, c.old_row, c.new_row, c.new_place, 1 as version
 		from ringside.reference_change c
 		where c.xid = pg_current_xact_id_if_assigned() and not exists (
-			select from (select p.xid, p.tbl from ringside.reference_change p where p.new_place = c.old_place offset 0) p
+			select from (select * from ringside.reference_change p where p.new_place = c.old_place offset 0) p
 			where (p.xid, p.tbl) = (c.xid, c.tbl) offset 0)
 		union all
 		select c.xid, c.tbl, c.n, c.old_row, s.new_row, s.new_place, c.version + 1
@@ -40,29 +40,46 @@ language sql stable set search_path = pg_catalog, pg_temp set enable_seqscan = o
 	select distinct on (c.tbl, c.n) c.tbl, c.n, c.old_row, c.new_row from chain c order by c.tbl, c.n, c.version desc
 $$;
 
--- take_references(tables) ends the state 'write', and returns the changes in chunks of about 256 kB. A chunk is JSON
--- in UTF-8, for one table. shards is a JSON array of those that have a copy of it. tables are the quoted names, in
--- UTF-8, that the sidecar takes for reference tables: a migration may have made one anew, or disabled its triggers.
-create or replace function ringside.take_references(tables bytea[]) returns table (shards bytea, chunk bytea)
+-- check_noted(tables, owners) raises an error if the transaction has written a reference table whose copies would not
+-- follow, because a migration has made it anew or disabled its triggers. tables are those that the sidecar takes for
+-- reference tables, as schema.table, and owners the other shards that have rows. A sidecar repairs such a table, but
+-- not while the migration's own transaction lasts.
+create or replace function ringside.check_noted(tables text[], owners text[]) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	broken regclass;
+begin
+	select t.tbl into broken
+	from (
+		select c.oid, owners from unnest(tables) u(name)
+		join pg_class c on c.relname = substr(u.name, strpos(u.name, '.') + 1)::name
+			and c.relnamespace = to_regnamespace(quote_ident(split_part(u.name, '.', 1)))
+		where owners <> '{}'
+		union all
+		select distinct c.tbl::oid, '{}'::text[] from ringside.reference_copy c
+	) t(tbl, needed)
+	where case when ringside.reference_kind(t.tbl) is distinct from 'home'
+			or not t.needed <@ array(select c.shard from ringside.reference_copy c where c.tbl = t.tbl)
+		then ringside.has_lock(t.tbl, '{RowExclusiveLock}') end;
+	if found then
+		raise exception 'reference table % lacks its triggers or a copy, so not every shard would get the change', broken
+			using hint = format('Commit the migration, and run ringside table reference %s.', broken), errcode = case
+				when ringside.has_lock(broken, '{ShareRowExclusiveLock,AccessExclusiveLock}') then '0A000'
+				else 'RS001' end;
+	end if;
+end $$;
+
+-- take_references(tables, owners) ends the state 'write', and returns the changes in chunks of about 256 kB. A chunk
+-- is JSON, for one table. shards is a JSON array of those that have a copy of it. For the arguments see check_noted.
+-- Every bytea is UTF-8, so that the client's encoding does not matter.
+create or replace function ringside.take_references(tables bytea[], owners bytea[])
+returns table (shards bytea, chunk bytea)
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp
 	set enable_seqscan = off set jit = off as $$
-declare
-	unguarded regclass;
 begin
-	perform set_config('ringside.reference', '', true);
-	select t.tbl into unguarded
-	from (
-		select c.oid from unnest(tables) u(name) cross join lateral parse_ident(convert_from(u.name, 'UTF8')) p(part)
-		join pg_class c on c.relname = p.part[2]::name and c.relnamespace = to_regnamespace(quote_ident(p.part[1]))
-		union
-		select c.tbl::oid from ringside.reference_copy c
-	) t(tbl)
-	where case when ringside.reference_kind(t.tbl) is distinct from 'home'
-		then ringside.has_lock(t.tbl, 'RowExclusiveLock') end;
-	if found then
-		raise exception 'the triggers of reference table % are missing or disabled, so its copies would not be changed',
-			unguarded using errcode = '0A000', hint = format('Run ringside table reference %s again.', unguarded);
-	end if;
+	perform set_config('ringside.reference', '', true), ringside.check_noted(
+		array(select convert_from(t, 'UTF8') from unnest(tables) t),
+		array(select convert_from(o, 'UTF8') from unnest(owners) o));
 	return query
 	select convert_to(listed.shards::text, 'UTF8'), convert_to(json_build_object(
 		'schema', s.nspname, 'table', t.relname, 'columns', ringside.reference_columns(t.oid),
@@ -130,7 +147,7 @@ language plpgsql stable security definer set search_path = pg_catalog, pg_temp a
 begin
 	raise exception 'the copy of reference table % %', tables, what
 		using errcode = case when ringside.has_snapshot() then '40001' else '55000' end,
-		hint = 'If this lasts, give the table the same definition on every shard, and run ringside table reference again.';
+		hint = 'If this lasts, make the table alike on every shard, and run ringside table reference again.';
 end $$;
 
 -- change_kind(old, new) orders the changes so that a unique value is given up before another row takes it.
@@ -155,7 +172,8 @@ returns table (old_row anyelement, new_row anyelement)
 language plpgsql stable set datestyle = 'ISO, YMD' set intervalstyle = 'postgres' set lc_monetary = 'C'
 	set array_nulls = on set xmloption = content as $$
 begin
-	return query execute pg_catalog.format('select r.old_row::%1$s, r.new_row::%1$s from ringside.staged_rows($1, $2) r',
+	return query execute pg_catalog.format(
+		'select r.old_row::%1$s, r.new_row::%1$s from ringside.staged_rows($1, $2) r',
 		pg_catalog.pg_typeof(sample)) using tbl, kind;
 end $$;
 
@@ -195,7 +213,8 @@ create or replace function ringside.staged_statement(out statement text, out cha
 language sql stable security definer set search_path = pg_catalog, pg_temp as $$
 	select format('with %s select %s',
 			string_agg(format('%I as (%s returning 1)', g.name, ringside.change_statement(g.tbl, g.kind)), ', '),
-			string_agg(format('(select pg_catalog.count(*) from %I)', g.name), ' operator(pg_catalog.+) ' order by g.kind)),
+			string_agg(format('(select pg_catalog.count(*) from %I)', g.name),
+				' operator(pg_catalog.+) ' order by g.kind)),
 		sum(g.changes)::bigint, string_agg(distinct g.tbl::regclass::text, ' or ')
 	from (
 		select c.tbl, k.kind, format('change_%s_%s', c.tbl, k.kind) as name, count(*) as changes
@@ -229,13 +248,13 @@ begin
 	if made operator(pg_catalog.<>) staged.changes then
 		perform ringside.refuse_copy(staged.tables, 'lacks a changed row, or the row''s identity column was changed');
 	elsif ringside.forget_references() operator(pg_catalog.<>) made then
-		raise exception 'a cascade or a trigger would change a reference table on one shard only' using errcode = '0A000',
-			hint = 'Do not give a referenced key to another row in the statement that frees it, and write no reference '
-				'table in the trigger of a sharded table.';
+		raise exception 'a cascade or a trigger would change a reference table on one shard only'
+			using errcode = '0A000', hint = 'Do not give a referenced key to another row in the statement that frees '
+				'it, and write no reference table in the trigger of a sharded table.';
 	end if;
 end $$;
 
 -- Default privileges may withhold these rights.
-grant execute on function ringside.take_references(bytea[]), ringside.stage_references(bytea),
+grant execute on function ringside.take_references(bytea[], bytea[]), ringside.stage_references(bytea),
 	ringside.refuse_copy(text, text), ringside.staged_rows(oid, int), ringside.reference_rows(anyelement, oid, int),
 	ringside.staged_statement(), ringside.forget_references(), ringside.apply_references() to public;

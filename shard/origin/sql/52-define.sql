@@ -41,11 +41,12 @@ begin
 	for tbl in
 		select r.tbl from ringside.reference_contents() r
 		where case when r.contents <> all(current_setting('ringside.reference_contents')::text[])
-			then ringside.has_lock(r.tbl, 'AccessExclusiveLock') and pg_relation_size(r.tbl) > 0 end
+			then ringside.has_lock(r.tbl, '{AccessExclusiveLock}') and pg_relation_size(r.tbl) > 0 end
 	loop
 		name := convert_to(tbl::text, 'UTF8');
-		execute format($digest$select sum(('x' || encode(substr(sha256(convert_to(ringside.row_text(t.*), 'UTF8')), 1, 8),
-			'hex'))::bit(64)::bigint)::text from only %s t$digest$, tbl) into digest;
+		execute format($digest$
+			select sum(('x' || encode(sha256(convert_to(ringside.row_text(t.*), 'UTF8')), 'hex'))::bit(64)::bigint)
+			from only %s t$digest$, tbl) into digest;
 		return next;
 	end loop;
 end $$;
@@ -68,6 +69,6 @@ begin
 end $$;
 
 -- Default privileges may withhold these rights.
-grant execute on function ringside.reference_contents(), ringside.has_lock(oid, text), ringside.begin_definition(),
+grant execute on function ringside.reference_contents(), ringside.has_lock(oid, text[]), ringside.begin_definition(),
 	ringside.mute_copies(), ringside.end_definition(), ringside.note_reference_row(oid, text),
 	ringside.resend_reference(bytea) to public;
