@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -179,19 +181,26 @@ func (s *scope) hasKey(key string) string {
 		and %[1]s not in (select shard_key from ringside.override))`, key, numbers(s.vnodes))
 }
 
-// probeLinks looks on the source for pairs of which a row is in the scope, each link for at most probeTime. The session
-// must be outside a transaction.
+// probeLinks looks on the source for pairs of which a row is in the scope. Large tables use up any time, so all links
+// share probeTime, and most of ctx is left to the other flows of a plan. The session must be outside a transaction.
 func (r route) probeLinks(ctx context.Context, tables []table) error {
+	var all []pairSearch
 	for i := range tables {
-		for _, s := range tables[i].searches(tables) {
-			if s.child != &tables[i] || !s.child.searchable() || !s.parent.searchable() {
-				continue
-			}
-			s.ofKeys = r.scope.hasKey("child_key") + " or " + r.scope.hasKey("parent_key")
-			err := s.run(ctx, r.from, "set local statement_timeout = "+milliseconds(probeTime))
-			if err != nil && (code(err) != "57014" || ctx.Err() != nil) {
-				return err
-			}
+		all = append(all, slices.DeleteFunc(tables[i].searches(tables), func(s pairSearch) bool {
+			return s.child != &tables[i] || !s.child.searchable() || !s.parent.searchable()
+		})...)
+	}
+	budget := probeTime
+	if deadline, ok := ctx.Deadline(); ok {
+		budget = min(budget, time.Until(deadline)/10)
+	}
+	end := time.Now().Add(budget)
+	for i, s := range all {
+		s.ofKeys = r.scope.hasKey("child_key") + " or " + r.scope.hasKey("parent_key")
+		share := time.Until(end) / time.Duration(len(all)-i)
+		err := s.run(ctx, r.from, "set local statement_timeout = "+milliseconds(share))
+		if err != nil && (code(err) != "57014" || ctx.Err() != nil) {
+			return err
 		}
 	}
 	return nil
