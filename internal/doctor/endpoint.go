@@ -57,7 +57,7 @@ func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, u
 func (f *facts) judgeEndpoint(all *findings, db *database) {
 	if db.MaxPrepared == 0 && len(f.topology.Shards) > 1 {
 		all.add(Warning, "prepared_transactions", db.name,
-			"max_prepared_transactions is 0, so a transaction that writes on several shards, or a reference table, fails").
+			"max_prepared_transactions is 0, so writes to several shards, and to reference tables, fail").
 			sql(superuser, fmt.Sprintf("alter system set max_prepared_transactions = %d;", db.Connections)).
 			remark("on its standbys first, " + thenRestart)
 	}

@@ -106,7 +106,8 @@ select json_agg(json_build_object(
 				and not exists (select from pg_collation l where l.oid = a.attcollation and not l.collisdeterministic),
 			'oid', b.oid = 'oid'::regtype,
 			'values', (select max(case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
-				from pg_stats z where z.schemaname = s.nspname and z.tablename = c.relname and z.attname = a.attname)) order by a.attnum)
+				from pg_stats z where z.schemaname = s.nspname and z.tablename = c.relname
+					and z.attname = a.attname)) order by a.attnum)
 		from pg_attribute a, lateral (with recursive base(oid) as (select a.atttypid
 				union all select y.typbasetype from base join pg_type y on y.oid = base.oid and y.typtype = 'd')
 			select y.oid from base join pg_type y on y.oid = base.oid and y.typtype <> 'd') b

@@ -18,8 +18,8 @@ type layout struct {
 // blockingCost is how many sharded tables make up for one that must be changed first.
 const blockingCost = 2
 
-// chooseLayout returns the layout that shards most tables together; nil if no two tables share a key. Of equals it takes
-// the one whose key has more values, since those spread better. Pure.
+// chooseLayout returns the layout that shards most tables together; nil if no two tables share a key. Of equals it
+// takes the one whose key has more values, since those spread better. Pure.
 func chooseLayout(tables []table) *layout {
 	roots := map[uint32]*table{}
 	for i := range tables {
@@ -113,7 +113,8 @@ func layOut(roots map[uint32]*table, columns []columnOf) *layout {
 		t := roots[c.table]
 		col, _ := t.column(c.name)
 		chosen, has := l.sharded[t.OID]
-		if !col.Placeable || !col.NotNull || len(t.Key) == 0 || len(t.Inherits) > 0 || has && uses[chosen] >= uses[c.name] {
+		fit := col.Placeable && col.NotNull && len(t.Key) > 0 && len(t.Inherits) == 0
+		if !fit || has && uses[chosen] >= uses[c.name] {
 			continue
 		}
 		l.sharded[t.OID] = c.name

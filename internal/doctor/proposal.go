@@ -118,7 +118,7 @@ func (p *page) proposal(x *Proposal) {
 	if x == nil {
 		return
 	}
-	p.WriteString("\nIF YOU WANT SEVERAL SHARDS, the foreign keys suggest this. Take it only if most queries name that key.\n")
+	p.WriteString("\nIF YOU WANT SEVERAL SHARDS, the foreign keys suggest this. Most of your queries should name the key.\n")
 	line := func(what string, items []string) {
 		if len(items) > 0 {
 			p.wrap("- ", "  ", what+": "+abridge(items, shownItems)+".")
@@ -130,8 +130,7 @@ func (p *page) proposal(x *Proposal) {
 	}
 	line("Shard together", sharded)
 	line("Keep on every shard, as reference tables", x.Reference)
-	line("These stay on the home shard, and cannot be joined with sharded tables unless you make them reference tables too",
-		x.Home)
+	line("These stay home, and can be joined with sharded tables only if you make them reference tables too", x.Home)
 	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
 	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
 	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)

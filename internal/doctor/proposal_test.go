@@ -11,8 +11,8 @@ import (
 	"ringside/sidecar/config"
 )
 
-// sketch makes tables of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column is
-// the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
+// sketch makes tables of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column
+// is the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
 func sketch(text string) (tables []table) {
 	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
 		name, columns, _ := strings.Cut(strings.TrimSpace(line), ": ")
@@ -23,7 +23,8 @@ func sketch(text string) (tables []table) {
 			word, to, refers := strings.Cut(word, ">")
 			word, nullable := strings.CutSuffix(word, "?")
 			n, _ := strconv.ParseFloat(values, 64)
-			t.Columns = append(t.Columns, column{Name: word, Quoted: word, NotNull: !nullable, Placeable: true, Values: n})
+			t.Columns = append(t.Columns,
+				column{Name: word, Quoted: word, NotNull: !nullable, Placeable: true, Values: n})
 			if refers {
 				t.Foreign = append(t.Foreign, foreignKey{Name: word, Table: name, ToName: to, Columns: []string{word}})
 			}
@@ -80,7 +81,8 @@ ringside table shard events items orders --by tenant_id --wait`},
 			app_audit: id tenant_id
 			django_session: session_key`, `
 sharded [{app_project tenant_id} {app_task tenant_id} {app_tenant id} {app_audit tenant_id}]
-home [django_session] blocking [] links [app_project (parent_id) to app_project app_task (billed_to_id) to app_tenant ` +
+home [django_session] blocking [] links [app_project (parent_id) to app_project ` +
+			`app_task (billed_to_id) to app_tenant ` +
 			`app_task (project_id) to app_project] unique [app_project_pkey app_task_pkey app_audit_pkey]
 ringside table reference app_plan --wait
 ringside table shard app_tenant --by id --wait
@@ -133,8 +135,8 @@ func TestTheProposalKeepsItsForeignKeysOutOfTheObstacles(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	var text strings.Builder
-	if err := report.WriteText(&text); err != nil ||
-		!strings.Contains(text.String(), "\n    ringside table shard customer payment rental --by customer_id --wait\n") {
+	const line = "\n    ringside table shard customer payment rental --by customer_id --wait\n"
+	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), line) {
 		t.Errorf("%v:\n%s", err, &text)
 	}
 }

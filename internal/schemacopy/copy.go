@@ -59,7 +59,8 @@ func Copy(ctx context.Context, r Request) (copied bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("the new database: %w%s", err, privilegeCure(err))
 	}
-	mark := fmt.Sprintf("made by ringside shard add --copy-schema, from a dump with SHA-256 %x", sha256.Sum256([]byte(dump)))
+	digest := sha256.Sum256([]byte(dump))
+	mark := fmt.Sprintf("made by ringside shard add --copy-schema, from a dump with SHA-256 %x", digest)
 	if to.Mark == mark {
 		return false, nil
 	}
@@ -106,8 +107,8 @@ func (r Request) login(dsn string) (login, role string, err error) {
 	return withParameter(withParameter(dsn, "dbname", cmp.Or(c.Database, c.User)), "user", r.Role), c.User, nil
 }
 
-// dropReferenceTriggersSQL removes the triggers that would mark the empty reference tables as the home shard's. A sidecar
-// attaches them as copies, and fills them.
+// dropReferenceTriggersSQL removes the triggers that would mark the empty reference tables as the home shard's. A
+// sidecar attaches them as copies, and fills them.
 const dropReferenceTriggersSQL = `
 do $$
 declare

@@ -3,7 +3,7 @@ package schemacopy
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
 
 	"github.com/jackc/pgx/v5"
 
@@ -54,7 +54,8 @@ const (
 			and not exists (select from pg_depend e where (e.classid, e.objid, e.deptype) = (d.classid, d.objid, 'e'))`
 
 	// homeSQL asks the catalogs for owners too, since pg_shdepend omits the role that initdb has made.
-	homeSQL = `with object as (` + objectsSQL + `), here as (select oid from pg_database where datname = current_database())
+	homeSQL = `with object as (` + objectsSQL + `),
+here as (select oid from pg_database where datname = current_database())
 select json_build_object('shard', (select shard from ringside.view),
 	'major', current_setting('server_version_num')::int / 10000, 'locale', ` + localeSQL + `,
 	'roles', array(select quote_ident(rolname) from pg_roles where oid in (
@@ -90,8 +91,7 @@ func describeHome(ctx context.Context, conn *pgx.Conn, name string) (h home, err
 		err = json.Unmarshal(text, &h)
 	}
 	if code(err) == "42P01" || err == nil && h.Shard != name {
-		return h, fmt.Errorf("its dsn leads to another database from this host: give the address of shard %s in --copy-from",
-			name)
+		return h, errors.New("its dsn leads to another database from this host: give its address in --copy-from")
 	}
 	return h, err
 }

@@ -32,7 +32,8 @@ func (r Request) dump(ctx context.Context, from home) (string, error) {
 		return withoutPsql(text), nil
 	case strings.Contains(err.Error(), "permission denied"):
 		return "", fmt.Errorf("%w%s", err, asSuperuser)
-	case strings.Contains(err.Error(), "invalid URI query parameter"), strings.Contains(err.Error(), "connection option"):
+	case strings.Contains(err.Error(), "invalid URI query parameter"),
+		strings.Contains(err.Error(), "connection option"):
 		return "", fmt.Errorf("%w: give the home shard's DSN without that parameter in --copy-from", err)
 	}
 	return "", err
@@ -53,8 +54,8 @@ var programVersion = regexp.MustCompile(`\(PostgreSQL\) (\d+)`)
 
 // judgeProgram decides on the result of pg_dump --version, for a server of a major version. Pure.
 func judgeProgram(version string, err error, server int) error {
-	cure := fmt.Sprintf("install PostgreSQL's client programs of version %d or newer (Debian: postgresql-client-%[1]d), "+
-		"and put them first on the PATH", server)
+	cure := fmt.Sprintf("install PostgreSQL's client programs of version %d or newer "+
+		"(Debian: postgresql-client-%[1]d), and put them first on the PATH", server)
 	if err != nil {
 		return fmt.Errorf("--copy-schema needs pg_dump: %w: %s", err, cure)
 	}

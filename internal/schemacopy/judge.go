@@ -14,7 +14,8 @@ func judge(from home, to target) error {
 	create := fmt.Sprintf("create database %s owner %s template template0 %s", to.Database, to.Owner, from.Locale)
 	switch objects := strings.Join(to.Objects, ", "); {
 	case objects != "" && to.Mark != "":
-		refuse("the new database has an earlier copy of the schema, which has changed since: drop it, and run %s", create)
+		refuse("the new database has an earlier copy of the schema, which has changed since: drop it, and run %s",
+			create)
 	case objects != "":
 		refuse("the new database is not empty (%s): name an empty one, or leave --copy-schema out if it has the schema",
 			objects)
@@ -31,7 +32,8 @@ func judge(from home, to target) error {
 	}
 	if !slices.Contains(to.SidecarRights, from.Installer) {
 		refuse("ringside's own tables would belong to role %s, as on shard %s, and the sidecars would log in as %s: "+
-			"name %[1]s in the DSN, or run grant %[1]s to %[3]s on the new server", from.Installer, from.Shard, to.SidecarRole)
+			"name %[1]s in the DSN, or run grant %[1]s to %[3]s on the new server",
+			from.Installer, from.Shard, to.SidecarRole)
 	}
 	if len(reasons) == 0 {
 		return nil

@@ -194,7 +194,8 @@ func (p *part) stillDiffering(ctx context.Context, changed map[touch]struct{}) (
 			for _, key := range unequal(some, hashes[0], hashes[1]) {
 				differ[touch{at, key}] = struct{}{}
 			}
-			if err := p.checkLinksOf(ctx, t, t.among("["+strings.Join(some, ",")+"]", p.scope.mine(t, p.from.part))); err != nil {
+			where := t.among("["+strings.Join(some, ",")+"]", p.scope.mine(t, p.from.part))
+			if err := p.checkLinksOf(ctx, t, where); err != nil {
 				return nil, err
 			}
 		}

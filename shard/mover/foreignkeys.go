@@ -14,10 +14,11 @@ import (
 )
 
 // The mover writes with foreign keys muted, so the order of tables does not matter and no ON DELETE action runs. A key
-// holds afterwards if it refers to a reference table, or if the rows that it joins have one shard key. Where its columns
-// do not ensure that, the key is a link, and the data must show it. A pair of rows with two shard keys is looked for:
+// holds afterwards if it refers to a reference table, or if the rows that it joins have one shard key. Where its
+// columns do not ensure that, the key is a link, and the data must show it. The mover looks for a pair of rows with two
+// shard keys:
 //
-//   - by the plan and before each cut-over, for as long as probeTime allows
+//   - in the plan and before each cut-over, for as long as probeTime allows
 //   - in every page that is compared, and in the freeze among the rows that have changed since
 //   - in every page that is deleted
 //
@@ -48,7 +49,8 @@ var linksSQL = `(select json_agg(json_build_object('name', l.name, 'indexed', l.
 	from (select min(k.conname::text) as name, e.*, array_agg(leaf.oid::bigint) as children,
 			bool_and(exists (select from pg_catalog.pg_index x
 				join pg_catalog.pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[0]
-				where x.indrelid = leaf.oid and x.indisvalid and pg_catalog.quote_ident(a.attname) = any (e.columns))) as indexed
+				where x.indrelid = leaf.oid and x.indisvalid
+					and pg_catalog.quote_ident(a.attname) = any (e.columns))) as indexed
 		from pg_catalog.pg_constraint k
 		join member f on f.oid = k.conrelid join member r on r.oid = k.confrelid
 		cross join lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, f.root, 0)).identity,
@@ -72,8 +74,9 @@ func (k foreignKey) refusal() string {
 	drop := fmt.Sprintf("run alter table %s drop constraint %s on each shard", k.From, pgx.Identifier{k.Name}.Sanitize())
 	switch {
 	case !k.FromSharded:
-		return fmt.Sprintf("foreign key %s refers from table %s, which is not sharded, to rows of table %s, which would "+
-			"leave its shard: run ringside table shard %s --by COLUMN, with a column that has their shard key, or %s",
+		return fmt.Sprintf("foreign key %s refers from table %s, which is not sharded, to rows of table %s, "+
+			"which would leave its shard: run ringside table shard %s --by COLUMN, with a column that has their "+
+			"shard key, or %s",
 			k.Name, k.From, k.To, k.Root, drop)
 	case !k.ToSharded && !k.ToReference:
 		return fmt.Sprintf("foreign key %s refers from table %s to table %s, whose rows only the home shard has: "+
@@ -268,7 +271,8 @@ func (s pairSearch) among(t *table, where string) (narrowed []pairSearch) {
 
 // servedKeySQL is the condition that the shard serves the rows of child_key.
 const servedKeySQL = `coalesce((select k.state from ringside.key_ownership k where k.shard_key = child_key),
-	(select o.state from ringside.ownership o where o.vnode = ringside.vnode(child_key))) in ('owned', 'frozen', 'closed')`
+	(select o.state from ringside.ownership o where o.vnode = ringside.vnode(child_key)))
+	in ('owned', 'frozen', 'closed')`
 
 // checkOrphans fails if a row that the shard serves refers to one of the rows of t that are about to be deleted. It
 // locks those first, so that no such row can come until tx ends.

@@ -53,10 +53,13 @@ insert into bills select i, i, i from generate_series(1, 200) i; insert into bil
 	const cure, named = `delete from bills where id = 999`, "public.bills (id)=(999) has shard key"
 	const counts = `select (select count(*) from loans) || ' ' || count(*) from bills`
 
-	for sql, refused := range map[string]bool{pair(moves, stays): true, pair(stays, moves): true, pair(moves, moves): false} {
+	for sql, refused := range map[string]bool{
+		pair(moves, stays): true, pair(stays, moves): true, pair(moves, moves): false,
+	} {
 		r.exec("s1", sql)
 		p, err := m.Plan(t.Context(), Request{Vnodes: vnodes, To: "s2"})
-		if said := strings.Join(p.Refused, "\n"); err != nil || (said != "") != refused || refused != strings.Contains(said, named) {
+		said := strings.Join(p.Refused, "\n")
+		if err != nil || (said != "") != refused || refused != strings.Contains(said, named) {
 			t.Errorf("%s: %v, refused: %s", sql, err, said)
 		}
 		r.exec("s1", cure)
@@ -74,7 +77,9 @@ insert into bills select i, i, i from generate_series(1, 200) i; insert into bil
 		}
 		return r.request("s1", "s2", vnodes, 1), r.start(m)
 	}
-	for after, sql := range map[shard.MoveStep]string{shard.MoveCompare: pair(stays, moves), shard.MoveHold: pair(moves, stays)} {
+	for after, sql := range map[shard.MoveStep]string{
+		shard.MoveCompare: pair(stays, moves), shard.MoveHold: pair(moves, stays),
+	} {
 		id, stop := moveWith(after, sql)
 		if p := r.await(id)[0]; p.State != catalog.PartFailed || !strings.Contains(p.Why, named) {
 			t.Fatalf("after %v: %s: %+v", after, p.State, p.Progress)
@@ -88,7 +93,8 @@ insert into bills select i, i, i from generate_series(1, 200) i; insert into bil
 
 	id, _ := moveWith(shard.MoveGive, pair(stays, moves))
 	r.awaitReason(id, named)
-	if got := r.text("s1", `select count(*)::text from bills b join loans l on l.id = b.loan where b.id = 999`); got != "1" {
+	const parents = `select count(*)::text from bills b join loans l on l.id = b.loan where b.id = 999`
+	if got := r.text("s1", parents); got != "1" {
 		t.Errorf("the bill has %s loans", got)
 	}
 	r.exec("s1", `update bills set loan = who where id = 999`)

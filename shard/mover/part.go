@@ -355,8 +355,8 @@ func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
 	}
 	_, differ := errors.AsType[*differError](err)
 	_, separates := errors.AsType[*pairsError](err)
-	fatal := differ || separates || errors.Is(err, errTables) || errors.Is(err, errSequence) || errors.Is(err, errNotOwned) ||
-		hopeless(err) || collides(err) && p.collided > mostCollisions
+	fatal := differ || separates || errors.Is(err, errTables) || errors.Is(err, errSequence) ||
+		errors.Is(err, errNotOwned) || hopeless(err) || collides(err) && p.collided > mostCollisions
 	switch {
 	case fatal && step <= shard.MoveCommit && p.fault == nil:
 		p.fault = detailed(err)

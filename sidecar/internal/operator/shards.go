@@ -261,7 +261,9 @@ func (s *Shards) change(ctx context.Context, name string, next change) (admin.Ch
 }
 
 // admit checks that this sidecar can reach a new shard, and that it has the tables of the given keyspaces.
-func (s *Shards) admit(ctx context.Context, want admin.NewShard, keyspaces []*keyspace.Keyspace) (topology.Shard, error) {
+func (s *Shards) admit(
+	ctx context.Context, want admin.NewShard, keyspaces []*keyspace.Keyspace,
+) (topology.Shard, error) {
 	if err := checkNewShard(want); err != nil {
 		return topology.Shard{}, err
 	}
