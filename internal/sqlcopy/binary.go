@@ -6,8 +6,8 @@ const (
 	// signature begins the binary format. Two words follow: flags, and the length of an extension.
 	signature  = "PGCOPY\n\xff\r\n\x00"
 	headerSize = len(signature) + 4 + 4
-	// trailer stands where the next row would have its number of fields.
-	trailer = "\xff\xff"
+	// Trailer ends the binary format. It stands where the next row would have its number of fields.
+	Trailer = "\xff\xff"
 )
 
 func int16At(b []byte, at int) int { return int(int16(binary.BigEndian.Uint16(b[at:]))) }

@@ -1,8 +1,8 @@
 // Package sqlcopy takes COPY apart for tables that are spread over shards. It does no I/O.
 //
-// Parse reads a statement, and Statement writes the ones that the shards run instead. A Splitter finds the rows in the
-// data of COPY FROM, and their shard keys. A Stream puts together the data for one shard, and translates the line
-// numbers in that shard's errors back.
+// Parse reads a statement. For COPY FROM, Load plans it, and a Splitter finds the rows in the client's data and their
+// shard keys. A Stream puts together the data for one shard, and translates the line numbers in that shard's errors
+// back. COPY TO is run as a query, whose rows Output formats.
 //
 // # Invariants
 //

@@ -1,6 +1,12 @@
 package sqlcopy
 
-import "bytes"
+import "strings"
+
+// controls are written in the text format as a backslash and one of controlLetters.
+const (
+	controls       = "\b\f\n\r\t\v"
+	controlLetters = "bfnrtv"
+)
 
 // textField implements Field for the text format.
 func (s *Splitter) textField(line []byte, index int) []byte {
@@ -40,8 +46,8 @@ func unescape(dst, raw []byte) []byte {
 				c, i = n, i+digits-1
 			} else if n, digits := number(raw[i+1:], 16, 2); c == 'x' && digits > 0 {
 				c, i = n, i+digits
-			} else if control := bytes.IndexByte([]byte("bfnrtv"), c); control >= 0 {
-				c = "\b\f\n\r\t\v"[control]
+			} else if control := strings.IndexByte(controlLetters, c); control >= 0 {
+				c = controls[control]
 			}
 		}
 		dst = append(dst, c)

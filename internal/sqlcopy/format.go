@@ -76,11 +76,13 @@ func (s *Statement) Format() (Format, error) {
 	name := encodingName(encoding)
 	f.UTF8 = name == "utf8" || name == "unicode"
 	switch {
-	case !s.From || f.Binary:
+	case f.Binary:
+	case !s.From && name != encodingName(s.session.Encoding):
+		return f, refuse("Set client_encoding instead.", "its ENCODING is not the client's")
 	case slices.Contains(asciiUnsafe, name):
-		return f, refuse("Convert the data to UTF8.", "characters of %s can contain the bytes of separators", encoding)
+		return f, refuse("Use UTF8.", "characters of %s can contain the bytes of separators", encoding)
 	case !f.UTF8 && !isASCII(f.Null):
-		return f, refuse("Convert the data to UTF8.", "its NULL string is not ASCII")
+		return f, refuse("Use UTF8.", "its NULL string is not ASCII")
 	}
 	return f, nil
 }

@@ -20,6 +20,8 @@ type Load struct {
 	KeyDrawn bool
 	// Nullable says that a shard would not refuse a NULL key by a constraint.
 	Nullable bool
+	// Filters says that the statement has WHERE, so that a shard may drop a row.
+	Filters bool
 }
 
 // Load plans COPY FROM into a sharded table. all names the columns that the statement has if it lists none.
@@ -33,7 +35,7 @@ func (s *Statement) Load(table sqlroute.Relation, all []string) (*Load, error) {
 		listed = all
 	}
 	format.Fields = len(listed)
-	l := &Load{Format: format, Key: Column{
+	l := &Load{Format: format, Filters: s.tree.WhereClause != nil, Key: Column{
 		Index:     slices.Index(listed, table.Column),
 		ForceNull: s.lists("force_null", table.Column), ForceNotNull: s.lists("force_not_null", table.Column),
 	}}

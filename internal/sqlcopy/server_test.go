@@ -115,10 +115,10 @@ func randomData(f Format, random *rand.Rand) string {
 		for range random.IntN(5) {
 			data += binaryRow(pick("a", "NULL"), pick("", "NULL", "key", "\n"), pick("", "b"))
 			if rarely() {
-				data += pick(binaryRow("a"), "\x00\x03\xff\xff\xff\xfe", trailer)
+				data += pick(binaryRow("a"), "\x00\x03\xff\xff\xff\xfe", Trailer)
 			}
 		}
-		if data += trailer; random.IntN(4) == 0 {
+		if data += Trailer; random.IntN(4) == 0 {
 			data = data[:random.IntN(len(data))]
 		}
 		return data
@@ -175,6 +175,43 @@ func TestSplittingAgreesWithTheServer(t *testing.T) {
 		}
 		if loaded < 40 {
 			t.Errorf("%s: only %d inputs are valid", sql, loaded)
+		}
+	}
+}
+
+// Guards P10: Output writes what a server does.
+func TestOutputAgreesWithTheServer(t *testing.T) {
+	conn, err := pgconn.Connect(t.Context(), realpg.T(t).Database(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	const values = ` from unnest(array[null, '', 'x', '\N', '\.', 'é', ' ', 'a"b''c\d'] ||
+		array(select 'a' || chr(n) from generate_series(1, 127) n)) v`
+	for _, options := range []string{
+		"", "(delimiter '|', null 'x')", `(delimiter E'\x01')`, "csv", "csv force quote a",
+		`(format csv, null 'x', quote '''', escape '\', delimiter E'\t')`, "(format csv, force_quote *)",
+	} {
+		for query, columns := range map[string][]string{"select v a": {"a"}, "select v a, v b, v a": {"a", "b", "a"}} {
+			sql := "copy (" + query + values + ") to stdout " + options
+			s, err := Parse(sql, Session{Encoding: "UTF8"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, err := s.Output(columns)
+			var want strings.Builder
+			_, copyErr := conn.CopyTo(t.Context(), &want, sql)
+			result := conn.ExecParams(t.Context(), query+values, nil, nil, nil, nil).Read()
+			if err := errors.Join(err, copyErr, result.Err); err != nil {
+				t.Fatal(err)
+			}
+			var got []byte
+			for _, row := range result.Rows {
+				got = out.AppendLine(got, row)
+			}
+			if string(got) != want.String() {
+				t.Errorf("%s:\n got %q\nwant %q", sql, got, want.String())
+			}
 		}
 	}
 }

@@ -22,7 +22,7 @@ const (
 	Header      // the line of column names, or the beginning of the binary format
 )
 
-// Row is a piece of COPY data. It is valid until the next call of its Splitter.
+// Row is a piece of COPY data. It is valid until its Splitter is fed again.
 type Row struct {
 	Kind Kind
 	// Bytes are without the line end.
@@ -68,7 +68,7 @@ func NewSplitter(f Format, maxRow int) *Splitter {
 	return s
 }
 
-// Feed copies more data. Call Next until it has no row before feeding again.
+// Feed copies more data.
 func (s *Splitter) Feed(data []byte) {
 	if s.done && !s.format.Binary {
 		return // a server ignores what follows the end-of-data marker

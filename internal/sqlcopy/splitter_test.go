@@ -102,8 +102,8 @@ func TestRowsAndKeysDoNotDependOnMessages(t *testing.T) {
 		{15, "csv quote '''' escape '\\'", `'\'',x'\\,'y,b`, `1=x\,y`},
 		{15, "csv force not null k", "a,,b\n", "1="},
 		{17, "(format csv, force_null *)", "a,\"\",b\n", "1=NULL"},
-		{15, "binary", binaryHeader + binaryRow("a", "1", "") + binaryRow("", "NULL", "b") + trailer, "1=1 2=NULL"},
-		{15, "binary", binaryHeader + trailer + "x", "1: received copy data after EOF marker"},
+		{15, "binary", binaryHeader + binaryRow("a", "1", "") + binaryRow("", "NULL", "b") + Trailer, "1=1 2=NULL"},
+		{15, "binary", binaryHeader + Trailer + "x", "1: received copy data after EOF marker"},
 	} {
 		l := plan(t, "copy t from stdin "+c.options, c.version)
 		for size := 1; size <= len(c.data); size++ {
@@ -141,7 +141,7 @@ func TestARowAllocatesNothing(t *testing.T) {
 func FuzzSplitter(f *testing.F) {
 	f.Add("a\t1\\\n\r\n\\.\r\n")
 	f.Add("\"a\n\",\"\\\"\"\n")
-	f.Add(binaryHeader + binaryRow("a", "1", "NULL") + trailer)
+	f.Add(binaryHeader + binaryRow("a", "1", "NULL") + Trailer)
 	var loads []*Load
 	for _, options := range []string{"", "csv escape '\\'", "binary"} {
 		loads = append(loads, plan(f, "copy t from stdin "+options, 15))

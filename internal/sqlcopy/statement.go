@@ -80,24 +80,25 @@ func (s *Statement) Name() string {
 	return sqltree.Quote(s.Schema, s.Table)
 }
 
-// Query returns the text of the query of COPY (query) TO.
-func (s *Statement) Query() (string, error) {
-	query, err := sqltree.Deparse(s.tree.Query)
-	if err != nil || s.tree.Query.GetSelectStmt() == nil {
-		return "", refuse("Run the statement without COPY.", "its query is no SELECT")
+// Query returns the SELECT whose rows COPY TO writes. columns are those of a table that it copies.
+func (s *Statement) Query(columns []string) (string, error) {
+	if s.tree.Query == nil {
+		query := "select " + quoteList(columns) + " from only " + s.Name()
+		return query, s.session.canWrite(query)
 	}
-	return query, nil
-}
-
-// To returns COPY TO with the statement's options, for a query.
-func (s *Statement) To(query string) (string, error) {
-	sql := "copy (" + query + "\n) to stdout" + s.options()
-	return sql, s.session.canWrite(sql)
+	if s.tree.Query.GetSelectStmt() == nil || s.tree.Query.GetSelectStmt().IntoClause != nil {
+		return "", refuse("Run the statement without COPY.", "its query is no plain SELECT")
+	}
+	query, err := sqltree.Deparse(s.tree.Query)
+	if err != nil {
+		return "", refuse("Simplify the query.", "%v", err)
+	}
+	return query, s.session.canWrite(query)
 }
 
 // withColumns returns COPY FROM with other columns.
 func (s *Statement) withColumns(columns []string) (string, error) {
-	sql := "copy " + s.Name() + " (" + QuoteList(columns) + ") from stdin" + s.options()
+	sql := "copy " + s.Name() + " (" + quoteList(columns) + ") from stdin" + s.options()
 	if where := s.tree.WhereClause; where != nil {
 		query, err := sqltree.Deparse(&ast.Node{Node: &ast.Node_SelectStmt{SelectStmt: &ast.SelectStmt{
 			WhereClause: where, Op: ast.SetOperation_SETOP_NONE}}})
@@ -109,8 +110,8 @@ func (s *Statement) withColumns(columns []string) (string, error) {
 	return sql, s.session.canWrite(sql)
 }
 
-// QuoteList returns names as SQL, with commas between them.
-func QuoteList(names []string) string {
+// quoteList returns names as SQL, with commas between them.
+func quoteList(names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {
 		quoted[i] = sqltree.Quote(name)
@@ -129,7 +130,7 @@ func (s *Statement) options() string {
 		case arg.GetAStar() != nil:
 			text += " *"
 		case arg.GetList() != nil:
-			text += " (" + QuoteList(sqltree.Names(arg.GetList().Items)) + ")"
+			text += " (" + quoteList(sqltree.Names(arg.GetList().Items)) + ")"
 		case arg.GetString_() != nil:
 			text += " E'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(argument(o)) + "'"
 		default:

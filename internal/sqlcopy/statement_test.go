@@ -21,6 +21,7 @@ func TestWhatCannotBeSpreadIsRefused(t *testing.T) {
 		{utf8, "copy t from stdin (header 2)", "HEADER 2"},
 		{utf8, "copy t from stdin (encoding 'Shift-JIS')", "separators"},
 		{utf8, "copy t from stdin (encoding 'latin1', null 'é')", "NULL string"},
+		{utf8, "copy t to stdout (encoding 'latin1')", "not the client's"},
 		{utf8, "copy t (k) from stdin null '0'", "digits"},
 		{Session{Encoding: "GBK"}, "copy t from stdin", "separators"},
 		{Session{Encoding: "LATIN1"}, "copy t from stdin null '\xe9'", "not ASCII"},
@@ -37,7 +38,7 @@ func TestWhatCannotBeSpreadIsRefused(t *testing.T) {
 	}
 }
 
-func TestOptionsAreKeptForAQuery(t *testing.T) {
+func TestOptionsAreWrittenInOneSyntax(t *testing.T) {
 	for sql, want := range map[string]string{
 		`copy t to stdout`:                           ``,
 		`copy binary t to stdout`:                    ` ("format" E'binary')`,
@@ -49,8 +50,8 @@ func TestOptionsAreKeptForAQuery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := s.To("q"); err != nil || got != "copy (q\n) to stdout"+want {
-			t.Errorf("%s: got %s (%v), want %s", sql, got, err, want)
+		if got := s.options(); got != want {
+			t.Errorf("%s: got %s, want %s", sql, got, want)
 		}
 	}
 }
@@ -70,30 +71,6 @@ func TestLineNumbersAreTheClientsOrUnknown(t *testing.T) {
 	} {
 		if got, _, _ := s.Renumber(context, "t"); got != want {
 			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestJoinedDataHasOneHeaderAndOneTrailer(t *testing.T) {
-	row := binaryRow("a")
-	for _, c := range []struct {
-		format Format
-		shards [][]string
-		want   string
-	}{
-		{Format{}, [][]string{{}, {"1\n"}, {"2\n"}}, "1\n2\n"},
-		{Format{Header: true}, [][]string{{"h\n"}, {"h\n", "h\n"}, {"h\n", "2\n"}}, "h\nh\n2\n"},
-		{Format{Binary: true}, [][]string{{binaryHeader + trailer}, {binaryHeader + row, row, trailer}},
-			binaryHeader + row + row + trailer},
-	} {
-		j, got := Joiner{Format: c.format}, ""
-		for _, messages := range c.shards {
-			for i, m := range messages {
-				got += string(j.Join([]byte(m), i == 0))
-			}
-		}
-		if got += string(j.End()); got != c.want {
-			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (s *Stream) Add(row *Row, ids []int64) error {
 	}
 	for i, c := range s.load.Drawn {
 		if row.Kind == Header {
-			s.Data = f.appendQuoted(s.Data, c.Name)
+			s.Data = f.appendName(s.Data, c.Name)
 		} else {
 			s.Data = strconv.AppendInt(s.Data, ids[i], 10)
 		}
@@ -74,20 +74,13 @@ func (s *Stream) addBinary(row *Row, ids []int64) error {
 	return nil
 }
 
-// appendQuoted appends a field that is read as text, whatever characters that has.
-func (f *Format) appendQuoted(dst []byte, text string) []byte {
-	if !f.CSV {
-		for _, c := range []byte(text) {
-			dst = append(dst, '\\', '0'+c>>6, '0'+c>>3&7, '0'+c&7)
-		}
-		return dst
+// appendName appends a field of a header line, whatever characters the name has.
+func (f *Format) appendName(dst []byte, name string) []byte {
+	if f.CSV {
+		return f.appendQuoted(dst, []byte(name))
 	}
-	dst = append(dst, f.Quote)
-	for _, c := range []byte(text) {
-		if c == f.Quote || c == f.Escape {
-			dst = append(dst, f.Escape)
-		}
-		dst = append(dst, c)
+	for _, c := range []byte(name) {
+		dst = append(dst, '\\', '0'+c>>6, '0'+c>>3&7, '0'+c&7)
 	}
-	return append(dst, f.Quote)
+	return dst
 }

@@ -1,0 +1,129 @@
+package pgwire
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sqlcopy"
+	"ringside/internal/sqlroute"
+)
+
+const (
+	stateWrongObjectType  = "42809"
+	stateInvalidColumnUse = "42P10"
+	stateDuplicateColumn  = "42701"
+)
+
+// copyTo runs COPY TO STDOUT as a scatter, and writes its rows in the format of COPY. columns are those of a table
+// that it copies.
+func (x *execution) copyTo(st *sqlcopy.Statement, columns []string) error {
+	query, err := st.Query(columns)
+	if err != nil {
+		return err
+	}
+	described, err := x.describeSelect(query, x.arguments)
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+		pg.Position = 0 // in a text that the client has not written
+	}
+	if err != nil {
+		return err
+	}
+	names := make([]string, len(described))
+	for i, c := range described {
+		names[i] = string(c.name)
+	}
+	out, err := st.Output(names)
+	if err != nil {
+		return err
+	}
+	header, err := x.copyHeader(out)
+	if err != nil {
+		return err
+	}
+	s, err := x.startScatter(query, formatsOf(out.Format), 0)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(s.columns, described, sameType) {
+		return refuse(stateNotSupported, "Cast the columns of the result to the types that you want.",
+			"COPY cannot be spread over several shards: its result would have other types")
+	}
+	return s.sendCopy(out, header)
+}
+
+// copyHeader has the home shard check the options, and returns what it sends before the rows.
+func (x *execution) copyHeader(out *sqlcopy.Output) (header []byte, err error) {
+	c := x.startCopy(x.home, out.Empty)
+	err = x.worker().settle(x.home)
+	if m := c.pop(); m != nil {
+		header = m[headerSize:]
+	}
+	if out.Format.Binary {
+		header = bytes.TrimSuffix(header, []byte(sqlcopy.Trailer))
+	}
+	return header, err
+}
+
+// sendCopy cuts the data into messages as a server does, since clients rely on that: each row has its own, and the
+// binary header is part of the first.
+func (s *scatter) sendCopy(out *sqlcopy.Output, header []byte) error {
+	w := s.worker()
+	w.out.write(copyResponse(msgCopyOut, out.Format))
+	m := append(appendHeader(nil, msgCopyData, 0), header...)
+	send := func() error {
+		appendHeader(m[:0], msgCopyData, len(m)-headerSize)
+		whole := m
+		m = m[:headerSize]
+		return s.emit(whole)
+	}
+	var err error
+	if out.Format.Header {
+		err = send()
+	}
+	var values [][]byte
+	var count int64
+	for ; err == nil; count++ {
+		var row message
+		if row, err = s.rows(); row == nil {
+			break
+		}
+		if body := row.body(); out.Format.Binary {
+			m = append(m, body.rest...)
+		} else {
+			values = body.values(values[:0])
+			m = out.AppendLine(m, values)
+		}
+		err = send()
+	}
+	if err == nil && out.Format.Binary {
+		m = append(m, sqlcopy.Trailer...)
+		err = send()
+	}
+	if err != nil {
+		return ofRewritten(err, s.plan.Views)
+	}
+	s.keep()
+	w.out.writeEmpty(msgCopyDone)
+	s.finish(copyTag(count))
+	return nil
+}
+
+// checkCopyTo returns the errors that a server has for COPY table TO, and would not have for the query in its place.
+func checkCopyTo(table *sqlroute.CatalogRelation, columns []string) error {
+	for i, name := range columns {
+		if slices.ContainsFunc(table.Columns, func(c sqlroute.CatalogColumn) bool { return c.Name == name && c.Generated }) {
+			return refuse(stateInvalidColumnUse, "", "column %q is a generated column", name)
+		}
+		if slices.Contains(columns[:i], name) {
+			return refuse(stateDuplicateColumn, "", "column %q specified more than once", name)
+		}
+	}
+	if table.Kind == "p" {
+		return refuse(stateWrongObjectType, "Try the COPY (SELECT ...) TO variant.",
+			"cannot copy from partitioned table %q", table.Name)
+	}
+	return nil
+}
