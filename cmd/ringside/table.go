@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/adminclient"
@@ -11,22 +12,23 @@ import (
 )
 
 type tableCmd struct {
-	Shard  tableShardCmd  `cmd:"" help:"Spread the rows of a table over the shards, by one column. It adds no column."`
-	Detach tableDetachCmd `cmd:"" help:"Make a sharded table a home table again, or cancel its sharding."`
-	List   tableListCmd   `cmd:"" help:"Show how the rows of each table are placed, and the work under way."`
+	Shard     tableShardCmd     `cmd:"" help:"Spread the rows of tables over the shards, by one column. It adds no column."`
+	Reference tableReferenceCmd `cmd:"" help:"Keep a copy of tables on every shard, or repair the copies."`
+	Detach    tableDetachCmd    `cmd:"" help:"Make sharded or reference tables home tables again, or cancel their change."`
+	List      tableListCmd      `cmd:"" help:"Show how the rows of each table are placed, and the work under way."`
 }
 
 // Help is shown by ringside table --help.
 func (c *tableCmd) Help() string {
-	return `A table is a home table, with all its rows on the first shard, until it is sharded. ` +
-		`Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
+	return `A table is a home table, with all its rows on the first shard, until it is sharded or made ` +
+		`a reference table. Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
 
 Example: ringside table shard orders --by tenant --wait; ringside table list`
 }
 
-// tableFlags are the argument and the flags of a change of one table.
+// tableFlags are the argument and the flags of a change of tables.
 type tableFlags struct {
-	Table  string      `arg:"" help:"The table: name, or schema.name."`
+	Tables []string    `arg:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
 	DryRun bool        `help:"Check it and show the steps; change nothing."`
 	Change changeFlags `embed:""`
 }
@@ -44,6 +46,23 @@ func (c *tableShardCmd) Run(ctx context.Context, env *environment) error {
 	return c.Flags.run(ctx, env, admin.TableSharded, c.By)
 }
 
+type tableReferenceCmd struct {
+	Flags tableFlags `embed:""`
+}
+
+// Help is shown by ringside table reference --help.
+func (c *tableReferenceCmd) Help() string {
+	return `Name tables that have foreign keys to each other in one command. From then on they can be written only ` +
+		`through the SQL endpoint.
+
+Example: ringside table reference countries cities --wait`
+}
+
+// Run begins to copy the tables. With --wait it returns when every shard has them.
+func (c *tableReferenceCmd) Run(ctx context.Context, env *environment) error {
+	return c.Flags.run(ctx, env, admin.TableReference, "")
+}
+
 type tableDetachCmd struct {
 	Flags tableFlags `embed:""`
 }
@@ -53,9 +72,9 @@ func (c *tableDetachCmd) Run(ctx context.Context, env *environment) error {
 	return c.Flags.run(ctx, env, admin.TableHome, "")
 }
 
-// run asks for the table to become of the given kind, waits for that if asked to, and prints the result.
+// run asks for the tables to become of the given kind, waits for that if asked to, and prints the result.
 func (f *tableFlags) run(ctx context.Context, env *environment, kind, column string) error {
-	if f.Table == "" {
+	if slices.Contains(f.Tables, "") {
 		return misusef("TABLE is empty")
 	}
 	client, err := f.Change.client(env)
@@ -63,10 +82,17 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 		return err
 	}
 	request := client.DetachTable
-	if kind == admin.TableSharded {
+	switch kind {
+	case admin.TableSharded:
 		request = client.ShardTable
+	case admin.TableReference:
+		request = client.ReferenceTable
 	}
-	answer, err := request(ctx, admin.TableRequest{Table: f.Table, Column: column, DryRun: f.DryRun})
+	want := admin.TableRequest{Tables: f.Tables, Column: column, DryRun: f.DryRun}
+	if len(f.Tables) == 1 {
+		want.Table, want.Tables = f.Tables[0], nil
+	}
+	answer, err := request(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -78,7 +104,7 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 	}
 	if waits {
 		wait, end := f.Change.waiting(env)
-		change.Table, err = client.AwaitTable(ctx, change, kind, wait)
+		change, err = client.AwaitTable(ctx, change, kind, wait)
 		end()
 		if err != nil {
 			return err
@@ -92,7 +118,11 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 	case f.DryRun:
 		_, err = fmt.Fprintln(env.stdout, "dry run: nothing was changed")
 	default:
-		_, err = fmt.Fprintln(env.stdout, display.Printable(display.OneLine(tableOutcome(change.Table))))
+		var text strings.Builder
+		for _, table := range change.All() {
+			fmt.Fprintln(&text, display.Printable(display.OneLine(tableOutcome(table))))
+		}
+		_, err = fmt.Fprint(env.stdout, text.String())
 	}
 	return err
 }

@@ -20,6 +20,11 @@ func (c *Client) ShardTable(ctx context.Context, want admin.TableRequest) (Answe
 	return post[admin.TableChange](ctx, c.extended(shardScanLimit), "/tables/shard", want)
 }
 
+// ReferenceTable begins to make reference tables or to repair their copies, or with want.DryRun says what that would do.
+func (c *Client) ReferenceTable(ctx context.Context, want admin.TableRequest) (Answer[admin.TableChange], error) {
+	return post[admin.TableChange](ctx, c.extended(shardScanLimit), "/tables/reference", want)
+}
+
 // DetachTable begins to make a table a home table, or with want.DryRun says what that would do.
 func (c *Client) DetachTable(ctx context.Context, want admin.TableRequest) (Answer[admin.TableChange], error) {
 	return post[admin.TableChange](ctx, c.extended(shardScanLimit), "/tables/detach", want)
@@ -30,16 +35,40 @@ func (c *Client) Flush(ctx context.Context, keyspace string) (Answer[admin.Chang
 	return post[admin.Changed](ctx, c.extended(shardScanLimit), "/flush", map[string]string{"keyspace": keyspace})
 }
 
-// AwaitTable waits until the table of a committed change is ready and of the given kind, and returns it. The error
-// means that the wait ended first, or that the table will not get there.
-func (c *Client) AwaitTable(ctx context.Context, change admin.TableChange, kind string, w Wait) (admin.Table, error) {
-	table, name := change.Table, display.Printable(change.Table.Name)
-	_, err := c.awaitTables(ctx, change.Epoch, w, "the change of table "+name, func(all []admin.Table) (bool, error) {
-		table = listed(all, change.Table.Name)
-		w.Progress(TableProgress(table))
-		return tableReached(table, kind)
+// AwaitTable waits until the tables of a committed change are ready and of the given kind, and returns the change with
+// them as they are then. The error means that the wait ended first, or that a table will not get there; the others have
+// no work under way then.
+func (c *Client) AwaitTable(
+	ctx context.Context, change admin.TableChange, kind string, w Wait,
+) (admin.TableChange, error) {
+	tables := slices.Clone(change.All())
+	what := "the change of table " + display.Printable(change.Table.Name)
+	if len(tables) > 1 {
+		what = fmt.Sprintf("the change of %d tables", len(tables))
+	}
+	_, err := c.awaitTables(ctx, change.Epoch, w, what, func(all []admin.Table) (bool, error) {
+		for i := range tables {
+			tables[i] = listed(all, tables[i].Name)
+		}
+		// The sidecars work in the order of the list, so its first table says what all wait for.
+		if i := slices.IndexFunc(all, func(t admin.Table) bool {
+			return underWay(t) && slices.ContainsFunc(tables, func(own admin.Table) bool { return own.Name == t.Name })
+		}); i >= 0 {
+			w.Progress(TableProgress(all[i]))
+			return false, nil
+		}
+		w.Progress(TableProgress(tables[0]))
+		for _, table := range tables {
+			if err := tableMissed(table, kind); err != nil {
+				return false, err
+			}
+		}
+		return true, nil
 	})
-	return table, err
+	if change.Table = tables[0]; len(tables) > 1 {
+		change.Tables = tables
+	}
+	return change, err
 }
 
 // AwaitTables waits until no table has work under way, and returns the last list.
@@ -104,24 +133,26 @@ func listed(all []admin.Table, name string) admin.Table {
 }
 
 func underWay(t admin.Table) bool {
-	return t.State != admin.TableReady && t.State != admin.TableUnguarded
+	return t.State != admin.TableReady && t.State != admin.TableUnguarded && t.State != admin.TableIncomplete
 }
 
-// tableReached reports whether a table is ready and of the given kind. An error means that it never will be.
-func tableReached(t admin.Table, kind string) (bool, error) {
+// tableMissed returns an error unless a table without work under way is ready and of the given kind.
+func tableMissed(t admin.Table, kind string) error {
 	name, problem := display.Printable(t.Name), display.Printable(display.OneLine(t.Problem))
 	switch {
-	case underWay(t):
-		return false, nil
 	case t.State == admin.TableReady && t.Kind == kind:
-		return true, nil
+		return nil
 	case t.Problem == "":
-		return false, fmt.Errorf("table %s has ended as %s and %s: another command has changed it meanwhile",
+		return fmt.Errorf("table %s has ended as %s and %s: another command has changed it meanwhile",
 			name, display.Printable(t.Kind), display.Printable(t.State))
 	case kind == admin.TableSharded:
-		return false, fmt.Errorf("sharding table %s was called off: %s", name, problem)
+		return fmt.Errorf("sharding table %s was called off: %s", name, problem)
+	case kind == admin.TableReference:
+		return fmt.Errorf("copying table %s was called off: %s", name, problem)
+	case t.Kind == admin.TableReference:
+		return fmt.Errorf("table %s stays a reference table: %s", name, problem)
 	}
-	return false, fmt.Errorf("table %s stays sharded: %s", name, problem)
+	return fmt.Errorf("table %s stays sharded: %s", name, problem)
 }
 
 // TableProgress says in one line how far the work on a table is, and what it waits for.

@@ -35,6 +35,9 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveClaimFrom:
 		return p.from.claim(ctx)
 	case shard.MoveExpect:
+		if err := p.awaitCopies(ctx); err != nil {
+			return err
+		}
 		return p.expect(ctx)
 	case shard.MoveEnlist:
 		return p.enlist(ctx)
@@ -58,6 +61,9 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 		err := p.within(ctx, p.polish)
 		if err == nil {
 			err = p.readSharded(ctx)
+		}
+		if err == nil {
+			err = p.requireCopies(ctx) // by the latest topology, which readSharded has brought
 		}
 		if why, ok := errors.AsType[*putOff](err); ok {
 			return cmpErr(p.later(ctx, why), shard.ErrMoveState)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -74,6 +76,15 @@ type Ring struct {
 	Owners  []uint16 // vnode -> index in Shards, or ring.None. Read only
 	// Overrides are the shards of shard keys that are not placed by their vnode. Read only.
 	Overrides map[string]string
+	// References are the reference tables, each as schema.name, unquoted. Read only.
+	References []string
+}
+
+// ownsAny reports whether a shard has a vnode or a shard key.
+func (r Ring) ownsAny(name string) bool {
+	at := slices.Index(r.Shards, name)
+	return at >= 0 && slices.Contains(r.Owners, uint16(at)) ||
+		slices.Contains(slices.Collect(maps.Values(r.Overrides)), name)
 }
 
 // owner returns the shard of a vnode, empty: none.
@@ -135,8 +146,6 @@ type Placement struct {
 	Column string // unquoted; empty: any
 	// Home says the opposite: the table is served from the home shard, so its rows must not move.
 	Home bool
-	// Reference says of a Home table that every shard needs a copy of it before it gets any row.
-	Reference bool
 }
 
 // Use is how requests use a shard.

@@ -30,6 +30,14 @@
 //	I11 Rows are replaced or deleted only in the tables that the part began with (manifest.go).
 //	I12 No row is deleted from a shard while a row that this shard serves refers to it by a foreign key (foreignkeys.go).
 //
+// # Reference tables
+//
+//	R1  The home shard lists a shard in ringside.reference_copy only after that shard has committed its copy, and no
+//	    reference table was written from before the rows were read until then. Writers reach every listed shard.
+//	R2  A shard lists itself in its own ringside.reference_copy, in the transaction that brings its copy. Rows of a
+//	    table that it does not list are the user's, and are neither replaced nor deleted.
+//	R3  No part begins, and none is cut over, before both lists have its destination for every reference table.
+//
 // # Pace
 //
 // Without a rate a part rests after each page for as long as requests suffer from it (throttle.go). A rate replaces

@@ -15,7 +15,7 @@ import (
 
 // TableChange names one change of a table.
 type TableChange struct {
-	Table  string // schema.name, unquoted
+	Table  string // schema.name, unquoted; empty in work that no operator has asked for
 	Column string // the shard key
 	Home   string // the shard that has its rows
 	Begun  uint64 // tells this change from others of the table
@@ -43,8 +43,13 @@ set tcp_user_timeout = 30000`
 
 // BeginTableWork opens the sessions. The error may be ErrTableWorkTaken.
 func (m *Mover) BeginTableWork(ctx context.Context, c TableChange) (*TableWork, error) {
+	return m.beginTableWork(ctx, c, m.deps.Ring().Shards)
+}
+
+// beginTableWork is BeginTableWork for the home shard and the given ones.
+func (m *Mover) beginTableWork(ctx context.Context, c TableChange, shards []string) (*TableWork, error) {
 	w := &TableWork{TableChange: c, mover: m, conns: map[string]*pgx.Conn{}, copies: map[string]pgx.Tx{}}
-	w.others = slices.DeleteFunc(slices.Clone(m.deps.Ring().Shards), func(name string) bool { return name == c.Home })
+	w.others = slices.DeleteFunc(slices.Clone(shards), func(name string) bool { return name == c.Home })
 	for _, name := range append([]string{c.Home}, w.others...) { // the home shard's lock elects the sidecar
 		if err := w.lock(ctx, name); err != nil {
 			w.Close(ctx)
@@ -121,7 +126,11 @@ func (w *TableWork) sharding(ctx context.Context, name string) Sharding {
 		if what != "" {
 			what = fmt.Sprintf("shard %s: it waits for %s: end that transaction, or let it finish", name, what)
 		}
-		w.mover.NoteWaiting(ctx, w.TableChange, what)
+		if w.Table != "" {
+			w.mover.NoteWaiting(ctx, w.TableChange, what)
+		} else if what != "" {
+			w.mover.log.Warn("the copies of reference tables wait", "reason", what)
+		}
 	}}
 }
 

@@ -29,7 +29,8 @@ type VerifiedShard struct {
 	Moving int   // vnodes, and shard keys, that are being moved, from it or to it
 }
 
-// Verify compares the shards with the map, within ctx. It reads each sharded table as a whole, attached or not.
+// Verify compares the shards with the map, within ctx. It reads each sharded table as a whole, attached or not, and
+// compares the copies of each reference table.
 func (m *Mover) Verify(ctx context.Context) Verification {
 	r := m.deps.Ring()
 	v := Verification{Epoch: r.Epoch}
@@ -84,6 +85,7 @@ func (m *Mover) Verify(ctx context.Context) Verification {
 	if whole {
 		v.Faults = append(v.Faults, keyFaults(r, keys, moving)...)
 	}
+	v.Faults = append(v.Faults, m.verifyCopies(ctx, r)...)
 	if m.deps.Ring().Epoch != r.Epoch && len(v.Faults) > 0 {
 		v.Faults = append(v.Faults, "the map changed meanwhile: look again")
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -11,8 +12,11 @@ import (
 // The route of a function that is nil answers 501.
 type Tables struct {
 	List func(ctx context.Context) (TableList, error)
-	// Shard and Detach return once the change is committed. The work goes on in the background; List shows it.
+	// Shard, Reference and Detach return once the change is committed. The work goes on in the background; List shows
+	// it.
 	Shard func(ctx context.Context, want TableRequest) (TableChange, error)
+	// Reference of a table that is a reference table already repairs its copies.
+	Reference func(ctx context.Context, want TableRequest) (TableChange, error)
 	// Detach of a table that is still being sharded cancels the sharding.
 	Detach func(ctx context.Context, want TableRequest) (TableChange, error)
 	// Flush returns once no sidecar can serve a copy of the keyspace's rows that is older than the call.
@@ -21,8 +25,9 @@ type Tables struct {
 
 // The kinds of a Table.
 const (
-	TableHome    = "home"    // all rows are on the home shard
-	TableSharded = "sharded" // each row is on the shard that owns the vnode of Column
+	TableHome      = "home"      // all rows are on the home shard
+	TableSharded   = "sharded"   // each row is on the shard that owns the vnode of Column
+	TableReference = "reference" // all rows are on every shard
 )
 
 // The states of a Table.
@@ -32,7 +37,9 @@ const (
 	TableDistributing = "distributing" // its rows are copied from the home shard to their owners
 	TableCleaning     = "cleaning"     // the home shard deletes the rows that it does not own
 	TableDetaching    = "detaching"
-	TableUnguarded    = "unguarded" // a keyspace's table that is sharded, but cannot move yet
+	TableUnguarded    = "unguarded"  // a keyspace's table that is sharded, but cannot move yet
+	TableCopying      = "copying"    // shards get their copies of it
+	TableIncomplete   = "incomplete" // a reference table of which a shard cannot get its copy, or have it repaired
 )
 
 // TableList is the answer of /tables.
@@ -45,29 +52,47 @@ type TableList struct {
 type Table struct {
 	Name      string   `json:"name"` // with its schema
 	Kind      string   `json:"kind"`
-	Column    string   `json:"column"` // the shard key; empty for a home table
+	Column    string   `json:"column"` // the shard key; empty unless it is sharded
 	State     string   `json:"state"`
 	Keyspaces []string `json:"keyspaces"`
 	Rows      int64    `json:"rows"`   // an estimate
 	Copied    int64    `json:"copied"` // rows, while it is distributed
 	ToCopy    int64    `json:"to_copy"`
-	// Problem says what work under way waits for. Of a home table that is ready, it says why sharding was called off.
+	// Problem says what work under way waits for. Of a home table that is ready, it says why a change was called off.
 	Problem string `json:"problem"`
 }
 
-// TableRequest names a table to shard or to detach.
+// TableRequest names tables to change. All of them are changed, or none.
 type TableRequest struct {
-	Table  string `json:"table"`             // name or schema.name
-	Column string `json:"column,omitempty"`  // to shard by
-	DryRun bool   `json:"dry_run,omitempty"` // check and say what would be done; change nothing
+	Table  string   `json:"table,omitempty"`   // name or schema.name
+	Tables []string `json:"tables,omitempty"`  // several, in place of Table
+	Column string   `json:"column,omitempty"`  // to shard by
+	DryRun bool     `json:"dry_run,omitempty"` // check and say what would be done; change nothing
+}
+
+// Names returns the tables that it names.
+func (r TableRequest) Names() []string {
+	if r.Table != "" {
+		return []string{r.Table}
+	}
+	return r.Tables
 }
 
 // TableChange is what came of a TableRequest that was accepted.
 type TableChange struct {
-	Table Table    `json:"table"`
-	Steps []string `json:"steps"` // what is done, or would be, in order
-	Notes []string `json:"notes"` // what the operator should know
-	Epoch uint64   `json:"epoch"`
+	Table  Table    `json:"table"`            // the first one
+	Tables []Table  `json:"tables,omitempty"` // all, if there are several
+	Steps  []string `json:"steps"`            // what is done, or would be, in order
+	Notes  []string `json:"notes"`            // what the operator should know
+	Epoch  uint64   `json:"epoch"`
+}
+
+// All returns the tables that it is about.
+func (c TableChange) All() []Table {
+	if len(c.Tables) > 0 {
+		return c.Tables
+	}
+	return []Table{c.Table}
 }
 
 const (
@@ -79,9 +104,10 @@ const (
 // tableOrders are the changes of tables, by path.
 func (s *Server) tableOrders() map[string]order {
 	return map[string]order{
-		"/tables/shard":  {`{"table":"users","column":"id","dry_run":false}`, tableWithin, s.shardTable},
-		"/tables/detach": {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
-		"/flush":         {`{"keyspace":"user"}`, tableWithin, s.flush},
+		"/tables/shard":     {`{"table":"users","column":"id","dry_run":false}`, tableWithin, s.shardTable},
+		"/tables/reference": {`{"tables":["countries","cities"],"dry_run":false}`, tableWithin, s.referenceTable},
+		"/tables/detach":    {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
+		"/flush":            {`{"keyspace":"user"}`, tableWithin, s.flush},
 	}
 }
 
@@ -94,6 +120,17 @@ func (s *Server) shardTable(ctx context.Context, body []byte) (any, error) {
 		return nil, &bodyError{"column is missing"}
 	}
 	return changeTable(ctx, want, s.deps.Tables.Shard)
+}
+
+func (s *Server) referenceTable(ctx context.Context, body []byte) (any, error) {
+	var want TableRequest
+	if err := readOrder(body, &want); err != nil {
+		return nil, err
+	}
+	if want.Column != "" {
+		return nil, &bodyError{"a reference table has no column"}
+	}
+	return changeTable(ctx, want, s.deps.Tables.Reference)
 }
 
 func (s *Server) detachTable(ctx context.Context, body []byte) (any, error) {
@@ -111,13 +148,18 @@ func changeTable(
 	ctx context.Context, want TableRequest, do func(context.Context, TableRequest) (TableChange, error),
 ) (any, error) {
 	switch {
-	case want.Table == "":
+	case want.Table != "" && len(want.Tables) > 0:
+		return nil, &bodyError{"there are both table and tables"}
+	case len(want.Names()) == 0, slices.Contains(want.Tables, ""):
 		return nil, &bodyError{"table is missing"}
 	case do == nil:
 		return nil, errNotOffered
 	}
 	c, err := do(ctx, want)
 	c.Table.Keyspaces = append([]string{}, c.Table.Keyspaces...) // [] in JSON, not null
+	for i := range c.Tables {
+		c.Tables[i].Keyspaces = append([]string{}, c.Tables[i].Keyspaces...)
+	}
 	c.Steps, c.Notes = append([]string{}, c.Steps...), append([]string{}, c.Notes...)
 	if want.DryRun {
 		return dryRun{c}, err

@@ -15,14 +15,14 @@ func TestOrdersAboutTablesBudgetsAndRates(t *testing.T) {
 	var done string
 	change := func(verb string) func(context.Context, TableRequest) (TableChange, error) {
 		return func(_ context.Context, want TableRequest) (TableChange, error) {
-			done = fmt.Sprintf("%s %v", verb, want)
+			done = fmt.Sprintf("%s {%s %s %t}", verb, strings.Join(want.Names(), ","), want.Column, want.DryRun)
 			if want.Table == "films" {
 				return TableChange{}, &topology.Refusal{Reason: "it has no primary key"}
 			}
 			return TableChange{Epoch: 9}, nil
 		}
 	}
-	s.deps.Tables = Tables{Shard: change("shard"), Detach: change("detach")}
+	s.deps.Tables = Tables{Shard: change("shard"), Reference: change("reference"), Detach: change("detach")}
 	s.deps.Tables.Flush = func(_ context.Context, keyspace string) (Changed, error) {
 		done = "flush " + keyspace
 		return Changed{Epoch: 9}, nil
@@ -51,6 +51,10 @@ func TestOrdersAboutTablesBudgetsAndRates(t *testing.T) {
 		{"/tables/detach", `{"table":"users"}`, 200, "detach {users  false}", empty, true},
 		{"/tables/detach", `{"table":"users","column":"id"}`, 400, "", "detach has no column", false},
 		{"/tables/detach", `{}`, 400, "", "table is missing", false},
+		{"/tables/reference", `{"tables":["a","b"]}`, 200, "reference {a,b  false}", empty, true},
+		{"/tables/reference", `{"tables":["a",""]}`, 400, "", "table is missing", false},
+		{"/tables/reference", `{"table":"a","tables":["b"]}`, 400, "", "both table and tables", false},
+		{"/tables/reference", `{"table":"a","column":"id"}`, 400, "", "has no column", false},
 		{"/flush", `{"keyspace":"user"}`, 200, "flush user", `"epoch":9`, true},
 		{"/flush", `{}`, 400, "", "keyspace is missing", false},
 		{"/shards/set", `{"name":"s1","max_connections":40}`, 200, "set {s1 40}", `"epoch":9`, true},

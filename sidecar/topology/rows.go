@@ -43,6 +43,12 @@ func (t *Topology) Switching(ks *keyspace.Keyspace) bool {
 	return table != nil && table.Step == TableSwitching
 }
 
+// MayHaveCopies is Table.MayHaveCopies for the table of a keyspace.
+func (t *Topology) MayHaveCopies(ks *keyspace.Keyspace) bool {
+	table := t.exception(ks)
+	return table != nil && table.MayHaveCopies()
+}
+
 // RowShard returns the index in Shards of the shard that has a row, or ring.None.
 func (t *Topology) RowShard(k *keyspace.Key) uint16 {
 	if t.OnHome(k.Keyspace) {

@@ -131,6 +131,10 @@ func RemoveShard(t *Topology, name string) (*Topology, error) {
 		return nil, refuse("shard %s owns %d vnodes: let moves take them away first (ringside move start)", name, owned)
 	case keys > 0:
 		return nil, refuse("shard %s has %d shard keys by overrides: clear them, or set them to other shards, first", name, keys)
+	case name == t.Home() && len(t.References()) > 0:
+		// The next home shard would have neither the list of copies nor the sequences.
+		return nil, refuse("shard %s is the home shard, through which reference table %s is written: remove another "+
+			"shard instead, or detach the reference tables, which leaves their rows on this one", name, t.References()[0])
 	}
 	return t.next(func(next *Content) {
 		next.Shards = slices.Delete(next.Shards, at, at+1)

@@ -91,6 +91,16 @@ func (t *Topology) Tables() []Table { return t.content.Tables }
 // shared: read only.
 func (t *Topology) Table(name string) *Table { return t.tables[name] }
 
+// References returns the names of the reference tables, sorted.
+func (t *Topology) References() (names []string) {
+	for _, table := range t.content.Tables {
+		if table.Kind == ReferenceTable {
+			names = append(names, table.Name)
+		}
+	}
+	return names
+}
+
 // ChangingTable returns the table whose change began first among those under way, or nil.
 func (t *Topology) ChangingTable() *Table {
 	var first *Table

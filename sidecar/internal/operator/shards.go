@@ -115,6 +115,7 @@ func (s *Shards) Run(ctx context.Context) error {
 	var group errgroup.Group
 	group.Go(func() error { return s.mover.Run(ctx) })
 	group.Go(func() error { return s.tables.Run(ctx) })
+	group.Go(func() error { return s.tables.KeepCopies(ctx) })
 	return group.Wait()
 }
 
@@ -125,7 +126,7 @@ func (s *Shards) currentRing() mover.Ring {
 		return r.ring
 	}
 	r := mover.Ring{Epoch: t.Epoch, Settled: !t.Changing(), Owners: t.ShardTable(), Overrides: map[string]string{}}
-	r.Home = t.Home()
+	r.Home, r.References = t.Home(), t.References()
 	for _, sh := range t.Shards {
 		r.Shards, r.Weights = append(r.Shards, sh.Name), append(r.Weights, sh.Weight)
 	}
@@ -231,7 +232,7 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 	}
 	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
 		for _, ks := range s.keyspaces.Keyspaces() {
-			if name == t.Home() && t.OnHome(ks) {
+			if name == t.Home() && t.OnHome(ks) && !t.MayHaveCopies(ks) {
 				return nil, &topology.Refusal{Reason: fmt.Sprintf("shard %s is the home shard, and has all rows of keyspace %s: "+
 					"run `ringside table shard %s --by %s` first", name, ks.Name, ks.Table, ks.ShardBy)}
 			}
@@ -244,7 +245,13 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 	if err != nil {
 		return admin.Changed{}, err
 	}
-	return admin.Changed{Epoch: t.Epoch, State: "gone"}, nil
+	gone := admin.Changed{Epoch: t.Epoch, State: "gone"}
+	if len(t.References()) > 0 {
+		if err := s.mover.UnlistRemoved(ctx); err != nil {
+			gone.Warning = fmt.Sprintf("writes of reference tables fail until a sidecar has told the home shard: %v", err)
+		}
+	}
+	return gone, nil
 }
 
 // change commits a change after which the named shard still exists, and returns the shard's state.

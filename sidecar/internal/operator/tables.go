@@ -20,21 +20,30 @@ import (
 
 // TableHandlers returns the functions behind the admin API's routes for tables.
 func (s *Shards) TableHandlers() admin.Tables {
-	return admin.Tables{List: s.listTables, Shard: s.shardTable, Detach: s.detachTable, Flush: s.flush}
+	return admin.Tables{
+		List: s.listTables, Shard: s.shardTable, Reference: s.referenceTable, Detach: s.detachTable, Flush: s.flush,
+	}
 }
 
 func (s *Shards) shardTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
 	if err := s.requireSameKeyspaces(ctx); err != nil {
 		return admin.TableChange{}, err
 	}
-	return s.tableChange(s.tables.Shard(ctx, want.Table, want.Column, want.DryRun))
+	return s.tableChange(s.tables.Shard(ctx, want.Names(), want.Column, want.DryRun))
+}
+
+func (s *Shards) referenceTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
+	if err := s.requireSameKeyspaces(ctx); err != nil {
+		return admin.TableChange{}, err
+	}
+	return s.tableChange(s.tables.Reference(ctx, want.Names(), want.DryRun))
 }
 
 func (s *Shards) detachTable(ctx context.Context, want admin.TableRequest) (admin.TableChange, error) {
 	if err := s.requireSameKeyspaces(ctx); err != nil {
 		return admin.TableChange{}, err
 	}
-	return s.tableChange(s.tables.Detach(ctx, want.Table, want.DryRun))
+	return s.tableChange(s.tables.Detach(ctx, want.Names(), want.DryRun))
 }
 
 // keyspacesSpread is how long gossip may take to tell that the other sidecars were reloaded too.
@@ -57,16 +66,31 @@ func (s *Shards) tableChange(p tables.Plan, err error) (admin.TableChange, error
 	if err != nil {
 		return admin.TableChange{}, err
 	}
-	table := describeTable(p.Table, tableOnShards{rows: p.Rows}, s.keyspaces)
-	return admin.TableChange{Table: table, Steps: p.Steps, Notes: p.Notes, Epoch: p.Epoch}, nil
+	change := admin.TableChange{Steps: p.Steps, Notes: p.Notes, Epoch: p.Epoch}
+	for _, table := range p.Tables {
+		change.Tables = append(change.Tables, describeTable(table, tableOnShards{rows: p.Rows[table.Name]}, s.keyspaces))
+	}
+	if change.Table = change.Tables[0]; len(change.Tables) == 1 {
+		change.Tables = nil
+	}
+	return change, nil
 }
 
 // tableOnShards is what the shards say of one table.
 type tableOnShards struct {
 	home      mover.ListedTable // zero if the home shard lacks it
+	gone      bool              // the home shard has answered, and lacks it
 	rows      int64
-	immovable []string // the shards that lack it, or its guard, or its index
-	silent    error    // of a shard that did not answer
+	immovable []string        // the shards that lack it, or its guard, or its index
+	silent    error           // of a shard that did not answer
+	uncopied  []missingCopies // of the shards that have no copy of it, if it is a reference table
+}
+
+// missingCopies is what mover.Mover.MissingCopies says of one shard.
+type missingCopies struct {
+	shard  string
+	tables []string
+	err    error
 }
 
 func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
@@ -75,9 +99,14 @@ func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
 	}
 	t := s.topology.Current() // before the shards are asked, so that a change that has ended there is complete
 	lists, errs := make([]map[string]mover.ListedTable, len(t.Shards)), make([]error, len(t.Shards))
+	missing := make([]missingCopies, len(t.Shards))
 	var wg sync.WaitGroup
 	for i, sh := range t.Shards {
-		wg.Go(func() { lists[i], errs[i] = s.mover.ListTables(ctx, sh.Name) })
+		wg.Go(func() {
+			lists[i], errs[i] = s.mover.ListTables(ctx, sh.Name)
+			lacking, err := s.mover.MissingCopies(ctx, sh.Name)
+			missing[i] = missingCopies{sh.Name, lacking, err}
+		})
 	}
 	wg.Wait()
 	home := t.ShardIndex(t.Home())
@@ -86,7 +115,7 @@ func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
 		records[name] = tables.Implied(name, listed.Visible, listed.Column, s.keyspaces)
 	}
 	for _, table := range t.Tables() {
-		if _, exists := records[table.Name]; exists || table.Kind == topology.ShardedTable || table.Step != "" {
+		if _, exists := records[table.Name]; exists || table.Kind != topology.HomeTable || table.Step != "" {
 			records[table.Name] = table
 		}
 	}
@@ -100,7 +129,11 @@ func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
 			if errs[i] == nil && !lists[i][name].Movable {
 				on.immovable = append(on.immovable, sh.Name)
 			}
+			if slices.Contains(missing[i].tables, name) {
+				on.uncopied = append(on.uncopied, missing[i])
+			}
 		}
+		on.gone = errs[home] == nil && on.home.Name == ""
 		out.Tables = append(out.Tables, describeTable(records[name], on, s.keyspaces))
 	}
 	if t.ChangingTable() == nil {
@@ -118,6 +151,9 @@ var tableStates = map[topology.TableStep]string{
 	topology.TableCleaning:   admin.TableCleaning,
 	topology.TableCancelling: admin.TableDetaching,
 	topology.TableDetaching:  admin.TableDetaching,
+
+	topology.TableReplicating: admin.TableCopying,
+	topology.TableReleasing:   admin.TableDetaching,
 }
 
 func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.Set) admin.Table {
@@ -137,6 +173,8 @@ func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.S
 			out.Problem = on.silent.Error()
 		}
 	case table.Kind == topology.HomeTable:
+	case table.Kind == topology.ReferenceTable:
+		out.State, out.Problem = referenceState(table, on)
 	case table.Failure != "" && table.Guarded: // its rows were not distributed
 		out.State = admin.TableUnguarded
 	case len(on.immovable) > 0:
@@ -148,6 +186,27 @@ func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.S
 		out.Problem = cmp.Or(out.Problem, cure)
 	}
 	return out
+}
+
+// referenceState returns the state and the problem of a reference table that no operator's change is under way for.
+func referenceState(table topology.Table, on tableOnShards) (state, problem string) {
+	if on.gone {
+		return admin.TableIncomplete, fmt.Sprintf("it was dropped or renamed: run `ringside table detach %s`", table.Name)
+	}
+	if table.Failure != "" {
+		return admin.TableIncomplete, table.Failure
+	}
+	state = admin.TableReady
+	for _, m := range on.uncopied {
+		if problem = fmt.Sprintf("shard %s has no copy yet", m.shard); m.err != nil {
+			problem += ": " + m.err.Error()
+		}
+		if _, lasting := errors.AsType[*mover.TableError](m.err); !lasting {
+			return admin.TableCopying, problem
+		}
+		state = admin.TableIncomplete
+	}
+	return state, problem
 }
 
 // placements implements mover.Deps.Sharded.
@@ -164,7 +223,7 @@ func (s *Shards) placements(ctx context.Context) ([]mover.Placement, error) {
 	return tables.Placements(t, s.keyspaces.Keyspaces()), nil
 }
 
-// requireNoTableChange refuses a move while a table is being sharded or detached.
+// requireNoTableChange refuses a move while a table is being changed.
 func (s *Shards) requireNoTableChange() error {
 	if table := s.topology.Current().ChangingTable(); table != nil {
 		return &topology.Refusal{Reason: fmt.Sprintf(

@@ -69,7 +69,7 @@ func flushCovers(t *topology.Topology, name string, view shard.View) bool {
 		}
 	}
 	return name != t.Home() || !slices.ContainsFunc(t.Tables(), func(table topology.Table) bool {
-		return table.Kind == topology.HomeTable && !covers(table.Flush, view)
+		return table.Kind.OnHome() && !covers(table.Flush, view)
 	})
 }
 

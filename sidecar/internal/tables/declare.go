@@ -27,7 +27,7 @@ func declare(ks *keyspace.Keyspace, s situation) topology.Table {
 	table, guardedBy := *s.record, s.survey.GuardedBy
 	table.Visible = s.survey.Visible
 	switch {
-	case table.Step != "" || table.Kind == topology.HomeTable:
+	case table.Step != "" || table.Kind.OnHome():
 	case guardedBy != "":
 		table.Column = guardedBy // the column may have been renamed
 	case ks.Home && s.homeOwnsAll && !s.moving:
@@ -58,7 +58,7 @@ func agrees(table *topology.Table, ks *keyspace.Keyspace) bool {
 	case table == nil:
 		return false
 	case ks.Home:
-		return table.Kind == topology.HomeTable
+		return table.Kind.OnHome()
 	}
 	return table.Kind == topology.ShardedTable && table.Column == ks.ShardBy
 }
@@ -72,6 +72,9 @@ func Disagreement(t *topology.Topology, ks *keyspace.Keyspace) string {
 	switch {
 	case table == nil || table.Step != "" || agrees(table, ks):
 		return ""
+	case table.Kind == topology.ReferenceTable:
+		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a reference table: "+
+			"give the keyspace `sharded: false`", ks.Name, t.Home(), table.Name)
 	case table.Kind == topology.HomeTable:
 		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a home table: "+
 			"give the keyspace `sharded: false`, or run `ringside table shard %[3]s --by %[4]s`",

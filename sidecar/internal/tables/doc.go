@@ -1,8 +1,9 @@
 // Package tables keeps the cluster's records of its tables (topology.Table) and the shards in step.
 //
 // A Registry records the table of each keyspace before the keyspace is served. A Reconciler carries out the changes
-// that operators have recorded: sharding a table, which includes distributing its rows, and detaching it. A
-// Supplier adds the triggers and grants that the SQL endpoint needs.
+// that operators have recorded: sharding a table, which includes distributing its rows, making reference tables, and
+// detaching either. It also gives a new shard its copies of the reference tables. A Supplier adds the triggers and
+// grants that the SQL endpoint needs.
 //
 // # Invariants
 //
@@ -13,4 +14,6 @@
 //	    the change can be cancelled, and afterwards it only goes forward.
 //	T5  No sidecar writes a row on its new owner while another can still read it from the home shard.
 //	T6  The home shard deletes rows only after each of their owners has confirmed that it committed them.
+//	T7  A table's kind is topology.ReferenceTable only after every shard has its copy, and the copies are deleted only
+//	    after every sidecar has stopped acting by that kind.
 package tables

@@ -92,8 +92,12 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		if table.Step == "" || table.Begun != work.Begun {
 			return nil
 		}
-		stepCtx, stop := r.while(ctx, table)
-		next, err := r.step(stepCtx, work, table)
+		group := together(r.Topology.Current(), table)
+		if len(group) == 0 {
+			return errSuperseded
+		}
+		stepCtx, stop := r.while(ctx, group)
+		next, err := r.step(stepCtx, work, group)
 		superseded := errors.Is(context.Cause(stepCtx), errSuperseded)
 		stop()
 		refusal, refused := errors.AsType[*mover.TableError](err)
@@ -102,16 +106,27 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 			return errSuperseded
 		case refused && cancellable(table.Step):
 			r.Log.Warn("the sharding of a table is called off", "table", table.Name, "reason", err)
-			return cmp.Or(r.advance(ctx, table, cancelled(table, refusal.Reason)), errSuperseded)
+			return r.callOff(ctx, group, refusal.Reason)
+		case refused && table.Step == topology.TableReplicating:
+			r.Log.Warn("the copying of reference tables is called off", "tables", names(group), "reason", err)
+			return r.callOff(ctx, group, err.Error())
 		case err != nil:
 			return err
 		}
-		if err := r.advance(ctx, table, next); err != nil {
+		if err := r.advance(ctx, group, next); err != nil {
 			return err
 		}
 		r.Mover.NoteWaiting(ctx, work.TableChange, "")
-		r.Log.Info("the change of a table has advanced", "table", next.Name, "kind", next.Kind, "step", cmp.Or(next.Step, "done"))
+		for _, now := range next {
+			r.Log.Info("the change of a table has advanced", "table", now.Name, "kind", now.Kind, "step", cmp.Or(now.Step, "done"))
+		}
 	}
+}
+
+// callOff records why a step cannot be carried out. It returns errSuperseded or the error of that.
+func (r *Reconciler) callOff(ctx context.Context, group []topology.Table, why string) error {
+	next := each(group, func(table topology.Table) topology.Table { return cancelled(table, why) })
+	return cmp.Or(r.advance(ctx, group, next), errSuperseded)
 }
 
 // checkAlone fails while a move is open, and otherwise makes sure that this sidecar has the latest record and shard
@@ -128,12 +143,12 @@ func (r *Reconciler) checkAlone(ctx context.Context) error {
 }
 
 // while returns a context that ends with errSuperseded when the change reaches another step, as by a cancellation.
-func (r *Reconciler) while(ctx context.Context, table topology.Table) (_ context.Context, stop func()) {
+func (r *Reconciler) while(ctx context.Context, group []topology.Table) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for ctx.Err() == nil {
 			changed := r.Feed.Inbox.Changed()
-			if !sameStep(r.Topology.Current(), table) {
+			if !sameStep(r.Topology.Current(), group) {
 				cancel(errSuperseded)
 			}
 			feed.Await(ctx, changed, registerPause)
@@ -142,27 +157,41 @@ func (r *Reconciler) while(ctx context.Context, table topology.Table) (_ context
 	return ctx, func() { cancel(nil) }
 }
 
-func sameStep(t *topology.Topology, table topology.Table) bool {
-	now := t.Table(table.Name)
-	return now.Step == table.Step && now.Begun == table.Begun
+func sameStep(t *topology.Topology, group []topology.Table) bool {
+	return !slices.ContainsFunc(group, func(table topology.Table) bool {
+		now := t.Table(table.Name)
+		return now.Step != table.Step || now.Begun != table.Begun
+	})
 }
 
-// advance replaces the record from by next, unless an operator has cancelled the change meanwhile.
-func (r *Reconciler) advance(ctx context.Context, from, next topology.Table) error {
+// advance replaces the records from by next, unless an operator has cancelled the change meanwhile.
+func (r *Reconciler) advance(ctx context.Context, from, next []topology.Table) error {
 	for range feed.CommitTries {
 		t := r.Topology.Current()
 		if !sameStep(t, from) {
 			return errSuperseded
 		}
-		if err := r.commit(ctx, t, next); !errors.Is(err, catalog.ErrConflict) {
+		if err := r.commit(ctx, t, next...); !errors.Is(err, catalog.ErrConflict) {
 			return err
 		}
 	}
 	return errBusy
 }
 
-// step does the work of the table's step, and returns the record that follows.
-func (r *Reconciler) step(ctx context.Context, work *mover.TableWork, table topology.Table) (topology.Table, error) {
+// step does the work of the tables' step, and returns the records that follow.
+func (r *Reconciler) step(ctx context.Context, work *mover.TableWork, group []topology.Table) ([]topology.Table, error) {
+	switch group[0].Step {
+	case topology.TableReplicating:
+		return each(group, following), work.Replicate(ctx, names(group))
+	case topology.TableReleasing:
+		return r.release(ctx, work, group)
+	}
+	next, err := r.stepAlone(ctx, work, group[0])
+	return []topology.Table{next}, err
+}
+
+// stepAlone is step for the steps that each table takes by itself.
+func (r *Reconciler) stepAlone(ctx context.Context, work *mover.TableWork, table topology.Table) (topology.Table, error) {
 	var err error
 	switch table.Step {
 	case topology.TablePreparing:
@@ -204,7 +233,7 @@ func awaitSwitch(ctx context.Context, work *mover.TableWork, epoch uint64) error
 // detach checks again what the request was checked for, because a move may have run since.
 func (r *Reconciler) detach(ctx context.Context, work *mover.TableWork, table topology.Table) (topology.Table, error) {
 	t := r.Topology.Current()
-	s, err := r.surveyOne(ctx, t, table.Name, "")
+	s, err := r.surveyOne(ctx, t, table.Name)
 	if err != nil {
 		return table, err
 	}

@@ -84,7 +84,7 @@ func (r *Registry) Admit(ctx context.Context, keyspaces []*keyspace.Keyspace) er
 			}
 		case t.Misplaces(ks) != nil:
 			return &KeyspaceError{ks.Name, t.Misplaces(ks)}
-		case ks.Home && table.Kind != topology.HomeTable:
+		case ks.Home && !table.Kind.OnHome():
 			return &KeyspaceError{ks.Name, fmt.Errorf(
 				"table %s is sharded by %s: run `ringside table detach %[1]s` first", table.Name, table.Column)}
 		}

@@ -17,52 +17,118 @@ import (
 
 // Plan is what an operator's request comes to.
 type Plan struct {
-	Table topology.Table // the record that it commits
-	Rows  int64          // as estimated
-	Steps []string       // what is done, in order
-	Notes []string
-	Epoch uint64 // that has the record; with a dry run, the present one
+	Tables []topology.Table // the records that it commits, all or none
+	Rows   map[string]int64 // of each table, as estimated
+	Steps  []string         // what is done, in order
+	Notes  []string
+	Epoch  uint64 // that has the records; with a dry run, the present one
+}
+
+// tablePlan is the part of a Plan that is about one table.
+type tablePlan struct {
+	Table        topology.Table
+	Steps, Notes []string
+}
+
+// planEach joins the plans of several tables, or returns the first refusal.
+func planEach(surveys []Survey, plan func(Survey) (tablePlan, error)) (all Plan, err error) {
+	for _, s := range surveys {
+		p, err := plan(s)
+		if err != nil {
+			return Plan{}, err
+		}
+		all.Tables = append(all.Tables, p.Table)
+		for _, step := range p.Steps {
+			if !slices.Contains(all.Steps, step) {
+				all.Steps = append(all.Steps, step)
+			}
+		}
+		for _, note := range p.Notes {
+			if len(surveys) > 1 {
+				note = "table " + s.Name + ": " + note
+			}
+			all.Notes = append(all.Notes, note)
+		}
+	}
+	return all, nil
 }
 
 func refuse(format string, args ...any) error {
 	return &topology.Refusal{Reason: fmt.Sprintf(format, args...)}
 }
 
-// Shard records that a table is to be sharded by a column, unless dryRun is set. The error may be a *topology.Refusal.
-func (r *Reconciler) Shard(ctx context.Context, name, column string, dryRun bool) (Plan, error) {
-	return r.request(ctx, name, column, dryRun, func(t *topology.Topology, s Survey) (Plan, error) {
-		if s.Name == "" {
-			return Plan{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("shard %s has no table %s", t.Home(), name)}
-		}
-		err := r.Mover.CheckTable(ctx, s.Name, column)
-		if _, refused := errors.AsType[*mover.TableError](err); refused {
-			return Plan{}, refuse("%v", err)
-		}
+// asRefusal turns what the mover has found against a table into a *topology.Refusal, and leaves other errors alone.
+func asRefusal(err error) error {
+	if _, refused := errors.AsType[*mover.TableError](err); refused {
+		return refuse("%v", err)
+	}
+	return err
+}
+
+// order is what an operator asks for, but for the kind of the change.
+type order struct {
+	tables []string
+	column string
+	dryRun bool
+	// recorded lets a table count that was dropped or renamed, if it has a record.
+	recorded bool
+}
+
+// Shard records that tables are to be sharded by a column, unless dryRun is set. The error may be a *topology.Refusal.
+func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, dryRun bool) (Plan, error) {
+	o := order{tables: tables, column: column, dryRun: dryRun}
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+		links, err := r.Mover.Links(ctx)
 		if err != nil {
 			return Plan{}, err
 		}
-		if err := r.checkPartitions(ctx, t, s); err != nil {
-			return Plan{}, err
-		}
-		return planShard(t, s, column, r.keyspacesOf(s))
+		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
+			if root := t.Table(s.Root); root != nil && root.MayHaveCopies() {
+				return tablePlan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Root)
+			}
+			if err := r.Mover.CheckTable(ctx, s.Name, column); err != nil {
+				return tablePlan{}, asRefusal(err)
+			}
+			if err := r.checkPartitions(ctx, t, s); err != nil {
+				return tablePlan{}, err
+			}
+			return planShard(t, s, column, r.keyspacesOf(s))
+		})
+		p.Notes = append(p.Notes, looseLinks(t, links, names(p.Tables))...)
+		return p, err
 	})
 }
 
-// Detach records that a table is to become a home table, or that its sharding is cancelled. Otherwise it is like Shard.
-func (r *Reconciler) Detach(ctx context.Context, name string, dryRun bool) (Plan, error) {
-	return r.request(ctx, name, "", dryRun, func(t *topology.Topology, s Survey) (Plan, error) {
-		if record := t.Table(name); s.Name == "" && record != nil { // the table was dropped or renamed
-			s.Name, s.Visible = record.Name, record.Visible
+// Detach records that tables are to become home tables, or that their sharding is cancelled. Otherwise it is like
+// Shard.
+func (r *Reconciler) Detach(ctx context.Context, tables []string, dryRun bool) (Plan, error) {
+	o := order{tables: tables, dryRun: dryRun, recorded: true}
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
+			table := recordOf(t, s, r.keyspacesOf(s))
+			if table.MayHaveCopies() {
+				return planRelease(t, table), nil
+			}
+			if table.Kind == topology.HomeTable && table.Step == "" {
+				if renamed, err := r.Mover.HasReferenceTriggers(ctx, s.Name); err != nil || renamed {
+					return planRelease(t, table), err
+				}
+			}
+			return planDetach(t, s, r.keyspacesOf(s))
+		})
+		if err != nil {
+			return Plan{}, err
 		}
-		if s.Name == "" {
-			return Plan{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf("shard %s has no table %s", t.Home(), name)}
+		reason, err := r.releaseRefusal(ctx, t, p.Tables)
+		if reason != "" {
+			return Plan{}, refuse("%s", reason)
 		}
-		return planDetach(t, s, r.keyspacesOf(s))
+		return p, err
 	})
 }
 
 func (r *Reconciler) request(
-	ctx context.Context, name, column string, dryRun bool, plan func(*topology.Topology, Survey) (Plan, error),
+	ctx context.Context, o order, plan func(*topology.Topology, []Survey) (Plan, error),
 ) (Plan, error) {
 	r.Feed.Refresh(ctx)
 	for range feed.CommitTries {
@@ -75,13 +141,17 @@ func (r *Reconciler) request(
 		} else if moving {
 			return Plan{}, refuse("a move is under way: wait until it has ended, or cancel it")
 		}
-		s, err := r.surveyOne(ctx, t, name, column)
+		surveys, err := r.surveyOrder(ctx, t, o)
 		if err != nil {
 			return Plan{}, err
 		}
-		p, err := plan(t, s)
-		if p.Rows = s.Estimate; err == nil && !dryRun {
-			err = r.commit(ctx, t, p.Table)
+		p, err := plan(t, surveys)
+		if err == nil && !o.dryRun {
+			err = r.commit(ctx, t, p.Tables...)
+		}
+		p.Rows = map[string]int64{}
+		for _, s := range surveys {
+			p.Rows[s.Name] = s.Estimate
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
 			p.Epoch = r.Topology.Current().Epoch
@@ -91,9 +161,36 @@ func (r *Reconciler) request(
 	return Plan{}, errBusy
 }
 
+// surveyOrder surveys each table of an order once, however often it is named, and needs the answers of all shards.
+func (r *Registry) surveyOrder(ctx context.Context, t *topology.Topology, o order) (distinct []Survey, err error) {
+	queries := make([]origin.TableQuery, len(o.tables))
+	for i, name := range o.tables {
+		queries[i] = origin.TableQuery{Table: name, Sample: o.column}
+	}
+	surveys, err := r.Survey(ctx, t, queries)
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range surveys {
+		if record := t.Table(o.tables[i]); s.Name == "" && o.recorded && record != nil {
+			s.Name, s.Visible = record.Name, record.Visible
+		}
+		switch {
+		case s.Err != nil:
+			return nil, s.Err
+		case s.Name == "":
+			reason := fmt.Sprintf("shard %s has no table %s", t.Home(), o.tables[i])
+			return nil, &topology.Refusal{Unknown: true, Reason: reason}
+		case !slices.ContainsFunc(distinct, func(other Survey) bool { return other.Name == s.Name }):
+			distinct = append(distinct, s)
+		}
+	}
+	return distinct, nil
+}
+
 // surveyOne is Survey for one table, and needs the answers of all shards.
-func (r *Registry) surveyOne(ctx context.Context, t *topology.Topology, name, column string) (Survey, error) {
-	surveys, err := r.Survey(ctx, t, []origin.TableQuery{{Table: name, Sample: column}})
+func (r *Registry) surveyOne(ctx context.Context, t *topology.Topology, name string) (Survey, error) {
+	surveys, err := r.Survey(ctx, t, []origin.TableQuery{{Table: name}})
 	if err != nil {
 		return Survey{}, err
 	}
@@ -159,30 +256,30 @@ func recordOf(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) to
 	return table
 }
 
-func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keyspace.Keyspace) (Plan, error) {
+func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keyspace.Keyspace) (tablePlan, error) {
 	table := recordOf(t, s, keyspaces)
 	for _, ks := range keyspaces {
 		if ks.ShardBy != column {
-			return Plan{}, refuse("keyspace %s finds the shard of a row by %s, not by %s: give its pattern the field %[3]s, "+
+			return tablePlan{}, refuse("keyspace %s finds the shard of a row by %s, not by %s: give its pattern the field %[3]s, "+
 				"name that in shard_by, and restart the sidecars", ks.Name, ks.ShardBy, column)
 		}
 	}
 	otherColumn := table.Kind == topology.ShardedTable && table.Column != column && slices.Contains(s.Columns, table.Column)
 	switch {
 	case table.Step != "" && table.Column == column && table.Step != topology.TableCancelling && table.Step != topology.TableDetaching:
-		return Plan{Table: table, Notes: []string{"it is being sharded already"}}, nil
+		return tablePlan{Table: table, Notes: []string{"it is being sharded already"}}, nil
 	case table.Step != "":
-		return Plan{}, refuse("another change of table %s is under way (%s): see `ringside table list`", table.Name, table.Step)
+		return tablePlan{}, refuse("another change of table %s is under way (%s): see `ringside table list`", table.Name, table.Step)
 	case otherColumn && !s.onlyOnHome():
-		return Plan{}, refuse("table %s is sharded by %s, and shard %s has rows of it: move them to shard %s first",
+		return tablePlan{}, refuse("table %s is sharded by %s, and shard %s has rows of it: move them to shard %s first",
 			table.Name, table.Column, s.Elsewhere[0], t.Home())
 	case s.Astray && len(s.ForeignKeys) > 0:
-		return Plan{}, refuse("the rows of table %s must go to several shards, and foreign key %s would not hold meanwhile: "+
+		return tablePlan{}, refuse("the rows of table %s must go to several shards, and foreign key %s would not hold meanwhile: "+
 			"drop it, shard both tables, and add it again if it joins rows of one shard key", table.Name, strings.Join(s.ForeignKeys, ", "))
 	}
 	table.Column, table.Step, table.Begun = column, topology.TablePreparing, t.Epoch+1
 	table.Guarded, table.Failure = s.GuardedBy != "", ""
-	p := Plan{Table: table, Steps: []string{
+	p := tablePlan{Table: table, Steps: []string{
 		fmt.Sprintf("on each shard, index the vnode of %s while reads and writes go on", column),
 		"on each shard, add the triggers that refuse rows of other shards",
 	}}
@@ -198,9 +295,6 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 	if !t.HomeOwnsAll() {
 		p.Notes = append(p.Notes, "SQL on one shard will see only that shard's rows of it; its sequences and unique indexes "+
 			"count for each shard alone")
-	} else if len(s.ForeignKeys) > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("its rows can move only if foreign key %s joins rows of sharded tables that "+
-			"have the same shard key", strings.Join(s.ForeignKeys, ", ")))
 	}
 	for _, ks := range keyspaces {
 		if ks.Home {
@@ -210,26 +304,26 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 	return p, nil
 }
 
-func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) (Plan, error) {
+func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) (tablePlan, error) {
 	table := recordOf(t, s, keyspaces)
 	const remove = "on each shard, remove ringside's triggers and index"
 	switch {
 	case table.Step == topology.TableCancelling, table.Step == topology.TableDetaching:
-		return Plan{Table: table, Notes: []string{"it is being detached already"}}, nil
+		return tablePlan{Table: table, Notes: []string{"it is being detached already"}}, nil
 	case cancellable(table.Step):
-		return Plan{Table: cancelled(table, ""), Steps: []string{"cancel the sharding", remove}}, nil
+		return tablePlan{Table: cancelled(table, ""), Steps: []string{"cancel the sharding", remove}}, nil
 	case table.Step != "":
-		return Plan{}, refuse("the rows of table %s are committed on their new shards: wait until its sharding has ended", table.Name)
+		return tablePlan{}, refuse("the rows of table %s are committed on their new shards: wait until its sharding has ended", table.Name)
 	}
 	if table.Kind == topology.HomeTable && s.GuardedBy == "" && !s.GuardedElsewhere {
 		table.Failure = ""
-		return Plan{Table: table, Notes: []string{"it is a home table already"}}, nil
+		return tablePlan{Table: table, Notes: []string{"it is a home table already"}}, nil
 	}
 	if reason := detachRefusal(t, table, s, keyspaces); reason != "" {
-		return Plan{}, refuse("%s", reason)
+		return tablePlan{}, refuse("%s", reason)
 	}
 	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableDetaching, t.Epoch+1, false, ""
-	p := Plan{Table: table, Steps: []string{remove, fmt.Sprintf("keep all its rows on shard %s", t.Home())}}
+	p := tablePlan{Table: table, Steps: []string{remove, fmt.Sprintf("keep all its rows on shard %s", t.Home())}}
 	if slices.Contains(s.Columns, "ringside_vnode") {
 		p.Steps[0] += ", and the column ringside_vnode"
 	}

@@ -1,6 +1,10 @@
 package tables
 
-import "ringside/sidecar/topology"
+import (
+	"slices"
+
+	"ringside/sidecar/topology"
+)
 
 // This file decides which record follows which.
 
@@ -9,9 +13,46 @@ func cancellable(step topology.TableStep) bool {
 	return step == topology.TablePreparing || step == topology.TableCopying
 }
 
+// cancelled returns the record of a table whose sharding or replication is taken back. A reference table whose repair
+// has failed stays one.
 func cancelled(table topology.Table, why string) topology.Table {
-	table.Step, table.Failure = topology.TableCancelling, why
+	switch table.Failure = why; {
+	case table.Step != topology.TableReplicating:
+		table.Step = topology.TableCancelling
+	case table.Kind == topology.ReferenceTable:
+		table.Step = ""
+	default:
+		table.Step = topology.TableReleasing
+	}
 	return table
+}
+
+// together returns the tables that take their next step together with the given one. Reference tables do, because
+// foreign keys may join them in a cycle.
+func together(t *topology.Topology, table topology.Table) []topology.Table {
+	if table.Step != topology.TableReplicating && table.Step != topology.TableReleasing {
+		return []topology.Table{table}
+	}
+	return slices.DeleteFunc(slices.Clone(t.Tables()), func(other topology.Table) bool {
+		return other.Step != table.Step || other.Begun != table.Begun
+	})
+}
+
+// each returns what next makes of each record.
+func each(tables []topology.Table, next func(topology.Table) topology.Table) []topology.Table {
+	out := make([]topology.Table, len(tables))
+	for i, table := range tables {
+		out[i] = next(table)
+	}
+	return out
+}
+
+func names(tables []topology.Table) []string {
+	out := make([]string, len(tables))
+	for i, table := range tables {
+		out[i] = table.Name
+	}
+	return out
 }
 
 // prepared returns the record of a table that has its index and its guard. astray says that the home shard has rows
@@ -40,6 +81,8 @@ func following(table topology.Table) topology.Table {
 		table.Step = topology.TableCleaning
 	case topology.TableDetaching:
 		table.Kind, table.Step = topology.HomeTable, ""
+	case topology.TableReplicating:
+		table.Kind, table.Step = topology.ReferenceTable, ""
 	default:
 		table.Step = ""
 	}

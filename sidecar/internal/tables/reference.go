@@ -1,0 +1,213 @@
+package tables
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/shard/keyspace"
+	"ringside/shard/mover"
+	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/topology"
+)
+
+// keepPause is the time between two looks at the copies of reference tables, for the first of the sidecars. Each later
+// one waits that much longer, up to longestSupplyPause.
+const keepPause = 5 * time.Second
+
+// Reference records that tables are to become reference tables, or to have their copies repaired. Otherwise it is like
+// Shard.
+func (r *Reconciler) Reference(ctx context.Context, tables []string, dryRun bool) (Plan, error) {
+	o := order{tables: tables, dryRun: dryRun}
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+		p, err := planEach(surveys, func(s Survey) (tablePlan, error) { return planReference(t, s, r.keyspacesOf(s)) })
+		if err != nil {
+			return Plan{}, err
+		}
+		notes, err := r.Mover.CheckReferences(ctx, names(p.Tables))
+		if err != nil {
+			return Plan{}, asRefusal(err)
+		}
+		links, err := r.Mover.Links(ctx)
+		if err != nil {
+			return Plan{}, err
+		}
+		if reason := referenceRefusal(t, links, names(p.Tables)); reason != "" {
+			return Plan{}, refuse("%s", reason)
+		}
+		p.Notes = append(p.Notes, notes...)
+		return p, nil
+	})
+}
+
+func planReference(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) (tablePlan, error) {
+	table := recordOf(t, s, keyspaces)
+	switch {
+	case table.Step == topology.TableReplicating:
+		return tablePlan{Table: table, Notes: []string{"it is being copied already"}}, nil
+	case table.Step != "":
+		return tablePlan{}, refuse("another change of table %s is under way (%s): see `ringside table list`",
+			table.Name, table.Step)
+	case table.Kind == topology.ShardedTable:
+		return tablePlan{}, refuse("table %s is sharded by %s: give its keyspaces `sharded: false`, and run "+
+			"`ringside table detach %[1]s --wait` first", table.Name, table.Column)
+	}
+	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableReplicating, t.Epoch+1, false, ""
+	p := tablePlan{Table: table, Steps: []string{
+		"on each shard, add the triggers that refuse every writer but the SQL endpoint",
+	}}
+	if len(t.Shards) > 1 {
+		p.Steps = append(p.Steps, fmt.Sprintf(
+			"give every shard the rows of shard %s; writes of reference tables wait meanwhile", t.Home()))
+	}
+	for _, ks := range keyspaces {
+		p.Notes = append(p.Notes, fmt.Sprintf("keyspace %s can only be read from now on", ks.Name))
+	}
+	return p, nil
+}
+
+// kindOf returns the kind of a table, which need not have a record.
+func kindOf(t *topology.Topology, name string) topology.TableKind {
+	if table := t.Table(name); table != nil {
+		return table.Kind
+	}
+	return topology.HomeTable
+}
+
+// referenceRefusal says which foreign key would not hold in the copies of the named tables; empty: all would.
+func referenceRefusal(t *topology.Topology, links []mover.TableLink, tables []string) string {
+	var first mover.TableLink
+	needed := slices.Clone(tables)
+	for i := 0; i < len(needed); i++ {
+		for _, k := range links {
+			if k.From != needed[i] || slices.Contains(needed, k.To) || kindOf(t, k.To) == topology.ReferenceTable {
+				continue
+			}
+			if kindOf(t, k.To) == topology.ShardedTable {
+				return fmt.Sprintf("foreign key %s leads from table %s to the sharded table %s, and could not hold in "+
+					"a copy: shard table %[2]s too, or drop the key", k.Name, k.From, k.To)
+			}
+			if needed = append(needed, k.To); first.Name == "" {
+				first = k
+			}
+		}
+	}
+	if first.Name == "" {
+		return ""
+	}
+	return fmt.Sprintf("foreign key %s leads from table %s to %s, which is not a reference table: drop the key, or "+
+		"name these tables too: %s", first.Name, first.From, first.To, strings.Join(needed[len(tables):], " "))
+}
+
+// looseLinks warns of the foreign keys that keep the rows of tables which are about to be sharded from moving, because
+// they join them with a home table.
+func looseLinks(t *topology.Topology, links []mover.TableLink, tables []string) (notes []string) {
+	atHome := func(name string) bool {
+		record := t.Table(name)
+		return !slices.Contains(tables, name) && (record == nil || record.Kind == topology.HomeTable && record.Step == "")
+	}
+	for _, k := range links {
+		var note string
+		switch {
+		case slices.Contains(tables, k.From) && atHome(k.To):
+			note = fmt.Sprintf("table %s has a foreign key to table %s: its rows can move only once that is a "+
+				"reference table, or is sharded too", k.From, k.To)
+		case slices.Contains(tables, k.To) && atHome(k.From):
+			note = fmt.Sprintf("table %s has a foreign key to table %s, whose rows can move only once %[1]s is "+
+				"sharded too", k.From, k.To)
+		}
+		if note != "" && !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}
+
+// planRelease makes a table a home table at once, so that sidecars stop reading its copies.
+func planRelease(t *topology.Topology, table topology.Table) tablePlan {
+	if table.Step == topology.TableReleasing {
+		return tablePlan{Table: table, Notes: []string{"it is being detached already"}}
+	}
+	table.Guarded, table.Failure = table.Kind == topology.ReferenceTable, ""
+	table.Kind, table.Step, table.Begun = topology.HomeTable, topology.TableReleasing, t.Epoch+1
+	return tablePlan{Table: table, Steps: []string{
+		"on each shard, remove ringside's triggers",
+		fmt.Sprintf("keep the rows on shard %s, and delete the copies on the other shards", t.Home()),
+	}}
+}
+
+// releaseRefusal is the function of that name by the home shard's foreign keys.
+func (r *Reconciler) releaseRefusal(ctx context.Context, t *topology.Topology, next []topology.Table) (string, error) {
+	if !slices.ContainsFunc(next, topology.Table.MayHaveCopies) {
+		return "", nil
+	}
+	links, err := r.Mover.Links(ctx)
+	return releaseRefusal(t, links, next), err
+}
+
+// releaseRefusal says which foreign key needs the copies that the next records give up; empty: none does.
+func releaseRefusal(t *topology.Topology, links []mover.TableLink, next []topology.Table) string {
+	for _, k := range links {
+		i := slices.IndexFunc(next, func(table topology.Table) bool { return table.Name == k.To })
+		from := t.Table(k.From)
+		switch {
+		case i < 0 || next[i].Step != topology.TableReleasing || from == nil || slices.Contains(names(next), k.From):
+		case from.MayHaveCopies() && from.Step != topology.TableReleasing:
+			return fmt.Sprintf("reference table %s needs table %s on every shard, for foreign key %s: "+
+				"detach both in one command", k.From, k.To, k.Name)
+		case from.Kind == topology.ShardedTable && next[i].Guarded && !t.HomeOwnsAll():
+			return fmt.Sprintf("the sharded table %s needs table %s on every shard, for foreign key %s: drop the key, "+
+				"or give the other shards weight 0 and move everything to shard %s first", k.From, k.To, k.Name, t.Home())
+		}
+	}
+	return ""
+}
+
+// release deletes the copies once no sidecar reads them (T7). It checks again what the request was checked for, because
+// a move may have run since. Tables that stay reference tables then get back from KeepCopies what they have lost.
+func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group []topology.Table) ([]topology.Table, error) {
+	var flush uint64
+	var detached []topology.Table
+	for _, table := range group {
+		if flush = max(flush, table.Flush); table.Guarded {
+			detached = append(detached, table)
+		}
+	}
+	reason, err := r.releaseRefusal(ctx, r.Topology.Current(), detached)
+	if err != nil {
+		return nil, err
+	}
+	if reason != "" {
+		return each(group, func(table topology.Table) topology.Table {
+			if table.Guarded {
+				table.Kind, table.Step, table.Failure = topology.ReferenceTable, "", reason
+			}
+			return table
+		}), nil
+	}
+	if err := awaitSwitch(ctx, work, flush); err != nil {
+		return nil, err
+	}
+	return each(group, following), work.Release(ctx, names(group))
+}
+
+// KeepCopies gives the shards what they lack of the reference tables, until ctx ends.
+func (r *Reconciler) KeepCopies(ctx context.Context) error {
+	for failures := 0; ctx.Err() == nil; {
+		changed, rank := r.Feed.Inbox.Changed(), time.Duration(r.Rank())
+		pause := min((1+rank)*keepPause, longestSupplyPause)
+		if err := r.Mover.KeepCopies(ctx); err == nil {
+			failures = 0
+		} else if failures++; failures < warnAfter {
+			pause = min(pause, (1+rank)*retryPause) // a shard that has just been added is set up within moments
+		} else if failures == warnAfter {
+			r.Log.Warn("a shard lacks its copies of reference tables, or cannot be asked", "error", err)
+		}
+		if feed.Await(ctx, changed, pause) {
+			feed.Await(ctx, nil, min((1+rank)*supplyStagger, longestSupplyPause))
+		}
+	}
+	return nil
+}
