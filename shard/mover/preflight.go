@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -110,6 +111,7 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 		}
 	}
 	p.Refused = append(p.Refused, reasons.list()...)
+	p.Refused = append(p.Refused, m.copyRefusals(ctx, slices.Sorted(maps.Keys(coming)))...)
 	for _, f := range list {
 		a, b := facts[f.From], facts[f.To]
 		if f.From != f.To && a.version >= schemaVersion && b.version >= schemaVersion {

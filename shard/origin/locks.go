@@ -17,6 +17,9 @@ const (
 	// it is not taken behind a pooler. Key 0: by a session that waits for one of those. 0x52530005 is the catalog's
 	// (see package catalog).
 	LockSeat = pgpool.LockSlot
+	// LockReferences, key 0, on the home shard: held shared by each transaction that writes a reference table, and
+	// exclusively by one that makes or compares their copies.
+	LockReferences = 0x52530007
 	// LockTable, key the table's oid: held exclusively by the direct session that shards, attaches or detaches a table.
 	LockTable = 0x52530010
 	// LockTableWork, key 0: held exclusively, on every shard, by the sidecar that carries out a change of a table.
