@@ -18,38 +18,28 @@ import (
 // reference is a table that is, or is to be, a reference table, as one shard describes it.
 type reference struct {
 	table
-	Root       string   `json:"root"`       // schema.name, unquoted, of the table that it is a partition of
-	Partitions []string `json:"partitions"` // each with its bounds
-	Order      []string `json:"order"`      // of its columns
-	Keys       []string `json:"keys"`       // the definitions of its foreign keys
-	Owned      bool     `json:"owned"`      // the role may change its triggers
-	Joined     bool     `json:"joined"`     // there is a foreign key from it or to it
+	Order  []string `json:"order"`  // of its columns
+	Keys   []string `json:"keys"`   // the definitions of its foreign keys
+	Owned  bool     `json:"owned"`  // the role may change its triggers
+	Joined bool     `json:"joined"` // there is a foreign key from it or to it
 	// Copy says that the shard has noted its rows as a copy, so that none of them is the user's (R2).
 	Copy bool `json:"copy"`
 }
 
 // referenceSQL describes the table $1 on the shard $2 as JSON for the type reference.
 var referenceSQL = `
-with member as materialized (
-	select c.* from ringside.table_tree(` + shard.ResolveTableSQL("$1") + `) p(rel)
-	join pg_catalog.pg_class c on c.oid = p.rel
-), attribute as materialized (
+with attribute as materialized (
 	select a.* from pg_catalog.pg_attribute a
 	where a.attrelid = ` + shard.ResolveTableSQL("$1") + ` and a.attnum > 0 and not a.attisdropped
 )
 select pg_catalog.json_build_object(
 	'oid', t.oid::bigint, 'name', pg_catalog.format('%I.%I', n.nspname, t.relname),
-	'schema', n.nspname, 'relation', t.relname, 'kind', t.relkind::text, 'encoding', pg_catalog.getdatabaseencoding(),
-	'root', case when t.relispartition then ` + rootNameSQL("t.oid") + ` end,
-	'partitions', (select json_agg(p.text order by p.text collate "C") from member m, lateral (select
-			(pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, m.oid, 0)).identity || ' '
-			|| pg_catalog.pg_get_expr(m.relpartbound, m.oid)) p(text) where m.oid <> t.oid),
-	'owned', (select bool_and(pg_catalog.pg_has_role(m.relowner, 'usage')) from member m),
+	'schema', n.nspname, 'relation', t.relname, 'encoding', pg_catalog.getdatabaseencoding(),
+	'owned', pg_catalog.pg_has_role(t.relowner, 'usage'),
 	'keys', (select json_agg(d.text order by d.text collate "C") from pg_catalog.pg_constraint k,
 		pg_catalog.pg_get_constraintdef(k.oid) d(text) where k.conrelid = t.oid and k.contype = 'f'),
 	'order', (select json_agg(a.attname order by a.attnum) from attribute a),
-	'joined', exists (select from member m join pg_catalog.pg_constraint k on m.oid in (k.conrelid, k.confrelid)
-		where k.contype = 'f'),
+	'joined', exists (select from pg_catalog.pg_constraint k where k.contype = 'f' and t.oid in (k.conrelid, k.confrelid)),
 	'copy', exists (select from ringside.reference_copy c where c.tbl = t.oid and c.shard = $2),
 	'secured', pg_catalog.row_security_active(t.oid),
 	'columns', (select json_agg(json_build_object('name', pg_catalog.quote_ident(a.attname),
@@ -158,8 +148,6 @@ func withoutCopy(name string, home, there []copyState) (tables []string) {
 // unfit says why the table cannot be a reference table on its shard, besides what ringside.check_reference says. Pure.
 func (r *reference) unfit() string {
 	switch {
-	case r.Root != "":
-		return fmt.Sprintf("table %s is a partition: name table %s instead", r.Name, r.Root)
 	case !r.Owned:
 		return fmt.Sprintf("table %s belongs to another role, and only its owner may add triggers: "+
 			"grant that role to the role of the dsn", r.Name)
@@ -187,8 +175,6 @@ func (r *reference) unlike(o *reference, of, other string) string {
 		what = "another order of its columns"
 	case !slices.Equal(r.Keys, o.Keys):
 		what = "other foreign keys"
-	case !slices.Equal(r.Partitions, o.Partitions):
-		what = "other partitions"
 	default:
 		return ""
 	}
@@ -317,13 +303,13 @@ func (m *Mover) CheckReferences(ctx context.Context, tables []string) (notes []s
 // TableLink is a foreign key between two tables, each as schema.name, unquoted. Partitions count as their root.
 type TableLink struct{ Name, From, To string }
 
-var linksSQL = `select k.conname::text, ` + rootNameSQL("k.conrelid") + `, ` + rootNameSQL("k.confrelid") + `
+var tableLinksSQL = `select k.conname::text, ` + rootNameSQL("k.conrelid") + `, ` + rootNameSQL("k.confrelid") + `
 from pg_catalog.pg_constraint k where k.contype = 'f' and k.conparentid = 0 order by 1`
 
 // Links lists the foreign keys of the home shard.
 func (m *Mover) Links(ctx context.Context) (links []TableLink, err error) {
 	err = onShard(ctx, m.deps.Ring().Home, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, linksSQL) // CollectRows has the error
+		rows, _ := conn.Query(ctx, tableLinksSQL) // CollectRows has the error
 		links, err = pgx.CollectRows(rows, pgx.RowToStructByPos[TableLink])
 		return err
 	})

@@ -264,7 +264,7 @@ select %[2]s from %[3]s want where not exists (select from %[1]s have where %[4]
 		t.Name, t.columns(), staged, same))
 }
 
-// referrersSQL gives, for each foreign key to the table $1 or its partitions, a query for whether a row violates it.
+// referrersSQL gives, for each foreign key to the table $1, a query for whether a row violates it.
 const referrersSQL = `select k.conname::text, k.conrelid::regclass::text, pg_catalog.format(
 	'select exists (select from %s f where %s and not exists (select from %s t where %s))',
 	k.conrelid::regclass, string_agg(pg_catalog.format('f.%I is not null', f.attname), ' and '), k.confrelid::regclass,
@@ -274,8 +274,7 @@ from pg_catalog.pg_constraint k cross join lateral unnest(k.conkey, k.confkey, k
 join pg_catalog.pg_attribute f on (f.attrelid, f.attnum) = (k.conrelid, p.f)
 join pg_catalog.pg_attribute t on (t.attrelid, t.attnum) = (k.confrelid, p.t)
 join pg_catalog.pg_operator o on o.oid = p.o
-where k.contype = 'f' and k.conparentid = 0 and k.convalidated
-	and k.confrelid in (select r::oid from ringside.table_tree($1::oid) r)
+where k.contype = 'f' and k.conparentid = 0 and k.convalidated and k.confrelid = $1::oid
 group by k.conname, k.conrelid, k.confrelid`
 
 // checkReferrers does for the rows that were deleted from a copy what the muted foreign keys have not.

@@ -267,8 +267,8 @@ func (m *Mover) snapshotBoth(ctx context.Context, r replica, tables []reference)
 }
 
 const writersSQL = `select array(select coalesce(l.pid, 0) from pg_catalog.pg_locks l
-where l.database = ` + databaseSQL + ` and l.granted and l.mode = 'RowExclusiveLock' and l.relation in (
-	select r::oid from pg_catalog.unnest($1::text[]) t, ringside.table_tree(t::regclass) r))`
+where l.database = ` + databaseSQL + ` and l.granted and l.mode = 'RowExclusiveLock'
+	and l.relation = any($1::text[]::regclass[]::oid[]))`
 
 // awaitWriters waits for the writes that the home shard has committed and this shard has only prepared.
 func (s shardSession) awaitWriters(ctx context.Context, tables []reference) error {

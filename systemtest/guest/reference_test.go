@@ -126,7 +126,7 @@ func TestReferenceTables(t *testing.T) {
 	const all = "table reference cities stores staff"
 
 	t.Log("what cannot be copied is refused")
-	a.mustRun("shard", "add", "s2", "--dsn", second.DSN, "--wait")
+	a.mustRun("shard", "add", "s2", second.DSN, "--wait")
 	a.wantFailure("table reference cities log", "log has no primary key")
 	a.wantFailure("table reference cities nothing", "no table nothing")
 	a.wantFailure(all, "shard s2", "session_replication_role")
@@ -206,7 +206,7 @@ func TestReferenceTables(t *testing.T) {
 	a.wantFailure("table shard cities --by id", "is a reference table")
 	stop := c.countVisits()
 	third.exec("alter table staff rename to crew")
-	a.mustRun("shard", "add", "s3", "--dsn", third.DSN, "--wait")
+	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
 	await("incomplete", "shard s3: it has no table public.staff")
 	a.wantFailure("move start --vnodes 0-9 --to s3", "shard s3 needs the reference tables first")
 	copying := hold(third, "lock table cities in row exclusive mode")
@@ -257,7 +257,7 @@ func TestReferenceTables(t *testing.T) {
 	for _, d := range []*database{home, second} {
 		d.exec(asMover + "delete from cities where id > 450")
 	}
-	a.mustRun("shard", "add", "s3", "--dsn", third.DSN, "--wait")
+	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
 	await("ready", "")
 	c.wantListed("s2 s3")
 	c.wantCopies(third)

@@ -25,7 +25,8 @@ func TestTheStepsOfAReferenceTable(t *testing.T) {
 }
 
 func TestForeignKeysOfReferenceTables(t *testing.T) {
-	fresh, err := topology.New(topology.Content{Format: topology.Format2, Epoch: 1})
+	fresh, err := topology.Found("id", []topology.Cache{{Name: "c1", Addr: "127.0.0.1:6379", Weight: 1, RunID: "r", Gen: 1}},
+		[]topology.Shard{{Name: "s1", DSN: "a", Weight: 1}}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,8 +83,8 @@ func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, 
 			return Plan{}, err
 		}
 		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
-			if root := t.Table(s.Root); root != nil && root.MayHaveCopies() {
-				return tablePlan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Root)
+			if record := t.Table(s.Name); record != nil && record.MayHaveCopies() {
+				return tablePlan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Name)
 			}
 			if err := r.Mover.CheckTable(ctx, s.Name, column); err != nil {
 				return tablePlan{}, asRefusal(err)
