@@ -12,7 +12,8 @@ import (
 var (
 	viewStatement = ownStatement(`select pg_catalog.pg_get_viewdef(
 	pg_catalog.format('%I.%I', $1::pg_catalog.text, $2::pg_catalog.text)::pg_catalog.regclass)`)
-	nowStatement = ownStatement("select pg_catalog.now()")
+	nowStatement           = ownStatement("select pg_catalog.now()")
+	statementTimeStatement = ownStatement("select pg_catalog.statement_timestamp()")
 )
 
 // planScatter has a statement planned off the loop. The planner's questions go to the client's session on the home
@@ -29,13 +30,8 @@ func (x *execution) planScatter(sql string, confine func(key, vnode string) stri
 			value, err := x.ask(viewStatement, []byte(schema), []byte(name))
 			return string(value), err
 		},
-		Now: func() (string, error) {
-			value, err := x.ask(nowStatement)
-			if err != nil {
-				return "", err
-			}
-			return timestampConstant(value), nil
-		},
+		Now:           func() (string, error) { return x.askTime(nowStatement) },
+		StatementTime: func() (string, error) { return x.askTime(statementTimeStatement) },
 		Describe: func(sql string) (types []uint32, err error) {
 			var columns []column
 			if !w.onLoop(func() { columns, err = x.describeSelect(sql, x.arguments) }) {
@@ -66,6 +62,14 @@ func (x *execution) ask(st *statement, values ...[]byte) (value []byte, err erro
 		return nil, errStopped
 	}
 	return value, err
+}
+
+func (x *execution) askTime(st *statement) (string, error) {
+	value, err := x.ask(st)
+	if err != nil {
+		return "", err
+	}
+	return timestampConstant(value), nil
 }
 
 // describeSelect returns the columns that a statement has on the home shard.
