@@ -15,6 +15,6 @@
 //	    a sharded table, so syntax that it does not know leads to AllRows, never to a wrong shard.
 //	S3  A Statement holds no parse tree, and no value of a literal that its shape leaves out.
 //
-// The parser is github.com/sqlc-dev/oliphant, and no type of it leaves this package. docs/SQL-ROUTING.md has the rules
-// as users see them, and the limits of S1.
+// Route.Method names the way to split a statement that no single shard can run. The packages that do so read the
+// Schema through lookup.go. docs/SQL-ROUTING.md has the rules as users see them, and the limits of S1.
 package sqlroute
