@@ -25,6 +25,7 @@
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
 //	   internal/propose            a configuration for the servers that a user has
 //	   internal/uninstall          ringside taken out of databases and cache servers
+//	   internal/schemacopy         the home shard's definitions, given to a new shard
 //	   internal/adminclient        the client of the admin API
 //	3  internal/rowroute           where a row's copy is, and whether it may be served
 //	   sidecar/internal/peers      the other sidecars
@@ -33,6 +34,7 @@
 //	   sidecar/admin               HTTP: the ring page, JSON, metrics, changes
 //	   sidecar/pgwire/internal/sqlpool  the sessions and queues of SQL clients
 //	   sidecar/pgwire/internal/schemas  the home shard's catalogs, kept for routing
+//	   internal/ids                ids that are unique in the cluster, drawn in blocks
 //	   shard/mover                 online moves of rows between shards
 //	2  sidecar/topology            the immutable topology and the one pointer that publishes it
 //	   sidecar/config              the configuration file
@@ -42,6 +44,9 @@
 //	   shard/origin                the shards: row statements, views, fence, schema
 //	   shard/cdc                   changes read from the write-ahead log
 //	   sidecar/pgwire/internal/console  PgBouncer's SHOW commands
+//	   internal/sqlscatter         a query, split into parts for the shards and a last step
+//	   internal/sqlinsert          an INSERT, split by the keys of its rows
+//	   internal/sqlcopy            the data of COPY, split into rows
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
 //	   internal/sqlroute           a statement in, its effects and shard keys out
@@ -56,6 +61,7 @@
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
+//	   internal/sqltree            SQL parsed, walked and printed
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor

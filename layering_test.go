@@ -37,6 +37,7 @@ func floors() map[string]place {
 		pure    = "pure packages know nothing of the rest, so that everything else may stand on them"
 		single  = "packages of floor 2 do one thing each and never import each other; what they share is on a lower floor"
 		narrow  = "it sees the topology and the small interfaces that it declares itself, so that it can be tested without the rest"
+		splits  = "it is pure: the endpoint runs what it plans"
 		offline = "it judges servers by the sidecar's own rules, and needs no running sidecar"
 	)
 	serving := []string{
@@ -73,7 +74,14 @@ func floors() map[string]place {
 		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
-		"internal/sqlroute":               {1, []string{"ring"}, "it is pure: a statement in, its keys out"},
+		"internal/sqlroute":   {1, []string{"ring", "internal/sqltree"}, "it is pure: a statement in, its keys out"},
+		"internal/sqltree":    {0, nil, "it parses and prints, and knows no schema"},
+		"internal/sqlscatter": {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
+		"internal/sqlinsert":  {2, []string{"internal/sqlroute"}, splits},
+		"internal/sqlcopy":    {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
+		"internal/ids":        {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
+		"internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
+			"it works on two databases, and knows no sidecar"},
 		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
 		"sidecar/pgwire/internal/login":   {1, nil, "it authenticates a connection and knows no shard"},
 		"sidecar/pgwire/internal/console": {2, []string{"sidecar/internal/sqlstats"}, single},
@@ -84,6 +92,7 @@ func floors() map[string]place {
 			"ring", "shard", "shard/origin", "internal/evloop", "internal/pgpool", "internal/sqlroute", "sidecar/topology",
 			"sidecar/internal/sqlstats", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login",
 			"sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool",
+			"internal/failpoint", "internal/ids", "internal/sqlcopy", "internal/sqlinsert", "internal/sqlscatter",
 		}, narrow},
 		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
@@ -135,7 +144,7 @@ func floors() map[string]place {
 		"internal/top":         {5, []string{"internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
 		"internal/testtier":    {beside, nil, "every package's tests import it"},
 		"sidecar":              {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
-		"cmd/ringside":         {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall"}, serving...), "nothing imports a program"},
+		"cmd/ringside":         {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
 		"loadtest":             {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
 		"loadtest/sidebyside": {programs, []string{"resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build of them"},
@@ -160,6 +169,8 @@ func floors() map[string]place {
 			"it asks the real program from outside, and must not link what it tests"},
 		"systemtest/sql": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "internal/testtier"},
 			"it asks the real program from outside, and must not link what it tests"},
+		"loadtest/scattercost": {programs, []string{"internal/localcluster", "loadtest/gauge"},
+			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
 		"loadtest/sqlcost": {programs, []string{"internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build"},
 		"systemtest/keys": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realredis", "internal/realpg", "internal/twemproxy", "resp"},
@@ -196,10 +207,10 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
-		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqlroute"}, false,
-			"one package hides the parser, so that it can be replaced"},
+		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqltree", "internal/sqlroute", "internal/sqlscatter", "internal/sqlcopy"}, false,
+			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
 		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "loadtest", "loadtest/...", "examples/..."}, true,

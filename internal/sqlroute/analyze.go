@@ -4,12 +4,14 @@ import (
 	"strings"
 
 	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sqltree"
 )
 
 // Analyze parses a statement. It is slow, may run on any goroutine, and never fails: a text that does not parse is a
 // Query that may do anything.
 func Analyze(text *Scanned) *Statement {
-	tree, err := parse(text.parserText())
+	tree, err := sqltree.Parse(sqltree.AsUTF8(text.parserText()))
 	if err != nil {
 		s := &Statement{Effects: Writes | Opaque | CopyIn | Alters, home: "the statement does not parse"}
 		s.Unparsed, s.unconfined = true, unparsable(err)
@@ -85,7 +87,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.Effects |= Writes | Opaque
 	case *ast.Node_DoStmt:
 		a.Effects, a.unconfined, a.home = Writes|Opaque|Alters, inBlock, "DO may use home tables"
-		a.search(option(n.DoStmt.Args, "as").GetArg().GetString_().GetSval())
+		a.search(sqltree.Option(n.DoStmt.Args, "as").GetArg().GetString_().GetSval())
 	case *ast.Node_CreateTableAsStmt:
 		a.query(n.CreateTableAsStmt.Query)
 		a.into(n.CreateTableAsStmt.Into)
@@ -202,10 +204,10 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 	a.statement(e.Query)
 	a.Effects &^= DeclaresCursor
 	switch {
-	case option(e.Options, "route") != nil:
+	case sqltree.Option(e.Options, "route") != nil:
 		a.Kind, a.Effects = ExplainRoute, 0
 		return
-	case option(e.Options, "analyze") == nil:
+	case sqltree.Option(e.Options, "analyze") == nil:
 		// The server only plans the statement. EXECUTE still computes its arguments.
 		if !a.Effects.Has(Executes) {
 			a.Effects &= UsesCursor

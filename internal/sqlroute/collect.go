@@ -4,14 +4,15 @@ import (
 	"strings"
 
 	"github.com/sqlc-dev/oliphant/ast"
-	"google.golang.org/protobuf/proto"
+
+	"ringside/internal/sqltree"
 )
 
 // collect notes every relation, function and effect in a tree that the server will execute. mentions are the names that
 // the outline has explained: it tells each one of a relation its index, and leaves out those of WITH queries.
-func (a *analyzer) collect(tree proto.Message, mentions map[*ast.RangeVar]*item) {
+func (a *analyzer) collect(tree sqltree.Message, mentions map[*ast.RangeVar]*item) {
 	called := map[objectName]bool{}
-	walk(tree, func(node proto.Message) bool {
+	sqltree.Walk(tree, func(node sqltree.Message) bool {
 		switch n := node.(type) {
 		case *ast.RangeVar:
 			if it := mentions[n]; it != nil {

@@ -4,14 +4,15 @@ import (
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
-	"google.golang.org/protobuf/proto"
+
+	"ringside/internal/sqltree"
 )
 
 // definition analyzes what is no other kind of statement: it defines, alters or maintains objects. The expressions and
 // queries in it are stored rather than run, so its functions do not count.
 func (a *analyzer) definition(tree *ast.Node) {
 	a.Kind, a.Effects = DDL, Alters
-	walk(tree, func(node proto.Message) bool {
+	sqltree.Walk(tree, func(node sqltree.Message) bool {
 		a.noteObjects(node)
 		if needsNoTransaction(node) {
 			a.Effects |= NoTransaction
@@ -64,7 +65,7 @@ func (s *Statement) Relations() (unqualified []string, others bool) {
 }
 
 // noteObjects notes the relations and settings that one node of a definition names.
-func (a *analyzer) noteObjects(node proto.Message) {
+func (a *analyzer) noteObjects(node sqltree.Message) {
 	switch n := node.(type) {
 	case *ast.RangeVar:
 		a.relations = append(a.relations, relationName(n))
@@ -109,7 +110,7 @@ func (a *analyzer) noteRelationOf(kind ast.ObjectType, object *ast.Node) {
 }
 
 // homeOnly returns why a definition that contains node is the home shard's alone, or nothing.
-func homeOnly(node proto.Message) string {
+func homeOnly(node sqltree.Message) string {
 	var kind ast.ObjectType
 	switch n := node.(type) {
 	case *ast.RangeVar:
@@ -157,7 +158,7 @@ func homeOnly(node proto.Message) string {
 
 // needsNoTransaction reports whether a definition that contains node may refuse to run in a transaction block. For
 // REINDEX, CLUSTER and subscriptions that depends on the object.
-func needsNoTransaction(node proto.Message) bool {
+func needsNoTransaction(node sqltree.Message) bool {
 	switch n := node.(type) {
 	case *ast.CreatedbStmt, *ast.DropdbStmt, *ast.CreateTableSpaceStmt, *ast.DropTableSpaceStmt, *ast.AlterSystemStmt,
 		*ast.ReindexStmt, *ast.ClusterStmt,
@@ -166,7 +167,7 @@ func needsNoTransaction(node proto.Message) bool {
 	case *ast.VacuumStmt:
 		return n.IsVacuumcmd
 	case *ast.AlterDatabaseStmt:
-		return option(n.Options, "tablespace") != nil
+		return sqltree.Option(n.Options, "tablespace") != nil
 	case interface{ GetConcurrent() bool }: // CREATE INDEX, DROP INDEX, DETACH PARTITION
 		return n.GetConcurrent()
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sqltree"
 )
 
 // condition outlines a WHERE or ON clause.
@@ -125,7 +127,7 @@ func (o *outliner) expr(tree *ast.Node) expr {
 	}
 	switch n := tree.GetNode().(type) {
 	case *ast.Node_ColumnRef:
-		parts := names(n.ColumnRef.Fields)
+		parts := sqltree.Names(n.ColumnRef.Fields)
 		if last := len(parts) - 1; parts[last] == "" {
 			return expr{kind: starExpr, column: parts[:last]}
 		}
@@ -221,5 +223,5 @@ func castOperand(text *Scanned, value operand, t *ast.TypeName, array bool) (ope
 			return operand{}, false
 		}
 	}
-	return value.castTo(names(t.Names), array, modifiers...)
+	return value.castTo(sqltree.Names(t.Names), array, modifiers...)
 }

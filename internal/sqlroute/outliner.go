@@ -4,7 +4,8 @@ import (
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
-	"google.golang.org/protobuf/proto"
+
+	"ringside/internal/sqltree"
 )
 
 // outliner builds the outline of a parse tree.
@@ -51,7 +52,7 @@ func (o *outliner) level(with *ast.WithClause, fill func(*query)) *query {
 	q := &query{}
 	for _, n := range with.GetCtes() {
 		cte := n.GetCommonTableExpr()
-		w := &withQuery{name: cte.Ctename, columns: names(cte.Aliascolnames)}
+		w := &withQuery{name: cte.Ctename, columns: sqltree.Names(cte.Aliascolnames)}
 		q.with = append(q.with, w)
 		if with.Recursive {
 			o.visible[w.name] = append(o.visible[w.name], w)
@@ -96,7 +97,7 @@ func (o *outliner) selection(s *ast.SelectStmt) *query {
 // spansGroups reports whether clauses have a window or grouping sets.
 func spansGroups(clauses []*ast.Node) (found bool) {
 	for _, clause := range clauses {
-		walk(clause, func(node proto.Message) bool {
+		sqltree.Walk(clause, func(node sqltree.Message) bool {
 			switch node.(type) {
 			case *ast.WindowDef, *ast.GroupingSet:
 				found = true
@@ -113,7 +114,7 @@ func spansGroups(clauses []*ast.Node) (found bool) {
 func (o *outliner) subqueries(expressions ...*ast.Node) []*query {
 	var found []*query
 	for _, e := range expressions {
-		walk(e, func(node proto.Message) bool {
+		sqltree.Walk(e, func(node sqltree.Message) bool {
 			link, ok := node.(*ast.SubLink)
 			if ok {
 				o.sublinks[link] = o.query(link.Subselect)
@@ -152,7 +153,7 @@ func (o *outliner) item(tree *ast.Node) *item {
 			left: o.item(j.Larg), right: o.item(j.Rarg), on: o.condition(j.Quals),
 			keepsLeft:  j.Jointype == ast.JoinType_JOIN_LEFT || j.Jointype == ast.JoinType_JOIN_FULL,
 			keepsRight: j.Jointype == ast.JoinType_JOIN_RIGHT || j.Jointype == ast.JoinType_JOIN_FULL,
-			using:      names(j.UsingClause), usingAlias: j.JoinUsingAlias.GetAliasname(), natural: j.IsNatural,
+			using:      sqltree.Names(j.UsingClause), usingAlias: j.JoinUsingAlias.GetAliasname(), natural: j.IsNatural,
 		}
 		return aliased(it, j.Alias)
 	}
@@ -166,7 +167,7 @@ func (o *outliner) relation(r *ast.RangeVar) *item {
 
 func aliased(it *item, alias *ast.Alias) *item {
 	if alias != nil {
-		it.name, it.columns = alias.Aliasname, names(alias.Colnames)
+		it.name, it.columns = alias.Aliasname, sqltree.Names(alias.Colnames)
 	}
 	return it
 }
