@@ -100,18 +100,19 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 	if !slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval, oidMoney}, oid) {
 		return nil
 	}
-	if name == "sum" {
-		if oid == oidInt2 || oid == oidInt4 {
-			return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(n))
-		}
-		return expr("pg_catalog.sum($1)", out.column(n))
-	}
-	if p.traitsOf(n)&volatile != 0 || oid == oidMoney {
-		return nil // the sum and the count would see different values
-	}
 	sum, count := sqltree.Clone(n), sqltree.Clone(n)
 	sum.GetFuncCall().Funcname = sqltree.NameList("pg_catalog", "sum")
 	count.GetFuncCall().Funcname = sqltree.NameList("pg_catalog", "count")
+	switch {
+	case name == "sum" && (oid == oidInt2 || oid == oidInt4):
+		return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(sum))
+	case name == "sum":
+		return expr("pg_catalog.sum($1)", out.column(sum))
+	case oid == oidMoney:
+		return nil // its average is a user's
+	case p.traitsOf(n)&volatile != 0:
+		return nil // the sum and the count would see different values
+	}
 	// The sum of no values is NULL, so nothing is divided by zero.
 	quotient := "pg_catalog.sum($1) / pg_catalog.sum($2)"
 	switch oid {

@@ -200,11 +200,14 @@ func (p *planner) gatherFragment(q *ast.SelectStmt, f *fragment, place *ast.Node
 // refsOutside returns the references of a tree to the fragment, other than those within some of its nodes.
 func (f *fragment) refsOutside(root sqltree.Message, skipped []*ast.Node) (refs []*ast.Node) {
 	walk(root, func(n *ast.Node) bool {
-		if f.aliases[aliasOf(n)] {
+		switch {
+		case slices.Contains(skipped, n):
+		case f.aliases[aliasOf(n)]:
 			refs = append(refs, n)
-			return false
+		default:
+			return true
 		}
-		return !slices.Contains(skipped, n)
+		return false
 	})
 	return refs
 }
