@@ -193,7 +193,7 @@ func finishBranch(ctx context.Context, conn *pgx.Conn, n BranchName, commit bool
 	var roles RoleError
 	var allowed bool
 	err = conn.QueryRow(ctx, `select quote_ident(current_user), coalesce(quote_ident(x.owner), ''),
-	x.owner is not distinct from current_user or current_setting('is_superuser') = 'on'
+	x.owner is not distinct from current_user or (select r.rolsuper from pg_roles r where r.rolname = current_user)
 from `+ownBranchesSQL+` and x.gid = $1`, n.String()).Scan(&roles.Role, &roles.Owner, &allowed)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):

@@ -1,7 +1,6 @@
 package pgwire
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +16,9 @@ import (
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
 func (w *worker) commit(sql string) error {
 	tx, be := w.c.tx, w.c.tx.backend
-	tx.committing = true
+	if tx.committing = true; len(tx.others) > 0 {
+		return w.commitAcross(sql != "commit")
+	}
 	mayHaveWritten := tx.effects.Has(sqlroute.Writes|sqlroute.Alters) || !be.report.Empty()
 	if mayHaveWritten {
 		w.sendPrepare(be) // behind the client's last statement, which saves a round trip
@@ -36,9 +37,6 @@ func (w *worker) commit(sql string) error {
 		return err
 	}
 	defer w.shield()()
-	if len(tx.others) > 0 {
-		return w.commitEverywhere(sql)
-	}
 	return w.commitPrepared(be, sql)
 }
 
@@ -154,8 +152,10 @@ func (w *worker) invalidateCommitted(sessions ...*backend) error {
 	return err
 }
 
-// explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If the transaction's
-// own keys are still here, no move has happened, and repeating it would not help.
+var keptSinceStatement = ownStatement(origin.KeptSinceSQL)
+
+// explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If no rows have left
+// the shard since the transaction began, repeating it would not help.
 func (w *worker) explainRefusal(be *backend, err error) error {
 	refusal, ok := errors.AsType[*conflictError](err)
 	t := w.e.deps.Topology.Current()
@@ -164,54 +164,12 @@ func (w *worker) explainRefusal(be *backend, err error) error {
 		return err
 	}
 	w.rollback()
-	if w.servedSince(be, w.c.tx.began) != nil || be.claims.many {
+	age := w.e.loop.Now().Sub(w.c.tx.began) + recheckAfter // with a margin for the way there
+	w.sendRecheck(be)
+	be.run(keptSinceStatement, int8Argument(uint64(age.Milliseconds())), verify)
+	if w.settle(be) != nil {
 		return err
 	}
 	return refuse(stateNotSupported, "Its statements, triggers and functions must keep to rows of the same shard key.",
-		"the transaction needs several shards: it has changed a row that is not on %s: %s", be.shard, refusal.cause.Message)
-}
-
-// commitEverywhere commits on one shard after the other, once all have passed their deferred checks. The home shard
-// comes last, and the flushes after that: a reader could fill a flushed keyspace from a shard that has not committed.
-func (w *worker) commitEverywhere(sql string) error {
-	tx := w.c.tx
-	if tx.overflowed {
-		return refuse(stateLimitExceeded, "Give the DDL a transaction of its own.",
-			"the transaction has too many savepoints and settings to repeat them on every shard")
-	}
-	for _, be := range tx.others {
-		tx.replay(be)
-		w.sendPrepare(be)
-		err := w.settle(be)
-		if err == nil {
-			err = be.takePrepared()
-		}
-		if err != nil {
-			return failedOn(be.shard, nil, err)
-		}
-	}
-	var done []string
-	var failed error
-	for _, be := range tx.others {
-		if err := w.sendCommit(be, sql); err != nil {
-			failed = failedOn(be.shard, done, err)
-			break
-		}
-		done = append(done, be.shard)
-	}
-	if failed == nil {
-		if err := w.commitPrepared(tx.backend, sql); errors.Is(err, shard.ErrOutcomeUnknown) {
-			failed = err
-		} else if err != nil {
-			failed = failedOn(tx.backend.shard, done, err)
-		}
-	}
-	if failed != nil {
-		for _, be := range tx.sessions() {
-			if be.status != statusIdle && w.exec(be, "rollback") != nil { // its locks would hold up the flush
-				be.Close()
-			}
-		}
-	}
-	return cmp.Or(failed, w.invalidateCommitted(tx.others[:len(done)]...))
+		"the transaction has changed a row on %s that belongs on another shard: %s", be.shard, refusal.cause.Message)
 }

@@ -31,6 +31,7 @@ const (
 	stateNoPortal           = "34000"
 	stateDuplicatePortal    = "42P03"
 	stateDuplicateStatement = "42P05"
+	stateOutOfMemory        = "53200"
 	stateNoSession          = "53300"
 	stateLimitExceeded      = "54000"
 	stateWrongState         = "55000"

@@ -1,0 +1,88 @@
+package pgwire
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"ringside/internal/sqlroute"
+	"ringside/shard/origin"
+)
+
+// This file decides how a transaction with several sessions commits. It is pure.
+
+// branchFacts is what is known of a transaction on one shard when it is to commit.
+type branchFacts struct {
+	origin.BranchState
+	shard   string
+	home    bool
+	effects sqlroute.Effects
+}
+
+// onlyDefines reports whether the client has sent the shard DDL, and no other statement that may write.
+func (f branchFacts) onlyDefines() bool {
+	return f.effects.Has(sqlroute.Alters) && !f.effects.Has(sqlroute.Writes)
+}
+
+// claimToDecide is highest for the branch that most likely cannot be prepared. PostgreSQL prepares no transaction that
+// has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table, all of which are on the home shard.
+func (f branchFacts) claimToDecide() int {
+	switch {
+	case f.effects.Has(sqlroute.DeclaresCursor) && f.effects.Has(sqlroute.SessionState):
+		return 2
+	case f.home:
+		return 1
+	}
+	return 0
+}
+
+// commitPlan says how the branches that have written commit. All others commit plainly, after them.
+type commitPlan struct {
+	writers  []int // indexes of branches; the first one decides
+	oneByOne bool  // DDL commits without prepared transactions, the first writer last
+}
+
+func planCommit(branches []branchFacts) (commitPlan, error) {
+	var plan commitPlan
+	defines, isDDL, serializable := false, true, false
+	for i, f := range branches {
+		serializable = serializable || f.Serializable
+		if f.Wrote {
+			plan.writers = append(plan.writers, i)
+			defines = defines || f.effects.Has(sqlroute.Alters)
+			isDDL = isDDL && (f.home || f.onlyDefines()) // a migration records itself in a home table
+		}
+	}
+	isDDL = isDDL && defines
+	if serializable && len(plan.writers) > 0 && !isDDL {
+		return commitPlan{}, refuse(stateNotSupported, "Keep it to one shard key, or use REPEATABLE READ and lock what it reads.",
+			"a SERIALIZABLE transaction cannot write and use several shards: no server sees all of its conflicts")
+	}
+	slices.SortStableFunc(plan.writers, func(a, b int) int {
+		return cmp.Compare(branches[b].claimToDecide(), branches[a].claimToDecide())
+	})
+	for n, i := range plan.writers {
+		var err error
+		switch f := branches[i]; {
+		case n == 0:
+		case !f.HasRoom:
+			err = errNoRoomToPrepare(f.shard)
+		case f.LackingGrant != "":
+			err = refuse(stateNotSupported, fmt.Sprintf(`Run "%s" on every shard.`, f.LackingGrant),
+				"the transaction has changed several shards, and after a failure no sidecar would be allowed to finish "+
+					"its commit on %s", f.shard)
+		}
+		if err != nil && !isDDL {
+			return commitPlan{}, err
+		}
+		plan.oneByOne = plan.oneByOne || err != nil
+	}
+	return plan, nil
+}
+
+func errNoRoomToPrepare(shard string) error {
+	return refuse(stateNotSupported,
+		"Set max_prepared_transactions to max_connections on every shard, and restart it. Or write one shard key at a time.",
+		"the transaction has changed several shards and needs a two-phase commit, but max_prepared_transactions "+
+			"is 0 or used up on %s", shard)
+}
