@@ -1,0 +1,246 @@
+package sql
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"ringside/internal/failpoint"
+	"ringside/internal/testtier"
+)
+
+// commitSteps are the points between the steps of a two-phase commit. From Decided on, the transaction is committed.
+var commitSteps = []failpoint.Point{
+	failpoint.Poisoned, failpoint.Preparing, failpoint.Prepared, failpoint.Decided, failpoint.BranchesCommitted,
+}
+
+// A transaction commits on all shards or on none, whoever dies when, and no cached row is left stale (P3, P10).
+func TestTwoPhaseCommit(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	b := openBank(t)
+	run := func(name string, test func(*bank)) {
+		if !t.Run(name, func(t *testing.T) { test(b.in(t)) }) {
+			t.FailNow() // the next would find the cluster in any state
+		}
+	}
+	b.admin(1, `begin; prepare transaction 'theirs'`)
+
+	run("statements", twoPhaseStatements)
+	run("refusals", twoPhaseRefusals)
+	for i, step := range commitSteps {
+		decided := step == failpoint.Decided || step == failpoint.BranchesCommitted
+		run("the sidecar dies when "+string(step), func(b *bank) { killCoordinator(b, step, decided) })
+		for _, shard := range []int{0, 1 + i%2} { // the deciding one, and one that prepares
+			run(fmt.Sprintf("s%d dies when %s", shard+1, step), func(b *bank) { killShard(b, shard, step, decided) })
+		}
+	}
+	run("the poison has expired before the recovery", func(b *bank) { recoverLate(b, true) })
+	run("a recovery that does not invalidate is found", func(b *bank) { recoverLate(b, false) })
+	run("the poison has expired before the coordinator dies", dieLate)
+	run("an orphan that cannot be finished", stuckOrphan)
+	run("a cache server is down", commitWithoutCache)
+
+	b.awaitNoDecision()
+	must(t, differ("the prepared transactions", b.admin(1, `select gid from pg_prepared_xacts`), "theirs"))
+}
+
+func killCoordinator(b *bank, step failpoint.Point, decided bool) {
+	c := b.beginTransfer()
+	b.order(b.coordinator, points{step: dies})
+	answer := commitLater(c)()
+	b.awaitDeath(b.coordinator)
+	if committed := b.audit(answer); committed != decided {
+		b.Errorf("committed: %t", committed)
+	}
+	b.launch(b.coordinator)
+}
+
+func killShard(b *bank, shard int, step failpoint.Point, decided bool) {
+	c := b.beginTransfer()
+	b.order(b.coordinator, points{step: holds})
+	await := commitLater(c)
+	b.awaitHeld(b.coordinator, step)
+	must(b, b.shards[shard].Kill())
+	b.order(b.coordinator, nil)
+	answer := await()
+	must(b, b.shards[shard].Restart(context.Background()))
+	if shard > 0 && step == failpoint.Decided && sqlState(answer) != "08007" {
+		b.Errorf("the answer is %v, although a shard has not committed", answer)
+	}
+	if !b.audit(answer) && decided {
+		b.Error("it is not committed")
+	}
+}
+
+// recoverLate has a reader cache the old rows between the coordinator's death and the recovery.
+func recoverLate(b *bank, invalidates bool) {
+	b.awaitNoDecision()
+	c := b.beginTransfer()
+	b.order(b.survivor, nil, failpoint.Resolver)
+	b.order(b.coordinator, points{failpoint.Decided: dies})
+	answer := commitLater(c)()
+	b.awaitDeath(b.coordinator)
+	b.expirePoison()
+	must(b, differ("the prepared transactions", b.admin(2, ownPrepared), "1"))
+	if invalidates {
+		b.order(b.survivor, nil)
+	} else {
+		b.order(b.survivor, nil, failpoint.Recovery)
+		b.awaitNoDecision()
+		stale := fmt.Sprint([]int{-2 * (b.transfers + 1), b.transfers, b.transfers})
+		must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), stale))
+		b.order(b.survivor, nil)
+		b.expirePoison()
+	}
+	if !b.audit(answer) {
+		b.Error("it is not committed")
+	}
+	b.launch(b.coordinator)
+}
+
+// dieLate leaves stale rows and no orphan. Only the decision tells of them.
+func dieLate(b *bank) {
+	c := b.beginTransfer()
+	b.order(b.survivor, nil, failpoint.Resolver)
+	b.order(b.coordinator, points{failpoint.Decided: holds}, failpoint.Resolver)
+	await := commitLater(c)
+	b.awaitHeld(b.coordinator, failpoint.Decided)
+	b.expirePoison()
+	b.writeOrders(b.coordinator, points{failpoint.BranchesCommitted: dies}, failpoint.Resolver)
+	b.awaitDeath(b.coordinator)
+	b.order(b.survivor, nil)
+	b.awaitNoDecision()
+	b.audit(await())
+	b.launch(b.coordinator)
+}
+
+// stuckOrphan takes the sidecars' right to finish a branch. It has DDL, whose lock must not keep a sidecar from starting.
+func stuckOrphan(b *bank) {
+	c := b.beginTransfer()
+	c.exec(`create table ledger (n int)`)
+	b.order(b.survivor, nil, failpoint.Resolver)
+	b.order(b.coordinator, points{failpoint.Decided: dies})
+	answer := commitLater(c)()
+	b.admin(1, `revoke app from ringside; grant select on all tables in schema public to ringside`)
+	b.order(b.survivor, nil)
+
+	if out := b.survivor.run("shard", "remove", "s1"); !strings.Contains(out.stderr, "two-phase commit") {
+		b.Errorf("the removal of the deciding shard: %+v", out)
+	}
+	eventually(b, func() error {
+		if out := b.survivor.run("status"); !strings.Contains(out.stdout, `grant app to ringside`) {
+			return fmt.Errorf("the status lacks the cure: %+v", out)
+		}
+		return nil
+	})
+	if page := b.survivor.page("/metrics"); !strings.Contains(page, "ringside_twophase_unresolved 1\n") {
+		b.Error("the metrics lack the orphan")
+	}
+	b.admin(1, `grant app to ringside`)
+	b.audit(answer)
+	b.launch(b.coordinator)
+	connect(b, b.endpoint()).exec(`/* ringside: shard=s2 */ select from ledger`)
+}
+
+// commitWithoutCache needs the outbox of each shard.
+func commitWithoutCache(b *bank) {
+	c := b.beginTransfer()
+	for _, server := range b.local.Caches {
+		must(b, server.Pause())
+	}
+	answer := commitLater(c)()
+	for _, server := range b.local.Caches {
+		must(b, server.Resume())
+	}
+	must(b, answer)
+	b.audit(nil)
+}
+
+func twoPhaseStatements(b *bank) {
+	c, listener := connect(b, b.endpoint()), connect(b, b.endpoint())
+	transfer := func(before, after string) {
+		b.Helper()
+		c.exec(before + b.transferSQL() + after)
+		b.audit(nil)
+	}
+	transfer(``, ``)
+	transfer(`begin; savepoint a; `+b.transferSQL()+`rollback to a; `, `commit`)
+	transfer(`begin; set local synchronous_commit = off; `, `commit`)
+
+	// What cannot be prepared is on the home shard.
+	listener.exec(`listen paid`)
+	transfer(`begin; create temp table receipt as select 7 as n; declare held cursor with hold for select * from receipt; `,
+		`notify paid; commit`)
+	c.want("7", `fetch held`)
+	c.exec(`close held; drop table receipt`)
+	ctx, cancel := context.WithTimeout(b.Context(), waitLimit)
+	defer cancel()
+	_, err := listener.WaitForNotification(ctx)
+	must(b, err)
+
+	transfer(`begin isolation level repeatable read; `, `commit and chain`)
+	c.want("repeatable read", `show transaction_isolation`)
+	c.exec(b.transferSQL() + `rollback`)
+
+	// The session is back in its own role when it has prepared, and may not finish the branch.
+	for shard := range b.shards {
+		b.admin(shard, `grant select, update on accounts to other`)
+	}
+	transfer(`begin; set local role other; `, `commit`)
+
+	// Too many rows to name, and DDL: both flush.
+	absent := b.keysOn(1, 5000, 1)[0]
+	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), nilReply)
+	c.exec(`insert into accounts select i, 9 from generate_series(5000, 9000) i`)
+	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), "9")
+	c.exec(`delete from accounts where id >= 5000; alter table accounts add note text`)
+	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), nilReply)
+
+	b.awaitNoDecision()
+	page := b.coordinator.page("/metrics")
+	for _, line := range []string{`commits_total{outcome="committed"} 8`, `commits_total{outcome="unknown"} 0`} {
+		if !strings.Contains(page, "ringside_twophase_"+line+"\n") {
+			b.Errorf("the metrics lack %s", line)
+		}
+	}
+}
+
+func twoPhaseRefusals(b *bank) {
+	c := connect(b, b.endpoint())
+	refused := func(sql, cure string) {
+		b.Helper()
+		c.exec(sql)
+		err := c.wantError("0A000", `commit`)
+		if !strings.Contains(err.Hint, cure) {
+			b.Errorf("%s: the hint is %q", sql, err.Hint)
+		}
+		b.audit(err)
+	}
+	touch := fmt.Sprintf(`update accounts set balance = balance where id = %d; `, b.accounts[1])
+	read := fmt.Sprintf(`select from accounts where id = %d`, b.accounts[2])
+	refused(`begin isolation level serializable; `+touch+read, "REPEATABLE READ")
+	c.exec(`begin isolation level serializable; select count(*) from accounts; commit`)
+
+	// One branch is prepared when another fails to be.
+	refused(`begin; set work_mem = '7MB'; /* ringside: shard=s2 */ select pg_notify('a', ''); `+b.transferSQL(), "home shard")
+	c.want("4MB", `show work_mem`)
+
+	b.admin(1, `revoke app from ringside; grant select on accounts to ringside`)
+	refused(`begin; `+b.transferSQL(), "grant app to ringside")
+	b.admin(1, `grant app to ringside`)
+
+	for i := range 4 {
+		b.admin(2, fmt.Sprintf(`begin; prepare transaction 'filler %d'`, i))
+	}
+	refused(`begin; `+b.transferSQL(), "max_prepared_transactions")
+	// Locks, sequences and statements that change no row need no second phase, and DDL does without.
+	c.exec(`begin; select nextval('tickets'); ` + read + ` for update; ` + touch + `commit`)
+	c.exec(`begin; ` + touch + `update accounts set balance = 1 where balance > 1000; commit`)
+	c.exec(`begin; create table plans (n int); insert into notes values (1, 'migrated'); commit`)
+	b.admin(2, `select from plans`)
+	for i := range 4 {
+		b.admin(2, fmt.Sprintf(`rollback prepared 'filler %d'`, i))
+	}
+}
