@@ -67,14 +67,30 @@ func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
 		if err != nil || !c.Change.Wait || !c.CopySchema { // without the tables, their rows would never come
 			return answer, err
 		}
-		if err := client.AwaitShard(ctx, c.Name, answer.Value.Epoch, c.Change.WaitLimit); err != nil {
-			return answer, err
-		}
-		wait, end := c.Change.waiting(env)
-		defer end()
-		_, err = client.AwaitTables(ctx, wait)
-		return answer, err
+		return answer, c.awaitReferenceTables(ctx, env, client, answer.Value.Epoch)
 	})
+}
+
+// awaitReferenceTables waits until the shard, which was added in an epoch, has the rows of the reference tables.
+func (c *shardAddCmd) awaitReferenceTables(
+	ctx context.Context, env *environment, client *adminclient.Client, epoch uint64,
+) error {
+	if err := client.AwaitShard(ctx, c.Name, epoch, c.Change.WaitLimit); err != nil {
+		return err
+	}
+	wait, end := c.Change.waiting(env)
+	defer end()
+	tables, err := client.AwaitTables(ctx, wait)
+	if err != nil {
+		return err
+	}
+	for _, t := range tables.Value.Tables {
+		if t.State == admin.TableIncomplete {
+			return fmt.Errorf("shard %s was added, but reference table %s is not on every shard: %s",
+				c.Name, t.Name, t.Problem)
+		}
+	}
+	return nil
 }
 
 // copySchema asks the sidecar first, so that a shard which it would refuse is left empty.
