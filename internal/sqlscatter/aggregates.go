@@ -29,6 +29,11 @@ const (
 	oidUUID        = 2950
 )
 
+// hasAverage reports whether the built-in sum and avg take a type.
+func hasAverage(oid uint32) bool {
+	return slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval}, oid)
+}
+
 // ignoresRepeats reports whether an aggregate gives the same if a row is repeated. It then combines its own results.
 func ignoresRepeats(name string) bool {
 	return slices.Contains([]string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or"}, name)
@@ -97,7 +102,7 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 		return again
 	}
 	oid := p.describe(call.Args[0], f)
-	if !slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval, oidMoney}, oid) {
+	if !hasAverage(oid) && (oid != oidMoney || name != "sum") {
 		return nil
 	}
 	sum, count := sqltree.Clone(n), sqltree.Clone(n)
@@ -108,8 +113,6 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 		return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(sum))
 	case name == "sum":
 		return expr("pg_catalog.sum($1)", out.column(sum))
-	case oid == oidMoney:
-		return nil // its average is a user's
 	case p.traitsOf(n)&volatile != 0:
 		return nil // the sum and the count would see different values
 	}
@@ -143,54 +146,4 @@ func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
 		return 0
 	}
 	return types[0]
-}
-
-// earlyAggregates returns the aggregates of q that shards can begin before a fragment is joined with the rest of FROM:
-// rows that are the same in all columns that anything else uses meet the same fate, so one can stand for all. It returns
-// none unless every other aggregate ignores repeated rows.
-func (p *planner) earlyAggregates(q *ast.SelectStmt, f *fragment) (early []*ast.Node) {
-	if p.traitsOf(q)&volatile != 0 {
-		return nil
-	}
-	for _, n := range p.aggregatesOf(q) {
-		call, name := n.GetFuncCall(), p.combinable(n)
-		switch {
-		case name == "":
-			return nil
-		case call.AggFilter == nil && !call.AggDistinct && (call.AggStar || p.isEarlyArgument(name, call.Args[0], f)):
-			early = append(early, n)
-		case !call.AggDistinct && !ignoresRepeats(name):
-			return nil
-		}
-	}
-	// Equal values of other types can differ, as 1.0 and 1.00 do.
-	identical := []uint32{
-		oidBool, oidInt2, oidInt4, oidInt8, oidText, oidVarchar, oidUUID, oidDate, oidTimestamp, oidTimestamptz,
-	}
-	if slices.ContainsFunc(f.refsOutside(q, early), func(n *ast.Node) bool { return !slices.Contains(identical, p.typeOf(n)) }) {
-		return nil
-	}
-	return early
-}
-
-// isEarlyArgument allows only columns. They are NULL if an outer join finds no row, and cannot fail for a row that the
-// join would have dropped.
-func (p *planner) isEarlyArgument(aggregate string, value *ast.Node, f *fragment) bool {
-	if _, isColumn := columnIDOf(value); !isColumn || !f.aliases[aliasOf(value)] {
-		return false
-	}
-	numbers := []uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval}
-	return aggregate != "sum" && aggregate != "avg" || slices.Contains(numbers, p.typeOf(value))
-}
-
-// combineEarly is combine for one of earlyAggregates.
-func (p *planner) combineEarly(n *ast.Node, f *fragment, out *partial) *ast.Node {
-	if len(out.keys) == 0 {
-		out.key(expr("true::pg_catalog.bool")) // so that a shard without rows gives none
-	}
-	if n.GetFuncCall().AggStar {
-		// The NULLs that an outer join puts for the fragment are one row.
-		return expr("coalesce(pg_catalog.sum(coalesce($1, 1)), 0)::pg_catalog.int8", out.column(n))
-	}
-	return p.combine(n, f, out)
 }

@@ -56,7 +56,11 @@ func (p *planner) bindRelation(n *ast.Node, outer *scope) *source {
 		return p.bindWithMention(n, w)
 	}
 	table, _ := p.in.Schema.Lookup(p.in.Path, r.Schemaname, r.Relname)
-	if table.Placement == sqlroute.PlacedDependent {
+	// Even a view of reference tables may differ between shards, as by now() or LIMIT.
+	switch viewsCopies := table.Placement == sqlroute.PlacedReference && table.Kind == "v"; {
+	case viewsCopies && table.SecurityBarrier:
+		table.Placement = sqlroute.PlacedHome
+	case viewsCopies || table.Placement == sqlroute.PlacedDependent:
 		return p.bindView(n, table)
 	}
 	return p.bindTable(r, table)
@@ -112,7 +116,7 @@ func (p *planner) checkUses(table sqlroute.Relation) {
 	}
 }
 
-// bindView puts the definition of a view over sharded tables in its place.
+// bindView puts the definition of a view in its place.
 func (p *planner) bindView(n *ast.Node, view sqlroute.Relation) *source {
 	const cure = "Name the tables themselves."
 	switch {
@@ -203,7 +207,7 @@ func (p *planner) nameColumns(s *source, alias *ast.Alias, names []string) {
 	alias.Colnames = sqltree.NameList(names...)
 }
 
-// bindFunction binds a function in FROM. Its columns are known only if it defines them, or is one of a few built-in ones.
+// bindFunction binds a function in FROM. Its columns are known only if it lists them, and for a few built-in ones.
 func (p *planner) bindFunction(r *ast.RangeFunction, sc *scope) *source {
 	call := r.Functions[0].GetList().Items[0]
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), columnName(call))}
@@ -223,7 +227,7 @@ func (p *planner) bindFunction(r *ast.RangeFunction, sc *scope) *source {
 		names = []string{""}
 	case slices.Contains([]string{"json_each", "jsonb_each", "json_each_text", "jsonb_each_text"}, name):
 		names = []string{"key", "value"}
-	case slices.Contains([]string{"generate_series", "generate_subscripts", "regexp_split_to_table", "string_to_table"}, name):
+	case name == "generate_series", name == "generate_subscripts", name == "regexp_split_to_table":
 		names = []string{s.name}
 	default:
 		names, s.scalar = []string{""}, len(r.Alias.Colnames) == 0

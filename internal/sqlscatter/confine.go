@@ -90,7 +90,8 @@ func (p *planner) confined(condition *ast.Node, tables []*ast.Node) *ast.Node {
 		if slices.ContainsFunc(table.Columns, func(c sqlroute.CatalogColumn) bool { return c.Name == vnodeColumn }) {
 			vnode = sqltree.Quote(alias, vnodeColumn)
 		}
-		if condition = and(condition, p.parseExpr(p.in.Confine(sqltree.Quote(alias, table.Column), vnode))); condition == nil {
+		owned := p.parseExpr(p.in.Confine(sqltree.Quote(alias, table.Column), vnode))
+		if condition = and(condition, owned); condition == nil {
 			condition = truth()
 		}
 	}

@@ -24,8 +24,9 @@ insert into users select i, 'u' || i % 5, nullif(i % 5, 4), json_build_object('i
 create table orders (
 	tenant int not null, id int primary key, region int, small int2, big int8, price numeric, f4 float4, f8 float8,
 	took interval, note text, paid bool, tags int[], doc jsonb);
-insert into orders select i % 12 + 1, i, nullif(i % 5, 3), nullif(i % 7, 0), i * 1e15::int8, (i % 41 / 8.0)::numeric(6, 3),
-	i % 9 / 4.0, i % 11 / 8.0, i * interval '1 day 7 minutes', (array['a', 'B', 'c', null])[i % 4 + 1],
+insert into orders select i % 12 + 1, i, nullif(i % 5, 3), nullif(i % 7, 0), i * 1e15::int8,
+	(i % 41 / 8.0)::numeric(6, 3), i % 9 / 4.0, i % 11 / 8.0, i * interval '1 day 7 minutes',
+	(array['a', 'B', 'c', null])[i % 4 + 1],
 	nullif(i % 3, 2) = 0, array[i % 3, i % 4], jsonb_build_object('k' || i % 2, i % 3) from generate_series(1, 300) i;
 create table items (tenant int not null, id int, qty int, primary key (tenant, id));
 insert into items select i % 7 * 2 + 3, i, i % 4 from generate_series(1, 30) i;
@@ -42,6 +43,7 @@ create policy listed on shared using (tenant in (select id from notes));
 create view paid as select o.tenant, o.id, u.name from orders o join users u on u.id = o.tenant where o.paid;
 create view totals as select region, sum(price) as total, count(*) as n from orders group by region order by 1;
 create view newest as select * from paid order by id desc;
+create view dice as select random() as x from regions;
 create view barrier with (security_barrier) as select id from users;
 create view exposed as table secrets;
 create function rate_of(int) returns numeric stable language sql as 'select rate from regions where id = $1';
@@ -117,9 +119,9 @@ func (f fixture) each(statements []string, check func(f fixture, sql string)) {
 }
 
 type answer struct {
+	count int64
 	types []uint32
 	rows  []string
-	count int64
 }
 
 // try returns the result of the last statement of a text.
@@ -229,6 +231,6 @@ func (f fixture) compare(sql string, got, want answer) {
 		slices.Sort(want.rows)
 	}
 	if !slices.Equal(got.types, want.types) || !slices.Equal(got.rows, want.rows) || got.count != want.count {
-		f.Errorf("\n got %.500s\nwant %.500s", fmt.Sprint(got.count, got.types, got.rows), fmt.Sprint(want.count, want.types, want.rows))
+		f.Errorf("\n got %.500s\nwant %.500s", fmt.Sprint(got), fmt.Sprint(want))
 	}
 }

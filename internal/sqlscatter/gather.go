@@ -23,16 +23,37 @@ func (p *planner) gather(q *ast.SelectStmt) {
 		p.gatherFrom(q)
 	}
 	walkLevel(q, func(n *ast.Node) bool {
-		if link := n.GetSubLink(); link.GetSubLinkType() == ast.SubLinkType_EXISTS_SUBLINK {
-			if sub := link.Subselect.GetSelectStmt(); sub.LimitCount == nil && p.traitsOf(sub)&sharded != 0 {
-				sub.LimitCount, sub.LimitOption = integer(1), ast.LimitOption_LIMIT_OPTION_COUNT
-			}
+		if link := n.GetSubLink(); link != nil && p.traitsOf(link.Subselect)&sharded != 0 {
+			p.narrow(link.Subselect.GetSelectStmt(), link.SubLinkType)
 		}
 		if sub := n.GetSelectStmt(); sub != nil {
 			p.gather(sub)
 		}
 		return true
 	})
+}
+
+// narrow makes the query of EXISTS, IN, ANY or ALL return no rows that make no difference, so that shards send none.
+func (p *planner) narrow(q *ast.SelectStmt, use ast.SubLinkType) {
+	plain := !isSetOperation(q) && len(q.ValuesLists)+len(q.DistinctClause)+len(q.SortClause) == 0 &&
+		q.LimitOffset == nil && !p.isGrouped(q) && p.traitsOf(afterWhere(q))&returnsSet == 0
+	switch use {
+	case ast.SubLinkType_EXISTS_SUBLINK:
+		if q.LimitCount == nil {
+			q.LimitCount, q.LimitOption = integer(1), ast.LimitOption_LIMIT_OPTION_COUNT
+		}
+		if plain {
+			q.TargetList = []*ast.Node{target("", truth())}
+		}
+		plain = plain && isCorrelated(q)
+	case ast.SubLinkType_ANY_SUBLINK, ast.SubLinkType_ALL_SUBLINK:
+		plain = plain && q.LimitCount == nil && p.equalIsSame(outputs(q))
+	default:
+		return
+	}
+	if plain {
+		q.DistinctClause = []*ast.Node{{}}
+	}
 }
 
 // gathered adds a Part, and returns the item of FROM that has its rows, in numbered columns.
@@ -179,7 +200,7 @@ func (p *planner) gatherFragment(q *ast.SelectStmt, f *fragment, place *ast.Node
 		conditions[i] = take(c, truth())
 	}
 	out := &partial{alias: p.newAlias("")}
-	early := p.earlyAggregates(q, f)
+	early, merges := p.earlyAggregates(q, f)
 	refs := f.refsOutside(q, early)
 	for _, ref := range refs {
 		if isStar(ref) {
@@ -187,11 +208,14 @@ func (p *planner) gatherFragment(q *ast.SelectStmt, f *fragment, place *ast.Node
 		}
 		take(ref, out.key(ref))
 	}
+	if merges && len(refs) == 0 {
+		out.key(expr("true::pg_catalog.bool")) // so that a shard without rows gives none
+	}
 	for _, call := range early {
 		take(call, p.combineEarly(call, f, out))
 	}
 	part := newSelect(out.columns, f.items, conditions)
-	if len(early) > 0 {
+	if merges {
 		part = out.grouped(f.items, conditions)
 	}
 	take(place, p.gathered(part, out.alias))

@@ -20,13 +20,24 @@ func (a *anchor) root() *anchor {
 	return a
 }
 
-// key describes an expression whose value is NULL, or else a shard key that its anchor's shard owns. The zero value
-// describes any other expression.
+// key describes an expression whose value is NULL, or else tells its anchor's shard. The zero value describes any other
+// expression.
 type key struct {
-	anchor   *anchor
-	table    sqlroute.Relation // whose shard key it has the type of
-	asText   bool              // it has been cast to text since
+	anchor *anchor
+	table  sqlroute.Relation // of which it is the shard key, or else the primary key
+	// primary says that it is the primary key, whose value one row of the table has on all shards together.
+	primary  bool
+	asText   bool // it has been cast to text since
 	nullable bool
+}
+
+// keysOf returns the keys of a mention of a sharded table.
+func keysOf(alias string, table sqlroute.Relation, a *anchor) keys {
+	ks := keys{{alias, table.Column}: {anchor: a, table: table}}
+	if primary := table.PrimaryKey; len(primary) == 1 && primary[0] != table.Column {
+		ks[columnID{alias, primary[0]}] = key{anchor: a, table: table, primary: true}
+	}
+	return ks
 }
 
 // joins reports whether equal values of two keys are on one shard.
@@ -34,6 +45,8 @@ func (k key) joins(other key) bool {
 	switch {
 	case k.anchor == nil || other.anchor == nil:
 		return false
+	case k.primary || other.primary:
+		return k.primary == other.primary && k.table.OID == other.table.OID
 	case k.asText || other.asText:
 		return (k.asText || k.table.TextKey()) && (other.asText || other.table.TextKey())
 	}
@@ -49,7 +62,7 @@ func (k key) either(other key) key {
 	return k
 }
 
-// keys are the columns in scope that are shard keys.
+// keys are the columns in scope that tell a shard.
 type keys map[columnID]key
 
 func (ks keys) with(more keys) keys {
@@ -73,9 +86,9 @@ func (ks keys) of(n *ast.Node) key {
 	if id, ok := columnIDOf(n); ok {
 		return ks[id]
 	}
-	if cast := n.GetTypeCast(); cast != nil && isBuiltIn(cast.TypeName.Names, "text") && cast.TypeName.ArrayBounds == nil {
+	if cast := n.GetTypeCast(); isBuiltIn(cast.GetTypeName().GetNames(), "text") && cast.TypeName.ArrayBounds == nil {
 		// The keys that join with themselves are those whose text is known to be what places a row.
-		if k := ks.of(cast.Arg); k.joins(k) {
+		if k := ks.of(cast.Arg); k.joins(k) && !k.primary {
 			k.asText = true
 			return k
 		}

@@ -51,7 +51,7 @@ func (p *planner) itemSpread(n *ast.Node, outer keys) (spread, bool) {
 			return spread{}, table.Placement == sqlroute.PlacedReference
 		}
 		a := &anchor{}
-		return spread{anchors{a}, keys{{alias, table.Column}: {anchor: a, table: table}}}, true
+		return spread{anchors{a}, keysOf(alias, table, a)}, true
 	case *ast.Node_RangeSubselect:
 		q, alias := item.RangeSubselect.Subquery.GetSelectStmt(), item.RangeSubselect.Alias
 		r, ok := p.subqueryResult(q, outer)
@@ -154,7 +154,9 @@ func (p *planner) unboundedResult(q *ast.SelectStmt, outer keys) (result, bool) 
 		}
 		if slices.ContainsFunc(q.GroupClause, isGroupingSet) {
 			// A grouping set makes NULL of the other keys.
-			maps.DeleteFunc(s.keys, func(id columnID, _ key) bool { return indexOf(common, columnRef(id.alias, id.name)) < 0 })
+			maps.DeleteFunc(s.keys, func(id columnID, _ key) bool {
+				return indexOf(common, columnRef(id.alias, id.name)) < 0
+			})
 		}
 	}
 	for _, by := range partitions(q) {

@@ -51,7 +51,8 @@ func take(n, replacement *ast.Node) *ast.Node {
 }
 
 func integer(i int) *ast.Node {
-	return &ast.Node{Node: &ast.Node_AConst{AConst: &ast.A_Const{Val: &ast.A_Const_Ival{Ival: &ast.Integer{Ival: int32(i)}}}}}
+	value := &ast.A_Const_Ival{Ival: &ast.Integer{Ival: int32(i)}}
+	return &ast.Node{Node: &ast.Node_AConst{AConst: &ast.A_Const{Val: value}}}
 }
 
 func truth() *ast.Node {
@@ -98,7 +99,8 @@ func selectNode(q *ast.SelectStmt) *ast.Node {
 }
 
 func subselect(q *ast.SelectStmt, alias *ast.Alias) *ast.Node {
-	return &ast.Node{Node: &ast.Node_RangeSubselect{RangeSubselect: &ast.RangeSubselect{Subquery: selectNode(q), Alias: alias}}}
+	item := &ast.RangeSubselect{Subquery: selectNode(q), Alias: alias}
+	return &ast.Node{Node: &ast.Node_RangeSubselect{RangeSubselect: item}}
 }
 
 // numbered returns the name of a column that the planner has made.

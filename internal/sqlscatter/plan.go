@@ -32,7 +32,7 @@ type Plan struct {
 	// client's parameters. relations[i] is a SELECT that has the rows of Part i with its column names, types and
 	// collations.
 	Final func(relations []string) string
-	// Order describes the last columns of the Part, which are hidden sort keys. Each shard returns its rows in that order.
+	// Order describes the last columns of the Part, which are hidden sort keys. Each shard sorts its rows by them.
 	Order []SortKey
 	// Bounds is a SELECT of the limit and the offset as int8, either of which may be NULL. It is empty if there are none.
 	// The Part limits itself to their sum.

@@ -57,7 +57,7 @@ func checkWrite(f fixture, sql string) {
 	plan := f.plan(sql)
 	for shard := range shardCount {
 		a := f.run(onShard(shard, plan.Parts[0].SQL))
-		got = answer{a.types, append(got.rows, a.rows...), got.count + a.count}
+		got = answer{got.count + a.count, a.types, append(got.rows, a.rows...)}
 	}
 	f.compare(sql, got, want)
 	f.compare(sql, f.run(contents), wantContents)
@@ -91,7 +91,9 @@ func checkTexts(f fixture) {
 		final string
 	}{
 		{sql: `select id from users order by name desc limit 10 offset 20`, want: Plan{
-			Parts:  []Part{{`SELECT users.id, users.name FROM users users WHERE mine(users.id) ORDER BY users.name DESC LIMIT 30`}},
+			Parts: []Part{{
+				`SELECT users.id, users.name FROM users users WHERE mine(users.id) ORDER BY users.name DESC LIMIT 30`,
+			}},
 			Order:  []SortKey{{Descending: true, NullsFirst: true}},
 			Bounds: `SELECT 10::bigint, 20::bigint`,
 		}},

@@ -23,6 +23,7 @@ var streamedQueries = []string{
 	`select distinct tenant, paid from orders ORDER BY 1, 2 limit 9`,
 	`select distinct on (tenant) id from orders ORDER BY tenant, price desc, id`,
 	`select id, rank() over (w order by price) from orders window w as (partition by tenant)`,
+	`select o.id, o.note, count(*) from orders o join regions r on r.id > o.region group by o.id`,
 	`select tenant from orders except select tenant from items ORDER BY tenant`,
 	// Joins and subqueries.
 	`select * from orders join items using (tenant) where qty = 1`,
@@ -31,12 +32,14 @@ var streamedQueries = []string{
 	`select * from items full join events using (tenant)`,
 	`select u.id, i.id, e.day from users u left join items i on i.tenant = u.id full join events e on e.tenant = u.id`,
 	`select u.id, r.name from regions r right join users u on r.id = u.region`,
-	`select u.id, i.id, e.day from users u left join (items i cross join events e) on i.tenant = u.id and e.tenant = u.id`,
+	`select u.id, i.id, e.day from users u
+		left join (items i cross join events e) on i.tenant = u.id and e.tenant = u.id`,
 	`select u.id, l.weight from users u, labels l where l.code = u.id::text`,
 	`select id from users where id not in (select tenant from items)`,
 	`select id from users where (id, region) in (select tenant, qty from items)`,
 	`select id from users where not exists (select from users u, items where u.id = users.id and tenant = u.id limit 1)`,
-	`select u.id, o.id from users u left join lateral (select id from orders where tenant = u.id order by price, id limit 2) o on true`,
+	`select u.id, o.id from users u left join lateral (select id from orders
+		where tenant = u.id order by price, id limit 2) o on true`,
 	`select id from users where region = (select id from regions order by rate desc, id limit 1 offset 4)`,
 	`with n (t) as (select tenant, count(*) from items group by 1) select * from n a join n b using (t)`,
 	`with orders as (select 3 as tenant) select p.id from paid p join orders using (tenant)`,
@@ -48,10 +51,12 @@ var streamedQueries = []string{
 
 // reducedQueries need the home shard, but it must get far fewer rows than orders has.
 var reducedQueries = []string{
-	`select count(*), count(small), min(note), max(note collate "C"), bool_and(paid), bool_or(paid), every(id > 0) from orders`,
+	`select count(*), count(small), min(note), max(note collate "C"), bool_and(paid), bool_or(paid), every(id > 0)
+		from orders`,
 	`select sum(small), sum(id), sum(big), sum(price), sum(f4), sum(f8), sum(took), sum(price::money) from orders`,
 	`select avg(small), avg(id), avg(big), avg(price), avg(f4), avg(f8), avg(took) from orders`,
-	`select sum(small + 1), avg(id * 1.5), avg(f4 * 2::float4), sum(id) filter (where paid), avg(id) filter (where false) from orders`,
+	`select sum(small + 1), avg(id * 1.5), avg(f4 * 2::float4), sum(id) filter (where paid), avg(id) filter (where false)
+		from orders`,
 	`select count(*), sum(id), avg(f8), max(id), count(distinct note) from orders where false`,
 	`select count(*), avg(price) from orders where tenant in (3, 6)`,
 	`select 1 from orders having true`,
@@ -60,13 +65,15 @@ var reducedQueries = []string{
 	`select region % 2 as r, count(*) from orders group by r having sum(small) > 1 ORDER BY count(*) desc, r limit 2`,
 	`select region % 2 as region, count(*) from orders o group by region`,
 	`select upper(o.note) || region, count(*) from orders o group by (upper(note), o.region)`,
-	`select (select name from regions where id = region), count(*) from orders group by (select name from regions where id = region)`,
+	`select (select name from regions where id = region), count(*) from orders group by (select name
+		from regions where id = region)`,
 	`select (select count(*) from users u where u.region = o.region), count(*) from orders o group by region`,
 	`select r.*, sum(price * rate) from orders o join regions r on r.id = o.region group by r.id`,
 	`select note, paid, grouping(note, paid), count(*), count(distinct region) from orders group by rollup (note, paid)`,
 	`select note, sum(count(*)) over (order by note) from orders group by note`,
 	`select count(distinct tenant), avg(distinct tenant), count(*) from orders`,
-	`select count(distinct note), count(distinct note::text), sum(distinct small) filter (where paid), count(*), avg(id) from orders`,
+	`select count(distinct note), count(distinct note::text), sum(distinct small) filter (where paid), count(*), avg(id)
+		from orders`,
 	`select paid, count(distinct paid), count(distinct region), count(*) filter (where id > 9) from orders group by paid`,
 	`select i.tenant, count(*) from users u left join items i on i.tenant = u.id group by 1`,
 	`select distinct note, 1 from orders ORDER BY 1 desc limit 2 offset 1`,
@@ -89,6 +96,11 @@ var reducedQueries = []string{
 	`select n.body, count(*), min(o.note) from notes n join orders o on o.small = n.id where o.paid group by 1`,
 	`select count(*), max(n.id) from notes n, orders o where o.id < 0`,
 	`select count(*) from orders where small > (select avg(small) from orders)`,
+	`select id from regions r where exists (select * from orders where region = r.id and paid)`,
+	`select id, id in (select region from orders), id > all (select small from orders where small < 4) from regions`,
+	`select distinct n.body, o.paid from notes n join orders o on o.small = n.id`,
+	`select n.id from notes n, orders o where o.id < 0 group by n.id`,
+	`select count(distinct id), count(distinct note) from orders`,
 	`select o.id, n.body from notes n left join orders o on o.id = n.id and o.paid`,
 }
 
@@ -109,7 +121,8 @@ var gatheredQueries = []string{
 	`select count(*) from users u join users v on v.id = u.id + 1`,
 	`select count(*) from users u join labels l on l.weight = u.id`,
 	`select count(*) from users u join items i on i.tenant = u.id or i.qty = u.region`,
-	`select u.id, i.id from users u left join items i on i.qty = u.region and u.id > 3 where i.tenant = u.id or i.id is null`,
+	`select u.id, i.id from users u left join items i on i.qty = u.region and u.id > 3
+		where i.tenant = u.id or i.id is null`,
 	`select r.id, u.id from regions r full join users u on u.region = r.id and u.id > 9 where u.name is null or r.id = 1`,
 	`select id, (select count(*) from items i left join events e on e.tenant = u.id where e.tenant = u.id) from users u`,
 	`select id, (select count(*) from items i full join events e on e.tenant = u.id and e.day = i.qty) from users u`,
@@ -122,6 +135,12 @@ var gatheredQueries = []string{
 	`select tenant, count(*) from items full join events using (tenant) group by tenant`,
 	`select tenant, count(*) from items group by rollup (tenant)`,
 	`select id from users union all select id from regions`,
+	`select distinct count(*) over () from notes n join orders o on o.small = n.id`,
+	`select distinct n.id, o.price::text from notes n join orders o on o.small = n.id`,
+	`select id from regions r where exists (select from orders where region = r.id and small = 1 offset 8)`,
+	`select id from regions r where r.id in (select region from orders where small = r.id order by id limit 2)`,
+	`select count(*) from orders o join users u on u.id = o.id`,
+	`select count(distinct x) from users, dice`,
 	`select qty from items intersect all select day from events`,
 	`(select id from orders order by id limit 2) union all (select id from users order by id desc limit 2)`,
 	`with recursive c (id) as (select 1::int8 union select u.id from users u join c on u.id = c.id + 1) select * from c`,
@@ -143,10 +162,15 @@ var writes = []string{
 	`update orders set (note, tenant) = ('x', '6') where id = 5`,
 	`update labels set code = 7, weight = 0 where weight = 1 and code like '7%'`,
 	`update orders set tenant = 1 where false`,
-	`with n as (select tenant, count(*) from items group by 1) update orders set small = count from n where n.tenant = orders.tenant`,
+	`with n as (select tenant, count(*) from items group by 1) update orders set small = count from n
+		where n.tenant = orders.tenant`,
+	`update orders set small = 0 where id in (select o.id
+		from orders o join regions r on r.id = o.region and r.rate > 0)`,
 	`delete from orders`,
-	`delete from orders o using items i left join events e using (tenant) where i.tenant = o.tenant and e.day is null returning o.id`,
-	`delete from orders where tenant not in (select tenant from items) returning (select name from users where id = tenant)`,
+	`delete from orders o using items i left join events e using (tenant)
+		where i.tenant = o.tenant and e.day is null returning o.id`,
+	`delete from orders where tenant not in (select tenant from items) returning (select name from users
+		where id = tenant)`,
 }
 
 // refusals have a statement, and a part of the reason.

@@ -85,7 +85,7 @@ func (p *planner) withSortKeys(q *ast.SelectStmt) *ast.SelectStmt {
 	return outer
 }
 
-// exposeKeys adds the keys of ORDER BY and DISTINCT ON to the select list, makes them positions, and numbers the columns.
+// exposeKeys adds the keys of ORDER BY and DISTINCT ON to the select list, as positions, and numbers the columns.
 func exposeKeys(q *ast.SelectStmt) {
 	for _, key := range slices.Concat(sortKeys(q), distinctOn(q)) {
 		if position(key) >= 0 {

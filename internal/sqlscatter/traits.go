@@ -94,9 +94,8 @@ func describesServer(name string) bool {
 	case "current_database", "current_query", "version", "set_config", "setseed":
 		return true
 	}
-	return slices.ContainsFunc([]string{"pg_", "txid_", "inet_server_", "inet_client_", "to_reg"}, func(prefix string) bool {
-		return strings.HasPrefix(name, prefix)
-	})
+	prefixes := []string{"pg_", "txid_", "inet_server_", "inet_client_", "to_reg"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
 func (p *planner) function(call *ast.FuncCall) sqlroute.Function {

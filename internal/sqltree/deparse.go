@@ -81,7 +81,8 @@ func isOperation(n *ast.Node) bool {
 	switch n := n.Node.(type) {
 	case *ast.Node_AExpr:
 		return n.AExpr.Kind != ast.A_Expr_Kind_AEXPR_NULLIF
-	case *ast.Node_BoolExpr, *ast.Node_NullTest, *ast.Node_BooleanTest, *ast.Node_CollateClause, *ast.Node_JsonIsPredicate:
+	case *ast.Node_BoolExpr, *ast.Node_NullTest, *ast.Node_BooleanTest, *ast.Node_CollateClause,
+		*ast.Node_JsonIsPredicate:
 		return true
 	case *ast.Node_SubLink:
 		return n.SubLink.Testexpr != nil
