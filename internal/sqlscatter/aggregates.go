@@ -63,15 +63,25 @@ func (p *planner) combinable(n *ast.Node) string {
 	return name
 }
 
-// needsValues reports whether a call is a DISTINCT aggregate of a value that several shards may have.
-func (p *planner) needsValues(n *ast.Node, f *fragment) bool {
-	call := n.GetFuncCall()
-	if !call.AggDistinct || ignoresRepeats(p.combinable(n)) {
-		return false
-	}
-	k := f.keys.of(call.Args[0])
-	k.nullable = false // these aggregates pass over NULL
-	return !f.free.keepTogether([]key{k})
+// isDistinct reports whether a call is a combinable aggregate for which DISTINCT makes a difference.
+func (p *planner) isDistinct(n *ast.Node) bool {
+	name := p.combinable(n)
+	return name != "" && n.GetFuncCall().AggDistinct && !ignoresRepeats(name)
+}
+
+// needsValues reports whether the DISTINCT aggregates of a query need the values from the shards. Their results can be
+// added only if no value is in two of the groups that the home shard puts together: each argument must be a key, and a
+// shard's groups must be those of the query.
+func (p *planner) needsValues(q *ast.SelectStmt, f *fragment) bool {
+	return slices.ContainsFunc(q.GroupClause, isGroupingSet) ||
+		slices.ContainsFunc(p.aggregatesOf(q), func(n *ast.Node) bool {
+			if !p.isDistinct(n) {
+				return false
+			}
+			k := f.keys.of(n.GetFuncCall().Args[0])
+			k.nullable = false // these aggregates pass over NULL
+			return !f.free.keepTogether([]key{k})
+		})
 }
 
 // combineValues returns the expression for the home shard that computes a DISTINCT aggregate from the shards' values.

@@ -27,11 +27,11 @@ func (p *planner) gatherGroups(q *ast.SelectStmt, f *fragment) bool {
 	for _, key := range keys {
 		out.key(key)
 	}
-	combined := make([]*ast.Node, len(calls))
+	combined, byValues := make([]*ast.Node, len(calls)), p.needsValues(q, f)
 	for i, call := range calls {
 		switch {
 		case p.combinable(call) == "":
-		case p.needsValues(call, f):
+		case byValues && p.isDistinct(call):
 			combined[i] = p.combineValues(call, out)
 		default:
 			combined[i] = p.combine(call, f, out)

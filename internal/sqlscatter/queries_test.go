@@ -100,7 +100,9 @@ var reducedQueries = []string{
 	`select id, id in (select region from orders), id > all (select small from orders where small < 4) from regions`,
 	`select distinct n.body, o.paid from notes n join orders o on o.small = n.id`,
 	`select n.id from notes n, orders o where o.id < 0 group by n.id`,
-	`select count(distinct id), count(distinct note) from orders`,
+	`select count(distinct id), count(distinct tenant) from orders`,
+	`select count(distinct tenant), count(distinct region) from orders`,
+	`select paid, count(distinct tenant), sum(distinct tenant) from orders group by rollup (paid, region)`,
 	`select o.id, n.body from notes n left join orders o on o.id = n.id and o.paid`,
 }
 
