@@ -18,15 +18,16 @@ import (
 
 // Mover is a sidecar's part in moving vnodes. Create it with New, then call Run once; everything else may be called at any time, by any goroutine.
 type Mover struct {
-	cfg     Config
-	deps    Deps
-	met     *metrics
-	log     *slog.Logger
-	wakeup  chan struct{}
-	toll    toll
-	failure atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
-	stall   atomic.Pointer[Stall]           // nil unless this sidecar drives, and no part gets on
-	after   func(step shard.MoveStep) error // tests
+	cfg      Config
+	deps     Deps
+	met      *metrics
+	log      *slog.Logger
+	wakeup   chan struct{}
+	toll     toll
+	rejected rejections
+	failure  atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
+	stall    atomic.Pointer[Stall]           // nil unless this sidecar drives, and no part gets on
+	after    func(step shard.MoveStep) error // tests
 }
 
 const (

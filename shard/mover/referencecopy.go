@@ -314,6 +314,12 @@ func (w *TableWork) releaseOn(ctx context.Context, s shardSession, tables []stri
 	if err != nil {
 		return err
 	}
+	// Writers would go on asking for the shards of a table that was dropped.
+	err = s.exec(ctx, `delete from ringside.reference_copy c
+where not exists (select from pg_catalog.pg_class t where t.oid = c.tbl)`)
+	if err != nil {
+		return err
+	}
 	var existing, listed []string
 	for _, state := range states {
 		if state.Exists {

@@ -6,11 +6,49 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"ringside/shard"
 )
 
 // This file keeps the copies of reference tables in step with the shards of the topology, and moves behind them.
+
+// rejectionPause is how long a shard that has rejected its copies is left alone. Each attempt holds up all writers.
+const rejectionPause = 30 * time.Second
+
+// longestLook is how long a sidecar may take to call KeepCopies again.
+const longestLook = 30 * time.Second
+
+// rejections remembers why shards have rejected rows, which no check before the copy shows. Safe for concurrent use.
+type rejections struct {
+	mu      sync.Mutex
+	byShard map[string]rejection
+}
+
+type rejection struct {
+	err error
+	at  time.Time
+}
+
+func (r *rejections) note(name string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byShard == nil {
+		r.byShard = map[string]rejection{}
+	}
+	r.byShard[name] = rejection{err, time.Now()}
+}
+
+// within returns the shard's last rejection, or nil if that is older than the given time.
+func (r *rejections) within(name string, age time.Duration) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if last := r.byShard[name]; time.Since(last.at) < age {
+		return last.err
+	}
+	return nil
+}
 
 // KeepCopies gives each shard the copies and triggers of reference tables that it lacks, and stops the writes to shards
 // that were removed. A shard that fails holds up no other. It does nothing that another sidecar is doing.
@@ -106,12 +144,22 @@ func (m *Mover) complete(ctx context.Context, home, name string) error {
 	if err := w.attachWhereMissing(ctx, w.session(home), r.References); err != nil || name == home {
 		return err
 	}
-	lacking, err := replica{w.session(home), w.session(name)}.lacking(ctx, r.References)
+	pair := replica{w.session(home), w.session(name)}
+	lacking, err := pair.lacking(ctx, r.References)
 	if err != nil {
 		return err
 	}
 	if len(lacking) > 0 {
+		if _, err := pair.check(ctx, lacking); err != nil {
+			return err // not a rejection: looking again holds up nobody
+		}
+		if err := m.rejected.within(name, rejectionPause); err != nil {
+			return err
+		}
 		if err := w.copyToOthers(ctx, lacking); err != nil {
+			if _, lasting := errors.AsType[*TableError](err); lasting {
+				m.rejected.note(name, err)
+			}
 			return err
 		}
 		m.log.Info("a shard has got its copies of reference tables", "shard", name, "tables", lacking)
@@ -132,7 +180,11 @@ func (r replica) lacking(ctx context.Context, tables []string) ([]string, error)
 // MissingCopies returns the reference tables of which a shard is known to have no copy, also with an error. That wraps
 // a *TableError if KeepCopies cannot give it the copies.
 func (m *Mover) MissingCopies(ctx context.Context, name string) ([]string, error) {
-	return m.deps.missingCopies(ctx, name)
+	lacking, err := m.deps.missingCopies(ctx, name)
+	if err == nil && len(lacking) > 0 {
+		err = m.rejected.within(name, rejectionPause+longestLook)
+	}
+	return lacking, err
 }
 
 func (d Deps) missingCopies(ctx context.Context, name string) (lacking []string, err error) {
@@ -171,7 +223,7 @@ func goneReference(table string) string {
 // copyRefusals says why destinations of a move cannot get their copies of the reference tables.
 func (m *Mover) copyRefusals(ctx context.Context, destinations []string) (out []string) {
 	for _, name := range destinations {
-		_, err := m.deps.missingCopies(ctx, name)
+		_, err := m.MissingCopies(ctx, name)
 		if _, lasting := errors.AsType[*TableError](err); lasting {
 			out = append(out, fmt.Sprintf("shard %s needs the reference tables first: %v", name, err))
 		}

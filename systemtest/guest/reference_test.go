@@ -257,8 +257,12 @@ func TestReferenceTables(t *testing.T) {
 	for _, d := range []*database{home, second} {
 		d.exec(asMover + "delete from cities where id > 450")
 	}
+	third.exec(asMover + "delete from cities where id = 7")
+	third.exec("alter table cities add constraint fixed check (id <> 7)")
 	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
-	await("ready", "")
+	await("incomplete", `constraint "fixed"`)
+	third.exec("alter table cities drop constraint fixed")
+	a.mustRun(strings.Fields(all + " --wait")...)
 	c.wantListed("s2 s3")
 	c.wantCopies(third)
 
@@ -266,7 +270,10 @@ func TestReferenceTables(t *testing.T) {
 	a.wantFailure("table detach cities", "reference table public.stores needs table public.cities")
 	a.wantFailure("table detach cities stores staff", "the sharded table public.customers needs table public.stores")
 	a.mustRun("move", "start", "--vnodes", "0-4095", "--to", "s1", "--wait")
-	a.mustRun("table", "detach", "cities", "stores", "staff", "--wait")
+	c.exec("create table flags (id int primary key)")
+	a.mustRun("table", "reference", "flags", "--wait")
+	c.exec("drop table flags")
+	a.mustRun("table", "detach", "cities", "stores", "staff", "flags", "--wait")
 	c.wantListed("")
 	a.want("1", "HINCRBY", "city:9", "visits", 1)
 	if got := c.rowCounts("cities"); !slices.Equal(got, []int{450, 0, 0}) {
