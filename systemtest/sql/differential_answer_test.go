@@ -3,6 +3,7 @@ package sql
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -130,6 +131,9 @@ func (r *respondent) row(values [][]byte, anyScale []bool) string {
 		case i >= len(r.columns): // the comparison shows the surplus
 		case r.columns[i].DataTypeOID == pgtype.NumericOID && i < len(anyScale) && anyScale[i]:
 			text = withoutScale(text, r.columns[i].Format)
+		case r.columns[i].Format == pgtype.BinaryFormatCode && r.columns[i].DataTypeOID == pgtype.Float8OID &&
+			math.IsNaN(math.Float64frombits(binary.BigEndian.Uint64(value))):
+			text = "NaN" // on one server too, the sign of a sum that is NaN depends on the order of the rows
 		case r.columns[i].Format == pgtype.BinaryFormatCode && r.typeNames[r.columns[i].DataTypeOID] == "_mood":
 			text = text[:8] + r.typeNames[binary.BigEndian.Uint32(value[8:])] + text[12:] // the type of the elements
 		}

@@ -109,10 +109,12 @@ type differential struct {
 
 func newDifferential(c *cluster, seed uint64) *differential {
 	single := singleServer(c, "single")
-	return &differential{
+	d := &differential{
 		cluster: c, seed: seed, tally: map[string]int{}, faults: map[string][]string{},
 		endpoint: newRespondent(c, c.endpoint(), c.direct(0, "app")), single: newRespondent(c, single, single),
 	}
+	c.Cleanup(d.report) // also if a lost connection ends the test
+	return d
 }
 
 // A trial is some statements that leave no transaction open.
@@ -251,8 +253,8 @@ func (d *differential) judge(s trialStep, got reply) (verdict, detail string) {
 		wrong+1, len(got.rows), got.rows[wrong], want.rows[wrong])
 }
 
-// during runs trials for as long as a move takes. It fails unless some of them met copies of rows on two shards, both
-// before and after a cut-over.
+// during runs trials for as long as a move takes. It fails unless a cut-over came between two of them, and some
+// met copies of rows on two shards.
 func (d *differential) during(flags ...string) {
 	var admins []*client
 	for shard := range d.shards {
@@ -273,7 +275,7 @@ func (d *differential) during(flags ...string) {
 	first, _ := look()
 	ended := make(chan outcome, 1)
 	go func() {
-		ended <- d.first().run(slices.Concat([]string{"move", "start", "--wait", "--rate", "200"}, flags)...)
+		ended <- d.first().run(slices.Concat([]string{"move", "start", "--wait", "--rate", "60"}, flags)...)
 	}()
 	var before, after int // trials that began and ended among copies
 	for owners, copies := first, false; len(ended) == 0; {
@@ -302,18 +304,22 @@ func (d *differential) during(flags ...string) {
 	}
 }
 
-// finish compares all rows, and reports the shortest trials of each kind of fault.
+// finish compares all rows of all tables.
 func (d *differential) finish() {
 	for _, table := range sampleTables {
 		d.run(trial{{sample: sample{sql: "select * from " + table.name}}})
 	}
+	if answered := d.tally["answered with rows"]; uint64(answered) < d.trials/2 {
+		d.Errorf("only %d statements of %d trials had rows to compare", answered, d.trials)
+	}
+}
+
+// report shows the shortest trials of each kind of fault.
+func (d *differential) report() {
 	d.Logf("%d trials of seed %d: %v", d.trials, d.seed, d.tally)
 	for _, verdict := range slices.Sorted(maps.Keys(d.faults)) {
 		trials := d.faults[verdict]
 		slices.SortFunc(trials, func(a, b string) int { return len(a) - len(b) })
 		d.Errorf("%d times: %s\n%s", len(trials), verdict, strings.Join(trials[:min(len(trials), 5)], "\n\n"))
-	}
-	if answered := d.tally["answered with rows"]; uint64(answered) < d.trials/2 {
-		d.Errorf("only %d statements of %d trials had rows to compare", answered, d.trials)
 	}
 }
