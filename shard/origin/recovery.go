@@ -45,7 +45,7 @@ where x.database = pg_catalog.current_database() and x.gid like '` + branchPrefi
 
 // olderSQL is the condition that a time is more than some seconds ago, or from before the clock was set back.
 func olderSQL(column, seconds string) string {
-	return fmt.Sprintf(`%s not between clock_timestamp() - make_interval(secs => %s) and clock_timestamp()`, column, seconds)
+	return column + ` not between clock_timestamp() - make_interval(secs => ` + seconds + `) and clock_timestamp()`
 }
 
 // overdueSQL is the part of a poll that tells whether the shard has the table of decisions, and whether a two-phase
@@ -139,7 +139,8 @@ func (f *Fleet) Decisions(ctx context.Context, name string, age time.Duration, l
 }
 
 func queryDecisions(ctx context.Context, conn *pgx.Conn, condition string, args ...any) ([]Decision, error) {
-	rows, _ := conn.Query(ctx, `select d.id::text, d.epoch, d.branches::text from ringside.decision d where `+condition, args...)
+	rows, _ := conn.Query(ctx, `select d.id::text, d.epoch, d.branches::text from ringside.decision d
+where `+condition, args...)
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (d Decision, err error) {
 		var branches []byte
 		if err := row.Scan(&d.ID, &d.Epoch, &branches); err != nil {
@@ -256,7 +257,7 @@ func (f *Fleet) onPrimary(ctx context.Context, name string, do work) error {
 	return p.run(ctx, pgpool.Control, p.ifPrimary(do))
 }
 
-// ifPrimary guards work that draws conclusions from what a database lacks. A standby or another shard would lack it too.
+// ifPrimary guards work that draws conclusions from what a database lacks. A standby or another shard lacks it too.
 func (p *pool) ifPrimary(do work) work {
 	return func(ctx context.Context, conn *pgx.Conn) error {
 		var name string

@@ -104,9 +104,9 @@ type BranchState struct {
 	LackingGrant string // the statement without which no sidecar could finish the branch; known only if Wrote
 }
 
-// FenceBranchSQL returns steps 1 and 2 of PrepareSQL, and then the statement whose row ParseBranchState takes. The other
-// steps follow when all branches have got so far: they limit the time for which a branch may idle, and one shard's
-// deferred triggers may take much longer than another's.
+// FenceBranchSQL returns steps 1 and 2 of PrepareSQL, and then the statement whose row ParseBranchState takes. The
+// other steps follow when all branches have got so far: they limit the time for which a branch may idle, and one
+// shard's deferred triggers may take much longer than another's.
 //
 // byID says that the branch counts as having written if it has a transaction id. That is cheaper, and necessary if it
 // may have run DDL.

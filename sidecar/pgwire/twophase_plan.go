@@ -55,7 +55,8 @@ func planCommit(branches []branchFacts) (commitPlan, error) {
 	}
 	isDDL = isDDL && defines
 	if serializable && len(plan.writers) > 0 && !isDDL {
-		return commitPlan{}, refuse(stateNotSupported, "Keep it to one shard key, or use REPEATABLE READ and lock what it reads.",
+		return commitPlan{}, refuse(stateNotSupported,
+			"Keep it to one shard key, or use REPEATABLE READ and lock what it reads.",
 			"a SERIALIZABLE transaction cannot write and use several shards: no server sees all of its conflicts")
 	}
 	slices.SortStableFunc(plan.writers, func(a, b int) int {

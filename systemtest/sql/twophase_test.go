@@ -116,7 +116,7 @@ func dieLate(b *bank) {
 	b.launch(b.coordinator)
 }
 
-// stuckOrphan takes the sidecars' right to finish a branch. It has DDL, whose lock must not keep a sidecar from starting.
+// stuckOrphan takes away the sidecars' right to finish a branch, which has DDL too.
 func stuckOrphan(b *bank) {
 	c := b.beginTransfer()
 	c.exec(`create table ledger (n int)`)
@@ -171,8 +171,8 @@ func twoPhaseStatements(b *bank) {
 
 	// What cannot be prepared is on the home shard.
 	listener.exec(`listen paid`)
-	transfer(`begin; create temp table receipt as select 7 as n; declare held cursor with hold for select * from receipt; `,
-		`notify paid; commit`)
+	transfer(`begin; create temp table receipt as select 7 as n; `+
+		`declare held cursor with hold for select * from receipt; `, `notify paid; commit`)
 	c.want("7", `fetch held`)
 	c.exec(`close held; drop table receipt`)
 	ctx, cancel := context.WithTimeout(b.Context(), waitLimit)
@@ -224,7 +224,8 @@ func twoPhaseRefusals(b *bank) {
 	c.exec(`begin isolation level serializable; select count(*) from accounts; commit`)
 
 	// One branch is prepared when another fails to be.
-	refused(`begin; set work_mem = '7MB'; /* ringside: shard=s2 */ select pg_notify('a', ''); `+b.transferSQL(), "home shard")
+	refused(`begin; set work_mem = '7MB'; /* ringside: shard=s2 */ select pg_notify('a', ''); `+b.transferSQL(),
+		"home shard")
 	c.want("4MB", `show work_mem`)
 
 	b.admin(1, `revoke app from ringside; grant select on accounts to ringside`)
