@@ -111,6 +111,10 @@ func sizeOfStep(st *statement, arguments []byte) int { return 256 + len(st.sql) 
 
 // replay sends be the steps that it has not run.
 func (tx *transaction) replay(be *backend) {
+	if be.status == statusFailed { // a statement that has failed in this portal keeps it until ROLLBACK TO has run
+		be.conn.SetOut(appendReference(be.conn.Out(32), msgClose, ofPortal, ownPortal))
+		be.expect(reply{to: msgClose, use: discard})
+	}
 	for _, s := range tx.prelude[be.replayed:] {
 		be.parseUnnamed(s.statement, discard)
 		be.runAs("", s.arguments, discard)
