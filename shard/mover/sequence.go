@@ -21,10 +21,26 @@ type sequence struct {
 	Unique, Global        bool
 	Start, Increment, Max int64
 	Next                  int64 // the value that it gives next
+	Called                bool  // nextval has been called since it was last restarted
+	// Central: new rows get their values from the home shard's copy. The SQL endpoint sees to that, unless a function
+	// inserts them, or a keyspace whose keys lack the column.
+	Central bool
 }
 
 // used reports whether it has given a value, or was set to one.
 func (s sequence) used() bool { return s.Next != s.Start }
+
+// centralSQL is sequence.Central for the column a. The index owner_away comes with the SQL endpoint, and the arguments
+// of a report trigger are the columns that a keyspace's keys give.
+const centralSQL = `pg_catalog.to_regclass('ringside.owner_away') is not null and not exists (
+	select from pg_catalog.pg_class t
+	where t.oid in (select a.attrelid union select relid from pg_catalog.pg_partition_tree(a.attrelid)) and (exists (
+		select from pg_catalog.pg_trigger g where g.tgrelid = t.oid and g.tgname ~ '^ringside_report_[^_]*$'
+			and a.attname <> all (pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $$\000$$))
+	) or exists (
+		select from pg_catalog.pg_proc p, pg_catalog.regexp_matches(p.prosrc, $$\minto\s+(?:"?\w+"?\.)?"?(\w+)$$, 'gi') m
+		where p.oid >= 16384 and p.pronamespace <> 'ringside'::regnamespace
+			and pg_catalog.lower(m[1]) = pg_catalog.lower(t.relname))))`
 
 // sequencesSQL finds the sequences of a table's columns: those of defaults, of identity columns, and owned ones.
 const sequencesSQL = `
@@ -41,7 +57,8 @@ with feeds as (
 select pg_catalog.format('%I.%I', n.nspname, c.relname), pg_catalog.quote_ident(a.attname),
 	f.direct and q.seqincrement > 0 and not q.seqcycle and pg_catalog.has_table_privilege(c.oid, 'select')
 		and coalesce(nullif(y.typbasetype, 0), y.oid) = any ('{int2,int4,int8,numeric}'::regtype[]::oid[]),
-	u.any_index, u.without_shard_key, q.seqstart, q.seqincrement, q.seqmax, q.seqstart
+	u.any_index, u.without_shard_key, q.seqstart, q.seqincrement, q.seqmax, q.seqstart, false,
+	` + centralSQL + `
 from (select attnum, seq, bool_or(direct) as direct from feeds group by 1, 2) f
 join pg_catalog.pg_sequence q on q.seqrelid = f.seq
 join pg_catalog.pg_class c on c.oid = f.seq join pg_catalog.pg_namespace n on n.oid = c.relnamespace
@@ -62,8 +79,8 @@ func sequencesOf(ctx context.Context, conn *pgx.Conn, t *table) ([]sequence, err
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
 	for i := range all {
 		if s := &all[i]; s.Plain && err == nil {
-			const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint from `
-			err = conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next)
+			const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint, is_called from `
+			err = conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next, &s.Called)
 		}
 	}
 	return all, err
@@ -120,6 +137,11 @@ func (r route) judgeSequence(t *table, from, to sequence, taken string) (what st
 	}
 }
 
+// drawnAtHome reports whether nothing draws from a column's sequence on the two shards, except on the home shard. Pure.
+func (r route) drawnAtHome(home string, from, to sequence) bool {
+	return from.Central && (r.source == home || !from.Called) && (r.destination == home || !to.Called)
+}
+
 // judgeSequences checks the sequences of a table's columns on both shards.
 func (r route) judgeSequences(ctx context.Context, t *table, deps Deps) (found findings, err error) {
 	there, err := sequencesOf(ctx, r.to, t)
@@ -130,11 +152,19 @@ func (r route) judgeSequences(ctx context.Context, t *table, deps Deps) (found f
 	if err != nil {
 		return found, err
 	}
+	home := deps.Ring().Home
 	for _, to := range there {
 		from, _ := sequenceFor(here, to.Column)
+		central := r.drawnAtHome(home, from, to)
+		if central && r.destination != home {
+			continue
+		}
 		taken, err := r.taken(ctx, t, to)
 		if err != nil {
 			return found, err
+		}
+		if central && taken == "" {
+			continue
 		}
 		what, refuse := r.judgeSequence(t, from, to, taken)
 		if what == "" {

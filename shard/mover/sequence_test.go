@@ -32,6 +32,26 @@ func TestHeadroom(t *testing.T) {
 	}
 }
 
+func TestDrawnAtHome(t *testing.T) {
+	for _, c := range []struct {
+		from, to                            string
+		central, fromCalled, toCalled, want bool
+	}{
+		{"home", "s2", true, true, false, true},
+		{"s2", "home", true, false, true, true},
+		{"s2", "s3", true, false, false, true},
+		{"home", "s2", false, true, false, false},
+		{"home", "s2", true, true, true, false},
+		{"s2", "home", true, true, true, false},
+	} {
+		r := route{source: c.from, destination: c.to}
+		from, to := sequence{Central: c.central, Called: c.fromCalled}, sequence{Called: c.toCalled}
+		if got := r.drawnAtHome("home", from, to); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
+
 // Sequences refuse a move only where ids would clash, and the SQL of the refusal cures it.
 func TestSequencesAreFollowed(t *testing.T) {
 	testtier.Slow(t)
