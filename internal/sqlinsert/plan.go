@@ -99,17 +99,9 @@ type column struct {
 
 // New plans an INSERT. Its error is an *sqlroute.Error with 0A000, or that of a callback.
 func New(in Input) (*Plan, error) {
-	s := &insert{Input: in}
-	var known bool
-	if s.layout, known = cut(in.Text, in.Backslashes); known {
-		s.relation, known = in.Schema.Lookup(in.Session.SearchPath, s.schema, s.table)
-	}
-	if !known || s.relation.Placement != sqlroute.PlacedSharded {
-		return nil, refuse("Write the name of the table plainly.", "the target of the INSERT cannot be read")
-	}
-	if mentions(s.with, s.Backslashes, "insert", "update", "delete", "merge") {
-		return nil, refuse("Send that query as a statement of its own.",
-			"an INSERT that is split or given ids cannot have a WITH query that writes or locks rows")
+	s, err := read(in)
+	if err != nil {
+		return nil, err
 	}
 	take := s.takeValues
 	if s.rows == nil {
@@ -122,6 +114,22 @@ func New(in Input) (*Plan, error) {
 		return nil, err
 	}
 	return s.split()
+}
+
+func read(in Input) (*insert, error) {
+	s := &insert{Input: in}
+	var known bool
+	if s.layout, known = cut(in.Text, in.Backslashes); known {
+		s.relation, known = in.Schema.Lookup(in.Session.SearchPath, s.schema, s.table)
+	}
+	if !known || s.relation.Placement != sqlroute.PlacedSharded {
+		return nil, refuse("Write the name of the table plainly.", "the target of the INSERT cannot be read")
+	}
+	if mentions(s.with, s.Backslashes, "insert", "update", "delete", "merge") {
+		return nil, refuse("Send that query as a statement of its own.",
+			"an INSERT that is split or given ids cannot have a WITH query that writes or locks rows")
+	}
+	return s, nil
 }
 
 func refuse(hint, format string, args ...any) error {

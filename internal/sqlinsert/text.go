@@ -108,16 +108,15 @@ func (s *insert) writeValues(rows []int, returnsKey bool) Query {
 	for i, row := range rows {
 		w.comma(i).own("(")
 		for j := range s.columns {
-			w.comma(j).cell(s.columns[j].cells[row], s.count == 1 && s.query == nil)
+			w.comma(j).cell(s.columns[j].cells[row])
 		}
 		w.own(")")
 	}
 	return w.end(s, returnsKey)
 }
 
-// cell appends a value. A single row has its new values as parameters, so that its text is the same each time. Many
-// rows may have used up all parameters.
-func (w *writer) cell(c cell, single bool) {
+// cell appends a value. New ones are literals, since the client's rows may have used up all parameters.
+func (w *writer) cell(c cell) {
 	switch {
 	case c.kind == defaultCell:
 		w.own("default")
@@ -125,12 +124,8 @@ func (w *writer) cell(c cell, single bool) {
 		w.client(c.text)
 	case c.text == nil:
 		w.own("null")
-	case c.kind == idCell && single:
-		w.argument(c.text, "pg_catalog.int8")
 	case c.kind == idCell:
 		w.SQL = append(w.SQL, c.text...)
-	case single:
-		w.argument(c.text, "")
 	default:
 		w.SQL = appendQuoted(append(w.SQL, 'E'), c.text, '\'', true)
 	}

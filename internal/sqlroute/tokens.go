@@ -157,3 +157,6 @@ func (s *Statement) Calls(name string) bool {
 		return f.name == name && (f.schema == "" || isSystemSchema(f.schema))
 	})
 }
+
+// Inserts reports whether the statement is an INSERT.
+func (s *Statement) Inserts() bool { return s.method == Insert }

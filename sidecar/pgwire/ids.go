@@ -20,26 +20,34 @@ from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
 // nextIDs returns values of the sequence of a column. If the sidecar's own session cannot draw them, as while the
 // sequence is locked or used up, the client's session does: it waits or fails as it would on a single server.
 func (w *worker) nextIDs(r ids.Request) (values []int64, err error) {
-	if w.drawsInSession() {
-		return w.drawInSession(r, nil)
+	if !w.drawsInSession() {
+		if values, err = w.drawAside(r); err != nil || len(values) == r.Count {
+			return values, err
+		}
 	}
+	return w.drawInSession(r, values)
+}
+
+// drawAside takes values from a block, or from a session of the sidecar's own. It returns too few if that is refused.
+func (w *worker) drawAside(r ids.Request) ([]int64, error) {
 	w.noteDrawn(r.Sequence)
-	source := w.e.deps.IDs
-	if values = source.Begin(r); len(values) == r.Count {
+	values := w.e.deps.IDs.Begin(r)
+	if len(values) == r.Count {
 		return values, nil
 	}
+	var err error
 	w.offload(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, w.e.cfg.QueryWait)
 		defer cancel()
-		values, err = source.Complete(ctx, r, values)
+		values, err = w.e.deps.IDs.Complete(ctx, r, values)
 	})
-	if _, down := errors.AsType[*shard.DownError](err); err != nil && !down && w.interrupted() == nil {
-		return w.drawInSession(r, values)
+	if _, down := errors.AsType[*shard.DownError](err); !down {
+		err = w.interrupted()
 	}
-	if interruption := w.interrupted(); interruption != nil {
-		return nil, interruption
+	if err != nil {
+		return nil, err
 	}
-	return values, err
+	return values, nil
 }
 
 // drawsInSession reports whether the transaction may have changed a sequence. Blocks are then out of date, and another
