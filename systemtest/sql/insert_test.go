@@ -179,7 +179,7 @@ func insertRefusals(t *testing.T, c *cluster) {
 		{"may change id", `insert into people (name) values ('a') on conflict (id) do update set id = 0`},
 		{"notes", `insert into people (name) values ((select body from notes limit 1))`},
 		{"default", `insert into tags (label) values ('x')`},
-		{"people", `with new as (insert into people default values returning id) select * from new`},
+		{"WITH", `with new as (insert into people default values returning id) select * from new`},
 		{"WITH", `with n as (delete from notes returning id) insert into posts (author) select id from n`},
 		{"sequence", `merge into posts using (select) s on author = 1 when not matched then insert (author) values (1)`},
 		{"32 MiB", `insert into posts (author, body) select i, repeat('x', 1 << 20) from generate_series(1, 33) i`},
