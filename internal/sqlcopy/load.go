@@ -4,7 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sqlc-dev/oliphant/ast"
+
 	"ringside/internal/sqlroute"
+	"ringside/internal/sqltree"
 )
 
 // Load says how the rows of COPY FROM get to their shards.
@@ -62,6 +65,20 @@ func (s *Statement) Load(table sqlroute.Relation, all []string) (*Load, error) {
 		l.SQL, err = s.withColumns(append(drawn, listed...))
 	}
 	return l, err
+}
+
+// CheckFilter refuses a WHERE whose functions may give another result on each shard than on one server.
+func (s *Statement) CheckFilter(schema *sqlroute.Schema, path []string) (err error) {
+	sqltree.Walk(s.tree.WhereClause, func(node sqltree.Message) bool {
+		if call, ok := node.(*ast.FuncCall); ok {
+			qualifier, name := sqltree.QualifiedName(call.Funcname)
+			if f, known := schema.Function(path, qualifier, name); !known || f.Sharded != "" || f.Home != "" || f.Queries {
+				err = refuse("Filter the rows in the application.", "its WHERE calls %s, which may use tables", name)
+			}
+		}
+		return err == nil
+	})
+	return err
 }
 
 // canDraw says why Stream cannot put a sequence's values for a column into rows of this format.

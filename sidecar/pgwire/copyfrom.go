@@ -39,6 +39,7 @@ type loader struct {
 	splitter *sqlcopy.Splitter
 	unsplit  int  // bytes that it was fed since the last batch
 	begun    bool // the first batch has been dealt out
+	pauses   bool // a COPY has to be begun again for each batch, so batches stay large
 	header   *sqlcopy.Row
 	keys     sqlroute.KeyReader
 
@@ -75,6 +76,7 @@ func (x *execution) copyFrom(st *sqlcopy.Statement, table sqlroute.Relation, col
 
 func (l *loader) run(columns []string) error {
 	plan, refusal := l.st.Load(l.table, columns)
+	refusal = cmp.Or(refusal, l.st.CheckFilter(l.x.schema, l.x.path))
 	if l.plan = plan; refusal != nil {
 		l.plan = &sqlcopy.Load{}
 	}
@@ -199,7 +201,7 @@ func (l *loader) nextMessage() (message, error) {
 }
 
 func (l *loader) batchSize() int {
-	if !l.begun || l.drawsInSession() {
+	if !l.begun || l.pauses {
 		return firstBatch
 	}
 	return laterBatch

@@ -8,24 +8,28 @@ import (
 	"ringside/internal/sqlcopy"
 )
 
-// drawsInSession reports whether ids come from the home shard's session, which is running a COPY.
-func (l *loader) drawsInSession() bool {
-	return len(l.plan.Drawn) > 0 && l.byShard[l.x.home.shard] != nil && l.w.drawsInSession()
-}
-
-// drawIDs fills l.ids for the batch.
+// drawIDs fills l.ids for the batch. If only the client's session on the home shard can draw them, its COPY is ended
+// for that, and begun again.
 func (l *loader) drawIDs() error {
-	columns := len(l.plan.Drawn)
-	if columns == 0 || len(l.rows) == 0 {
+	if len(l.plan.Drawn) == 0 || len(l.rows) == 0 {
 		return nil
 	}
-	var paused []*target
-	if l.drawsInSession() {
-		paused = append(paused, l.byShard[l.x.home.shard])
-	}
-	if err := l.end(paused); err != nil {
+	err, home := l.draw(), l.byShard[l.x.home.shard]
+	if stateOf(err) != stateNotSupported || home == nil {
 		return err
 	}
+	l.pauses = true
+	if err := l.end([]*target{home}); err != nil {
+		return err
+	}
+	if err := l.draw(); err != nil {
+		return err
+	}
+	return l.start([]*target{home})
+}
+
+func (l *loader) draw() error {
+	columns := len(l.plan.Drawn)
 	l.ids = slices.Grow(l.ids[:0], columns*len(l.rows))[:columns*len(l.rows)]
 	for i, c := range l.plan.Drawn {
 		drawn, err := l.w.nextIDs(ids.Request{Sequence: c.Sequence, Count: len(l.rows), ShardKey: c.Name == l.table.Column})
@@ -36,7 +40,7 @@ func (l *loader) drawIDs() error {
 			l.ids[row*columns+i] = id
 		}
 	}
-	return l.start(paused)
+	return nil
 }
 
 // keyOf returns the value of a row's shard column, which is valid until the next call; nil if it has none.

@@ -22,6 +22,7 @@ create table cp.tickets (id serial primary key, title text, number bigint genera
 create table cp.events (tenant varchar(8), day int, primary key (tenant, day)) partition by range (day);
 create table cp.early partition of cp.events for values from (0) to (10);
 create table cp.late partition of cp.events for values from (10) to (20);
+create function cp.has(bigint) returns boolean return exists (select from cp.items where id = $1);
 create table cp.settings (name text primary key);
 insert into cp.settings values ('at home')`
 
@@ -46,7 +47,7 @@ func TestCopyAcrossShards(t *testing.T) {
 		run  func(copyTest)
 	}{
 		{"formats", copyTest.formats}, {"errors", copyTest.errors}, {"the protocol", copyTest.protocol},
-		{"ids", copyTest.ids}, {"a bulk load", copyTest.bulk}, {"pg_dump", copyTest.pgDump}, {"a move", copyTest.move},
+		{"ids", copyTest.ids}, {"a bulk load", copyTest.bulk}, {"a move", copyTest.move}, {"pg_dump", copyTest.pgDump},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			ct := copyTest{c.servers.handle(t), t, plain}
@@ -115,7 +116,7 @@ func (c copyTest) formats() {
 		{"cp.items from stdin", copyLines("a\\tb\\\\\t00%[1]d\t\\N\n", 1, 20) + "\\.\nignored"},
 		{"cp.items (id, note) from stdin csv header", "id,note\r\n" + copyLines("\" +%[1]d\",\"x\n\"\"y\"\r\n", 21, 40)},
 		{"cp.items (n, id) from stdin with delimiter '|' null ''", copyLines("|\\x20%[1]d\r", 41, 60)},
-		{"cp.items (id, n) from stdin where id % 2 = 0", "\\N\t1\n" + copyLines("%[1]d\t%[1]d\n", 61, 80)},
+		{"cp.items (id, n) from stdin where mod(id, 2) = 0", "\\N\t1\n" + copyLines("%[1]d\t%[1]d\n", 61, 80)},
 		{"cp.items (id, note) from stdin (format binary)", binary},
 		{"cp.items (id, note) from stdin (encoding 'latin1')", copyLines("%[1]d\t\xe9\n", 101, 110)},
 		{"cp.items from stdin", ""},
@@ -172,6 +173,8 @@ func (c copyTest) errors() {
 		must(c.t, differ(sql, got.copyFrom(sql, load[1]), want.copyFrom(sql, load[1])))
 	}
 	must(c.t, differ("no key", got.copyFrom("copy cp.items (n) from stdin", "1\n"), "0A000 "))
+	must(c.t, differ("a filter that reads the table",
+		got.copyFrom("copy cp.items (id, n) from stdin where not cp.has(id + 1)", good), "0A000 "))
 	must(c.t, differ("a key in LATIN1", got.copyFrom("copy cp.events from stdin (encoding 'latin1')", "a\t1\n\xe9\t1\n"),
 		"0A000 COPY events, line 2"))
 	must(c.t, differ("the rows", c.rowsOnShards("cp.items", "id")+c.rowsOnShards("cp.events", "tenant"), ""))
@@ -209,6 +212,10 @@ func (c copyTest) protocol() {
 		func(w *wire) {
 			w.cancel()
 			must(c.t, differ("cancel", w.until("Ready"), "Error(57014) Ready(I)"))
+		},
+		func(w *wire) {
+			connect(c.t, c.shards[1].AdminDSN()).want("t", "select pg_terminate_backend(pid) from pg_stat_progress_copy")
+			must(c.t, differ("a lost session", w.until("Ready"), "Error(08006) Ready(I)"))
 		},
 		(*wire).drop,
 	} {
@@ -290,6 +297,10 @@ func (c copyTest) pgDump() {
 	tool{}.run(c, c.postgresTool("pg_restore"), "--data-only", "--single-transaction", "--dbname", c.endpoint(), archive).
 		succeeded(c)
 	sameLines(c.t, "restored by pg_restore", all(app), want)
+	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--exit-on-error", "--dbname", c.endpoint(),
+		archive).succeeded(c)
+	sameLines(c.t, "restored with the definitions", all(app), want)
+	sameLines(c.t, "on the shards", c.rowsOnShards("cp.items", "id"), sortedLines(plain.exec("table cp.items")))
 	must(c.t, differ("a new id", app.copyFrom("copy cp.tickets (title) from stdin", "f\n"), "COPY 1"))
 }
 
@@ -319,5 +330,6 @@ func (c copyTest) move() {
 		source.exec("select pg_sleep(0.2)") // leaves the processors to the move
 	}
 	early.wantError("40001", "commit")
+	source.await("t", "select ringside.at_rest()")
 	must(c.t, differ("rows", fmt.Sprint(strings.Count(c.rowsOnShards("cp.items", "id"), "\n")+1), fmt.Sprint(loaded)))
 }
