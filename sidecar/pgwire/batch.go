@@ -19,11 +19,12 @@ const (
 
 // batch is the state of the messages that one ReadyForQuery answers: a Query, or extended messages up to Sync.
 type batch struct {
-	synced  bool // its last message has been read
-	block   bool // it is a Query with several statements, which form one transaction
-	mark    mark
-	retry   retry
-	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
+	synced    bool // its last message has been read
+	block     bool // it is a Query with several statements, which form one transaction
+	rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
+	mark      mark
+	retry     retry
+	checked   time.Time // when the first ownership check was sent that has not been repeated; zero: none
 }
 
 // mark is the point from which a batch can be repeated, on another shard if need be. It is valid while the client has
@@ -251,6 +252,9 @@ func (w *worker) fail(err error) {
 		return
 	}
 	report := forClient(err)
+	if w.batch.rewritten && report.Position > 0 {
+		report.Position = 0
+	}
 	if report.Code == stateCommitInside && c.tx != nil && c.tx.wrapped && !c.tx.explicit {
 		report.Hint = "The sidecar commits every write itself, to invalidate the cache. Commit from the client instead."
 	}

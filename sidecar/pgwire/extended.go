@@ -197,6 +197,9 @@ func (w *worker) bind(m message) error {
 		return w.bindControl(m, st)
 	}
 	b.params.Types = st.parameterTypes()
+	if st, err = w.withIDs(st, b); err != nil {
+		return err
+	}
 	be, p, err := w.choose(st, &b.params)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ type prepared struct {
 
 	signature signature  // 0 until the server has described it
 	pending   signature  // the part that has arrived
+	added     int        // as in statement
 	parsedFor *statement // the client's statement that awaits this signature
 	plain     bool       // it is described, and no result has a type whose values may contain OIDs of a user's types
 }
@@ -40,7 +41,11 @@ func (s signature) with(n uint32) signature {
 func (p *prepared) describe(m message) {
 	body := m.body()
 	p.pending = p.pending.with(uint32(m.kind()))
-	for range body.count() {
+	count := body.count()
+	if m.kind() == msgParameterDescription {
+		count -= p.added
+	}
+	for range count {
 		if m.kind() == msgRowDescription {
 			p.pending = p.pending.with(uint32(maphash.Bytes(signatureSeed, body.text())))
 			body.bytes(6) // the table and its column, whose numbers differ from shard to shard
@@ -131,6 +136,7 @@ func (be *backend) parseUnnamedAs(st *statement, types []uint32, use disposition
 // parseNamed prepares st under a new name, and asks for its signature. types are as for parseUnnamedAs.
 func (be *backend) parseNamed(st *statement, types []uint32, use disposition) *prepared {
 	p := be.prepared.add(st.key, len(st.sql))
+	p.added = st.added
 	unwanted := be.prepared.unwanted
 	be.prepared.unwanted = nil
 	for _, old := range unwanted {

@@ -84,6 +84,10 @@ func (w *worker) runSimple(st *statement) error {
 		}
 		return w.control(st)
 	}
+	st, err := w.withIDs(st, nil)
+	if err != nil {
+		return err
+	}
 	be, p, err := w.choose(st, &noParams)
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ type statement struct {
 	key       statementKey // of a named statement
 	inferred  []uint32     // the types of its parameters, as that server has described them
 	signature signature    // that the client was told at its Parse; 0 until the server has answered
+	added     int          // parameters at the end that are the engine's own, and no part of the signature
 }
 
 // statementKey is equal for statements that may share one prepared statement.
