@@ -14,6 +14,8 @@ type layout struct {
 	tail          []byte   // ON CONFLICT and RETURNING
 
 	conflict, returning bool
+	// skipping is the length of ON CONFLICT DO NOTHING, without a target, at the start of tail; otherwise 0.
+	skipping int
 }
 
 // listed is an entry of the column list.
@@ -146,6 +148,9 @@ func cut(text []byte, backslashes bool) (l layout, ok bool) {
 		l.query, _ = r.until(r.atTail)
 	}
 	start, l.conflict = r.Start, r.atConflict()
+	if r.accept("on", "conflict", "do", "nothing") {
+		l.skipping = len(r.since(start))
+	}
 	r.until(r.atReturning)
 	l.returning = !r.ended()
 	r.until(r.ended)

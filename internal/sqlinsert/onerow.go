@@ -28,7 +28,7 @@ func NewOneRow(in Input) *OneRow {
 		return []int64{0}, nil
 	}
 	s, err := read(in)
-	if err != nil || len(s.rows) != 1 || s.overriding == "user" || s.takeValues() != nil {
+	if err != nil || len(s.rows) != 1 || s.overriding == "user" || s.skipping > 0 || s.takeValues() != nil {
 		return nil
 	}
 	// Writing the statement anew would hide these two faults.

@@ -273,3 +273,38 @@ func FuzzOneRow(f *testing.F) {
 		}
 	})
 }
+
+// The router refuses a sample that keeps ON CONFLICT DO NOTHING, if an index lacks the shard key.
+func TestConflictsThatNewIDsRuleOut(t *testing.T) {
+	columns := []sqlroute.CatalogColumn{
+		{Name: "id", Type: oidInt8, Default: true, Sequence: 10, UsesSequence: true},
+		{Name: "k", Type: oidInt4}, {Name: "mail", Type: oidText},
+	}
+	schema := sqlroute.NewSchema(sqlroute.Catalog{Relations: []sqlroute.CatalogRelation{
+		{OID: 1, Schema: "public", Name: "link", Kind: "r", Columns: columns},
+		{OID: 2, Schema: "public", Name: "person", Kind: "r", Columns: columns},
+		{OID: 3, Schema: "public", Name: "link_pkey", Kind: "i", Table: 1, Unique: true, Distinguishes: []string{"id"}},
+		{OID: 4, Schema: "public", Name: "person_pkey", Kind: "i", Table: 2, Unique: true, Distinguishes: []string{"id"}},
+		{OID: 5, Schema: "public", Name: "mail_key", Kind: "i", Table: 2, Unique: true, Distinguishes: []string{"mail"}},
+		{OID: 10, Schema: "public", Name: "id_seq", Kind: "S"},
+	}}, []sqlroute.ShardedTable{{Name: "public.link", Column: "k"}, {Name: "public.person", Column: "k"}})
+	for sql, judged := range map[string]bool{
+		`insert into link (k) values (1) on conflict do nothing`:                    false,
+		`insert into link values (default, 1), (default, 3) on conflict do nothing`: false,
+		`insert into link (k) values (1), (2) on conflict do nothing returning id`:  false,
+		`insert into link values (default, 1), (7, 3) on conflict do nothing`:       true,
+		`insert into link (k) values (1) on conflict (id) do nothing`:               true,
+		`insert into person (k, mail) values (1, 'a') on conflict do nothing`:       true,
+	} {
+		in := testInput(sql)
+		in.Schema = schema
+		p, err := New(in)
+		if err != nil {
+			t.Fatalf("%s: %v", sql, err)
+		}
+		part := p.Parts[0]
+		if strings.Contains(part.Sample.String(), "conflict") != judged || !strings.Contains(part.Query.String(), "conflict") {
+			t.Errorf("%s\nsends %s\nand has the router judge %s", sql, part.Query, part.Sample)
+		}
+	}
+}

@@ -23,6 +23,10 @@ func (s *insert) split() (*Plan, error) {
 		return nil, errWith
 	}
 	p := &Plan{Rows: rows, Conflicts: s.conflict, ReturnsKey: s.conflict && s.returning && len(shards) > 1}
+	judged := *s
+	if s.conflictsWithinKey() { // the router would take the new ids for the client's values, and refuse
+		judged.tail = s.tail[s.skipping:]
+	}
 	for i, shard := range shards {
 		part := Part{Shard: shard, Keys: distinctKeys(rows, members[i])}
 		sampled := s.sample(rows, members[i])
@@ -34,12 +38,26 @@ func (s *insert) split() (*Plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		if part.Sample = part.Query; s.query != nil || len(sampled) < len(members[i]) {
-			part.Sample = s.writeValues(sampled, p.ReturnsKey)
+		if part.Sample = part.Query; s.query != nil || len(sampled) < len(members[i]) || len(judged.tail) < len(s.tail) {
+			part.Sample = judged.writeValues(sampled, p.ReturnsKey)
 		}
 		p.Parts = append(p.Parts, part)
 	}
 	return p, nil
+}
+
+// conflictsWithinKey reports whether every unique index that lacks the shard key has a column to which all rows got new
+// ids. Those are unique in the cluster, so a new row can only conflict with rows of its own key.
+func (s *insert) conflictsWithinKey() bool {
+	var drawn []string
+	for _, c := range s.columns {
+		if !slices.ContainsFunc(c.cells, func(c cell) bool { return c.kind != idCell }) {
+			drawn = append(drawn, c.Name)
+		}
+	}
+	return !slices.ContainsFunc(s.relation.CrossUnique, func(index *sqlroute.CatalogRelation) bool {
+		return !slices.ContainsFunc(index.Distinguishes, func(name string) bool { return slices.Contains(drawn, name) })
+	})
 }
 
 func (s *insert) readKeys() ([]Row, error) {

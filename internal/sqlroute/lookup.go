@@ -24,8 +24,8 @@ type Relation struct {
 	Root        string // schema.table of the sharded table that it is, or is a partition of
 	Column      string // the shard key
 	TriggerUses string // a home table that one of its triggers uses; empty: none
-	// CrossUnique names the unique indexes and constraints for which rows with different shard keys can conflict.
-	CrossUnique []string
+	// CrossUnique are the unique indexes and constraints for which rows with different shard keys can conflict.
+	CrossUnique []*CatalogRelation
 
 	key keyType
 }

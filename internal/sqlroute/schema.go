@@ -29,9 +29,9 @@ type relation struct {
 	table *shardedTable
 	// columns are in their order, which for a partition may not be that of its root. They are nil if not known.
 	columns []string
-	// crossUnique names the unique indexes and the constraints of a shardedRelation and its partitions for which rows
+	// crossUnique are the unique indexes and the constraints of a shardedRelation and its partitions for which rows
 	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
-	crossUnique []string
+	crossUnique []*CatalogRelation
 }
 
 type relationKind uint8

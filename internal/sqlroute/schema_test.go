@@ -2,7 +2,6 @@ package sqlroute
 
 import (
 	"reflect"
-	"slices"
 	"testing"
 )
 
@@ -90,7 +89,7 @@ func TestSchemaResolvesRelations(t *testing.T) {
 			t.Errorf("the key of %s is %+v, want %+v", name, got, want)
 		}
 	}
-	if got := s.relation(public, "", "users").crossUnique; !slices.Equal(got, []string{"mail_key"}) {
+	if got := s.relation(public, "", "users").crossUnique; len(got) != 1 || got[0].Name != "mail_key" {
 		t.Errorf("unique across keys: %q", got)
 	}
 }

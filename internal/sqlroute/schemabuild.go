@@ -178,7 +178,7 @@ func (b *schemaBuilder) markIndexes() {
 			continue
 		}
 		for owner != nil && owner.relation.table == table {
-			owner.relation.crossUnique = append(owner.relation.crossUnique, index.name.name)
+			owner.relation.crossUnique = append(owner.relation.crossUnique, index.row)
 			if len(owner.row.Parents) == 0 {
 				break
 			}

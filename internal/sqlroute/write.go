@@ -96,7 +96,7 @@ func (p *prover) assignments(w *write, a *access, in *scope) {
 // withinKey reports whether only rows with the same shard key can conflict.
 func (c *conflict) withinKey(r *relation) bool {
 	if c.constraint != "" {
-		return !slices.Contains(r.crossUnique, c.constraint)
+		return !slices.ContainsFunc(r.crossUnique, func(index *CatalogRelation) bool { return index.Name == c.constraint })
 	}
 	return len(r.crossUnique) == 0 || slices.Contains(c.columns, r.table.Column)
 }
