@@ -48,6 +48,7 @@ func (w *worker) greet() {
 
 func (c *client) adoptStartupSettings() {
 	c.settings, c.dialect, c.mayBeOutdated = c.startup, c.startup.dialect, true
+	c.drawn = nil // DISCARD ALL forgets currval and lastval too
 }
 
 // reportParameters tells the client the net change of its parameters, as a server does before ReadyForQuery.

@@ -30,12 +30,11 @@ var (
 
 // claims are the keys that a transaction relies on one shard to own.
 type claims struct {
-	keys      []sqlroute.Key
-	texts     []byte // of the keys
-	many      bool   // there are more keys than these
-	scattered bool   // a statement has run on its share of the keys
-	all       bool
-	since     *topology.Topology // when the transaction got its session
+	keys  []sqlroute.Key
+	texts []byte // of the keys
+	many  bool   // there are more keys than these
+	all   bool
+	since *topology.Topology // when the transaction got its session
 }
 
 func (c *claims) reset(since *topology.Topology) {

@@ -148,7 +148,7 @@ func (s *scatter) enlistShards() (err error) {
 	}
 	for _, be := range s.sessions {
 		// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
-		be.claims.scattered, be.claims.many = true, be.claims.many || s.statement.plan.Effects.Has(sqlroute.Locks)
+		be.claims.many = be.claims.many || s.statement.plan.Effects.Has(sqlroute.Locks)
 	}
 	if w.repeatable() {
 		return nil
