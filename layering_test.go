@@ -48,7 +48,7 @@ func floors() map[string]place {
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
-		"internal/deployment", "sidecar/internal/sqlstats",
+		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
