@@ -10,16 +10,19 @@ const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,
 const OwnRelationsSQL = ownRelations
 
 // GuardTriggerSQL, ReportTriggerSQL and OwnTriggerSQL are SQL conditions on the one pg_trigger of a query: the trigger
-// is part of the guard of a sharded table, reports keys to the SQL endpoint, or does either.
+// is part of the guard of a sharded table, reports keys to the SQL endpoint, or does either or guards a reference table.
 const (
 	GuardTriggerSQL = `(tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate') and ` +
 		ownTriggerFunction + `)`
 	ReportTriggerSQL = `(pg_catalog.starts_with(tgname, 'ringside_report_') and ` + ownTriggerFunction + `)`
-	OwnTriggerSQL    = `(` + GuardTriggerSQL + ` or ` + ReportTriggerSQL + `)`
+	OwnTriggerSQL    = `(` + GuardTriggerSQL + ` or ` + ReportTriggerSQL + ` or ` + referenceTriggerSQL + `)`
 
+	referenceTriggerSQL = `(tgname in ('ringside_reference', 'ringside_reference_statement') and ` +
+		ownTriggerFunction + `)`
 	ownTriggerFunction = `exists (select from pg_catalog.pg_proc rs_p
 	join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_p.pronamespace
-	where rs_p.oid = tgfoid and rs_n.nspname = 'ringside' and rs_p.proname in ('guard', 'guard_truncate', 'report'))`
+	where rs_p.oid = tgfoid and rs_n.nspname = 'ringside'
+		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'report'))`
 )
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or

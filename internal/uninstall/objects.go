@@ -29,7 +29,17 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()
 	has_report(regclass,text) has_snapshot() hold_view() holds_view() prepare_commit(text[],text[],text[],boolean,text)
 	remember_keys(text[],int[],int[],text[]) report() report_table(regclass,text,text[]) report_tree(oid)
-	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)`)
+	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)
+	at_rest() begin_load(regclass) check_load() fence_load() decide(bigint,text) describe_branch(name,boolean)
+	kept_since(bigint) same_key(anyelement,boolean) serves_share(varbit,bytea[],bytea[],boolean)
+	apply_references() attach_reference(regclass,boolean) await_references(pg_snapshot) begin_definition()
+	change_kind(text,text) change_statement(regclass,int) check_noted(text[],text[]) check_reference(regclass)
+	count_reference_row() detach_reference(regclass) end_definition() forget_references() guard_reference()
+	has_lock(oid,text[]) hold_references(text) lock_references() mute_copies() mute_reference(regclass)
+	net_references() note_reference_row(oid,text) reference_columns(regclass) reference_contents() reference_kind(oid)
+	reference_rows(anyelement,oid,int) refuse_copy(text,text) resend_reference(bytea) row_text(record)
+	stage_references(bytea) staged_rows(oid,int) staged_statement() take_references(bytea[],bytea[])
+	unmute_reference(regclass) write_references()`)
 
 // kind says how an object is dropped.
 type kind string

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/shard"
+	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
 
@@ -42,15 +43,32 @@ func (s *survey) refuseUnfinishedWork(ctx context.Context) {
 		case topology.TableCopying, topology.TableCommitting, topology.TableSwitching, topology.TableCleaning:
 			s.plan.refuse("the rows of table %s are being distributed: start a sidecar, and let it end or run "+
 				"`ringside table detach %[1]s --wait`", table.Name)
+		case topology.TableReplicating, topology.TableReleasing:
+			s.plan.refuse("the copies of table %s are being made or deleted: start a sidecar, and let it end", table.Name)
 		}
 	}
 	for _, db := range s.databases {
+		s.refusePreparedBranch(ctx, db)
 		if moving, err := db.moving(ctx, t); err != nil {
 			s.plan.refuse("%v cannot be read (%v): run the command again", db, err)
 		} else if moving {
 			s.plan.refuse("a move of rows is not finished: start a sidecar, and let it end or run " +
 				"`ringside move cancel ID`")
 		}
+	}
+}
+
+// refusePreparedBranch refuses while a transaction may be committed on one shard only. Its decision is in a table that
+// would be dropped.
+func (s *survey) refusePreparedBranch(ctx context.Context, db *database) {
+	if !db.asShard.ours() {
+		return
+	}
+	var prepared bool
+	if err := db.conn.QueryRow(ctx, `select `+origin.HasBranchSQL).Scan(&prepared); err != nil {
+		s.plan.refuse("%v cannot be read (%v): run the command again", db, err)
+	} else if prepared {
+		s.plan.refuse("%v has a prepared branch of a transaction across shards: start a sidecar, which resolves it", db)
 	}
 }
 

@@ -92,8 +92,11 @@ func (s *survey) refuseWithoutRights(db *database, objects []object) {
 func (db *database) tableSteps(objects []object) []Step {
 	var steps []Step
 	for _, o := range ofKind(objects, trigger) {
-		steps = append(steps, db.step("the trigger "+o.Name+" on "+o.Table, o,
-			`drop trigger if exists `+o.Name+` on `+o.Table))
+		sql := `drop trigger if exists ` + o.Name + ` on ` + o.Table
+		if strings.HasPrefix(o.Name, "ringside_reference") { // on a copy the application's triggers are disabled
+			sql = fmt.Sprintf(`select ringside.detach_reference(%d::pg_catalog.oid)`, o.TableOID)
+		}
+		steps = append(steps, db.step("the trigger "+o.Name+" on "+o.Table, o, sql))
 	}
 	for _, o := range ofKind(objects, index) {
 		steps = append(steps, Step{"the index " + o.Name, func(ctx context.Context) error {

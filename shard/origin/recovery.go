@@ -43,6 +43,9 @@ func (e *RoleError) Error() string {
 const ownBranchesSQL = `pg_catalog.pg_prepared_xacts x
 where x.database = pg_catalog.current_database() and x.gid like '` + branchPrefix + `%'`
 
+// HasBranchSQL is the SQL condition that this database has a prepared branch of a commit across shards.
+const HasBranchSQL = `exists (select from ` + ownBranchesSQL + `)`
+
 // olderSQL is the condition that a time is more than some seconds ago, or from before the clock was set back.
 func olderSQL(column, seconds string) string {
 	return column + ` not between clock_timestamp() - make_interval(secs => ` + seconds + `) and clock_timestamp()`

@@ -71,11 +71,11 @@ begin
 end $$;
 
 -- write_references() lets the next statement write reference tables, and lists the copies that must follow.
-create or replace function ringside.write_references() returns setof ringside.reference_copy
+create or replace function ringside.write_references() returns table (tbl regclass, shard text)
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 begin
 	perform ringside.hold_references('write');
-	return query select * from ringside.reference_copy;
+	return query select c.tbl, c.shard from ringside.reference_copy c;
 end $$;
 
 -- row_text(row) is a text that any session reads back as the same row, under the settings of reference_rows.
