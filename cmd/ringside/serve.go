@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"reflect"
-	"runtime/debug"
 	"syscall"
 
 	"ringside/cache"
@@ -20,10 +19,6 @@ type serveCmd struct {
 	Config string `short:"c" placeholder:"FILE" help:"Configuration file. Without one, --redis runs a proxy for plain keys." type:"path"`
 	sidecarFlags
 }
-
-// collectAt is by how many percent the heap may grow before it is collected, unless GOGC says otherwise. A sidecar keeps little, and at Go's
-// own 100 each of its large replies would be followed by a collection, which costs as much as the reply; so it may use 16 MiB.
-const collectAt = 400
 
 // Run serves until the process is asked to end.
 func (c *serveCmd) Run(ctx context.Context, env *environment) error {
@@ -46,7 +41,7 @@ func (c *serveCmd) Run(ctx context.Context, env *environment) error {
 		log.Warn(warning)
 	}
 	if env.getenv("GOGC") == "" {
-		debug.SetGCPercent(collectAt)
+		tuneCollector()
 	}
 	s, err := sidecar.New(cfg, buildVersion().Version, log)
 	if err != nil {
