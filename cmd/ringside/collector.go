@@ -8,7 +8,7 @@ import (
 
 // headroom is how much garbage may gather between two collections, however little is live. At Go's own setting a
 // sidecar that keeps little would collect after each large reply, which costs as much as the reply.
-const headroom = 12 << 20
+const headroom = 8 << 20
 
 // collectAt returns by how many percent a live heap may grow before it is collected. Go keeps the heap above 4 MiB for
 // each hundred percent, which the upper bound is for.
