@@ -13,10 +13,11 @@ import (
 // This file merges the sorted rows of several shards. The last columns of each row are its sort keys.
 
 // A shard that compares rows is given a window of each other's: mergeWindow rows at first, and then as many as fill
-// maxBuffered, up to maxMergeWindow.
+// mergeWindowBytes, up to maxMergeWindow. The sidecar holds the keys of all windows several times over.
 const (
-	mergeWindow    = 256
-	maxMergeWindow = 8192
+	mergeWindow      = 256
+	maxMergeWindow   = 2048
+	mergeWindowBytes = 64 << 10
 )
 
 // merger takes rows apart, and cuts their sort keys off.
@@ -151,7 +152,7 @@ func (m *merger) fill(windows [][]message) error {
 			windows[i] = append(windows[i], bytes.Clone(row))
 		}
 		if n := len(windows[i]) - before; n > 0 && c.fetch > 0 {
-			c.fetch = min(max(maxBuffered*n/size, 1), 4*n, maxMergeWindow)
+			c.fetch = min(max(mergeWindowBytes*n/size, 1), 4*n, maxMergeWindow)
 		}
 	}
 	return m.worker().interrupted()

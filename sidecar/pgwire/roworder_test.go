@@ -1,0 +1,45 @@
+package pgwire
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"testing"
+
+	"ringside/internal/sqlscatter"
+)
+
+func TestRowOrder(t *testing.T) {
+	int4 := func(n int32) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+	float8 := func(f float64) []byte { return binary.BigEndian.AppendUint64(nil, math.Float64bits(f)) }
+	float4 := func(f float64) []byte { return binary.BigEndian.AppendUint32(nil, math.Float32bits(float32(f))) }
+	for name, c := range map[string]struct {
+		oid    uint32
+		key    sqlscatter.SortKey
+		sorted [][]byte
+	}{
+		"int4":        {23, sqlscatter.SortKey{}, [][]byte{int4(math.MinInt32), int4(-1), int4(0), int4(256), nil}},
+		"descending":  {23, sqlscatter.SortKey{Descending: true}, [][]byte{int4(1), int4(-1), nil}},
+		"nulls first": {23, sqlscatter.SortKey{NullsFirst: true}, [][]byte{nil, int4(-1), int4(1)}},
+		"bytea":       {17, sqlscatter.SortKey{}, [][]byte{{}, {0}, {0, 1}, {0xff}, nil}},
+		"float4":      {700, sqlscatter.SortKey{}, [][]byte{float4(-1), float4(2), float4(math.NaN())}},
+		"float8": {701, sqlscatter.SortKey{},
+			[][]byte{float8(math.Inf(-1)), float8(-1), float8(0), float8(math.Inf(1)), float8(math.NaN()), nil}},
+	} {
+		order, known := newRowOrder([]column{{oid: c.oid}}, []sqlscatter.SortKey{c.key})
+		if !known {
+			t.Fatalf("%s has no order", name)
+		}
+		for i, a := range c.sorted {
+			for j, b := range c.sorted {
+				if got := order.compare([][]byte{a}, [][]byte{b}); got != cmp.Compare(i, j) {
+					t.Errorf("%s: value %d compares to value %d as %d", name, i, j, got)
+				}
+			}
+		}
+	}
+	const text = 25
+	if _, known := newRowOrder([]column{{oid: text}}, []sqlscatter.SortKey{{}}); known {
+		t.Error("the sidecar would order texts without their collation")
+	}
+}
