@@ -297,8 +297,9 @@ func (c copyTest) pgDump() {
 	tool{}.run(c, c.postgresTool("pg_restore"), "--data-only", "--single-transaction", "--dbname", c.endpoint(), archive).
 		succeeded(c)
 	sameLines(c.t, "restored by pg_restore", all(app), want)
-	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--exit-on-error", "--dbname", c.endpoint(),
-		archive).succeeded(c)
+	app.exec("drop table cp.events") // on any server --clean fails to drop the primary key of a partition
+	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--single-transaction",
+		"--dbname", c.endpoint(), archive).succeeded(c)
 	sameLines(c.t, "restored with the definitions", all(app), want)
 	sameLines(c.t, "on the shards", c.rowsOnShards("cp.items", "id"), sortedLines(plain.exec("table cp.items")))
 	must(c.t, differ("a new id", app.copyFrom("copy cp.tickets (title) from stdin", "f\n"), "COPY 1"))
