@@ -130,7 +130,7 @@ func (p *page) proposal(x *Proposal) {
 	}
 	line("Shard together", sharded)
 	line("Keep on every shard, as reference tables", x.Reference)
-	line("These stay home, and can be joined with sharded tables only if you make them reference tables too", x.Home)
+	line("These stay home; a query that joins them with sharded tables is faster if they are reference tables", x.Home)
 	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
 	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
 	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)

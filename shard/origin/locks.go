@@ -5,6 +5,8 @@ import "ringside/internal/pgpool"
 // Advisory locks on a shard, in PostgreSQL's two-integer key space so that they never meet an application's 64-bit keys. This is the
 // one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat and LockTable are
 // transaction locks: a session lock would outlive its transaction behind a connection pooler.
+//
+// Only a writer of reference copies takes a 64-bit key, which begins with 0x5253 (ringside.await_references).
 const (
 	// LockGlobal, key 0: every writer holds it shared until its transaction ends. Whoever changes ringside.view holds it exclusively, but for Follow.
 	LockGlobal = 0x52530001
