@@ -29,10 +29,10 @@ func TestTwoPhaseCommit(t *testing.T) {
 
 	run("statements", twoPhaseStatements)
 	run("refusals", twoPhaseRefusals)
-	for i, step := range commitSteps {
+	for _, step := range commitSteps {
 		decided := step == failpoint.Decided || step == failpoint.BranchesCommitted
 		run("the sidecar dies when "+string(step), func(b *bank) { killCoordinator(b, step, decided) })
-		for _, shard := range []int{0, 1 + i%2} { // the deciding one, and one that prepares
+		for shard := range b.shards { // the first decides, and the others prepare
 			run(fmt.Sprintf("s%d dies when %s", shard+1, step), func(b *bank) { killShard(b, shard, step, decided) })
 		}
 	}
