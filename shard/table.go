@@ -10,7 +10,8 @@ const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,
 const OwnRelationsSQL = ownRelations
 
 // GuardTriggerSQL, ReportTriggerSQL and OwnTriggerSQL are SQL conditions on the one pg_trigger of a query: the trigger
-// is part of the guard of a sharded table, reports keys to the SQL endpoint, or does either or guards a reference table.
+// is part of the guard of a sharded table, reports keys to the SQL endpoint, or does either or guards a reference
+// table.
 const (
 	GuardTriggerSQL = `(tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate') and ` +
 		ownTriggerFunction + `)`

@@ -20,7 +20,8 @@ func (c *Client) ShardTable(ctx context.Context, want admin.TableRequest) (Answe
 	return post[admin.TableChange](ctx, c.extended(shardScanLimit), "/tables/shard", want)
 }
 
-// ReferenceTable begins to make reference tables or to repair their copies, or with want.DryRun says what that would do.
+// ReferenceTable begins to make reference tables or to repair their copies, or with want.DryRun says what that would
+// do.
 func (c *Client) ReferenceTable(ctx context.Context, want admin.TableRequest) (Answer[admin.TableChange], error) {
 	return post[admin.TableChange](ctx, c.extended(shardScanLimit), "/tables/reference", want)
 }

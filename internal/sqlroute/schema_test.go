@@ -90,7 +90,7 @@ func TestSchemaResolvesRelations(t *testing.T) {
 		}
 	}
 	if got := s.relation(public, "", "users").crossUnique; len(got) != 1 || got[0].Name != "mail_key" {
-		t.Errorf("unique across keys: %q", got)
+		t.Errorf("unique across keys: %v", got)
 	}
 }
 

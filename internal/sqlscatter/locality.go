@@ -244,7 +244,8 @@ func (p *planner) localSubquery(link *ast.SubLink, inScope keys, nullIsFalse boo
 		len(link.OperName) > 0 && !isBuiltIn(link.OperName, "="):
 		return false
 	}
-	// In key IN (select key ...), the rows of other shards are unequal. With a NULL on either side they would be unknown.
+	// In key IN (select key ...), the rows of other shards are unequal. With a NULL on either side they would be
+	// unknown.
 	tested := []*ast.Node{link.Testexpr}
 	if row := link.Testexpr.GetRowExpr(); row != nil {
 		tested = row.Args

@@ -34,8 +34,8 @@ type Plan struct {
 	Final func(relations []string) string
 	// Order describes the last columns of the Part, which are hidden sort keys. Each shard sorts its rows by them.
 	Order []SortKey
-	// Bounds is a SELECT of the limit and the offset as int8, either of which may be NULL. It is empty if there are none.
-	// The Part limits itself to their sum.
+	// Bounds is a SELECT of the limit and the offset as int8, either of which may be NULL. It is empty if there are
+	// none. The Part limits itself to their sum.
 	Bounds string
 	// Views says that a view was replaced by its definition.
 	Views bool

@@ -28,7 +28,8 @@
 //	I10 No table was altered on either shard between the beginning of that comparison and the freeze, and every table that must move is guarded by the
 //	    column that its rows are looked up by (recheck.go).
 //	I11 Rows are replaced or deleted only in the tables that the part began with (manifest.go).
-//	I12 No row is deleted from a shard while a row that this shard serves refers to it by a foreign key (foreignkeys.go).
+//	I12 No row is deleted from a shard while a row that this shard serves refers to it by a foreign key
+//	    (foreignkeys.go).
 //
 // # Reference tables
 //

@@ -2,9 +2,7 @@ package pgwire
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
-	"strings"
 	"time"
 
 	"ringside/ring"
@@ -91,19 +89,6 @@ func (s *share) addTo(a arguments) arguments {
 	a.add(oidByteaArray, binaryFormat, binaryArray(oidBytea, s.here))
 	a.add(oidByteaArray, binaryFormat, binaryArray(oidBytea, s.away))
 	return a
-}
-
-// inline returns c with the share as constants, for a statement that cannot have parameters.
-func (c confinement) inline(s *share) confinement {
-	array := func(keys [][]byte) string {
-		elements := make([]string, len(keys))
-		for i, key := range keys {
-			elements[i] = "pg_catalog.decode('" + hex.EncodeToString(key) + "', 'hex')"
-		}
-		return "array[" + strings.Join(elements, ", ") + "]::pg_catalog.bytea[]"
-	}
-	c.vnodes, c.here, c.away = "x'"+hex.EncodeToString(s.vnodes[4:])+"'", array(s.here), array(s.away)
-	return c
 }
 
 // condition confines one mention of a sharded table. key is its shard column, and vnode the column that stores the

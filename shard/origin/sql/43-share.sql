@@ -1,4 +1,5 @@
--- What the SQL endpoint puts into a statement that runs on several shards. sidecar/pgwire/share.go says why it is right.
+-- What the SQL endpoint puts into a statement that runs on several shards. sidecar/pgwire/share.go says why it is
+-- right.
 
 -- serves_share(vnodes, here, away, alone) is true, or raises RS002 or RS004. It is true if this shard may be read for
 -- each shard key of a share: those in here, and those of the vnodes whose bit is set that are not in away. Keys are in
