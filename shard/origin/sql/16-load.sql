@@ -11,7 +11,12 @@
 do $$
 begin
 	if to_regclass('ringside.load') is null then
-		create unlogged table ringside.load (tbl regclass not null, shard_by name not null, stored boolean not null);
+		create unlogged table ringside.load (
+			tbl regclass not null,
+			shard_by name not null,
+			stored boolean not null,
+			id uuid primary key default pg_catalog.gen_random_uuid() -- loads of one table must not wait for each other
+		);
 		grant insert on ringside.load to public;
 	end if;
 end $$;
