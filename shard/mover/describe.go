@@ -70,6 +70,7 @@ select pg_catalog.json_build_object(
 	'foreign', (select json_agg(json_build_object('name', k.conname,
 			'from', k.conrelid::regclass::text, 'to', k.confrelid::regclass::text,
 			'root', coalesce(pg_catalog.pg_partition_root(k.conrelid), k.conrelid::regclass)::text,
+			'to_root', ` + rootNameSQL("k.confrelid") + `,
 			'from_sharded', f.oid is not null, 'to_sharded', r.oid is not null,
 			'to_reference', exists (select from pg_catalog.pg_trigger g
 				where g.tgrelid = k.confrelid and g.tgname = 'ringside_reference')) order by k.conname)

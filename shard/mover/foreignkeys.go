@@ -85,6 +85,16 @@ func (k foreignKey) refusal() string {
 	return ""
 }
 
+// expectCopies takes the reference tables for present on a shard that may still lack them. A plan does so, since a move
+// waits for the copies, and copyRefusals tells what keeps them from coming. A cut-over does not.
+func expectCopies(tables []table, references []string) {
+	for _, t := range tables {
+		for i, k := range t.Foreign {
+			t.Foreign[i].ToReference = k.ToReference || slices.Contains(references, k.ToRoot)
+		}
+	}
+}
+
 // examplePairs is how many pairs an error names.
 const examplePairs = 3
 

@@ -10,6 +10,16 @@ import (
 	"ringside/shard/catalog"
 )
 
+func TestAPlanExpectsTheCopiesOfReferenceTables(t *testing.T) {
+	for references, refused := range map[string]bool{"public.parent": false, "other.parent": true} {
+		tables := []table{{Foreign: []foreignKey{{FromSharded: true, To: "parent", ToRoot: "public.parent"}}}}
+		expectCopies(tables, []string{references})
+		if got := tables[0].Foreign[0].refusal(); (got != "") != refused {
+			t.Errorf("with the reference table %s: %q", references, got)
+		}
+	}
+}
+
 func TestForeignKeyRefusal(t *testing.T) {
 	for _, c := range []struct {
 		key  foreignKey

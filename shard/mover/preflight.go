@@ -98,6 +98,9 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 			p.Refused = append(p.Refused, fmt.Sprintf("it cannot be looked at: %v", err))
 			continue
 		}
+		if name != r.Home {
+			expectCopies(f.tables, r.References)
+		}
 		facts[name] = f
 		p.after = max(p.after, f.last)
 		reasons.add(name, f.refusals(m.deps.keyspaceTables(), leaving[name], coming[name]))

@@ -59,6 +59,7 @@ type foreignKey struct {
 	From        string `json:"from"`
 	Root        string `json:"root"` // the table that From is a partition of, or From
 	To          string `json:"to"`
+	ToRoot      string `json:"to_root"` // as Ring.References names it
 	FromSharded bool   `json:"from_sharded"`
 	ToSharded   bool   `json:"to_sharded"`
 	ToReference bool   `json:"to_reference"`
