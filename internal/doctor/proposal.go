@@ -15,6 +15,8 @@ type Proposal struct {
 	Home      []string  `json:"home"`
 	// Blocking are tables that refer to sharded ones without having the shard key. No row can move until they have it.
 	Blocking []string `json:"blocking"`
+	// Keyspaces find rows of the sharded tables by another column. The commands are refused until they are changed.
+	Keyspaces []string `json:"keyspaces"`
 	// Links are foreign keys that hold only while each row has its parent's shard key.
 	Links []string `json:"links"`
 	// Unique are the unique indexes that would hold only within each shard.
@@ -40,7 +42,7 @@ func (f *facts) layout(db *database) *layout {
 func (f *facts) propose(db *database, l *layout) *Proposal {
 	p := &Proposal{
 		Reference: []string{}, Home: []string{}, Blocking: []string{}, Links: []string{}, Unique: []string{},
-		Commands: []string{},
+		Keyspaces: []string{}, Commands: []string{},
 	}
 	var detach, reference []string
 	shard := map[string][]string{} // by column
@@ -73,6 +75,11 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 			}
 		case kind == topology.HomeTable:
 			p.Home = append(p.Home, t.Name)
+		}
+	}
+	for _, ks := range db.keyspaces {
+		if t := db.table(db.served[ks.Name].oid); t != nil && l.shards(t.Root) && l.sharded[t.Root] != ks.ShardBy {
+			p.Keyspaces = append(p.Keyspaces, ks.Name)
 		}
 	}
 	command := func(verb string, tables []string, flags ...string) {
@@ -129,9 +136,10 @@ func (p *page) proposal(x *Proposal) {
 		sharded = append(sharded, t.Name+" by "+t.By)
 	}
 	line("Shard together", sharded)
-	line("Keep on every shard, as reference tables", x.Reference)
+	line("Keep on every shard, as reference tables, if they are seldom written", x.Reference)
 	line("These stay home; a query that joins them with sharded tables is faster if they are reference tables", x.Home)
 	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
+	line("First remove these keyspaces, or give them the shard key as a field and as shard_by", x.Keyspaces)
 	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
 	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)
 	if len(x.Commands) > 0 {

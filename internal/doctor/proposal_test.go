@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
 )
 
@@ -146,5 +147,18 @@ func TestNothingIsProposedOnceRowsAreSpread(t *testing.T) {
 	f.databases[0].tables[1].Foreign = refer(1, "users", "id")
 	if p := f.judge().Proposal; p != nil {
 		t.Errorf("proposed: %+v", p)
+	}
+}
+
+func TestTheProposalNamesKeyspacesByAnotherColumn(t *testing.T) {
+	f := oneShard(t, sketch(rentals))
+	db := &f.databases[0]
+	clear(db.served)
+	for _, table := range db.tables {
+		db.keyspaces = append(db.keyspaces, &keyspace.Keyspace{Name: table.Name, ShardBy: table.Key[0]})
+		db.served[table.Name] = served{oid: table.OID}
+	}
+	if got, want := f.propose(db, f.layout(db)).Keyspaces, []string{"payment", "rental"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

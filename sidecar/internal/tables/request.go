@@ -260,8 +260,9 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 	table := recordOf(t, s, keyspaces)
 	for _, ks := range keyspaces {
 		if ks.ShardBy != column {
-			return tablePlan{}, refuse("keyspace %s finds the shard of a row by %s, not by %s: give its pattern the field %[3]s, "+
-				"name that in shard_by, and restart the sidecars", ks.Name, ks.ShardBy, column)
+			return tablePlan{}, refuse("keyspace %s finds the shard of a row by %s, not by %s: remove the keyspace, "+
+				"or give it the fields of a unique index that has %[3]s and name that in shard_by; "+
+				"then restart the sidecars", ks.Name, ks.ShardBy, column)
 		}
 	}
 	otherColumn := table.Kind == topology.ShardedTable && table.Column != column && slices.Contains(s.Columns, table.Column)
