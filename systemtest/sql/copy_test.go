@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -298,7 +300,11 @@ func (c copyTest) pgDump() {
 		succeeded(c)
 	sameLines(c.t, "restored by pg_restore", all(app), want)
 	app.exec("drop table cp.events") // on any server --clean fails to drop the primary key of a partition
-	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--single-transaction",
+	// As the manual says: a sidecar adds the triggers of a new table, and may be faster than pg_restore.
+	entries := tool{}.run(c, c.postgresTool("pg_restore"), "--list", archive).succeeded(c)
+	list := filepath.Join(c.TempDir(), "list")
+	must(c.t, os.WriteFile(list, []byte(regexp.MustCompile(`.*[ _]ringside[ _].*`).ReplaceAllString(entries, "")), 0o600))
+	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--use-list", list,
 		"--dbname", c.endpoint(), archive).succeeded(c)
 	sameLines(c.t, "restored with the definitions", all(app), want)
 	sameLines(c.t, "on the shards", c.rowsOnShards("cp.items", "id"), sortedLines(plain.exec("table cp.items")))
