@@ -214,7 +214,7 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 		}
 		a.written = nil
 	}
-	a.method = NoMethod
+	a.method, a.explains = NoMethod, true
 }
 
 func (a *analyzer) copy(c *ast.CopyStmt) {

@@ -63,6 +63,10 @@ func newPlan(s *Statement, schema *Schema, path []string) *plan {
 	}
 	p.decide(s)
 	p.chooseMethod(s)
+	if s.explains && p.target == AllRows {
+		p.hint = "EXPLAIN shows the plan of one shard: name it with /* ringside: shard=NAME */." +
+			" EXPLAIN (ROUTE) says how the statement itself is run."
+	}
 	return p.plan
 }
 
@@ -109,7 +113,7 @@ func (p *planner) relation(s *Statement, name objectName) *relation {
 	case r.kind == dependentRelation:
 		p.refuse(throughRelation, r.table, displayName(name))
 	case r.kind == materializedRelation && r.table != nil && s.refreshes:
-		p.refuse(storedResult, r.table, "")
+		p.refuse(refreshed, r.table, displayName(name))
 	case r.kind == referenceRelation:
 		p.copied = cmp.Or(p.copied, displayName(name))
 	case r.kind == catalogRelation:

@@ -405,7 +405,7 @@ func TestRouteOtherStatements(t *testing.T) {
 		AllRows: stores       | create table a as select * from users where id = 1
 		AllRows: stores       | select * into a from users where id = 1
 		AllRows: stores       | create materialized view a as select * from users
-		AllRows: stores       | refresh materialized view user_totals
+		AllRows: view user_totals | refresh materialized view user_totals
 		AllRows: temporary    | create temp view a as select * from users
 		AllRows: temporary    | create function pg_temp.f() returns bigint language sql as 'select id from users'
 		AllRows: hide         | create temp table users (id int)

@@ -73,6 +73,7 @@ type Statement struct {
 	temporary    string       // the name of the temporary relation that it creates
 	size         int          // of the shape
 	usesOIDs     bool         // it casts to a type such as regclass, or calls a function that takes or gives one
+	explains     bool         // EXPLAIN without ROUTE
 	refreshes    bool         // REFRESH MATERIALIZED VIEW
 	settings     []string     // those that it changes, as far as no operand names them
 	settingNames []operand    // the first arguments of set_config

@@ -53,6 +53,8 @@ var (
 		"Use the prepared statements of your driver."}
 	storedResult = verdict{"the statement stores rows of the sharded table {table} in a relation on the home shard",
 		"Read the rows by key, and insert them in a statement of their own."}
+	refreshed = verdict{"the materialized view {name} stores rows of the sharded table {table} on the home shard",
+		"Make it a plain view, or a table that you fill with the result of its query."}
 	temporaryReader = verdict{"the temporary object would read the sharded table {table} on the home shard alone",
 		"Name the table itself in your queries."}
 	hiddenTable = verdict{"the temporary relation would hide the sharded table {table}",

@@ -66,6 +66,7 @@ const (
 	GossipSplit      ProblemKind = "gossip_split"
 	KeyspacesDiffer  ProblemKind = "keyspaces_differ"
 	TableMisplaced   ProblemKind = "table_misplaced"
+	TableUncopied    ProblemKind = "table_uncopied"
 	DatabaseAtRisk   ProblemKind = "database_at_risk"
 	ClientsCrossSlot ProblemKind = "clients_crossslot"
 	SQLOverloaded    ProblemKind = "sql_overloaded"
@@ -80,7 +81,7 @@ var severity = [...]ProblemKind{
 	ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
-	RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,
+	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 }
 

@@ -208,6 +208,7 @@ func TestReferenceTables(t *testing.T) {
 	third.exec("alter table staff rename to crew")
 	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
 	await("incomplete", "shard s3: it has no table public.staff")
+	a.awaitProblem("cannot get its copies of reference tables", "shard s3: it has no table public.staff")
 	a.wantFailure("move start --vnodes 0-9 --to s3", "shard s3 needs the reference tables first")
 	copying := hold(third, "lock table cities in row exclusive mode")
 	third.exec("alter table crew rename to staff")

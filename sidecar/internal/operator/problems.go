@@ -51,6 +51,12 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	for _, text := range r.Tables.Problems() {
 		f.add(problemOf(admin.TableMisplaced, text))
 	}
+	if reason := r.Tables.Uncopied(); reason != "" {
+		f.add(admin.Problem{
+			Kind: admin.TableUncopied, What: "a shard cannot get its copies of reference tables, and so no rows",
+			Detail: reason, Cure: "`ringside table list` shows when the copies are there",
+		})
+	}
 	for _, text := range r.Events.Problems() {
 		f.add(problemOf(admin.CacheLacks, text))
 	}

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -198,7 +199,9 @@ func (r *Reconciler) KeepCopies(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
 		changed, rank := r.Feed.Inbox.Changed(), time.Duration(r.Rank())
 		pause := min((1+rank)*keepPause, longestSupplyPause)
-		if err := r.Mover.KeepCopies(ctx); err == nil {
+		err := r.Mover.KeepCopies(ctx)
+		r.noteCopies(err)
+		if err == nil {
 			failures = 0
 		} else if failures++; failures < warnAfter {
 			pause = min(pause, (1+rank)*retryPause) // a shard that has just been added is set up within moments
@@ -210,4 +213,21 @@ func (r *Reconciler) KeepCopies(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// noteCopies keeps the error of a look at the copies if only the operator can cure it. Others have their own reports.
+func (r *Registry) noteCopies(err error) {
+	var reason *string
+	if _, lasting := errors.AsType[*mover.TableError](err); lasting {
+		reason = new(strings.ReplaceAll(err.Error(), "\n", "; ")) // a line for each shard
+	}
+	r.uncopied.Store(reason)
+}
+
+// Uncopied says why a shard could not get its copies of reference tables at the last look; empty: nothing hinders it.
+func (r *Registry) Uncopied() string {
+	if reason := r.uncopied.Load(); reason != nil {
+		return *reason
+	}
+	return ""
 }

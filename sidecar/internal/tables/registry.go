@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
@@ -22,6 +23,8 @@ type Registry struct {
 	// DSN returns a shard's connection string, with this sidecar's password.
 	DSN func(topology.Shard) string
 	Log *slog.Logger
+
+	uncopied atomic.Pointer[string] // see Uncopied
 }
 
 // KeyspaceError says that a keyspace cannot be served as it is configured.
