@@ -122,8 +122,8 @@ func (s *insert) evaluateDefaults(c *column, isKey bool) error {
 	}
 	switch {
 	case f.defaultSQL == nil:
-		return refuse("Give "+c.Name+" a value.", "the statement leaves %s of the sharded table %s to a default that it "+
-			"does not have before the row is stored", c.Name, s.relation.Root)
+		return refuse("Give "+c.Name+" a value.", "the statement leaves out %s of the sharded table %s, "+
+			"which has no default that is known before the row is stored", c.Name, s.relation.Root)
 	case mentions(f.defaultSQL, s.Backslashes, "currval", "lastval"):
 		return refuse("Give "+c.Name+" a value.", "the default of %s of the sharded table %s uses currval or lastval",
 			c.Name, s.relation.Root)

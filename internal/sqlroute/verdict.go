@@ -31,9 +31,9 @@ var (
 	computedKey = verdict{"the statement computes {column}, the shard key of the new rows of {table}",
 		"Compute it first, and pass it as a literal or a parameter." + orOverride}
 	changedKey = verdict{"the statement may change {column}, the shard key of {table}",
-		"Leave {column} out of SET. To give a row another key, insert the new row and delete the old one."}
+		"Leave {column} out of SET. To give a row another key, delete the old row and insert the new one."}
 	foreignConflict = verdict{"ON CONFLICT may meet a row of {table} that has another {column}, on another shard",
-		"Name a conflict target that includes {column}."}
+		"Name a conflict target that includes {column}. It needs a unique index on those columns."}
 	besideHome = verdict{"the statement uses the sharded table {table} and needs the home shard: {name}",
 		"Split it in two, shard its tables by the same key, or run ringside table reference."}
 	throughTrigger = verdict{"a trigger of the sharded table {table} uses the home table {name}",

@@ -98,7 +98,7 @@ func (p *planner) checkAssignment(t *ast.ResTarget, alias string, table sqlroute
 		p.refuse("the default of "+t.Name+" uses a sequence, which only the home shard has", "Call nextval first.")
 	case t.Name != table.Column || sqltree.Equal(old, t.Val):
 	case isDefault || t.Val.GetMultiAssignRef() != nil || len(t.Indirection) > 0:
-		p.refuse("the statement may change the shard key "+t.Name, "Insert the new row and delete the old one.")
+		p.refuse("the statement may change the shard key "+t.Name, "Delete the old row and insert the new one.")
 	case table.SameKey(table) && !table.TextKey():
 		t.Val = expr("ringside.same_key($1, $1 is not distinct from $2)", old, t.Val)
 	default:

@@ -217,7 +217,7 @@ func failedMoveFindings(parts []catalog.Part, now time.Time) (f findings) {
 	p := admin.Problem{
 		Kind: admin.MoveFailed, Subject: fmt.Sprint(part.Move), What: fmt.Sprintf("move %d has failed", part.Move),
 		Detail: fmt.Sprintf("rows for shard %s stay on shard %s: %s", part.To, part.From, part.Why),
-		Cure:   "mend that, and run `ringside move start` again",
+		Cure:   "mend that, and repeat the command that began the move, with the same flags",
 	}
 	if now.Sub(part.Ended) < lately {
 		f.add(p)
