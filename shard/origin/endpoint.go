@@ -24,4 +24,6 @@ where not exists (select from ringside.plain_vnode p where p.vnode operator(pg_c
 	// GuardNowSQL fires the transaction's deferred guards, and no other constraint, and makes them immediate. It
 	// precedes each statement that may alter or truncate a table, which the server refuses while events are pending.
 	GuardNowSQL = `select ringside.guard_now()`
+	// GuardPassesSQL returns whether those guards would pass now, and leaves the transaction as it is.
+	GuardPassesSQL = `select ringside.guard_passes()`
 )

@@ -158,7 +158,7 @@ func (x *execution) readTopology() error {
 	for {
 		x.topology = w.e.deps.Topology.Current()
 		if x.schema = w.e.schemas.Current(x.topology); x.schema != nil {
-			return nil
+			return w.confirmChanges()
 		}
 		if err := cmp.Or(w.reloadSchema(), w.interrupted()); err != nil {
 			return err

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -26,6 +27,7 @@ var (
 	servedSinceStatement = ownStatement(origin.ServedSinceSQL)
 	servesEpochStatement = ownStatement(origin.ServesEpochSQL)
 	guardNowStatement    = ownStatement(origin.GuardNowSQL)
+	guardPassesStatement = ownStatement(origin.GuardPassesSQL)
 )
 
 // claims are the keys that a transaction relies on one shard to own.
@@ -63,17 +65,22 @@ func (c *claims) lost(t *topology.Topology, shard string) bool {
 	case c.all:
 		return !t.HomeOwnsAll()
 	case c.many:
-		owned := t.Owned(shard)
-		return !slices.Equal(t.Overrides, c.since.Overrides) ||
-			slices.ContainsFunc(c.since.Owned(shard), func(vnode uint16) bool {
-				_, still := slices.BinarySearch(owned, vnode)
-				return !still
-			})
+		return mayHaveGiven(shard, c.since, t)
 	}
 	return slices.ContainsFunc(c.keys, func(key sqlroute.Key) bool {
 		owner := ownerOf(t, key)
 		return owner != shard && owner != ownerOf(c.since, key)
 	})
+}
+
+// mayHaveGiven reports whether a shard may own fewer keys under after than under before.
+func mayHaveGiven(shard string, before, after *topology.Topology) bool {
+	owned := after.Owned(shard)
+	return !slices.Equal(after.Overrides, before.Overrides) ||
+		slices.ContainsFunc(before.Owned(shard), func(vnode uint16) bool {
+			_, still := slices.BinarySearch(owned, vnode)
+			return !still
+		})
 }
 
 // sendCheck puts a statement's ownership check ahead of it. If the check fails, the server skips the statement, which
@@ -158,7 +165,48 @@ func (w *worker) servedSince(be *backend, then time.Time) error {
 	return w.settle(be)
 }
 
-// abandonIfMoved rolls back an idle transaction whose keys have left their shard. It could not commit, and its row
+// confirmChanges returns a conflict if rows that the transaction has changed or locked have left their shard. It
+// follows the placing of each statement, since the guard waits for COMMIT:
+//
+//  1. The transaction updates a row on s1.
+//  2. The row moves to s2, which gets its committed version.
+//  3. The transaction reads the row on s2, and misses its own change.
+//
+// The claims do not name every changed row, so a shard that may have given rows away is asked.
+func (w *worker) confirmChanges() error {
+	tx, t := w.c.tx, w.e.deps.Topology.Current()
+	if tx.confirmed == t || tx.backend == nil {
+		tx.confirmed = t
+		return nil
+	}
+	before := cmp.Or(tx.confirmed, tx.backend.claims.since)
+	for _, be := range tx.sessions() {
+		moved := be.lostClaims(t)
+		// Sharding a table takes rows from the home shard, which keeps its vnodes.
+		if !moved && be.effects.Has(sqlroute.Writes) && tx.open() &&
+			(mayHaveGiven(be.shard, before, t) || !slices.Equal(before.Tables(), t.Tables())) {
+			passes, err := w.fetch(be, guardPassesStatement)
+			if err != nil {
+				return err
+			}
+			moved = passes[0][0][0] == 0
+		}
+		if moved {
+			return rowsMoved(be)
+		}
+	}
+	tx.confirmed = t
+	return nil
+}
+
+// lostClaims reports whether the transaction has changed or locked rows in be, and t takes claims from its shard.
+func (be *backend) lostClaims(t *topology.Topology) bool {
+	return be.effects.Has(sqlroute.Writes|sqlroute.Locks) && be.claims.lost(t, be.shard)
+}
+
+func rowsMoved(be *backend) error { return conflict(be.shard, "rows of the transaction have moved") }
+
+// abandonIfMoved rolls back an idle transaction whose rows have left their shard. It could not commit, and its row
 // locks would keep the mover from deleting those rows. It also notices that a session of the transaction has ended.
 func (w *worker) abandonIfMoved() {
 	if w.primary() == nil {
@@ -169,9 +217,15 @@ func (w *worker) abandonIfMoved() {
 		case be.lost != nil:
 			w.abandon(be.lost)
 			return
-		case be.effects.Has(sqlroute.Writes|sqlroute.Locks) && be.claims.lost(w.e.deps.Topology.Current(), be.shard):
-			w.abandon(conflict(be.shard, "rows of the transaction have moved"))
+		case be.lostClaims(w.e.deps.Topology.Current()):
+			w.abandon(rowsMoved(be))
 			return
 		}
+	}
+	if w.c.tx.failed {
+		return // its sessions may run no statement before ROLLBACK TO
+	}
+	if err := w.confirmChanges(); err != nil {
+		w.abandon(err)
 	}
 }

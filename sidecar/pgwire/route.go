@@ -106,6 +106,9 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 			p, err = w.locate(st, params)
 		}
 	}
+	if err == nil {
+		err = w.confirmChanges()
+	}
 	var be *backend
 	switch home := w.e.deps.Topology.Current().Home(); {
 	case err != nil:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/sqlroute"
+	"ringside/sidecar/topology"
 )
 
 // maxPrelude bounds the memory of a transaction's prelude, in bytes.
@@ -25,6 +26,8 @@ type transaction struct {
 	backend *backend   // the session of the last statement; it has run all of the prelude
 	others  []*backend // the other shards' sessions, which owe no answer between statements
 	pinned  bool
+
+	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
 
 	prelude     []step
 	preludeSize int

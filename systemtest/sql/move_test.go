@@ -36,6 +36,7 @@ create table history (aid int, id uuid default gen_random_uuid(), delta int, pri
 	}
 	t.Run("pgbench", func(t *testing.T) { movePgbench(t, c.servers.handle(t)) })
 	t.Run("a cut-over", func(t *testing.T) { moveCutOver(t, c.servers.handle(t)) })
+	t.Run("own changes", func(t *testing.T) { moveOwnChanges(t, c.servers.handle(t)) })
 }
 
 // movePgbench moves half of the vnodes there and back, under pgbench and beside clients that idle in transactions.
@@ -153,4 +154,65 @@ func moveCutOver(t *testing.T, c *cluster) {
 	seen.want("x\nx\n", `select item from orders where tenant = 'mover' order by id`)
 	c.sidecars[1].wantGet("order:mover:1", "x")
 	watcher.await("0", `select count(*) from orders where tenant = 'mover'`)
+}
+
+// moveOwnChanges moves a shard key that open transactions have written. Its new owner lacks their changes, so it must
+// not answer them. The key 'mover' is on s2 already, which makes a statement without a key use both shards.
+func moveOwnChanges(t *testing.T, c *cluster) {
+	app, source := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))
+	app.exec(`insert into orders select 'leaver', i, 'old' from generate_series(11, 15) i`)
+	app.exec(`insert into orders values ('stayer', 21, 'old'), ('stayer', 22, 'old')`)
+	begin := func(write string) *client {
+		tx := connect(t, c.endpoint())
+		tx.exec(`begin`)
+		tx.exec(write)
+		return tx
+	}
+	const byKey, scattered = `select item from orders where tenant = 'leaver'`, `select item from orders where id > 10`
+	var doomed []func()
+	for write, read := range map[string]string{
+		`update orders set item = 'new' where id = 11`:                          scattered,
+		`delete from orders where id = 12`:                                      byKey,
+		`insert into orders values ('leaver', 16, 'new'), ('mover', 16, 'new')`: byKey,
+		`/* ringside: shard=s1 */ update orders set item = 'new' where id = 13`: scattered,
+	} {
+		tx := begin(write)
+		doomed = append(doomed, func() {
+			_, err := tx.try(read)
+			if sqlState(err) != "40001" {
+				t.Errorf("after %s: got %v, want 40001", write, err)
+			}
+			tx.exec(`rollback`)
+		})
+	}
+	spared := begin(`update orders set item = 'new' where id = 21`)
+	spared.exec(`savepoint s; update orders set item = 'new' where id = 14; rollback to s`)
+
+	// This client is not idle when the key moves: it is between two statements of one Query.
+	busy, answer := begin(`update orders set item = 'new' where tenant = 'leaver' and id = 15`), make(chan error, 1)
+	source.exec(`begin; select from orders where tenant = 'stayer' and id = 22 for update`)
+	go func() {
+		_, err := busy.try(`select from orders where id = 22 and tenant = 'stayer' for update; ` + byKey)
+		answer <- err
+	}()
+	watcher := connect(t, c.direct(0, "ringside"))
+	watcher.await("1", `select count(*) from pg_stat_activity where wait_event_type = 'Lock'`)
+
+	c.first().mustRun("override", "set", "leaver", "s2")
+	eventually(t, func() error {
+		shard, _, _ := strings.Cut(app.exec(`explain (route) `+byKey), "|")
+		return differ("the key's shard", shard, "s2")
+	})
+	source.exec(`rollback`)
+	if err := <-answer; sqlState(err) != "40001" {
+		t.Errorf("within a Query: got %v, want 40001", err)
+	}
+	busy.exec(`rollback`)
+	watcher.await("0", `select count(*) from orders where tenant = 'leaver'`) // the idle ones have lost their locks
+	for _, check := range doomed {
+		check()
+	}
+	spared.want("old\nnew", `select item from orders where id in (14, 21) order by id`)
+	spared.exec(`commit`)
+	app.want("new", `select item from orders where id = 21`)
 }

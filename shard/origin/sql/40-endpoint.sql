@@ -128,6 +128,20 @@ begin
 	end loop;
 end $$;
 
+-- guard_passes() says that the deferred guards would pass now, so that the rows which the transaction has changed are
+-- still this shard's. The subtransaction is rolled back: the guards stay pending, and their locks hold up no move.
+create or replace function ringside.guard_passes() returns boolean
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+begin
+	perform ringside.guard_now();
+	raise sqlstate 'RS104';
+exception when sqlstate 'RS104' then
+	return true;
+when sqlstate 'RS002' or sqlstate 'RS003' or sqlstate 'RS004' or serialization_failure then
+	return false;
+end $$;
+
 -- Default privileges may withhold this. Only a role with USAGE on the schema can name the functions.
 grant execute on function ringside.serves_key(int, bytea), ringside.serves_keys(int[], bytea[]), ringside.serves_all(),
-	ringside.served_since(bigint), ringside.serves_epoch(bigint), ringside.guard_now() to public;
+	ringside.served_since(bigint), ringside.serves_epoch(bigint), ringside.guard_now(), ringside.guard_passes()
+	to public;
