@@ -33,26 +33,41 @@ func newEndpoint(t *testing.T, dsn string, cfg Config) *endpoint {
 	return e
 }
 
-// probe reports u, runs a round of the Monitor on its reserved session, and returns the allowance.
+// probe reports u, runs a round of the Monitor, and returns the allowance.
 func (e *endpoint) probe(u Usage) Allowance {
 	e.t.Helper()
 	_, _ = e.Clients().Report(u, nil)
-	ctx := e.t.Context()
-	if e.monitor.Conn() == nil {
-		if err := e.monitor.Reserve(ctx); err != nil {
-			e.t.Fatal(err)
-		}
-	}
-	var unclaimed bool
-	if err := e.monitor.Conn().QueryRow(ctx, "select "+NoClaimsSQL).Scan(&unclaimed); err != nil {
-		e.t.Fatal(err)
-	}
-	if err := e.monitor.Arbitrate(ctx, e.monitor.Conn(), !unclaimed); err != nil {
+	if err := e.arbitrate(e.t.Context()); err != nil {
 		e.t.Fatal(err)
 	}
 	e.monitor.Maintain()
 	a, _ := e.Clients().Report(u, nil)
 	return a
+}
+
+// arbitrate chooses its session as a sidecar does. A Monitor that kept its own at a limit of 1 would make it two.
+func (e *endpoint) arbitrate(ctx context.Context) error {
+	shares := e.monitor.MustShare() && e.Held() > 0
+	conn := e.monitor.Conn()
+	switch {
+	case shares:
+		s, err := e.monitor.Borrow(ctx)
+		if err != nil {
+			return err
+		}
+		defer s.Release()
+		conn = s.Conn()
+	case conn == nil:
+		if err := e.monitor.Reserve(ctx); err != nil {
+			return err
+		}
+		conn = e.monitor.Conn()
+	}
+	var unclaimed bool
+	if err := conn.QueryRow(ctx, "select "+NoClaimsSQL).Scan(&unclaimed); err != nil {
+		return err
+	}
+	return e.monitor.Arbitrate(ctx, conn, !unclaimed)
 }
 
 func (e *endpoint) open(login Login) *ClientSession {
