@@ -57,12 +57,12 @@ func (d *database) exec(statements string) {
 	d.c.must(d.try(statements))
 }
 
-// query returns the one text that a statement gives.
+// query returns the one text that a statement gives. It prepares nothing, since the dsn may lead to a pooler.
 func (d *database) query(statement string, args ...any) (text string) {
 	d.c.Helper()
 	conn := d.c.connect(d.DSN)
 	defer conn.Close(d.c.Context())
-	d.c.must(conn.QueryRow(d.c.Context(), statement, args...).Scan(&text))
+	d.c.must(conn.QueryRow(d.c.Context(), statement, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text))
 	return text
 }
 
