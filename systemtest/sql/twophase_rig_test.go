@@ -50,6 +50,7 @@ type bankState struct {
 }
 
 func openBank(t *testing.T) *bank {
+	dir := t.TempDir() // first, so that it outlasts the sidecars, which crash without their orders
 	c := start(t, plan{
 		sidecars: 2, shards: 3, config: "invalidation: off", queryWait: "10s",
 		settings: map[string]string{"max_prepared_transactions": "4"},
@@ -59,7 +60,7 @@ func openBank(t *testing.T) *bank {
 			`{ name: account, pattern: "account:{id:int}", table: accounts, value: balance, ttl: 10m, negative_ttl: 10m }`,
 		},
 	})
-	b := (&bank{cluster: c, bankState: &bankState{dir: t.TempDir()}}).in(t)
+	b := (&bank{cluster: c, bankState: &bankState{dir: dir}}).in(t)
 	for shard := range c.shards {
 		b.accounts = append(b.accounts, c.keysOn(shard, 1, 1)[0])
 		b.admin(shard, fmt.Sprintf(`insert into accounts values (%d)`, b.accounts[shard]))
