@@ -135,6 +135,24 @@ func (be *backend) resume() {
 
 func (c *cursor) buffered() int { return len(c.rows) - c.read }
 
+// unread iterates over the rows that have arrived, and leaves them to pop.
+func (c *cursor) unread(yield func(message) bool) {
+	for rest := c.rows[c.read:]; len(rest) > 0; {
+		size := messageSize(rest)
+		if !yield(rest[:size]) {
+			return
+		}
+		rest = rest[size:]
+	}
+}
+
+func (c *cursor) bufferedRows() (n int) {
+	for range c.unread {
+		n++
+	}
+	return n
+}
+
 // ready reports whether pop has a row, or the answer has ended. If not, it sees to it that more arrives.
 func (c *cursor) ready() bool {
 	if c.buffered() > 0 || c.done {

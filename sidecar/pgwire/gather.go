@@ -74,7 +74,7 @@ func (a *columnArrays) take(into *arguments) string {
 			array = binary.BigEndian.AppendUint32(array, n)
 		}
 		list[i] = "pg_catalog.unnest(" + into.add(arrayOfType[element], binaryFormat, append(array, a.values[i]...)) + ")"
-		if a.values[i] = nil; a.casts[i] != "" {
+		if a.values[i] = a.values[i][:0]; a.casts[i] != "" {
 			list[i] += "::" + a.casts[i]
 		}
 	}

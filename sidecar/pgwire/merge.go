@@ -1,10 +1,8 @@
 package pgwire
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 
 	"ringside/internal/sqlscatter"
@@ -25,6 +23,11 @@ type merger struct {
 	*scatter
 	visible int // columns before the sort keys
 	out     []byte
+
+	// byServer reuses these from round to round: its garbage would decide the sidecar's peak of memory.
+	owners  []int  // the window of each row, window by window
+	turns   []int  // the same, in the statement's order
+	numbers []byte // the home shard's answer
 }
 
 // startMerge runs a part whose rows are sorted. few says that each shard returns at most mergeWindow rows.
@@ -113,79 +116,82 @@ func (m *merger) byOrder(order rowOrder) func() (message, error) {
 	}
 }
 
-// byServer merges rows whose order only a server knows. The home shard sorts the keys of a window of each shard's rows.
-// That order is final until a window runs out whose shard has more.
+// byServer merges rows whose order only a server knows. The home shard sorts the keys of a window of each shard's rows,
+// which is what its cursor holds. That order is final until a window runs out whose shard has more.
 func (m *merger) byServer(keys *columnArrays) func() (message, error) {
-	windows := make([][]message, len(m.parts))
-	var turns []int // the window of each next row
-	return func() (row message, err error) {
-		if len(turns) == 0 {
-			if err = m.fill(windows); err == nil {
-				turns, err = m.sort(windows, keys)
+	next := 0 // of m.turns
+	return func() (message, error) {
+		if next == len(m.turns) {
+			next, m.turns = 0, m.turns[:0]
+			err := m.fill()
+			if err == nil {
+				err = m.sort(keys)
 			}
-			if len(turns) == 0 {
+			if len(m.turns) == 0 {
 				return nil, err
 			}
 		}
-		i := turns[0]
-		row, windows[i], turns = windows[i][0], windows[i][1:], turns[1:]
-		if len(windows[i]) == 0 && !m.parts[i].done {
-			turns = nil
+		c := m.parts[m.turns[next]]
+		row := c.pop()
+		if next++; c.buffered() == 0 && !c.done {
+			next = len(m.turns)
 		}
 		return m.withoutKeys(row), nil
 	}
 }
 
 // fill tops up the windows that are at most half full, and leaves the sessions settled.
-func (m *merger) fill(windows [][]message) error {
-	for i, c := range m.parts {
-		if len(windows[i]) <= c.fetch/2 {
-			c.ready()
+func (m *merger) fill() error {
+	for _, c := range m.parts {
+		if c.suspended && c.bufferedRows() <= c.fetch/2 {
+			c.execute()
 		}
 	}
 	if err := m.worker().settleAll(m.sessions); err != nil {
 		return err
 	}
-	for i, c := range m.parts {
-		size, before := c.buffered(), len(windows[i])
-		for row := c.pop(); row != nil; row = c.pop() {
-			windows[i] = append(windows[i], bytes.Clone(row))
-		}
-		if n := len(windows[i]) - before; n > 0 && c.fetch > 0 {
-			c.fetch = min(max(mergeWindowBytes*n/size, 1), 4*n, maxMergeWindow)
+	for _, c := range m.parts {
+		if n := c.bufferedRows(); n > 0 && c.fetch > 0 {
+			c.fetch = min(max(mergeWindowBytes*n/c.buffered(), 1), 4*n, maxMergeWindow)
 		}
 	}
 	return m.worker().interrupted()
 }
 
-// sort returns for each row of the windows, in the statement's order, the index of its window.
-func (m *merger) sort(windows [][]message, keys *columnArrays) (turns []int, err error) {
-	var owners []int
-	for i, window := range windows {
-		owners = append(owners, slices.Repeat([]int{i}, len(window))...)
+// sort appends to m.turns the window of each row, in the statement's order. After an error it has appended nothing.
+func (m *merger) sort(keys *columnArrays) error {
+	m.owners = m.owners[:0]
+	for i, c := range m.parts {
+		for range c.unread {
+			m.owners = append(m.owners, i)
+		}
 	}
-	if len(owners) == 0 || owners[0] == owners[len(owners)-1] {
-		return owners, nil
+	if len(m.owners) == 0 || m.owners[0] == m.owners[len(m.owners)-1] {
+		m.turns = append(m.turns, m.owners...)
+		return nil
 	}
 	var values [][]byte
-	for _, row := range slices.Concat(windows...) {
-		values = m.keysOf(values[:0], row)
-		keys.add(values)
+	for _, c := range m.parts {
+		for row := range c.unread {
+			values = m.keysOf(values[:0], row)
+			keys.add(values)
+		}
 	}
 	args := m.share(m.home).addTo(m.arguments)
-	sql := m.sortSQL(keys.take(&args), len(owners))
+	sql := m.sortSQL(keys.take(&args), len(m.owners))
 	c, err := m.open(m.home, args.request(sql, []int16{binaryFormat}))
 	if err == nil {
+		c.rows = m.numbers[:0]
 		err = m.worker().settle(m.home)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	m.cursors = m.cursors[:len(m.cursors)-1] // it has ended, and there may be very many
-	for row := c.pop(); row != nil; row = c.pop() {
-		turns = append(turns, owners[binary.BigEndian.Uint32(row[len(row)-4:])])
+	m.cursors, m.numbers = m.cursors[:len(m.cursors)-1], c.rows // it has ended, and there may be very many
+	for row := range c.unread {
+		m.turns = append(m.turns, m.owners[binary.BigEndian.Uint32(row[len(row)-4:])])
 	}
-	return turns, nil
+	return nil
 }
 
 // sortSQL numbers the n rows of a select list of keys from 0, and returns the numbers in the order of the keys. The
