@@ -23,6 +23,13 @@ type outboxRules struct{ withhold, whole, hold, clean, frozen, lease bool }
 type outboxModel struct {
 	outboxRules
 	ring *model
+	near *outboxNear // nil: the row is not near
+}
+
+// outboxNear gives sidecar 2 the link of nearlink_test.go to X, in place of its second reader.
+type outboxNear struct {
+	withhold bool // it serves no near copy of a row that is withheld
+	waits    bool // the worker waits one lease between its deletion and the removal from the outbox
 }
 
 // The steps of a worker, besides idle.
@@ -43,6 +50,7 @@ type outboxState struct {
 	writer          uint8                      // idle, inTransaction, answering, stopped
 	worker          struct{ step, view uint8 } // on sidecar 1
 	readers         [2]modelReader
+	link            nearLink
 }
 
 func (m *outboxModel) search() (found string, states int) {
@@ -58,6 +66,9 @@ func (m *outboxModel) search() (found string, states int) {
 		next := func(change func(n *outboxState)) {
 			n := s
 			change(&n)
+			if n.entry != s.entry {
+				n.link.changed()
+			}
 			if _, ok := seen[n]; !ok {
 				seen[n] = struct{}{}
 				queue = append(queue, n)
@@ -66,8 +77,12 @@ func (m *outboxModel) search() (found string, states int) {
 		m.shard(&s, next)
 		m.write(&s, next)
 		m.work(&s, next)
-		for k := range s.readers {
-			m.read(&s, k, next, func(what string) { found = what })
+		stale := func(what string) { found = what }
+		m.read(&s, 0, next, stale)
+		if m.near == nil {
+			m.read(&s, 1, next, stale)
+		} else {
+			m.readNear(&s, next, stale)
 		}
 	}
 	return found, len(seen)
@@ -157,10 +172,14 @@ func (m *outboxModel) work(s *outboxState, next func(func(*outboxState))) {
 			next(func(n *outboxState) {
 				n.worker.step = cleaned
 				n.entry = modelEntry{}
+				n.link.beginWait(0)
 			})
 		}
 	case cleaned:
 		next(func(n *outboxState) {
+			if m.near != nil && m.near.waits {
+				n.link.endWait(0)
+			}
 			if n.worker.step = idle; s.phase == w.view { // it stood
 				n.remembered = false
 			}
@@ -218,10 +237,41 @@ func (m *outboxModel) read(s *outboxState, k int, next func(func(*outboxState)),
 	}
 }
 
+func (m *outboxModel) readNear(s *outboxState, next func(func(*outboxState)), stale func(string)) {
+	copy := m.ring.copies[s.view[2]].Read
+	uses := !copy.IsNone() && m.ring.of[copy] == x && !s.lost[2] && !(m.near.withhold && s.withheld[2])
+	if uses && everyLinkRule.stale(s.link, s.acked) {
+		stale(fmt.Sprintf("a near read is older than an acknowledged write: %+v", *s))
+	}
+	everyLinkRule.promptSteps(s.link, s.entry, uses, func(l nearLink) { next(func(n *outboxState) { n.link = l }) })
+}
+
+func TestSearchOfBoundedWritesOfNearRows(t *testing.T) {
+	testtier.Slow(t)
+	for name, c := range map[string]struct {
+		near  outboxNear
+		stale bool
+	}{
+		"all rules":        {outboxNear{withhold: true, waits: true}, false},
+		"without withhold": {outboxNear{waits: true}, true},
+		"without wait":     {outboxNear{withhold: true}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := outboxModel{outboxRules{true, true, true, true, true, true}, newModel(t, true), &c.near}
+			found, states := m.search()
+			if (found != "") != c.stale {
+				t.Errorf("a stale read was found: %v, want %v", found != "", c.stale)
+			}
+			t.Logf("%d states %s", states, found)
+		})
+	}
+}
+
 func TestSearchOfBoundedWrites(t *testing.T) {
 	testtier.Slow(t)
 	all := outboxRules{true, true, true, true, true, true}
-	found, states := (&outboxModel{all, newModel(t, true)}).search()
+	found, states := (&outboxModel{all, newModel(t, true), nil}).search()
 	if found != "" {
 		t.Error(found)
 	}
@@ -238,7 +288,7 @@ func TestSearchOfBoundedWrites(t *testing.T) {
 			t.Parallel()
 			rules := all
 			leaveOut(&rules)
-			found, states := (&outboxModel{rules, newModel(t, true)}).search()
+			found, states := (&outboxModel{rules, newModel(t, true), nil}).search()
 			if found == "" {
 				t.Errorf("no stale read was found in %d states", states)
 			} else {

@@ -77,6 +77,7 @@ type modelEntry struct{ is, arg uint8 }
 type modelWriter struct {
 	step, sidecar, view, version, committedIn uint8
 	left                                      uint8 // copies to poison or clean, a set
+	guarding                                  bool
 }
 
 type modelReader struct{ step, sidecar, view, floor, value uint8 }
@@ -99,13 +100,16 @@ type modelState struct {
 	carrier               modelCarrier
 	sql                   sqlWriter
 	losses                uint8
+	link                  nearLink
 }
 
 // model is one space to search.
 type model struct {
 	rules
-	sql                      *sqlRules // of a writer through the SQL endpoint; nil: there is none
+	sql                      *sqlRules  // of a writer through the SQL endpoint; nil: there is none
+	near                     *nearModel // nil: the row is not near
 	writers, readers, losses int
+	atRest                   bool // the ring does not change
 	carrier                  bool // there is one
 	refreshes                bool // readers that find a value may refresh it
 	loseTouch                bool // sidecar 0 may
@@ -182,6 +186,9 @@ func (m *model) reads(view uint8) (at uint8, ok bool) {
 // search visits every state that can be reached. It returns the first stale read, empty if there is none, and how many states there are.
 func (m *model) search() (found string, states int) {
 	start := modelState{entry: [2]modelEntry{{is: value}, {}}, losses: uint8(m.losses)}
+	if m.near != nil {
+		start.link = m.near.start
+	}
 	seen := map[modelState]struct{}{start: {}}
 	queue := []modelState{start}
 	for len(queue) > 0 && found == "" {
@@ -199,7 +206,12 @@ func (m *model) search() (found string, states int) {
 
 // follow calls next with every state that may come right after s.
 func (m *model) follow(s modelState, next func(modelState), stale func(string)) {
-	m.ring(s, next)
+	if m.near != nil {
+		next = m.followNear(s, next, stale)
+	}
+	if !m.atRest {
+		m.ring(s, next)
+	}
 	if s.losses > 0 {
 		for e := range s.entry {
 			if s.entry[e].is != nothing {
@@ -251,7 +263,10 @@ func (m *model) write(s modelState, k int, next func(modelState)) {
 				}
 				n := w
 				n.left &^= 1 << e
-				go1(n, func(n *modelState) { n.entry[e] = poisonedBy(n.entry[e], k) })
+				go1(n, func(n *modelState) {
+					n.entry[e] = poisonedBy(n.entry[e], k)
+					m.near.poisoned(n, k)
+				})
 			})
 			return
 		}
@@ -294,19 +309,23 @@ func (m *model) clean(s modelState, k int, go1 func(modelWriter, func(*modelStat
 				} else {
 					n.entry[e] = modelEntry{}
 				}
+				m.near.deleted(n, k, w.guarding)
 			})
 		})
 		return
 	}
 	if more := m.cleans(s.phase) &^ m.cleans(w.view); m.guard && more != 0 && s.phase > w.committedIn+1 {
 		n := w
-		n.view, n.left, n.committedIn = s.phase, more, s.phase
+		n.view, n.left, n.committedIn, n.guarding = s.phase, more, s.phase, m.near != nil
 		go1(n, nil)
 		return
 	}
 	n := w
 	n.step = stopped
-	go1(n, func(n *modelState) { n.acked = max(n.acked, w.version) })
+	go1(n, func(n *modelState) {
+		m.near.acknowledges(n, k, w.view, w.committedIn)
+		n.acked = max(n.acked, w.version)
+	})
 }
 
 func poisonedBy(e modelEntry, k int) modelEntry {

@@ -103,12 +103,14 @@ func (m *model) cleanSQL(s modelState, next func(modelState)) {
 			n.sql.round &^= 1 << e
 			next(n) // it fails, and is due again in the next round
 			n.sql.left, n.entry[e] = w.left&^(1<<e), without(s.entry[e], sqlIndex)
+			m.near.deleted(&n, sqlIndex, false)
 			next(n)
 		})
 	case m.guard && more != 0 && s.phase > w.committedIn+1:
 		n.sql = sqlWriter{cleaning, s.phase, w.version, s.phase, more, more, 0}
 		next(n)
 	default:
+		m.near.acknowledges(&n, sqlIndex, w.view, w.committedIn)
 		n.sql, n.acked = sqlWriter{step: stopped}, max(s.acked, w.version)
 		next(n)
 	}
