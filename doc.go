@@ -46,6 +46,7 @@
 //	   sidecar/pgwire/internal/console  PgBouncer's SHOW commands
 //	   internal/sqlscatter         a query, split into parts for the shards and a last step
 //	   internal/sqlinsert          an INSERT, split by the keys of its rows
+//	   internal/sqlpoint           a SELECT by key, answered from a cached row
 //	   internal/sqlcopy            the data of COPY, split into rows
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget

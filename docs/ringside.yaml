@@ -94,6 +94,7 @@ keyspaces:                        # must be the same on every sidecar
     shard_by: id                  # default: the pattern's only field
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"
+    sql_reads: shard              # cached: the SQL endpoint answers a SELECT by key from the cache; see SQL-CACHED.md
 
 # How long a shard's confirmation of its view is valid: 100ms to 1m, the same on every sidecar.
 # A shorter value speeds up ring changes and costs more polls.

@@ -14,6 +14,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/evloop"
 	"ringside/internal/ids"
 	"ringside/internal/rowroute"
 	"ringside/shard/origin"
@@ -204,7 +205,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if cfg.Postgres != nil {
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			NewReader: func(loop *evloop.Loop) pgwire.Reader { return serviceReader{service, loop} },
+			Keyspaces: cfg.Set(), Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

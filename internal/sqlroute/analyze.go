@@ -34,7 +34,7 @@ const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
 func (a *analyzer) statement(tree *ast.Node) {
 	switch n := tree.Node.(type) {
 	case *ast.Node_SelectStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt:
-		a.method = Scatter
+		a.method, a.Point = Scatter, pointOf(tree.GetSelectStmt(), a.text)
 		a.query(tree)
 	case *ast.Node_InsertStmt:
 		a.method = Insert
@@ -214,7 +214,7 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 		}
 		a.written = nil
 	}
-	a.method, a.explains = NoMethod, true
+	a.method, a.explains, a.Point = NoMethod, true, nil
 }
 
 func (a *analyzer) copy(c *ast.CopyStmt) {

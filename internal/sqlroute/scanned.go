@@ -40,6 +40,15 @@ func (s *Scanned) CutCursor() (head, query string) {
 	return string(s.Text[:l.end]), string(s.Text[l.end:])
 }
 
+// Explained returns the statement that follows the options of EXPLAIN.
+func (s *Scanned) Explained() []byte {
+	l := lexer{text: s.Text}
+	for kind := l.next(); kind != endToken && kind != closeToken; {
+		kind = l.next()
+	}
+	return s.Text[l.end:]
+}
+
 // parserText returns the text to give to the parser, which reads only UTF-8 and standard conforming strings. Tokens
 // keep their positions, but the values of strings in another form are lost.
 func (s *Scanned) parserText() string {

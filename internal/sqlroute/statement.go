@@ -60,6 +60,7 @@ type Statement struct {
 	Unparsed   bool   // the parser has refused the text
 	Resets     bool   // RESET, or SET ... TO DEFAULT
 	Cacheable  bool   // the Statement is valid for every text of the same Shape
+	Point      *Point // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
 
 	relations    []objectName // every mention of a relation
 	written      []objectName // the targets of its writes, the outermost first

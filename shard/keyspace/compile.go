@@ -18,6 +18,7 @@ type Spec struct {
 	TTL         time.Duration // at least a millisecond
 	NegativeTTL time.Duration // 0, or at least a millisecond
 	Home        bool          // the table is not to be sharded; ShardBy may then be empty with several fields too
+	SQLCached   bool          // the SQL endpoint may answer from cached rows
 }
 
 // SpecError is one fault of a Spec. Field is the faulty field by its name in the configuration ("pattern", "shard_by", ...), so
@@ -39,7 +40,7 @@ const minTTL = time.Millisecond
 func Compile(s Spec) (*Keyspace, error) {
 	k := &Keyspace{
 		Name: s.Name, Pattern: s.Pattern, Table: s.Table, Value: s.Value, ShardBy: s.ShardBy,
-		TTL: s.TTL, NegativeTTL: s.NegativeTTL, Home: s.Home,
+		TTL: s.TTL, NegativeTTL: s.NegativeTTL, Home: s.Home, SQLCached: s.SQLCached,
 	}
 	if k.Value == "" {
 		k.Value = WholeRow

@@ -30,6 +30,8 @@ type Keyspace struct {
 	Fields      []Field       // in the order of the pattern; together they are the table's key
 	// Home asks that the table stay whole on the home shard. Requests are routed by what the cluster has recorded.
 	Home bool
+	// SQLCached lets the SQL endpoint answer a SELECT by key from the cached row.
+	SQLCached bool
 
 	literals  []string // what stands before each field; one more for what follows the last
 	innerText bool     // a text field is followed by a separator

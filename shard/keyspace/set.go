@@ -65,7 +65,7 @@ func (s *Set) Replace(next *Set) {
 func (k *Keyspace) spec() Spec {
 	return Spec{
 		Name: k.Name, Pattern: k.Pattern, Table: k.Table, Value: k.Value, ShardBy: k.ShardBy,
-		TTL: k.TTL, NegativeTTL: k.NegativeTTL, Home: k.Home,
+		TTL: k.TTL, NegativeTTL: k.NegativeTTL, Home: k.Home, SQLCached: k.SQLCached,
 	}
 }
 

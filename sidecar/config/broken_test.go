@@ -139,6 +139,10 @@ keyspaces:
 		{"socket without its prefix", "redis: { listen: /run/r.sock }\n", []string{
 			`1:18: redis.listen is "/run/r.sock": for a Unix socket, write "unix:/run/r.sock"`,
 		}},
+		{"sql_reads", `shards: [{ name: s1, dsn: "postgres://127.0.0.1/app" }]
+keyspaces: [{ sql_reads: cache, name: user, pattern: "user:{id:int}", table: users, ttl: 1m }]
+catalog: { dsn: "postgres://127.0.0.1/app" }
+`, []string{`2:26: keyspaces[0].sql_reads must be one of shard, cached, not "cache"`}},
 		{"choices", "consistency: eventual\nwhen_shard_unreachable: hope\nlog: { level: loud, format: xml }\ninvalidation: on\nverify_rate: 1001\n", []string{
 			`1:14: consistency must be one of bounded, strict, not "eventual"`,
 			`2:25: when_shard_unreachable must be one of serve, refuse, not "hope"`,

@@ -18,7 +18,7 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
 // log.slow_requests; of postgres the users, max_clients and the certificate, which counts as changed if its file
 // holds another; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
-// negative_ttl and sharded. The caller must check sharded against the cluster's tables.
+// negative_ttl, sql_reads and sharded. The caller must check sharded against the cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	var all, refused []string
@@ -116,7 +116,7 @@ func changedKeyspaces(before, next []Keyspace) (changed, refused []string) {
 		var fields []string
 		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(k), &fields)
 		for _, f := range fields {
-			if f == path+".ttl" || f == path+".negative_ttl" || f == path+".sharded" {
+			if f == path+".ttl" || f == path+".negative_ttl" || f == path+".sharded" || f == path+".sql_reads" {
 				changed = append(changed, f)
 			} else {
 				refused = append(refused, f)

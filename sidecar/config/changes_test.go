@@ -47,6 +47,7 @@ func TestChanged(t *testing.T) {
 		"one key more":           {[]string{`=="]`, `==", "ZmVkY2JhOTg3NjU0MzIxMA=="]`}, "gossip.keys", ""},
 		"no key any more":        {[]string{`["MDEyMzQ1Njc4OWFiY2RlZg=="]`, "[]"}, "", "f.yaml:5:17: gossip.keys" + stays},
 		"a ttl":                  {[]string{"users, ttl: 1m", "users, ttl: 2m, negative_ttl: 1s"}, "keyspaces[0].negative_ttl keyspaces[0].ttl", ""},
+		"sql_reads":              {[]string{"users,", "users, sql_reads: cached,"}, "keyspaces[0].sql_reads", ""},
 		"a keyspace, in between": {[]string{"  - { name: item", "  - { name: new, pattern: \"new:{id:int}\", table: news, ttl: 1m }\n  - { name: item"}, "keyspaces[1]", ""},
 		"a pattern":              {[]string{"user:{id:int}", "u:{id:int}", "pipeline: 8", "pipeline: 9"}, "", "f.yaml:13:28: keyspaces[0].pattern" + stays},
 		"a table":                {[]string{"table: items", "table: things"}, "", "f.yaml:14:52: keyspaces[1].table" + stays},

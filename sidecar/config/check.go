@@ -311,9 +311,10 @@ func (c *Config) checkKeyspaces(d *decoder) {
 		path := fmt.Sprintf("keyspaces[%d]", i)
 		checkName(d, path+".name", k.Name)
 		names.add(path+".name", k.Name, false)
+		checkChoice(d, path+".sql_reads", k.SQLReads, "shard", "cached")
 		one, err := keyspace.Compile(keyspace.Spec{
 			Name: k.Name, Pattern: k.Pattern, Table: k.Table, Value: k.Value, ShardBy: k.ShardBy, TTL: k.TTL, NegativeTTL: k.NegativeTTL,
-			Home: !k.Sharded,
+			Home: !k.Sharded, SQLCached: k.SQLReads == "cached",
 		})
 		if err != nil {
 			reportSpec(d, path, err)

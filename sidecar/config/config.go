@@ -183,6 +183,8 @@ type Keyspace struct {
 	NegativeTTL time.Duration `yaml:"negative_ttl"` // default 0: absences are not cached
 	// Sharded false leaves all rows of the table on the home shard. Default true.
 	Sharded bool `yaml:"sharded"`
+	// SQLReads is where the SQL endpoint takes a SELECT by key from: "shard", the default, or "cached".
+	SQLReads string `yaml:"sql_reads"`
 }
 
 // Limits bound what one client, and all together, may ask of this sidecar.
@@ -246,7 +248,7 @@ func Default() *Config {
 func (c *Cache) setDefaults() { c.Weight = 1 }
 func (s *Shard) setDefaults() { s.Weight, s.MaxConnections, s.MaxWALRate = 1, 64, 64*mib }
 func (k *Keyspace) setDefaults() {
-	k.Value, k.Sharded = keyspace.WholeRow, true
+	k.Value, k.Sharded, k.SQLReads = keyspace.WholeRow, true, "shard"
 }
 
 // Set returns the compiled keyspaces.

@@ -82,7 +82,8 @@ func TestParse(t *testing.T) {
 	equal("shards[0].dsn", string(c.Shards[0].DSN), "postgres://ringside:pw1@pg-1/app")
 	equal("shards[1]", c.Shards[1], Shard{"s2", "host=pg-2 user=ringside password='two secrets' dbname=app", 1, 64, 200 * gib, 64 * mib, nil, ""})
 	equal("keyspaces[0].negative_ttl", c.Keyspaces[0].NegativeTTL, 5*time.Second)
-	equal("keyspaces[1]", c.Keyspaces[1], Keyspace{"order", "order:{tenant}:{id:int}", "orders", "row", "tenant", time.Minute, 0, true})
+	equal("keyspaces[1]", c.Keyspaces[1],
+		Keyspace{"order", "order:{tenant}:{id:int}", "orders", "row", "tenant", time.Minute, 0, true, "shard"})
 	equal("compiled", c.Set().ByName("user").String(), "user (user:{id:int})")
 	equal("compiled shard_by", c.Set().ByName("user").ShardBy, "id")
 	limits := Default().Limits
@@ -238,8 +239,8 @@ shards:
   - {name: s1, dsn: 'postgres://ringside:***@pg-1/app', weight: 1, max_connections: 64, max_size: "0", max_wal_rate: 64MiB}
   - {name: s2, dsn: host=pg-2 user=ringside password=*** dbname=app, weight: 1, max_connections: 64, max_size: 200GiB, max_wal_rate: 64MiB}
 keyspaces:
-  - {name: user, pattern: 'user:{id:int}', table: users, value: row, shard_by: id, ttl: 10m, negative_ttl: 5s, sharded: true}
-  - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true}
+  - {name: user, pattern: 'user:{id:int}', table: users, value: row, shard_by: id, ttl: 10m, negative_ttl: 5s, sharded: true, sql_reads: shard}
+  - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true, sql_reads: shard}
 view_ttl: 2s
 when_shard_unreachable: serve
 when_cache_unreachable: error

@@ -268,6 +268,9 @@ func (w *worker) endTransaction() (err error) {
 	}
 	w.detach()
 	w.dropIDs()
+	if tx.changedSchema || tx.effects.Has(sqlroute.Alters) {
+		clear(w.e.descriptions) // it may have revoked a right
+	}
 	if tx.changedSchema && needsSchema(w.e.deps.Topology.Current()) {
 		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
 	}

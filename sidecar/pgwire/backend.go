@@ -73,7 +73,7 @@ type disposition uint8
 const (
 	relay   disposition = iota // the client gets it
 	discard                    // only an error matters
-	collect                    // the rows go to backend.rows
+	collect                    // the rows go to backend.rows; each answer to Describe counts as one
 	verify                     // like discard, for an ownership check
 	stream                     // a cursor takes it
 )

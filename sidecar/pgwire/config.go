@@ -9,8 +9,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/evloop"
 	"ringside/internal/ids"
+	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
@@ -43,6 +46,10 @@ type Deps struct {
 	Shards   Shards
 	Rows     Rows
 	IDs      *ids.Source
+	// Keyspaces say which tables may be read from the cache, and NewReader returns the means for the endpoint's loop,
+	// which does not run yet.
+	Keyspaces *keyspace.Set
+	NewReader func(*evloop.Loop) Reader
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.
@@ -71,6 +78,12 @@ type Rows interface {
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
 	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
 	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
+}
+
+// Reader reads rows as the Redis front end does: from a cached copy, or else by a load. Read is called on the loop, and
+// never blocks. done is called there too, possibly before Read returns; Row.Body is valid only until done returns.
+type Reader interface {
+	Read(key *keyspace.Key, done func(rowroute.Row))
 }
 
 // Shards is what the endpoint needs of *origin.Fleet.

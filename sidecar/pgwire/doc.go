@@ -24,6 +24,8 @@
 //  5. state.go asks the session what the transaction has left in it. The session goes back to the pool unless the
 //     client has state there.
 //
+// A SELECT by the key of a keyspace with sql_reads: cached may end after step 1, without a session (cached.go).
+//
 // A transaction that needs a further shard takes a session there too (sessions.go). A statement that needs several at
 // once is an execution (execution.go): its method sends requests of its own, and reads their answers through cursors.
 //
@@ -32,6 +34,8 @@
 //   - P3: CommandComplete and ReadyForQuery of a commit leave only after the changed rows' copies are deleted.
 //   - P4, P10: a statement on a sharded table runs behind a check that its shard owns its keys, unless the client has
 //     named the shard. One that is scattered has the check inside, and counts each row on one shard (share.go).
+//   - A statement is answered from the cache only if it is a whole transaction, and a shard has described it for the
+//     client's role and settings within the last second, under its present view (descriptions.go).
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it (batch.go).
 //   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.

@@ -10,6 +10,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
+	"ringside/ring"
 	"ringside/sidecar/pgwire/internal/login"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
@@ -31,6 +32,11 @@ type engine struct {
 	shares   shares
 	greeting greetings
 	counts   counts
+
+	// For reads from the cache.
+	reader       Reader
+	hasher       *ring.Hasher
+	descriptions map[descriptionKey]*descriptionEntry
 
 	clients      map[uint32]*client
 	backends     map[*backend]struct{}
@@ -56,6 +62,7 @@ type counts struct {
 
 	retries, conflicts, refused, overloaded uint64
 	idleTimeouts, cancels                   uint64
+	cachedReads                             uint64
 	planHits, planMisses                    uint64
 	invalidatingCommits, unknownOutcomes    uint64
 }
@@ -101,6 +108,10 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	e := &engine{
 		loop: loop, cfg: cfg, deps: deps, planner: newPlanner(), greeting: greetings{},
 		clients: map[uint32]*client{}, backends: map[*backend]struct{}{},
+		hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
+	}
+	if deps.NewReader != nil {
+		e.reader = deps.NewReader(loop)
 	}
 	e.schemas = schemas.New(deps.Topology, deps.Shards, deps.Log)
 	e.ctx, e.cancelAll = context.WithCancel(context.Background())

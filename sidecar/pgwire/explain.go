@@ -45,7 +45,11 @@ func (w *worker) explain(st *statement, b *binding) error {
 		return err
 	default:
 		shards := listShards(w.e.deps.Topology.Current(), p)
-		row = [][]byte{[]byte(shards), listKeys(p.keys), []byte(cmp.Or(p.reason, w.route.Reason))}
+		reason, err := w.explainCached(st, params, cmp.Or(p.reason, w.route.Reason))
+		if err != nil {
+			return err
+		}
+		row = [][]byte{[]byte(shards), listKeys(p.keys), []byte(reason)}
 	}
 	if b == nil {
 		w.out.write(explainColumns(nil))

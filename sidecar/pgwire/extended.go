@@ -30,11 +30,18 @@ func (w *worker) parse(m message) error {
 			return err
 		}
 	}
-	if err := w.parseInSession(name, st); err != nil {
-		return err
+	var served bool
+	var err error
+	if len(name) == 0 && w.mayBeCached(st) {
+		served, err = w.executeCached(st, m, true)
 	}
-	c.statements.set(string(name), st)
-	return nil
+	if !served && err == nil {
+		err = w.parseInSession(name, st)
+	}
+	if err == nil {
+		c.statements.set(string(name), st)
+	}
+	return err
 }
 
 // mayName checks a new named statement against those that the client has.
@@ -184,6 +191,11 @@ func (w *worker) bind(m message) error {
 	st, err := w.lookUp(b.statement)
 	if err != nil {
 		return err
+	}
+	if w.mayBeCached(st) {
+		if served, err := w.executeCached(st, m, false); served || err != nil {
+			return err
+		}
 	}
 	tx := w.transaction()
 	if len(b.portal) > 0 && len(tx.portals.named) >= w.e.cfg.MaxStatements {

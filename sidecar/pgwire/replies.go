@@ -118,6 +118,8 @@ func (be *backend) receiveAnswer(m message) {
 	case r.use == collect && kind == msgDataRow:
 		row := message(bytes.Clone(m)).body()
 		be.rows = append(be.rows, row.values(nil))
+	case r.use == collect && r.to == msgDescribe:
+		be.rows = append(be.rows, [][]byte{bytes.Clone(m)})
 	case r.to == msgQuery && kind == msgCommandComplete:
 		body := m.body()
 		be.tag = string(body.text())

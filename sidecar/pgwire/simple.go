@@ -32,6 +32,11 @@ func (w *worker) query(m message) error {
 		if err := w.checkSyntax(&w.current); err != nil {
 			return err
 		}
+		if w.mayBeCached(&w.current) {
+			if served, err := w.queryCached(&w.current); served || err != nil {
+				return err
+			}
+		}
 		return w.runSimple(&w.current)
 	}
 	w.batch.block = true

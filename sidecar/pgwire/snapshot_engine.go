@@ -17,6 +17,7 @@ func (e *engine) totals() sqlstats.Counts {
 		Retries: c.retries, Conflicts: c.conflicts, Unsupported: c.refused, Overloaded: c.overloaded,
 		UnknownOutcomes: c.unknownOutcomes, IdleTimeouts: c.idleTimeouts, Cancels: c.cancels,
 		PlanHits: c.planHits, PlanMisses: c.planMisses, InvalidatingCommits: c.invalidatingCommits,
+		CachedReads: c.cachedReads,
 	}
 }
 

@@ -33,6 +33,7 @@ type worker struct {
 	binding binding
 	route   sqlroute.Route
 	scratch []byte
+	cached  *cachedRead // nil until it is needed
 }
 
 func newWorker(e *engine) *worker {
@@ -56,6 +57,10 @@ func (w *worker) assign(c *client) {
 func (w *worker) reset() {
 	if cap(w.in.buf) > maxSpareBuffer { // these alias it, and have grown with it
 		w.scanner, w.current, w.binding, w.route = sqlroute.Scanner{}, statement{}, binding{}, sqlroute.Route{}
+		w.cached = nil
+	}
+	if r := w.cached; r != nil && max(cap(r.row.Body), cap(r.dataRow)) > maxSpareBuffer {
+		w.cached = nil
 	}
 	w.c, w.in, w.out = nil, input{buf: spare(w.in.buf)}, output{held: spare(w.out.held), pending: w.out.pending[:0]}
 	w.scratch = spare(w.scratch)

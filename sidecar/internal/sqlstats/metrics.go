@@ -55,6 +55,7 @@ func emit(s Snapshot, m metrics) {
 	count("retries_total", "Statements repeated because their keys had moved.", c.Retries)
 	count("cancels_total", "Cancel requests.", c.Cancels)
 	count("idle_timeouts_total", "Clients that idled in a transaction for too long.", c.IdleTimeouts)
+	count("cached_reads_total", "Queries answered from the cache, by sql_reads: cached.", c.CachedReads)
 	count("plan_hits_total", "Statements whose analysis was cached.", c.PlanHits)
 	count("plan_misses_total", "Statements that had to be parsed.", c.PlanMisses)
 	count("invalidating_commits_total", "Commits that invalidated cached rows.", c.InvalidatingCommits)

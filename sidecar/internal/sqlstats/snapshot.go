@@ -40,6 +40,7 @@ type Counts struct {
 	PlanHits            uint64
 	PlanMisses          uint64
 	InvalidatingCommits uint64
+	CachedReads         uint64 // queries answered from cached rows
 	RefusedClients      uint64 // over max_clients
 	FailedLogins        uint64
 }

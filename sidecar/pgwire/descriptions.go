@@ -1,0 +1,148 @@
+package pgwire
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sqlpoint"
+	"ringside/internal/sqlroute"
+	"ringside/shard/keyspace"
+	"ringside/sidecar/topology"
+)
+
+// This file keeps what the shards have said of the statements that cached.go answers: their columns, and whether the
+// role may read them.
+
+const (
+	// descriptionLife is how long a description counts, from the moment that it was asked for. It bounds how late a
+	// REVOKE takes effect, as docs/SQL-CACHED.md promises.
+	descriptionLife = time.Second
+	// renewAfter is the age at which one client asks again, while the others go on.
+	renewAfter = descriptionLife * 3 / 4
+	// maxDescriptions bounds descriptions, and maxDeclared the parameters whose types a client may declare.
+	maxDescriptions = 4096
+	maxDeclared     = 8
+)
+
+var factsStatement = ownStatement(sqlpoint.FactsSQL)
+
+// descriptionKey is all that a shard's answer depends on, besides its catalogs.
+type descriptionKey struct {
+	plan                  *sqlroute.Statement
+	keyspace              *keyspace.Keyspace
+	shard, user, settings string
+	declared              int
+	types                 [maxDeclared]uint32
+}
+
+// description is a shard's answer.
+type description struct {
+	*sqlpoint.Description
+	signature signature
+	asked     time.Time
+	epoch     uint64 // of the shard's view by then
+}
+
+// descriptionEntry has the last answer, which is zero before the first.
+type descriptionEntry struct {
+	description
+	renewing bool
+}
+
+// standing says whether a description may be used under the shard's present view, and whether it is time to ask again.
+//
+// A commit that alters a keyspace's table is answered only when each sidecar has heard a new view, or its confirmation
+// has expired. So a description of before that commit is not used after the answer.
+func (d *description) standing(epoch uint64, now time.Time) (valid, due bool) {
+	age := now.Sub(d.asked)
+	valid = d.Description != nil && d.epoch == epoch && age < descriptionLife
+	return valid, !valid || age >= renewAfter
+}
+
+func isUserType(oid uint32) bool { return oid >= firstUserOID }
+
+func refused(why string) description {
+	return description{Description: &sqlpoint.Description{Refusal: why}}
+}
+
+// tableOf returns a keyspace's table with its schema, if the cluster has recorded that.
+func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
+	if record := t.Table(ks.Table); record != nil {
+		return record.Name
+	}
+	return ks.Table
+}
+
+// description returns what a shard says of a statement for this client. sql is as for decideCached.
+func (w *worker) description(st *statement, sql []byte, ks *keyspace.Keyspace, shard string) (description, error) {
+	e, now := w.e, time.Now() // the loop's clock stands still during a long turn
+	view, confirmed := e.deps.Shards.Confirmation(shard).View()
+	switch {
+	case now.Sub(confirmed) >= e.cfg.ViewTTL:
+		return refused("the shard has not confirmed its view"), nil
+	case len(st.types) > maxDeclared || slices.ContainsFunc(st.types, isUserType):
+		return refused("the types of the parameters are not supported"), nil
+	}
+	key := descriptionKey{
+		plan: st.plan, keyspace: ks, shard: shard, user: w.c.user, settings: w.c.settings.parsing,
+	}
+	key.declared = copy(key.types[:], st.types)
+	entry := e.descriptions[key]
+	if entry == nil {
+		if len(e.descriptions) >= maxDescriptions {
+			clear(e.descriptions)
+		}
+		entry = &descriptionEntry{}
+		e.descriptions[key] = entry
+	}
+	switch valid, due := entry.standing(view.Epoch, now); {
+	case valid && (!due || entry.renewing):
+		return entry.description, nil
+	case entry.renewing:
+		return refused("the shard is being asked for its description"), nil
+	}
+	entry.renewing = true
+	d, err := w.askDescription(&statement{sql: sql, types: st.types, plan: st.plan}, ks, shard)
+	if entry.renewing = false; err != nil {
+		return description{}, err
+	}
+	// If the entry has left the map meanwhile, as at the end of DDL, no other client sees this answer.
+	d.asked, d.epoch = now, view.Epoch
+	entry.description = d
+	return d, nil
+}
+
+// askDescription has a session with the client's role and settings describe a statement, without running it.
+func (w *worker) askDescription(st *statement, ks *keyspace.Keyspace, shard string) (description, error) {
+	be, err := w.acquireConfigured(shard, w.c.settings)
+	if err != nil {
+		return description{}, err
+	}
+	be.quiet = true
+	be.parseUnnamed(st, discard)
+	be.conn.SetOut(appendReference(be.conn.Out(32), msgDescribe, ofStatement, ""))
+	be.expect(reply{to: msgDescribe, use: collect})
+	rows, err := w.fetch(be, factsStatement, sqlpoint.FactsArgument(st.plan.Point))
+	be.quiet, be.unnamed = false, nil
+	w.release(be)
+	pg, rejected := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case w.interrupted() != nil:
+		return description{}, w.interrupted()
+	case err != nil && (!rejected || pg.Code == stateCancelled || pg.Code == stateLockNotAvailable):
+		return description{}, err // the statement would wait as long again
+	case err != nil || len(rows) != 3:
+		return refused("the shard rejects it"), nil
+	}
+	var p prepared
+	params, fields := message(rows[0][0]), message(rows[1][0])
+	p.describe(params)
+	p.describe(fields)
+	types := params.body()
+	answers := sqlpoint.Answers{Params: types.types(nil), Fields: fields[headerSize:], Facts: rows[2][0]}
+	d := sqlpoint.Describe(st.plan.Point, ks, tableOf(w.e.deps.Topology.Current(), ks), answers)
+	return description{Description: d, signature: p.signature}, nil
+}
