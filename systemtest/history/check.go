@@ -23,9 +23,12 @@ func Check(r Register, ops []Op) []Violation {
 	c.earliest = earliest(ops, c.marks, len(r.States))
 	c.now = floors{write: floor{-1, -1}, read: floor{-1, -1}}
 	for _, e := range events(ops) {
-		if e.begins {
+		switch {
+		case e.lags:
+			c.floors[e.op].read = c.now.read
+		case e.begins:
 			c.begin(ops, e.op)
-		} else {
+		default:
 			c.end(ops, e.op)
 		}
 	}
@@ -65,6 +68,7 @@ func earliest(ops []Op, marks map[string][]int, versions int) []time.Duration {
 type event struct {
 	at     time.Duration
 	begins bool
+	lags   bool // it is not the begin itself, but Op.Lag before it
 	op     int
 }
 
@@ -78,7 +82,10 @@ func events(ops []Op) []event {
 				end = math.MaxInt64
 			}
 		}
-		all = append(all, event{ops[i].Begin, true, i}, event{end, false, i})
+		all = append(all, event{at: ops[i].Begin, begins: true, op: i}, event{at: end, op: i})
+		if ops[i].Lag > 0 {
+			all = append(all, event{at: ops[i].Begin - ops[i].Lag, begins: true, lags: true, op: i})
+		}
 	}
 	slices.SortFunc(all, func(a, b event) int {
 		switch {
@@ -118,7 +125,9 @@ type checker struct {
 }
 
 func (c *checker) begin(ops []Op, i int) {
-	c.floors[i] = c.now
+	if c.floors[i].write = c.now.write; ops[i].Lag == 0 {
+		c.floors[i].read = c.now.read
+	}
 	if ops[i].Write {
 		c.versions[i] = c.beginWrite(ops, i)
 	}

@@ -36,7 +36,8 @@ func (o Op) until(at time.Duration) Op {
 	o.Outcome, o.Until = Unknown, at
 	return o
 }
-func (o Op) weak() Op { o.Weak = true; return o }
+func (o Op) weak() Op               { o.Weak = true; return o }
+func (o Op) lag(d time.Duration) Op { o.Lag = d; return o }
 
 // Guards the checker itself: what is known to be wrong is found and named, and what is known to be right passes.
 func TestCheckKnownHistories(t *testing.T) {
@@ -48,6 +49,10 @@ func TestCheckKnownHistories(t *testing.T) {
 		want []Kind
 	}{
 		{"nothing happened", abc, nil, nil},
+		{"back within its lag", abc, []Op{write(0, 30, "w1"), read(1, 2, "b"), read(7, 8, "a").lag(5)}, nil},
+		{"back after its lag", abc, []Op{write(0, 30, "w1"), read(1, 2, "b"), read(8, 9, "a").lag(5)}, []Kind{Back}},
+		{"a lag excuses no stale read", abc, []Op{write(0, 2, "w1"), read(3, 4, "a").lag(5)}, []Kind{Stale}},
+		{"nor the next read", abc, []Op{write(0, 30, "w1"), read(1, 2, "b").lag(5), read(3, 4, "a")}, []Kind{Back}},
 		{"reads of the first value", abc, []Op{read(0, 1, "a"), read(2, 3, "a")}, nil},
 		{"a read after a write", abc, []Op{write(0, 1, "w1"), read(2, 3, "b")}, nil},
 		{"a read after a write returns what was before", abc, []Op{write(0, 1, "w1"), read(2, 3, "a")}, []Kind{Stale}},

@@ -40,7 +40,10 @@ type Op struct {
 	By         int16  // through which sidecar; for messages only
 	// Until is, of a write of unknown outcome, the time after which it no longer takes effect, and is seen if it has; 0: no such time is known.
 	Until time.Duration
-	Weak  bool // it must not be older than others, and nothing is concluded from it: of a read of what others change without the protocol
+	// Lag is, of a read, for how long it may be older than another read: it is compared with those that ended more than
+	// Lag before it began. It must have every acknowledged write all the same.
+	Lag  time.Duration
+	Weak bool // it must not be older than others, and nothing is concluded from it: of a read of what others change without the protocol
 }
 
 // Kind is what is wrong with an operation.
