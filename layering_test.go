@@ -41,7 +41,7 @@ func floors() map[string]place {
 		offline = "it judges servers by the sidecar's own rules, and needs no running sidecar"
 	)
 	serving := []string{
-		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "sidecar/topology", "sidecar/config", "cache", "membership",
+		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "sidecar/topology", "sidecar/config", "cache", "membership",
 		"shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "sidecar/proxy", "sidecar/handover", "sidecar/admin",
 		"sidecar/pgwire",
 	}
@@ -58,8 +58,8 @@ func floors() map[string]place {
 		"shard":               {0, nil, pure},
 		"shard/keyspace":      {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":     {0, nil, "the event loop knows no Redis and no ring"},
-		"sidecar/topology":    {2, []string{"ring", "shard", "shard/keyspace"}, single},
-		"sidecar/config":      {2, []string{"shard/keyspace"}, single + "; each component has its own Config, which sidecar fills"},
+		"sidecar/topology":    {2, []string{"ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
+		"sidecar/config":      {2, []string{"shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
 		"cache":               {2, []string{"shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":          {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
@@ -67,7 +67,7 @@ func floors() map[string]place {
 		"shard/cdc":           {2, []string{"internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":         {3, []string{"internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
-		"sidecar/proxy":       {4, []string{"internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/fleetinfo", "sidecar/topology", "cache"}, narrow},
+		"sidecar/proxy":       {4, []string{"internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "internal/fleetinfo", "sidecar/topology", "cache"}, narrow},
 		"sidecar/handover":    {3, []string{"ring", "sidecar/topology", "cache", "internal/keycopy"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
 		"sidecar/admin":       {3, []string{"ring", "shard", "shard/keyspace", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
 		"internal/vnodetable": {1, []string{"ring"}, "it packs a table and knows no topology"},
@@ -105,11 +105,11 @@ func floors() map[string]place {
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
-			"internal/failpoint", "internal/heat", "internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
+			"internal/failpoint", "internal/heat", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
 		}, "every front end calls the row service, so it imports none of them"},
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
-			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/rowroute", "sidecar/internal/feed",
+			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/tables": {5, []string{
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
@@ -180,6 +180,7 @@ func floors() map[string]place {
 			"it asks the real program from outside, and must not link what it tests"},
 		"internal/display":   {0, nil, pure},
 		"internal/heat":      {0, nil, pure},
+		"internal/nearcache": {0, nil, pure},
 		"internal/fleetinfo": {0, nil, pure},
 		"internal/failpoint": {0, nil,
 			"points of failure are named where they are, and know nothing of it"},

@@ -1,0 +1,11 @@
+// Package nearcache has the parts of the near cache that do no I/O: the settings, the bounded store of copies, and the
+// lease. sidecar/proxy/near.go has the protocol that joins them, and docs/NEAR.md says what users see.
+//
+// # Invariants
+//
+//   - A Store takes no more memory than its limit, and a hit allocates nothing.
+//   - A key that is read once, as by a scan, is not admitted. A copy that is read outlives those that are not.
+//   - A Lease covers a read only if the server has answered a request that was sent less than the lease before it.
+//
+// The package reads no clock. Times are durations since an instant that the caller chooses, on the monotonic clock.
+package nearcache
