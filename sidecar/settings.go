@@ -60,6 +60,7 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.UpstreamCalls, c.PrivateUpstreams = l.UpstreamRequests, l.PrivateConnections
 	c.OutputSoft = min(c.OutputSoft, c.OutputHard)
 	c.ViewTTL, c.ServeUnconfirmed = cfg.ViewTTL, cfg.WhenShardUnreachable == "serve"
+	c.NearMemory, c.NearNoWait = int(l.NearMemory), cfg.NearWrites == "nowait"
 	return c
 }
 

@@ -48,6 +48,7 @@ type Sidecar struct {
 	ring     *reconcile.CacheReconciler
 	phases   *reconcile.ShardReconciler
 	events   *reconcile.EventsKeeper
+	near     *reconcile.NearReconciler
 	placer   *databases.Placer
 	follower *rows.Follower
 	outbox   *rows.Outbox

@@ -16,6 +16,7 @@ import (
 	"ringside/internal/deployment"
 	"ringside/internal/evloop"
 	"ringside/internal/ids"
+	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
@@ -161,6 +162,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.events = &reconcile.EventsKeeper{
 		Topology: held, Feed: s.feed, Servers: s.servers, Health: health, Unanimous: agreement.Unanimous, Log: log,
 	}
+	s.near = &reconcile.NearReconciler{
+		ViewTTL: cfg.ViewTTL, Topology: held, Feed: s.feed, Confirmation: s.fleet.Confirmation, Fence: s.handover.Fence,
+		Configured: func() []nearcache.Setting { return loaded.current().NearSettings() },
+		Unanimous:  agreement.Unanimous, Rank: s.peers.Rank, Log: log,
+	}
 	s.placer = &databases.Placer{
 		Topology: held, Feed: s.feed, Surveyor: databases.Surveyor{Servers: s.servers}, Unanimous: agreement.Unanimous, Log: log,
 	}
@@ -184,6 +190,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
 	s.resolver = rows.NewResolver(backend, rows.ResolverDeps{Flusher: rowsCfg.Flusher, Rank: s.peers.Rank, Log: log}, reg)
 	rowsCfg.Resolver = s.resolver
+	rowsCfg.NearNoWait = func() bool { return loaded.current().NearWrites == "nowait" }
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
 	}
@@ -205,7 +212,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if cfg.Postgres != nil {
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			NewReader: func(loop *evloop.Loop) pgwire.Reader { return serviceReader{service, loop} },
+			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Keyspaces: cfg.Set(), Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -49,11 +50,12 @@ func ReporterOf(ks *keyspace.Keyspace) Reporter {
 // changes that were rolled back to a savepoint, since invalidating too much is harmless. The zero value is ready for
 // use. It is for one goroutine at a time.
 type Report struct {
-	changes  map[string]*changes // by Reporter.ID
-	keys     int                 // in all of changes
-	overflow bool                // there were too many reporters, so any keyspace may have changed
-	notices  int
-	view     shard.View
+	changes   map[string]*changes // by Reporter.ID
+	keys      int                 // in all of changes
+	overflow  bool                // there were too many reporters, so any keyspace may have changed
+	notices   int
+	view      shard.View
+	notBefore time.Time
 }
 
 // changes is what one Reporter has reported.
@@ -147,6 +149,17 @@ func (r *Report) Empty() bool { return len(r.changes) == 0 }
 
 // Reset empties the Report for the next transaction, and frees its memory.
 func (r *Report) Reset() { *r = Report{} }
+
+// Defer postpones the transaction's acknowledgement until t, if that is later than NotBefore.
+func (r *Report) Defer(t time.Time) {
+	if t.After(r.notBefore) {
+		r.notBefore = t
+	}
+}
+
+// NotBefore returns the earliest time at which the client may be told of the commit. It is zero unless near copies of
+// the changed rows may still be served.
+func (r *Report) NotBefore() time.Time { return r.notBefore }
 
 // View returns the view that the transaction holds the shard at. It is zero if the last statement has not told it.
 func (r *Report) View() shard.View { return r.view }

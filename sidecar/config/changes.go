@@ -18,7 +18,8 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
 // log.slow_requests; of postgres the users, max_clients and the certificate, which counts as changed if its file
 // holds another; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
-// negative_ttl, sql_reads and sharded. The caller must check sharded against the cluster's tables.
+// negative_ttl, sql_reads, near and sharded; near_prefixes and near_writes. The caller must check sharded against the
+// cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	var all, refused []string
@@ -61,11 +62,11 @@ func changeable(path string) bool {
 		"limits.shard_lock_timeout":
 		return false
 	case "redis.max_clients", "log.level", "log.slow_requests", "postgres.max_clients", "postgres.tls.cert",
-		"postgres.tls.key":
+		"postgres.tls.key", "near_writes":
 		return true
 	}
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
-		strings.HasPrefix(path, "postgres.users")
+		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes")
 }
 
 // differences collects the paths of the values that differ. A list that has another length differs as a whole.
@@ -116,7 +117,7 @@ func changedKeyspaces(before, next []Keyspace) (changed, refused []string) {
 		var fields []string
 		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(k), &fields)
 		for _, f := range fields {
-			if f == path+".ttl" || f == path+".negative_ttl" || f == path+".sharded" || f == path+".sql_reads" {
+			if slices.Contains([]string{".ttl", ".negative_ttl", ".sharded", ".sql_reads", ".near"}, f[len(path):]) {
 				changed = append(changed, f)
 			} else {
 				refused = append(refused, f)

@@ -72,6 +72,7 @@ func (c *Config) check(d *decoder) {
 	c.checkShards(d)
 	c.checkKeyspaces(d)
 	c.checkPostgres(d)
+	c.checkNear(d)
 
 	checkChoice(d, "when_shard_unreachable", c.WhenShardUnreachable, "serve", "refuse")
 	checkChoice(d, "when_cache_unreachable", c.WhenCacheUnreachable, "error", "close")

@@ -48,6 +48,11 @@ type Config struct {
 	// VerifyRate is how many cached rows a second this sidecar compares with their shards, in the background; 0: none. Default 1.
 	VerifyRate int `yaml:"verify_rate"`
 
+	// NearPrefixes are the plain keys that are kept in the sidecars' memory; see NearSettings.
+	NearPrefixes []NearPrefix `yaml:"near_prefixes"`
+	// NearWrites: this sidecar's writes of near keys "wait" for the lease, so that no read is stale, or "nowait".
+	NearWrites string `yaml:"near_writes"`
+
 	Loops  int    `yaml:"loops"` // event loops; default 0: one fewer than processors
 	Limits Limits `yaml:"limits"`
 	Log    Log    `yaml:"log"`
@@ -185,6 +190,8 @@ type Keyspace struct {
 	Sharded bool `yaml:"sharded"`
 	// SQLReads is where the SQL endpoint takes a SELECT by key from: "shard", the default, or "cached".
 	SQLReads string `yaml:"sql_reads"`
+	// Near is the lease with which hot rows are kept in the sidecars' memory; see NearSettings. Default 0: they are not.
+	Near time.Duration `yaml:"near"`
 }
 
 // Limits bound what one client, and all together, may ask of this sidecar.
@@ -211,6 +218,8 @@ type Limits struct {
 	SweepTimeout       time.Duration `yaml:"sweep_timeout"`       // how long a command that goes through all keys may take; default 1m
 	CacheDownAfter     time.Duration `yaml:"cache_down_after"`    // how long a cache server may give no answer before this sidecar votes against it; default 1.5s
 	SlowFrom           time.Duration `yaml:"slow_from"`           // how long a request takes that SLOWLOG and LATENCY show; default 10ms
+
+	NearMemory Size `yaml:"near_memory"` // of the near cache; default 64MiB
 }
 
 // Log says what is logged, on standard error.
@@ -234,12 +243,14 @@ func Default() *Config {
 		Consistency:          "bounded",
 		Invalidation:         "wal",
 		VerifyRate:           1,
+		NearWrites:           "wait",
 		Limits: Limits{
 			Value: 64 << 20, Request: 128 << 20, Output: 256 << 20, Pipeline: 1024, UpstreamIdle: 5 * time.Minute, RowOperations: 8192,
 			ShardQueue: 1024, ShardQueueWait: 500 * time.Millisecond,
 			ShardConnectTimeout: time.Second, ShardReadTimeout: 2 * time.Second, ShardWriteTimeout: 3 * time.Second, ShardLockTimeout: time.Second,
 			ConnectTimeout: 500 * time.Millisecond, ReplyTimeout: 3 * time.Second, UpstreamRequests: 1 << 16, PrivateConnections: 1024,
 			SweepTimeout: time.Minute, CacheDownAfter: 1500 * time.Millisecond, SlowFrom: 10 * time.Millisecond,
+			NearMemory: 64 << 20,
 		},
 		Log: Log{Level: "info", Format: "text", SlowRequests: "off"},
 	}

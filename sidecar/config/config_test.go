@@ -83,7 +83,7 @@ func TestParse(t *testing.T) {
 	equal("shards[1]", c.Shards[1], Shard{"s2", "host=pg-2 user=ringside password='two secrets' dbname=app", 1, 64, 200 * gib, 64 * mib, nil, ""})
 	equal("keyspaces[0].negative_ttl", c.Keyspaces[0].NegativeTTL, 5*time.Second)
 	equal("keyspaces[1]", c.Keyspaces[1],
-		Keyspace{"order", "order:{tenant}:{id:int}", "orders", "row", "tenant", time.Minute, 0, true, "shard"})
+		Keyspace{"order", "order:{tenant}:{id:int}", "orders", "row", "tenant", time.Minute, 0, true, "shard", 0})
 	equal("compiled", c.Set().ByName("user").String(), "user (user:{id:int})")
 	equal("compiled shard_by", c.Set().ByName("user").ShardBy, "id")
 	limits := Default().Limits

@@ -281,5 +281,6 @@ func (w *worker) endTransaction() (err error) {
 	c.tx = nil
 	*tx = transaction{}
 	w.e.transactions.put(tx)
+	w.awaitNearLease()
 	return err
 }

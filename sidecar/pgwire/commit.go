@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -66,6 +67,7 @@ func (w *worker) commitPrepared(be *backend, sql string) error {
 	w.offload(func(ctx context.Context) {
 		err = w.e.deps.Rows.CommitSQL(ctx, be.shard, clientTx{w: w, be: be, commit: sql}, &be.report)
 	})
+	w.deferAcknowledgement(be)
 	return err
 }
 
@@ -144,12 +146,38 @@ func (w *worker) invalidateCommitted(sessions ...*backend) error {
 		err = all.Wait()
 	})
 	for _, be := range sessions {
+		w.deferAcknowledgement(be)
 		be.report.Reset()
 	}
 	if err != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, err)
 	}
 	return err
+}
+
+// deferAcknowledgement takes over from a session's report when the client may be told of the commit.
+func (w *worker) deferAcknowledgement(be *backend) {
+	if t := be.report.NotBefore(); t.After(w.notBefore) {
+		w.notBefore = t
+	}
+}
+
+// awaitNearLease returns when no sidecar serves a near copy of the committed rows. The sessions are released by then.
+// A request to cancel does not end the wait, since the transaction is committed.
+func (w *worker) awaitNearLease() {
+	if w.notBefore.IsZero() {
+		return
+	}
+	c, over := w.c, false
+	timer := w.e.loop.AfterFunc(w.notBefore.Sub(w.e.loop.Now()), func() {
+		over = true
+		c.wake()
+	})
+	for !over && !c.gone {
+		w.suspend()
+	}
+	timer.Stop()
+	w.notBefore = time.Time{}
 }
 
 var keptSinceStatement = ownStatement(origin.KeptSinceSQL)

@@ -195,6 +195,9 @@ func (w *worker) commitInTwoPhases(writers []*backend) (err error) {
 		return errs
 	}
 	w.offload(func(ctx context.Context) { err = w.e.deps.Rows.CommitBranches(ctx, branches, each) })
+	for _, be := range writers {
+		w.deferAcknowledgement(be)
+	}
 	if err != nil && !errors.Is(err, shard.ErrOutcomeUnknown) && w.c.tx.effects.Has(maySet) {
 		w.undoSettings(writers[1:])
 	}

@@ -24,8 +24,9 @@ type worker struct {
 	batch batch
 
 	awaitsInput bool
-	ending      bool   // it is ending a transaction, which nothing may interrupt
-	call        func() // that an offloaded function wants run
+	ending      bool      // it is ending a transaction, which nothing may interrupt
+	call        func()    // that an offloaded function wants run
+	notBefore   time.Time // the earliest acknowledgement of the transaction's commit; zero: at once
 
 	// Memory that is reused from statement to statement.
 	scanner sqlroute.Scanner

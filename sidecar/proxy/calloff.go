@@ -17,7 +17,7 @@ func (w *worker) callOff(cl *client) {
 	t, u := cl.session.call, cl.session.own
 	switch {
 	case !t.sent, t.calledOff: // it is to be begun anew as it is
-	case !u.ready, !w.gate.handsOver(u.name):
+	case !u.ready, !w.awaitsNames(u.name):
 		u.end(errRingChanged)
 	default:
 		t.calledOff = true

@@ -15,10 +15,13 @@ import (
 
 // collect asks every loop and returns the answers. It waits for a second at most: a loop that is that late is left out. Not to be called on a
 // loop.
-func collect[T any](s *Server, ask func(w *worker) T) []T {
-	answers := make(chan T, len(s.workers))
+func collect[T any](s *Server, ask func(w *worker) T) []T { return collectFrom(s.workers, ask) }
+
+// collectFrom is collect for the given workers.
+func collectFrom[T any](workers []*worker, ask func(w *worker) T) []T {
+	answers := make(chan T, len(workers))
 	asked := 0
-	for _, w := range s.workers {
+	for _, w := range workers {
 		if w.loop.Submit(func() { answers <- ask(w) }) {
 			asked++
 		}

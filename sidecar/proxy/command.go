@@ -37,6 +37,8 @@ type command struct {
 
 	// row answers for a key that is a row; nil: the command is refused on a row.
 	row rowHandler
+	// near: the command is GET, which the near cache may answer for a plain key.
+	near bool
 	// expires: the command sets or clears an expiry, which a refusal on a row explains.
 	expires bool
 

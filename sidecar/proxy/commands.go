@@ -21,7 +21,7 @@ func generalCommands() map[string]command {
 	flushAll := whenOpen((*worker).flushAllUpstreams, (*worker).flushAll)
 	return map[string]command{
 		// Commands on one key that also apply to a row.
-		"get":     {row: reading(readGet)},
+		"get":     {row: reading(readGet), near: true},
 		"strlen":  {row: reading(readStrlen)},
 		"type":    {row: reading(readType)},
 		"ttl":     {row: reading(readTTL)},

@@ -70,6 +70,11 @@ type Config struct {
 	ServeUnconfirmed bool
 	// CloseUnreachable: close a client's connection in place of an error that says that plain keys cannot be reached.
 	CloseUnreachable bool
+
+	// NearMemory is how many bytes the near cache may take. Each event loop has an equal share.
+	NearMemory int
+	// NearNoWait: writes of near plain keys are acknowledged without waiting for the lease.
+	NearNoWait bool
 }
 
 // DefaultConfig returns the defaults; Name, Version and Listen are still to be set.
@@ -81,7 +86,7 @@ func DefaultConfig() Config {
 		PrivateUpstreams: 1024, PrivateIdle: 10 * time.Second, QueuedCommands: 1 << 16, QueuedBytes: 64 << 20,
 		ConnectTimeout: 500 * time.Millisecond, ReplyTimeout: 3 * time.Second, RowTimeout: 5 * time.Second, RowOps: 8192,
 		SweepTimeout: time.Minute, UpstreamIdle: 5 * time.Minute, SlowFrom: 10 * time.Millisecond,
-		ViewTTL: time.Second, ServeUnconfirmed: true,
+		ViewTTL: time.Second, ServeUnconfirmed: true, NearMemory: 64 << 20,
 	}
 }
 

@@ -5,6 +5,8 @@ type Counts struct {
 	Requests           uint64 // answered
 	Errors             uint64 // error replies made by this sidecar, or passed on from cache servers
 	RowHits, RowMisses uint64 // rows that the event loops answered from the cache, or could not
+	// NearHits are the reads of rows and plain keys that the near cache answered. Those of rows are among RowHits.
+	NearHits uint64
 }
 
 // Counts may be called from any goroutine but the loops'. It waits for a second at most; a loop that is that late is left out, so that a later sum can be
@@ -12,6 +14,9 @@ type Counts struct {
 func (s *Server) Counts() Counts {
 	sum := s.gather()
 	c := Counts{Errors: sum.passedErrors, RowHits: sum.hits, RowMisses: sum.misses}
+	for _, n := range sum.near.hits {
+		c.NearHits += n
+	}
 	for _, n := range sum.commands {
 		c.Requests += n
 	}

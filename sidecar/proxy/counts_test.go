@@ -19,7 +19,10 @@ func TestCounts(t *testing.T) {
 	w.want("GET user:042", "-BADKEY key \"user:042\" of keyspace user: field id is \"042\": write 42\r\n") // the sidecar's own
 	w.want("LPUSH plain y", "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")      // the cache server's
 	now := b.server.Counts()
-	got := Counts{now.Requests - before.Requests, now.Errors - before.Errors, now.RowHits - before.RowHits, now.RowMisses - before.RowMisses}
+	got := Counts{
+		Requests: now.Requests - before.Requests, Errors: now.Errors - before.Errors,
+		RowHits: now.RowHits - before.RowHits, RowMisses: now.RowMisses - before.RowMisses,
+	}
 	if want := (Counts{Requests: 5, Errors: 2, RowHits: 1, RowMisses: 1}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -38,15 +38,26 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 			return w.waitOrTurnAway(cl, c, err)
 		}
 	}
-	if cl.session != nil {
+	switch {
+	case w.near.prefixes != nil:
+		begun = w.beginNear(cl, c, cmd)
+	case cl.session != nil: // run, written out: it is too large to be inlined
 		begun = w.inSession(cl, c, cmd)
-	} else {
+	default:
 		begun = c.handlerIn(cl.db)(w, cl, c, cmd)
 	}
 	if begun && len(w.opening) > 0 {
 		delete(w.opening, cl)
 	}
 	return begun
+}
+
+// run gives a command that dispatch has admitted to its handler.
+func (w *worker) run(cl *client, c *command, cmd resp.Command) bool {
+	if cl.session != nil {
+		return w.inSession(cl, c, cmd)
+	}
+	return c.handlerIn(cl.db)(w, cl, c, cmd)
 }
 
 const errNoAuth = resp.Refusal("NOAUTH Authentication required.")

@@ -20,6 +20,8 @@
 //	publish.go, topic.go    pub/sub: subscribed on every server, published on one; tally.go has the counts
 //	notification.go         which keyspace notifications reach clients
 //	tracking*.go            CLIENT TRACKING
+//	near*.go                the near cache: hot keys from the loop's own memory
+//	reader.go               rows for the SQL endpoint, read on its loop
 //	survey.go, info.go      INFO and CONFIG GET, from one survey of the cache servers at a time
 //
 // What it promises: replies come in the order of the requests, each to the connection that asked (a request holds its client, and

@@ -147,7 +147,7 @@ func (u *upstream) rename() {
 	if name != u.called {
 		u.called = name
 		u.ask(stepName, "CLIENT", "SETNAME", name)
-		if u.ready && u.owner != nil && u.owner.isBlocked() && u.worker.gate.handsOver(u.name) {
+		if u.ready && u.owner != nil && u.owner.isBlocked() && u.worker.awaitsNames(u.name) {
 			u.worker.callOff(u.owner) // the server takes the name when it waits no more
 		}
 	}
@@ -167,7 +167,11 @@ func (u *upstream) shake(step int32, frame []byte) error {
 		return errors.New(string(resp.ErrorText(frame)))
 	case step == stepHello && isError, isError && bytes.HasPrefix(frame, []byte("-NOAUTH")):
 		// Passed on, the refusal of every request would look to the application like our own.
-		return refused("handshake")
+		err := refused("handshake")
+		if u.near != nil {
+			u.near.refuse(err.Error())
+		}
+		return err
 	case isError && u.bare: // a server that runs a script does not say who it is, and is asked to kill that
 	case step == stepName && isError:
 		return refused("CLIENT SETNAME")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/nearcache"
 	"ringside/internal/vnodetable"
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -67,7 +68,7 @@ func (w *worker) openGate() {
 		w.lost.until = w.now + int64(w.waits.lose)
 	}
 	w.lost.by = t
-	if len(t.Handovers) == 0 && w.lost.until <= w.now {
+	if !w.needsGate() {
 		w.gate = nil
 		return
 	}
@@ -90,6 +91,18 @@ func (w *worker) openGate() {
 		}
 	}
 	g.timer = w.loop.AfterFunc(0, g.tick)
+}
+
+// needsGate reports whether plain keys are changing servers. A change of a near prefix holds no command back, but it
+// needs the gate's timer to get the connections renamed.
+func (w *worker) needsGate() bool {
+	t := w.routes.topology
+	return len(t.Handovers) > 0 || w.lost.until > w.now || t.NearUnsettled(nearcache.Plain) != 0
+}
+
+// awaitsNames reports whether a change waits for the connections to a server to name the worker's topology.
+func (w *worker) awaitsNames(server string) bool {
+	return w.gate.handsOver(server) || w.gate != nil && w.routes.topology.NearUnsettled(nearcache.Plain) != 0
 }
 
 // losesKeys reports whether keys went down with their server by t that by the topology before, nil if there was none, had not. Where there is no catalog both may be of one epoch, and replace
@@ -168,7 +181,7 @@ func (g *gate) tick() {
 	if w.gate != g {
 		return // turn has opened another one
 	}
-	if len(g.handovers) == 0 && w.lost.until <= w.now {
+	if !w.needsGate() {
 		w.gate = nil
 		g.wakeAll()
 		return

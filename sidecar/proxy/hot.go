@@ -47,9 +47,9 @@ const maxHotKey = 256
 
 // HotKeys returns the n keys that clients of this sidecar have used most lately, of all that they name in commands, with their rates. Safe for concurrent use.
 func (s *Server) HotKeys(n int) []heat.Hot {
-	now := time.Now()
-	parts := make([][]heat.Hot, len(s.workers))
-	for i, w := range s.workers {
+	now, workers := time.Now(), s.allWorkers()
+	parts := make([][]heat.Hot, len(workers))
+	for i, w := range workers {
 		parts[i] = w.hot.keys.Top(hotKeysKept, now)
 	}
 	return heat.Merge(n, parts...)

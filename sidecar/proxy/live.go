@@ -4,7 +4,7 @@ package proxy
 func (s *Server) live() *Config { return s.current.Load() }
 
 // SetLimits takes over what can be changed while the server runs, from clients that are connected too: Limits, MaxClients, InFlight, OutputSoft, OutputHard, RowOps,
-// ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams, ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom and SlowLines. Nobody is disconnected for it: a client that is beyond
+// ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams, ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines, NearMemory and NearNoWait. Nobody is disconnected for it: a client that is beyond
 // a lower limit is so when it next asks for something. After an error nothing has changed. Any goroutine but those of the loops; one call at a time.
 func (s *Server) SetLimits(c Config) error {
 	next := *s.live()
@@ -13,14 +13,14 @@ func (s *Server) SetLimits(c Config) error {
 	next.ClientIdle, next.UpstreamIdle = c.ClientIdle, c.UpstreamIdle
 	next.UpstreamCalls, next.PrivateUpstreams = c.UpstreamCalls, c.PrivateUpstreams
 	next.ConnectTimeout, next.ReplyTimeout, next.SweepTimeout, next.SlowFrom = c.ConnectTimeout, c.ReplyTimeout, c.SweepTimeout, c.SlowFrom
-	next.SlowLines = c.SlowLines
+	next.SlowLines, next.NearMemory, next.NearNoWait = c.SlowLines, c.NearMemory, c.NearNoWait
 	if err := next.Validate(); err != nil {
 		return err
 	}
 	if was := s.current.Swap(&next); was.MaxClients != next.MaxClients {
 		s.warnOfDescriptors()
 	}
-	collect(s, func(w *worker) bool {
+	collectFrom(s.allWorkers(), func(w *worker) bool {
 		w.obey(&next)
 		return true
 	})
@@ -30,6 +30,7 @@ func (s *Server) SetLimits(c Config) error {
 // obey has what was taken from the configuration before taken from c.
 func (w *worker) obey(c *Config) {
 	w.stats.slowFrom = c.SlowFrom
+	w.sizeNear()
 	for _, cl := range w.clients {
 		cl.parser.Limits = &c.Limits
 		cl.conn.SetWatermarks(c.OutputSoft/2, c.OutputSoft)

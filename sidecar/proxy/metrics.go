@@ -9,6 +9,7 @@ type collector struct {
 	server *Server
 
 	limits *limitMetrics
+	near   *nearMetrics
 
 	commands, errors, requests                                                                *prometheus.Desc
 	hits, misses, unconfirmed                                                                 *prometheus.Desc
@@ -24,6 +25,7 @@ func newCollector(s *Server) *collector {
 	return &collector{
 		server:          s,
 		limits:          newLimitMetrics(),
+		near:            newNearMetrics(),
 		commands:        desc("commands_total", "Requests answered, by command.", "command"),
 		errors:          desc("error_replies_total", "Error replies made by this sidecar, by their first word.", "code"),
 		requests:        desc("request_duration_seconds", "Time from a request to its reply."),
@@ -63,6 +65,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 		out <- d
 	}
 	c.limits.describe(out)
+	c.near.describe(out)
 }
 
 // Collect implements prometheus.Collector.
@@ -125,4 +128,5 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(c.waiting, int64(s.inFlight))
 	gauge(c.ops, c.server.rowOps.Load())
 	c.limits.collect(out, &s.atLimit)
+	c.near.collect(out, &s.near)
 }

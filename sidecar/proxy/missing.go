@@ -44,7 +44,7 @@ func (m *missing) add(w *worker, r *request, key keyspace.Key) {
 		w.server.rowOps.Add(-1)
 		w.stats.atLimit.rowOps++
 		w.trend.refused()
-		w.fail(r, errManyRowOps)
+		w.failRow(r, errManyRowOps)
 		return
 	}
 	r.left = w.now
@@ -136,7 +136,7 @@ func (w *worker) missingRead(r *request, row *Row) {
 	r.back = w.now
 	if row.Err != nil {
 		w.trend.refused()
-		w.fail(r, row.Err)
+		w.failRow(r, row.Err)
 		return
 	}
 	if r.claim != nil {

@@ -30,7 +30,7 @@ func (u *upstream) beginRelay(head []byte, total int) bool {
 	}
 	r := u.calls.front().request
 	// To a client that is subscribed a message might come in the middle.
-	if r == nil || r.kind != kindPass || r.client != nil && (r.client.head != r || r.client.isSubscribed()) {
+	if r == nil || r.kind != kindPass || r.delayed || r.client != nil && (r.client.head != r || r.client.isSubscribed()) {
 		return false
 	}
 	u.relayLeft = total

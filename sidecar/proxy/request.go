@@ -27,9 +27,10 @@ type request struct {
 	start  int64    // worker.now at dispatch
 	reply  []byte   // buffer, kept for reuse when small
 	*details
-	metric int32 // index of the command's counters
-	kind   kind
-	done   bool // reply holds the reply, which waits for its turn
+	metric  int32 // index of the command's counters
+	kind    kind
+	done    bool // reply holds the reply, which waits for its turn
+	delayed bool // its reply waits for a lease of the near cache: see nearwrite.go
 }
 
 // details is the rest of a request that is more than one reply passed on; nil for kindPass and kindAway. What a hit of GET needs comes first.
@@ -47,12 +48,14 @@ type details struct {
 	claim      *claim       // kindRow: of a tracked read
 	queued     []queuedRead // of readQueued
 	notices    []notice
+	deliver    func(Row) // of readDelivered
 }
 
 // keepReply is the largest reply buffer that a free request keeps.
 const keepReply = 4 << 10
 
-func (w *worker) newRequest(cl *client, metric int, k kind) *request {
+// takeRequest returns a request that belongs to no client.
+func (w *worker) takeRequest(k kind) *request {
 	var r *request
 	if k == kindPass || k == kindAway {
 		if r = w.free.take(); r == nil {
@@ -68,10 +71,16 @@ func (w *worker) newRequest(cl *client, metric int, k kind) *request {
 		r.details = &both.details
 		r.key = both.key[:0]
 	}
-	r.client, r.next, r.start, r.metric, r.kind = cl, nil, w.now, int32(metric), k
+	r.next, r.start, r.kind = nil, w.now, k
 	if r.details != nil {
 		r.left, r.back, r.claim = 0, 0, nil
 	}
+	return r
+}
+
+func (w *worker) newRequest(cl *client, metric int, k kind) *request {
+	r := w.takeRequest(k)
+	r.client, r.metric = cl, int32(metric)
 	if cl.tail == nil {
 		cl.head = r
 	} else {
@@ -84,7 +93,7 @@ func (w *worker) newRequest(cl *client, metric int, k kind) *request {
 
 // underWay reports whether the request waits for cache servers only, whose replies take no longer than others'.
 func (r *request) underWay() bool {
-	return r.kind == kindPass || r.kind == kindJoin || r.kind == kindRow && r.left == 0
+	return !r.delayed && (r.kind == kindPass || r.kind == kindJoin || r.kind == kindRow && r.left == 0)
 }
 
 // errand returns the request of a task that no client waits for. The task does not complete it.
@@ -117,6 +126,10 @@ func (f *freeRequests) put(r *request) {
 }
 
 func (w *worker) release(r *request) {
+	if r.delayed { // its client has gone
+		r.delayed = false
+		delete(w.near.waits, r)
+	}
 	if cap(r.reply) > keepReply {
 		r.reply = nil
 	}
@@ -141,6 +154,10 @@ func (w *worker) finish(r *request, reply []byte) {
 	cl := r.client
 	if cl == nil {
 		w.release(r)
+		return
+	}
+	if r.delayed {
+		w.finishLater(r, reply)
 		return
 	}
 	w.stats.observe(r, w.now)

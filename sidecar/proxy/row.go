@@ -43,10 +43,17 @@ func reading(read rowRead) rowHandler {
 	}
 }
 
-// readRow asks for the entry of the row in w.key and, withTTL, for the life that the entry has left.
+// readRow reads the row in w.key and, withTTL, the life that its entry has left.
 func (w *worker) readRow(r *request, withTTL bool) {
 	r.keyspace, r.key = w.key.Keyspace, append(r.key[:0], w.key.Text...)
-	u, ok := w.entry(&w.key, r.client.proto, &r.at)
+	if !w.near.rows || withTTL || !w.readNear(r) {
+		w.askForRow(r, withTTL)
+	}
+}
+
+// askForRow is readRow without the near cache.
+func (w *worker) askForRow(r *request, withTTL bool) {
+	u, ok := w.entry(&w.key, r.proto(), &r.at)
 	ok = ok && (withTTL || !w.trend.inVain())
 	if w.tracker.call.by != nil {
 		if r.claim = w.tracker.claimRow(r.key); ok {
@@ -87,25 +94,34 @@ func (w *worker) rowReplied(u *upstream, r *request, step int32, frame []byte) {
 		w.rowMissed(r)
 		return
 	}
-	entry, ok := resp.BulkOf(frame)
-	if ok {
-		switch cache.Kind(entry) {
-		case cache.KindValue:
-			w.stats.hits++
-			w.trend.saw(false)
-			w.refresh(r.key, entry)
-			w.rowFound(r, true, cache.Body(entry))
-			return
-		case cache.KindAbsent:
-			w.stats.hits++
-			w.trend.saw(false)
-			w.refresh(r.key, entry)
-			w.rowFound(r, false, nil)
+	if entry, ok := resp.BulkOf(frame); ok {
+		if kind := cache.Kind(entry); kind == cache.KindValue || kind == cache.KindAbsent {
+			w.rowHit(r, entry)
 			return
 		}
 	}
 	w.trend.saw(true)
 	w.rowMissed(r)
+}
+
+// rowHit answers from an entry that is a value or an absence.
+func (w *worker) rowHit(r *request, entry []byte) {
+	w.stats.hits++
+	w.trend.saw(false)
+	w.refresh(r.key, entry)
+	if cache.Kind(entry) == cache.KindValue {
+		w.rowFound(r, true, cache.Body(entry))
+	} else {
+		w.rowFound(r, false, nil)
+	}
+}
+
+// proto returns the protocol of the request's client, or 2 if it has none.
+func (r *request) proto() int {
+	if r.client == nil {
+		return 2
+	}
+	return r.client.proto
 }
 
 // refresh has an entry that was hit refreshed if it is due.
@@ -131,11 +147,10 @@ func (w *worker) rowFound(r *request, found bool, body []byte) {
 		w.finishBulk(r, body)
 		return
 	}
-	proto := 2
-	if r.client != nil {
-		proto = r.client.proto
-	}
-	switch r.read {
+	switch proto := r.proto(); r.read {
+	case readDelivered:
+		w.deliver(r, Row{Found: found, Body: body})
+		return
 	case readTTL, readPTTL:
 		w.scratch = appendTTL(w.scratch[:0], r.read, found, r.ttl)
 	case readQueued:
@@ -149,7 +164,7 @@ func (w *worker) rowFound(r *request, found bool, body []byte) {
 
 // rowMissed asks for a row that the cache does not have.
 func (w *worker) rowMissed(r *request) {
-	if r.client == nil {
+	if r.client == nil && r.read != readDelivered {
 		w.release(r) // nobody waits for it any more
 		return
 	}
@@ -167,7 +182,7 @@ func (w *worker) rowMissed(r *request) {
 	w.stats.misses++
 	key, err := w.matchKey(r.key)
 	if err != nil {
-		w.fail(r, err)
+		w.failRow(r, err)
 		return
 	}
 	w.missing.add(w, r, key)

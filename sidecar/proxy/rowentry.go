@@ -35,20 +35,24 @@ func (w *worker) earlierUpstreams(t *topology.Topology) [][2]*upstream {
 	return e.upstreams
 }
 
+// locate fills p for a row, and reports whether rowroute.Rule allows its cached copy to be served.
+func (w *worker) locate(k *keyspace.Key, p *rowroute.Place) bool {
+	if w.routes.topology == nil || k.Keyspace.TTL == 0 {
+		return false
+	}
+	s := w.routes.rows.Shard(k)
+	return s != ring.None && w.server.rule.Locate(w.routes.rows, w.routes.confirmations[s], k, w.loop.Now(), p)
+}
+
 // entry returns the connection on which to ask for a row's entry, if rowroute.Rule allows the cache to be used and that
 // connection can take a request. It leaves the entry's name in w.name and its place in at.
 func (w *worker) entry(k *keyspace.Key, proto int, at *rowroute.Target) (u *upstream, ok bool) {
-	t := w.routes.topology
-	if t == nil || k.Keyspace.TTL == 0 {
-		return nil, false
-	}
 	var p rowroute.Place
-	s := w.routes.rows.Shard(k)
-	if s == ring.None || !w.server.rule.Locate(w.routes.rows, w.routes.confirmations[s], k, w.loop.Now(), &p) {
+	if !w.locate(k, &p) {
 		return nil, false
 	}
 	upstreams := w.routes.upstreams
-	if p.By != t {
+	if p.By != w.routes.topology {
 		upstreams = w.earlierUpstreams(p.By)
 	}
 	u = upstreams[p.Copy.Server][proto-2]

@@ -22,7 +22,8 @@ const (
 	readHGet
 	readHMGet
 	readHExists
-	readQueued // all that a transaction asks: see execOnRow
+	readQueued    // all that a transaction asks: see execOnRow
+	readDelivered // the row itself, for a Reader
 )
 
 // What TTL and PTTL say besides a time: as Redis for a missing key, and for a row that is not cached just now.

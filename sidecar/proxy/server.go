@@ -73,6 +73,7 @@ type Server struct {
 	goroutines sync.WaitGroup // misses, name look-ups
 	hands      *hands         // writes
 	workers    []*worker
+	readers    []*worker        // on the loops of other front ends: see Reader
 	listener   *evloop.Listener // set before ready is closed
 	ready      chan struct{}
 	next       int // worker of the next client; on the first loop only
@@ -91,6 +92,7 @@ type Server struct {
 	nextCrossSlot  atomic.Int64              // worker.now from which CROSSSLOT is logged again
 	lastCrossSlot  atomic.Pointer[time.Time] // when it was last logged
 	draining       atomic.Bool
+	nearRefusals   refusals
 	slowSeed       maphash.Seed
 	rule           rowroute.Rule
 	tables         atomic.Pointer[vnodeTables] // of the topology that was prepared last

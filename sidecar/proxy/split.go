@@ -11,7 +11,7 @@ import (
 
 // groups sorts the keys of one command by the server that owns them. It is reused from command to command.
 type groups struct {
-	of   []int32 // by key: its group; rowKey: a row that the cache cannot be asked for
+	of   []int32 // by key: its group; rowKey: a row that no cache server is asked for
 	each []group
 	args [][]byte  // of one group's command
 	shut *upstream // of a plain key, whose handshake is not over; nil: there is none
@@ -134,7 +134,10 @@ func (w *worker) mget(cl *client, c *command, cmd resp.Command) bool {
 				return false
 			}
 			rows = append(rows, joinRow{index: i, key: w.key.Clone()})
-			if u, ok := w.entry(&w.key, cl.proto, &rows[len(rows)-1].at); ok && !inVain {
+			row := &rows[len(rows)-1]
+			if w.near.rows && w.joinNear(row) {
+				g.of = append(g.of, rowKey)
+			} else if u, ok := w.entry(&w.key, cl.proto, &row.at); ok && !inVain {
 				g.of = append(g.of, g.add(u, bytes.Clone(w.name)))
 			} else {
 				g.of = append(g.of, rowKey)

@@ -27,6 +27,7 @@ type stats struct {
 	held             uint64 // commands that waited for a hand-over
 	carried          uint64 // plain keys, for a command
 	atLimit          limitCounts
+	near             nearCounts
 	meter            meter // not part of a copy
 
 	// Taken with the copy.
@@ -84,6 +85,10 @@ func (w *worker) copyStats() stats {
 			s.subscriptions += cl.session.subs.count()
 		}
 	}
+	if store := w.near.store; store != nil {
+		s.near.bytes = store.Bytes()
+		s.near.evictions += store.Evictions()
+	}
 	s.feeds = len(w.hub.feeds)
 	s.upstreams, s.inFlight = w.countUpstreams()
 	return s
@@ -126,6 +131,7 @@ func (s *stats) add(o stats) {
 	s.held += o.held
 	s.carried += o.carried
 	s.atLimit.add(&o.atLimit)
+	s.near.add(&o.near)
 	s.clients += o.clients
 	s.blocked += o.blocked
 	s.subscriptions += o.subscriptions
@@ -138,7 +144,7 @@ func (s *stats) add(o stats) {
 // Not to be called on a loop.
 func (s *Server) gather() stats {
 	sum := newStats()
-	for _, one := range collect(s, (*worker).copyStats) {
+	for _, one := range collectFrom(s.allWorkers(), (*worker).copyStats) {
 		sum.add(one)
 	}
 	return sum

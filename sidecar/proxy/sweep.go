@@ -390,6 +390,7 @@ func (s *sweep) over(w *worker) {
 func (s *sweep) end(w *worker) {
 	if s.kind == sweepFlush {
 		w.server.flushTracking()
+		w.delayFlush(s.r)
 	}
 	if s.err != nil {
 		w.endSweep(s.r, nil, s.err)

@@ -32,6 +32,7 @@ type transaction struct {
 	pubsub  []queuedPubSub
 	// aborted: a command was refused, so EXEC will be.
 	aborted bool
+	near    queuedWait
 
 	// Once EXEC has come.
 	request      *request
@@ -105,7 +106,7 @@ func (w *worker) multi(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errNested)
 		return true
 	}
-	cl.needSession().tx = &transaction{selection: selection{began: cl.db}}
+	cl.needSession().tx = &transaction{selection: selection{began: cl.db}, near: queuedWait{version: w.near.version}}
 	return answer(ok)(w, cl, c, cmd)
 }
 

@@ -67,6 +67,8 @@ type upstream struct {
 	// link is what hears the invalidations that come by this connection. redirect is the link to which the server sends
 	// those of the keys that were read by this one. Both are nil without tracking.
 	link, redirect *link
+	// near is set if this is a tracking connection of the near cache.
+	near *nearLink
 
 	refusals int // attempts to connect that failed: a name's next address is tried after each
 }
@@ -186,7 +188,7 @@ func (u *upstream) checkTimeout() {
 
 // OnOpen implements evloop.Handler.
 func (u *upstream) OnOpen(c *evloop.Conn) {
-	if u.owner == nil && !u.spare {
+	if u.owner == nil && !u.spare && u.near == nil { // a renewal's lease runs while it waits
 		c.Batch()
 	}
 	u.dialing = false
@@ -250,6 +252,8 @@ func (u *upstream) OnData(c *evloop.Conn, in []byte) int {
 				u.feed.pushed(frame)
 			} else if u.link != nil {
 				u.link.pushed(frame)
+			} else if u.near != nil {
+				u.near.pushed(frame)
 			}
 			continue
 		}
@@ -330,7 +334,7 @@ func (u *upstream) lost(err error) {
 	if u.owner != nil {
 		u.worker.ownLost(u, err)
 	} else if !u.retired && (failed.len() > 0 || !wasReady) {
-		if u.pause == 0 && err != evloop.ErrLoopStopped {
+		if u.pause == 0 && err != evloop.ErrLoopStopped && u.near == nil {
 			u.worker.server.log.Warn("cache server is lost", "server", u.name, "addr", u.addr, "requests", failed.len()+waiting.len(), "error", err)
 		}
 		u.pause = min(max(2*u.pause, pauseMin), pauseMax)
@@ -341,6 +345,8 @@ func (u *upstream) lost(err error) {
 		u.link.lost()
 	} else if u.redirect != nil {
 		u.worker.tracker.disarm(u)
+	} else if u.near != nil {
+		u.near.lost(err)
 	}
 	u.fail(&failed, err, true)
 	u.fail(&waiting, err, false)

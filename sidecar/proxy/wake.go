@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"slices"
+
 	"ringside/internal/rowroute"
 	"ringside/internal/vnodetable"
 	"ringside/sidecar/topology"
@@ -9,10 +11,13 @@ import (
 // Wake has every loop act by the present topology, also those on which nothing happens: until their connections say so, the cache servers must
 // take them for users of the former one. Any goroutine; it does not wait.
 func (s *Server) Wake() {
-	for _, w := range s.workers {
+	for _, w := range s.allWorkers() {
 		w.loop.Submit(w.turn)
 	}
 }
+
+// allWorkers returns those that serve clients, and those of Readers.
+func (s *Server) allWorkers() []*worker { return slices.Concat(s.workers, s.readers) }
 
 // Prepare works out what every loop looks up in a topology that is about to be published. Left to the loops it would keep their clients waiting, each for some
 // milliseconds. Any goroutine.

@@ -78,7 +78,7 @@ func (w *worker) upstreamAt(key upstreamKey) *upstream {
 func (key upstreamKey) usedIn(t *topology.Topology) bool {
 	i := t.CacheIndex(key.name)
 	switch {
-	case i < 0 || t.Caches[i].Addr != key.addr:
+	case i < 0 || t.Caches[i].Addr != key.addr, key.near && !readsNear(t):
 		return false
 	case key.db == 0 || int(t.DatabaseOf(key.db)) == i:
 		return true

@@ -51,8 +51,11 @@ type worker struct {
 	opening    map[*client]*opening
 	placing    databaseSet // for which this worker has asked for a server
 
+	near     near
 	tracker  tracker
 	surveyor *surveyor // answers INFO and CONFIG
+
+	delivering bool // a Reader's caller is being given a row
 
 	hub        *hub   // what clients listen to
 	collecting bool   // replies made at once are elements of an EXEC's
@@ -84,6 +87,7 @@ type upstreamKey struct {
 	name, addr string
 	proto, db  int
 	spare      bool // see wholespare.go
+	near       bool // see nearlink.go
 }
 
 func newWorker(s *Server, loop *evloop.Loop) *worker {
@@ -136,6 +140,7 @@ func (w *worker) adopt(t *topology.Topology) {
 		}
 	}
 	w.routes = r
+	w.adoptNear()
 	before := w.gate
 	w.openGate()
 	w.routePlain()

@@ -51,6 +51,8 @@ type Content struct {
 	Databases      []Database `json:"databases,omitempty"`       // the whole ones, sorted by number
 	UndoDatabases  []Database `json:"undo_databases,omitempty"`  // what Cancel goes back to
 	KeyspaceEvents *string    `json:"keyspace_events,omitempty"` // see Topology.KeyspaceEvents
+
+	Near []Near `json:"near,omitempty"` // see Topology.Near
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -147,6 +149,7 @@ func (c Content) clone() Content {
 	c.Flushes = slices.Clone(c.Flushes)
 	c.Databases = slices.Clone(c.Databases)
 	c.UndoDatabases = slices.Clone(c.UndoDatabases)
+	c.Near = slices.Clone(c.Near)
 	return c
 }
 
@@ -220,6 +223,9 @@ func (c Content) check() error {
 		if indexOf(c.Caches, h.From) < 0 {
 			return fmt.Errorf("hand-over from unknown cache server %q", h.From)
 		}
+	}
+	if err := c.checkNear(); err != nil {
+		return err
 	}
 	return c.checkDatabases()
 }

@@ -116,6 +116,9 @@ func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*
 			return nil, err
 		}
 	}
+	if t, err = topology.FoundNear(t, s.Config.NearSettings()); err != nil {
+		return nil, err
+	}
 	return s.Feed.Catalog().Create(ctx, t)
 }
 

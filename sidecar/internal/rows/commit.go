@@ -23,6 +23,8 @@ type commit struct {
 	keys    []keyspace.Key
 	entries []cache.Ref // of keys
 	sentAt  time.Time   // taken just before COMMIT was sent
+	// notBefore is the earliest time for the acknowledgement, because of the near cache; finish sets it.
+	notBefore time.Time
 }
 
 // add adds keys, and their entries to the intent. The error is a *shard.StaleViewError if the view freezes one of them.
@@ -48,8 +50,8 @@ func (c *commit) mayEnqueue(poisonErr error) bool {
 	return c.cfg.Outbox != nil && !c.redirected && isUnpoisoned(poisonErr) && !c.outdated()
 }
 
-// finish does what follows a transaction that has ended with err. After a nil result the write may be acknowledged.
-// W is this writer, R a reader, and S the rows' shard.
+// finish does what follows a transaction that has ended with err. After a nil result the write may be acknowledged,
+// from c.notBefore on. W is this writer, R a reader, and S the rows' shard.
 func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) error {
 	// Clean. Finish deletes whatever the entries hold, not just W's poison, because Redis may evict poison:
 	//
@@ -71,7 +73,11 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  2. W commits, and stalls before it cleans. R fills A.
 	//  3. A ring change begins, and the warmer copies that entry to server B.
 	//  4. W cleans A only. After the change, readers find the old row on B.
-	return c.guard(ctx)
+	by, err := c.guard(ctx)
+	if err == nil {
+		c.notBefore = c.acknowledgeAfter(c.nearWait(by, c.keys))
+	}
+	return err
 }
 
 // classify turns the failure of a cache server into a retryable error where a later topology avoids that server.
@@ -108,18 +114,18 @@ func (c *commit) outdated() bool {
 const guardRounds = 3
 
 // guard deletes the entries that later views have added to the cleaned ones. It has nothing to do within view_ttl of
-// the commit, because no entry reaches a new server sooner (rowroute.WarmAfter).
-func (c *commit) guard(ctx context.Context) error {
-	name, asOf := c.loc.shard, c.sentAt
+// the commit, because no entry reaches a new server sooner (rowroute.WarmAfter). It returns the last view's topology.
+func (c *commit) guard(ctx context.Context) (*topology.Topology, error) {
+	name, asOf, by := c.loc.shard, c.sentAt, c.loc.By
 	for round := 0; time.Since(asOf) > c.Rule.ViewTTL; round++ {
 		if round == guardRounds {
-			return fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
+			return nil, fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
 		}
 		ctx := context.WithoutCancel(ctx) // the write is committed
 		asOf = time.Now()
 		view, t, err := c.History.View(ctx, name)
 		if err != nil {
-			return &shard.DownError{Shard: name, Err: fmt.Errorf("%w: it took so long that its cached copies may be "+
+			return nil, &shard.DownError{Shard: name, Err: fmt.Errorf("%w: it took so long that its cached copies may be "+
 				"in other places by now, and the shard does not say: %w", shard.ErrOutcomeUnknown, err)}
 		}
 		var added [][]cache.Ref
@@ -128,9 +134,9 @@ func (c *commit) guard(ctx context.Context) error {
 			added = append(added, without(rowroute.Written(t, &copies, &c.keys[i]), c.entries))
 		}
 		if err := c.Cache.CleanRows(ctx, added); err != nil {
-			return err
+			return nil, err
 		}
-		c.entries = append(c.entries, slices.Concat(added...)...)
+		c.entries, by = append(c.entries, slices.Concat(added...)...), t
 	}
-	return nil
+	return by, nil
 }

@@ -35,13 +35,21 @@ const invalidateRounds = 4
 // writers cannot reach and readers may still use (topology.Copies.Frozen). An error says what could not be deleted;
 // gone may still be true for some keys.
 func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.Key) (gone []bool, err error) {
+	gone, _, err = b.invalidate(ctx, name, keys)
+	return gone, err
+}
+
+// invalidate is Invalidate that also returns for how long near copies of the rows may still be served.
+func (b *Backend) invalidate(
+	ctx context.Context, name string, keys []keyspace.Key,
+) (gone []bool, near time.Duration, err error) {
 	gone = make([]bool, len(keys))
 	cleaned := make([][]cache.Ref, len(keys))
 	var failed cache.CleanError
 	for range invalidateRounds {
 		view, t, asked, err := b.recentView(ctx, name)
 		if err != nil {
-			return make([]bool, len(keys)), err
+			return make([]bool, len(keys)), 0, err
 		}
 		var added [][]cache.Ref
 		for i := range keys {
@@ -60,7 +68,7 @@ func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.K
 		if err := b.Cache.CleanMany(ctx, added); err != nil {
 			clean, ok := errors.AsType[*cache.CleanError](err)
 			if !ok {
-				return make([]bool, len(keys)), err
+				return make([]bool, len(keys)), 0, err
 			}
 			failed.Refs, failed.Err = append(failed.Refs, clean.Refs...), clean.Err
 		}
@@ -69,15 +77,15 @@ func (b *Backend) Invalidate(ctx context.Context, name string, keys []keyspace.K
 			continue
 		}
 		if failed.Err == nil {
-			return gone, nil
+			return gone, b.nearWait(t, keys), nil
 		}
 		for i := range keys {
 			ofRow := func(ref cache.Ref) bool { return slices.Contains(cleaned[i], ref) }
 			gone[i] = gone[i] && !slices.ContainsFunc(failed.Refs, ofRow)
 		}
-		return gone, &failed
+		return gone, b.nearWait(t, keys), &failed
 	}
-	return make([]bool, len(keys)), fmt.Errorf(
+	return make([]bool, len(keys)), 0, fmt.Errorf(
 		"the view of shard %s has changed %d times under the deletion of cached rows, or it took too long each time",
 		name, invalidateRounds)
 }

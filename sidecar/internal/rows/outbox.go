@@ -17,6 +17,7 @@ import (
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -258,8 +259,8 @@ func pauseAfter(b batchResult, failures int, minAge time.Duration) time.Duration
 var errCopyUnreachable = errors.New("the ring is changing and leaves a copy that nobody can reach")
 
 // batch deletes the cached copies of up to outboxBatch rows, and removes the completed rows from the shard's outbox.
-func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
-	ctx, cancel := context.WithTimeout(ctx, outboxTimeout)
+func (o *Outbox) batch(unbounded context.Context, name string) (b batchResult) {
+	ctx, cancel := context.WithTimeout(unbounded, outboxTimeout)
 	defer cancel()
 	pending, err := o.backend.Fleet.Outbox(ctx, name, o.minAge(), outboxBatch)
 	if err != nil || len(pending) == 0 {
@@ -268,8 +269,8 @@ func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
 	b.found = len(pending)
 	keys, ends := o.backend.pendingKeys(pending)
 	var gone []int64
-	var deleted []bool
-	deleted, b.err = o.backend.Invalidate(ctx, name, keys)
+	deleted, near, err := o.backend.invalidate(ctx, name, keys)
+	b.err = err
 	for i, start := 0, 0; i < len(pending); i, start = i+1, ends[i] {
 		if !slices.Contains(deleted[start:ends[i]], false) {
 			gone = append(gone, pending[i].ID)
@@ -280,6 +281,16 @@ func (o *Outbox) batch(ctx context.Context, name string) (b batchResult) {
 	if len(gone) == 0 {
 		return b
 	}
+	// The rows stay withheld until their near copies have expired, since their writes may be acknowledged already:
+	//
+	//  1. A write is acknowledged with a pending invalidation. Sidecar R bypasses the cache, and keeps its near copy.
+	//  2. This batch deletes the entry, and removes the row from the outbox.
+	//  3. R hears that from the shard before it hears the cache server's invalidation, and serves the copy.
+	if near > 0 {
+		feed.Await(unbounded, nil, near)
+	}
+	ctx, cancel = context.WithTimeout(unbounded, outboxTimeout)
+	defer cancel()
 	failpoint.At(failpoint.Settling)
 	if err := o.backend.Fleet.Settled(ctx, name, gone); err != nil {
 		b.err = err

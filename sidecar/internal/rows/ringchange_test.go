@@ -310,13 +310,13 @@ func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	if !there() {
 		t.Fatal("the row is not cached in its new place")
 	}
-	if err := late.guard(t.Context()); err != nil || there() {
+	if _, err := late.guard(t.Context()); err != nil || there() {
 		t.Errorf("guard: %v; the entry in the new place is still there: %v", err, there())
 	}
 	// A write within view_ttl does not ask the shard.
 	s.read(t.Context(), []keyspace.Key{k})
 	late.sentAt, late.entries = time.Now(), done
-	if err := late.guard(t.Context()); err != nil || !there() {
+	if _, err := late.guard(t.Context()); err != nil || !there() {
 		t.Errorf("guard: %v; the entry in the new place is gone: %v", err, !there())
 	}
 	// If the shard cannot be asked, the outcome is unknown.

@@ -20,6 +20,8 @@ type Config struct {
 	Flusher *Flusher
 	// Resolver deletes the decisions of two-phase commits. Only CommitBranches needs it.
 	Resolver *Resolver
+	// NearNoWait reports whether writes are acknowledged without waiting for the near cache's lease. It may be nil.
+	NearNoWait func() bool
 }
 
 // Service reads and writes rows, and retries when the ring or the shard map changes under a request. Safe for

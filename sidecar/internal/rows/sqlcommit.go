@@ -25,7 +25,8 @@ func (s *Service) PrepareSQL(name string, altered bool) string {
 }
 
 // CommitSQL commits a client's transaction on the named shard. PrepareSQL has run in it, and r has its notices and its
-// last row. A nil result means: it is committed, and no reader of any sidecar can be given a row that it replaced.
+// last row. A nil result means: it is committed, and no reader of any sidecar can be given a row that it replaced,
+// from r.NotBefore on. The caller waits for that time after it has released the session.
 //
 // After an error that wraps shard.ErrOutcomeUnknown it may be committed. After any other it is not, and the caller
 // rolls back if it is still open. A *shard.StaleViewError says that a repetition may succeed, a
@@ -41,7 +42,7 @@ func (s *Service) CommitSQL(ctx context.Context, name string, tx origin.ClientTx
 		return publicError(err)
 	}
 	// If the outcome is unknown, this is better than nothing.
-	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, name, w.unpoisoned(), before)))
+	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, name, w.unpoisoned(), r, before)))
 }
 
 // sqlWrite is the commit of a client's transaction on one shard.
@@ -153,7 +154,9 @@ func (w *sqlWrite) attempt(ctx context.Context) error {
 		failpoint.At(failpoint.Remembering)
 		err = enqueueResult(w.send(true), err)
 	}
-	return c.finish(ctx, intent, err)
+	err = c.finish(ctx, intent, err)
+	w.report.Defer(c.notBefore)
+	return err
 }
 
 // locate completes c with the view that the transaction holds, and its topology.

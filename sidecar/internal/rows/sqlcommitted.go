@@ -24,13 +24,16 @@ func (s *Service) CommittedSQL(ctx context.Context, name string, r *origin.Repor
 	if failpoint.Without(failpoint.SQLCommit) {
 		return nil
 	}
-	return unacknowledged(s.invalidateCommitted(ctx, name, s.changesOf(r), s.current()))
+	return unacknowledged(s.invalidateCommitted(ctx, name, s.changesOf(r), r, s.current()))
 }
 
 // invalidateCommitted returns when no reader can be given a row from before the changes, which are visible on the named
 // shard. before is the topology from when they were made. ctx ends only the waits: the invalidation is begun anyway.
-func (s *Service) invalidateCommitted(ctx context.Context, name string, c sqlChanges, before *topology.Topology) error {
-	if err := s.beginInvalidation(ctx, name, c); err != nil {
+// The wait for the near cache is left to the caller, in r.
+func (s *Service) invalidateCommitted(
+	ctx context.Context, name string, c sqlChanges, r *origin.Report, before *topology.Topology,
+) error {
+	if err := s.beginInvalidation(ctx, name, c, r); err != nil {
 		return err
 	}
 	return s.awaitInvalidation(ctx, name, c, before)
@@ -39,12 +42,12 @@ func (s *Service) invalidateCommitted(ctx context.Context, name string, c sqlCha
 const whySQLFlushes = "a SQL transaction has altered their table, or changed too many rows or unreported ones"
 
 // beginInvalidation is the part of invalidateCommitted after which the rest happens without this sidecar.
-func (s *Service) beginInvalidation(ctx context.Context, name string, c sqlChanges) error {
+func (s *Service) beginInvalidation(ctx context.Context, name string, c sqlChanges, r *origin.Report) error {
 	var flushErr error
 	if len(c.whole) > 0 {
 		flushErr = s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, c.wholeNames(), whySQLFlushes)
 	}
-	if err := s.invalidateKeys(ctx, name, c.keys); err != nil {
+	if err := s.invalidateKeys(ctx, name, c.keys, r); err != nil {
 		return err
 	}
 	if flushErr != nil {
@@ -67,15 +70,16 @@ func (s *Service) awaitInvalidation(ctx context.Context, name string, c sqlChang
 }
 
 // invalidateKeys is Invalidate that waits out frozen copies, and uses the outbox if it may.
-func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspace.Key) error {
+func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspace.Key, r *origin.Report) error {
 	if len(keys) == 0 {
 		return nil
 	}
 	for deadline := time.Now().Add(2 * s.cfg.PhaseTimeout); ; {
 		changed := s.Inbox.Changed()
-		gone, err := s.Invalidate(context.WithoutCancel(ctx), name, keys)
+		gone, wait, err := s.invalidate(context.WithoutCancel(ctx), name, keys)
 		switch {
 		case err == nil && !slices.Contains(gone, false):
+			r.Defer(s.acknowledgeAfter(wait))
 			return nil
 		case err != nil && s.cfg.Outbox != nil && s.cfg.Outbox.complete(ctx, name, keys, err):
 			return nil

@@ -215,7 +215,9 @@ func (b *branch) clean(ctx context.Context, unfinished error) (result error) {
 	if result == nil && b.poisonErr != nil {
 		result = cache.ErrRemembered
 	}
-	return b.cached.finish(ctx, b.intent, result)
+	result = b.cached.finish(ctx, b.intent, result)
+	b.report.Defer(b.cached.notBefore)
+	return result
 }
 
 // invalidateRest invalidates what no poison has covered, and lets the decision go. A flush outlives this sidecar once
@@ -229,7 +231,7 @@ func (x *twoPhase) invalidateRest(ctx context.Context, before *topology.Topology
 		x.cfg.Resolver.forget(x.branches[0].shard, x.id)
 		return nil
 	}
-	begun := x.inParallel(func(i int, b *branch) error { return x.beginInvalidation(ctx, b.shard, left[i]) })
+	begun := x.inParallel(func(i int, b *branch) error { return x.beginInvalidation(ctx, b.shard, left[i], b.report) })
 	if err := cmp.Or(begun...); err != nil {
 		return err
 	}

@@ -75,7 +75,9 @@ func (w *write) attempt(ctx context.Context) error {
 	permit.Leave() // the next write of the row need not wait for the clean step
 
 	// Clean, guard, and acknowledge.
-	return c.finish(ctx, intent, err)
+	err = c.finish(ctx, intent, err)
+	time.Sleep(time.Until(c.notBefore))
+	return err
 }
 
 // admit waits for a permit to use a session of the row's shard, and returns the location to write by. The caller
