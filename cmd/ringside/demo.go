@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
@@ -20,15 +21,16 @@ import (
 )
 
 type demoCmd struct {
-	Caches   int      `default:"3" help:"Cache servers."`
-	Shards   int      `default:"2" help:"Shards, each a PostgreSQL server."`
-	Sidecars int      `default:"2" help:"Sidecars."`
-	BasePort int      `default:"16000" help:"Sidecar i answers on this port + i."`
-	Dir      string   `help:"Keep the data here; a second start uses it. Default: a temporary folder." type:"path"`
-	Rows     int      `default:"100000" help:"Rows of table users."`
-	Database []string `placeholder:"N=SERVER" help:"Make database N whole on this cache server, such as 0=c1. Repeatable."`
-	JSON     bool     `name:"json" help:"Print the ready line as one JSON object."`
-	Verbose  bool     `short:"v" help:"Show what the servers print."`
+	Caches   int           `default:"3" help:"Cache servers."`
+	Shards   int           `default:"2" help:"Shards, each a PostgreSQL server."`
+	Sidecars int           `default:"2" help:"Sidecars."`
+	BasePort int           `default:"16000" help:"Sidecar i answers on this port + i."`
+	Dir      string        `help:"Keep the data here; a second start uses it. Default: a temporary folder." type:"path"`
+	Rows     int           `default:"100000" help:"Rows of table users."`
+	Database []string      `placeholder:"N=SERVER" help:"Make database N whole on this cache server, such as 0=c1. Repeatable."`
+	Near     time.Duration `placeholder:"LEASE" help:"Keep hot users in the sidecars' memory, with this lease, such as 5ms."`
+	JSON     bool          `name:"json" help:"Print the ready line as one JSON object."`
+	Verbose  bool          `short:"v" help:"Show what the servers print."`
 }
 
 // Help is shown by ringside demo --help.
@@ -47,7 +49,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	}
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
-	o.Endpoint = &localcluster.Endpoint{}
+	o.Endpoint, o.Near = &localcluster.Endpoint{}, c.Near
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}

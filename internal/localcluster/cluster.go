@@ -42,6 +42,8 @@ type Options struct {
 	MaxConnections int
 	// NegativeTTL is how long the absence of a user is cached.
 	NegativeTTL time.Duration
+	// Near is the lease of keyspace user; 0: its rows are not near.
+	Near time.Duration
 	// Settings of the PostgreSQL servers beyond realpg's own.
 	Settings map[string]string
 	// Endpoint gives the sidecars a SQL endpoint, and the shards its users' roles; nil: none.

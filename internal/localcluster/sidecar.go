@@ -100,6 +100,9 @@ func (s *Sidecar) Config() string {
 	b.WriteString(s.Endpoint.config(s.Postgres))
 	b.WriteString("keyspaces:\n")
 	b.WriteString("  - { name: user, pattern: \"user:{id:int}\", table: users, value: row, ttl: 10m, ")
+	if c.o.Near != 0 {
+		fmt.Fprintf(&b, "near: %v, ", c.o.Near)
+	}
 	fmt.Fprintf(&b, "negative_ttl: %v }\n", c.o.NegativeTTL)
 	b.WriteString("  - { name: order, pattern: \"order:{tenant}:{id:int}\", shard_by: tenant, table: orders, ttl: 1m }\n")
 	b.WriteString(s.Extra)
