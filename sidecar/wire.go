@@ -244,6 +244,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
 	}, reg)
+	near := &operator.Near{Caches: s.caches, Stalled: s.near.Stalled}
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
@@ -262,7 +263,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
-		Databases: s.caches.Databases, Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
+		Databases: s.caches.Databases, Near: near.Handlers(), Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err
 }

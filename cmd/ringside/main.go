@@ -38,6 +38,7 @@ type cli struct {
 
 	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain, weigh and remove cache servers while everything runs."`
 	Database databaseCmd `cmd:"" group:"caches" help:"List the databases, and move whole ones between cache servers while everything runs."`
+	Near     nearCmd     `cmd:"" group:"caches" help:"Answer reads of hot keys from the sidecars' own memory, never stale."`
 	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace."`
 
 	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, weigh and remove shards, and set their budgets."`

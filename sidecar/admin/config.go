@@ -67,6 +67,8 @@ type Deps struct {
 	SQL func() *SQLEndpoint
 	// Balancer may be left empty.
 	Balancer Balancer
+	// Near may be left empty.
+	Near Near
 	// Databases asks the cache servers for their databases, within ctx. It may be nil.
 	Databases func(ctx context.Context) DatabaseList
 	// HotKeys returns the n keys of each kind that were used most lately.

@@ -36,6 +36,7 @@ func (s *Server) newRoutes() routes {
 		balancerPath:    http.HandlerFunc(s.serveBalancer),
 		tablesPath:      http.HandlerFunc(s.serveTables),
 		databasesPath:   http.HandlerFunc(s.serveDatabases),
+		nearPath:        http.HandlerFunc(s.serveNear),
 		changesPath:     http.HandlerFunc(s.serveChanges),
 		statusPath:      http.HandlerFunc(s.serveStatus),
 		"/invalidation": http.HandlerFunc(s.serveInvalidation),
@@ -63,7 +64,7 @@ func (s *Server) paths() string {
 	all = slices.AppendSeq(all, maps.Keys(s.verbs))
 	all = slices.AppendSeq(all, maps.Keys(s.orders))
 	slices.Sort(all)
-	return strings.Join(all, " ")
+	return strings.Join(slices.Compact(all), " ")
 }
 
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, no *refusal) {
@@ -93,21 +94,26 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveChange(w, r, verb)
 		return
 	}
-	if o, ok := s.orders[r.URL.Path]; ok {
+	handler := s.routes.find(r.URL.Path)
+	o, isOrder := s.orders[r.URL.Path]
+	if isOrder && (handler == nil || r.Method == http.MethodPost) {
 		s.serveOrder(w, r, o)
 		return
 	}
-	handler := s.routes.find(r.URL.Path)
 	if handler == nil {
 		writeError(w, r, http.StatusNotFound, "there is no %q here, but: %s", r.URL.Path, s.paths())
 		return
 	}
-	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+	switch {
+	case r.Method == http.MethodGet, r.Method == http.MethodHead:
+		handler.ServeHTTP(w, r)
+	case isOrder:
+		h.Set("Allow", "GET, HEAD, POST")
+		writeError(w, r, http.StatusMethodNotAllowed, "%s takes GET, HEAD or POST, not %q", r.URL.Path, r.Method)
+	default:
 		h.Set("Allow", "GET, HEAD")
 		writeError(w, r, http.StatusMethodNotAllowed, "%s can only be read: GET or HEAD, not %q", r.URL.Path, r.Method)
-		return
 	}
-	handler.ServeHTTP(w, r)
 }
 
 // recoverPanic makes one broken answer of a panic, and leaves the sidecar alone.

@@ -65,6 +65,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
 	maps.Copy(s.orders, s.tableOrders())
 	maps.Copy(s.orders, s.balancerOrders())
+	s.orders[nearPath] = s.nearOrder()
 	return s, nil
 }
 

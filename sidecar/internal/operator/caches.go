@@ -42,11 +42,12 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 		return admin.Changed{}, &admin.BadChangeError{Reason: err.Error()}
 	}
 	c.Feed.Refresh(ctx) // decide by the latest topology
-	if t := c.Topology.Current(); reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
-		return admin.Changed{}, topology.Refusef(
-			"this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
-	} else if t.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
-		if err := c.createCluster(t); err != nil {
+	before := c.Topology.Current()
+	if err := c.requireRing(before); err != nil {
+		return admin.Changed{}, err
+	}
+	if before.Undecided() && (want.Verb == admin.AddCache || want.Verb == admin.ClaimCache) {
+		if err := c.createCluster(before); err != nil {
 			return admin.Changed{}, err
 		}
 	}
@@ -80,6 +81,14 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 		changed.State = ""
 	}
 	return changed, nil
+}
+
+// requireRing refuses a change while t is not the topology that the cache servers are used by.
+func (c *Caches) requireRing(t *topology.Topology) error {
+	if reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
+		return topology.Refusef("this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
+	}
+	return nil
 }
 
 // createCluster turns an undecided topology into a new cluster, because an operator has given it a server.

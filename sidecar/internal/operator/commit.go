@@ -23,9 +23,16 @@ var ErrNotSpread = errors.New("the change is made here, but not all sidecars hav
 // change returns the successor of t, t itself if there is nothing to do, or a refusal.
 type change func(t *topology.Topology) (*topology.Topology, error)
 
-// commit applies next to the current topology and commits the result, starting over after a conflict. Without a catalog
-// it also waits for the change to spread, and starts over if another change has displaced it.
+// commit is commitUntil for a change that applied can recognize.
 func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*topology.Topology, error) {
+	return c.commitUntil(ctx, next, func(t *topology.Topology) bool { return applied(t, want) })
+}
+
+// commitUntil applies next to the current topology and commits the result, starting over after a conflict. Without a
+// catalog it also waits for the change to spread, and starts over unless it has stayed in the agreed topology.
+func (c *Caches) commitUntil(
+	ctx context.Context, next change, stayed func(*topology.Topology) bool,
+) (*topology.Topology, error) {
 	for range feed.CommitTries {
 		t := c.Topology.Current()
 		to, err := next(t)
@@ -49,7 +56,7 @@ func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*t
 			return to, nil
 		}
 		agreed := c.awaitAgreement(ctx)
-		if to = c.Topology.Current(); !applied(to, want) {
+		if to = c.Topology.Current(); !stayed(to) {
 			continue // displaced
 		}
 		if !agreed {
