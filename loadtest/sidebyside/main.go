@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"slices"
 
 	"ringside/loadtest/gauge"
 )
@@ -24,11 +25,16 @@ func main() {
 			if err != nil {
 				return nil, "", nil, err
 			}
+			if slices.Contains(o.Only, nearGroup) {
+				for _, m := range nearMeasures() {
+					o.Only = append(o.Only, m.name)
+				}
+			}
 			var list []gauge.Measure
 			for _, m := range measures() {
 				list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) { return m.run(ctx, r) }})
 			}
-			return list, "ringside : " + r.rivalName(), r.stop, nil
+			return list, "ringside : " + r.rivalName() + " unless named", r.stop, nil
 		},
 	}.Main()
 }
@@ -36,16 +42,29 @@ func main() {
 // measure is one part of the table.
 type measure struct {
 	name string
-	run  func(ctx context.Context, r *rig) ([]gauge.Figure, error)
+	run  measureFunc
 }
+
+type measureFunc func(ctx context.Context, r *rig) ([]gauge.Figure, error)
 
 func measures() []measure {
 	all := []measure{}
 	for _, m := range requestMeasures() {
 		all = append(all, measure{m.name, m.run})
 	}
-	return append(all, measure{"rows", rowHits}, measure{"whole", wholeDatabase}, measure{"tls", overTLS},
+	all = append(all, measure{"rows", rowHits}, measure{"whole", wholeDatabase}, measure{"tls", overTLS},
 		measure{"mget", mget}, measure{"large", largeValues}, measure{"idle", idleClients}, measure{"allocations", allocations})
+	return append(all, nearMeasures()...)
+}
+
+// nearGroup is what --only takes for all of nearMeasures.
+const nearGroup = "near"
+
+func nearMeasures() []measure {
+	return []measure{
+		{"near-reads", withNear(nearReads)}, {"near-key", withNear(nearHotKey)}, {"near-writes", withNear(nearWrites)},
+		{"near-others", withNear(nearOthers)}, {"near-memory", withNear(nearMemory)},
+	}
 }
 
 func names() []string {
@@ -53,5 +72,5 @@ func names() []string {
 	for _, m := range measures() {
 		list = append(list, m.name)
 	}
-	return list
+	return append(list, nearGroup)
 }

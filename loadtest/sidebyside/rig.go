@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -29,6 +30,9 @@ type rig struct {
 	proxies []*proxy            // all that were started
 	subject *proxy              // what is measured
 	before  *proxy              // the program of --before; nil without that flag
+
+	near     *nearRig       // nil until a measure needs it
+	cleanups []func() error // stop calls them, the last one first
 }
 
 // serverCount is how many redis-servers the keys lie on.
@@ -82,6 +86,10 @@ func newRig(ctx context.Context, o options) (_ *rig, err error) {
 // stop ends everything, proxies first. It may be called again.
 func (r *rig) stop() error {
 	var errs []error
+	for _, cleanup := range slices.Backward(r.cleanups) {
+		errs = append(errs, cleanup())
+	}
+	r.cleanups = nil
 	for _, p := range r.proxies {
 		errs = append(errs, p.stop())
 	}

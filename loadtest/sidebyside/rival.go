@@ -29,13 +29,18 @@ func (r *rig) rivalName() string {
 	return "twemproxy"
 }
 
-// rival returns the proxy that a measure compares ringside with: the program of --before, or else a twemproxy with
-// that one of the buffer sizes for which trial returns the lowest cost. The sizes take turns, as all contestants do.
+// rival returns the proxy that a measure compares ringside with: the program of --before, or else bestTwemproxy.
 func (r *rig) rival(ctx context.Context, mbufSizes []int, trial func(*proxy) (cost float64, err error)) (*proxy, error) {
-	switch {
-	case r.before != nil:
+	if r.before != nil {
 		return r.before, nil
-	case r.o.MbufSize != 0:
+	}
+	return r.bestTwemproxy(ctx, mbufSizes, trial)
+}
+
+// bestTwemproxy starts a twemproxy with that one of the buffer sizes for which trial returns the lowest cost. The sizes
+// take turns, as all contestants do.
+func (r *rig) bestTwemproxy(ctx context.Context, mbufSizes []int, trial func(*proxy) (float64, error)) (*proxy, error) {
+	if r.o.MbufSize != 0 {
 		return r.startTwemproxy(ctx, r.o.MbufSize)
 	}
 	candidates := make([]*proxy, len(mbufSizes))

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ringside/loadtest/gauge"
+)
+
+// nearOthers measures keys that are not near on a sidecar that has a near keyspace and a near prefix. It compares them
+// with a sidecar that has neither, and with the program of --before.
+func nearOthers(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, err error) {
+	orders, _, err := n.rows(ctx, orderKey)
+	if err != nil {
+		return nil, err
+	}
+	var gets, sets []exchange
+	for _, key := range numbered("key:", r.o.Scaled(keyCount)) {
+		value := padded(key, valueBytes)
+		gets, sets = append(gets, getOf(key, value)), append(sets, setOf(key, value))
+	}
+	all, names := []endpoint{n.on.endpoint(), n.off.endpoint()}, []string{"near on", "near off"}
+	if n.before != nil {
+		all, names = append(all, n.before.endpoint()), append(names, "before")
+	}
+	for _, c := range []struct {
+		name             string
+		prepare, choices []exchange
+	}{{"GET", sets, gets}, {"SET", nil, sets}, {"row", orders, orders}} {
+		for _, e := range all {
+			err = errors.Join(err, sendAll(ctx, e.addr, c.prepare))
+		}
+		if err != nil {
+			return list, err
+		}
+		for _, pipeline := range []int{1, 16} {
+			got, err := r.alternate(ctx, c.choices, pipeline, all...)
+			if err != nil {
+				return list, err
+			}
+			for i := 1; i < len(all); i++ {
+				load := fmt.Sprintf("%s, P=%d, ", c.name, pipeline)
+				list = append(list,
+					compareRates(load+"throughput : "+names[i], gauge.Limit{Least: 0.97}, got[0], got[i]),
+					compareCosts(load+"processor time : "+names[i], gauge.Limit{Most: 1.03}, got[0], got[i]))
+			}
+		}
+	}
+	return list, nil
+}
