@@ -95,6 +95,13 @@ keyspaces:                        # must be the same on every sidecar
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"
     sql_reads: shard              # cached: the SQL endpoint answers a SELECT by key from the cache; see SQL-CACHED.md
+    near: 5ms                     # default: 0s, off. Hot rows from the sidecar's memory; each write waits this long
+
+# NEAR.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.
+near_prefixes:                    # default: none. GET of these plain keys from the sidecar's memory
+  - prefix: "flags:"              # example
+    lease: 20ms                   # example
+near_writes: wait                 # nowait: writes do not wait, and reads are up to one lease old
 
 # How long a shard's confirmation of its view is valid: 100ms to 1m, the same on every sidecar.
 # A shorter value speeds up ring changes and costs more polls.
@@ -136,6 +143,7 @@ limits:
   upstream_idle: 5m               # unused cache server connections are closed
   pipeline: 1024                  # one client's unanswered requests; then reading pauses
   sweep_timeout: 1m               # KEYS, DBSIZE and FLUSHALL
+  near_memory: 64MiB              # of the near cache: 1MiB to 16GiB
   slow_from: 10ms                 # threshold for SLOWLOG, LATENCY and log.slow_requests
 
 log:                              # written to standard error
