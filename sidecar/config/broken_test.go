@@ -40,7 +40,8 @@ keyspaces:
 			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
 			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
-				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, loops, limits, log)`,
+				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, near_prefixes, ` +
+				`near_writes, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{
 			`1:1: unknown key "Name" (did you mean "name"?)`, `2:1: unknown key "view-ttl" (did you mean "view_ttl"?)`,
@@ -143,6 +144,27 @@ keyspaces:
 keyspaces: [{ sql_reads: cache, name: user, pattern: "user:{id:int}", table: users, ttl: 1m }]
 catalog: { dsn: "postgres://127.0.0.1/app" }
 `, []string{`2:26: keyspaces[0].sql_reads must be one of shard, cached, not "cache"`}},
+		{"the near cache", `shards: [{ name: s1, dsn: "postgres://127.0.0.1/app" }]
+keyspaces: [{ near: 501ms, name: user, pattern: "user:{id:int}", table: users, ttl: 1m }]
+catalog: { dsn: "postgres://127.0.0.1/app" }
+near_prefixes:
+  - { prefix: "flags:*", lease: 5ms }
+  - { prefix: "rs:1", lease: 5ms }
+  - { prefix: a, lease: 10us }
+  - { prefix: a, lease: 5ms }
+  - { lease: 5ms }
+near_writes: never
+limits: { near_memory: 64 }
+`, []string{
+			`2:21: keyspaces[0].near is 501ms: it must be from 1ms to 500ms, which is half of view_ttl`,
+			`5:15: near_prefixes[0].prefix is "flags:*": a prefix is not a pattern, so leave the * out`,
+			`6:15: near_prefixes[1].prefix is "rs:1": such keys are ringside's own; to keep rows near, name their keyspace`,
+			`7:25: near_prefixes[2].lease is 10µs: it must be from 1ms to 500ms, which is half of view_ttl`,
+			`8:15: near_prefixes[3].prefix "a" is taken: near_prefixes[2].prefix has it, line 7`,
+			`9:5: near_prefixes[4].prefix has 0 bytes: it must have 1 to 256`,
+			`10:14: near_writes must be one of wait, nowait, not "never"`,
+			`11:24: limits.near_memory must be from 1MiB to 16GiB`,
+		}},
 		{"choices", "consistency: eventual\nwhen_shard_unreachable: hope\nlog: { level: loud, format: xml }\ninvalidation: on\nverify_rate: 1001\n", []string{
 			`1:14: consistency must be one of bounded, strict, not "eventual"`,
 			`2:25: when_shard_unreachable must be one of serve, refuse, not "hope"`,

@@ -239,14 +239,15 @@ shards:
   - {name: s1, dsn: 'postgres://ringside:***@pg-1/app', weight: 1, max_connections: 64, max_size: "0", max_wal_rate: 64MiB}
   - {name: s2, dsn: host=pg-2 user=ringside password=*** dbname=app, weight: 1, max_connections: 64, max_size: 200GiB, max_wal_rate: 64MiB}
 keyspaces:
-  - {name: user, pattern: 'user:{id:int}', table: users, value: row, shard_by: id, ttl: 10m, negative_ttl: 5s, sharded: true, sql_reads: shard}
-  - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true, sql_reads: shard}
+  - {name: user, pattern: 'user:{id:int}', table: users, value: row, shard_by: id, ttl: 10m, negative_ttl: 5s, sharded: true, sql_reads: shard, near: 0s}
+  - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true, sql_reads: shard, near: 0s}
 view_ttl: 2s
 when_shard_unreachable: serve
 when_cache_unreachable: error
 consistency: bounded
 invalidation: wal
 verify_rate: 1
+near_writes: wait
 loops: 0
 limits:
   value: 1MiB
@@ -269,6 +270,7 @@ limits:
   sweep_timeout: 5m
   cache_down_after: 3s
   slow_from: 1ms
+  near_memory: 64MiB
 log:
   level: info
   format: text

@@ -75,7 +75,7 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  4. W cleans A only. After the change, readers find the old row on B.
 	by, err := c.guard(ctx)
 	if err == nil {
-		c.notBefore = c.acknowledgeAfter(c.nearWait(by, c.keys))
+		c.notBefore = c.acknowledgeAfter(nearWait(by, c.current(), c.keys))
 	}
 	return err
 }

@@ -77,13 +77,13 @@ func (b *Backend) invalidate(
 			continue
 		}
 		if failed.Err == nil {
-			return gone, b.nearWait(t, keys), nil
+			return gone, nearWait(t, b.current(), keys), nil
 		}
 		for i := range keys {
 			ofRow := func(ref cache.Ref) bool { return slices.Contains(cleaned[i], ref) }
 			gone[i] = gone[i] && !slices.ContainsFunc(failed.Refs, ofRow)
 		}
-		return gone, b.nearWait(t, keys), &failed
+		return gone, nearWait(t, b.current(), keys), &failed
 	}
 	return make([]bool, len(keys)), 0, fmt.Errorf(
 		"the view of shard %s has changed %d times under the deletion of cached rows, or it took too long each time",

@@ -15,9 +15,9 @@ import (
 // nearWait returns how long the writer of keys waits. by is the topology of the last view that it has acted by. Of that
 // and the current one the later counts: a longer wait comes before any reader relies on it, and a shorter one after
 // they have stopped to (topology.Near).
-func (b *Backend) nearWait(by *topology.Topology, keys []keyspace.Key) (wait time.Duration) {
-	if t := b.current(); t.Epoch > by.Epoch {
-		by = t
+func nearWait(by, current *topology.Topology, keys []keyspace.Key) (wait time.Duration) {
+	if current.Epoch > by.Epoch {
+		by = current
 	}
 	for _, record := range by.Near() {
 		// A key that stands in for one of an unknown keyspace may have no name.

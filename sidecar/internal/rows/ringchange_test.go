@@ -321,7 +321,7 @@ func TestALateWriteCleansWhatTheViewHasAdded(t *testing.T) {
 	}
 	// If the shard cannot be asked, the outcome is unknown.
 	late.sentAt, late.loc.shard = time.Now().Add(-time.Minute), "s9"
-	if err := late.guard(t.Context()); publicError(err) == nil {
+	if _, err := late.guard(t.Context()); publicError(err) == nil {
 		t.Error("a late write was acknowledged although its shard could not be asked")
 	}
 }

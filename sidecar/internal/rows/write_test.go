@@ -95,7 +95,7 @@ func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
 	}
 	late := &commit{Service: s.Service, keys: []keyspace.Key{k}, sentAt: time.Now().Add(-2 * c.ViewTTL)}
 	late.loc.shard, late.entries = name, entries[:1:1]
-	if err := late.guard(t.Context()); err != nil || c.EntryAt(entries[1]) != nil {
+	if _, err := late.guard(t.Context()); err != nil || c.EntryAt(entries[1]) != nil {
 		t.Errorf("guard: %v; the entry in the new place is %q", err, c.EntryAt(entries[1]))
 	}
 }
