@@ -31,6 +31,9 @@ type Op struct {
 	Columns []Column // for Upsert, Insert, Update; none is allowed
 	Column  string   // for Increment
 	Delta   int64    // for Increment
+
+	// OnWait, if set, is called when the write is complete and only waits for the near cache's lease.
+	OnWait func()
 }
 
 // Outcome is what a write did.

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"sync"
 
 	"ringside/cache"
@@ -90,16 +89,13 @@ func (s *Server) deleteRows(rows []joinRow) {
 	for i := range rows {
 		turns <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-turns }()
-			rows[i].row = s.deleteRow(ctx, rows[i].key)
+			leave := sync.OnceFunc(func() { <-turns }) // before a wait for the near cache, so that all rows share that
+			defer leave()
+			out, err := s.deps.Rows.Write(ctx, keyspace.Op{Kind: keyspace.Delete, Key: rows[i].key, OnWait: leave})
+			rows[i].row = Row{Found: out.Applied, Err: err}
 		})
 	}
 	wg.Wait()
-}
-
-func (s *Server) deleteRow(ctx context.Context, key keyspace.Key) Row {
-	out, err := s.deps.Rows.Write(ctx, keyspace.Op{Kind: keyspace.Delete, Key: key})
-	return Row{Found: out.Applied, Err: err}
 }
 
 // sortOut gives each row of an MGET the entry that its server had.

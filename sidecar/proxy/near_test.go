@@ -232,6 +232,11 @@ func TestReadsGoOnWhereAServerRefusesTheNearCache(t *testing.T) {
 		m.direct[0].want("SET flags:a off", replyOK)
 		m.eventually("the new value is read", func() bool { return w.do("GET flags:a") == bulk("off") })
 		m.wantNotNear(w, "GET flags:a", bulk("off"))
+
+		m.direct[0].want("ACL SETUSER default +@all", replyOK)
+		onLoops(m.server, func(w *worker) bool { w.nearLink(0).retryAt = 0; return true })
+		m.awaitNear(w, "GET flags:a", bulk("off"))
+		m.eventually("the refusal is forgotten", func() bool { return m.server.NearRefusal("c1") == "" })
 	}
 }
 

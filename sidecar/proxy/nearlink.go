@@ -32,6 +32,7 @@ type nearLink struct {
 
 	source   uint64 // marks the copies that this connection tracks; 0: it tracks none
 	starting bool   // CLIENT TRACKING is not answered yet
+	proven   bool   // the server has taken every kind of command on this connection
 	retryAt  time.Duration
 	lease    nearcache.Lease
 
@@ -180,7 +181,7 @@ func (l *nearLink) losePatience() {
 }
 
 // replied implements task.
-func (l *nearLink) replied(_ *worker, _ *upstream, step int32, frame []byte) {
+func (l *nearLink) replied(w *worker, _ *upstream, step int32, frame []byte) {
 	sent, failed := l.sent.pop(), frame[0] == '-'
 	if !failed {
 		l.lease.Answered(sent)
@@ -191,7 +192,10 @@ func (l *nearLink) replied(_ *worker, _ *upstream, step int32, frame []byte) {
 			l.started()
 		}
 	case nearRenew:
-		l.renewals--
+		if l.renewals--; !failed && !l.proven { // a renewal is the last of the commands that a link needs
+			l.proven = true
+			w.server.nearRefusals.forget(l.up.name)
+		}
 	case nearValue:
 		l.fetches.front().takeValue(frame)
 	case nearTTL:
@@ -219,7 +223,6 @@ func (l *nearLink) started() {
 	n.sources++
 	n.tracking++
 	l.source = n.sources
-	l.worker.server.nearRefusals.forget(l.up.name)
 }
 
 // refuse notes that the server does not offer what a link needs. Reads go on without the near cache.
@@ -334,7 +337,7 @@ func (l *nearLink) pushed(frame []byte) {
 // lost is told that the connection has ended. The server forgets its keys then, so none of its copies counts any more.
 func (l *nearLink) lost(err error) {
 	w, tracked := l.worker, l.source != 0
-	l.source, l.lease = 0, nearcache.Lease{}
+	l.source, l.proven, l.lease = 0, false, nearcache.Lease{}
 	if tracked {
 		w.near.tracking--
 	}

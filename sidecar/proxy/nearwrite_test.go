@@ -1,10 +1,13 @@
 package proxy
 
 import (
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
 
@@ -126,4 +129,25 @@ func TestAWriteIsDoneBeforeItsWaitAndItsClientMayLeave(t *testing.T) {
 	m.dial().want("CLIENT KILL TYPE normal", ":1\r\n")
 	w.closed()
 	m.dial().want("SET other 2", replyOK)
+}
+
+func TestTheRowsOfOneDELWaitTogether(t *testing.T) {
+	t.Parallel()
+	const rows = 3 * deleteAtOnce
+	b := start(t, 1, nil)
+	var waiting sync.WaitGroup
+	waiting.Add(rows)
+	b.rows.mu.Lock()
+	b.rows.write = func(op keyspace.Op) (keyspace.Outcome, error) {
+		op.OnWait()
+		waiting.Done()
+		waiting.Wait()
+		return keyspace.Outcome{Applied: true}, nil
+	}
+	b.rows.mu.Unlock()
+	command := "DEL"
+	for id := range rows {
+		command += fmt.Sprint(" user:", id)
+	}
+	b.dial().want(command, intReply(rows))
 }

@@ -76,7 +76,12 @@ func (w *write) attempt(ctx context.Context) error {
 
 	// Clean, guard, and acknowledge.
 	err = c.finish(ctx, intent, err)
-	time.Sleep(time.Until(c.notBefore))
+	if !c.notBefore.IsZero() {
+		if w.op.OnWait != nil {
+			w.op.OnWait()
+		}
+		time.Sleep(time.Until(c.notBefore))
+	}
 	return err
 }
 
