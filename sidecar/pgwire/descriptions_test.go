@@ -1,0 +1,29 @@
+package pgwire
+
+import (
+	"testing"
+	"time"
+
+	"ringside/internal/sqlpoint"
+)
+
+func TestADescriptionLastsOneSecondAndOneView(t *testing.T) {
+	asked := time.Unix(1000, 0)
+	known := description{Description: &sqlpoint.Description{}, asked: asked, epoch: 7}
+	for name, c := range map[string]struct {
+		description
+		epoch      uint64
+		age        time.Duration
+		valid, due bool
+	}{
+		"new":          {known, 7, 0, true, false},
+		"nearly over":  {known, 7, time.Second - 1, true, true},
+		"over":         {known, 7, time.Second, false, true},
+		"another view": {known, 8, 0, false, true},
+		"no answer":    {description{asked: asked, epoch: 7}, 7, 0, false, true},
+	} {
+		if valid, due := c.standing(c.epoch, asked.Add(c.age)); valid != c.valid || due != c.due {
+			t.Errorf("%s: valid %v and due %v", name, valid, due)
+		}
+	}
+}
