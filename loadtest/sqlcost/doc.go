@@ -5,6 +5,9 @@
 // ratios. The table that pgbench reads is sharded, so ringside routes each statement by its key and has the shard check
 // its ownership.
 //
+// The measures of cached rows give that table a keyspace with sql_reads: cached, and read all its rows first. There the
+// endpoint takes turns with PostgreSQL itself.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.
 package main

@@ -18,14 +18,19 @@ func main() {
 	var o options
 	gauge.Suite{
 		Name: "sqlcost", About: "Measures what the SQL endpoint costs, beside PgBouncer.",
-		Flags: &o, Options: &o.Options, Names: []string{"simple", "extended", "idle"},
+		Flags: &o, Options: &o.Options,
+		Names: []string{"simple", "extended", "idle", "cached-simple", "cached-prepared"},
 		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
 			r, err := newRig(ctx, o, log)
 			if err != nil {
 				return nil, "", nil, err
 			}
-			measures := []gauge.Measure{r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients}}
-			return measures, "ringside : PgBouncer", r.stop, nil
+			measures := []gauge.Measure{
+				r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients},
+				// These come last, because the sidecar keeps the keyspace that they give it.
+				r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),
+			}
+			return measures, "ringside : its peer", r.stop, nil
 		},
 	}.Main()
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -104,13 +103,12 @@ func (r *rig) restartProxies(ctx context.Context) error {
 	if err := r.sidecar.Start(ctx); err != nil {
 		return err
 	}
-	server, err := url.Parse(r.cluster.Shards[0].DSN())
+	server, err := r.serverDSN()
 	if err != nil {
 		return err
 	}
-	server.User = url.User(role)
 	o := realpgbouncer.Options{PoolSize: clients, MaxClients: 10_000, Settings: quietPgBouncer}
-	if r.pooler, err = realpgbouncer.New(server.String(), o); err != nil {
+	if r.pooler, err = realpgbouncer.New(server, o); err != nil {
 		return err
 	}
 	r.peer = fmt.Sprintf("%s, pool_mode = transaction, default_pool_size = %d, auth_type = trust, %s",
@@ -142,7 +140,11 @@ func (r *rig) stop() error {
 
 // pprof returns one of the sidecar's profiles.
 func (r *rig) pprof(ctx context.Context, query string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.sidecar.Admin+"/debug/pprof/"+query, nil)
+	return r.adminPage(ctx, "/debug/pprof/"+query)
+}
+
+func (r *rig) adminPage(ctx context.Context, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.sidecar.Admin+path, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (r *rig) selects(mode string) gauge.Measure {
 			compare("processor time", gauge.Limit{Most: 1.25}, ours.processor, theirs.processor, "%.1f : %.1f us"),
 			compare("throughput", gauge.Limit{}, ours.rate, theirs.rate, "%.0f : %.0f tps"),
 			compare("the shard's processor time", gauge.Limit{}, ours.shard, theirs.shard, "%.1f : %.1f us"),
-		}, r.profileSelects(ctx, mode)
+		}, r.profileSelects(ctx, mode, mode)
 	}}
 }
 
@@ -108,12 +108,12 @@ func (r *rig) processorTimes(ctx context.Context, p proxy) (map[int]time.Duratio
 }
 
 // profileSelects takes the profile in a turn of its own, because profiling costs processor time.
-func (r *rig) profileSelects(ctx context.Context, mode string) error {
+func (r *rig) profileSelects(ctx context.Context, name, mode string) error {
 	if r.o.Profiles == "" {
 		return nil
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return r.saveProfile(ctx, mode, fmt.Sprint("profile?seconds=", profileSeconds)) })
+	group.Go(func() error { return r.saveProfile(ctx, name, fmt.Sprint("profile?seconds=", profileSeconds)) })
 	group.Go(func() error {
 		_, _, err := pgbench(ctx, r.ringside(), mode, profileSeconds)
 		return err

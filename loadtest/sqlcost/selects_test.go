@@ -18,3 +18,12 @@ tps = 11728.250000 (without initial connection time)
 		}
 	}
 }
+
+func TestMetricSum(t *testing.T) {
+	const page = "# HELP hits_total Hits.\nhits_total{kind=\"a b\"} 2\nhits_total{kind=\"c\"} 1e+06\nhits 5\n"
+	for name, want := range map[string]float64{"hits_total": 1_000_002, "hits": 5, "misses": 0} {
+		if got := metricSum(name, page); got != want {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+}
