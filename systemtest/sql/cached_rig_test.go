@@ -70,8 +70,8 @@ func (s *sidecar) cachedReads() int {
 	return int(n)
 }
 
-// raw sends the messages, and returns the bytes of the answers up to ReadyForQuery, one message a line. Of an error it
-// keeps the SQLSTATE. It leaves out ParameterStatus, which a server may send at any time.
+// raw sends the messages, and returns the bytes of the answers up to ReadyForQuery, one message a line. Of an error or
+// a notice it keeps the SQLSTATE. It leaves out ParameterStatus, which a server may send at any time.
 func (w *wire) raw(messages ...pgproto3.FrontendMessage) string {
 	w.t.Helper()
 	w.send(messages...)
@@ -85,10 +85,10 @@ func (w *wire) raw(messages ...pgproto3.FrontendMessage) string {
 		must(w.t, err)
 		switch header[0] {
 		case 'S':
-		case 'E':
+		case 'E', 'N':
 			var e pgproto3.ErrorResponse
 			must(w.t, e.Decode(body))
-			fmt.Fprintf(&answers, "E %s\n", e.Code)
+			fmt.Fprintf(&answers, "%c %s\n", header[0], e.Code)
 		default:
 			fmt.Fprintf(&answers, "%c %q\n", header[0], body)
 		}

@@ -23,8 +23,9 @@ func TestCachedReads(t *testing.T) {
 		run  func(*testing.T, *cluster)
 	}{
 		{"values", cachedValues}, {"statements", cachedStatements}, {"keys", cachedKeys}, {"messages", cachedMessages},
-		{"sessions", cachedSessions}, {"rights", cachedRights}, {"migrations", cachedMigrations},
-		{"freshness", cachedFreshness}, {"explain", cachedExplain}, {"failing reads", cachedFailures},
+		{"random messages", cachedRandom}, {"sessions", cachedSessions}, {"rights", cachedRights},
+		{"migrations", cachedMigrations}, {"freshness", cachedFreshness}, {"explain", cachedExplain},
+		{"failing reads", cachedFailures},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, c.handle(t)) })
 	}
@@ -206,6 +207,36 @@ func cachedMessages(t *testing.T, c *cluster) {
 	pipeline := append(msgsOnce(write, "select t"+row, "select 1 / (id - id)"+row), msgSync)
 	if answer := w.uncached(pipeline...); !strings.Contains(answer, "Ada!") {
 		t.Errorf("the pipeline has missed its own write: %s", answer)
+	}
+}
+
+// cachedRandom mixes answers from the cache with others. It changes no row, since the twin would do so unseen.
+func cachedRandom(t *testing.T, c *cluster) {
+	const read = "select open from secrets where id = 1"
+	texts := []string{
+		read, read, read, read, "select * from public.secrets where id = 1", "select id from secrets where id = 2",
+		"select 1 / (random() * 0)::int", "", "begin", "commit", "commit", "rollback", "deallocate all",
+		"set search_path = elsewhere", "reset all", "reset all",
+	}
+	connect(t, c.endpoint()).exec("insert into secrets values (1, 'public', 'hidden') on conflict do nothing")
+	w, r := newTwins(t, c.first(), 0, "app"), rand.New(rand.NewPCG(3, 4))
+	before := c.first().cachedReads()
+	for n := 0; n < 1500 || c.first().cachedReads() < before+50; n++ {
+		var request []pgproto3.FrontendMessage
+		for range pick(r, 1, 1, 1, 2) {
+			sql, name := pick(r, texts...), pick(r, "", "s1")
+			request = append(request, pick(r, msgsOnce(sql), msgsOnce(sql), msgsRun(name), msgsRun(name),
+				[]pgproto3.FrontendMessage{msgClose('S', name), msgParse(name, sql)},
+				[]pgproto3.FrontendMessage{msgParse("", sql), msgDescribe('S', ""), msgFlush},
+				[]pgproto3.FrontendMessage{msgBind("", name), msgExecute("", 1)})...)
+		}
+		request = pick(r, append(request, msgSync), []pgproto3.FrontendMessage{msgQuery(pick(r, texts...))})
+		if strings.HasSuffix(w.same(request...), "Z \"E\"\n") {
+			w.same(msgQuery("rollback"))
+		}
+		if n > 50_000 {
+			t.Fatal("the cache does not answer")
+		}
 	}
 }
 
