@@ -22,6 +22,7 @@ const (
 	accountsKeyspace = `  - { name: account, pattern: "account:{aid:int}", table: public.pgbench_accounts, ttl: 10h,
       sql_reads: cached%s }
 `
+	near = ", near: 5ms"
 	// warmLimit bounds the time until all rows are cached.
 	warmLimit = 5 * time.Minute
 )

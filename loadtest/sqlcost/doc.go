@@ -6,7 +6,7 @@
 // its ownership.
 //
 // The measures of cached rows give that table a keyspace with sql_reads: cached, and read all its rows first. There the
-// endpoint takes turns with PostgreSQL itself.
+// endpoint takes turns with PostgreSQL itself. The measures named near add near: 5ms.
 //
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.

@@ -19,7 +19,9 @@ func main() {
 	gauge.Suite{
 		Name: "sqlcost", About: "Measures what the SQL endpoint costs, beside PgBouncer.",
 		Flags: &o, Options: &o.Options,
-		Names: []string{"simple", "extended", "idle", "cached-simple", "cached-prepared"},
+		Names: []string{
+			"simple", "extended", "idle", "cached-simple", "cached-prepared", "near-simple", "near-prepared",
+		},
 		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
 			r, err := newRig(ctx, o, log)
 			if err != nil {
@@ -29,6 +31,7 @@ func main() {
 				r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients},
 				// These come last, because the sidecar keeps the keyspace that they give it.
 				r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),
+				r.cachedSelects("near-simple", "simple", near), r.cachedSelects("near-prepared", "prepared", near),
 			}
 			return measures, "ringside : its peer", r.stop, nil
 		},

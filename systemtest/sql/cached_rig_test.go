@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// cachedSchema has the tables whose keyspaces have sql_reads: cached. kinds, pairs and counters are sharded.
+// cachedSchema has the tables whose keyspaces have sql_reads: cached. kinds, pairs, counters and hot are sharded.
 const cachedSchema = `
 create domain positive as int check (value > 0);
 create collation nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
@@ -21,6 +20,7 @@ create table kinds (id int primary key, small int2, big int8, t text, v varchar(
 	n numeric, scaled numeric(12, 4), d date, ts timestamp, tz timestamptz, dom positive);
 create table pairs (tenant varchar(10), id uuid, item text, doc jsonb, f float8, primary key (tenant, id));
 create table counters (id bigint primary key, n bigint);
+create table hot (id bigint primary key, n bigint);
 create table secrets (id int primary key, open text, hidden text);
 create table changing (id int primary key, a int, b text);
 create table words (word text primary key, n int);
@@ -34,11 +34,12 @@ insert into elsewhere.secrets values (1, 'elsewhere')`
 // cachedPlan has `invalidation: off`, so only the sidecars' own invalidation keeps its cache fresh.
 var cachedPlan = plan{
 	sidecars: 2, shards: 2, config: "invalidation: off", schema: cachedSchema,
-	sharded: map[string]string{"kinds": "id", "pairs": "tenant", "counters": "id"},
+	sharded: map[string]string{"kinds": "id", "pairs": "tenant", "counters": "id", "hot": "id"},
 	keyspaces: []string{
 		cachedKeyspace("kinds", "{id:int}", "value: t"),
 		cachedKeyspace("pairs", "{tenant}:{id:uuid}", "shard_by: tenant"),
 		cachedKeyspace("counters", "{id:int}", "value: n"),
+		cachedKeyspace("hot", "{id:int}", "value: n, near: 20ms"),
 		cachedKeyspace("secrets", "{id:int}", "sharded: false"),
 		cachedKeyspace("changing", "{id:int}", "sharded: false"),
 		cachedKeyspace("words", "{word}", "sharded: false"),
@@ -54,21 +55,24 @@ func cachedKeyspace(table, fields, more string) string {
 func startCached(t testing.TB) *cluster {
 	t.Helper()
 	c := start(t, cachedPlan)
-	for shard, tables := range []int{10, 5} { // a write without its trigger would flush the keyspace
+	for shard, tables := range []int{11, 6} { // a write without its trigger would flush the keyspace
 		connect(t, c.direct(shard, "ringside")).await("t",
 			"select count(distinct tgrelid) >= $1 from pg_trigger where tgname like 'ringside_report_%'", tables)
 	}
 	return c
 }
 
-var cachedReadsMetric = regexp.MustCompile(`(?m)^ringside_sql_cached_reads_total (\S+)`)
-
-func (s *sidecar) cachedReads() int {
+// counter returns the value of a series of /metrics.
+func (s *sidecar) counter(series string) int {
 	s.c.Helper()
-	n, err := strconv.ParseFloat(cachedReadsMetric.FindStringSubmatch(s.page("/metrics"))[1], 64)
+	_, rest, _ := strings.Cut(s.page("/metrics"), "\n"+series+" ")
+	value, _, _ := strings.Cut(rest, "\n")
+	n, err := strconv.ParseFloat(value, 64)
 	must(s.c, err)
 	return int(n)
 }
+
+func (s *sidecar) cachedReads() int { return s.counter("ringside_sql_cached_reads_total") }
 
 // raw sends the messages, and returns the bytes of the answers up to ReadyForQuery, one message a line. Of an error or
 // a notice it keeps the SQLSTATE. It leaves out ParameterStatus, which a server may send at any time.

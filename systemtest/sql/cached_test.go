@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -338,45 +339,50 @@ func cachedMigrations(t *testing.T, c *cluster) {
 }
 
 func cachedFreshness(t *testing.T, c *cluster) {
-	writer, reader := connect(t, c.endpoint()), connect(t, c.sidecars[1].dsn("app", "app"))
-	id := c.keysOn(1, 1, 1)[0]
-	const read = "select n from counters where id = $1"
-	stop, stopped := make(chan struct{}), make(chan error, 1)
-	rival := connect(t, c.sidecars[1].dsn("app", "app"))
+	readAfterWrites(t, c, "counters", "ringside_row_hits_total")
+	readAfterWrites(t, c, "hot", `ringside_near_hits_total{kind="row"}`)
+}
+
+// readAfterWrites writes through one sidecar, by SQL and by Redis, and reads through the other at once after each
+// answer. It goes on until the counter hits shows that the reads have met cached copies.
+func readAfterWrites(t *testing.T, c *cluster, table, hits string) {
+	far, id := c.sidecars[1], c.keysOn(1, 1, 1)[0]
+	writer, reader, rival := connect(t, c.endpoint()), connect(t, far.dsn("app", "app")), connect(t, far.dsn("app", "app"))
+	read, key := "select n from "+table+" where id = $1", fmt.Sprint(table, ":", id)
+	stopped := make(chan error, 1)
+	var stop atomic.Bool
 	go func() { // fills the cache while the writes commit
-		for {
-			select {
-			case <-stop:
-				stopped <- nil
-				return
-			default:
-			}
-			if _, err := rival.try(read, id); err != nil {
-				stopped <- err
-				return
-			}
+		var err error
+		for err == nil && !stop.Load() {
+			_, err = rival.try(read, id)
 		}
+		stopped <- err
 	}()
-	defer func() { close(stop); must(t, <-stopped) }()
-	before := c.sidecars[1].cachedReads()
-	for n := 0; n < 120 || c.sidecars[1].cachedReads() < before+120; n++ {
-		want := strconv.Itoa(n)
-		switch n % 4 {
-		case 0:
-			writer.exec("insert into counters values ($1, $2)", id, n)
-		case 1:
-			must(t, differ("SET", c.first().try("SET", fmt.Sprint("counters:", id), n), "OK"))
-		case 2:
-			writer.exec(fmt.Sprintf("begin; update counters set n = %d where id = %d; commit", n, id))
-		case 3:
-			want = ""
-			must(t, differ("DEL", c.first().try("DEL", fmt.Sprint("counters:", id)), "1"))
+	defer func() { stop.Store(true); must(t, <-stopped) }()
+	n, before := 0, far.counter(hits)
+	eventually(t, func() error {
+		for end := n + 60; n < end; n++ {
+			want := strconv.Itoa(n)
+			switch n % 4 {
+			case 0:
+				writer.exec("insert into "+table+" values ($1, $2)", id, n)
+			case 1:
+				must(t, differ("SET", c.first().try("SET", key, n), "OK"))
+			case 2:
+				writer.exec(fmt.Sprintf("begin; update %s set n = %d where id = %d; commit", table, n, id))
+			case 3:
+				want = ""
+				must(t, differ("DEL", c.first().try("DEL", key), "1"))
+			}
+			for range 3 { // the later ones leave a copy for the next write
+				reader.want(want, read, id)
+			}
 		}
-		reader.want(want, read, id)
-		if n > 5000 {
-			t.Fatal("the cache does not answer")
+		if got := far.counter(hits) - before; got < 60 {
+			return fmt.Errorf("%s has grown by only %d", hits, got)
 		}
-	}
+		return nil
+	})
 }
 
 func cachedExplain(t *testing.T, c *cluster) {
