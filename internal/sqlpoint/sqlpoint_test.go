@@ -130,7 +130,8 @@ func TestARowOfOtherColumnsIsRefused(t *testing.T) {
 }
 
 func TestAHitAllocatesNothing(t *testing.T) {
-	c, ks := callOf("select name from users where id = $1 limit 1", []byte("42")), compile(t, "users", "u:{id:int}", true)
+	c := callOf("select name from users where id = $1 limit 1", []byte("42"))
+	ks := compile(t, "users", "u:{id:int}", true)
 	d, body := describeName(t, c, usersFacts(), oidInt4), []byte(`{"id":42,"name":"Ada"}`)
 	var key, out []byte
 	allocations := testing.AllocsPerRun(100, func() {
@@ -189,7 +190,8 @@ func FuzzBinaryNumericKeepsTheValue(f *testing.F) {
 
 // A cache server may hold anything, and a client may send anything.
 func FuzzAnswersAreWellFormed(f *testing.F) {
-	f.Add("select name from users where id = $1 and 1=1 limit '1'", []byte("7"), `{"id":7,"name":"2024-01-02"}`, uint8(7))
+	f.Add("select name from users where id = $1 and 1=1 limit '1'", []byte("7"),
+		`{"id":7,"name":"2024-01-02"}`, uint8(7))
 	f.Add("select name from users where id = -7::int2", []byte{}, `{"id":7,"name":1.50}`, uint8(6))
 	types := []uint32{
 		oidBool, oidInt2, oidInt4, oidInt8, oidText, oidUUID, oidNumeric, oidDate, oidTimestamp, oidTimestamptz,

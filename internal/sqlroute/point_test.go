@@ -38,9 +38,11 @@ func TestOtherStatementsAreNoPoint(t *testing.T) {
 	all := []string{
 		"select from t where id = 1", "select a + 1 from t where id = 1", "select distinct a from t where id = 1",
 		"select a into u from t where id = 1", "with t as (select 1 id) select id from t where id = 1",
-		"explain select a from t where id = 1", "delete from t where id = 1", "copy (select a from t where id = 1) to stdout",
+		"explain select a from t where id = 1", "delete from t where id = 1",
+		"copy (select a from t where id = 1) to stdout",
 		"declare c cursor for select a from t where id = 1", "prepare p as select a from t where id = 1",
-		"select a as " + strings.Repeat("n", 64) + " from t where id = 1", `select U&"a" uescape '!' from t where id = 1`,
+		"select a as " + strings.Repeat("n", 64) + " from t where id = 1",
+		`select U&"a" uescape '!' from t where id = 1`,
 	}
 	for _, from := range []string{"only t", "t, u", "t x(id, a)", "db.s.t", "t tablesample system (1)", "f()"} {
 		all = append(all, "select a from "+from+" where id = 1")
@@ -49,9 +51,9 @@ func TestOtherStatementsAreNoPoint(t *testing.T) {
 		"true", "id > 1", "id = 1 or id = 2", "not id = 1", "id = a", "id = null", "id in (1, 2)", "id not in (1)",
 		"id = any ($1)", "id is distinct from 1", "nullif(id, 1)", "id operator(s.=) 1", "id = 1::numeric",
 		"id = 1::s.int4", "id = 'a'::varchar(1)", "id = 1::int8::int2", "id = -$1", "id = 1 and false",
-		"id = 1 for share", "id = 1 group by a", "id = 1 having true", "id = 1 order by 1", "id = 1 order by id using <",
-		"id = 1 limit (select 1)", "id = 1 order by id fetch first 1 row with ties", "id = 1 union select 1",
-		"id = 1 window w as ()",
+		"id = 1 for share", "id = 1 group by a", "id = 1 having true", "id = 1 order by 1",
+		"id = 1 order by id using <", "id = 1 limit (select 1)", "id = 1 order by id fetch first 1 row with ties",
+		"id = 1 union select 1", "id = 1 window w as ()",
 	} {
 		all = append(all, "select a from t where "+where)
 	}

@@ -67,9 +67,9 @@ func (r *rig) cachedSelects(name, mode, keys string) gauge.Measure {
 		}
 		return []gauge.Figure{
 			gauge.Judge("throughput", gauge.Limit{Least: 1.5}, gauge.Ratios(ours.rate, direct), "%.0f : %.0f tps",
-				gauge.Median(ours.rate), gauge.Median(direct)).Against("PostgreSQL itself, with a session for each client"),
-			gauge.Judge("% answered from the cache", gauge.Limit{Least: 99}, ours.cached, "%.1f %% near hits, %.1f %% loads",
-				gauge.Median(ours.near), gauge.Median(ours.loaded)),
+				gauge.Median(ours.rate), gauge.Median(direct)).Against("PostgreSQL, with a session for each client"),
+			gauge.Judge("% answered from the cache", gauge.Limit{Least: 99}, ours.cached,
+				"%.1f %% near hits, %.1f %% loads", gauge.Median(ours.near), gauge.Median(ours.loaded)),
 			gauge.Judge("us of the sidecar's processor time", gauge.Limit{}, ours.processor, "for each transaction"),
 		}, r.profileSelects(ctx, name, mode)
 	}}
@@ -86,7 +86,7 @@ func (r *rig) serverDSN() (string, error) {
 }
 
 // cacheAccounts gives the sidecar the keyspace, and reads all rows until none needs a load: those that are cached
-// before the shard's changes are followed expire at once.
+// before the shard's changes are followed expire at once. With near it goes on while the near hits grow.
 func (r *rig) cacheAccounts(ctx context.Context, keys string) error {
 	extra := fmt.Sprintf(accountsKeyspace, keys)
 	if r.sidecar.Extra == extra {
@@ -98,12 +98,14 @@ func (r *rig) cacheAccounts(ctx context.Context, keys string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, warmLimit)
 	defer cancel()
-	for {
+	for lastHits := 0.0; ; {
 		grown, err := r.metricsGrowth(ctx, func() error { return r.readAccounts(ctx) })
 		if err != nil {
 			return fmt.Errorf("caching pgbench's rows: %w", err)
 		}
-		if grown(loadsMetric) < accounts/1000 && grown(cachedReadsMetric) > accounts*0.99 {
+		hits := grown(nearHitsMetric)
+		nearIsFull := keys != near || hits > 0 && hits < lastHits+accounts/100
+		if lastHits = hits; nearIsFull && grown(loadsMetric) < accounts/1000 {
 			return nil
 		}
 	}

@@ -347,7 +347,8 @@ func cachedFreshness(t *testing.T, c *cluster) {
 // answer. It goes on until the counter hits shows that the reads have met cached copies.
 func readAfterWrites(t *testing.T, c *cluster, table, hits string) {
 	far, id := c.sidecars[1], c.keysOn(1, 1, 1)[0]
-	writer, reader, rival := connect(t, c.endpoint()), connect(t, far.dsn("app", "app")), connect(t, far.dsn("app", "app"))
+	writer := connect(t, c.endpoint())
+	reader, rival := connect(t, far.dsn("app", "app")), connect(t, far.dsn("app", "app"))
 	read, key := "select n from "+table+" where id = $1", fmt.Sprint(table, ":", id)
 	stopped := make(chan error, 1)
 	var stop atomic.Bool
