@@ -51,9 +51,13 @@ type Keys struct {
 	clock clock
 	seed  maphash.Seed
 	// list is searched from end to end, for a key and for the one that it may replace in one pass: so the keys themselves lie apart, at the same index.
-	list []hot
-	keys [][]byte
+	list  []hot
+	keys  [][]byte
+	kinds [][Kinds]float64 // the weight of each kind of use, since the key has been remembered
 }
+
+// Kinds is how many kinds of use are told apart. The caller gives them their meaning.
+const Kinds = 4
 
 type hot struct {
 	hash         uint64
@@ -65,6 +69,8 @@ type Hot struct {
 	Key string
 	// Rate is how often a second it was used lately; AtLeast is less by what may belong to keys that are not remembered any more.
 	Rate, AtLeast float64
+	// ByKind divides AtLeast by the kind of use.
+	ByKind [Kinds]float64
 }
 
 // NewKeys remembers size keys.
@@ -73,7 +79,10 @@ func NewKeys(size int, halfLife time.Duration) *Keys {
 }
 
 // Add counts a key that stands for so many uses. A key that is not remembered yet is copied, to where the one was that it replaces.
-func (k *Keys) Add(key []byte, uses float64, now time.Time) {
+func (k *Keys) Add(key []byte, uses float64, now time.Time) { k.AddKind(key, 0, uses, now) }
+
+// AddKind is Add for uses of a kind, from 0 to Kinds-1.
+func (k *Keys) AddKind(key []byte, kind int, uses float64, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	weight, scale := k.clock.at(now)
@@ -81,6 +90,7 @@ func (k *Keys) Add(key []byte, uses float64, now time.Time) {
 		for i := range k.list {
 			k.list[i].weight *= scale
 			k.list[i].over *= scale
+			k.kinds[i] = scaled(k.kinds[i], scale)
 		}
 	}
 	weight *= uses
@@ -90,17 +100,29 @@ func (k *Keys) Add(key []byte, uses float64, now time.Time) {
 		e := &k.list[i]
 		if e.hash == hash && bytes.Equal(k.keys[i], key) {
 			e.weight += weight
+			k.kinds[i][kind] += weight
 			return
 		}
 		if e.weight < over {
 			least, over = i, e.weight
 		}
 	}
+	var kinds [Kinds]float64
+	kinds[kind] = weight
 	if len(k.list) < k.size {
+		k.kinds = append(k.kinds, kinds)
 		k.list, k.keys = append(k.list, hot{hash: hash, weight: weight}), append(k.keys, bytes.Clone(key))
 		return
 	}
 	k.list[least], k.keys[least] = hot{hash, over + weight, over}, append(k.keys[least][:0], key...)
+	k.kinds[least] = kinds
+}
+
+func scaled(weights [Kinds]float64, by float64) [Kinds]float64 {
+	for i := range weights {
+		weights[i] *= by
+	}
+	return weights
 }
 
 // Top returns the n keys used most, the first of them first.
@@ -110,7 +132,7 @@ func (k *Keys) Top(n int, now time.Time) []Hot {
 	rate := k.clock.perSecond(now)
 	out := make([]Hot, len(k.list))
 	for i, e := range k.list {
-		out[i] = Hot{string(k.keys[i]), e.weight * rate, (e.weight - e.over) * rate}
+		out[i] = Hot{string(k.keys[i]), e.weight * rate, (e.weight - e.over) * rate, scaled(k.kinds[i], rate)}
 	}
 	slices.SortFunc(out, func(a, b Hot) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Key, b.Key)) })
 	return out[:min(n, len(out))]
@@ -129,6 +151,9 @@ func Merge(n int, parts ...[]Hot) []Hot {
 				out = append(out, Hot{Key: h.Key})
 			}
 			out[i].Rate, out[i].AtLeast = out[i].Rate+h.Rate, out[i].AtLeast+h.AtLeast
+			for kind, rate := range h.ByKind {
+				out[i].ByKind[kind] += rate
+			}
 		}
 	}
 	slices.SortFunc(out, func(a, b Hot) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Key, b.Key)) })

@@ -68,8 +68,8 @@ func TestRatesForget(t *testing.T) {
 }
 
 func TestMerge(t *testing.T) {
-	got := Merge(2, []Hot{{"a", 5, 5}, {"b", 3, 2}}, []Hot{{"b", 4, 4}, {"c", 1, 1}}, nil)
-	if len(got) != 2 || got[0] != (Hot{"b", 7, 6}) || got[1] != (Hot{"a", 5, 5}) {
+	got := Merge(2, []Hot{{Key: "a", Rate: 5, AtLeast: 5}, {Key: "b", Rate: 3, AtLeast: 2}}, []Hot{{Key: "b", Rate: 4, AtLeast: 4}, {Key: "c", Rate: 1, AtLeast: 1}}, nil)
+	if len(got) != 2 || got[0] != (Hot{Key: "b", Rate: 7, AtLeast: 6}) || got[1] != (Hot{Key: "a", Rate: 5, AtLeast: 5}) {
 		t.Errorf("%+v", got)
 	}
 }
@@ -95,5 +95,22 @@ func TestReplacingAKeyAllocatesNothing(t *testing.T) {
 	}
 	if got := testing.AllocsPerRun(10, add); got != 0 {
 		t.Errorf("%v allocations for 100 keys, want none", got)
+	}
+}
+
+// A key that replaces another one inherits its rate, and none of its kinds.
+func TestKindsOfUseDivideWhatIsCertain(t *testing.T) {
+	k, now := NewKeys(1, halfLife), time.Unix(1_000_000, 0)
+	k.AddKind([]byte("old"), 3, 5, now)
+	k.AddKind([]byte("new"), 1, 3, now)
+	k.AddKind([]byte("new"), 2, 1, now)
+	h := Merge(1, k.Top(1, now), k.Top(1, now))[0]
+	if !near(h.ByKind[1], 0.75*h.AtLeast, 1e-9) || !near(h.ByKind[2], 0.25*h.AtLeast, 1e-9) || h.ByKind[3] != 0 {
+		t.Errorf("%+v", h)
+	}
+	later := now.Add(2 * maxScale * halfLife)
+	k.AddKind([]byte("new"), 2, 1, later)
+	if h := k.Top(1, later)[0]; !near(h.ByKind[2], h.AtLeast, 1e-9) || h.ByKind[1] > 1e-9*h.AtLeast {
+		t.Errorf("much later: %+v", h)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"ringside/internal/heat"
+	"ringside/resp"
 )
 
 const (
@@ -29,21 +30,70 @@ func newSampler() sampler {
 // sample is called with every key. It is made to be inlined.
 func (w *worker) sample(key []byte) {
 	if w.hot.skip--; w.hot.skip == 0 {
-		w.hot.count(key)
+		w.countSample(key)
 	}
 }
 
+// countSample is kept out of sample, so that only a key that is counted pays for the look at its command.
+//
+//go:noinline
+func (w *worker) countSample(key []byte) { w.hot.count(key, w.useOf(w.stats.meter.dispatched)) }
+
+// The kinds of use that the sampler tells apart.
+const (
+	useOther = iota // such as WATCH
+	useGet
+	useRead // any other read
+	useWrite
+)
+
+// useOf returns what the command of an index does with its keys.
+func (w *worker) useOf(index int) int {
+	if index == commandSlots { // a Reader dispatches no commands
+		return useRead
+	}
+	var builtIn command
+	if index < len(w.commands.list) {
+		builtIn = *w.commands.list[index]
+	}
+	switch info := w.commands.infoAt(index); {
+	case info == nil:
+		return useOther
+	case builtIn.near:
+		return useGet
+	case info.Flags.Has(resp.FlagReadonly):
+		return useRead
+	case info.Flags.Has(resp.FlagWrite), builtIn.teach != nil: // a script may write
+		return useWrite
+	}
+	return useOther
+}
+
 // count counts a key, and draws which one is next: at distances that no pattern of keys can hide between.
-func (s *sampler) count(key []byte) {
+func (s *sampler) count(key []byte, use int) {
 	s.random ^= s.random << 13 // xorshift (Marsaglia, 2003)
 	s.random ^= s.random >> 17
 	s.random ^= s.random << 5
 	s.skip = 1 + s.random%(2*sampledOneIn-1)
-	s.keys.Add(key[:min(len(key), maxHotKey)], sampledOneIn, time.Now())
+	s.keys.AddKind(key[:min(len(key), maxHotKey)], use, sampledOneIn, time.Now())
 }
 
 // maxHotKey bounds what is remembered of a key, in bytes.
 const maxHotKey = 256
+
+// Uses divides the rate AtLeast of a hot key.
+type Uses struct {
+	Reads, Writes float64
+	Gets          float64 // among Reads
+}
+
+// UsesOf returns how one of the keys of Server.HotKeys is used.
+func UsesOf(h heat.Hot) Uses {
+	return Uses{Reads: h.ByKind[useGet] + h.ByKind[useRead], Writes: h.ByKind[useWrite], Gets: h.ByKind[useGet]}
+}
+
+// Loops returns the number of event loops that serve Redis clients.
+func (s *Server) Loops() int { return len(s.workers) }
 
 // HotKeys returns the n keys that clients of this sidecar have used most lately, of all that they name in commands, with their rates. Safe for concurrent use.
 func (s *Server) HotKeys(n int) []heat.Hot {

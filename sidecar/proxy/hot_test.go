@@ -3,11 +3,37 @@ package proxy
 import (
 	"fmt"
 	"testing"
+
+	"ringside/resp"
 )
+
+func samplingWorker() *worker { return &worker{hot: newSampler(), commands: newCommands()} }
+
+func TestSamplesTellReadsFromWrites(t *testing.T) {
+	type uses struct{ get, read, write bool }
+	for name, want := range map[string]uses{
+		"get": {get: true, read: true}, "mget": {read: true}, "hget": {read: true}, "eval_ro": {read: true},
+		"set": {write: true}, "del": {write: true}, "getex": {write: true}, "eval": {write: true},
+		"watch": {}, "a Reader's": {read: true},
+	} {
+		w := samplingWorker()
+		w.stats.meter = newMeter()
+		if info := resp.Lookup([]byte(name)); info != nil {
+			w.stats.meter.dispatched = info.Index
+		}
+		for range sampledOneIn {
+			w.sample([]byte("k"))
+		}
+		h := (&Server{workers: []*worker{w}}).HotKeys(1)[0]
+		if u := UsesOf(h); (uses{u.Gets == h.Rate, u.Reads == h.Rate, u.Writes == h.Rate}) != want {
+			t.Errorf("%s: %+v", name, u)
+		}
+	}
+}
 
 // One key among many is found, and its share is right; what is not sampled costs nothing, and what is does not allocate for a key that is known.
 func TestHotKeysAreSampled(t *testing.T) {
-	w := &worker{hot: newSampler()}
+	w := samplingWorker()
 	keys := make([][]byte, 5000)
 	for i := range keys {
 		keys[i] = fmt.Append(nil, "key:", i)
@@ -36,7 +62,7 @@ func TestHotKeysAreSampled(t *testing.T) {
 }
 
 func BenchmarkSample(b *testing.B) {
-	w := &worker{hot: newSampler()}
+	w := samplingWorker()
 	key := []byte("user:42")
 	for b.Loop() {
 		w.sample(key)
