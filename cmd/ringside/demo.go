@@ -16,7 +16,9 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
+	"ringside/internal/nearcache"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
 
@@ -53,7 +55,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}
-	if err := errors.Join(o.Validate(), c.goesOn(), checkKeptDatabases(o)); err != nil {
+	if err := errors.Join(o.Validate(), c.goesOn(), checkKeptDatabases(o), checkNear(o)); err != nil {
 		return misuse{err}
 	}
 	if err := localcluster.CheckMachine(ctx, o); err != nil {
@@ -162,6 +164,36 @@ func checkKeptDatabases(o localcluster.Options) error {
 		}
 	}
 	return nil
+}
+
+// checkNear refuses a --near that the sidecars would refuse, or that an earlier start's topology contradicts, because
+// the cluster's record counts.
+func checkNear(o localcluster.Options) error {
+	if o.Near == 0 {
+		return nil
+	}
+	if err := nearcache.CheckLease(o.Near, config.Default().ViewTTL); err != nil {
+		return fmt.Errorf("--near %w", err)
+	}
+	if o.Dir == "" {
+		return nil
+	}
+	t, err := topology.LoadFile(o.TopologyFile())
+	if t == nil {
+		return err // nil if nothing was begun there
+	}
+	state, cure := "", fmt.Sprintf("`ringside near set user %v`", o.Near)
+	switch record, known := t.NearOf(nearcache.Keys{Keyspace: "user"}); {
+	case t.Format() == topology.Format1:
+		state, cure = "of format 1", "`ringside cluster upgrade` and "+cure
+	case !known || record.Lease == o.Near:
+		return nil
+	case record.Lease == 0:
+		state = "whose near cache was turned off"
+	default:
+		state = fmt.Sprintf("whose lease is %v", record.Lease)
+	}
+	return fmt.Errorf("%s holds a demo %s: start without --near and run %s, or use another folder", o.Dir, state, cure)
 }
 
 // demoReady is what the demo says once all of it answers.
