@@ -1,7 +1,9 @@
 package top
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/display"
@@ -19,15 +21,24 @@ func (v *view) lines() []string {
 }
 
 func (v *view) sidecarTable() *display.Table {
-	table := display.NewTable("SIDECAR", "EPOCH", "REQUESTS/S", "ERRORS/S", "HIT RATIO", "P50", "P99",
-		"CLIENTS", "WAITING", "ROWS UNDER WAY")
+	headings := []string{"SIDECAR", "EPOCH", "REQUESTS/S", "ERRORS/S", "HIT RATIO", "P50", "P99",
+		"CLIENTS", "WAITING", "ROWS UNDER WAY"}
+	const nearColumn = 5 // where a narrow terminal still shows it
+	if v.All.hasBeenNear {
+		headings = slices.Insert(headings, nearColumn, "NEAR HITS/S")
+	}
+	table := display.NewTable(headings...)
 	add := func(name, epoch string, t totals) {
 		hits := "-"
 		if t.HitRatio != nil {
 			hits = display.Percent(*t.HitRatio)
 		}
-		table.Add(name, epoch, formatRate(t.Requests), formatRate(t.Errors), hits, formatMS(t.P50), formatMS(t.P99),
-			int64(t.Clients), int64(t.Waiting), int64(t.RowOps))
+		cells := []any{name, epoch, formatRate(t.Requests), formatRate(t.Errors), hits, formatMS(t.P50), formatMS(t.P99),
+			int64(t.Clients), int64(t.Waiting), int64(t.RowOps)}
+		if v.All.hasBeenNear {
+			cells = slices.Insert(cells, nearColumn, any(formatRate(t.NearHits)))
+		}
+		table.Add(cells...)
 	}
 	for _, s := range v.Sidecars {
 		if s.Fault == "" {
@@ -77,11 +88,25 @@ func (v *view) shardTable() *display.Table {
 }
 
 func hotKeyTable(keyHeading, ownerHeading string, keys []hotKey) *display.Table {
+	if slices.ContainsFunc(keys, func(k hotKey) bool { return k.Near != "" }) {
+		table := display.NewTable(keyHeading, ownerHeading, "USES/S", "NEAR CACHE")
+		for _, k := range keys {
+			table.Add(k.Key, k.On, formatRate(k.Rate), formatVerdict(k))
+		}
+		return table
+	}
 	table := display.NewTable(keyHeading, ownerHeading, "USES/S")
 	for _, k := range keys {
 		table.Add(k.Key, k.On, formatRate(k.Rate))
 	}
 	return table
+}
+
+func formatVerdict(k hotKey) string {
+	if k.NearCommand != "" {
+		return "would gain: " + k.NearCommand
+	}
+	return cmp.Or(string(k.Near), "-")
 }
 
 // writeRates writes the rates on one line, after a blank one. It writes nothing if there are none.

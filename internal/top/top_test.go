@@ -94,9 +94,9 @@ func TestTopWorksOutRates(t *testing.T) {
 		t.Fatal(err)
 	}
 	// 400 requests in 4 s; 2 of 22 rows were misses; half of the requests took up to 1 ms.
-	want := `{"at":"` + got.At.Format(time.RFC3339) + `","seconds":4,"all":{"requests":100,"errors":0.5,"hit_ratio":0.9090909090909091,"p50_ms":1,"p99_ms":1.98,"clients":12,"waiting":0,"row_operations":0},` +
-		`"sidecars":[{"name":"a1","epoch":7,"requests":100,"errors":0.5,"hit_ratio":0.9090909090909091,"p50_ms":1,"p99_ms":1.98,"clients":12,"waiting":0,"row_operations":0,"fault":""},` +
-		`{"name":"a2","epoch":0,"requests":0,"errors":0,"hit_ratio":null,"p50_ms":null,"p99_ms":null,"clients":0,"waiting":0,"row_operations":0,"fault":"gone"}],` +
+	want := `{"at":"` + got.At.Format(time.RFC3339) + `","seconds":4,"all":{"requests":100,"errors":0.5,"hit_ratio":0.9090909090909091,"p50_ms":1,"p99_ms":1.98,"clients":12,"waiting":0,"row_operations":0,"near_hits":0},` +
+		`"sidecars":[{"name":"a1","epoch":7,"requests":100,"errors":0.5,"hit_ratio":0.9090909090909091,"p50_ms":1,"p99_ms":1.98,"clients":12,"waiting":0,"row_operations":0,"near_hits":0,"fault":""},` +
+		`{"name":"a2","epoch":0,"requests":0,"errors":0,"hit_ratio":null,"p50_ms":null,"p99_ms":null,"clients":0,"waiting":0,"row_operations":0,"near_hits":0,"fault":"gone"}],` +
 		`"caches":[{"name":"c1","up":true,"votes":0,"probe_p99_ms":null,"degraded":0},{"name":"c2","up":false,"votes":1,"probe_p99_ms":null,"degraded":0}],` +
 		`"shards":[{"name":"s1","up":true,"requests":5,"load_p99_ms":null,"write_p99_ms":null,"sessions_in_use":3,"sessions_limit":32,"queue_waiting":0,"queue_oldest_ms":12.4,"shed":0,"outbox_rows":0}],` +
 		`"commands":[{"name":"get","rate":50},{"name":"set","rate":50}],"errors":[{"name":"SHARDDOWN","rate":0.5}],` +

@@ -45,8 +45,10 @@ type totals struct {
 	Clients  float64  `json:"clients"`
 	Waiting  float64  `json:"waiting"` // requests that wait for cache servers
 	RowOps   float64  `json:"row_operations"`
+	NearHits float64  `json:"near_hits"`
 
 	hits, misses float64
+	hasBeenNear  bool // there has been a near hit since the start
 	latency      buckets
 }
 
@@ -93,6 +95,9 @@ type hotKey struct {
 	Key  string  `json:"key"`
 	On   string  `json:"on"`
 	Rate float64 `json:"rate"`
+	// The verdict on a key of the first sidecar that has one.
+	Near        admin.NearVerdict `json:"near,omitempty"`
+	NearCommand string            `json:"near_command,omitempty"`
 }
 
 // placedKey identifies a hotKey across sidecars.
@@ -139,20 +144,35 @@ func newView(samples []sample) view {
 		v.Shards = append(v.Shards, *s)
 	}
 	v.HotKeys, v.HotShardKeys = hottest(keys), hottest(shardKeys)
+	for i := range v.HotKeys {
+		v.HotKeys[i].addVerdict(samples)
+	}
 	v.Commands, v.Errors = highest(commands, maxCommands), highest(errs, len(errs))
 	return v
 }
 
+func (k *hotKey) addVerdict(samples []sample) {
+	for _, s := range samples {
+		for _, h := range s.hot.Keys {
+			if h.Key == k.Key && k.Near == "" {
+				k.Near, k.NearCommand = h.Near, h.NearCommand
+			}
+		}
+	}
+}
+
 func totalsOf(i interval) totals {
 	return totals{
-		Requests: i.rate("commands_total"),
-		Errors:   i.rate("error_replies_total") + i.rate("upstream_error_replies_total"),
-		Clients:  i.now.sum("clients"),
-		Waiting:  i.now.sum("upstream_waiting_requests"),
-		RowOps:   i.now.sum("row_operations"),
-		hits:     i.rate("row_hits_total"),
-		misses:   i.rate("row_misses_total"),
-		latency:  i.histograms("request_duration_seconds", func(labels) string { return "" })[""],
+		Requests:    i.rate("commands_total"),
+		Errors:      i.rate("error_replies_total") + i.rate("upstream_error_replies_total"),
+		Clients:     i.now.sum("clients"),
+		Waiting:     i.now.sum("upstream_waiting_requests"),
+		RowOps:      i.now.sum("row_operations"),
+		NearHits:    i.rate("near_hits_total"),
+		hasBeenNear: i.now.sum("near_hits_total") > 0,
+		hits:        i.rate("row_hits_total"),
+		misses:      i.rate("row_misses_total"),
+		latency:     i.histograms("request_duration_seconds", func(labels) string { return "" })[""],
 	}
 }
 
@@ -160,6 +180,7 @@ func (t *totals) add(o totals) {
 	t.Requests, t.Errors = t.Requests+o.Requests, t.Errors+o.Errors
 	t.Clients, t.Waiting, t.RowOps = t.Clients+o.Clients, t.Waiting+o.Waiting, t.RowOps+o.RowOps
 	t.hits, t.misses = t.hits+o.hits, t.misses+o.misses
+	t.NearHits, t.hasBeenNear = t.NearHits+o.NearHits, t.hasBeenNear || o.hasBeenNear
 	t.latency.merge(o.latency)
 }
 
@@ -229,7 +250,7 @@ func quantileMS(b buckets, q float64) *float64 {
 func hottest(rates map[placedKey]float64) []hotKey {
 	out := []hotKey{}
 	for k, rate := range rates {
-		out = append(out, hotKey{k.key, k.on, rate})
+		out = append(out, hotKey{Key: k.key, On: k.on, Rate: rate})
 	}
 	slices.SortFunc(out, func(a, b hotKey) int {
 		return cmp.Or(cmp.Compare(b.Rate, a.Rate), strings.Compare(a.Key, b.Key))

@@ -22,6 +22,7 @@ type Sample struct {
 	Errors   uint64    `json:"errors"`
 	Hits     uint64    `json:"hits"`
 	Misses   uint64    `json:"misses"`
+	NearHits uint64    `json:"near_hits"` // an older build sends none
 	Latency  Histogram `json:"latency"`
 	Clients  int       `json:"clients"`  // at the end of the slot
 	Sessions int       `json:"sessions"` // open on the shards, likewise
@@ -56,6 +57,7 @@ type Traffic struct {
 	P99MS    float64 `json:"p99_ms"`
 	Clients  int     `json:"clients"`
 	Sessions int     `json:"sessions"` // open on the shards
+	NearHits float64 `json:"near_hits_per_second"`
 }
 
 // Asked is the number of sidecars that were asked.
@@ -74,6 +76,7 @@ func trafficOf(samples ...Sample) Traffic {
 		}
 		t.Requests += float64(s.Requests) / s.Seconds
 		t.Errors += float64(s.Errors) / s.Seconds
+		t.NearHits += float64(s.NearHits) / s.Seconds
 		hits += float64(s.Hits) / s.Seconds
 		misses += float64(s.Misses) / s.Seconds
 		latency = latency.plus(s.Latency)

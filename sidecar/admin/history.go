@@ -13,6 +13,7 @@ import (
 type Counts struct {
 	Requests, Errors uint64
 	Hits, Misses     uint64 // of rows
+	NearHits         uint64 // of rows and plain keys
 }
 
 // The history has historySlots slots of historyEvery. Queues are looked at every queueEvery, since what waits is there for moments; the worst of a slot is kept.
@@ -104,6 +105,7 @@ func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Count
 		h.counts[i] = Counts{
 			Requests: above(sums.Requests, h.most.Requests), Errors: above(sums.Errors, h.most.Errors),
 			Hits: above(sums.Hits, h.most.Hits), Misses: above(sums.Misses, h.most.Misses),
+			NearHits: above(sums.NearHits, h.most.NearHits),
 		}
 		h.p50[i], h.p99[i] = h.open.Latency.quantile(0.5), h.open.Latency.quantile(0.99)
 		h.lagMS[i] = unknown
@@ -113,7 +115,7 @@ func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Count
 		c := h.counts[i]
 		h.latest = Sample{
 			Seconds: took.Seconds(), Requests: c.Requests, Errors: c.Errors, Hits: c.Hits, Misses: c.Misses,
-			Latency: h.open.Latency, Clients: h.open.Clients, Sessions: h.open.Sessions,
+			NearHits: c.NearHits, Latency: h.open.Latency, Clients: h.open.Clients, Sessions: h.open.Sessions,
 		}
 		for name, s := range h.shards {
 			s.slots[i] = s.now
@@ -129,6 +131,7 @@ func (h *history) end(at time.Time, took time.Duration, epoch uint64, sums Count
 	h.most = Counts{
 		Requests: max(sums.Requests, h.most.Requests), Errors: max(sums.Errors, h.most.Errors),
 		Hits: max(sums.Hits, h.most.Hits), Misses: max(sums.Misses, h.most.Misses),
+		NearHits: max(sums.NearHits, h.most.NearHits),
 	}
 }
 
@@ -151,6 +154,7 @@ type historyAnswer struct {
 	Errors       []uint64             `json:"errors"`
 	Hits         []uint64             `json:"hits"`
 	Misses       []uint64             `json:"misses"`
+	NearHits     []uint64             `json:"near_hits"`
 	Shards       []shardHistoryAnswer `json:"shards"`
 	P50MS        []float64            `json:"p50_ms"` // -1: there were no requests
 	P99MS        []float64            `json:"p99_ms"`
@@ -169,7 +173,7 @@ func (h *history) answer() historyAnswer {
 	a := historyAnswer{
 		EverySeconds: historyEvery.Seconds(), ForSeconds: historyFor.Seconds(), At: make([]int64, n), Seconds: make([]float64, n), Epoch: make([]uint64, n),
 		Requests: make([]uint64, n), Errors: make([]uint64, n), Hits: make([]uint64, n), Misses: make([]uint64, n), Shards: make([]shardHistoryAnswer, 0, len(h.shards)),
-		P50MS: make([]float64, n), P99MS: make([]float64, n), LagMS: make([]int64, n),
+		P50MS: make([]float64, n), P99MS: make([]float64, n), LagMS: make([]int64, n), NearHits: make([]uint64, n),
 	}
 	for name := range h.shards {
 		a.Shards = append(a.Shards, shardHistoryAnswer{Name: name, QueueMS: make([]int64, n), Waiting: make([]int64, n), Shed: make([]int64, n)})
@@ -180,6 +184,7 @@ func (h *history) answer() historyAnswer {
 		a.At[k], a.Seconds[k], a.Epoch[k] = h.at[i].UnixMilli(), h.took[i].Seconds(), h.epoch[i]
 		a.Requests[k], a.Errors[k], a.Hits[k], a.Misses[k] = h.counts[i].Requests, h.counts[i].Errors, h.counts[i].Hits, h.counts[i].Misses
 		a.P50MS[k], a.P99MS[k], a.LagMS[k] = h.p50[i], h.p99[i], h.lagMS[i]
+		a.NearHits[k] = h.counts[i].NearHits
 		for _, s := range a.Shards {
 			slot := h.shards[s.Name].slots[i]
 			if !slot.known {

@@ -19,7 +19,7 @@ func TestHistory(t *testing.T) {
 	}
 	look := func(pools ...Pool) event { return event{pools: pools} }
 	end := func(requests, errors, hits, misses uint64) event {
-		return event{sums: &Counts{requests, errors, hits, misses}}
+		return event{sums: &Counts{Requests: requests, Errors: errors, Hits: hits, Misses: misses}}
 	}
 	pool := func(name string, waiting int, oldest int64, shed uint64) Pool {
 		return Pool{Name: name, Waiting: waiting, OldestWaitMS: oldest, Shed: shed}

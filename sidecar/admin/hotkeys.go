@@ -24,6 +24,25 @@ type HotKey struct {
 	Cache   string  `json:"cache"` // empty: not known
 	Rate    float64 `json:"rate"`
 	AtLeast float64 `json:"at_least"` // less by what may belong to keys that are not remembered
+	Reads   float64 `json:"reads"`    // among AtLeast
+	Writes  float64 `json:"writes"`   // likewise
+
+	Near        NearVerdict `json:"near,omitempty"`         // empty: it is not near, and would not gain
+	NearCommand string      `json:"near_command,omitempty"` // for a shell, with KeyWouldGain
+}
+
+// NearVerdict is what the near cache means for a hot key.
+type NearVerdict string
+
+// The verdicts.
+const (
+	KeyIsNear    NearVerdict = "near"
+	KeyWouldGain NearVerdict = "would_gain"
+)
+
+// AnyNear reports whether some key is near or would gain.
+func (h HotKeys) AnyNear() bool {
+	return slices.ContainsFunc(h.Keys, func(k HotKey) bool { return k.Near != "" })
 }
 
 // HotShardKey is a shard key.

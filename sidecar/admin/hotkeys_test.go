@@ -24,7 +24,7 @@ func TestHotKeys(t *testing.T) {
 	}
 	code, body := ask("/hotkeys?n=2")
 	if code != http.StatusOK || asked != 2 || !strings.Contains(body, `"vnodes":[{"vnode":9,"shard":"s2","rate":3},{"vnode":8,"shard":"s1","rate":2}]`) ||
-		!strings.Contains(body, `"keys":[{"key":"user:42","cache":"c1","rate":12.5,"at_least":12}],"shard_keys":[]`) {
+		!strings.Contains(body, `"keys":[{"key":"user:42","cache":"c1","rate":12.5,"at_least":12,"reads":0,"writes":0}],"shard_keys":[]`) {
 		t.Errorf("%d, n %d: %s", code, asked, body)
 	}
 	if code, _ := ask("/hotkeys"); code != http.StatusOK || asked != hotKeysShown {

@@ -39,6 +39,7 @@ const (
 	CacheLacks         ProblemKind = "cache_lacks"
 	CacheNearlyFull    ProblemKind = "cache_nearly_full"
 	CacheEmptied       ProblemKind = "cache_emptied"
+	CacheRefusesNear   ProblemKind = "cache_refuses_near"
 
 	InvalidationOff      ProblemKind = "invalidation_off"
 	InvalidationLate     ProblemKind = "invalidation_degraded"
@@ -63,6 +64,10 @@ const (
 	MoveFailed      ProblemKind = "move_failed"
 	MoveStuck       ProblemKind = "move_stuck"
 
+	NearStalled     ProblemKind = "near_stalled"
+	NearFileDiffers ProblemKind = "near_file_differs"
+	NearLeaseLong   ProblemKind = "near_lease_long"
+
 	GossipSplit      ProblemKind = "gossip_split"
 	KeyspacesDiffer  ProblemKind = "keyspaces_differ"
 	TableMisplaced   ProblemKind = "table_misplaced"
@@ -83,6 +88,7 @@ var severity = [...]ProblemKind{
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
+	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers,
 }
 
 // CompareProblems orders problems, the worst first. Kinds that this build does not know come last.

@@ -54,7 +54,10 @@ const Past = (() => {
     const upTo = (least) => (values) => Chart.linear(values, least);
     const draw = (name, series, write, scale) => Chart.draw(figure(name), history, series, write, scale);
     const latency = [{ name: "p50", values: known(history.p50_ms) }, { name: "p99", values: known(history.p99_ms) }];
-    draw("requests", rates(history.requests), rate, upTo(10));
+    const named = (name, counts) => ({ name, ...rates(counts)[0] });
+    const requests = history.near_hits?.some((n) => n > 0)
+      ? [named("all", history.requests), named("near hits", history.near_hits)] : rates(history.requests);
+    draw("requests", requests, rate, upTo(10));
     draw("latency", latency, duration, Chart.logarithmic);
     draw("errors", rates(history.errors), rate, upTo(2));
     draw("ratio", [{ values: history.hits.map((n, i) => ratio(n, history.misses[i])) }], percent, upTo(1));

@@ -6,5 +6,6 @@
 //
 // Problems have one source. Reporter.ownFindings lists what this sidecar knows without I/O, which /changes shows.
 // Overseer collects those lists from all sidecars for /status, and adds what it has to ask servers for. The decisions
-// are pure: cacheproblems.go, shardproblems.go, and merge.go, which also drops what follows from another problem.
+// are pure: cacheproblems.go, shardproblems.go, nearproblems.go, and merge.go, which also drops what follows from
+// another problem.
 package operator

@@ -15,9 +15,13 @@ func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	t, now := r.Topology.Current(), time.Now()
 	out := admin.HotKeys{Sidecar: r.Config.Name, HalfLife: proxy.HotHalfLife.Seconds()}
 	hasher := ring.NewHasher()
+	judge := nearJudge{records: t.Near(), keyspaces: r.Config.Set(), loops: r.Proxy.Loops()}
 	for _, h := range r.Proxy.HotKeys(n) {
+		uses := proxy.UsesOf(h)
+		verdict, command := judge.verdict(h, uses)
 		out.Keys = append(out.Keys, admin.HotKey{
 			Key: h.Key, Cache: serverOfHotKey(t, r.Config.Set(), h.Key), Rate: h.Rate, AtLeast: h.AtLeast,
+			Reads: uses.Reads, Writes: uses.Writes, Near: verdict, NearCommand: command,
 		})
 	}
 	nameOf := func(i uint16) string {

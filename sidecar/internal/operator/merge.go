@@ -108,7 +108,7 @@ func (v clusterView) merged(list func(sidecarReport) []admin.Problem) []admin.Pr
 
 // followsTopology reports whether a later topology may have ended a problem of that kind.
 func followsTopology(k admin.ProblemKind) bool {
-	return slices.Contains([]string{"cache", "ring", "handover", "table"}, k.Group()) && k != admin.CacheEmptied
+	return slices.Contains([]string{"cache", "ring", "handover", "table", "near"}, k.Group()) && k != admin.CacheEmptied
 }
 
 // attributed keeps SeenBy only if some of so many sidecars do not have a problem that all could have.

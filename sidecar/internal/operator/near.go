@@ -111,12 +111,8 @@ func nearKeysOf(
 		return []nearcache.Keys{rows}, nil
 	}
 	if ks := keyspaceMeantBy(want.Name, keyspaces); ks != nil {
-		cure := fmt.Sprintf("set %s %v", ks.Name, want.Lease)
-		if want.Off {
-			cure = "off " + ks.Name
-		}
 		return nil, fmt.Errorf("%q stands for rows of keyspace %s, and a prefix covers only plain keys: name the "+
-			"keyspace, as in `ringside near %s`", want.Name, ks.Name, cure)
+			"keyspace, as in `%s`", want.Name, ks.Name, nearCommand(nearcache.Keys{Keyspace: ks.Name}, want.Lease))
 	}
 	if err := nearcache.CheckPrefix(want.Name); err != nil {
 		return nil, fmt.Errorf("the prefix %w", err)

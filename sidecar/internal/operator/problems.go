@@ -63,6 +63,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.add(r.sidecarProblems()...)
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
+	f.warn(r.nearWarnings(t)...)
 	if r.SQLStats != nil {
 		stats := r.SQLStats()
 		f.warn(sqlLoginWarnings(stats)...)

@@ -38,6 +38,7 @@ type Reporter struct {
 	Proxy     *proxy.Server
 	Events    *reconcile.EventsKeeper
 	Shards    *Shards
+	Near      *Near
 	// SQLStats returns the state of the SQL endpoint. It waits only for the endpoint's event loop. Nil: there is none.
 	SQLStats func() sqlstats.Snapshot
 	// ReloadError returns why the last reload of the configuration has failed, or nil.
@@ -110,7 +111,7 @@ func (r *Reporter) CacheUsage() []admin.CacheUsage {
 // Counts returns the request counters that /history samples.
 func (r *Reporter) Counts() admin.Counts {
 	c := r.Proxy.Counts()
-	return admin.Counts{Requests: c.Requests, Errors: c.Errors, Hits: c.RowHits, Misses: c.RowMisses}
+	return admin.Counts{Requests: c.Requests, Errors: c.Errors, Hits: c.RowHits, Misses: c.RowMisses, NearHits: c.NearHits}
 }
 
 // Invalidation returns how each shard's write-ahead log is followed, for /invalidation.
