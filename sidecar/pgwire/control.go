@@ -73,6 +73,12 @@ func (w *worker) step(st *statement, mayWait bool) error {
 	return nil
 }
 
+// repeatStep is step for a statement that the client has had its answer to.
+func (w *worker) repeatStep(st *statement, _ bool) error {
+	w.c.tx.record(st, noArguments)
+	return w.exec(w.c.tx.backend, string(st.sql))
+}
+
 func (w *worker) begin(st *statement) error {
 	tx := w.c.tx
 	if tx.explicit {
@@ -144,13 +150,19 @@ func (w *worker) set(st *statement) error {
 	if w.batch.block || !w.batch.synced && st.plan.Effects.Has(sqlroute.ChangesSettings) {
 		tx.wrap() // an error later in the batch takes it back
 	}
+	step := w.step
 	if !tx.open() && !st.plan.Effects.Has(sqlroute.ChangesSettings) {
-		return w.pass(st) // the server warns that it has no effect
+		// The server warns that it has no effect. In a batch it has one nonetheless, until Sync.
+		if err := w.pass(st); err != nil || w.batch.synced {
+			return err
+		}
+		tx.wrap()
+		step = w.repeatStep
 	}
 	names := w.route.Settings
 	mayWait := tx.explicit && len(w.e.deps.Topology.Current().Shards) > 1 &&
 		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
-	if err := w.step(st, mayWait); err != nil || !st.plan.Resets {
+	if err := step(st, mayWait); err != nil || !st.plan.Resets {
 		return err
 	}
 	// The session has gone back to the role's default, but the client means its start-up value.

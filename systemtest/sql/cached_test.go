@@ -267,6 +267,7 @@ func cachedSessions(t *testing.T, c *cluster) {
 	read := msgQuery("select open from secrets where id = 1")
 	w = newTwins(t, c.first(), 0, "app")
 	w.cached(read)
+	w.uncached(append(msgsOnce("set local search_path = elsewhere", read.String), msgSync)...)
 	w.same(msgQuery("set search_path = elsewhere, public"))
 	w.uncached(read)
 	w.cached(msgQuery("select open from public.secrets where id = 1"))

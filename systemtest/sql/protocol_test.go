@@ -243,6 +243,12 @@ func TestPortalsAndPipelines(t *testing.T) {
 			a.ask(msgsOnce(visitRow)...)
 			p.shuffle()
 		}},
+		{name: "local settings last until Sync", run: func(p *play) {
+			a := p.client()
+			a.ask(msgsOnce("set local work_mem = '7MB'", readRow, "show work_mem")...)
+			a.ask(msgsOnce("set transaction read only", visitRow)...)
+			a.execute("show work_mem", "set local work_mem = '7MB'", "show work_mem", readRow)
+		}},
 		{name: "statements that wait for a shard are described", run: func(p *play) {
 			a := p.client()
 			for _, sql := range []string{"begin", "set local work_mem = '1MB'", "savepoint s", "", "commit"} {
