@@ -102,6 +102,7 @@ func remember(server *Server, top *topology.Topology) {
 		past.look(pools)
 		past.lookAtLag([]Following{{LagMS: new(int64(700 + i%9*20))}})
 		past.lookAtLatency(histogram(uint64(900*i), uint64(80*i), uint64(i*i/10), 0), 12)
+		sums.NearHits = sums.Hits / 2
 		past.end(began.Add(time.Duration(i)*historyEvery), historyEvery, uint64(5+i/130), sums)
 	}
 }
@@ -243,6 +244,7 @@ func TestPageInABrowser(t *testing.T) {
 		l := look(t)
 		l.await(`!document.querySelector("#ring").hidden && ` + colors + ` >= 4`) // two cache servers and two shards
 		l.await(`document.querySelector("[data-chart=requests] path").getAttribute("d").length > 1000`)
+		l.await(`document.querySelector("[data-chart=requests] .legend").textContent.includes("near hits")`)
 		l.await(`document.querySelectorAll(".epoch").length >= 3 && document.querySelectorAll("[data-chart=queues] path").length === 2`)
 		l.await(firstLine + ` === "green: ✓ all is well"`)
 		l.findings("a quarter of an hour", badCharts)
