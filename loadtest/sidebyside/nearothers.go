@@ -24,10 +24,11 @@ func nearOthers(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, e
 	if n.before != nil {
 		all, names = append(all, n.before.endpoint()), append(names, "before")
 	}
+	// The rows come first, so that all clusters cache them at the same time, and refresh them in the same rounds.
 	for _, c := range []struct {
 		name             string
 		prepare, choices []exchange
-	}{{"GET", sets, gets}, {"SET", nil, sets}, {"row", orders, orders}} {
+	}{{"row", orders, orders}, {"GET", sets, gets}, {"SET", nil, sets}} {
 		for _, e := range all {
 			err = errors.Join(err, sendAll(ctx, e.addr, c.prepare))
 		}
