@@ -94,9 +94,9 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/sqlcost $(SQLCOST)
 	$(GO) run ./loadtest/scattercost $(SCATTER)
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked; RINGSIDE_SEED=1 repeats a schedule
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, and as long with the near cache; RINGSIDE_SEED=1 repeats a schedule; TESTFLAGS='-skip /near' or '-skip /seed' leaves one out
 	@scripts/setup race
-	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$' ./systemtest
+	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$' $(TESTFLAGS) ./systemtest
 
 fuzz: ## every fuzz target, FUZZTIME each
 	@scripts/setup

@@ -69,16 +69,19 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 // during moves too.
 //
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
+//
+// The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others.
 func TestProof(t *testing.T) {
 	for _, seed := range proofSeeds(t) {
-		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { prove(t, seed) })
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { prove(t, seed, false) })
 	}
+	t.Run("near", func(t *testing.T) { prove(t, nearSeed(t), true) })
 }
 
-func prove(t *testing.T, seed uint64) {
+func prove(t *testing.T, seed uint64, near bool) {
 	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v, attached: %v)",
 		seed, seed%2 == 0, seed%4 < 2, !shardedByCommand(seed))
-	wanted := proofGoal(t)
+	wanted := proofGoal(t, near)
 	length := wanted.length
 	var c *cluster
 	var r *rig
@@ -108,15 +111,27 @@ func prove(t *testing.T, seed uint64) {
 	p := newProof(t, c, r, 0)
 	p.weak, p.unfollowed = seed%2 != 0, seed%4 >= 2
 	defer p.keepOutput()
+	if near {
+		p.near = &nearRun{}
+		lanes = append(slices.Clip(lanes), nearLanes(length)...)
+	}
 	p.run()
 	defer p.end() // also after a Fatal
 	bySQL := p.runSQL()
 	p.runPlain(staysOnKeepServers(t))
 	s := &schedule{p: p, caches: cachesToHurt(c)}
+	if near {
+		s.turnNearOn()
+		p.runNear()
+	}
 	s.firstHandover()
 	lanes = chosen(t, lanes)
 	s.start(seed, lanes)
 	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
+	wanted.turns = turnsWanted(length, lanes)
+	if near && !long { // waiting for one would double the short run, and the others have theirs
+		wanted.migrations = 0
+	}
 	clients := &pace{p: p, goal: wanted, sql: bySQL}
 	// Without failures to hold them up, the added clients would overload a slow machine, and status would say so.
 	whileFailing, dismiss := context.WithCancel(t.Context())
@@ -124,7 +139,7 @@ func prove(t *testing.T, seed uint64) {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
 		past := time.Since(begun)
-		if past > 3*length || past > length && len(wanted.missing(p)) == 0 {
+		if past > 3*length || past > length && wanted.reached(p) {
 			break
 		}
 		clients.keep(whileFailing, past)
@@ -206,7 +221,7 @@ func (p *proof) report(found []history.Violation) {
 	}
 	if len(found) > 0 {
 		p.t.Log(strings.Join(p.journal.around(found[0].Op.End), "\n"))
-		p.t.Log(strings.Join(p.near(found[0]), "\n"))
+		p.t.Log(strings.Join(p.nearby(found[0]), "\n"))
 		p.locate(found[0])
 	}
 }
@@ -232,8 +247,8 @@ func (p *proof) keepOutput() {
 	p.t.Logf("the run began at %s; what the processes printed is in %s", p.begun.UTC().Format(time.RFC3339Nano), kept)
 }
 
-// near is what was done to the row about that time: reads that returned another value than the one before, and all writes.
-func (p *proof) near(v history.Violation) []string {
+// nearby is what was done to the row about that time: all writes, and the reads that differ from the one before.
+func (p *proof) nearby(v history.Violation) []string {
 	var all []history.Op
 	for _, r := range p.rows {
 		if r.key == v.Register {
@@ -281,6 +296,10 @@ func (p *proof) tell() {
 	if n := &p.countedPlain; len(p.plain) > 0 {
 		p.t.Logf("plain keys: %d reads, %d writes acknowledged, %d of unknown outcome",
 			n.reads.Load(), n.acknowledged.Load(), n.unknown.Load())
+	}
+	if p.near != nil {
+		p.t.Logf("near hits: %d of rows and %d of plain keys, in %d reads; turned off and on again %d times",
+			p.near.rowHits.Load(), p.near.plainHits.Load(), p.allReads(), p.near.turns.Load())
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -3,6 +3,7 @@ package systemtest
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"testing"
 	"time"
@@ -12,22 +13,32 @@ import (
 // three times as long.
 type goal struct {
 	length                time.Duration
-	reads, writes         int64 // of rows
+	reads, writes         int64 // of rows; but see counted
 	handovers, migrations int
+	// nearHits is the least share of all reads that a run with the near cache serves from memory.
+	nearHits float64
+	turns    int // how often it is turned off and on again
 }
 
 // proofGoal is the goal of the short run, unless RINGSIDE_PROOF asks for more. The lanes decide on the rest.
-func proofGoal(t *testing.T) goal {
+func proofGoal(t *testing.T, near bool) goal {
 	t.Helper()
 	text := os.Getenv("RINGSIDE_PROOF")
-	if text == "" {
+	switch {
+	case text == "" && near: // in so short a time, one failure or a busy machine can decide the share
+		return goal{length: 10 * time.Second, reads: 5000, writes: 200, nearHits: 0.02}
+	case text == "":
 		return goal{length: 15 * time.Second, reads: 5000, writes: 200}
 	}
 	length, err := time.ParseDuration(text)
 	if err != nil {
 		t.Fatalf("RINGSIDE_PROOF: %v", err)
 	}
-	return goal{length: length, reads: int64(200_000 * length.Minutes()), writes: int64(10_000 * length.Minutes())}
+	g := goal{length: length, reads: int64(200_000 * length.Minutes()), writes: int64(10_000 * length.Minutes())}
+	if near {
+		g.nearHits = 0.5
+	}
+	return g
 }
 
 // missing says what a run lacks of the goal; nothing once it has reached it.
@@ -37,14 +48,41 @@ func (g goal) missing(p *proof) (lacks []string) {
 			lacks = append(lacks, fmt.Sprintf("%d of %d %s", got, least, what))
 		}
 	}
-	want("reads of rows", p.counted.reads.Load(), g.reads)
+	want("reads", g.counted(p), g.reads)
 	want("writes of rows", p.counted.acknowledged.Load(), g.writes)
 	want("writes by SQL", p.sqlWrites.Load(), g.writes/sqlFewer)
 	want("reads of plain keys", p.countedPlain.reads.Load(), g.reads/plainFewer)
 	want("writes of plain keys", p.countedPlain.acknowledged.Load(), g.writes/plainFewer)
 	want("hand-overs", int64(p.handovers()), int64(g.handovers))
 	want("migrations", p.migrations.Load(), int64(g.migrations))
+	if n := p.near; n != nil {
+		hits := g.hitsWanted(p)
+		want("reads of rows", p.counted.reads.Load(), g.reads/4)
+		want("near hits", n.hits(), hits)
+		want("near hits of rows", n.rowHits.Load(), hits/kindFewer)
+		want("near hits of plain keys", n.plainHits.Load(), hits/kindFewer)
+		want("turns of the near cache", n.turns.Load(), int64(g.turns))
+	}
 	return lacks
+}
+
+// counted returns the reads that count toward the goal: those of rows, and with the near cache all.
+func (g goal) counted(p *proof) int64 {
+	if p.near != nil {
+		return p.allReads()
+	}
+	return p.counted.reads.Load()
+}
+
+// reached reports whether a run may end. The share of hits needs a margin: it can fall while the last failures end.
+func (g goal) reached(p *proof) bool {
+	g.nearHits *= 1.05
+	return len(g.missing(p)) == 0
+}
+
+// hitsWanted is how many near hits the reads up to now call for.
+func (g goal) hitsWanted(p *proof) int64 {
+	return int64(math.Ceil(g.nearHits * float64(p.allReads())))
 }
 
 // A pace adds clients to a run that falls behind its goal. While everything fails a client mostly waits for a server
@@ -54,6 +92,7 @@ type pace struct {
 	goal                         goal
 	sql                          *sqlWriter
 	readers, writers, sqlWriters int // that were added
+	nearReaders                  int
 }
 
 // keep is called now and then, with the time for which the schedule has run. The clients that it adds leave when
@@ -73,9 +112,20 @@ func (k *pace) keep(stays context.Context, past time.Duration) {
 			k.p.group.Go(func() { client(stays) })
 		}
 	}
-	catchUp(k.p.counted.reads.Load(), k.goal.reads, &k.readers, proofReaders, k.p.reader)
+	if k.p.near == nil {
+		catchUp(k.goal.counted(k.p), k.goal.reads, &k.readers, proofReaders, k.p.reader)
+	} else { // more of the other readers would lower the share of hits
+		catchUp(k.goal.counted(k.p), k.goal.reads, &k.nearReaders, nearReaders, k.p.nearReader)
+		hits := int64(lead * float64(k.goal.hitsWanted(k.p)) / share) // a share is wanted at all times
+		catchUp(k.p.near.hits(), hits, &k.nearReaders, nearReaders, k.p.nearReader)
+	}
 	catchUp(k.p.counted.acknowledged.Load(), k.goal.writes, &k.writers, proofWriters, k.p.writer)
 	catchUp(k.p.sqlWrites.Load(), k.goal.writes/sqlFewer, &k.sqlWriters, proofSQLWriters, k.sql.run)
+	if k.p.near != nil {
+		k.p.t.Logf("%d near hits in %d reads, with %d near readers", k.p.near.hits(), k.p.allReads(),
+			nearReaders+k.nearReaders)
+	}
 	k.p.t.Logf("after %v, with %d readers, %d writers and %d by SQL, not yet reached: %q", past.Round(time.Second),
-		proofReaders+k.readers, proofWriters+k.writers, proofSQLWriters+k.sqlWriters, k.goal.missing(k.p))
+		k.p.readers()+k.readers, proofWriters+k.writers, proofSQLWriters+k.sqlWriters,
+		k.goal.missing(k.p))
 }

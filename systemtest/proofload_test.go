@@ -79,6 +79,7 @@ type proof struct {
 	addrs    []string // of the sidecars
 	rows     []*row
 	plain    []*plainRegister // none, unless runPlain was called
+	near     *nearRun         // nil: the near cache is off
 	begun    time.Time
 	patience time.Duration // of the clients
 	weak     bool          // nothing is concluded from reads: they may show a write that is under way, and not show it again
@@ -128,8 +129,16 @@ func newProof(t *testing.T, c *cluster, r *rig, number int) *proof {
 // elapsed is the clock of the record.
 func (p *proof) elapsed() time.Duration { return time.Since(p.begun) }
 
+// readers is how many clients read rows of all kinds at first.
+func (p *proof) readers() int {
+	if p.near != nil {
+		return mixedReaders
+	}
+	return proofReaders
+}
+
 func (p *proof) run() {
-	for range proofReaders {
+	for range p.readers() {
 		p.group.Go(func() { p.reader(p.t.Context()) })
 	}
 	for range proofWriters {
@@ -260,7 +269,7 @@ func (p *proof) readBatch(w *wire, z *rand.Zipf, by int16) error {
 		if p.failed("read", v) {
 			continue
 		}
-		span := history.Op{Begin: begin, End: p.elapsed(), Outcome: history.Acknowledged, By: by}
+		span := p.readSince(begin, by)
 		switch command[0] {
 		case "GET":
 			p.noteRead(of[i][0], span, p.valueOf(of[i][0], v))
@@ -279,6 +288,15 @@ func (p *proof) readBatch(w *wire, z *rand.Zipf, by int16) error {
 		}
 	}
 	return nil
+}
+
+// readSince is a read of a row that has just been answered.
+func (p *proof) readSince(begin time.Duration, by int16) history.Op {
+	o := history.Op{Begin: begin, End: p.elapsed(), Outcome: history.Acknowledged, By: by}
+	if p.near != nil {
+		o.Lag = nearLease
+	}
+	return o
 }
 
 // seen is what a reply says of a row, as the record calls it. Not ok: it is another row, or none.
@@ -403,7 +421,7 @@ func (p *proof) readBack(w *wire, rows []*row, by int16) error {
 			return err
 		}
 		if !p.failed("read", v) {
-			p.noteRead(r, history.Op{Begin: begin, End: p.elapsed(), Outcome: history.Acknowledged, By: by}, p.valueOf(r, v))
+			p.noteRead(r, p.readSince(begin, by), p.valueOf(r, v))
 		}
 	}
 	return nil

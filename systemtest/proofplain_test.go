@@ -39,11 +39,19 @@ if ARGV[2] == '' then redis.call('DEL', value) else redis.call('SET', value, ARG
 return found`
 )
 
+// A near register's script declares both keys: nobody waits for a key that is not declared.
+const declaredScript = `
+local found = {redis.call('LINDEX', KEYS[1], -1) or '', redis.call('GET', KEYS[2]) or ''}
+redis.call('RPUSH', KEYS[1], ARGV[1])
+if ARGV[2] == '' then redis.call('DEL', KEYS[2]) else redis.call('SET', KEYS[2], ARGV[2]) end
+return found`
+
 // plainRegister is a log of marks whose last one gives its value. Without a tag it is one string that APPEND extends.
 // With a tag it is a list, and a second key that holds the value, which writeScript changes without declaring it.
 type plainRegister struct {
 	row
 	tagged bool
+	near   bool // its keys have the near prefix
 }
 
 // valueOfMark is what a register holds after the write with that mark.
@@ -58,19 +66,34 @@ func valueOfMark(mark string) string {
 type plainRequest struct {
 	register *plainRegister
 	command  []string
-	mark     string // empty: it is a read
+	mark     string     // empty: it is a read
+	queued   [][]string // of EXEC: MULTI and the commands after it
 }
 
 // reads lists the ways to read the register.
 func (r *plainRegister) reads() []plainRequest {
-	if !r.tagged {
-		return []plainRequest{{r, []string{"GETRANGE", r.key, fmt.Sprint(-markWidth), "-1"}, ""}}
+	last := r.request("", "GETRANGE", r.key, fmt.Sprint(-markWidth), "-1")
+	switch {
+	case r.tagged:
+		return []plainRequest{
+			r.request("", "LINDEX", r.key, "-1"), r.get(), r.request("", "EVAL", readScript, "1", r.key),
+		}
+	case r.near:
+		return []plainRequest{last, r.get()}
 	}
-	return []plainRequest{
-		{r, []string{"LINDEX", r.key, "-1"}, ""},
-		{r, []string{"GET", r.key + ":value"}, ""},
-		{r, []string{"EVAL", readScript, "1", r.key}, ""},
+	return []plainRequest{last}
+}
+
+func (r *plainRegister) request(mark string, command ...string) plainRequest {
+	return plainRequest{register: r, command: command, mark: mark}
+}
+
+// get reads the register by GET, which alone the near cache serves.
+func (r *plainRegister) get() plainRequest {
+	if r.tagged {
+		return r.request("", "GET", r.key+":value")
 	}
+	return r.request("", "GET", r.key)
 }
 
 // write draws a write with that number.
@@ -80,10 +103,22 @@ func (r *plainRegister) write(number int64) plainRequest {
 		kind = markUnset
 	}
 	mark := fmt.Sprintf("%s%0*d", kind, markWidth-len(kind), number)
-	if !r.tagged {
-		return plainRequest{r, []string{"APPEND", r.key, mark}, mark}
+	value := r.key + ":value"
+	switch {
+	case !r.tagged:
+		return r.request(mark, "APPEND", r.key, mark)
+	case !r.near:
+		return r.request(mark, "EVAL", writeScript, "1", r.key, mark, valueOfMark(mark))
+	case rand.IntN(2) == 0:
+		return r.request(mark, "EVAL", declaredScript, "2", r.key, value, mark, valueOfMark(mark))
 	}
-	return plainRequest{r, []string{"EVAL", writeScript, "1", r.key, mark, valueOfMark(mark)}, mark}
+	change := []string{[]string{"SET", "MSET"}[rand.IntN(2)], value, mark}
+	if kind == markUnset {
+		change = []string{"DEL", value}
+	}
+	q := r.request(mark, "EXEC")
+	q.queued = [][]string{{"MULTI"}, {"RPUSH", r.key, mark}, change}
+	return q
 }
 
 // runPlain starts the clients of plain keys, on keys for which usable is true. end stops them.
@@ -93,8 +128,12 @@ func (p *proof) runPlain(usable func(key string) bool) {
 		if tagged {
 			key = "{" + key + "}"
 		}
+		near := p.near != nil && len(p.plain) >= firstNearRegister && len(p.plain) < firstNearRegister+nearRegisters
+		if near {
+			key = nearPrefix + key
+		}
 		if usable(key) {
-			p.plain = append(p.plain, &plainRegister{row{key: key, texts: map[string]string{}}, tagged})
+			p.plain = append(p.plain, &plainRegister{row{key: key, texts: map[string]string{}}, tagged, near})
 		}
 	}
 	for range plainClients {
@@ -164,15 +203,15 @@ func (p *proof) plainClient() {
 // askPlain sends requests to the sidecar with that index, notes what became of them, and returns those that got no
 // error. After an error of its own the connection is useless.
 func (p *proof) askPlain(w *wire, at int, requests []plainRequest) (done []plainRequest, err error) {
-	commands := make([][]string, len(requests))
-	for i, q := range requests {
-		commands[i] = q.command
+	var commands [][]string
+	for _, q := range requests {
+		commands = append(append(commands, q.queued...), q.command)
 	}
 	begin := p.elapsed()
 	err = w.send(p.patience, commands...)
 	for _, q := range requests {
 		var v resp.Value
-		if err == nil {
+		for n := 0; err == nil && n <= len(q.queued); n++ {
 			v, err = w.reply()
 		}
 		o := history.Op{Begin: begin, End: p.elapsed(), Write: q.mark != "", Mark: q.mark, By: int16(at + 1)}
@@ -195,7 +234,18 @@ func (p *proof) askPlain(w *wire, at int, requests []plainRequest) (done []plain
 // noteAnswered notes a request that was answered with v, which is no error.
 func (p *proof) noteAnswered(q plainRequest, o history.Op, v resp.Value) {
 	last := v.Text
-	if q.command[0] == "EVAL" {
+	switch q.command[0] {
+	case "GET":
+		last = last[max(0, len(last)-markWidth):]
+		if q.register.near {
+			o.Lag = nearLease
+		}
+	case "EXEC":
+		if len(v.Elems) != len(q.queued)-1 {
+			p.fault("EXEC of %q was answered with %s, by %v", q.queued, show(v), o)
+			return
+		}
+	case "EVAL":
 		if len(v.Elems) != 2 || valueOfMark(v.Elems[0].Text) != v.Elems[1].Text {
 			p.fault("%s is torn: its last mark and its value are %s, by %v", q.register.key, show(v), o)
 			return

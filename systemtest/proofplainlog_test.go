@@ -66,7 +66,7 @@ func (p *proof) checkPlain(at int, registers []*plainRegister) (found []history.
 	defer w.close()
 	ops, commands := make([][]history.Op, len(registers)), make([][]string, len(registers))
 	for i, r := range registers { // before the logs are read, which then must have all that these saw
-		if ops[i], commands[i] = r.noted(), []string{"GET", r.key}; r.tagged {
+		if ops[i], commands[i] = r.noted(), []string{"GETRANGE", r.key, "0", "-1"}; r.tagged { // never from memory
 			commands[i] = []string{"LRANGE", r.key, "0", "-1"}
 		}
 	}

@@ -1,0 +1,45 @@
+package systemtest
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"ringside/systemtest/history"
+)
+
+// Guards the proof of the near cache: where writers do not wait for the lease and pushes are late, the same load and
+// the same checks find stale reads of rows and of near plain keys, and of no other key.
+func TestProofOfTheNearCacheCanFail(t *testing.T) {
+	c, r := proofCluster(t, proofConfig(true)+"near_writes: nowait\n")
+	p := newProof(t, c, r, 0)
+	p.near = &nearRun{}
+	(&schedule{p: p}).turnNearOn()
+	for _, cache := range c.Caches {
+		r.link(c.Sidecars[0].Name, cache.Name).slow(nearLease / 5)
+	}
+	defer p.end()
+	p.run()
+	p.runPlain(func(string) bool { return true })
+	p.runNear()
+
+	stale := map[string]history.Violation{} // an example, by the start of the key
+	eventually(t, searchLimit, "stale reads of rows and of plain keys are found", func() bool {
+		time.Sleep(second) // a check is costly
+		for _, v := range append(p.check(), p.checkReachablePlain()...) {
+			start, _, _ := strings.Cut(v.Register, ":")
+			if start += ":"; start != nearKeyspace+":" && start != nearPrefix {
+				t.Fatalf("found in a key that is not near: %v", v)
+			}
+			if v.Kind == history.Stale {
+				stale[start] = v
+			}
+		}
+		return len(stale) == 2
+	})
+	p.end()
+	p.tell()
+	for _, v := range stale {
+		t.Logf("found: %v", v)
+	}
+}
