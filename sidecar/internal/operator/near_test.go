@@ -121,7 +121,7 @@ func TestWarningsAboutNearRecords(t *testing.T) {
 		"asked for, format 1": {nearFileWarnings(nil, file, topology.Format1), "`ringside cluster upgrade`"},
 		"another lease":       {nearFileWarnings(user(9), file, topology.Format2), set},
 		"turned off":          {nearFileWarnings(user(0), file, topology.Format2), set},
-		"not in the file":     {nearFileWarnings(user(5), nil, topology.Format2), "`ringside near off user`"},
+		"not in the file":     {nearFileWarnings(user(5), nil, topology.Format2), ""},
 		"half of view_ttl":    {nearLeaseWarnings(user(500), time.Second), ""},
 		"above half of it":    {nearLeaseWarnings(user(600), time.Second), "set user 500ms`, or raise view_ttl to 1.2s"},
 	} {

@@ -48,7 +48,7 @@ func nearStalledWarning(record topology.Near, obstacle error) admin.Problem {
 }
 
 // nearFileWarnings compares the settings of a configuration file with the cluster's records. A setting without a record
-// is about to get one, unless the cluster has format 1.
+// is about to get one, unless the cluster has format 1. A record without a setting is what `near set` is for.
 func nearFileWarnings(records []topology.Near, file []nearcache.Setting, format int) []admin.Problem {
 	if len(file) > 0 && format < topology.Format2 {
 		return []admin.Problem{{
@@ -65,10 +65,10 @@ func nearFileWarnings(records []topology.Near, file []nearcache.Setting, format 
 	}
 	var all []admin.Problem
 	for _, r := range records {
-		if wanted := leaseIn(file, r.Keys); wanted != r.Lease {
+		if wanted := leaseIn(file, r.Keys); wanted != 0 && wanted != r.Lease {
 			all = append(all, admin.Problem{
 				Kind: admin.NearFileDiffers, Subject: r.Keys.String(),
-				What:   fmt.Sprintf("the configuration file gives %v %s in the near cache", r.Keys, lease(wanted)),
+				What:   fmt.Sprintf("the configuration file gives %v a lease of %v in the near cache", r.Keys, wanted),
 				Detail: fmt.Sprintf("the cluster's record counts, which has %s", lease(r.Lease)),
 				Cure:   fmt.Sprintf("change the file and send SIGHUP, or run `%s`", nearCommand(r.Keys, wanted)),
 			})
