@@ -3,7 +3,7 @@
 //
 // # Invariants
 //
-//   - A Store takes no more memory than its limit, and a hit allocates nothing.
+//   - A Store takes no more memory than its limit, and leaves no garbage.
 //   - A key that is read once, as by a scan, is not admitted. A copy that is read outlives those that are not.
 //   - A Lease covers a read only if the server has answered a request that was sent less than the lease before it.
 //

@@ -90,6 +90,14 @@ func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 	return is.Name == was.Name && is.RunID == was.RunID
 }
 
+// Unchanged reports whether a copy that Locate has allowed under a view may still be served at the time now, provided
+// that the current topology is the same. It is for near copies, and takes no expired confirmation: writers stop waiting
+// for those copies once all confirmations from before `near off` have expired.
+func (r *Rule) Unchanged(c *shard.Confirmation, view shard.View, vnode uint16, now time.Time) bool {
+	confirmed, standing := c.Trust(now, r.ViewTTL, vnode)
+	return standing == shard.Current && confirmed.Same(view)
+}
+
 // Server returns the cache server of p.Copy, which must not be none.
 func (p *Target) Server() *topology.Cache { return &p.By.Caches[p.Copy.Server] }
 

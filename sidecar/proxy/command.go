@@ -37,7 +37,7 @@ type command struct {
 
 	// row answers for a key that is a row; nil: the command is refused on a row.
 	row rowHandler
-	// near: the command is GET, which the near cache may answer for a plain key.
+	// near: the command is GET, which the near cache may answer at once.
 	near bool
 	// expires: the command sets or clears an expiry, which a refusal on a row explains.
 	expires bool

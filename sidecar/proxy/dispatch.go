@@ -75,6 +75,9 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 
 	key := cmd.Args[c.info.First]
 	w.sample(key)
+	if w.near.rows && c.near && w.getNear(cl, c, key) {
+		return true
+	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
 	if err != nil {
 		cl.refuse(w, err)

@@ -1,24 +1,20 @@
 package proxy
 
 import (
-	"bytes"
 	"slices"
+	"strings"
 	"time"
 
-	"ringside/cache"
 	"ringside/internal/nearcache"
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/ring"
-	"ringside/shard"
-	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
 
 // The near cache answers reads of hot keys from the loop's own memory, and keeps promise P3:
 //
 //  1. A copy is fetched on a tracking connection, and dropped at its invalidation or when that ends (nearlink.go).
-//  2. It is served only within that connection's lease (nearcache.Lease).
+//  2. It is served only within that connection's lease (nearcache.Lease). Rows have more rules (nearrow.go).
 //  3. A writer acknowledges one lease after its invalidation (nearwrite.go; for rows, package rows).
 //
 // Clients' requests never travel on a tracking connection. So they keep their order with the clients' writes, and a
@@ -27,10 +23,12 @@ import (
 // near is one worker's near cache. The zero value is off.
 type near struct {
 	// Derived from the topology.
-	rows     bool            // readers keep the rows of some keyspace
-	prefixes []topology.Near // those for which writers wait; nil: none
-	version  uint64          // counts the changes of prefixes
-	links    []*nearLink     // by index of the cache server; each is made on first use
+	topologies uint32          // counts them
+	rows       bool            // readers keep the rows of some keyspace
+	rowStarts  []string        // the patterns of those keyspaces, up to their first fields
+	prefixes   []topology.Near // those for which writers wait; nil: none
+	version    uint64          // counts the changes of prefixes
+	links      []*nearLink     // by index of the cache server; each is made on first use
 
 	store    *nearcache.Store
 	limit    int                        // of store
@@ -43,18 +41,25 @@ type near struct {
 func (w *worker) adoptNear() {
 	n, t := &w.near, w.routes.topology
 	var prefixes []topology.Near
-	n.rows = false
+	n.topologies++
+	n.rows, n.rowStarts = false, nil
 	for _, record := range t.Near() {
-		if record.Kind() == nearcache.Rows {
-			n.rows = n.rows || record.Reads > 0
-		} else if record.Writes > 0 {
+		switch {
+		case record.Kind() == nearcache.Plain && record.Writes > 0:
 			prefixes = append(prefixes, record)
+		case record.Kind() == nearcache.Rows && record.Reads > 0:
+			n.rows = true
+			if ks := w.server.keyspaces.ByName(record.Keyspace); ks != nil {
+				start, _, _ := strings.Cut(ks.Pattern, "{")
+				n.rowStarts = append(n.rowStarts, start)
+			}
 		}
 	}
 	if !slices.Equal(prefixes, n.prefixes) {
 		n.version++
 	}
 	n.prefixes, n.links = prefixes, make([]*nearLink, len(t.Caches))
+	w.sizeNear()
 }
 
 // readsNear reports whether readers keep anything near under t.
@@ -63,9 +68,10 @@ func readsNear(t *topology.Topology) bool {
 }
 
 // sizeNear gives the worker a store with its share of Config.NearMemory. It drops all copies if that has changed.
+// A Reader has a share only once it is used.
 func (w *worker) sizeNear() {
 	n, s := &w.near, w.server
-	if limit := s.live().NearMemory / (len(s.workers) + len(s.readers)); n.store == nil || limit != n.limit {
+	if limit := s.live().NearMemory / (s.cfg.Loops + int(s.usedReaders.Load())); n.store == nil || limit != n.limit {
 		if n.store != nil {
 			w.stats.near.evictions += n.store.Evictions()
 			n.store.Clear()
@@ -81,104 +87,14 @@ func (w *worker) sizeNear() {
 //  3. The loop goes on, and finds that read in its input.
 func (w *worker) clock() time.Duration { return time.Since(w.server.started) }
 
-// nearRead is one look at the near cache for a row.
-type nearRead struct {
-	link  *nearLink
-	lease time.Duration
-	// at is when the read began, or later. It is taken after the shard's confirmation, which may reflect the end of a
-	// pending invalidation that the lease of an earlier time would not.
-	at    time.Duration
-	entry []byte // valid until the loop next stores a copy
-}
-
-// findRow looks for a copy of a row's entry that could be served from its cache server now. It fills in all of read
-// if it finds one. Whether the lease covers it is for the caller to check.
-func (w *worker) findRow(k *keyspace.Key, read *nearRead) bool {
-	t := w.routes.topology
-	record, _ := t.NearOf(nearcache.Keys{Keyspace: k.Keyspace.Name})
-	if record.Reads == 0 || w.tracker.call.by != nil { // a client that tracks needs the server to see its read
-		return false
-	}
-	var p rowroute.Place
-	// Writers stop waiting once all confirmations from before `near off` have expired, so an expired one will not do.
-	if !w.locate(k, &p) || p.Standing != shard.Current {
-		w.stats.near.misses[nearcache.Rows]++
-		return false
-	}
-	server, at := p.Server(), int(p.Copy.Server)
-	if p.By != t {
-		at = t.CacheIndex(server.Name)
-	}
-	if at >= 0 {
-		read.link, read.lease, read.at = w.nearLink(at), record.Reads, w.clock()
-		w.nameEntry(p.Copy.Generation, p.Flush, k.Text)
-		c, found := read.link.find(w.name, read.at)
-		kind, u := cache.Kind(c.Value), read.link.up
-		stalled := read.at-time.Duration(w.now) > w.server.rule.ViewTTL/2 // locate has judged by w.now
-		if found && (kind == cache.KindValue || kind == cache.KindAbsent) && !stalled &&
-			u.entryUsable(server.RunID) && u.trust.Allows(p.Copy.Generation, w.loop.Now()) {
-			read.entry = c.Value
+// mayBeRow reports whether a key begins like the rows of a near keyspace. It spares other keys a look at the store.
+func (n *near) mayBeRow(key []byte) bool {
+	for _, start := range n.rowStarts {
+		if hasPrefix(key, start) {
 			return true
 		}
 	}
-	w.stats.near.misses[nearcache.Rows]++
 	return false
-}
-
-// readNear answers r, a read of the row in w.key, from the near cache, or has it wait for the renewal of the lease. It
-// reports false if the cache server has to be asked. Waiting costs the server one PING for all readers, where asking
-// would cost it a GET for each.
-func (w *worker) readNear(r *request) bool {
-	var read nearRead
-	if !w.findRow(&w.key, &read) {
-		return false
-	}
-	if read.link.covers(read.at, read.lease) {
-		w.nearRowFound(r, read.entry)
-		return true
-	}
-	if read.link.park(parkedRead{r, read.at, read.lease}) {
-		return true
-	}
-	w.stats.near.misses[nearcache.Rows]++
-	return false
-}
-
-// resumeNear goes on with a read that has waited for a renewal. The client's later writes of the row have waited too.
-func (w *worker) resumeNear(parked parkedRead) {
-	r := parked.request
-	if isRow, _ := w.server.keyspaces.Match(w.hasher, r.key, &w.key); !isRow {
-		w.rowMissed(r)
-		return
-	}
-	var read nearRead
-	if w.findRow(&w.key, &read) && read.link.lease.Covers(parked.at, read.lease) {
-		w.nearRowFound(r, read.entry)
-		return
-	}
-	w.askForRow(r, false)
-}
-
-func (w *worker) nearRowFound(r *request, entry []byte) {
-	w.stats.near.hits[nearcache.Rows]++
-	w.rowHit(r, entry)
-}
-
-// joinNear gives one row of an MGET its entry from the near cache, and reports whether it has.
-func (w *worker) joinNear(row *joinRow) bool {
-	var read nearRead
-	if !w.findRow(&row.key, &read) {
-		return false
-	}
-	if !read.link.covers(read.at, read.lease) {
-		w.stats.near.misses[nearcache.Rows]++
-		return false
-	}
-	w.stats.near.hits[nearcache.Rows]++
-	w.stats.hits++
-	w.refresh(row.key.Text, read.entry)
-	row.entry, row.usable = bytes.Clone(read.entry), true
-	return true
 }
 
 // readPlainNear answers GET of a key of database 0 from the near cache, and reports whether it has.
@@ -187,24 +103,38 @@ func (w *worker) readPlainNear(cl *client, c *command, key []byte) bool {
 	if lease == 0 || !w.isPlain(key) {
 		return false
 	}
+	var found nearcache.Copy
+	servable := w.findPlain(key, lease, &found)
 	// The read must not overtake the client's earlier commands, nor be older than its WATCH.
-	s, to := cl.session, w.route(key)
-	if cl.owed == 0 && (s == nil || s.watch == nil && s.tracking == nil) && to.server != ring.None {
-		l, now := w.nearLink(int(to.server)), w.clock()
-		if found, ok := l.find(key, now); ok && l.covers(now, lease) {
-			w.sample(key)
-			w.stats.near.hits[nearcache.Plain]++
-			r := w.newRequest(cl, c.index, kindAway)
-			if found.State == nearcache.Present {
-				w.finishBulk(r, found.Value)
-			} else {
-				w.scratch = resp.AppendNull(w.scratch[:0], cl.proto)
-				w.finish(r, w.scratch)
-			}
-			return true
-		}
+	if s := cl.session; !servable || cl.owed > 0 || s != nil && (s.watch != nil || s.tracking != nil) {
+		w.stats.near.misses[nearcache.Plain]++
+		return false
 	}
-	w.stats.near.misses[nearcache.Plain]++
+	w.sample(key)
+	w.stats.near.hits[nearcache.Plain]++
+	w.stats.observeAtOnce(c.index)
+	if found.State == nearcache.Present {
+		cl.writeBulk(found.Value)
+	} else {
+		w.scratch = resp.AppendNull(w.scratch[:0], cl.proto)
+		cl.conn.Write(w.scratch)
+	}
+	return true
+}
+
+// findPlain fills c with a plain key's copy, and reports whether it may be served. If there is none, it may fetch one.
+func (w *worker) findPlain(key []byte, lease time.Duration, c *nearcache.Copy) bool {
+	to, store := w.route(key), w.near.store
+	if to.server == ring.None {
+		return false
+	}
+	l, now := w.nearLink(int(to.server)), w.clock()
+	if store.Get(key, c) && c.Source == l.source && now < c.Until {
+		return c.State != nearcache.Unfit && l.covers(now, lease)
+	}
+	if store.Admit(key) {
+		l.fetch(key, key, nearcache.Place{})
+	}
 	return false
 }
 

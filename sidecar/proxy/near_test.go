@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/nearcache"
 	"ringside/resp"
+	"ringside/shard"
 	"ringside/sidecar/topology"
 )
 
@@ -120,8 +122,26 @@ func TestWhatIsNotServedFromMemory(t *testing.T) {
 	m.shards.confirmation.Forget()
 	m.shards.confirmation.Confirm(view, time.Now().Add(-2*time.Hour), nil)
 	m.wantNotNear(w, "HGET user:7 name", bulk("Ann"))
+	m.shards.confirmation.Confirm(view, time.Now().Add(time.Hour), nil)
+	m.awaitNear(w, "GET user:7", bulk(`{"name":"Ann"}`))
+	m.shards.confirmation.Learn(shard.View{Epoch: view.Epoch + 1, Phase: shard.Preparing})
+	m.wantNotNear(w, "GET user:7", "$-1\r\n")
 	m.follow(topology.FlushKeyspaces(m.holder.Current(), "user"))
 	m.wantNotNear(w, "HGET user:7 name", "$-1\r\n")
+}
+
+func TestARowsCopyEndsWithItsEntry(t *testing.T) {
+	t.Parallel()
+	m := withNear(t, 2, endless, nil)
+	w := m.dial()
+	for _, row := range []string{`{"v":1}`, `{"v":2}`} {
+		m.put("user:7", row, cache.KindValue)
+		m.awaitNear(w, "GET user:7", bulk(row))
+	}
+	m.rows.set("user:7", `{"v":3}`)
+	m.put("user:7", "", cache.KindPoison)
+	m.eventually("the row is loaded", func() bool { return w.do("GET user:7") == bulk(`{"v":3}`) })
+	m.wantNotNear(w, "GET user:7", bulk(`{"v":3}`))
 }
 
 func TestANearCopyEndsWithItsKey(t *testing.T) {
@@ -279,6 +299,43 @@ func TestANearHitAllocatesNothing(t *testing.T) {
 		m.eventually("a hit of "+key+" allocates nothing", func() bool { return testing.AllocsPerRun(20, round) < 3 })
 		if m.nearHits() < hits+20*depth {
 			t.Errorf("the reads of %s were no near hits", key)
+		}
+	}
+}
+
+// The server is stopped, so that the fetch is under way while the store is replaced by one for larger values.
+func TestAValueThatAFetchHasCutOffIsNotServed(t *testing.T) {
+	t.Parallel()
+	m := withNear(t, 1, endless, func(c *Config) { c.NearMemory = 1 << 20 })
+	value, w := strings.Repeat("v", 32<<10), m.dial()
+	m.direct[0].want("SET flags:a "+value, replyOK)
+	m.awaitNear(w, "GET flags:none", "$-1\r\n")
+	w.want("GET flags:a", bulk(value))
+	if err := m.caches[0].Pause(); err != nil {
+		t.Fatal(err)
+	}
+	reads := 0
+	m.eventually("the fetch has begun", func() bool {
+		w.send("GET flags:a")
+		reads++
+		return m.count("near_fetches_total", "") == 2
+	})
+	config := *m.server.live()
+	config.NearMemory = 64 << 20
+	if err := errors.Join(m.server.SetLimits(config), m.caches[0].Resume()); err != nil {
+		t.Fatal(err)
+	}
+	w.wantNext(slices.Repeat([]string{bulk(value)}, reads)...)
+	m.eventually("the fetch has ended", func() bool { return m.count("upstream_waiting_requests", "") == 0 })
+	if got := w.do("GET flags:a"); got != bulk(value) {
+		t.Errorf("a reply of %d bytes", len(got))
+	}
+}
+
+func TestKeyOfName(t *testing.T) {
+	for name, want := range map[string]string{"rs:12.3:user:7": "user:7", "flags:a": "flags:a", "rs:ring": ""} {
+		if got := keyOfName([]byte(name)); string(got) != want {
+			t.Errorf("%s: %q", name, got)
 		}
 	}
 }

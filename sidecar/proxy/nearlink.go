@@ -3,10 +3,11 @@ package proxy
 import (
 	"bytes"
 	"errors"
-	"slices"
+	"hash/maphash"
 	"strconv"
 	"time"
 
+	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/nearcache"
 	"ringside/resp"
@@ -14,7 +15,7 @@ import (
 
 const (
 	// maxFetches is how many copies one link fetches at a time.
-	maxFetches = 256
+	maxFetches = 128
 	// maxCopyAge bounds the life of a copy, so that the server's eviction policy sees that a hot key is used.
 	maxCopyAge = time.Minute
 	// parkLimit is how long a link may owe a reply before reads stop waiting for it, and ask on the shared connection.
@@ -39,7 +40,9 @@ type nearLink struct {
 	sent     fifo[time.Duration] // of the unanswered requests
 	renewals int                 // how many of those are PINGs
 	fetches  fifo[fetch]
-	changed  map[string]bool // by the name of each fetch: whether the key has changed since it began
+	keys     fifo[byte] // of the fetches, one after the other; nothing of a fetch is garbage
+	value    []byte     // of the oldest fetch
+	seed     maphash.Seed
 	parked   fifo[parkedRead]
 	patience *evloop.Timer // runs while reads are parked
 }
@@ -47,38 +50,17 @@ type nearLink struct {
 // fetch is a copy on its way. GETRANGE rather than GET bounds what a large value costs, and PTTL follows it, which also
 // tells an absent key from an empty one.
 type fetch struct {
-	name   string
+	hash   uint64 // of its key
+	keyLen int
+	limit  int // a longer value has been cut off; the store may have another limit by now
 	copy   nearcache.Copy
-	failed bool
+	void   bool // the key has changed meanwhile, or a reply has failed
 }
 
 // parkedRead is a read of a row that waits for a renewal.
 type parkedRead struct {
 	request   *request
 	at, lease time.Duration
-}
-
-// fifo is a queue that reuses its memory. The zero value is empty.
-type fifo[T fetch | parkedRead | time.Duration] struct {
-	items []T
-	head  int
-}
-
-func (q *fifo[T]) len() int  { return len(q.items) - q.head }
-func (q *fifo[T]) all() []T  { return q.items[q.head:] }
-func (q *fifo[T]) front() *T { return &q.items[q.head] }
-
-func (q *fifo[T]) push(item T) {
-	if q.head > len(q.items)/2 {
-		q.items, q.head = slices.Delete(q.items, 0, q.head), 0
-	}
-	q.items = append(q.items, item)
-}
-
-func (q *fifo[T]) pop() (item T) {
-	item, q.items[q.head] = q.items[q.head], item
-	q.head++
-	return item
 }
 
 // The requests of a nearLink, as call.part.
@@ -102,45 +84,46 @@ func (w *worker) nearLink(server int) *nearLink {
 	c := &w.routes.topology.Caches[server]
 	u := w.upstreamAt(upstreamKey{name: c.Name, addr: c.Addr, proto: 3, near: true})
 	if u.near == nil {
-		u.near = &nearLink{worker: w, up: u, changed: map[string]bool{}}
+		u.near = &nearLink{worker: w, up: u, seed: maphash.MakeSeed()}
 		u.near.request = errand(u.near)
 	}
-	w.sizeNear()
 	w.near.links[server] = u.near
 	return u.near
 }
 
-// find returns the copy of a name that this link tracks. If there is none, it fetches one for later reads, provided
-// that the store admits the name.
-func (l *nearLink) find(name []byte, now time.Duration) (nearcache.Copy, bool) {
-	store := l.worker.near.store
-	if c, ok := store.Get(name); ok && c.Source == l.source && now < c.Until {
-		return c, c.State != nearcache.Unfit
+// fetch has the value of a name fetched, as the copy of a key. It does nothing if the link cannot take that now.
+func (l *nearLink) fetch(key, name []byte, place nearcache.Place) {
+	now := l.worker.clock()
+	if now < l.retryAt || l.fetches.len() == maxFetches || l.fetchOf(key) != nil || l.up.room() != nil {
+		return
 	}
-	if now >= l.retryAt && store.Admit(name) && l.up.room() == nil {
-		l.fetch(name, now)
-	}
-	return nearcache.Copy{}, false
-}
-
-func (l *nearLink) fetch(name []byte, now time.Duration) {
 	if l.source == 0 && !l.starting {
 		l.starting = true
 		l.sent.push(now)
 		l.up.send(trackingOn, l.request, nearStart)
 	}
-	if _, underWay := l.changed[string(name)]; underWay || l.fetches.len() == maxFetches {
-		return
-	}
-	f := fetch{name: string(name)}
-	l.fetches.push(f)
-	l.changed[f.name] = false
+	limit := l.worker.near.store.MaxValue()
+	l.fetches.push(fetch{
+		hash: maphash.Bytes(l.seed, key), keyLen: len(key), limit: limit, copy: nearcache.Copy{Place: place},
+	})
+	l.keys.push(key...)
 	l.worker.stats.near.fetches++
-	l.sent.push(now)
-	last := strconv.AppendInt(nil, int64(l.worker.near.store.MaxValue()), 10) // one byte more than fits
+	l.sent.push(now, now)
+	var digits [20]byte
+	last := strconv.AppendInt(digits[:0], int64(limit), 10) // one byte more than fits
 	l.up.sendCommand(l.request, nearValue, []byte("GETRANGE"), name, []byte("0"), last)
-	l.sent.push(now)
 	l.up.sendCommand(l.request, nearTTL, []byte("PTTL"), name)
+}
+
+// fetchOf returns the fetch of a key that is under way, or nil. It may take another key's for it, which costs a copy.
+func (l *nearLink) fetchOf(key []byte) *fetch {
+	hash, all := maphash.Bytes(l.seed, key), l.fetches.all()
+	for i := range all {
+		if all[i].hash == hash {
+			return &all[i]
+		}
+	}
+	return nil
 }
 
 // covers reports whether the lease covers a read at the time now, and renews it if that is due.
@@ -197,11 +180,9 @@ func (l *nearLink) replied(w *worker, _ *upstream, step int32, frame []byte) {
 			w.server.nearRefusals.forget(l.up.name)
 		}
 	case nearValue:
-		l.fetches.front().takeValue(frame)
+		l.takeValue(frame)
 	case nearTTL:
-		if f, unchanged := l.takeFetch(); unchanged {
-			l.complete(f, frame, sent)
-		}
+		l.complete(frame, sent)
 	}
 	if failed && refuses(frame) {
 		l.refuse(string(resp.ErrorText(frame)))
@@ -237,36 +218,43 @@ func (l *nearLink) refuse(reason string) {
 	}
 }
 
-func (f *fetch) takeValue(frame []byte) {
+func (l *nearLink) takeValue(frame []byte) {
 	value, ok := resp.BulkOf(frame)
-	switch {
-	case ok:
-		f.copy.Value = bytes.Clone(value)
-	case bytes.HasPrefix(frame, []byte("-WRONGTYPE")):
-		f.copy.State = nearcache.Unfit
-	default:
-		f.failed = true
-	}
-}
-
-func (l *nearLink) takeFetch() (f fetch, unchanged bool) {
-	f = l.fetches.pop()
-	unchanged = !l.changed[f.name]
-	delete(l.changed, f.name)
-	return f, unchanged
-}
-
-// complete stores a fetched copy. frame answers its PTTL, which was sent at the given time.
-func (l *nearLink) complete(f fetch, frame []byte, sent time.Duration) {
-	ttl, ok := resp.IntOf(frame)
-	if !ok || f.failed || l.source == 0 {
+	if l.value = append(l.value[:0], value...); ok {
 		return
 	}
-	if ttl == noSuchRow {
-		f.copy = nearcache.Copy{State: nearcache.Absent}
+	if f := l.fetches.front(); bytes.HasPrefix(frame, []byte("-WRONGTYPE")) {
+		f.copy.State = nearcache.Unfit
+	} else {
+		f.void = true
 	}
-	f.copy.Source, f.copy.Until = l.source, sent+copyLife(ttl)
-	l.worker.near.store.Put([]byte(f.name), f.copy)
+}
+
+// takeFetch ends the oldest fetch. The key is valid until the next one begins.
+func (l *nearLink) takeFetch() (f fetch, key []byte) {
+	f = l.fetches.pop()
+	return f, l.keys.take(f.keyLen)
+}
+
+// complete stores the oldest fetch's copy. frame answers its PTTL, which was sent at the given time.
+func (l *nearLink) complete(frame []byte, sent time.Duration) {
+	f, key := l.takeFetch()
+	ttl, ok := resp.IntOf(frame)
+	if !ok || f.void || l.source == 0 {
+		return
+	}
+	c := f.copy
+	c.Value = l.value
+	switch kind := cache.Kind(c.Value); {
+	case c.Place.IsRow() && (ttl == noSuchRow || kind != cache.KindValue && kind != cache.KindAbsent):
+		c.State, c.Value = nearcache.Unfit, nil // not cached, being loaded or being written
+	case len(c.Value) > f.limit:
+		c.State, c.Value = nearcache.Unfit, nil
+	case ttl == noSuchRow:
+		c.State, c.Value = nearcache.Absent, nil
+	}
+	c.Source, c.Until = l.source, sent+copyLife(ttl)
+	l.worker.near.store.Put(key, c)
 }
 
 // copyLife returns how long a copy is kept whose key has that PTTL. A server invalidates an expired key only when it
@@ -313,8 +301,8 @@ func (l *nearLink) pushed(frame []byte) {
 	n := &l.worker.near
 	list, _ := elements.Next()
 	if resp.IsNull(list) { // FLUSHDB, FLUSHALL, or a resynchronization
-		for _, f := range l.fetches.all() {
-			l.changed[f.name] = true
+		for i := range l.fetches.all() {
+			l.fetches.all()[i].void = true
 		}
 		if l.source != 0 {
 			n.sources++
@@ -325,13 +313,23 @@ func (l *nearLink) pushed(frame []byte) {
 	for names, _ := resp.ElementsOf(list); names.Len() > 0; {
 		element, _ := names.Next()
 		name, _ := resp.BulkOf(element)
-		if _, underWay := l.changed[string(name)]; underWay {
-			l.changed[string(name)] = true
+		key := keyOfName(name)
+		if f := l.fetchOf(key); f != nil {
+			f.void = true
 		}
-		if n.store.Drop(name) {
+		if n.store.Drop(key) {
 			l.worker.stats.near.invalidations++
 		}
 	}
+}
+
+// keyOfName returns the key under which the copy of a name is kept: for an entry, its row's.
+func keyOfName(name []byte) []byte {
+	if !isOurs(name) {
+		return name
+	}
+	_, key, _ := bytes.Cut(name[len(cache.Prefix):], []byte(":"))
+	return key
 }
 
 // lost is told that the connection has ended. The server forgets its keys then, so none of its copies counts any more.

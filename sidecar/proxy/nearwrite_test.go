@@ -59,7 +59,7 @@ func TestWritesOfNearKeysWaitForTheLease(t *testing.T) {
 		{"SET flags:large " + large + " => GETDEL flags:large", bulk(large)},
 		{"MULTI; SET flags:a 3; GET flags:a => EXEC", "*2\r\n+OK\r\n" + bulk("3")},
 		{"WATCH flags:a; MULTI; INCR flags:a; PING => EXEC", "*2\r\n:4\r\n+PONG"},
-		{`PING => EVAL 'redis.call("SET", KEYS[1], 1); error("late")' 1 flags:a`, "-ERR"},
+		{`PING => EVAL 'redis.call("SET", KEYS[1], 1) error("late")' 1 flags:a`, "-ERR user_script:1: late"},
 		{`PING => EVAL 'return redis.call("SET", ARGV[1] .. "{t}", 1)' 1 {t}a flags:`, replyOK},
 		{"PING => FLUSHDB", replyOK},
 		{"PING => FLUSHALL", replyOK},

@@ -10,19 +10,29 @@ import (
 
 // Reader reads rows for another front end, on that one's event loop, as a GET would: from the near cache, the cache
 // server or the shard. It is a worker without clients.
-type Reader struct{ worker *worker }
+type Reader struct {
+	worker *worker
+	used   bool
+}
 
 // NewReader returns a Reader for a loop. Call it before the server and the loop run.
 func (s *Server) NewReader(loop *evloop.Loop) *Reader {
 	w := newWorker(s, loop)
 	s.readers = append(s.readers, w)
-	return &Reader{w}
+	return &Reader{worker: w}
 }
 
 // Read reads one row. Call it on the loop; it does not block. It calls done on the loop, possibly before it returns.
 // The row's Body is valid during that call only.
 func (r *Reader) Read(key *keyspace.Key, done func(Row)) {
 	w := r.worker
+	if !r.used {
+		r.used = true
+		w.server.usedReaders.Add(1)
+		for _, each := range w.server.allWorkers() {
+			each.loop.Submit(each.sizeNear)
+		}
+	}
 	if !w.delivering { // a new topology could end the connection whose reply is being handled
 		w.turn()
 	}

@@ -92,6 +92,7 @@ type Server struct {
 	nextCrossSlot  atomic.Int64              // worker.now from which CROSSSLOT is logged again
 	lastCrossSlot  atomic.Pointer[time.Time] // when it was last logged
 	draining       atomic.Bool
+	usedReaders    atomic.Int32
 	nearRefusals   refusals
 	slowSeed       maphash.Seed
 	rule           rowroute.Rule

@@ -63,6 +63,12 @@ func (s *stats) observe(r *request, now int64) {
 	}
 }
 
+// observeAtOnce counts a command that was answered when it was read, without a request.
+func (s *stats) observeAtOnce(command int) {
+	s.commands[command]++
+	s.latency[0]++
+}
+
 func (s *stats) failed(c code) { s.errors[c]++ }
 
 // copyStats returns a copy of the worker's counts. Only on its loop.
