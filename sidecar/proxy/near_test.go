@@ -124,6 +124,13 @@ func TestWhatIsNotServedFromMemory(t *testing.T) {
 	m.wantNotNear(w, "HGET user:7 name", bulk("Ann"))
 	m.shards.confirmation.Confirm(view, time.Now().Add(time.Hour), nil)
 	m.awaitNear(w, "GET user:7", bulk(`{"name":"Ann"}`))
+	at, err := m.holder.Current().Locate(testKeyspaces(t), []byte("user:7"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.shards.confirmation.Confirm(view, time.Now().Add(2*time.Hour), shard.Withhold([]uint16{at.CacheVnode}))
+	m.wantNotNear(w, "GET user:7", "$-1\r\n")
+	m.shards.confirmation.Confirm(view, time.Now().Add(3*time.Hour), nil)
 	m.shards.confirmation.Learn(shard.View{Epoch: view.Epoch + 1, Phase: shard.Preparing})
 	m.wantNotNear(w, "GET user:7", "$-1\r\n")
 	m.follow(topology.FlushKeyspaces(m.holder.Current(), "user"))
