@@ -217,6 +217,11 @@ func (l *Loop) wait() (int, error) {
 	}
 	n, err := l.poll.wait(timeout)
 	l.tasks.awake()
+	if n == 0 && err == nil {
+		// The wait also ends without events when a stopped process continues. Its timers are overdue then, and would
+		// time out requests whose replies have long been there.
+		return l.poll.poll()
+	}
 	return n, err
 }
 
