@@ -14,7 +14,7 @@ import (
 )
 
 type nearCmd struct {
-	Set  nearSetCmd  `cmd:"" help:"Answer reads of a keyspace or a prefix from the sidecars' memory, or change its lease."`
+	Set  nearSetCmd  `cmd:"" aliases:"on" help:"Answer reads of a keyspace or a prefix from the sidecars' memory, or change its lease."`
 	Off  nearOffCmd  `cmd:"" help:"Turn that off for a keyspace or a prefix, or for all."`
 	List nearListCmd `cmd:"" help:"Show what is near, and with which lease."`
 }

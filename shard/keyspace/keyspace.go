@@ -38,6 +38,9 @@ type Keyspace struct {
 	shardBy   int      // index into Fields
 }
 
+// Start returns the pattern up to its first field: what every key of the keyspace begins with.
+func (k *Keyspace) Start() string { return k.literals[0] }
+
 // Key is one key of a table keyspace, taken apart. Its slices alias the bytes that were matched; Clone detaches it.
 type Key struct {
 	Keyspace *Keyspace

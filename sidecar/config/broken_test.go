@@ -153,6 +153,7 @@ near_prefixes:
   - { prefix: a, lease: 10us }
   - { prefix: a, lease: 5ms }
   - { lease: 5ms }
+  - { prefix: "user:", lease: 5ms }
 near_writes: never
 limits: { near_memory: 64 }
 `, []string{
@@ -162,8 +163,10 @@ limits: { near_memory: 64 }
 			`7:25: near_prefixes[2].lease is 10µs: it must be from 1ms to 500ms, which is half of view_ttl`,
 			`8:15: near_prefixes[3].prefix "a" is taken: near_prefixes[2].prefix has it, line 7`,
 			`9:5: near_prefixes[4].prefix has 0 bytes: it must have 1 to 256`,
-			`10:14: near_writes must be one of wait, nowait, not "never"`,
-			`11:24: limits.near_memory must be from 1MiB to 16GiB`,
+			`10:15: near_prefixes[5].prefix "user:" stands for rows of keyspace user, and a prefix covers only plain keys: ` +
+				`give the keyspace near: 5ms instead`,
+			`11:14: near_writes must be one of wait, nowait, not "never"`,
+			`12:24: limits.near_memory must be from 1MiB to 16GiB`,
 		}},
 		{"choices", "consistency: eventual\nwhen_shard_unreachable: hope\nlog: { level: loud, format: xml }\ninvalidation: on\nverify_rate: 1001\n", []string{
 			`1:14: consistency must be one of bounded, strict, not "eventual"`,

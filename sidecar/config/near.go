@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"ringside/internal/nearcache"
@@ -44,6 +45,12 @@ func (c *Config) checkNear(d *decoder) {
 		path := fmt.Sprintf("near_prefixes[%d]", i)
 		if err := nearcache.CheckPrefix(p.Prefix); err != nil {
 			d.fault(path+".prefix", "%s.prefix %v", path, err)
+		}
+		for _, k := range c.Keyspaces {
+			if p.Prefix != "" && (p.Prefix == k.Pattern || strings.HasPrefix(k.Pattern, p.Prefix+"{")) {
+				d.fault(path+".prefix", "%s.prefix %q stands for rows of keyspace %s, and a prefix covers only plain keys: "+
+					"give the keyspace near: %v instead", path, p.Prefix, k.Name, p.Lease)
+			}
 		}
 		prefixes.add(path+".prefix", p.Prefix, false)
 		checkLease(path+".lease", p.Lease)

@@ -1,8 +1,8 @@
 package handover
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"ringside/sidecar/topology"
@@ -15,21 +15,22 @@ func (c *Carrier) Fence(ctx context.Context, t *topology.Topology, epoch uint64)
 	var all sync.WaitGroup
 	for i := range t.Caches {
 		if server := &t.Caches[i]; server.Reachable() {
-			all.Go(func() { errs[i] = c.fence(ctx, t, server.Name, epoch) })
+			all.Go(func() { errs[i] = c.fence(ctx, server, epoch) })
 		}
 	}
 	all.Wait()
-	return errors.Join(errs...)
+	return cmp.Or(errs...)
 }
 
-func (c *Carrier) fence(ctx context.Context, t *topology.Topology, server string, epoch uint64) error {
-	client, err := c.client(t, server, "")
+func (c *Carrier) fence(ctx context.Context, server *topology.Cache, epoch uint64) error {
+	client, err := c.openDatabase(server.Name, server.RunID, 0) // the shared links last only as long as a hand-over
 	if err != nil {
 		return err
 	}
-	if err := c.raise(ctx, client, server, epoch); err != nil {
+	defer client.Close()
+	if err := c.raise(ctx, client, server.Name, epoch); err != nil {
 		return err
 	}
 	lags := func(caller topology.Caller) bool { return caller.Epoch < epoch }
-	return c.rollCall(ctx, client, server, c.cfg.HearPatience, lags)
+	return c.rollCall(ctx, client, server.Name, c.cfg.HearPatience, lags)
 }

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"ringside/internal/nearcache"
@@ -50,8 +49,7 @@ func (w *worker) adoptNear() {
 		case record.Kind() == nearcache.Rows && record.Reads > 0:
 			n.rows = true
 			if ks := w.server.keyspaces.ByName(record.Keyspace); ks != nil {
-				start, _, _ := strings.Cut(ks.Pattern, "{")
-				n.rowStarts = append(n.rowStarts, start)
+				n.rowStarts = append(n.rowStarts, ks.Start())
 			}
 		}
 	}

@@ -123,7 +123,7 @@ func nearKeysOf(
 // keyspaceMeantBy returns the keyspace of which a name is the pattern, its literal start or a key; nil if there is none.
 func keyspaceMeantBy(name string, keyspaces *keyspace.Set) *keyspace.Keyspace {
 	for _, ks := range keyspaces.Keyspaces() {
-		if name == ks.Pattern || strings.TrimSuffix(name, "*") == literalStart(ks) {
+		if name == ks.Pattern || strings.TrimSuffix(name, "*") == ks.Start() {
 			return ks
 		}
 	}
@@ -132,10 +132,4 @@ func keyspaceMeantBy(name string, keyspaces *keyspace.Set) *keyspace.Keyspace {
 		return key.Keyspace
 	}
 	return nil
-}
-
-// literalStart returns a keyspace's pattern up to its first field.
-func literalStart(ks *keyspace.Keyspace) string {
-	start, _, _ := strings.Cut(ks.Pattern, "{")
-	return start
 }
