@@ -17,11 +17,12 @@ const (
 	coldReads = 5
 	// memoryRounds bounds the rounds, each of which starts both sidecars anew.
 	memoryRounds = 3
+	warmUpPasses = 50
 )
 
 // memoryUse is what one pass over the cold keys has done to a sidecar.
 type memoryUse struct {
-	growth  float64     // of its resident memory, in bytes
+	growth  float64     // of its resident memory, in bytes, with what the near cache had before
 	metrics nearMetrics // the counters' increase, and the bytes in the end
 }
 
@@ -41,8 +42,7 @@ func nearMemory(ctx context.Context, r *rig, n *nearRig) ([]gauge.Figure, error)
 		if _, err := runOnce(ctx, c.sidecar.Redis, eachOnce(len(keys), set)); err != nil {
 			return nil, err
 		}
-		// The loops, and that of the SQL endpoint, divide near_memory. With only one, the load can fill all of it.
-		c.sidecar.Endpoint = nil
+		// The loops divide near_memory. With only one, the load can fill all of it.
 		c.sidecar.Extra = fmt.Sprintf("%sloops: 1\nlimits: { near_memory: %dMiB }\n", c.near, limit/mib)
 	}
 	var uses [2][]memoryUse
@@ -66,19 +66,19 @@ func (c *nearCluster) readColdKeys(ctx context.Context, keys []string, hot []exc
 	if err := c.sidecar.Start(ctx); err != nil {
 		return use, err
 	}
-	// Both sidecars serve their metrics before the start is taken, since the first time takes memory.
-	if _, err := c.metrics(ctx); err != nil {
-		return use, err
-	}
-	start, err := gauge.ResidentKiB(c.sidecar.PID())
-	if err != nil {
-		return use, err
+	// Garbage of any origin first fills the collector's headroom. Both sidecars get there before the start is taken.
+	for range warmUpPasses {
+		_, err := c.metrics(ctx)
+		if err := errors.Join(err, sendAll(ctx, c.sidecar.Redis, hot)); err != nil {
+			return use, err
+		}
 	}
 	if c.near != "" {
 		err = c.warm(ctx, hot)
 	}
 	before, late := c.metrics(ctx)
-	if err := errors.Join(err, late); err != nil {
+	start, unread := gauge.ResidentKiB(c.sidecar.PID())
+	if err := errors.Join(err, late, unread); err != nil {
 		return use, err
 	}
 	if _, err := runOnce(ctx, c.sidecar.Redis, coldAndHot(keys, hot)); err != nil {
@@ -89,7 +89,7 @@ func (c *nearCluster) readColdKeys(ctx context.Context, keys []string, hot []exc
 	after.rowHits -= before.rowHits
 	after.fetches -= before.fetches
 	after.evictions -= before.evictions
-	return memoryUse{float64(end-start) * 1024, after}, errors.Join(err, late)
+	return memoryUse{float64(end-start)*1024 + before.bytes, after}, errors.Join(err, late)
 }
 
 // coldAndHot reads each key coldReads times, each time followed by the next of the hot rows. It does not pipeline the
