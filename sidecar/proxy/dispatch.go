@@ -39,7 +39,7 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 		}
 	}
 	switch {
-	case w.near.prefixes != nil:
+	case w.near.prefixes != nil && w.near.mayBePlain(cl, c, cmd.Args):
 		begun = w.beginNear(cl, c, cmd)
 	case cl.session != nil: // run, written out: it is too large to be inlined
 		begun = w.inSession(cl, c, cmd)
@@ -75,7 +75,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 
 	key := cmd.Args[c.info.First]
 	w.sample(key)
-	if w.near.rows && c.near && w.getNear(cl, c, key) {
+	if w.near.rows && c.near && w.near.rowInitials.has(key) && w.getNear(cl, c, key) {
 		return true
 	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)

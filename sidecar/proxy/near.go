@@ -24,10 +24,11 @@ type near struct {
 	// Derived from the topology.
 	topologies uint32          // counts them
 	rows       bool            // readers keep the rows of some keyspace
-	rowStarts  []string        // the patterns of those keyspaces, up to their first fields
 	prefixes   []topology.Near // those for which writers wait; nil: none
 	version    uint64          // counts the changes of prefixes
 	links      []*nearLink     // by index of the cache server; each is made on first use
+	// rowInitials and plainInitials spare nearly all other keys the near cache's code.
+	rowInitials, plainInitials initials
 
 	store    *nearcache.Store
 	limit    int                        // of store
@@ -36,21 +37,36 @@ type near struct {
 	waits    map[*request]time.Duration // of the writes whose replies are to be delayed
 }
 
+// initials is the set of bytes with which some keys begin.
+type initials [256]bool
+
+// add adds the keys that have a prefix.
+func (s *initials) add(prefix string) {
+	for b := range s {
+		s[b] = s[b] || prefix == "" || prefix[0] == byte(b)
+	}
+}
+
+func (s *initials) has(key []byte) bool { return len(key) > 0 && s[key[0]] }
+
 // adoptNear takes the settings of the worker's topology.
 func (w *worker) adoptNear() {
 	n, t := &w.near, w.routes.topology
 	var prefixes []topology.Near
 	n.topologies++
-	n.rows, n.rowStarts = false, nil
+	n.rows, n.rowInitials, n.plainInitials = false, initials{}, initials{}
 	for _, record := range t.Near() {
 		switch {
 		case record.Kind() == nearcache.Plain && record.Writes > 0:
 			prefixes = append(prefixes, record)
+			n.plainInitials.add(record.Prefix)
 		case record.Kind() == nearcache.Rows && record.Reads > 0:
 			n.rows = true
+			start := "" // a reload may add the keyspace, with any pattern
 			if ks := w.server.keyspaces.ByName(record.Keyspace); ks != nil {
-				n.rowStarts = append(n.rowStarts, ks.Start())
+				start = ks.Start()
 			}
+			n.rowInitials.add(start)
 		}
 	}
 	if !slices.Equal(prefixes, n.prefixes) {
@@ -85,14 +101,9 @@ func (w *worker) sizeNear() {
 //  3. The loop goes on, and finds that read in its input.
 func (w *worker) clock() time.Duration { return time.Since(w.server.started) }
 
-// mayBeRow reports whether a key begins like the rows of a near keyspace. It spares other keys a look at the store.
-func (n *near) mayBeRow(key []byte) bool {
-	for _, start := range n.rowStarts {
-		if hasPrefix(key, start) {
-			return true
-		}
-	}
-	return false
+// mayBePlain reports whether a call has to go through beginNear, if there are prefixes.
+func (n *near) mayBePlain(cl *client, c *command, args [][]byte) bool {
+	return cl.session != nil || c.info.Class != resp.ClassSingle || n.plainInitials.has(args[c.info.First])
 }
 
 // readPlainNear answers GET of a key of database 0 from the near cache, and reports whether it has.

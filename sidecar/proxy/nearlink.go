@@ -171,7 +171,7 @@ func (l *nearLink) replied(w *worker, _ *upstream, step int32, frame []byte) {
 	}
 	switch step {
 	case nearStart:
-		if l.starting = false; !failed {
+		if l.starting = false; !failed && l.source == 0 {
 			l.started()
 		}
 	case nearRenew:

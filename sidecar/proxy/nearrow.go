@@ -82,7 +82,7 @@ func (w *worker) fetchRow(k *keyspace.Key, lease time.Duration) {
 // common case, and saves more than half of that: the key is not taken apart, and no request is made.
 func (w *worker) getNear(cl *client, c *command, key []byte) bool {
 	var row nearRow
-	if cl.owed > 0 || w.tracker.call.by != nil || !w.near.mayBeRow(key) || !w.findRow(key, &row) ||
+	if cl.owed > 0 || w.tracker.call.by != nil || !w.findRow(key, &row) ||
 		!row.copy.Place.Whole || cache.Kind(row.copy.Value) != cache.KindValue || !row.covered() {
 		return false
 	}

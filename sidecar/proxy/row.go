@@ -46,7 +46,7 @@ func reading(read rowRead) rowHandler {
 // readRow reads the row in w.key and, withTTL, the life that its entry has left.
 func (w *worker) readRow(r *request, withTTL bool) {
 	r.keyspace, r.key = w.key.Keyspace, append(r.key[:0], w.key.Text...)
-	if !w.near.rows || withTTL || !w.readNear(r) {
+	if !w.near.rows || withTTL || !w.near.rowInitials.has(r.key) || !w.readNear(r) {
 		w.askForRow(r, withTTL)
 	}
 }

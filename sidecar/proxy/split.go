@@ -135,7 +135,7 @@ func (w *worker) mget(cl *client, c *command, cmd resp.Command) bool {
 			}
 			rows = append(rows, joinRow{index: i, key: w.key.Clone()})
 			row := &rows[len(rows)-1]
-			if w.near.rows && w.joinNear(row) {
+			if w.near.rows && w.near.rowInitials.has(key) && w.joinNear(row) {
 				g.of = append(g.of, rowKey)
 			} else if u, ok := w.entry(&w.key, cl.proto, &row.at); ok && !inVain {
 				g.of = append(g.of, g.add(u, bytes.Clone(w.name)))
