@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -343,6 +344,51 @@ func TestKeyOfName(t *testing.T) {
 	for name, want := range map[string]string{"rs:12.3:user:7": "user:7", "flags:a": "flags:a", "rs:ring": ""} {
 		if got := keyOfName([]byte(name)); string(got) != want {
 			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+// Guards P3 for every command of the generator: after its reply, GET of each key that it names is that of a server.
+func TestNearKeysFollowRandomCommands(t *testing.T) {
+	t.Parallel()
+	m := inMotion(t, 2, nil)
+	g := &generator{rng: rand.New(rand.NewPCG(22, 1)), space: "near"}
+	const lease = 2 * time.Millisecond
+	content := m.holder.Current().Content()
+	content.Epoch++
+	content.Format, content.ID = topology.Format2, "9f86d081884c7d65"
+	setting := nearcache.Setting{Keys: nearcache.Keys{Prefix: g.space}, Lease: lease}
+	content.Near = []topology.Near{{Setting: setting, Reads: lease, Writes: lease}}
+	m.follow(topology.New(content))
+
+	writer, reader := m.dial(), m.dial()
+	for n := 0; n < 1000 || m.nearHits() < 100; n++ {
+		commands := g.commands()
+		if slices.ContainsFunc(commands, mayBlock) {
+			continue
+		}
+		writer.write(pipelined(commands))
+		for range commands {
+			writer.reply()
+		}
+		for _, key := range slices.Concat(commands...) {
+			if !strings.HasPrefix(key, g.space) {
+				continue
+			}
+			at, err := m.holder.Current().Locate(testKeyspaces(t), []byte(key))
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := m.serverOf(at.Cache).do("GET " + key)
+			for range 3 {
+				// A key may expire in between.
+				if got := reader.do("GET " + key); got != want && got != m.serverOf(at.Cache).do("GET "+key) {
+					t.Fatalf("after %q, GET %s gives %q, want %q", commands, key, got, want)
+				}
+			}
+		}
+		if n > 100_000 {
+			t.Fatal("the near cache does not answer")
 		}
 	}
 }
