@@ -73,8 +73,10 @@ func TestAValueThatIsTooLargeIsRememberedAsUnfit(t *testing.T) {
 			t.Errorf("%d bytes: %+v", size, got)
 		}
 	}
-	if long := make([]byte, MaxKey+1); s.Admit(long) || s.Admit(long) {
-		t.Error("a name that is too long is admitted")
+	for range 2 {
+		if s.Admit(make([]byte, MaxKey+1)) {
+			t.Error("a key that is too long is admitted")
+		}
 	}
 }
 

@@ -3,9 +3,11 @@ package proxy
 // live is the configuration, in which what SetLimits changes is as it is now. Any goroutine; nobody changes what it points to.
 func (s *Server) live() *Config { return s.current.Load() }
 
-// SetLimits takes over what can be changed while the server runs, from clients that are connected too: Limits, MaxClients, InFlight, OutputSoft, OutputHard, RowOps,
-// ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams, ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines, NearMemory and NearNoWait. Nobody is disconnected for it: a client that is beyond
-// a lower limit is so when it next asks for something. After an error nothing has changed. Any goroutine but those of the loops; one call at a time.
+// SetLimits takes over what can be changed while the server runs, from clients that are connected too: Limits,
+// MaxClients, InFlight, OutputSoft, OutputHard, RowOps, ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams,
+// ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines, NearMemory and NearNoWait. It disconnects no client:
+// one that is beyond a lower limit is so when it next asks for something. After an error nothing has changed. Any
+// goroutine but those of the loops; one call at a time.
 func (s *Server) SetLimits(c Config) error {
 	next := *s.live()
 	next.Limits, next.MaxClients, next.InFlight, next.RowOps = c.Limits, c.MaxClients, c.InFlight, c.RowOps

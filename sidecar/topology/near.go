@@ -8,8 +8,8 @@ import (
 	"ringside/internal/nearcache"
 )
 
-// Near is the record of a nearcache.Setting. Every writer must wait as long as any reader's lease, and sidecars hear of a
-// topology at different times. So a change takes two epochs: SetNear raises Writes or lowers Reads, and SettleNear
+// Near is the record of a nearcache.Setting. Every writer must wait as long as any reader's lease, and sidecars hear
+// of a topology at different times. So a change takes two epochs: SetNear raises Writes or lowers Reads, and SettleNear
 // gives both the new lease once no sidecar acts by a topology from before Since.
 //
 // A record that is off stays, so that a configuration file does not turn it on again.

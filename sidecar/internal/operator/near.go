@@ -120,7 +120,7 @@ func nearKeysOf(
 	return []nearcache.Keys{plain}, nil
 }
 
-// keyspaceMeantBy returns the keyspace of which a name is the pattern, its literal start or a key; nil if there is none.
+// keyspaceMeantBy returns the keyspace of which a name is the pattern, its literal start or a key, or nil.
 func keyspaceMeantBy(name string, keyspaces *keyspace.Set) *keyspace.Keyspace {
 	for _, ks := range keyspaces.Keyspaces() {
 		if name == ks.Pattern || strings.TrimSuffix(name, "*") == ks.Start() {
