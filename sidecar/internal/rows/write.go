@@ -127,8 +127,26 @@ func (w *write) locateOn(name string) (location, error) {
 		loc.View, loc.By = shard.View{Epoch: loc.current.Epoch, Phase: shard.Done}, loc.current
 		loc.copies = loc.By.RowCopies(loc.View, topology.RowOf(k))
 	}
-	if loc.By == nil || loc.copies.Frozen || loc.current.Switching(k.Keyspace) {
+	if loc.By == nil || loc.copies.Frozen || loc.current.Switching(k.Keyspace) || loc.replaced() {
 		return loc, &shard.StaleViewError{Shard: name, View: loc.View}
 	}
 	return loc, nil
+}
+
+// replaced reports whether a copy is on a server process that the current topology has replaced by another. Its poison
+// would fail, so the write waits for the next view without going to the shard. There it could keep that view away:
+//
+//  1. A SQL transaction waits for the next view. It has released the view's lock, but not its row.
+//  2. Writes of that row take the view's lock, and wait for the row, one after the other.
+//  3. The shard finds no moment without writers.
+func (loc *location) replaced() bool {
+	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
+		was := &loc.By.Caches[c.Server]
+		if i := loc.current.CacheIndex(was.Name); i >= 0 {
+			if is := loc.current.Caches[i].RunID; is != "" && is != was.RunID {
+				return true
+			}
+		}
+	}
+	return false
 }

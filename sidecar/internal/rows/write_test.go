@@ -99,3 +99,30 @@ func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
 		t.Errorf("guard: %v; the entry in the new place is %q", err, c.EntryAt(entries[1]))
 	}
 }
+
+// See the interleaving in location.replaced.
+func TestAWriteThatCannotPoisonAReplacedProcessDoesNotHoldTheView(t *testing.T) {
+	c := newRowCluster(t, 2)
+	s := c.newSide(false)
+	c.Fill(100)
+	c.Settle()
+	k := c.rowOn("c1")
+	if err := errors.Join(c.Caches["c1"].Kill(), c.Caches["c1"].Restart(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	runID := c.Client("c1").InfoMap(t.Context(), "server").Item("Server", "run_id")
+	c.Change(topology.AdoptRuns(c.Now, map[string]string{"c1": runID}))
+
+	w := &write{Service: s.Service, op: keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1}}
+	if err := w.attempt(t.Context()); !isStale(err) || w.reachedShard {
+		t.Errorf("reached the shard: %v; error: %v", w.reachedShard, err)
+	}
+	if _, err := s.increment(t, c.rowOn("c2")); err != nil {
+		t.Errorf("a row on another server: %v", err)
+	}
+	c.newSide(true)
+	c.Settle()
+	if _, err := s.increment(t, k); err != nil || s.version(t, k) != 1 {
+		t.Errorf("after the view has changed: %v", err)
+	}
+}
