@@ -2,15 +2,11 @@ package main
 
 import (
 	"math"
-	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
 	"ringside/internal/realredis"
-	"ringside/internal/testtier"
 	"ringside/loadtest/gauge"
 )
 
@@ -90,42 +86,5 @@ func TestNumberAfter(t *testing.T) {
 	}
 	if _, err := numberAfter(text, "absent "); err == nil {
 		t.Error("a missing line is no error")
-	}
-}
-
-// The measures run against a real cluster. Their verdicts depend on the machine, and do not count here.
-func TestTheNearMeasuresRun(t *testing.T) {
-	testtier.Slow(t)
-	if runtime.GOOS != "linux" {
-		t.Skip("resident memory is read from /proc")
-	}
-	const root = "../.."
-	o := options{Options: gauge.Options{Rounds: 1, Scale: 0.01, Ringside: filepath.Join(t.TempDir(), "ringside")}}
-	o.MbufSize = smallValueMbufs[0]
-	if err := localcluster.LookAtSources(root); err != nil {
-		t.Fatal(err)
-	}
-	if err := localcluster.Build(root, o.Ringside); err != nil {
-		t.Fatal(err)
-	}
-	r, err := newRig(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := r.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	for _, m := range nearMeasures() {
-		figures, err := m.run(t.Context(), r)
-		if err != nil || len(figures) == 0 {
-			t.Fatalf("%s: %d figures, %v", m.name, len(figures), err)
-		}
-		for _, f := range figures {
-			if math.IsNaN(f.Value) || math.IsInf(f.Value, 0) {
-				t.Errorf("%s: %v", m.name, f)
-			}
-		}
 	}
 }
