@@ -255,6 +255,16 @@ func (r replica) checkRows(ctx context.Context, t *reference) error {
 	if err != nil || d.extra.count+d.changed.count == 0 {
 		return err
 	}
+	// The rows may be a copy by now:
+	//
+	//  1. This check finds that the shard has no copy.
+	//  2. KeepCopies commits one, and writers go on.
+	//  3. This check compares a row that a writer has committed on the home shard, and not yet on this one.
+	err = r.to.conn.QueryRow(ctx, `select exists (select from ringside.reference_copy where tbl = $1::oid and shard = $2)`,
+		uint32(t.OID), r.to.name).Scan(&t.Copy)
+	if err != nil || t.Copy {
+		return onShardError(r.to.name, err)
+	}
 	d.missing = keySample{}
 	return r.wouldLose(t, d.String())
 }

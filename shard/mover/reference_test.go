@@ -52,3 +52,26 @@ func TestWhichCopiesAShardLacks(t *testing.T) {
 		}
 	}
 }
+
+// See the interleaving in replica.checkRows.
+func TestACopyThatArrivesDuringACheckIsNotTakenForTheUsersRows(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 0, `create table cities (id int primary key, visits int)`)
+	pair := replica{shardSession{"s1", true, r.sql["s1"]}, shardSession{"s2", false, r.sql["s2"]}}
+	tables := []string{"public.cities"}
+	before, err := pair.to.references(t.Context(), tables)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.exec("s1", `insert into cities values (1, 1)`)
+	r.exec("s2", `insert into cities values (1, 0)`)
+	if err := pair.checkRows(t.Context(), &before[0]); err == nil || !strings.Contains(err.Error(), "would replace") {
+		t.Errorf("the user's rows: %v", err)
+	}
+	if err := pair.to.exec(t.Context(), listCopiesSQL, tables, "s2"); err != nil {
+		t.Fatal(err)
+	}
+	if err := pair.checkRows(t.Context(), &before[0]); err != nil {
+		t.Errorf("a copy: %v", err)
+	}
+}
