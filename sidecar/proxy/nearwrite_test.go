@@ -110,14 +110,18 @@ func TestOtherCommandsDoNotWaitForTheLease(t *testing.T) {
 
 func TestAPipelineKeepsItsOrderAroundANearKey(t *testing.T) {
 	t.Parallel()
-	m := withNear(t, 1, 5*time.Millisecond, nil)
-	w := m.dial()
-	for n := range 30 {
+	m := withNear(t, 1, 100*time.Millisecond, nil)
+	w, rounds := m.dial(), 0
+	// Only a round that begins within the lease could go wrong, so a busy machine may need several.
+	m.eventually("a pipeline begins with a near hit", func() bool {
+		rounds++
 		w.want("SET flags:a old", replyOK)
 		m.awaitNear(w, "GET flags:a", bulk("old"))
+		hits := m.nearHits()
 		w.send("GET flags:a", "SET flags:a new", "GET flags:a", "INCR n", "DEL flags:a", "GET flags:a")
-		w.wantNext(bulk("old"), replyOK, bulk("new"), intReply(n+1), ":1\r\n", "$-1\r\n")
-	}
+		w.wantNext(bulk("old"), replyOK, bulk("new"), intReply(rounds), ":1\r\n", "$-1\r\n")
+		return m.nearHits() > hits
+	})
 }
 
 func TestAWriteIsDoneBeforeItsWaitAndItsClientMayLeave(t *testing.T) {
