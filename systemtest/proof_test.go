@@ -117,6 +117,7 @@ func prove(t *testing.T, seed uint64, near bool) {
 	}
 	p.run()
 	defer p.end() // also after a Fatal
+	defer p.keepState()
 	bySQL := p.runSQL()
 	p.runPlain(staysOnKeepServers(t))
 	s := &schedule{p: p, caches: cachesToHurt(c)}
@@ -199,6 +200,7 @@ func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Opt
 	r := newRig(t)
 	c := own(t, func(o *localcluster.Options) {
 		o.Binary, o.Env, o.Sidecars, o.Config = failing(t), r.env, 3, config
+		o.Pprof = true // for keepState
 		o.Settings["track_commit_timestamp"] = "on"
 		for _, change := range changes {
 			change(o)

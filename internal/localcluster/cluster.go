@@ -48,6 +48,8 @@ type Options struct {
 	Settings map[string]string
 	// Endpoint gives the sidecars a SQL endpoint, and the shards its users' roles; nil: none.
 	Endpoint *Endpoint
+	// Pprof has the sidecars serve /debug/pprof/.
+	Pprof bool
 	// Config is added to each sidecar's configuration.
 	Config string
 	// Env is what a sidecar has in its environment besides that of this process; nil: nothing. When it is asked the servers run.

@@ -49,6 +49,7 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	s := &Sidecar{
 		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), Postgres: at(450), Endpoint: c.o.Endpoint,
 		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, Extra: c.o.Config, cluster: c,
+		Pprof: c.o.Pprof,
 	}
 	if i != 1 {
 		s.Join = []string{c.NewSidecar("a1", 1).Gossip}
