@@ -22,10 +22,14 @@ const (
 	shardResync       = 250 * time.Millisecond // between passes while a change is in progress
 	shardIdleResync   = time.Second            // between passes otherwise; a new topology wakes the worker
 	shardRetry        = time.Second            // after a failure
-	shardWarnInterval = 30 * time.Second       // between two warnings that a shard cannot be set up
+	shardWarnInterval = 30 * time.Second       // between two warnings of one shard
+	shardStall        = 10 * time.Second       // of failures in a row, before the first warning
 	// UpgradeRetry is the pause after a schema upgrade of a shard was blocked by an open transaction.
 	UpgradeRetry = 2 * time.Second
 )
+
+var errNoMoment = errors.New("no session was free, or writers held the shard's lock all the time: " +
+	"look for a long transaction in pg_stat_activity and pg_prepared_xacts")
 
 // ShardReconciler brings every shard to this sidecar's topology. All sidecars run one; a shard lets only one of them
 // make each step. Set the fields before Run.
@@ -110,7 +114,7 @@ func (w *shardWorker) run(ctx context.Context) {
 	var lastView shard.View
 	var targetEpoch uint64
 	var lastWarned time.Time
-	viewSince, targetSince := time.Now(), time.Now()
+	viewSince, targetSince, lastSuccess := time.Now(), time.Now(), time.Now()
 	for ctx.Err() == nil {
 		changed := w.Inbox.Changed()
 		view, _ := w.Fleet.Confirmation(w.shard).View()
@@ -139,6 +143,9 @@ func (w *shardWorker) run(ctx context.Context) {
 			pause = shardIdleResync
 		}
 		again, err := w.execute(ctx, view, time.Since(viewSince), act)
+		if err == nil {
+			lastSuccess = time.Now()
+		}
 		switch {
 		case act.step == stepInstall && err != nil && ctx.Err() == nil:
 			if time.Since(lastWarned) >= shardWarnInterval {
@@ -150,7 +157,11 @@ func (w *shardWorker) run(ctx context.Context) {
 				pause = UpgradeRetry
 			}
 		case err != nil:
-			w.log.Debug("shard not kept", "error", err)
+			level := slog.LevelDebug
+			if time.Since(lastSuccess) >= shardStall && time.Since(lastWarned) >= shardWarnInterval && ctx.Err() == nil {
+				level, lastWarned = slog.LevelWarn, time.Now()
+			}
+			w.log.Log(ctx, level, "a shard's view cannot advance yet", "view", view, "error", err)
 			pause = shardRetry
 		case again:
 			continue
@@ -187,6 +198,9 @@ func (w *shardWorker) execute(ctx context.Context, view shard.View, viewAge time
 			reached, err = w.Fleet.Follow(ctx, w.shard, view, act.view, body)
 		} else {
 			reached, err = w.Fleet.Advance(ctx, w.shard, act.view, body)
+		}
+		if err == context.DeadlineExceeded { // unwrapped, so the shard has not failed
+			err = errNoMoment
 		}
 		if err == nil && !reached.Less(act.view) { // otherwise a cut-over is holding the view back
 			failpoint.At(failpoint.Advanced)
