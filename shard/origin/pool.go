@@ -37,6 +37,8 @@ type pool struct {
 
 	locked atomic.Uint64 // statements that ended because of another transaction's lock
 
+	contendedAt atomic.Pointer[time.Time] // when a poll last found LockGlobal contended; nil: never
+
 	poke chan struct{}
 	stop chan struct{} // closed when the pool is removed
 

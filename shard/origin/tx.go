@@ -32,13 +32,14 @@ const (
 // CommitWithOutbox and Rollback ends it; a further call returns pgx.ErrTxClosed. The caller must end it well within
 // WriteTimeout, since the shard ends a transaction that idles longer. It is for one goroutine.
 //
-// A Tx repeats its transaction in three cases, in which nothing has been written. If the caller has chosen the ending
+// A Tx repeats its transaction in four cases, in which nothing has been written. If the caller has chosen the ending
 // by then, the repetition ends the same way.
 //
 //   - The statement was built or prepared for a table that has changed: up to mostRebuilds times per session.
 //   - The session turns out to be dead before COMMIT is sent, or on a standby: once, on another session.
 //   - Another writer has inserted the row at the same time, or a trigger has kept it out: up to raceAttempts
 //     transactions.
+//   - It has stopped waiting for a lock to let a change of the view pass (contention.go): until LockTimeout.
 type Tx struct {
 	write
 	ctx    context.Context // of Begin; it ends only the wait for a session
@@ -151,6 +152,9 @@ func (t *Tx) start() error {
 // again. Otherwise it releases the session and returns the error for the caller.
 func (t *Tx) retry(err error) error {
 	switch judged := verdictOf(err); {
+	case t.hasYielded(err):
+		t.executed = false // the shard has rolled back, also if a deferred trigger was waiting
+		return nil
 	case t.executed: // the error comes from the outbox, or from a deferred trigger at COMMIT
 	case judged == verdictUnwritten && t.races+1 < raceAttempts:
 		t.races++

@@ -110,11 +110,12 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 }
 
 // askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, whether
-// a two-phase commit is overdue, and for the value of probe.
+// a two-phase commit is overdue, for the value of probe, and whether LockGlobal is contended. That comes last, since
+// the poll holds the lock from then on.
 func askSQL(hasDecisions bool, probe string) string {
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
 o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `, ` + overdueSQL(hasDecisions) + `,
-coalesce(` + probe + `, '') from ringside.view v, ` + outboxSQL
+coalesce(` + probe + `, ''), ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
 }
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
@@ -207,6 +208,7 @@ type poller struct {
 	monitor *pgpool.Monitor
 
 	crowded   bool // by the last answer: a sidecar without any session waits for one
+	contended bool // by the last answer: a change has LockGlobal, or queues for it
 	undivided bool // the last call of arbitrate has failed
 
 	hasDecisions bool // by the last answer: the shard has the table ringside.decision
@@ -306,11 +308,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var name string
 	var v viewRow
 	var box outboxRow
-	var readOnly, calm, unclaimed, hasDecisions, overdue bool
+	var readOnly, calm, unclaimed, hasDecisions, overdue, uncontended bool
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
 		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, probe), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &hasDecisions, &overdue, &value)
+				&unclaimed, &hasDecisions, &overdue, &value, &uncontended)
 		return value, err
 	})
 	q.hasDecisions = hasDecisions
@@ -329,6 +331,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		p.overdue(p.name, overdue)
 	}
 	q.crowded = !calm
+	q.noteContention(ctx, conn, !uncontended)
 	loads, _ := p.queuedLoads(time.Now())
 	q.arbitrate(ctx, conn, !unclaimed)
 	q.monitor.SampleActivity(ctx, conn, loads)

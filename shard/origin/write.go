@@ -59,6 +59,7 @@ type write struct {
 	pipeline *pipeline
 	commit   *pgconn.StatementDescription
 	sent     time.Time
+	yields   bool // see contention.go
 
 	executed bool // the statement has succeeded, and COMMIT may have too: an error must not lead to a repetition
 	outcome  keyspace.Outcome
@@ -103,6 +104,7 @@ func (w *write) build(refresh bool) error {
 // send sends BEGIN, the fence and the statement together, and reads no answer. Unless it fails, finish must follow.
 func (w *write) send() error {
 	ctx, conn := w.session.ctx, w.session.Conn()
+	w.yields = w.pool.writesYield()
 	lock, fence := w.fence()
 	queries := [...]query{{sql: beginSQL}, lock, fence, {w.statement.sql, w.statement.args}}
 	var prepared [len(queries)]*pgconn.StatementDescription
@@ -215,6 +217,9 @@ func (w *write) fence() (lock, fence query) {
 	k := &w.op.Key
 	lock = query{lockSQL, []any{milliseconds(w.pool.cfg.WriteTimeout), milliseconds(w.pool.cfg.LockTimeout), int32(k.ShardVnode) % LockStripes}}
 	fence = query{fenceSQL, []any{int32(k.ShardVnode), string(k.ShardKey), int64(w.view.Epoch), int32(w.view.Phase)}}
+	if w.yields {
+		lock.sql = yieldingLockSQL
+	}
 	if k.Home {
 		fence.sql = homeFenceSQL
 	}

@@ -134,11 +134,7 @@ func (w *write) locateOn(name string) (location, error) {
 }
 
 // replaced reports whether a copy is on a server process that the current topology has replaced by another. Its poison
-// would fail, so the write waits for the next view without going to the shard. There it could keep that view away:
-//
-//  1. A SQL transaction waits for the next view. It has released the view's lock, but not its row.
-//  2. Writes of that row take the view's lock, and wait for the row, one after the other.
-//  3. The shard finds no moment without writers.
+// would fail, so the write waits for the next view without going to the shard. There it would only delay that view.
 func (loc *location) replaced() bool {
 	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
 		was := &loc.By.Caches[c.Server]

@@ -100,7 +100,6 @@ func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
 	}
 }
 
-// See the interleaving in location.replaced.
 func TestAWriteThatCannotPoisonAReplacedProcessDoesNotHoldTheView(t *testing.T) {
 	c := newRowCluster(t, 2)
 	s := c.newSide(false)
