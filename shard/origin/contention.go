@@ -78,7 +78,7 @@ func (q *poller) noteContention(ctx context.Context, conn *pgx.Conn, contended b
 func (p *pool) cancelOverdue(ctx context.Context, conn *pgx.Conn) {
 	var cancelled int
 	switch err := conn.QueryRow(ctx, cancelOverdueSQL).Scan(&cancelled); {
-	case err != nil && ctx.Err() == nil:
+	case err != nil && ctx.Err() == nil && !conn.IsClosed(): // the next poll reports a lost shard
 		p.log.Warn("looking for changes that have outlasted their lock_timeout", "shard", p.name, "error", err)
 	case cancelled > 0:
 		p.log.Warn("cancelled a change that held up writers beyond its lock_timeout; has the shard's clock been set?",
