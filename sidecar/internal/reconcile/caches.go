@@ -172,6 +172,8 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 			c := &t.Caches[t.CacheIndex(name)]
 			return statuses[name].Keeps(t, c) && t.InUse(c)
 		})
+		names = withoutRevived(t, names, statuses, r.Prober.Statuses())
+		dead = slices.DeleteFunc(dead, func(name string) bool { return !slices.Contains(names, name) })
 		takeOut := func() (*topology.Topology, error) { return topology.TakeOut(t, names, dead) }
 		if len(names) > 0 && r.commit(ctx, p, t, "down", names, takeOut) {
 			return

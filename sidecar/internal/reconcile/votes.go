@@ -85,6 +85,18 @@ func deadHolders(t *topology.Topology, tally *Tally, statuses map[string]Status)
 	})
 }
 
+// withoutRevived removes the servers that were gone when a pass began, and are not any more. Otherwise:
+//
+//  1. The reconciler confirms that a server is dead, and asks the other servers for their sidecars. That takes long.
+//  2. The server answers again.
+//  3. The reconciler gives it up, and it loses its plain keys.
+func withoutRevived(t *topology.Topology, names []string, before, now map[string]Status) []string {
+	return slices.DeleteFunc(names, func(name string) bool {
+		c := &t.Caches[t.CacheIndex(name)]
+		return before[name].gone(t, c) && !now[name].gone(t, c)
+	})
+}
+
 // returning lists the servers that are down and may join again.
 func returning(t *topology.Topology, tally *Tally, statuses map[string]Status) []string {
 	return namesOf(t, func(c *topology.Cache) bool {

@@ -184,3 +184,22 @@ func TestOneNameOfAProcessIsAdmitted(t *testing.T) {
 		}
 	}
 }
+
+func TestAServerThatAnswersAgainIsNotGivenUp(t *testing.T) {
+	top := topologyOf(t, serversInEachState...)
+	dead, busy := Status{against: true, RunID: "r1"}, Status{against: true, alive: true, RunID: "r1"}
+	for name, c := range map[string]struct {
+		before, now Status
+		goesDown    bool
+	}{
+		"still dead":    {dead, dead, true},
+		"still busy":    {busy, busy, true},
+		"answers BUSY":  {dead, busy, false},
+		"is well again": {dead, Status{HealthyFor: 1, RunID: "r1"}, false},
+	} {
+		got := withoutRevived(top, []string{"act"}, map[string]Status{"act": c.before}, map[string]Status{"act": c.now})
+		if (len(got) == 1) != c.goesDown {
+			t.Errorf("%s: %q go down", name, got)
+		}
+	}
+}
