@@ -122,7 +122,7 @@ func prove(t *testing.T, seed uint64, near bool) {
 	p.runPlain(staysOnKeepServers(t))
 	s := &schedule{p: p, caches: cachesToHurt(c)}
 	if near {
-		s.turnNearOn()
+		s.turnNearOn(nearLease)
 		p.runNear()
 	}
 	s.firstHandover()

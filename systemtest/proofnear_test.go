@@ -60,11 +60,11 @@ func nearSeed(t *testing.T) uint64 {
 }
 
 // turnNearOn makes the rows and the prefix near while clients write them.
-func (s *schedule) turnNearOn() {
+func (s *schedule) turnNearOn(lease time.Duration) {
 	s.p.t.Helper()
 	for _, wait := range []string{"--wait=false", "--wait"} {
-		s.insist("near", "set", nearKeyspace, nearLease.String(), wait)
-		s.insist("near", "set", nearPrefix, nearLease.String(), wait)
+		s.insist("near", "set", nearKeyspace, lease.String(), wait)
+		s.insist("near", "set", nearPrefix, lease.String(), wait)
 	}
 }
 

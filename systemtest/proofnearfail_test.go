@@ -14,7 +14,7 @@ func TestProofOfTheNearCacheCanFail(t *testing.T) {
 	c, r := proofCluster(t, proofConfig(true)+"near_writes: nowait\n")
 	p := newProof(t, c, r, 0)
 	p.near = &nearRun{}
-	(&schedule{p: p}).turnNearOn()
+	(&schedule{p: p}).turnNearOn(second / 2) // a busy machine must renew it in time, over the slow paths
 	for _, cache := range c.Caches {
 		r.link(c.Sidecars[0].Name, cache.Name).slow(nearLease / 5)
 	}

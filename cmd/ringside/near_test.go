@@ -223,7 +223,13 @@ func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
 	commandIn(t, s.servers[0].Addr(), 0, "ACL", "SETUSER", "default", "-client|list") // which the fence needs
 	s.expect(t, "near set flags: 5ms", 0, "the near cache is starting …", "")
 	until(t, "status warns", func() bool { return s.warning(t, admin.NearStalled) != "" })
-	s.expect(t, "status", 0, `…warning: a change of the near cache for prefix "flags:" is stalled: …NOPERM…cure: …`, "")
+	// The warning does not fail status. The lack of the command does, if a probe has found it by now.
+	status := ringside(t, s.env, "status", "--admin", s.admin)
+	_, warning, _ := strings.Cut(status.stdout, `warning: a change of the near cache for prefix "flags:" is stalled: `)
+	if lacks := strings.Contains(status.stdout, "it refuses CLIENT LIST"); lacks != (status.code != 0) ||
+		!strings.Contains(warning, "NOPERM") || !strings.Contains(warning, "cure: ") {
+		t.Errorf("status: %v", status)
+	}
 	s.expect(t, "near list", 0, "…starting…", `ringside: warning: the change of prefix "flags:" is held up: …NOPERM…`)
 	got := ringside(t, s.env, "near", "set", "flags:", "5ms", "--wait", "--wait-limit", "1ms", "--admin", s.admin)
 	if _, last, _ := strings.Cut(got.stderr, "has not ended"); got.code != exitFailed || !strings.Contains(last, "NOPERM") {

@@ -31,7 +31,7 @@ type fleet struct {
 // newFleet starts one server for each list of arguments.
 func newFleet(t *testing.T, args ...[]string) *fleet {
 	config := cache.DefaultServersConfig()
-	config.ConnectTimeout = surveyTimeout
+	config.ConnectTimeout = placeTimeout // a busy machine may need longer than surveyTimeout
 	servers, err := cache.NewServers(config, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
