@@ -88,6 +88,20 @@ func (st *storm) read(s *sidecar) {
 	}
 }
 
+// refreshSlowly begins a refresh whose load returns only after the next write of its row. Hits alone begin one only in
+// a few milliseconds of an entry's life, which the readers miss on a busy machine.
+func (st *storm) refreshSlowly(s *sidecar, over func() bool) {
+	i := rand.N(len(st.rows))
+	item := Item{Ref: st.ref(i), TTL: time.Minute, NegTTL: time.Minute}
+	s.Refresh(item, func(context.Context, []int) ([]Loaded, error) {
+		loaded := st.rows[i].load()
+		for st.acked[i].Load() <= int64(version(loaded.Body)) && !over() {
+			time.Sleep(time.Millisecond)
+		}
+		return []Loaded{loaded}, nil
+	})
+}
+
 func (st *storm) write(s *sidecar) {
 	i := rand.N(len(st.rows))
 	var v int64
@@ -139,6 +153,7 @@ func (st *storm) rage(t *testing.T, db *redis.Client, d time.Duration, enough fu
 		}
 		loop(8*time.Millisecond, func() { st.write(s) })
 	}
+	loop(8*time.Millisecond, func() { st.refreshSlowly(st.sides[0], over) })
 	loop(3*time.Millisecond, func() { db.Del(ctxb, fmt.Sprintf("rs:1.0:%d", rand.N(len(st.rows)))) })
 	wg.Wait()
 	t.Logf("%d reads, %d acknowledged writes", st.reads.Load(), st.writes.Load())
