@@ -37,6 +37,9 @@ type IncarnationError struct {
 }
 
 func (e *IncarnationError) Error() string {
+	if e.Got == "" {
+		return fmt.Sprintf("cache server %s: no run_id is confirmed at present", e.Server)
+	}
 	if e.Want == "" {
 		return fmt.Sprintf("cache server %s: run_id %s is not confirmed yet", e.Server, e.Got)
 	}

@@ -87,6 +87,15 @@ func TestAnErrorNamesItsServerOnce(t *testing.T) {
 	}
 }
 
+func TestAnErrorQuotesNoEmptyRunID(t *testing.T) {
+	for _, runID := range []string{"", "r1"} {
+		err := &IncarnationError{Server: "c1", Want: runID}
+		if want := "cache server c1: no run_id is confirmed at present"; err.Error() != want {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+}
+
 // TestMeetAsksAllThatAWatcherAsks: a server that could not be watched is not to join.
 func TestMeetAsksAllThatAWatcherAsks(t *testing.T) {
 	r := realredis.T(t)
