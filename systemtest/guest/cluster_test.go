@@ -120,7 +120,9 @@ func (c *cluster) config() string {
 shards: [%s]
 keyspaces: [%s]
 view_ttl: %s
-limits: { shard_queue_wait: 2s, shard_connect_timeout: 10s, shard_read_timeout: 3s, cache_down_after: 20s }
+limits:
+  { shard_queue_wait: 2s, shard_connect_timeout: 10s, shard_read_timeout: 3s,
+    connect_timeout: 5s, cache_down_after: 20s }
 %s
 `, c.databases[0].DSN, strings.Join(shards, ", "), strings.Join(c.plan.keyspaces, ", "),
 		cmp.Or(c.plan.viewTTL, "200ms"), c.plan.config)
