@@ -85,7 +85,7 @@ func build(args []string) (path string, err error) {
 	path = filepath.Join(suite.dir, strings.Join(append([]string{"ringside"}, args...), ""))
 	args = append([]string{"build", "-ldflags=-w", "-o", path}, args...)
 	if raceDetector {
-		args = append(args, "-race", "-gcflags=ringside/ring=-race=false") // as scripts/test has it
+		args = append(args, "-race", "-gcflags=ringside/ring=-race=false") // its values never change
 	}
 	if out, err := exec.Command("go", append(args, "ringside/cmd/ringside")...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
