@@ -23,13 +23,19 @@ import (
 // expect runs a command line against the sidecar, and matches its output with patterns in which … stands for any text.
 func (s *served) expect(t *testing.T, line string, code int, stdout, stderr string) {
 	t.Helper()
+	line = strings.Replace(line, "--wait", "--wait --wait-limit 1m", 1)
+	got := ringside(t, s.env, append(strings.Fields(line), "--admin", s.admin)...)
+	got.match(t, line, code, stdout, stderr)
+}
+
+// match is expect for a command line that has run.
+func (r result) match(t *testing.T, line string, code int, stdout, stderr string) {
+	t.Helper()
 	matches := func(pattern, text string) bool {
 		return regexp.MustCompile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(pattern), "…", ".*") + `$`).MatchString(text)
 	}
-	line = strings.Replace(line, "--wait", "--wait --wait-limit 1m", 1)
-	got := ringside(t, s.env, append(strings.Fields(line), "--admin", s.admin)...)
-	if got.code != code || !matches(stdout, got.stdout) || !matches(stderr, got.stderr) {
-		t.Fatalf("%s:\ngot %v\nwant %v", line, got, result{code, stdout, stderr})
+	if r.code != code || !matches(stdout, r.stdout) || !matches(stderr, r.stderr) {
+		t.Fatalf("%s:\ngot %v\nwant %v", line, r, result{code, stdout, stderr})
 	}
 }
 

@@ -194,6 +194,18 @@ keyspaces: [{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }]
 		"each write of its rows takes 5ms longer until the change has settled\n", "")
 }
 
+// expectStatusWithout checks the status of a server that has been denied a command since the sidecar started. Warnings
+// do not fail status. The lack of the command is the only problem, and only if a probe has found it by now.
+func (s *served) expectStatusWithout(t *testing.T, command, stdout string) {
+	t.Helper()
+	got := ringside(t, s.env, "status", "--admin", s.admin)
+	if strings.Contains(got.stdout, "it refuses "+command) {
+		got.match(t, "status", exitFailed, stdout, "ringside: not all is well: 1 to see to\n")
+	} else {
+		got.match(t, "status", exitDone, "all is well\n"+stdout, "")
+	}
+}
+
 func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
@@ -206,10 +218,10 @@ func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
 		send("GET flags:a") // fails the test unless reads go on
 		return s.warning(t, admin.CacheRefusesNear) != ""
 	})
-	s.expect(t, "status", 0,
-		"all is well\n…warning: cache server c1 refuses the near cache: …NOPERM…cure: allow …CLIENT TRACKING…", "")
+	s.expectStatusWithout(t, "CLIENT TRACKING",
+		"…warning: cache server c1 refuses the near cache: …NOPERM…cure: allow …CLIENT TRACKING…")
 	s.expect(t, "near off --wait", 0, "…", "…")
-	s.expect(t, "status --json", 0, `…"problems":[]…`, "")
+	s.expectStatusWithout(t, "CLIENT TRACKING", "…")
 	if got := s.warning(t, admin.CacheRefusesNear) + s.warning(t, admin.NearFileDiffers); got != "" {
 		t.Errorf("with nothing near: %s", got)
 	}
@@ -223,13 +235,8 @@ func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
 	commandIn(t, s.servers[0].Addr(), 0, "ACL", "SETUSER", "default", "-client|list") // which the fence needs
 	s.expect(t, "near set flags: 5ms", 0, "the near cache is starting …", "")
 	until(t, "status warns", func() bool { return s.warning(t, admin.NearStalled) != "" })
-	// The warning does not fail status. The lack of the command does, if a probe has found it by now.
-	status := ringside(t, s.env, "status", "--admin", s.admin)
-	_, warning, _ := strings.Cut(status.stdout, `warning: a change of the near cache for prefix "flags:" is stalled: `)
-	if lacks := strings.Contains(status.stdout, "it refuses CLIENT LIST"); lacks != (status.code != 0) ||
-		!strings.Contains(warning, "NOPERM") || !strings.Contains(warning, "cure: ") {
-		t.Errorf("status: %v", status)
-	}
+	s.expectStatusWithout(t, "CLIENT LIST",
+		`…warning: a change of the near cache for prefix "flags:" is stalled: …NOPERM…cure: …`)
 	s.expect(t, "near list", 0, "…starting…", `ringside: warning: the change of prefix "flags:" is held up: …NOPERM…`)
 	got := ringside(t, s.env, "near", "set", "flags:", "5ms", "--wait", "--wait-limit", "1ms", "--admin", s.admin)
 	if _, last, _ := strings.Cut(got.stderr, "has not ended"); got.code != exitFailed || !strings.Contains(last, "NOPERM") {
