@@ -2,7 +2,6 @@ package sql
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -21,7 +20,7 @@ import (
 const (
 	moduleRoot = "../.."
 	// waitLimit bounds every wait. Only a failing test reaches it, however busy the machine is.
-	waitLimit = 90 * time.Second
+	waitLimit = 3 * time.Minute
 )
 
 // scratch is the folder of what is built and installed once. It is process-wide because tests and TestMain share no
@@ -54,8 +53,8 @@ func prepareProcess() (err error) {
 	if os.Getenv(realpg.TemplatesVar) == "" { // each shard is a server, and one initdb is enough for all
 		err = os.Setenv(realpg.TemplatesVar, scratch)
 	}
-	// The tests mostly wait, so more of them run at a time than there are processors. An explicit -parallel wins.
-	return errors.Join(err, flag.Set("test.parallel", "4"))
+	// A test keeps a processor busy, and a cut-over that takes over 250 ms is undone. So -parallel keeps its default.
+	return err
 }
 
 // program returns the path of ringside.
