@@ -17,7 +17,7 @@ import (
 const (
 	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
 	// out, and they keep what older ones need.
-	schemaVersion = 14
+	schemaVersion = 15
 	// summaryVersion is the version that brought summary.sql, which locks ringside.owner against moves.
 	summaryVersion = 10
 	// baseVersion is the version in which schema.sql or moves.sql were changed last. They are run only on a shard before it: they lock what every request reads.
