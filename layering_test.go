@@ -63,7 +63,7 @@ func floors() map[string]place {
 		"cache":               {2, []string{"shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":          {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
-		"shard/origin":        {2, []string{"internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint"}, single},
+		"shard/origin":        {2, []string{"internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sqlroute"}, single},
 		"shard/cdc":           {2, []string{"internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":         {3, []string{"internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
@@ -123,7 +123,7 @@ func floors() map[string]place {
 			"ring", "shard", "shard/catalog", "shard/mover", "sidecar/admin", "sidecar/topology", "internal/display",
 			"sidecar/internal/shardload",
 		}, "it decides on moves, and leaves them to the mover"},
-		"internal/deployment": {3, []string{"cache", "internal/pgpool", "sidecar/config", "sidecar/topology"},
+		"internal/deployment": {3, []string{"cache", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it opens connections as a sidecar would, and writes nothing"},
 		"internal/propose": {4, []string{
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",

@@ -23,6 +23,10 @@ type CatalogRelation struct {
 	PrimaryKey []string `json:"primary_key"`
 	// RowSecurity says that row-level security is enabled.
 	RowSecurity bool `json:"row_security"`
+	// Policies are listed only while it is.
+	Policies []CatalogPolicy `json:"policies"`
+	// RunsAs is the owner of a view, unless that has the option security_invoker.
+	RunsAs string `json:"runs_as"`
 	// SecurityBarrier is the option of a view.
 	SecurityBarrier bool `json:"security_barrier"`
 
@@ -67,6 +71,41 @@ type CatalogFunction struct {
 	ReturnsSet bool   `json:"returns_set"`
 	// Extreme says that a user's aggregate declares, by a sort operator, that it gives the least or greatest input.
 	Extreme bool `json:"extreme"`
+
+	RunsAs string `json:"runs_as"` // its owner, if it is SECURITY DEFINER
+	Local  bool   `json:"local"`   // its comment vouches that it reads no rows of other shards
+}
+
+// CatalogPolicy is a row of pg_policy.
+type CatalogPolicy struct {
+	Name       string `json:"name"`
+	Version    string `json:"version"`     // of the row
+	WritesOnly bool   `json:"writes_only"` // it is for INSERT, UPDATE or DELETE
+	Local      bool   `json:"local"`       // as of a function
+	// Uses has the relations in its subqueries, and its functions with those of operators and casts.
+	Uses Uses `json:"uses"`
+	// Conditions are USING and WITH CHECK, if they name relations. They cannot be read while one of these is locked.
+	Conditions []string `json:"conditions"`
+}
+
+// KeepConditions takes the conditions of policies that could not be read from an earlier catalog, if they are
+// unchanged. It reports whether c was complete.
+func (c Catalog) KeepConditions(earlier Catalog) (complete bool) {
+	known := map[string][]string{}
+	for _, r := range earlier.Relations {
+		for _, p := range r.Policies {
+			known[p.Version] = p.Conditions
+		}
+	}
+	complete = true
+	for _, r := range c.Relations {
+		for i, p := range r.Policies {
+			if len(p.Uses.Relations) > 0 && len(p.Conditions) == 0 {
+				r.Policies[i].Conditions, complete = known[p.Version], false
+			}
+		}
+	}
+	return complete
 }
 
 // Uses are the objects that pg_depend records as used by another.

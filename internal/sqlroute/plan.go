@@ -19,6 +19,8 @@ type plan struct {
 	tables  []*relation   // the sharded ones, by index in Statement.relations; nil for the others
 	keys    []keyOperand  // of ByKey
 	setsKey *shardedTable // a table whose shard key the statement sets: it stays the same only if all keys are equal
+
+	policies []Policy
 }
 
 // keyOperand is an operand whose values are shard keys.
@@ -61,6 +63,7 @@ func newPlan(s *Statement, schema *Schema, path []string) *plan {
 			p.refuse(hiddenTable, r.table, "")
 		}
 	}
+	p.policies = schema.policiesFor(s, path)
 	p.decide(s)
 	p.chooseMethod(s)
 	if s.explains && p.target == AllRows {

@@ -47,6 +47,7 @@ type Route struct {
 	Sharded   bool     // it names a sharded table
 	Switching bool     // it names a table that is being sharded or detached
 	Settings  []string // the settings that it changes, in lower case; AnySetting if it may change others
+	Policies  []Policy // that it may evaluate, whatever the target; shared
 
 	reader keyReader
 }
@@ -63,7 +64,7 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 	}
 	r.Target, r.Reason, r.Hint = p.target, p.reason, p.hint
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.drawsIDs, p.catalog, p.copies
-	r.Unknown, r.Sharded, r.Switching = p.unknown, p.sharded, p.switching
+	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	r.reader.reset(text, params, session.UTF8)
 

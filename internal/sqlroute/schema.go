@@ -13,6 +13,9 @@ type Schema struct {
 	functions map[objectName]function
 	words     map[string]*shardedTable // see mentioned
 	settings  []string                 // see Settings
+
+	policies       []Policy
+	policiesByWord map[string][]Policy // of the objects that have a word in their names
 }
 
 type objectName struct{ schema, name string }
@@ -32,6 +35,7 @@ type relation struct {
 	// crossUnique are the unique indexes and the constraints of a shardedRelation and its partitions for which rows
 	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
 	crossUnique []*CatalogRelation
+	policies    []Policy // that a use of it may evaluate
 }
 
 type relationKind uint8
@@ -63,6 +67,7 @@ type function struct {
 	// needsHome says that one of them may use a relation, dynamic SQL or other state that only the home shard has.
 	needsHome bool
 	overloads []*CatalogFunction
+	policies  []Policy // that a call may evaluate
 }
 
 // mayUseHome reports whether a call may use state of the home shard, where b is what its name alone tells.
@@ -144,6 +149,7 @@ func (f function) merge(g function) function {
 		table:     preferSwitching(f.table, g.table),
 		needsHome: f.needsHome || g.needsHome,
 		overloads: slices.Concat(f.overloads, g.overloads),
+		policies:  slices.Concat(f.policies, g.policies),
 	}
 }
 

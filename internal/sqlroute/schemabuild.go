@@ -19,6 +19,7 @@ func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) 
 	b.markReferences(references)
 	b.markNeedsHome()
 	b.markTriggers()
+	b.markPolicies()
 	for _, o := range b.objects {
 		if o.relation == nil {
 			b.schema.settings = appendCustomSettings(b.schema.settings, o.source)
@@ -30,8 +31,9 @@ func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) 
 
 // object is a relation or one function, in the graph of what uses what.
 type object struct {
-	name  objectName
-	users []*object // that the catalog records as depending on it
+	name   objectName
+	users  []*object // that the catalog records as depending on it
+	runsAs string    // the role whose rights it uses; empty: the current one
 
 	relation *relation // nil for a function
 	row      *CatalogRelation
@@ -58,6 +60,8 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 			rows:      map[uint32]*CatalogRelation{},
 			functions: map[objectName]function{},
 			words:     map[string]*shardedTable{},
+
+			policiesByWord: map[string][]Policy{},
 		},
 		relations: map[uint32]*object{},
 		functions: map[uint32]*object{},
@@ -109,7 +113,7 @@ func (b *schemaBuilder) addRelation(row *CatalogRelation) *object {
 	for _, c := range row.Columns {
 		r.columns = append(r.columns, c.Name)
 	}
-	o := &object{name: objectName{row.Schema, row.Name}, relation: r, row: row}
+	o := &object{name: objectName{row.Schema, row.Name}, relation: r, row: row, runsAs: row.RunsAs}
 	b.objects, b.schema.relations[o.name] = append(b.objects, o), r
 	return o
 }
@@ -121,6 +125,7 @@ func (b *schemaBuilder) addFunction(f CatalogFunction) *object {
 		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*CatalogFunction{&f}},
 		immutable: f.Immutable,
 		source:    f.Source,
+		runsAs:    f.RunsAs,
 	}
 	for word := range wordsOf(f.Source) {
 		if others := b.mentions[word]; len(others) == 0 || others[len(others)-1] != o {

@@ -67,6 +67,8 @@ func (t *table) problems(shardName string) []TableError {
 			add(reasonMissing)
 		case !t.readable:
 			add(reasonUnreadable)
+		case t.policies.refusal != "":
+			add(t.policies.refusal)
 		case t.hides:
 			add(reasonHidden)
 		}

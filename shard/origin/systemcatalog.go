@@ -10,6 +10,10 @@ import (
 const userRelationsSQL = `select c.xmin as version, c.* from pg_class c
 	where c.oid >= 16384 and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace and c.relkind <> 'c'`
 
+// vouchedSQL are the comments by which users say that a policy or a function reads no rows of other shards.
+const vouchedSQL = `select d.xmin, d.classoid, d.objoid from pg_description d
+	where d.objoid >= 16384 and d.description ~ 'ringside: local([^a-z]|$)'`
+
 // catalogStampSQL sums up the row versions of all that systemCatalogSQL reads. DDL that changes pg_depend or pg_index
 // in a way that matters changes one of these catalogs too.
 const catalogStampSQL = `with relation as (` + userRelationsSQL + `),
@@ -25,6 +29,7 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
 	union all select s.xmin from schema s
+	union all select d.xmin from (` + vouchedSQL + `) d
 ) versions`
 
 // onlyNextval matches the stored tree of a default that is nextval (1574) of a constant, converted at most to int4
@@ -32,8 +37,29 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 const onlyNextval = `^(\{COERCETODOMAIN :arg )?(\{FUNCEXPR :funcid (480|714|1781) [^{]*)?` +
 	`\{FUNCEXPR :funcid 1574 [^{]*\{CONST [^{]*$`
 
-// systemCatalogSQL describes the relations and functions as JSON. It locks none of them, so no migration holds it up.
+// policiesSQL lists the policies by table. It reads their stored trees, because pg_depend lacks built-in functions, and
+// does not tell a subquery on the policy's own table from a column of the row. pg_get_expr locks the tables, so it is
+// left out while a migration has or wants one of them.
+const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.polname,
+		'version', concat(p.oid, '/', p.xmin), 'writes_only', p.polcmd not in ('r', '*'),
+		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
+		'uses', json_build_object('relations', u.relations, 'functions', u.functions),
+		'conditions', case when u.relations is not null and not (u.relations || p.polrelid::int8) && array(
+				select l.relation::int8 from pg_locks l join pg_database d on d.oid = l.database
+				where l.mode = 'AccessExclusiveLock' and d.datname = current_database())
+			then array_remove(array[pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)], null)
+		end) order by p.polname) as list
+	from pg_policy p, lateral (
+		select array_agg(distinct m[2]::int8) filter (where m[1] = 'relid'),
+			array_agg(distinct m[2]::int8) filter (where m[1] <> 'relid')
+		from regexp_matches(concat(p.polqual, p.polwithcheck) collate "C",
+			':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') m
+	) u (relations, functions) group by 1`
+
+// systemCatalogSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
 const systemCatalogSQL = `with recursive relation as (` + userRelationsSQL + `),
+vouched as (` + vouchedSQL + `),
+policies as materialized (` + policiesSQL + `),
 domain (oid, base, modifier) as (
 	select t.oid, t.typbasetype, t.typtypmod from pg_type t where t.typtype = 'd'
 	union all
@@ -79,7 +105,10 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 		'primary_key', (select json_agg(a.attname) from pg_constraint k
 			join pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
 			where k.conrelid = r.oid and k.contype = 'p' and not k.condeferrable),
-		'row_security', nullif(r.relrowsecurity, false),
+		'row_security', nullif(r.relrowsecurity, false), 'policies', y.list,
+		'runs_as', case when r.relkind = 'v' and not exists (select from pg_options_to_table(r.reloptions) o
+			where case when o.option_name = 'security_invoker' then o.option_value::bool end)
+			then pg_get_userbyid(r.relowner) end,
 		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
 			where o.option_name = 'security_barrier'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
@@ -93,6 +122,7 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	from relation r join pg_namespace n on n.oid = r.relnamespace
 	left join columns c on c.attrelid = r.oid
 	left join uses u on u.of_relation and u.owner = r.oid
+	left join policies y on y.polrelid = r.oid and r.relrowsecurity
 	left join pg_index x on x.indexrelid = r.oid
 	left join ringside.sharded_table g on g.tbl::oid = r.oid
 	union all
@@ -103,6 +133,8 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
 		'immutable', p.provolatile = 'i', 'kind', p.prokind, 'volatility', p.provolatile, 'returns_set', p.proretset,
 		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
+		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end,
+		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid
@@ -132,11 +164,15 @@ func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any)
 		return err
 	}
 	return p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		// A batch is one transaction. Compiling these queries would take longer than running them.
-		var batch pgx.Batch
-		batch.Queue(`select pg_catalog.set_config('statement_timeout', $1, true), pg_catalog.set_config('jit', 'off', true),
-	pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true)`, milliseconds(p.cfg.AdminTimeout))
-		batch.Queue(sql).QueryRow(func(row pgx.Row) error { return row.Scan(into...) })
-		return conn.SendBatch(ctx, &batch).Close()
+		return p.queryCatalogs(ctx, conn, sql, into...)
 	})
+}
+
+func (p *pool) queryCatalogs(ctx context.Context, conn *pgx.Conn, sql string, into ...any) error {
+	// A batch is one transaction. Compiling these queries would take longer than running them.
+	var batch pgx.Batch
+	batch.Queue(`select pg_catalog.set_config('statement_timeout', $1, true), pg_catalog.set_config('jit', 'off', true),
+	pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true)`, milliseconds(p.cfg.AdminTimeout))
+	batch.Queue(sql).QueryRow(func(row pgx.Row) error { return row.Scan(into...) })
+	return conn.SendBatch(ctx, &batch).Close()
 }

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,6 +38,7 @@ type table struct {
 	readable, updatable bool
 	secured             bool // row security applies
 	hides               bool // and its policies may hide rows
+	policies            policyCheck
 
 	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
 	family family
@@ -147,6 +149,11 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 		return nil, err
 	}
 	t.epoch = view.Epoch
+	if t.secured && t.setUp {
+		if t.policies, err = cmp.Or(known, t).policies.renewed(ctx, p, conn, t.oid); err != nil {
+			return nil, err
+		}
+	}
 	p.tables.Lock()
 	known = p.tables.byName[name]
 	isLatest := known == nil || !t.asked.Before(known.asked)
@@ -168,6 +175,8 @@ func (p *pool) table(ctx context.Context, conn *pgx.Conn, name string, refresh b
 		return nil, p.serverRefusal(&table{name: name}, pg)
 	case err != nil:
 		return nil, err
+	case t.policies.refusal != "":
+		return nil, p.refusal(t, t.policies.refusal)
 	case t.exists():
 		return t, nil
 	case !t.setUp:

@@ -76,6 +76,7 @@ const (
 	ClientsCrossSlot ProblemKind = "clients_crossslot"
 	SQLOverloaded    ProblemKind = "sql_overloaded"
 	SQLLoginRefused  ProblemKind = "sql_login_refused"
+	SQLPolicy        ProblemKind = "sql_policy"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
@@ -86,7 +87,7 @@ var severity = [...]ProblemKind{
 	ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
-	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused,
+	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers,
 }

@@ -36,6 +36,8 @@ type placement struct {
 	// method is how the engine runs the statement on several shards, beginning with shard. Keys then narrows these.
 	method sqlroute.Method
 	reason string // empty: the route's
+	// policies are those that would miss rows there. The statement must not run if one of them applies.
+	policies []sqlroute.Policy
 }
 
 // place decides where a statement runs under t. own is the statement's override, and standing that of its transaction

@@ -91,7 +91,7 @@ func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, err
 	if retry := &w.batch.retry; p.check == checkKeys && p.shard == retry.from && t.ShardIndex(retry.to) >= 0 {
 		p.shard = retry.to
 	}
-	return p, err
+	return p.withPolicies(t, r.Policies), err
 }
 
 // choose attaches the transaction to the session in which a statement runs.
@@ -188,6 +188,9 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 	}
 	if effects.Has(sqlroute.Unlocks) {
 		be.run(holdSlotStatement, slotArguments(be), discard)
+	}
+	if err := w.refusePolicies(be, p.policies); err != nil {
+		return err
 	}
 	w.sendCheck(be, p)
 	w.e.counts.queries++

@@ -74,6 +74,7 @@ func (s *Server) snapshot(connections bool) sqlstats.Snapshot {
 		for _, sh := range t.Shards {
 			out.Shards = append(out.Shards, sh.Name)
 		}
+		out.Policies = s.engine.nonLocalPolicies(t)
 	}
 	out.Pools, out.SessionLimit = s.engine.poolStats()
 	users := s.engine.userStats()

@@ -67,6 +67,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	if r.SQLStats != nil {
 		stats := r.SQLStats()
 		f.warn(sqlLoginWarnings(stats)...)
+		f.warn(sqlPolicyWarnings(stats)...)
 		f.warn(sqlWarnings(stats)...)
 	}
 	if r.MoreWarnings != nil {

@@ -59,3 +59,16 @@ func sqlWarnings(s sqlstats.Snapshot) []admin.Problem {
 	}
 	return []admin.Problem{p}
 }
+
+// sqlPolicyWarnings reports the policies for which the SQL endpoint refuses statements.
+func sqlPolicyWarnings(s sqlstats.Snapshot) (all []admin.Problem) {
+	for _, p := range s.Policies {
+		all = append(all, admin.Problem{
+			Kind: admin.SQLPolicy, Subject: p.Name, What: p.Fault,
+			Detail: "statements that it applies to get SQLSTATE 0A000 on a shard that lacks those rows",
+			Cure: "let it read only reference tables and rows of the same shard key; if it does already, give it or " +
+				"its function the comment 'ringside: local'",
+		})
+	}
+	return all
+}

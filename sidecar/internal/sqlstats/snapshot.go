@@ -18,9 +18,14 @@ type Snapshot struct {
 
 	SessionLimit int // how many sessions the endpoint may have at present, on all shards together
 
+	Policies []Policy
+
 	// The connections are listed only on request, since they may be many.
 	Clients, Sessions []Connection
 }
+
+// Policy is a row security policy that needs rows of other shards.
+type Policy struct{ Name, Fault string }
 
 // Counts only grow.
 type Counts struct {

@@ -155,6 +155,13 @@ func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp st
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}
+	var earlier sqlroute.Catalog
+	if last != nil {
+		earlier = last.catalog
+	}
+	if !c.KeepConditions(earlier) {
+		stamp += "/incomplete" // so that the next load reads it again
+	}
 	return stamp, c, err
 }
 

@@ -1,0 +1,87 @@
+package sql
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// blocked is a home table. The others are sharded.
+const policySchema = `
+create table acct (id bigint primary key, name text);
+create table item (acct bigint, peer bigint, primary key (acct, peer));
+create table blocked (id bigint primary key);
+create function is_blocked(bigint) returns bool stable language sql as 'select $1 in (table blocked)';
+create function is_listed(bigint, text) returns bool stable language plpgsql as
+	$$declare b bool; begin execute format('select $1 in (table %I)', $2) into b using $1; return b; end$$;
+create function has_item(bigint) returns bool stable language sql as 'select $1 in (select acct from item)';
+create operator !!! (function = is_blocked, rightarg = bigint);
+create view as_client with (security_invoker) as table acct;
+create view as_owner as table acct;
+grant all on all tables in schema public to other`
+
+// P10: a policy that reads rows of another shard never shows a row that one server would hide.
+func TestPoliciesAreRightOrRefused(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{shards: 2, schema: policySchema, sharded: map[string]string{"acct": "id", "item": "acct"}})
+	ids := strings.NewReplacer("$a", fmt.Sprint(c.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(c.keysOn(1, 1, 1)[0]))
+	owner := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: ids}
+	other := routingTest{cluster: c, client: connect(t, c.first().dsn("other", "app")), ids: ids}
+	owner.gives("", `insert into acct values ($a, 'a'), ($b, 'b'); insert into item values ($a, $b);
+		insert into blocked values ($b)`)
+	owner.exec("alter table acct enable row level security; create policy p on acct using (true)")
+	const refusal = "the policy p of public.acct"
+
+	for _, hidesB := range []string{
+		"not exists (select from item where peer = acct.id)",
+		"not is_blocked(id)",
+		"not is_listed(id, 'blocked')",
+		"not (!!! id)",
+		"id not in (table blocked)",
+	} {
+		owner.exec("alter policy p on acct using (" + hidesB + ")")
+		for _, sql := range []string{
+			"select name from acct where id = $b",
+			"select name from acct",
+			"select name from as_client where id = $b /* ringside: key=$b */",
+			"select name from acct /* ringside: shard=s2 */",
+			"update acct set name = 'x' where id = $b returning name",
+			"delete from acct returning name",
+			"insert into acct values ($b, 'x') on conflict (id) do update set name = 'x'",
+			"copy acct to stdout",
+		} {
+			other.refuses(refusal, sql)
+		}
+		other.wantError("0A000", "select name from acct where id = $1", other.fill("$b"))
+		// No policy applies to the table's owner.
+		owner.gives("b", "select name from acct where id = $b")
+		other.gives("b", "select name from as_owner where id = $b /* ringside: key=$b */")
+	}
+	other.gives("a", "select name from acct where id = $a") // its shard has the home table
+	owner.refuses(refusal, "set local role other; select name from acct where id = $b")
+	if status := c.first().page("/status"); !strings.Contains(status, refusal) {
+		t.Errorf("the status does not name the policy: %s", status)
+	}
+
+	showsOnlyA := func() {
+		t.Helper()
+		other.gives("a", "select name from acct where id = $a")
+		other.gives("", "select name from acct where id = $b")
+	}
+	for _, local := range []string{"exists (select from item where item.acct = acct.id)", "id in (select acct from item)"} {
+		owner.exec("alter policy p on acct using (" + local + ")")
+		showsOnlyA()
+	}
+	owner.exec("create policy q on acct as restrictive to batch using (not is_blocked(id))")
+	showsOnlyA()
+
+	owner.exec("alter policy p on acct using (has_item(id))")
+	for _, object := range []string{"policy p on acct", "function has_item"} {
+		other.refuses(refusal, "select name from acct where id = $b")
+		owner.exec("comment on " + object + " is 'ringside: local'")
+		showsOnlyA()
+		owner.exec("comment on " + object + " is null")
+	}
+	owner.exec("alter table acct force row level security")
+	owner.refuses(refusal, "select name from acct where id = $b")
+}
