@@ -301,7 +301,11 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 	s.env = map[string]string{"RINGSIDE_CACHE_PASSWORD": "zq7right"}
 	wantAccepted(t, s.env, path)
 	s.start(t, path)
-	if reply := commandIn(t, s.redis, 0, "SET", "a", "1"); reply != "OK" || strings.Contains(got.String(), "zq7") {
+	client := dialLines(t, "tcp", s.redis)
+	if reply := client.do("GET a"); !strings.HasPrefix(reply, "-NOAUTH") {
+		t.Errorf("GET without the server's password gives %s", reply)
+	}
+	if reply := client.do("AUTH zq7right") + client.do("SET a 1"); reply != "+OK+OK" || strings.Contains(got.String(), "zq7") {
 		t.Errorf("SET gives %s after %v", reply, got)
 	}
 }

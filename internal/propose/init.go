@@ -110,6 +110,7 @@ func (d *draft) parseSources(from Sources) (err error) {
 	}
 	// A stored topology goes before the file, so a proposal for other servers must not find this one's.
 	d.stateDir = `"${STATE_DIRECTORY:-ringside-` + d.digest() + `}"`
+	d.keepPassword()
 	return d.chooseListeners()
 }
 
@@ -224,12 +225,20 @@ func (d *draft) steps() []Step {
 		add("ringside cache adopt"+admin, "the keys lie by another hash: this carries each to its owner")
 	}
 	add("ringside status"+admin, "")
-	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && d.password == "" && host != "unix" {
+	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && host != "unix" {
+		cli := "redis-cli"
+		if d.password != "" {
+			cli = `REDISCLI_AUTH="$` + d.password + `" ` + cli
+		}
 		if key := d.database.exampleKey(); key != "" {
-			add(fmt.Sprintf("redis-cli -h %s -p %s GET %s", host, port, key), "a row, if the table has that one")
+			add(fmt.Sprintf("%s -h %s -p %s GET %s", cli, host, port, key), "a row, if the table has that one")
 		}
 	}
-	add("", "Point the application at "+d.clientURL()+".")
+	target := d.clientURL()
+	if d.password != "" {
+		target += ", with the password in " + d.password
+	}
+	add("", "Point the application at "+target+".")
 	return steps
 }
 

@@ -46,6 +46,25 @@ func (d *draft) chooseListeners() error {
 	return nil
 }
 
+// keepPassword makes the Redis port ask for the password that the servers ask for. The application sends it already,
+// and without it every local user would get the keys and rows that it has guarded.
+func (d *draft) keepPassword() {
+	i := slices.IndexFunc(d.servers, server.hasPassword)
+	if i < 0 || d.getenv(passwordVariable) != "" {
+		return
+	}
+	first := d.servers[i]
+	d.password = first.variable
+	if slices.ContainsFunc(d.servers, func(s server) bool { return s.Password != first.Password }) {
+		d.warnf("the servers' passwords differ: the sidecar asks its clients for that of %s", first.Addr)
+	}
+	if first.Username != "" && first.Username != "default" {
+		d.warnf("the sidecar has no named users: take %s out of the application's URL, and keep the password", first.Username)
+	}
+}
+
+func (s server) hasPassword() bool { return s.Password != "" }
+
 // exposed reports whether other machines can connect to the Redis port.
 func (d *draft) exposed() bool {
 	addr, err := netip.ParseAddrPort(d.Listen)

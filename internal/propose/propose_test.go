@@ -87,6 +87,27 @@ func TestServersWithPasswordsOfTheirOwn(t *testing.T) {
 	}
 }
 
+func TestThePortKeepsTheServersPassword(t *testing.T) {
+	for _, test := range []struct {
+		servers       string
+		env           map[string]string
+		want, warning string
+	}{
+		{"127.0.0.1", nil, "", ""},
+		{"redis://:one@127.0.0.1", nil, "one", ""},
+		{"127.0.0.1", map[string]string{cachePasswordVariable: "one"}, "one", ""},
+		{"redis://:one@127.0.0.1", map[string]string{passwordVariable: "own"}, "own", ""},
+		{"redis://me:one@127.0.0.1", nil, "one", "take me out"},
+		{"127.0.0.1:1 redis://:two@127.0.0.1:2", nil, "two", "that of 127.0.0.1:2"},
+	} {
+		d, cfg := loaded(t, Options{Redis: strings.Fields(test.servers)}, Sources{}, test.env)
+		said := strings.Join(d.warnings, "")
+		if string(cfg.Redis.Password) != test.want || !strings.Contains(said, test.warning) {
+			t.Errorf("%+v: the password %q, with the warnings %q", test, string(cfg.Redis.Password), said)
+		}
+	}
+}
+
 func TestTokenAndPasswordComeFromTheEnvironment(t *testing.T) {
 	o := Options{Redis: []string{"127.0.0.1"}}
 	if d, cfg := loaded(t, o, Sources{}, nil); cfg.Admin.Token != "" || len(d.variables) > 0 ||

@@ -68,6 +68,10 @@ func (d *draft) parseProxy() (err error) {
 		return inputErrorf("--listen %s can be reached from other machines: set %s to the password that clients "+
 			"must send, or listen on 127.0.0.1", d.Listen, passwordVariable)
 	}
+	// Unlike Init it cannot take the servers' password: it runs at every start, and existing clients send none.
+	if d.password == "" && !strings.HasPrefix(d.Listen, "unix:") && slices.ContainsFunc(d.servers, server.hasPassword) {
+		d.warnf("Redis wants a password, but %s is open to every local user: set %s", d.Listen, passwordVariable)
+	}
 	if d.DataDir == "" {
 		cfg, err := d.load()
 		if err != nil {

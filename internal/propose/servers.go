@@ -77,7 +77,7 @@ func (d *draft) prepareServers() error {
 		}
 	}
 	nameServers(d.servers, func(s server) string { return s.Name })
-	anyPassword := slices.ContainsFunc(d.servers, func(s server) bool { return s.Password != "" })
+	anyPassword := slices.ContainsFunc(d.servers, server.hasPassword)
 	shared := !slices.ContainsFunc(d.servers, func(s server) bool { return s.Password != d.servers[0].Password })
 	for i := range d.servers {
 		s := &d.servers[i]

@@ -151,7 +151,6 @@ func (d *draft) takePool(p *pool) {
 		for i := range d.servers {
 			d.servers[i].Password = config.Secret(p.password)
 		}
-		d.password = cachePasswordVariable // twemproxy wants it from its clients too, so they send it
 		d.refer(variable{cachePasswordVariable, p.password, "redis_auth of pool " + p.name})
 	}
 	switch {
