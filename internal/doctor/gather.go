@@ -70,6 +70,10 @@ func (f *facts) readTopology(ctx context.Context, d *deployment.Deployment, time
 	defer cancel()
 	if f.topology, f.topologyErr = d.Topology(ctx); f.topologyErr != nil {
 		f.topology, _ = d.Saved() // as the sidecar does; it may have none
+	} else if f.topology != nil && f.cfg.Catalog.DSN != "" {
+		if err := d.CheckCluster(ctx, f.topology); err != nil {
+			return f.cfg.At("catalog.dsn", err)
+		}
 	}
 	if f.exists = f.topology != nil; !f.exists {
 		f.topology, err = firstTopology(f.cfg)

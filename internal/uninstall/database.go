@@ -82,6 +82,10 @@ func (s *survey) openCatalog(ctx context.Context) bool {
 		return false
 	}
 	if s.catalog, db.catalog = db, true; db.asCatalog.topology != nil {
+		if err := s.d.CheckCluster(ctx, db.asCatalog.topology); err != nil {
+			s.plan.refuse("%v", err)
+			return false
+		}
 		s.topology = db.asCatalog.topology
 	}
 	return true

@@ -83,8 +83,11 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		}
 		t, err = s.loadOrCreate(ctx, saved)
 	}
-	if _, invalid := errors.AsType[config.Errors](err); err == nil || invalid {
-		return t, err
+	if err == nil {
+		return t, s.checkCatalog(ctx, t)
+	}
+	if _, invalid := errors.AsType[config.Errors](err); invalid {
+		return nil, err
 	}
 	if foreign, ok := errors.AsType[*foreignShardError](err); ok && (saved == nil || saved.ID() != foreign.cluster.ID) {
 		return nil, s.Config.At(s.shardPath(foreign.shard), foreign)

@@ -1,0 +1,90 @@
+package deployment
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"ringside/shard/origin"
+	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
+)
+
+// labelSQL reads what Catalog.SetLabel has recorded; empty if only builds without it have served the cluster.
+const labelSQL = `select coalesce(substring(
+	obj_description('ringside.catalog'::regclass, 'pg_class') from '^gossip.cluster: (.*)'), '')`
+
+// CheckCluster fails if the configuration describes another cluster than t, the topology in its catalog. A sidecar
+// would use t's servers in place of its own, and serve their keys and rows.
+//
+// A file may be outdated in any one respect: cache servers get replaced, a lost shard begins empty, and a label can be
+// changed. So it takes two differences.
+func (d *Deployment) CheckCluster(ctx context.Context, t *topology.Topology) error {
+	cfg := d.Config
+	if sharesShard(cfg, t) || len(cfg.Shards) == 0 && sharesCache(cfg, t) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	var differences []string
+	if label := d.recordedLabel(ctx); label != "" && label != cfg.Gossip.Cluster {
+		differences = append(differences, fmt.Sprintf("its gossip.cluster is %q, not %q", label, cfg.Gossip.Cluster))
+	}
+	if len(cfg.Caches) > 0 && !sharesCache(cfg, t) {
+		differences = append(differences, "it has none of this file's cache servers")
+	}
+	if len(differences) == 1 && hasOtherShards(ctx, cfg, t) {
+		differences = append(differences, "none of this file's shards belongs to it")
+	}
+	if len(differences) < 2 {
+		return nil
+	}
+	return fmt.Errorf("the catalog already holds %v, and this file describes another: %s. Give each cluster a catalog "+
+		"of its own, such as its first shard; or, to join that cluster, list its servers",
+		t.Identity(), strings.Join(differences, ", and "))
+}
+
+// SharesServer reports whether the configuration has the address of one of t's servers.
+func (d *Deployment) SharesServer(t *topology.Topology) bool {
+	return sharesShard(d.Config, t) || sharesCache(d.Config, t)
+}
+
+func sharesCache(cfg *config.Config, t *topology.Topology) bool {
+	return slices.ContainsFunc(cfg.Caches, func(listed config.Cache) bool {
+		return slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return c.Addr == listed.Addr })
+	})
+}
+
+func sharesShard(cfg *config.Config, t *topology.Topology) bool {
+	return slices.ContainsFunc(cfg.Shards, func(listed config.Shard) bool {
+		return slices.ContainsFunc(t.Shards, func(s topology.Shard) bool { return s.DSN == listed.DSN.Bare() })
+	})
+}
+
+// recordedLabel is empty if the catalog has none or does not answer, since neither shows a difference.
+func (d *Deployment) recordedLabel(ctx context.Context) (label string) {
+	conn, err := d.Catalog(ctx, Session{Name: "ringside topology", ReadOnly: true})
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = conn.Close(ctx) }() // it has only read
+	_ = conn.QueryRow(ctx, labelSQL).Scan(&label)
+	return label
+}
+
+// hasOtherShards reports whether some of the configuration's shards answer, and none of these is of t's cluster.
+func hasOtherShards(ctx context.Context, cfg *config.Config, t *topology.Topology) bool {
+	answered, belongs := make([]bool, len(cfg.Shards)), make([]bool, len(cfg.Shards))
+	var wg sync.WaitGroup
+	for i, sh := range cfg.Shards {
+		wg.Go(func() {
+			stored, err := origin.ReadTopology(ctx, string(sh.DSN))
+			theirs, unreadable := topology.Identify(stored)
+			answered[i], belongs[i] = err == nil, unreadable == nil && theirs.SameCluster(t.Identity())
+		})
+	}
+	wg.Wait()
+	return slices.Contains(answered, true) && !slices.Contains(belongs, true)
+}
