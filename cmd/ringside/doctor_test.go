@@ -123,7 +123,9 @@ from pg_replication_slots`) +
 		"fault acl c1", "fault rights s1", "fault wal_level s1", "fault replication s1", "fault slots s1",
 		"fault ownership s1", "fault rights s1", "fault replica_identity s1", "fault unlogged s1", "warning hidden",
 		"warning eviction c1", "warning connections s1", "warning max_slot_wal_keep_size s1", "fault row_security s1",
+		"warning no_password",
 	}
+	e.env["RINGSIDE_PASSWORD"] = doctorPassword
 	report := e.finds(first...)
 	text := ringside(t, e.env, "doctor", "-c", e.path)
 	if lines := strings.Split(strings.TrimSpace(text.stdout), "\n"); lines[len(lines)-1] != report.Summary ||
@@ -155,7 +157,8 @@ from pg_replication_slots`) +
 		t.Errorf("the summary is %q", report.Summary)
 	}
 	e.serve()
-	client := redisOf(t, e.redis)
+	client := redis.NewClient(&redis.Options{Addr: e.redis, Password: doctorPassword})
+	defer client.Close()
 	for _, note := range []string{"first", "second", "third"} { // with a ttl of an hour, only the WAL brings these
 		runSQL(t, super, `update "Sales"."Order" set note = '`+note+`'`)
 		for deadline := time.Now().Add(time.Minute); client.HGet(t.Context(), "row:order:1", "note").Val() != note; {

@@ -165,6 +165,12 @@ func socketName(entry string) string {
 }
 
 func (f *facts) judgeMachine(all *findings) {
+	guarded := slices.ContainsFunc(f.caches, func(c cacheServer) bool { return c.err == nil && c.access.Password != "" })
+	if guarded && f.cfg.Redis.Password == "" && !strings.HasPrefix(f.cfg.Redis.Listen, "unix:") {
+		all.add(Warning, "no_password", "", "Redis wants a password, but the sidecar is open to every local user",
+			f.cfg.Redis.Listen).
+			file("redis", `password: "env:RINGSIDE_PASSWORD"`).remark("with the application's password in that variable")
+	}
 	m := &f.machine
 	for _, l := range m.listeners {
 		addr, notIP := netip.ParseAddrPort(l.addr)

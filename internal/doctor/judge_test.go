@@ -21,6 +21,7 @@ import (
 
 const twoOfEach = `name: a1
 data_dir: /data
+redis: { password: hunter2 }
 gossip: { listen: "127.0.0.1:7946" }
 catalog: { dsn: "postgres://app:hunter2@pg1/app" }
 caches: [{ name: c1, addr: "r1:6379", password: hunter2 }, { name: c2, addr: "r2:6379" }]
@@ -159,6 +160,8 @@ func TestJudge(t *testing.T) {
 			onBoth(func(db *database) { db.Replication, db.WALLevel, db.SlotKeep = false, "replica", unlimited })(f)
 		}, []string{"warning invalidation s1,s2: alter role app replication; " + limitSlots + " " + reload +
 			" alter system set wal_level = logical; invalidation: wal"}},
+		{"the port lacks the servers' password", func(f *facts) { f.cfg.Redis.Password = "" },
+			[]string{`warning no_password : password: "env:RINGSIDE_PASSWORD"`}},
 		{"a wrong password is corrected in the file", func(f *facts) { refusePassword(&f.databases[0]) },
 			[]string{`fault credentials s1: dsn: "env:DSN_S1"`}},
 		{"a shard that the file lacks is listed", func(f *facts) {
