@@ -23,6 +23,7 @@ type client struct {
 	holds      int
 	held       int // bytes of replies that wait for their turn
 	writes     int // row writes under way
+	delayed    int // replies that wait for a lease of the near cache, or will
 
 	session  *session // nil for most: see there
 	proto    int
