@@ -61,6 +61,7 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.OutputSoft = min(c.OutputSoft, c.OutputHard)
 	c.ViewTTL, c.ServeUnconfirmed = cfg.ViewTTL, cfg.WhenShardUnreachable == "serve"
 	c.NearMemory, c.NearNoWait = int(l.NearMemory), cfg.NearWrites == "nowait"
+	c.NearNamedScripts = cfg.NearScripts == "named"
 	return c
 }
 

@@ -41,7 +41,7 @@ keyspaces:
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
 			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
 				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, near_prefixes, ` +
-				`near_writes, loops, limits, log)`,
+				`near_writes, near_scripts, loops, limits, log)`,
 		}},
 		{"case and hyphen", "Name: a\nview-ttl: 1s\n", []string{
 			`1:1: unknown key "Name" (did you mean "name"?)`, `2:1: unknown key "view-ttl" (did you mean "view_ttl"?)`,

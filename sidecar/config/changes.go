@@ -18,8 +18,8 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
 // log.slow_requests; of postgres the users, max_clients and the certificate, which counts as changed if its file
 // holds another; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
-// negative_ttl, sql_reads, near and sharded; near_prefixes and near_writes. The caller must check sharded against the
-// cluster's tables.
+// negative_ttl, sql_reads, near and sharded; near_prefixes, near_writes and near_scripts. The caller must check
+// sharded against the cluster's tables.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	var all, refused []string
@@ -62,7 +62,7 @@ func changeable(path string) bool {
 		"limits.shard_lock_timeout":
 		return false
 	case "redis.max_clients", "log.level", "log.slow_requests", "postgres.max_clients", "postgres.tls.cert",
-		"postgres.tls.key", "near_writes":
+		"postgres.tls.key", "near_writes", "near_scripts":
 		return true
 	}
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||

@@ -52,6 +52,8 @@ type Config struct {
 	NearPrefixes []NearPrefix `yaml:"near_prefixes"`
 	// NearWrites: this sidecar's writes of near keys "wait" for the lease, so that no read is stale, or "nowait".
 	NearWrites string `yaml:"near_writes"`
+	// NearScripts: "all" scripts that may write wait for the lease, or only those in whose call a prefix is "named".
+	NearScripts string `yaml:"near_scripts"`
 
 	Loops  int    `yaml:"loops"` // event loops; default 0: one fewer than processors
 	Limits Limits `yaml:"limits"`
@@ -244,6 +246,7 @@ func Default() *Config {
 		Invalidation:         "wal",
 		VerifyRate:           1,
 		NearWrites:           "wait",
+		NearScripts:          "all",
 		Limits: Limits{
 			Value: 64 << 20, Request: 128 << 20, Output: 256 << 20, Pipeline: 1024, UpstreamIdle: 5 * time.Minute, RowOperations: 8192,
 			ShardQueue: 1024, ShardQueueWait: 500 * time.Millisecond,

@@ -248,6 +248,7 @@ consistency: bounded
 invalidation: wal
 verify_rate: 1
 near_writes: wait
+near_scripts: all
 loops: 0
 limits:
   value: 1MiB

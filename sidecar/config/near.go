@@ -59,5 +59,6 @@ func (c *Config) checkNear(d *decoder) {
 		d.fault("near_prefixes", "at most %d keyspaces and prefixes can be near", nearcache.MaxSettings)
 	}
 	checkChoice(d, "near_writes", c.NearWrites, "wait", "nowait")
+	checkChoice(d, "near_scripts", c.NearScripts, "all", "named")
 	checkRange(d, "limits.near_memory", c.Limits.NearMemory, mib, 16*gib)
 }

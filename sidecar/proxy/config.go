@@ -75,6 +75,8 @@ type Config struct {
 	NearMemory int
 	// NearNoWait: writes of near plain keys are acknowledged without waiting for the lease.
 	NearNoWait bool
+	// NearNamedScripts: a script waits for the lease only if one of its keys or arguments has a near prefix.
+	NearNamedScripts bool
 }
 
 // DefaultConfig returns the defaults; Name, Version and Listen are still to be set.

@@ -5,7 +5,7 @@ func (s *Server) live() *Config { return s.current.Load() }
 
 // SetLimits takes over what can be changed while the server runs, from clients that are connected too: Limits,
 // MaxClients, InFlight, OutputSoft, OutputHard, RowOps, ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams,
-// ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines, NearMemory and NearNoWait. It disconnects no client:
+// ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines and the near settings. It disconnects no client:
 // one that is beyond a lower limit is so when it next asks for something. After an error nothing has changed. Any
 // goroutine but those of the loops; one call at a time.
 func (s *Server) SetLimits(c Config) error {
@@ -16,6 +16,7 @@ func (s *Server) SetLimits(c Config) error {
 	next.UpstreamCalls, next.PrivateUpstreams = c.UpstreamCalls, c.PrivateUpstreams
 	next.ConnectTimeout, next.ReplyTimeout, next.SweepTimeout, next.SlowFrom = c.ConnectTimeout, c.ReplyTimeout, c.SweepTimeout, c.SlowFrom
 	next.SlowLines, next.NearMemory, next.NearNoWait = c.SlowLines, c.NearMemory, c.NearNoWait
+	next.NearNamedScripts = c.NearNamedScripts
 	if err := next.Validate(); err != nil {
 		return err
 	}

@@ -103,7 +103,8 @@ func (w *worker) clock() time.Duration { return time.Since(w.server.started) }
 
 // mayBePlain reports whether a call has to go through beginNear, if there are prefixes.
 func (n *near) mayBePlain(cl *client, c *command, args [][]byte) bool {
-	return cl.session != nil || c.info.Class != resp.ClassSingle || n.plainInitials.has(args[c.info.First])
+	return cl.session != nil || cl.delayed > 0 || c.info.Class != resp.ClassSingle ||
+		n.plainInitials.has(args[c.info.First])
 }
 
 // readPlainNear answers GET of a key of database 0 from the near cache, and reports whether it has.

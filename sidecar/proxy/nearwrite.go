@@ -9,7 +9,12 @@ import (
 )
 
 // The reply to a command that may have changed a near plain key is delayed by the key's lease. By then every reader has
-// seen the invalidation, or has lost its lease. The client's later commands are not held up, only their replies.
+// seen the invalidation, or has lost its lease. Until then the client's later writes of other keys, and its messages,
+// do not begin. Otherwise:
+//
+//  1. A client sends SET flags:x and RPUSH jobs in one pipeline.
+//  2. A worker pops the job, and its sidecar has not yet seen the invalidation of flags:x.
+//  3. The worker reads the old flag, which one Redis would never return.
 
 // queuedWait is what the commands of a transaction have to wait.
 type queuedWait struct {
@@ -26,7 +31,10 @@ func (w *worker) beginNear(cl *client, c *command, cmd resp.Command) bool {
 	if w.server.live().NearNoWait {
 		return w.run(cl, c, cmd)
 	}
-	wait := w.waitOf(cl.db, c, cmd.Args)
+	wait, onlyNear := w.waitOf(cl.db, c, cmd.Args)
+	if cl.delayed > 0 && !onlyNear && (c.commits || !cl.inMulti() && (c.mayWrite() || c.publishes())) {
+		return false
+	}
 	switch {
 	case !cl.inMulti():
 	case !c.commits:
@@ -50,30 +58,36 @@ func (w *worker) beginNear(cl *client, c *command, cmd resp.Command) bool {
 	return begun
 }
 
-// waitOf returns how long the reply to a call in a database is delayed. It overwrites w.key.
-func (w *worker) waitOf(db int, c *command, args [][]byte) (wait time.Duration) {
-	writes := c.info.Flags.Has(resp.FlagWrite) || c.teach != nil && !c.info.Flags.Has(resp.FlagReadonly)
-	if !writes || !c.data || db != 0 && c.databases == nil && !c.allDatabases {
-		return 0
-	}
-	if c.allKeys {
-		return longestWait(w.near.prefixes)
-	}
-	// A script may use keys that it has not declared, so all of its arguments count.
-	if c.teach != nil {
+func (c *command) mayWrite() bool {
+	return c.info.Flags.Has(resp.FlagWrite) || c.teach != nil && !c.info.Flags.Has(resp.FlagReadonly)
+}
+
+func (c *command) publishes() bool { return c.inMulti == multiByChannel }
+
+// waitOf returns how long the reply to a call in a database is delayed, and whether the call is known to write near
+// plain keys and no others. It overwrites w.key.
+func (w *worker) waitOf(db int, c *command, args [][]byte) (wait time.Duration, onlyNear bool) {
+	switch script := c.teach != nil; {
+	case !c.mayWrite() || !c.data || db != 0 && c.databases == nil && !c.allDatabases:
+		return 0, false
+	case c.allKeys, script && !w.server.live().NearNamedScripts: // a script may write keys that it has not declared
+		return longestWait(w.near.prefixes), false
+	case script:
 		for _, arg := range args[2:] {
 			wait = max(wait, writeWait(w.near.prefixes, arg))
 		}
-		return wait
-	}
-	if c.info.Class == resp.ClassSingle {
-		return w.waitOfKey(args[c.info.First])
+		return wait, false
+	case c.info.Class == resp.ClassSingle:
+		wait = w.waitOfKey(args[c.info.First])
+		return wait, wait > 0 && c.databases == nil
 	}
 	w.positions, _ = c.info.Keys(args, w.positions[:0]) // without keys the call changes none
+	onlyNear = c.databases == nil
 	for _, p := range w.positions {
-		wait = max(wait, w.waitOfKey(args[p]))
+		ofKey := w.waitOfKey(args[p])
+		wait, onlyNear = max(wait, ofKey), onlyNear && ofKey > 0
 	}
-	return wait
+	return wait, onlyNear
 }
 
 func (w *worker) waitOfKey(key []byte) time.Duration {
@@ -105,6 +119,9 @@ func (w *worker) delay(r *request, wait time.Duration) {
 	if w.near.waits == nil {
 		w.near.waits = map[*request]time.Duration{}
 	}
+	if !r.delayed && r.client != nil {
+		r.client.delayed++
+	}
 	r.delayed, w.near.waits[r] = true, max(wait, w.near.waits[r])
 }
 
@@ -123,7 +140,9 @@ func (w *worker) finishLater(r *request, reply []byte) {
 	// A timer counts from the start of the turn, and the server may have run the command since then.
 	w.loop.AfterFunc(wait+time.Since(w.loop.Now()), func() {
 		w.turn()
-		r.delayed = false
+		if r.delayed = false; r.client != nil {
+			r.client.delayed--
+		}
 		w.finish(r, reply)
 	})
 }

@@ -61,6 +61,11 @@ func TestWritesOfNearKeysWaitForTheLease(t *testing.T) {
 		{"WATCH flags:a; MULTI; INCR flags:a; PING => EXEC", "*2\r\n:4\r\n+PONG"},
 		{`PING => EVAL 'redis.call("SET", KEYS[1], 1) error("late")' 1 flags:a`, "-ERR user_script:1: late"},
 		{`PING => EVAL 'return redis.call("SET", ARGV[1] .. "{t}", 1)' 1 {t}a flags:`, replyOK},
+		{`PING => EVAL 'return redis.call("SET", "flags:{t}", 1)' 1 {t}a`, replyOK},
+		{`SADD {t}s flags:{t} => EVAL 'return redis.call("DEL", redis.call("SPOP", KEYS[1]))' 1 {t}s`, ":1"},
+		{`MULTI; EVAL 'return redis.call("SET", "flags:{t}", 1)' 1 {t}a => EXEC`, "*1\r\n+OK"},
+		{"FUNCTION LOAD '#!lua name=l\n" + `redis.register_function("f", function() ` +
+			`return redis.call("DEL", "flags:{t}") end)' => FCALL f 1 {t}a`, ":1"},
 		{"PING => FLUSHDB", replyOK},
 		{"PING => FLUSHALL", replyOK},
 	} {
@@ -92,7 +97,7 @@ func TestOtherCommandsDoNotWaitForTheLease(t *testing.T) {
 	m.withWholeDatabases()
 	for _, commands := range []string{
 		"SET other flags:a", "MSET flags 1 a flags:a", "STRLEN flags:a", "WATCH flags:a", "MULTI; SET flags:a 1; DISCARD",
-		"MULTI; GET flags:a; SET other 1; EXEC", "EVAL_RO 'return 1' 1 flags:a", "EVAL 'return 1' 1 other",
+		"MULTI; GET flags:a; SET other 1; EXEC", "EVAL_RO 'return 1' 1 flags:a", "SELECT 1; EVAL 'return 1' 0",
 		"SELECT 1; SET flags:a 1; FLUSHDB", "PUBLISH flags:a 1",
 	} {
 		if reply := lastReply(m.dial(), commands); strings.HasPrefix(reply, "-") {
@@ -100,6 +105,11 @@ func TestOtherCommandsDoNotWaitForTheLease(t *testing.T) {
 		}
 	}
 	config := *m.server.live()
+	config.NearNamedScripts = true
+	if err := m.server.SetLimits(config); err != nil {
+		t.Fatal(err)
+	}
+	m.dial().want("EVAL 'return 1' 1 other", ":1\r\n")
 	config.NearNoWait = true
 	if err := m.server.SetLimits(config); err != nil {
 		t.Fatal(err)
@@ -124,12 +134,46 @@ func TestAPipelineKeepsItsOrderAroundANearKey(t *testing.T) {
 	})
 }
 
+// Guards P3: another client cannot learn of a near write, from what follows it in a pipeline, before its lease is over.
+func TestWhatFollowsANearWriteWaitsForItsLease(t *testing.T) {
+	t.Parallel()
+	const lease = 150 * time.Millisecond
+	m := withNear(t, 1, lease, nil)
+	m.withWholeDatabases()
+	config := *m.server.live()
+	config.NearNamedScripts = true
+	if err := m.server.SetLimits(config); err != nil {
+		t.Fatal(err)
+	}
+	const set, pop = "SET flags:x new; ", "BLPOP jobs 0"
+	for _, c := range []struct{ pipeline, setup, await string }{
+		{set + "RPUSH jobs 1", "PING", pop},
+		{set + "GET other; MULTI; RPUSH jobs 1; EXEC", "PING", pop},
+		{set + `EVAL 'redis.call("RPUSH", "jobs", 1)' 1 flags:x`, "PING", pop},
+		{set + "RENAME flags:list jobs", "RPUSH flags:list 1", pop},
+		{set + "SELECT 1; RPUSH jobs 1", "SELECT 1", pop},
+		{set + "PUBLISH news 1", "SUBSCRIBE news", ""},
+		{"MULTI; " + set + "EXEC; RPUSH jobs 1", "PING", pop},
+		{`EVAL 'redis.call("SET", ARGV[1] .. "x", 1)' 0 flags:; RPUSH jobs 1`, "PING", pop},
+	} {
+		writer, other := m.dial(), m.dial()
+		if lastReply(other, c.setup); c.await != "" {
+			other.send(c.await)
+		}
+		began := time.Now()
+		writer.send(strings.Split(c.pipeline, "; ")...)
+		if got, took := other.reply(), time.Since(began); got[0] != '*' || took < lease {
+			t.Errorf("%s: the other client gets %q after %v", c.pipeline, got, took)
+		}
+	}
+}
+
 func TestAWriteIsDoneBeforeItsWaitAndItsClientMayLeave(t *testing.T) {
 	t.Parallel()
 	m := withNear(t, 1, endless, nil)
 	w := m.dial()
-	w.send("SET flags:a 1", "SET flags:b 1", "SET other 1")
-	m.eventually("all three have run", func() bool { return m.direct[0].do("EXISTS flags:a flags:b other") == ":3\r\n" })
+	w.send("SET flags:a 1", "SET flags:b 1", "MSET flags:c 1")
+	m.eventually("all have run", func() bool { return m.direct[0].do("EXISTS flags:a flags:b flags:c") == ":3\r\n" })
 	m.dial().want("CLIENT KILL TYPE normal", ":1\r\n")
 	w.closed()
 	m.dial().want("SET other 2", replyOK)
