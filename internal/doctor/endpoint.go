@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/deployment"
@@ -90,10 +91,26 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 				remark("and raise a limit that is reached; else run doctor again")
 		}
 	}
+	f.judgeReporters(all, db, "the role does not own tables that need the SQL endpoint's triggers; without those "+
+		"each SQL write flushes the keyspace")
+}
+
+// mayCascade reports whether a write of one row may change rows of keyspaces besides it.
+func (db *database) mayCascade() bool {
+	for _, ks := range db.keyspaces {
+		t := db.table(db.served[ks.Name].oid)
+		if t != nil && (len(t.Triggers) > 0 || slices.ContainsFunc(t.Foreign, func(k foreignKey) bool { return k.Acts })) {
+			return true
+		}
+	}
+	return false
+}
+
+// judgeReporters warns of each keyspace's table to which the role may not add the report triggers.
+func (f *facts) judgeReporters(all *findings, db *database, warning string) {
 	for _, ks := range db.keyspaces {
 		if t := db.table(db.served[ks.Name].oid); t != nil && len(t.Others) > 0 && !f.mustOwn(db, ks, t) {
-			all.add(Warning, "sql_triggers", db.name, "the role does not own tables that need the SQL endpoint's "+
-				"triggers; without those each SQL write flushes the keyspace", t.Name).sql(superuser, db.takeOver(t)...)
+			all.add(Warning, "sql_triggers", db.name, warning, t.Name).sql(superuser, db.takeOver(t)...)
 		}
 	}
 }

@@ -55,6 +55,7 @@ type foreignKey struct {
 	To                uint32 // a root
 	ToName            string
 	Columns, Referred []string // unquoted
+	Acts              bool     // it has CASCADE, SET NULL or SET DEFAULT
 }
 
 type sequence struct {
@@ -143,6 +144,7 @@ select json_agg(json_build_object(
 		where x.indrelid = any (tree.oids) and (x.indisunique or x.indisexclusion)),
 	'foreign', (select json_agg(json_build_object('name', quote_ident(k.conname), 'table', m.name,
 			'to', r.oid::bigint, 'toName', r.oid::regclass::text,
+			'acts', k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'),
 			'columns', ` + columnsSQL("k.conrelid", "k.conkey") + `,
 			'referred', ` + columnsSQL("k.confrelid", "k.confkey") + `) order by m.name, k.conname)
 		from unnest(tree.oids, tree.names) m(oid, name)

@@ -40,6 +40,9 @@ func (f *facts) judge() *Report {
 		}
 		if db.shard && f.cfg.Postgres != nil {
 			f.judgeEndpoint(&all, db)
+		} else if db.shard && db.mayCascade() {
+			f.judgeReporters(&all, db, "the role does not own tables that may need triggers for cascades; without "+
+				"those each write that cascades to one flushes its keyspace")
 		}
 		if db.shard {
 			l := f.layout(db)
@@ -240,6 +243,8 @@ func (f *facts) installs(usable []*database) []Install {
 			add(db.name, "the right to read those, for the database's owner and roles that can read all your tables")
 			if f.cfg.Postgres != nil {
 				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL endpoint's users")
+			} else if db.mayCascade() {
+				add(db.name, "triggers on those tables of keyspaces that your foreign keys and triggers change")
 			}
 			if db.Role == "ringside" {
 				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")

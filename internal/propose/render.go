@@ -223,7 +223,7 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 	p.section("A key that matches a pattern IS A ROW of the table. GET reads the row and caches it, SET and HSET write " +
 		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
 		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
-	p.comment("", "`sharded: false` leaves a table as it is: no index, column or trigger is added.")
+	p.comment("", "`sharded: false` adds no index or column to a table, and triggers only if cascades reach it.")
 	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
 	} else {

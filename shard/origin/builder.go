@@ -3,6 +3,7 @@ package origin
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"ringside/shard/keyspace"
@@ -137,7 +138,7 @@ func (b *builder) insert() {
 
 // finish returns the statement. PostgreSQL runs a step when its result is first needed, so the assumptions are
 // checked before any step, and after the table's lock was granted: no migration can come between the two.
-func (b *builder) finish() (sql string, args []any) {
+func (b *builder) finish(kind keyspace.OpKind) (sql string, args []any) {
 	var verdicts, values []string
 	for _, step := range b.steps {
 		verdicts = append(verdicts, "(select verdict from "+step+")")
@@ -153,9 +154,10 @@ func (b *builder) finish() (sql string, args []any) {
 	if b.value == "null" {
 		values = []string{"null::bigint"}
 	}
-	secured := fmt.Sprintf("row_security_active(%s) = %t", b.table.regclass, b.table.secured)
+	unchanged := "row_security_active(" + b.table.regclass + ") = " + strconv.FormatBool(b.table.secured) +
+		" and " + b.table.noCascade[kind]
 	return fmt.Sprintf("with %s\nselect (case when %s then coalesce(%s, %s) else %s end)::int::text, coalesce(%s)",
-		strings.Join(b.queries, ",\n"), strings.Join(append(b.assumptions, secured), " and "),
+		strings.Join(b.queries, ",\n"), strings.Join(append(b.assumptions, unchanged), " and "),
 		list(verdicts), otherwise, verdictOutdated.sql(), list(values)), b.args
 }
 

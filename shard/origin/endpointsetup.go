@@ -24,6 +24,9 @@ type EndpointNeed struct {
 	Cure string
 }
 
+// needsReporter begins EndpointNeed.What for a report trigger.
+const needsReporter = "the trigger ringside_report_"
+
 // endpointNeedsSQL lists EndpointNeed. $1: the endpoint's users; $2, $3, $4: the tables of keyspaces, the ids of their
 // reporters, and their columns in JSON. It takes no lock on a table of the application.
 var endpointNeedsSQL = fmt.Sprintf(`
@@ -35,7 +38,7 @@ with recursive assumed (oid) as ( -- by SET ROLE
 		pg_catalog.format('select ringside.defer_guard(%%s::oid)', u.tbl::oid), u.tbl::oid
 	from ringside.undeferred() u
 	union all
-	select 'the trigger ringside_report_' || k.id, 'each SQL write of it flushes its keyspaces',
+	select '`+needsReporter+`' || k.id, 'each SQL write of it, and each cascade to it, flushes its keyspaces',
 		pg_catalog.format('select ringside.report_table(%%s::oid, %%L, %%L)', c.oid, k.id,
 			array(select pg_catalog.jsonb_array_elements_text(k.columns::jsonb))), c.oid
 	from (select distinct * from unnest($2::text[], $3::text[], $4::text[])) k(tbl, id, columns)

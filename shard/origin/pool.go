@@ -53,6 +53,8 @@ type pool struct {
 		sync.Mutex
 		byName map[string]*table
 	}
+	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
+
 	batchers  batchers
 	rowQueues rowQueues
 	summary   summary
@@ -76,6 +78,7 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
 	connection, err := pgpool.Configure(conf.DSN, p.connectionOptions())
 	if err == nil {
+		connection.ConnConfig.OnNotice = noteReported
 		p.sessions, err = pgpool.New(connection, p.sessionsConfig(limit))
 	}
 	if err != nil {

@@ -46,7 +46,7 @@ func ReporterOf(ks *keyspace.Keyspace) Reporter {
 	return Reporter{ID: hex.EncodeToString(sum[:reporterIDLength/2]), Columns: columns}
 }
 
-// Report collects what one transaction of a SQL client has changed in the tables of keyspaces. It keeps the keys of
+// Report collects what a SQL transaction or a write has changed in the tables of keyspaces. It keeps the keys of
 // changes that were rolled back to a savepoint, since invalidating too much is harmless. The zero value is ready for
 // use. It is for one goroutine at a time.
 type Report struct {
@@ -104,6 +104,9 @@ func (r *Report) addKey(id, key []byte) {
 		r.keys++
 	}
 }
+
+// AddAll notes that any row of a keyspace may have changed.
+func (r *Report) AddAll(ks *keyspace.Keyspace) { r.addMany([]byte(ReporterOf(ks).ID)) }
 
 func (r *Report) addMany(id []byte) {
 	if c := r.of(id); c != nil {

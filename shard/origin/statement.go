@@ -63,7 +63,7 @@ func newStatement(t *table, op keyspace.Op) (*statement, error) {
 	default:
 		return nil, fmt.Errorf("unknown kind of write %d", op.Kind)
 	}
-	s.sql, s.args = b.finish()
+	s.sql, s.args = b.finish(op.Kind)
 	return s, nil
 }
 
@@ -106,7 +106,7 @@ func newIncrement(t *table, op keyspace.Op) (*statement, error) {
 	b.update()
 	b.insert()
 	s := &statement{op: op, table: t}
-	s.sql, s.args = b.finish()
+	s.sql, s.args = b.finish(op.Kind)
 	return s, nil
 }
 

@@ -42,6 +42,10 @@ type table struct {
 
 	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
 	family family
+
+	reach     reach
+	watched   watchList
+	noCascade map[keyspace.OpKind]string // see noCascadeSQL
 }
 
 // hidesSQL is an expression that tells whether row security may hide rows of the relation from the role. It hides none
@@ -78,7 +82,7 @@ select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigin
 	'readable', pg_catalog.has_table_privilege(c.oid, 'select'),
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
 	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
-	'columns', (` + columnsSQL + `),
+	'columns', (` + columnsSQL + `), 'reach', (` + reachSQL + `),
 	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
 		join pg_catalog.pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
 		where k.conrelid = root.id and k.contype = 'p'),
@@ -98,6 +102,7 @@ type description struct {
 	Rules, Readable, Updatable, Secured, Hides bool
 	Columns                                    map[string]column
 	PrimaryKey, Related                        []string
+	Reach                                      reach
 }
 
 // fetchTable asks the shard about a table. among are the keyspaces that are served.
@@ -105,13 +110,9 @@ func (p *pool) fetchTable(
 	ctx context.Context, conn *pgx.Conn, name string, among []*keyspace.Keyspace,
 ) (*table, error) {
 	t := &table{name: name, asked: time.Now(), among: among}
-	tables := make([]string, len(among))
-	for i, ks := range among {
-		tables[i] = ks.Table
-	}
 	var answer []byte
 	// The statement is not prepared, because it is also sent when a session has lost its prepared statements.
-	err := conn.QueryRow(ctx, tableSQL, pgx.QueryExecModeExec, name, tables).Scan(&t.setUp, &answer)
+	err := conn.QueryRow(ctx, tableSQL, pgx.QueryExecModeExec, name, tableNames(among)).Scan(&t.setUp, &answer)
 	if err != nil || answer == nil {
 		return t, err
 	}
@@ -122,8 +123,18 @@ func (p *pool) fetchTable(
 	t.oid, t.quoted, t.regclass, t.stamp = d.OID, d.Quoted, d.Literal+"::pg_catalog.regclass", d.Stamp
 	t.kind, t.columns, t.rules = d.Kind, d.Columns, d.Rules
 	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
+	t.reach, t.watched = d.Reach, newWatchList(d.Reach, among)
+	t.noCascade = t.noCascadeSQL()
 	t.family, err = p.fetchFamily(ctx, conn, &d, among)
 	return t, err
+}
+
+func tableNames(of []*keyspace.Keyspace) []string {
+	tables := make([]string, len(of))
+	for i, ks := range of {
+		tables[i] = ks.Table
+	}
+	return tables
 }
 
 func (t *table) exists() bool { return t.oid != 0 }

@@ -48,6 +48,7 @@ type Tx struct {
 	pass   *Pass
 
 	retriedSession bool
+	cascadeTaken   bool // the caller relies on the result of Cascade
 
 	// Of the present session.
 	acquired time.Time
@@ -111,13 +112,23 @@ func (t *Tx) end(how ending) (keyspace.Outcome, error) {
 			}
 			return t.outcome, nil
 		}
-		if err = t.retry(err); err == nil {
-			err = t.start()
-		}
-		if err != nil {
+		if err := t.restart(err); err != nil {
 			return keyspace.Outcome{}, err
 		}
+		if t.cascadeTaken && t.report != nil && how != endRollback {
+			t.cleanUp()
+			t.release()
+			return keyspace.Outcome{}, ErrCascadeUnknown
+		}
 	}
+}
+
+// restart sends a transaction again that has failed with cause, if that may help. On error the session is released.
+func (t *Tx) restart(cause error) error {
+	if err := t.retry(cause); err != nil {
+		return err
+	}
+	return t.start()
 }
 
 // abort ends a Tx that has not been ended, without reading the answers.

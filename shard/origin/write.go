@@ -54,12 +54,16 @@ type write struct {
 	stamp     string         // of the table that the last statement was built for
 	settled   bool           // the last refresh has found the table as it was
 	aliases   []keyspace.Key // the row's keys in other keyspaces
+	included  []keyspace.Key // see Tx.Include
 
 	// Of the transaction that has been sent.
-	pipeline *pipeline
-	commit   *pgconn.StatementDescription
-	sent     time.Time
-	yields   bool // see contention.go
+	pipeline  *pipeline
+	commit    *pgconn.StatementDescription
+	sent      time.Time
+	yields    bool    // see contention.go
+	report    *Report // nil unless the write may cascade
+	awaited   bool    // await has read the answers
+	withholds bool    // they say that the shard's outbox has rows
 
 	executed bool // the statement has succeeded, and COMMIT may have too: an error must not lead to a repetition
 	outcome  keyspace.Outcome
@@ -106,8 +110,18 @@ func (w *write) send() error {
 	ctx, conn := w.session.ctx, w.session.Conn()
 	w.yields = w.pool.writesYield()
 	lock, fence := w.fence()
-	queries := [...]query{{sql: beginSQL}, lock, fence, {w.statement.sql, w.statement.args}}
-	var prepared [len(queries)]*pgconn.StatementDescription
+	const most = 7
+	queries := append(make([]query, 0, most), query{sql: beginSQL}, lock, fence)
+	statement := query{w.statement.sql, w.statement.args}
+	w.report, w.awaited = nil, false
+	if t := w.statement.table; t.cascades(w.op.Kind) {
+		w.report = &Report{}
+		queries = append(queries, query{beforeCascadeSQL, []any{t.watched.relations}}, statement,
+			query{sql: fireDeferredSQL}, query{afterCascadeSQL, []any{t.watched.relations, t.watched.reporters}})
+	} else {
+		queries = append(queries, statement)
+	}
+	var prepared [most]*pgconn.StatementDescription
 	var err error
 	for i, q := range queries {
 		if prepared[i], err = prepare(ctx, conn, q.sql); err != nil {
@@ -119,7 +133,10 @@ func (w *write) send() error {
 	}
 
 	w.sent, w.pipeline = time.Now(), newPipeline(ctx, conn)
-	var unqueued [len(queries)]error
+	if w.report != nil {
+		conn.PgConn().CustomData()[reportKey] = w.report
+	}
+	var unqueued [most]error
 	for i, q := range queries {
 		unqueued[i] = w.pipeline.queue(prepared[i], q.args...)
 	}
@@ -140,24 +157,33 @@ func (w *write) send() error {
 func (w *write) finish(how ending) error {
 	defer w.cleanUp()
 	conn := w.session.Conn()
-	if how == endCommit && !pgpool.Shared(conn) {
+	if how == endCommit && !w.awaited && !pgpool.Shared(conn) {
 		return w.commitAtOnce()
 	}
-	withholds, err := w.answers(w.pipeline)
-	if err != nil {
-		return err
-	}
-	if err := w.pipeline.Close(); err != nil || how == endRollback {
+	if err := w.await(); err != nil || how == endRollback {
 		return err
 	}
 	if how == endCommitWithOutbox {
 		return w.commitWithOutbox()
 	}
 	failpoint.At(failpoint.Committing)
-	if err = w.committed(conn.Exec(w.session.ctx, commitSQL)); err == nil && !withholds {
+	err := w.committed(conn.Exec(w.session.ctx, commitSQL))
+	if err == nil && !w.withholds {
 		w.pool.word.repeated(w.pool, w.view, w.sent)
 	}
 	return err
+}
+
+// await reads the answers to what send has sent, unless it has done so before.
+func (w *write) await() (err error) {
+	if w.awaited {
+		return nil
+	}
+	if w.withholds, err = w.answers(w.pipeline); err != nil {
+		return err
+	}
+	w.awaited = true
+	return w.pipeline.Close()
 }
 
 // commitAtOnce sends COMMIT without waiting for the answers to the statements before it. If one of them has failed, the
@@ -189,7 +215,12 @@ func (w *write) commitAtOnce() error {
 func (w *write) commitWithOutbox() error {
 	ctx, conn := w.session.ctx, w.session.Conn()
 	failpoint.At(failpoint.Remembering)
-	switch err := remember(ctx, conn, &w.op.Key, w.aliases); {
+	err := remember(ctx, conn, &w.op.Key, w.aliases)
+	if err == nil && len(w.included) > 0 {
+		_, err = conn.Exec(ctx, rememberKeysSQL(w.included))
+		err = outboxError(err)
+	}
+	switch {
 	case errors.Is(err, ErrOutboxFull), errors.Is(err, errArriving):
 		w.refused = err
 		return nil
@@ -203,6 +234,7 @@ func (w *write) commitWithOutbox() error {
 // cleanUp reads the answers that are left, and rolls back if the transaction is still open.
 func (w *write) cleanUp() {
 	_ = w.pipeline.Close() // its error has been reported before, or is of no interest
+	delete(w.session.Conn().PgConn().CustomData(), reportKey)
 	rollback(w.session.Conn())
 }
 
@@ -244,6 +276,11 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 		return false, &shard.DownError{Shard: w.pool.name, Err: errReadOnly}
 	}
 	failpoint.At(failpoint.Fenced)
+	if w.report != nil {
+		if _, err := p.done(); err != nil { // beforeCascadeSQL
+			return false, err
+		}
+	}
 	var judged string
 	var value *int64
 	if err := p.row(&judged, &value); err != nil {
@@ -254,6 +291,11 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 		w.outcome.Value = *value
 	}
 	w.executed = true
+	if w.report != nil {
+		if err := w.cascadeAnswers(p); err != nil {
+			return false, err
+		}
+	}
 	failpoint.At(failpoint.Stated)
 	return withholds, p.synced()
 }

@@ -1,4 +1,5 @@
 -- How a transaction of the SQL endpoint tells its sidecar which cached rows it has changed (report.go, clienttx.go).
+-- A write by key that may cascade uses the same triggers (cascade.go).
 --
 -- A keyspace's table has the triggers ringside_report_ID and ringside_report_ID_truncate, where ID stands for the
 -- table and the key columns (origin.Reporter). They report each change at once, by a notice. Before COMMIT the sidecar
@@ -62,11 +63,12 @@ language sql stable rows 2 as $$
 	select oid from tree
 $$;
 
--- reports(table, trigger) says that this very table has the trigger, and that it fires in every session.
+-- reports(table, trigger) says that this very table has the trigger, and that it fires in every session. Its
+-- condition must be an OR: before schema 15 it tested ringside.endpoint alone. pg_get_triggerdef would lock the table.
 create or replace function ringside.reports(tbl oid, trigger_name name) returns boolean
 language sql stable set search_path = pg_catalog, pg_temp as $$
 	select exists (select from pg_trigger t where t.tgrelid = tbl and t.tgname = trigger_name and t.tgenabled = 'A'
-		and t.tgfoid = 'ringside.report()'::regprocedure)
+		and t.tgfoid = 'ringside.report()'::regprocedure and t.tgqual::text ^@ '{BOOLEXPR')
 $$;
 
 -- has_report(table, id) says that report_table has nothing to do. It takes no locks.
@@ -81,13 +83,14 @@ $$;
 -- caller, which must own the table. What is right already is neither changed nor locked.
 --
 -- The triggers fire in sessions that have the setting ringside.endpoint, whatever its value: a session of the endpoint
--- can change that, but cannot make it null again.
+-- can change that, but cannot make it null again. They also fire in a transaction that has set ringside.reporting.
 create or replace function ringside.report_table(tbl regclass, id text, columns text[]) returns void
 language plpgsql volatile as $$
 declare
 	of_rows name := 'ringside_report_' || id;
 	of_truncate name := 'ringside_report_' || id || '_truncate';
-	condition constant text := $when$pg_catalog.current_setting('ringside.endpoint', true) is not null$when$;
+	condition constant text := $when$pg_catalog.current_setting('ringside.endpoint', true) is not null
+		or pg_catalog.current_setting('ringside.reporting', true) operator(pg_catalog.=) 'on'$when$;
 	r record;
 begin
 	for r in

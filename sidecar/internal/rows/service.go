@@ -16,7 +16,7 @@ type Config struct {
 	Outbox *Outbox
 	// Heat counts the rows that go to the shards. It may be nil.
 	Heat *Heat
-	// Flusher invalidates for SQL transactions whose keys are not known. Only CommitSQL and CommittedSQL need it.
+	// Flusher invalidates for SQL transactions and cascades whose keys are not known.
 	Flusher *Flusher
 	// Resolver deletes the decisions of two-phase commits. Only CommitBranches needs it.
 	Resolver *Resolver

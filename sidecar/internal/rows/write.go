@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -59,6 +60,17 @@ func (w *write) attempt(ctx context.Context) error {
 	if err := c.add(intent, tx.Aliases()); err != nil { // the row's keys in other keyspaces
 		return intent.Finish(tx.Rollback(err))
 	}
+	// A write that may change further rows gives up the overlap, since only the shard knows their keys.
+	report, err := tx.Cascade()
+	if err != nil {
+		return intent.Finish(err)
+	}
+	cascaded, err := c.addCascade(intent, report)
+	if err != nil {
+		w.reachedShard = false // the wait for frozen copies uses up no try, as in admit
+		return intent.Finish(tx.Rollback(err))
+	}
+	tx.Include(cascaded.keys)
 	poisonErr := intent.Poison()
 
 	// Commit, only if all entries are poisoned or the same transaction records their invalidation as pending.
@@ -75,7 +87,11 @@ func (w *write) attempt(ctx context.Context) error {
 	permit.Leave() // the next write of the row need not wait for the clean step
 
 	// Clean, guard, and acknowledge.
+	flushes := cascaded.needsFlush(err)
 	err = c.finish(ctx, intent, err)
+	if flushes {
+		err = cmp.Or(err, c.flushCascade(ctx, cascaded))
+	}
 	if !c.notBefore.IsZero() {
 		if w.op.OnWait != nil {
 			w.op.OnWait()

@@ -8,6 +8,7 @@ import (
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
 )
 
@@ -25,6 +26,10 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 		err := w.attempt(ctx)
 		if cutOver, again := w.next(err, time.Now()); again && ctx.Err() == nil {
 			s.beforeRedirect(ctx, &w.redirect, cutOver)
+			continue
+		}
+		if errors.Is(err, origin.ErrCascadeUnknown) && sent < writeTries {
+			sent++
 			continue
 		}
 		if !isStale(err) || sent == writeTries {

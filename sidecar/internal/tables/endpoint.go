@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ringside/shard"
@@ -35,20 +36,24 @@ type SupplierDeps struct {
 	Topology  *topology.Holder
 	Changed   func() <-chan struct{} // closed at the next topology
 	Keyspaces *keyspace.Set
-	Users     func() []string // of the endpoint
+	Users     func() []string // of the endpoint; nil if there is none
 	Rank      func() int      // this sidecar's position among the live ones, from 0
 	// Needs and Supply are origin.Fleet.EndpointNeeds and mover.Mover.Supply.
 	Needs  func(ctx context.Context, shard string, users []string, of []*keyspace.Keyspace) ([]origin.EndpointNeed, error)
 	Supply func(ctx context.Context, shard string, needs []origin.EndpointNeed) []error
-	Log    *slog.Logger
+	// CascadeNeeds is origin.Fleet.CascadeNeeds.
+	CascadeNeeds func(ctx context.Context, shard string, predict bool) ([]origin.EndpointNeed, error)
+	Log          *slog.Logger
 }
 
 // Supplier keeps on every shard what the SQL endpoint needs there: triggers, and the right of its users to call
-// ringside's checks. Only a sidecar with that endpoint runs one. Safe for concurrent use.
+// ringside's checks. Without that endpoint it keeps only the triggers that report the cascades of row writes.
+// Safe for concurrent use.
 type Supplier struct {
 	SupplierDeps
 	working  chan struct{}       // holds a value during a round
 	failures map[string]failures // by shard; guarded by working
+	retries  atomic.Bool         // the last round has left something to try again
 }
 
 // NewSupplier does no I/O.
@@ -61,9 +66,17 @@ func (s *Supplier) Now(ctx context.Context) { s.round(ctx, awaitedRoundLimit) }
 
 // Run works until ctx ends.
 func (s *Supplier) Run(ctx context.Context) error {
-	for changed := s.Changed(); ; {
+	changed := s.Changed()
+	if s.Users == nil { // the start has not waited for a round
+		s.round(ctx, roundLimit)
+	}
+	for {
 		rank := time.Duration(s.Rank())
-		if feed.Await(ctx, changed, min((1+rank)*supplyPause, longestSupplyPause)) {
+		pause := min((1+rank)*supplyPause, longestSupplyPause)
+		if s.Users == nil && !s.retries.Load() {
+			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
+		}
+		if feed.Await(ctx, changed, pause) {
 			feed.Await(ctx, nil, min(rank*supplyStagger, longestSupplyPause))
 		}
 		if ctx.Err() != nil {
@@ -84,9 +97,10 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 		return
 	}
 	t := s.Topology.Current()
-	if t == nil || t.Format() < topology.Format2 {
-		return // in format 1 a released sidecar may drive a move, and would take the triggers for the application's
+	if t == nil {
+		return
 	}
+	s.retries.Store(false)
 	next := map[string]failures{}
 	var shards sync.WaitGroup
 	for _, sh := range t.Shards {
@@ -95,19 +109,34 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 			failed = failures{}
 		}
 		next[sh.Name] = failed
-		shards.Go(func() { s.supplyShard(ctx, sh.Name, failed) })
+		shards.Go(func() { s.supplyShard(ctx, t, sh.Name, failed) })
 	}
 	shards.Wait()
 	s.failures = next
 }
 
-func (s *Supplier) supplyShard(ctx context.Context, name string, failed failures) {
+func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
+	switch {
+	case t.Format() < topology.Format2:
+		// A released sidecar would take the triggers for the application's, and refuse to drive a move. So a table gets
+		// them only after a cascade has shown that the alternative is a flush for each such write.
+		return s.CascadeNeeds(ctx, name, false)
+	case s.Users == nil:
+		return s.CascadeNeeds(ctx, name, true)
+	}
+	return s.Needs(ctx, name, s.Users(), s.Keyspaces.Keyspaces())
+}
+
+func (s *Supplier) supplyShard(ctx context.Context, t *topology.Topology, name string, failed failures) {
 	const listing = "" // the key in failed of the question itself
-	needs, err := s.Needs(ctx, name, s.Users(), s.Keyspaces.Keyspaces())
+	needs, err := s.needs(ctx, t, name)
+	if slices.ContainsFunc(needs, func(n origin.EndpointNeed) bool { return n.Cure == "" }) {
+		s.retries.Store(true)
+	}
 	if err != nil {
 		_, down := errors.AsType[*shard.DownError](err)
 		if !down && failed.add(listing, time.Now()) == warnAfter {
-			s.Log.Warn("a shard cannot be set up for the SQL endpoint", "shard", name, "error", err)
+			s.Log.Warn("a shard cannot be set up for SQL and cascades", "shard", name, "error", err)
 		}
 		return
 	}
@@ -122,7 +151,7 @@ func (s *Supplier) supplyShard(ctx context.Context, name string, failed failures
 			due = append(due, need)
 		case need.Cure != "" && !f.refused:
 			failed[need.What] = failure{refused: true}
-			s.Log.Warn("the sidecar's role may not add what the SQL endpoint needs", "shard", name,
+			s.Log.Warn("the sidecar's role may not add what SQL and cascades need", "shard", name,
 				"needs", need.What, "meanwhile", need.Without, "cure", need.Cure)
 		}
 	}
@@ -134,9 +163,9 @@ func (s *Supplier) supplyShard(ctx context.Context, name string, failed failures
 		case err == nil:
 			// If it is listed again all the same, the pause keeps the table from being locked every second.
 			failed.add(need.What, time.Now())
-			s.Log.Info("added for the SQL endpoint", "shard", name, "what", need.What)
+			s.Log.Info("added for SQL and cascades", "shard", name, "what", need.What)
 		case failed.add(need.What, time.Now()) == warnAfter:
-			s.Log.Warn("what the SQL endpoint needs has not been added yet", "shard", name,
+			s.Log.Warn("what SQL and cascades need has not been added yet", "shard", name,
 				"needs", need.What, "meanwhile", need.Without, "error", err)
 		}
 	}

@@ -1,0 +1,60 @@
+package rows
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"ringside/cache"
+	"ringside/ring"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+)
+
+// cascade is what a write has changed besides its own row. The zero value is nothing.
+type cascade struct {
+	sqlChanges
+	report *origin.Report
+}
+
+// addCascade adds the reported keys that c lacks. The error is a *shard.StaleViewError if their copies cannot be
+// invalidated by c's view.
+func (c *commit) addCascade(intent cache.Intent, report *origin.Report) (cascade, error) {
+	if report == nil || report.Empty() {
+		return cascade{}, nil
+	}
+	changes, t := c.changesOf(report), c.loc.current
+	changesKind := func(ks *keyspace.Keyspace) bool { return c.loc.By.OnHome(ks) != t.OnHome(ks) }
+	if changes.anyKeyspace(t.Switching) || changes.anyKeyspace(changesKind) {
+		return cascade{}, c.stale()
+	}
+	// No reader is served from another shard's copy of a home table.
+	unread := func(ks *keyspace.Keyspace) bool { return t.OnHome(ks) && c.loc.shard != t.Home() }
+	changes.whole = slices.DeleteFunc(changes.whole, unread)
+	changes.keys = slices.DeleteFunc(changes.keys, func(k keyspace.Key) bool {
+		same := func(own keyspace.Key) bool { return bytes.Equal(own.Text, k.Text) }
+		return unread(k.Keyspace) || slices.ContainsFunc(c.keys, same)
+	})
+	c.redirected = c.redirected || slices.ContainsFunc(changes.keys, func(k keyspace.Key) bool {
+		i := t.RowShard(&k)
+		return i == ring.None || t.Shards[i].Name != c.loc.shard
+	})
+	return cascade{changes, report}, c.add(intent, changes.keys)
+}
+
+// needsFlush reports whether a transaction that has ended with err may have committed rows whose keys are not known.
+func (c cascade) needsFlush(err error) bool {
+	mayBeCommitted := err == nil || errors.Is(err, cache.ErrRemembered) || errors.Is(err, shard.ErrOutcomeUnknown)
+	return len(c.whole) > 0 && mayBeCommitted
+}
+
+// flushCascade returns when no reader can be given an old version of those rows. The error wraps
+// shard.ErrOutcomeUnknown. A flush may take longer than a write is given, so the wait has a bound of its own.
+func (c *commit) flushCascade(ctx context.Context, of cascade) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*c.cfg.PhaseTimeout)
+	defer cancel()
+	err := c.invalidateCommitted(ctx, c.loc.shard, sqlChanges{whole: of.whole}, of.report, c.loc.current)
+	return unacknowledged(err)
+}
