@@ -27,7 +27,7 @@
 // # Migrations and promotions
 //
 // The log says nothing of definitions. So the holder of the lease takes a fingerprint of each keyspace's table every
-// Config.Check (relationSQL), flushes the keyspaces whose fingerprint is not the one in ringside.fingerprint, and then
+// Config.Check, flushes the keyspaces whose fingerprint is not the one in ringside.fingerprint, and then
 // stores it there. The server's timeline is the fingerprint of all keyspaces. None of this needs the log.
 //
 // # Doing no harm (P9)

@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -268,6 +269,9 @@ func (w *worker) endTransaction() (err error) {
 	}
 	w.detach()
 	w.dropIDs()
+	if tx.migration != nil {
+		err = cmp.Or(err, w.finishMigration())
+	}
 	if tx.changedSchema || tx.effects.Has(sqlroute.Alters) {
 		clear(w.e.descriptions) // it may have revoked a right
 	}

@@ -17,7 +17,12 @@ import (
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
 func (w *worker) commit(sql string) error {
 	tx, be := w.c.tx, w.c.tx.backend
-	if tx.committing = true; len(tx.others) > 0 {
+	if tx.committing = true; tx.effects.Has(sqlroute.Alters) {
+		if err := w.watchMigration(tx.sessions()...); err != nil {
+			return err
+		}
+	}
+	if len(tx.others) > 0 {
 		return w.commitAcross(sql != "commit")
 	}
 	mayHaveWritten := tx.effects.Has(sqlroute.Writes|sqlroute.Alters) || !be.report.Empty()
@@ -155,8 +160,10 @@ func (w *worker) invalidateCommitted(sessions ...*backend) error {
 	return err
 }
 
-// deferAcknowledgement takes over from a session's report when the client may be told of the commit.
+// deferAcknowledgement takes over from a session's report when the client may be told of the commit, and which
+// flushes it need not wait for again.
 func (w *worker) deferAcknowledgement(be *backend) {
+	w.c.tx.migration.noteFlushed(be, w.e.deps.Keyspaces)
 	if t := be.report.NotBefore(); t.After(w.notBefore) {
 		w.notBefore = t
 	}

@@ -50,6 +50,8 @@ type Deps struct {
 	// which does not run yet.
 	Keyspaces *keyspace.Set
 	NewReader func(*evloop.Loop) Reader
+	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
+	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.

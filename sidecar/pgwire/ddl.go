@@ -33,6 +33,9 @@ func (w *worker) define(st *statement) error {
 	tx.pinned, tx.changedSchema, tx.alteredSharded = true, true, tx.alteredSharded || w.route.Sharded
 	if !tx.open() {
 		w.batch.mark.valid = false
+		if err := w.watchMigration(home); err != nil {
+			return err
+		}
 	}
 	t, references := w.e.deps.Topology.Current(), p.every && tx.open()
 	if references {
@@ -109,6 +112,8 @@ func (w *worker) defineOn(name string, st *statement, required bool) error {
 	if tx.open() {
 		be.run(guardNowStatement, noArguments, discard)
 		be.run(beginDefinitionStatement, noArguments, discard)
+	} else if err := w.watchMigration(be); err != nil {
+		return err
 	}
 	if err := w.settle(be); err != nil {
 		return err

@@ -47,6 +47,8 @@ type transaction struct {
 	changedSchema  bool
 	setsSequence   bool
 
+	migration migration // nil unless DDL is about to commit, or has
+
 	portals portals
 	began   time.Time
 }

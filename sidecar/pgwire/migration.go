@@ -1,0 +1,90 @@
+package pgwire
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+)
+
+// migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
+// from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
+// that takes no exclusive lock on such a table: DETACH PARTITION CONCURRENTLY, or renaming an enum's value or a schema.
+//
+// It has an entry for each shard on which the transaction may commit DDL.
+type migration map[string]*shardMigration
+
+type shardMigration struct {
+	before  map[string]string // fingerprints by table
+	flushed map[string]bool   // the keyspaces, by name, that the commit has flushed already
+}
+
+// watchMigration precedes the statement that commits DDL in the sessions. After an error that must not be sent.
+func (w *worker) watchMigration(sessions ...*backend) (err error) {
+	tx, deps := w.c.tx, &w.e.deps
+	if deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
+		return nil
+	}
+	for _, be := range sessions {
+		name := be.shard
+		if tx.migration[name] != nil {
+			continue
+		}
+		on := &shardMigration{flushed: map[string]bool{}}
+		if w.offload(func(ctx context.Context) { on.before, err = deps.Fingerprints(ctx, name) }); err != nil {
+			return fmt.Errorf("reading the definitions of the cached tables: %w", err)
+		}
+		if tx.migration == nil {
+			tx.migration = migration{}
+		}
+		tx.migration[name] = on
+	}
+	return nil
+}
+
+// noteFlushed takes a session whose report the row service has invalidated.
+func (m migration) noteFlushed(be *backend, keyspaces *keyspace.Set) {
+	if on := m[be.shard]; on != nil {
+		for _, ks := range keyspaces.Keyspaces() {
+			if _, all := be.report.Keys(ks, origin.ReporterOf(ks)); all {
+				on.flushed[ks.Name] = true
+			}
+		}
+	}
+}
+
+// flush returns when no reader can be given a row from before the DDL. It follows a failure too, since DDL outside a
+// transaction block may have committed a part. The error wraps shard.ErrOutcomeUnknown.
+func (m migration) flush(ctx context.Context, deps *Deps) error {
+	t := deps.Topology.Current()
+	var all errgroup.Group // so that the shards share a flush
+	for name, on := range m {
+		all.Go(func() error {
+			after, err := deps.Fingerprints(ctx, name)
+			if err != nil {
+				return fmt.Errorf("%w: cached rows may be from before the DDL for some seconds: %v",
+					shard.ErrOutcomeUnknown, err)
+			}
+			var changed origin.Report
+			for _, ks := range deps.Keyspaces.Keyspaces() {
+				served := name == t.Home() || !t.OnHome(ks)
+				if served && !on.flushed[ks.Name] && after[ks.Table] != on.before[ks.Table] {
+					changed.AddAll(ks)
+				}
+			}
+			return deps.Rows.CommittedSQL(ctx, name, &changed)
+		})
+	}
+	return all.Wait()
+}
+
+// finishMigration runs flush for the transaction that has ended.
+func (w *worker) finishMigration() (err error) {
+	m := w.c.tx.migration
+	w.offload(func(ctx context.Context) { err = m.flush(ctx, &w.e.deps) })
+	return err
+}
