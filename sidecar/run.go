@@ -55,9 +55,9 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.proxy.Run)
 	if s.postgres != nil {
 		s.supplier.Now(ctx)
-		start(s.supplier.Run)
 		start(s.postgres.Run)
 	}
+	start(s.supplier.Run)
 	start(s.announceReady)
 
 	select {

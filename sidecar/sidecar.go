@@ -58,7 +58,7 @@ type Sidecar struct {
 	postgres *pgwire.Server // nil: none is configured
 	caches   *operator.Caches
 	shards   *operator.Shards
-	supplier *tables.Supplier // nil if postgres is
+	supplier *tables.Supplier
 	balancer *balancer.Balancer
 	reporter *operator.Reporter
 	admin    *admin.Server

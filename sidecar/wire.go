@@ -213,7 +213,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
 			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
-			Keyspaces: cfg.Set(), Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err
@@ -233,12 +233,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
+	s.supplier = tables.NewSupplier(tables.SupplierDeps{
+		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
+		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, Supply: s.shards.Supply, Log: log,
+	})
 	if s.postgres != nil {
-		s.supplier = tables.NewSupplier(tables.SupplierDeps{
-			Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
-			Users: func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) },
-			Needs: s.fleet.EndpointNeeds, Supply: s.shards.Supply, Log: log,
-		})
+		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }
 	}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
