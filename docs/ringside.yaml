@@ -102,6 +102,7 @@ near_prefixes:                    # default: none. GET of these plain keys from 
   - prefix: "flags:"              # example
     lease: 20ms                   # example
 near_writes: wait                 # nowait: writes do not wait, and reads are up to one lease old
+near_scripts: all                 # named: a script waits only if a key or an argument has a near prefix
 
 # How long a shard's confirmation of its view is valid: 100ms to 1m, the same on every sidecar.
 # A shorter value speeds up ring changes and costs more polls.
