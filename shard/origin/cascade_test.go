@@ -90,4 +90,10 @@ alter table tokens enable always trigger ringside_report_%[1]s`, id), remove(2),
 			t.Errorf("step %d, %s: %s, want %s", i, step.op.Key.Text, got, step.want)
 		}
 	}
+
+	// Without prediction, as in format 1, only the table that a cascade has reached needs the triggers.
+	needs, err := f.CascadeNeeds(t.Context(), "s1", false)
+	if err != nil || len(needs) != 1 || needs[0].TableName != "public.tokens" {
+		t.Errorf("needs %+v, %v; want the triggers of tokens", needs, err)
+	}
 }
