@@ -46,8 +46,8 @@ begin /* ringside: each shard */
 end $$;
 
 insert into public.proof_log (id, name, visits, mark) select id, name, visits, '' from public.users;
-create trigger proof_stamp before insert on public.users for each row execute function public.proof_stamp();
-create trigger proof_note after insert or update or delete on public.users for each row execute function public.proof_note();`
+create trigger %[3]sproof_stamp before insert on public.users for each row execute function public.proof_stamp();
+create trigger %[3]sproof_note after insert or update or delete on public.users for each row execute function public.proof_note();`
 
 const markDeleted = "deleted"
 
@@ -58,7 +58,10 @@ func noteWrites(t *testing.T, c *cluster) {
 	t.Helper()
 	for i, s := range c.Shards {
 		conn := sql(t, s.DSN())
-		if _, err := conn.Exec(t.Context(), fmt.Sprintf(proofTriggers, 1+i, len(c.Shards))); err != nil {
+		// A write that fires a trigger of the application takes the path for cascades. So that the proof has the short
+		// path too, the triggers of every other shard are named as ringside's are.
+		prefix := []string{"ringside_guard_", ""}[i%2]
+		if _, err := conn.Exec(t.Context(), fmt.Sprintf(proofTriggers, 1+i, len(c.Shards), prefix)); err != nil {
 			t.Fatal(err)
 		}
 	}
