@@ -1,0 +1,5 @@
+// Package wait measures how long a peer has kept this process waiting.
+//
+// Invariant: time in which this process did not run, because it was stopped, throttled or starved, is never counted
+// against a peer. The package reads no clock and imports nothing of this module.
+package wait
