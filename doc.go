@@ -63,6 +63,7 @@
 //	   internal/display            tables and quoting for terminals
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/sqltree            SQL parsed, walked and printed
+//	   internal/wait               a peer's silence, without this process's own pauses
 //	   internal/nearcache          settings, store and lease of the near cache
 //	   internal/heat               what is used most, from samples, in bounded memory
 //

@@ -76,6 +76,7 @@ func floors() map[string]place {
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
 		"internal/sqlroute":   {1, []string{"ring", "internal/sqltree"}, "it is pure: a statement in, its keys out"},
 		"internal/sqltree":    {0, nil, "it parses and prints, and knows no schema"},
+		"internal/wait":       {0, nil, pure},
 		"internal/sqlscatter": {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
 		"internal/sqlinsert":  {2, []string{"internal/sqlroute"}, splits},
 		"internal/sqlpoint": {2, []string{"internal/sqlroute", "internal/sqltree", "shard/keyspace"},
@@ -110,6 +111,7 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
+			"internal/wait",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/tables": {5, []string{
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
