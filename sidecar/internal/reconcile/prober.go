@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -178,7 +179,8 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 	p.mu.Lock()
 	downAfter := p.downAfter
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, downAfter/minFailures)
+	due, timeout := time.Now(), downAfter/minFailures
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	failing, gone := make([]bool, len(names)), make([]bool, len(names))
 	var wg sync.WaitGroup
@@ -186,7 +188,9 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 		wg.Go(func() {
 			w := p.Watch(name)
 			defer w.Close()
+			began := time.Now()
 			health, err := w.Look(ctx)
+			timing := wait.Probe{Due: due, Began: began, Ended: time.Now(), Timeout: timeout}
 			if outOfDescriptors(err) {
 				return
 			}
@@ -195,7 +199,8 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 				(c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || statuses[name].displaced(t, c))
 			failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
 			answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
-			gone[i] = replaced || statuses[name].gone(t, c) && !answers
+			conclusive := err == nil || isGone(err) || timing.Punctual() // a late timeout may be this sidecar's own pause
+			gone[i] = replaced || statuses[name].gone(t, c) && !answers && conclusive
 		})
 	}
 	wg.Wait()

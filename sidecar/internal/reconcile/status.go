@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -25,8 +26,6 @@ const (
 	// not been healthy for record.downAfter.
 	voteFailures = 3
 	minFailures  = 2
-	// lateProbe is how late a probe may begin or end before its failure is blamed on this machine, not on the server.
-	lateProbe = 100 * time.Millisecond
 	// scriptSilence is how long a silent server is still presumed alive. Redis does not reply during the first 5 s of a
 	// script (busy-reply-threshold), and only then says BUSY. From outside, that looks like a machine that hangs.
 	scriptSilence = 7 * time.Second
@@ -68,16 +67,18 @@ type record struct {
 	runID        string        // of the process that answered last
 	failures     int           // consecutive
 	lastHealthy  time.Time     // the end of the last successful probe; before the first one, when probing began
+	unhealthy    wait.Silence  // for how long probes have failed, also by an error reply
 	healthySince time.Time     // the start of the run of successful probes of one process; zero after a failure
 	fault        string        // why the last probe failed
 	against      bool          // this sidecar votes against the server
 
-	lastHeard time.Time // when the server last replied, even with an error
-	alive     bool      // the server replies or may be running a script, even if its probes fail
-	usable    bool      // the last probe reached a master that ringside may use, even if it refuses writes for now
-	busy      bool      // the last probe failed only because of a script, loading, or paused writes
-	replied   bool      // see Condition.Replies
-	refuses   string    // see Condition.Refuses
+	lastHeard time.Time    // when the server last replied, even with an error; only shown, never judged by
+	silence   wait.Silence // for how long probes have had no reply
+	alive     bool         // the server replies or may be running a script, even if its probes fail
+	usable    bool         // the last probe reached a master that ringside may use, even if it refuses writes for now
+	busy      bool         // the last probe failed only because of a script, loading, or paused writes
+	replied   bool         // see Condition.Replies
+	refuses   string       // see Condition.Refuses
 	evictions evictions
 	facts     cache.Facts
 	objection string // why the process must not be used: it is unfit, or belongs to another cluster
@@ -99,43 +100,52 @@ func (r *record) update(p probe, rows bool) {
 		// The server was not asked, so the time until now is not its silence. Nor does it count towards its return.
 		if r.healthySince = (time.Time{}); !r.against {
 			r.lastHealthy, r.lastHeard = p.ended, p.ended
+			r.unhealthy.Reset(p.ended)
+			r.silence.Reset(p.ended)
 		}
 		return
 	}
 	fault := faultOf(p.health, p.err, rows && !p.foundFullNewcomer())
-	r.updateLiveness(p)
+	timing := wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: r.probeTimeout()}
+	r.updateLiveness(p, timing)
+	r.unhealthy.Unanswered(timing)
 	switch {
 	case fault == "":
 		if r.healthySince.IsZero() || r.runID != p.health.RunID {
 			r.healthySince = p.ended
 		}
 		r.runID, r.failures, r.lastHealthy, r.fault, r.against = p.health.RunID, 0, p.ended, "", false
-	case p.began.Sub(p.due) > lateProbe || p.ended.Sub(p.began) > r.probeTimeout()+lateProbe:
+		r.unhealthy.Reset(p.ended)
+	case !timing.Punctual():
 		// This machine was late, so the failure must not lead to a vote. Nor may it count towards the server's return.
 		r.healthySince = time.Time{}
 	default:
 		r.failures++
 		r.healthySince, r.fault = time.Time{}, fault
-		failing := r.failures >= voteFailures || r.failures >= minFailures && p.ended.Sub(r.lastHealthy) >= r.downAfter
+		failing := r.failures >= voteFailures || r.failures >= minFailures && r.unhealthy.Duration() >= r.downAfter
 		// A server that is out of memory usually recovers in a moment, and rows can still be written meanwhile.
-		r.against = r.against || failing && (!r.usable || p.ended.Sub(r.lastHealthy) >= refusalGrace)
+		r.against = r.against || failing && (!r.usable || r.unhealthy.Duration() >= refusalGrace)
 	}
 }
 
 // updateLiveness applies what a probe shows apart from success or failure: which process answers, and its facts.
-func (r *record) updateLiveness(p probe) {
+func (r *record) updateLiveness(p probe, timing wait.Probe) {
 	if r.lastHeard.IsZero() {
 		r.lastHeard = r.lastHealthy
 	}
 	replica := p.health.Refuses == "READONLY"
 	if r.usable, r.replied = p.err == nil && !replica, p.err == nil || cache.Answered(p.err); r.replied {
 		r.lastHeard = p.ended
+		r.silence.Reset(p.ended)
+	} else {
+		r.silence.Unanswered(timing)
 	}
 	if r.usable && p.health.RunID != r.runID {
 		r.runID, r.healthySince, r.lastHealthy, r.against = p.health.RunID, time.Time{}, p.began, false
+		r.unhealthy.Reset(p.began)
 	}
 	r.busy, r.refuses = cache.Occupied(p.err), p.health.Refuses
-	r.alive = !replica && !isGone(p.err) && p.ended.Sub(r.lastHeard) < max(r.downAfter, scriptSilence)
+	r.alive = !replica && !isGone(p.err) && r.silence.Duration() < max(r.downAfter, scriptSilence)
 	if !p.hasFacts {
 		return
 	}

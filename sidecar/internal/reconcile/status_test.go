@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 )
 
 // replayProbes applies a history of probes to r, and returns when the next one is due. Each letter is one probe:
@@ -36,7 +37,7 @@ func replayProbes(r *record, history string, rows bool) (now time.Time) {
 		case 'h':
 			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout())
 		case 'l':
-			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout()+lateProbe+1)
+			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout()+wait.Tolerance+1)
 		case 'o':
 			p.health.Refuses = "OOM"
 		}
@@ -124,6 +125,7 @@ func TestWhenAServerIsDead(t *testing.T) {
 	probes := map[rune]probe{ // one probe per second
 		'w': {},
 		's': {err: context.DeadlineExceeded},
+		'p': {err: context.DeadlineExceeded}, // after this sidecar has paused for a minute
 		'b': {err: replyError("BUSY Redis is busy running a script")},
 		'l': {err: replyError("LOADING Redis is loading the dataset in memory")},
 		'o': {health: cache.Health{Refuses: "OOM"}},
@@ -135,6 +137,7 @@ func TestWhenAServerIsDead(t *testing.T) {
 		"wxxx": true, "wx": false, "wrrr": true,
 		"wssssss": false, "wsssssss": true,
 		"wsssssbbbb": false, "wsssssbssss": false,
+		"wpssssss": false, "wpsssssss": true, "wssspsss": false,
 		"wxxxlll": false, "w" + strings.Repeat("o", 30): false,
 	} {
 		r, now := &record{downAfter: 2 * time.Second, lastHealthy: t0}, t0
@@ -142,6 +145,10 @@ func TestWhenAServerIsDead(t *testing.T) {
 			p := probes[letter]
 			now = now.Add(time.Second)
 			p.health.RunID, p.due, p.began, p.ended = "r1", now, now, now
+			if letter == 'p' {
+				now = now.Add(time.Minute)
+				p.began, p.ended = now, now
+			}
 			r.update(p, true)
 		}
 		if got := r.status(now).gone(top, &top.Caches[top.CacheIndex("act")]); got != want {
