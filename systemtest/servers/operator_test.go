@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -18,24 +17,8 @@ type result struct {
 	stdout, stderr string
 }
 
-// checkTimedOut matches the refusal of a change whose checks did not reach a server in time. It has changed nothing.
-var checkTimedOut = regexp.MustCompile(
-	`(cannot be used by this sidecar|nothing was changed): .*(i/o timeout|deadline exceeded)`)
-
-// run runs a command against the sidecar, as an operator with the token does. These tests keep the default
-// connect_timeout, which a busy machine can exceed, so run repeats a change that was refused for that.
-func (s *sidecar) run(args ...string) (got result) {
-	s.r.Helper()
-	s.r.eventually(func() error {
-		if got = s.runOnce(args...); checkTimedOut.MatchString(got.stderr) {
-			return fmt.Errorf("%q through %s: %+v", args, s.name, got)
-		}
-		return nil
-	})
-	return got
-}
-
-func (s *sidecar) runOnce(args ...string) result {
+// run runs a command against the sidecar, as an operator with the token does.
+func (s *sidecar) run(args ...string) result {
 	s.r.Helper()
 	ctx, cancel := context.WithTimeout(s.r.Context(), waitLimit)
 	defer cancel()

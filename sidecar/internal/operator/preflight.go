@@ -98,7 +98,7 @@ func (c *Caches) checkDeparture(
 func (c *Caches) tryHandovers(ctx context.Context, next *topology.Topology, newcomer *handover.Newcomer) error {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout+2*c.Config.Limits.ConnectTimeout)
 	defer cancel()
-	if err := c.Handover.Try(ctx, next, newcomer); err != nil {
+	if err := repeatOnTimeout(ctx, func() error { return c.Handover.Try(ctx, next, newcomer) }); err != nil {
 		return topology.Refusef("the keys could not be handed over, and nothing was changed: %v", err)
 	}
 	return nil
@@ -136,7 +136,11 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 		}
 	}
 	server := c.ServerConfig(topology.Cache{Name: want.Name, Addr: want.Addr})
-	candidate, err := c.Servers.Meet(probeCtx, server.Addr, server.Username, server.Password, server.TLS)
+	var candidate cache.Stranger
+	err := repeatOnTimeout(probeCtx, func() (err error) {
+		candidate, err = c.Servers.Meet(probeCtx, server.Addr, server.Username, server.Password, server.TLS)
+		return err
+	})
 	if err != nil {
 		return preflight{}, &topology.Refusal{Reason: probeFailure(want.Addr, err)}
 	}
@@ -146,7 +150,13 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 	if err := checkCandidate(t, c.Prober.Statuses(), flushed, candidate); err != nil {
 		return preflight{}, err
 	}
-	survey, err := c.Handover.Survey(ctx, server, timeout, timeout)
+	surveyCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var survey handover.Sight
+	err = repeatOnTimeout(surveyCtx, func() (err error) {
+		survey, err = c.Handover.Survey(surveyCtx, server, timeout, timeout)
+		return err
+	})
 	if err != nil {
 		return preflight{}, &topology.Refusal{Reason: probeFailure(want.Addr, err)}
 	}
