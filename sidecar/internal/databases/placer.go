@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// placeTimeout bounds one placement. Without a catalog it covers the time that gossip takes to drop a dead sidecar.
+	// placeTimeout bounds one attempt. Without a catalog it covers the time that gossip takes to drop a dead sidecar.
 	placeTimeout = 10 * time.Second
 	// warnInterval is how often Run looks at the servers of whole databases while nothing changes.
 	warnInterval = time.Minute
@@ -55,8 +55,21 @@ func (p *Placer) Place(ctx context.Context, n int) error {
 
 // PlaceFor is Place for an operator who wants the database on target. It is placed there unless its keys are on one
 // other server: then it is placed on that one, and the caller moves it.
-func (p *Placer) PlaceFor(ctx context.Context, n int, target string) error {
-	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+func (p *Placer) PlaceFor(ctx context.Context, n int, target string) (err error) {
+	for range feed.CommitTries {
+		before, deadline := p.Topology.Current(), time.Now().Add(placeTimeout)
+		err = p.placeBy(ctx, deadline, n, target)
+		// Each commit of a rival makes this sidecar survey the servers anew. Time that went into that is no failure.
+		if err == nil || ctx.Err() != nil || time.Now().Before(deadline) || p.Topology.Current() == before {
+			break
+		}
+	}
+	return err
+}
+
+// placeBy is one attempt of PlaceFor.
+func (p *Placer) placeBy(ctx context.Context, deadline time.Time, n int, target string) error {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for {
 		t := p.Topology.Current()

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
@@ -108,19 +107,6 @@ func serverOf(t *topology.Topology, n int) string {
 	return ""
 }
 
-// placeAmongRivals calls Place again if its time ran out while rivals committed. Each commit makes all other callers
-// compute their topology anew, which on a busy machine adds up to more than placeTimeout.
-func placeAmongRivals(ctx context.Context, p *Placer, n int) error {
-	for {
-		before, began := p.Topology.Current(), time.Now()
-		err := p.Place(ctx, n)
-		timedOut := errors.Is(err, context.DeadlineExceeded) || time.Since(began) >= placeTimeout
-		if err == nil || !timedOut || p.Topology.Current() == before {
-			return err
-		}
-	}
-}
-
 func TestSurveyOfRealServers(t *testing.T) {
 	f := newFleet(t,
 		[]string{"--maxmemory-policy", "allkeys-lru"}, // without a limit it evicts nothing
@@ -168,7 +154,7 @@ func TestPlace(t *testing.T) {
 						if n <= len(f.redis) {
 							want = fmt.Sprint("c", n)
 						}
-						if err := placeAmongRivals(t.Context(), p, n); err != nil || serverOf(s.Current(), n) != want {
+						if err := p.Place(t.Context(), n); err != nil || serverOf(s.Current(), n) != want {
 							t.Errorf("database %d is on %q, want %s: %v", n, serverOf(s.Current(), n), want, err)
 						}
 					})
