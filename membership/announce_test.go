@@ -19,14 +19,18 @@ func TestMetaExtendsTheReleasedLayout(t *testing.T) {
 	if err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
 		t.Fatalf("%q, %v", b, err)
 	}
-	withoutDigest, digestAt := m, len(b)-1
+	withoutDigest, digestAt := m, len(b)-2
 	m.Keyspaces = otherID
+	withoutRevision := m
+	m.Revision = 1
 	if b, err = m.encode(); err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
 		t.Fatalf("%q, %v", b, err)
 	}
 	for n := len(released); n < len(b); n++ {
 		want := old
-		if n >= digestAt {
+		if n == len(b)-1 {
+			want = withoutRevision
+		} else if n >= digestAt {
 			want = withoutDigest
 		}
 		if got := decodeMeta(b[:n]); got != want {

@@ -8,7 +8,7 @@ import (
 
 // Sizes. memberlist panics on node meta above 512 bytes, and meta lies in every alive message.
 const (
-	maxMeta      = 256 // up to the admin address; what follows takes 36 more at most
+	maxMeta      = 256 // up to the admin address; what follows takes 37 more at most
 	maxClusterID = 16
 	maxKeyspaces = 16
 	maxName      = 128
@@ -36,6 +36,8 @@ type Meta struct {
 	// Keyspaces is a digest of the sidecar's keyspaces, of at most 16 bytes; empty for a build that sends none.
 	// SetKeyspacesDigest changes it.
 	Keyspaces string
+	// Revision tells builds apart that know the same formats and act differently; 0 for a build that sends none.
+	Revision uint8
 }
 
 // Layout of node meta (version 1):
@@ -46,6 +48,7 @@ type Meta struct {
 //	..     length and bytes of: version, redis, admin
 //	..     length and bytes of the cluster id, then format and newest format, 1 byte each; older builds omit all three
 //	..     length and bytes of the digest of the keyspaces; older builds omit it
+//	..     revision, 1 byte; older builds omit it
 //
 // Later versions append fields or change what follows boot; boot stays first in every version, since records are matched by it.
 const metaVersion = 1
@@ -76,7 +79,7 @@ func (m Meta) encode() ([]byte, error) {
 		return nil, fmt.Errorf("gossip: digest of the keyspaces %q is longer than %d bytes", m.Keyspaces, maxKeyspaces)
 	}
 	b = append(appendString(b, m.Cluster), m.Format, m.NewestFormat)
-	return appendString(b, m.Keyspaces), nil
+	return append(appendString(b, m.Keyspaces), m.Revision), nil
 }
 
 // decodeMeta reads what it can: of a version that it does not know it takes the boot id alone, of garbage nothing.
@@ -108,6 +111,9 @@ func decodeMeta(b []byte) Meta {
 	m.Cluster, m.Format, m.NewestFormat = cluster, format, newest
 	if keyspaces := r.string(maxKeyspaces); !r.bad {
 		m.Keyspaces = keyspaces
+	}
+	if revision := r.byte(); !r.bad {
+		m.Revision = revision
 	}
 	return m
 }

@@ -40,6 +40,7 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	g.Meta = membership.Meta{
 		Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen,
 		NewestFormat: topology.NewestFormat, Keyspaces: keyspacesDigest(cfg.Set().Keyspaces()),
+		Revision: revision,
 	}
 	return g, nil
 }
@@ -61,3 +62,7 @@ func DecodeKeys(secrets []config.Secret) ([][]byte, error) {
 func HasSeeds(cfg *config.Config) bool {
 	return slices.ContainsFunc(cfg.Gossip.Join, func(seed string) bool { return seed != cfg.Gossip.Listen })
 }
+
+// revision is this build's membership.Meta.Revision. From 1 on, a sidecar gives up no plain keys while more than half
+// of the cache servers are down.
+const revision = 1
