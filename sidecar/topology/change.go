@@ -44,7 +44,7 @@ func AddCache(t *Topology, c Cache) (*Topology, error) {
 			return nil, refuse("cache server %s has the address %s already", other.Name, c.Addr)
 		}
 	}
-	if err := cmp.Or(t.adoptedFirst(), t.allPresent()); err != nil {
+	if err := cmp.Or(t.adoptedFirst(), t.presentFor(&c)); err != nil {
 		return nil, err
 	}
 	if c.PlainKeys.stored() != "" {
@@ -92,8 +92,10 @@ func Join(t *Topology, ready map[string]Process) (*Topology, error) {
 	if len(ready) == 0 {
 		return t, nil
 	}
-	if err := t.MayCarry(); err != nil {
-		return nil, err
+	for name := range ready {
+		if err := t.MayJoin(&t.Caches[t.CacheIndex(name)]); err != nil {
+			return nil, err
+		}
 	}
 	return t.next(func(next *Content) {
 		for i := range next.Caches {

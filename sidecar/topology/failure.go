@@ -43,8 +43,9 @@ func (c *Content) take(s *Cache, p Process) {
 	}
 }
 
-// MarkDown takes dead servers out of use. Never more than half of the weight is down: servers beyond that stay, in the
-// order of their names, since then it is more likely the network that is broken.
+// MarkDown takes dead servers out of use. It stops at half of the weight: servers beyond that stay, in the
+// order of their names, since then it is more likely the network that is broken. For the same reason it gives no share
+// up while Bypass has more than half down.
 func MarkDown(t *Topology, names []string) (*Topology, error) { return TakeOut(t, names, names) }
 
 // TakeOut is MarkDown for servers that fail, of which only some are known to be dead.
@@ -98,7 +99,7 @@ func (t *Topology) mayGoDown(names []string) (map[string]bool, error) {
 			return nil, unknownCache(name)
 		}
 		switch c := t.Caches[i]; {
-		case c.State == Draining && c.RunID != "", c.Holds && c.GivenUp == "":
+		case c.State == Draining && c.RunID != "", c.Holds && c.GivenUp == "" && 2*down <= total:
 			marked[name] = true
 		case c.State == Active && 2*(down+uint64(c.Weight)) <= total:
 			down += uint64(c.Weight)
