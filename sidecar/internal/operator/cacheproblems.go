@@ -59,6 +59,9 @@ func healthProblem(
 			cure += fmt.Sprintf(". Its plain keys stay with it until it is back; if it is gone for good, "+
 				"`ringside cache remove %s --lose-keys` gives them up", c.Name)
 		}
+		if len(t.Shards) > 0 && (kind == admin.CacheDown || c.State == topology.Down) {
+			cure += ". " + effectOnRows(t, c)
+		}
 		return cacheProblem(kind, c.Name, state, detail, cure), true
 	}
 	fault := strings.TrimPrefix(s.Fault, "cache server "+c.Name+": ")
@@ -91,6 +94,22 @@ func healthProblem(
 		return problem(admin.CacheLacks, "lacks something that ringside needs", s.Lacks, "allow that, or upgrade the server")
 	}
 	return admin.Problem{}, false
+}
+
+// effectOnRows says what the failure of a cache server means for rows.
+func effectOnRows(t *topology.Topology, c *topology.Cache) string {
+	const waits = "Its rows are read from the shards, and their writes are slow or, if strict, refused"
+	switch {
+	case t.Uncached():
+		return "Rows are read and written without a cache"
+	case c.State != topology.Active || c.Weight == 0:
+		return "Other servers cache its rows"
+	case c.RunID == "":
+		return "Its rows are not cached"
+	case t.Format() == topology.Format1:
+		return waits + "; after `ringside cluster upgrade` they can do without it"
+	}
+	return waits + " until most sidecars have voted it down"
 }
 
 func moreMemory(t *topology.Topology, c *topology.Cache) string {

@@ -174,11 +174,24 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 	result := preflight{flush: foreign || candidate.Keys > 0}
 	process := topology.Process{RunID: candidate.RunID, Kept: handover.KeepReasonOf(survey.Facts)}
 	joined, err := topology.Join(added, map[string]topology.Process{want.Name: process})
+	result.warning = absenceWarning(t, want.Name)
 	if err != nil {
 		return result, nil // it joins when the change under way is done, and is tried then
 	}
-	result.warning = durabilityWarning(joined)
+	if result.warning = joinWarnings([]string{result.warning, durabilityWarning(joined)}); t.Uncached() {
+		return result, nil // no source is there to be tried
+	}
 	return result, c.tryHandovers(ctx, joined, &handover.Newcomer{ServerConfig: server, Emptied: result.flush})
+}
+
+// absenceWarning returns a warning if a server is added while all servers with a share of plain keys are away.
+func absenceWarning(t *topology.Topology, added string) string {
+	i := slices.IndexFunc(t.Caches, func(c topology.Cache) bool { return c.Holds && c.Weight > 0 })
+	if i < 0 || !t.Uncached() {
+		return ""
+	}
+	return fmt.Sprintf("%s caches only rows for now. Plain keys give errors, and their hand-over waits, until %s is back "+
+		"or `ringside cache remove %[2]s --lose-keys` gives them up", added, t.Caches[i].Name)
 }
 
 // checkOwnership refuses a server that lacks a required feature or belongs to another cluster. foreign means that it

@@ -56,9 +56,11 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 		return
 	}
 	// A planned change waits until the one before it is done: see topology.Join.
-	if t.MayCarry() == nil && r.Topology.Current() == t {
+	if r.Topology.Current() == t {
 		joining := oneNameEach(joinable(t, &tally, statuses), statuses)
-		r.join(ctx, p, t, slices.DeleteFunc(joining, func(name string) bool { return !due("join", name) }))
+		r.join(ctx, p, t, slices.DeleteFunc(joining, func(name string) bool {
+			return t.MayJoin(&t.Caches[t.CacheIndex(name)]) != nil || !due("join", name)
+		}))
 	}
 }
 
@@ -113,7 +115,7 @@ func (r *CacheReconciler) markServers(
 func (r *CacheReconciler) join(ctx context.Context, p *pending, t *topology.Topology, names []string) {
 	ready := r.admitAll(ctx, p, t, names)
 	next, err := topology.Join(t, ready)
-	if err == nil && next != t {
+	if err == nil && next != t && !t.Uncached() { // otherwise the sources are away, and their hand-overs wait
 		trialCtx, cancel := context.WithTimeout(ctx, admitTimeout)
 		err = r.Handover.Try(trialCtx, next, nil)
 		cancel()

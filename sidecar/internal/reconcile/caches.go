@@ -166,18 +166,8 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 	}
 	r.Feed.NoteUpgrade(upgradeSeen(t, statuses, len(tally.live) == 1 && r.Feed.Catalog() == nil))
 	names, rank := tally.votedDown(r.Name, append(failing(t, &tally), deadHolders(t, &tally, statuses)...))
-	if len(names) > 0 && myTurn(rank, p.dueFor("down", names), commitStagger) {
-		names, dead := r.confirmDown(ctx, t, &tally, names)
-		dead = slices.DeleteFunc(dead, func(name string) bool {
-			c := &t.Caches[t.CacheIndex(name)]
-			return statuses[name].Keeps(t, c) && t.InUse(c)
-		})
-		names = withoutRevived(t, names, statuses, r.Prober.Statuses())
-		dead = slices.DeleteFunc(dead, func(name string) bool { return !slices.Contains(names, name) })
-		takeOut := func() (*topology.Topology, error) { return topology.TakeOut(t, names, dead) }
-		if len(names) > 0 && r.commit(ctx, p, t, "down", names, takeOut) {
-			return
-		}
+	if len(names) > 0 && myTurn(rank, p.dueFor("down", names), commitStagger) && r.takeDown(ctx, p, t, &tally, names) {
+		return
 	}
 	if !r.Agreement.stable(ctx, p.now) || r.overtake(ctx, t, &tally, p) {
 		return
@@ -195,6 +185,36 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 		return
 	}
 	r.finish(ctx, t, &tally, p)
+}
+
+// takeDown takes those of the candidates out of use whose failure is confirmed, and reports whether it has committed.
+func (r *CacheReconciler) takeDown(
+	ctx context.Context, p *pending, t *topology.Topology, tally *Tally, candidates []string,
+) bool {
+	before := r.Prober.Statuses()
+	names, dead := r.confirmDown(ctx, t, tally, candidates)
+	now := r.Prober.Statuses()
+	if names = withoutRevived(t, names, before, now); len(names) == 0 {
+		return false
+	}
+	dead = slices.DeleteFunc(dead, func(name string) bool {
+		c := &t.Caches[t.CacheIndex(name)]
+		return !slices.Contains(names, name) || now[name].Keeps(t, c) && t.InUse(c) || allFail(t, before) || allFail(t, now)
+	})
+	next, err := topology.TakeOut(t, names, dead)
+	if excess := toBypass(t, tally, now, names); next == t && len(excess) > 0 {
+		names, dead = excess, nil
+		next, err = topology.Bypass(t, names)
+	}
+	ctx, stop := r.Prober.untilRevived(ctx, t, dead, now)
+	defer stop()
+	if !r.commit(ctx, p, t, "down", names, func() (*topology.Topology, error) { return next, err }) {
+		return false
+	}
+	r.Prober.noteTakenDown(namesOf(next, func(c *topology.Cache) bool {
+		return c.State == topology.Down && slices.Contains(names, c.Name)
+	}))
+	return true
 }
 
 // confirmDown returns the candidates that should go down, and those that are dead. Going down may cost a server its

@@ -1,11 +1,13 @@
 package reconcile
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
 
 	"ringside/sidecar/config"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -94,4 +96,37 @@ func (h *Health) Version(server string) string {
 // KeepsInFormat1 reports whether a server keeps its plain keys although t, being of format 1, cannot say so.
 func (h *Health) KeepsInFormat1(t *topology.Topology, server string) bool {
 	return t.Format() == topology.Format1 && h.Statuses()[server].Kept != ""
+}
+
+// noteTakenDown records that this sidecar has committed the change that takes the servers down.
+func (h *Health) noteTakenDown(servers []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, name := range servers {
+		if r := h.records[name]; r != nil {
+			r.tookDown = true
+		}
+	}
+}
+
+// revivalPoll is how often untilRevived reads the statuses.
+const revivalPoll = 20 * time.Millisecond
+
+// untilRevived returns a context that ends when one of the servers, which were gone by the statuses before, answers
+// again. It cancels the commit that gives them up, since the catalog may take seconds. The caller must call stop.
+func (h *Health) untilRevived(
+	parent context.Context, t *topology.Topology, servers []string, before map[string]Status,
+) (ctx context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(parent)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer cancel()
+		for ctx.Err() == nil && len(withoutRevived(t, slices.Clone(servers), before, h.Statuses())) == len(servers) {
+			feed.Await(ctx, nil, revivalPoll)
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watcher.Wait()
+	}
 }

@@ -31,6 +31,9 @@ const (
 	scriptSilence = 7 * time.Second
 	// refusalGrace is how long a server may refuse writes before this sidecar votes to take the copies of rows off it.
 	refusalGrace = 5 * time.Second
+	// bypassGrace is how long a server that may be alive has to fail before rows do without it. Its return costs all
+	// its copies, which is too much for a short stall.
+	bypassGrace = 5 * time.Second
 	// rejectionTTL is how long a rejection stands before admission is tried again, if nothing else changes.
 	rejectionTTL = 10 * time.Second
 )
@@ -71,6 +74,7 @@ type record struct {
 	healthySince time.Time     // the start of the run of successful probes of one process; zero after a failure
 	fault        string        // why the last probe failed
 	against      bool          // this sidecar votes against the server
+	tookDown     bool          // this sidecar has taken the server down, and has not seen it recover since
 
 	lastHeard time.Time    // when the server last replied, even with an error; only shown, never judged by
 	silence   wait.Silence // for how long probes have had no reply
@@ -116,6 +120,7 @@ func (r *record) update(p probe, rows bool) {
 		}
 		r.runID, r.failures, r.lastHealthy, r.fault, r.against = p.health.RunID, 0, p.ended, "", false
 		r.unhealthy.Reset(p.ended)
+		r.tookDown = false
 	case !timing.Punctual():
 		// This machine was late, so the failure must not lead to a vote. Nor may it count towards the server's return.
 		r.healthySince = time.Time{}
@@ -143,6 +148,7 @@ func (r *record) updateLiveness(p probe, timing wait.Probe) {
 	if r.usable && p.health.RunID != r.runID {
 		r.runID, r.healthySince, r.lastHealthy, r.against = p.health.RunID, time.Time{}, p.began, false
 		r.unhealthy.Reset(p.began)
+		r.tookDown = false
 	}
 	r.busy, r.refuses = cache.Occupied(p.err), p.health.Refuses
 	r.alive = !replica && !isGone(p.err) && r.silence.Duration() < max(r.downAfter, scriptSilence)
@@ -227,18 +233,21 @@ type Status struct {
 	Kept        topology.KeepReason // why its plain keys are to be kept
 	ReplacedGen uint64              // the generation whose entries may have been replaced; 0 if none
 
-	against bool   // this sidecar votes against the server
-	alive   bool   // see record.alive
-	busy    bool   // see record.busy
-	retry   bool   // it is time to try the rejected process again
-	marker  string // as last read from the server
+	against  bool   // this sidecar votes against the server
+	alive    bool   // see record.alive
+	busy     bool   // see record.busy
+	lasting  bool   // it has failed for bypassGrace; a full server does not count, since it still deletes copies
+	tookDown bool   // see record.tookDown
+	retry    bool   // it is time to try the rejected process again
+	marker   string // as last read from the server
 }
 
 func (r *record) status(now time.Time) Status {
 	s := Status{
 		against: r.against, RunID: r.runID, Fault: r.fault, alive: r.alive, Usable: r.usable, Kept: r.kept,
 		marker: r.facts.Marker, Lacks: r.facts.Lacks(), ReplID: r.facts.ReplID, ReplacedGen: r.replacedGen,
-		busy: r.busy,
+		busy: r.busy, tookDown: r.tookDown,
+		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
 	}
 	if !r.healthySince.IsZero() {
 		s.HealthyFor = max(1, now.Sub(r.healthySince))

@@ -15,6 +15,8 @@ const deadVoterTTL = time.Minute
 type Tally struct {
 	live   []string // the live sidecars, sorted
 	voters int      // the size of the electorate
+	// oldBuilds says that a voter would give up a dead disposable server even while most servers are down.
+	oldBuilds bool
 	// Against lists, by server, the sidecars that vote against it.
 	Against map[string][]string
 }
@@ -34,7 +36,10 @@ func countVotes(members []membership.Member, now time.Time, minVoters int) Tally
 			for _, server := range m.Votes {
 				v.Against[server] = append(v.Against[server], m.Name)
 			}
+		default:
+			continue
 		}
+		v.oldBuilds = v.oldBuilds || m.Meta.Revision == 0
 	}
 	slices.Sort(v.live)
 	v.voters = max(v.voters, minVoters)

@@ -26,22 +26,16 @@ func Aliased(t *topology.Topology, c *topology.Cache, runID string) bool {
 // a draining server that has restarted, which has nothing left to hand over, and a server whose address leads to
 // another server's process.
 //
-// A sidecar that finds all of several servers failing does not vote. It is probably the one that is cut off; and if it
-// is not, no server is left to take over.
+// A sidecar that finds all of several servers failing may be the one that is cut off. It votes only to take the copies
+// of rows off them.
 func ownVotes(t *topology.Topology, statuses map[string]Status) []string {
 	votes := []string{}
-	healthy, ringServers := 0, 0
+	rowsOnly := allFail(t, statuses)
 	for i := range t.Caches {
 		c := &t.Caches[i]
 		s, ok := statuses[c.Name]
-		if !ok {
+		if !ok || rowsOnly && !s.blocksRows(t, c) {
 			continue
-		}
-		if s.HealthyFor > 0 {
-			healthy++
-		}
-		if c.State == topology.Active || c.State == topology.Down {
-			ringServers++
 		}
 		vote := s.against || s.gone(t, c) && (c.State == topology.Active || c.State == topology.Draining || c.Holds)
 		if t.Format() == topology.Format1 && c.RunID != "" {
@@ -52,11 +46,47 @@ func ownVotes(t *topology.Topology, statuses map[string]Status) []string {
 			votes = append(votes, c.Name)
 		}
 	}
-	if healthy == 0 && ringServers > 1 {
-		return []string{}
-	}
 	slices.Sort(votes)
 	return votes
+}
+
+// allFail reports whether the ring has several servers, and this sidecar finds no server healthy.
+func allFail(t *topology.Topology, statuses map[string]Status) bool {
+	ringServers := 0
+	for _, c := range t.Caches {
+		s, probed := statuses[c.Name]
+		if s.HealthyFor > 0 {
+			return false
+		}
+		if probed && (c.State == topology.Active || c.State == topology.Down) {
+			ringServers++
+		}
+	}
+	return ringServers > 1
+}
+
+// blocksRows reports whether rows should do without c, even if no other server can cache them.
+//
+// A sidecar says so once for each failure, because no cache server may be left to count the sidecars. Otherwise:
+//
+//  1. Sidecar A reaches the catalog, but neither the servers nor its peers. As its own majority, it takes c down.
+//  2. The peers find c healthy, and readmit it with no copies.
+//  3. A takes c down again, and so on.
+func (s Status) blocksRows(t *topology.Topology, c *topology.Cache) bool {
+	if len(t.Shards) == 0 || t.Format() == topology.Format1 || c.RunID == "" {
+		return false
+	}
+	overruled := s.tookDown && c.State == topology.Active
+	return (s.lasting || s.gone(t, c)) && !overruled
+}
+
+// toBypass lists the confirmed servers that go down for rows only, beyond the half that topology.TakeOut allows. A
+// disposable one stays while an older build runs, which would go on to give its plain keys up.
+func toBypass(t *topology.Topology, tally *Tally, statuses map[string]Status, confirmed []string) []string {
+	return namesOf(t, func(c *topology.Cache) bool {
+		return c.State == topology.Active && slices.Contains(confirmed, c.Name) && statuses[c.Name].blocksRows(t, c) &&
+			(!tally.oldBuilds || t.KeepsPlainKeys(c))
+	})
 }
 
 // namesOf returns the names of the cache servers that match.
