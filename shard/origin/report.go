@@ -56,6 +56,7 @@ type Report struct {
 	notices   int
 	view      shard.View
 	notBefore time.Time
+	waits     []func()
 }
 
 // changes is what one Reporter has reported.
@@ -159,6 +160,12 @@ func (r *Report) Defer(t time.Time) {
 		r.notBefore = t
 	}
 }
+
+// DeferUntil also postpones the acknowledgement until wait has returned. wait blocks, and needs no session.
+func (r *Report) DeferUntil(wait func()) { r.waits = append(r.waits, wait) }
+
+// Waits returns the functions that DeferUntil was given. The caller runs them before it tells the client of the commit.
+func (r *Report) Waits() []func() { return r.waits }
 
 // NotBefore returns the earliest time at which the client may be told of the commit. It is zero unless near copies of
 // the changed rows may still be served.

@@ -285,6 +285,7 @@ func (w *worker) endTransaction() (err error) {
 	c.tx = nil
 	*tx = transaction{}
 	w.e.transactions.put(tx)
+	w.awaitOutbox()
 	w.awaitNearLease()
 	return err
 }

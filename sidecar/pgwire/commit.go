@@ -167,6 +167,15 @@ func (w *worker) deferAcknowledgement(be *backend) {
 	if t := be.report.NotBefore(); t.After(w.notBefore) {
 		w.notBefore = t
 	}
+	w.waits = append(w.waits, be.report.Waits()...)
+}
+
+// awaitOutbox returns when no sidecar serves a copy that the commit could not delete. The sessions are released by then.
+func (w *worker) awaitOutbox() {
+	for _, wait := range w.waits {
+		w.offload(func(context.Context) { wait() })
+	}
+	w.waits = nil
 }
 
 // awaitNearLease returns when no sidecar serves a near copy of the committed rows. The sessions are released by then.

@@ -27,6 +27,7 @@ type worker struct {
 	ending      bool      // it is ending a transaction, which nothing may interrupt
 	call        func()    // that an offloaded function wants run
 	notBefore   time.Time // the earliest acknowledgement of the transaction's commit; zero: at once
+	waits       []func()  // must also return before that acknowledgement
 
 	// Memory that is reused from statement to statement.
 	scanner sqlroute.Scanner
