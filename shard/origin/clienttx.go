@@ -29,7 +29,7 @@ const commitSavepoint = "ringside_commit"
 // not fit into the life of the poison, which is put afterwards.
 const deferredLimit = 10 * time.Minute
 
-// codeOutboxFull is raised by ringside.remember_keys.
+// codeOutboxFull is raised by ringside.remember_keys of a schema before 15.
 const codeOutboxFull = "RS103"
 
 // ReportedTable is the table of a keyspace, as PrepareSQL looks for it.

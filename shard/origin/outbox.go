@@ -17,10 +17,10 @@ import (
 // goes out when those copies are gone. Meanwhile the shard withholds the row: every answer to a question for the view says so (shard.Withheld),
 // and no answer that does not say is taken for a confirmation.
 
-// OutboxLimit is how many rows one shard remembers at most, give or take the writes that are under way at the same moment.
+// OutboxLimit is how many rows an outbox may hold for long. It takes more, and the sidecars then replace them by a flush.
 const OutboxLimit = 4096
 
-// ErrOutboxFull says that a shard remembers as many rows already as it may. Nothing was written.
+// ErrOutboxFull is how a shard with a schema before 15 refuses a SQL commit beyond OutboxLimit. Nothing was written.
 var ErrOutboxFull = errors.New("too many rows wait for their cached copies to be deleted")
 
 // Remembered is one row of the outbox.
@@ -34,12 +34,12 @@ type Remembered struct {
 // rememberSQL gives a row that is remembered already another id: whoever is seeing to it now may have done so before this write.
 const rememberSQL = `with known as (update ringside.outbox set id = nextval('ringside.outbox_id_seq') where key = $1 returning 1),
 added as (insert into ringside.outbox (key, vnode, shard_vnode) select $1, $2, $3
-where not exists (select from known) and (select count(*) from ringside.outbox) < $4 returning 1)
-select exists (select from known) or exists (select from added), ` + arrivingSQL
+where not exists (select from known))
+select ` + arrivingSQL
 
 // arrivingSQL asks whether a row has come by the cut-over that holds the view. Until that is over somebody may have the former map, and not hear what this shard withholds.
 const arrivingSQL = `exists (select from ringside.view v join ringside.part p on p.id = v.cutover and p.side = 'destination'
-where p.id in ((select move_id from ringside.owner where vnode = $3), (select move_id from ringside.override where shard_key = $5)))`
+where p.id in ((select move_id from ringside.owner where vnode = $3), (select move_id from ringside.override where shard_key = $4)))`
 
 var errArriving = fmt.Errorf("%w by every sidecar's map yet", shard.ErrNotOwner)
 
@@ -54,14 +54,10 @@ func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key, aliases []ke
 }
 
 func rememberKey(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
-	var done, arriving bool
-	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), OutboxLimit, string(k.ShardKey)).Scan(&done, &arriving)
-	switch {
-	case err != nil:
-	case arriving:
-		err = errArriving
-	case !done:
-		err = ErrOutboxFull
+	var arriving bool
+	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), string(k.ShardKey)).Scan(&arriving)
+	if err == nil && arriving {
+		return errArriving
 	}
 	return err
 }
@@ -69,7 +65,7 @@ func rememberKey(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
 // ownedSQL takes the locks of a writer, and asks for the owner afterwards.
 var ownedSQL = fmt.Sprintf(`select pg_advisory_xact_lock_shared(%d, 0), pg_advisory_xact_lock_shared(%d, $1)`, LockGlobal, LockStripe)
 
-// Remember adds a row to the outbox of a shard whose write is committed already. The error may be ErrOutboxFull, or shard.ErrNotOwner if the row has moved
+// Remember adds a row to the outbox of a shard whose write is committed already. The error may be shard.ErrNotOwner if the row has moved
 // since, or has only just come; after any other one the row may or may not be remembered.
 func (f *Fleet) Remember(ctx context.Context, name string, k *keyspace.Key) error {
 	return f.onOutbox(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
@@ -106,10 +102,12 @@ func (f *Fleet) Outbox(ctx context.Context, name string, age time.Duration, limi
 	return list, err
 }
 
-// Settled takes rows out of a shard's outbox: their copies are gone.
+// Settled takes rows out of a shard's outbox: their copies are gone. It skips those that a writer is renewing, which
+// get another id anyway: waiting for them could deadlock with that writer.
 func (f *Fleet) Settled(ctx context.Context, name string, ids []int64) error {
 	return f.onOutbox(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, `delete from ringside.outbox where id = any($1)`, ids)
+		_, err := conn.Exec(ctx, `delete from ringside.outbox
+where id in (select id from ringside.outbox where id = any($1) for update skip locked)`, ids)
 		return err
 	})
 }

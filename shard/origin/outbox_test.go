@@ -125,17 +125,17 @@ func TestTheOutboxIsPartOfTheShardsWord(t *testing.T) {
 	trusts(other.CacheVnode, shard.Current)
 }
 
-// Guards P6: a full outbox refuses the write.
-func TestTheOutboxIsBounded(t *testing.T) {
+// Guards P11: a full outbox refuses no write.
+func TestAFullOutboxTakesMore(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable)
 	k := key(t, users(t), "user:1")
 	f.exec(fmt.Sprintf(`insert into ringside.outbox (key, vnode, shard_vnode) select 'x', n, 0 from generate_series(1, %d) n`, OutboxLimit))
 	_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"a"}`), func() (bool, error) { return true, nil })
-	if !errors.Is(err, ErrOutboxFull) || f.text(`select count(*)::text from users`) != "0" {
+	if err != nil || f.text(`select count(*)::text from users`) != "1" {
 		t.Errorf("%v; %s rows", err, f.text(`select count(*)::text from users`))
 	}
-	if err := f.Remember(t.Context(), "s1", &k); !errors.Is(err, ErrOutboxFull) {
+	if err := f.Remember(t.Context(), "s1", &k); err != nil {
 		t.Errorf("%v", err)
 	}
 	told := make(chan string, 1)
@@ -148,7 +148,7 @@ func TestTheOutboxIsBounded(t *testing.T) {
 	if _, _, err := f.Topology(t.Context(), "s1"); err != nil {
 		t.Fatal(err)
 	}
-	if withheld, _ := f.Confirmation("s1").Withheld(); withheld.Len() != OutboxLimit {
+	if withheld, _ := f.Confirmation("s1").Withheld(); withheld.Len() != OutboxLimit+1 || !withheld.Has(k.CacheVnode) {
 		t.Errorf("%d vnodes are withheld", withheld.Len())
 	}
 	select {

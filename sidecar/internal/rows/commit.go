@@ -10,6 +10,7 @@ import (
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
 
@@ -19,6 +20,8 @@ type commit struct {
 	*Service
 	loc        source
 	redirected bool // the current topology has a row on another shard
+	// client takes over the wait for the outbox, so that a SQL client can release its session first. Write has none.
+	client *origin.Report
 
 	keys    []keyspace.Key
 	entries []cache.Ref // of keys
@@ -59,12 +62,16 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  2. R misses, takes a lease, and loads the old row.
 	//  3. W commits.
 	//  4. R fills the entry. If W has cleaned by now, the lease is gone and the fill fails; if not, W deletes the fill.
-	err = intent.Finish(err)
-	if err != nil && c.cfg.Outbox != nil && c.cfg.Outbox.complete(ctx, c.loc.shard, c.keys, err) {
-		return nil // the copies are deleted, or every sidecar knows to bypass them
-	}
-	if err != nil {
-		return c.classify(err)
+	if err = intent.Finish(err); err != nil {
+		switch wait := c.cfg.Outbox.complete(ctx, c.loc.shard, c.keys, err); {
+		case wait == nil:
+			return c.classify(err)
+		case c.client != nil:
+			c.client.DeferUntil(wait)
+		default:
+			wait()
+		}
+		return nil // after the wait the copies are deleted, or every sidecar knows to bypass them
 	}
 
 	// Guard. The fence holds S's view only until COMMIT, so a slow writer has to look for new copies:

@@ -43,6 +43,9 @@ const (
 //
 // A pending invalidation outlives the sidecar that recorded it. Run carries it out, on any sidecar.
 type Outbox struct {
+	// Flusher empties an outbox that overflows. Set it before Run.
+	Flusher *Flusher
+
 	backend *Backend
 	rank    func() int // this sidecar's position among the live ones, from 0
 	log     *slog.Logger
@@ -105,27 +108,31 @@ func enqueueResult(err, poisonErr error) error {
 	return err
 }
 
-// complete finishes a write that ended with err, if the outbox is responsible for it, and reports whether the write may
-// be acknowledged. That covers writes that committed with a pending invalidation, and committed writes whose clean step
-// failed, for which complete records one. keys are the row's, in all keyspaces.
-func (o *Outbox) complete(ctx context.Context, name string, keys []keyspace.Key, err error) bool {
+// complete finishes a write that ended with err, if the outbox is responsible for it. That covers writes that committed
+// with a pending invalidation, and committed writes whose clean step failed, for which complete records one. keys are
+// the rows', in all keyspaces. The write may be acknowledged when wait has returned. If wait is nil, err stands.
+func (o *Outbox) complete(ctx context.Context, name string, keys []keyspace.Key, err error) (wait func()) {
+	if o == nil {
+		return nil
+	}
 	ctx = context.WithoutCancel(ctx) // the write is committed
 	if _, unclean := errors.AsType[*cache.CleanError](err); unclean {
 		for i := range keys {
 			if err := o.backend.Fleet.Remember(ctx, name, &keys[i]); err != nil {
 				o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
-				return false
+				return nil
 			}
 		}
 	} else if !errors.Is(err, cache.ErrRemembered) {
-		return false
+		return nil
 	}
 	since := time.Now()
 	failpoint.At(failpoint.Remembered)
-	for i := range keys {
-		o.await(name, keys[i].CacheVnode, since)
+	return func() {
+		for i := range keys {
+			o.await(name, keys[i].CacheVnode, since)
+		}
 	}
-	return true
 }
 
 // await waits until the shard no longer withholds a vnode whose invalidation was recorded before since, or until every
@@ -177,7 +184,7 @@ func (o *Outbox) Run(ctx context.Context) error {
 			if withheld, _ := o.backend.Fleet.Confirmation(name).Withheld(); withheld.Len() > 0 {
 				wakeup, pause = nil, outboxPoll // poll at a fixed rate, and ignore wake-ups meanwhile
 				if o.begin(name) {
-					workers.Go(func() { o.end(name, o.batch(ctx, name)) })
+					workers.Go(func() { o.end(name, o.work(ctx, name)) })
 				}
 			}
 		}

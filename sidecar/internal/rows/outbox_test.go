@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -190,7 +189,7 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	}
 }
 
-// Guards P3 and P6: a write that cannot poison is refused if it is strict, or if the shard's outbox is full.
+// Guards P3 and P11: a write that cannot poison is refused if it is strict, but not for a full outbox.
 func TestAWriteThatCannotBeEnqueuedIsRefused(t *testing.T) {
 	c := newRowCluster(t, 2)
 	a := c.newSide(true)
@@ -200,25 +199,22 @@ func TestAWriteThatCannotBeEnqueuedIsRefused(t *testing.T) {
 		t.Fatal("not a new row")
 	}
 	c.partition(a, "c1")
-	refused := func(why string) {
-		t.Helper()
-		_, err := a.increment(t, k)
-		down, ok := errors.AsType[*rowroute.CacheDownError](err)
-		if !ok || down.Server != "c1" || !strings.Contains(err.Error(), why) {
-			t.Errorf("%v", err)
-		}
-		if got := a.version(t, k); got != 0 {
-			t.Errorf("version %d of a row whose write was refused", got)
-		}
+	_, err := a.increment(t, k)
+	if down, ok := errors.AsType[*rowroute.CacheDownError](err); !ok || down.Server != "c1" {
+		t.Errorf("%v", err)
 	}
-	refused("")
+	if got := a.version(t, k); got != 0 {
+		t.Errorf("version %d of a row whose write was refused", got)
+	}
 	c.enableOutbox(a, 0)
 	for _, sh := range c.Shards {
 		c.execute(sh.DSN, fmt.Sprintf(
 			`insert into ringside.outbox (key, vnode, shard_vnode) select 'x', 0, 0 from generate_series(1, %d)`,
 			origin.OutboxLimit))
 	}
-	refused(origin.ErrOutboxFull.Error())
+	if _, err := a.increment(t, k); err != nil || a.version(t, k) != 1 {
+		t.Errorf("with a full outbox: %v", err)
+	}
 }
 
 // A committed write whose server fails between poison and clean goes to the outbox. A failed write does not.
@@ -228,10 +224,13 @@ func TestABoundedWriteThatCannotBeCleanedIsEnqueued(t *testing.T) {
 	c.enableOutbox(a, 0)
 	c.Fill(1000)
 	k := c.rowOn("c1")
-	if taken := a.cfg.Outbox.complete(t.Context(), "s1", []keyspace.Key{k}, &cache.CleanError{Err: errors.New("unreachable")}); !taken {
-		t.Error("it is not remembered")
+	keys := []keyspace.Key{k}
+	wait := a.cfg.Outbox.complete(t.Context(), "s1", keys, &cache.CleanError{Err: errors.New("unreachable")})
+	if wait == nil {
+		t.Fatal("it is not remembered")
 	}
-	if taken := a.cfg.Outbox.complete(t.Context(), "s1", []keyspace.Key{k}, &shard.DownError{Shard: "s1", Err: errors.New("gone")}); taken {
+	wait()
+	if a.cfg.Outbox.complete(t.Context(), "s1", keys, &shard.DownError{Shard: "s1", Err: errors.New("gone")}) != nil {
 		t.Error("a failed write is remembered")
 	}
 	if p := a.Fleet.Pools()[0]; p.Outbox != 1 {

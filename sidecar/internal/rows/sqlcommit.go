@@ -26,7 +26,7 @@ func (s *Service) PrepareSQL(name string, altered bool) string {
 
 // CommitSQL commits a client's transaction on the named shard. PrepareSQL has run in it, and r has its notices and its
 // last row. A nil result means: it is committed, and no reader of any sidecar can be given a row that it replaced,
-// from r.NotBefore on. The caller waits for that time after it has released the session.
+// after r.NotBefore and r.Waits. The caller waits for both after it has released the session.
 //
 // After an error that wraps shard.ErrOutcomeUnknown it may be committed. After any other it is not, and the caller
 // rolls back if it is still open. A *shard.StaleViewError says that a repetition may succeed, a
@@ -116,7 +116,7 @@ func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Con
 // are no keys, or there is an error.
 func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, err error) {
 	w.changes, w.notices = w.changesOf(w.report), w.report.Notices()
-	c = &commit{Service: w.Service, loc: source{shard: w.shard, current: w.current()}}
+	c = &commit{Service: w.Service, loc: source{shard: w.shard, current: w.current()}, client: w.report}
 	c.loc.View = w.report.View()
 	if w.changes.anyKeyspace(c.loc.current.Switching) {
 		return nil, intent, c.stale()

@@ -109,6 +109,9 @@ func (s *sqlClient) commit(altered bool) error {
 	if s.conn.TxStatus() != 'I' {
 		s.must("rollback")
 	}
+	for _, wait := range s.report.Waits() {
+		wait()
+	}
 	return err
 }
 
@@ -290,16 +293,29 @@ func TestASQLCommitWithoutACacheServer(t *testing.T) {
 			t.Errorf("%s rows in the outbox, want %d", got, len(keys))
 		}
 	}
+}
 
-	client.must(fmt.Sprintf("insert into ringside.outbox (key, vnode, shard_vnode) select 'x', 0, 0 "+
-		"from generate_series(1, %d - (%s))", origin.OutboxLimit, pending))
-	client.write("update users set version = 3", false) // its rows are there already
-	client.must("begin; update users set version = 4; delete from ringside.outbox where key <> 'x' and id % 2 = 0; " +
-		"insert into ringside.outbox (key, vnode, shard_vnode) values ('x', 0, 0)")
-	if err := client.commit(false); !errors.Is(err, origin.ErrOutboxFull) {
-		t.Errorf("with a full outbox: %v", err)
-	}
-	c.wantVersion(reader, keys, 3)
+// Guards P11, P6 and P3: a full outbox refuses no write, does not stay full, and leaves no stale copy behind.
+func TestAFlushReplacesAnOutboxThatOverflows(t *testing.T) {
+	t.Parallel()
+	c, client, reader, keys := newSQLCluster(t, true)
+	c.partition(client.side, "c1")
+	c.enableOutbox(client.side, 0)
+	outbox := client.side.cfg.Outbox
+	outbox.Flusher = client.side.cfg.Flusher
+	client.must(fmt.Sprintf("insert into ringside.outbox (key, vnode, shard_vnode) select 'x', %d, 0 "+
+		"from generate_series(1, %d)", c.rowOn("c1").CacheVnode, origin.OutboxLimit))
+	client.write("update users set version = 1", false)
+	c.wantVersion(reader, keys, 1)
+
+	client.must("update ringside.outbox set at = at - interval '1 hour'")
+	c.Await("the outbox is empty", func() bool {
+		client.side.Fleet.Poke("s1")
+		outbox.work(t.Context(), "s1")
+		return string(client.must("select count(*) from ringside.outbox")[0]) == "0"
+	})
+	c.wantVersion(reader, keys, 1)
+	c.wantCached(reader, keys, 1)
 }
 
 func TestPrepareSQLFollowsAReload(t *testing.T) {

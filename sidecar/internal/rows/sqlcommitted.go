@@ -29,7 +29,7 @@ func (s *Service) CommittedSQL(ctx context.Context, name string, r *origin.Repor
 
 // invalidateCommitted returns when no reader can be given a row from before the changes, which are visible on the named
 // shard. before is the topology from when they were made. ctx ends only the waits: the invalidation is begun anyway.
-// The wait for the near cache is left to the caller, in r.
+// The waits for the near cache and the outbox are left to the caller, in r.
 func (s *Service) invalidateCommitted(
 	ctx context.Context, name string, c sqlChanges, r *origin.Report, before *topology.Topology,
 ) error {
@@ -81,9 +81,11 @@ func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspa
 		case err == nil && !slices.Contains(gone, false):
 			r.Defer(s.acknowledgeAfter(wait))
 			return nil
-		case err != nil && s.cfg.Outbox != nil && s.cfg.Outbox.complete(ctx, name, keys, err):
-			return nil
 		case err != nil:
+			if wait := s.cfg.Outbox.complete(ctx, name, keys, err); wait != nil {
+				r.DeferUntil(wait)
+				return nil
+			}
 			return err
 		case !feed.Await(ctx, changed, time.Until(deadline)):
 			return fmt.Errorf("committed, but %w", errCopyUnreachable)
@@ -93,20 +95,20 @@ func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspa
 
 // awaitFlush returns when no reader uses the entries from before the flushes in the current topology, for rows that the
 // named shard had under the topology before.
-func (s *Service) awaitFlush(ctx context.Context, name string, before *topology.Topology) error {
+func (b *Backend) awaitFlush(ctx context.Context, name string, before *topology.Topology) error {
 	ctx, cancel := context.WithTimeout(ctx, flushWait)
 	defer cancel()
-	epoch := s.current().Epoch
-	if err := s.awaitReaders(ctx, name, epoch); err != nil {
+	epoch := b.current().Epoch
+	if err := b.awaitReaders(ctx, name, epoch); err != nil {
 		return err
 	}
-	t := s.current()
+	t := b.current()
 	if slices.Equal(t.Owned(name), before.Owned(name)) && slices.Equal(t.Overrides, before.Overrides) {
 		return nil
 	}
 	// Rows may have moved since the commit, and are read by the view of their new shard.
 	for i := range t.Shards {
-		if err := s.awaitReaders(ctx, t.Shards[i].Name, epoch); err != nil {
+		if err := b.awaitReaders(ctx, t.Shards[i].Name, epoch); err != nil {
 			return err
 		}
 	}
@@ -114,12 +116,12 @@ func (s *Service) awaitFlush(ctx context.Context, name string, before *topology.
 }
 
 // awaitReaders returns when no reader acts by a view of the named shard from before an epoch's flushes.
-func (s *Service) awaitReaders(ctx context.Context, name string, epoch uint64) error {
-	hold := rowroute.PhaseHold(s.Rule.ViewTTL)
+func (b *Backend) awaitReaders(ctx context.Context, name string, epoch uint64) error {
+	hold := rowroute.PhaseHold(b.Rule.ViewTTL)
 	var reached time.Time // when the shard was first seen at the epoch
 	for {
-		changed := s.Inbox.Changed()
-		view, _ := s.Fleet.Confirmation(name).View()
+		changed := b.Inbox.Changed()
+		view, _ := b.Fleet.Confirmation(name).View()
 		if reached.IsZero() && view.Epoch >= epoch {
 			reached = time.Now()
 		}
