@@ -188,6 +188,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
+	s.outbox.Flusher = rowsCfg.Flusher
 	s.resolver = rows.NewResolver(backend, rows.ResolverDeps{Flusher: rowsCfg.Flusher, Rank: s.peers.Rank, Log: log}, reg)
 	rowsCfg.Resolver = s.resolver
 	rowsCfg.NearNoWait = func() bool { return loaded.current().NearWrites == "nowait" }

@@ -86,7 +86,7 @@ func (t *Tx) Aliases() []keyspace.Key { return t.aliases }
 func (t *Tx) Commit() (keyspace.Outcome, error) { return t.end(endCommit) }
 
 // CommitWithOutbox is Commit that also adds the row to the shard's outbox, in the same transaction. If the outbox does
-// not take it, nothing is written, and the error is ErrOutboxFull or wraps shard.ErrNotOwner.
+// not take it, nothing is written, and the error wraps shard.ErrNotOwner.
 func (t *Tx) CommitWithOutbox() (keyspace.Outcome, error) { return t.end(endCommitWithOutbox) }
 
 // Rollback writes nothing. It returns reason, unless the write has failed at the shard: that error comes first.

@@ -244,7 +244,6 @@ end $$;
 -- remember_keys(keys, vnodes, shard vnodes, shard keys) adds rows to the outbox, as outbox.go does for one.
 -- Keys are in hexadecimal.
 --   RS002  a row has come by a cut-over that is not over, so not every sidecar hears what this shard withholds
---   RS103  the outbox would have more rows than origin.OutboxLimit
 create or replace function ringside.remember_keys(keys text[], vnodes int[], shard_vnodes int[], shard_keys text[])
 returns void language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 begin
@@ -269,9 +268,6 @@ begin
 	)
 	insert into ringside.outbox (key, vnode, shard_vnode)
 	select g.key, g.vnode, g.shard_vnode from given g where g.key not in (select k.key from known k);
-	if (select count(*) from ringside.outbox) > 4096 then
-		raise exception 'too many rows wait for their cached copies to be deleted' using errcode = 'RS103';
-	end if;
 end $$;
 
 -- Default privileges may withhold these rights. The server asks for the first when a table's owner adds a partition.
