@@ -54,6 +54,7 @@ type barrier struct {
 	missing int   // feeds that have neither answered nor failed
 	reached bool  // messages come from at least one server
 	err     error // of a server whose messages do not come, though the topology does not call it down
+	downErr error // of a server that the topology calls down
 	passed  func(*barrier)
 }
 
@@ -87,8 +88,18 @@ func (b *barrier) answered(f *feed, err error) {
 		b.reached = true
 	case !f.down():
 		b.err = err
+	default:
+		b.downErr = err
 	}
 	b.pass()
+}
+
+// failure says why no server was reached.
+func (b *barrier) failure() error {
+	if b.err != nil {
+		return b.err
+	}
+	return orNoServer(b.downErr)
 }
 
 func (b *barrier) pass() {

@@ -93,7 +93,7 @@ func subscribe(sc scope) handler {
 			}
 			changedSince := func(t *topic) bool { return subs.topics[sc][t.name] != t || subs.owed.addedAt[t] > 0 }
 			cl.removeTopics(slices.DeleteFunc(added, changedSince))
-			w.fail(r, orNoServer(b.err))
+			w.fail(r, b.failure())
 		}})
 		return true
 	}

@@ -48,8 +48,10 @@ func TestOutageOfTheOnlyCacheServer(t *testing.T) {
 	c.awaitStatus(1, statusUncached)
 	c.wantNames("v1")
 	c.wantNoWaits(func() { must(t, c.set("v2", 1)) })
-	if reply := s.try("GET", "session"); !strings.HasPrefix(reply, "-CACHEDOWN") {
-		t.Errorf("a plain key of the absent server: %s", reply)
+	for _, command := range [][]any{{"GET", "session"}, {"PUBLISH", "news", "x"}, {"SUBSCRIBE", "news"}} {
+		if reply := s.try(command...); !strings.HasPrefix(reply, "-CACHEDOWN") {
+			t.Errorf("%v without a server: %s", command, reply)
+		}
 	}
 
 	must(t, s.Stop())
@@ -158,7 +160,7 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 // their sessions meanwhile, no more of them could be between commit and acknowledgement than the shard has sessions.
 func TestOutageHoldsNoSessionWhileAWriteWaits(t *testing.T) {
 	t.Parallel()
-	const writers, sessions = 60, 16
+	const writers, sessions = 80, 32
 	c := startForOutage(t, 1)
 	connect(t, c.direct(0, "ringside")).exec("begin; select from ringside.catalog for update")
 	var apps []*client
