@@ -117,6 +117,9 @@ func (w *write) admit(ctx context.Context) (*origin.Pass, location, error) {
 	if err := w.Fleet.Down(loc.shard); err != nil {
 		return nil, loc, err
 	}
+	if loc.copies.Frozen { // SQL commits may hold all sessions until the freeze ends, and the queue would shed this write
+		return nil, loc, &shard.StaleViewError{Shard: loc.shard, View: loc.View}
+	}
 	permit, err := w.Fleet.AdmitRow(ctx, loc.shard, &w.op.Key)
 	if err != nil {
 		return nil, loc, err
