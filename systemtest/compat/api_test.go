@@ -12,15 +12,15 @@ import (
 
 // Guards that a program which imports the release's packages compiles with the present ones, and writes the same JSON.
 func TestExportedGoNamesAreStillThere(t *testing.T) {
-	t.Parallel()
-	release, present := builds(t)
-	before := release.load(t, "./...")
-	if before.lookup("ringside/sidecar", "New") == nil {
-		t.Fatalf("the release's %d packages lack sidecar.New: they were not read properly", len(before))
-	}
-	for _, fault := range incompatibilities(before, present.load(t, "./...")) {
-		t.Error(fault)
-	}
+	forEachRelease(t, func(t *testing.T, release, present *build) {
+		before := release.load(t, "./...")
+		if before.lookup("ringside/sidecar", "New") == nil {
+			t.Fatalf("the release's %d packages lack sidecar.New: they were not read properly", len(before))
+		}
+		for _, fault := range incompatibilities(before, present.load(t, "./...")) {
+			t.Error(fault)
+		}
+	})
 }
 
 // Guards that the check above can fail, and that it accepts the ways in which a name may move.

@@ -14,27 +14,18 @@ import (
 	"ringside/internal/localcluster"
 )
 
-const (
-	releaseCommit = "46e1ff9efaff26fa9c00ed262a47be29018baa89"
-	moduleRoot    = "../.."
-)
+const moduleRoot = "../.."
 
 // A build is a source tree and the program made from it.
 type build struct {
+	release        // zero for the present tree
 	version string // what its sidecars show in /members
 	source  string
 	binary  string
 }
 
 var (
-	buildRelease = sync.OnceValues(func() (*build, error) {
-		// With -trimpath it would share nothing with the other tests' builds, not even the standard library.
-		b := &build{version: "release", source: filepath.Join(scratch, "source")}
-		if err := extract(moduleRoot, releaseCommit, b.source); err != nil {
-			return nil, err
-		}
-		return b, b.compile()
-	})
+	buildRelease = releaseBuilders()
 	buildPresent = sync.OnceValues(func() (*build, error) {
 		b := &build{version: "present", source: moduleRoot}
 		if err := localcluster.LookAtSources(moduleRoot); err != nil {
@@ -44,17 +35,33 @@ var (
 	})
 )
 
-// builds returns the two builds. The first test that asks compiles them.
-func builds(t *testing.T) (release, present *build) {
+// releaseBuilders returns, by commit, a function that compiles the release at its first call.
+func releaseBuilders() map[string]func() (*build, error) {
+	builders := map[string]func() (*build, error){}
+	for _, r := range releases {
+		builders[r.commit] = sync.OnceValues(func() (*build, error) {
+			// With -trimpath it would share nothing with the other tests' builds, not even the standard library.
+			b := &build{release: r, version: r.name(), source: filepath.Join(scratch, r.name())}
+			if err := extract(moduleRoot, r.commit, b.source); err != nil {
+				return nil, err
+			}
+			return b, b.compile()
+		})
+	}
+	return builders
+}
+
+// builds returns the builds of a release and of the present tree. The first test that asks compiles them.
+func builds(t *testing.T, r release) (released, present *build) {
 	t.Helper()
-	release, err := buildRelease()
+	released, err := buildRelease[r.commit]()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if present, err = buildPresent(); err != nil {
 		t.Fatal(err)
 	}
-	return release, present
+	return released, present
 }
 
 // extract writes the files of a commit into dir.
@@ -105,7 +112,7 @@ func output(dir, tool string, args ...string) ([]byte, error) {
 }
 
 func TestAMissingCommitFailsWithTheCure(t *testing.T) {
-	err := extract(moduleRoot, strings.Repeat("1", len(releaseCommit)), t.TempDir())
+	err := extract(moduleRoot, strings.Repeat("1", len(releases[0].commit)), t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("got %v", err)
 	}

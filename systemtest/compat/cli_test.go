@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,33 +11,43 @@ import (
 
 // Guards that a script which calls the release can call the present build.
 func TestCommandsAndFlagsAreStillThere(t *testing.T) {
-	t.Parallel()
-	release, present := builds(t)
-	before, after := set{}, set{}
-	for _, command := range commandsOf(t, release) {
-		args := append(strings.Fields(command), "--help")
-		required := readHelp(before, command, release.mustRun(t, nil, args...))
-		for _, flag := range readHelp(after, command, present.run(t, nil, args...).stdout) {
-			if !slices.Contains(required, flag) {
-				t.Errorf("%s requires%s, which the release does not", command, flag)
+	forEachRelease(t, func(t *testing.T, release, present *build) {
+		before, after := set{}, set{}
+		for command, help := range commandsOf(t, release, "") {
+			args := append(strings.Fields(command), "--help")
+			required := readHelp(before, command, help)
+			for _, flag := range readHelp(after, command, present.run(t, nil, args...).stdout) {
+				if !slices.Contains(required, flag) {
+					t.Errorf("%s requires%s, which the release does not", command, flag)
+				}
 			}
 		}
-	}
-	wantKept(t, before, after, "cache add: flag --wait-limit with a value")
+		wantKept(t, before, after, release.samples.flag)
+	})
 }
 
 var (
-	commandLine = regexp.MustCompile(`(?m)^  ([a-z-]+(?: [a-z-]+)*)  `)
+	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*(?: [a-z-]+)*)(?: \([a-z,-]+\))?  `)
+	aliases     = regexp.MustCompile(`^\(([a-z,-]+)\)`)
 	flagLine    = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[a-z0-9-]+)(=?)`)
 	argument    = regexp.MustCompile(` <[a-z-]+>`)
 	mandatory   = regexp.MustCompile(` --[a-z0-9-]+`)
 )
 
-// commandsOf lists the commands that can be run, such as "cache add". The release has no hidden ones.
-func commandsOf(t *testing.T, b *build) (commands []string) {
-	_, list, _ := strings.Cut(b.mustRun(t, nil, "--help"), "\nCommands:\n")
+// commandsOf returns the help of each command that can be run, such as "cache add", at or below a command. No release
+// has hidden ones.
+func commandsOf(t *testing.T, b *build, command string) map[string]string {
+	help := b.mustRun(t, nil, append(strings.Fields(command), "--help")...)
+	if usage, _, _ := strings.Cut(help, "\n"); !strings.Contains(usage, "<command>") {
+		return map[string]string{command: help}
+	}
+	commands := map[string]string{}
+	_, list, _ := strings.Cut(help, "\nFlags:\n")
 	for _, found := range commandLine.FindAllStringSubmatch(list, -1) {
-		commands = append(commands, found[1])
+		maps.Copy(commands, commandsOf(t, b, found[1]))
+	}
+	if len(commands) == 0 {
+		t.Fatalf("no command was found in this help:\n%s", help)
 	}
 	return commands
 }
@@ -48,6 +59,11 @@ func readHelp(offered set, command, help string) (mandatoryFlags []string) {
 	usage, ok := strings.CutPrefix(usage+" ", "Usage: ringside "+command+" ")
 	if !ok || strings.HasPrefix(usage, "<command>") {
 		return nil
+	}
+	if found := aliases.FindStringSubmatch(usage); found != nil {
+		for alias := range strings.SplitSeq(found[1], ",") {
+			offered[command+": alias "+alias] = true
+		}
 	}
 	required, _, _ := strings.Cut(" "+usage, "[")
 	offered[fmt.Sprintf("%s: requires %d arguments", command, len(argument.FindAllString(required, -1)))] = true

@@ -3,6 +3,7 @@ package compat
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,12 +34,13 @@ const mostSidecars = 4
 // A cluster is one test's own: cache servers c1 and c2, a spare one, and with a catalog the shards s1 and s2.
 type cluster struct {
 	*localcluster.Cluster
-	catalog bool
+	catalog   bool
+	format    int // of the release under test; the test uses only what that offers
+	shardDSNs []string
 }
 
 // withAndWithoutCatalog runs a test for both ways in which sidecars agree on a topology.
 func withAndWithoutCatalog(t *testing.T, test func(t *testing.T, catalog bool)) {
-	t.Parallel()
 	for name, catalog := range map[string]bool{"catalog": true, "no catalog": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -47,8 +49,14 @@ func withAndWithoutCatalog(t *testing.T, test func(t *testing.T, catalog bool)) 
 	}
 }
 
-// newCluster has a build make a cluster, and returns it with its only sidecar, a1.
-func newCluster(t *testing.T, b *build, catalog bool) (*cluster, *localcluster.Sidecar) {
+// newCluster has a release make a cluster, and returns it with its only sidecar, a1.
+func newCluster(t *testing.T, release *build, catalog bool) (*cluster, *localcluster.Sidecar) {
+	t.Helper()
+	return newClusterFor(t, release.release, release, catalog)
+}
+
+// newClusterFor has any build make the cluster, from the configuration that a release would get.
+func newClusterFor(t *testing.T, r release, b *build, catalog bool) (*cluster, *localcluster.Sidecar) {
 	t.Helper()
 	logFile, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	if err != nil {
@@ -59,6 +67,9 @@ func newCluster(t *testing.T, b *build, catalog bool) (*cluster, *localcluster.S
 	o.Binary, o.CachesOnly, o.Config, o.Log = b.binary, !catalog, settings, logFile
 	o.Caches, o.Sidecars, o.Rows = 2, 1, loadedUsers
 	o.Settings = map[string]string{"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB"}
+	if r.format >= 2 {
+		o.Endpoint = &localcluster.Endpoint{Keys: map[string]string{"query_wait": "20s"}}
+	}
 	o.BasePort = reservePorts(t, o)
 	started, err := localcluster.Start(t.Context(), o)
 	if err != nil {
@@ -69,15 +80,21 @@ func newCluster(t *testing.T, b *build, catalog bool) (*cluster, *localcluster.S
 			t.Error(err)
 		}
 	})
-	return &cluster{started, catalog}, started.Sidecars[0]
+	c := &cluster{Cluster: started, catalog: catalog, format: r.format}
+	for _, shard := range c.Shards {
+		c.shardDSNs = append(c.shardDSNs, shard.DSN())
+	}
+	return c, started.Sidecars[0]
 }
 
-func reservePorts(t *testing.T, o localcluster.Options) int {
+// reservePorts waits for a free block: with many processors, tests want more clusters at once than there are blocks.
+func reservePorts(t *testing.T, o localcluster.Options) (base int) {
 	t.Helper()
-	base, reservation, err := localcluster.ReserveBase(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var reservation io.Closer
+	eventually(t, func() (err error) {
+		base, reservation, err = localcluster.ReserveBase(o)
+		return err
+	})
 	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
 	return base
 }

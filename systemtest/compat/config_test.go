@@ -9,34 +9,34 @@ import (
 
 // Guards that every key of the release's file is still one. The decoder takes its keys from the tags of config.Config.
 func TestConfigurationKeysAreStillThere(t *testing.T) {
-	t.Parallel()
-	keysOf := func(b *build) set {
-		keys := set{}
-		for _, key := range taggedKeys(b.typeOf(t, "ringside/sidecar/config", "Config"), "yaml", taggedKey{}) {
-			keys[key.path] = true
+	forEachRelease(t, func(t *testing.T, release, present *build) {
+		keysOf := func(b *build) set {
+			keys := set{}
+			for _, key := range taggedKeys(b.typeOf(t, "ringside/sidecar/config", "Config"), "yaml", taggedKey{}) {
+				keys[key.path] = true
+			}
+			return keys
 		}
-		return keys
-	}
-	release, present := builds(t)
-	wantKept(t, keysOf(release), keysOf(present), ".caches[].tls.server_name")
+		wantKept(t, keysOf(release), keysOf(present), release.samples.key)
+	})
 }
 
 // Guards that the values of those keys are still allowed. check-config contacts none of the hosts in the file.
 func TestTheReferenceConfigurationOfTheReleaseIsAccepted(t *testing.T) {
-	t.Parallel()
-	release, present := builds(t)
-	const reference = "docs/ringside.yaml"
-	secret := base64.StdEncoding.EncodeToString(make([]byte, 32)) // a gossip key, which does for a password too
-	var env []string
-	variable := regexp.MustCompile(`"env:(\w+?)(_DSN)?"`)
-	for _, found := range variable.FindAllStringSubmatch(release.read(t, reference), -1) {
-		if name, dsn := found[1], found[2]; dsn != "" {
-			env = append(env, name+dsn+"=postgres://ringside@127.0.0.1/app")
-		} else {
-			env = append(env, name+"="+secret)
+	forEachRelease(t, func(t *testing.T, release, present *build) {
+		const reference = "docs/ringside.yaml"
+		secret := base64.StdEncoding.EncodeToString(make([]byte, 32)) // a gossip key, which does for a password too
+		var env []string
+		variable := regexp.MustCompile(`"env:(\w+?)(_DSN)?"`)
+		for _, found := range variable.FindAllStringSubmatch(release.read(t, reference), -1) {
+			if name, dsn := found[1], found[2]; dsn != "" {
+				env = append(env, name+dsn+"=postgres://ringside@127.0.0.1/app")
+			} else {
+				env = append(env, name+"="+secret)
+			}
 		}
-	}
-	for _, b := range []*build{release, present} {
-		b.mustRun(t, env, "check-config", filepath.Join(release.source, reference))
-	}
+		for _, b := range []*build{release, present} {
+			b.mustRun(t, env, "check-config", filepath.Join(release.source, reference))
+		}
+	})
 }

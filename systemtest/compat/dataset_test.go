@@ -51,6 +51,17 @@ func plainKeys(group, value string, n int) (d dataset) {
 	return d
 }
 
+// inDatabase1 has the same keys in database 1, which is whole.
+func (d dataset) inDatabase1() dataset {
+	return slices.Concat(dataset{newEntry("SELECT 1", "OK", "SELECT 1")}, d,
+		dataset{newEntry("SELECT 0", "OK", "SELECT 0")})
+}
+
+// nearKey is a plain key with the prefix for which storeFormat2 turns the near cache on.
+func nearKey(name, value string) dataset {
+	return dataset{newEntry("GET near:"+name, value, "SET near:"+name+" "+value)}
+}
+
 // rows has n users and n orders with ids from first, and a deleted user. Another value overwrites the same rows.
 func rows(first int, value string, n int) (d dataset) {
 	for id := first; id < first+n; id++ {
@@ -73,8 +84,13 @@ func loadedRows() (d dataset) {
 }
 
 // data has n plain keys of each type and, where there are shards, rows. Groups, from 1, have no key in common.
+// Format 2 adds keys of a whole database and a near key.
 func (c *cluster) data(group int, value string, n int) dataset {
-	d := plainKeys(fmt.Sprintf("g%d-", group), value, n)
+	name := fmt.Sprintf("g%d-", group)
+	d := plainKeys(name, value, n)
+	if c.format >= 2 {
+		d = slices.Concat(d, plainKeys(name, "whole-"+value, 2).inDatabase1(), nearKey(name, value))
+	}
 	if c.catalog {
 		d = slices.Concat(d, rows(1000*group, value, n))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,13 +19,15 @@ import (
 	"ringside/internal/localcluster"
 )
 
-// Guards that demo --dir goes on with the release's folder and leaves it in format 1. Only rows are checked: the demo's
-// cache servers keep nothing on disk, so each build also has to take in servers that were restarted.
+// Guards that demo --dir goes on with the release's folder and leaves its format alone. No plain key is kept: the
+// demo's cache servers keep nothing on disk, so each build also has to take in servers that were restarted.
 func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
-	t.Parallel()
-	release, present := builds(t)
+	forEachRelease(t, testDemo)
+}
+
+func testDemo(t *testing.T, release, present *build) {
 	o := localcluster.DefaultOptions()
-	o.Dir, o.Caches, o.Sidecars, o.Rows = filepath.Join(scratch, "demo"), 2, 1, loadedUsers
+	o.Dir, o.Caches, o.Sidecars, o.Rows = filepath.Join(scratch, "demo-"+release.version), 2, 1, loadedUsers
 	o.BasePort = reservePorts(t, o)
 	t.Cleanup(func() {
 		if err := os.RemoveAll(o.Dir); err != nil {
@@ -35,6 +38,11 @@ func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
 	first := startDemo(t, release, o)
 	stored := slices.Concat(loadedRows(), rows(1000, "release", 10))
 	stored.write(t, first.sidecar)
+	c := &cluster{
+		Cluster: &localcluster.Cluster{Token: first.token},
+		catalog: true, format: release.format, shardDSNs: first.shardDSNs,
+	}
+	format2 := c.storeFormat2(t, release, first.sidecar)
 	release.mustRun(t, []string{"RINGSIDE_TOKEN=" + first.token},
 		"cache", "drain", "c2", "--wait", "--admin", first.sidecar.Admin)
 	first.stop(t)
@@ -45,16 +53,22 @@ func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
 	stored = slices.Concat(loadedRows(), rows(1000, "present", 15))
 	stored.write(t, second.sidecar)
 	awaitRestartedCache(t, second.sidecar)
-	newFormatCheck(t).check(t, second.sidecar)
-	const cure = "run `ringside cluster upgrade`"
-	if _, err := pgconn.Connect(t.Context(), second.postgres); err == nil || !strings.Contains(err.Error(), cure) {
-		t.Errorf("the SQL endpoint of a cluster of format 1: %v", err)
+	format2.check(t, second.sidecar)
+	format2.write(t, second.sidecar)
+	newFormatCheck(t, release).check(t, second.sidecar)
+	if release.format == 1 {
+		const cure = "run `ringside cluster upgrade`"
+		if _, err := pgconn.Connect(t.Context(), second.postgres); err == nil || !strings.Contains(err.Error(), cure) {
+			t.Errorf("the SQL endpoint of a cluster of format 1: %v", err)
+		}
 	}
 	second.stop(t)
 
 	third := startDemo(t, release, o)
 	stored.check(t, third.sidecar)
 	awaitRestartedCache(t, third.sidecar)
+	format2.check(t, third.sidecar)
+	format2.write(t, third.sidecar)
 }
 
 // awaitRestartedCache waits until plain keys are served again, and wants the ring that the release made.
@@ -73,11 +87,12 @@ func awaitRestartedCache(t *testing.T, s *localcluster.Sidecar) {
 
 // A demo is a running ringside demo.
 type demo struct {
-	process  *childproc.Process
-	sidecar  *localcluster.Sidecar // its name and addresses only
-	token    string
-	postgres string // the DSN of its SQL endpoint
-	fields   set    // of the line that says it is ready
+	process   *childproc.Process
+	sidecar   *localcluster.Sidecar // its name and addresses only
+	token     string
+	postgres  string // the DSN of its SQL endpoint
+	shardDSNs []string
+	fields    set // of the line that says it is ready
 }
 
 func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
@@ -102,11 +117,20 @@ func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	line := d.readyLine(t, logFile.Name())
 	ready := decode[struct {
 		Sidecars []struct{ Name, Redis, Admin, Postgres string }
+		Shards   []struct{ DSN string }
 		Token    string
 	}](t, line)
 	s := ready.Sidecars[0]
 	d.sidecar, d.token = &localcluster.Sidecar{Name: s.Name, Redis: s.Redis, Admin: s.Admin}, ready.Token
 	d.postgres = s.Postgres
+	endpoint, err := url.Parse(s.Postgres)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.sidecar.Postgres, d.sidecar.Endpoint = endpoint.Host, &localcluster.Endpoint{}
+	for _, shard := range ready.Shards {
+		d.shardDSNs = append(d.shardDSNs, shard.DSN)
+	}
 	addPaths(t, d.fields, "demo --json ", line)
 	return d
 }

@@ -1,6 +1,6 @@
-// Package compat shows that the present tree is compatible with the release, commit 46e1ff9 of this repository.
+// Package compat shows that the present tree is compatible with each release, a commit that releases_test.go lists.
 //
-// It holds tests only. They build both programs, the release from the repository's history, and take from the release
+// It holds tests only. They build the programs, a release from the repository's history, and take from the release
 // itself what must still be there. Additions are never a fault.
 //
 //	api_test.go      exported Go names and their types; apidiff_test.go has the rules
@@ -8,8 +8,8 @@
 //	config_test.go   keys of the configuration file
 //	surface_test.go  admin routes, JSON fields, metrics and SQL functions of a running cluster
 //	stored_test.go   each build serves what the other one stored; demo_test.go does the same for demo --dir
-//	mixed_test.go    sidecars of both builds serve one cluster
-//	upgrade_test.go  cluster upgrade, and a sidecar of the release that comes back afterwards
+//	mixed_test.go    sidecars of both builds serve one cluster; outage_test.go takes its cache servers away
+//	upgrade_test.go  cluster upgrade, and a sidecar of the first release that comes back afterwards
 //
-// The other files hold what these share. A clone without the release's commit fails, and says how to fetch it.
+// The other files hold what these share. A clone without a release's commit fails, and says how to fetch it.
 package compat

@@ -1,25 +1,19 @@
 package compat
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 )
 
-// Guards P4 in a rolling upgrade: the released mover cannot move a table whose vnode is computed, so it must refuse
+// Guards P4 in a rolling upgrade: the first release cannot move a table whose vnode is computed, so it must refuse
 // rather than leave the rows behind. Without that table it moves rows on the upgraded schema.
 func TestTheReleasedMoverRefusesATableWithoutTheColumn(t *testing.T) {
 	t.Parallel()
-	release, present := builds(t)
+	release, present := builds(t, releases[0])
 	c, old := newCluster(t, release, true)
 	current := c.add(t, present)
+	c.awaitSchemaAbove(t, release.schema)
 	for _, s := range c.Shards {
-		eventually(t, func() error {
-			if v := query(t, s.DSN(), `select (max(version) > 10)::text from ringside.schema_version`); v[0] != "true" {
-				return fmt.Errorf("shard %s has not been upgraded", s.Name)
-			}
-			return nil
-		})
 		query(t, s.DSN(), `create table public.notes (id bigint primary key)`)
 		query(t, s.DSN(), `select ringside.guard_table('public.notes', 'id')::text`)
 	}

@@ -31,21 +31,31 @@ func addMetrics(t *testing.T, metrics set, s *localcluster.Sidecar) {
 	}
 }
 
-// documentedMetrics reads the table in a build's docs/OPERATIONS.md, which a test of that build keeps complete.
-func documentedMetrics(t *testing.T, b *build) set {
+// counter returns the value of a series, given with its labels; 0 if the sidecar does not show it yet.
+func counter(t *testing.T, s *localcluster.Sidecar, series string) int {
 	t.Helper()
-	_, table, _ := strings.Cut(b.read(t, "docs/OPERATIONS.md"), "\n## Metrics\n")
-	table, _, _ = strings.Cut(table, "\n## ")
+	for line := range bytes.Lines(get(t, s, "/metrics")) {
+		if value, ok := bytes.CutPrefix(line, []byte(series+" ")); ok {
+			return int(decode[float64](t, value))
+		}
+	}
+	return 0
+}
+
+// documentedMetrics reads the section Metrics of a release's manual, which a test of that release keeps complete.
+func documentedMetrics(t *testing.T, release *build) set {
+	t.Helper()
+	above, section, _ := strings.Cut(release.read(t, release.metricsPage), "# Metrics\n")
+	level := above[strings.LastIndex(above, "\n")+1:] + "# "
+	section, _, _ = strings.Cut(section, "\n"+level)
 	name, names := regexp.MustCompile("`([a-z_]+)[`{]"), set{}
-	for line := range strings.Lines(table) {
-		if first, _, _ := strings.Cut(line, " | "); strings.HasPrefix(first, "| `") {
-			for _, found := range name.FindAllStringSubmatch(first, -1) {
-				names["ringside_"+found[1]] = true
-			}
+	for _, entry := range release.metricsEntry.FindAllString(section, -1) {
+		for _, found := range name.FindAllStringSubmatch(entry, -1) {
+			names["ringside_"+found[1]] = true
 		}
 	}
 	if len(names) < 100 {
-		t.Fatalf("only %d metrics were found in the table", len(names))
+		t.Fatalf("only %d metrics were found in %s", len(names), release.metricsPage)
 	}
 	return names
 }

@@ -11,11 +11,15 @@ import (
 // Guards a rolling upgrade, with P1, P3 and P4: sidecars of both builds are one cluster. Without a catalog a sidecar
 // with an empty data_dir makes a first topology of its own, which must not displace the cluster's.
 func TestBothBuildsServeOneCluster(t *testing.T) {
+	forEachRelease(t, testMixedCluster)
+}
+
+func testMixedCluster(t *testing.T, release, present *build) {
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
-		release, present := builds(t)
-		format := newFormatCheck(t)
+		format := newFormatCheck(t, release)
 
 		c, old := newCluster(t, release, catalog)
+		format2 := c.storeFormat2(t, release, old)
 		kept := slices.Concat(c.loaded(), c.data(1, "before", 30))
 		kept.write(t, old)
 		current := c.add(t, present)
@@ -28,6 +32,10 @@ func TestBothBuildsServeOneCluster(t *testing.T) {
 			}
 		}
 		kept.check(t, current, old)
+		c.awaitSchemaAbove(t, release.schema)
+		format2.check(t, current, old)
+		format2.wantNearCopiesDropped(t, old, current)
+		format2.wantNearCopiesDropped(t, current, old)
 
 		// Each round overwrites what the round before has left in the cache.
 		var latest dataset
@@ -38,6 +46,8 @@ func TestBothBuildsServeOneCluster(t *testing.T) {
 				latest = c.data(2, fmt.Sprint("round", round), 4)
 				latest.write(t, pair[0])
 				latest.check(t, pair[1])
+				format2.write(t, pair[0])
+				format2.check(t, pair[1])
 			}
 			format.check(t, old, current)
 		}
@@ -77,5 +87,7 @@ func TestBothBuildsServeOneCluster(t *testing.T) {
 		latest = c.data(2, "late", 4)
 		latest.write(t, late)
 		latest.check(t, old, current)
+		format2.write(t, late)
+		format2.check(t, old, current, late)
 	})
 }

@@ -3,6 +3,7 @@ package compat
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -11,21 +12,30 @@ import (
 // query returns the single text column of a statement's rows.
 func query(t *testing.T, dsn, statement string) []string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
-	conn, err := pgx.Connect(ctx, dsn)
+	texts, err := tryQuery(t.Context(), dsn, statement)
 	if err != nil {
 		t.Fatal(err)
-	}
-	found, _ := conn.Query(ctx, statement) // CollectRows returns its error
-	texts, err := pgx.CollectRows(found, pgx.RowTo[string])
-	if err := errors.Join(err, conn.Close(ctx)); err != nil {
-		t.Fatalf("%s: %v", statement, err)
 	}
 	return texts
 }
 
-const sampleFunction = "s2: function ringside.attach(tbl regclass, shard_by name) returns void"
+// tryQuery runs statements on one connection, and returns the single text column of all their rows.
+func tryQuery(ctx context.Context, dsn string, statements ...string) (texts []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
+	defer cancel()
+	conn, err := pgx.Connect(ctx, dsn)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+	for _, statement := range statements {
+		found, _ := conn.Query(ctx, statement) // AppendRows returns its error
+		if texts, err = pgx.AppendRows(texts, found, pgx.RowTo[string]); err != nil {
+			return nil, fmt.Errorf("%s: %w", statement, err)
+		}
+	}
+	return texts, nil
+}
 
 // sqlFunctions lists the ways to call a function of schema ringside, on each shard; s1 holds the catalog too.
 // Parameters with defaults give a line for each number of arguments, so a function may gain them.

@@ -9,13 +9,17 @@ import (
 )
 
 // Guards that all sidecars can be stopped and started in the present build, and that going back works: catalog, shards,
-// cache servers and data_dir stay in format 1, also when the present build changes the ring.
+// cache servers and data_dir stay in the release's format, also when the present build changes the ring.
 func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
+	forEachRelease(t, testThereAndBack)
+}
+
+func testThereAndBack(t *testing.T, release, present *build) {
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
-		release, present := builds(t)
-		format := newFormatCheck(t)
+		format := newFormatCheck(t, release)
 
 		c, a1 := newCluster(t, release, catalog)
+		format2 := c.storeFormat2(t, release, a1)
 		a2 := c.add(t, release)
 		settle(t, a1, a2)
 		untouched := slices.Concat(c.loaded(), c.data(1, "release", 20))
@@ -33,35 +37,77 @@ func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
 			cacheRows(t, slices.Concat(untouched, rewritten), a1)
 		}
 		stop(t, a1, a2)
+		c.wantSchema(t, release.schema)
 
 		c.start(t, present, a1, a2)
 		settle(t, a1, a2)
+		upgraded := c.awaitSchemaAbove(t, release.schema)
 		if catalog {
 			if found := verifyCache(t, a1); found.Fresh == 0 {
 				t.Errorf("the present build uses none of the rows that the release has cached: %+v", found)
 			}
-			wantKept(t, functions, sqlFunctions(t, c), sampleFunction)
+			wantKept(t, functions, sqlFunctions(t, c), release.samples.function)
 		}
 		wantRing(t, "c1=active c2=active spare=active", a1, a2)
 		format.check(t, a1, a2)
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		format2.check(t, a1, a2)
+		format2.write(t, a1)
 		rewritten = c.data(2, "present", 15)
 		rewritten.write(t, a1)
 		c.change(t, present, a2, "cache", "drain", "c1")
 		settle(t, a1, a2)
 		format.check(t, a1, a2)
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		format2.check(t, a1, a2)
 		stop(t, a1, a2)
 
 		c.start(t, release, a1, a2)
 		settle(t, a1, a2)
 		wantRing(t, "c1=draining c2=active spare=active", a1, a2)
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		format2.check(t, a1, a2)
+		format2.write(t, a2)
 		rewritten = c.data(2, "release-again", 15)
 		rewritten.write(t, a2)
 		c.change(t, release, a1, "cache", "weight", "spare", "2")
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
+		if catalog { // the release's mover, on the upgraded schema
+			settle(t, a1, a2)
+			c.moveTenant(t, release, a1, "tenant2")
+			slices.Concat(untouched, rewritten).check(t, a1, a2)
+		}
+		format2.check(t, a1, a2)
+		c.wantSchema(t, upgraded)
 	})
+}
+
+func schemaOf(t *testing.T, shard *localcluster.Shard) int {
+	t.Helper()
+	return decode[int](t, []byte(query(t, shard.DSN(), "select max(version)::text from ringside.schema_version")[0]))
+}
+
+func (c *cluster) wantSchema(t *testing.T, want int) {
+	t.Helper()
+	for _, shard := range c.Shards {
+		if got := schemaOf(t, shard); got != want {
+			t.Fatalf("shard %s has the schema %d, want %d", shard.Name, got, want)
+		}
+	}
+}
+
+// awaitSchemaAbove waits until the present build has upgraded every shard, and returns the new version.
+func (c *cluster) awaitSchemaAbove(t *testing.T, released int) (version int) {
+	t.Helper()
+	eventually(t, func() error {
+		for _, shard := range c.Shards {
+			if version = schemaOf(t, shard); version <= released {
+				return fmt.Errorf("shard %s has not been upgraded from the schema %d", shard.Name, version)
+			}
+		}
+		return nil
+	})
+	return version
 }
 
 // otherShard returns the shard that a tenant's orders are not on.

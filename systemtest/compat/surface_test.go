@@ -3,6 +3,7 @@ package compat
 import (
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,13 +12,19 @@ import (
 // Guards what dashboards, scripts and SQL clients use of a running cluster. Each build makes a cluster, one tour is
 // made of both, and all that it meets in the release must be met in the present build.
 func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
-	t.Parallel()
-	release, present := builds(t)
+	forEachRelease(t, testSurface)
+}
+
+func testSurface(t *testing.T, release, present *build) {
 	paths := adminPaths(t, release)
 	var before, after *tour
 	var tours sync.WaitGroup // not t.Parallel: they mostly wait, and would queue behind the other tests
-	tours.Go(func() { t.Run("tour of the release", func(t *testing.T) { before = makeTour(t, release, paths) }) })
-	tours.Go(func() { t.Run("tour of the present", func(t *testing.T) { after = makeTour(t, present, paths) }) })
+	tours.Go(func() {
+		t.Run("tour of the release", func(t *testing.T) { before = makeTour(t, release, release, paths) })
+	})
+	tours.Go(func() {
+		t.Run("tour of the present", func(t *testing.T) { after = makeTour(t, release, present, paths) })
+	})
 	tours.Wait()
 	if before == nil || after == nil {
 		return
@@ -36,21 +43,25 @@ func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
 	t.Run("JSON fields", func(t *testing.T) {
 		// What is optional in a topology, or in a list that happened to stay empty, depends on the moment of asking.
 		// TestExportedGoNamesAreStillThere has the JSON tags of those types.
-		for _, key := range topologyKeys(t) {
+		for _, key := range topologyKeys(t, release) {
 			if key.optional {
 				delete(before.fields, "GET /topology "+key.path)
 				delete(before.fields, "GET /topology "+key.path+"[]")
 			}
 		}
 		maps.DeleteFunc(before.fields, func(path string, _ bool) bool {
-			return inEmptyList(path, after.fields) || strings.HasSuffix(path, "[]")
+			has := func(part string) bool { return strings.Contains(path, part) }
+			transient := slices.ContainsFunc(release.transient, has)
+			return transient || inEmptyList(path, after.fields) || strings.HasSuffix(path, "[]")
 		})
-		wantKept(t, before.fields, after.fields, "GET /ring/preview .servers[].vnodes_after")
+		wantKept(t, before.fields, after.fields, release.samples.field)
 	})
 	t.Run("metrics", func(t *testing.T) {
-		wantKept(t, before.metrics, after.metrics, "ringside_handover_step with the label from")
+		wantKept(t, before.metrics, after.metrics, release.samples.metric)
 	})
-	t.Run("SQL functions", func(t *testing.T) { wantKept(t, before.functions, after.functions, sampleFunction) })
+	t.Run("SQL functions", func(t *testing.T) {
+		wantKept(t, before.functions, after.functions, release.samples.function)
+	})
 }
 
 // adminPaths reads the list with which a sidecar of the release answers an unknown path.

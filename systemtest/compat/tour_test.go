@@ -21,9 +21,9 @@ type tour struct {
 	sidecar *localcluster.Sidecar
 }
 
-// makeTour tours a new cluster of a build.
-func makeTour(t *testing.T, b *build, paths []string) *tour {
-	c, a1 := newCluster(t, b, true)
+// makeTour tours a new cluster of a build, and uses what a release offers.
+func makeTour(t *testing.T, release, b *build, paths []string) *tour {
+	c, a1 := newClusterFor(t, release.release, b, true)
 	r := &tour{routes: set{}, fields: set{}, metrics: set{}, build: b, cluster: c, sidecar: a1}
 	a2 := c.add(t, b) // some metrics of gossip appear with the first message
 	settle(t, a1, a2)
@@ -32,10 +32,14 @@ func makeTour(t *testing.T, b *build, paths []string) *tour {
 	c.data(1, "tour", 10).write(t, a1)
 	r.changeCaches(t)
 	r.changeShards(t)
+	if c.format >= 2 {
+		r.useFormat2(t)
+		r.runDiagnoses(t)
+	}
 	r.fillLists(t)
 	r.readRoutes(t, paths)
 	r.runCommands(t)
-	r.awaitMetrics(t)
+	r.awaitMetrics(t, release)
 	r.functions = sqlFunctions(t, c)
 	return r
 }
@@ -113,8 +117,7 @@ func (r *tour) scrape(t *testing.T) {
 
 // awaitMetrics wants all metrics that the release documents: a metric with labels only shows once it has a series, and
 // one that the tour never met would not be compared.
-func (r *tour) awaitMetrics(t *testing.T) {
-	release, _ := builds(t)
+func (r *tour) awaitMetrics(t *testing.T, release *build) {
 	documented := documentedMetrics(t, release)
 	eventually(t, func() error {
 		r.scrape(t)
@@ -162,10 +165,13 @@ func (r *tour) changeShards(t *testing.T) {
 
 	r.startAndCancelMove(t)
 
-	dsn := r.emptyShard(t)
-	r.post(t, "/shards/add", fmt.Sprintf(`{"name":"s3","dsn":%q,"weight":1,"max_connections":8}`, dsn))
+	third := fmt.Sprintf(`{"name":"s3","dsn":%q,"weight":1,"max_connections":8}`, r.emptyShard(t))
+	if r.cluster.format >= 2 {
+		r.post(t, "/shards/check", third)
+	}
+	r.post(t, "/shards/add", third)
 	r.post(t, "/shards/weight", `{"name":"s3","weight":0}`)
-	// A sidecar of the release crashes if the shard goes while it is fetching an earlier topology.
+	// A sidecar of the first release crashes if the shard goes while it is fetching an earlier topology.
 	settle(t, r.cluster.Sidecars...)
 	r.post(t, "/shards/remove", `{"name":"s3"}`)
 }

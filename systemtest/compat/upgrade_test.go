@@ -16,8 +16,9 @@ import (
 // Guards the one way out of format 1: it is refused while a sidecar of the release is alive, loses nothing, and leaves
 // a sidecar of the release that comes back unable to do harm.
 func TestClusterUpgrade(t *testing.T) {
+	t.Parallel()
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
-		release, present := builds(t)
+		release, present := builds(t, releases[0])
 		c, old := newCluster(t, release, catalog)
 		kept, rewritten := slices.Concat(c.loaded(), c.data(1, "release", 20)), c.data(2, "release", 4)
 		slices.Concat(kept, rewritten).write(t, old)
@@ -28,7 +29,7 @@ func TestClusterUpgrade(t *testing.T) {
 		wantRefusal(t, c.ask(t, present, asked, "cluster", "upgrade"), old.Name)
 		needsFormat2 := c.ask(t, present, asked, "cache", "set", "c1", "--plain-keys", "keep")
 		wantRefusal(t, needsFormat2, "ringside cluster upgrade")
-		newFormatCheck(t).check(t, old, asked, other, absent)
+		newFormatCheck(t, release).check(t, old, asked, other, absent)
 
 		stop(t, absent, old)
 		awaitDeparture(t, []string{old.Name, absent.Name}, asked, other)

@@ -1,0 +1,120 @@
+package compat
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"ringside/internal/localcluster"
+)
+
+// nearLease is long enough for a busy machine to answer from memory.
+const nearLease = "50ms"
+
+// format2State is what a release of format 2 stores besides the keys of a dataset: the records of a whole database and
+// of the near cache and, with shards, a ledger. For a release of format 1 it is empty, and its methods do nothing.
+type format2State struct {
+	records set
+	ledger  *ledger // nil: there is no SQL endpoint
+}
+
+// storeFormat2 has a release turn on what format 2 offers. No configuration file asks for any of it, so another build
+// must learn of it from what is stored.
+func (c *cluster) storeFormat2(t *testing.T, release *build, s *localcluster.Sidecar) (f format2State) {
+	t.Helper()
+	if c.format < 2 {
+		return f
+	}
+	c.change(t, release, s, "database", "move", "1", "--to", "c1")
+	c.change(t, release, s, "near", "set", "near:", nearLease)
+	f.records = set{"database 1 is whole": true, "near: is on with " + nearLease: true}
+	if c.catalog {
+		f.ledger = newLedger(t, c.shardDSNs)
+		c.change(t, release, s, "table", "reference", "plans")
+		c.change(t, release, s, "table", "shard", "accounts", "--by", "id")
+		c.change(t, release, s, "near", "set", "user", nearLease)
+		f.records["user is on with "+nearLease] = true
+		f.records["public.plans is reference"] = true
+		f.records["public.accounts is sharded"] = true
+	}
+	f.write(t, s)
+	return f
+}
+
+// write commits to the ledger through a sidecar.
+func (f format2State) write(t *testing.T, s *localcluster.Sidecar) {
+	t.Helper()
+	if f.ledger != nil {
+		f.ledger.write(t, s)
+	}
+}
+
+// check fails unless each sidecar has the records and reads the ledger's last commit.
+func (f format2State) check(t *testing.T, sidecars ...*localcluster.Sidecar) {
+	t.Helper()
+	if f.records == nil {
+		return
+	}
+	for _, s := range sidecars {
+		if got := recordsOf(t, s); len(f.records.without(got)) > 0 {
+			t.Fatalf("%s has the records %q, without %q", s.Name, got.without(nil), f.records.without(got))
+		}
+		if f.ledger != nil {
+			f.ledger.check(t, s)
+		}
+	}
+}
+
+// wantNearCopiesDropped has the reader keep keys in its memory, and then has the writer change them.
+func (f format2State) wantNearCopiesDropped(t *testing.T, writer, reader *localcluster.Sidecar) {
+	t.Helper()
+	if f.records == nil {
+		return
+	}
+	before, after := nearKey("hot", "before"), nearKey("hot", "after")
+	before.write(t, writer)
+	awaitNearHit(t, reader, "plain", before)
+	after.write(t, writer)
+	after.check(t, reader)
+	if f.ledger != nil {
+		awaitNearHit(t, reader, "row", f.ledger.users())
+		f.ledger.write(t, writer)
+		f.ledger.check(t, reader)
+	}
+}
+
+// awaitNearHit reads until a sidecar answers from its own memory.
+func awaitNearHit(t *testing.T, s *localcluster.Sidecar, kind string, d dataset) {
+	t.Helper()
+	series := fmt.Sprintf("ringside_near_hits_total{kind=%q}", kind)
+	before := counter(t, s, series)
+	eventually(t, func() error {
+		if slices.Repeat(d, 5).check(t, s); counter(t, s, series) == before {
+			return fmt.Errorf("%s of %s stays at %d", series, s.Name, before)
+		}
+		return nil
+	})
+}
+
+func recordsOf(t *testing.T, s *localcluster.Sidecar) set {
+	t.Helper()
+	records := set{}
+	topology := decode[struct {
+		Databases []struct{ Number int }
+		Tables    []struct{ Name, Kind string }
+	}](t, get(t, s, "/topology"))
+	for _, database := range topology.Databases {
+		records[fmt.Sprintf("database %d is whole", database.Number)] = true
+	}
+	for _, table := range topology.Tables {
+		records[table.Name+" is "+table.Kind] = true
+	}
+	type near struct {
+		Keyspace, Prefix, State string
+		Lease                   float64 `json:"lease_ms"`
+	}
+	for _, r := range decode[struct{ Records []near }](t, get(t, s, "/near")).Records {
+		records[fmt.Sprintf("%s is %s with %vms", r.Keyspace+r.Prefix, r.State, r.Lease)] = true
+	}
+	return records
+}

@@ -1,0 +1,70 @@
+package compat
+
+import (
+	"regexp"
+	"testing"
+)
+
+// A release is a commit that users run, with what the tests cannot learn from its build.
+type release struct {
+	commit string
+	format int // of the clusters that it creates
+	schema int // that it installs on a shard
+	// metricsPage lists all metrics, and metricsEntry matches the part of an entry there that has the names.
+	metricsPage  string
+	metricsEntry *regexp.Regexp
+	// transient are parts of the paths of JSON fields that an answer has only at some moments, so that one tour may
+	// meet them and another not.
+	transient []string
+	samples   samples
+}
+
+// samples are items that a release was the first to have. See wantKept.
+type samples struct{ flag, key, field, metric, function string }
+
+// releases has the oldest first.
+var releases = []release{
+	{
+		commit: "46e1ff9efaff26fa9c00ed262a47be29018baa89", format: 1, schema: 10,
+		metricsPage: "docs/OPERATIONS.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*? \\| "),
+		samples: samples{
+			flag:     "cache add: flag --wait-limit with a value",
+			key:      ".caches[].tls.server_name",
+			field:    "GET /ring/preview .servers[].vnodes_after",
+			metric:   "ringside_handover_step with the label from",
+			function: "s2: function ringside.attach(tbl regclass, shard_by name) returns void",
+		},
+	},
+	{
+		commit: "47d60c7a3e288d37f2d655375349357054ab264d", format: 2, schema: 14,
+		metricsPage: "docs/METRICS.md", metricsEntry: regexp.MustCompile("(?m)^- `.*?`:"),
+		transient: []string{
+			"/changes .problems", "/changes .cancelling", "/changes .databases[].from", ".handovers[].stopped",
+			".servers[].refused", ".keys_stray", ".stray_names", ".records[].obstacle", "keys[].near",
+			".shards[].blocker", ".shards[].advice", ".shards[].left", ".databases[].keys.", ".unreachable.",
+			"status --json .warnings", "[].seen_by", "[].detail",
+			".findings[].servers", ".findings[].items", ".findings[].cures",
+		},
+		samples: samples{
+			flag:     "table shard: flag --by with a value",
+			key:      ".postgres.users[].pool_mode",
+			field:    "GET /pools .sql.pools[].user",
+			metric:   "ringside_balancer_load_ratio with the label shard",
+			function: "s2: function ringside.detach(tbl regclass) returns void",
+		},
+	},
+}
+
+func (r release) name() string { return r.commit[:7] }
+
+// forEachRelease runs a test for each release, in parallel.
+func forEachRelease(t *testing.T, test func(t *testing.T, release, present *build)) {
+	t.Parallel()
+	for _, r := range releases {
+		t.Run(r.name(), func(t *testing.T) {
+			t.Parallel()
+			release, present := builds(t, r)
+			test(t, release, present)
+		})
+	}
+}
