@@ -50,6 +50,7 @@ type plan struct {
 	keyspaces      []string          // more keyspaces, each as "{ name: ... }"
 	settings       map[string]string // of the servers
 	queryWait      string            // default 60s, so that a busy machine does not look like overload
+	defaultLimits  bool              // leaves view_ttl, limits and query_wait at the program's defaults
 	endpoint       []string          // more pairs of `postgres:`, such as "max_clients: 3"
 	config         string            // more lines of the configuration, such as "invalidation: off"
 	env            []string          // more variables in the sidecars' environment
@@ -216,11 +217,16 @@ func (s *servers) config(listen string) string {
 			shard.Name, shard.DSN(), cmp.Or(s.plan.maxConnections, 40))
 	}
 	b.WriteString(strings.Join(append([]string{"keyspaces:" + keyspaces}, s.plan.keyspaces...), "\n  - "))
-	fmt.Fprintf(&b, `
+	pairs := s.plan.endpoint
+	if !s.plan.defaultLimits {
+		pairs = append([]string{"query_wait: " + cmp.Or(s.plan.queryWait, "60s")}, pairs...)
+		b.WriteString(`
 view_ttl: 500ms
 limits:
   { shard_queue_wait: 2s, shard_connect_timeout: 10s, shard_read_timeout: 3s,
-    connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }
+    connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }`)
+	}
+	fmt.Fprintf(&b, `
 postgres:
   listen: %[1]q
   database: app
@@ -228,10 +234,9 @@ postgres:
     - { name: app, password: %[2]s }
     - { name: other, password: %[2]s }
     - { name: batch, password: %[2]s, pool_mode: session }
-  query_wait: %[3]s
-  %[4]s
-%[5]s
-`, listen, password, cmp.Or(s.plan.queryWait, "60s"), strings.Join(s.plan.endpoint, "\n  "), s.plan.config)
+  %[3]s
+%[4]s
+`, listen, password, strings.Join(pairs, "\n  "), s.plan.config)
 	return b.String()
 }
 
