@@ -72,6 +72,7 @@ func Configure(dsn string, o Options) (*pgxpool.Config, error) {
 	}
 	o.applyDialing(conf.ConnConfig)
 	o.applyParameters(conf.ConnConfig.RuntimeParams)
+	conf.ConnConfig.OnNotice = noteCancelledWait
 	(&handshake{options: o, settings: o.settings()}).install(&conf.ConnConfig.Config)
 	return conf, nil
 }
