@@ -3,8 +3,8 @@ package shard
 // ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
 const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,forwarding,key_ownership,load,move,` +
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_summary,ownership,part,plain_vnode,` +
-	`reference_change,reference_copy,reference_version,schema_version,sharded_table,table_change,view,watcher}'` +
-	`::pg_catalog.name[]`
+	`reference_change,reference_copy,reference_version,schema_version,sharded_table,table_change,view,watcher,` +
+	`sequence_check,wal_timeline}'::pg_catalog.name[]`
 
 // OwnRelationsSQL is an SQL array of the names of ringside's tables and views in the schema ringside.
 const OwnRelationsSQL = ownRelations

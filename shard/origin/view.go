@@ -26,6 +26,7 @@ type word struct {
 	name         string
 	confirmation shard.Confirmation
 	prober       atomic.Pointer[prober] // see Fleet.SetProbe
+	failover     failoverTracker
 
 	mu      sync.Mutex                      // taken for every answer: what a pool says after it was replaced must not count
 	speaker *pool                           // whose answers count
@@ -112,10 +113,10 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 // askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, whether
 // a two-phase commit is overdue, for the value of probe, and whether LockGlobal is contended. That comes last, since
 // the poll holds the lock from then on.
-func askSQL(hasDecisions bool, probe string) string {
+func askSQL(hasDecisions bool, probe, failover string) string {
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
 o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `, ` + overdueSQL(hasDecisions) + `,
-coalesce(` + probe + `, ''), ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
+coalesce(` + probe + `, ''), ` + failover + `, ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
 }
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
@@ -308,14 +309,19 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var name string
 	var v viewRow
 	var box outboxRow
+	var failover []byte
 	var readOnly, calm, unclaimed, hasDecisions, overdue, uncontended bool
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
-		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, probe), args...).
+		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, probe, p.word.failover.sql()), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &hasDecisions, &overdue, &value, &uncontended)
+				&unclaimed, &hasDecisions, &overdue, &value, &failover, &uncontended)
 		return value, err
 	})
 	q.hasDecisions = hasDecisions
+	if name != p.name {
+		failover = nil // another shard's WAL says nothing of this one's
+	}
+	p.word.failover.note(failover, asked)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
 		return &shard.DownError{Shard: p.name, Err: errNotSetUp}
