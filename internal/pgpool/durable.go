@@ -24,11 +24,18 @@ const (
 // ErrNotDurable means that a server has committed without the confirmation of its synchronous standby.
 var ErrNotDurable = errors.New("the synchronous standby has not confirmed the commit")
 
-// durableSQL is one transaction. It writes a message, since a commit that has written nothing does not wait.
-var durableSQL = fmt.Sprintf(`select pg_catalog.set_config('lock_timeout', '0', true),
-	pg_catalog.set_config('client_min_messages', 'warning', true),
+// SynchronousSQL makes the present transaction's COMMIT or PREPARE wait for the disk and the synchronous standbys, and
+// warn if that wait is cancelled, whatever the session's settings are. It is a SELECT to which columns may be appended.
+const SynchronousSQL = `select case when pg_catalog.current_setting('client_min_messages') = 'error'
+		then pg_catalog.set_config('client_min_messages', 'warning', true) end,
 	case when pg_catalog.current_setting('synchronous_commit') in ('off', 'local')
-		then pg_catalog.set_config('synchronous_commit', 'on', true) end,
+		then pg_catalog.set_config('synchronous_commit', 'on', true) end`
+
+// CancelledWaitRoutine is the field Routine of that warning, which has no code of its own and a translated text.
+const CancelledWaitRoutine = "SyncRepWaitForLSN"
+
+// durableSQL is one transaction. It writes a message, since a commit that has written nothing does not wait.
+var durableSQL = fmt.Sprintf(SynchronousSQL+`, pg_catalog.set_config('lock_timeout', '0', true),
 	pg_catalog.pg_advisory_xact_lock(%d, 0), pg_catalog.pg_logical_emit_message(true, 'ringside_durable', '')`,
 	LockDurable)
 
@@ -41,9 +48,18 @@ func AwaitDurable(ctx context.Context, conn *pgx.Conn) error {
 	if conn.PgConn().TxStatus() != 'I' {
 		return errors.New("cannot wait for a standby inside a transaction")
 	}
+	return Confirmed(conn, func() error {
+		_, err := conn.Exec(ctx, durableSQL)
+		return err
+	})
+}
+
+// Confirmed calls commit, which commits a transaction with SynchronousSQL on conn. It returns ErrNotDurable if the wait
+// for the standby was cancelled.
+func Confirmed(conn *pgx.Conn, commit func() error) error {
 	notes := conn.PgConn().CustomData()
 	delete(notes, cancelledWaitKey)
-	if _, err := conn.Exec(ctx, durableSQL); err != nil {
+	if err := commit(); err != nil {
 		return err
 	}
 	if _, cancelled := notes[cancelledWaitKey]; cancelled {
@@ -52,9 +68,9 @@ func AwaitDurable(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// noteCancelledWait implements pgconn.Config.OnNotice. The warning has no code of its own, and its text is translated.
+// noteCancelledWait implements pgconn.Config.OnNotice.
 func noteCancelledWait(conn *pgconn.PgConn, n *pgconn.Notice) {
-	if n.Routine == "SyncRepWaitForLSN" {
+	if n.Routine == CancelledWaitRoutine {
 		conn.CustomData()[cancelledWaitKey] = true
 	}
 }

@@ -85,26 +85,44 @@ type PreparedBranch struct {
 // PreparedBranches lists the prepared branches that the cluster with this id has on the named shard.
 func (f *Fleet) PreparedBranches(ctx context.Context, name, cluster string) (list []PreparedBranch, err error) {
 	err = f.onPrimary(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, `select x.gid, clock_timestamp() - x.prepared from `+ownBranchesSQL+` order by 2 desc`)
-		var gid string
-		var age time.Duration
-		_, err := pgx.ForEachRow(rows, []any{&gid, &age}, func() error {
-			if n, ok := parseBranchName(gid); ok && (n.Cluster == cluster || n.Cluster == "") {
-				list = append(list, PreparedBranch{Name: n, Age: age})
-			}
-			return nil
-		})
+		list, err = preparedBranches(ctx, conn, cluster)
 		return err
+	})
+	return list, err
+}
+
+// UnfinishedBranches is PreparedBranches for a caller that relies on the absence of a branch. No crash, and no failover
+// to a synchronous standby, brings back one that is not listed.
+func (f *Fleet) UnfinishedBranches(ctx context.Context, name, cluster string) (list []PreparedBranch, err error) {
+	err = f.durably(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		list, err = preparedBranches(ctx, conn, cluster)
+		return err
+	})
+	return list, err
+}
+
+func preparedBranches(ctx context.Context, conn *pgx.Conn, cluster string) (list []PreparedBranch, err error) {
+	rows, _ := conn.Query(ctx, `select x.gid, clock_timestamp() - x.prepared from `+ownBranchesSQL+` order by 2 desc`)
+	var gid string
+	var age time.Duration
+	_, err = pgx.ForEachRow(rows, []any{&gid, &age}, func() error {
+		if n, ok := parseBranchName(gid); ok && (n.Cluster == cluster || n.Cluster == "") {
+			list = append(list, PreparedBranch{Name: n, Age: age})
+		}
+		return nil
 	})
 	return list, err
 }
 
 // Outcome returns the decision of a prepared branch. Nil means that the branch is to be rolled back, if it still
 // exists. The error may be ErrUndecided.
+//
+// Either answer waits for the synchronous standby. That may lack a decision which the primary shows, or may have been
+// promoted and have one which the former primary lacks.
 func (f *Fleet) Outcome(ctx context.Context, n BranchName) (*Decision, error) {
 	var found []Decision
 	var open bool
-	err := f.onPrimary(ctx, n.Decider, func(ctx context.Context, conn *pgx.Conn) error {
+	err := f.durably(ctx, n.Decider, func(ctx context.Context, conn *pgx.Conn) error {
 		defer rollback(conn)
 		if _, err := conn.Exec(ctx, beginSQL+`; set local lock_timeout = `+milliseconds(decisionWait)); err != nil {
 			return err
@@ -112,7 +130,7 @@ func (f *Fleet) Outcome(ctx context.Context, n BranchName) (*Decision, error) {
 		tag, err := conn.Exec(ctx, `insert into ringside.decision (id, epoch, branches) values ($1::text::uuid, 0, '[]')
 on conflict do nothing`, n.ID)
 		if open = code(err) == codeLockNotAvailable; open {
-			return nil
+			return errNothingRead
 		}
 		if err == nil && tag.RowsAffected() == 0 {
 			found, err = queryDecisions(ctx, conn, `d.id = $1::text::uuid`, n.ID)
@@ -169,7 +187,7 @@ func (f *Fleet) DeleteDecisions(ctx context.Context, name string, ids []string) 
 }
 
 // FinishBranch commits a prepared branch on the named shard, or rolls it back. After a nil error the branch is gone;
-// finished says whether by this call. The error may be a *RoleError.
+// finished says whether by this call. A commit is on the synchronous standbys then. The error may be a *RoleError.
 func (f *Fleet) FinishBranch(ctx context.Context, name string, n BranchName, commit bool) (finished bool, err error) {
 	p, err := f.pool(name)
 	if err != nil {
@@ -179,6 +197,9 @@ func (f *Fleet) FinishBranch(ctx context.Context, name string, n BranchName, com
 	finish := func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if finished, err = finishBranch(ctx, conn, n, commit); errors.As(err, &refused) {
 			return nil // the session and the shard are well
+		}
+		if err == nil && commit { // statement_timeout ends the wait of COMMIT PREPARED, which then succeeds
+			return blameStandby(name, pgpool.AwaitDurable(ctx, conn))
 		}
 		return err
 	}
@@ -258,6 +279,42 @@ func (f *Fleet) onPrimary(ctx context.Context, name string, do work) error {
 		return err
 	}
 	return p.run(ctx, pgpool.Control, p.ifPrimary(do))
+}
+
+// errNothingRead ends the work of durably without an error, and without a wait.
+var errNothingRead = errors.New("there is nothing to make durable")
+
+// durably is onPrimary for a read on which another shard will act. After a nil error the synchronous standbys have all
+// that it has seen.
+func (f *Fleet) durably(ctx context.Context, name string, read work) error {
+	if err := f.requireStandby(name); err != nil {
+		return err
+	}
+	return f.onPrimary(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		switch err := read(ctx, conn); {
+		case errors.Is(err, errNothingRead):
+			return nil
+		case err != nil:
+			return err
+		}
+		return blameStandby(name, pgpool.AwaitDurable(ctx, conn))
+	})
+}
+
+// requireStandby spares the pool a session that would only wait for a stalled standby.
+func (f *Fleet) requireStandby(name string) error {
+	if f.FailoverState(name).Stalled {
+		return &shard.DownError{Shard: name, Err: errors.New("its commits wait for a synchronous standby")}
+	}
+	return nil
+}
+
+// blameStandby keeps a cancelled wait from being taken for a broken connection.
+func blameStandby(name string, err error) error {
+	if errors.Is(err, pgpool.ErrNotDurable) {
+		return &shard.DownError{Shard: name, Err: err}
+	}
+	return err
 }
 
 // ifPrimary guards work that draws conclusions from what a database lacks. A standby or another shard lacks it too.

@@ -18,17 +18,24 @@ import (
 //
 //  1. Another session's nextval logs the next 32 values, and does not commit yet.
 //  2. This one draws one of them. A row with it is committed on another shard.
-//  3. This shard crashes before the record is on disk, and gives the value again.
+//  3. This shard crashes or fails over without the record, and gives the value again.
 const nextValuesSQL = `with drawn as materialized (
 	select array(select pg_catalog.nextval($1::oid) from pg_catalog.generate_series(1, $2::int + coalesce((
 		select least($3::int, (case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric
 			- coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart)) / q.seqincrement / 1024)::int
 		from pg_catalog.pg_sequence q where q.seqrelid = $1::oid and $3::int > 0), 0))) as list)
-select list, case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
-	then pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')::text end,
-	case when pg_catalog.current_setting('synchronous_commit') = 'off'
-	then pg_catalog.set_config('synchronous_commit', 'local', true) end
+` + pgpool.SynchronousSQL + `, list,
+	case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
+		or pg_catalog.current_setting('synchronous_standby_names') <> ''
+	then pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')::text end
 from drawn`
+
+// raisedSQL makes a SELECT evaluate nothing and return no row while the sequences are behind (sql/44-failover.sql).
+const raisedSQL = ` where ringside.sequences_raised()`
+
+// ErrSequencesBehind says that the home shard may have forgotten ids that it has given. A *shard.DownError wraps it.
+var ErrSequencesBehind = errors.New("after a failover, crash or restore its sequences must first be raised " +
+	"above the ids of all shards")
 
 // columnSequencesSQL lists the columns of the table $1 that take a sequence's values as they are. The table has one row
 // at least, if it exists.
@@ -45,14 +52,50 @@ from (select ` + shard.ResolveTableSQL("$1") + `) t(id) left join lateral (
 	where a.attrelid = t.id and d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid
 ) n(attname, sequence) on true where t.id is not null`
 
-// NextValues draws needed values of a sequence, given by its OID, and at most spare more. They are on disk when it
-// returns. If the server refuses, as at the end of the sequence, the error is no *shard.DownError.
+// NextValues draws needed values of a sequence, given by its OID, and at most spare more. They are on disk and on the
+// synchronous standbys when it returns. If the server refuses, as at the end of the sequence, the error is no
+// *shard.DownError. It may be ErrSequencesBehind.
 func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, needed, spare int) ([]int64, error) {
+	if err := f.requireStandby(name); err != nil {
+		return nil, err
+	}
 	var values []int64
 	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, nextValuesSQL, sequence, needed, spare).Scan(&values, nil, nil)
+		return blameStandby(name, pgpool.Confirmed(conn, func() error {
+			return f.ifRaised(name, conn, nextValuesSQL, func(sql string) error {
+				return conn.QueryRow(ctx, sql, sequence, needed, spare).Scan(nil, nil, &values, nil)
+			})
+		}))
 	})
-	return values, err
+	if err != nil {
+		return nil, err
+	}
+	return values, nil
+}
+
+// CheckSequences returns ErrSequencesBehind if NextValues would.
+func (f *Fleet) CheckSequences(ctx context.Context, name string) error {
+	return f.onPrimary(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		return f.ifRaised(name, conn, `select 1`, func(sql string) error { return conn.QueryRow(ctx, sql).Scan(nil) })
+	})
+}
+
+// ifRaised has queryRow run sql with raisedSQL, unless the cluster has one shard or the schema is not upgraded.
+func (f *Fleet) ifRaised(name string, conn *pgx.Conn, sql string, queryRow func(sql string) error) error {
+	const oldSchemaKey, undefinedFunction = "ringside.no_sequence_check", "42883"
+	notes := conn.PgConn().CustomData()
+	if _, old := notes[oldSchemaKey]; old || len(*f.current.Load()) < 2 {
+		return queryRow(sql)
+	}
+	err := queryRow(sql + raisedSQL)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return &shard.DownError{Shard: name, Err: ErrSequencesBehind}
+	case code(err) == undefinedFunction:
+		notes[oldSchemaKey] = true
+		return queryRow(sql)
+	}
+	return err
 }
 
 // ColumnSequences returns the OIDs of the sequences that number the columns of a keyspace's table, by column.

@@ -45,6 +45,9 @@ type backend struct {
 	effects  sqlroute.Effects // of the statements that it was sent
 	limited  bool             // the engine has limited its waits for locks
 
+	unconfirmed      bool // the server has warned that a wait for its standby was cancelled
+	sequencesChecked bool // see worker.checkSequences
+
 	// The protocol.
 	replies  replyQueue
 	unsynced bool       // extended messages were sent since the last Sync or Query

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"ringside/internal/evloop"
+	"ringside/internal/pgpool"
 	"ringside/internal/sqlroute"
 )
 
@@ -219,6 +220,7 @@ func (be *backend) receiveAsynchronous(m message) {
 }
 
 // hidesNotice takes a report of changed keys, and recognizes the warning about a second BEGIN of the engine's making.
+// It also notes the warning about a cancelled wait for a standby.
 func (be *backend) hidesNotice(m message) bool {
 	var state, text, detail []byte
 	for body := m.body(); len(body.rest) > 1; {
@@ -229,6 +231,8 @@ func (be *backend) hidesNotice(m message) bool {
 			text = value
 		case 'D':
 			detail = value
+		case 'R':
+			be.unconfirmed = be.unconfirmed || string(value) == pgpool.CancelledWaitRoutine
 		}
 	}
 	tx := be.client.tx

@@ -144,7 +144,7 @@ func (w *worker) settleBranches(sessions []*backend) error {
 // transactions, which a server does with the tag ROLLBACK and no error if the transaction has failed.
 func (w *worker) execEach(sessions []*backend, statements []string) []error {
 	for i, be := range sessions {
-		if be.tag = ""; statements[i] != "" {
+		if be.tag, be.unconfirmed = "", false; statements[i] != "" {
 			sendQuery(be, statements[i], discard)
 		}
 	}
@@ -178,14 +178,15 @@ func (w *worker) commitPlainly(sessions []*backend) (first error) {
 func (w *worker) commitInTwoPhases(writers []*backend) (err error) {
 	branches := make([]origin.Branch, len(writers))
 	for i, be := range writers {
-		branches[i] = origin.Branch{Shard: be.shard, Tx: clientTx{w: w, be: be, commit: "commit"}, Report: &be.report}
+		tx := branchTx{clientTx{w: w, be: be, commit: "commit"}}
+		branches[i] = origin.Branch{Shard: be.shard, Tx: tx, Report: &be.report}
 	}
 	if slices.ContainsFunc(writers, (*backend).hasReported) {
 		w.e.counts.invalidatingCommits++
 	}
 	each := func(statements []string) []error {
 		done := make(chan []error, 1)
-		if !w.onLoop(func() { done <- w.execEach(writers, statements) }) {
+		if !w.onLoop(func() { done <- w.execEachDurably(writers, statements) }) {
 			return slices.Repeat([]error{errStopped}, len(branches))
 		}
 		errs := <-done
@@ -236,7 +237,7 @@ func (w *worker) commitOneByOne(last *backend, others []*backend) error {
 	var done []string
 	var failed error
 	for _, be := range others {
-		if err := w.sendCommit(be, "commit"); err != nil {
+		if err := w.commitDurably(be, "commit"); err != nil {
 			failed = failedOn(be.shard, done, err)
 			break
 		}

@@ -137,7 +137,11 @@ func (r *Resolver) completeDecisions(ctx context.Context, name string, delay tim
 }
 
 // withoutPrepared removes the decisions that may still have a prepared branch. All branches were prepared before their
-// decision could be read, so one that is missing afterwards is committed.
+// decision could be read, so one that is missing afterwards is committed. That commit must be on the standby too:
+//
+//  1. COMMIT PREPARED succeeds on a shard whose standby has only the PREPARE.
+//  2. The decision is deleted.
+//  3. The standby is promoted. A Resolver finds the branch without a decision, and rolls it back.
 func (r *Resolver) withoutPrepared(ctx context.Context, decisions []origin.Decision) []origin.Decision {
 	type answer struct {
 		branches []origin.PreparedBranch
@@ -147,7 +151,7 @@ func (r *Resolver) withoutPrepared(ctx context.Context, decisions []origin.Decis
 	return slices.DeleteFunc(decisions, func(d origin.Decision) bool {
 		return mayBePrepared(t, d, func(name string) ([]origin.PreparedBranch, error) {
 			if answers[name] == nil {
-				branches, err := r.backend.Fleet.PreparedBranches(ctx, name, t.ID())
+				branches, err := r.backend.Fleet.UnfinishedBranches(ctx, name, t.ID())
 				answers[name] = &answer{branches, err}
 			}
 			return answers[name].branches, answers[name].err

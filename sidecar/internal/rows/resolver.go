@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/failpoint"
+	"ringside/shard/origin"
 )
 
 const (
@@ -55,7 +56,7 @@ type ResolverDeps struct {
 // another shard.
 type resolverState struct {
 	overdue, resolving bool
-	completed          []string // ids of decisions
+	completed          []origin.Decision
 	deleting           bool
 	unresolved         *Unresolved
 }
@@ -142,11 +143,11 @@ func (r *Resolver) onOverdue(name string, overdue bool) {
 	})
 }
 
-// forget has a decision of the named shard deleted. All its branches are committed, and their rows invalidated.
-func (r *Resolver) forget(name, id string) {
-	r.update(name, func(s *resolverState) bool {
+// forget has a decision deleted. All its branches are committed, and their rows invalidated.
+func (r *Resolver) forget(d origin.Decision) {
+	r.update(d.Branches[0].Shard, func(s *resolverState) bool {
 		if len(s.completed) < mostForgotten {
-			s.completed = append(s.completed, id)
+			s.completed = append(s.completed, d)
 		}
 		return !s.deleting
 	})
@@ -200,11 +201,15 @@ func (r *Resolver) deleteCompleted(ctx context.Context, name string) {
 		return
 	case <-time.After(forgetDelay):
 	}
-	var ids []string
+	var completed []origin.Decision
 	r.update(name, func(s *resolverState) bool {
-		ids, s.completed = s.completed, nil
+		completed, s.completed = s.completed, nil
 		return false
 	})
+	var ids []string
+	for _, d := range r.withoutPrepared(ctx, completed) {
+		ids = append(ids, d.ID)
+	}
 	if err := r.backend.Fleet.DeleteDecisions(ctx, name, ids); err != nil {
 		r.deps.Log.Debug("decisions are left until they are overdue", "shard", name, "error", err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -27,6 +28,8 @@ var errAborted = errors.New("another shard has failed the transaction")
 //  3. The other branches are prepared.
 //  4. The first branch commits. From now on the transaction is committed, and any Resolver would complete it.
 //  5. The prepared branches are committed, the copies are cleaned, and the decision is deleted.
+//
+// Steps 4 and 5 begin only when the synchronous standbys have the step before: each and Commit fail otherwise.
 //
 // After an error the caller rolls back the branches that are still open.
 func (s *Service) CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error {
@@ -146,7 +149,7 @@ func (x *twoPhase) endIntents(result error) {
 	})
 }
 
-// prepare is steps 2 and 3. After an error, a branch stays prepared only if its shard is out of reach.
+// prepare is steps 2 and 3. After an error, a branch stays prepared only if its shard or standby is out of reach.
 func (x *twoPhase) prepare(ctx context.Context) (err error) {
 	changes := make([]origin.BranchChanges, len(x.branches))
 	for i, b := range x.branches {
@@ -166,7 +169,7 @@ func (x *twoPhase) prepare(ctx context.Context) (err error) {
 	statements := make([]string, len(x.branches))
 	for i := 1; i < len(x.branches); i++ {
 		x.branches[i].name = origin.BranchName{Cluster: t.ID(), ID: x.id, Decider: decider.shard, Number: i}
-		statements[i] = x.branches[i].name.PrepareSQL()
+		statements[i] = pgpool.SynchronousSQL + "; " + x.branches[i].name.PrepareSQL()
 	}
 	errs := x.each(statements)
 	if err = cmp.Or(errs...); err == nil {
@@ -206,7 +209,7 @@ func (x *twoPhase) finishPrepared(ctx context.Context, commit bool) []error {
 // clean follows the decision to commit. unfinished is why the branch may still be prepared; its poison stays then.
 func (b *branch) clean(ctx context.Context, unfinished error) (result error) {
 	if unfinished != nil {
-		result = fmt.Errorf("%w: it is committed, but shard %s will show it only when it is reached again: %v",
+		result = fmt.Errorf("%w: it is committed, but shard %s may show it only when it is reached again: %v",
 			shard.ErrOutcomeUnknown, b.shard, unfinished)
 	}
 	if b.cached == nil {
@@ -228,17 +231,26 @@ func (x *twoPhase) invalidateRest(ctx context.Context, before *topology.Topology
 		left[i] = b.unpoisoned()
 	}
 	if !slices.ContainsFunc(left, func(c sqlChanges) bool { return len(c.keys)+len(c.whole) > 0 }) {
-		x.cfg.Resolver.forget(x.branches[0].shard, x.id)
+		x.cfg.Resolver.forget(x.completed())
 		return nil
 	}
 	begun := x.inParallel(func(i int, b *branch) error { return x.beginInvalidation(ctx, b.shard, left[i], b.report) })
 	if err := cmp.Or(begun...); err != nil {
 		return err
 	}
-	x.cfg.Resolver.forget(x.branches[0].shard, x.id)
+	x.cfg.Resolver.forget(x.completed())
 	return cmp.Or(x.inParallel(func(i int, b *branch) error {
 		return x.awaitInvalidation(ctx, b.shard, left[i], before)
 	})...)
+}
+
+// completed returns the decision without its changes, which are invalidated.
+func (x *twoPhase) completed() origin.Decision {
+	d := origin.Decision{ID: x.id, Branches: make([]origin.BranchChanges, len(x.branches))}
+	for i, b := range x.branches {
+		d.Branches[i].Shard = b.shard
+	}
+	return d
 }
 
 // record returns the changes of the named shard as a decision stores them.

@@ -1,0 +1,59 @@
+-- What tells sidecars that a shard may have lost WAL (internal/failover).
+
+-- Whether the home shard's sequences are known to be beyond every id in the cluster; at most one row. The table is
+-- unlogged, so PostgreSQL empties it in every recovery: after a crash, a promotion, or the restore of a base backup or
+-- a snapshot. A dump has the row, but gives the table another OID.
+create unlogged table if not exists ringside.sequence_check (
+	one    boolean primary key default true check (one),
+	token  uuid not null default gen_random_uuid(), -- tells a sidecar that no other recovery has come during its scan
+	raised oid                                      -- the OID of this table, once the sequences are raised
+);
+
+-- The timeline on which sidecars have last found the server; one row.
+create table if not exists ringside.wal_timeline (
+	one        boolean primary key default true check (one),
+	timeline   bigint not null,
+	changed_at timestamptz,                   -- when they found it new; an operator clears this to end the report
+	lost       boolean not null default false -- it lacks WAL that a sidecar had seen, and no standby was synchronous
+);
+
+create or replace function ringside.sequences_raised() returns boolean
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+begin
+	return exists (select from ringside.sequence_check c where c.raised = c.tableoid);
+end $$;
+
+-- failover_state() is origin.FailoverState. It is part of each poll, which it must not fail.
+create or replace function ringside.failover_state() returns json
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+declare
+	synchronous boolean := current_setting('synchronous_standby_names') <> '';
+	waiter text;
+	recorded record;
+begin
+	if pg_is_in_recovery() then
+		return '{}';
+	end if;
+	if synchronous then
+		select min(a.query_start) into waiter from pg_stat_get_activity(null) a where a.wait_event = 'SyncRep';
+	end if;
+	select * into recorded from ringside.wal_timeline;
+	return json_build_object(
+		'timeline', ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::bigint,
+		'flushed', pg_current_wal_flush_lsn() - '0/0',
+		'recovered', coalesce(pg_last_wal_replay_lsn(), pg_current_wal_flush_lsn()) - '0/0',
+		'synchronous', synchronous, 'waiter', waiter, 'sequences_behind', not ringside.sequences_raised(),
+		'recorded', recorded.timeline, 'changed_at', extract(epoch from recorded.changed_at)::bigint,
+		'lost', recorded.lost);
+exception when insufficient_privilege then
+	return '{}';
+end $$;
+
+insert into ringside.sequence_check (raised)
+select 'ringside.sequence_check'::regclass where not exists (select from ringside.wal_timeline) on conflict do nothing;
+insert into ringside.wal_timeline (timeline)
+values (coalesce((ringside.failover_state()->>'timeline')::bigint, 0)) on conflict do nothing;
+
+-- A sidecar may have another role than the one that upgrades the schema.
+grant select on ringside.sequence_check, ringside.wal_timeline to public;
+grant execute on function ringside.sequences_raised(), ringside.failover_state() to public;
