@@ -9,9 +9,10 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Shards draws from the sequences of a shard. *origin.Fleet is one.
+// Shards draws from the sequences of a shard. *failover.Sequences is one.
 type Shards interface {
 	NextValues(ctx context.Context, shard string, sequence uint32, needed, spare int) ([]int64, error)
+	CheckSequences(ctx context.Context, shard string) error
 	ColumnSequences(ctx context.Context, shard, table string) (map[string]uint32, error)
 }
 
@@ -97,6 +98,15 @@ func (s *Source) Complete(ctx context.Context, r Request, values []int64) ([]int
 		s.mu.Unlock()
 	}
 	return values, nil
+}
+
+// Check returns nil if the caller may draw by itself, in a session on the home shard that it has opened before.
+func (s *Source) Check(ctx context.Context) error {
+	home, err := s.home()
+	if err != nil {
+		return err
+	}
+	return s.shards.CheckSequences(ctx, home)
 }
 
 // CompleteBy is Complete for a caller that draws by itself, and so keeps no block. draw returns the next n values.

@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -67,6 +68,9 @@ func (w *worker) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 		return nil, refuse(stateNotSupported, "Give the column values, or let ringside's role use its sequence.",
 			"ids cannot be drawn in the client's session during COPY")
 	}
+	if err := w.checkSequences(home); err != nil {
+		return nil, err
+	}
 	home.effects |= sqlroute.Traces
 	w.limitLockWaits(home)
 	return w.e.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
@@ -80,6 +84,22 @@ func (w *worker) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 	})
 }
 
+// checkSequences precedes nextval in a client's session. On the home shard it waits until the sequences are raised, if
+// the server has been through a recovery. Once is enough, since the next recovery ends the session.
+func (w *worker) checkSequences(be *backend) (err error) {
+	t := w.e.deps.Topology.Current()
+	if be.sequencesChecked || len(t.Shards) == 1 || be.shard != t.Home() {
+		return nil
+	}
+	w.offload(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, w.e.cfg.QueryWait)
+		defer cancel()
+		err = w.e.deps.IDs.Check(ctx)
+	})
+	be.sequencesChecked = err == nil
+	return cmp.Or(err, w.interrupted())
+}
+
 func (w *worker) noteDrawn(sequence uint32) {
 	if c := w.c; !slices.Contains(c.drawn, sequence) {
 		c.drawn = append(c.drawn, sequence)
@@ -88,7 +108,12 @@ func (w *worker) noteDrawn(sequence uint32) {
 
 // watchSequences notes a statement that sets a sequence. It refuses one that asks for a value which the sidecar has
 // drawn for the client: the session would answer with an older one.
-func (w *worker) watchSequences(st *statement) error {
+func (w *worker) watchSequences(be *backend, st *statement) error {
+	if st.plan.Calls("nextval") {
+		if err := w.checkSequences(be); err != nil {
+			return err
+		}
+	}
 	c := w.c
 	c.tx.setsSequence = c.tx.setsSequence || st.plan.Calls("setval")
 	if len(c.drawn) == 0 || !st.plan.Calls("currval") && !st.plan.Calls("lastval") {

@@ -32,6 +32,9 @@ func (w *worker) writeReference(x *execution) error {
 	if _, err := w.attach(x.home.shard); err != nil {
 		return err
 	}
+	if err := w.checkSequences(x.home); err != nil { // its defaults may call nextval
+		return err
+	}
 	x.home.effects |= x.statement.plan.Effects
 	x.home.run(writeReferencesStatement, noArguments, discard)
 	run := x.emitAtHome

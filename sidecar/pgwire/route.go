@@ -153,7 +153,7 @@ func (w *worker) catchUp(name string) error {
 // those of its Bind.
 func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte) error {
 	c, tx, effects := w.c, w.c.tx, st.plan.Effects
-	if err := cmp.Or(w.watchSequences(st), w.noteEffects(st)); err != nil {
+	if err := cmp.Or(w.watchSequences(be, st), w.noteEffects(st)); err != nil {
 		return err
 	}
 	mayWrite := effects.Has(sqlroute.Writes | sqlroute.Alters | sqlroute.Unlocks)

@@ -44,6 +44,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 		f.add(divergenceProblems(t, r.Health.Statuses(), feed.Scope(r.Config), r.Config.Name)...)
 	} else {
 		f.add(r.storageProblems(now)...)
+		f.include(r.failoverFindings(t, now))
 	}
 	for _, state := range r.Follower.States() {
 		f.include(invalidationFindings(state, r.silenceOf(state.Shard, now)))

@@ -34,11 +34,13 @@ type Reporter struct {
 	Tables    *tables.Registry
 	Verifier  *rows.Verifier
 	Resolver  *rows.Resolver // may be nil
-	Heat      *rows.Heat
-	Proxy     *proxy.Server
-	Events    *reconcile.EventsKeeper
-	Shards    *Shards
-	Near      *Near
+	// IDObstacle returns why the home shard gives no ids. It may be nil.
+	IDObstacle func(home string) error
+	Heat       *rows.Heat
+	Proxy      *proxy.Server
+	Events     *reconcile.EventsKeeper
+	Shards     *Shards
+	Near       *Near
 	// SQLStats returns the state of the SQL endpoint. It waits only for the endpoint's event loop. Nil: there is none.
 	SQLStats func() sqlstats.Snapshot
 	// ReloadError returns why the last reload of the configuration has failed, or nil.

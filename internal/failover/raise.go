@@ -1,0 +1,219 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/shard"
+)
+
+// step is one transaction on a shard.
+type step = func(context.Context, pgx.Tx) error
+
+// raise moves the home shard's sequences beyond the ids of all shards. It holds no lock between its steps, so a sidecar
+// that freezes delays no other. Of several that try at once, the first to finish counts.
+type raise struct {
+	home   string
+	shards []string // with the home shard
+	tables []string // of sharded keyspaces, which may have no guard
+	on     func(ctx context.Context, shard string, do step) error
+	log    *slog.Logger
+
+	token     string // of ringside.sequence_check; empty if the sequences are raised already
+	sequences []*sequence
+}
+
+type sequence struct {
+	span
+	oid             uint32
+	name            string   // quoted
+	tables, columns []string // quoted, in pairs: the columns that take its values as they are
+	mayUse, maySet  bool
+	used            uint64 // the distance of the furthest id that was found
+}
+
+// sequencesSQL lists the sequences whose values may be on other shards: those of sharded tables, of reference tables
+// and of the tables $1, and those of no table. A sequence ends where its narrowest column does.
+var sequencesSQL = `with uses (seq, tbl, attnum, direct) as (
+	select d.refobjid, f.adrelid, f.adnum::int,
+		pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ $$^\(?nextval\('[^']*'::regclass\)(\)::\w+)?$$
+	from pg_catalog.pg_attrdef f join pg_catalog.pg_depend d on (d.classid, d.objid) = (f.tableoid, f.oid)
+	where d.refclassid = 'pg_catalog.pg_class'::regclass
+	union
+	select d.objid, d.refobjid, d.refobjsubid, true from pg_catalog.pg_depend d
+	where d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid
+), columns as (
+	select u.seq, pg_catalog.format('%s.%I', t.relnamespace::regnamespace, t.relname) as tbl,
+		pg_catalog.quote_ident(a.attname) as col,
+		case when u.direct and not t.relispartition and t.relkind in ('r', 'p') and t.relpersistence <> 't' then
+			case coalesce(nullif(y.typbasetype, 0), y.oid)
+				when 'int2'::regtype then 32767 when 'int4'::regtype then 2147483647
+				when 'int8'::regtype then 9223372036854775807 when 'numeric'::regtype then 9223372036854775807 end
+		end as most,
+		t.oid in (select tbl::oid from ringside.sharded_table) or ringside.reference_kind(t.oid) is not null
+			or t.oid in (select (` + shard.ResolveTableSQL("given.name") + `)::oid from unnest($1::text[]) given(name))
+			as spread
+	from uses u join pg_catalog.pg_sequence q on q.seqrelid = u.seq join pg_catalog.pg_class t on t.oid = u.tbl
+	join pg_catalog.pg_attribute a on (a.attrelid, a.attnum) = (u.tbl, u.attnum)
+	join pg_catalog.pg_type y on y.oid = a.atttypid
+), summary as (
+	select seq, bool_or(spread) as spread, min(most) as most,
+		array_agg(tbl order by tbl, col) filter (where spread and most is not null) as tables,
+		array_agg(col order by tbl, col) filter (where spread and most is not null) as columns
+	from columns group by seq
+)
+select c.oid, pg_catalog.format('%s.%I', c.relnamespace::regnamespace, c.relname), q.seqincrement,
+	case when q.seqincrement > 0 then least(q.seqmax, s.most) else greatest(q.seqmin, -s.most) end, s.tables, s.columns,
+	pg_catalog.has_sequence_privilege(q.seqrelid, 'usage'), pg_catalog.has_sequence_privilege(q.seqrelid, 'update')
+from pg_catalog.pg_sequence q join pg_catalog.pg_class c on c.oid = q.seqrelid left join summary s on s.seq = c.oid
+where not q.seqcycle and c.relpersistence <> 't' and (s.spread or s.seq is null
+	and c.relnamespace <> 'ringside'::regnamespace and pg_catalog.has_sequence_privilege(q.seqrelid, 'usage')
+	and not exists (select from pg_catalog.pg_depend d where (d.classid, d.objid, d.deptype) = (c.tableoid, c.oid, 'e')))
+order by 2`
+
+func (r *raise) run(ctx context.Context) error {
+	if err := r.on(ctx, r.home, r.list); err != nil || r.token == "" {
+		return err
+	}
+	for _, q := range r.sequences {
+		if !q.mayUse {
+			return fmt.Errorf("ringside's role needs USAGE on the sequence %s", q.name)
+		}
+	}
+	if len(r.sequences) > 0 {
+		if err := r.survey(ctx); err != nil {
+			return err
+		}
+	}
+	return r.on(ctx, r.home, r.apply)
+}
+
+func (r *raise) list(ctx context.Context, tx pgx.Tx) error {
+	if _, err := tx.Exec(ctx, `insert into ringside.sequence_check default values on conflict do nothing`); err != nil {
+		return err
+	}
+	err := tx.QueryRow(ctx, `select coalesce(min(token::text), '') from ringside.sequence_check
+where not ringside.sequences_raised()`).Scan(&r.token)
+	if err != nil || r.token == "" {
+		return err
+	}
+	rows, _ := tx.Query(ctx, sequencesSQL, r.tables) // CollectRows returns the error
+	r.sequences, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (*sequence, error) {
+		q := &sequence{}
+		return q, row.Scan(&q.oid, &q.name, &q.increment, &q.end, &q.tables, &q.columns, &q.mayUse, &q.maySet)
+	})
+	return err
+}
+
+// survey finds each sequence's span, and the furthest id in it.
+func (r *raise) survey(ctx context.Context) error {
+	if err := r.on(ctx, r.home, r.each((*sequence).readLast)); err != nil {
+		return err
+	}
+	for _, name := range r.shards {
+		if name == r.home {
+			continue
+		}
+		if err := r.on(ctx, name, r.each((*sequence).avoidCopy)); err != nil {
+			return err
+		}
+	}
+	for _, name := range r.shards {
+		if err := r.on(ctx, name, r.each((*sequence).scan)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *raise) each(do func(*sequence, context.Context, pgx.Tx) error) step {
+	return func(ctx context.Context, tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `set local row_security = off`); err != nil { // an error is better than hidden rows
+			return err
+		}
+		for _, q := range r.sequences {
+			if err := do(q, ctx, tx); err != nil {
+				return fmt.Errorf("sequence %s: %w", q.name, err)
+			}
+		}
+		return nil
+	}
+}
+
+func (r *raise) apply(ctx context.Context, tx pgx.Tx) error {
+	tag, err := tx.Exec(ctx, `update ringside.sequence_check set raised = tableoid
+where token::text = $1 and raised is distinct from tableoid`, r.token)
+	if err != nil || tag.RowsAffected() == 0 {
+		return err
+	}
+	r.log.Info("raising the home shard's sequences after its recovery", "shard", r.home, "sequences", len(r.sequences))
+	return r.each((*sequence).advance)(ctx, tx)
+}
+
+// discardSQL follows nextval. With CACHE, the pooled session would keep values from before the raise.
+const discardSQL = `discard sequences`
+
+// readLast draws a value if the sequence has given none, since its position does not show until then.
+func (q *sequence) readLast(ctx context.Context, tx pgx.Tx) error {
+	err := tx.QueryRow(ctx, `select coalesce(pg_catalog.pg_sequence_last_value($1::oid), pg_catalog.nextval($1::oid))`,
+		q.oid).Scan(&q.last)
+	if err == nil {
+		_, err = tx.Exec(ctx, discardSQL)
+	}
+	return err
+}
+
+func (q *sequence) avoidCopy(ctx context.Context, tx pgx.Tx) error {
+	var last *int64
+	err := tx.QueryRow(ctx, `select min(last_value) from pg_catalog.pg_sequences
+where pg_catalog.format('%I.%I', schemaname, sequencename) = $1`, q.name).Scan(&last)
+	if last != nil {
+		q.span = q.before(*last)
+	}
+	return err
+}
+
+func (q *sequence) scan(ctx context.Context, tx pgx.Tx) error {
+	for i, table := range q.tables {
+		var exists bool // a shard that is being added may lack it
+		if err := tx.QueryRow(ctx, `select pg_catalog.to_regclass($1) is not null`, table).Scan(&exists); err != nil {
+			return err
+		}
+		if !exists {
+			continue
+		}
+		var lowest, highest *int64
+		sql := fmt.Sprintf(`select min(%[1]s)::int8, max(%[1]s)::int8 from %s where %[1]s between $1::int8 and $2::int8`,
+			q.columns[i], table)
+		err := tx.QueryRow(ctx, sql, min(q.last, q.horizon()), max(q.last, q.horizon())).Scan(&lowest, &highest)
+		if err != nil {
+			return err
+		}
+		if lowest != nil {
+			q.used = max(q.used, q.distance(*lowest), q.distance(*highest))
+		}
+	}
+	return nil
+}
+
+// advance never sets the sequence back, although direct writers may have used it since the survey.
+func (q *sequence) advance(ctx context.Context, tx pgx.Tx) error {
+	target := q.target(q.used)
+	if err := q.readLast(ctx, tx); err != nil {
+		return err
+	}
+	steps := q.distance(target) / q.step()
+	if steps == 0 {
+		return nil
+	}
+	sql := fmt.Sprintf(`select pg_catalog.setval(%d::oid, '%d')`, q.oid, target)
+	if !q.maySet {
+		sql = fmt.Sprintf(`select count(pg_catalog.nextval(%d::oid)) from (select pg_catalog.generate_series(1, %d)) n; %s`,
+			q.oid, steps, discardSQL)
+	}
+	_, err := tx.Exec(ctx, sql)
+	return err
+}
