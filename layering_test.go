@@ -48,7 +48,7 @@ func floors() map[string]place {
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
-		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids",
+		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -83,6 +83,8 @@ func floors() map[string]place {
 			"it is pure: a statement and a cached row in, the answer out"},
 		"internal/sqlcopy": {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
 		"internal/ids":     {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
+		"internal/failover": {3, []string{"shard", "shard/keyspace", "shard/origin", "sidecar/topology"},
+			"it works on the shards, and knows no client"},
 		"internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
 			"it works on two databases, and knows no sidecar"},
 		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
@@ -107,6 +109,7 @@ func floors() map[string]place {
 		"sidecar/internal/rows": {5, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
 			"internal/failpoint", "internal/heat", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
+			"internal/pgpool",
 		}, "every front end calls the row service, so it imports none of them"},
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
@@ -213,7 +216,7 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqltree", "internal/sqlroute", "internal/sqlscatter", "internal/sqlcopy"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},

@@ -50,6 +50,8 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.shards.Run)
 	start(s.balancer.Run)
 	start(s.outbox.Run)
+	start(s.ids.Run)
+	start(s.failover.Run)
 	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })
 	s.starter.AwaitCluster(ctx, t)
 	start(s.proxy.Run)

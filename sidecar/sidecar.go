@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"ringside/cache"
+	"ringside/internal/failover"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -53,6 +54,8 @@ type Sidecar struct {
 	follower *rows.Follower
 	outbox   *rows.Outbox
 	resolver *rows.Resolver
+	ids      *failover.Sequences
+	failover *failover.Monitor
 	verifier *rows.Verifier
 	proxy    *proxy.Server
 	postgres *pgwire.Server // nil: none is configured

@@ -15,6 +15,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/evloop"
+	"ringside/internal/failover"
 	"ringside/internal/ids"
 	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
@@ -196,7 +197,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		rowsCfg.Outbox = s.outbox
 	}
 	service := rows.New(backend, rowsCfg)
-	sequences := ids.New(held, s.fleet)
+	s.ids = failover.NewSequences(s.fleet, held, cfg.Set(), log)
+	s.failover = &failover.Monitor{Fleet: s.fleet, Topology: held, Log: log}
+	if cfg.Postgres != nil { // otherwise ringside may never have drawn an id
+		s.failover.Sequences = s.ids
+	}
+	sequences := ids.New(held, s.ids)
 
 	// The Redis front end.
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
@@ -251,7 +257,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
 		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
-		Near: near,
+		Near: near, IDObstacle: s.ids.Obstacle,
 	}
 	if s.postgres != nil {
 		s.reporter.SQLStats = s.postgres.Stats

@@ -25,6 +25,11 @@ const (
 	ShardOverloaded ProblemKind = "shard_overloaded"
 	ShardOrphan     ProblemKind = "shard_orphan" // a two-phase commit cannot be completed there
 
+	ShardStandby     ProblemKind = "shard_standby"   // commits wait for a synchronous standby
+	ShardSequences   ProblemKind = "shard_sequences" // the home shard gives no ids
+	ShardLostWAL     ProblemKind = "shard_lost_wal"
+	ShardNewTimeline ProblemKind = "shard_new_timeline"
+
 	CatalogDown    ProblemKind = "catalog_down"
 	CatalogForeign ProblemKind = "catalog_foreign"
 
@@ -84,12 +89,12 @@ const (
 var severity = [...]ProblemKind{
 	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
-	ShardOrphan,
+	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
-	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers,
+	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,
 }
 
 // CompareProblems orders problems, the worst first. Kinds that this build does not know come last.
