@@ -49,10 +49,12 @@ type bankState struct {
 	transfers int     // that are committed
 }
 
-func openBank(t *testing.T) *bank {
+func openBank(t *testing.T) *bank { return openBankAt(t, false) }
+
+func openBankAt(t *testing.T, defaultLimits bool) *bank {
 	dir := t.TempDir() // first, so that it outlasts the sidecars, which crash without their orders
 	c := start(t, plan{
-		sidecars: 2, shards: 3, config: "invalidation: off", queryWait: "10s",
+		sidecars: 2, shards: 3, config: "invalidation: off", queryWait: "10s", defaultLimits: defaultLimits,
 		settings: map[string]string{"max_prepared_transactions": "4"},
 		sharded:  map[string]string{"accounts": "id"},
 		schema:   `create table accounts (id bigint primary key, balance bigint not null default 0); create sequence tickets`,
