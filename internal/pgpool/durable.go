@@ -16,7 +16,7 @@ import (
 const (
 	// LockDurable is the class of the advisory lock, key 0, of AwaitDurable. No timeout ends a commit's wait for a
 	// standby, and neither does the loss of its client. With the lock, only one abandoned session is left waiting.
-	LockDurable = 0x52530020
+	LockDurable = 0x52530028
 	// cancelledWaitKey is where a connection notes the warning of a cancelled wait.
 	cancelledWaitKey = "ringside.cancelled_wait"
 )
