@@ -190,6 +190,10 @@ func (c *Catalog) CompareAndSwapAs(ctx context.Context, token, from uint64, next
 	if next.Epoch != from+1 {
 		return fmt.Errorf("catalog: epoch %d does not follow epoch %d", next.Epoch, from)
 	}
+	return c.swap(ctx, token, from, next)
+}
+
+func (c *Catalog) swap(ctx context.Context, token, from uint64, next Record) error {
 	return c.call(ctx, "change", false, func(ctx context.Context) error {
 		tag, err := c.db.Exec(ctx, `update ringside.catalog set epoch = $2, digest = $3, topology = $4, changed_at = now()
 where epoch = $1 and ($5 = 0 or exists (select from ringside.driver where token = $5 for share))`, int64(from), int64(next.Epoch), next.Digest, next.Body, int64(token))

@@ -41,6 +41,8 @@ type Fleet struct {
 	changed  chan struct{}                    // capacity 1: there are pools that nobody watches
 	current  atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
 
+	incarnations *incarnationWatch // guarded by mu; see WatchIncarnations
+
 	closing sync.WaitGroup // pools that were taken out
 }
 
@@ -246,7 +248,7 @@ func (f *Fleet) Confirmation(name string) *shard.Confirmation {
 func (f *Fleet) wordLocked(name string) *word {
 	w := f.words[name]
 	if w == nil {
-		w = &word{name: name, heard: f.heard, holds: f.holds}
+		w = &word{name: name, heard: f.heard, holds: f.holds, incarnation: incarnation{watch: f.incarnations}}
 		f.words[name] = w
 	}
 	return w

@@ -113,6 +113,11 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	if err != nil {
 		return err
 	}
+	if v.Epoch == 1 || len(owned) == 0 { // otherwise this database may replace one whose rows are cached
+		if err := execApart(ctx, tx, firstIncarnationSQL); err != nil { // an older schema has no such table
+			p.log.Debug("the first incarnation was not recorded", "shard", p.name, "error", err)
+		}
+	}
 	if _, err := tx.Exec(ctx, summarizeSQL); err != nil {
 		return err
 	}

@@ -35,6 +35,9 @@ type word struct {
 	outbox  outboxRow                       // of the last answer that told of it
 	heard   func(name string, v shard.View) // may be nil
 	holds   func(name string)               // likewise
+
+	lastAt      time.Time // when last was first heard
+	incarnation incarnation
 }
 
 // listen makes the answers of p count and no others; p may be nil.
@@ -50,6 +53,7 @@ func (w *word) unlearn(p *pool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.speaker, w.last, w.outbox = p, shard.View{}, outboxRow{}
+	w.incarnation.state = incarnationUnknown
 }
 
 // forget makes whatever was asked until now count no more, also if the answer is still to come.
@@ -64,7 +68,7 @@ func (w *word) forget() {
 // Announcements of one shard are made one after another, in the order of the views.
 func (w *word) said(by *pool, v shard.View, asked time.Time, box outboxRow) {
 	w.hear(by, v, asked, func() {
-		w.confirmation.Confirm(v, asked, box.withheld())
+		w.confirmation.Confirm(v, asked, w.incarnation.withheld(box.withheld()))
 		w.outbox = box
 		if box.rows > 0 && w.holds != nil {
 			w.holds(w.name)
@@ -87,7 +91,7 @@ func (w *word) hear(by *pool, v shard.View, asked time.Time, record func()) {
 	if !w.last.Less(v) {
 		return
 	}
-	w.last = v
+	w.last, w.lastAt = v, time.Now()
 	if w.heard != nil {
 		w.heard(w.name, v)
 	}
@@ -106,16 +110,17 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.speaker == by && !asked.Before(w.since) && w.last.Same(v) {
-		w.confirmation.Confirm(w.last, asked, nil)
+		w.confirmation.Confirm(w.last, asked, w.incarnation.withheld(nil))
 	}
 }
 
 // askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, whether
-// a two-phase commit is overdue, for the value of probe, and whether LockGlobal is contended. That comes last, since
-// the poll holds the lock from then on.
-func askSQL(hasDecisions bool, probe, failover string) string {
+// a two-phase commit is overdue, for the incarnation and the value of probe, and whether LockGlobal is contended. That
+// comes last, since the poll holds the lock from then on.
+func askSQL(hasDecisions, hasIncarnation bool, probe, failover string) string {
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
 o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `, ` + overdueSQL(hasDecisions) + `,
+` + incarnationSQL(hasIncarnation) + `,
 coalesce(` + probe + `, ''), ` + failover + `, ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
 }
 
@@ -214,6 +219,9 @@ type poller struct {
 
 	hasDecisions bool // by the last answer: the shard has the table ringside.decision
 
+	hasIncarnation bool // polls call ringside.cache_valid_from
+	hadIncarnation bool // by the last answer, whatever has failed since: they could
+
 	probeAfter time.Time // a probe has failed: polls carry none until then
 }
 
@@ -311,10 +319,12 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var box outboxRow
 	var failover []byte
 	var readOnly, calm, unclaimed, hasDecisions, overdue, uncontended bool
+	var incarnation incarnationRow
+	installed := p.installed.Load()
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
-		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, probe, p.word.failover.sql()), args...).
+		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, q.hasIncarnation, probe, p.word.failover.sql()), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &hasDecisions, &overdue, &value, &failover, &uncontended)
+				&unclaimed, &hasDecisions, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &uncontended)
 		return value, err
 	})
 	q.hasDecisions = hasDecisions
@@ -322,6 +332,9 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		failover = nil // another shard's WAL says nothing of this one's
 	}
 	p.word.failover.note(failover, asked)
+	if inClass(code(err), "42") { // an object or a right is missing
+		q.hasIncarnation = false
+	}
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
 		return &shard.DownError{Shard: p.name, Err: errNotSetUp}
@@ -332,6 +345,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	case readOnly:
 		return &shard.DownError{Shard: p.name, Err: errReadOnly}
 	}
+	q.noteIncarnation(incarnation, installed, v.view(), asked)
 	p.word.said(p, v.view(), asked, box)
 	if p.overdue != nil {
 		p.overdue(p.name, overdue)

@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"ringside/sidecar/internal/feed"
@@ -32,7 +33,9 @@ func (s *Starter) awaitShards(ctx context.Context) {
 		}
 	}
 	t := s.Topology.Current()
-	for len(t.Shards) > 0 && !s.Health.Probed(t) && ctx.Err() == nil && time.Now().Before(deadline) {
+	withheld := func(sh topology.Shard) bool { return s.Fleet.WithholdsAll(sh.Name) }
+	ready := func() bool { return s.Health.Probed(t) && !slices.ContainsFunc(t.Shards, withheld) }
+	for len(t.Shards) > 0 && !ready() && ctx.Err() == nil && time.Now().Before(deadline) {
 		time.Sleep(20 * time.Millisecond)
 	}
 }

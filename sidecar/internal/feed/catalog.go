@@ -23,6 +23,8 @@ type Catalog struct {
 	opened  atomic.Pointer[catalog.Catalog] // a copy of open, for callers that must not wait for mu
 	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
 	failed  atomic.Pointer[failure]         // set while the last read of the topology has failed
+
+	wentBack atomic.Bool // see WentBack
 }
 
 // failure is a run of failed reads.
@@ -119,6 +121,7 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 		return nil, err
 	}
 	c.foreign.Store(nil)
+	c.wentBack.Store(err == nil && known != nil && Lacks(t, known))
 	return t, err
 }
 

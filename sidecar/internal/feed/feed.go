@@ -125,15 +125,7 @@ func (f *Feed) behind() bool {
 	if f.deps.Catalog == nil {
 		return f.successor(t) != nil
 	}
-	if f.Heard() > t.Epoch {
-		return true
-	}
-	for i := range t.Shards {
-		if f.deps.History.epoch(t.Shards[i].Name) > t.Epoch {
-			return true
-		}
-	}
-	return false
+	return f.Heard() > t.Epoch || f.deps.History.beyond(t)
 }
 
 // Refresh publishes the latest topology that is available.
@@ -157,6 +149,7 @@ func (f *Feed) Refresh(ctx context.Context) {
 		if f.deps.History.epoch(sh.Name) > best.Epoch {
 			if t := f.deps.History.copyOn(ctx, sh.Name); t != nil && t.Epoch > best.Epoch {
 				best = t
+				f.Suspect() // the next read shows whether the catalog has gone back
 			}
 		}
 	}
@@ -215,6 +208,10 @@ func (f *Feed) CommitAs(ctx context.Context, driver uint64, from, next *topology
 		return errUndecided
 	}
 	if f.deps.Catalog != nil {
+		if f.deps.History.beyond(from) { // a restored catalog would accept a second topology for the shard's epoch
+			f.Refresh(ctx)
+			return catalog.ErrConflict
+		}
 		if err := f.deps.Catalog.swap(ctx, driver, from, next); err != nil {
 			if errors.Is(err, catalog.ErrConflict) {
 				f.Refresh(ctx)

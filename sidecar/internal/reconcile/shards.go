@@ -45,6 +45,8 @@ type ShardReconciler struct {
 	// AllHave reports whether all live sidecars have reached the epoch.
 	AllHave func(epoch uint64) bool
 	Log     *slog.Logger
+	// Catalog is needed if Fleet watches incarnations.
+	Catalog *feed.Catalog
 }
 
 // PhaseTimeout is how long a shard may take over one phase when nothing is wrong.
@@ -188,6 +190,11 @@ func (w *shardWorker) execute(ctx context.Context, view shard.View, viewAge time
 	case stepWarm:
 		return w.warmer.step(ctx, w.Topology.At(view.Epoch), view, viewAge, w.hold)
 	case stepFollow, stepAdvance:
+		if act.t != nil && w.Fleet.WithholdsAll(w.shard) { // a restore may have undone this sidecar's topology
+			if err := w.Catalog.Confirm(ctx, act.t); err != nil {
+				return false, err
+			}
+		}
 		var body []byte
 		if act.t != nil {
 			body = act.t.Encode()

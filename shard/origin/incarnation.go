@@ -1,0 +1,180 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+// An incarnation of a shard's database ends with a restart, a failover or a restore (sql/31-restore.sql). The next one
+// may lack commits whose rows are cached. So the shard's Confirmation withholds all rows until a poll finds the view at
+// or beyond a flush that was committed during the present incarnation.
+
+// flushLease is how long the other sidecars leave the flush to the one that has claimed it.
+const flushLease = 3 * time.Second
+
+const (
+	// firstIncarnationSQL is for a new shard, of which nothing is cached.
+	firstIncarnationSQL = `insert into ringside.incarnation (id, valid_from) values (ringside.incarnation_id(), 0)
+on conflict do nothing`
+
+	// claimFlushSQL returns a row if the caller has to flush. $1 is flushLease in seconds, and $2 the caller's epoch: a
+	// recorded flush beyond it may have been lost with the catalog.
+	claimFlushSQL = `insert into ringside.incarnation as i (id) values (ringside.incarnation_id())
+on conflict (one) do update set id = excluded.id, claimed_at = excluded.claimed_at, valid_from = null,
+	token = case when i.id = excluded.id then i.token else excluded.token end
+where i.id <> excluded.id or abs(extract(epoch from excluded.claimed_at - i.claimed_at)) > $1::float8
+	and coalesce(i.valid_from > greatest($2::bigint, (select epoch from ringside.view)), true)
+returning token::text`
+
+	recordFlushSQL = `update ringside.incarnation set valid_from = $2 where token::text = $1 and valid_from is null`
+)
+
+// WatchIncarnations makes each shard's Confirmation withhold all rows until the cache is known to have none from an
+// earlier incarnation of its database. due is called after each poll that shows a need for FlushIncarnation, and must
+// not block. Set it before Apply.
+func (f *Fleet) WatchIncarnations(due func()) {
+	vnodes := make([]uint16, math.MaxUint16+1)
+	for v := range vnodes {
+		vnodes[v] = uint16(v)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.incarnations = &incarnationWatch{due: due, all: shard.Withhold(vnodes)}
+	f.eachWord(func(w *word) { w.incarnation.watch = f.incarnations })
+}
+
+// WithholdsAll reports whether WatchIncarnations keeps the named shard's cached rows from being used.
+func (f *Fleet) WithholdsAll(name string) bool {
+	p, err := f.pool(name)
+	return err == nil && p.word.lastIncarnation().withheld(nil) != nil
+}
+
+// FlushIncarnation calls flush and records the epoch that it returns, if the named shard needs a flush that no other
+// sidecar is committing. current is the epoch of the caller's topology.
+func (f *Fleet) FlushIncarnation(ctx context.Context, name string, current uint64, flush func() (uint64, error)) error {
+	p, err := f.pool(name)
+	if err != nil || p.word.lastIncarnation().state != incarnationNew {
+		return err
+	}
+	var token string
+	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+		err := conn.QueryRow(ctx, claimFlushSQL, flushLease.Seconds(), int64(current)).Scan(&token)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return nil
+		}
+		return err
+	})
+	if err != nil || token == "" {
+		return err
+	}
+	epoch, err := flush()
+	if err != nil {
+		return err
+	}
+	return p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+		_, err := conn.Exec(ctx, recordFlushSQL, token, int64(epoch))
+		return err
+	})
+}
+
+type incarnationWatch struct {
+	due func()
+	all *shard.Withheld
+}
+
+type incarnationState uint8
+
+const (
+	incarnationUnknown incarnationState = iota // no poll has told yet
+	incarnationNew                             // the view has not reached a flush for it
+	incarnationFlushed
+)
+
+// incarnation is what the last poll has shown of a shard's incarnation.
+type incarnation struct {
+	watch *incarnationWatch // nil: the state does not matter
+	state incarnationState
+}
+
+// withheld returns the rows that must not be read from the cache, given those in the shard's outbox.
+func (i incarnation) withheld(outbox *shard.Withheld) *shard.Withheld {
+	if i.watch != nil && i.state != incarnationFlushed {
+		return i.watch.all
+	}
+	return outbox
+}
+
+// incarnationRow is the part of a poll that incarnationSQL asks for.
+type incarnationRow struct {
+	recorded bool  // the schema has ringside.incarnation, and the role may write it
+	flushed  *bool // nil if not asked
+}
+
+// incarnationSQL returns the columns of an incarnationRow. recorded is that of the poll before.
+func incarnationSQL(recorded bool) string {
+	const first = `coalesce(has_table_privilege(to_regclass('ringside.incarnation'), 'update'), false), `
+	if recorded {
+		return first + `coalesce(v.epoch >= ringside.cache_valid_from(), false)`
+	}
+	return first + `null::boolean`
+}
+
+// noteIncarnation acts on a poll, before its view is confirmed. installed is Fleet.Installed as of before the poll.
+func (q *poller) noteIncarnation(row incarnationRow, installed bool, v shard.View, asked time.Time) {
+	p := q.pool
+	watch := p.word.lastIncarnation().watch
+	if watch == nil {
+		return
+	}
+	state := incarnationUnknown
+	switch {
+	case row.flushed != nil && *row.flushed:
+		state = incarnationFlushed
+	case row.flushed != nil:
+		state = incarnationNew
+		defer watch.due()
+	case row.recorded:
+		p.askNow()
+	case q.hadIncarnation: // a backup with an older schema was restored
+		p.installed.Store(false)
+	case installed: // the role may not upgrade the schema, so only package cdc notices a new timeline
+		state = incarnationFlushed
+	}
+	q.hasIncarnation, q.hadIncarnation = row.recorded, row.recorded
+	p.word.setIncarnation(p, state, v, asked)
+}
+
+func (w *word) lastIncarnation() incarnation {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.incarnation
+}
+
+// setIncarnation records the state that a poll has found together with view v.
+func (w *word) setIncarnation(by *pool, state incarnationState, v shard.View, asked time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.speaker != by || asked.Before(w.since) {
+		return
+	}
+	w.incarnation.state = state
+	if state == incarnationFlushed {
+		w.confirmation.Learn(v) // a late answer must not confirm a view from before the flush
+		return
+	}
+	if v.Less(w.last) && w.lastAt.Before(asked) { // the view has gone back with the database
+		w.since, w.last = asked, shard.View{}
+		w.confirmation.Forget()
+	}
+	// A load may have renewed the confirmation since the poll was sent, and only a later time replaces that.
+	if view, renewed := w.confirmation.View(); !renewed.IsZero() {
+		w.confirmation.Confirm(view, renewed.Add(time.Nanosecond), w.incarnation.watch.all)
+	}
+}
