@@ -39,6 +39,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.peers.Run)
 	start(s.feed.Run)
 	start(s.phases.Run)
+	start(s.restores.Run)
 	start(s.prober.Run)
 	start(s.ring.Run)
 	start(s.events.Run)

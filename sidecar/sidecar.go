@@ -48,6 +48,7 @@ type Sidecar struct {
 	prober   *reconcile.Prober
 	ring     *reconcile.CacheReconciler
 	phases   *reconcile.ShardReconciler
+	restores *reconcile.RestoreReconciler
 	events   *reconcile.EventsKeeper
 	near     *reconcile.NearReconciler
 	placer   *databases.Placer

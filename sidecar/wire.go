@@ -158,8 +158,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}, reg)
 	s.phases = &reconcile.ShardReconciler{
 		Name: cfg.Name, ViewTTL: cfg.ViewTTL, Topology: held, Inbox: inbox, Fleet: s.fleet, Cache: s.cache,
-		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Log: log,
+		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Catalog: s.catalog, Log: log,
 	}
+	s.restores = &reconcile.RestoreReconciler{
+		Trigger: reconcile.NewTrigger(), Topology: held, Feed: s.feed, History: history, Fleet: s.fleet, Health: health,
+		MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
+	}
+	s.fleet.WatchIncarnations(s.restores.Trigger.Wake)
 	s.events = &reconcile.EventsKeeper{
 		Topology: held, Feed: s.feed, Servers: s.servers, Health: health, Unanimous: agreement.Unanimous, Log: log,
 	}
@@ -257,7 +262,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
 		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
-		Near: near, IDObstacle: s.ids.Obstacle,
+		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores,
 	}
 	if s.postgres != nil {
 		s.reporter.SQLStats = s.postgres.Stats

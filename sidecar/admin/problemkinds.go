@@ -22,6 +22,7 @@ const (
 	ShardSetUp      ProblemKind = "shard_setup"
 	ShardTable      ProblemKind = "shard_table" // a keyspace cannot use its table there
 	ShardColumns    ProblemKind = "shard_columns"
+	ShardUncached   ProblemKind = "shard_uncached"
 	ShardOverloaded ProblemKind = "shard_overloaded"
 	ShardOrphan     ProblemKind = "shard_orphan" // a two-phase commit cannot be completed there
 
@@ -31,6 +32,7 @@ const (
 	ShardNewTimeline ProblemKind = "shard_new_timeline"
 
 	CatalogDown    ProblemKind = "catalog_down"
+	CatalogBehind  ProblemKind = "catalog_behind"
 	CatalogForeign ProblemKind = "catalog_foreign"
 
 	CacheDown          ProblemKind = "cache_down"
@@ -92,6 +94,7 @@ var severity = [...]ProblemKind{
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
+	ShardUncached, CatalogBehind,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,

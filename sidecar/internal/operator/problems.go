@@ -90,6 +90,9 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 		all = append(all, poolProblems(pool, silent, now)...)
 	}
 	all = append(all, tableProblems(r.Fleet.Problems())...)
+	if r.Restores != nil {
+		all = append(all, restoreProblems(r.Restores.Failures())...)
+	}
 	if r.Resolver != nil {
 		for _, u := range r.Resolver.Unresolved() {
 			all = append(all, unresolvedProblem(u))

@@ -45,6 +45,8 @@ type Reporter struct {
 	SQLStats func() sqlstats.Snapshot
 	// ReloadError returns why the last reload of the configuration has failed, or nil.
 	ReloadError func() error
+	// Restores may be nil.
+	Restores *reconcile.RestoreReconciler
 	// MoreWarnings, if set, lists the warnings of components that the Reporter does not know. It must not block.
 	MoreWarnings func() []admin.Problem
 }
