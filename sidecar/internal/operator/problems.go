@@ -91,7 +91,7 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 	}
 	all = append(all, tableProblems(r.Fleet.Problems())...)
 	if r.Restores != nil {
-		all = append(all, restoreProblems(r.Restores.Failures())...)
+		all = append(all, restoreProblems(r.Topology.Current(), r.Restores.Failures())...)
 	}
 	if r.Resolver != nil {
 		for _, u := range r.Resolver.Unresolved() {

@@ -5,10 +5,18 @@ import (
 	"slices"
 
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
 )
 
-// restoreProblems reports the result of reconcile.RestoreReconciler.Failures.
-func restoreProblems(failures map[string]error) (all []admin.Problem) {
+// restoreProblems reports what a restore has left to do. failures are reconcile.RestoreReconciler.Failures.
+func restoreProblems(t *topology.Topology, failures map[string]error) (all []admin.Problem) {
+	if t.RingLost() {
+		all = append(all, admin.Problem{
+			Kind: admin.RingLost, What: "the cluster's ring was lost in a restore of the catalog",
+			Detail: "the present one differs, so some plain keys cannot be read", Cure: reconcile.RingLostCure,
+		})
+	}
 	for _, name := range slices.Sorted(maps.Keys(failures)) {
 		p := admin.Problem{
 			Kind: admin.ShardUncached, Subject: name, Detail: failures[name].Error(),
