@@ -45,6 +45,7 @@ func examples() map[string][]string {
 		"table shard":     {"ringside table shard orders --by tenant --dry-run", "ringside table shard orders --by tenant --wait"},
 		"table detach":    {"ringside table detach orders --wait"},
 		"table list":      {"ringside table list", "ringside table list --json | jq -r '.tables[] | [.name, .state] | @tsv'"},
+		"restore-point":   {"ringside restore-point before-release-42"},
 		"flush":           {"ringside flush user"},
 		"shard attach":    {"ringside shard attach users"},
 		"shard remove":    {"ringside shard remove s1"},

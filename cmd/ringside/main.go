@@ -47,6 +47,8 @@ type cli struct {
 	Balancer balancerCmd `cmd:"" group:"shards" help:"Move vnodes automatically when a shard stays above its share of the load."`
 	Override overrideCmd `cmd:"" group:"shards" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
 
+	RestorePoint restorePointCmd `cmd:"" group:"shards" help:"Mark one consistent point for recovery on all shards and the catalog."`
+
 	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the format of the cluster."`
 	Loadtest   loadtestCmd   `cmd:"" group:"other" help:"Load a cluster, check every value that is read, and report latency, hits and errors second by second."`
 	Simulate   simulateCmd   `cmd:"" group:"other" help:"Show on paper what changes of the fleet move, next to other schemes."`

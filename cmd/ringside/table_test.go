@@ -128,6 +128,10 @@ func TestRequestsAboutTablesAndShards(t *testing.T) {
 			result{exitDone, ordersList(`"state":"unguarded"`) + "\n",
 				"table public.orders is distributing: 3 of about 5 rows copied (s2 is down)\n"}},
 		"table shard orders --by=": {nil, result{exitUsage, "", "ringside: --by is empty\n"}},
+		"restore-point Nightly": {
+			script{`POST /restore-point {"name":"Nightly"}`: {
+				`{"servers":[{"shards":["s1","s2"],"catalog":true,"lsn":"0/90","wal_file":"01","archive_mode":true}]}`}},
+			result{stdout: "restore point Nightly is made\n  s1, s2, the catalog: at 0/90 in 01\n"}},
 		"flush user": {script{`POST /flush {"keyspace":"user"}`: {`{"epoch":9}`}},
 			result{stdout: "keyspace user is flushed, epoch 9\n"}},
 		"shard set s1 --max-connections 40 --wait": {

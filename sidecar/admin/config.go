@@ -46,6 +46,8 @@ type Deps struct {
 	// *topology.Refusal, or says why it could not be done now.
 	Change   func(ctx context.Context, c Change) (Changed, error)
 	Progress func() Progress
+	// RestorePoint makes a consistent restore point on all shards and the catalog, with errors like Change. May be nil.
+	RestorePoint func(ctx context.Context, name string) (RestorePoint, error)
 	// Status asks all sidecars for their problems. It takes at most about a second, and callers share its answer for a
 	// moment. It may be nil.
 	Status func(ctx context.Context) Status

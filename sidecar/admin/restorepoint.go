@@ -1,0 +1,31 @@
+package admin
+
+import "context"
+
+// RestorePoint is the answer of /restore-point.
+type RestorePoint struct {
+	Name    string               `json:"name"`
+	Servers []RestorePointServer `json:"servers"`
+}
+
+// RestorePointServer is where one PostgreSQL server has a restore point.
+type RestorePointServer struct {
+	Shards   []string `json:"shards"`
+	Catalog  bool     `json:"catalog"`
+	LSN      string   `json:"lsn"`
+	WALFile  string   `json:"wal_file"`     // recovery needs the WAL up to this file
+	Archived bool     `json:"archive_mode"` // the server archives its WAL
+}
+
+func (s *Server) restorePoint(ctx context.Context, body []byte) (any, error) {
+	var in struct{ Name string }
+	switch err := readOrder(body, &in); {
+	case err != nil:
+		return nil, err
+	case in.Name == "":
+		return nil, &bodyError{"name is missing"}
+	case s.deps.RestorePoint == nil:
+		return nil, errNotOffered
+	}
+	return s.deps.RestorePoint(ctx, in.Name)
+}
