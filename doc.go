@@ -13,6 +13,7 @@
 //	6  sidecar/internal/bootstrap  the first topology and the set-up of the shards
 //	   sidecar/internal/operator   what operators ask for
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
+//	   sidecar/internal/restorepoint one consistent restore point on all servers
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change
 //	   sidecar/internal/tables     the records of tables; sharding and detaching them
 //	   sidecar/internal/databases  the servers of whole databases

@@ -48,7 +48,7 @@ func floors() map[string]place {
 	services := []string{
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
-		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover",
+		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -122,6 +122,8 @@ func floors() map[string]place {
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
 			"it chooses the servers of whole databases, and knows no client and no operator"},
+		"sidecar/internal/restorepoint": {5, []string{"shard/origin", "internal/pgpool"},
+			"it knows databases, and no topology"},
 		"sidecar/internal/shardload": {4, []string{"ring", "shard", "shard/keyspace", "internal/heat", "sidecar/topology"},
 			"it counts requests and acts on none"},
 		"sidecar/internal/balancer": {5, []string{
@@ -216,7 +218,7 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqltree", "internal/sqlroute", "internal/sqlscatter", "internal/sqlcopy"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},

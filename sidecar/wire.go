@@ -276,7 +276,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
-		Databases: s.caches.Databases, Near: near.Handlers(), Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
+		RestorePoint: s.shards.RestorePoint,
+		Databases:    s.caches.Databases, Near: near.Handlers(), Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err
 }
