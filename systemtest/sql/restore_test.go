@@ -58,6 +58,7 @@ func TestNoCachedRowOutlivesARestore(t *testing.T) {
 				}
 				r.first().mustRun("cache", "adopt")
 				r.first().mustRun("cache", "add", "c3", spare.Addr(), "--adopt", "--wait")
+				r.first().mustRun("cache", "adopt")
 				for i := range plainKeys {
 					r.first().wantGet(fmt.Sprint("plain:", i), fmt.Sprint(i))
 				}

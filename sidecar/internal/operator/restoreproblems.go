@@ -14,7 +14,8 @@ func restoreProblems(t *topology.Topology, failures map[string]error) (all []adm
 	if t.RingLost() {
 		all = append(all, admin.Problem{
 			Kind: admin.RingLost, What: "the cluster's ring was lost in a restore of the catalog",
-			Detail: "the present one differs, so some plain keys cannot be read", Cure: reconcile.RingLostCure,
+			Detail: "the present one differs, so some plain keys cannot be read",
+			Cure:   reconcile.RingLostCure + " and `ringside cache adopt` again",
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(failures)) {
