@@ -127,6 +127,8 @@ func NextMoveStep(s MoveSight) MoveStep {
 		return forward(s)
 	case s.To.State == MoveGone:
 		return MoveStuck
+	case s.From.State == MoveMoved, s.From.State == MoveGone && s.To.State != MoveCancelled:
+		return MoveStuck // the destination has lost commits; to call the move off could delete the last copy of a row
 	case s.Cancel || s.To.State == MoveCancelled:
 		return backward(s)
 	case s.To.State == MoveNone:

@@ -9,17 +9,22 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/failpoint"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // act makes one step.
 func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) error {
+	if !p.atHome() && !p.takeTurn(ctx, step) {
+		return shard.ErrMoveState
+	}
+	if err := p.requireDurable(ctx, step); err != nil {
+		return err
+	}
+	failpoint.At(failpoint.BeforeMove(step.String()))
 	if p.atHome() {
 		return p.actAtHome(ctx, step)
-	}
-	if !p.takeTurn(ctx, step) {
-		return shard.ErrMoveState
 	}
 	switch step {
 	case shard.MoveWait:
@@ -42,7 +47,7 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveEnlist:
 		return p.enlist(ctx)
 	case shard.MoveCapture:
-		return p.from.barrier(ctx, step, func() {}, nil)
+		return p.from.barrier(ctx, step, nil)
 	case shard.MoveCopy:
 		return p.within(ctx, p.copy)
 	case shard.MoveCatchUp:
@@ -75,13 +80,13 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveSettle:
 		return p.settleInTime(ctx)
 	case shard.MoveClose:
-		return p.from.step(ctx, step, p.cfg.Block, nil)
+		return p.closeSource(ctx)
 	case shard.MoveCommit:
 		return p.commit(ctx)
 	case shard.MoveThaw:
 		return p.thaw(ctx)
 	case shard.MoveGive:
-		return p.from.step(ctx, step, stepTimeout, nil)
+		return p.from.step(ctx, step, stepTimeout, p.from.markIntact)
 	case shard.MovePublish:
 		return p.publish(ctx)
 	case shard.MoveRelease:
@@ -98,8 +103,8 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 		return p.wipe(ctx)
 	case shard.MoveStuck:
 		p.holdUp(fmt.Sprintf("the two shards contradict each other (shard %s says %q, shard %s says %q), so one has lost commits: "+
-			"see \"If something fails\" in docs/SHARDS.md", p.spec.From, s.From.State, p.spec.To, s.To.State))
-		return sleep(ctx, 5*time.Second)
+			"run ringside move verify --repair", p.spec.From, s.From.State, p.spec.To, s.To.State))
+		return sleep(ctx, afterError)
 	}
 	return nil
 }
@@ -292,44 +297,6 @@ func (p *part) unpin(ctx context.Context) error {
 	return nil
 }
 
-// freeze stops writes on the source.
-func (p *part) freeze(ctx context.Context) error {
-	p.count(func(g *gauge) { g.attempts++ })
-	var locked time.Time
-	err := p.from.barrier(ctx, shard.MoveFreeze, func() {
-		locked = time.Now()
-	}, func(ctx context.Context, tx pgx.Tx) error {
-		p.frozen = locked
-		var held bool
-		var owed int64
-		var oldest time.Duration
-		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $2), count(*), coalesce(clock_timestamp() - min(at), '0')
-from ringside.outbox where shard_vnode `+listed, numbersOf(p.spec.Vnodes), p.spec.ID).Scan(&held, &owed, &oldest)
-		switch {
-		case err != nil:
-		case !held:
-			err = errNotNow
-		case owed > 0:
-			err = p.outboxReason(owed, oldest)
-		}
-		return err
-	})
-	p.settled = false
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, errBusy):
-		p.frozen = time.Time{}
-		return p.later(ctx, errors.New(p.busy(ctx)))
-	case errors.Is(err, errNotNow), errors.Is(err, errOwed):
-		p.frozen = time.Time{}
-		return p.later(ctx, err)
-	case code(err) != "":
-		p.frozen = time.Time{}
-	}
-	return err // it may be frozen: look
-}
-
 // later puts the next attempt at a cut-over off.
 func (p *part) later(ctx context.Context, why error) error {
 	p.pause = min(max(2*p.pause, p.cfg.Retry), 16*p.cfg.Retry)
@@ -339,70 +306,18 @@ func (p *part) later(ctx context.Context, why error) error {
 	return p.unpin(ctx)
 }
 
-// settleInTime is settle; what takes too long is undone.
-func (p *part) settleInTime(ctx context.Context) error {
-	ctx, cancel := p.bounded(ctx)
-	defer cancel()
-	err := p.within(ctx, p.settle)
-	switch why, later := errors.AsType[*putOff](err); {
-	case err == nil:
-		p.settled = true
-	case later:
-		p.undone = why
-		fallthrough
-	case code(err) == "57014":
-		p.frozen = time.Now().Add(-p.cfg.Block) // late, whatever the clocks say
-		return nil
-	}
-	return err
-}
-
-// commit is the commit point.
-func (p *part) commit(ctx context.Context) error {
-	p.committing, p.settled = true, false // if it fails, it is not tried again but undone, unless it was made
-	err := p.to.step(ctx, shard.MoveCommit, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
-		var held bool
-		err := tx.QueryRow(ctx, `select exists (select from ringside.view where cutover = $1)`, p.spec.ID).Scan(&held)
-		if err == nil && (!held || p.from.sessions+p.to.sessions != p.sessions) { // another session cannot vouch for what was compared
-			err = errNotNow
-		}
-		return err
-	})
-	if err == nil {
-		blocked := time.Since(p.frozen)
-		p.frozen = time.Time{}
-		p.count(func(g *gauge) { g.blocked, g.setback = blocked, "" })
-		p.met.blocked.Observe(blocked.Seconds())
-		p.met.attempts.WithLabelValues("committed").Inc()
-		p.log.Info("vnodes have changed their shard", "vnodes", len(p.spec.Vnodes), "blocked", blocked.Round(time.Millisecond))
-	}
-	return err
-}
-
-// thaw lets the source take writes again.
-func (p *part) thaw(ctx context.Context) error {
-	p.settled = false // if it fails it may have been made all the same: then nothing is to be committed
-	if err := p.from.step(ctx, shard.MoveThaw, stepTimeout, func(ctx context.Context, tx pgx.Tx) error { return p.from.unpin(ctx, tx) }); err != nil {
-		return err
-	}
-	if !p.frozen.IsZero() {
-		p.count(func(g *gauge) { g.blocked = time.Since(p.frozen) })
-	}
-	p.frozen, p.settled, p.committing = time.Time{}, false, false
-	why := cmpErr(p.undone, p.tooSlow())
-	p.undone = nil
-	return p.later(ctx, why)
-}
-
 // restore makes the vnodes the source's own again.
 func (p *part) restore(ctx context.Context) error {
-	return p.from.barrier(ctx, shard.MoveRestore, func() {}, func(ctx context.Context, tx pgx.Tx) error {
+	return p.from.barrier(ctx, shard.MoveRestore, func(ctx context.Context, tx pgx.Tx) error {
 		return p.settleOwners(ctx, p.from, tx, shard.MoveRestore)
 	})
 }
 
 // clean deletes the rows that have moved from the source, then forgets the part there.
 func (p *part) clean(ctx context.Context) error {
+	if err := p.from.transaction(ctx, stepTimeout, p.from.unmarkIntact); err != nil {
+		return err
+	}
 	if err := p.delete(ctx, p.from, shard.MoveClean); err != nil {
 		return err
 	}

@@ -29,15 +29,23 @@ type noted struct {
 	keys map[int]map[string]struct{} // by table
 }
 
-// readChanges reads the oldest notes of a part. The error errTables says that there are notes of a table that is not known.
+// changesSQL reads the oldest notes of a part.
+const changesSQL = `select c.seq, c.tbl::oid::bigint, c.key::text from ringside.change c where c.part = $1
+order by c.seq limit $2`
+
 func readChanges(ctx context.Context, from *side, tables []table, limit int) (noted, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 	defer cancel()
-	n := noted{keys: map[int]map[string]struct{}{}}
-	rows, err := from.conn.Query(ctx, `select c.seq, c.tbl::oid::bigint, c.key::text from ringside.change c where c.part = $1 order by c.seq limit $2`, from.part, limit)
+	rows, err := from.conn.Query(ctx, changesSQL, from.part, limit)
 	if err != nil {
-		return n, from.blame(err)
+		return noted{}, from.blame(err)
 	}
+	return scanChanges(rows, from, tables)
+}
+
+// scanChanges fails with errTables if there are notes of a table that is not known.
+func scanChanges(rows pgx.Rows, from *side, tables []table) (n noted, err error) {
+	n.keys = map[int]map[string]struct{}{}
 	var seq, oid int64
 	var key string
 	_, err = pgx.ForEachRow(rows, []any{&seq, &oid, &key}, func() error {
@@ -68,6 +76,11 @@ func keyList(keys map[string]struct{}) string {
 		list = append(list, k)
 	}
 	return "[" + strings.Join(list, ",") + "]"
+}
+
+// rowsOf is the condition for the part's rows with those keys, on either shard.
+func (p *part) rowsOf(t *table, keys map[string]struct{}) string {
+	return t.among(keyList(keys), p.scope.mine(t, p.spec.ID))
 }
 
 // remember adds changed rows to those that are to be compared in the block of writes. Of too many none are remembered, and all rows are compared again.
@@ -119,13 +132,13 @@ func (p *part) apply(ctx context.Context, n noted, step shard.MoveStep) error {
 					return err
 				}
 			}
-			if _, err := tx.Exec(ctx, `delete from `+t.Name+` where `+t.among(keyList(keys), p.scope.mine(t, p.to.part))); err != nil {
+			if _, err := tx.Exec(ctx, `delete from `+t.Name+` where `+p.rowsOf(t, keys)); err != nil {
 				return err
 			}
 		}
 		for at, keys := range n.keys {
 			t := &p.tables[at]
-			_, _, err := stream(ctx, p.from.conn.PgConn(), `copy (select `+t.columns()+` from `+t.Name+` where `+t.among(keyList(keys), p.scope.mine(t, p.from.part))+`) to stdout`,
+			_, _, err := stream(ctx, p.from.conn.PgConn(), `copy (select `+t.columns()+` from `+t.Name+` where `+p.rowsOf(t, keys)+`) to stdout`,
 				tx.Conn().PgConn(), `copy `+t.Name+` (`+t.columns()+`) from stdin`)
 			if err != nil {
 				return err

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"ringside/shard"
 )
 
 // sum is what is compared of a set of rows.
@@ -144,7 +142,7 @@ func onBoth[T any](ctx context.Context, p *part, ask func(ctx context.Context, s
 // polish leaves little to be done while writers wait: tables are looked at, what has been noted is applied, and of the rows that have changed since all were compared those that are equal by now
 // need not be compared again, unless they change once more.
 func (p *part) polish(ctx context.Context) error {
-	if err := p.checkStamps(ctx); err != nil {
+	if err := p.checkStamps(ctx, nil); err != nil {
 		return err
 	}
 	if err := p.checkTables(ctx); err != nil {
@@ -222,79 +220,4 @@ func unequal(keys []string, here, there map[string]int64) (out []string) {
 		return keys
 	}
 	return out
-}
-
-// compareChanged compares, while nothing can change, what was not found equal before or has changed since.
-func (p *part) compareChanged(ctx context.Context) error {
-	for at := range p.tables {
-		t := &p.tables[at]
-		keys := map[string]struct{}{}
-		for x := range p.touched {
-			if x.table == at {
-				keys[x.key] = struct{}{}
-			}
-		}
-		if len(keys) > 0 {
-			list := keyList(keys)
-			if err := p.equal(ctx, t, fmt.Sprintf("of %d changed ones", len(keys)), func(part int64) string { return t.among(list, p.scope.mine(t, part)) }); err != nil {
-				return err
-			}
-			if err := p.checkLinksOf(ctx, t, t.among(list, p.scope.mine(t, p.from.part))); err != nil {
-				return err
-			}
-		}
-		for _, condition := range together(p.doubtful, at) {
-			if err := p.equal(ctx, t, "of vnodes that were not found equal while they could change", func(int64) string { return condition }); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// equal compares the rows that meet a condition.
-func (p *part) equal(ctx context.Context, t *table, which string, where func(part int64) string) error {
-	sums, err := onBoth(ctx, p, func(ctx context.Context, s *side) (x sum, err error) {
-		err = s.timed(ctx, p.limit(), func(ctx context.Context, tx pgx.Tx) error {
-			return tx.QueryRow(ctx, fmt.Sprintf(`select %s from %s where %s`, t.checksum(), t.Name, where(s.part))).Scan(&x.rows, &x.hash)
-		})
-		return x, err
-	})
-	if err == nil && sums[0] != sums[1] {
-		return &differError{t.Name, which}
-	}
-	return err
-}
-
-// timed is a transaction that only reads, ended by the server after the limit.
-func (s *side) timed(ctx context.Context, limit time.Duration, do func(ctx context.Context, tx pgx.Tx) error) error {
-	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `select set_config('statement_timeout', $1, true)`, milliseconds(limit)); err != nil {
-			return err
-		}
-		return do(ctx, tx)
-	})
-}
-
-// settle applies the last changes after the freeze, when no more can come, and compares.
-func (p *part) settle(ctx context.Context) error {
-	if err := p.checkStamps(ctx); err != nil {
-		return err
-	}
-	// No more come, and whoever thaws the source applies them again: they need not be struck.
-	last, err := readChanges(ctx, p.from, p.tables, maxTouched)
-	switch {
-	case err != nil:
-		return err
-	case len(last.seqs) == maxTouched:
-		return &putOff{fmt.Sprintf("%d changes were noted just before the freeze: lessen the writes on shard %s", maxTouched, p.spec.From)}
-	case len(last.seqs) > 0:
-		if err := p.apply(ctx, last, shard.MoveSettle); err != nil {
-			return err
-		}
-	}
-	if err := p.compareChanged(ctx); err != nil {
-		return err
-	}
-	return p.awaitStandbys(ctx)
 }

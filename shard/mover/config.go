@@ -129,6 +129,8 @@ type Deps struct {
 	MaxSize func(name string) int64
 	// MaxWALRate returns how many bytes of write-ahead log a second copying may cost a shard; 0: any number. nil: likewise.
 	MaxWALRate func(name string) int64
+	// Block returns the present value of Config.Block, so that it can be raised for a move under way. nil: it is fixed.
+	Block func() time.Duration
 	// Unfollowed: nobody reads from the shards' logs what others change, nor flushes what is owed for it. The TTL is the bound of what is cached.
 	Unfollowed bool
 	// Tables returns those of the keyspaces: name or schema.name, unquoted. Each must be attached.

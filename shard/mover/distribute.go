@@ -118,6 +118,10 @@ func (w *TableWork) Copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The copies rest on the home shard's guard. An owner's standby that fails shows while the change can be cancelled.
+	if err := w.awaitShards(ctx, allStandbys, append([]string{w.Home}, due...)...); err != nil {
+		return err
+	}
 	for _, name := range due {
 		if err := w.beginCopy(ctx, t, name); err != nil {
 			return err
@@ -256,6 +260,9 @@ on conflict (tbl) do update set begun = $2, copied = $3, to_copy = $4, waiting =
 
 // Commit makes every owner commit its rows. It copies them first if the transactions of Copy were lost.
 func (w *TableWork) Commit(ctx context.Context) error {
+	if err := w.awaitCatalog(ctx); err != nil {
+		return err
+	}
 	if len(w.copies) == 0 {
 		if err := w.Copy(ctx); err != nil {
 			return err
@@ -267,7 +274,13 @@ func (w *TableWork) Commit(ctx context.Context) error {
 		}
 	}
 	clear(w.copies)
-	return nil
+	return w.awaitShards(ctx, allStandbys, w.owners()...)
+}
+
+// owners lists the shards but Home that own rows.
+func (w *TableWork) owners() []string {
+	r := w.mover.deps.Ring()
+	return slices.DeleteFunc(slices.Clone(w.others), func(name string) bool { return !r.ownsAny(name) })
 }
 
 // Clean deletes the rows that the home shard has given away, unless an owner has lost them since.
@@ -292,6 +305,12 @@ func (w *TableWork) Clean(ctx context.Context) error {
 		return fmt.Errorf("shard %s has lost the rows that it committed, as after the promotion of a lagging standby. "+
 			"Shard %s keeps its copies until that shard is restored", due[0], w.Home)
 	}
+	if err := w.awaitShards(ctx, allStandbys, w.owners()...); err != nil {
+		return err
+	}
+	if err := w.awaitCatalog(ctx); err != nil {
+		return err
+	}
 	for _, p := range all {
 		tx, err := w.begin(ctx, t, w.Home)
 		if err != nil {
@@ -304,5 +323,5 @@ func (w *TableWork) Clean(ctx context.Context) error {
 			return onShardError(w.Home, err)
 		}
 	}
-	return nil
+	return w.awaitShards(ctx, allStandbys, w.Home)
 }

@@ -30,6 +30,8 @@
 //	I11 Rows are replaced or deleted only in the tables that the part began with (manifest.go).
 //	I12 No row is deleted from a shard while a row that this shard serves refers to it by a foreign key
 //	    (foreignkeys.go).
+//	I13 No step rests on what another server can lose to a synchronous standby. No cut-over begins, and the source
+//	    deletes no row, before the asynchronous standbys have what that rests on too (durable.go).
 //
 // # Reference tables
 //

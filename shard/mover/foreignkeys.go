@@ -175,14 +175,19 @@ func (s pairSearch) run(ctx context.Context, conn *pgx.Conn, first string) error
 	if err != nil {
 		return err
 	}
+	return pairsOf(s.Name, results[len(results)-1].Rows)
+}
+
+// pairsOf returns a *pairsError if the search of a link has found rows.
+func pairsOf[T string | []byte](link string, rows [][]T) error {
 	var pairs []pair
-	for _, row := range results[len(results)-1].Rows {
+	for _, row := range rows {
 		pairs = append(pairs, pair{string(row[0]), string(row[1]), string(row[2]), string(row[3])})
 	}
 	if len(pairs) == 0 {
 		return nil
 	}
-	return &pairsError{s.Name, pairs}
+	return &pairsError{link, pairs}
 }
 
 // hasKey is the condition that a shard key is in the scope, on the source.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/standby"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -28,6 +29,9 @@ type Mover struct {
 	failure  atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
 	stall    atomic.Pointer[Stall]           // nil unless this sidecar drives, and no part gets on
 	after    func(step shard.MoveStep) error // tests
+
+	standbys   standby.Tracker
+	tableStall atomic.Pointer[Stall] // nil unless this sidecar's change of a table waits for a standby
 }
 
 const (
@@ -276,6 +280,7 @@ func (m *Mover) newPart(spec catalog.Part, token uint64, t *turn) *part {
 		from: &side{shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
 		to:   &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
 	}
+	p.standbys = &m.standbys
 	p.cancel.Store(spec.Cancel)
 	p.gauge = gauge{copied: spec.Copied, sent: spec.Sent, changes: spec.Changes, deleted: spec.Deleted, attempts: spec.Attempts, blocked: spec.Blocked}
 	return p

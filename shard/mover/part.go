@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/standby"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -61,6 +62,13 @@ type part struct {
 	fault      error // why it is called off, besides the operator
 	release    release
 	aged       time.Time // when the grace period is over
+
+	// rowsKnown: the last step was one of the cut-over, and has left both sides' rows up to date.
+	rowsKnown      bool
+	standbys       *standby.Tracker
+	pending        stepProof
+	sourceStandbys []standby.Standby // just before the cut-over
+	closedAt       int64             // a position in the source's WAL after it was closed
 
 	mu    sync.Mutex
 	gauge gauge
@@ -132,7 +140,7 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 	for ctx.Err() == nil {
 		step, err := p.once(ctx)
 		switch {
-		case step == shard.MoveDone:
+		case step == shard.MoveDone && (err == nil || errors.Is(err, errStopped)):
 			p.finish()
 			return true, nil
 		case errors.Is(err, shard.ErrMoveTaken):
@@ -149,7 +157,7 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 			}
 			if p.late() && !p.committing {
 				// The destination may be out of reach. This driver has not committed, and by its token nobody else can have.
-				if err := p.thaw(ctx); err == nil || p.frozen.IsZero() {
+				if err := p.lookAndThaw(ctx); err == nil || p.frozen.IsZero() {
 					continue
 				}
 			}
@@ -175,7 +183,7 @@ func (p *part) giveUp() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	if err := p.thaw(ctx); err != nil {
+	if err := p.lookAndThaw(ctx); err != nil {
 		p.log.Warn("writes stay blocked until another driver takes over", "error", err)
 	}
 }
@@ -183,6 +191,9 @@ func (p *part) giveUp() {
 // once looks, decides and makes one step.
 func (p *part) once(ctx context.Context) (shard.MoveStep, error) {
 	var s shard.MoveSight
+	if p.deps.Block != nil && p.frozen.IsZero() {
+		p.cfg.Block = p.deps.Block()
+	}
 	var step shard.MoveStep
 	var err error
 	if p.atHome() {
@@ -220,6 +231,11 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 		Token: p.token, Cancel: p.cancel.Load() || p.fault != nil, Compared: p.compared, Held: p.held, Settled: p.settled, Late: p.late(),
 		Released: p.release.done, Aged: !p.aged.IsZero() && time.Now().After(p.aged),
 	}
+	if p.rowsKnown {
+		p.rowsKnown = false
+		s.From, s.To = p.from.row, p.to.row
+		return s, nil
+	}
 	var lost [2]error // why the source, and the destination, cannot be asked
 	rows, _ := onBoth(ctx, p, func(ctx context.Context, s *side) (row shard.MoveRow, _ error) {
 		at := 1
@@ -251,6 +267,10 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	p.unlearn()
 	s.Compared, s.Settled = p.compared, p.settled
 	s.From, s.To = rows[0], rows[1]
+	if s.To.State != shard.MoveOwned && s.To.State != shard.MoveGone || s.To.Token > p.token {
+		// A failover, or a repair, may have undone a commit.
+		p.published, p.release, p.aged = false, release{}, time.Time{}
+	}
 	s.Published = p.published
 	if s.From.State == shard.MoveOwned {
 		p.frozen, p.committing = time.Time{}, false
@@ -369,6 +389,7 @@ func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
 		p.holdUp(p.retrying(ctx, step, err))
 	}
 	p.log.Warn("a step of a move failed, it will be tried again", "step", step, "error", err)
+	p.rowsKnown = false
 	p.copier = nil // what it believes of the destination may be wrong
 	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !errors.Is(err, errBusy) {
 		p.from.close()

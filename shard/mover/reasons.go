@@ -69,7 +69,7 @@ func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) str
 	at, named := errors.AsType[*shardError](err)
 	var cure string
 	switch c := code(err); {
-	case step == shard.MovePublish:
+	case step == shard.MovePublish && !named:
 		cure = "the rows have moved, but the catalog does not take the new shard map; the move goes on when it does"
 	case pgpool.NeedsDirectDSN(err):
 		cure = "the move goes on once the sidecars have that setting"
@@ -81,6 +81,9 @@ func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) str
 		cure = "the move goes on when that server has a connection to spare"
 	case named && (c == "" || strings.HasPrefix(c, "57P") || strings.HasPrefix(c, "08")):
 		cure = "bring that shard back; until then the move can neither end nor be undone"
+		if c == "" {
+			cure += "; " + syncCure
+		}
 	}
 	switch {
 	case cure != "":
@@ -161,7 +164,7 @@ func (p *part) busy(ctx context.Context) string {
 // tooSlow is the reason for a freeze that ran out of time with nothing in particular to wait for.
 func (p *part) tooSlow() error {
 	return fmt.Errorf("%w (%v) while the last %d changed rows were compared between shard %s and shard %s: "+
-		"lessen their load, or %s and move fewer vnodes at a time",
+		"raise limits.move_cutover if they are far away, or lessen their load, or %s and move fewer vnodes at a time",
 		errLate, p.cfg.Block, len(p.touched), p.spec.From, p.spec.To, p.cancelling())
 }
 

@@ -2,7 +2,6 @@ package mover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -59,13 +58,14 @@ limit 1`
 type stamps map[string]string
 
 func (s *side) stamps(ctx context.Context) (stamps, error) {
-	rows, err := s.conn.Query(ctx, stampsSQL)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := s.conn.Query(ctx, stampsSQL) // scanStamps has the error
+	return scanStamps(rows)
+}
+
+func scanStamps(rows pgx.Rows) (stamps, error) {
 	out := stamps{}
 	var name, stamp string
-	_, err = pgx.ForEachRow(rows, []any{&name, &stamp}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&name, &stamp}, func() error {
 		out[name] = stamp
 		return nil
 	})
@@ -94,24 +94,44 @@ func (p *part) stampTables(ctx context.Context) (err error) {
 }
 
 // checkStamps is the check of the tables that is cheap enough for the freeze. If one was altered since all rows were
-// compared, the cut-over is put off and they are compared again.
-func (p *part) checkStamps(ctx context.Context) error {
+// compared, the cut-over is put off and they are compared again. Unless last is nil, the same round trip reads the
+// source's changes into it.
+func (p *part) checkStamps(ctx context.Context, last *noted) error {
 	placements := p.deps.withKeyspaces(p.sharded)
 	type sight struct {
 		stamps   stamps
 		required []requirement
 	}
+	var unread error // an altered table explains it better
 	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) (x sight, err error) {
 		// Locks come first: a transaction that ends between the two statements shows in the stamps.
-		var holder, table string
-		if err = s.conn.QueryRow(ctx, alteringSQL).Scan(&holder, &table); err == nil {
-			return x, &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it",
-				holder, table, s.shard)}
-		} else if !errors.Is(err, pgx.ErrNoRows) {
-			return x, err
+		var b pgx.Batch
+		var altering error // not returned to the batch, which would discard its prepared statements
+		b.Queue(alteringSQL).Query(func(rows pgx.Rows) error {
+			var holder, table string
+			_, err := pgx.ForEachRow(rows, []any{&holder, &table}, func() error {
+				altering = &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it",
+					holder, table, s.shard)}
+				return nil
+			})
+			return err
+		})
+		b.Queue(stampsSQL).Query(func(rows pgx.Rows) (err error) {
+			x.stamps, err = scanStamps(rows)
+			return err
+		})
+		b.Queue(resolveSQL, placedTables(placements)).Query(func(rows pgx.Rows) (err error) {
+			x.required, err = scanRequirements(rows, placements)
+			return err
+		})
+		if s.source && last != nil {
+			b.Queue(changesSQL, s.part, maxTouched).Query(func(rows pgx.Rows) error {
+				*last, unread = scanChanges(rows, s, p.tables)
+				return rows.Err()
+			})
 		}
-		if x.stamps, err = s.stamps(ctx); err == nil {
-			x.required, err = resolve(ctx, s.conn, placements)
+		if err = s.conn.SendBatch(ctx, &b).Close(); err == nil {
+			err = altering
 		}
 		return x, err
 	})
@@ -130,7 +150,7 @@ func (p *part) checkStamps(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	return unread
 }
 
 // checkTables describes the tables on both shards, and checks what the plan has checked of them, and that they are the

@@ -46,7 +46,10 @@ func (w *TableWork) Replicate(ctx context.Context, tables []string) error {
 	if err := w.attachWhereMissing(ctx, home, tables); err != nil || len(w.others) == 0 {
 		return err
 	}
-	return w.copyToOthers(ctx, tables)
+	if err := w.copyToOthers(ctx, tables); err != nil {
+		return err
+	}
+	return w.awaitShards(ctx, allStandbys, append([]string{w.Home}, w.others...)...) // before any client reads a copy
 }
 
 // copyToOthers needs the tables to have their triggers on the home shard. Their writers wait while it copies (R1).
@@ -69,6 +72,10 @@ func (w *TableWork) copyToOthers(ctx context.Context, tables []string) (err erro
 	}
 	for i, name := range w.others {
 		if err := (replica{home, w.session(name)}).copy(ctx, copies[i]); err != nil {
+			return err
+		}
+		// Writers wait meanwhile. KeepCopies replaces a copy that is lost with an asynchronous standby.
+		if err := w.awaitShards(ctx, syncStandbys, name); err != nil {
 			return err
 		}
 		if err := home.exec(ctx, listCopiesSQL, quotedNames(copies[i]), name); err != nil {
@@ -301,7 +308,18 @@ func (r replica) checkReferrers(ctx context.Context, t *reference) error {
 
 // Release makes the tables ordinary tables of the home shard, and deletes their copies. Nobody may be reading those.
 func (w *TableWork) Release(ctx context.Context, tables []string) error {
-	for _, name := range append([]string{w.Home}, w.others...) { // the home shard first: its triggers refuse writers
+	// The home shard goes first: its triggers refuse writers.
+	if err := w.releaseOn(ctx, w.session(w.Home), tables); err != nil || len(w.others) == 0 {
+		return err
+	}
+	// After a failover of either, clients would use the copies again.
+	if err := w.awaitShards(ctx, allStandbys, w.Home); err != nil {
+		return err
+	}
+	if err := w.awaitCatalog(ctx); err != nil {
+		return err
+	}
+	for _, name := range w.others {
 		if err := w.releaseOn(ctx, w.session(name), tables); err != nil {
 			return err
 		}

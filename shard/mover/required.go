@@ -56,14 +56,19 @@ left join pg_catalog.pg_namespace n on n.oid = c.relnamespace order by w.i`
 
 // resolve finds the tables of placements on a shard, as the row statements do.
 func resolve(ctx context.Context, conn *pgx.Conn, placements []Placement) ([]requirement, error) {
+	rows, _ := conn.Query(ctx, resolveSQL, placedTables(placements)) // scanRequirements has the error
+	return scanRequirements(rows, placements)
+}
+
+func placedTables(placements []Placement) []string {
 	names := make([]string, len(placements))
 	for i, p := range placements {
 		names[i] = p.Table
 	}
-	rows, err := conn.Query(ctx, resolveSQL, names)
-	if err != nil {
-		return nil, err
-	}
+	return names
+}
+
+func scanRequirements(rows pgx.Rows, placements []Placement) ([]requirement, error) {
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r requirement, err error) {
 		err = row.Scan(&r.oid, &r.name, &r.guarded)
 		return r, err

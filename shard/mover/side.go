@@ -46,10 +46,12 @@ type side struct {
 	dsn    func(name string) (string, bool)
 	owns   func(topology []byte) error
 
-	conn     *pgx.Conn // nil: none
-	sessions int       // that it has had
-	measured time.Time // when the lag of its standbys was last found small
-	served   uint64    // requests of this sidecar when they were last counted
+	conn     *pgx.Conn     // nil: none
+	pid      int32         // of the last session's process
+	row      shard.MoveRow // as the driver has last read it, or written it in a batch
+	sessions int           // that it has had
+	measured time.Time     // when the lag of its standbys was last found small
+	served   uint64        // requests of this sidecar when they were last counted
 	counted  time.Time
 	alone    bool      // nobody else uses it, as far as that tells
 	noLSN    bool      // the server does not tell the position of its log
@@ -141,6 +143,9 @@ func (s *side) supersede(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := conn.Exec(ctx, `set application_name = `+name); err != nil {
 		return err
 	}
+	if err := s.endLastSession(ctx, conn); err != nil {
+		return err
+	}
 	wait := fmt.Sprintf(`begin; set local lock_timeout = %s; select from ringside.part where id = %d for update; commit`, milliseconds(overdue), s.part)
 	_, err := conn.Exec(ctx, wait)
 	if code(err) != "55P03" {
@@ -152,6 +157,32 @@ func (s *side) supersede(ctx context.Context, conn *pgx.Conn) error {
 		_, err = conn.Exec(ctx, wait)
 	}
 	return err
+}
+
+// endLastSession makes sure that no batch of this driver is still on its way. Such a batch holds no lock yet, and the
+// token, which stops those of other drivers, would let it pass:
+//
+//  1. The driver sends the last changes, and loses the session.
+//  2. In the next attempt it applies newer changes of the same rows, and compares them.
+//  3. The first batch arrives, and puts the older rows back.
+func (s *side) endLastSession(ctx context.Context, conn *pgx.Conn) error {
+	const last = ` from pg_stat_activity where pid = $1 and pid <> pg_backend_pid()
+	and application_name = current_setting('application_name') and datname = current_database()`
+	for {
+		var pid int32
+		var alive bool
+		err := conn.QueryRow(ctx, `select pg_backend_pid(), exists (select`+last+`)`, s.pid).Scan(&pid, &alive)
+		if err != nil {
+			return err
+		}
+		if !alive {
+			s.pid = pid
+			return nil
+		}
+		if _, err := conn.Exec(ctx, `select pg_terminate_backend(pid, $2)`+last, s.pid, overdue.Milliseconds()); err != nil {
+			return err
+		}
+	}
 }
 
 func (s *side) close() {
@@ -170,6 +201,7 @@ func (s *side) look(ctx context.Context) (shard.MoveRow, error) {
 		return shard.MoveRow{}, err
 	}
 	row, err := readRow(ctx, s.conn, s.part, "")
+	s.row = row
 	return row, s.blame(err)
 }
 
@@ -214,15 +246,29 @@ func (s *side) step(ctx context.Context, step shard.MoveStep, limit time.Duratio
 	})
 }
 
-// barrier is step under the exclusive lock: no writer is inside. got is called when the lock is had, or begins to be queued for, which is when writers begin to wait.
-func (s *side) barrier(ctx context.Context, step shard.MoveStep, got func(), do func(ctx context.Context, tx pgx.Tx) error) error {
-	begun, queued := time.Now(), 0
-	for {
-		queue := time.Since(begun) > pollingTime
-		err := s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
+// barrier is step under the exclusive lock: no writer is inside.
+func (s *side) barrier(ctx context.Context, step shard.MoveStep, do func(ctx context.Context, tx pgx.Tx) error) error {
+	return s.exclusively(ctx, func(ctx context.Context, tx pgx.Tx) error {
+		before, err := readRow(ctx, tx, s.part, "for update")
+		if err != nil {
+			return err
+		}
+		after, err := before.After(step, s.token)
+		if err != nil {
+			return err
+		}
+		if _, err = tx.Exec(ctx, `update ringside.part set state = $2, capture = $3, changed_at = clock_timestamp() where id = $1`, s.part, string(after.State), after.Capture); err != nil || do == nil {
+			return err
+		}
+		return do(ctx, tx)
+	})
+}
+
+// exclusively is transaction under the exclusive lock.
+func (s *side) exclusively(ctx context.Context, do func(ctx context.Context, tx pgx.Tx) error) error {
+	return retryLock(ctx, func(queue bool) error {
+		return s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 			if queue {
-				got()
-				queued++
 				if _, err := tx.Exec(ctx, `select set_config('lock_timeout', $1, true)`, milliseconds(queuedTime)); err != nil {
 					return err
 				}
@@ -237,26 +283,23 @@ func (s *side) barrier(ctx context.Context, step shard.MoveStep, got func(), do 
 				if !free {
 					return errBusy
 				}
-				got()
-			}
-			before, err := readRow(ctx, tx, s.part, "for update")
-			if err != nil {
-				return err
-			}
-			after, err := before.After(step, s.token)
-			if err != nil {
-				return err
-			}
-			if _, err = tx.Exec(ctx, `update ringside.part set state = $2, capture = $3, changed_at = clock_timestamp() where id = $1`, s.part, string(after.State), after.Capture); err != nil || do == nil {
-				return err
 			}
 			return do(ctx, tx)
 		})
+	})
+}
+
+// retryLock repeats an attempt that needs the exclusive lock, and tells it whether to queue for that.
+func retryLock(ctx context.Context, attempt func(queue bool) error) error {
+	for begun, queued := time.Now(), 0; ; {
+		queue := time.Since(begun) > pollingTime
+		err := attempt(queue)
 		if !errors.Is(err, errBusy) && code(err) != "55P03" {
 			return err
 		}
 		pause := pollingPause
 		if queue {
+			queued++
 			if pause = queuedPause; queued == lockAttempts {
 				return errBusy
 			}
@@ -267,6 +310,16 @@ func (s *side) barrier(ctx context.Context, step shard.MoveStep, got func(), do 
 	}
 }
 
+const beginSQL = `begin isolation level read committed`
+
+// setUpSQL is the first statement of a part's transactions. The other shard acts on each commit, so it is flushed.
+func setUpSQL(limit time.Duration) string {
+	return fmt.Sprintf(`select pg_logical_emit_message(true, '%s', '') - '0/0',
+	set_config('statement_timeout', '%s', true), set_config('ringside.mover', 'on', true),
+	case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'local', true) end`,
+		cdc.MoverOrigin, milliseconds(limit))
+}
+
 // transaction runs do in a transaction that everybody can tell from those of others (I7).
 func (s *side) transaction(ctx context.Context, limit time.Duration, do func(ctx context.Context, tx pgx.Tx) error) (err error) {
 	if err := s.open(ctx); err != nil {
@@ -275,10 +328,7 @@ func (s *side) transaction(ctx context.Context, limit time.Duration, do func(ctx
 	defer func() { err = s.blame(err) }()
 	ctx, cancel := context.WithTimeout(ctx, limit+overdue)
 	defer cancel()
-	// One round trip: pages and cut-overs are made of them. The other shard acts on each commit, so it must be durable.
-	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: fmt.Sprintf(`begin isolation level read committed; select set_config('statement_timeout', '%s', true),
-	set_config('ringside.mover', 'on', true), pg_logical_emit_message(true, '%s', ''),
-	case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'local', true) end`, milliseconds(limit), cdc.MoverOrigin)})
+	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: beginSQL + "; " + setUpSQL(limit)})
 	if err != nil {
 		return err
 	}
@@ -318,7 +368,10 @@ func (s *side) claim(ctx context.Context) error {
 			return cmpErr(err, fmt.Errorf("shard %s: its dsn leads to the database of shard %s", s.shard, holds))
 		}
 		_, err := tx.Exec(ctx, `insert into ringside.part (id, side, peer) values ($1, $2, $3) on conflict do nothing`, s.part, name, s.peer)
-		return err
+		if err != nil || !s.source {
+			return err
+		}
+		return s.inheritIntact(ctx, tx)
 	}); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ const goesFirst = " goes first"
 // Stall says that every part under way is held up.
 type Stall struct {
 	Move  int64
+	Table string    // instead of Move: the table whose change waits for a standby
 	Why   string    // what holds up one of its parts
 	Since time.Time // when a row was last copied or deleted, or a part last began or ended
 }
@@ -20,7 +22,7 @@ type Stall struct {
 // Stall returns what holds up the moves that this sidecar drives. It reports false while a part goes on, and on the
 // sidecars that do not drive. It does no I/O.
 func (m *Mover) Stall() (Stall, bool) {
-	if s := m.stall.Load(); s != nil {
+	if s := cmp.Or(m.stall.Load(), m.tableStall.Load()); s != nil {
 		return *s, true
 	}
 	return Stall{}, false

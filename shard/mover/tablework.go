@@ -118,6 +118,9 @@ func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
 			return false, onShardError(name, err)
 		}
 	}
+	if err := w.awaitShards(ctx, syncStandbys, append([]string{w.Home}, w.others...)...); err != nil {
+		return false, err
+	}
 	return w.anyAstray(ctx)
 }
 

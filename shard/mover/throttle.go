@@ -54,13 +54,8 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 		defer cancel()
-		last, end, ok, err := s.slowest(ctx)
-		if err != nil {
-			return "", err
-		}
-		if lag := end - last.Flushed; ok && lag > p.cfg.LagLimit {
-			return fmt.Sprintf("standby %s of shard %s lags by %s: if it does not catch up, repair or disconnect it",
-				last.Name, s.shard, size(lag)), nil
+		if why, err := p.lagging(ctx, s); why != "" || err != nil {
+			return why, err
 		}
 		s.measured = time.Now()
 	}

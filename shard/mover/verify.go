@@ -85,6 +85,9 @@ func (m *Mover) Verify(ctx context.Context) Verification {
 	if whole {
 		v.Faults = append(v.Faults, keyFaults(r, keys, moving)...)
 	}
+	if whole && slices.ContainsFunc(v.Shards, func(s VerifiedShard) bool { return s.Moving > 0 }) {
+		v.Faults = append(v.Faults, m.deps.partFaults(ctx)...)
+	}
 	v.Faults = append(v.Faults, m.verifyCopies(ctx, r)...)
 	if m.deps.Ring().Epoch != r.Epoch && len(v.Faults) > 0 {
 		v.Faults = append(v.Faults, "the map changed meanwhile: look again")

@@ -1,0 +1,4 @@
+package failpoint
+
+// BeforeMove is the point before a step of a move, by the step's name.
+func BeforeMove(step string) Point { return Point("move: " + step) }
