@@ -51,7 +51,9 @@
 //	   internal/sqlpoint           a SELECT by key, answered from a cached row
 //	   internal/sqlcopy            the data of COPY, split into rows
 //	   internal/keycopy            one key copied by value between two Redis servers
+//	   internal/standby            whether all standbys of a server have its WAL
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
+//	   internal/ownership          what the shards serve, compared with the shard map
 //	   internal/sqlroute           a statement in, its effects and shard keys out
 //	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM

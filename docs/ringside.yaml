@@ -136,6 +136,7 @@ limits:
   shard_read_timeout: 2s          # at most 4s; then SHARDDOWN
   shard_write_timeout: 3s         # at most 3s; then SHARDDOWN
   shard_lock_timeout: 1s          # wait for one lock, at most 4s; then TRYAGAIN
+  move_cutover: 250ms             # pause of writes after which a cut-over is undone: 50ms to 10s
 
   connect_timeout: 500ms          # connecting to a cache server; then CACHEDOWN
   reply_timeout: 3s               # a cache server makes no progress; then CACHEDOWN

@@ -70,6 +70,8 @@ const (
 	HandoverStuck   ProblemKind = "handover_stuck"
 	MoveFailed      ProblemKind = "move_failed"
 	MoveStuck       ProblemKind = "move_stuck"
+	TableStuck      ProblemKind = "table_stuck"
+	OwnershipBroken ProblemKind = "ownership_broken"
 
 	NearStalled     ProblemKind = "near_stalled"
 	NearFileDiffers ProblemKind = "near_file_differs"
@@ -89,12 +91,14 @@ const (
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
 // cluster from changing.
 var severity = [...]ProblemKind{
+	OwnershipBroken,
 	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	ShardUncached, CatalogBehind,
+	TableStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,

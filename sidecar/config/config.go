@@ -222,6 +222,8 @@ type Limits struct {
 	SlowFrom           time.Duration `yaml:"slow_from"`           // how long a request takes that SLOWLOG and LATENCY show; default 10ms
 
 	NearMemory Size `yaml:"near_memory"` // of the near cache; default 64MiB
+
+	MoveCutover time.Duration `yaml:"move_cutover"` // how long a cut-over may pause writes; default 250ms
 }
 
 // Log says what is logged, on standard error.
@@ -251,6 +253,7 @@ func Default() *Config {
 			Value: 64 << 20, Request: 128 << 20, Output: 256 << 20, Pipeline: 1024, UpstreamIdle: 5 * time.Minute, RowOperations: 8192,
 			ShardQueue: 1024, ShardQueueWait: 500 * time.Millisecond,
 			ShardConnectTimeout: time.Second, ShardReadTimeout: 2 * time.Second, ShardWriteTimeout: 3 * time.Second, ShardLockTimeout: time.Second,
+			MoveCutover:    250 * time.Millisecond,
 			ConnectTimeout: 500 * time.Millisecond, ReplyTimeout: 3 * time.Second, UpstreamRequests: 1 << 16, PrivateConnections: 1024,
 			SweepTimeout: time.Minute, CacheDownAfter: 1500 * time.Millisecond, SlowFrom: 10 * time.Millisecond,
 			NearMemory: 64 << 20,

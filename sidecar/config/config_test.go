@@ -272,6 +272,7 @@ limits:
   cache_down_after: 3s
   slow_from: 1ms
   near_memory: 64MiB
+  move_cutover: 250ms
 log:
   level: info
   format: text
