@@ -266,8 +266,9 @@ func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type moveVerifyCmd struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	Admin  adminFlags `embed:""`
+	Repair bool       `help:"First give each vnode one owner, as after a failover that lost commits."`
+	JSON   bool       `name:"json" help:"Print the answer as JSON."`
 }
 
 // Run compares the shards with the map.
@@ -275,6 +276,15 @@ func (c *moveVerifyCmd) Run(ctx context.Context, env *environment) error {
 	client, err := c.Admin.client(env)
 	if err != nil {
 		return err
+	}
+	if c.Repair {
+		repaired, err := client.RepairShards(ctx)
+		if err != nil {
+			return err
+		}
+		for _, text := range repaired.Value.Repaired {
+			fmt.Fprintln(env.stderr, "repaired:", display.OneLine(text))
+		}
 	}
 	answer, err := client.VerifyShards(ctx)
 	if err != nil {

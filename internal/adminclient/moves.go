@@ -70,6 +70,11 @@ func (c *Client) VerifyShards(ctx context.Context) (Answer[admin.MoveVerificatio
 	return get[admin.MoveVerification](ctx, c.extended(shardScanLimit), "/moves/verify", nil)
 }
 
+// RepairShards gives each vnode and shard key one owner.
+func (c *Client) RepairShards(ctx context.Context) (Answer[admin.Repaired], error) {
+	return post[admin.Repaired](ctx, c.extended(shardScanLimit), "/moves/repair", struct{}{})
+}
+
 // EndedMove is a move of which every part is done, cancelled or failed.
 type EndedMove struct {
 	JSON    []byte // the last answer of /moves

@@ -30,6 +30,8 @@ type Shards struct {
 	Set func(ctx context.Context, want ShardSettings) (Changed, error)
 	// Check says whether Add would take the database once it has the schema, and where that is. It may be nil too.
 	Check func(ctx context.Context, s NewShard) (SchemaSource, error)
+	// Repair mends broken ownership. It may be nil too.
+	Repair func(ctx context.Context) (Repaired, error)
 }
 
 func (s Shards) complete() bool {
@@ -216,6 +218,7 @@ func (s *Server) newOrders() map[string]order {
 			}
 			return s.deps.Shards.Start(ctx, want)
 		}},
+		"/moves/repair": {`{}`, moveVerifyLimit, s.repairOwnership},
 		"/moves/cancel": {`{"id":1}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
 			var in struct{ ID int64 }
 			if err := readOrder(body, &in); err != nil {

@@ -101,6 +101,7 @@ func (c *Config) check(d *decoder) {
 	checkRange(d, "limits.shard_queue_wait", c.Limits.ShardQueueWait, time.Millisecond, 10*time.Second)
 	checkRange(d, "limits.shard_connect_timeout", c.Limits.ShardConnectTimeout, 50*time.Millisecond, 10*time.Second)
 	// A write must be over before the mark that it leaves on the cached row expires, after 15 s.
+	checkRange(d, "limits.move_cutover", c.Limits.MoveCutover, 50*time.Millisecond, 10*time.Second)
 	checkRange(d, "limits.shard_read_timeout", c.Limits.ShardReadTimeout, 50*time.Millisecond, 4*time.Second)
 	checkRange(d, "limits.shard_write_timeout", c.Limits.ShardWriteTimeout, 50*time.Millisecond, 3*time.Second)
 	checkRange(d, "limits.shard_lock_timeout", c.Limits.ShardLockTimeout, 10*time.Millisecond, 4*time.Second)

@@ -29,9 +29,13 @@ func (s *Shards) flush(ctx context.Context, name string) (admin.Changed, error) 
 		return admin.Changed{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf(
 			"there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))}
 	}
+	return s.flushKeyspaces(ctx, name)
+}
+
+func (s *Shards) flushKeyspaces(ctx context.Context, names ...string) (admin.Changed, error) {
 	s.feed.Refresh(ctx)
 	t, err := s.Caches.commit(ctx, admin.Change{}, func(t *topology.Topology) (*topology.Topology, error) {
-		return topology.FlushKeyspaces(t, name)
+		return topology.FlushKeyspaces(t, names...)
 	})
 	if err != nil {
 		return admin.Changed{}, err

@@ -198,6 +198,12 @@ func stallProblems(s mover.Stall, now time.Time) []admin.Problem {
 	if now.Sub(s.Since) < movePatience {
 		return nil
 	}
+	if s.Table != "" {
+		return []admin.Problem{{
+			Kind: admin.TableStuck, Subject: s.Table, What: "the change of table " + s.Table + " is stuck",
+			Detail: s.Why, Cure: "mend that; the change then goes on",
+		}}
+	}
 	return []admin.Problem{{
 		Kind: admin.MoveStuck, Subject: fmt.Sprint(s.Move), What: fmt.Sprintf("move %d is stuck", s.Move),
 		Detail: s.Why, Cure: fmt.Sprintf("mend that, or run `ringside move cancel %d`", s.Move),

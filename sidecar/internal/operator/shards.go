@@ -78,6 +78,7 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
+		Block:      func() time.Duration { return deps.Caches.Loaded().Limits.MoveCutover },
 		MaxSize:    func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxSize) },
 		MaxWALRate: func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxWALRate) },
 		Use: func(name string) mover.Use {
@@ -165,7 +166,7 @@ func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) 
 // Handlers returns the functions behind the admin API's routes for shards and moves.
 func (s *Shards) Handlers() admin.Shards {
 	return admin.Shards{
-		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify,
+		Plan: s.plan, Start: s.start, Cancel: s.cancel, Moves: s.moves, Verify: s.verify, Repair: s.repair,
 		Check: s.check, Add: s.add, Weigh: s.weigh, Set: s.set, Remove: s.remove, Attach: s.attach,
 	}
 }

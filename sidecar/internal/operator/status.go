@@ -32,6 +32,7 @@ type Overseer struct {
 
 	answers                                     shared[peerAnswers]
 	moves, sessions, databases, columns, gossip shared[findings]
+	owners                                      shared[findings]
 }
 
 type peerAnswers struct {
@@ -67,7 +68,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, columns, gossip findings
+	var moves, sessions, databases, columns, gossip, owners findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
@@ -75,6 +76,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	asking.Go(func() { databases = o.databases.get(ctx, t.Epoch, inspectEvery, o.inspectDatabases) })
 	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
 	asking.Go(func() { gossip = o.gossip.get(ctx, t.Epoch, inspectEvery, o.inspectGossip) })
+	asking.Go(func() { owners = o.owners.get(ctx, t.Epoch, inspectEvery, o.inspectOwnership) })
 	asking.Wait()
 
 	v := clusterView{
@@ -87,7 +89,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, columns, gossip} {
+	for _, f := range []findings{moves, sessions, databases, columns, gossip, owners} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)
