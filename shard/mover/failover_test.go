@@ -139,11 +139,9 @@ func TestChangesOfTablesWaitForStandbys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close(t.Context())
-	if _, err := w.Prepare(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	prepare := func(ctx context.Context) error { _, err := w.Prepare(ctx); return err }
 	replicate := func(ctx context.Context) error { return w.Replicate(ctx, []string{"public.colors"}) }
-	for i, step := range []func(context.Context) error{replicate, w.Copy, w.Commit, w.Clean} {
+	for i, step := range []func(context.Context) error{replicate, prepare, w.Copy, w.Commit, w.Clean} {
 		pair.Stall()
 		ended := make(chan error, 1)
 		go func() { ended <- step(t.Context()) }()

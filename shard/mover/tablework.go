@@ -113,6 +113,9 @@ func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
 	if err := group.Wait(); err != nil {
 		return false, err
 	}
+	if err := w.awaitBeforeGuard(ctx); err != nil {
+		return false, err
+	}
 	for _, name := range append(slices.Clone(w.others), w.Home) {
 		if err := w.sharding(ctx, name).Guard(ctx, w.conns[name]); err != nil {
 			return false, onShardError(name, err)
