@@ -73,7 +73,7 @@ func floors() map[string]place {
 		"internal/ownership":  {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
 		"internal/standby":    {2, []string{"internal/pgpool"}, "it asks one server and knows no shard"},
 		"internal/vnodetable": {1, []string{"ring"}, "it packs a table and knows no topology"},
-		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
+		"internal/pgpool":     {1, []string{"shard", "internal/failpoint", "internal/wait"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
 		"internal/sqlroute":   {1, []string{"ring", "internal/sqltree"}, "it is pure: a statement in, its keys out"},
@@ -92,7 +92,7 @@ func floors() map[string]place {
 		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
 		"sidecar/pgwire/internal/login":   {1, nil, "it authenticates a connection and knows no shard"},
 		"sidecar/pgwire/internal/console": {2, []string{"sidecar/internal/sqlstats"}, single},
-		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
+		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool", "internal/wait"},
 			"it hands out sessions and knows no statement"},
 		"sidecar/pgwire/internal/schemas": {3, []string{"internal/sqlroute", "sidecar/topology"}, narrow},
 		"sidecar/pgwire": {4, []string{
