@@ -41,6 +41,8 @@ type claim struct {
 	Usage
 	age time.Duration // since Held changed, or the first session was wanted
 	pid uint32        // of the session that holds the claim
+
+	owner int // the key of LockOwner that marks the sidecar's client sessions; 0: they have no mark
 }
 
 // allot divides capacity among the claims by max-min fairness, and returns how many sessions each should have. Pinned

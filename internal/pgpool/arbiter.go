@@ -32,6 +32,7 @@ type arbiter struct {
 	crowdedSince time.Time
 	holders      map[uint32]time.Time // when each process was last seen in a slot
 	claims       map[claim]time.Time  // when each claim of the last census was first seen
+	reaper       reaper
 }
 
 // Arbitrate divides the server's slots between the sidecars' pools and their SQL clients. conn must be the session
@@ -80,6 +81,9 @@ func (m *Monitor) divide(ctx context.Context, conn *pgx.Conn, own claim, sidecar
 	if !c.active() {
 		*a = arbiter{}
 		return verdict{}, publish(ctx, conn, nil, false)
+	}
+	for _, owner := range a.reaper.observe(c.claims, time.Now()) {
+		p.reap(ctx, conn, owner)
 	}
 	v := a.conclude(c, l.backend(), p.slots.count(), sidecars, time.Now())
 	if !v.vacate {

@@ -22,6 +22,7 @@ const (
 	fieldPinned = 2
 	fieldWanted = 3
 	fieldAge    = 4
+	fieldOwner  = 5
 	fieldShift  = 24
 	maxClaimed  = 1<<fieldShift - 1
 	ageUnit     = 10 * time.Millisecond
@@ -55,15 +56,17 @@ from (select n from generate_series(1, $3::int) n where pg_try_advisory_lock($1:
 const serverSQL = `extract(epoch from pg_catalog.pg_postmaster_start_time())::text || '/' ||
 (select oid from pg_catalog.pg_database where datname = pg_catalog.current_database())::text`
 
+func claimKey(field, value int) int32 { return int32(field<<fieldShift | min(value, maxClaimed)) }
+
 // keys returns the locks that stand for c.
 func (c claim) keys() []int32 {
-	key := func(field, value int) int32 { return int32(field<<fieldShift | min(value, maxClaimed)) }
 	if c.Usage == (Usage{}) {
-		return []int32{key(fieldHeld, 0)}
+		return []int32{claimKey(fieldHeld, 0)}
 	}
 	age := min(c.age, oldAge) + max(c.age-oldAge, 0)%oldAge
 	return []int32{
-		key(fieldHeld, c.Held), key(fieldPinned, c.Pinned), key(fieldWanted, c.Wanted), key(fieldAge, int(age/ageUnit)),
+		claimKey(fieldHeld, c.Held), claimKey(fieldPinned, c.Pinned), claimKey(fieldWanted, c.Wanted),
+		claimKey(fieldAge, int(age/ageUnit)), claimKey(fieldOwner, c.owner),
 	}
 }
 
@@ -95,6 +98,8 @@ func (c *census) add(class, key int32, pid uint32) {
 		of.Pinned = max(of.Pinned, value)
 	case fieldWanted:
 		of.Wanted = max(of.Wanted, value)
+	case fieldOwner:
+		of.owner = value
 	case fieldAge:
 		of.age = max(of.age, time.Duration(value)*ageUnit)
 	}

@@ -15,6 +15,9 @@ const (
 	censusSoon   = 40 * time.Millisecond
 	censusLater  = 150 * time.Millisecond
 	handOverTime = time.Second
+	// claimLife is the longest time between the censuses of a sidecar that has client sessions, however seldom the
+	// Monitor would probe. They show the other sidecars that this one runs, and this one that the server does.
+	claimLife = time.Second
 )
 
 // Usage describes a sidecar's client sessions on one server.
@@ -44,6 +47,7 @@ type Allowance struct {
 type Clients struct {
 	pool           *Pool
 	connectTimeout time.Duration // for one host
+	owner          int           // see LockOwner
 	generation     atomic.Uint64 // rises when the open sessions should not be used again
 
 	mu        sync.Mutex
@@ -90,6 +94,13 @@ func (c *Clients) LostSlot(s *ClientSession) bool {
 	return c.verdict.slots != nil && c.verdictAt.After(s.opened) && c.verdict.slots[s.Slot] != s.backend
 }
 
+// LastCensus returns when the last census that the server has answered began.
+func (c *Clients) LastCensus() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.verdictAt
+}
+
 // Report tells the other sidecars of u, and returns the latest allowance. notify is called on another goroutine when
 // that has changed, and must not block. The caller must report several times a second until u is zero.
 //
@@ -106,7 +117,8 @@ func (c *Clients) Report(u Usage, notify func()) (Allowance, error) {
 	if refusal != nil {
 		return Allowance{}, refusal
 	}
-	if pause, early := c.verdict.nextCensus(u, now.Sub(c.dueSince)); early && now.Sub(c.verdictAt) >= pause {
+	pause, early := c.verdict.nextCensus(u, now.Sub(c.dueSince))
+	if age := now.Sub(c.verdictAt); early && age >= pause || u.Held > 0 && age >= claimLife {
 		c.pool.cfg.WakeMonitor()
 	}
 	return c.verdict.Allowance, c.checkBudget()
@@ -150,7 +162,7 @@ func (c *Clients) claim(previous Usage, now time.Time) (own claim, sidecars int)
 		c.usageAge = now
 	}
 	if c.usage != (Usage{}) {
-		own = claim{Usage: c.usage, age: now.Sub(c.usageAge)}
+		own = claim{Usage: c.usage, age: now.Sub(c.usageAge), owner: c.owner}
 	}
 	return own, max(c.sidecars, 1)
 }

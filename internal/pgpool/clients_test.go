@@ -129,8 +129,8 @@ func TestClientSessionIsTheRolesOwn(t *testing.T) {
 		{settings, "application_name idle_in_transaction_session_timeout tcp_keepalives_count tcp_keepalives_idle " +
 			"tcp_keepalives_interval"},
 		{`select count(*) from pg_prepared_statements`, "0"},
-		{`select string_agg(classid || '/' || objid, ' ') from pg_locks where locktype = 'advisory'
-			and pid = pg_backend_pid()`, fmt.Sprintf("%d/%d", LockSlot, s.Slot)},
+		{`select string_agg(classid || '/' || objid, ' ' order by classid) from pg_locks where locktype = 'advisory'
+			and pid = pg_backend_pid()`, fmt.Sprintf("%d/%d %d/%d", LockSlot, s.Slot, LockOwner, s.Owner)},
 		{`reset all; select concat_ws('|', session_user, pg_backend_pid(), current_setting('ringside.endpoint'),
 			current_setting('application_name'), current_setting('idle_in_transaction_session_timeout'),
 			current_setting('transaction_isolation'))`,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 // ClientApplicationName is the application_name of a client session whose client has set none.
@@ -20,9 +21,11 @@ const ClientApplicationName = "ringside sql"
 // clientHelloSQL shows whether a client session is fit for use.
 const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true)`
 
-// clientSlotSQL takes the highest free slot from $2 down to $3, and returns its number; 0 if none is free.
+// clientSlotSQL takes the highest free slot from $2 down to $3, and returns its number; 0 if none is free. It also
+// marks the session with the lock ($4, $5).
 const clientSlotSQL = NoSlotYet + ` select coalesce((select n from pg_catalog.generate_series($2::int, $3::int, -1) n
-where pg_catalog.pg_try_advisory_lock($1::int, n) limit 1), 0)`
+where pg_catalog.pg_try_advisory_lock($1::int, n) limit 1), 0),
+pg_catalog.pg_try_advisory_lock_shared($4::int, $5::int)`
 
 var errOtherServer = errors.New("this is not the database that has answered as the shard: " +
 	"if the shard has a direct_dsn, it must lead to the same database as its dsn")
@@ -49,7 +52,7 @@ func (l Login) parameters() map[string]string {
 }
 
 // ClientSession is a new session for SQL clients. It has no setting but those of its start-up message, no prepared
-// statement, and no lock but its slot. It belongs to the caller of Clients.Open, which ends it by closing Conn.
+// statement, and no lock but Slot and Owner. It belongs to the caller of Clients.Open, which ends it by closing Conn.
 type ClientSession struct {
 	// Conn is idle, and nothing has been read ahead. It is a *tls.Conn, or the socket itself.
 	Conn net.Conn
@@ -58,10 +61,16 @@ type ClientSession struct {
 	PID        uint32
 	// Slot is the key of the session's advisory lock of class LockSlot, which it must hold for life.
 	Slot int
+	// Owner is the key of its shared advisory lock of class LockOwner, which it should hold for life too.
+	Owner int
+	// Defaults is LoginCheck.Defaults as of its start.
+	Defaults string
 	// Server is compared with Allowance.Server.
 	Server string
 
 	source     *Clients
+	addr       net.Addr // of the server, or of a proxy
+	proxied    bool
 	generation uint64
 	opened     time.Time      // after it took its slot
 	backend    uint32         // the server's process; a proxy makes up PID
@@ -72,6 +81,30 @@ type ClientSession struct {
 // the connection for that request, and so has signalled the session. Any goroutine.
 func (s *ClientSession) Cancel(ctx context.Context) error {
 	return cmp.Or(s.hijacked.CancelRequest(ctx), ctx.Err()) // pgconn returns nil if ctx ends its wait
+}
+
+// Ping returns nil if the session's server gives any answer on a new connection. It asks whether the server has TLS,
+// which needs no password, slot or lock, so a server answers although it is too slow or too full for the Monitor. A
+// proxy would answer by itself, so behind one the Monitor's verdict counts. Any goroutine.
+func (s *ClientSession) Ping(ctx context.Context) error {
+	if s.proxied {
+		refusal := s.source.pool.Refusal()
+		if IsLoginRefusal(refusal) {
+			return nil
+		}
+		return refusal
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, s.addr.Network(), s.addr.String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	request, _ := new(pgproto3.SSLRequest).Encode(nil) // it has no fields
+	if _, err = conn.Write(request); err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err
 }
 
 // Open opens a session in a client slot, under the connect semaphore. The caller should have an Allowance for it.
@@ -91,7 +124,7 @@ func (c *Clients) Open(ctx context.Context, login Login) (*ClientSession, error)
 	}
 	var s *ClientSession
 	if err == nil {
-		if s, err = c.admit(ctx, conn, v); err != nil {
+		if s, err = c.admit(ctx, conn, login.User, v); err != nil {
 			_ = conn.Close(ctx) // it has done nothing
 		}
 	}
@@ -171,7 +204,7 @@ func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error 
 }
 
 // admit gives a new session its slot, returns its connect permit, and takes it away from pgx.
-func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, v verdict) (*ClientSession, error) {
+func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, v verdict) (*ClientSession, error) {
 	p, l := c.pool, linkOf(conn.PgConn())
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.SlotTimeout)
 	defer cancel()
@@ -179,7 +212,9 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, v verdict) (*Client
 	if !p.slots.behindPooler.Load() {
 		first += reservedSlots(slots, v.sidecars)
 	}
-	if err := conn.QueryRow(ctx, clientSlotSQL, int32(LockSlot), slots, first).Scan(&l.slot); err != nil {
+	role := readRole(ctx, conn, user)
+	err := conn.QueryRow(ctx, clientSlotSQL, int32(LockSlot), slots, first, int32(LockOwner), c.owner).Scan(&l.slot, nil)
+	if err != nil {
 		return nil, err
 	}
 	if l.slot == 0 {
@@ -198,6 +233,7 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, v verdict) (*Client
 	}
 	s := &ClientSession{
 		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
+		Owner: c.owner, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
 		opened: time.Now(), backend: l.backend(), hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {

@@ -31,7 +31,8 @@
 // class of their own (Clients). They pass steps 3 and 4 too (clientsession.go), but never enter the pool, and can take
 // only the slots that are not reserved for pools (allot.go). With each probe, the sidecars publish their demand on the
 // server and read that of the others (census.go). Each derives the same division from it, and opens or closes its own
-// sessions accordingly (arbiter.go). While no sidecar has SQL clients, none of this happens.
+// sessions accordingly (arbiter.go). While no sidecar has SQL clients, none of this happens. The census also
+// shows a frozen sidecar, whose clients' transactions the others end (reaper.go).
 //
 // # Settings and poolers
 //

@@ -3,6 +3,7 @@ package pgpool
 import (
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -81,6 +82,7 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 	}
 	p.clients.pool, p.clients.connectTimeout = p, perHost
+	p.clients.owner = 1 + rand.IntN(maxClaimed) // two sidecars that draw the same are only reaped if both freeze
 	p.rest.created = time.Now()
 	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable

@@ -1,0 +1,106 @@
+package pgpool
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// The SQLSTATEs by which a server refuses a login.
+const (
+	codeInvalidAuthorization = "28000"
+	codeInvalidPassword      = "28P01"
+	codeNoConnectPrivilege   = "42501"
+	codeDatabaseClosed       = "55000"
+)
+
+// roleSQL returns LoginCheck.Defaults and LoginCheck.Barred for the role $1.
+const roleSQL = NoSlotYet + ` select pg_catalog.concat(r.oid, r.rolsuper, array(
+	select s::pg_catalog.text from pg_catalog.pg_db_role_setting s
+	where s.setrole in (0, r.oid) and s.setdatabase in (0, d.oid) order by s.setrole, s.setdatabase)),
+(r.rolcanlogin and coalesce(r.rolvaliduntil > pg_catalog.now(), true) and d.datallowconn
+	and (r.rolsuper or 0 not in (r.rolconnlimit, d.datconnlimit))
+	and pg_catalog.has_database_privilege(r.oid, d.oid, 'connect')) is not true
+from pg_catalog.pg_database d left join pg_catalog.pg_roles r on r.rolname = $1::pg_catalog.name
+where d.datname = pg_catalog.current_database()`
+
+// LoginCheck is what a server says to a login at present. The zero value means that it has said nothing.
+type LoginCheck struct {
+	// Defaults changes with the role's identity and with ALTER ROLE or ALTER DATABASE ... SET; empty if unknown.
+	Defaults string
+	// Admitted says that the server has accepted the role and its password.
+	Admitted bool
+	// Refusal wraps the *pgconn.PgError of a server that has not.
+	Refusal error
+	// Barred says that another password would not help.
+	Barred bool
+}
+
+// IsLoginRefusal reports whether err is a server's refusal of a role, rather than a lack of room or an outage.
+func IsLoginRefusal(err error) bool {
+	switch fatalCode(err) {
+	case codeInvalidAuthorization, codeInvalidPassword, codeNoConnectPrivilege, codeDatabaseClosed:
+		return true
+	}
+	return false
+}
+
+// fatalCode returns the SQLSTATE with which a server has ended a connection, or "".
+func fatalCode(err error) string {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.SeverityUnlocalized == "FATAL" {
+		return pg.Code
+	}
+	return ""
+}
+
+// CheckLogin logs in and out again. Only that shows a changed password or pg_hba.conf to a role that is no superuser.
+// The session takes no slot: it keeps its connect permit until it has ended, so it stays within the budget.
+func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
+	c.mu.Lock()
+	dsn, server := c.dsn, c.verdict.Server
+	c.mu.Unlock()
+	cc, err := c.configure(dsn, login, server)
+	if err != nil || c.pool.Refusal() != nil {
+		return LoginCheck{}
+	}
+	cc.AfterConnect = nil // the test for a pooler takes a second connection
+	ctx, cancel := context.WithTimeout(ctx, c.pool.ConnectTimeout()+c.pool.cfg.SlotTimeout)
+	defer cancel()
+	conn, err := pgx.ConnectConfig(ctx, cc)
+	if err != nil {
+		return c.explainRefusal(ctx, login.User, err)
+	}
+	defer conn.Close(ctx)
+	return LoginCheck{Admitted: true, Defaults: readRole(ctx, conn, login.User).Defaults}
+}
+
+// explainRefusal asks the catalogs where the SQLSTATE is ambiguous. A role that is dropped or has expired gets that of
+// a wrong password, and one with a connection limit of 0 that of a role whose own sessions use up its limit.
+func (c *Clients) explainRefusal(ctx context.Context, user string, refusal error) (check LoginCheck) {
+	code := fatalCode(refusal)
+	if code != codeInvalidPassword && code != codeTooManyConnections {
+		if IsLoginRefusal(refusal) {
+			return LoginCheck{Refusal: refusal, Barred: true}
+		}
+		return LoginCheck{}
+	}
+	if session, err := c.pool.Acquire(ctx, Control); err == nil {
+		defer session.Release()
+		check = readRole(ctx, session.Conn(), user)
+	}
+	if check.Barred || code == codeInvalidPassword {
+		return LoginCheck{Refusal: refusal, Barred: check.Barred}
+	}
+	check.Admitted = check.Defaults != "" // a server checks the password before it counts the role's sessions
+	return check
+}
+
+// readRole returns the zero value after an error: an operator may have revoked the right to read the catalogs.
+func readRole(ctx context.Context, conn *pgx.Conn, user string) (check LoginCheck) {
+	if conn.QueryRow(ctx, roleSQL, user).Scan(&check.Defaults, &check.Barred) != nil {
+		return LoginCheck{}
+	}
+	return check
+}
