@@ -104,16 +104,21 @@ type BranchState struct {
 	LackingGrant string // the statement without which no sidecar could finish the branch; known only if Wrote
 }
 
+// fencedIdleLimit is how long a branch keeps its locks after FenceBranchSQL if its coordinator has stopped.
+const fencedIdleLimit = 6 * time.Second
+
 // FenceBranchSQL returns steps 1 and 2 of PrepareSQL, and then the statement whose row ParseBranchState takes. The
 // other steps follow when all branches have got so far: they limit the time for which a branch may idle, and one
-// shard's deferred triggers may take much longer than another's.
+// shard's deferred triggers may take much longer than another's. Meanwhile the caller must send the session a Sync
+// every few seconds, or the server ends it.
 //
 // byID says that the branch counts as having written if it has a transaction id. That is cheaper, and necessary if it
 // may have run DDL.
 func FenceBranchSQL(lockWait time.Duration, byID bool) string {
-	return fmt.Sprintf("savepoint %s; set local statement_timeout = %s; set local lock_timeout = %s; "+
+	return fmt.Sprintf("set local idle_in_transaction_session_timeout = %s; "+
+		"savepoint %s; set local statement_timeout = %s; set local lock_timeout = %s; "+
 		"set constraints all immediate; select * from ringside.describe_branch(current_user, %t)",
-		commitSavepoint, milliseconds(deferredLimit), milliseconds(lockWait), byID)
+		milliseconds(fencedIdleLimit), commitSavepoint, milliseconds(deferredLimit), milliseconds(lockWait), byID)
 }
 
 // AfterFenceSQL adapts the statements of PrepareSQL to a branch that has run FenceBranchSQL. ReleaseView has to go back

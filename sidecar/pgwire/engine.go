@@ -19,6 +19,9 @@ import (
 // maxSpares is how many idle workers, and how many transactions, are kept for reuse.
 const maxSpares = 128
 
+// schemaWait is how long a transaction with sessions waits for the schema.
+const schemaWait = 7 * time.Second
+
 // engine serves the clients that have logged in. Everything in it belongs to the event loop, except where noted.
 type engine struct {
 	loop *evloop.Loop
@@ -124,6 +127,20 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 // start begins the engine's background work.
 func (e *engine) start() {
 	e.goroutines.Go(func() { _ = e.schemas.Run(e.ctx) }) // it logs its errors, and goes on
+}
+
+// reloadSchemaInTime is for a transaction that may hold locks, which a silent home shard must not prolong. The load
+// goes on after the time limit, so that one which is only slow serves the next attempt. It is called off the loop.
+func (e *engine) reloadSchemaInTime(ctx context.Context) error {
+	done := make(chan error, 1)
+	e.goroutines.Go(func() { done <- e.schemas.Reload(ctx) })
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(schemaWait):
+		return refuse(stateConnectionFailure, "Repeat the transaction.",
+			"the home shard has not described its tables within %v", schemaWait)
+	}
 }
 
 func (e *engine) password(name string) string {

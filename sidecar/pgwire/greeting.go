@@ -75,12 +75,62 @@ func (be *backend) parameters() map[string]string {
 	return reported
 }
 
+// loginShard is the shard whose defaults the client is told.
+func (c *client) loginShard() string { return cmp.Or(c.shard, c.engine.deps.Topology.Current().Home()) }
+
+// validGreeting returns a greeting, unless the shard has refused its user or changed the user's defaults since.
+func (e *engine) validGreeting(key greetingKey, shard string) (greeting, bool) {
+	g, ok := e.greeting[key]
+	return g, ok && !e.pools.Refused(shard, key.user) && !e.pools.Outdated(shard, key.user, g.settings.dialect.asOf)
+}
+
+func (w *worker) awaitLoginCheck(shard string) {
+	c, done := w.c, false
+	w.e.pools.AwaitCheck(shard, c.user, func() {
+		done = true
+		c.wake()
+	})
+	for !done && !c.gone {
+		w.suspend()
+	}
+}
+
+// followDefaults reads a client's dialect and parameters again after its role's defaults have changed. Its next
+// session has the new ones, and the router must resolve names by the same search path. After a failure the next batch
+// tries again.
+func (w *worker) followDefaults() {
+	c := w.c
+	if c.tx != nil || c.holds() || !w.e.pools.Outdated(c.loginShard(), c.user, c.settings.dialect.asOf) {
+		return
+	}
+	c.cancelled = false // that was for the last batch
+	be, err := w.acquireConfigured(c.loginShard(), c.settings)
+	if err != nil {
+		return
+	}
+	defer w.release(be)
+	s := *c.settings
+	if s.dialect, err = w.fetchDialect(be); err != nil {
+		return
+	}
+	if s.reported = be.parameters(); c.startup == c.settings {
+		c.startup = &s
+	}
+	c.settings, c.dialect, c.mayBeOutdated = &s, s.dialect, true
+}
+
 // learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so.
 func (w *worker) learnStartupSettings() error {
 	e, c := w.e, w.c
 	key := greetingKey{user: c.user, shard: c.shard, settings: c.startup.sql}
-	shard := cmp.Or(c.shard, e.deps.Topology.Current().Home())
-	known, ok := e.greeting[key]
+	shard := c.loginShard()
+	if _, ok := e.greeting[key]; ok {
+		w.awaitLoginCheck(shard)
+	}
+	if err := e.pools.Admit(c.user); err != nil {
+		return err
+	}
+	known, ok := e.validGreeting(key, shard)
 	if ok && e.loop.Now().Sub(known.learnt) >= greetingLife {
 		if be, idle := e.pools.TryAcquire(shard, c.user, nil); idle {
 			w.hold(be)
@@ -96,7 +146,7 @@ func (w *worker) learnStartupSettings() error {
 		return err
 	}
 	defer w.release(be)
-	if known, ok := e.greeting[key]; ok && e.loop.Now().Sub(known.learnt) < greetingLife { // during the wait
+	if known, ok := e.validGreeting(key, shard); ok && e.loop.Now().Sub(known.learnt) < greetingLife { // during the wait
 		c.startup = known.settings
 		return nil
 	}

@@ -82,6 +82,9 @@ func (s *Server) Reload(cfg Config) {
 	s.access.Store(&access{users: cfg.Users, maxClients: cfg.MaxClients, acceptor: acceptor})
 }
 
+// RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
+func (s *Server) RenewSessions() { s.loop.Submit(s.engine.pools.Renew) }
+
 func (s *Server) user(name string) (User, bool) {
 	u, ok := s.access.Load().users[name]
 	return u, ok

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"ringside/internal/sqlroute"
 )
@@ -106,8 +107,9 @@ func afterReset(inSession, startup map[string]string) map[string]string {
 // dialect is what the scanner and the router must know of a client's settings.
 type dialect struct {
 	session     sqlroute.Session
-	backslashes bool // they escape in every string
-	asciiOnly   bool // the encoding cannot be scanned beyond ASCII
+	backslashes bool      // they escape in every string
+	asciiOnly   bool      // the encoding cannot be scanned beyond ASCII
+	asOf        time.Time // the start of the session that it was read from, which has the role's defaults of then
 }
 
 // follow takes a parameter that a session reports.

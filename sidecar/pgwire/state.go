@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"ringside/internal/pgpool"
@@ -21,19 +20,22 @@ const resetSettingsSQL = "set session authorization default; reset all; "
 
 // resetRestSQL removes the other things that a client may have left in a session, the values for lastval among them.
 func resetRestSQL(be *backend) string {
-	unlock := "select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; "
-	return "close all; unlisten *; discard temp; discard sequences; " +
-		strings.ReplaceAll(unlock, "$1", strconv.Itoa(be.session.Slot))
+	return fmt.Sprintf(resetRestFormat, be.session.Slot, be.session.Owner)
 }
+
+var resetRestFormat = strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(
+	"close all; unlisten *; discard temp; discard sequences; " +
+		"select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; ")
 
 // maySet are the effects after which a session's settings are read.
 const maySet = sqlroute.ChangesSettings | sqlroute.Opaque
 
 // A session's slot of the budget is an advisory lock, which pg_advisory_unlock_all() would release. So the session
-// holds it for the transaction too before such a statement, and takes it again afterwards.
+// holds it for the transaction too before such a statement, and takes it again afterwards, with its sidecar's mark.
 var (
 	holdSlotSQL   = fmt.Sprintf("pg_catalog.pg_try_advisory_xact_lock(%d, $1::pg_catalog.int4)", pgpool.LockSlot)
-	retakeSlotSQL = fmt.Sprintf("pg_catalog.pg_try_advisory_lock(%d, $1::pg_catalog.int4)", pgpool.LockSlot)
+	retakeSlotSQL = fmt.Sprintf("pg_catalog.pg_try_advisory_lock(%d, $1::pg_catalog.int4) and "+
+		"pg_catalog.pg_try_advisory_lock_shared(%d, $2::pg_catalog.int4)", pgpool.LockSlot, pgpool.LockOwner)
 
 	holdSlotStatement   = ownStatement("select " + holdSlotSQL)
 	retakeSlotStatement = ownStatement("select " + retakeSlotSQL)
@@ -48,11 +50,12 @@ or exists (select from pg_catalog.pg_prepared_statements where from_sql)
 or exists (select from pg_catalog.pg_depend where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass
 	and refobjid = pg_catalog.pg_my_temp_schema())
 or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
-	and (classid, objid::pg_catalog.int8, objsubid) <> (%d, $1, 2)),
+	and (classid, objid::pg_catalog.int8, objsubid) not in ((%d, $1, 2), (%d, $2, 2))),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
 	from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
 	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
-		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass)`, retakeSlotSQL, pgpool.LockSlot))
+		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass)`,
+	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
 
 // settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides.
 var settingsStatement = ownStatement(`select pg_catalog.convert_to(pg_catalog.lower(name), 'UTF8'),
@@ -68,6 +71,8 @@ var searchPathStatement = ownStatement(`select pg_catalog.convert_to(pg_catalog.
 pg_catalog.convert_to(current_user::pg_catalog.text, 'UTF8')`)
 
 func slotOf(be *backend) []byte { return binary.BigEndian.AppendUint32(nil, uint32(be.session.Slot)) }
+
+func markOf(be *backend) []byte { return binary.BigEndian.AppendUint32(nil, uint32(be.session.Owner)) }
 
 func slotArguments(be *backend) []byte { return appendArguments(nil, slotOf(be)) }
 
@@ -97,7 +102,7 @@ func (w *worker) configure(be *backend, s *settings) error {
 func (w *worker) inspect(be *backend) {
 	defer w.shield()()
 	be.kept = be.kept || w.c.tx.effects.Has(sqlroute.SessionState) // so that losing it disconnects the client
-	rows, err := w.fetch(be, inspectStatement, slotOf(be))
+	rows, err := w.fetch(be, inspectStatement, slotOf(be), markOf(be))
 	switch {
 	case err != nil:
 		be.end(err)
@@ -183,7 +188,7 @@ func (w *worker) fetchDialect(be *backend) (d dialect, err error) {
 	for name, value := range be.session.Parameters {
 		d.follow(name, value)
 	}
-	d.session.SearchPath = searchPathOf(rows[0])
+	d.session.SearchPath, d.asOf = searchPathOf(rows[0]), be.connected
 	return d, nil
 }
 

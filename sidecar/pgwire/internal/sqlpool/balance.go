@@ -26,8 +26,12 @@ func (p *shardPool[C]) balance() {
 	if settled && p.allowance.Denied && usage.Held >= p.allowance.Open {
 		p.taker = needy
 	}
+	p.watchLiveness(now)
 	for _, u := range p.users {
 		p.prune(u, now)
+		if len(u.sessions) > 0 && now.Sub(u.role.checkedAt) >= checkEvery {
+			u.checkLogin()
+		}
 	}
 	if refusal == nil && needy != nil && p.opening == nil && usage.Held < p.allowance.Open {
 		p.open(needy)
@@ -158,19 +162,16 @@ func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 func (p *shardPool[C]) open(u *userPool[C]) {
 	pools, source := p.pools, p.source
 	p.opening, u.backlog.time = u, 0
-	login := pgpool.Login{
-		User: u.name, Password: pools.deps.Password(u.name),
-		IdleInTransactionTimeout: backstop(pools.cfg.IdleTransaction),
-	}
+	login, generation := u.login(), u.role.generation
 	pools.goroutines.Go(func() {
 		server, err := source.Open(pools.ctx, login)
-		if !pools.deps.Loop.Submit(func() { p.opened(u, server, err) }) && err == nil {
+		if !pools.deps.Loop.Submit(func() { p.opened(u, generation, server, err) }) && err == nil {
 			_ = server.Conn.Close() // it has done nothing
 		}
 	})
 }
 
-func (p *shardPool[C]) opened(u *userPool[C], server *pgpool.ClientSession, err error) {
+func (p *shardPool[C]) opened(u *userPool[C], generation int, server *pgpool.ClientSession, err error) {
 	now := p.now()
 	p.opening, u.failure = nil, err
 	switch {
@@ -186,6 +187,10 @@ func (p *shardPool[C]) opened(u *userPool[C], server *pgpool.ClientSession, err 
 		u.failures = 0
 		u.totals.Opened++
 		p.live++
+		u.loggedIn(generation, pgpool.LoginCheck{Admitted: true, Defaults: server.Defaults})
+		if generation != u.role.generation && s.state == idle { // it may have logged in before the change
+			u.close(s)
+		}
 	default:
 		p.failed(u, err, now)
 	}

@@ -8,8 +8,9 @@
 //   - At its limit, it replaces the session of one user by one for another.
 //   - It closes sessions that are idle for long, old, beyond the allowance, without their slot, or from before the
 //     shard was down or got another DSN. One that is in use is closed when it is released.
-//   - It ends a session that is in use only if that no longer leads to the shard, or has the slot of a starving
-//     sidecar.
+//   - It ends a session that is in use only if that no longer leads to the shard, has the slot of a starving
+//     sidecar, or the shard is silent (liveness.go).
+//   - It renews the sessions of a user whose role the shard has barred or given other defaults (role.go).
 //
 // # Invariants
 //

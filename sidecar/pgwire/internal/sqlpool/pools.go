@@ -34,6 +34,8 @@ type Conn interface {
 	// Close begins to end the session, and must not call the Pools. The caller of New calls Pools.Closed once the
 	// server has closed its side. The session may be in use: its client must then be told that it has lost it.
 	Close()
+	// Abort is Close without waiting for anything from the server.
+	Abort(why error)
 }
 
 // Shards is what Pools needs of *origin.Fleet.
@@ -77,11 +79,7 @@ func New[C Conn](cfg Config, deps Deps[C]) *Pools[C] {
 // TryAcquire returns an idle session, unless other clients wait for one. It returns prefer if that is among the user's
 // idle sessions on the shard. It does not allocate.
 func (p *Pools[C]) TryAcquire(shard, user string, prefer C) (c C, ok bool) {
-	pool := p.shards[shard]
-	if pool == nil {
-		return c, false
-	}
-	u := pool.users[user]
+	u := p.find(shard, user)
 	if u == nil || u.queue.Len() > 0 {
 		return c, false
 	}

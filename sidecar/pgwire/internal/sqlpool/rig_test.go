@@ -70,6 +70,8 @@ type conn struct {
 
 func (c *conn) Close() { _ = c.Conn.(*net.TCPConn).CloseWrite() }
 
+func (c *conn) Abort(error) { _ = c.Conn.Close() }
+
 func (c *conn) isGone() bool {
 	select {
 	case <-c.gone:

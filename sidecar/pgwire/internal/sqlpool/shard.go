@@ -17,6 +17,8 @@ type shardPool[C Conn] struct {
 	waiting int          // clients in all queues
 	opening *userPool[C] // for which a session is being opened; nil: none is
 
+	liveness liveness
+
 	// As of the last balance.
 	source    *pgpool.Clients // nil if the shard is not in the topology
 	allowance pgpool.Allowance

@@ -73,6 +73,8 @@ func (u *userPool[C]) stats() Stats {
 	}
 	if u.failure != nil && pool.now().Sub(u.retryAt) < refusalShown && judgeFailure(u.failure, 0, 0) == loginRefused {
 		s.Refusal = shard.Cause(u.failure)
+	} else if u.role.refusal != nil && pool.now().Sub(u.role.checkedAt) < refusalShown {
+		s.Refusal = shard.Cause(u.role.refusal)
 	}
 	if s.Waiting > 0 {
 		s.OldestWait = pool.now().Sub(u.oldest())

@@ -50,6 +50,7 @@ type userPool[C Conn] struct {
 	failures int   // in a row
 	retryAt  time.Time
 
+	role   roleState
 	totals Totals
 }
 
@@ -93,12 +94,16 @@ func (u *userPool[C]) release(s *session[C]) {
 }
 
 func (u *userPool[C]) close(s *session[C]) {
+	u.markClosing(s)
+	s.conn.Close()
+}
+
+func (u *userPool[C]) markClosing(s *session[C]) {
 	if s.state == idle {
 		u.leaveIdle(s)
 	}
 	s.state = closing
 	u.pool.live--
-	s.conn.Close()
 }
 
 func (u *userPool[C]) forget(s *session[C]) {

@@ -1,0 +1,143 @@
+package sqlpool
+
+import (
+	"time"
+
+	"ringside/internal/pgpool"
+)
+
+// A server judges a role, and applies its defaults, only when a session starts. So while a user has sessions on a
+// shard, the pool repeats the login from time to time, and renews the sessions if the result has changed.
+
+const (
+	// checkEvery is the time from the end of one login to the next.
+	checkEvery = 4 * time.Second
+	// checkLife is how long new clients rely on a login. It covers the next check, so few of them wait for one.
+	checkLife = checkEvery + time.Second
+)
+
+// roleState is what a shard has last said to a user's login.
+type roleState struct {
+	refusal    error // nil: it has admitted the user
+	defaults   string
+	changedAt  time.Time // when defaults last changed
+	checkedAt  time.Time
+	generation int // rises with each renewal, which outdates the logins that are under way
+	checking   bool
+	waiters    []func() // for the end of the check
+}
+
+// record takes the result of a login, and reports whether the user's sessions must be renewed. They stay if only the
+// password has changed, so that connected clients outlast its rotation, as they do on a server.
+func (r *roleState) record(check pgpool.LoginCheck, now time.Time) (renew bool) {
+	r.checkedAt = now
+	if check.Admitted || check.Refusal != nil {
+		r.refusal = check.Refusal
+	}
+	if check.Defaults != "" {
+		if renew = r.defaults != "" && r.defaults != check.Defaults; renew {
+			r.changedAt = now
+		}
+		r.defaults = check.Defaults
+	}
+	return renew || check.Barred
+}
+
+// AwaitCheck calls done when Refused and Outdated are up to date for a user on a shard, or the shard has failed to say.
+// That is at once, unless the user has no session there.
+func (p *Pools[C]) AwaitCheck(shard, user string, done func()) {
+	u := p.find(shard, user)
+	if u == nil || u.pool.now().Sub(u.role.checkedAt) < checkLife || !u.checkLogin() {
+		done()
+		return
+	}
+	u.role.waiters = append(u.role.waiters, done)
+}
+
+// Refused reports whether the shard has refused the user's last login.
+func (p *Pools[C]) Refused(shard, user string) bool {
+	u := p.find(shard, user)
+	return u != nil && u.role.refusal != nil
+}
+
+// Admit returns the *pgconn.PgError of a shard that refuses a user but still has sessions of it. A new client must be
+// turned away then, since it could use them.
+func (p *Pools[C]) Admit(user string) error {
+	for name := range p.shards {
+		if u := p.find(name, user); u != nil && u.role.refusal != nil && len(u.sessions) > 0 {
+			return refusedBy(name, u.role.refusal)
+		}
+	}
+	return nil
+}
+
+// Outdated reports whether a user's defaults on a shard have changed since a session was attached.
+func (p *Pools[C]) Outdated(shard, user string, attached time.Time) bool {
+	u := p.find(shard, user)
+	return u != nil && attached.Before(u.role.changedAt)
+}
+
+// Renew closes the idle sessions, and the others when they are released. Passwords may have changed.
+func (p *Pools[C]) Renew() {
+	for _, pool := range p.shards {
+		for _, u := range pool.users {
+			u.renew()
+			u.role.refusal, u.role.checkedAt = nil, time.Time{}
+		}
+	}
+}
+
+// find returns nil if the user has never asked for the shard.
+func (p *Pools[C]) find(shard, user string) *userPool[C] {
+	if pool := p.shards[shard]; pool != nil {
+		return pool.users[user]
+	}
+	return nil
+}
+
+func (u *userPool[C]) renew() {
+	u.role.generation++
+	for _, s := range u.sessions {
+		if s.expires = u.pool.now(); s.state == idle {
+			u.close(s)
+		}
+	}
+}
+
+func (u *userPool[C]) login() pgpool.Login {
+	pools := u.pool.pools
+	return pgpool.Login{
+		User: u.name, Password: pools.deps.Password(u.name),
+		IdleInTransactionTimeout: backstop(pools.cfg.IdleTransaction),
+	}
+}
+
+// checkLogin starts a check on a goroutine if it can, and reports whether one is under way.
+func (u *userPool[C]) checkLogin() bool {
+	pools, r := u.pool.pools, &u.role
+	source, err := pools.deps.Shards.Clients(u.pool.name)
+	if r.checking || err != nil || pools.closed {
+		return r.checking
+	}
+	r.checking = true
+	login, generation := u.login(), r.generation
+	pools.goroutines.Go(func() {
+		check := source.CheckLogin(pools.ctx, login)
+		pools.deps.Loop.Submit(func() {
+			u.loggedIn(generation, check)
+			waiters := r.waiters
+			r.checking, r.waiters = false, nil
+			for _, done := range waiters {
+				done()
+			}
+		})
+	})
+	return true
+}
+
+// loggedIn takes the result of a login that began in a generation.
+func (u *userPool[C]) loggedIn(generation int, check pgpool.LoginCheck) {
+	if generation == u.role.generation && u.role.record(check, u.pool.now()) {
+		u.renew()
+	}
+}
