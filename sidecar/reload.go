@@ -47,13 +47,16 @@ func (m *reloadMetrics) note(err error) {
 func (m *reloadMetrics) lastError() error { return *m.last.Load() }
 
 // Reload reads a configuration, takes over what can be changed while the sidecar runs, and returns the configuration and the paths of what was changed: see
-// config.Config.Changed. No connection is closed. All of it or nothing is taken over; the error, which may be that of read, names what stands in the way, and where. The metrics
+// config.Config.Changed. No client is disconnected. All of it or nothing is taken over; the error, which may be that of read, names what stands in the way, and where. The metrics
 // tell how it ended. Any goroutine; one call at a time.
 func (s *Sidecar) Reload(ctx context.Context, read func() (*config.Config, error)) (*config.Config, []string, error) {
 	next, err := read()
 	var changed []string
 	if err == nil {
 		changed, err = s.takeOver(ctx, next)
+	}
+	if err == nil && s.postgres != nil {
+		s.postgres.RenewSessions()
 	}
 	s.reloads.note(err)
 	return next, changed, err

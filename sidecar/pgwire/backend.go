@@ -228,6 +228,12 @@ func (be *backend) Close() {
 	be.end(errors.New("the sidecar has closed the session"))
 }
 
+// Abort ends the session at once. The loop wakes its client at the end of the turn.
+func (be *backend) Abort(why error) {
+	be.end(why)
+	be.conn.Close(why)
+}
+
 // end gives the session up. The connection stays until the server closes it, because the process counts against the
 // budget until then.
 func (be *backend) end(why error) {

@@ -66,7 +66,11 @@ func needsSchema(t *topology.Topology) bool {
 }
 
 func (w *worker) reloadSchema() (err error) {
-	w.offload(func(ctx context.Context) { err = w.e.schemas.Reload(ctx) })
+	reload := w.e.schemas.Reload
+	if w.primary() != nil {
+		reload = w.e.reloadSchemaInTime
+	}
+	w.offload(func(ctx context.Context) { err = reload(ctx) })
 	return err
 }
 
@@ -233,7 +237,7 @@ func (w *worker) afterStatement(be *backend, st *statement) error {
 		}
 	}
 	if st.plan.Effects.Has(sqlroute.Unlocks) {
-		be.run(retakeSlotStatement, slotArguments(be), discard)
+		be.run(retakeSlotStatement, appendArguments(nil, slotOf(be), markOf(be)), discard)
 	}
 	return nil
 }

@@ -33,7 +33,9 @@ func (w *worker) commitAcross(chain bool) error {
 			return err
 		}
 	}
-	writers, oneByOne, err := w.fenceBranches()
+	beat := startHeartbeat(w.e.loop, tx.sessions())
+	defer beat.stop()
+	writers, oneByOne, err := w.fenceBranches(beat)
 	if err = cmp.Or(err, w.interrupted()); err != nil {
 		return err
 	}
@@ -72,7 +74,7 @@ func (w *worker) commitAcross(chain bool) error {
 
 // fenceBranches runs the deferred checks on all shards. It returns the sessions that have written, the deciding one
 // first, each of which holds its shard's view. A transaction that has only read costs no round trip.
-func (w *worker) fenceBranches() (writers []*backend, oneByOne bool, err error) {
+func (w *worker) fenceBranches(beat *heartbeat) (writers []*backend, oneByOne bool, err error) {
 	tx, sessions := w.c.tx, w.c.tx.sessions()
 	for _, be := range tx.others {
 		tx.replay(be)
@@ -102,6 +104,7 @@ func (w *worker) fenceBranches() (writers []*backend, oneByOne bool, err error) 
 	}
 	for _, i := range plan.writers {
 		be := sessions[i]
+		beat.exclude(be)
 		writers = append(writers, be)
 		sendQuery(be, origin.AfterFenceSQL(w.e.deps.Rows.PrepareSQL(be.shard, tx.effects.Has(sqlroute.Alters))), collect)
 	}

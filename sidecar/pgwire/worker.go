@@ -81,6 +81,7 @@ func (w *worker) serve() {
 		case w.e.drained != nil && !c.inTransaction():
 			c.disconnect(errShutdown)
 		case len(w.in.unread()) > 0:
+			w.followDefaults()
 			w.runBatch()
 		case c.eof:
 			c.disconnect(nil)
@@ -196,7 +197,7 @@ func (w *worker) await(be *backend) error {
 	}
 	be.awaited = true
 	be.resume()
-	for be.busy() || be.cancels > 0 {
+	for be.busy() || be.cancels > 0 && be.lost == nil { // a late cancel cannot harm a session that has ended
 		w.suspend()
 	}
 	be.awaited = false
