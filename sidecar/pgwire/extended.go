@@ -227,7 +227,8 @@ func (w *worker) bind(m message) error {
 	be.expect(reply{to: msgBind, use: relay})
 	bound := portal{statement: st, shard: be.shard, plain: be.plainRows(st, b.resultFormats)}
 	if p.method != sqlroute.NoMethod {
-		bound.execution = w.newExecution(be, st, name, m, p)
+		// The client's message lacks the parameters that withIDs has added.
+		bound.execution = w.newExecution(be, st, name, appendBind(nil, b.portal, name, b.arguments), p)
 	}
 	tx.portals.set(b.portal, bound)
 	tx.pinned = tx.pinned || len(b.portal) > 0
