@@ -35,20 +35,12 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 	return err
 }
 
-// uniqueSQL lists the keys that ON CONFLICT accepts: unique, whole, over plain columns, checked at once.
-const uniqueSQL = `select (x.indkey::int2[])[0:x.indnkeyatts - 1] from pg_catalog.pg_index x
-where x.indrelid = $1 and x.indisunique and x.indisvalid and x.indimmediate
-	and x.indpred is null and x.indexprs is null
-order by x.indisprimary desc, x.indisreplident desc, x.indnkeyatts, x.indexrelid`
-
-// uniqueKeys returns the column numbers of each unique key of t, the primary key first.
-func uniqueKeys(ctx context.Context, conn *pgx.Conn, t *table) ([][]int16, error) {
-	rows, err := conn.Query(ctx, uniqueSQL, t.oid)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[[]int16])
-}
+// uniqueSQL lists the keys of the pg_class row c that ON CONFLICT accepts: unique, whole, over plain columns, checked
+// at once.
+const uniqueSQL = `select pg_catalog.json_agg((x.indkey::int2[])[0:x.indnkeyatts - 1]
+	order by x.indisprimary desc, x.indisreplident desc, x.indnkeyatts, x.indexrelid)
+from pg_catalog.pg_index x where x.indrelid = c.oid and x.indisunique and x.indisvalid and x.indimmediate
+	and x.indpred is null and x.indexprs is null`
 
 // unusable says why no keyspace can be on t, "" if one can.
 func (t *table) unusable() string {
@@ -75,39 +67,67 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 		return fault("", "%s", reason)
 	}
 
-	var key []int16
 	for _, field := range ks.Fields {
-		c, ok := t.columns[field.Name]
-		if !ok {
+		if _, ok := t.columns[field.Name]; !ok {
 			return fault(field.Name, "the pattern %q names it, but the table has no such column", ks.Pattern)
 		}
-		if reason := unfit(field, c); reason != "" {
-			return fault(field.Name, "%s", reason)
-		}
-		key = append(key, c.Num)
 	}
-	uniques, err := uniqueKeys(ctx, conn, t)
-	if err != nil {
-		return nil, err
-	}
-	slices.Sort(key)
-	if !slices.ContainsFunc(uniques, func(u []int16) bool {
-		slices.Sort(u)
-		return slices.Equal(u, key)
-	}) {
-		return fault("", "the fields of the pattern %q (%s) are neither its primary key nor exactly the columns of a unique index",
-			ks.Pattern, fieldNames(ks))
+	if column, reason := t.unfitKey(ks); reason != "" {
+		return fault(column, "%s", reason)
 	}
 	if _, ok := t.columns[ks.Value]; ks.Value != keyspace.WholeRow && !ok {
 		return fault(ks.Value, "the keyspace's value names it, but the table has no such column")
 	}
 	// Once added, the keyspace might become the primary one, and limit those that clients are using.
 	if t.family.isSecondary(ks) && p.cfg.Keyspaces.ByName(ks.Name) == nil {
-		return fault("", "keyspace %s names the same rows by other key columns or another shard key, so only one of "+
-			"the two could be cached and written: give both the same fields and shard_by, or restart the sidecar "+
-			"to accept that", t.family.primary.Name)
+		return fault("", "keyspace %s %s", t.family.primary.Name, reasonConflict)
 	}
 	return nil, nil
+}
+
+const reasonConflict = "names the same rows by other key columns or another shard key, so only one of the two could " +
+	"be cached and written: give both the same fields and shard_by, or restart the sidecar to accept that"
+
+// IsConflict reports whether the keyspace fits its table, but not another keyspace of that table.
+func (e *TableError) IsConflict() bool { return strings.HasSuffix(e.Reason, reasonConflict) }
+
+// unfitKey says why the fields of ks do not give each row exactly one key, and which column is at fault if one is. The
+// reason is empty if they do, and also if a column is missing, which every statement notices by itself.
+func (t *table) unfitKey(ks *keyspace.Keyspace) (column, reason string) {
+	var key []int16
+	for _, field := range ks.Fields {
+		c, ok := t.columns[field.Name]
+		if !ok {
+			return "", ""
+		}
+		if reason := unfit(field, c); reason != "" {
+			return field.Name, reason
+		}
+		key = append(key, c.Num)
+	}
+	slices.Sort(key)
+	for _, unique := range t.uniques {
+		if slices.Equal(slices.Sorted(slices.Values(unique)), key) {
+			return "", ""
+		}
+	}
+	return "", fmt.Sprintf("the fields of the pattern %q (%s) are neither its primary key nor exactly the columns of "+
+		"a unique index", ks.Pattern, fieldNames(ks))
+}
+
+// unfitKeys returns the reasons of unfitKey for the served keyspaces of t, by name, each with its cure.
+func (t *table) unfitKeys() map[string]string {
+	reasons := map[string]string{}
+	for _, ks := range t.among {
+		column, reason := t.unfitKey(ks)
+		if column != "" {
+			reason = "column " + column + " cannot hold the key, as " + reason
+		}
+		if ks.Table == t.name && reason != "" {
+			reasons[ks.Name] = reason + ": change the table or the keyspace"
+		}
+	}
+	return reasons
 }
 
 // unfit says why a column cannot hold a field of the pattern, "" if it can. Types that compare different texts as equal would give one

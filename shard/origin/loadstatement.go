@@ -13,6 +13,9 @@ import (
 // row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
 // shows its new columns at once; t.*, since t alone would be a column of that name if there is one.
 func (p *pool) loadStatement(t *table, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
+	if reason := t.unfit[ks.Name]; reason != "" {
+		return "", nil, p.refusal(t, reason)
+	}
 	if len(keys) == 1 {
 		return loadOne(p.name, t, ks, keys[0], keyed)
 	}

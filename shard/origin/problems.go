@@ -77,6 +77,9 @@ func (t *table) problems(shardName string) []TableError {
 				add(reasonNoColumn(name))
 			}
 		}
+		if reason := t.unfit[ks.Name]; reason != "" {
+			add(reason)
+		}
 		if t.rules {
 			add(reasonRules)
 		}

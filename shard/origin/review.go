@@ -61,11 +61,7 @@ func TableKeys(ctx context.Context, conn *pgx.Conn, name string) (keys [][]keysp
 	if reason = t.unusable(); reason != "" {
 		return nil, reason, nil
 	}
-	uniques, err := uniqueKeys(ctx, conn, t)
-	if err != nil {
-		return nil, "", err
-	}
-	for _, numbers := range uniques {
+	for _, numbers := range t.uniques {
 		if fields, why := t.fieldsOf(numbers); why == "" {
 			keys = append(keys, fields)
 		} else {

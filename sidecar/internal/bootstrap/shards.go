@@ -25,7 +25,8 @@ const (
 )
 
 // SetUpShards installs ringside's schema on every shard and checks the tables. A shard that does not answer is left to
-// reconcile.ShardReconciler. A problem with one that answers is an error that points to its cause in the configuration.
+// reconcile.ShardReconciler. A problem with one that answers is an error that points to its cause in the configuration,
+// unless it is that of a keyspace which the cluster has served.
 func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	errs := make([]error, len(t.Shards))
 	var wg sync.WaitGroup
@@ -36,7 +37,11 @@ func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	if err := config.Join(errs...); err != nil {
 		return err
 	}
-	return s.registerTables(ctx)
+	if err := s.registerTables(ctx); err != nil {
+		return err
+	}
+	s.recordServed(ctx, t, s.Config.Set().Keyspaces())
+	return nil
 }
 
 // registerTables records the tables of the keyspaces, and warns of keyspaces that differ from the records.
@@ -96,7 +101,9 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 		}
 		err := s.Fleet.CheckTable(ctx, name, ks)
 		if table, ok := errors.AsType[*origin.TableError](err); ok {
-			errs = append(errs, s.Config.At(keyspacePath(s.Config, ks.Name), table))
+			if !s.mayHaveServed(ctx, t, ks) {
+				errs = append(errs, s.Config.At(keyspacePath(s.Config, ks.Name), table))
+			}
 		} else if err != nil {
 			s.Log.Warn("a table cannot be checked", "shard", name, "table", ks.Table, "error", err)
 		}
@@ -138,7 +145,9 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 			}
 			err := s.Fleet.CheckTable(ctx, sh.Name, ks)
 			if table, ok := errors.AsType[*origin.TableError](err); ok {
-				return cfg.At(keyspacePath(cfg, ks.Name), table)
+				if table.IsConflict() || s.served(ctx, t, ks) != origin.WasServed {
+					return cfg.At(keyspacePath(cfg, ks.Name), table)
+				}
 			} else if err != nil {
 				s.Log.Warn("a table cannot be checked", "shard", sh.Name, "table", ks.Table, "error", err)
 			}
@@ -147,6 +156,9 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 	err := s.Tables.Admit(ctx, keyspaces)
 	if refused, ok := errors.AsType[*tables.KeyspaceError](err); ok {
 		return cfg.At(keyspacePath(cfg, refused.Keyspace), refused)
+	}
+	if err == nil {
+		s.recordServed(ctx, t, keyspaces)
 	}
 	return err
 }
