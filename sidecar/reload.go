@@ -103,6 +103,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	s.loaded.store(next, access)
 	s.applyShards(nil)
+	s.starter.RefreshProblems(ctx, added)
 	if s.postgres != nil {
 		s.supplier.Now(ctx) // for new users and keyspaces
 	}

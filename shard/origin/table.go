@@ -32,7 +32,8 @@ type table struct {
 	stamp    string // changes with the oid, with any column, and with secured
 	kind     string // pg_class.relkind
 	columns  map[string]column
-	rules    bool // it has rewrite rules
+	uniques  [][]int16 // the column numbers of each unique key, the primary key first
+	rules    bool      // it has rewrite rules
 
 	// For the role of the dsn.
 	readable, updatable bool
@@ -46,6 +47,7 @@ type table struct {
 	reach     reach
 	watched   watchList
 	noCascade map[keyspace.OpKind]string // see noCascadeSQL
+	unfit     map[string]string          // why a keyspace's loads and writes are refused, by its name
 }
 
 // hidesSQL is an expression that tells whether row security may hide rows of the relation from the role. It hides none
@@ -79,10 +81,11 @@ select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigin
 	'stamp', pg_catalog.concat(c.oid, pg_catalog.row_security_active(c.oid), array(
 		select a.xmin from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 order by a.attnum)),
 	'rules', exists (select from pg_catalog.pg_rewrite r where r.ev_class = c.oid and r.ev_type <> '1'),
-	'readable', pg_catalog.has_table_privilege(c.oid, 'select'),
+	'readable', pg_catalog.has_table_privilege(c.oid, 'select') and pg_catalog.has_schema_privilege(n.oid, 'usage'),
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
 	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
 	'columns', (` + columnsSQL + `), 'reach', (` + reachSQL + `),
+	'uniques', (` + uniqueSQL + `),
 	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
 		join pg_catalog.pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
 		where k.conrelid = root.id and k.contype = 'p'),
@@ -101,6 +104,7 @@ type description struct {
 	Kind, Quoted, Literal, Stamp               string
 	Rules, Readable, Updatable, Secured, Hides bool
 	Columns                                    map[string]column
+	Uniques                                    [][]int16
 	PrimaryKey, Related                        []string
 	Reach                                      reach
 }
@@ -125,6 +129,8 @@ func (p *pool) fetchTable(
 	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
 	t.reach, t.watched = d.Reach, newWatchList(d.Reach, among)
 	t.noCascade = t.noCascadeSQL()
+	t.uniques = d.Uniques
+	t.unfit = t.unfitKeys()
 	t.family, err = p.fetchFamily(ctx, conn, &d, among)
 	return t, err
 }
@@ -149,6 +155,7 @@ const tableLife = 10 * time.Second
 func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
 	known, among := p.knownTable(name), p.keyspaces()
 	view, _ := p.word.confirmation.View()
+	refresh = refresh || known != nil && len(known.unfit) > 0 // so that the refusals end with their cause
 	if !refresh && known != nil && known.exists() && known.epoch >= view.Epoch && slices.Equal(known.among, among) {
 		if time.Since(known.asked) < tableLife || !known.renewing.CompareAndSwap(false, true) {
 			return known, nil

@@ -93,6 +93,9 @@ func (w *write) build(refresh bool) error {
 		if ks := w.op.Key.Keyspace; t.family.isSecondary(ks) {
 			return w.pool.refusal(t, t.family.whySecondary(ks))
 		}
+		if reason := t.unfit[w.op.Key.Keyspace.Name]; reason != "" {
+			return w.pool.refusal(t, reason)
+		}
 		s, err := newStatement(t, w.op)
 		switch {
 		case err == nil:
