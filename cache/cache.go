@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"ringside/internal/panics"
 )
 
 // Ref is where the entry of a row is now. It also says which row it is: reads of equal Refs are answered together.
@@ -90,6 +92,7 @@ type Cache struct {
 	servers *Servers
 	metrics *metrics
 	log     *slog.Logger
+	panics  *panics.Reporter
 	tokens  *tokens
 	scripts scripts
 	serves  func(joined, asOf uint64) bool // serves of decide.go; a field so that a test can show what its absence costs
@@ -112,7 +115,7 @@ func New(cfg Config, servers *Servers, reg prometheus.Registerer, log *slog.Logg
 	base, stop := context.WithCancel(context.Background())
 	return &Cache{
 		cfg: cfg, servers: servers, metrics: newMetrics(reg), log: log,
-		tokens: newTokens(), scripts: newScripts(), serves: serves,
+		tokens: newTokens(), scripts: newScripts(), serves: serves, panics: panics.NewReporter(reg, log),
 		base: base, stop: stop, flights: make(map[Ref]*flight), refreshing: make(map[Ref]bool),
 	}, nil
 }

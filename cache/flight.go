@@ -2,11 +2,11 @@ package cache
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/panics"
 )
 
 // A flight brings the row of one ref for all callers of this process that want it. It runs on its own context: a caller that goes
@@ -66,10 +66,11 @@ func (f *flight) item() *Item { return &f.lead.call.items[f.lead.idx] }
 func (c *Cache) fly(group []*flight) {
 	defer c.flying.Done()
 	lead := group[0].lead.call
+	defer c.failOnPanic(group, lead)
 	ctx, cancel := context.WithDeadline(c.base, lead.since.Add(c.cfg.ReadTimeout))
 	defer cancel()
 
-	var bringing sync.WaitGroup
+	var bringing panics.Group
 	defer bringing.Wait()
 
 	waits := newWaits(time.Now().Add(c.cfg.LeaseWait))
@@ -234,6 +235,7 @@ func (c *Cache) land(list []landing) {
 	if len(list) == 0 {
 		return
 	}
+	defer panics.Fatal() // it would leave c.mu locked
 	c.servers.takeBack(list)
 	var told []*call
 	c.mu.Lock()

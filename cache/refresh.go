@@ -71,7 +71,7 @@ func (c *Cache) Refresh(item Item, load LoadFunc) {
 		defer c.flying.Done()
 		ctx, cancel := context.WithTimeout(c.base, c.cfg.ReadTimeout)
 		defer cancel()
-		c.refresh(ctx, item, load)
+		_ = c.panics.Run(func() { c.refresh(ctx, item, load) }) // no caller waits for it
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.refreshing, item.Ref)

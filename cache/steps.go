@@ -5,12 +5,12 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/panics"
 )
 
 // mostAtOnce is how many entries one script asks for, or puts: its server does nothing else meanwhile. A command of its own for each costs both sides several
@@ -314,7 +314,7 @@ func (c *Cache) exec(ctx context.Context, steps []*step) {
 	for _, s := range steps {
 		groups[s.srv] = append(groups[s.srv], s)
 	}
-	var others sync.WaitGroup
+	var others panics.Group
 	left := len(groups)
 	for srv, group := range groups {
 		if left--; left == 0 { // the last one is for this goroutine, which would only wait

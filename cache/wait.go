@@ -3,8 +3,9 @@ package cache
 import (
 	"context"
 	"math/rand/v2"
-	"sync"
 	"time"
+
+	"ringside/internal/panics"
 )
 
 // The pauses between two asks while somebody else fills the entry and the server cannot be listened to.
@@ -40,7 +41,7 @@ func (c *Cache) await(ctx context.Context, w *waits, flights []*flight) {
 		f.told.Store(false)
 		byServer[f.srv] = append(byServer[f.srv], f)
 	}
-	var group sync.WaitGroup
+	var group panics.Group
 	for srv, some := range byServer {
 		group.Go(func() {
 			if !c.listen(ctx, srv, some) {

@@ -24,6 +24,7 @@
 //	E5  A peer that has shut down its writing side still gets what it is owed; a last reply arrives before the close.
 //	E6  No lack of descriptors, and nothing a peer does, ends the loop.
 //	E7  Submit returning true means the task runs; a task that submits itself starves nobody.
+//	E8  With OnPanic, a panic skips no other event, task or timer.
 //
 // They are what promises P6 and P8 of docs/ARCHITECTURE.md stand on.
 //

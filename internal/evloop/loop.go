@@ -21,6 +21,7 @@ type Loop struct {
 	listeners map[*Listener]struct{}
 	couplings sync.WaitGroup // goroutines of DialFunc and Attach; added to on the loop only
 	timers    timerHeap
+	onPanic   []func(Handler, any) // nil: a panic is not recovered
 
 	// What this turn still has to do at its end. A Conn is at most once in each; its own flags say whether it is.
 	dirty   []*Conn // output to flush, or interest to bring up to date
@@ -99,7 +100,7 @@ func New(cfg Config) (*Loop, error) {
 		base:       time.Now(),
 	}
 	l.timers.loop = l
-	l.tasks.wake = poll.wake
+	l.tasks.loop, l.tasks.wake = l, poll.wake
 	return l, nil
 }
 
@@ -189,7 +190,8 @@ func (l *Loop) dispatch(ev event) {
 		return
 	}
 	if s := &l.slots[ev.fd]; s.src != nil && s.gen == ev.gen {
-		s.src.ready(ev.ready)
+		c, _ := s.src.(*Conn)
+		l.call(c, func() { s.src.ready(ev.ready) })
 	}
 }
 
@@ -265,7 +267,7 @@ func (l *Loop) presentResumed() {
 	for i, c := range list {
 		list[i] = nil
 		c.resumeQueued = false
-		c.present()
+		l.call(c, c.present)
 	}
 	l.spare[0] = list[:0]
 }
@@ -291,7 +293,7 @@ func (l *Loop) tellDrained() {
 		list[i] = nil
 		c.drainQueued = false
 		if c.state == connOpen && !c.draining {
-			c.handler.OnDrain(c)
+			l.call(c, func() { c.handler.OnDrain(c) })
 		}
 	}
 	l.spare[2] = list[:0]
@@ -302,7 +304,7 @@ func (l *Loop) reapClosed() {
 	l.closing = l.spare[3]
 	for i, c := range list {
 		list[i] = nil
-		c.handler.OnClose(c, c.err)
+		l.call(c, func() { c.handler.OnClose(c, c.err) })
 		c.release()
 	}
 	l.spare[3] = list[:0]

@@ -10,6 +10,7 @@ import (
 // A submitter wakes the loop only when it sleeps and nobody has woken it since. The loop goes to sleep under the same lock under
 // which it has seen that there is nothing, so no task is left behind.
 type taskQueue struct {
+	loop *Loop
 	wake func() // makes the poller return; safe on any goroutine
 
 	wakers sync.WaitGroup // submitters inside wake; the descriptor must outlive them
@@ -93,7 +94,7 @@ func (q *taskQueue) run() (ending bool) {
 	q.mu.Unlock()
 	for i, fn := range list {
 		list[i] = nil
-		fn()
+		q.loop.call(nil, fn)
 	}
 	if len(list) > 0 && cap(list) <= maxSpareTasks {
 		q.spare = list[:0]

@@ -87,7 +87,7 @@ func (h *timerHeap) fire(now int64) {
 			return // set by one of those that just ran; all that were set before are earlier in the order
 		default:
 			h.remove(0)
-			t.fn()
+			h.loop.call(nil, t.fn)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// At is a point. Any goroutine may pass it, but for that of an event loop.
+// At is a point. Any goroutine may pass it.
 func At(Point) {}
 
 // Without reports whether a rule is to be left out.

@@ -89,7 +89,7 @@ func (b *book) read(path string, last os.FileInfo) os.FileInfo {
 	return info
 }
 
-// At is a point. Any goroutine may pass it, but for that of an event loop.
+// At is a point. Any goroutine may pass it.
 func At(p Point) {
 	b := open()
 	if o := b.present(); o.At[p].Hold {
@@ -118,6 +118,11 @@ func (b *book) at(p Point) time.Duration {
 	defer b.mu.RUnlock()
 	order, ok := b.now.At[p]
 	switch {
+	case order.Panic:
+		if b.now.passed[p].Add(1) == int64(order.After)+1 {
+			panic(Injected + string(p))
+		}
+		return 0
 	case !ok || order.Hold || b.now.passed[p].Add(1) <= int64(order.After):
 		return 0
 	case order.Sleep > 0:

@@ -39,6 +39,7 @@ type Sidecar struct {
 
 	cluster *Cluster
 	proc    *childproc.Process
+	panics  *panicWatch
 }
 
 // NewSidecar describes a sidecar of this cluster; i fixes its ports. Start starts it. The cluster's Stop stops only those in Sidecars.
@@ -49,7 +50,7 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	s := &Sidecar{
 		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), Postgres: at(450), Endpoint: c.o.Endpoint,
 		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, Extra: c.o.Config, cluster: c,
-		Pprof: c.o.Pprof,
+		Pprof: c.o.Pprof, panics: &panicWatch{next: c.o.Log},
 	}
 	if i != 1 {
 		s.Join = []string{c.NewSidecar("a1", 1).Gossip}
@@ -129,7 +130,7 @@ func (s *Sidecar) Launch() error {
 		return err
 	}
 	// SIGTERM, so that a sidecar whose demo was killed says goodbye.
-	o := childproc.Options{Path: s.Binary, Args: []string{"serve", "-c", s.ConfigFile}, Log: s.cluster.o.Log, DeathSignal: syscall.SIGTERM}
+	o := childproc.Options{Path: s.Binary, Args: []string{"serve", "-c", s.ConfigFile}, Log: s.panics, DeathSignal: syscall.SIGTERM}
 	if env := s.cluster.o.Env; env != nil {
 		o.Env = append(os.Environ(), env(s.cluster, s.Name)...)
 	}
@@ -191,10 +192,10 @@ func (s *Sidecar) Output() string { return s.proc.Output() }
 // stopGrace is longer than a sidecar takes to let its clients go.
 const stopGrace = 20 * time.Second
 
-// Stop ends the process gracefully.
+// Stop ends the process gracefully. It also returns the error of Panicked.
 func (s *Sidecar) Stop() error {
 	if s.proc == nil {
 		return nil
 	}
-	return s.proc.Stop(syscall.SIGTERM, stopGrace)
+	return errors.Join(s.proc.Stop(syscall.SIGTERM, stopGrace), s.Panicked())
 }

@@ -248,7 +248,12 @@ func (b *batcher) send(batch []*load, keys int) {
 			b.unsent -= len(batch)
 		}
 	}
-	rows, view, err := b.pool.loadAnywhere(ctx, b.ks, all, sent)
+	var rows []Row
+	var view shard.View
+	var err error
+	if p := b.pool.panics.Run(func() { rows, view, err = b.pool.loadAnywhere(ctx, b.ks, all, sent) }); p != nil {
+		err = p
+	}
 	if !hasSession && err != nil && errors.Is(err, ctx.Err()) {
 		batch = b.putBack(batch)
 		err = b.pool.sessions.ShedLate(len(batch))

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -79,6 +80,7 @@ func (p *pool) loadNow(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspac
 func (p *pool) loadOnce(ctx context.Context, c pgpool.Class, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool, sent func()) (_ []Row, _ shard.View, asunder bool, _ error) {
 	var got loaded
 	once := func(ctx context.Context, conn *pgx.Conn) (err error) {
+		failpoint.At(failpoint.Querying)
 		asked := time.Now()
 		got, err = p.query(ctx, conn, ks, keys, keyed)
 		since(p.timings.load, asked)

@@ -13,6 +13,7 @@ type Pass struct {
 	pool   *pool
 	permit pgpool.Permit
 	turn   *rowQueue // nil unless AdmitRow has made it
+	tx     *Tx       // nil before Begin
 
 	lockedOut bool // the write has waited for a lock in vain
 }
@@ -57,6 +58,15 @@ func (s *Pass) Leave() {
 		s.pool.endTurn(s.turn, s.lockedOut)
 		s.turn = nil
 	}
+}
+
+// Close is Leave that also closes the session of a Tx which has not ended. Deferred, it frees the row's lock and the
+// session after a panic.
+func (s *Pass) Close() {
+	if s.tx != nil && s.tx.session.Session != nil {
+		s.tx.session.Discard()
+	}
+	s.Leave()
 }
 
 // Write is AdmitRow followed by Pass.Write.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/failpoint"
 	"ringside/sidecar/pgwire/internal/login"
 	"ringside/sidecar/topology"
 )
@@ -41,7 +42,11 @@ func (s *Server) accept(a *evloop.Accepted) {
 		return
 	}
 	s.logins.Go(func() {
-		if !v.serve(a) {
+		adopted := false
+		if s.engine.panics.Run(func() { adopted = v.serve(a) }) != nil && v.conn != nil {
+			_ = v.conn.Close() // the client may be in the middle of a message
+		}
+		if !adopted {
 			v.leave()
 		}
 	})
@@ -82,7 +87,8 @@ func (s *Server) Descriptors() (own, clients int) {
 // visitor is a connection that the engine does not have. One goroutine serves it.
 type visitor struct {
 	server   *Server
-	admitted bool // it counts as a client; else as surplus
+	conn     net.Conn // nil until the login begins
+	admitted bool     // it counts as a client; else as surplus
 }
 
 // admit gives a surplus connection a second chance: the place may have been held by a cancel request, or by a client
@@ -138,6 +144,7 @@ func (v *visitor) logIn(a *evloop.Accepted) (*login.Request, error) {
 	if err != nil {
 		return nil, err
 	}
+	v.conn = conn
 	timeout := loginTimeout
 	if !v.admitted {
 		timeout = surplusTimeout
@@ -183,6 +190,7 @@ func (s *Server) cancel(key login.CancelKey) {
 
 // handOver gives a client to the engine, or says why not.
 func (s *Server) handOver(r *login.Request) *login.Error {
+	failpoint.At(failpoint.SQLLogin)
 	shard, refusal := resolveDatabase(r.Database, s.cfg.Database, s.deps.Topology.Current())
 	if refusal != nil {
 		return refusal

@@ -39,6 +39,7 @@
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it (batch.go).
 //   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.
+//   - A panic disconnects the client that met it, and none of its sessions is used again (recover.go).
 //   - DISCARD ALL never reaches a shard, and a session that has lost its slot of the budget is closed.
 //   - P6: input, output, replies owed, prepared statements, the prelude, the rows that an execution holds, and every
 //     wait for a session are bounded.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 
+	"ringside/internal/failpoint"
 	"ringside/internal/sqlroute"
 )
 
@@ -38,6 +39,7 @@ func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlro
 	select {
 	case turns <- struct{}{}:
 		defer func() { <-turns }()
+		failpoint.At(failpoint.SQLParsing)
 		return sqlroute.Analyze(scanned)
 	case <-ctx.Done():
 		return nil
@@ -46,6 +48,7 @@ func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlro
 
 // plan fills st with the first statement of sql, and returns the rest. st aliases sql and the worker's scanner.
 func (w *worker) plan(sql []byte, st *statement) (rest []byte, err error) {
+	failpoint.At(failpoint.SQLPlanning)
 	*st = statement{scanned: st.scanned}
 	w.scanner.Backslashes, w.scanner.ASCIIOnly = w.c.dialect.backslashes, w.c.dialect.asciiOnly
 	if len(sql) < longText {

@@ -59,7 +59,8 @@ func (e *engine) beginReadingTypes(shard string, s *shardTypes) {
 	e.goroutines.Go(func() {
 		ofHome, homeErr := e.deps.Shards.UserTypes(e.ctx, home)
 		ofShard, shardErr := e.deps.Shards.UserTypes(e.ctx, shard)
-		types, err := newTypeMap(ofHome, ofShard), cmp.Or(homeErr, shardErr)
+		var types typeMap
+		err := cmp.Or(homeErr, shardErr, e.panics.Run(func() { types = newTypeMap(ofHome, ofShard) }))
 		e.loop.Submit(func() {
 			if e.stopped {
 				return

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/failpoint"
+	"ringside/internal/panics"
 	"ringside/internal/sqlroute"
 )
 
@@ -24,10 +26,11 @@ type worker struct {
 	batch batch
 
 	awaitsInput bool
-	ending      bool      // it is ending a transaction, which nothing may interrupt
-	call        func()    // that an offloaded function wants run
-	notBefore   time.Time // the earliest acknowledgement of the transaction's commit; zero: at once
-	waits       []func()  // must also return before that acknowledgement
+	ending      bool          // it is ending a transaction, which nothing may interrupt
+	call        func()        // that an offloaded function wants run
+	callPanic   *panics.Error // of the last call
+	notBefore   time.Time     // the earliest acknowledgement of the transaction's commit; zero: at once
+	waits       []func()      // must also return before that acknowledgement
 
 	// Memory that is reused from statement to statement.
 	scanner sqlroute.Scanner
@@ -70,6 +73,7 @@ func (w *worker) reset() {
 
 // serve returns when the client has nothing to do.
 func (w *worker) serve() {
+	defer w.recoverClient()
 	c := w.c
 	if c.settings == nil && !c.gone {
 		w.greet()
@@ -266,17 +270,22 @@ func (w *worker) sleep(d time.Duration) error {
 }
 
 // offload runs fn on a goroutine, and waits for it. fn may use the worker's own memory; for all else it calls onLoop.
+// A panic of fn goes on in the worker.
 func (w *worker) offload(fn func(context.Context)) {
-	e, c, done := w.e, w.c, false
+	e, c := w.e, w.c
+	var result struct {
+		done     bool
+		panicked *panics.Error
+	}
 	e.goroutines.Go(func() {
-		fn(e.ctx)
+		result.panicked = panics.Catch(func() { fn(e.ctx) })
 		e.loop.Submit(func() {
-			done = true
+			result.done = true
 			c.wake()
 		})
 	})
 	e.loop.Yield()
-	for !done {
+	for !result.done {
 		if call := w.call; call != nil {
 			w.call = nil
 			call()
@@ -284,14 +293,24 @@ func (w *worker) offload(fn func(context.Context)) {
 		}
 		w.suspend()
 	}
+	if result.panicked != nil {
+		panic(result.panicked)
+	}
 }
 
 // onLoop is called by an offloaded function. It has the worker run fn, and returns false if the engine stops first.
+// A panic of fn unwinds the offloaded function first, since that uses the worker's memory.
 func (w *worker) onLoop(fn func()) bool {
 	e, done := w.e, make(chan struct{})
 	e.loop.Submit(func() {
 		w.call = func() {
-			fn()
+			w.callPanic = panics.Catch(func() {
+				failpoint.At(failpoint.SQLCalledBack)
+				fn()
+			})
+			if e.stopped {
+				panic(unwind{}) // Catch has taken it
+			}
 			close(done)
 			e.loop.Yield()
 		}
@@ -299,6 +318,9 @@ func (w *worker) onLoop(fn func()) bool {
 	})
 	select {
 	case <-done:
+		if w.callPanic != nil {
+			panic(w.callPanic)
+		}
 		return true
 	case <-e.ctx.Done():
 		return false

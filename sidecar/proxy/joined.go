@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"ringside/cache"
+	"ringside/internal/panics"
 	"ringside/resp"
 	"ringside/shard/keyspace"
 )
@@ -68,10 +69,15 @@ func (w *worker) awayJoin(r *request, work func()) {
 		return
 	}
 	s.hands.do(func() {
-		work()
+		err := s.panics.Run(work)
 		s.rowOps.Add(-1)
 		w.loop.Submit(func() {
+			defer recovery{w}.endClient(r.client)
 			w.turn()
+			if err != nil {
+				recovery{w}.abort(r, err)
+				return
+			}
 			w.endJoin(r)
 		})
 	})
@@ -84,7 +90,7 @@ const deleteAtOnce = 8
 func (s *Server) deleteRows(rows []joinRow) {
 	ctx, cancel := s.rowContext()
 	defer cancel()
-	var wg sync.WaitGroup
+	var wg panics.Group
 	turns := make(chan struct{}, deleteAtOnce)
 	for i := range rows {
 		turns <- struct{}{}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/failpoint"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 )
@@ -114,13 +115,14 @@ func (w *worker) readMissing(g *missingGroup) {
 	s.hands.do(func() {
 		ctx, cancel := s.rowContext()
 		defer cancel()
-		s.deps.Rows.Read(ctx, keys, func(at []int, rows []Row) {
+		deliver := func(at []int, rows []Row) {
 			s.rowOps.Add(-int64(len(at)))
 			there := slices.Clone(at)
 			w.loop.Submit(func() {
 				w.turn()
 				for _, i := range there {
 					w.missingRead(requests[i], &rows[i])
+					requests[i] = nil
 				}
 				if left -= len(there); left == 0 {
 					if g.reads--; g.reads < missingReads {
@@ -128,11 +130,32 @@ func (w *worker) readMissing(g *missingGroup) {
 					}
 				}
 			})
-		})
+		}
+		if err := s.panics.Run(func() {
+			failpoint.At(failpoint.RedisMissed)
+			s.deps.Rows.Read(ctx, keys, deliver)
+		}); err != nil {
+			w.loop.Submit(func() { failUnanswered(requests, err, deliver) })
+		}
 	})
 }
 
+// failUnanswered delivers err for the requests that are not nil.
+func failUnanswered(requests []*request, err error, deliver func(at []int, rows []Row)) {
+	var at []int
+	rows := make([]Row, len(requests))
+	for i, r := range requests {
+		if r != nil {
+			at, rows[i].Err = append(at, i), err
+		}
+	}
+	if len(at) > 0 {
+		deliver(at, rows)
+	}
+}
+
 func (w *worker) missingRead(r *request, row *Row) {
+	defer recovery{w}.endClient(r.client)
 	r.back = w.now
 	if row.Err != nil {
 		w.trend.refused()

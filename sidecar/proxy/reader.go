@@ -18,6 +18,7 @@ type Reader struct {
 // NewReader returns a Reader for a loop. Call it before the server and the loop run.
 func (s *Server) NewReader(loop *evloop.Loop) *Reader {
 	w := newWorker(s, loop)
+	loop.OnPanic(func(evloop.Handler, any) { recovery{w}.resetShared(evloop.ErrPanic) }) // the loop's owner reports it
 	s.readers = append(s.readers, w)
 	return &Reader{worker: w}
 }
@@ -26,6 +27,7 @@ func (s *Server) NewReader(loop *evloop.Loop) *Reader {
 // The row's Body is valid during that call only.
 func (r *Reader) Read(key *keyspace.Key, done func(Row)) {
 	w := r.worker
+	defer recovery{w}.passOn()
 	if !r.used {
 		r.used = true
 		w.server.usedReaders.Add(1)

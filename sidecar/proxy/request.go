@@ -229,7 +229,10 @@ func (w *worker) away(r *request, work func() func()) {
 		return
 	}
 	s.hands.do(func() {
-		back := work()
+		var back func()
+		if err := s.panics.Run(func() { back = work() }); err != nil {
+			back = func() { recovery{w}.abort(r, err) }
+		}
 		s.rowOps.Add(-1)
 		w.loop.Submit(back) // false: the loop has ended, and with it every client
 	})

@@ -137,7 +137,7 @@ func (w *worker) refresh(key, entry []byte) {
 	s.goroutines.Add(1)
 	go func() {
 		defer s.goroutines.Done()
-		s.deps.Rows.Refresh(own)
+		_ = s.panics.Run(func() { s.deps.Rows.Refresh(own) }) // no client waits for it
 	}()
 }
 
@@ -208,6 +208,7 @@ func (w *worker) write(cl *client, c *command, op keyspace.Op, render func(dst [
 		defer cancel()
 		out, err := s.deps.Rows.Write(ctx, op)
 		return func() {
+			defer recovery{w}.endClient(r.client)
 			w.turn()
 			r.back = w.now
 			if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/evloop"
+	"ringside/internal/panics"
 	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -65,6 +66,7 @@ type Server struct {
 	// pausedCommands is the table that workers use while writes are paused.
 	pausedCommands func() *commands
 	log            *slog.Logger
+	panics         *panics.Reporter
 	runID          string
 	started        time.Time
 
@@ -114,6 +116,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 		started: time.Now(), hands: newHands(), slowSeed: maphash.MakeSeed(), ready: make(chan struct{}),
 	}
 	s.rule = rowroute.Rule{Topologies: deps.Topology, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.ServeUnconfirmed}
+	s.panics = panics.NewReporter(deps.Registerer, deps.Log)
 	s.current.Store(&cfg)
 	s.files.Store(&unlimitedDescriptors)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -130,7 +133,9 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 			}
 			return nil, fmt.Errorf("opening an event loop: %w", err)
 		}
-		s.workers = append(s.workers, newWorker(s, loop))
+		w := newWorker(s, loop)
+		loop.OnPanic(recovery{w}.onLoop)
+		s.workers = append(s.workers, w)
 	}
 	if err := deps.Registerer.Register(newCollector(s)); err != nil {
 		return nil, err

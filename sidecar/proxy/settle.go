@@ -212,7 +212,9 @@ func (g *gate) carry(s *settling) {
 		err := errNoCarrier
 		if plain != nil {
 			ctx, cancel := context.WithTimeout(w.server.ctx, limit)
-			err = plain.Carry(ctx, from, to, s.key)
+			if p := w.server.panics.Run(func() { err = plain.Carry(ctx, from, to, s.key) }); p != nil {
+				err = p
+			}
 			cancel()
 		}
 		w.loop.Submit(func() {

@@ -146,7 +146,7 @@ func (v *survey) end() {
 	w.server.hands.do(func() {
 		replies := make([][]byte, len(v.inquiries))
 		for i, in := range v.inquiries {
-			replies[i] = in.reply(r, limit)
+			_ = w.server.panics.Run(func() { replies[i] = in.reply(r, limit) }) // without a reply finish ends the client
 		}
 		w.loop.Submit(func() { s.finish(v.inquiries, replies) }) // false: the loop has ended, and its clients
 	})

@@ -8,6 +8,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/evloop"
+	"ringside/internal/failpoint"
 	"ringside/resp"
 )
 
@@ -103,6 +104,7 @@ func (u *upstream) room() error {
 // send hands a request over whose reply goes to r. raw is copied. Call room first.
 func (u *upstream) send(raw []byte, r *request, part int32) {
 	u.expect(r, part)
+	failpoint.At(failpoint.RedisSending)
 	if u.ready {
 		u.conn.Write(raw)
 	} else {
@@ -202,6 +204,7 @@ func (u *upstream) OnData(c *evloop.Conn, in []byte) int {
 	if c != u.conn {
 		return len(in) // a new topology has no use for it
 	}
+	failpoint.At(failpoint.RedisReceived)
 	u.heard = w.now
 	consumed := 0
 	for consumed < len(in) {

@@ -38,7 +38,10 @@ func (w *worker) awaitPlacement(cl *client, db int) error {
 	ctx, cancel := context.WithTimeout(w.server.ctx, w.waits.place)
 	w.server.goroutines.Go(func() {
 		defer cancel()
-		err := place(ctx, db)
+		var err error
+		if p := w.server.panics.Run(func() { err = place(ctx, db) }); p != nil {
+			err = p
+		}
 		w.loop.Submit(func() { w.placed(db, err) })
 	})
 	return nil

@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"ringside/internal/evloop"
+	"ringside/internal/failpoint"
+	"ringside/internal/panics"
 	"ringside/internal/rowroute"
 	"ringside/internal/vnodetable"
 	"ringside/resp"
@@ -119,6 +121,7 @@ func (w *worker) turn() {
 
 // adopt makes t the topology that this worker acts by. Connections to servers that stay are kept.
 func (w *worker) adopt(t *topology.Topology) {
+	defer panics.Fatal() // half of a topology would send keys to the wrong servers
 	w.unsettle()
 	tables := w.server.tablesOf(t)
 	r := routes{
@@ -175,6 +178,10 @@ func (w *worker) local(cl *client) *request {
 // replied takes an upstream's reply to one of its calls.
 func (w *worker) replied(u *upstream, c call, frame []byte) {
 	r := c.request
+	defer recovery{w}.endClient(r.client)
+	if r.client != nil {
+		failpoint.At(failpoint.RedisReplied)
+	}
 	switch r.kind {
 	case kindRow:
 		w.rowReplied(u, r, c.part, frame)
@@ -197,6 +204,7 @@ func (w *worker) replied(u *upstream, c call, frame []byte) {
 // refused takes the failure of a call: the reply will never come.
 func (w *worker) refused(c call, err error) {
 	r := c.request
+	defer recovery{w}.endClient(r.client)
 	switch r.kind {
 	case kindRow:
 		if c.part == stepEntry { // the other steps come before it, and it completes the request

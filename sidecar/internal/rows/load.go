@@ -2,9 +2,9 @@ package rows
 
 import (
 	"context"
-	"sync"
 
 	"ringside/cache"
+	"ringside/internal/panics"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -38,7 +38,7 @@ func (s *Service) load(ctx context.Context, from loader, keys []keyspace.Key, so
 	for n := range idx {
 		batches[batchOf(n)] = append(batches[batchOf(n)], n)
 	}
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for _, members := range batches {
 		wg.Go(func() {
 			batchIdx, loaded := make([]int, len(members)), make([]cache.Loaded, len(members))

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/panics"
 	"ringside/internal/sqlroute"
 	"ringside/sidecar/topology"
 )
@@ -32,6 +33,7 @@ type Shards interface {
 type Source struct {
 	topologies *topology.Holder
 	shards     Shards
+	panics     *panics.Reporter
 	log        *slog.Logger
 
 	unsharded *sqlroute.Schema
@@ -52,10 +54,11 @@ type loaded struct {
 }
 
 // New returns a Source that has loaded nothing.
-func New(topologies *topology.Holder, shards Shards, log *slog.Logger) *Source {
+func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, log *slog.Logger) *Source {
 	return &Source{
 		topologies: topologies,
 		shards:     shards,
+		panics:     reporter,
 		log:        log,
 		unsharded:  sqlroute.NewSchema(sqlroute.Catalog{}, nil),
 		turn:       make(chan struct{}, 1),
@@ -116,7 +119,10 @@ func (s *Source) Reload(ctx context.Context) error {
 		return s.err
 	}
 	number := s.begun.Add(1)
-	err := s.load(ctx)
+	var err error
+	if p := s.panics.Run(func() { err = s.load(ctx) }); p != nil { // clients write the definitions that it reads
+		err = p
+	}
 	if ctx.Err() == nil {
 		s.ended, s.err = number, err
 	}

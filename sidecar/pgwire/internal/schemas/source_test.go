@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ringside/internal/panics"
 	"ringside/internal/sqlroute"
 	"ringside/sidecar/topology"
 )
@@ -62,7 +63,8 @@ func oneShard(t *testing.T, tables ...topology.Table) *topology.Topology {
 func newSource(t *testing.T, top *topology.Topology, shards Shards) *Source {
 	holder := new(topology.Holder)
 	holder.Publish(top)
-	return New(holder, shards, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	return New(holder, shards, panics.NewReporter(nil, log), log)
 }
 
 func reload(t *testing.T, s *Source) *sqlroute.Schema {
