@@ -63,6 +63,7 @@
 //	   shard                       epochs, phases, the errors by which a shard refuses
 //	   shard/keyspace              which keys are rows, and of which table
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
+//	   internal/panics             recovers, logs and counts the panics that clients meet
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined

@@ -115,4 +115,6 @@ type Order struct {
 	Sleep int `json:"sleep_ms,omitempty"`
 	// Hold makes everybody wait instead until there are other orders.
 	Hold bool `json:"hold,omitempty"`
+	// Panic makes one goroutine panic instead. Later ones pass.
+	Panic bool `json:"panic,omitempty"`
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -26,6 +27,7 @@ type Fleet struct {
 	cfg     Config
 	log     *slog.Logger
 	metrics *metrics
+	panics  *panics.Reporter
 
 	mu       sync.RWMutex
 	pools    map[string]*pool
@@ -61,6 +63,7 @@ func New(cfg Config, reg prometheus.Registerer, log *slog.Logger) *Fleet {
 		changed: make(chan struct{}, 1),
 	}
 	f.metrics = newMetrics(reg, f.Pools)
+	f.panics = panics.NewReporter(reg, log)
 	return f
 }
 
@@ -134,6 +137,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 			return err
 		}
 		p.overdue = f.overdue
+		p.panics = f.panics
 		fresh[name] = p
 	}
 	for name, old := range f.pools {

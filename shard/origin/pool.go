@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -27,6 +28,7 @@ type pool struct {
 	word     *word
 	log      *slog.Logger
 	timings  poolTimings
+	panics   *panics.Reporter
 	patience shard.Patience
 
 	door Door                        // see Fleet.GuardDoors; may be nil

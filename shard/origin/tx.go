@@ -64,6 +64,7 @@ type Tx struct {
 // only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
 func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
 	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now(), pass: s}
+	s.tx = t
 	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
 		return nil, err
 	}

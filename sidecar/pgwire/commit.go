@@ -1,13 +1,13 @@
 package pgwire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"ringside/internal/panics"
 	"ringside/internal/sqlroute"
 	"ringside/shard"
 	"ringside/shard/origin"
@@ -140,16 +140,17 @@ func (w *worker) invalidateUnwrapped(be *backend) error {
 
 // invalidateCommitted invalidates what sessions have reported. It does so for all at once, so that they share a flush.
 func (w *worker) invalidateCommitted(sessions ...*backend) error {
-	var all errgroup.Group
-	var err error
+	var all panics.Group
+	errs := make([]error, len(sessions))
 	w.offload(func(ctx context.Context) {
-		for _, be := range sessions {
+		for i, be := range sessions {
 			if !be.report.Empty() {
-				all.Go(func() error { return w.e.deps.Rows.CommittedSQL(ctx, be.shard, &be.report) })
+				all.Go(func() { errs[i] = w.e.deps.Rows.CommittedSQL(ctx, be.shard, &be.report) })
 			}
 		}
-		err = all.Wait()
+		all.Wait()
 	})
+	err := cmp.Or(errs...)
 	for _, be := range sessions {
 		w.deferAcknowledgement(be)
 		be.report.Reset()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/ring"
 	"ringside/sidecar/pgwire/internal/login"
@@ -35,6 +36,7 @@ type engine struct {
 	shares   shares
 	greeting greetings
 	counts   counts
+	panics   *panics.Reporter // any goroutine
 
 	// For reads from the cache.
 	reader       Reader
@@ -113,10 +115,12 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		clients: map[uint32]*client{}, backends: map[*backend]struct{}{},
 		hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
 	}
+	e.panics = panics.NewReporter(deps.Registerer, deps.Log)
+	loop.OnPanic(e.onPanic)
 	if deps.NewReader != nil {
 		e.reader = deps.NewReader(loop)
 	}
-	e.schemas = schemas.New(deps.Topology, deps.Shards, deps.Log)
+	e.schemas = schemas.New(deps.Topology, deps.Shards, e.panics, deps.Log)
 	e.ctx, e.cancelAll = context.WithCancel(context.Background())
 	e.pools = sqlpool.New(
 		sqlpool.Config{QueryWait: cfg.QueryWait, QueueLimit: cfg.QueueLimit, IdleTransaction: cfg.IdleTransaction},

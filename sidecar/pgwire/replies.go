@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"ringside/internal/evloop"
+	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
 	"ringside/internal/sqlroute"
 )
@@ -35,6 +36,7 @@ func (be *backend) OnData(conn *evloop.Conn, in []byte) (consumed int) {
 	if be.engine.stopped {
 		return len(in)
 	}
+	failpoint.At(failpoint.SQLReceived)
 	for be.lost == nil && consumed < len(in) {
 		n := be.consume(in[consumed:])
 		if n == 0 {

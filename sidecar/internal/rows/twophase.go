@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/origin"
@@ -79,7 +79,7 @@ type branch struct {
 // inParallel calls do for each branch, and returns the errors by branch.
 func (x *twoPhase) inParallel(do func(i int, b *branch) error) []error {
 	errs := make([]error, len(x.branches))
-	var all sync.WaitGroup
+	var all panics.Group
 	for i, b := range x.branches {
 		all.Go(func() { errs[i] = do(i, b) })
 	}

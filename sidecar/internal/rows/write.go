@@ -32,7 +32,7 @@ func (w *write) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer permit.Leave()
+	defer permit.Close()
 	w.reachedShard = true
 	w.cfg.Heat.Record(&w.op.Key)
 	c := commit{
