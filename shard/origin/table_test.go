@@ -186,7 +186,7 @@ func TestWhatWillNotPassIsNotAShardThatIsDown(t *testing.T) {
 		{`revoke update on r from current_user`, `grant update on r to current_user`, "INCR", "permission denied"},
 		{`alter table r rename to q`, `alter table q rename to r`, "GET DEL INCR", "table r on shard s1: the table does not exist"},
 		{`alter table r rename id to di`, `alter table r rename di to id`, "GET DEL INCR", "id"},
-		{`alter table r alter id type text`, `alter table r alter id type bigint using id::bigint`, "GET DEL INCR", "operator"},
+		{`alter table r alter id type text`, `alter table r alter id type bigint using id::bigint`, "GET DEL INCR", "the pattern says int"},
 		{`alter table r drop constraint r_pkey`, `alter table r add primary key (id)`, "INCR", "42P10"},
 	} {
 		f.exec(c.ddl)

@@ -41,6 +41,9 @@ func startSidecar(t *testing.T, binary, name, shared, seed string) *sidecar {
 	}
 	s.client = connect(t, s.redis)
 	t.Cleanup(func() {
+		if strings.Contains(s.log(), "panic:") {
+			t.Errorf("%s has logged a panic", name)
+		}
 		if t.Failed() {
 			t.Logf("the log of %s:\n%s", name, s.log())
 		}

@@ -29,8 +29,9 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
 	t.Run("at rest", func(t *testing.T) {
 		d := newDifferential(c.servers.handle(t), seed)
+		server := connect(t, singleServer(c, "single"))
 		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", 2500) {
-			d.next()
+			d.runInEveryForm(server, d.next())
 		}
 		d.finish()
 	})
@@ -172,10 +173,10 @@ func newTrial(random *rand.Rand) trial {
 	return trial{read(false)}
 }
 
-// next runs a trial. Each has a seed of its own, so a change of one statement's grammar leaves the others as they are.
-func (d *differential) next() {
+// next makes a trial. Each has a seed of its own, so a change of one statement's grammar leaves the others as they are.
+func (d *differential) next() trial {
 	d.trials++
-	d.run(newTrial(rand.New(rand.NewPCG(d.seed, d.trials))))
+	return newTrial(rand.New(rand.NewPCG(d.seed, d.trials)))
 }
 
 func (d *differential) run(steps trial) {
@@ -281,7 +282,7 @@ func (d *differential) during(flags ...string) {
 	for owners, copies := first, false; len(ended) == 0; {
 		const batch = 5
 		for range batch {
-			d.next()
+			d.run(d.next())
 		}
 		earlierOwners, earlierCopies := owners, copies
 		switch owners, copies = look(); {

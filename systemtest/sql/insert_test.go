@@ -187,6 +187,7 @@ func insertRefusals(t *testing.T, c *cluster) {
 			values (%d, (select name from people where id = %d)), (%[2]d, '')`, here, there)},
 	} {
 		words, sql := refused[0], refused[1]
+		c.tryForms(app, sql)
 		if refusal := app.wantError("0A000", sql); !strings.Contains(refusal.Message, words) || refusal.Hint == "" {
 			t.Errorf("%s: got %q with the hint %q, want %q and a hint", sql, refusal.Message, refusal.Hint, words)
 		}

@@ -22,6 +22,7 @@ type routingTest struct {
 func newRoutingTest(t *testing.T, firstID int64) routingTest {
 	t.Parallel()
 	c := twoShards(t)
+	c.everyForm = true
 	r := routingTest{cluster: c, client: connect(t, c.endpoint())}
 	var pairs []string
 	for shard, letter := range []string{"a", "b"} {
@@ -44,12 +45,16 @@ func (r routingTest) fill(text string) string { return r.ids.Replace(text) }
 // gives is want for texts with ids.
 func (r routingTest) gives(rows, sql string) {
 	r.t.Helper()
+	if r.everyForm {
+		r.tryForms(r.client, r.fill(sql))
+	}
 	r.want(r.fill(rows), r.fill(sql))
 }
 
 // refuses fails unless a statement gets 0A000 with these words, and a cure.
 func (r routingTest) refuses(words, sql string) {
 	r.t.Helper()
+	r.tryForms(r.client, r.fill(sql))
 	if refusal := r.wantError("0A000", r.fill(sql)); !strings.Contains(refusal.Message, words) || refusal.Hint == "" {
 		r.t.Fatalf("%s: got %q with the hint %q, want %q and a hint", sql, refusal.Message, refusal.Hint, words)
 	}

@@ -28,8 +28,8 @@ func newSidecar(c *cluster, process *localcluster.Sidecar, addr string) *sidecar
 	c.Cleanup(func() {
 		_ = s.redis.Close() // no reply is wanted any more
 		printed := s.Output()
-		if strings.Contains(printed, "panic:") || strings.Contains(printed, "fatal error:") {
-			c.Errorf("%s has crashed", s.Name)
+		if err := s.Panicked(); err != nil || strings.Contains(printed, "fatal error:") {
+			c.Errorf("%s has crashed: %v", s.Name, err)
 		}
 		if c.Failed() {
 			c.Logf("%s printed:\n... %s", s.Name, printed[max(0, len(printed)-3000):])

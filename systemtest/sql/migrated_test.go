@@ -1,0 +1,126 @@
+package sql
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"ringside/internal/testtier"
+)
+
+const migratedTable = "create table @ (id int primary key, v text)"
+
+// breakingMigrations each have a table and a keyspace of their name, for which @ stands.
+var breakingMigrations = []struct{ name, kind, do, undo string }{
+	{"renamed", "home", "alter table @ rename to @2", "alter table @2 rename to @"},
+	{"dropped", "home", "drop table @", migratedTable},
+	{"moved", "home", "alter table @ set schema attic", "alter table attic.@ set schema public"},
+	{"viewed", "home", "alter table @ rename to @2; create view @ as table @2", "drop view @; alter table @2 rename to @"},
+	{"key_renamed", "home", "alter table @ rename id to k", "alter table @ rename k to id"},
+	{"key_dropped", "home", "alter table @ drop id cascade", "alter table @ add id serial primary key"},
+	{"key_retyped", "home", "alter table @ alter id type numeric", "alter table @ alter id type int"},
+	{"not_unique", "home", "alter table @ drop constraint @_pkey", "alter table @ add primary key (id)"},
+	{"value_renamed", "home", "alter table @ rename v to w", "alter table @ rename w to v"},
+	{"value_dropped", "home", "alter table @ drop v", "alter table @ add v text default 'a'"},
+	{"revoked", "home", "revoke all on @ from app", "grant all on @ to app"},
+	{"sharded_renamed", "shard", "alter table @ rename to @2", "alter table @2 rename to @"},
+	{"sharded_dropped", "shard", "drop table @", migratedTable},
+	{"shard_key_renamed", "shard", "alter table @ rename id to k", "alter table @ rename k to id"},
+	{"reference_renamed", "reference", "alter table @ rename to @2", "alter table @2 rename to @"},
+	{"reference_dropped", "reference", "drop table @", migratedTable},
+}
+
+func migratedKeyspace(name, table, value string, sharded bool) string {
+	return fmt.Sprintf(`{ name: %s, pattern: "%[1]s:{id:int}", table: %s, value: %s, sharded: %v, ttl: 10m }`,
+		name, table, value, sharded)
+}
+
+// Promise P11: a migration costs only the keyspace that it breaks.
+func TestASidecarStartsAfterAnyMigration(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	p, byKind := plan{shards: 2, schema: "create schema attic;"}, map[string][]string{}
+	for _, m := range breakingMigrations {
+		p.schema += strings.ReplaceAll(migratedTable, "@", m.name) + ";"
+		p.keyspaces = append(p.keyspaces, migratedKeyspace(m.name, m.name, "v", m.kind == "shard"))
+		byKind[m.kind] = append(byKind[m.kind], m.name)
+	}
+	c := start(t, p)
+	s := c.first()
+	s.mustRun(append([]string{"table", "shard", "--by", "id", "--wait"}, byKind["shard"]...)...)
+	s.mustRun(append([]string{"table", "reference", "--wait"}, byKind["reference"]...)...)
+	app := connect(t, c.endpoint())
+	for _, m := range breakingMigrations {
+		app.exec("insert into " + m.name + " values (1, 'a')")
+		app.exec(strings.ReplaceAll(m.do, "@", m.name))
+	}
+	for shard := range c.shards {
+		connect(t, c.direct(shard, "postgres")).exec("grant app to ringside; alter role ringside nosuperuser replication")
+	}
+
+	// A new pod, whose file lacks one of the keyspaces until a reload.
+	must(t, s.Stop())
+	must(t, os.RemoveAll(filepath.Join(c.local.Dir, s.Name)))
+	s.Extra = strings.Replace(s.Extra, "\n  - "+p.keyspaces[0], "", 1)
+	withoutRaisedLimits(s)
+	with := func(config, keyspace string) string {
+		return strings.Replace(config, "\nview_ttl:", "\n  - "+keyspace+"\nview_ttl:", 1)
+	}
+	awaitReload := func(config, successful string) {
+		s.Extra = config
+		must(t, s.Reload())
+		eventually(t, func() error {
+			_, rest, _ := strings.Cut(s.page("/metrics"), "\nringside_config_last_reload_successful ")
+			return differ("the reload's success", rest[:1], successful)
+		})
+	}
+	good := with(s.Extra, p.keyspaces[0])
+	awaitReload(with(good, migratedKeyspace("typo", "notes", "bdoy", false)), "0")
+	awaitReload(good, "1")
+
+	app = connect(t, c.endpoint())
+	app.exec("insert into users values (1, 'Ada')")
+	app.want("a|a", "select s.v, r.v from sharded_renamed2 s, reference_renamed2 r")
+	s.wantGet("user:1", "Ada")
+	status := s.run("status").stdout
+	for _, m := range breakingMigrations {
+		get, set := s.get(m.name+":1"), s.try("SET", m.name+":1", "b")
+		named := strings.Contains(status, "keyspace "+m.name+" cannot use")
+		if !named || !strings.HasPrefix(get, "-BADROW") || !strings.HasPrefix(set, "-") {
+			t.Errorf("%s: named by status: %v, GET: %s, SET: %s", m.name, named, get, set)
+		}
+	}
+	for _, m := range breakingMigrations {
+		app.exec(strings.ReplaceAll(m.undo, "@", m.name))
+		if m.undo == migratedTable {
+			s.wantGet(m.name+":1", nilReply)
+		} else {
+			s.wantGet(m.name+":1", "a")
+		}
+	}
+	eventually(t, func() error {
+		_, rest, _ := strings.Cut(s.run("status").stdout, "cannot use table")
+		return differ("status", rest, "")
+	})
+
+	// Shards whose schema is from before the record of served keyspaces.
+	app.exec("alter table value_dropped drop v")
+	must(t, s.Stop())
+	for shard := range c.shards {
+		connect(t, c.direct(shard, "postgres")).exec(`alter role ringside superuser; drop table ringside.served_keyspace;
+			delete from ringside.fingerprint; update ringside.schema_version set version = 14`)
+	}
+	must(t, s.Start(t.Context()))
+
+	must(t, s.Stop())
+	for _, s.Extra = range []string{
+		with(good, migratedKeyspace("typo", "nowhere", "v", true)),
+		strings.Replace(good, "value: body", "value: bdoy", 1),
+	} {
+		if err := s.Start(t.Context()); err == nil || !strings.Contains(s.Output(), ".yaml:") {
+			t.Fatalf("a start with a keyspace that was never served: %v", err)
+		}
+	}
+}
