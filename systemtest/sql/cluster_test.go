@@ -61,6 +61,8 @@ type cluster struct {
 	testing.TB
 	*servers
 	sidecars []*sidecar // a1, a2 and so on
+
+	everyForm bool // routingTest.gives first tries the other forms of its statement
 }
 
 // servers are the processes of a cluster, which several tests may share.
