@@ -286,7 +286,7 @@ func TestMetrics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return n
+		return n - 1 // the count of panics belongs to no shard
 	}
 	if n := count(); n != 22 {
 		t.Errorf("%d series, want 22", n)
