@@ -52,10 +52,13 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 	s.mustRun(append([]string{"table", "shard", "--by", "id", "--wait"}, byKind["shard"]...)...)
 	s.mustRun(append([]string{"table", "reference", "--wait"}, byKind["reference"]...)...)
 	app := connect(t, c.endpoint())
+	var do, undo string // each is one transaction, so that all tables share a flush
 	for _, m := range breakingMigrations {
 		app.exec("insert into " + m.name + " values (1, 'a')")
-		app.exec(strings.ReplaceAll(m.do, "@", m.name))
+		do += strings.ReplaceAll(m.do, "@", m.name) + ";"
+		undo += strings.ReplaceAll(m.undo, "@", m.name) + ";"
 	}
+	app.exec(do)
 	for shard := range c.shards {
 		connect(t, c.direct(shard, "postgres")).exec("grant app to ringside; alter role ringside nosuperuser replication")
 	}
@@ -92,8 +95,8 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 			t.Errorf("%s: named by status: %v, GET: %s, SET: %s", m.name, named, get, set)
 		}
 	}
+	app.exec(undo)
 	for _, m := range breakingMigrations {
-		app.exec(strings.ReplaceAll(m.undo, "@", m.name))
 		if m.undo == migratedTable {
 			s.wantGet(m.name+":1", nilReply)
 		} else {
