@@ -33,6 +33,9 @@ func (p *Process) PauseTree() error {
 		if err := signalPID(pid, syscall.SIGSTOP); err != nil {
 			return err
 		}
+	}
+	// A child stops only when it is next scheduled. One after the other, that takes seconds on a busy machine.
+	for _, pid := range pids {
 		if err := waitStopped(pid); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ func TestIDsThroughFailover(t *testing.T) {
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off",
 		sharded: map[string]string{"sales": "account"},
-		schema:  `create table sales (id bigserial primary key, account bigint not null);
+		schema: `create table sales (id bigserial primary key, account bigint not null);
 			create table regions (id serial primary key)`,
 	})
 	c.first().mustRun("table", "reference", "regions", "--wait")

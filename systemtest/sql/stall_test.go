@@ -242,14 +242,17 @@ func (s *stall) silentShard() {
 func (s *stall) silentDecider() {
 	routing, _ := s.begin("a statement that needs the schema", 2)
 	w, _ := s.begin("a prepared commit", 0, 1)
-	s.holdCommit(w, failpoint.Preparing)
+	s.holdCommit(w, failpoint.Prepared)
 	resume := s.silence(0)
 	routing.send(msgQuery("select from unknown_table"))
 	s.wantUnlocked(2)
 	lostSession(w, w.until("Ready"), "Ready(I)")
 	branch := s.admin(1, "select gid from pg_prepared_xacts")
+	if branch == "" {
+		s.Fatalf("no branch is left prepared; the commit has ended with %+v", w.lastError)
+	}
 	eventually(s, func() error {
-		if out := s.survivor.run("status"); branch == "" || !strings.Contains(out.stdout, branch) {
+		if out := s.survivor.run("status"); !strings.Contains(out.stdout, branch) {
 			return fmt.Errorf("the status lacks the branch %q: %+v", branch, out)
 		}
 		return nil
