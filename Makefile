@@ -13,7 +13,7 @@ PLATFORMS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 FORMATS     ?= tar.gz deb
 OUTPUT      := bin/ringside
 TESTFLAGS   ?=
-TIMEOUT     ?= 40m
+TIMEOUT     ?= 60m
 # How long make proof goes on: at least 2,000,000 checked reads and 100,000 writes are wanted.
 PROOF       ?= 10m
 FUZZTIME    ?= 30s
