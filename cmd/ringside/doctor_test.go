@@ -323,6 +323,7 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	e = newExaminee(t, nil)
 	e.set("caches[0]", "name: c1", "addr: "+good.Addr(), "username: absent", "password: "+doctorPassword)
 	e.finds("fault credentials c1")
+	e.set("redis", "password: "+doctorPassword)
 	e.set("caches[0]", "username: reader")
 	e.cure(e.finds("fault acl c1"))
 	e.finds()
