@@ -49,10 +49,13 @@ type changedRelation struct {
 // reportKey is where a session keeps the Report of its present write.
 const reportKey = "ringside.report"
 
-// noteReported implements pgconn.Config.OnNotice.
-func noteReported(conn *pgconn.PgConn, n *pgconn.Notice) {
-	if r, ok := conn.CustomData()[reportKey].(*Report); ok {
-		r.Note([]byte(n.Code), []byte(n.Message), []byte(n.Detail))
+// withReports extends pgpool's handler of notices, without which a cancelled wait for a standby would go unnoticed.
+func withReports(next pgconn.NoticeHandler) pgconn.NoticeHandler {
+	return func(conn *pgconn.PgConn, n *pgconn.Notice) {
+		next(conn, n)
+		if r, ok := conn.CustomData()[reportKey].(*Report); ok {
+			r.Note([]byte(n.Code), []byte(n.Message), []byte(n.Detail))
+		}
 	}
 }
 

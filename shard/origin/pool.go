@@ -80,7 +80,7 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
 	connection, err := pgpool.Configure(conf.DSN, p.connectionOptions())
 	if err == nil {
-		connection.ConnConfig.OnNotice = noteReported
+		connection.ConnConfig.OnNotice = withReports(connection.ConnConfig.OnNotice)
 		p.sessions, err = pgpool.New(connection, p.sessionsConfig(limit))
 	}
 	if err != nil {
