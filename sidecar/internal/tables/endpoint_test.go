@@ -89,10 +89,33 @@ func TestTheSupplierRepeatsAndWarnsOnce(t *testing.T) {
 	})
 }
 
-func TestTheSupplierLeavesFormat1Alone(t *testing.T) {
-	l := &lackingShard{needs: []origin.EndpointNeed{{What: "free"}}}
-	of, err := topology.Bootstrap(nil, oneShard)
-	if l.supplier(t, of, err).Now(t.Context()); len(l.attempts) > 0 {
-		t.Errorf("attempts: %v", l.attempts)
+func TestWhatTheSupplierAdds(t *testing.T) {
+	format1, err1 := topology.Bootstrap(nil, oneShard)
+	format2, err2 := topology.Found(topology.NewID(), nil, oneShard, false)
+	for _, tc := range []struct {
+		name     string
+		of       *topology.Topology
+		endpoint bool
+		want     string
+	}{
+		{"format 1 with the endpoint", format1, true, "reached"},
+		{"format 1 without it", format1, false, "reached"},
+		{"format 2 with the endpoint", format2, true, "endpoint"},
+		{"format 2 without it", format2, false, "predicted"},
+	} {
+		l := &lackingShard{needs: []origin.EndpointNeed{{What: "endpoint"}}}
+		s := l.supplier(t, tc.of, errors.Join(err1, err2))
+		s.CascadeNeeds = func(_ context.Context, _ string, predict bool) ([]origin.EndpointNeed, error) {
+			if predict {
+				return []origin.EndpointNeed{{What: "predicted"}}, nil
+			}
+			return []origin.EndpointNeed{{What: "reached"}}, nil
+		}
+		if !tc.endpoint {
+			s.Users = nil
+		}
+		if s.Now(t.Context()); len(l.attempts) != 1 || l.attempts[tc.want] != 1 {
+			t.Errorf("%s: attempts %v, want one of %q", tc.name, l.attempts, tc.want)
+		}
 	}
 }
