@@ -29,6 +29,7 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	defer_guard(regclass) guard_now() put_guard(regclass,text[],boolean) row_guard(regclass) served_since(bigint)
 	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()
 	has_report(regclass,text) has_snapshot() hold_view() holds_view() prepare_commit(text[],text[],text[],boolean,text)
+	may_have_altered()
 	remember_keys(text[],int[],int[],text[]) report() report_table(regclass,text,text[]) report_tree(oid)
 	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)
 	at_rest() begin_load(regclass) check_load() fence_load() decide(bigint,text) describe_branch(name,boolean)

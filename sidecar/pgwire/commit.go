@@ -18,7 +18,7 @@ import (
 func (w *worker) commit(sql string) error {
 	tx, be := w.c.tx, w.c.tx.backend
 	if tx.committing = true; tx.effects.Has(sqlroute.Alters) {
-		if err := w.watchMigration(tx.sessions()...); err != nil {
+		if err := w.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (w *worker) commit(sql string) error {
 	if err != nil {
 		return w.explainRefusal(be, err)
 	}
-	if err := w.interrupted(); err != nil {
+	if err := cmp.Or(w.watchMigration(be), w.interrupted()); err != nil {
 		return err
 	}
 	defer w.shield()()

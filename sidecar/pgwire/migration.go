@@ -6,10 +6,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/sqlroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
+
+// alteredNotice is the message by which ringside.prepare_commit tells of DDL that a function has run.
+const alteredNotice = "ringside_altered"
 
 // migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
 // from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
@@ -23,10 +27,11 @@ type shardMigration struct {
 	flushed map[string]bool   // the keyspaces, by name, that the commit has flushed already
 }
 
-// watchMigration precedes the statement that commits DDL in the sessions. After an error that must not be sent.
+// watchMigration precedes a statement that commits in the sessions, which must not be sent after an error. It does
+// nothing unless the transaction is known to have run DDL, and may be repeated.
 func (w *worker) watchMigration(sessions ...*backend) (err error) {
 	tx, deps := w.c.tx, &w.e.deps
-	if deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
+	if !tx.effects.Has(sqlroute.Alters) || deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
 		return nil
 	}
 	for _, be := range sessions {

@@ -36,6 +36,9 @@ func (w *worker) commitAcross(chain bool) error {
 	beat := startHeartbeat(w.e.loop, tx.sessions())
 	defer beat.stop()
 	writers, oneByOne, err := w.fenceBranches(beat)
+	if err == nil {
+		err = w.watchMigration(writers...)
+	}
 	if err = cmp.Or(err, w.interrupted()); err != nil {
 		return err
 	}

@@ -14,17 +14,21 @@ create table spots (id int primary key, v spot);
 create table parts (id int primary key, v text) partition by list (id);
 create table parts1 partition of parts for values in (1);
 create table parts2 partition of parts for values in (2);
+create table parts3 partition of parts for values in (3);
+create table parts4 partition of parts for values in (4);
+create function run(text) returns void language plpgsql as 'begin execute $1; end';
 create table parents (id int primary key, v text);
 create table heirs () inherits (parents);
 create schema blue create table swapped (id int primary key, v text);
 create schema green create table swapped (id int primary key, v text);
 insert into spots values (1, row(1));
-insert into parts values (1, 'a'), (2, 'b');
+insert into parts values (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd');
 insert into heirs values (1, 'a');
 insert into blue.swapped values (1, 'blue');
 insert into green.swapped values (1, 'green')`
 
-// Guards P3 for DDL that runs outside a transaction block, or takes no exclusive lock on the keyspace's table.
+// Guards P3 for DDL that runs outside a transaction block or inside a function, or takes no exclusive lock on the
+// keyspace's table.
 func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{
@@ -43,6 +47,8 @@ func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 	a.exec("create index concurrently on spots (id)")
 	a.exec("create table unrelated (id int); comment on table parts is 'x'")
 	a.exec("vacuum parents")
+	a.exec("select run('create temp table scratch (id serial primary key) on commit drop')")
+	a.exec("select run('alter table unrelated add v text')")
 	if n := flushes(); n != 0 {
 		t.Errorf("DDL that changes no row has caused %d flushes", n)
 	}
@@ -59,6 +65,9 @@ func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 		{"do $$ begin alter type spot rename attribute x to y; end $$", "spots:1", `{"y":1}`},
 		{"alter table heirs no inherit parents", "parents:1", nilReply},
 		{"alter schema blue rename to old; alter schema green rename to blue", "swapped:1", "green"},
+		{"select run('drop table parts3')", "parts:3", nilReply},
+		{"select run('alter type spot rename attribute y to z')", "spots:1", `{"z":1}`},
+		{"update moods set v = v; select run('alter table parts detach partition parts4')", "parts:4", nilReply},
 	} {
 		eventually(t, func() error { return freshIsCached(reader, step.key) })
 		a.exec(step.sql)

@@ -193,9 +193,32 @@ language sql volatile set search_path = pg_catalog, pg_temp as $$
 		and (l.classid, l.objid, l.objsubid) = (x'52530001'::int::oid, 0::oid, 2::smallint))
 $$;
 
+-- may_have_altered() says that this transaction may have run DDL that changes how a table's rows read. The counters cost
+-- next to nothing, but include the session's last transactions and its temporary tables, so the locks decide if they
+-- can. They cannot for an object that is no relation, nor for a dropped table, whose triggers go with it.
+create or replace function ringside.may_have_altered() returns boolean
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+begin
+	if pg_stat_get_xact_tuples_updated('pg_enum'::regclass) + pg_stat_get_xact_tuples_updated('pg_namespace'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_proc'::regclass)
+		+ pg_stat_get_xact_tuples_deleted('pg_trigger'::regclass) > 0 then
+		return true;
+	end if;
+	if pg_stat_get_xact_tuples_updated('pg_class'::regclass) + pg_stat_get_xact_tuples_updated('pg_attribute'::regclass)
+		+ pg_stat_get_xact_tuples_inserted('pg_depend'::regclass)
+		+ pg_stat_get_xact_tuples_deleted('pg_depend'::regclass) = 0 then
+		return false;
+	end if;
+	return exists (select from pg_locks l join pg_class c on c.oid = l.relation
+		where l.pid = pg_backend_pid() and l.locktype = 'relation' and l.mode = 'AccessExclusiveLock'
+			and c.relpersistence <> 't');
+end $$;
+
 -- prepare_commit(ids, schemas, tables, altered, limit) is the last statement before COMMIT, after the deferred
 -- triggers have fired. The arrays describe the keyspaces' tables; the names are UTF-8 in hexadecimal, so that the
--- client's encoding does not matter. altered says that the transaction has run DDL.
+-- client's encoding does not matter. altered says that the transaction has run DDL. DDL in a function, which the
+-- sidecar has not seen, gives the notice ringside_altered. It has the form of a report of no keys, which older sidecars
+-- ignore.
 --
 -- It returns the view, if rows were reported, and after that each id whose keyspaces must be flushed, all separated by
 -- spaces. From then on the transaction can neither idle nor run a statement for longer than limit, in milliseconds,
@@ -217,6 +240,9 @@ begin
 	end if;
 	time_limit := set_config('statement_timeout', time_limit, true);
 	time_limit := set_config('idle_in_transaction_session_timeout', time_limit, true);
+	if not altered and ringside.may_have_altered() then
+		raise info using errcode = 'RS101', message = 'ringside_altered';
+	end if;
 	-- Nearly every table is a plain one that is as it should be, which three lookups in an index show.
 	select coalesce(string_agg(' ' || k.id, ''), '') into flush
 	from (
