@@ -222,10 +222,15 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 
 	// The PostgreSQL front end.
 	if cfg.Postgres != nil {
+		expire := peers.NewQuery(s.peers, peers.TopicSchema, func(struct{}) struct{} {
+			s.postgres.ExpireSchema()
+			return struct{}{}
+		})
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
-			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			NewReader:     func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
+			ExpireSchemas: func(ctx context.Context) { expire.Ask(ctx, struct{}{}) }, // a silent one polls the catalogs
+			Keyspaces:     cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

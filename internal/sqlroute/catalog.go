@@ -74,6 +74,8 @@ type CatalogFunction struct {
 
 	RunsAs string `json:"runs_as"` // its owner, if it is SECURITY DEFINER
 	Local  bool   `json:"local"`   // its comment vouches that it reads no rows of other shards
+
+	Operators []string `json:"operators"` // the names of those that call it
 }
 
 // CatalogPolicy is a row of pg_policy.

@@ -63,7 +63,7 @@ func newPlan(s *Statement, schema *Schema, path []string) *plan {
 			p.refuse(hiddenTable, r.table, "")
 		}
 	}
-	p.policies = schema.policiesFor(s, path)
+	p.policies = schema.PoliciesFor(s, path)
 	p.decide(s)
 	p.chooseMethod(s)
 	if s.explains && p.target == AllRows {

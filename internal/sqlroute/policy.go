@@ -44,8 +44,8 @@ func (s *Schema) PoliciesOf(oid uint32) []Policy {
 	return nil
 }
 
-// policiesFor returns those that a statement may evaluate.
-func (s *Schema) policiesFor(st *Statement, path []string) (all []Policy) {
+// PoliciesFor returns those that a statement may evaluate.
+func (s *Schema) PoliciesFor(st *Statement, path []string) (all []Policy) {
 	if len(s.policies) == 0 || st.method == Lock {
 		return nil
 	}

@@ -18,7 +18,7 @@ func policySchema(p CatalogPolicy, source string) *Schema {
 		},
 		Functions: []CatalogFunction{
 			{OID: 1, Schema: "app", Name: "f", Source: source, Immutable: true},
-			{OID: 2, Schema: "app", Name: "g", Source: "select f() from tenant"},
+			{OID: 2, Schema: "app", Name: "g", Source: "select f() from tenant", Operators: []string{"@!"}},
 			{OID: 3, Schema: "pg_catalog", Name: "query_to_xml"},
 		},
 	}, []ShardedTable{{Name: "app.docs", Column: "org"}, {Name: "app.members", Column: "org"}},
@@ -45,6 +45,7 @@ func TestWhatTheFunctionOfAPolicyReads(t *testing.T) {
 		`select 1 from kinds k, "app" . "tenant"`:        "home table app.tenant",
 		"select 1 FROM /* all */ ONLY Tenant":            "home table app.tenant",
 		"select '--' in (table tenant)":                  "home table app.tenant",
+		"select @! 1":                                    "home table app.tenant",
 		"select g()":                                     "home table app.tenant",
 		"select 1 from (members cross join kinds)":       "rows of app.members",
 		`select 1 from "All Members"`:                    "rows of app.members",

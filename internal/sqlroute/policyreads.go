@@ -16,14 +16,18 @@ type reads struct {
 // readSearch follows views and functions to the tables that a policy reads. It errs towards finding too much.
 type readSearch struct {
 	*schemaBuilder
-	named   map[string][]*object // by the first word of their names
-	visited map[*object]bool
-	found   reads
+	named     map[string][]*object // by the first word of their names
+	operators []*object            // the functions that operators call
+	visited   map[*object]bool
+	found     reads
 }
 
 func newReadSearch(b *schemaBuilder) *readSearch {
 	s := &readSearch{schemaBuilder: b, named: map[string][]*object{}}
 	for _, o := range b.objects {
+		if o.relation == nil && len(o.function.overloads[0].Operators) > 0 {
+			s.operators = append(s.operators, o)
+		}
 		for word := range wordsOf(o.name.name) {
 			s.named[word] = append(s.named[word], o)
 			break
@@ -94,6 +98,12 @@ func (s *readSearch) visitFunction(o *object) {
 		s.found.sharded = cmp.Or(s.found.sharded, "any table, by the dynamic SQL of "+displayName(o.name))
 	}
 	s.visitAll(f.Uses)
+	inSource := func(name string) bool { return strings.Contains(source, name) }
+	for _, called := range s.operators {
+		if slices.ContainsFunc(called.function.overloads[0].Operators, inSource) {
+			s.visit(called)
+		}
+	}
 	// A comment can stand between a keyword and a name, and what looks like a comment can begin inside a string.
 	s.visitNames(source)
 	s.visitNames(comments.ReplaceAllString(source, " "))

@@ -28,6 +28,7 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
 	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
+	union all select o.xmin from pg_operator o where o.oid >= 16384
 	union all select s.xmin from schema s
 	union all select d.xmin from (` + vouchedSQL + `) d
 ) versions`
@@ -46,7 +47,8 @@ const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.pol
 		'uses', json_build_object('relations', u.relations, 'functions', u.functions),
 		'conditions', case when u.relations is not null and not (u.relations || p.polrelid::int8) && array(
 				select l.relation::int8 from pg_locks l join pg_database d on d.oid = l.database
-				where l.mode = 'AccessExclusiveLock' and d.datname = current_database())
+				where l.mode = 'AccessExclusiveLock' and d.datname = current_database()
+					and l.pid is distinct from pg_backend_pid())
 			then array_remove(array[pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)], null)
 		end) order by p.polname) as list
 	from pg_policy p, lateral (
@@ -57,7 +59,15 @@ const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.pol
 	) u (relations, functions) group by 1`
 
 // systemCatalogSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
-const systemCatalogSQL = `with recursive relation as (` + userRelationsSQL + `),
+const systemCatalogSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
+
+// ClientCatalogSQL gives the description of SystemCatalog as a bytea in UTF-8, without the guards. Any role may run it,
+// with pg_catalog alone in its search path.
+const ClientCatalogSQL = `select convert_to(described::text, 'UTF8') from (
+	with recursive guarded (tbl, shard_by) as (select 0::oid, ''), ` + describeSQL + `) c (stamp, described)`
+
+// describeSQL continues a WITH clause that defines guarded.
+const describeSQL = `relation as (` + userRelationsSQL + `),
 vouched as (` + vouchedSQL + `),
 policies as materialized (` + policiesSQL + `),
 domain (oid, base, modifier) as (
@@ -91,13 +101,15 @@ columns as (
 uses as (
 	select o.of_relation, o.owner, json_build_object(
 		'relations', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_class'::regclass),
-		'functions', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_proc'::regclass)) as used
+		'functions', json_agg(distinct coalesce(x.oprcode::oid, d.refobjid)::int8)
+			filter (where d.refclassid in ('pg_proc'::regclass, x.tableoid))) as used
 	from (
 		select true, w.ev_class, w.tableoid, w.oid from pg_rewrite w where w.oid >= 16384
 		union all select true, p.polrelid, p.tableoid, p.oid from pg_policy p
 		union all select false, p.oid, p.tableoid, p.oid from pg_proc p where p.oid >= 16384
 	) o (of_relation, owner, classid, objid)
-	join pg_depend d on (d.classid, d.objid) = (o.classid, o.objid) group by 1, 2
+	join pg_depend d on (d.classid, d.objid) = (o.classid, o.objid)
+	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid) group by 1, 2
 )
 select (` + catalogStampSQL + `), json_build_object('relations', (select json_agg(described) from (
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
@@ -124,7 +136,7 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	left join uses u on u.of_relation and u.owner = r.oid
 	left join policies y on y.polrelid = r.oid and r.relrowsecurity
 	left join pg_index x on x.indexrelid = r.oid
-	left join ringside.sharded_table g on g.tbl::oid = r.oid
+	left join guarded g on g.tbl::oid = r.oid
 	union all
 	select json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind)
 	from pg_class c join pg_namespace n on n.oid = c.relnamespace
@@ -133,11 +145,13 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
 		'immutable', p.provolatile = 'i', 'kind', p.prokind, 'volatility', p.provolatile, 'returns_set', p.proretset,
 		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
-		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end,
+		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid
+	left join (select oprcode::oid, json_agg(oprname) from pg_operator where oid >= 16384 group by 1) x (code, names)
+		on x.code = p.oid
 	where p.oid >= 16384 and n.nspname !~ '^pg_temp_'
 	union all
 	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,

@@ -269,14 +269,15 @@ func (w *worker) endTransaction() (err error) {
 	}
 	w.detach()
 	w.dropIDs()
+	if (tx.changedSchema || tx.policies.possible) && needsSchema(w.e.deps.Topology.Current()) {
+		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
+		announcePolicies(w)
+	}
 	if tx.migration != nil {
 		err = cmp.Or(err, w.finishMigration())
 	}
 	if tx.changedSchema || tx.effects.Has(sqlroute.Alters) {
 		clear(w.e.descriptions) // it may have revoked a right
-	}
-	if tx.changedSchema && needsSchema(w.e.deps.Topology.Current()) {
-		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
 	}
 	if !c.holds() {
 		c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false

@@ -52,6 +52,8 @@ type Deps struct {
 	NewReader func(*evloop.Loop) Reader
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
+	// ExpireSchemas returns when each sidecar that answers has called Server.ExpireSchema. Nil: there is no other.
+	ExpireSchemas func(context.Context)
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.

@@ -44,6 +44,7 @@ func (w *worker) locate(st *statement, params *sqlroute.Params) (placement, erro
 	for reloaded := false; ; {
 		t := w.e.deps.Topology.Current()
 		if schema := w.e.schemas.Current(t); schema != nil {
+			tx.schema = cmp.Or(tx.schema, schema)
 			if err := st.plan.Route(schema, &c.dialect.session, &st.scanned, params, r); err != nil {
 				return placement{}, err
 			}
@@ -192,6 +193,10 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 	}
 	if effects.Has(sqlroute.Unlocks) {
 		be.run(holdSlotStatement, slotArguments(be), discard)
+	}
+	p, err := tx.policies.apply(w, be, st, p)
+	if err != nil {
+		return err
 	}
 	if err := w.refusePolicies(be, p.policies); err != nil {
 		return err

@@ -170,7 +170,7 @@ func (w *worker) carrySettings() error {
 		return nil
 	}
 	names := append([]string{role}, tx.carried...)
-	if schema := w.e.schemas.Current(t); schema != nil {
+	if schema := cmp.Or(w.e.schemas.Current(t), tx.schema); schema != nil {
 		names = append(names, schema.Settings()...)
 	}
 	rows, err := w.fetch(tx.backend, settingsStatement, binaryArray(oidBytea, names))

@@ -28,6 +28,7 @@ type transaction struct {
 	pinned  bool
 
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
+	schema    *sqlroute.Schema   // by which its first statement was routed
 
 	prelude     []step
 	preludeSize int
@@ -48,6 +49,7 @@ type transaction struct {
 	setsSequence   bool
 
 	migration migration // nil unless DDL is about to commit, or has
+	policies  policyChange
 
 	portals portals
 	began   time.Time

@@ -16,6 +16,8 @@ create function is_listed(bigint, text) returns bool stable language plpgsql as
 	$$declare b bool; begin execute format('select $1 in (table %I)', $2) into b using $1; return b; end$$;
 create function has_item(bigint) returns bool stable language sql as 'select $1 in (select acct from item)';
 create operator !!! (function = is_blocked, rightarg = bigint);
+create function by_operator(bigint) returns bool stable language sql as 'select !!! $1';
+create view blocked_ids as select n from generate_series(1::bigint, 100) n where !!! n;
 create view as_client with (security_invoker) as table acct;
 create view as_owner as table acct;
 grant all on all tables in schema public to other`
@@ -23,7 +25,10 @@ grant all on all tables in schema public to other`
 // P10: a policy that reads rows of another shard never shows a row that one server would hide.
 func TestPoliciesAreRightOrRefused(t *testing.T) {
 	t.Parallel()
-	c := start(t, plan{shards: 2, schema: policySchema, sharded: map[string]string{"acct": "id", "item": "acct"}})
+	c := start(t, plan{
+		sidecars: 2, shards: 2, defaultLimits: true,
+		schema: policySchema, sharded: map[string]string{"acct": "id", "item": "acct"},
+	})
 	ids := strings.NewReplacer("$a", fmt.Sprint(c.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(c.keysOn(1, 1, 1)[0]))
 	owner := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: ids}
 	other := routingTest{cluster: c, client: connect(t, c.first().dsn("other", "app")), ids: ids}
@@ -32,11 +37,31 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 	owner.exec("alter table acct enable row level security; create policy p on acct using (true)")
 	const refusal = "the policy p of public.acct"
 
+	// A policy counts in the transaction that makes it, and on every sidecar once that is acknowledged.
+	const hide, show = "alter policy p on acct using (not is_blocked(id)); ", "alter policy p on acct using (true); "
+	const read = "set local role other; select name from acct where id = $b; reset role; "
+	owner.refuses(refusal, hide+read)
+	owner.exec(ids.Replace("begin; " + hide + "savepoint s; " + show + read + "rollback to s"))
+	owner.refuses(refusal, read)
+	owner.exec(`rollback; begin; alter policy p on acct using (not exists (select from item i where i.acct = acct.id));
+		set local role other`)
+	owner.gives("b", "select name from acct where id = $b")
+	owner.exec("rollback")
+	elsewhere := routingTest{cluster: c, client: connect(t, c.sidecars[1].dsn("other", "app")), ids: ids}
+	for range 3 {
+		owner.exec(hide)
+		elsewhere.refuses(refusal, "select name from acct where id = $b")
+		owner.exec(show)
+		elsewhere.gives("b", "select name from acct where id = $b")
+	}
+
 	for _, hidesB := range []string{
 		"not exists (select from item where peer = acct.id)",
 		"not is_blocked(id)",
 		"not is_listed(id, 'blocked')",
 		"not (!!! id)",
+		"not by_operator(id)",
+		"id not in (table blocked_ids)",
 		"id not in (table blocked)",
 	} {
 		owner.exec("alter policy p on acct using (" + hidesB + ")")

@@ -17,6 +17,7 @@ const (
 	TopicProblems Topic = 1 // what is wrong, as each sidecar sees it
 	TopicFigures  Topic = 2 // each sidecar's traffic
 	TopicLoad     Topic = 3 // the load that each sidecar puts on the shards
+	TopicSchema   Topic = 4 // a migration has made the SQL endpoints' schemas unsafe to route by
 )
 
 // longestQuery bounds a query whose context does not.

@@ -39,6 +39,9 @@ type Source struct {
 	unsharded *sqlroute.Schema
 	loaded    atomic.Pointer[loaded]
 
+	outdated atomic.Uint64 // the loads that had begun at the last Expire
+	verified atomic.Uint64 // the last load that succeeded
+
 	begun atomic.Uint64 // loads
 	turn  chan struct{} // held during a load; guards the fields below
 	ended uint64        // the last load that its caller did not cancel
@@ -65,17 +68,38 @@ func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, 
 	}
 }
 
-// Current returns the schema for a topology, or nil if none is loaded for its tables: then call Reload, and ask again
-// with the topology that is current by then. It neither blocks nor allocates.
+// Current returns the schema for a topology, or nil if none is loaded for its tables or since Expire: then call
+// Reload, and ask again with the topology that is current by then. It neither blocks nor allocates.
 func (s *Source) Current(t *topology.Topology) *sqlroute.Schema {
-	l := s.loaded.Load()
-	if l != nil && l.fits(t) {
+	fresh := s.verified.Load() > s.outdated.Load() // first, since a load stores its schema before its number
+	if l := s.loaded.Load(); fresh && l != nil && l.fits(t) {
 		return l.schema
 	}
 	if !needsCatalog(t) {
 		return s.unsharded
 	}
 	return nil
+}
+
+// Expire withholds the schema until a load that begins after the call has succeeded. It does not block.
+func (s *Source) Expire() {
+	for {
+		if last := s.outdated.Load(); s.outdated.CompareAndSwap(last, s.begun.Load()) {
+			return
+		}
+	}
+}
+
+// Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL.
+func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*sqlroute.Schema, error) {
+	var own, committed sqlroute.Catalog
+	if err := json.Unmarshal(encoded, &own); err != nil {
+		return nil, fmt.Errorf("reading the transaction's system catalogs: %w", err)
+	}
+	if l := s.loaded.Load(); l != nil {
+		committed = l.catalog
+	}
+	return sqlroute.NewSchema(own, shardedTables(t, committed), referenceTables(t)...), nil
 }
 
 func (l *loaded) fits(t *topology.Topology) bool {
@@ -122,6 +146,9 @@ func (s *Source) Reload(ctx context.Context) error {
 	var err error
 	if p := s.panics.Run(func() { err = s.load(ctx) }); p != nil { // clients write the definitions that it reads
 		err = p
+	}
+	if err == nil {
+		s.verified.Store(number)
 	}
 	if ctx.Err() == nil {
 		s.ended, s.err = number, err

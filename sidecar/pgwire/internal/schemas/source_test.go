@@ -168,3 +168,23 @@ func TestWhichTablesAreSharded(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestAnExpiredSchemaNeedsALaterLoadThatSucceeds(t *testing.T) {
+	top := oneShard(t, users)
+	synctest.Test(t, func(t *testing.T) {
+		var shards fakeShards
+		s := newSource(t, top, &shards)
+		reload(t, s)
+		time.AfterFunc(time.Millisecond, s.Expire)
+		if reload(t, s) != nil {
+			t.Error("a load that began before Expire has given a schema")
+		}
+		shards.down.Store(true)
+		if err := s.Reload(t.Context()); !errors.Is(err, errDown) || s.Current(top) != nil {
+			t.Errorf("with the shard down: the error %v, or a schema", err)
+		}
+		if shards.down.Store(false); reload(t, s) == nil {
+			t.Error("a later load has given no schema")
+		}
+	})
+}
