@@ -220,17 +220,19 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 
-	// The PostgreSQL front end.
+	// The PostgreSQL front end. A sidecar without one answers too, or the others would wait for it.
+	endpoints := peers.NewQuery(s.peers, peers.TopicSQL, func(message []byte) struct{} {
+		if s.postgres != nil {
+			s.postgres.Receive(message)
+		}
+		return struct{}{}
+	})
 	if cfg.Postgres != nil {
-		expire := peers.NewQuery(s.peers, peers.TopicSchema, func(struct{}) struct{} {
-			s.postgres.ExpireSchema()
-			return struct{}{}
-		})
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			NewReader:     func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
-			ExpireSchemas: func(ctx context.Context) { expire.Ask(ctx, struct{}{}) }, // a silent one polls the catalogs
-			Keyspaces:     cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
+			Broadcast: func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
+			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

@@ -71,6 +71,28 @@ func (s *Schema) PoliciesFor(st *Statement, path []string) (all []Policy) {
 	return all
 }
 
+// GainedPolicies returns a word of the name of each relation and function that leads to a Policy in s, and did not in
+// an earlier schema.
+func (s *Schema) GainedPolicies(earlier *Schema) (words []string) {
+	for word, policies := range s.policiesByWord {
+		if slices.ContainsFunc(policies, func(p Policy) bool { return !slices.Contains(earlier.policiesByWord[word], p) }) {
+			words = append(words, word)
+		}
+	}
+	return words
+}
+
+// NamesAny reports whether the statement may use an object for which GainedPolicies has returned a word.
+func (s *Statement) NamesAny(words []string) bool {
+	for word := range wordsOf(s.body) {
+		if slices.Contains(words, word) {
+			return true
+		}
+	}
+	listed := func(name objectName) bool { return slices.Contains(words, longestWord(name.name)) }
+	return slices.ContainsFunc(s.relations, listed) || slices.ContainsFunc(s.functions, listed)
+}
+
 func addPolicies(to []Policy, more ...Policy) []Policy {
 	for _, p := range more {
 		if !slices.Contains(to, p) {

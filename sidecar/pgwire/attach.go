@@ -271,7 +271,7 @@ func (w *worker) endTransaction() (err error) {
 	w.dropIDs()
 	if (tx.changedSchema || tx.policies.possible) && needsSchema(w.e.deps.Topology.Current()) {
 		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
-		announcePolicies(w)
+		tx.policies.afterEnd(w)
 	}
 	if tx.migration != nil {
 		err = cmp.Or(err, w.finishMigration())
@@ -284,7 +284,8 @@ func (w *worker) endTransaction() (err error) {
 	}
 	c.dialect = c.settings.dialect
 	c.tx = nil
-	*tx = transaction{}
+	clear(tx.routed.statements)
+	*tx = transaction{routed: routed{statements: tx.routed.statements[:0]}}
 	w.e.transactions.put(tx)
 	w.awaitOutbox()
 	w.awaitNearLease()

@@ -21,6 +21,9 @@ func (w *worker) commit(sql string) error {
 		if err := w.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
 			return err
 		}
+		if err := tx.policies.beforeCommit(w); err != nil {
+			return w.explainRefusal(be, err)
+		}
 	}
 	if len(tx.others) > 0 {
 		return w.commitAcross(sql != "commit")

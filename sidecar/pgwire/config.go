@@ -52,8 +52,9 @@ type Deps struct {
 	NewReader func(*evloop.Loop) Reader
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
-	// ExpireSchemas returns when each sidecar that answers has called Server.ExpireSchema. Nil: there is no other.
-	ExpireSchemas func(context.Context)
+	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
+	// Nil: there is no other.
+	Broadcast func(ctx context.Context, message []byte)
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.

@@ -32,6 +32,7 @@ type engine struct {
 	pools    *sqlpool.Pools[*backend]
 	planner  *planner
 	schemas  *schemas.Source
+	fences   policyFences
 	types    map[string]*shardTypes // by shard
 	shares   shares
 	greeting greetings
@@ -120,6 +121,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	if deps.NewReader != nil {
 		e.reader = deps.NewReader(loop)
 	}
+	e.fences = policyFences{engine: e, words: map[string][]string{}}
 	e.schemas = schemas.New(deps.Topology, deps.Shards, e.panics, deps.Log)
 	e.ctx, e.cancelAll = context.WithCancel(context.Background())
 	e.pools = sqlpool.New(

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 
 	"ringside/internal/sqlroute"
@@ -11,7 +12,8 @@ import (
 // policyChange follows what a transaction's DDL does to row security. The sidecars' schemas lack that DDL until some
 // time after its commit, and would let statements run under a policy that reads rows of other shards.
 type policyChange struct {
-	possible bool // the transaction has run DDL that may change a policy, or what one reads
+	possible bool   // the transaction has run DDL that may change a policy, or what one reads
+	fence    string // the ID of the one that it has set; empty: none
 	// own has the schemas that its sessions have shown since its last DDL, by shard. Nil stands for one without policies.
 	own map[string]*sqlroute.Schema
 }
@@ -84,24 +86,40 @@ func (c *policyChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema
 	return schema, nil
 }
 
-// announcePolicies follows a transaction's end and a reload of the schema. It warns the client of each new policy for
-// which statements are refused. If these policies have changed, it returns when the other sidecars know that.
-func announcePolicies(w *worker) {
-	deps := &w.e.deps
-	t := deps.Topology.Current()
-	before, after := w.c.tx.schema, w.e.schemas.Current(t)
-	if before == nil || after == nil || len(t.Shards) == 1 {
-		return
+// beforeCommit sets a fence if the transaction has added a sqlroute.Policy.
+func (c *policyChange) beforeCommit(w *worker) error {
+	tx := w.c.tx
+	if !c.possible || w.e.deps.Topology.Current().HomeOwnsAll() {
+		return nil
 	}
-	changed := len(after.Policies()) != len(before.Policies())
-	for _, p := range after.Policies() {
-		if !slices.Contains(before.Policies(), p) {
-			changed = true
-			warning := refuse("01000", sqlroute.PolicyCure, "statements may be refused, because %s", p)
-			w.out.held = appendReport(w.out.held, "WARNING", warning) // the CommandComplete stays pending
+	own, err := c.schemaOf(w, tx.backend)
+	if own == nil {
+		return err
+	}
+	if words := own.GainedPolicies(tx.schema); len(words) > 0 {
+		c.fence = rand.Text()
+		m := fenceMessage{ID: c.fence, Words: words}
+		w.offload(func(ctx context.Context) { w.e.fences.broadcast(ctx, m) })
+	}
+	return nil
+}
+
+// afterEnd follows the transaction's end and a reload of the schema. It warns the client of each new sqlroute.Policy,
+// and lifts the fence. It does that also if a policy has become local, so that all sidecars stop refusing at once.
+func (c *policyChange) afterEnd(w *worker) {
+	t := w.e.deps.Topology.Current()
+	before, after := w.c.tx.schema, w.e.schemas.Current(t)
+	changed := c.fence != ""
+	if before != nil && after != nil && len(t.Shards) > 1 {
+		changed = changed || len(before.GainedPolicies(after)) > 0
+		for _, p := range after.Policies() {
+			if !slices.Contains(before.Policies(), p) {
+				warning := refuse("01000", sqlroute.PolicyCure, "statements may be refused, because %s", p)
+				w.out.held = appendReport(w.out.held, "WARNING", warning) // the CommandComplete stays pending
+			}
 		}
 	}
-	if changed && deps.ExpireSchemas != nil {
-		w.offload(deps.ExpireSchemas)
+	if m := (fenceMessage{ID: c.fence}); changed {
+		w.offload(func(ctx context.Context) { w.e.fences.broadcast(ctx, m) })
 	}
 }

@@ -44,7 +44,9 @@ func (w *worker) locate(st *statement, params *sqlroute.Params) (placement, erro
 	for reloaded := false; ; {
 		t := w.e.deps.Topology.Current()
 		if schema := w.e.schemas.Current(t); schema != nil {
-			tx.schema = cmp.Or(tx.schema, schema)
+			if tx.schema = cmp.Or(tx.schema, schema); !w.e.fences.route(&tx.routed, st.plan) {
+				return placement{}, errFenced(t.Home())
+			}
 			if err := st.plan.Route(schema, &c.dialect.session, &st.scanned, params, r); err != nil {
 				return placement{}, err
 			}
@@ -200,6 +202,9 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 	}
 	if err := w.refusePolicies(be, p.policies); err != nil {
 		return err
+	}
+	if tx.routed.outdated { // while the statement waited for its session
+		return errFenced(be.shard)
 	}
 	w.sendCheck(be, p)
 	w.e.counts.queries++

@@ -85,8 +85,8 @@ func (s *Server) Reload(cfg Config) {
 // RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
 func (s *Server) RenewSessions() { s.loop.Submit(s.engine.pools.Renew) }
 
-// ExpireSchema makes the endpoint read the system catalogs before it routes another statement. It does not block.
-func (s *Server) ExpireSchema() { s.engine.schemas.Expire() }
+// Receive takes a message of Deps.Broadcast, and returns when it is in force.
+func (s *Server) Receive(message []byte) { s.engine.fences.receive(message) }
 
 func (s *Server) user(name string) (User, bool) {
 	u, ok := s.access.Load().users[name]

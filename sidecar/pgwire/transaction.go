@@ -50,6 +50,7 @@ type transaction struct {
 
 	migration migration // nil unless DDL is about to commit, or has
 	policies  policyChange
+	routed    routed
 
 	portals portals
 	began   time.Time

@@ -3,6 +3,7 @@ package sql
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -54,6 +55,25 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 		owner.exec(show)
 		elsewhere.gives("b", "select name from acct where id = $b")
 	}
+
+	// It counts for a statement that has waited for the migration's lock. The table's owner is served then too.
+	owner.exec("alter policy p on acct using (name <> 'b')")
+	owner.exec("begin; " + hide)
+	var waiting sync.WaitGroup
+	for reader, want := range map[*client]string{
+		other.client: refusal, elsewhere.client: refusal, connect(t, c.sidecars[1].dsn("app", "app")): "b <nil>",
+	} {
+		waiting.Go(func() {
+			got := fmt.Sprintln(reader.try(ids.Replace("select name from acct where id = $b")))
+			if !strings.Contains(got, want) {
+				t.Errorf("a statement that has waited for the migration: got %q, want %q", got, want)
+			}
+		})
+	}
+	connect(t, c.direct(1, "app")).
+		await("3", "select count(*) from pg_locks where relation = 'acct'::regclass and not granted")
+	owner.exec("commit")
+	waiting.Wait()
 
 	for _, hidesB := range []string{
 		"not exists (select from item where peer = acct.id)",

@@ -17,7 +17,7 @@ const (
 	TopicProblems Topic = 1 // what is wrong, as each sidecar sees it
 	TopicFigures  Topic = 2 // each sidecar's traffic
 	TopicLoad     Topic = 3 // the load that each sidecar puts on the shards
-	TopicSchema   Topic = 4 // a migration has made the SQL endpoints' schemas unsafe to route by
+	TopicSQL      Topic = 4 // a message from one SQL endpoint to all
 )
 
 // longestQuery bounds a query whose context does not.
@@ -32,8 +32,8 @@ type Query[Q, A any] struct {
 	answer func(Q) A
 }
 
-// NewQuery makes this sidecar answer a topic with answer, which must not block, and which several goroutines may call
-// at once. Call it once for each topic, before Run.
+// NewQuery makes this sidecar answer a topic with answer, which must return soon, and which several goroutines may
+// call at once. Call it once for each topic, before Run.
 func NewQuery[Q, A any](p *Peers, topic Topic, answer func(Q) A) *Query[Q, A] {
 	if p.answers[topic] != nil {
 		panic(fmt.Sprintf("peers: topic %d has two queries", topic))

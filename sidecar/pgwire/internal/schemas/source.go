@@ -99,6 +99,7 @@ func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*sqlroute.Sc
 	if l := s.loaded.Load(); l != nil {
 		committed = l.catalog
 	}
+	own.KeepConditions(committed)
 	return sqlroute.NewSchema(own, shardedTables(t, committed), referenceTables(t)...), nil
 }
 

@@ -1,0 +1,113 @@
+package pgwire
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"ringside/internal/sqlroute"
+)
+
+// A migration that adds a sqlroute.Policy fences the affected tables on all sidecars before it commits, and lifts the
+// fence afterwards. Telling them after the commit would be too late:
+//
+//  1. The migration alters a policy, and holds the table's lock.
+//  2. A sidecar routes a SELECT by the old policy. The statement waits for that lock.
+//  3. The migration commits. The SELECT runs under the new policy, and shows a row that both policies hide.
+
+const (
+	// fenceLife ends the fence of a sidecar that has died during its commit.
+	fenceLife = 30 * time.Second
+	// maxRouted is how many different statements a transaction remembers. With more, every fence concerns it.
+	maxRouted = 64
+)
+
+// fenceMessage travels between sidecars as JSON.
+type fenceMessage struct {
+	ID    string   `json:"id"`
+	Words []string `json:"words"` // see sqlroute.Schema.GainedPolicies; none: lift the fence, and read the catalogs again
+}
+
+// policyFences has the fences that stand on this sidecar.
+type policyFences struct {
+	engine *engine
+	words  map[string][]string // by ID
+}
+
+// routed is what a fence has to know of a transaction.
+type routed struct {
+	statements []*sqlroute.Statement
+	outdated   bool // a fence has been set since the last one was routed
+}
+
+func errFenced(shard string) error { return conflict(shard, "a row security policy is being changed") }
+
+// broadcast returns when all sidecars that answer have received m. It runs on any goroutine but the loop's.
+func (f *policyFences) broadcast(ctx context.Context, m fenceMessage) {
+	encoded, _ := json.Marshal(m) // strings always encode
+	if send := f.engine.deps.Broadcast; send != nil {
+		send(ctx, encoded)
+	} else {
+		f.receive(encoded)
+	}
+}
+
+// receive returns when the loop has acted on a message. It runs on any goroutine but the loop's.
+func (f *policyFences) receive(encoded []byte) {
+	var m fenceMessage
+	if json.Unmarshal(encoded, &m) != nil {
+		return
+	}
+	done := make(chan struct{})
+	if f.engine.loop.Submit(func() { defer close(done); f.apply(m) }) {
+		select {
+		case <-done:
+		case <-time.After(schemaWait): // the loop does not run yet, or no longer
+		}
+	}
+}
+
+func (f *policyFences) apply(m fenceMessage) {
+	e := f.engine
+	if len(m.Words) == 0 {
+		e.schemas.Expire()
+		delete(f.words, m.ID)
+		return
+	}
+	f.words[m.ID] = m.Words
+	e.loop.AfterFunc(fenceLife, func() {
+		if f.words[m.ID] != nil {
+			f.apply(fenceMessage{ID: m.ID})
+		}
+	})
+	fenced := func(st *sqlroute.Statement) bool { return st.NamesAny(m.Words) }
+	for _, c := range e.clients {
+		tx := c.tx
+		if tx == nil || tx.policies.fence == m.ID || c.worker != nil && c.worker.ending {
+			continue // it runs no more statements
+		}
+		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
+			tx.routed.outdated = true
+			for _, be := range tx.sessions() {
+				be.Abort(errFenced(be.shard))
+			}
+		}
+	}
+}
+
+// route records a statement that is being routed, and reports whether the fences let it pass.
+func (f *policyFences) route(r *routed, st *sqlroute.Statement) bool {
+	if r.outdated = false; st.Kind == sqlroute.DDL {
+		return true
+	}
+	if len(r.statements) < maxRouted && !slices.Contains(r.statements, st) {
+		r.statements = append(r.statements, st)
+	}
+	for _, words := range f.words {
+		if st.NamesAny(words) {
+			return false
+		}
+	}
+	return true
+}
