@@ -164,7 +164,7 @@ func prove(t *testing.T, seed uint64, near bool) {
 		t.Log(line)
 	}
 	// What the schedule has asked for need not have changed anything.
-	t.Logf("%d epochs, %d cut-overs, %d migrations, %d hand-overs with plain keys, %d cancelled",
+	t.Logf("epoch %d, %d cut-overs, %d migrations, %d hand-overs with plain keys, %d cancelled",
 		lookup(t, c.Sidecars[0], p.rows[0].key).Epoch, p.logged(loggedCutOver), p.migrations.Load(), p.handovers(),
 		p.logged(loggedCancel))
 	if len(missing) > 0 {
