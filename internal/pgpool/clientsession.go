@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 // ClientApplicationName is the application_name of a client session whose client has set none.
@@ -83,9 +82,9 @@ func (s *ClientSession) Cancel(ctx context.Context) error {
 	return cmp.Or(s.hijacked.CancelRequest(ctx), ctx.Err()) // pgconn returns nil if ctx ends its wait
 }
 
-// Ping returns nil if the session's server gives any answer on a new connection. It asks whether the server has TLS,
-// which needs no password, slot or lock, so a server answers although it is too slow or too full for the Monitor. A
-// proxy would answer by itself, so behind one the Monitor's verdict counts. Any goroutine.
+// Ping returns nil if the session's server gives any answer on a new connection. It does so although it is too slow
+// or too full for the Monitor. A proxy would answer by itself, so behind one the Monitor's verdict counts. Any
+// goroutine.
 func (s *ClientSession) Ping(ctx context.Context) error {
 	if s.proxied {
 		refusal := s.source.pool.Refusal()
@@ -94,17 +93,7 @@ func (s *ClientSession) Ping(ctx context.Context) error {
 		}
 		return refusal
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, s.addr.Network(), s.addr.String())
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	request, _ := new(pgproto3.SSLRequest).Encode(nil) // it has no fields
-	if _, err = conn.Write(request); err == nil {
-		_, err = conn.Read(make([]byte, 1))
-	}
-	return err
+	return ping(ctx, s.addr)
 }
 
 // Open opens a session in a client slot, under the connect semaphore. The caller should have an Allowance for it.

@@ -19,20 +19,27 @@ const (
 	// of the session's sidecar.
 	LockOwner = 0x52530020
 
-	// frozenAfter is how long the claims of a sidecar must have stayed the same for it to count as frozen.
-	frozenAfter = 6 * time.Second
+	// FrozenAfter is how long a sidecar must have given no sign of life, such as a new claim, to count as frozen.
+	FrozenAfter = 6 * time.Second
 	// maxCensusGap is the longest time between two censuses that counts toward that. In a longer one, this sidecar or
 	// the server may have been paused.
 	maxCensusGap = 3 * time.Second
 )
+
+// MaxReapingViewTTL is the longest view_ttl with which a sidecar's polls are less than maxCensusGap apart.
+const MaxReapingViewTTL = 5 * time.Second
+
+// MayReapSQL is the condition that the present role may end the sessions of r, a row of pg_roles, and sees what they
+// wait for.
+const MayReapSQL = `(current_setting('is_superuser')::bool or not r.rolsuper and (pg_has_role(r.oid, 'usage')
+	or pg_has_role('pg_signal_backend', 'usage') and pg_has_role('pg_read_all_stats', 'usage')))`
 
 // reapSQL ends the sessions of owner $1 that are in a transaction, unless a session with its claim $2 is at work or has
 // been in the last $3 seconds. It returns how many it has ended, and how many the role may not end. It spares a commit
 // that waits for a standby, which would otherwise become visible before the standby has it.
 var reapSQL = fmt.Sprintf(`with held as (select classid::int, objid::int, pid from %s)
 select count(case when allowed then pg_terminate_backend(pid) end), count(*) filter (where not allowed) from (
-	select a.pid, current_setting('is_superuser')::bool
-		or not r.rolsuper and (pg_has_role(r.oid, 'usage') or pg_has_role('pg_signal_backend', 'usage')) as allowed
+	select a.pid, %s as allowed
 	from held h join pg_catalog.pg_stat_activity a using (pid) join pg_catalog.pg_roles r on r.oid = a.usesysid
 	where (h.classid, h.objid) = (%d, $1::int) and a.wait_event is distinct from 'SyncRep'
 		and a.pid in (select pid from pg_catalog.pg_locks where locktype = 'virtualxid')
@@ -41,7 +48,7 @@ where not exists (
 	select from held h join pg_catalog.pg_stat_activity a using (pid)
 	where (h.classid, h.objid) = (%d, $2::int) and (a.state = 'active' and a.wait_event_type is distinct from 'Client'
 		or a.state_change > clock_timestamp() - make_interval(secs => $3::float8)))`,
-	ownLocksSQL, LockOwner, LockClaim)
+	ownLocksSQL, MayReapSQL, LockOwner, LockClaim)
 
 // reaper finds frozen sidecars in successive censuses. A sidecar that runs changes the age in its claim with each
 // probe. One without a claim never counts as frozen, since it may only be waiting for a slot.
@@ -51,7 +58,7 @@ type reaper struct {
 	silences map[int]wait.Silence // by owner
 }
 
-// observe takes the claims of a census, and returns the owners that are frozen: each once in every frozenAfter.
+// observe takes the claims of a census, and returns the owners that are frozen: each once in every FrozenAfter.
 func (r *reaper) observe(claims []claim, now time.Time) (frozen []int) {
 	last := *r
 	*r = reaper{at: now, claims: map[claim]bool{}, silences: map[int]wait.Silence{}}
@@ -67,7 +74,7 @@ func (r *reaper) observe(claims []claim, now time.Time) (frozen []int) {
 		}
 		silence := last.silences[owner]
 		silence.Unanswered(wait.Probe{Due: last.at, Began: last.at, Ended: now, Timeout: maxCensusGap})
-		if silence.Duration() < frozenAfter {
+		if silence.Duration() < FrozenAfter {
 			r.silences[owner] = silence
 		} else {
 			frozen = append(frozen, owner)
@@ -80,7 +87,7 @@ func (r *reaper) observe(claims []claim, now time.Time) (frozen []int) {
 func (p *Pool) reap(ctx context.Context, conn *pgx.Conn, owner int) {
 	var ended, forbidden int
 	log := p.cfg.Log.With("shard", p.cfg.Name)
-	err := conn.QueryRow(ctx, reapSQL, owner, claimKey(fieldOwner, owner), (frozenAfter/2).Seconds()).
+	err := conn.QueryRow(ctx, reapSQL, owner, claimKey(fieldOwner, owner), (FrozenAfter/2).Seconds()).
 		Scan(&ended, &forbidden)
 	switch {
 	case err != nil:

@@ -1,6 +1,7 @@
 package pgpool
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -34,6 +35,26 @@ func TestOnlyASidecarWhoseClaimsStandStillIsFrozen(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: frozen at %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+// A role that cannot see what a session waits for might end a commit that the standby lacks.
+func TestOnlySessionsThatTheRoleCanSeeAreReaped(t *testing.T) {
+	db := newDatabase(t)
+	db.exec(`create role reaped login; create role reaping in role pg_signal_backend`)
+	defer db.exec(`reset role; drop role reaped, reaping`)
+	client := connect(t, db.dsn+"&user=reaped")
+	_, err := client.Exec(t.Context(), fmt.Sprintf(`begin; select pg_advisory_lock_shared(%d, 7)`, LockOwner))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, grant := range []string{"", "grant pg_monitor to reaping;"} {
+		db.exec(`reset role;` + grant + `set role reaping`)
+		var ended, left int
+		err := db.conn.QueryRow(t.Context(), reapSQL, 7, 0, 0).Scan(&ended, &left)
+		if err != nil || ended != want || left != 1-want {
+			t.Fatalf("after %q: %d ended, %d left, %v", grant, ended, left, err)
 		}
 	}
 }

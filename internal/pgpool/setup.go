@@ -45,6 +45,9 @@ type Options struct {
 	BoundLookup bool
 	// NoFailpoints exempts the connection from the rerouting that failpoint builds use to simulate partitions.
 	NoFailpoints bool
+	// GiveUpOnSilence fails a statement of any length within 8 s once its server answers no new connection either. It
+	// is not for a pool's connections.
+	GiveUpOnSilence bool
 
 	// The server's statement_timeout, lock_timeout and idle_in_transaction_session_timeout.
 	StatementTimeout, LockTimeout, IdleInTransactionTimeout time.Duration
@@ -98,6 +101,9 @@ func (o Options) applyDialing(cc *pgx.ConnConfig) {
 	}
 	if o.BoundLookup {
 		cc.LookupFunc = shard.LookupWithin(cc.ConnectTimeout, cc.LookupFunc)
+	}
+	if o.GiveUpOnSilence {
+		cc.DialFunc = dialProbed(cc.DialFunc)
 	}
 	if !o.NoFailpoints {
 		cc.DialFunc = failpoint.Dial(cc.DialFunc)
