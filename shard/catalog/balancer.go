@@ -43,7 +43,7 @@ type BalancerClaim struct {
 // switched it off, CreateBalancerMove fails.
 func (c *Catalog) SwitchBalancer(ctx context.Context, on bool) error {
 	return c.call(ctx, "switch the balancer", true, func(ctx context.Context) error {
-		return pgx.BeginTxFunc(ctx, c.db, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+		return pgx.BeginTxFunc(ctx, c.db, boundedTx, func(tx pgx.Tx) error {
 			var there bool
 			if err := tx.QueryRow(ctx, balancerExists).Scan(&there); err != nil || !there && !on {
 				return err

@@ -25,8 +25,9 @@ const (
 	// doorShut is how long a catalog that could not be asked for a ticket is not asked again, at least.
 	doorShut = 3 * time.Second
 	// ticketLife is how long a ticket outlasts the last word of the sidecar that holds it: one that stands still, or whose machine is gone without a word, must not keep a door shut.
-	// It is longer than a session may take to be opened, also one that a server is given eight times as long for.
-	ticketLife = 30 * time.Second
+	ticketLife = pgpool.FrozenAfter
+	// renewEvery is how often the holder restarts that time, since a slow server may take longer to open a session.
+	renewEvery = time.Second
 )
 
 // errNoDoor says that tickets cannot be had at all: they would be nobody's behind a connection pooler, or the catalog did not answer a moment ago.
@@ -41,8 +42,9 @@ type doors struct {
 	// silent: it has let a statement wait in vain, and none has been answered since. To try it again with who wants a session would hold up every shard's for doorCall, time after time.
 	silent bool
 
-	life time.Duration // see ticketLife
-	idle string        // how long the server lets the session be idle when it holds no ticket
+	life    time.Duration // see ticketLife
+	renewal *time.Timer   // runs while conn is set
+	idle    string        // how long the server lets the session be idle when it holds no ticket
 }
 
 // doorSQL takes the first of these locks that is free. The server ends a session that holds one when it has been idle for so long.
@@ -136,6 +138,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 			return 0, errNoDoor
 		}
 		d.conn, d.held = conn, map[int32]bool{}
+		d.renewal = time.AfterFunc(renewEvery, func() { c.renew(conn) })
 	}
 	var key int32
 	var idle string
@@ -184,6 +187,24 @@ func (c *Catalog) awaitAnswer() {
 // mayIdle is how long the server is to let a session be idle that holds tickets.
 func (d *doors) mayIdle() string { return strconv.FormatInt(d.life.Milliseconds(), 10) }
 
+// renew keeps the server from ending conn while that holds permits.
+func (c *Catalog) renew(conn *pgxpool.Conn) {
+	d := &c.doors
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.conn != conn {
+		return
+	}
+	call, cancel := context.WithTimeout(c.ctx, doorCall)
+	defer cancel()
+	err := conn.Ping(call)
+	if errors.Is(err, context.DeadlineExceeded) {
+		c.shutDoors(err)
+	}
+	d.renewal.Reset(renewEvery)
+	d.drop(err)
+}
+
 func (c *Catalog) giveBack(key int32) {
 	d := &c.doors
 	d.mu.Lock()
@@ -214,6 +235,7 @@ func (d *doors) drop(err error) {
 		clear(d.held)
 	}
 	if len(d.held) == 0 {
+		d.renewal.Stop()
 		d.conn.Release()
 		d.conn = nil
 	}

@@ -148,7 +148,7 @@ func (c *Catalog) createMove(
 		return 0, errors.New("catalog: a move without parts")
 	}
 	err = c.call(ctx, "create a move", false, func(ctx context.Context) error {
-		return pgx.BeginTxFunc(ctx, c.db, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+		return pgx.BeginTxFunc(ctx, c.db, boundedTx, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, `lock table ringside.move in share row exclusive mode`); err != nil { // one at a time
 				return err
 			}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgpool"
 )
 
 const tablesExist = `select to_regclass('ringside.catalog') is not null and exists (
@@ -31,13 +33,18 @@ func (c *Catalog) installRepeatedly(ctx context.Context) error {
 	return err
 }
 
+// boundedTx begins a transaction that the server ends if this sidecar freezes.
+var boundedTx = pgx.TxOptions{BeginQuery: fmt.Sprintf(
+	`begin isolation level read committed; set local idle_in_transaction_session_timeout = %d`,
+	pgpool.FrozenAfter.Milliseconds())}
+
 // install makes the tables that are missing. A role that may only read and change it is enough once they are there.
 func (c *Catalog) install(ctx context.Context) error {
 	var there bool
 	if err := c.db.QueryRow(ctx, tablesExist).Scan(&there); err != nil || there {
 		return err
 	}
-	tx, err := c.db.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
+	tx, err := c.db.BeginTx(ctx, boundedTx)
 	if err != nil {
 		return err
 	}

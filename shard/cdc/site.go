@@ -72,6 +72,8 @@ func connectSite(ctx context.Context, s Shard, cfg Config, ownSession bool) (*pg
 		StatementTimeout: cfg.CallTimeout,
 		LockTimeout:      cfg.CallTimeout / 2,
 		UTF8:             true,
+
+		IdleInTransactionTimeout: pgpool.FrozenAfter, // a change of the publication locks tables
 		Settings: map[string]string{
 			// A synchronous standby that does not answer must not hold up the heartbeat.
 			"synchronous_commit":   "local",
