@@ -73,7 +73,8 @@ func (p *part) copyPage(ctx context.Context, pg page) (rows, bytes int64, took t
 			return err
 		}
 		_, err = tx.Exec(ctx, `update ringside.part
-set copying = $2::text::jsonb || case when copying ? 'tables' then jsonb_build_object('tables', copying -> 'tables') else '{}' end
+set copying = $2::text::jsonb ||
+	jsonb_strip_nulls(jsonb_build_object('tables', copying -> 'tables', 'standbys', copying -> 'standbys'))
 where id = $1`, to.part, string(text))
 		return err
 	})

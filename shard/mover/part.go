@@ -66,6 +66,7 @@ type part struct {
 	// rowsKnown: the last step was one of the cut-over, and has left both sides' rows up to date.
 	rowsKnown      bool
 	standbys       *standby.Tracker
+	sightings      sightings
 	pending        stepProof
 	sourceStandbys []standby.Standby // just before the cut-over
 	closedAt       int64             // a position in the source's WAL after it was closed
@@ -286,6 +287,10 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	}
 	ctx, cancel := p.bounded(ctx)
 	defer cancel()
+	beforeCutOver := s.From.State == shard.MoveOwned && s.To.State == shard.MoveIncoming && !s.Cancel
+	if err := p.sightings.sync(ctx, p.standbys, p.to, beforeCutOver && s.To.Token == p.token); err != nil {
+		return s, err
+	}
 	switch {
 	case s.From.State == shard.MoveOwned && s.To.Copied:
 		err = p.from.conn.QueryRow(ctx, `select count(*) > $2 from (select from ringside.change where part = $1 limit $2 + 1) c`, p.spec.ID, changesAtOnce/4).Scan(&s.Behind)

@@ -23,7 +23,12 @@ type release struct {
 // word expires everywhere, so that the cache is used by the former map only where when_shard_unreachable is serve. It is let go itself when it is back.
 func (p *part) letGo(ctx context.Context, lost bool) error {
 	p.turn.leave(p)
-	r := &p.release
+	r, current := &p.release, p.deps.Ring()
+	// A failover of the catalog can bring the former map back, until the source's view has a copy of the new one.
+	if !current.has(p.spec.NewPart) {
+		p.published, p.release = false, release{}
+		return cmpErr(sleep(ctx, glance), shard.ErrMoveState)
+	}
 	if !r.from && !lost {
 		if err := p.drop(ctx, p.from); err != nil {
 			return err
@@ -31,7 +36,7 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 		r.from, r.began = true, time.Time{}
 	}
 	if r.began.IsZero() {
-		r.epoch, r.began = p.deps.Ring().Epoch, time.Now()
+		r.epoch, r.began = current.Epoch, time.Now()
 	}
 	view, asked := p.deps.View(p.spec.From)
 	if r.from && r.come.IsZero() && view.Epoch >= r.epoch && asked.After(r.began) {
