@@ -45,6 +45,8 @@ func (b *batch) add(sql string) *statement {
 // begin starts a transaction as side.transaction does. The first value of the result is a position in its WAL.
 func (b *batch) begin(limit time.Duration) *statement {
 	b.add(beginSQL)
+	// It may have to idle for Config.Block. If this driver stops, the next one ends it (side.supersede).
+	b.add(`set local idle_in_transaction_session_timeout = ` + milliseconds(stepTimeout))
 	return b.add(setUpSQL(limit))
 }
 

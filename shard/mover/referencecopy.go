@@ -18,7 +18,8 @@ import (
 
 // This file makes, repairs and deletes the copies of reference tables.
 
-// longTransactionSQL lets a transaction read or write whole tables, and idle while another shard does.
+// longTransactionSQL lets a transaction read or write whole tables, and idle while another shard does. Its session
+// needs Mover.watch.
 const longTransactionSQL = `set local statement_timeout = 0; set local idle_in_transaction_session_timeout = '5min'`
 
 // beginCopySQL begins a transaction that changes copies. It outwaits deadlock_timeout, after which autovacuum gives
@@ -68,6 +69,9 @@ func (w *TableWork) copyToOthers(ctx context.Context, tables []string) (err erro
 		}
 	}
 	if err := home.lockReferences(ctx, w.sharding(ctx, w.Home).Waiting); err != nil {
+		return err
+	}
+	if err := home.exec(ctx, longTransactionSQL); err != nil {
 		return err
 	}
 	for i, name := range w.others {
@@ -121,8 +125,7 @@ where l.locktype = 'advisory' and l.granted and l.database = ` + databaseSQL + `
 // lock as tableSession.briefly does. waiting is as in Sharding.
 func (s shardSession) lockReferences(ctx context.Context, waiting func(string)) error {
 	attempt := fmt.Sprintf(`begin isolation level read committed; set local lock_timeout = %s;
-select ringside.lock_references(); set local lock_timeout to default; %s`,
-		milliseconds(tableLockWait), longTransactionSQL)
+select ringside.lock_references(); set local lock_timeout to default`, milliseconds(tableLockWait))
 	var before []holder
 	for reported := ""; ; {
 		rows, _ := s.conn.Query(ctx, referenceWritersSQL, int32(origin.LockReferences)) // CollectRows has the error

@@ -132,7 +132,7 @@ func (m *Mover) UnlistRemoved(ctx context.Context) error {
 
 // complete gives one shard what it lacks. It needs no shard but that one and the home shard.
 func (m *Mover) complete(ctx context.Context, home, name string) error {
-	w, err := m.beginTableWork(ctx, TableChange{Home: home}, []string{name})
+	w, err := m.beginTableWork(ctx, TableChange{Home: home}, []string{name}, true)
 	if err != nil {
 		return err
 	}

@@ -201,7 +201,7 @@ func copyFaults(name string, owns bool, home, there []copyState) (copied, faults
 }
 
 // compareCopies compares checksums while writes go on. Only tables that differ then, as those do that were written
-// meanwhile, are compared again in snapshots of one moment.
+// meanwhile, are compared again in snapshots of one moment. The caller must close both sessions afterwards.
 func (m *Mover) compareCopies(ctx context.Context, r replica, tables []string) (faults []string, err error) {
 	originals, err := r.home.references(ctx, tables)
 	if err != nil {
@@ -228,6 +228,8 @@ func (m *Mover) compareCopies(ctx context.Context, r replica, tables []string) (
 	if len(suspects) == 0 {
 		return faults, nil
 	}
+	defer m.watch(ctx, r.home)()
+	defer m.watch(ctx, r.to)()
 	if err := m.snapshotBoth(ctx, r, suspects); err != nil {
 		return faults, err
 	}

@@ -25,8 +25,9 @@ func (m *Mover) Repair(ctx context.Context, flush func(context.Context) error) (
 	if err != nil {
 		return nil, err
 	}
-	// Its locks keep out changes of tables, and other repairs.
-	work, err := m.BeginTableWork(ctx, TableChange{Home: cmp.Or(ring.Home, ring.Shards[0])})
+	// Its locks keep out changes of tables, and other repairs. They block no client, and must outlast a pause, after
+	// which this repair goes on over other sessions.
+	work, err := m.beginTableWork(ctx, TableChange{Home: cmp.Or(ring.Home, ring.Shards[0])}, ring.Shards, false)
 	if err != nil {
 		return nil, err
 	}

@@ -73,7 +73,8 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 		NoFailpoints:             true,
 		StatementTimeout:         stepTimeout,
 		LockTimeout:              5 * time.Second,
-		IdleInTransactionTimeout: stepTimeout,
+		IdleInTransactionTimeout: pgpool.FrozenAfter,
+		GiveUpOnSilence:          true,
 		UTF8:                     true,
 		Settings: map[string]string{
 			// The text formats, as ringside.noted_key sets them.
@@ -146,13 +147,20 @@ func (s *side) supersede(ctx context.Context, conn *pgx.Conn) error {
 	if err := s.endLastSession(ctx, conn); err != nil {
 		return err
 	}
+	end := fmt.Sprintf(`select pg_terminate_backend(a.pid, %s) from pg_stat_activity a
+where a.application_name = %s and a.datname = current_database() and a.usename = current_user
+	and a.pid <> pg_backend_pid() and exists (select from ringside.part p where p.id = %d and p.token <= %d)`,
+		milliseconds(overdue), name, s.part, s.token)
+	// A COPY whose output is not read keeps its table's lock, but does not hold the part's row.
+	if _, err := conn.Exec(ctx, end+` and a.wait_event = 'ClientWrite'`); err != nil {
+		return err
+	}
 	wait := fmt.Sprintf(`begin; set local lock_timeout = %s; select from ringside.part where id = %d for update; commit`, milliseconds(overdue), s.part)
 	_, err := conn.Exec(ctx, wait)
 	if code(err) != "55P03" {
 		return err
 	}
-	_, err = conn.Exec(ctx, fmt.Sprintf(`rollback; select pg_terminate_backend(a.pid, %s) from pg_stat_activity a where a.application_name = %s and a.datname = current_database()
-	and a.usename = current_user and a.pid <> pg_backend_pid() and exists (select from ringside.part p where p.id = %d and p.token <= %d)`, milliseconds(overdue), name, s.part, s.token))
+	_, err = conn.Exec(ctx, `rollback; `+end)
 	if err == nil {
 		_, err = conn.Exec(ctx, wait)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -34,7 +35,8 @@ type TableWork struct {
 	conns  map[string]*pgx.Conn
 	others []string // the shards but Home
 	// copies are the transactions in which Copy has brought rows to their owners.
-	copies map[string]pgx.Tx
+	copies  map[string]pgx.Tx
+	unwatch []func()
 }
 
 // keepAliveSQL makes the server end the session of a machine that has vanished, which would keep the lock for hours.
@@ -43,11 +45,12 @@ set tcp_user_timeout = 30000`
 
 // BeginTableWork opens the sessions. The error may be ErrTableWorkTaken.
 func (m *Mover) BeginTableWork(ctx context.Context, c TableChange) (*TableWork, error) {
-	return m.beginTableWork(ctx, c, m.deps.Ring().Shards)
+	return m.beginTableWork(ctx, c, m.deps.Ring().Shards, true)
 }
 
-// beginTableWork is BeginTableWork for the home shard and the given ones.
-func (m *Mover) beginTableWork(ctx context.Context, c TableChange, shards []string) (*TableWork, error) {
+// beginTableWork is BeginTableWork for the home shard and the given ones. If watched, the servers end the sessions
+// when this sidecar freezes.
+func (m *Mover) beginTableWork(ctx context.Context, c TableChange, shards []string, watched bool) (*TableWork, error) {
 	w := &TableWork{TableChange: c, mover: m, conns: map[string]*pgx.Conn{}, copies: map[string]pgx.Tx{}}
 	w.others = slices.DeleteFunc(slices.Clone(shards), func(name string) bool { return name == c.Home })
 	for _, name := range append([]string{c.Home}, w.others...) { // the home shard's lock elects the sidecar
@@ -55,8 +58,24 @@ func (m *Mover) beginTableWork(ctx context.Context, c TableChange, shards []stri
 			w.Close(ctx)
 			return nil, err
 		}
+		if watched {
+			w.unwatch = append(w.unwatch, m.watch(ctx, w.session(name)))
+		}
 	}
 	return w, nil
+}
+
+// watch gives a session a watchdog, if the server has room for one. The session is of no use after unwatch.
+func (m *Mover) watch(ctx context.Context, s shardSession) (unwatch func()) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	watchdog, err := pgpool.Watch(ctx, s.conn)
+	if err != nil {
+		m.log.Warn("a session has no watchdog, so it would keep its locks if this sidecar froze",
+			"shard", s.name, "error", err)
+		return func() {}
+	}
+	return watchdog.Close
 }
 
 func (w *TableWork) lock(ctx context.Context, name string) error {
@@ -79,6 +98,9 @@ func (w *TableWork) lock(ctx context.Context, name string) error {
 func (w *TableWork) Close(ctx context.Context) {
 	for _, conn := range w.conns {
 		hangUp(ctx, conn)
+	}
+	for _, unwatch := range w.unwatch {
+		unwatch()
 	}
 }
 

@@ -1,0 +1,94 @@
+package mover
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/realpg"
+	"ringside/internal/testtier"
+	"ringside/shard"
+	"ringside/shard/origin"
+)
+
+// Invariant I13: the server keeps no trace of a disconnected standby without a slot.
+func TestTheNextDriverWaitsForAStandbyThatItHasNeverSeen(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	shared, server := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	r := rigAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
+	pair := server.Pair(t, realpg.Asynchronous)
+	m := r.mover("a", nil)
+	during := r.pauseAfter(m, shard.MoveClose)
+	stop := r.start(m)
+	id := r.request("s1", "s2", vnodesOfCounters(1, 10), 1)
+	during(pair.Stall)
+	r.awaitReason(id, "bytes behind")
+	stop()
+	r.exec("s2", `select pg_terminate_backend(pid, 10000) from pg_stat_replication`)
+	r.start(r.mover("b", nil))
+	r.awaitReason(id, "of shard s2 is disconnected")
+	r.wantCounters("s1", "20")
+	pair.Resume()
+	r.wantDone(id)
+}
+
+// Invariant I6, when a failover of the catalog brings the former map back in a later epoch.
+func TestNoViewIsReleasedToAMapThatHasGoneBack(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 20)
+	former, m, lost := r.now().Owners, r.mover("a", nil), false
+	m.after = func(step shard.MoveStep) error {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if step == shard.MovePublish && !lost {
+			r.ring.Owners, r.ring.Epoch, lost = former, r.ring.Epoch+1, true
+		}
+		if step == shard.MoveRelease && slices.Equal(r.ring.Owners, former) && !t.Failed() {
+			t.Error("a view is released while sidecars route by the former map")
+		}
+		return nil
+	}
+	r.start(m)
+	r.wantDone(r.request("s1", "s2", vnodesOfCounters(1, 10), 1))
+	r.check()
+}
+
+// Promise P11, where a driver stops without the part's row, by which the next driver would notice its session.
+func TestAStoppedDriverOfAMoveLosesItsLocks(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	r := newRig(t, 1)
+	dsn := r.mover("a", nil).deps.DSN
+	open := func(token uint64) *side {
+		s := &side{shard: "s1", part: 1, token: token, dsn: dsn}
+		t.Cleanup(s.close)
+		if err := s.claim(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	wantFree := func(lock string) {
+		if _, err := r.sql["s1"].Exec(t.Context(), `set lock_timeout = '10s'; `+lock); err != nil {
+			t.Errorf("%s: %v", lock, err)
+		}
+	}
+	// No timer of the server ends a statement whose output is not read.
+	open(1).conn.PgConn().Exec(context.Background(), `copy (select generate_series(1, 1e9) from counters) to stdout`)
+	r.eventually("the server waits for the driver", func() bool {
+		return r.text("s1", `select count(*)::text from pg_stat_activity
+where datname = current_database() and wait_event = 'ClientWrite' and now() - query_start > '1s'`) == "1"
+	})
+	next := open(2)
+	wantFree(`lock counters`)
+	err := next.exclusively(t.Context(), func(context.Context, pgx.Tx) error {
+		wantFree(fmt.Sprintf(`select pg_advisory_xact_lock_shared(%d, 0)`, origin.LockGlobal))
+		return nil
+	})
+	if err == nil {
+		t.Error("the transaction has committed")
+	}
+}
