@@ -24,8 +24,9 @@ create schema ringside; grant usage, create on schema ringside to %[1]s; create 
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h")
 	e.set("postgres", fmt.Sprintf("listen: %q", freeAddr(t)),
 		"users: [{ name: Web, password: sesame }, { name: jobs, password: sesame }]")
-	e.cure(e.finds("fault sql_users s1", "warning sql_triggers s1", "warning invalidation s1"))
-	e.cure(e.finds("fault sql_rights s1", "warning invalidation s1"))
+	e.cure(e.finds("fault sql_users s1", "warning frozen_sidecar s1", "warning sql_triggers s1",
+		"warning invalidation s1"))
+	e.cure(e.finds("fault sql_rights s1", "warning frozen_sidecar s1", "warning invalidation s1"))
 	runSQL(t, db.SuperuserDSN, `alter role jobs connection limit 0`)
 	e.finds("warning sql_users s1", "warning invalidation s1")
 	runSQL(t, db.SuperuserDSN, `alter role jobs connection limit -1; revoke connect on database `+

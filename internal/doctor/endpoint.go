@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/sidecar/config"
 )
@@ -15,6 +16,8 @@ import (
 type sqlUser struct {
 	Name             string // quoted
 	Exists, MayLogIn bool
+	Superuser        bool
+	Reapable         bool // the sidecars' role may end its sessions
 	// Ungranted are the roles, of the user and those that it is a member of, to which the sidecar would have to grant
 	// USAGE on the schema ringside, and may not.
 	Ungranted []string
@@ -25,6 +28,7 @@ type sqlUser struct {
 // sqlUsersSQL describes the users $1, in their order.
 const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
 	'name', quote_ident(u.name), 'exists', r.oid is not null, 'mayLogIn', r.rolcanlogin,
+	'superuser', r.rolsuper, 'reapable', ` + pgpool.MayReapSQL + `,
 	'ungranted', array(
 		with recursive assumed (oid) as (
 			select r.oid union select m.roleid from assumed a join pg_auth_members m on m.member = a.oid)
@@ -91,8 +95,36 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 				remark("and raise a limit that is reached; else run doctor again")
 		}
 	}
+	f.judgeReaping(all, db)
 	f.judgeReporters(all, db, "the role does not own tables that need the SQL endpoint's triggers; without those "+
 		"each SQL write flushes the keyspace")
+}
+
+// judgeReaping warns of what keeps the other sidecars from ending the transactions of a frozen one.
+func (f *facts) judgeReaping(all *findings, db *database) {
+	warn := func(cause string, details ...string) *Finding {
+		return all.add(Warning, "frozen_sidecar", db.name,
+			cause+", so the SQL clients of a frozen sidecar would keep their locks", details...)
+	}
+	if db.pooled && !db.noSession {
+		warn("the dsn leads to a transaction pooler").file(db.entry, db.at.line("dsn", db.at.addr())).
+			remark("with the password; or accept that, and lower postgres.idle_transaction")
+	}
+	if limit := pgpool.MaxReapingViewTTL; f.cfg.ViewTTL > limit {
+		warn("view_ttl is above "+limit.String()).file("", "view_ttl: "+limit.String())
+	}
+	for _, u := range db.sqlUsers {
+		switch {
+		case !u.Exists || u.Reapable:
+		case u.Superuser:
+			warn("the role may not end the sessions of a superuser", u.Name).
+				file("postgres.users", "name: ROLE").remark("naming a role that is no superuser")
+		default:
+			warn("the role may not end the sessions of users of the SQL endpoint", u.Name).
+				sql(superuser, fmt.Sprintf("grant %s to %s;", u.Name, db.Role)).
+				remark("the role must have INHERIT")
+		}
+	}
 }
 
 // mayCascade reports whether a write of one row may change rows of keyspaces besides it.

@@ -135,6 +135,14 @@ func TestJudge(t *testing.T) {
 		{"the SQL endpoint commits in two phases", func(f *facts) {
 			f.cfg.Postgres, f.databases[0].MaxPrepared = &config.Postgres{}, 10
 		}, []string{"warning prepared_transactions s2: alter system set max_prepared_transactions = 40;"}},
+		{"a frozen sidecar is not noticed behind a pooler", func(f *facts) {
+			onBoth(func(db *database) { db.MaxPrepared = 10 })(f)
+			f.cfg.Postgres, f.databases[0].pooled = &config.Postgres{}, true
+		}, []string{`warning frozen_sidecar s1: dsn: "postgres://app@pg1:5432/app"`}},
+		{"nor by rare polls", func(f *facts) {
+			onBoth(func(db *database) { db.MaxPrepared = 10 })(f)
+			f.cfg.Postgres, f.cfg.ViewTTL = &config.Postgres{}, 6*f.cfg.ViewTTL
+		}, []string{"warning frozen_sidecar s1,s2: view_ttl: 5s"}},
 		{"a home table may not refer to a sharded one",
 			func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
 			[]string{"fault foreign_keys s1: alter table public.t drop constraint fk;"}},
