@@ -23,6 +23,7 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	var copied, rows int64
 	var rate float64
 	var running, waiting, failures []string
+	alike := map[string]int{} // how many parts each text of running stands for
 	for _, p := range parts {
 		if p.Move != id {
 			continue
@@ -46,7 +47,7 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 			if p.Why != "" {
 				text += " (" + p.Why + ")"
 			}
-			if !slices.Contains(running, text) {
+			if alike[text]++; alike[text] == 1 {
 				running = append(running, text)
 			}
 		}
@@ -57,8 +58,8 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	if rate > 0 {
 		s.text += fmt.Sprintf(", %.0f rows/s", rate)
 	}
-	if len(running) > 0 {
-		s.text += "; " + strings.Join(running, "; ")
+	for _, text := range running {
+		s.text += "; " + display.Count(alike[text], "part") + " from " + text
 	}
 	if len(waiting) > 0 {
 		s.text += "; waiting: " + strings.Join(waiting, "; ")
