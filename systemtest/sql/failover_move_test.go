@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -28,7 +29,7 @@ func openMovingBank(t *testing.T) movingBank {
 		shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id", "entries": "account"},
 		settings: map[string]string{"wal_sender_timeout": "0"},
 		schema: `create table accounts (id bigint primary key, balance bigint not null default 100);
-create table entries (id bigserial, account bigint, primary key (account, id))`,
+create table entries (id bigserial, account bigint, amount int, primary key (account, id))`,
 	})
 	b := movingBank{&bank{cluster: c, bankState: &bankState{dir: dir}}}
 	for i := range c.shards {
@@ -59,7 +60,8 @@ func (b movingBank) awaitMove() string {
 	return journal.exec(`select state || why from ringside.move_part order by id desc limit 1`)
 }
 
-func (b movingBank) wantAllMoney() {
+// wantAccounts fails unless all accounts are there, each with the balance that its entries explain. It returns the sum.
+func (b movingBank) wantAccounts() (sum string) {
 	b.Helper()
 	c := connect(b, b.endpoint())
 	defer c.close()
@@ -68,49 +70,88 @@ func (b movingBank) wantAllMoney() {
 		got, err = c.try(`select count(*), sum(balance) from accounts`)
 		return err
 	})
-	must(b, differ("the accounts", got, fmt.Sprintf("%d|%d", movingAccounts, 100*movingAccounts)))
+	count, sum, _ := strings.Cut(got, "|")
+	must(b, differ("the accounts", count, fmt.Sprint(movingAccounts)))
+	for i := range b.shards {
+		must(b, differ("the accounts that differ from their entries", b.admin(i, `select id from accounts a
+where balance <> 100 + (select coalesce(sum(amount), 0) from entries where account = a.id)`), ""))
+	}
 	b.first().mustRun("move", "verify")
+	return sum
 }
 
-// trade makes transfers among the accounts, each with an entry. stop returns the ids of the acknowledged entries.
-func (b movingBank) trade(accounts []string) (stop func() []string) {
+// trading is clients that make transfers, each with an entry for both accounts.
+type trading struct {
+	stop func()
+	mu   sync.Mutex
+	ids  []string
+}
+
+// acknowledged returns the ids of the entries whose commit has succeeded, oldest first.
+func (t *trading) acknowledged() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.ids)
+}
+
+// awaitMore is acknowledged after another 20 transfers.
+func (t *trading) awaitMore(tb testing.TB) []string {
+	tb.Helper()
+	want := len(t.acknowledged()) + 40
+	eventually(tb, func() error {
+		if got := len(t.acknowledged()); got < want {
+			return fmt.Errorf("%d entries are acknowledged, want %d", got, want)
+		}
+		return nil
+	})
+	return t.acknowledged()
+}
+
+// trade uses the accounts of 4,000 vnodes. A quarter of them moves if half of those vnodes do.
+func (b movingBank) trade(firstVnode int) *trading {
+	accounts := strings.Fields(b.admin(0, fmt.Sprintf(`select i from generate_series(1, %d) i
+where ringside.vnode(i::text) - %d between 0 and 3999`, movingAccounts, firstVnode)))
 	ctx, cancel := context.WithCancel(b.Context())
 	var clients sync.WaitGroup
-	var mu sync.Mutex
-	var ids []string
+	t := &trading{stop: func() { cancel(); clients.Wait() }}
 	for range 2 {
 		clients.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
 				conn, err := pgx.Connect(ctx, b.endpoint()+"&default_query_exec_mode=simple_protocol")
 				for ; err == nil; time.Sleep(50 * time.Millisecond) {
-					var id string
+					var ids []string
 					first := rand.N(len(accounts) - 1) // locks are taken in one order
 					second := first + 1 + rand.N(len(accounts)-first-1)
-					if id, err = transferWithEntry(ctx, conn, accounts[first], accounts[second]); err != nil {
+					if ids, err = transferWithEntries(ctx, conn, accounts[first], accounts[second]); err != nil {
 						_ = conn.Close(ctx) // a failover ends sessions
 						break
 					}
-					mu.Lock()
-					ids = append(ids, id)
-					mu.Unlock()
+					t.mu.Lock()
+					t.ids = append(t.ids, ids...)
+					t.mu.Unlock()
 				}
 			}
 		})
 	}
 	b.Cleanup(clients.Wait)
-	return func() []string { cancel(); clients.Wait(); return ids }
+	return t
 }
 
-func transferWithEntry(ctx context.Context, conn *pgx.Conn, from, to string) (id string, err error) {
-	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		for _, change := range []string{"- 1 where id = " + from, "+ 1 where id = " + to} {
-			if _, err := tx.Exec(ctx, `update accounts set balance = balance `+change); err != nil {
+func transferWithEntries(ctx context.Context, conn *pgx.Conn, from, to string) (ids []string, err error) {
+	ids = make([]string, 2)
+	return ids, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		for i, account := range []string{from, to} {
+			amount := []string{"-1", "1"}[i]
+			if _, err := tx.Exec(ctx, `update accounts set balance = balance + `+amount+` where id = `+account); err != nil {
+				return err
+			}
+			entry := `insert into entries (account, amount) values (` + account + `, ` + amount + `) returning id`
+			if err := tx.QueryRow(ctx, entry).Scan(&ids[i]); err != nil {
 				return err
 			}
 		}
-		return tx.QueryRow(ctx, `insert into entries (account) values (`+to+`) returning id`).Scan(&id)
+		return nil
 	})
-	return id, err
 }
 
 // Promises P4 and P11 through failovers during a move.
@@ -121,28 +162,54 @@ func TestFailoversDuringAMove(t *testing.T) {
 	in := func(t *testing.T) movingBank {
 		return movingBank{&bank{cluster: opened.servers.handle(t), bankState: opened.bankState}}
 	}
-	t.Run("asynchronous", func(t *testing.T) { in(t).loseTheCommit() })
 	t.Run("synchronous", func(t *testing.T) { in(t).failOverAtEachStep() })
+	// These come last, because they lose halves of transfers.
+	t.Run("lagging destination", func(t *testing.T) { in(t).loseTheCommit() })
+	t.Run("lagging source and catalog", func(t *testing.T) { in(t).loseTheMap() })
+}
+
+// failOverWithLag starts a move under transfers, stalls a server's asynchronous standby before a step, and promotes it
+// once the move waits for it. check ends the transfers, and fails if any are lost that were outside of the lag.
+func (b movingBank) failOverWithLag(server, firstVnode int, step shard.MoveStep, waits string) (check func()) {
+	pair, clients := b.standbyOf(server, realpg.Asynchronous), b.trade(firstVnode)
+	clients.awaitMore(b)
+	b.holdBefore(step)
+	b.first().mustRun("move", "start", "--vnodes", fmt.Sprintf("%d-%d", firstVnode, firstVnode+1999), "--to", "s2")
+	b.awaitHeldBefore(step)
+	older := clients.acknowledged()
+	pair.Stall()
+	b.order(b.first(), nil)
+	clients.awaitMore(b)
+	b.awaitOutput(waits, "move", "status")
+	pair.Failover()
+	b.awaitShardServed(server)
+	b.awaitOutput("shard "+b.shards[server].Name+" has lost the end of its WAL", "status")
+	firstNewer := len(clients.acknowledged())
+	return func() {
+		clients.awaitMore(b)
+		clients.stop()
+		b.wantEntries(append(older, clients.acknowledged()[firstNewer:]...))
+		b.wantAccounts()
+	}
+}
+
+// loseTheMap loses the new shard map after the views were released, and the last draws of ids.
+func (b movingBank) loseTheMap() {
+	check := b.failOverWithLag(0, 8000, shard.MovePublish, "of the catalog is")
+	must(b, differ("the move", b.awaitMove(), "done"))
+	check()
 }
 
 // loseTheCommit promotes a standby of the destination that has stalled just before the commit.
 func (b movingBank) loseTheCommit() {
-	pair := b.standbyOf(1, realpg.Asynchronous)
-	b.holdBefore(shard.MoveCommit)
-	b.first().mustRun("move", "start", "--vnodes", "0-1999", "--to", "s2")
-	b.awaitHeldBefore(shard.MoveCommit)
-	pair.Stall()
-	b.order(b.first(), nil)
-	b.awaitOutput("of shard s2 is", "move", "status")
-	pair.Failover()
-	b.awaitShardServed(1)
+	check := b.failOverWithLag(1, 4000, shard.MoveCommit, "of shard s2 is")
 	if out := b.awaitOutput("ringside move verify --repair", "status"); out.code == 0 {
 		b.Errorf("status exits 0:\n%s", out.stdout)
 	}
 	b.awaitOutput("ownership_broken", "status", "--json")
 	b.Log(b.first().mustRun("move", "verify", "--repair"))
 	must(b, differ("the move", b.awaitMove(), "cancelled"))
-	b.wantAllMoney()
+	check()
 	eventually(b, func() error {
 		status := b.first().run("status", "--json").stdout
 		return differ(status, fmt.Sprint(strings.Contains(status, "ownership_broken")), "false")
@@ -175,9 +242,7 @@ func (b movingBank) failOverAtEachStep() {
 		{shard.MoveGive, source}, {shard.MovePublish, source}, {shard.MoveRelease, source},
 		{shard.MoveClean, source}, {shard.MoveForget, destination}, {MoveStep: shard.MoveDone},
 	}
-	// A quarter of these accounts moves.
-	stop := b.trade(strings.Fields(b.admin(source, fmt.Sprintf(
-		`select i from generate_series(1, %d) i where ringside.vnode(i::text) < 4000`, movingAccounts))))
+	clients := b.trade(0)
 	b.holdBefore(steps[0].MoveStep)
 	b.first().mustRun("move", "start", "--vnodes", "0-1999", "--to", "s2")
 	for i, step := range steps[:len(steps)-1] {
@@ -196,8 +261,9 @@ func (b movingBank) failOverAtEachStep() {
 	}
 	b.order(b.first(), nil)
 	must(b, differ("the move", b.awaitMove(), "done"))
-	b.wantEntries(stop())
-	b.wantAllMoney()
+	clients.stop()
+	b.wantEntries(clients.acknowledged())
+	must(b, differ("the sum", b.wantAccounts(), fmt.Sprint(100*movingAccounts)))
 }
 
 func (b movingBank) wantEntries(acknowledged []string) {
@@ -219,7 +285,7 @@ func (b movingBank) wantEntries(acknowledged []string) {
 		}
 		delete(stored, id)
 	}
-	if b.Logf("%d transfers were acknowledged", len(acknowledged)); len(acknowledged) == 0 {
+	if b.Logf("%d entries were acknowledged", len(acknowledged)); len(acknowledged) == 0 {
 		b.Fail()
 	}
 }
