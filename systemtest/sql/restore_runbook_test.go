@@ -21,8 +21,12 @@ func TestTheRunbookRestoresAClusterUnderTransfers(t *testing.T) {
 	t.Parallel()
 	backUp, restore := runbookBlocks(t, "Back up", 4), runbookBlocks(t, "Restore the cluster", 4)
 	r := startRestoreRig(t, plan{sidecars: 2})
-	r.admin(1, `grant app to ringside; alter role ringside nosuperuser replication`)
-	r.wantNoPoint("nightly", "shard s2", "grant execute on function pg_create_restore_point(text) to ringside")
+	for shard := range r.shards {
+		r.admin(shard, `grant app to ringside; alter role ringside nosuperuser replication`)
+	}
+	r.wantNoPoint("nightly", "shard s1", "shard s2", "the catalog",
+		"grant execute on function pg_create_restore_point(text) to ringside")
+	r.admin(0, `alter role ringside superuser`)
 	r.stopSidecars()
 	for _, dir := range r.dataDirs {
 		r.giveToServer(filepath.Dir(dir))

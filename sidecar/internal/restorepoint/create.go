@@ -101,7 +101,7 @@ func Create(ctx context.Context, c Cluster, name string) ([]Point, error) {
 
 type sessions []*session
 
-// each calls do for all sessions at once, and returns the first one's error, with the name of its database.
+// each calls do for all sessions at once, and returns their errors in one line, each with its database's name.
 func (all sessions) each(do func(*session) error) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
@@ -113,7 +113,14 @@ func (all sessions) each(do func(*session) error) error {
 		})
 	}
 	wg.Wait()
-	return cmp.Or(errs...)
+	var joined error
+	for _, err := range errs {
+		if joined != nil && err != nil {
+			err = fmt.Errorf("%w; %w", joined, err)
+		}
+		joined = cmp.Or(err, joined)
+	}
+	return joined
 }
 
 // mark is one attempt to lock the decisions and write the points. After errBusy it has written none.
