@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,7 +15,8 @@ import (
 
 // An incarnation of a shard's database ends with a restart, a failover or a restore (sql/31-restore.sql). The next one
 // may lack commits whose rows are cached. So the shard's Confirmation withholds all rows until a poll finds the view at
-// or beyond a flush that was committed during the present incarnation.
+// or beyond a flush that was committed during the present incarnation. Each new session asks too, since it may reach
+// the next incarnation before a poll does. SQL clients get sessions only on a server that has answered a poll.
 
 // flushLease is how long the other sidecars leave the flush to the one that has claimed it.
 const flushLease = 3 * time.Second
@@ -32,6 +34,9 @@ on conflict (one) do update set id = excluded.id, claimed_at = excluded.claimed_
 where i.id <> excluded.id or abs(extract(epoch from excluded.claimed_at - i.claimed_at)) > $1::float8
 	and coalesce(i.valid_from > greatest($2::bigint, (select epoch from ringside.view)), true)
 returning token::text`
+
+	// flushedBySQL says whether the rows that were cached in an epoch are all of this incarnation.
+	flushedBySQL = pgpool.NoSlotYet + ` select $1::bigint >= ringside.cache_valid_from()`
 
 	recordFlushSQL = `update ringside.incarnation set valid_from = $2 where token::text = $1 and valid_from is null`
 )
@@ -99,8 +104,10 @@ const (
 
 // incarnation is what the last poll has shown of a shard's incarnation.
 type incarnation struct {
-	watch *incarnationWatch // nil: the state does not matter
-	state incarnationState
+	watch     *incarnationWatch // nil: the state does not matter
+	state     incarnationState
+	recorded  bool      // as in incarnationRow
+	refutedAt time.Time // when a new session last found no flush; an earlier poll may be of the former incarnation
 }
 
 // withheld returns the rows that must not be read from the cache, given those in the shard's outbox.
@@ -148,7 +155,7 @@ func (q *poller) noteIncarnation(row incarnationRow, installed bool, v shard.Vie
 		state = incarnationFlushed
 	}
 	q.hasIncarnation, q.hadIncarnation = row.recorded, row.recorded
-	p.word.setIncarnation(p, state, v, asked)
+	p.word.setIncarnation(p, state, row.recorded, v, asked)
 }
 
 func (w *word) lastIncarnation() incarnation {
@@ -158,13 +165,14 @@ func (w *word) lastIncarnation() incarnation {
 }
 
 // setIncarnation records the state that a poll has found together with view v.
-func (w *word) setIncarnation(by *pool, state incarnationState, v shard.View, asked time.Time) {
+func (w *word) setIncarnation(by *pool, state incarnationState, recorded bool, v shard.View, asked time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.speaker != by || asked.Before(w.since) {
+	if w.speaker != by || asked.Before(w.since) ||
+		state == incarnationFlushed && asked.Before(w.incarnation.refutedAt) {
 		return
 	}
-	w.incarnation.state = state
+	w.incarnation.state, w.incarnation.recorded = state, recorded
 	if state == incarnationFlushed {
 		w.confirmation.Learn(v) // a late answer must not confirm a view from before the flush
 		return
@@ -173,7 +181,43 @@ func (w *word) setIncarnation(by *pool, state incarnationState, v shard.View, as
 		w.since, w.last = asked, shard.View{}
 		w.confirmation.Forget()
 	}
-	// A load may have renewed the confirmation since the poll was sent, and only a later time replaces that.
+	w.withholdAll()
+}
+
+// checkIncarnation withholds all rows if a new session leads to an incarnation whose flush the view has not reached.
+func (p *pool) checkIncarnation(ctx context.Context, conn *pgx.Conn) error {
+	if !p.word.lastIncarnation().recorded {
+		return nil
+	}
+	view, _ := p.word.confirmation.View()
+	epoch := strconv.AppendUint(nil, view.Epoch, 10)
+	result := conn.PgConn().ExecParams(ctx, flushedBySQL, [][]byte{epoch}, nil, nil, nil).Read()
+	if conn.IsClosed() { // any other error may be that of a backup with an older schema
+		return result.Err
+	}
+	if len(result.Rows) != 1 || string(result.Rows[0][0]) != "t" {
+		p.word.refuteFlush(p)
+		p.askNow()
+	}
+	return nil
+}
+
+// refuteFlush withholds all rows until a later poll finds the incarnation flushed.
+func (w *word) refuteFlush(by *pool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.speaker != by {
+		return
+	}
+	w.incarnation.refutedAt = time.Now()
+	if w.incarnation.state == incarnationFlushed {
+		w.incarnation.state = incarnationUnknown
+		w.withholdAll()
+	}
+}
+
+// withholdAll amends the present confirmation, which only one of a later time replaces. The caller holds w.mu.
+func (w *word) withholdAll() {
 	if view, renewed := w.confirmation.View(); !renewed.IsZero() {
 		w.confirmation.Confirm(view, renewed.Add(time.Nanosecond), w.incarnation.watch.all)
 	}

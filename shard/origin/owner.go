@@ -92,13 +92,14 @@ func (p *pool) checkOwner(ctx context.Context, conn *pgx.Conn) (installed bool, 
 
 // checkOpened checks a new session, before it takes a seat.
 func (p *pool) checkOpened(ctx context.Context, conn *pgx.Conn) error {
-	if p.owns == nil {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.loadLimit())
 	defer cancel()
-	_, err := p.checkOwner(ctx, conn)
-	return err
+	if p.owns != nil {
+		if _, err := p.checkOwner(ctx, conn); err != nil {
+			return err
+		}
+	}
+	return p.checkIncarnation(ctx, conn)
 }
 
 type blankKey struct{}

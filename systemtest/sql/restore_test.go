@@ -77,7 +77,8 @@ func TestNoCachedRowOutlivesARestore(t *testing.T) {
 			used := r.highestFlush()
 			if c.running {
 				restore()
-				r.awaitPolls()
+				r.awaitShardServed(0)
+				r.awaitShardServed(1)
 			} else {
 				r.stopSidecars()
 				r.removeSidecarData()
@@ -166,18 +167,5 @@ func (r *restoreRig) dump(shard int, database string, flags ...string) (restore 
 	return func() {
 		target := dsn(fmt.Sprint("127.0.0.1:", r.shards[shard].Port()), "postgres", database)
 		tool{}.run(r, r.postgresTool("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file, target).succeeded(r)
-	}
-}
-
-// awaitPolls returns when the sidecar has had an answer to a poll of each shard: it has sent the next.
-func (r *restoreRig) awaitPolls() {
-	r.Helper()
-	for shard := range r.shards {
-		c := connect(r, r.direct(shard, "postgres"))
-		for range 2 {
-			c.await("t", fmt.Sprintf(`select exists (select from pg_stat_activity
-				where query like 'select v.shard, v.epoch%%' and state = 'idle' and query_start > '%s')`, c.exec(`select now()`)))
-		}
-		c.close()
 	}
 }
