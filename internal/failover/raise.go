@@ -20,10 +20,13 @@ type raise struct {
 	shards []string // with the home shard
 	tables []string // of sharded keyspaces, which may have no guard
 	on     func(ctx context.Context, shard string, do step) error
+	before func(incarnation string) string // origin.FailoverState.Before of the home shard
 	log    *slog.Logger
 
-	token     string // of ringside.sequence_check; empty if the sequences are raised already
-	sequences []*sequence
+	token       string // of ringside.sequence_check; empty if the sequences are raised already
+	incarnation string // of the home shard
+	checked     string // the incarnation of the last check; empty after a recovery, or the load of a dump
+	sequences   []*sequence
 }
 
 type sequence struct {
@@ -78,6 +81,15 @@ func (r *raise) run(ctx context.Context) error {
 	if err := r.on(ctx, r.home, r.list); err != nil || r.token == "" {
 		return err
 	}
+	if r.checked != "" {
+		restored, err := r.wasRestored(ctx)
+		if err != nil {
+			return err
+		}
+		if !restored {
+			r.sequences = nil
+		}
+	}
 	for _, q := range r.sequences {
 		if !q.mayUse {
 			return fmt.Errorf("ringside's role needs USAGE on the sequence %s", q.name)
@@ -95,8 +107,9 @@ func (r *raise) list(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `insert into ringside.sequence_check default values on conflict do nothing`); err != nil {
 		return err
 	}
-	err := tx.QueryRow(ctx, `select coalesce(min(token::text), '') from ringside.sequence_check
-where not ringside.sequences_raised()`).Scan(&r.token)
+	err := tx.QueryRow(ctx, `select coalesce(min(token::text), ''), ringside.incarnation_id(),
+	coalesce(min(incarnation) filter (where raised = tableoid), '')
+from ringside.sequence_check where not ringside.sequences_raised()`).Scan(&r.token, &r.incarnation, &r.checked)
 	if err != nil || r.token == "" {
 		return err
 	}
@@ -113,12 +126,14 @@ func (r *raise) survey(ctx context.Context) error {
 	if err := r.on(ctx, r.home, r.each((*sequence).readLast)); err != nil {
 		return err
 	}
-	for _, name := range r.shards {
-		if name == r.home {
-			continue
-		}
-		if err := r.on(ctx, name, r.each((*sequence).avoidCopy)); err != nil {
-			return err
+	for _, do := range []step{r.each((*sequence).passMarks), r.each((*sequence).avoidCopy)} {
+		for _, name := range r.shards {
+			if name == r.home {
+				continue
+			}
+			if err := r.on(ctx, name, do); err != nil {
+				return err
+			}
 		}
 	}
 	for _, name := range r.shards {
@@ -144,9 +159,10 @@ func (r *raise) each(do func(*sequence, context.Context, pgx.Tx) error) step {
 }
 
 func (r *raise) apply(ctx context.Context, tx pgx.Tx) error {
-	tag, err := tx.Exec(ctx, `update ringside.sequence_check set raised = tableoid
-where token::text = $1 and raised is distinct from tableoid`, r.token)
-	if err != nil || tag.RowsAffected() == 0 {
+	tag, err := tx.Exec(ctx, `update ringside.sequence_check set raised = tableoid, incarnation = $2
+where token::text = $1 and ringside.incarnation_id() = $2 and (raised, incarnation) is distinct from (tableoid, $2)`,
+		r.token, r.incarnation)
+	if err != nil || tag.RowsAffected() == 0 || len(r.sequences) == 0 {
 		return err
 	}
 	r.log.Info("raising the home shard's sequences after its recovery", "shard", r.home, "sequences", len(r.sequences))
@@ -185,18 +201,25 @@ func (q *sequence) scan(ctx context.Context, tx pgx.Tx) error {
 		if !exists {
 			continue
 		}
-		var lowest, highest *int64
-		sql := fmt.Sprintf(`select min(%[1]s)::int8, max(%[1]s)::int8 from %s where %[1]s between $1::int8 and $2::int8`,
-			q.columns[i], table)
-		err := tx.QueryRow(ctx, sql, min(q.last, q.horizon()), max(q.last, q.horizon())).Scan(&lowest, &highest)
+		distance, err := q.furthest(ctx, tx, table, q.columns[i])
 		if err != nil {
 			return err
 		}
-		if lowest != nil {
-			q.used = max(q.used, q.distance(*lowest), q.distance(*highest))
-		}
+		q.used = max(q.used, distance)
 	}
 	return nil
+}
+
+// furthest returns the greatest distance of a column's values up to the horizon. args are from's parameters from $3 on.
+func (q *sequence) furthest(ctx context.Context, tx pgx.Tx, from, column string, args ...any) (uint64, error) {
+	var lowest, highest *int64
+	sql := fmt.Sprintf(`select min(%[1]s)::int8, max(%[1]s)::int8 from %s where %[1]s between $1::int8 and $2::int8`,
+		column, from)
+	args = append([]any{min(q.last, q.horizon()), max(q.last, q.horizon())}, args...)
+	if err := tx.QueryRow(ctx, sql, args...).Scan(&lowest, &highest); err != nil || lowest == nil {
+		return 0, err
+	}
+	return max(q.distance(*lowest), q.distance(*highest)), nil
 }
 
 // advance never sets the sequence back, although direct writers may have used it since the survey.

@@ -62,6 +62,14 @@ func (s twoShards) exec(name, sql string) {
 	must(s.t, err)
 }
 
+const markSQL = `insert into ringside.id_mark (sequence, value) values ('public.t_id_seq', 90000);`
+
+func (s twoShards) create(schema string) {
+	for name := range s.admin {
+		s.exec(name, `drop table if exists t, home; drop sequence if exists t_id_seq; delete from ringside.id_mark;`+schema)
+	}
+}
+
 // forget does to the check what a recovery does, and returns a raise for the table t.
 func (s twoShards) forget() *raise {
 	s.exec("s1", `truncate ringside.sequence_check`)
@@ -95,8 +103,10 @@ func TestRaise(t *testing.T) {
 			`insert into t values (-500), (7)`, -501 - margin, ""},
 		"set apart": {serial + `alter sequence t_id_seq increment 10 restart 3`,
 			row + `select setval('t_id_seq', 500)`, 503 + 10*margin, ""},
-		"a range of its own": {serial, row + `insert into t values (setval('t_id_seq', 100000000))`, 501 + margin, ""},
-		"an id by hand":      {serial, row + `insert into t values (2147483647)`, 501 + margin, ""},
+		"a range of its own":  {serial, row + `insert into t values (setval('t_id_seq', 100000000))`, 501 + margin, ""},
+		"a copy that was set": {serial, row + `select setval('t_id_seq', 100)`, 501 + margin, ""},
+		"a mark":              {serial, row + markSQL, 90001 + margin, ""},
+		"an id by hand":       {serial, row + `insert into t values (2147483647)`, 501 + margin, ""},
 		"a narrow column": {`create sequence t_id_seq; create table t (id int2 default nextval('t_id_seq'))`,
 			row, 501 + (math.MaxInt16-500)/marginShare, ""},
 		"of no table":     {`create sequence t_id_seq`, ``, 2 + margin, ""},
@@ -109,9 +119,7 @@ func TestRaise(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s.t = t
-			for name := range s.admin {
-				s.exec(name, `drop table if exists t, home; drop sequence if exists t_id_seq;`+c.schema)
-			}
+			s.create(c.schema)
 			s.exec("s2", c.other)
 			r := s.forget()
 			if got, err := s.draw(); !errors.Is(err, origin.ErrSequencesBehind) {
@@ -129,6 +137,63 @@ func TestRaise(t *testing.T) {
 				t.Fatalf("got %v and %v, want %d", got, err, c.next)
 			}
 		})
+	}
+}
+
+// A start without a recovery skips no id and needs no further right, unless another shard shows that it was a restore.
+func TestACleanStart(t *testing.T) {
+	s := newTwoShards(t)
+	const hide = `alter table t enable row level security;`
+	for name, c := range map[string]struct {
+		home, other string
+		down        bool   // there is a third shard, which does not answer
+		seen        string // the incarnation that the sidecar has seen before
+		next        int64  // 0: the check fails
+	}{
+		"unused":                 {next: 1},
+		"level":                  {home: `select setval('t_id_seq', 90000)`, other: markSQL, next: 90001},
+		"an id by hand at home":  {home: `insert into t values (500)`, next: 1},
+		"hidden rows":            {other: hide, next: 1},
+		"no USAGE":               {home: `alter table t add n serial; revoke all on t_n_seq from public`, next: 1},
+		"a row is ahead":         {other: `insert into t values (1)`, next: 2 + margin},
+		"a mark is ahead":        {other: markSQL, seen: "checked", next: 90001 + margin},
+		"down, seen":             {down: true, seen: "checked", next: 1},
+		"down, unseen":           {down: true},
+		"down, a later one seen": {down: true, seen: "later"},
+		"down, a mark is ahead":  {other: markSQL, down: true, seen: "checked"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s.t = t
+			s.create(`create table t (id serial)`)
+			r := s.forget()
+			s.exec("s1", `insert into ringside.sequence_check (raised, incarnation)
+				values ('ringside.sequence_check'::regclass, 'checked');`+c.home)
+			s.exec("s2", c.other)
+			r.before = func(string) string { return c.seen }
+			if c.down {
+				r.shards = append(r.shards, "s3")
+			}
+			failure := r.run(t.Context())
+			got, err := s.draw()
+			if c.next == 0 && !errors.Is(err, origin.ErrSequencesBehind) || c.next != 0 && (err != nil || got[0] != c.next) {
+				t.Fatalf("got %v and %v after %v, want %d", got, err, failure, c.next)
+			}
+		})
+	}
+}
+
+func TestWhatAMarkCovers(t *testing.T) {
+	up, down, small := span{10, math.MaxInt64, 1}, span{-10, math.MinInt64, -2}, span{0, 1280, 1}
+	for s, ids := range map[span]map[int64]bool{
+		up:    {9: false, 10: true, 10 + margin/2: true, 11 + margin/2: false},
+		down:  {-8: false, -10 - margin: true, -12 - margin: false},
+		small: {10: true, 11: false},
+	} {
+		for id, want := range ids {
+			if got := s.covers(id); got != want {
+				t.Errorf("%+v covers %d: %v", s, id, got)
+			}
+		}
 	}
 }
 

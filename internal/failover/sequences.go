@@ -28,6 +28,7 @@ type Sequences struct {
 	topologies *topology.Holder
 	keyspaces  *keyspace.Set
 	log        *slog.Logger
+	marks      *marks
 	attempts   chan *attempt // capacity 1; hands pending to Run
 
 	mu      sync.Mutex // guards the following
@@ -43,17 +44,31 @@ type attempt struct {
 
 // NewSequences does no I/O.
 func NewSequences(f *origin.Fleet, topologies *topology.Holder, keyspaces *keyspace.Set, log *slog.Logger) *Sequences {
-	return &Sequences{Fleet: f, topologies: topologies, keyspaces: keyspaces, log: log, attempts: make(chan *attempt, 1)}
+	return &Sequences{
+		Fleet: f, topologies: topologies, keyspaces: keyspaces, log: log, attempts: make(chan *attempt, 1),
+		marks: &marks{fleet: f, topologies: topologies, log: log, last: map[uint32]mark{}},
+	}
 }
 
 // NextValues is that of the fleet.
 func (s *Sequences) NextValues(ctx context.Context, home string, sequence uint32, needed, spare int) ([]int64, error) {
-	var values []int64
-	err := s.whenRaised(ctx, home, func() (err error) {
-		values, err = s.Fleet.NextValues(ctx, home, sequence, needed, spare)
-		return err
+	return s.marks.draw(ctx, home, sequence, func() (values []int64, err error) {
+		err = s.whenRaised(ctx, home, func() (err error) {
+			values, err = s.Fleet.NextValues(ctx, home, sequence, needed, spare)
+			return err
+		})
+		return values, err
 	})
-	return values, err
+}
+
+// MarkDrawn gives a mark to an id that a client's transaction has drawn in its own session on the home shard. The mark
+// cannot come too late, since a failover ends that session, and the transaction with it.
+func (s *Sequences) MarkDrawn(ctx context.Context, home string, sequence uint32, id int64) error {
+	if len(s.topologies.Current().Shards) < 2 || s.marks.lookup(home, sequence).suffices(id, time.Now()) {
+		return nil
+	}
+	_, err := s.marks.renew(ctx, home, sequence, id)
+	return err
 }
 
 // CheckSequences is that of the fleet.
@@ -62,10 +77,14 @@ func (s *Sequences) CheckSequences(ctx context.Context, home string) error {
 }
 
 func (s *Sequences) whenRaised(ctx context.Context, home string, do func() error) error {
+	var failure error
 	for {
 		behind := do()
 		if !errors.Is(behind, origin.ErrSequencesBehind) {
 			return behind
+		}
+		if failure != nil { // not wrapped: a lock or a refusal there is no reason to draw in another way
+			return &shard.DownError{Shard: home, Err: fmt.Errorf("%w: %v", origin.ErrSequencesBehind, failure)}
 		}
 		a := s.request()
 		select {
@@ -73,9 +92,7 @@ func (s *Sequences) whenRaised(ctx context.Context, home string, do func() error
 			return behind
 		case <-a.done:
 		}
-		if a.err != nil { // not wrapped: a lock or a refusal there is no reason to draw in another way
-			return &shard.DownError{Shard: home, Err: fmt.Errorf("%w: %v", origin.ErrSequencesBehind, a.err)}
-		}
+		failure = a.err // another sidecar may have succeeded
 	}
 }
 
@@ -132,6 +149,7 @@ func (s *Sequences) Run(ctx context.Context) error {
 func (s *Sequences) newRaise(limit time.Duration) *raise {
 	t := s.topologies.Current()
 	r := &raise{home: t.Home(), log: s.log}
+	r.before = func(incarnation string) string { return s.FailoverState(r.home).Before(incarnation) }
 	r.on = func(ctx context.Context, name string, do step) error {
 		if err := s.Down(name); err != nil {
 			return err

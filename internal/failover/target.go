@@ -1,7 +1,7 @@
 package failover
 
-// margin is how many values a sequence skips beyond the last that any shard shows. They stand for the ids that no scan
-// can find: those of open or prepared transactions, of sidecars' blocks, and those that clients hold or have lost.
+// margin is how many values a sequence skips beyond the last id or mark that any shard shows. They stand for the ids
+// that no scan can find: those of open or prepared transactions, of sidecars' blocks, and those that clients hold.
 const margin = 1 << 16
 
 // marginShare limits the margin to a part of the values that a sequence has left.
@@ -32,12 +32,19 @@ func (s span) left() uint64 { return s.distance(s.end) / s.step() }
 func (s span) after(n uint64) int64 { return s.last + int64(n)*s.increment }
 
 // before returns s without the values of another shard's copy of the sequence, which has given copyLast. If that copy
-// counts in a range of its own further on, following its ids would put both into one range.
+// counts in a range of its own further on, following its ids would put both into one range. A copy within the
+// margin has no such range: it was set to a position that the home shard has lost.
 func (s span) before(copyLast int64) span {
-	if d := s.distance(copyLast); d > 0 && d%s.step() == 0 {
+	if d := s.distance(copyLast); d/s.step() > margin && d%s.step() == 0 {
 		s.end = s.after(min(s.left(), d/s.step()/2))
 	}
 	return s
+}
+
+// covers reports whether a raise that finds the last value as a mark is sure to pass v.
+func (s span) covers(v int64) bool {
+	d := s.distance(v)
+	return v == s.last || d > 0 && d <= s.distance(s.target(0))/2
 }
 
 // horizon is the last value that may have been drawn. An id in the far half of a large span was chosen by hand, like

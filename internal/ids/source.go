@@ -13,6 +13,7 @@ import (
 type Shards interface {
 	NextValues(ctx context.Context, shard string, sequence uint32, needed, spare int) ([]int64, error)
 	CheckSequences(ctx context.Context, shard string) error
+	MarkDrawn(ctx context.Context, shard string, sequence uint32, id int64) error
 	ColumnSequences(ctx context.Context, shard, table string) (map[string]uint32, error)
 }
 
@@ -107,6 +108,15 @@ func (s *Source) Check(ctx context.Context) error {
 		return err
 	}
 	return s.shards.CheckSequences(ctx, home)
+}
+
+// MarkDrawn keeps the values up to id, which the caller has drawn by itself, from being given again after a failover.
+func (s *Source) MarkDrawn(ctx context.Context, sequence uint32, id int64) error {
+	home, err := s.home()
+	if err != nil {
+		return err
+	}
+	return s.shards.MarkDrawn(ctx, home, sequence, id)
 }
 
 // CompleteBy is Complete for a caller that draws by itself, and so keeps no block. draw returns the next n values.

@@ -39,6 +39,8 @@ func (c *counter) NextValues(_ context.Context, _ string, _ uint32, needed, spar
 	return values, c.err
 }
 
+func (c *counter) MarkDrawn(context.Context, string, uint32, int64) error { return nil }
+
 func (c *counter) CheckSequences(context.Context, string) error { return nil }
 
 func (c *counter) ColumnSequences(context.Context, string, string) (map[string]uint32, error) {

@@ -18,8 +18,9 @@ const standbyTimeout = 2 * time.Second
 
 // FailoverState is what the polls of a shard tell of its replication and its recoveries (sql/44-failover.sql).
 type FailoverState struct {
-	Timeline        int64 `json:"timeline"`         // that the server writes; 0 if it is not known
-	SequencesBehind bool  `json:"sequences_behind"` // they have not been raised since the last recovery
+	Timeline        int64  `json:"timeline"`         // that the server writes; 0 if it is not known
+	SequencesBehind bool   `json:"sequences_behind"` // they have not been checked in this incarnation
+	Incarnation     string `json:"incarnation"`      // ringside.incarnation_id()
 
 	// The row of ringside.wal_timeline.
 	Recorded  int64 `json:"recorded"`
@@ -29,6 +30,17 @@ type FailoverState struct {
 	// What this sidecar concludes from successive polls.
 	Losses  int  `json:"-"` // how often a new timeline has lacked WAL that no synchronous standby had protected
 	Stalled bool `json:"-"` // commits wait for a synchronous standby
+
+	former string // the Incarnation before this one
+}
+
+// Before returns the last incarnation that the polls have shown before the present one, which they may not have shown
+// yet. It is empty if there is none.
+func (s FailoverState) Before(present string) string {
+	if s.Incarnation == present {
+		return s.former
+	}
+	return s.Incarnation
 }
 
 // failoverSample is one answer of ringside.failover_state.
@@ -67,7 +79,7 @@ func (t *failoverTracker) note(answer []byte, now time.Time) {
 		t.last.Stalled = false
 		return
 	}
-	s.Losses = t.last.Losses
+	s.Losses, s.former = t.last.Losses, t.last.Before(s.Incarnation)
 	if s.Timeline > t.last.Timeline && s.Recovered < t.last.Flushed && !t.last.Synchronous {
 		s.Losses++
 	}
@@ -76,6 +88,13 @@ func (t *failoverTracker) note(answer []byte, now time.Time) {
 	}
 	s.Stalled = s.Waiter != "" && now.Sub(t.waiterSince) >= standbyTimeout
 	t.last = s
+}
+
+// noteLost is note for a poll that has lost its session. The next one asks again, so it sees any new incarnation.
+func (t *failoverTracker) noteLost() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.last.Stalled = false
 }
 
 func (t *failoverTracker) state() FailoverState {

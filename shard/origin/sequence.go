@@ -34,8 +34,8 @@ from drawn`
 const raisedSQL = ` where ringside.sequences_raised()`
 
 // ErrSequencesBehind says that the home shard may have forgotten ids that it has given. A *shard.DownError wraps it.
-var ErrSequencesBehind = errors.New("after a failover, crash or restore its sequences must first be raised " +
-	"above the ids of all shards")
+var ErrSequencesBehind = errors.New("after a restart, failover or restore its sequences must first be checked " +
+	"against the ids of all shards")
 
 // columnSequencesSQL lists the columns of the table $1 that take a sequence's values as they are. The table has one row
 // at least, if it exists.
@@ -71,6 +71,28 @@ func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, ne
 		return nil, err
 	}
 	return values, nil
+}
+
+// SequenceInfo describes a sequence.
+type SequenceInfo struct {
+	Server         string // differs after a restart or a failover
+	Name           string // quoted, with its schema; empty if it is not visible to other sessions
+	Increment, End int64
+}
+
+const describeSequenceSQL = `select extract(epoch from started)::text,
+	coalesce(c.relnamespace::regnamespace::text || '.' || pg_catalog.quote_ident(c.relname), ''),
+	coalesce(q.seqincrement, 0), coalesce(case when q.seqincrement > 0 then q.seqmax else q.seqmin end, 0)
+from pg_catalog.pg_postmaster_start_time() started
+left join pg_catalog.pg_sequence q on q.seqrelid = $1::oid
+left join pg_catalog.pg_class c on c.oid = q.seqrelid and c.relpersistence <> 't'`
+
+// DescribeSequence needs no right on the sequence, and waits for no lock on it.
+func (f *Fleet) DescribeSequence(ctx context.Context, name string, sequence uint32) (s SequenceInfo, err error) {
+	err = f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, describeSequenceSQL, sequence).Scan(&s.Server, &s.Name, &s.Increment, &s.End)
+	})
+	return s, err
 }
 
 // CheckSequences returns ErrSequencesBehind if NextValues would.

@@ -331,7 +331,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	if name != p.name {
 		failover = nil // another shard's WAL says nothing of this one's
 	}
-	p.word.failover.note(failover, asked)
+	if conn.IsClosed() {
+		p.word.failover.noteLost()
+	} else {
+		p.word.failover.note(failover, asked)
+	}
 	if inClass(code(err), "42") { // an object or a right is missing
 		q.hasIncarnation = false
 	}

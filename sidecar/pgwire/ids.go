@@ -80,12 +80,15 @@ func (w *worker) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 		for i, row := range rows {
 			drawn[i] = int64(binary.BigEndian.Uint64(row[0]))
 		}
+		if err == nil && len(drawn) > 0 {
+			w.offload(func(ctx context.Context) { err = w.e.deps.IDs.MarkDrawn(ctx, r.Sequence, drawn[len(drawn)-1]) })
+		}
 		return drawn, errors.Join(err, w.interrupted())
 	})
 }
 
 // checkSequences precedes nextval in a client's session. On the home shard it waits until the sequences are raised, if
-// the server has been through a recovery. Once is enough, since the next recovery ends the session.
+// the server has a new incarnation. Once is enough, since the next one ends the session.
 func (w *worker) checkSequences(be *backend) (err error) {
 	t := w.e.deps.Topology.Current()
 	if be.sequencesChecked || len(t.Shards) == 1 || be.shard != t.Home() {

@@ -1,12 +1,21 @@
 -- What tells sidecars that a shard may have lost WAL (internal/failover).
 
--- Whether the home shard's sequences are known to be beyond every id in the cluster; at most one row. The table is
--- unlogged, so PostgreSQL empties it in every recovery: after a crash, a promotion, or the restore of a base backup or
--- a snapshot. A dump has the row, but gives the table another OID.
+-- The incarnation (31-restore.sql) in which the home shard's sequences were last known to be beyond every id in the
+-- cluster; at most one row. The table is unlogged, so PostgreSQL empties it in every recovery, and a dump gives it
+-- another OID. If neither has happened, the server was stopped cleanly, and its sequences may need no raise.
 create unlogged table if not exists ringside.sequence_check (
-	one    boolean primary key default true check (one),
-	token  uuid not null default gen_random_uuid(), -- tells a sidecar that no other recovery has come during its scan
-	raised oid                                      -- the OID of this table, once the sequences are raised
+	one         boolean primary key default true check (one),
+	token       uuid not null default gen_random_uuid(), -- tells a sidecar that no crash has come during its scan
+	raised      oid,                                     -- the OID of this table then
+	incarnation text
+);
+
+-- On the other shards: high-water marks of the home shard's sequences, which outlive its loss of WAL.
+create table if not exists ringside.id_mark (
+	sequence text,
+	at       timestamptz default now(),
+	value    bigint,
+	primary key (sequence, at, value)
 );
 
 -- The timeline on which sidecars have last found the server; one row.
@@ -20,7 +29,9 @@ create table if not exists ringside.wal_timeline (
 create or replace function ringside.sequences_raised() returns boolean
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 begin
-	return exists (select from ringside.sequence_check c where c.raised = c.tableoid);
+	-- A role that cannot record a check would never get an id again after a restart.
+	return exists (select from ringside.sequence_check c where c.raised = c.tableoid
+		and (c.incarnation = ringside.incarnation_id() or not has_table_privilege(c.tableoid, 'update')));
 end $$;
 
 -- failover_state() is origin.FailoverState. It is part of each poll, which it must not fail.
@@ -44,13 +55,14 @@ begin
 		'recovered', coalesce(pg_last_wal_replay_lsn(), pg_current_wal_flush_lsn()) - '0/0',
 		'synchronous', synchronous, 'waiter', waiter, 'sequences_behind', not ringside.sequences_raised(),
 		'recorded', recorded.timeline, 'changed_at', extract(epoch from recorded.changed_at)::bigint,
-		'lost', recorded.lost);
+		'lost', recorded.lost, 'incarnation', ringside.incarnation_id());
 exception when insufficient_privilege then
 	return '{}';
 end $$;
 
-insert into ringside.sequence_check (raised)
-select 'ringside.sequence_check'::regclass where not exists (select from ringside.wal_timeline) on conflict do nothing;
+insert into ringside.sequence_check (raised, incarnation)
+select 'ringside.sequence_check'::regclass, ringside.incarnation_id()
+where not exists (select from ringside.wal_timeline) on conflict do nothing;
 insert into ringside.wal_timeline (timeline)
 values (coalesce((ringside.failover_state()->>'timeline')::bigint, 0)) on conflict do nothing;
 
