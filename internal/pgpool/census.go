@@ -160,10 +160,10 @@ func relocate(ctx context.Context, conn *pgx.Conn, reserved int) error {
 	return err
 }
 
-// identify returns the value of serverSQL, which it asks once per connection.
+// identify returns the value of serverSQL. It asks once per connection, unless a pooler can change the server behind it.
 func identify(ctx context.Context, conn *pgx.Conn) (string, error) {
 	l := linkOf(conn.PgConn())
-	if l.server != "" {
+	if l.server != "" && !Shared(conn) {
 		return l.server, nil
 	}
 	err := conn.QueryRow(ctx, "select "+serverSQL, pgx.QueryExecModeExec).Scan(&l.server)

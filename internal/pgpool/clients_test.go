@@ -198,6 +198,19 @@ func TestClientSessionsBesideAPooler(t *testing.T) {
 	}
 }
 
+// A pooler keeps the Monitor's connection open while the server behind it is restarted or replaced.
+func TestClientSessionsAfterARestartBehindAPooler(t *testing.T) {
+	server := realpg.Alone(t, nil)
+	e := newEndpoint(t, realpgbouncer.Start(t, server.DSN(), realpgbouncer.Options{}).DSN(), Config{})
+	e.Clients().SetDSN(server.DSN())
+	e.probe(Usage{Wanted: 1})
+	if err := errors.Join(server.Kill(), server.Restart(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	e.probe(Usage{Wanted: 1})
+	e.open(superuser)
+}
+
 func TestClientsCannotTakeReservedSlots(t *testing.T) {
 	db := newDatabase(t)
 	e := newEndpoint(t, db.dsn, Config{Budget: 5})
