@@ -63,7 +63,7 @@ func (p *planner) gathered(part *ast.SelectStmt, alias string) *ast.Node {
 	}
 	numberColumns(part)
 	r := &ast.RangeVar{
-		Relname: placeholder(len(p.plan.Parts)), Inh: true, Relpersistence: "p", Alias: &ast.Alias{Aliasname: alias},
+		Relname: p.placeholder(len(p.plan.Parts)), Inh: true, Relpersistence: "p", Alias: &ast.Alias{Aliasname: alias},
 	}
 	p.addPart(selectNode(part))
 	return &ast.Node{Node: &ast.Node_RangeVar{RangeVar: r}}

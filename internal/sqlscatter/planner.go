@@ -2,6 +2,7 @@ package sqlscatter
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 
@@ -23,13 +24,14 @@ type planner struct {
 	types    map[columnID]uint32          // of the columns of tables, and of those that subqueries pass on
 	clocks   map[clock]*ast.Node
 	mentions map[string]int // see countMentions
+	nonce    uint64         // keeps the placeholders apart from every name and string of the statement
 }
 
 // New returns the plan for a statement. The error is a *sqlroute.Error with the code 0A000, or one of a callback.
 func New(in Input) (*Plan, error) {
 	p := &planner{
 		in: in, aliases: map[string]bool{}, tables: map[string]sqlroute.Relation{}, types: map[columnID]uint32{},
-		clocks: map[clock]*ast.Node{}, mentions: map[string]int{},
+		clocks: map[clock]*ast.Node{}, mentions: map[string]int{}, nonce: rand.Uint64(),
 	}
 	statement := p.parse(in.SQL)
 	p.countMentions(statement)
@@ -55,21 +57,23 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 	p.gather(q)
 	text := p.deparse(selectNode(q))
 	for i := range p.plan.Parts {
-		if strings.Count(text, placeholder(i)) != 1 {
-			p.refuse("the statement contains the reserved name "+placeholder(i), "Pass such a text as a parameter.")
+		if strings.Count(text, p.placeholder(i)) != 1 {
+			p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
 		}
 	}
 	p.plan.Final = func(relations []string) string {
 		var pairs []string
 		for i, relation := range relations {
-			pairs = append(pairs, placeholder(i), "("+relation+")")
+			pairs = append(pairs, p.placeholder(i), "("+relation+")")
 		}
 		return strings.NewReplacer(pairs...).Replace(text)
 	}
 }
 
 // placeholder is the name of a table that stands for the rows of a Part until Final replaces it.
-func placeholder(part int) string { return "ringside_rows_" + strconv.Itoa(part) + "_" }
+func (p *planner) placeholder(part int) string {
+	return fmt.Sprintf("ringside_rows_%x_%d_", p.nonce, part)
+}
 
 func (p *planner) parse(text string) *ast.Node {
 	statement, err := sqltree.Parse(text)

@@ -108,6 +108,7 @@ var reducedQueries = []string{
 
 // gatheredQueries each have a wrong answer that is near at hand.
 var gatheredQueries = []string{
+	`select count(*), 'ringside_rows_0_' from users`,
 	`select id, row_number() over (order by price, id) from orders`,
 	`select string_agg(note, '' order by id), product(1 + small / 100), stddev(small) from orders`,
 	`select count(distinct (note, paid)), avg(id + 0 * random()) from orders`,
@@ -190,7 +191,6 @@ var refusals = [][2]string{
 	{`select id from orders where exists (select from unnest(tags) t where t = region)`, `column "region"`},
 	{`select * from users, unnest(array[1]) order by 1`, "columns that * stands for"},
 	{`select j from (users join regions using (id)) j`, "whole row"},
-	{`select count(*), 'ringside_rows_0_' from users`, "reserved name"},
 	{"select 'caf\xe9' from users", "UTF-8"},
 	{`with gone as (delete from users returning id) select * from gone`, "WITH query that writes"},
 	{`insert into notes select id from users`, "only SELECT, UPDATE and DELETE"},
