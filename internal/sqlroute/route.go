@@ -57,11 +57,7 @@ type Route struct {
 //
 // A Statement keeps its plan for the last schema and search path, so only one goroutine may call Route.
 func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, params *Params, r *Route) error {
-	p := s.plan
-	if p == nil || p.schema != schema || !slices.Equal(p.path, session.SearchPath) {
-		p = newPlan(s, schema, slices.Clone(session.SearchPath))
-		s.plan = p
-	}
+	p := s.planFor(schema, session)
 	r.Target, r.Reason, r.Hint = p.target, p.reason, p.hint
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.drawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
@@ -86,6 +82,21 @@ func (s *Statement) Route(schema *Schema, session *Session, text *Scanned, param
 		r.Method = NoMethod
 	}
 	return nil
+}
+
+// Target returns the target as far as it does not depend on the statement's values. Only the goroutine that calls Route
+// may call it.
+func (s *Statement) Target(schema *Schema, session *Session) Target {
+	return s.planFor(schema, session).target
+}
+
+func (s *Statement) planFor(schema *Schema, session *Session) *plan {
+	p := s.plan
+	if p == nil || p.schema != schema || !slices.Equal(p.path, session.SearchPath) {
+		p = newPlan(s, schema, slices.Clone(session.SearchPath))
+		s.plan = p
+	}
+	return p
 }
 
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would

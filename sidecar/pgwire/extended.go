@@ -97,7 +97,7 @@ func (w *worker) parseInSession(name []byte, st *statement) error {
 		w.binding.params.Types = st.types
 		be, _, err = w.choose(st, &w.binding.params)
 	} else {
-		be, err = w.attachAnywhere()
+		be, err = w.attachToParse(st)
 	}
 	if err != nil {
 		return err
@@ -297,7 +297,7 @@ func (w *worker) describeStatement(name []byte) error {
 	if err := w.transaction().usable(); err != nil {
 		return err
 	}
-	be, err := w.attachAnywhere()
+	be, err := w.attachToParse(st)
 	if err != nil {
 		return err
 	}

@@ -70,9 +70,12 @@ func (w *worker) oneRow(st *statement, b *binding) (*sqlinsert.OneRow, error) {
 		return nil, nil
 	}
 	p, err := w.locate(st, params)
+	if err != nil {
+		return nil, w.invalidOr(st, err)
+	}
 	schema := w.e.schemas.Current(t)
-	if err != nil || p.method != sqlroute.Insert || w.route.Switching || schema == nil {
-		return nil, err
+	if p.method != sqlroute.Insert || w.route.Switching || schema == nil {
+		return nil, nil
 	}
 	return sqlinsert.NewOneRow(sqlinsert.Input{
 		Text: st.scanned.Text, Backslashes: c.dialect.backslashes, Params: params, Schema: schema,

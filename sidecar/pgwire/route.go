@@ -113,9 +113,10 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 			p, err = w.locate(st, params)
 		}
 	}
-	if err == nil {
-		err = w.confirmChanges()
+	if err != nil {
+		return nil, p, w.invalidOr(st, err)
 	}
+	err = w.confirmChanges()
 	var be *backend
 	switch home := w.e.deps.Topology.Current().Home(); {
 	case err != nil:
