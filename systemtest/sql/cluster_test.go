@@ -62,7 +62,7 @@ type cluster struct {
 	*servers
 	sidecars []*sidecar // a1, a2 and so on
 
-	everyForm bool // routingTest.gives first tries the other forms of its statement
+	everyForm bool // a routingTest first tries the other forms of each statement
 }
 
 // servers are the processes of a cluster, which several tests may share.

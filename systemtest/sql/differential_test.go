@@ -29,9 +29,8 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
 	t.Run("at rest", func(t *testing.T) {
 		d := newDifferential(c.servers.handle(t), seed)
-		server := connect(t, singleServer(c, "single"))
 		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", 2500) {
-			d.runInEveryForm(server, d.next())
+			d.runInEveryForm(d.next())
 		}
 		d.finish()
 	})
@@ -102,6 +101,7 @@ func loadSamples(c *cluster) {
 type differential struct {
 	*cluster
 	endpoint, single *respondent
+	server           *client // of the single server; it tells which literals can be parameters
 	seed, trials     uint64
 	moving           bool
 	tally            map[string]int
@@ -113,6 +113,7 @@ func newDifferential(c *cluster, seed uint64) *differential {
 	d := &differential{
 		cluster: c, seed: seed, tally: map[string]int{}, faults: map[string][]string{},
 		endpoint: newRespondent(c, c.endpoint(), c.direct(0, "app")), single: newRespondent(c, single, single),
+		server: connect(c, single),
 	}
 	c.Cleanup(d.report) // also if a lost connection ends the test
 	return d
@@ -179,7 +180,8 @@ func (d *differential) next() trial {
 	return newTrial(rand.New(rand.NewPCG(d.seed, d.trials)))
 }
 
-func (d *differential) run(steps trial) {
+// run returns the SQLSTATE with which the endpoint has ended the trial, if any.
+func (d *differential) run(steps trial) string {
 	var history strings.Builder
 	mayConflict := false // a transaction cannot go on if its snapshot is older than a move, or its rows have moved
 	for _, s := range steps {
@@ -206,9 +208,10 @@ func (d *differential) run(steps trial) {
 		if verdict != "" || got.code != "" {
 			d.endpoint.query("rollback")
 			d.single.query("rollback")
-			return
+			return got.code
 		}
 	}
+	return ""
 }
 
 // judge runs a statement on the single server, and returns what is wrong with the endpoint's reply, if anything.
@@ -280,9 +283,9 @@ func (d *differential) during(flags ...string) {
 	}()
 	var before, after int // trials that began and ended among copies
 	for owners, copies := first, false; len(ended) == 0; {
-		const batch = 5
+		const batch = 2
 		for range batch {
-			d.run(d.next())
+			d.runInEveryForm(d.next())
 		}
 		earlierOwners, earlierCopies := owners, copies
 		switch owners, copies = look(); {
@@ -310,8 +313,8 @@ func (d *differential) finish() {
 	for _, table := range sampleTables {
 		d.run(trial{{sample: sample{sql: "select * from " + table.name}}})
 	}
-	if answered := d.tally["answered with rows"]; uint64(answered) < d.trials/2 {
-		d.Errorf("only %d statements of %d trials had rows to compare", answered, d.trials)
+	if answered := d.tally["answered with rows"]; uint64(answered) < 3*d.trials/2 {
+		d.Errorf("only %d statements of %d trials in three forms had rows to compare", answered, d.trials)
 	}
 }
 

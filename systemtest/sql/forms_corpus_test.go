@@ -34,7 +34,9 @@ insert into orders select i, i % 8, i from generate_series(10, 25) i`
 func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := start(t, plan{shards: 2, config: "invalidation: off", settings: map[string]string{"jit": "off"}})
+	c := start(t, plan{
+		shards: 2, defaultLimits: true, config: "invalidation: off", settings: map[string]string{"jit": "off"},
+	})
 	fixture := stringsInSource(t, "internal/sqlscatter/fixture_test.go")
 	plannerSchema := fixture[slices.IndexFunc(fixture, func(s string) bool { return strings.Contains(s, "create table") })]
 	plannerSchema, _, _ = strings.Cut(plannerSchema, "create schema ringside")
@@ -89,7 +91,6 @@ func trySourceFile(c *cluster, schema, path string) {
 	}
 	adapt := strings.NewReplacer("public.", schema+".", `"public".`, schema+".",
 		"$1", "'7'", "$2", "'8'", "$3", "'7'", "$4", "'{7,8}'", "$9", "null", "%s", "(select max(id) from users)",
-		"ringside_rows_", "rows_", // a name that is reserved in the text only
 		"n + 1 from users", "n + 1 from users where n < 3") // that recursion would not end
 	expectation := regexp.MustCompile(`(?m)^.*? \| `) // begins each line of the router's tables
 	var answered, refused, failed int

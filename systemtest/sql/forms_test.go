@@ -54,7 +54,7 @@ func parametrizable(sql string) *ast.Node {
 	tree, _ := sqltree.Parse(sql) // nil after an error
 	switch tree.GetNode().(type) {
 	case *ast.Node_SelectStmt, *ast.Node_InsertStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt, *ast.Node_MergeStmt,
-		*ast.Node_ExplainStmt, *ast.Node_DeclareCursorStmt:
+		*ast.Node_ExplainStmt, *ast.Node_DeclareCursorStmt, *ast.Node_CreateTableAsStmt, *ast.Node_CallStmt:
 		return tree
 	}
 	return nil
@@ -155,6 +155,7 @@ func withoutIDs(sql string, tree *ast.Node) string {
 type formTrial struct {
 	*client
 	before, after string // run around the statement; the rows of after belong to the answer
+	earlier       string // statements of the same transaction, each behind a semicolon
 }
 
 // A formAnswer has a command tag or an SQLSTATE as its verdict.
@@ -165,13 +166,16 @@ func (f formTrial) run(s sample, d delivery) formAnswer {
 	ctx, cancel := context.WithTimeout(f.t.Context(), waitLimit)
 	defer cancel()
 	conn, begin, undo := f.PgConn(), "begin", "rollback"
-	if conn.TxStatus() != 'I' {
+	switch conn.TxStatus() {
+	case 'T':
 		begin, undo = "savepoint form", "rollback to form; release form"
+	case 'E':
+		begin, undo = "", ""
 	}
 	if f.before != "" {
 		f.exec(f.before)
 	}
-	f.exec(begin)
+	f.exec(begin + f.earlier)
 	types, values := s.parameters()
 	result := &pgconn.Result{}
 	switch {
@@ -219,13 +223,7 @@ func (f formTrial) sameVerdicts(server *client, sql string) (verdict string) {
 		s := sample{sql: text}
 		want, form := f.run(s, delivery{}), s.withParameters(server)
 		for _, d := range unnamedAndNamed {
-			got := f.run(form, d)
-			if d.named && want.verdict == "0A000" && got.verdict != want.verdict {
-				// A shard parses a named statement before it is routed, so an invalid one gets the server's error.
-				_, err := server.PgConn().Prepare(f.t.Context(), "", text, nil)
-				want.verdict = cmp.Or(sqlState(err), want.verdict)
-			}
-			if got.verdict != want.verdict {
+			if got := f.run(form, d); got.verdict != want.verdict {
 				f.t.Errorf("%s\n%v, named: %v\n got: %s %s\nwant: %s %s",
 					form.sql, form.arguments, d.named, got.verdict, got.message, want.verdict, want.message)
 			}
@@ -235,35 +233,27 @@ func (f formTrial) sameVerdicts(server *client, sql string) (verdict string) {
 	return verdict
 }
 
-// tryForms is sameVerdicts in a client's present state.
-func (c *cluster) tryForms(app *client, sql string) {
-	c.Helper()
-	server := connect(c, c.direct(0, "app"))
-	defer server.close()
-	formTrial{client: app}.sameVerdicts(server, sql)
-}
-
 // runInEveryForm runs a trial as it is and with its literals as parameters. All forms must be refused, or none.
-func (d *differential) runInEveryForm(server *client, steps trial) {
-	refused := func() bool {
-		before := d.tally["refused"]
-		d.run(steps)
-		return d.tally["refused"] > before
-	}
-	want := refused()
-	for i := range steps {
-		steps[i].sample = steps[i].withParameters(server)
+func (d *differential) runInEveryForm(steps trial) {
+	want, form := d.run(steps), slices.Clone(steps)
+	for i := range form {
+		form[i].sample = form[i].withParameters(d.server)
 	}
 	for _, how := range unnamedAndNamed {
 		var history strings.Builder
-		for i := range steps {
-			if s := &steps[i]; !strings.HasPrefix(s.sql, "begin") {
+		for i := range form {
+			if s := &form[i]; !strings.HasPrefix(s.sql, "begin") {
 				s.extended, s.named = true, how.named
 				fmt.Fprintln(&history, s.sql, s.arguments)
 			}
 		}
-		if refused() != want {
-			fault := fmt.Sprintf("refused with literals: %v, with parameters: %v", want, !want)
+		got := d.run(form)
+		if d.moving && got != want {
+			want = d.run(steps) // a cut-over may have parted or joined the statement's keys
+		}
+		// run allows 40001 only to a transaction that has met a move, which then has no verdict.
+		if (got == "0A000") != (want == "0A000") && got != "40001" && want != "40001" {
+			fault := fmt.Sprintf("SQLSTATE %q with literals, and %q with parameters", want, got)
 			d.faults[fault] = append(d.faults[fault], history.String())
 		}
 	}

@@ -49,6 +49,7 @@ func TestInsertsAcrossShards(t *testing.T) {
 		run  func(*testing.T, *cluster)
 	}{
 		{"as one server", insertAsOneServer}, {"with parameters", insertWithParameters}, {"refusals", insertRefusals},
+		{"in every form", insertInEveryForm},
 		{"the client's own use of sequences", insertBesideSequences}, {"RING NEXTID", insertNextID},
 		{"weight 0, and two sidecars during a move", insertDuringMove},
 	} {
@@ -56,66 +57,79 @@ func TestInsertsAcrossShards(t *testing.T) {
 	}
 }
 
+var insertStatements = []string{
+	`insert into people (name) values ('ada') returning *`,
+	`insert into people default values returning *`,
+	`insert into people values (default, 'b'), (100, default), ((default), 'it''s\'), (nextval('people_id_seq'), 'e')
+			returning id, name`,
+	`insert into people as p (name) values ('a'), ('b'), ('c'), ('d'), ('e'), ('f') returning p.id * 2, name`,
+	`INSERT INTO "public"."people" ("name") /* $1 */ VALUES ('x'), ('y') -- the end`,
+	`insert into people (name) values ('far too long')`,
+	`insert into people (name, id) values ('a')`,
+	`insert into people (id) values (200), (null), (201)`,
+	`insert into people (id) values (202), (203), (204), (100)`,
+	`insert into people (id) values (300 + 1), ('302'::int), (302.6), (abs(-304)), (-305) returning id`,
+	`select setval('people_id_seq', 400)`,
+	`insert into people (name) select chr(96 + i) from generate_series(1, 6) i returning *`,
+	`insert into people (id, name) select i, repeat('x', i - 500) from generate_series(505, 510) i`,
+	`insert into people select i * 1.5::float8 from generate_series(401, 405) i returning id`,
+	`insert into people (name) select 'none' where false returning id`,
+	`select * from people order by id`,
+
+	`insert into posts (author, body) values (1, 'a') returning id`,
+	`insert into posts (id, author) values (7, 1)`,
+	`insert into posts (id, author) overriding system value values (70, 1), (default, 2), (71, 3) returning id`,
+	`insert into posts (id, author) overriding user value values (7, 1), (8, 2), (9, 3) returning id`,
+	`insert into posts (author, score, hue, day, body) select i, i / 3.0, 'red', '2020-02-02', i = 2
+			from generate_series(1, 5) i returning *`,
+	`with n as (select * from unnest('{4,5,6}'::int[], '{"a\"b","",NULL}'::text[]) u (i, t))
+			insert into posts (author, body) select * from n returning *`,
+	`insert into notes values (1, 'home'), (2, 'too'), (3, 'three')`,
+	`insert into posts (author, body) select * from notes order by id returning *`,
+	`insert into posts (author, body) values ((select max(id) from notes), 'computed') returning *`,
+	`insert into posts (author, body) select author, 'again' from posts where author = 1 order by id returning *`,
+	`insert into posts (author, hue) select author, hue from posts where hue is not null order by id returning *`,
+	`insert into tags (owner, label) select author, 'n' || count(*) from posts group by author`,
+	`select * from posts order by id`,
+
+	`insert into tags values ('a', 'x'), ('b', 'x'), ('c', 'x'), ('d', 'x'), ('', 'x')`,
+	`insert into tags values ('a', 'x'), ('e', 'x'), ('b', 'x'), ('f', 'x'), ('g', 'x'), ('c', 'x'), ('h', 'x')
+			on conflict do nothing returning label, owner`,
+	`insert into tags values ('h', 'x'), ('i', 'x'), ('a', 'x'), ('d', 'x'), ('b', 'x')
+			on conflict (owner, label) do update set uses = tags.uses + excluded.uses returning *`,
+	`insert into tags values ('a', 'x'), ('b', 'x'), ('c', 'x'), ('d', 'x'), ('a', 'x')
+			on conflict (owner, label) do update set uses = 0`,
+	`select * from tags order by owner collate "C", label`,
+
+	`insert into tokens (n) values (default), (nextval('shared')), (default) returning n, code`,
+	`insert into tokens default values returning n, code, length(id::text)`,
+	`insert into tokens (n, code) values (nextval('other_numbers'), 'a'), (7, 'b' || nextval('shared')) returning n, code`,
+	`select count(distinct id) from tokens`,
+	`insert into visits (person, year) values (1, 1), (2, 2), (3, 1), (4, 2) returning id`,
+	`insert into visits_2 (person, year) values (5, 2) returning id`,
+
+	`begin; insert into people (name) values ('kept'); savepoint s; insert into people (name) values ('a'), ('b'), ('c');
+			rollback to s; commit; select * from people where id > 400 order by id`,
+	`begin read only; insert into tags values ('p', 'x'), ('q', 'x'), ('r', 'x'), ('s', 'x')`,
+	`rollback`,
+}
+
+// insertInEveryForm comes after the comparisons with one server, since each form takes values of the sequences.
+func insertInEveryForm(t *testing.T, c *cluster) {
+	app := connect(t, c.endpoint())
+	app.exec("delete from people; delete from notes; truncate posts, tags, tokens, visits")
+	for i, sql := range insertStatements {
+		app.exec(fmt.Sprintf("rollback; select setval('people_id_seq', %d)", 100_000*(i+1))) // beyond the explicit ids
+		c.tryForms(app, sql)
+		_, _ = app.try(sql) // later statements need its rows; insertAsOneServer has checked its answer
+	}
+}
+
 func insertAsOneServer(t *testing.T, c *cluster) {
 	endpoint, single := dial(t, c.endpoint()), dial(t, singleServer(c, "single"))
 	enumOID := regexp.MustCompile(`hue:\d+`) // which differs between databases
 	ask := func(w *wire, sql string) string { return enumOID.ReplaceAllString(w.query(sql), "hue") }
-	for _, sql := range []string{
-		`insert into people (name) values ('ada') returning *`,
-		`insert into people default values returning *`,
-		`insert into people values (default, 'b'), (100, default), ((default), 'it''s\'), (nextval('people_id_seq'), 'e')
-			returning id, name`,
-		`insert into people as p (name) values ('a'), ('b'), ('c'), ('d'), ('e'), ('f') returning p.id * 2, name`,
-		`INSERT INTO "public"."people" ("name") /* $1 */ VALUES ('x'), ('y') -- the end`,
-		`insert into people (name) values ('far too long')`,
-		`insert into people (name, id) values ('a')`,
-		`insert into people (id) values (200), (null), (201)`,
-		`insert into people (id) values (202), (203), (204), (100)`,
-		`insert into people (id) values (300 + 1), ('302'::int), (302.6), (abs(-304)), (-305) returning id`,
-		`select setval('people_id_seq', 400)`,
-		`insert into people (name) select chr(96 + i) from generate_series(1, 6) i returning *`,
-		`insert into people (id, name) select i, repeat('x', i - 500) from generate_series(505, 510) i`,
-		`insert into people select i * 1.5::float8 from generate_series(401, 405) i returning id`,
-		`insert into people (name) select 'none' where false returning id`,
-		`select * from people order by id`,
-
-		`insert into posts (author, body) values (1, 'a') returning id`,
-		`insert into posts (id, author) values (7, 1)`,
-		`insert into posts (id, author) overriding system value values (70, 1), (default, 2), (71, 3) returning id`,
-		`insert into posts (id, author) overriding user value values (7, 1), (8, 2), (9, 3) returning id`,
-		`insert into posts (author, score, hue, day, body) select i, i / 3.0, 'red', '2020-02-02', i = 2
-			from generate_series(1, 5) i returning *`,
-		`with n as (select * from unnest('{4,5,6}'::int[], '{"a\"b","",NULL}'::text[]) u (i, t))
-			insert into posts (author, body) select * from n returning *`,
-		`insert into notes values (1, 'home'), (2, 'too'), (3, 'three')`,
-		`insert into posts (author, body) select * from notes order by id returning *`,
-		`insert into posts (author, body) values ((select max(id) from notes), 'computed') returning *`,
-		`insert into posts (author, body) select author, 'again' from posts where author = 1 order by id returning *`,
-		`insert into posts (author, hue) select author, hue from posts where hue is not null order by id returning *`,
-		`insert into tags (owner, label) select author, 'n' || count(*) from posts group by author`,
-		`select * from posts order by id`,
-
-		`insert into tags values ('a', 'x'), ('b', 'x'), ('c', 'x'), ('d', 'x'), ('', 'x')`,
-		`insert into tags values ('a', 'x'), ('e', 'x'), ('b', 'x'), ('f', 'x'), ('g', 'x'), ('c', 'x'), ('h', 'x')
-			on conflict do nothing returning label, owner`,
-		`insert into tags values ('h', 'x'), ('i', 'x'), ('a', 'x'), ('d', 'x'), ('b', 'x')
-			on conflict (owner, label) do update set uses = tags.uses + excluded.uses returning *`,
-		`insert into tags values ('a', 'x'), ('b', 'x'), ('c', 'x'), ('d', 'x'), ('a', 'x')
-			on conflict (owner, label) do update set uses = 0`,
-		`select * from tags order by owner collate "C", label`,
-
-		`insert into tokens (n) values (default), (nextval('shared')), (default) returning n, code`,
-		`insert into tokens default values returning n, code, length(id::text)`,
-		`insert into tokens (n, code) values (nextval('other_numbers'), 'a'), (7, 'b' || nextval('shared')) returning n, code`,
-		`select count(distinct id) from tokens`,
-		`insert into visits (person, year) values (1, 1), (2, 2), (3, 1), (4, 2) returning id`,
-		`insert into visits_2 (person, year) values (5, 2) returning id`,
-
-		`begin; insert into people (name) values ('kept'); savepoint s; insert into people (name) values ('a'), ('b'), ('c');
-			rollback to s; commit; select * from people where id > 400 order by id`,
-		`begin read only; insert into tags values ('p', 'x'), ('q', 'x'), ('r', 'x'), ('s', 'x')`,
-		`rollback`,
-	} {
+	for _, sql := range insertStatements {
 		if err := differ(sql, ask(endpoint, sql), ask(single, sql)); err != nil {
 			t.Error(err)
 		}
@@ -193,12 +207,14 @@ func insertRefusals(t *testing.T, c *cluster) {
 		}
 	}
 	app.exec("grant insert on tokens to other")
-	connect(t, c.first().dsn("other", "app")).wantError("42501",
-		"insert into tokens (n, code) values (nextval('people_id_seq'), '')")
+	const forbidden = "insert into tokens (n, code) values (nextval('people_id_seq'), '')"
+	other := connect(t, c.first().dsn("other", "app"))
+	c.tryForms(other, forbidden)
+	other.wantError("42501", forbidden)
 }
 
 func insertBesideSequences(t *testing.T, c *cluster) {
-	app := connect(t, c.first().dsn("batch", "app"))
+	app := routingTest{cluster: c, client: connect(t, c.first().dsn("batch", "app"))}
 	busy := func() { // so that the sidecar has a block
 		for range 200 {
 			app.exec("insert into tickets (seat) values ($1)", nil)

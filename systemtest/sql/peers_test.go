@@ -35,7 +35,11 @@ func TestFaultsOfPeers(t *testing.T) {
 			on conflict do nothing`)
 	}
 	run := func(name string, check func(r routingTest)) {
-		t.Run(name, func(t *testing.T) { check(routingTest{c.servers.handle(t), connect(t, c.endpoint()), ids}) })
+		t.Run(name, func(t *testing.T) {
+			r := routingTest{c.servers.handle(t), connect(t, c.endpoint()), ids}
+			r.everyForm = true
+			check(r)
+		})
 	}
 	lines := func(words string) string { return strings.ReplaceAll(words, " ", "\n") }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
@@ -30,7 +31,8 @@ func newRoutingTest(t *testing.T, firstID int64) routingTest {
 			name := fmt.Sprint(letter, i+1)
 			r.exec("insert into users (id, name) values ($1, $2)", id, name)
 			t.Cleanup(func() {
-				r.exec(fmt.Sprintf("rollback; delete from users where id = %d; delete from orders where tenant = '%[1]d'", id))
+				r.client.exec(fmt.Sprintf(
+					"rollback; delete from users where id = %d; delete from orders where tenant = '%[1]d'", id))
 			})
 			pairs = append(pairs, "$"+name, strconv.FormatInt(id, 10))
 		}
@@ -42,19 +44,38 @@ func newRoutingTest(t *testing.T, firstID int64) routingTest {
 // fill puts the ids into a text.
 func (r routingTest) fill(text string) string { return r.ids.Replace(text) }
 
+// exec is the client's, after the other forms of the statement if the test asks for them.
+func (r routingTest) exec(sql string, args ...any) string {
+	r.t.Helper()
+	if r.everyForm {
+		r.tryForms(r.client, sql, args...)
+	}
+	return r.client.exec(sql, args...)
+}
+
+func (r routingTest) want(rows, sql string, args ...any) {
+	r.t.Helper()
+	must(r.t, differ(sql, r.exec(sql, args...), rows))
+}
+
+// wantError always tries the other forms of a statement that is to be refused.
+func (r routingTest) wantError(code, sql string, args ...any) *pgconn.PgError {
+	r.t.Helper()
+	if r.everyForm || code == "0A000" {
+		r.tryForms(r.client, sql, args...)
+	}
+	return r.client.wantError(code, sql, args...)
+}
+
 // gives is want for texts with ids.
 func (r routingTest) gives(rows, sql string) {
 	r.t.Helper()
-	if r.everyForm {
-		r.tryForms(r.client, r.fill(sql))
-	}
 	r.want(r.fill(rows), r.fill(sql))
 }
 
 // refuses fails unless a statement gets 0A000 with these words, and a cure.
 func (r routingTest) refuses(words, sql string) {
 	r.t.Helper()
-	r.tryForms(r.client, r.fill(sql))
 	if refusal := r.wantError("0A000", r.fill(sql)); !strings.Contains(refusal.Message, words) || refusal.Hint == "" {
 		r.t.Fatalf("%s: got %q with the hint %q, want %q and a hint", sql, refusal.Message, refusal.Hint, words)
 	}
@@ -161,13 +182,15 @@ func TestRoutingFollowsOverrides(t *testing.T) {
 	r.exec("commit")
 	r.gives("a1\nb1", both)
 
-	second := connect(t, r.first().dsn("app", "app/s2"))
+	second := routingTest{r.cluster, connect(t, r.first().dsn("app", "app/s2")), r.ids}
 	second.want("b1", r.fill(both))
 	second.want("a1", r.fill("/* ringside: key=$a1 */ "+both))
 
 	// An override cannot put a row on the wrong shard.
 	r.gives("", "delete from users where id = $a2")
-	if _, err := r.client.try(r.fill("/* ringside: shard=s2 */ insert into users values ($a2)")); sqlState(err) == "" {
+	misplaced := r.fill("/* ringside: shard=s2 */ insert into users values ($a2)")
+	r.tryForms(r.client, misplaced)
+	if _, err := r.client.try(misplaced); sqlState(err) == "" {
 		t.Errorf("an insert on the wrong shard gave %v", err)
 	}
 	r.shardsGive("", "", "select id from users where id = $a2")
@@ -325,6 +348,7 @@ func TestATriggerWritesNoHomeTableOnAnotherShard(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{shards: 2, sharded: map[string]string{"accounts": "aid"},
 		schema: `create table accounts (aid int primary key, balance int)`})
+	c.everyForm = true
 	r := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: strings.NewReplacer()}
 	id := c.keysOn(1, 1, 1)[0]
 	r.exec("insert into accounts values ($1, 0)", id)

@@ -93,7 +93,7 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 	})
 
 	t.Run("a type that one shard lacks", func(t *testing.T) {
-		app := connect(t, c.endpoint())
+		app := routingTest{cluster: c.servers.handle(t), client: connect(t, c.endpoint())}
 		app.wantError("0A000", "/* ringside: shard=s2 */ select 'here'::only_0")
 		connect(t, c.first().dsn("app", "app/s2")).want("here", "select 'here'::only_0")
 		home.exec("create type at_home as enum ('here')")
