@@ -19,6 +19,13 @@ type plan struct {
 	// limits are lines of the section limits; extra are lines at the top level.
 	limits []string
 	extra  string
+	// defaultLimits leaves view_ttl and limits at the program's defaults.
+	defaultLimits bool
+}
+
+func (p plan) atDefaultLimits() plan {
+	p.defaultLimits = true
+	return p
 }
 
 // planOf is the plan of a cluster without rows on these servers.
@@ -34,7 +41,9 @@ var shardLimits = []string{"shard_queue_wait: 2s", "shard_connect_timeout: 10s",
 
 func (p plan) yaml() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "view_ttl: 200ms\nlimits: { %s }\n", strings.Join(slices.Concat(shardLimits, p.limits), ", "))
+	if !p.defaultLimits {
+		fmt.Fprintf(&b, "view_ttl: 200ms\nlimits: { %s }\n", strings.Join(slices.Concat(shardLimits, p.limits), ", "))
+	}
 	b.WriteString("caches:\n")
 	for i, addr := range p.caches {
 		name := fmt.Sprintf("c%d", i+1)

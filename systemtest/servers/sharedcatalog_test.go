@@ -14,7 +14,7 @@ func TestASecondClusterOnOneCatalogDoesNotStart(t *testing.T) {
 		{label: "staging", caches: theirs.caches, shard: shard},
 	} {
 		p.catalog = theirs.catalog
-		r.newCluster("staging", p).add().wantNoStart(id, "a catalog of its own")
+		r.newCluster("staging", p.atDefaultLimits()).add().wantNoStart(id, "a catalog of its own")
 	}
 	production.wantRowsNamed("production")
 

@@ -12,7 +12,7 @@ import (
 func TestASidecarsOwnPauseDeletesNoKeys(t *testing.T) {
 	r := newRig(t)
 	servers := r.newServers(2)
-	c := r.start(planOf(servers...), 1)
+	c := r.start(planOf(servers...).atDefaultLimits(), 1)
 	s := c.first()
 	keys := sessions("v1").write(s.endpoint)
 
@@ -30,7 +30,7 @@ func TestASidecarsOwnPauseDeletesNoKeys(t *testing.T) {
 func TestAServerThatAnswersDuringASlowCommitKeepsItsKeys(t *testing.T) {
 	r := newRig(t)
 	servers := r.newServers(2)
-	c := r.start(r.withRows(planOf(servers...)), 1)
+	c := r.start(r.withRows(planOf(servers...)).atDefaultLimits(), 1)
 	keys := sessions("v1").write(c.first().endpoint)
 	catalog, err := pgx.Connect(t.Context(), c.catalog)
 	r.must(err)
@@ -59,7 +59,7 @@ func TestAServerThatAnswersDuringASlowCommitKeepsItsKeys(t *testing.T) {
 
 func TestAChangeRepeatsACheckThatTimesOut(t *testing.T) {
 	r := newRig(t)
-	c, slow := r.start(planOf(r.newServer()), 1), r.newServer()
+	c, slow := r.start(planOf(r.newServer()).atDefaultLimits(), 1), r.newServer()
 	slow.do("CLIENT", "PAUSE", "2000", "WRITE")
 	c.first().mustRun("cache", "add", "c2", slow.addr)
 	c.awaitState("c2", "active")

@@ -41,7 +41,7 @@ func migratedKeyspace(name, table, value string, sharded bool) string {
 func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	p, byKind := plan{shards: 2, schema: "create schema attic;"}, map[string][]string{}
+	p, byKind := plan{shards: 2, defaultLimits: true, schema: "create schema attic;"}, map[string][]string{}
 	for _, m := range breakingMigrations {
 		p.schema += strings.ReplaceAll(migratedTable, "@", m.name) + ";"
 		p.keyspaces = append(p.keyspaces, migratedKeyspace(m.name, m.name, "v", m.kind == "shard"))
@@ -67,9 +67,9 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 	must(t, s.Stop())
 	must(t, os.RemoveAll(filepath.Join(c.local.Dir, s.Name)))
 	s.Extra = strings.Replace(s.Extra, "\n  - "+p.keyspaces[0], "", 1)
-	withoutRaisedLimits(s)
+	must(t, s.Start(t.Context()))
 	with := func(config, keyspace string) string {
-		return strings.Replace(config, "\nview_ttl:", "\n  - "+keyspace+"\nview_ttl:", 1)
+		return strings.Replace(config, "\npostgres:", "\n  - "+keyspace+"\npostgres:", 1)
 	}
 	awaitReload := func(config, successful string) {
 		s.Extra = config

@@ -45,7 +45,7 @@ func startForOutage(t *testing.T, caches int) *outageCluster {
 	process := s.local.NewSidecar("a1", 1)
 	s.local.Sidecars, s.endpoints = append(s.local.Sidecars, process), []string{fmt.Sprintf("127.0.0.1:%d", port)}
 	process.Extra = fmt.Sprintf(`catalog: { dsn: %[1]q }
-shards: [{ name: s1, dsn: %[1]q, max_connections: 32 }]
+shards: [{ name: s1, dsn: %[1]q }]
 keyspaces: [{ name: user, pattern: "user:{id:int}", table: users, value: name, ttl: 10m, sql_reads: cached }]
 invalidation: off
 postgres: { listen: %q, database: app, users: [{ name: app, password: %s }] }

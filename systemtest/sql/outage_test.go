@@ -160,7 +160,7 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 // their sessions meanwhile, no more of them could be between commit and acknowledgement than the shard has sessions.
 func TestOutageHoldsNoSessionWhileAWriteWaits(t *testing.T) {
 	t.Parallel()
-	const writers, sessions = 80, 32
+	const writers, sessions = 160, 64 // the default of max_connections
 	c := startForOutage(t, 1)
 	connect(t, c.direct(0, "ringside")).exec("begin; select from ringside.catalog for update")
 	var apps []*client

@@ -14,21 +14,11 @@ import (
 	"ringside/internal/testtier"
 )
 
-// withoutRaisedLimits restarts a sidecar with the default limits.
-func withoutRaisedLimits(s *sidecar) {
-	s.c.Helper()
-	s.Extra = regexp.MustCompile(`limits:\s*\{[^}]*\}\n`).ReplaceAllString(s.Extra, "")
-	must(s.c, s.Stop())
-	must(s.c, s.Start(s.c.Context()))
-}
-
 // Promise P11: a panic ends one client, frees what that holds, and is logged and counted.
 func TestAPanicEndsOnlyItsClient(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	opened := openBank(t)
-	opened.plan.env = []string{failpoint.Environment + "=" + opened.ordersFile(opened.coordinator)}
-	withoutRaisedLimits(opened.coordinator)
+	opened := openBankAt(t, true)
 	injected := 0
 	inject := func(name string, at failpoint.Point, victim func(b *bank, arm func())) {
 		t.Run(name+" at "+string(at), func(t *testing.T) {
