@@ -32,7 +32,7 @@ insert into green.swapped values (1, 'green')`
 func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{
-		sidecars: 2, shards: 2, config: "invalidation: off", schema: freshDDLSchema,
+		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off", schema: freshDDLSchema,
 		sharded: map[string]string{"moods": "id"},
 		keyspaces: []string{
 			cachedKeyspace("moods", "{id:int}", "value: v"),

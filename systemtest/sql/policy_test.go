@@ -30,6 +30,7 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 		sidecars: 2, shards: 2, defaultLimits: true,
 		schema: policySchema, sharded: map[string]string{"acct": "id", "item": "acct"},
 	})
+	c.everyForm = true
 	ids := strings.NewReplacer("$a", fmt.Sprint(c.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(c.keysOn(1, 1, 1)[0]))
 	owner := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: ids}
 	other := routingTest{cluster: c, client: connect(t, c.first().dsn("other", "app")), ids: ids}
