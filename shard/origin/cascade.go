@@ -30,20 +30,30 @@ const beforeCascadeSQL = `select set_config('ringside.reporting', 'on', true), s
 
 const fireDeferredSQL = `set constraints all immediate`
 
+// alteredSQL lists the relations that a trigger may have altered or dropped. pg_locks is dear, so it is read only if
+// the session has changed the catalogs lately.
+const alteredSQL = `select case when pg_stat_get_xact_tuples_updated('pg_catalog.pg_class'::regclass)
+		+ pg_stat_get_xact_tuples_deleted('pg_catalog.pg_class'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_catalog.pg_attribute'::regclass) > 0
+	then array(select l.relation from pg_catalog.pg_locks l
+		where l.pid = pg_backend_pid() and l.locktype = 'relation' and l.mode = 'AccessExclusiveLock') end`
+
 // afterCascadeSQL lists changedRelation. $1, $2: watchList.relations and reporters. The transaction's lock on a changed
 // relation has kept its triggers as they were. For the test of tgqual see ringside.reports.
 const afterCascadeSQL = `select json_agg(json_build_object('index', w.n - 1, 'rows', c.count, 'reported', (
 	select g.tgenabled = 'A' and g.tgqual::text ^@ '{BOOLEXPR' from pg_catalog.pg_trigger g
-	where g.tgrelid = w.id and g.tgname = ('ringside_report_' || w.reporter)::name)))
-from unnest($1::oid[], $2::text[], current_setting('ringside.changed_before')::bigint[])
+	where g.tgrelid = w.id and g.tgname = ('ringside_report_' || w.reporter)::name), 'altered', w.id = any (a.ids)))
+from (` + alteredSQL + ` offset 0) a(ids),
+	unnest($1::oid[], $2::text[], current_setting('ringside.changed_before')::bigint[])
 	with ordinality w(id, reporter, earlier, n), lateral (select ` + changedRowsSQL + ` - w.earlier) c(count)
-where c.count <> 0 or not current_setting('track_counts')::boolean`
+where c.count <> 0 or w.id = any (a.ids) or not current_setting('track_counts')::boolean`
 
 // changedRelation is a relation that a write may have changed.
 type changedRelation struct {
 	Index    int   // in the watchList
 	Rows     int64 // with those of aborted subtransactions; 0 if the server does not count
 	Reported bool  // its report trigger works
+	Altered  bool  // by DDL, which no trigger reports
 }
 
 // reportKey is where a session keeps the Report of its present write.
@@ -112,7 +122,7 @@ func (t *table) unreported(changed []changedRelation, applied bool) (keyspaces [
 	for _, c := range changed {
 		ks := t.watched.keyspaces[c.Index]
 		known := c.Reported || onlyOwn && inTree(c) && slices.Contains(t.family.members, ks)
-		if !known {
+		if !known || c.Altered {
 			keyspaces = append(keyspaces, ks)
 		}
 	}

@@ -127,4 +127,8 @@ where tgname ~ '^ringside_report_[^_]*$' and tgparentid = 0`); got != want {
 create trigger hide after update on parents for each row execute function hide()`,
 		"SET parents:2 r", "stamped:1", "R")
 	awaitReporters("children stamped tokens totals users")
+	db.exec("insert into tokens values (5000, 't', null)")
+	fresh(`create or replace function hide() returns trigger language plpgsql as $$ begin
+	execute format('drop table %s', (select tableoid::regclass from tokens where id = 5000)); return null; end $$`,
+		"SET parents:2 s", "tokens:5000", nilReply)
 }
