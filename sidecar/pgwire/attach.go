@@ -269,9 +269,9 @@ func (w *worker) endTransaction() (err error) {
 	}
 	w.detach()
 	w.dropIDs()
-	if (tx.changedSchema || tx.policies.possible) && needsSchema(w.e.deps.Topology.Current()) {
+	if (tx.changedSchema || tx.ddl.possible) && needsSchema(w.e.deps.Topology.Current()) {
 		_ = w.reloadSchema() // a later statement that finds a name unknown tries again
-		tx.policies.afterEnd(w)
+		tx.ddl.afterEnd(w)
 	}
 	if tx.migration != nil {
 		err = cmp.Or(err, w.finishMigration())

@@ -21,7 +21,7 @@ func (w *worker) commit(sql string) error {
 		if err := w.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
 			return err
 		}
-		if err := tx.policies.beforeCommit(w); err != nil {
+		if err := tx.ddl.beforeCommit(w); err != nil {
 			return w.explainRefusal(be, err)
 		}
 	}

@@ -132,7 +132,7 @@ func (w *worker) rollbackTo(st *statement) error {
 		be.limited = false // the limit may be of after the savepoint
 	}
 	tx.failed, tx.pathStale = false, tx.pathChanged
-	tx.policies.forget()
+	tx.ddl.forget()
 	// A server frees the names of the portals since the savepoint. One that has run is of no use, whatever its age.
 	maps.DeleteFunc(tx.portals.named, func(_ string, p portal) bool { return p.done })
 	return nil

@@ -23,10 +23,11 @@ const (
 	maxRouted = 64
 )
 
-// fenceMessage travels between sidecars as JSON.
+// fenceMessage travels between sidecars as JSON. One without words follows every migration: the receiver reads the
+// catalogs again, and then lifts the fence, if there is one.
 type fenceMessage struct {
 	ID    string   `json:"id"`
-	Words []string `json:"words"` // see sqlroute.Schema.GainedPolicies; none: lift the fence, and read the catalogs again
+	Words []string `json:"words"` // see sqlroute.Schema.GainedPolicies
 }
 
 // policyFences has the fences that stand on this sidecar.
@@ -59,6 +60,9 @@ func (f *policyFences) receive(encoded []byte) {
 	if json.Unmarshal(encoded, &m) != nil {
 		return
 	}
+	if len(m.Words) == 0 {
+		f.engine.schemas.Renew(f.engine.ctx)
+	}
 	done := make(chan struct{})
 	if f.engine.loop.Submit(func() { defer close(done); f.apply(m) }) {
 		select {
@@ -71,20 +75,20 @@ func (f *policyFences) receive(encoded []byte) {
 func (f *policyFences) apply(m fenceMessage) {
 	e := f.engine
 	if len(m.Words) == 0 {
-		e.schemas.Expire()
 		delete(f.words, m.ID)
 		return
 	}
 	f.words[m.ID] = m.Words
 	e.loop.AfterFunc(fenceLife, func() {
 		if f.words[m.ID] != nil {
-			f.apply(fenceMessage{ID: m.ID})
+			e.schemas.Expire()
+			delete(f.words, m.ID)
 		}
 	})
 	fenced := func(st *sqlroute.Statement) bool { return st.NamesAny(m.Words) }
 	for _, c := range e.clients {
 		tx := c.tx
-		if tx == nil || tx.policies.fence == m.ID || c.worker != nil && c.worker.ending {
+		if tx == nil || tx.ddl.fence == m.ID || c.worker != nil && c.worker.ending {
 			continue // it runs no more statements
 		}
 		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {

@@ -239,7 +239,7 @@ func (be *backend) hidesNotice(m message) bool {
 	}
 	tx := be.client.tx
 	if tx != nil && tx.committing && string(text) == alteredNotice {
-		tx.effects, tx.changedSchema = tx.effects|sqlroute.Alters, true
+		tx.effects, tx.ddl.possible = tx.effects|sqlroute.Alters, true
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || be.busy() && be.replies.first().use != relay)
 	return be.report.Note(state, text, detail) || second && string(state) == stateInTransaction

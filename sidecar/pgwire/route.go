@@ -197,7 +197,7 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 	if effects.Has(sqlroute.Unlocks) {
 		be.run(holdSlotStatement, slotArguments(be), discard)
 	}
-	p, err := tx.policies.apply(w, be, st, p)
+	p, err := tx.ddl.addPolicies(w, be, st, p)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ type transaction struct {
 	setsSequence   bool
 
 	migration migration // nil unless DDL is about to commit, or has
-	policies  policyChange
+	ddl       schemaChange
 	routed    routed
 
 	portals portals

@@ -43,12 +43,13 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 	const hide, show = "alter policy p on acct using (not is_blocked(id)); ", "alter policy p on acct using (true); "
 	const read = "set local role other; select name from acct where id = $b; reset role; "
 	owner.refuses(refusal, hide+read)
-	owner.exec(ids.Replace("begin; " + hide + "savepoint s; " + show + read + "rollback to s"))
-	owner.refuses(refusal, read)
-	owner.exec(`rollback; begin; alter policy p on acct using (not exists (select from item i where i.acct = acct.id));
+	inBlock := owner.client // the other forms need a second connection, which would wait for the table's lock
+	inBlock.exec(ids.Replace("begin; " + hide + "savepoint s; " + show + read + "rollback to s"))
+	inBlock.wantError("0A000", ids.Replace(read))
+	inBlock.exec(`rollback; begin; alter policy p on acct using (not exists (select from item i where i.acct = acct.id));
 		set local role other`)
-	owner.gives("b", "select name from acct where id = $b")
-	owner.exec("rollback")
+	inBlock.want("b", ids.Replace("select name from acct where id = $b"))
+	inBlock.exec("rollback")
 	elsewhere := routingTest{cluster: c, client: connect(t, c.sidecars[1].dsn("other", "app")), ids: ids}
 	for range 3 {
 		owner.exec(hide)

@@ -90,6 +90,18 @@ func (s *Source) Expire() {
 	}
 }
 
+// renewWait is well below the time for which the sidecar of a migration waits for the others.
+const renewWait = 3 * time.Second
+
+// Renew returns when Current gives no schema from before the call. Other callers keep the old schema meanwhile, and
+// have to wait only if the load fails or is slow.
+func (s *Source) Renew(ctx context.Context) {
+	defer time.AfterFunc(renewWait, s.Expire).Stop()
+	if s.Reload(ctx) != nil {
+		s.Expire()
+	}
+}
+
 // Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL.
 func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*sqlroute.Schema, error) {
 	var own, committed sqlroute.Catalog

@@ -186,5 +186,11 @@ func TestAnExpiredSchemaNeedsALaterLoadThatSucceeds(t *testing.T) {
 		if shards.down.Store(false); reload(t, s) == nil {
 			t.Error("a later load has given no schema")
 		}
+		for _, down := range []bool{false, true} {
+			shards.down.Store(down)
+			if s.Renew(t.Context()); (s.Current(top) == nil) != down {
+				t.Errorf("Renew with the shard down=%t: the schema is %v", down, s.Current(top))
+			}
+		}
 	})
 }

@@ -9,10 +9,11 @@ import (
 	"ringside/shard/origin"
 )
 
-// policyChange follows what a transaction's DDL does to row security. The sidecars' schemas lack that DDL until some
-// time after its commit, and would let statements run under a policy that reads rows of other shards.
-type policyChange struct {
-	possible bool   // the transaction has run DDL that may change a policy, or what one reads
+// schemaChange follows what a transaction's DDL does to routing. By their polls alone, the sidecars' schemas would lack
+// that DDL until some time after its commit: they would split statements by the old columns, and let them run under a
+// policy that reads rows of other shards.
+type schemaChange struct {
+	possible bool   // the transaction has run DDL that may change how statements are routed
 	fence    string // the ID of the one that it has set; empty: none
 	// own has the schemas that its sessions have shown since its last DDL, by shard. Nil stands for one without policies.
 	own map[string]*sqlroute.Schema
@@ -31,8 +32,8 @@ var (
 	}
 )
 
-// apply returns the placement of a statement that is about to run in be, with the policies as the transaction has them.
-func (c *policyChange) apply(w *worker, be *backend, st *statement, p placement) (placement, error) {
+// addPolicies gives a statement that is about to run in be the policies as the transaction has them. It notes DDL.
+func (c *schemaChange) addPolicies(w *worker, be *backend, st *statement, p placement) (placement, error) {
 	if effects := st.plan.Effects; effects.Has(sqlroute.Alters) {
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(sqlroute.Opaque) || !effects.Has(sqlroute.Writes|sqlroute.SessionState) {
@@ -55,9 +56,9 @@ func (c *policyChange) apply(w *worker, be *backend, st *statement, p placement)
 }
 
 // forget follows a rollback to a savepoint, which may have brought a policy back.
-func (c *policyChange) forget() { c.own = nil }
+func (c *schemaChange) forget() { c.own = nil }
 
-func (c *policyChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema, err error) {
+func (c *schemaChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema, err error) {
 	schema, known := c.own[be.shard]
 	if known {
 		return schema, nil
@@ -87,7 +88,7 @@ func (c *policyChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema
 }
 
 // beforeCommit sets a fence if the transaction has added a sqlroute.Policy.
-func (c *policyChange) beforeCommit(w *worker) error {
+func (c *schemaChange) beforeCommit(w *worker) error {
 	tx := w.c.tx
 	if !c.possible || w.e.deps.Topology.Current().HomeOwnsAll() {
 		return nil
@@ -105,13 +106,12 @@ func (c *policyChange) beforeCommit(w *worker) error {
 }
 
 // afterEnd follows the transaction's end and a reload of the schema. It warns the client of each new sqlroute.Policy,
-// and lifts the fence. It does that also if a policy has become local, so that all sidecars stop refusing at once.
-func (c *policyChange) afterEnd(w *worker) {
+// and returns when the other sidecars have the new schema too, and have lifted the fence.
+func (c *schemaChange) afterEnd(w *worker) {
 	t := w.e.deps.Topology.Current()
 	before, after := w.c.tx.schema, w.e.schemas.Current(t)
-	changed := c.fence != ""
-	if before != nil && after != nil && len(t.Shards) > 1 {
-		changed = changed || len(before.GainedPolicies(after)) > 0
+	changed := c.possible && after != before && len(t.Shards) > 1
+	if changed && before != nil && after != nil {
 		for _, p := range after.Policies() {
 			if !slices.Contains(before.Policies(), p) {
 				warning := refuse("01000", sqlroute.PolicyCure, "statements may be refused, because %s", p)
@@ -119,7 +119,7 @@ func (c *policyChange) afterEnd(w *worker) {
 			}
 		}
 	}
-	if m := (fenceMessage{ID: c.fence}); changed {
+	if m := (fenceMessage{ID: c.fence}); changed || c.fence != "" {
 		w.offload(func(ctx context.Context) { w.e.fences.broadcast(ctx, m) })
 	}
 }
