@@ -160,7 +160,7 @@ func relocate(ctx context.Context, conn *pgx.Conn, reserved int) error {
 	return err
 }
 
-// identify returns the value of serverSQL. It asks once per connection, unless a pooler can change the server behind it.
+// identify returns the value of serverSQL. It asks once per connection, unless a pooler may change the server.
 func identify(ctx context.Context, conn *pgx.Conn) (string, error) {
 	l := linkOf(conn.PgConn())
 	if l.server != "" && !Shared(conn) {

@@ -193,7 +193,7 @@ language sql volatile set search_path = pg_catalog, pg_temp as $$
 		and (l.classid, l.objid, l.objsubid) = (x'52530001'::int::oid, 0::oid, 2::smallint))
 $$;
 
--- may_have_altered() says that this transaction may have run DDL that changes how a table's rows read. The counters cost
+-- may_have_altered() says that this transaction may have run DDL that changes how rows read. The counters cost
 -- next to nothing, but include the session's last transactions and its temporary tables, so the locks decide if they
 -- can. They cannot for an object that is no relation, nor for a dropped table, whose triggers go with it.
 create or replace function ringside.may_have_altered() returns boolean
