@@ -82,7 +82,7 @@ func (s *Schema) GainedPolicies(earlier *Schema) (words []string) {
 	return words
 }
 
-// NamesAny reports whether the statement may use an object for which GainedPolicies has returned a word.
+// NamesAny reports whether the statement may use an object that has one of the words as the longest in its name.
 func (s *Statement) NamesAny(words []string) bool {
 	for word := range wordsOf(s.body) {
 		if slices.Contains(words, word) {

@@ -14,6 +14,8 @@ type Schema struct {
 	words     map[string]*shardedTable // see mentioned
 	settings  []string                 // see Settings
 
+	nextvalWords []string // see markNextval
+
 	policies       []Policy
 	policiesByWord map[string][]Policy // of the objects that have a word in their names
 }

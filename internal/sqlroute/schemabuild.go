@@ -18,6 +18,7 @@ func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) 
 	b.markDependents()
 	b.markReferences(references)
 	b.markNeedsHome()
+	b.markNextval()
 	b.markTriggers()
 	b.markPolicies()
 	for _, o := range b.objects {

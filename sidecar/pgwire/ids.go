@@ -112,7 +112,7 @@ func (w *worker) noteDrawn(sequence uint32) {
 // watchSequences notes a statement that sets a sequence. It refuses one that asks for a value which the sidecar has
 // drawn for the client: the session would answer with an older one.
 func (w *worker) watchSequences(be *backend, st *statement) error {
-	if st.plan.Calls("nextval") {
+	if !be.sequencesChecked && w.c.tx.schema.MayCallNextval(st.plan) {
 		if err := w.checkSequences(be); err != nil {
 			return err
 		}

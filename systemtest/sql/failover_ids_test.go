@@ -17,6 +17,8 @@ func TestIDsThroughFailover(t *testing.T) {
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off",
 		sharded: map[string]string{"sales": "account"},
 		schema: `create table sales (id bigserial primary key, account bigint not null);
+			create function draw() returns bigint language sql as $$select nextval('sales_id_seq')$$;
+			create function next_sale() returns bigint language sql as 'select draw()';
 			create table regions (id serial primary key)`,
 	})
 	c.first().mustRun("table", "reference", "regions", "--wait")
@@ -130,7 +132,7 @@ func (l idLedger) failOverAlone() {
 	pair.Failover()
 	l.awaitShardServed(0)
 	insert := fmt.Sprintf(`insert into sales (account) values (%d) returning id`, l.keysOn(0, 1, 1)[0])
-	for _, sql := range []string{insert, nextSaleSQL} {
+	for _, sql := range []string{insert, nextSaleSQL, "select next_sale()", "do $$ begin perform draw(); end $$"} {
 		eventually(l, func() error {
 			if err := c.wantError("08006", sql); !strings.Contains(err.Message, "s2") {
 				return fmt.Errorf("the error does not name the shard that is needed: %w", err)
