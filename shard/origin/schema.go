@@ -232,9 +232,13 @@ where shard = $4 and (epoch, phase) < ($1, $2) and cutover is null`, int64(v.Epo
 	return now, box, true, nil
 }
 
-// Follow brings a shard from one finished epoch to a later one by which every row is cached where it was: from phase Done to phase Done. Whoever acts by either view reads,
-// fills and puts out of reach the same entries, so writers that are under way need not have ended, and none is held up. Else it is like Advance; it changes nothing if the shard is
-// not at from any more.
+// Follow is Advance to phase Done without the shard's lock, so it neither waits for writers nor holds them up. Every
+// write that from allows must clean the same entries by v. That leaves two steps:
+//
+//   - from Done to a later epoch that caches every row where it was;
+//   - from Preparing within an epoch that hands no entries over, since the rows that it changes have no writers.
+//
+// Follow changes nothing if the shard is not at from any more.
 func (f *Fleet) Follow(ctx context.Context, name string, from, v shard.View, topology []byte) (shard.View, error) {
 	p, err := f.pool(name)
 	if err != nil {
@@ -242,8 +246,10 @@ func (f *Fleet) Follow(ctx context.Context, name string, from, v shard.View, top
 	}
 	var now shard.View
 	err = p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, `update ringside.view set epoch = $1, topology = $2, previous = epoch, changed_at = now()
-where shard = $3 and epoch = $4 and phase = 3 and epoch < $1 and cutover is null`, int64(v.Epoch), topology, p.name, int64(from.Epoch))
+		_, err := conn.Exec(ctx, `update ringside.view set epoch = $1, phase = 3, changed_at = now(),
+	topology = case phase when 3 then $2 else topology end, previous = case phase when 3 then epoch else previous end
+where shard = $3 and epoch = $4 and cutover is null and (phase = 3 and epoch < $1 or $5 and phase = 1 and epoch = $1)`,
+			int64(v.Epoch), topology, p.name, int64(from.Epoch), from.Phase == shard.Preparing)
 		if err != nil {
 			return err
 		}

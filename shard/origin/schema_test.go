@@ -335,6 +335,20 @@ func TestFollowWaitsForNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	stays("rows are changing hands", 10, 11)
+	stays("the caller has not seen the phase", 10, 10)
+
+	preparing := shard.View{Epoch: 10, Phase: shard.Preparing}
+	_, err = f.Write(t.Context(), "s1", preparing, op, func() (bool, error) {
+		_, err := f.Follow(t.Context(), "s1", preparing, done(10), nil)
+		return false, err
+	})
+	if err != nil {
+		t.Errorf("a writer that was under way when the freeze ended: %v", err)
+	}
+	got, body, err := f.Topology(t.Context(), "s1")
+	if want := (shard.View{Epoch: 10, Phase: shard.Done, From: 9}); err != nil || got != want || string(body) != "t9" {
+		t.Errorf("after the freeze: %+v, %q, %v", got, body, err)
+	}
 }
 
 func TestAdvanceRemembersTheLastFinishedEpoch(t *testing.T) {

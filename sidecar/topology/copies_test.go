@@ -168,3 +168,24 @@ func TestAFlushPutsWhatWasCachedOutOfReach(t *testing.T) {
 		}
 	}
 }
+
+// Without a hand-over, a shard goes from Preparing to Done under running writers (origin.Fleet.Follow).
+func TestWritersInAFreezeCleanWhatCountsAfterIt(t *testing.T) {
+	before := must(t)(Bootstrap(fleetOf(t, 3).Caches, []Shard{{Name: "s1", DSN: "d1", Weight: 1}}))
+	for name, after := range map[string]*Topology{
+		"a lost server": must(t)(MarkDown(before, []string{"c1"})),
+		"a flush":       must(t)(RaiseFlush(before, before.Home())),
+	} {
+		if after.HandsOver(before.Epoch) || !after.ChangesRows(before.Epoch) {
+			t.Fatalf("%s is not a freeze without a hand-over", name)
+		}
+		for v := range ring.Vnodes {
+			in := func(phase shard.Phase) Copies {
+				return after.Copies(shard.View{Epoch: after.Epoch, Phase: phase, From: before.Epoch}, uint16(v), uint16(v))
+			}
+			if preparing, done := in(shard.Preparing), in(shard.Done); !preparing.Frozen && preparing != done {
+				t.Fatalf("%s, vnode %d: %+v while preparing, %+v when done", name, v, preparing, done)
+			}
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/shard"
 )
 
 // lockLimit is how long a silent shard or a frozen sidecar may keep rows of a healthy shard locked.
@@ -22,23 +23,22 @@ type stall struct {
 
 func TestAStallKeepsNoLocksOnHealthyShards(t *testing.T) {
 	t.Parallel()
-	b := openBankAt(t, true)
-	for shard := range b.shards {
-		// An account with a balance of 7 keeps the first step of its commit waiting while the test has lock 7.
-		b.admin(shard, `set role app; create table rates (id int primary key, n int);
+	// An account with a balance of 7 keeps the first step of its commit waiting while the test has lock 7.
+	b := openBankAt(t, true, `create table rates (id int primary key, n int);
 create function gate() returns trigger language plpgsql set lock_timeout = 0
 	as 'begin perform pg_advisory_xact_lock_shared(7); return null; end';
 create constraint trigger gate after update on accounts initially deferred
 	for each row when (new.balance = 7) execute function gate()`)
-	}
 	b.admin(0, `insert into rates values (1, 0)`)
 	b.admin(1, `alter role ringside superuser`)
 	b.coordinator.mustRun("table", "reference", "rates", "--wait")
 	b.admin(1, `alter role ringside nosuperuser`)
+	b.awaitPhase(shard.Done)
 	for _, c := range []struct {
 		name string
 		test func(*stall)
 	}{
+		{"a slow commit during a flush", (*stall).slowCommitDuringFlush},
 		{"slow is not dead", (*stall).slowIsNotDead},
 		{"a frozen sidecar", (*stall).frozenSidecar},
 		{"all sidecars frozen", (*stall).allSidecarsFrozen},
@@ -146,6 +146,23 @@ func (s *stall) silence(shard int) (resume func()) {
 	s.Cleanup(resume)
 	s.order(s.coordinator, nil)
 	return resume
+}
+
+// slowCommitDuringFlush has a commit take the shard's lock while a flush keeps all writers of accounts waiting.
+func (s *stall) slowCommitDuringFlush() {
+	s.order(s.survivor, points{failpoint.Advancing: holds})
+	s.order(s.coordinator, points{failpoint.Advanced: holds})
+	s.admin(0, `vacuum full accounts`) // new storage makes the sidecars flush the table
+	s.awaitPhase(shard.Preparing)
+	slow, proceed := s.inFirstStep()
+	other, _ := s.begin("another writer", 0, 1)
+	s.order(s.survivor, nil)
+	s.order(s.coordinator, nil)
+
+	must(s, answerEnds(other.query("commit"), "Complete(COMMIT) Ready(I)"))
+	s.awaitPhase(shard.Done)
+	proceed()
+	must(s, answerEnds(slow.until("Ready"), "Complete(COMMIT) Ready(I)"))
 }
 
 // slowIsNotDead outlasts every limit, while s3 answers no poll.

@@ -16,6 +16,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/shard"
 )
 
 // resolveLimit is how long a prepared transaction may last while a sidecar and its shards are up.
@@ -51,13 +52,15 @@ type bankState struct {
 
 func openBank(t *testing.T) *bank { return openBankAt(t, false) }
 
-func openBankAt(t *testing.T, defaultLimits bool) *bank {
+// openBankAt also runs moreSchema before the sidecars start. Later DDL would begin flushes in the middle of the test.
+func openBankAt(t *testing.T, defaultLimits bool, moreSchema ...string) *bank {
 	dir := t.TempDir() // first, so that it outlasts the sidecars, which crash without their orders
 	c := start(t, plan{
 		sidecars: 2, shards: 3, config: "invalidation: off", queryWait: "10s", defaultLimits: defaultLimits,
 		settings: map[string]string{"max_prepared_transactions": "4"},
 		sharded:  map[string]string{"accounts": "id"},
-		schema:   `create table accounts (id bigint primary key, balance bigint not null default 0); create sequence tickets`,
+		schema: `create table accounts (id bigint primary key, balance bigint not null default 0);
+			create sequence tickets;` + strings.Join(moreSchema, ";"),
 		keyspaces: []string{
 			`{ name: account, pattern: "account:{id:int}", table: accounts, value: balance, ttl: 10m, negative_ttl: 10m }`,
 		},
@@ -133,6 +136,19 @@ func (b *bank) awaitFile(path, want string) {
 	eventually(b, func() error {
 		text, err := os.ReadFile(path)
 		return errors.Join(err, differ(path, string(text), want))
+	})
+}
+
+// awaitPhase returns when all shards are in a phase of the catalog's epoch.
+func (b *bank) awaitPhase(phase shard.Phase) {
+	b.Helper()
+	eventually(b, func() (err error) {
+		epoch := b.admin(0, `select epoch from ringside.catalog`)
+		sql := fmt.Sprintf(`select epoch from ringside.view where phase = %d`, phase)
+		for i := range b.shards {
+			err = errors.Join(err, differ(sql, b.admin(i, sql), epoch))
+		}
+		return err
 	})
 }
 

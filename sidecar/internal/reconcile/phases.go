@@ -23,7 +23,7 @@ const (
 	stepNone    step = iota
 	stepInstall      // set the shard up: it has never answered, or its schema may be missing or old
 	stepLearn        // fetch the topology of the shard's view, which this sidecar lacks
-	stepFollow       // raise the view to a topology that moves none of the shard's entries
+	stepFollow       // raise the view to Done without waiting for writers, whose entries stay the same
 	stepAdvance      // raise the view to the next phase or epoch
 	stepWarm         // copy entries from their former servers; in phase Active, then close those servers
 )
@@ -84,6 +84,9 @@ func nextStep(obs observation, hold time.Duration) action {
 		return action{recheck: hold - obs.viewAge}
 	case view.Phase == shard.Preparing && handsOver:
 		return action{step: stepAdvance, view: shard.View{Epoch: view.Epoch, Phase: shard.Active}}
+	case view.Phase == shard.Preparing:
+		// Frozen rows cannot be written until this step, so one slow or prepared commit must not hold it up.
+		return action{step: stepFollow, view: shard.View{Epoch: view.Epoch, Phase: shard.Done}}
 	}
 	return action{step: stepAdvance, view: shard.View{Epoch: view.Epoch, Phase: shard.Done}}
 }

@@ -61,6 +61,7 @@ func TestNextStep(t *testing.T) {
 		}
 		return act
 	}
+	unfreeze := func(epoch uint64) action { return action{step: stepFollow, view: view(epoch, shard.Done, 0)} }
 	for _, c := range []struct {
 		name    string
 		view    shard.View
@@ -95,11 +96,11 @@ func TestNextStep(t *testing.T) {
 		{"preparing, former copies are lost, not held yet",
 			view(2, shard.Preparing, 1), hold - 1, 2, true, false, action{recheck: 1}},
 		{"preparing, held, former copies are lost",
-			view(2, shard.Preparing, 1), hold, 2, true, false, to(2, shard.Done, false)},
+			view(2, shard.Preparing, 1), hold, 2, true, false, unfreeze(2)},
 		{"preparing, some former copies counted long ago",
 			view(4, shard.Preparing, 1), warmAfter, 4, true, false, action{step: stepWarm}},
 		{"preparing, held, no former copy ever counted here",
-			view(4, shard.Preparing, 0), hold, 4, true, false, to(4, shard.Done, false)},
+			view(4, shard.Preparing, 0), hold, 4, true, false, unfreeze(4)},
 		{"active: warm from the start", view(4, shard.Active, 3), 0, 4, true, false, action{step: stepWarm}},
 		{"active, held: not before they are closed",
 			view(4, shard.Active, 3), time.Hour, 4, true, false, action{step: stepWarm}},
@@ -108,10 +109,10 @@ func TestNextStep(t *testing.T) {
 		{"active, held, warmed and closed", view(4, shard.Active, 3), hold, 4, true, true, to(4, shard.Done, false)},
 
 		{"behind, but its own change first", view(2, shard.Preparing, 1), 0, 3, true, false, action{recheck: hold}},
-		{"behind, its own phase held", view(2, shard.Preparing, 1), hold, 3, true, false, to(2, shard.Done, false)},
+		{"behind, its own phase held", view(2, shard.Preparing, 1), hold, 3, true, false, unfreeze(2)},
 		{"a server is lost while preparing", view(4, shard.Preparing, 3), 0, 5, false, false, to(5, shard.Preparing, true)},
 		{"a server is lost while active", view(4, shard.Active, 3), 0, 6, false, false, to(6, shard.Preparing, true)},
-		{"after that", view(5, shard.Preparing, 3), hold, 5, true, false, to(5, shard.Done, false)},
+		{"after that", view(5, shard.Preparing, 3), hold, 5, true, false, unfreeze(5)},
 	} {
 		obs := observation{
 			view: c.view, viewAge: c.viewAge, warmed: c.warmed,
