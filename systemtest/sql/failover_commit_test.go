@@ -82,8 +82,7 @@ func (f commitFailover) begin(b *bank) (pair *realpg.Pair, await func() error) {
 	b.order(b.coordinator, points{f.step: holds})
 	c := b.beginTransfer()
 	c.exec(f.settings)
-	await = commitLater(c)
-	b.awaitHeld(b.coordinator, f.step)
+	await = b.commitUntil(c, f.step)
 	pair.Stall()
 	b.order(b.coordinator, nil)
 	return pair, await

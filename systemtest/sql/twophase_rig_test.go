@@ -190,6 +190,22 @@ func commitLater(c *client) func() error {
 	return func() error { return <-answer }
 }
 
+// commitUntil is commitLater that returns when the coordinator is held at a point. An earlier answer fails the test.
+func (b *bank) commitUntil(c *client, at failpoint.Point) func() error {
+	b.Helper()
+	began, answer := time.Now(), make(chan error, 1)
+	go func() { answer <- commitLater(c)() }()
+	eventually(b, func() error {
+		if len(answer) > 0 {
+			b.Fatalf("COMMIT has ended before %q, after %v: %v", at, time.Since(began), <-answer)
+		}
+		_, err := os.Stat(b.ordersFile(b.coordinator) + failpoint.Held)
+		return err
+	})
+	b.awaitHeld(b.coordinator, at)
+	return func() error { return <-answer }
+}
+
 const ownPrepared = `select count(*) from pg_prepared_xacts where gid like 'ringside:%'`
 
 // awaitResolved returns when no shard has a prepared transaction of ringside's.

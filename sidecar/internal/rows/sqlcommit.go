@@ -71,8 +71,7 @@ func (w *sqlWrite) unpoisoned() sqlChanges {
 // change or a flush freezes the copies, it waits without the lock that the change needs, on any of its shards. The
 // client could not repeat its transaction as easily as Write repeats a statement.
 func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Context) error, on ...*sqlWrite) error {
-	limit := 2 * s.cfg.PhaseTimeout
-	deadline := time.Now().Add(limit)
+	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
 	for {
 		changed := s.Inbox.Changed()
 		err := attempt(ctx)
@@ -87,17 +86,18 @@ func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Con
 		if !named {
 			stale = &shard.StaleViewError{Shard: on[0].shard, View: on[0].report.View()}
 		}
-		if on[0].sent || time.Now().After(deadline) {
+		left := frozen.left(stale.View.Epoch, time.Now())
+		if on[0].sent || left <= 0 {
 			return stale
 		}
 		for _, w := range on {
-			if released, err := s.Fleet.ReleaseView(w.tx, limit); err != nil {
+			if released, err := s.Fleet.ReleaseView(w.tx, frozen.limit); err != nil {
 				return err
 			} else if !released {
 				return stale
 			}
 		}
-		if !feed.Await(ctx, changed, time.Until(deadline)) {
+		if !feed.Await(ctx, changed, left) {
 			return stale
 		}
 		for _, w := range on {

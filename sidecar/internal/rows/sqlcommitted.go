@@ -74,7 +74,8 @@ func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspa
 	if len(keys) == 0 {
 		return nil
 	}
-	for deadline := time.Now().Add(2 * s.cfg.PhaseTimeout); ; {
+	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
+	for {
 		changed := s.Inbox.Changed()
 		gone, wait, err := s.invalidate(context.WithoutCancel(ctx), name, keys)
 		switch {
@@ -87,7 +88,9 @@ func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspa
 				return nil
 			}
 			return err
-		case !feed.Await(ctx, changed, time.Until(deadline)):
+		}
+		view, _ := s.Fleet.Confirmation(name).View()
+		if !feed.Await(ctx, changed, frozen.left(view.Epoch, time.Now())) {
 			return fmt.Errorf("committed, but %w", errCopyUnreachable)
 		}
 	}
