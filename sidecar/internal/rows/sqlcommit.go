@@ -97,7 +97,7 @@ func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Con
 				return stale
 			}
 		}
-		if !feed.Await(ctx, changed, left) {
+		if !s.freezeHasEnded(stale) && !feed.Await(ctx, changed, left) {
 			return stale
 		}
 		for _, w := range on {
@@ -110,6 +110,16 @@ func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Con
 			}
 		}
 	}
+}
+
+// freezeHasEnded reports whether the shard has left the freeze that a commit has met. No signal may follow then:
+//
+//  1. The transaction takes the shard's lock, and reads a view in phase Preparing.
+//  2. A reconciler ends the freeze, which needs no lock, and this sidecar signals the new view.
+//  3. The commit subscribes to changes, and finds its rows frozen by the view of step 1.
+func (s *Service) freezeHasEnded(met *shard.StaleViewError) bool {
+	view, _ := s.Fleet.Confirmation(met.Shard).View()
+	return met.View.Phase == shard.Preparing && met.View.Less(view)
 }
 
 // begin finds the cached copies of the changed rows. The caller must finish the intent, unless c is nil: then there

@@ -274,6 +274,27 @@ func TestASQLCommitWaitsOutAFreeze(t *testing.T) {
 	c.wantVersion(reader, keys, 2)
 }
 
+func TestAFreezeEndsUnderASQLCommit(t *testing.T) {
+	t.Parallel()
+	c, client, reader, keys := newSQLCluster(t, false)
+	from := c.Now.Epoch
+	c.Change(topology.RaiseFlush(c.Now, "s1"))
+	c.Advance("s1", shard.Preparing, from)
+	client.must("begin; update users set version = 1")
+	if err := client.report.Prepared(client.must(client.side.PrepareSQL("s1", false))); err != nil {
+		t.Fatal(err)
+	}
+	done := shard.View{Epoch: c.Now.Epoch, Phase: shard.Done}
+	if _, err := client.side.Fleet.Follow(t.Context(), "s1", client.report.View(), done, nil); err != nil {
+		t.Fatal(err)
+	}
+	c.wantCached(reader, keys, 0)
+	if err := client.side.CommitSQL(t.Context(), "s1", client, &client.report); err != nil {
+		t.Fatal(err)
+	}
+	c.wantCached(reader, keys, 1)
+}
+
 func TestASQLCommitWithoutACacheServer(t *testing.T) {
 	t.Parallel()
 	c, client, reader, keys := newSQLCluster(t, false)
