@@ -302,7 +302,14 @@ func TestFollowWaitsForNobody(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable)
 	op := upsert(t, key(t, users(t), "user:1"), `{"name":"x"}`)
 	done := func(epoch uint64) shard.View { return shard.View{Epoch: epoch, Phase: shard.Done} }
+	awaitFenced := func() { // Write calls back once it has sent its statements, which the shard may not have run yet
+		eventually(t, "the writer has passed the fence", func() bool {
+			return f.text(`select count(*)::text from pg_stat_activity
+where datname = current_database() and state = 'idle in transaction' and backend_xid is not null`) == "1"
+		})
+	}
 	_, err := f.Write(t.Context(), "s1", at, op, func() (bool, error) { // while this one is under way
+		awaitFenced()
 		got, err := f.Follow(t.Context(), "s1", at, done(9), []byte("t9"))
 		if want := (shard.View{Epoch: 9, Phase: shard.Done, From: 7}); err != nil || got != want {
 			t.Errorf("got %+v, %v", got, err)
@@ -339,6 +346,7 @@ func TestFollowWaitsForNobody(t *testing.T) {
 
 	preparing := shard.View{Epoch: 10, Phase: shard.Preparing}
 	_, err = f.Write(t.Context(), "s1", preparing, op, func() (bool, error) {
+		awaitFenced()
 		_, err := f.Follow(t.Context(), "s1", preparing, done(10), nil)
 		return false, err
 	})
