@@ -101,6 +101,9 @@ func (a *admission) reenter(ctx context.Context, c Class, arrived time.Time) err
 	case c.servesClients() && time.Since(arrived) >= a.maxWait:
 		defer a.mu.Unlock()
 		return a.shedLateLocked(1)
+	case c == Control && time.Since(arrived) >= controlWait:
+		a.mu.Unlock()
+		return a.controlTimedOut()
 	case a.grant(c, time.Since(arrived)):
 		a.counts.Served++
 		a.mu.Unlock()
@@ -127,16 +130,16 @@ func (a *admission) wait(ctx context.Context, w *waiter, inFront bool) error {
 	a.scheduleGrowth(now)
 	a.mu.Unlock()
 
-	var expired <-chan time.Time
-	if w.class.servesClients() {
-		timer := time.NewTimer(a.maxWait - time.Since(w.since))
-		defer timer.Stop()
-		expired = timer.C
+	limit := a.maxWait
+	if w.class == Control {
+		limit = controlWait
 	}
+	timer := time.NewTimer(limit - time.Since(w.since))
+	defer timer.Stop()
 	select {
 	case err := <-w.result:
 		return err
-	case <-expired:
+	case <-timer.C:
 		return a.abandon(place, w, nil)
 	case <-ctx.Done():
 		return a.abandon(place, w, ctx.Err())
@@ -158,7 +161,7 @@ func (a *admission) insertByArrival(ctx context.Context, w *waiter) *list.Elemen
 	return a.queue.PushFront(w)
 }
 
-// abandon takes a waiter out of the queue. cancelled is its context's error, or nil if it has waited for maxWait. It
+// abandon takes a waiter out of the queue. cancelled is its context's error, or nil if its wait has timed out. It
 // can race with a grant:
 //
 //  1. The waiter's timer or context fires.
@@ -183,8 +186,16 @@ func (a *admission) abandon(place *list.Element, w *waiter, cancelled error) err
 	if cancelled != nil {
 		return cancelled
 	}
+	if w.class == Control {
+		return a.controlTimedOut()
+	}
 	a.pace.timedOut(time.Now(), a.maxWait)
 	return a.shedLateLocked(1)
+}
+
+// controlTimedOut does not wrap errNoSlot, which the Monitor's owner would take for an answer of the server.
+func (a *admission) controlTimedOut() error {
+	return fmt.Errorf("shard %s: no session within %v: %w", a.name, controlWait, shard.ErrOverloaded)
 }
 
 // leave returns a permit.

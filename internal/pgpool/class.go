@@ -1,11 +1,17 @@
 package pgpool
 
+import "time"
+
+// controlWait bounds the wait of Control work for a session, over all its attempts. While a server is silent, hanging
+// connections occupy its connect permits, so that the attempts of one caller may be refused for the whole outage.
+const controlWait = 20 * time.Second
+
 // Class says what a session is wanted for, which decides the caller's place in the queue and when it is shed.
 //
 //	class       place       queue is full   waits at most    while the pool refuses
 //	Request     by arrival  shed            QueueWait        refused
 //	Batch       by arrival  waits           QueueWait        refused
-//	Control     first       waits           its context      admitted
+//	Control     first       waits           controlWait      admitted
 //	Background  none        shed            does not wait    refused
 type Class uint8
 

@@ -59,8 +59,9 @@ func (m *Permit) Release() {
 
 // Acquire exchanges the permit for a session, opening one if none is idle. On error the caller holds nothing.
 //
-// If the server has no free slot, the caller goes back to the head of the queue and tries again. timeout bounds each
-// attempt and each such wait; ctx ends only the waits. The errors are *OpenError and those of Admit.
+// If the server has no free slot, the caller goes back to the head of the queue and tries again, for as long as its
+// Class may wait. timeout bounds each attempt and each such wait; ctx ends only the waits. The errors are *OpenError
+// and those of Admit.
 func (m *Permit) Acquire(ctx context.Context, timeout time.Duration) (*Session, error) {
 	if m.spent {
 		return nil, errPermitSpent

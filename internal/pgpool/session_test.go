@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -154,5 +155,40 @@ func TestASessionThatFailsVerificationTakesNoSlot(t *testing.T) {
 	}
 	if n, s := <-taken, p.Stats(time.Now()); n != 0 || s.InUse != 0 {
 		t.Errorf("%d slots taken, %+v", n, s)
+	}
+}
+
+// A client's COMMIT can wait for Control work, whose context has no deadline.
+func TestControlGivesUp(t *testing.T) {
+	for name, occupied := range map[string]bool{"every connect permit is refused": false, "no permit is free": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPool(t, "postgres://127.0.0.1:1/app?sslmode=disable", Config{
+					Budget: 2, QueueWait: time.Second,
+					Semaphore: func(ctx context.Context, _ string, _ int) (func(), bool) {
+						<-ctx.Done()
+						return nil, false
+					},
+				})
+				if occupied {
+					permit, err := p.Admit(t.Context(), Control)
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer permit.Release()
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				began := time.Now()
+				_, err := p.Acquire(ctx, Control)
+				late := time.Since(began) - controlWait
+				if !errors.Is(err, shard.ErrOverloaded) || late < 0 || late > connectPermitWait {
+					t.Errorf("after %v: %v", time.Since(began), err)
+				}
+				if s := p.Stats(time.Now()); s.Waiting != 0 || s.ShedLate != 0 {
+					t.Errorf("it still waits, or counts as a client's request: %+v", s)
+				}
+			})
+		})
 	}
 }
