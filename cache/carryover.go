@@ -113,7 +113,7 @@ func (c *Cache) putTaken(ctx context.Context, t *taken, given []handed) (put int
 		list = list[len(about):]
 		answers, err := s.numbers()
 		if err != nil {
-			c.log.Debug("putting entries that were taken over", "server", t.srv.cfg.Name, "error", err)
+			c.log.Debug("storing entries copied from the previous owner", "server", t.srv.cfg.Name, "error", err)
 			continue
 		}
 		for i, n := range answers[:min(len(answers), len(about))] {

@@ -123,7 +123,7 @@ func modeOf(info string) string {
 
 func unfitMode(info string) string {
 	if mode := modeOf(info); mode != "" && mode != "standalone" {
-		return "it runs in " + mode + " mode, and only a server that runs alone can be a cache server"
+		return "it runs in " + mode + " mode, and only a standalone server can be a cache server"
 	}
 	return ""
 }

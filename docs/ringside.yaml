@@ -14,7 +14,7 @@ redis:
   password: "env:REDIS_PASSWORD"  # default: none
   max_clients: 10000              # further clients get an error and are closed. Needs as many file descriptors
 
-postgres:                         # the SQL endpoint: see SQL.md. Default: none. Needs shards
+postgres:                         # the SQL port: see SQL.md. Default: none. Needs shards
   listen: "127.0.0.1:6432"        # IP:port; beyond loopback only with tls. Or unix:/directory/, in which the
                                   # socket is .s.PGSQL.6432, or unix:/directory/.s.PGSQL.PORT
   socket_mode: 600                # of a Unix socket, in octal
@@ -94,7 +94,7 @@ keyspaces:                        # must be the same on every sidecar
     shard_by: id                  # default: the pattern's only field
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"
-    sql_reads: shard              # cached: the SQL endpoint answers a SELECT by key from the cache; see SQL-CACHED.md
+    sql_reads: shard              # cached: the SQL port answers a SELECT by key from the cache; see SQL-CACHED.md
     near: 5ms                     # default: 0s, off. Hot rows from the sidecar's memory; each write waits this long
 
 # NEAR.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.

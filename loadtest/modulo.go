@@ -84,7 +84,7 @@ func (f *moduloFleet) remove(name string) error {
 	i, used := f.index(name), *f.used.Load()
 	left := slices.DeleteFunc(slices.Clone(used), func(j int) bool { return j == i })
 	if len(left) == len(used) || len(left) == 0 {
-		return fmt.Errorf("there is no server %s to be taken away", name)
+		return fmt.Errorf("there is no server %s to remove", name)
 	}
 	f.used.Store(&left)
 	return nil

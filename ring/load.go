@@ -24,7 +24,7 @@ func PlanShardsByLoad(current []uint16, nodes []Node, load, fixed []float64) ([]
 	}
 	total := totalWeight(nodes)
 	if total == 0 {
-		return nil, errors.New("shard plan: no shard has a weight above 0, so nobody could own the rows")
+		return nil, errors.New("shard plan: no shard has a weight above 0, so no shard could own the rows")
 	}
 	if err := checkTable(current, len(nodes)); err != nil {
 		return nil, fmt.Errorf("shard plan: %w", err)

@@ -25,7 +25,7 @@ func PlanShards(current []uint16, nodes []Node, salt string) ([]uint16, error) {
 		return nil, fmt.Errorf("shard plan: %w", err)
 	}
 	if totalWeight(nodes) == 0 {
-		return nil, errors.New("shard plan: no shard has a weight above 0, so nobody could own the rows")
+		return nil, errors.New("shard plan: no shard has a weight above 0, so no shard could own the rows")
 	}
 	table := emptyTable()
 	if current != nil {

@@ -109,7 +109,7 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	}
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {
 		if err := s.SetGossipKeys(next.Gossip.Keys); err != nil {
-			return changed, fmt.Errorf("everything else was taken over: %w", err)
+			return changed, fmt.Errorf("this affects only gossip.keys; the other changes were applied: %w", err)
 		}
 	}
 	return changed, nil

@@ -34,7 +34,7 @@ func TestASidecarThatIsCutOffCannotForkTheRing(t *testing.T) {
 	wantRefused := func(when string) {
 		t.Helper()
 		err := s.command(alone, []string{"cache", "set", "c1", "--plain-keys", "auto"})
-		if err == nil || !strings.Contains(err.Error(), "mend its gossip") {
+		if err == nil || !strings.Contains(err.Error(), "fix its gossip") {
 			t.Fatalf("a change %s: %v, want a refusal that names gossip", when, err)
 		}
 	}

@@ -110,7 +110,7 @@ func TestAReloadDropsNoConnection(t *testing.T) {
 
 	reload("unknown key", ttl, "tttl: 1m") // which cannot even be read
 	ended(0)
-	reload(`msg="the configuration was read again" changed=`, added, "  - { name: person, pattern: \"person:{id:int}\", table: users, ttl: 1m }\n"+added)
+	reload(`msg="configuration reloaded" changed=`, added, "  - { name: person, pattern: \"person:{id:int}\", table: users, ttl: 1m }\n"+added)
 	if at := ended(1); at <= taken {
 		t.Errorf("the last reload that went well was at %v, and the one before at %v", at, taken)
 	}

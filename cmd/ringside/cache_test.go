@@ -224,7 +224,7 @@ func TestCacheChangesThatAreRefused(t *testing.T) {
 	s.refused(t, s.redis+" is a ringside sidecar: name the Redis server behind it", "add", "c3", s.redis)
 	s.refused(t, s.admin+" does not speak the Redis protocol", "add", "c3", s.admin)
 	cluster := realredis.T(t, "--cluster-enabled", "yes")
-	s.refused(t, "the server at "+cluster.Addr()+" runs in cluster mode: only a server that runs alone can be a cache server", "add", "c3", cluster.Addr())
+	s.refused(t, "the server at "+cluster.Addr()+" runs in cluster mode: only a standalone server can be a cache server", "add", "c3", cluster.Addr())
 }
 
 func TestChangesNeedTheToken(t *testing.T) {
@@ -279,7 +279,7 @@ func TestHangupReadsTheGossipKeysAgain(t *testing.T) {
 		}
 	}
 	write("hunter2")
-	hangup("the configuration was read again and not taken over")
+	hangup("reload failed; keeping the previous configuration")
 	write("ZmVkY2JhOTg3NjU0MzIxMA==")
 	hangup("changed=[gossip.keys[0]]")
 	if log := s.log.String(); !strings.Contains(log, "gossip keys changed") || strings.Contains(log, "hunter2") || strings.Contains(log, "ZmVkY2Jh") {

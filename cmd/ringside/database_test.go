@@ -177,7 +177,7 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 	}
 	until(t, "c4 fails", func() bool { return ringside(t, s.env, "status", "--admin", s.admin).code == 1 })
 	s.expect(t, "database list", 0, "…", "…warning: the keys on c4 are not counted…")
-	s.expect(t, "cache remove c4", 1, "", "…c4 is away and holds database 1, database 2, database 7: …--lose-keys`\n")
+	s.expect(t, "cache remove c4", 1, "", "…c4 is unreachable and holds database 1, database 2, database 7: …--lose-keys`\n")
 	s.expect(t, "cache remove c4 --lose-keys --wait", 0,
 		"database 1 is given up; database 2 is given up; database 7 is given up\nc4 is gone, epoch …\n", "…")
 }

@@ -131,7 +131,7 @@ func (l *loaded) tidy(ctx context.Context) error {
 	defer cancel()
 	for _, verb := range []string{"drain", "remove"} {
 		if err := l.command(ctx, []string{"cache", verb, l.demo.Spares[0].Name, "--wait"}); err != nil {
-			return fmt.Errorf("taking %s away again: %w", l.demo.Spares[0].Name, err)
+			return fmt.Errorf("removing %s again: %w", l.demo.Spares[0].Name, err)
 		}
 	}
 	return nil

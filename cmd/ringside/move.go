@@ -261,7 +261,7 @@ func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
 	if c.Change.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}
-	_, err = fmt.Fprintf(env.stdout, "move %d is being called off; parts that are committed stay where they are\n", c.ID)
+	_, err = fmt.Fprintf(env.stdout, "move %d is being cancelled; parts that are committed stay where they are\n", c.ID)
 	return err
 }
 

@@ -219,7 +219,7 @@ func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
 		return s.warning(t, admin.CacheRefusesNear) != ""
 	})
 	s.expectStatusWithout(t, "CLIENT TRACKING",
-		"…warning: cache server c1 refuses the near cache: …NOPERM…cure: allow …CLIENT TRACKING…")
+		"…warning: cache server c1 refuses the near cache: …NOPERM…fix: allow …CLIENT TRACKING…")
 	s.expect(t, "near off --wait", 0, "…", "…")
 	s.expectStatusWithout(t, "CLIENT TRACKING", "…")
 	if got := s.warning(t, admin.CacheRefusesNear) + s.warning(t, admin.NearFileDiffers); got != "" {
@@ -236,7 +236,7 @@ func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
 	s.expect(t, "near set flags: 5ms", 0, "the near cache is starting …", "")
 	until(t, "status warns", func() bool { return s.warning(t, admin.NearStalled) != "" })
 	s.expectStatusWithout(t, "CLIENT LIST",
-		`…warning: a change of the near cache for prefix "flags:" is stalled: …NOPERM…cure: …`)
+		`…warning: a change of the near cache for prefix "flags:" is stalled: …NOPERM…fix: …`)
 	s.expect(t, "near list", 0, "…starting…", `ringside: warning: the change of prefix "flags:" is held up: …NOPERM…`)
 	got := ringside(t, s.env, "near", "set", "flags:", "5ms", "--wait", "--wait-limit", "1ms", "--admin", s.admin)
 	if _, last, _ := strings.Cut(got.stderr, "has not ended"); got.code != exitFailed || !strings.Contains(last, "NOPERM") {

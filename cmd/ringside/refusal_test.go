@@ -114,7 +114,7 @@ func TestAMoveIsWaitedForByItsNumber(t *testing.T) {
 	const others = `{"move":9,"part":12,"state":"running"},{"move":8,"part":11,"state":"done"}`
 	for own, want := range map[string]result{
 		`,{"move":3,"part":4,"state":"done"}`:                   {exitDone, "move 3: 1 vnode in 1 part\n", "1 of 1 part done, 0 of about 0 rows copied\n"},
-		`,{"move":3,"part":4,"state":"failed","why":"no room"}`: {exitFailed, "move 3: 1 vnode in 1 part\n", "0 of 1 part done, 0 of about 0 rows copied\nringside: 1 of 1 part called off: no room\n"},
+		`,{"move":3,"part":4,"state":"failed","why":"no room"}`: {exitFailed, "move 3: 1 vnode in 1 part\n", "0 of 1 part done, 0 of about 0 rows copied\nringside: 1 of 1 part cancelled: no room\n"},
 		"": {exitFailed, "move 3: 1 vnode in 1 part\n", "ringside: move 3 is not listed any more (is the sidecar of an earlier version?): ringside move verify tells whether all rows are where they belong\n"},
 	} {
 		mux := http.NewServeMux()
@@ -146,7 +146,7 @@ func TestACancelledMoveIsWaitedFor(t *testing.T) {
 	addr := s.Listener.Addr().String()
 	const far = "1 of 2 parts done, 7 of about 9 rows copied\n"
 	ringside(t, nil, "move", "cancel", "3", "--wait", "--admin", addr).want(t, exitDone, "move 3 has ended: "+far, far)
-	ringside(t, nil, "move", "cancel", "3", "--admin", addr).want(t, exitDone, "move 3 is being called off; parts that are committed stay where they are\n", "")
+	ringside(t, nil, "move", "cancel", "3", "--admin", addr).want(t, exitDone, "move 3 is being cancelled; parts that are committed stay where they are\n", "")
 }
 
 // A folder of a demo goes on with the servers that it was begun with: others would not be in its topology, and those that are would not be there.

@@ -86,13 +86,13 @@ func (c *serveCmd) reload(ctx context.Context, s *sidecar.Sidecar, env *environm
 		}
 		cfg, changed, err := s.Reload(ctx, func() (*config.Config, error) { return config.Load(c.Config, env.getenv) })
 		if err != nil {
-			log.Error("the configuration was read again and not taken over", "error", err)
+			log.Error("reload failed; keeping the previous configuration", "error", err)
 			continue
 		}
 		if err := setLevel(level, cfg.Log); err != nil {
 			log.Error("the level of the log stays as it was", "error", err)
 		}
-		log.Info("the configuration was read again", "changed", changed)
+		log.Info("configuration reloaded", "changed", changed)
 	}
 }
 

@@ -82,7 +82,7 @@ func (s *clusterStatus) text() string {
 	list := func(label string, problems []admin.Problem) {
 		for _, p := range problems {
 			if line("\n"+label, p.Statement()); p.Cure != "" {
-				line("  cure: ", p.Cure)
+				line("  fix: ", p.Cure)
 			}
 		}
 	}

@@ -53,7 +53,7 @@ type tableReferenceCmd struct {
 // Help is shown by ringside table reference --help.
 func (c *tableReferenceCmd) Help() string {
 	return `Name tables that have foreign keys to each other in one command. From then on they can be written only ` +
-		`through the SQL endpoint.
+		`through the SQL port.
 
 Example: ringside table reference countries cities --wait`
 }

@@ -63,8 +63,8 @@ func TestATableChangeIsWaitedFor(t *testing.T) {
 		}, result{exitDone, ordersSteps + "table public.orders is sharded by tenant\n",
 			"table public.orders is preparing (s2 is down)\n" +
 				"table public.orders is distributing: 3 of about 9 rows copied\n" + said}},
-		"called off": {shard, []string{ordersList(`"kind":"home","state":"ready","problem":"a key is null"`)},
-			result{exitFailed, ordersSteps, said + "ringside: sharding table public.orders was called off: a key is null\n"}},
+		"cancelled": {shard, []string{ordersList(`"kind":"home","state":"ready","problem":"a key is null"`)},
+			result{exitFailed, ordersSteps, said + "ringside: sharding table public.orders was cancelled: a key is null\n"}},
 		"cancelled": {shard, []string{`{"tables":[]}`}, result{exitFailed, ordersSteps,
 			said + "ringside: table public.orders has ended as home and ready: another command has changed it meanwhile\n"}},
 		"too slow": {shard + " --wait-limit=1ns", []string{ordersList(`"state":"cleaning"`)},

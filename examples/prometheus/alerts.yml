@@ -49,7 +49,7 @@ groups:
           summary: "{{ $labels.instance }} has told clients that it does not know whether their writes were made."
           runbook: docs/OPERATIONS.md#ringsidewritesunknown
 
-      # The SQL endpoint.
+      # The SQL port.
       - alert: RingsideSQLOverloaded
         expr: |
           sum by (instance) (rate(ringside_sql_errors_total{code="53300"}[5m]))
@@ -105,7 +105,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} was told to read its configuration again, and did not take it over."
+          summary: "{{ $labels.instance }} failed to reload its configuration."
           runbook: docs/OPERATIONS.md#ringsideconfigrefused
       - alert: RingsideGossipSplit
         expr: max(ringside_gossip_members{state="alive"}) - min(ringside_gossip_members{state="alive"}) > 0

@@ -68,7 +68,7 @@ tests:
         alertname: RingsideConfigRefused
         exp_alerts:
           - exp_labels: { severity: warning, instance: b }
-            exp_annotations: { summary: "b was told to read its configuration again, and did not take it over.", runbook: docs/OPERATIONS.md#ringsideconfigrefused }
+            exp_annotations: { summary: "b failed to reload its configuration.", runbook: docs/OPERATIONS.md#ringsideconfigrefused }
   - name: few reads say nothing about the hit ratio
     interval: 15s
     input_series:

@@ -67,7 +67,7 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	switch {
 	case len(failures) > 0:
 		first := display.Printable(display.OneLine(failures[0]))
-		s.err = fmt.Errorf("%d of %s called off: %s", len(failures), total, first)
+		s.err = fmt.Errorf("%d of %s cancelled: %s", len(failures), total, first)
 	case cancelled > 0:
 		s.err = fmt.Errorf("%d of %s cancelled", cancelled, total)
 	}

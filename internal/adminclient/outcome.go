@@ -60,20 +60,20 @@ func outcome(verb admin.Verb, state topology.State, changing bool) (done bool, s
 	case state == admin.Gone && verb == admin.DrainCache:
 		return true, "" // drained and removed between two polls
 	case state == admin.Gone:
-		return false, "somebody has removed it"
+		return false, "another command removed it"
 	case verb == admin.DrainCache && state != topology.Draining:
-		return false, "somebody has given it work again"
+		return false, "another command gave it a weight again"
 	case verb == admin.DrainCache:
 		return !changing, ""
 	case state == topology.Draining:
-		return false, "somebody drains it"
+		return false, "another command is draining it"
 	case verb == admin.AddCache || verb == admin.ClaimCache || state == topology.Joining:
 		return state == topology.Active && !changing, ""
 	}
 	return !changing, ""
 }
 
-const remedy = "Mend that and it goes on by itself, or run"
+const remedy = "Fix that and it resumes automatically, or run"
 
 // stopped returns why a hand-over does not go on until an operator acts, or nil.
 func stopped(p *admin.Progress) error {

@@ -20,18 +20,18 @@ func TestOutcomeOfAChange(t *testing.T) {
 		{"add", "active", true, false, ""},
 		{"add", "active", false, true, ""},
 		{"add", "down", false, false, ""},
-		{"add", admin.Gone, false, false, "somebody has removed it"},
-		{"add", "draining", false, false, "somebody drains it"},
+		{"add", admin.Gone, false, false, "another command removed it"},
+		{"add", "draining", false, false, "another command is draining it"},
 		{"drain", "draining", true, false, ""},
 		{"drain", "draining", false, true, ""},
 		{"drain", admin.Gone, false, true, ""},
-		{"drain", "active", false, false, "somebody has given it work again"},
+		{"drain", "active", false, false, "another command gave it a weight again"},
 		{"weight", "active", true, false, ""},
 		{"weight", "active", false, true, ""},
 		{"weight", "joining", false, false, ""},
 		{"weight", "down", false, true, ""},
-		{"weight", "draining", false, false, "somebody drains it"},
-		{"weight", admin.Gone, false, false, "somebody has removed it"},
+		{"weight", "draining", false, false, "another command is draining it"},
+		{"weight", admin.Gone, false, false, "another command removed it"},
 		{"remove", admin.Gone, true, true, ""},
 		{"remove", "draining", false, false, ""},
 	} {
@@ -69,7 +69,7 @@ func TestAShardThatIsGoneIsNotWaitedFor(t *testing.T) {
 		{"s1", 7, false, ""},
 		{"s1", 6, true, ""},
 		{"s2", 7, true, ""},
-		{"s3", 7, false, "shard s3 is gone: somebody has removed it"},
+		{"s3", 7, false, "shard s3 is gone: another command removed it"},
 		{"s3", 8, false, ""}, // the sidecar has not seen the change yet
 	} {
 		var p admin.Progress

@@ -98,7 +98,7 @@ func shardReached(p *admin.Progress, name string, epoch uint64) (bool, error) {
 		}
 	}
 	if p.Epoch >= epoch {
-		return false, fmt.Errorf("shard %s is gone: somebody has removed it", name)
+		return false, fmt.Errorf("shard %s is gone: another command removed it", name)
 	}
 	return false, nil // this sidecar has not seen the change yet
 }

@@ -147,9 +147,9 @@ func tableMissed(t admin.Table, kind string) error {
 		return fmt.Errorf("table %s has ended as %s and %s: another command has changed it meanwhile",
 			name, display.Printable(t.Kind), display.Printable(t.State))
 	case kind == admin.TableSharded:
-		return fmt.Errorf("sharding table %s was called off: %s", name, problem)
+		return fmt.Errorf("sharding table %s was cancelled: %s", name, problem)
 	case kind == admin.TableReference:
-		return fmt.Errorf("copying table %s was called off: %s", name, problem)
+		return fmt.Errorf("copying table %s was cancelled: %s", name, problem)
 	case t.Kind == admin.TableReference:
 		return fmt.Errorf("table %s stays a reference table: %s", name, problem)
 	}

@@ -67,7 +67,7 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 			remark("on its standbys first, " + thenRestart)
 	}
 	for _, u := range db.sqlUsers {
-		const unknown = "users of the SQL endpoint cannot log in to the shard"
+		const unknown = "users of the SQL port cannot log in to the shard"
 		switch {
 		case !u.Exists:
 			all.add(Fault, "sql_users", db.name, unknown, u.Name).
@@ -79,24 +79,24 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 				u.Name).file("postgres.users", `password: "env:APP_PASSWORD"`).
 				remark("with the password of the user's role in that variable")
 		case code(u.refusal) == codeAuthorization:
-			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL endpoint", u.Name).
+			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", u.Name).
 				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
 		case code(u.refusal) == codePrivilege:
-			all.add(Fault, "sql_users", db.name, "users of the SQL endpoint may not connect to the database", u.Name).
+			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", u.Name).
 				sql(superuser, fmt.Sprintf("grant connect on database %s to %s;", db.Database, u.Name))
 		case len(u.Ungranted) > 0:
 			all.add(Fault, "sql_rights", db.name,
-				"users of the SQL endpoint need USAGE on the schema ringside, which the role may not grant", u.Name).
+				"users of the SQL port need USAGE on the schema ringside, which the role may not grant", u.Name).
 				sql(superuser, fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
 		case u.refusal != nil:
-			all.add(Warning, "sql_users", db.name, "a user of the SQL endpoint could not log in",
+			all.add(Warning, "sql_users", db.name, "a user of the SQL port could not log in",
 				u.Name+": "+shard.Cause(u.refusal)).
 				sql(superuser, "select rolname, rolconnlimit from pg_roles where rolconnlimit >= 0;").
 				remark("and raise a limit that is reached; else run doctor again")
 		}
 	}
 	f.judgeReaping(all, db)
-	f.judgeReporters(all, db, "the role does not own tables that need the SQL endpoint's triggers; without those "+
+	f.judgeReporters(all, db, "the role does not own tables that need the SQL port's triggers; without those "+
 		"each SQL write flushes the keyspace")
 }
 
@@ -120,7 +120,7 @@ func (f *facts) judgeReaping(all *findings, db *database) {
 			warn("the role may not end the sessions of a superuser", u.Name).
 				file("postgres.users", "name: ROLE").remark("naming a role that is no superuser")
 		default:
-			warn("the role may not end the sessions of users of the SQL endpoint", u.Name).
+			warn("the role may not end the sessions of users of the SQL port", u.Name).
 				sql(superuser, fmt.Sprintf("grant %s to %s;", u.Name, db.Role)).
 				remark("the role must have INHERIT")
 		}

@@ -242,7 +242,7 @@ func (f *facts) installs(usable []*database) []Install {
 			add(db.name, "a shard's tables and functions, in the schema ringside, and one large object")
 			add(db.name, "the right to read those, for the database's owner and roles that can read all your tables")
 			if f.cfg.Postgres != nil {
-				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL endpoint's users")
+				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL port's users")
 			} else if db.mayCascade() {
 				add(db.name, "triggers on those tables of keyspaces that your foreign keys and triggers change")
 			}
@@ -278,9 +278,9 @@ func (f *facts) summary(r *Report) string {
 	file := shellWord(f.file)
 	switch faulty := r.Count(Fault) > 0; {
 	case curableNow:
-		return counts + ". Next: cure each fault, then run: ringside doctor -c " + file
+		return counts + ". Next: fix each fault, then run: ringside doctor -c " + file
 	case faulty:
-		return counts + ". Next: the cures need a running sidecar, so run: ringside serve -c " + file
+		return counts + ". Next: the fixes need a running sidecar, so run: ringside serve -c " + file
 	case f.machine.running:
 		return counts + ". Next: " + f.ask("status").Commands[0]
 	}

@@ -132,7 +132,7 @@ func TestJudge(t *testing.T) {
 		{"a sharded table may not refer to a home table", onBoth(func(db *database) {
 			db.tables[1].Foreign = refer(3, "notes", "owner")
 		}), []string{"fault foreign_keys s1,s2: alter table public.t drop constraint fk;"}},
-		{"the SQL endpoint commits in two phases", func(f *facts) {
+		{"the SQL port commits in two phases", func(f *facts) {
 			f.cfg.Postgres, f.databases[0].MaxPrepared = &config.Postgres{}, 10
 		}, []string{"warning prepared_transactions s2: alter system set max_prepared_transactions = 40;"}},
 		{"a frozen sidecar is not noticed behind a pooler", func(f *facts) {
@@ -287,9 +287,9 @@ func TestSummaryNamesTheNextStep(t *testing.T) {
 		{func(*facts) {}, "0 faults, 0 warnings, 1 note. Next: ringside serve -c 'my file.yaml'"},
 		{func(f *facts) { f.machine.running = true }, "0 faults, 0 warnings, 1 note. Next: ringside status"},
 		{func(f *facts) { f.databases[0].WALLevel = "minimal" },
-			"1 fault, 0 warnings, 1 note. Next: cure each fault, then run: ringside doctor -c 'my file.yaml'"},
+			"1 fault, 0 warnings, 1 note. Next: fix each fault, then run: ringside doctor -c 'my file.yaml'"},
 		{func(f *facts) { f.caches[0].keys.strays.count = 1 }, "1 fault, 0 warnings, 1 note. " +
-			"Next: the cures need a running sidecar, so run: ringside serve -c 'my file.yaml'"},
+			"Next: the fixes need a running sidecar, so run: ringside serve -c 'my file.yaml'"},
 	} {
 		f := wellFacts(t)
 		c.change(f)

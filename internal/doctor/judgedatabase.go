@@ -314,7 +314,7 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && code(db.streamErr) != codeTooMany:
 		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed,
 			shard.Cause(db.streamErr)).
-			file("", "invalidation: off").remark("unless you can cure that")
+			file("", "invalidation: off").remark("unless you can fix that")
 	}
 	f.judgeSlots(all, db, usable)
 	f.judgePublication(all, db)

@@ -164,7 +164,7 @@ func (p *page) sharding(tables []Table, notes []Finding) error {
 		fmt.Fprintf(p, "and %d more, which --json lists\n", more)
 	}
 	if len(notes) > 0 {
-		p.WriteString("\nWhy, with one example of each cure (--json has all):\n")
+		p.WriteString("\nWhy, with one example of each fix (--json has all):\n")
 	}
 	for _, f := range notes {
 		c := f.Cures[0] // each obstacle has one

@@ -109,7 +109,7 @@ func removeDeadSocket(path string) error {
 	case unix.ECONNREFUSED:
 		return os.Remove(path)
 	case nil, unix.EAGAIN, unix.EINPROGRESS:
-		return fmt.Errorf("%s is in use: somebody listens there", path)
+		return fmt.Errorf("%s is in use: another process listens there", path)
 	default:
 		return fmt.Errorf("%s exists and cannot be tried: %w", path, err)
 	}

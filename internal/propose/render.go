@@ -164,7 +164,7 @@ func (d *draft) renderServers(p *page) {
 		d.common.render(p, "  ")
 	}
 	if d.keep {
-		p.section("ringside never empties these servers. While one is away, its keys give an error rather than a miss.")
+		p.section("ringside never empties these servers. While one is unreachable, its keys give an error rather than a miss.")
 		p.linef("plain_keys: keep")
 	}
 	if d.whole {
@@ -203,7 +203,7 @@ func (db *database) render(p *page) {
 	if db.unfollowed != "" {
 		ttl = shortTTL
 		p.section("Changes that other programs make are not followed (see the warning above), which is why each ttl is " +
-			"short. After the cure, remove this line, and raise each ttl to " + longTTL + " or so.")
+			"short. Once that is fixed, remove this line, and raise each ttl to " + longTTL + " or so.")
 		p.linef("invalidation: off")
 	}
 	renderEndpoint(p)

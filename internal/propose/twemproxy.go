@@ -193,7 +193,7 @@ func (d *draft) warnOfPool() error {
 			"will be on different servers, and scripts or commands that use them together get CROSSSLOT", p.hashTag)
 	}
 	if spread && p.ejects {
-		d.warnf("auto_eject_hosts is not taken over: while a server is away, its keys give CACHEDOWN. " +
+		d.warnf("auto_eject_hosts is not applied: while a server is unreachable, its keys give CACHEDOWN. " +
 			"`plain_keys: disposable` is the counterpart, but empties a server that returns")
 	}
 	if len(p.others) > 0 {

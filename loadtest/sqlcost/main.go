@@ -17,7 +17,7 @@ type options struct {
 func main() {
 	var o options
 	gauge.Suite{
-		Name: "sqlcost", About: "Measures what the SQL endpoint costs, beside PgBouncer.",
+		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
 		Flags: &o, Options: &o.Options,
 		Names: []string{
 			"simple", "extended", "idle", "cached-simple", "cached-prepared", "near-simple", "near-prepared",

@@ -33,7 +33,7 @@ const (
 
 var (
 	// ErrConflict: the epoch has moved on, or there is nothing to change yet. Load, and decide anew.
-	ErrConflict = errors.New("the topology was changed by somebody else")
+	ErrConflict = errors.New("the topology was changed concurrently")
 	// ErrUnavailable: the catalog's database cannot be reached or is not serving. A change that was under way may have been made: Load
 	// shows it. Try again later.
 	ErrUnavailable = errors.New("the catalog is unavailable")

@@ -81,9 +81,9 @@ and slot <> '' and not exists (select from pg_catalog.pg_replication_slots where
 	}
 	switch {
 	case err == nil:
-		t.say(slog.LevelInfo, "no sidecar follows the shard's log: its replication slot is dropped", "slot", t.slot)
+		t.say(slog.LevelInfo, "no sidecar reads the shard's WAL: its replication slot is dropped", "slot", t.slot)
 	case code(err) != codeInUse:
-		t.say(slog.LevelWarn, "no sidecar follows the shard's log, but its slot or publication could not be dropped",
+		t.say(slog.LevelWarn, "no sidecar reads the shard's WAL, but its slot or publication could not be dropped",
 			"error", err, "todo", t.byHand())
 	}
 }

@@ -228,7 +228,7 @@ func judge(err error, following bool) (s sort, advice string) {
 	case codePrivilege:
 		return setting, "give the role of the dsn what it lacks: alter role ... replication, or ownership of the tables"
 	case codeConfigLimit:
-		return setting, "raise max_replication_slots, or drop a slot that nobody uses"
+		return setting, "raise max_replication_slots, or drop an unused slot"
 	case codeTooMany:
 		return setting, "raise max_wal_senders or max_connections"
 	case codeAuthorization, codePassword:

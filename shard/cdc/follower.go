@@ -273,7 +273,7 @@ func (f *follower) hear(s sight, asked time.Time) {
 	case includes(s.keyspaces, f.known):
 		f.complete = true
 	case s.follower != "":
-		f.trouble = "the follower " + s.follower + " does not know all keyspaces of this sidecar"
+		f.trouble = "the WAL reader " + s.follower + " does not know all keyspaces of this sidecar"
 	}
 	if s.aged {
 		f.asOf = later(f.asOf, asked.Add(-s.age))

@@ -275,9 +275,9 @@ func (f *follower) snapshot(now time.Time) State {
 	switch {
 	case !s.Degraded || s.Reason != "" || s.Role == Starting:
 	case s.Known && s.Lag > f.cfg.LagLimit:
-		s.Reason = fmt.Sprintf("following lags by more than %v", f.cfg.LagLimit)
+		s.Reason = fmt.Sprintf("the WAL reader lags by more than %v", f.cfg.LagLimit)
 	default:
-		s.Reason = "following has not begun yet"
+		s.Reason = "the WAL reader has not started yet"
 	}
 	return s
 }

@@ -44,10 +44,10 @@ func (s State) Problems() []Problem {
 	case s.Degraded && s.Advice == "" && s.SlotLostAgo > 0 && s.SlotLostAgo <= s.DegradedFor:
 		all = append(all, Problem{
 			Kind: FollowedLate, Cause: "the replication slot was dropped or invalidated",
-			Cure: "wait for the follower to make a new one, which needs every open transaction on that server to end",
+			Cure: "wait for the WAL reader to make a new one, which needs every open transaction on that server to end",
 		})
 	case s.late():
-		all = append(all, Problem{Kind: FollowedLate, Cause: cmp.Or(s.Reason, "following has not begun"), Cure: s.Advice})
+		all = append(all, Problem{Kind: FollowedLate, Cause: cmp.Or(s.Reason, "the WAL reader has not started"), Cure: s.Advice})
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Left)) {
 		all = append(all, Problem{Kind: KeyspaceLeft, Keyspace: name, Cause: s.Left[name]})

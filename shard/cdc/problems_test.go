@@ -25,7 +25,7 @@ func TestProblems(t *testing.T) {
 		"stalled":              {degraded(State{Stalled: 4 * time.Second}), late},
 		"the slot is gone": {degraded(State{SlotLostAgo: time.Millisecond}), []Problem{{
 			Kind: FollowedLate, Cause: "the replication slot was dropped or invalidated",
-			Cure: "wait for the follower to make a new one, which needs every open transaction on that server to end",
+			Cure: "wait for the WAL reader to make a new one, which needs every open transaction on that server to end",
 		}}},
 		"it was gone earlier": {degraded(State{SlotLostAgo: time.Minute}), nil},
 		"a right was taken": {degraded(State{Advice: "cure"}),

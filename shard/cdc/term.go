@@ -337,10 +337,10 @@ func (t *term) tell(o outcome, keep string) {
 		return
 	}
 	t.counts.takeovers.Inc()
-	t.log.Info("following the shard's changes", "slot", t.slot, "tables", len(o.covers(t.cfg.Keyspaces).byName))
+	t.log.Info("reading the shard's WAL", "slot", t.slot, "tables", len(o.covers(t.cfg.Keyspaces).byName))
 	if keep == "-1" && !t.warned {
 		t.warned = true
-		t.log.Warn("max_slot_wal_keep_size is -1: a follower that stays away could fill the server's disk; " +
+		t.log.Warn("max_slot_wal_keep_size is -1: a stopped WAL reader could fill the server's disk; " +
 			"set it, to a tenth of the disk or so")
 	}
 }

@@ -21,7 +21,7 @@ type sum struct {
 type differError struct{ table, where string }
 
 func (e *differError) Error() string {
-	return fmt.Sprintf("the rows of table %s differ between the shards (%s): the move was called off; "+
+	return fmt.Sprintf("the rows of table %s differ between the shards (%s): the move was cancelled; "+
 		"start it again once no migration, and no write with the triggers disabled, is under way", e.table, e.where)
 }
 

@@ -386,7 +386,7 @@ func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
 	case fatal && step <= shard.MoveCommit && p.fault == nil:
 		p.fault = detailed(err)
 		p.setBack(p.fault.Error())
-		p.log.Error("the move is called off", "step", step, "error", err)
+		p.log.Error("the move is cancelled", "step", step, "error", err)
 		return
 	case errors.Is(err, errBusy):
 		p.holdUp(p.busy(ctx))

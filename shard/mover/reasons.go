@@ -164,7 +164,7 @@ func (p *part) busy(ctx context.Context) string {
 // tooSlow is the reason for a freeze that ran out of time with nothing in particular to wait for.
 func (p *part) tooSlow() error {
 	return fmt.Errorf("%w (%v) while the last %d changed rows were compared between shard %s and shard %s: "+
-		"raise limits.move_cutover if they are far away, or lessen their load, or %s and move fewer vnodes at a time",
+		"raise limits.move_cutover if they are far away, or reduce their load, or %s and move fewer vnodes at a time",
 		errLate, p.cfg.Block, len(p.touched), p.spec.From, p.spec.To, p.cancelling())
 }
 
@@ -204,7 +204,7 @@ func (f viewFacts) obstacle(name string, epoch uint64, source, followed bool) st
 	case !f.Done || uint64(f.Epoch) != epoch:
 		return behind(name, uint64(f.Epoch), epoch)
 	case followed && len(f.FlushDue) > 0:
-		return fmt.Sprintf("shard %s owes a flush of keyspace %s (%s), which the sidecar that follows its log makes: "+
+		return fmt.Sprintf("shard %s owes a flush of keyspace %s (%s), which its WAL reader performs: "+
 			"if this lasts, %s",
 			name, strings.Join(f.FlushDue, ", "), f.FlushWhy, seeNodes)
 	case followed && source && f.Slot != "" && f.Unread && !f.SlotActive:

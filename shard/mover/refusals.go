@@ -103,7 +103,7 @@ func (t *table) notes() (out []string) {
 	}
 	if len(t.Triggers) > 0 {
 		out = append(out, fmt.Sprintf("table %s: %s will run on each row's shard, where home tables are empty: "+
-			"if it uses one, the SQL endpoint refuses writes of the table, so shard that one by the same key first",
+			"if it uses one, the SQL port refuses writes of the table, so shard that one by the same key first",
 			t.Name, strings.Join(t.Triggers, ", ")))
 	}
 	if len(t.OIDColumns) > 0 {

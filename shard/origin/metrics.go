@@ -55,7 +55,7 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 	m.replicaLoads = desc("replica_loads_total", "Statements that were meant for a replica, by outcome; all but those served went to the primary.", "replica", "outcome")
 	m.pooled = desc("pooled", "1 if the dsn leads to a transaction pooler, whose pool size is the budget.")
 	m.shortfall = desc("slots_short", "Sidecars that have no session at any time, because they outnumber the slots.")
-	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must mend.")
+	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must fix.")
 	reg.MustRegister(m, m.seconds, m.batch)
 	return m
 }

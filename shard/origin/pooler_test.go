@@ -224,7 +224,7 @@ func TestALastingSetUpErrorIsReportedUntilItIsMended(t *testing.T) {
 			return strings.Contains(got, text) && (got == "") == (text == "")
 		})
 		const name = "ringside_shard_setup_error"
-		want := fmt.Sprintf("# HELP %s 1 while the shard's database, role or dsn has a fault that an operator must mend.\n"+
+		want := fmt.Sprintf("# HELP %s 1 while the shard's database, role or dsn has a fault that an operator must fix.\n"+
 			"# TYPE %[1]s gauge\n%[1]s{shard=\"s1\"} %d\n", name, metric)
 		if err := testutil.CollectAndCompare(f.metrics, strings.NewReader(want), name); err != nil {
 			t.Error(err)

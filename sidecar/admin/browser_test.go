@@ -315,7 +315,7 @@ func TestPageInABrowser(t *testing.T) {
 		l.findings("amber", unreadable)
 		report([]Problem{shardDown}, []Problem{evicting})
 		l.await(firstLine + ` === "red: ✕ shard s2 is down" && document.title.startsWith("✕ shard s2 is down")`)
-		l.await(`document.querySelector("#verdict .cure").textContent === "Cure: start the server" && window.loadedOnce`)
+		l.await(`document.querySelector("#verdict .cure").textContent === "Fix: start the server" && window.loadedOnce`)
 		l.await(`document.querySelector("[data-pick=shard][data-name=s2]").parentElement.querySelector(".good") === null`)
 		l.findings("red", unreadable)
 		l.findings("cut off", clipped)

@@ -43,10 +43,10 @@ func TestThePageBeginsWithTheStatus(t *testing.T) {
 	}{
 		{nil, nil, "good", "✓ all is well", ""},
 		{nil, []Problem{evicting}, "warn", "⚠\ufe0e all is well; 1 warning",
-			" warning cache server c2 evicts Cure: add `memory"},
+			" warning cache server c2 evicts Fix: add `memory"},
 		{[]Problem{shardDown, cacheFull}, []Problem{evicting}, "bad", "✕ shard s2 is down; 1 more problem",
-			" problem shard s2 is down : " + shardDown.Detail + " Cure: start the server" +
-				" problem cache server c1 is full Cure: raise maxmemory warning cache server c2 evicts Cure: add `memory"},
+			" problem shard s2 is down : " + shardDown.Detail + " Fix: start the server" +
+				" problem cache server c1 is full Fix: raise maxmemory warning cache server c2 evicts Fix: add `memory"},
 	} {
 		s := newSetup(t, small(t))
 		s.deps.Status = func(context.Context) Status { return NewStatus(test.problems, test.warnings) }

@@ -145,7 +145,7 @@ func (c candidate) decide() (action, error) {
 		return 0, foreignError(c.owner, c.name, c.marker)
 	case c.whole > 0 && c.order == NoOrder && !c.first && (!proven || c.replaced):
 		return 0, reject("it holds %d keys in whole databases, and nothing shows that they are the cluster's present "+
-			"ones: mend its address or, %s", c.whole, claim)
+			"ones: fix its address or, %s", c.whole, claim)
 	case c.order == OrderFlush:
 		return useEmptied, nil
 	case c.order == OrderClaim && (!c.joining && !c.superseded || c.keys == 0):
@@ -162,13 +162,13 @@ func (c candidate) decide() (action, error) {
 		return 0, reject("other servers have served its share, so its %d keys are outdated, and it is not emptied: "+
 			"run `ringside cache set %s --plain-keys disposable`, or %s", c.keys, c.name, anew)
 	case c.superseded, !proven && (c.joining || !c.keep && !c.first): // a disposable one is about to be superseded
-		return 0, reject("it holds %d keys that are not this cluster's: mend its address or, if they are not needed, %s", c.keys, anew)
+		return 0, reject("it holds %d keys that are not this cluster's: fix its address or, if they are not needed, %s", c.keys, anew)
 	case c.owner == otherName:
-		return 0, reject("it holds the %d keys of cache server %s: mend its address or, %s", c.keys, c.marker.Server, claim)
+		return 0, reject("it holds the %d keys of cache server %s: fix its address or, %s", c.keys, c.marker.Server, claim)
 	case c.replaced:
-		return 0, reject("its address leads back to a server that was replaced, with %d old keys: mend the address or, %s", c.keys, claim)
+		return 0, reject("its address leads back to a server that was replaced, with %d old keys: fix the address or, %s", c.keys, claim)
 	case !proven && !c.first:
-		return 0, reject("it holds %d keys and no marker of this cluster: mend its address or, %s", c.keys, claim)
+		return 0, reject("it holds %d keys and no marker of this cluster: fix its address or, %s", c.keys, claim)
 	}
 	return useAsItIs, nil
 }

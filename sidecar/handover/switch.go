@@ -92,7 +92,7 @@ func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (top
 			break
 		}
 		if was := d.get(); !was.Stopped || was.Err.Error() != stopped.Reason {
-			d.c.log.Warn("a hand-over is stopped, and its keys stay where they are: mend the cause, or run `ringside cache cancel`",
+			d.c.log.Warn("a hand-over is stopped, and its keys stay where they are: fix the cause, or run `ringside cache cancel`",
 				"from", d.h.From, "error", stopped)
 		}
 		d.c.metrics.failures.Inc()

@@ -218,11 +218,11 @@ func resolveDatabase(asked, served string, t *topology.Topology) (shard string, 
 	name, shard, namesShard := strings.Cut(asked, "/")
 	switch {
 	case name != served:
-		return "", unknown("This endpoint serves the database %q.", served)
+		return "", unknown("This port serves the database %q.", served)
 	case t.Format() < topology.Format2:
 		return "", &login.Error{
 			Code: "55000",
-			Message: "the SQL endpoint needs cluster format 2, and this cluster has format 1: " +
+			Message: "the SQL port needs cluster format 2, and this cluster has format 1: " +
 				"run `ringside cluster upgrade` first",
 		}
 	case len(t.Shards) == 0:

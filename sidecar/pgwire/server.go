@@ -108,7 +108,7 @@ func (s *Server) Run(ctx context.Context) error {
 	err := s.loop.Run()
 	if err != nil {
 		s.stop()
-		err = fmt.Errorf("event loop of the SQL endpoint: %w", err)
+		err = fmt.Errorf("event loop of the SQL port: %w", err)
 	}
 	s.engine.wait()
 	s.logins.Wait()

@@ -13,7 +13,7 @@ import (
 // snapshotWithin is how long a reader waits for the loop.
 const snapshotWithin = time.Second
 
-var errNoSnapshot = errors.New("the event loop of the SQL endpoint does not answer")
+var errNoSnapshot = errors.New("the event loop of the SQL port does not answer")
 
 // snapshots is what the server keeps from one snapshot to the next.
 type snapshots struct {

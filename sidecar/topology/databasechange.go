@@ -163,7 +163,7 @@ func (t *Topology) SpreadDatabase0() (*Topology, error) {
 	}
 	for _, c := range t.Caches {
 		if c.holdsShare() && !c.present() {
-			return nil, refuse("cache server %s is away, and would get a share of database 0: bring it back, or "+
+			return nil, refuse("cache server %s is unreachable, and would get a share of database 0: bring it back, or "+
 				"remove it with `ringside cache remove %[1]s`", c.Name)
 		}
 	}
@@ -206,7 +206,7 @@ func (t *Topology) awayWithDatabases(name string) error {
 	if len(numbers) > 1 {
 		noun, object = "databases", "them"
 	}
-	return refuse("cache server %s is away and holds %s %s: bring it back, or give %s up with "+
+	return refuse("cache server %s is unreachable and holds %s %s: bring it back, or give %s up with "+
 		"`ringside cache remove %[1]s --lose-keys`", name, noun, strings.Join(numbers, ", "), object)
 }
 

@@ -311,7 +311,7 @@ func TestADisposableServerServesItsDatabaseAgain(t *testing.T) {
 			t.Fatalf("%s: %+v, or its copies of rows count again", runID, c)
 		}
 		blocked := completed(t, must(MarkDown(joining, []string{"c1"})))
-		wantRefused(t, "is away")(Activate(blocked, map[string]string{"c2": runID}))
+		wantRefused(t, "is unreachable")(Activate(blocked, map[string]string{"c2": runID}))
 		if !cacheNamed(must(Readmit(blocked, map[string]Process{"c2": {RunID: runID}})), "c2").Reachable() {
 			t.Errorf("%s: the database waits for c1", runID)
 		}

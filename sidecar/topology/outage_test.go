@@ -38,7 +38,7 @@ func TestBypassedServersKeepPlainKeysAndLoseCopies(t *testing.T) {
 	if cacheNamed(ok(MarkDown(top, names[2:])), names[2]).GivenUp == "" {
 		t.Error("a dead server is not given up although the others are back")
 	}
-	wantRefused(t, "is away")(AddCache(top, Cache{Name: "new", Addr: "new:1", Weight: 1}))
+	wantRefused(t, "is unreachable")(AddCache(top, Cache{Name: "new", Addr: "new:1", Weight: 1}))
 }
 
 // Guards P9.

@@ -220,6 +220,6 @@ func (t *Topology) allPresent() error {
 }
 
 func awayWithKeys(name string) error {
-	return refuse("cache server %s is away and holds plain keys: bring it back, or give them up with "+
+	return refuse("cache server %s is unreachable and holds plain keys: bring it back, or give them up with "+
 		"`ringside cache remove %s --lose-keys`", name, name)
 }

@@ -165,7 +165,7 @@ func (t *Topology) previewShards(p Proposal) (*Outlook, error) {
 		return nil, refuse("%q is no change of a shard", p.Verb)
 	}
 	if !slices.ContainsFunc(nodes, func(n ring.Node) bool { return n.Weight > 0 }) {
-		return nil, refuse("shard %s is the last one with a weight: nobody could own its rows", p.Name)
+		return nil, refuse("shard %s is the last one with a weight: no shard could own its rows", p.Name)
 	}
 	slices.SortFunc(nodes, func(a, b ring.Node) int { return strings.Compare(a.Name, b.Name) })
 	after := make([]string, len(nodes))

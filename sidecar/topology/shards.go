@@ -60,7 +60,7 @@ func WeighShard(t *Topology, name string, weight uint32) (*Topology, error) {
 		others = others || i != at && s.Weight > 0
 	}
 	if weight == 0 && !others {
-		return nil, refuse("shard %s is the last one with a weight: nobody could own its rows", name)
+		return nil, refuse("shard %s is the last one with a weight: no shard could own its rows", name)
 	}
 	return t.next(func(next *Content) { next.Shards[at].Weight = weight })
 }
@@ -126,9 +126,9 @@ func RemoveShard(t *Topology, name string) (*Topology, error) {
 	}
 	switch owned := len(t.Owned(name)); {
 	case t.Shards[at].Weight > 0:
-		return nil, refuse("shard %s has weight %d: give it weight 0, and let moves take away what it owns, first", name, t.Shards[at].Weight)
+		return nil, refuse("shard %s has weight %d: give it weight 0, and move its rows to other shards first", name, t.Shards[at].Weight)
 	case owned > 0:
-		return nil, refuse("shard %s owns %d vnodes: let moves take them away first (ringside move start)", name, owned)
+		return nil, refuse("shard %s owns %d vnodes: move them to other shards first (ringside move start)", name, owned)
 	case keys > 0:
 		return nil, refuse("shard %s has %d shard keys by overrides: clear them, or set them to other shards, first", name, keys)
 	case name == t.Home() && len(t.References()) > 0:

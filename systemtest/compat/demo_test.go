@@ -59,7 +59,7 @@ func testDemo(t *testing.T, release, present *build) {
 	if release.format == 1 {
 		const cure = "run `ringside cluster upgrade`"
 		if _, err := pgconn.Connect(t.Context(), second.postgres); err == nil || !strings.Contains(err.Error(), cure) {
-			t.Errorf("the SQL endpoint of a cluster of format 1: %v", err)
+			t.Errorf("the SQL port of a cluster of format 1: %v", err)
 		}
 	}
 	second.stop(t)

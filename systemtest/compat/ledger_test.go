@@ -79,7 +79,7 @@ func (l *ledger) check(t *testing.T, s *localcluster.Sidecar) {
 		byKey = append(byKey, fmt.Sprintf("select name from users where id = %d", firstLedgerUser+i))
 	}
 	if got := queryEndpoint(t, s, byKey...); !slices.Equal(got, slices.Repeat([]string{l.value}, ledgerUsers)) {
-		t.Fatalf("the SQL endpoint of %s has the users %q, want %s", s.Name, got, l.value)
+		t.Fatalf("the SQL port of %s has the users %q, want %s", s.Name, got, l.value)
 	}
 	current := fmt.Sprintf("select a.id::text from public.accounts a join public.plans p on p.id = a.plan "+
 		"where a.name = '%[1]s' and p.name = '%[1]s'", l.value)
@@ -102,7 +102,7 @@ func queryEndpoint(t *testing.T, s *localcluster.Sidecar, statements ...string) 
 		texts, err = tryQuery(t.Context(), s.DSN(), statements...)
 		refusal, ok := errors.AsType[*pgconn.PgError](err)
 		if again := ok && (refusal.Code == "40001" || refusal.Code == "53300"); err != nil && !again {
-			t.Fatalf("the SQL endpoint of %s: %v", s.Name, err)
+			t.Fatalf("the SQL port of %s: %v", s.Name, err)
 		}
 		return err
 	})

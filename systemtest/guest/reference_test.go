@@ -147,9 +147,9 @@ func TestReferenceTables(t *testing.T) {
 	a.wantTable("public.cities", "home", "ready")
 	home.exec("update cities set visits = 0")
 
-	t.Log("a copy that a shard rejects is called off, and leaves nothing behind")
+	t.Log("a copy that a shard rejects is cancelled, and leaves nothing behind")
 	second.exec("alter table staff add constraint few check (id < 3)")
-	a.wantFailure(all+" --wait", "called off", `constraint "few"`)
+	a.wantFailure(all+" --wait", "cancelled", `constraint "few"`)
 	a.wantTable("public.cities", "home", "ready")
 	second.exec("alter table staff drop constraint few; delete from stores")
 	home.exec("update cities set visits = 0")
@@ -243,7 +243,7 @@ func TestReferenceTables(t *testing.T) {
 		update sales set seller = 9 where id = 1`)
 	a.wantFailure("move verify", "shard s2: rows of reference table public.cities differ",
 		"1 missing, key (100); 1 extra, key (900); 1 with other values, key (4)", "public.staff")
-	a.wantFailure(all+" --wait", "called off", "sales_seller_fkey")
+	a.wantFailure(all+" --wait", "cancelled", "sales_seller_fkey")
 	a.wantTable("public.staff", "reference", "incomplete")
 	second.exec("update sales set seller = 2 where id = 1")
 	a.mustRun(strings.Fields(all + " --wait")...)

@@ -59,7 +59,7 @@ func (s *sidecar) start() {
 // reload hands the sidecar the present plan, and reports whether the sidecar has accepted it.
 func (s *sidecar) reload() (accepted bool) {
 	s.c.Helper()
-	const taken, refused = `was read again" changed=`, "was read again and not taken over"
+	const taken, refused = `configuration reloaded" changed=`, "reload failed"
 	before := s.Output()
 	more := func(line string) bool { return strings.Count(s.Output(), line) > strings.Count(before, line) }
 	s.Extra = s.c.config()

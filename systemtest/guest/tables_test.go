@@ -187,7 +187,7 @@ func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
 	home.exec("insert into counters select generate_series(21, 1000) union select " + doubled)
 	before := c.rowCounts("counters")
 
-	a.wantFailure("table shard counters --by id --wait", "called off", "(id)=("+doubled+")")
+	a.wantFailure("table shard counters --by id --wait", "cancelled", "(id)=("+doubled+")")
 	if got := c.rowCounts("counters"); !slices.Equal(got, before) {
 		t.Fatalf("the shards have %v rows, and had %v", got, before)
 	}

@@ -134,7 +134,7 @@ func (e *securedEndpoint) restart(t *testing.T, listen string) {
 // reload returns when the sidecar has taken the changes over.
 func (e *securedEndpoint) reload(t *testing.T, oldNew ...string) {
 	t.Helper()
-	const line = `msg="the configuration was read again" `
+	const line = `msg="configuration reloaded" `
 	s := e.local.Sidecars[0]
 	before := strings.Count(s.Output(), line)
 	e.configure(e.addr, oldNew...)

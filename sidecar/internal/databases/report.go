@@ -69,7 +69,7 @@ func (s Survey) Problems(t *topology.Topology) []string {
 		}
 		switch c := &t.Caches[t.DatabaseOf(r.Number)]; {
 		case c.State == topology.Down || c.RunID == "":
-			add("database %d cannot be used while cache server %s is away: bring it back, or give the database up with "+
+			add("database %d cannot be used while cache server %s is unreachable: bring it back, or give the database up with "+
 				"`ringside cache remove %[2]s --lose-keys`", r.Number, r.Server)
 		case s[c.Name].Err == nil && s[c.Name].Databases <= r.Number:
 			add("database %d is on cache server %s, which refuses SELECT %[1]d: raise its setting `databases`, or allow "+

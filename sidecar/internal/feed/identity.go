@@ -58,7 +58,7 @@ func (id *Identity) OwnsShard(encoded []byte) error {
 	if err != nil || own == nil || own.SameCluster(theirs) {
 		return nil // an unreadable copy proves nothing
 	}
-	return fmt.Errorf("it is a shard of %v, and this is %v: mend the dsn", theirs, *own)
+	return fmt.Errorf("it is a shard of %v, and this is %v: fix the dsn", theirs, *own)
 }
 
 func (id *Identity) cluster() Cluster {

@@ -186,7 +186,7 @@ func ringProblems(t *topology.Topology, p admin.Progress, age time.Duration) []a
 		})
 	}
 	for _, h := range p.Handovers {
-		problem := admin.Problem{Subject: h.From, Detail: h.Fault, Cure: "mend that, or run " + p.WayOut(h)}
+		problem := admin.Problem{Subject: h.From, Detail: h.Fault, Cure: "fix that, or run " + p.WayOut(h)}
 		switch {
 		case h.Stopped:
 			problem.Kind, problem.What = admin.HandoverStopped, "the hand-over from "+h.From+" is stopped"
@@ -206,7 +206,7 @@ func emptiedWarnings(emptyings []handover.Emptying, now time.Time) []admin.Probl
 	for _, e := range emptyings {
 		if now.Sub(e.At) < lately {
 			all = append(all, cacheProblem(admin.CacheEmptied, e.Server, "was emptied",
-				fmt.Sprintf("it is disposable and was away, so its %d plain keys were deleted %v ago",
+				fmt.Sprintf("it is disposable and was unreachable, so its %d plain keys were deleted %v ago",
 					e.Keys, now.Sub(e.At).Round(time.Second)),
 				"if such keys must be kept, run `ringside cache set "+e.Server+" --plain-keys keep`"))
 		}

@@ -86,7 +86,7 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 // requireRing refuses a change while t is not the topology that the cache servers are used by.
 func (c *Caches) requireRing(t *topology.Topology) error {
 	if reconcile.AwaitsRing(t, c.Prober.Statuses(), feed.Scope(c.Config)) {
-		return topology.Refusef("this sidecar has not been told the cluster's ring: ask another one, or mend its gossip")
+		return topology.Refusef("this sidecar has not been told the cluster's ring: ask another one, or fix its gossip")
 	}
 	return nil
 }

@@ -142,7 +142,7 @@ func awayWithDatabases(survey databases.Survey, t *topology.Topology, name strin
 	if survey[name].Err == nil || len(held) == 0 {
 		return nil
 	}
-	return topology.Refusef("cache server %s is away and holds %s: bring it back, or give its keys up with "+
+	return topology.Refusef("cache server %s is unreachable and holds %s: bring it back, or give its keys up with "+
 		"`ringside cache remove %[1]s --lose-keys`", name, strings.Join(held, ", "))
 }
 

@@ -24,7 +24,7 @@ func (r *Reporter) failoverFindings(t *topology.Topology, now time.Time) (f find
 		f.add(admin.Problem{
 			Kind: admin.ShardSequences, Subject: t.Home(), What: "shard " + t.Home() + " gives no ids",
 			Detail: fmt.Sprintf("%v: %v", origin.ErrSequencesBehind, err),
-			Cure:   "let ringside's role read all rows on every shard, and use their sequences; sidecars go on trying",
+			Cure:   "let ringside's role read all rows on every shard, and use their sequences; sidecars keep retrying",
 		})
 	}
 	return f

@@ -168,7 +168,7 @@ func (v clusterView) withSilent(problems []admin.Problem) []admin.Problem {
 		}
 		if len(shards) > 0 {
 			p.What += ", so invalidation is degraded on " + counted("shard", shards)
-			p.Detail = "rows are cached only briefly until another sidecar follows the changes in its place"
+			p.Detail = "rows are cached only briefly until another sidecar becomes the WAL reader"
 		}
 		problems = append(problems, p)
 	}

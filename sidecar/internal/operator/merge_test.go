@@ -54,7 +54,7 @@ func TestTheStatusOfACluster(t *testing.T) {
 		"a frozen follower": {a1: has(late("s1", ""), late("s2", "")), silent: []string{"a2"},
 			headline: "sidecar a2 does not answer, so invalidation is degraded on shards s1, s2", problems: []string{
 				"sidecar a2 does not answer, so invalidation is degraded on shards s1, s2: rows are cached only briefly " +
-					"until another sidecar follows the changes in its place",
+					"until another sidecar becomes the WAL reader",
 			}},
 		"a failed reload":     {a1: has(), a2: has(reload), headline: reload.What, problems: []string{reload.What}},
 		"an epoch on its way": {a1: sidecarReport{Epoch: 6, EpochAge: time.Second}, a2: has(strays), headline: "all is well"},

@@ -83,7 +83,7 @@ func (c *Caches) checkDeparture(
 	warnings := append(evictionWarnings(survey, next, whole), c.leftBehind(ctx, survey, t, want))
 	if want.Verb == admin.DrainCache || len(whole) > 0 {
 		if err := c.tryHandovers(ctx, next, nil); err != nil && len(whole) > 0 {
-			return preflight{}, topology.Refusef("%v. Mend that, or first run %s", err, admin.MoveAdvice(whole))
+			return preflight{}, topology.Refusef("%v. Fix that, or first run %s", err, admin.MoveAdvice(whole))
 		} else if err != nil {
 			return preflight{}, err
 		}
@@ -271,7 +271,7 @@ func checkCandidate(t *topology.Topology, seen map[string]reconcile.Status, want
 	switch {
 	case candidate.Mode != "" && candidate.Mode != "standalone":
 		return topology.Refusef(
-			"the server at %s runs in %s mode: only a server that runs alone can be a cache server", want.Addr, candidate.Mode)
+			"the server at %s runs in %s mode: only a standalone server can be a cache server", want.Addr, candidate.Mode)
 	case candidate.Role != "master":
 		return topology.Refusef("the server at %s is a replica: add the server that takes writes", want.Addr)
 	case candidate.Refuses != "":

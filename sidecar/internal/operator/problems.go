@@ -156,7 +156,7 @@ func (r *Reporter) sidecarProblems() []admin.Problem {
 	}
 	if err := r.ReloadError(); err != nil {
 		all = append(all, admin.Problem{
-			Kind: admin.SidecarReloadFailed, Subject: self, What: "sidecar " + self + " has not taken over its configuration",
+			Kind: admin.SidecarReloadFailed, Subject: self, What: "sidecar " + self + " has not applied its configuration",
 			Detail: err.Error(), Cure: "correct the file and send SIGHUP again, or restart the sidecar",
 		})
 	}

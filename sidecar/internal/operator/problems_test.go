@@ -147,7 +147,7 @@ func TestAHandoverThatFailsIsStuckOnlyAfterAWhile(t *testing.T) {
 	p := admin.Progress{Handovers: []admin.HandoverProgress{
 		{From: "c1", Fault: "NOPERM", Stopped: true}, {From: "c2", Fault: "timeout"}, {From: "c3"},
 	}}
-	const stopped = "the hand-over from c1 is stopped: NOPERM; mend that, or run `ringside cache cancel`"
+	const stopped = "the hand-over from c1 is stopped: NOPERM; fix that, or run `ringside cache cancel`"
 	wantProblems(t, "at once", ringProblems(top, p, time.Second), stopped)
 	wantProblems(t, "later", ringProblems(top, p, time.Minute), stopped, "the hand-over from c2 is stuck: timeout")
 }
@@ -189,7 +189,7 @@ func TestMoveFindings(t *testing.T) {
 	now := time.Unix(10_000, 0)
 	wantProblems(t, "held up", stallProblems(mover.Stall{Move: 3, Why: "a lock", Since: now.Add(-time.Second)}, now))
 	wantProblems(t, "stuck", stallProblems(mover.Stall{Move: 3, Why: "a lock", Since: now.Add(-time.Minute)}, now),
-		"move 3 is stuck: a lock; mend that, or run `ringside move cancel 3`")
+		"move 3 is stuck: a lock; fix that, or run `ringside move cancel 3`")
 
 	done := catalog.Part{Move: 3, State: catalog.PartDone}
 	failed := func(move int64, ago time.Duration) catalog.Part {
@@ -216,7 +216,7 @@ func TestWarningsOfEventsPass(t *testing.T) {
 	recent, old := now.Add(-time.Minute), now.Add(-time.Hour)
 	wantProblems(t, "emptied",
 		emptiedWarnings([]handover.Emptying{{Server: "c1", Keys: 7, At: recent}, {Server: "c2", Keys: 1, At: old}}, now),
-		"cache server c1 was emptied: it is disposable and was away, so its 7 plain keys were deleted 1m0s ago")
+		"cache server c1 was emptied: it is disposable and was unreachable, so its 7 plain keys were deleted 1m0s ago")
 	spread, whole := withDatabases(t), withDatabases(t, topology.Database{Number: 0, Server: "c1"})
 	wantProblems(t, "CROSSSLOT", crossSlotWarnings(spread, recent, now), "clients have lately got CROSSSLOT")
 	wantProblems(t, "long ago", crossSlotWarnings(spread, old, now))

@@ -201,12 +201,12 @@ func stallProblems(s mover.Stall, now time.Time) []admin.Problem {
 	if s.Table != "" {
 		return []admin.Problem{{
 			Kind: admin.TableStuck, Subject: s.Table, What: "the change of table " + s.Table + " is stuck",
-			Detail: s.Why, Cure: "mend that; the change then goes on",
+			Detail: s.Why, Cure: "fix that; the change then resumes",
 		}}
 	}
 	return []admin.Problem{{
 		Kind: admin.MoveStuck, Subject: fmt.Sprint(s.Move), What: fmt.Sprintf("move %d is stuck", s.Move),
-		Detail: s.Why, Cure: fmt.Sprintf("mend that, or run `ringside move cancel %d`", s.Move),
+		Detail: s.Why, Cure: fmt.Sprintf("fix that, or run `ringside move cancel %d`", s.Move),
 	}}
 }
 
@@ -223,7 +223,7 @@ func failedMoveFindings(parts []catalog.Part, now time.Time) (f findings) {
 	p := admin.Problem{
 		Kind: admin.MoveFailed, Subject: fmt.Sprint(part.Move), What: fmt.Sprintf("move %d has failed", part.Move),
 		Detail: fmt.Sprintf("rows for shard %s stay on shard %s: %s", part.To, part.From, part.Why),
-		Cure:   "mend that, and repeat the command that began the move, with the same flags",
+		Cure:   "fix that, and repeat the command that began the move, with the same flags",
 	}
 	if now.Sub(part.Ended) < lately {
 		f.add(p)

@@ -27,7 +27,7 @@ func unresolvedProblem(u rows.Unresolved) admin.Problem {
 	if u.Branch == "" {
 		p.What = "a commit that shard " + u.Shard + " has decided is not complete"
 		p.Detail = fmt.Sprintf("cached copies of its rows may be stale: %v", u.Err)
-		p.Cure = "mend that; sidecars go on trying"
+		p.Cure = "fix that; sidecars keep retrying"
 		return p
 	}
 	p.What = "a prepared transaction on shard " + u.Shard + " cannot be finished"

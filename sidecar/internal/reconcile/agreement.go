@@ -103,13 +103,13 @@ func (a *Agreement) CheckFork(ctx context.Context, from, next *topology.Topology
 		if a.Inbox.AwaitOther(ctx, from, feed.Timeout); a.Topology.Current() != from {
 			return catalog.ErrConflict
 		}
-		return topology.Refusef("the ring is at epoch %d, and this sidecar still at %d: ask another one, or mend its gossip",
+		return topology.Refusef("the ring is at epoch %d, and this sidecar still at %d: ask another one, or fix its gossip",
 			heard, from.Epoch)
 	}
 	live := len(a.Tally(time.Now()).live)
 	if sidecars, _ := a.census(ctx, from, anyServer); 2*live <= sidecars {
 		return topology.Refusef("gossip reaches only %d of the %d sidecars that the cache servers see: "+
-			"ask another one, or mend its gossip", live, sidecars)
+			"ask another one, or fix its gossip", live, sidecars)
 	}
 	return nil
 }

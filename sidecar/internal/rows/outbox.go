@@ -263,7 +263,7 @@ func pauseAfter(b batchResult, failures int, minAge time.Duration) time.Duration
 	return 0
 }
 
-var errCopyUnreachable = errors.New("the ring is changing and leaves a copy that nobody can reach")
+var errCopyUnreachable = errors.New("the ring is changing and leaves an unreachable copy")
 
 // batch deletes the cached copies of up to outboxBatch rows, and removes the completed rows from the shard's outbox.
 func (o *Outbox) batch(unbounded context.Context, name string) (b batchResult) {

@@ -111,7 +111,7 @@ func (w *write) admit(ctx context.Context) (*origin.Pass, location, error) {
 	}
 	if loc.current.MayHaveCopies(w.op.Key.Keyspace) {
 		return nil, loc, &shard.BadRowError{Reason: "table " + w.op.Key.Keyspace.Table +
-			" is a reference table: write it through the SQL endpoint, which changes every copy"}
+			" is a reference table: write it through the SQL port, which changes every copy"}
 	}
 	// A shard that is down does not change its view, so waiting would not help.
 	if err := w.Fleet.Down(loc.shard); err != nil {

@@ -105,10 +105,10 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		case superseded:
 			return errSuperseded
 		case refused && cancellable(table.Step):
-			r.Log.Warn("the sharding of a table is called off", "table", table.Name, "reason", err)
+			r.Log.Warn("the sharding of a table is cancelled", "table", table.Name, "reason", err)
 			return r.callOff(ctx, group, refusal.Reason)
 		case refused && table.Step == topology.TableReplicating:
-			r.Log.Warn("the copying of reference tables is called off", "tables", names(group), "reason", err)
+			r.Log.Warn("the copying of reference tables is cancelled", "tables", names(group), "reason", err)
 			return r.callOff(ctx, group, err.Error())
 		case err != nil:
 			return err

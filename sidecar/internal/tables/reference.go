@@ -57,7 +57,7 @@ func planReference(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspac
 	}
 	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableReplicating, t.Epoch+1, false, ""
 	p := tablePlan{Table: table, Steps: []string{
-		"on each shard, add the triggers that refuse every writer but the SQL endpoint",
+		"on each shard, add the triggers that refuse every writer but the SQL port",
 	}}
 	if len(t.Shards) > 1 {
 		p.Steps = append(p.Steps, fmt.Sprintf(

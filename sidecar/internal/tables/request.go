@@ -294,8 +294,8 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 			"are on the wrong shard", strings.Join(s.Elsewhere, ", ")))
 	}
 	if !t.HomeOwnsAll() {
-		p.Notes = append(p.Notes, "SQL on one shard will see only that shard's rows of it; its sequences and unique indexes "+
-			"count for each shard alone")
+		p.Notes = append(p.Notes, "a direct connection to a shard will see only that shard's rows and use its sequences; "+
+			"unique indexes are enforced per shard")
 	}
 	for _, ks := range keyspaces {
 		if ks.Home {

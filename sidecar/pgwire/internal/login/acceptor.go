@@ -56,7 +56,7 @@ func (a *Acceptor) Accept(conn net.Conn, admit func() *Error) (*Request, error) 
 }
 
 var errPlainText = &Error{
-	Code: codeInvalidAuthorization, Message: "this endpoint accepts only connections with TLS",
+	Code: codeInvalidAuthorization, Message: "this port accepts only connections with TLS",
 	Hint: "Connect with sslmode=verify-full, or at least sslmode=require.",
 }
 

@@ -98,8 +98,8 @@ func TestBadInputIsAnswered(t *testing.T) {
 	a := NewAcceptor(Config{Passwords: passwords, Certificate: cert})
 	app := startup("app")
 	for name, test := range map[string]struct{ input, want string }{
-		"Redis":                   {"*1\r\n$4\r\nPING\r\n", "-ERR this is ringside's PostgreSQL port"},
-		"inline Redis":            {"PING\r\n", "-ERR this is ringside's PostgreSQL port"},
+		"Redis":                   {"*1\r\n$4\r\nPING\r\n", "-ERR this is ringside's SQL port"},
+		"inline Redis":            {"PING\r\n", "-ERR this is ringside's SQL port"},
 		"HTTP":                    {"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n", "HTTP/1.1 400 Bad Request"},
 		"short packet":            {"\x00\x00\x00\x04", "has 4 bytes; allowed are 8 to 10000"},
 		"long packet":             {"\x00\x00\x27\x11", "has 10001 bytes"},

@@ -93,7 +93,7 @@ func readPacket(conn net.Conn, head []byte) (code uint32, body []byte, err error
 
 // otherProtocol tells an HTTP client in HTTP, and any other in RESP, that it has the wrong port.
 func otherProtocol(head []byte) *Error {
-	const text = "this is ringside's PostgreSQL port"
+	const text = "this is ringside's SQL port"
 	e := violation("the client does not speak PostgreSQL's protocol")
 	e.foreign = "-ERR " + text + ": Redis clients connect to redis.listen\r\n"
 	if slices.Contains([]string{"GET ", "HEAD", "POST", "PUT ", "PATC", "DELE", "OPTI"}, string(head[:4])) {
@@ -107,7 +107,7 @@ func otherProtocol(head []byte) *Error {
 // parseCancel returns no *Error, since a CancelRequest is never answered.
 func parseCancel(body []byte) (*CancelKey, error) {
 	if len(body) != 8 {
-		return nil, errors.New("the key of a cancel request has another length than those of this endpoint")
+		return nil, errors.New("the key of the cancel request has the wrong length")
 	}
 	return &CancelKey{PID: binary.BigEndian.Uint32(body), Secret: binary.BigEndian.Uint32(body[4:])}, nil
 }

@@ -112,7 +112,7 @@ func parseInitialResponse(body []byte, offered []string) (string, *Error) {
 	mechanism, rest, _ := strings.Cut(string(body), "\x00")
 	if !slices.Contains(offered, mechanism) {
 		e := violation("client selected an invalid SASL authentication mechanism")
-		e.Hint = "The endpoint offers " + strings.Join(offered, " and ") + "."
+		e.Hint = "The server offers " + strings.Join(offered, " and ") + "."
 		return "", e
 	}
 	if len(rest) < 4 || binary.BigEndian.Uint32([]byte(rest[:4])) != uint32(len(rest)-4) {

@@ -256,7 +256,7 @@ func (s *Source) Run(ctx context.Context) error {
 		case err == nil:
 			rest = min(max(restFactor*time.Since(start), minInterval), maxInterval)
 		case !failing && s.loaded.Load() != nil: // at the start, the shard may not be installed yet
-			s.log.Warn("the SQL endpoint cannot notice migrations for now", "error", err)
+			s.log.Warn("the SQL port cannot notice migrations for now", "error", err)
 		}
 		failing = err != nil
 		select {

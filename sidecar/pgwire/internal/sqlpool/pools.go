@@ -15,7 +15,7 @@ import (
 	"ringside/shard"
 )
 
-var errClosed = errors.New("the SQL endpoint is shutting down")
+var errClosed = errors.New("the SQL port is shutting down")
 
 // Config holds the limits of Pools. It has no defaults.
 type Config struct {
