@@ -1,6 +1,6 @@
 // Package cache keeps rows on cache servers without ever serving one that is too old: the coherence protocol of
-// docs/ARCHITECTURE.md, for table keyspaces. It knows entries, leases, poison and Redis; it is told where the entry of a row is
-// (Ref) and how to load or write the row (callbacks).
+// docs/design/architecture.md, for table keyspaces. It knows entries, leases, poison and Redis; it is told
+// where the entry of a row is (Ref) and how to load or write the row (callbacks).
 //
 // # The protocol
 //

@@ -1,5 +1,6 @@
 # Every configuration key. The values shown are the defaults, unless a comment gives another default
-# or marks the value as an example. CONFIGURATION.md explains ${NAME}, env:, file:, keyspaces and reloading.
+# or marks the value as an example. docs/reference/configuration.md explains ${NAME}, env:, file:,
+# keyspaces and reloading.
 
 # Unique in the cluster: 1 to 63 characters from a-z 0-9 . _ -
 name: app-1                       # default: the host name
@@ -14,7 +15,7 @@ redis:
   password: "env:REDIS_PASSWORD"  # default: none
   max_clients: 10000              # further clients get an error and are closed. Needs as many file descriptors
 
-postgres:                         # the SQL port: see SQL.md. Default: none. Needs shards
+postgres:                         # the SQL port: see docs/guides/sql.md. Default: none. Needs shards
   listen: "127.0.0.1:6432"        # IP:port; beyond loopback only with tls. Or unix:/directory/, in which the
                                   # socket is .s.PGSQL.6432, or unix:/directory/.s.PGSQL.PORT
   socket_mode: 600                # of a Unix socket, in octal
@@ -43,13 +44,14 @@ gossip:
   advertise: "10.1.2.3:7946"      # default: the listen address. Set it behind NAT
   join: ["ringside.svc:7946"]     # default: none. Names are resolved at each attempt
   keys: ["env:GOSSIP_KEY"]        # default: none. Base64 of 16, 24 or 32 bytes; the first encrypts
-  encryption: require             # with keys. accept, then send, switch it on in a running cluster: see SECURITY.md
+  encryption: require             # with keys. accept, then send, switch it on in a running cluster:
+                                  # see docs/operate/deploy.md#gossip
   cluster: ringside               # sidecars with another label are ignored
 
 catalog:                          # default: none. Required with shards; may be one of them
   dsn: "postgres://ringside@pg-0:5432/app"
 
-plain_keys: auto                  # auto, keep or disposable: see RESTARTS.md
+plain_keys: auto                  # auto, keep or disposable: see docs/guides/cache-servers.md
 
 default_cache:                    # for servers without their own credentials or tls
   username: ringside              # default: none
@@ -94,10 +96,10 @@ keyspaces:                        # must be the same on every sidecar
     shard_by: id                  # default: the pattern's only field
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"
-    sql_reads: shard              # cached: the SQL port answers a SELECT by key from the cache; see SQL-CACHED.md
+    sql_reads: shard              # cached: answer a SELECT by key from the cache; see docs/guides/caching.md
     near: 5ms                     # default: 0s, off. Hot rows from the sidecar's memory; each write waits this long
 
-# NEAR.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.
+# docs/guides/caching.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.
 near_prefixes:                    # default: none. GET of these plain keys from the sidecar's memory
   - prefix: "flags:"              # example
     lease: 20ms                   # example
@@ -108,9 +110,9 @@ near_scripts: all                 # named: a script waits only if a key or an ar
 # A shorter value speeds up ring changes and costs more polls.
 view_ttl: 1s
 
-# CONSISTENCY.md explains these three.
+# docs/design/consistency.md explains these three.
 when_shard_unreachable: serve     # serve or refuse
-when_cache_unreachable: error     # error or close: see LIBRARIES.md
+when_cache_unreachable: error     # error or close: see docs/guides/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 

@@ -9,7 +9,7 @@ import (
 	"ringside/internal/testtier"
 )
 
-// figure is what placement must reach with so many servers of equal weight (P2; docs/BENCHMARKS.md has the table), to
+// figure is what placement must reach with so many servers of equal weight (P2; docs/design/benchmarks.md has the table), to
 // the last digit given. Movement is in units of the least that any balanced scheme could move; collateral is what moves
 // between two servers that stay.
 type figure struct {

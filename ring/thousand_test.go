@@ -11,7 +11,7 @@ import (
 )
 
 // TestFiguresOfAThousand: with 65 vnodes a server, balance still holds (I2), while what moves is no longer the least: a full server lets go of a vnode
-// whenever a server that ranks it higher joins. The bounds are what was measured, with room; docs/INTERNALS.md says
+// whenever a server that ranks it higher joins. The bounds are what was measured, with room; docs/design/internals.md says
 // where the ring is at home.
 func TestFiguresOfAThousand(t *testing.T) {
 	testtier.Slow(t)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Phase is how far a change of the ring has come on one shard (section "A ring change" of docs/ARCHITECTURE.md).
+// Phase is how far a change of the ring has come on one shard (section "A ring change" of docs/design/architecture.md).
 type Phase uint8
 
 // The phases, in the order in which a change passes through them. A shard that no change is under way on is in Done.

@@ -413,7 +413,7 @@ func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
 	}
 }
 
-// TestTheRightsThatAreAskedForAreEnough: those of docs/SERVERS.md, for all that happens to cache servers.
+// TestTheRightsThatAreAskedForAreEnough: those of docs/reference/requirements.md, for every change of cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

@@ -13,7 +13,7 @@ tests:
         alertname: RingsideStaleReads
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: Cached rows are older than what their shards have., runbook: docs/OPERATIONS.md#ringsidestalereads }
+            exp_annotations: { summary: Cached rows are older than what their shards have., runbook: docs/operate/runbook.md#ringsidestalereads }
   - name: a shard that nobody reaches is down, one that a single sidecar does not reach is cut off from it
     interval: 15s
     input_series:
@@ -26,12 +26,12 @@ tests:
         alertname: RingsideShardDown
         exp_alerts:
           - exp_labels: { severity: critical, shard: s1 }
-            exp_annotations: { summary: No sidecar can reach the shard s1., runbook: docs/OPERATIONS.md#ringsidesharddown }
+            exp_annotations: { summary: No sidecar can reach the shard s1., runbook: docs/operate/runbook.md#ringsidesharddown }
       - eval_time: 4m
         alertname: RingsideShardCutOff
         exp_alerts:
           - exp_labels: { severity: critical, shard: s2, instance: a }
-            exp_annotations: { summary: "a cannot reach the shard s2, which others can.", runbook: docs/OPERATIONS.md#ringsideshardcutoff }
+            exp_annotations: { summary: "a cannot reach the shard s2, which others can.", runbook: docs/operate/runbook.md#ringsideshardcutoff }
   - name: a share of errors counts, not their number; what the application does wrong does not
     interval: 15s
     input_series:
@@ -44,7 +44,7 @@ tests:
         alertname: RingsideErrors
         exp_alerts:
           - exp_labels: { severity: critical, code: SHARDDOWN }
-            exp_annotations: { summary: "2% of the requests are answered SHARDDOWN.", runbook: docs/OPERATIONS.md#ringsideerrors }
+            exp_annotations: { summary: "2% of the requests are answered SHARDDOWN.", runbook: docs/operate/runbook.md#ringsideerrors }
   - name: a change that spreads is not a difference
     interval: 15s
     input_series:
@@ -57,7 +57,7 @@ tests:
         alertname: RingsideEpochsDiffer
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: Sidecars act by different topologies., runbook: docs/OPERATIONS.md#ringsideepochsdiffer }
+            exp_annotations: { summary: Sidecars act by different topologies., runbook: docs/operate/runbook.md#ringsideepochsdiffer }
   - name: a configuration that is mended at once is not worth a word
     interval: 15s
     input_series:
@@ -68,7 +68,7 @@ tests:
         alertname: RingsideConfigRefused
         exp_alerts:
           - exp_labels: { severity: warning, instance: b }
-            exp_annotations: { summary: "b failed to reload its configuration.", runbook: docs/OPERATIONS.md#ringsideconfigrefused }
+            exp_annotations: { summary: "b failed to reload its configuration.", runbook: docs/operate/runbook.md#ringsideconfigrefused }
   - name: few reads say nothing about the hit ratio
     interval: 15s
     input_series:
@@ -89,7 +89,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Sidecars have different keyspaces, so one key may name different things."
-              runbook: docs/OPERATIONS.md#ringsidekeyspacesdiffer
+              runbook: docs/operate/runbook.md#ringsidekeyspacesdiffer
   - name: a lasting fault of a shard that one sidecar sees is heard; one that passes within a minute is not
     interval: 15s
     input_series:
@@ -112,28 +112,28 @@ tests:
           - exp_labels: { severity: critical, shard: s1 }
             exp_annotations:
               summary: "The database, role or dsn of the shard s1 has a fault that will not pass."
-              runbook: docs/OPERATIONS.md#ringsideshardsetup
+              runbook: docs/operate/runbook.md#ringsideshardsetup
       - eval_time: 14m
         alertname: RingsideTableRefused
         exp_alerts:
           - exp_labels: { severity: critical, shard: s1 }
             exp_annotations:
               summary: "A keyspace's table cannot be served on the shard s1."
-              runbook: docs/OPERATIONS.md#ringsidetablerefused
+              runbook: docs/operate/runbook.md#ringsidetablerefused
       - eval_time: 14m
         alertname: RingsideSlotsShort
         exp_alerts:
           - exp_labels: { severity: warning, shard: s1 }
             exp_annotations:
               summary: "The sidecars outnumber the connection slots of the shard s1."
-              runbook: docs/OPERATIONS.md#ringsideslotsshort
+              runbook: docs/operate/runbook.md#ringsideslotsshort
       - eval_time: 14m
         alertname: RingsideKeyspaceNotFollowed
         exp_alerts:
           - exp_labels: { severity: warning, shard: s1 }
             exp_annotations:
               summary: "Changes that others make on the shard s1 are not followed: cached rows may be as old as their ttl."
-              runbook: docs/OPERATIONS.md#ringsidekeyspacenotfollowed
+              runbook: docs/operate/runbook.md#ringsidekeyspacenotfollowed
   - name: refused SQL statements count by their share, also when no query is answered
     interval: 15s
     input_series:
@@ -148,4 +148,4 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: a refuses SQL statements because no session is free.
-              runbook: docs/OPERATIONS.md#ringsidesqloverloaded
+              runbook: docs/operate/runbook.md#ringsidesqloverloaded

@@ -26,7 +26,7 @@
 //	E7  Submit returning true means the task runs; a task that submits itself starves nobody.
 //	E8  With OnPanic, a panic skips no other event, task or timer.
 //
-// They are what promises P6 and P8 of docs/ARCHITECTURE.md stand on.
+// They are what promises P6 and P8 of docs/design/architecture.md stand on.
 //
 // # Alternatives that gain nothing
 //

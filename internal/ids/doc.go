@@ -1,4 +1,5 @@
-// Package ids hands out the values of sequences for rows of sharded tables. docs/SQL-WRITES.md says what clients see.
+// Package ids hands out the values of sequences for rows of sharded tables.
+// docs/reference/sql.md#ids says what clients see.
 //
 // Every value comes from the home shard's own sequence. So it is unique among all sidecars, the clients that call
 // nextval and those that write to the home shard directly, and the sequence is still right when all rows are back in

@@ -1,5 +1,5 @@
 // Package nearcache has the parts of the near cache that do no I/O: the settings, the bounded store of copies, and the
-// lease. sidecar/proxy/near.go has the protocol that joins them, and docs/NEAR.md says what users see.
+// lease. sidecar/proxy/near.go has the protocol that joins them, and docs/guides/caching.md says what users see.
 //
 // # Invariants
 //

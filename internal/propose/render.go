@@ -172,7 +172,7 @@ func (d *draft) renderServers(p *page) {
 		p.linef("databases:\n  - { number: 0, server: %s }", word(d.servers[0].Name))
 	} else if len(d.servers) > 1 {
 		p.section("Database 0 is spread over the servers: keys that are used together in a transaction or a script need " +
-			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/WHOLE-DATABASES.md).")
+			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/guides/redis.md).")
 	}
 }
 
@@ -213,7 +213,7 @@ func (db *database) render(p *page) {
 
 // renderEndpoint leaves the endpoint off, since it changes the tables and needs the password of the application's role.
 func renderEndpoint(p *page) {
-	p.section("With this section the application can send its SQL through the sidecar too (docs/SQL.md). It adds " +
+	p.section("With this section the application can send its SQL through the sidecar too (docs/guides/sql.md). It adds " +
 		"triggers to the tables of the keyspaces, also with `sharded: false`. Each user is a role of the database.")
 	p.linef("# postgres:\n#   listen: \"127.0.0.1:6432\"")
 	p.linef("#   users: [{ name: app, password: \"env:APP_PASSWORD\" }]")

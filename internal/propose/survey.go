@@ -126,7 +126,7 @@ func (s *server) explain(err error) error {
 		return errors.New("is a ringside sidecar: give the Redis servers behind it")
 	case cache.IsMissing(err):
 		// The reply is left out: Redis repeats the arguments of a command that it does not know, also those of AUTH.
-		return errors.New("refuses INFO, GET or SCAN: allow them (docs/SERVERS.md has the ACL)")
+		return errors.New("refuses INFO, GET or SCAN: allow them (docs/reference/requirements.md has the ACL)")
 	case untrusted:
 		return fmt.Errorf("cannot be trusted (%w): name the file of its authority in SSL_CERT_FILE", err)
 	case network != nil && network.Op == "dial":

@@ -1,5 +1,5 @@
 // Package sqlinsert turns an INSERT into a sharded table into one statement for each shard that gets rows. It is pure:
-// what it needs of a server, it asks through the callbacks of its Input. docs/SQL-WRITES.md says what clients see.
+// what it needs of a server, it asks through the callbacks of its Input. docs/reference/sql.md says what clients see.
 //
 //  1. layout.go cuts the statement into its clauses, rows and values. It goes by tokens, because a driver that sends
 //     its values as literals makes every execution a new text.

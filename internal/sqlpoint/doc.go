@@ -10,5 +10,5 @@
 //
 // An answer has the bytes that PostgreSQL would send for that row. Each step accepts only what it knows to be so, and
 // the caller sends everything else to the shard. This is the reverse of package sqlroute, which may accept a value that
-// a server rejects: here no server sees the value. docs/SQL-CACHED.md has the rules as users see them.
+// a server rejects: here no server sees the value. docs/guides/caching.md has the rules as users see them.
 package sqlpoint

@@ -16,5 +16,5 @@
 //	S3  A Statement holds no parse tree, and no value of a literal that its shape leaves out.
 //
 // Route.Method names the way to split a statement that no single shard can run. The packages that do so read the
-// Schema through lookup.go. docs/SQL-ROUTING.md has the rules as users see them, and the limits of S1.
+// Schema through lookup.go. docs/reference/sql.md has the rules as users see them, and the limits of S1.
 package sqlroute

@@ -1,5 +1,5 @@
 // Command movecost measures what a move of half of the vnodes between two shards costs whoever reads and writes meanwhile, and says whether that is no more than
-// docs/BENCHMARKS.md gives. `make bench` runs it.
+// its bounds. docs/design/benchmarks.md has the results. `make bench` runs it.
 //
 // In each round the same load is put on the same cluster twice: from the beginning of a move to its end, and for as long again with nothing else going on. A figure is the median of the rounds'
 // ratios, printed with the lowest and the highest one. Latency is counted as in `ringside loadtest`: from when a request was due, all seconds of the move together.

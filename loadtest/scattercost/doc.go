@@ -1,5 +1,5 @@
-// Command scattercost measures what statements across three shards cost through the SQL endpoint, and says which of the
-// targets of docs/BENCHMARKS.md are reached. `make bench` runs it.
+// Command scattercost measures what statements across three shards cost through the SQL endpoint, and says which of its
+// bounds are met. docs/design/benchmarks.md has the results. `make bench` runs it.
 //
 // The endpoint and direct connections take turns, round by round. A ratio is the median of the rounds' ratios. --scale
 // multiplies the number of rows in every table.

@@ -1,5 +1,5 @@
-// Command sidebyside measures ringside beside twemproxy, in front of the same three redis-servers, and says which of the figures that
-// docs/BENCHMARKS.md promises are reached. `make bench` runs it.
+// Command sidebyside measures ringside beside twemproxy, in front of the same three redis-servers, and says which of
+// its bounds are met. docs/design/benchmarks.md has the results. `make bench` runs it.
 //
 // Two proxies are never compared by two runs: what is compared takes turns, round by round, so that whatever else the machine does hits
 // both. A figure is the median of the rounds' ratios, printed with the lowest and the highest one. Processor time is that of the proxy

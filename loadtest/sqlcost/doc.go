@@ -1,5 +1,5 @@
-// Command sqlcost measures what the SQL endpoint costs beside PgBouncer, and says which of the targets of
-// docs/BENCHMARKS.md are reached. `make bench` runs it.
+// Command sqlcost measures what the SQL endpoint costs beside PgBouncer, and says which of its bounds are met.
+// docs/design/benchmarks.md has the results. `make bench` runs it.
 //
 // Both proxies stand in front of the same server and take turns, round by round. A figure is the median of the rounds'
 // ratios. The table that pgbench reads is sharded, so ringside routes each statement by its key and has the shard check

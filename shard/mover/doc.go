@@ -1,5 +1,5 @@
 // Package mover carries out moves of vnodes between shards, online: it copies their rows, follows what changes meanwhile, and cuts over in a block of writes
-// that is bounded. docs/ARCHITECTURE.md shows the steps.
+// that is bounded. docs/design/architecture.md shows the steps.
 //
 // A move is written down in the catalog (package catalog), in parts that each go from one shard to another. Every sidecar runs a Mover; the one that holds the
 // catalog's lease drives, and any other takes over. What really happened stands on the two shards, in ringside.part; what is done next is decided by

@@ -1,7 +1,7 @@
 // Package origin is the sharded PostgreSQL fleet that owns the rows: loads, fenced writes, and the word of each
 // shard about its view. Its sessions come from one pgpool.Pool per server.
 //
-// Promises (docs/ARCHITECTURE.md) it keeps:
+// Promises (docs/design/architecture.md) it keeps:
 //
 //   - P3: every load and write learns the shard's view in the same statement or transaction, and a poller asks for it more often
 //     than every ViewTTL/2. A Confirmation counts from when the shard was asked. A replica answers a load only when it has replayed all that the

@@ -18,7 +18,7 @@ import (
 
 const (
 	// descriptionLife is how long a description counts, from the moment that it was asked for. It bounds how late a
-	// REVOKE takes effect, as docs/SQL-CACHED.md promises.
+	// REVOKE takes effect, as docs/guides/caching.md promises.
 	descriptionLife = time.Second
 	// renewAfter is the age at which one client asks again, while the others go on.
 	renewAfter = descriptionLife * 3 / 4

@@ -1,5 +1,5 @@
 // Package pgwire is the PostgreSQL front end: it pools sessions, routes statements, and commits them so that no cached
-// row is left stale. docs/SQL.md says what clients see.
+// row is left stale. docs/guides/sql.md says what clients see.
 //
 // # Structure
 //

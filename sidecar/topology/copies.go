@@ -139,7 +139,7 @@ func (t *Topology) RowReadCopy(view shard.View, r Row) Copy {
 }
 
 // Copies returns which cached copies of a row count while its shard has this view, which must be of t's epoch (promise
-// P3; see section "A ring change" of docs/ARCHITECTURE.md). vnode is the row's cache vnode.
+// P3; see section "A ring change" of docs/design/architecture.md). vnode is the row's cache vnode.
 func (t *Topology) Copies(view shard.View, vnode, shardVnode uint16) Copies {
 	return t.RowCopies(view, Row{CacheVnode: vnode, ShardVnode: shardVnode})
 }

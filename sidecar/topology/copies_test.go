@@ -9,7 +9,7 @@ import (
 	"ringside/shard"
 )
 
-// TestWhichCopiesCount is the diagram of section "A ring change" of docs/ARCHITECTURE.md.
+// TestWhichCopiesCount is the diagram of section "A ring change" of docs/design/architecture.md.
 func TestWhichCopiesCount(t *testing.T) {
 	before := fleetOf(t, 3)
 	drained := must(t)(DrainCache(before, "c1"))

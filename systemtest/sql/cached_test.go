@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// Guards the promise of docs/SQL-CACHED.md: an answer from the cache has PostgreSQL's bytes, and is never stale.
+// Guards the promise of docs/guides/caching.md: an answer from the cache has PostgreSQL's bytes, and is never stale.
 func TestCachedReads(t *testing.T) {
 	t.Parallel()
 	c := startCached(t) // the parts count its answers from the cache, so they run one after another

@@ -16,7 +16,7 @@ create table t (id int primary key, name text, x int, g int, s text collate "en-
 create function asleep(n int) returns int immutable language plpgsql as 'begin perform pg_sleep(600); return n; end'`,
 }}
 
-// Faults that other proxies have had across shards. docs/TESTING.md has the whole list, with these numbers.
+// Faults that other proxies have had across shards. docs/design/testing.md has the whole list, with these numbers.
 func TestFaultsOfPeers(t *testing.T) {
 	t.Parallel()
 	c := sharedThreeShards.get(t)

@@ -172,7 +172,7 @@ func TestSessionStateKeepsItsSession(t *testing.T) {
 				create trigger lock before insert on {name} for each row execute function {name}()`,
 				"insert into {name} values (1)")
 			p.shuffle()
-			a.query("select pg_advisory_unlock_all()") // a pooled session has lost the lock by now: see docs/SQL.md
+			a.query("select pg_advisory_unlock_all()") // a pooled session has lost the lock by now: see docs/guides/sql.md
 			b.query("select pg_try_advisory_xact_lock({id})")
 		}},
 		{name: "held cursors", sessions: 2, run: func(p *play) {

@@ -69,7 +69,8 @@ type foreignShardError struct {
 
 func (e *foreignShardError) Error() string {
 	return fmt.Sprintf("the catalog is empty, but the database of shard %s belongs to %v: name that cluster's catalog or "+
-		"restore it (docs/OPERATIONS.md, Disaster recovery); if the cluster is gone for good, drop the schema ringside there",
+		"restore it (docs/operate/runbook.md#disaster-recovery); if the cluster is gone for good, "+
+		"drop the schema ringside there",
 		e.shard, e.cluster)
 }
 
