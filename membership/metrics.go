@@ -25,7 +25,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 	m := &metrics{
 		sent:          vec("messages_sent_total", "Messages of ringside's own sent to other sidecars.", "type"),
 		received:      vec("messages_received_total", "Messages of ringside's own received from other sidecars.", "type"),
-		dropped:       vec("dropped_total", "Messages and records not used, by reason.", "reason"),
+		dropped:       vec("dropped_total", "Messages and records dropped; not_admitted means another cluster.", "reason"),
 		bytesSent:     vec("sent_bytes_total", "Bytes of gossip sent, memberlist's included.", "transport"),
 		bytesRecv:     vec("received_bytes_total", "Bytes of gossip received, memberlist's included.", "transport"),
 		rejoins:       one("rejoin_attempts_total", "Addresses dialled to join or re-join the cluster."),
@@ -35,7 +35,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 		sendFailed:    one("send_failures_total", "Topologies, requests, queries and answers that could not be sent."),
 		votesCut:      one("votes_cut_total", "Names left out of this sidecar's votes because they were too many or too long."),
 		keyChanges:    one("key_changes_total", "Times that the encryption keys were changed while running."),
-		votesHeard:    one("vote_changes_total", "Changes of other sidecars' votes heard."),
+		votesHeard:    one("vote_changes_total", "Vote changes received from other sidecars."),
 	}
 	if reg == nil {
 		return m
@@ -50,7 +50,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_gossip_" + name, Help: help},
 			func() float64 { return float64(value()) }))
 	}
-	gauge("health_score", "How far this process is behind the gossip protocol; 0 is well.", g.HealthScore)
+	gauge("health_score", "How far this process lags behind the gossip protocol; 0 is healthy.", g.HealthScore)
 	gauge("queued_records", "Sidecars whose latest record is still to be gossiped.", g.countQueued)
 	gauge("keys", "Encryption keys that are accepted; 0: gossip is in plain text.", g.countKeys)
 	gauge("votes", "Cache servers that this sidecar votes against.", g.countVotes)

@@ -24,9 +24,9 @@ type reloadMetrics struct {
 func newReloadMetrics(reg prometheus.Registerer) *reloadMetrics {
 	m := &reloadMetrics{
 		successful: prometheus.NewGauge(prometheus.GaugeOpts{Name: "ringside_config_last_reload_successful",
-			Help: "1 if the configuration was taken over when it was read last, 0 if it was refused or taken over in part."}),
+			Help: "1 if the last reload succeeded, 0 if it was rejected or incomplete."}),
 		successAt: prometheus.NewGauge(prometheus.GaugeOpts{Name: "ringside_config_last_reload_success_timestamp_seconds",
-			Help: "When the configuration was last read and taken over, in seconds since 1970."}),
+			Help: "Unix time at which the configuration was last applied."}),
 	}
 	reg.MustRegister(m.successful, m.successAt)
 	m.note(nil)

@@ -38,12 +38,12 @@ func newMetrics(reg prometheus.Registerer, states func() []State) *metrics {
 	}
 	m := &metrics{
 		states: states, vecs: map[string]*prometheus.CounterVec{},
-		lag:      desc("lag_seconds", "How long ago all changes that were visible then had been handed out. Absent while nobody knows."),
-		active:   desc("active", "1 while this sidecar follows the shard's changes."),
-		degraded: desc("degraded", "1 while changes of the shard may be handed out too late, or not at all."),
-		off:      desc("off", "1 while the shard's settings do not allow to follow its changes: the TTL is the bound."),
+		lag:      desc("lag_seconds", "How far the shard's WAL reader is behind. Absent while unknown."),
+		active:   desc("active", "1 while this sidecar is the shard's WAL reader."),
+		degraded: desc("degraded", "1 while direct writes to the shard may be invalidated late or not at all."),
+		off:      desc("off", "1 while the shard's settings prevent reading its WAL; only the TTL bounds staleness."),
 		unfollowed: desc("unfollowed_keyspaces",
-			"Keyspaces whose changes on the shard are not followed: their TTL is the bound."),
+			"Keyspaces whose changes are not read from the WAL; only their TTL bounds staleness."),
 		retained: desc("slot_retained_bytes", "Bytes of write-ahead log that the replication slot keeps."),
 		safe:     desc("slot_safe_bytes", "Bytes of log that may be written before the slot can be lost. Absent without a limit."),
 	}
@@ -53,10 +53,10 @@ func newMetrics(reg prometheus.Registerer, states func() []State) *metrics {
 		labels []string
 	}{
 		"changes_total":       {"Changes read from the log, by kind.", []string{"shard", "kind"}},
-		"invalidations_total": {"Rows handed out for invalidation.", []string{"shard"}},
-		"failures_total":      {"Calls to invalidate or flush that failed, and were made again.", []string{"shard"}},
+		"invalidations_total": {"Rows invalidated by the WAL reader.", []string{"shard"}},
+		"failures_total":      {"Invalidations and flushes that failed and were retried.", []string{"shard"}},
 		"flushes_total":       {"Flushes, after a TRUNCATE or a migration, or because changes may have been missed.", []string{"shard"}},
-		"takeovers_total":     {"How often this sidecar began to follow the shard.", []string{"shard"}},
+		"takeovers_total":     {"Times that this sidecar became the shard's WAL reader.", []string{"shard"}},
 	} {
 		m.vecs[name] = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_cdc_" + name, Help: v.help}, v.labels)
 		reg.MustRegister(m.vecs[name])

@@ -27,13 +27,13 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 		pools: pools,
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:                        "ringside_shard_operation_seconds",
-			Help:                        "Time from admission to the shard's answer, by operation.",
+			Help:                        "Histogram of the time from admission to the shard's answer: load, write or poll.",
 			Buckets:                     prometheus.ExponentialBuckets(0.0005, 2, 14),
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}, []string{"shard", "op"}),
 		batch: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:                        "ringside_shard_load_keys",
-			Help:                        "Rows asked for by one statement: loads that wait at the same time share one.",
+			Help:                        "Histogram of rows per load; concurrent misses share one statement.",
 			Buckets:                     prometheus.ExponentialBuckets(1, 2, 11),
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}, []string{"shard"}),
@@ -44,17 +44,17 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 		oldest:  desc("queue_oldest_seconds", "How long the first waiting request has waited."),
 		up:      desc("up", "1 while the shard can be reached."),
 		served:  desc("admitted_total", "Requests that got a session."),
-		shed:    desc("shed_total", "Requests refused in the queue, by reason.", "reason"),
+		shed:    desc("shed_total", "Requests refused in the queue, by reason: full or late.", "reason"),
 	}
-	m.spare = desc("spare_total", "Work that nobody waits for, refreshes and comparisons, by whether it got a session.", "outcome")
-	m.refused = desc("sessions_refused_total", "Sessions for which the budget of the whole cluster had no room.")
-	m.locked = desc("locked_total", "Statements that ended because a lock of somebody else's transaction was not free in time.")
-	m.outbox = desc("outbox_rows", "Rows whose cached copies are still to be deleted.")
-	m.outboxOldest = desc("outbox_oldest_seconds", "How long the first of those rows has waited.")
+	m.spare = desc("spare_total", "Background refreshes and comparisons, by outcome: admitted or shed.", "outcome")
+	m.refused = desc("sessions_refused_total", "Sessions not opened because the shard's connection budget was used up.")
+	m.locked = desc("locked_total", "Statements that hit the lock timeout or a deadlock.")
+	m.outbox = desc("outbox_rows", "Rows whose cached copies are still to be deleted; normally 0.")
+	m.outboxOldest = desc("outbox_oldest_seconds", "Age of the oldest row in the outbox.")
 	m.replicaUp = desc("replica_up", "1 while a replica can be reached and kept up with the last load.", "replica")
-	m.replicaLoads = desc("replica_loads_total", "Statements that were meant for a replica, by outcome; all but those served went to the primary.", "replica", "outcome")
+	m.replicaLoads = desc("replica_loads_total", "Loads meant for a replica: served, or sent to the primary as behind, failed or changed.", "replica", "outcome")
 	m.pooled = desc("pooled", "1 if the dsn leads to a transaction pooler, whose pool size is the budget.")
-	m.shortfall = desc("slots_short", "Sidecars that have no session at any time, because they outnumber the slots.")
+	m.shortfall = desc("slots_short", "By how many the sidecars outnumber the shard's connection slots.")
 	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must fix.")
 	reg.MustRegister(m, m.seconds, m.batch)
 	return m

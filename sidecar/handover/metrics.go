@@ -17,14 +17,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return c
 	}
 	m := &metrics{
-		carried:  counter("carried_keys_total", "Plain keys that this sidecar put on their new owner."),
-		bytes:    counter("carried_bytes_total", "Bytes of the values of carried keys, as DUMP makes them."),
-		asked:    counter("asked_keys_total", "Plain keys that a command needed before the driver had come to them."),
-		waits:    counter("lease_waits_total", "Times that a key was left for later because another carrier had its lease."),
-		dropped:  counter("dropped_keys_total", "Plain keys that are lost because their new owner went down before their hand-over had ended."),
-		rounds:   counter("rounds_total", "Times that all keys of a former owner were gone through."),
+		carried:  counter("carried_keys_total", "Plain keys that this sidecar copied to their new owner."),
+		bytes:    counter("carried_bytes_total", "Size of the copied plain keys, as serialized by DUMP."),
+		asked:    counter("asked_keys_total", "Plain keys that a command needed before they were copied (cluster format 1)."),
+		waits:    counter("lease_waits_total", "Keys deferred because another sidecar was copying them."),
+		dropped:  counter("dropped_keys_total", "Plain keys lost because their new owner was given up during the hand-over."),
+		rounds:   counter("rounds_total", "Full scans of a hand-over's source."),
 		killed:   counter("killed_connections_total", "Connections ended because their sidecar held up a hand-over."),
-		failures: counter("failures_total", "Times that driving a hand-over failed and was begun again."),
+		failures: counter("failures_total", "Hand-over attempts that failed and were restarted."),
 		step: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "ringside_handover_step",
 			Help: "How far the hand-over of plain keys from a server has come: 0 open, 1 held, 2 handed, 3 ended."}, []string{"from"}),
 	}

@@ -40,12 +40,12 @@ func newLimitMetrics() *limitMetrics {
 	}
 	return &limitMetrics{
 		requests:      desc("client_request_limit_total", "Connections ended because a request was larger than this limit allows.", "limit"),
-		clientsIdle:   desc("clients_idle_closed_total", "Client connections closed because nothing came by them for longer than client_idle."),
+		clientsIdle:   desc("clients_idle_closed_total", "Clients disconnected after idling for limits.client_idle."),
 		upstreamsIdle: desc("upstreams_idle_closed_total", "Connections to cache servers closed because they were not used."),
 		upstreamFull:  desc("upstream_requests_refused_total", "Requests refused because too many waited for the cache server."),
 		connects:      desc("upstream_connect_failures_total", "Connections to cache servers that the event loops could not make."),
 		rowOps:        desc("row_operations_refused_total", "Misses and writes of rows refused because too many were under way."),
-		heldBack:      desc("clients_held_back", "Clients whose requests are left unread now, because they are owed too much or a command must come to its end first."),
+		heldBack:      desc("clients_held_back", "Clients whose requests are not being read, for back-pressure."),
 	}
 }
 

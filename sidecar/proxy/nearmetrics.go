@@ -36,7 +36,7 @@ func newNearMetrics() *nearMetrics {
 		return prometheus.NewDesc("ringside_near_"+name, help, labels, nil)
 	}
 	return &nearMetrics{
-		hits:          desc("hits_total", "Reads answered from this sidecar's memory.", "kind"),
+		hits:          desc("hits_total", "Near cache hits: row (also in row_hits_total) or plain.", "kind"),
 		misses:        desc("misses_total", "Reads of near keys that this sidecar's memory could not answer.", "kind"),
 		fetches:       desc("fetches_total", "Keys fetched from cache servers for the near cache."),
 		renewals:      desc("renewals_total", "PINGs that renew a lease of the near cache."),

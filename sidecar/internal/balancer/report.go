@@ -23,7 +23,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		hot: with.NewGauge(prometheus.GaugeOpts{
 			Name: "ringside_balancer_hot_keys", Help: "Keys that are too hot for any move to help."}),
 		moves: with.NewCounterVec(prometheus.CounterOpts{
-			Name: "ringside_balancer_moves_total", Help: "Moves of the balancer, by how they ended."}, []string{"outcome"}),
+			Name: "ringside_balancer_moves_total", Help: "Balancer moves: done, cancelled, failed or refused."}, []string{"outcome"}),
 		load: with.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "ringside_balancer_load_ratio", Help: "A shard's load in the last round, divided by its share."},
 			[]string{"shard"}),

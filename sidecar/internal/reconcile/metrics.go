@@ -16,11 +16,11 @@ func newHealthMetrics(reg prometheus.Registerer) *healthMetrics {
 	label := []string{"server"}
 	m := &healthMetrics{
 		up: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "ringside_cache_server_up",
-			Help: "1 while this sidecar's own probes of a cache server go well."}, label),
+			Help: "1 while this sidecar's probes of a cache server succeed."}, label),
 		votes: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "ringside_cache_server_votes",
 			Help: "Sidecars that vote against a cache server."}, label),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "ringside_cache_probe_seconds",
-			Help:                        "Duration of this sidecar's probes of a cache server, failed ones included.",
+			Help:                        "Histogram of probe times, including failed probes.",
 			Buckets:                     []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .2, .4},
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}, label),
@@ -43,9 +43,9 @@ type ringMetrics struct {
 func newRingMetrics(reg prometheus.Registerer, changing func() bool) *ringMetrics {
 	m := &ringMetrics{
 		commits: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_ring_changes_total",
-			Help: "Changes of the topology that this sidecar has made, by what they were."}, []string{"change"}),
+			Help: "Automatic ring changes: down, return, join, adopt, keep, finish or overtake."}, []string{"change"}),
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_ring_change_failures_total",
-			Help: "Changes that this sidecar tried in vain: the catalog or a cache server could not be asked."}),
+			Help: "Automatic ring changes that failed because the catalog or a cache server did not answer."}),
 	}
 	for _, kind := range []string{"down", "return", "join", "adopt", "finish", "overtake", "keep"} {
 		m.commits.WithLabelValues(kind) // export 0, so that the first change shows as an increase

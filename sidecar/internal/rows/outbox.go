@@ -86,8 +86,8 @@ func newOutboxMetrics(reg prometheus.Registerer) *outboxMetrics {
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_outbox_failures_total",
 			Help: "Times that this sidecar could not delete all cached copies of rows of an outbox; they are tried again."}),
 		waits: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_outbox_waits_total",
-			Help: "Remembered writes that were acknowledged, by what ended their wait: " +
-				"the copies were gone (clean), or everybody knew (time)."}, []string{"end"}),
+			Help: "Writes in the outbox that were acknowledged after " +
+				"the invalidation (clean) or the full wait (time)."}, []string{"end"}),
 	}
 	for _, end := range []string{"clean", "time"} {
 		m.waits.WithLabelValues(end) // export a 0, so that the first event shows as an increase

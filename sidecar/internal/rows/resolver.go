@@ -87,15 +87,15 @@ func NewResolver(b *Backend, deps ResolverDeps, reg prometheus.Registerer) *Reso
 	r := &Resolver{backend: b, deps: deps, wakeup: make(chan struct{}, 1), shards: map[string]*resolverState{}}
 	r.metrics = &resolverMetrics{
 		commits: byOutcome("ringside_twophase_commits_total",
-			"Two-phase commits that this sidecar has coordinated, by what the client was told.",
+			"Two-phase commits coordinated here, by what the client was told: committed, aborted or unknown.",
 			outcomeCommitted, outcomeAborted, outcomeUnknown),
 		resolved: byOutcome("ringside_twophase_resolved_total",
-			"Prepared transactions that this sidecar has finished in place of their coordinator.",
+			"Orphaned prepared transactions that this sidecar finished: committed or aborted.",
 			outcomeCommitted, outcomeAborted),
 	}
 	reg.MustRegister(r.metrics.commits, r.metrics.resolved, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "ringside_twophase_unresolved",
-		Help: "Overdue prepared transactions that this sidecar has failed to finish. They hold locks.",
+		Help: "Orphaned prepared transactions that this sidecar cannot finish; others may count them too.",
 	}, func() (n float64) {
 		for _, u := range r.Unresolved() {
 			n += float64(u.Count)

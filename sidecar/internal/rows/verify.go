@@ -57,7 +57,7 @@ func newVerifyMetrics(reg prometheus.Registerer) *verifyMetrics {
 		stale: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_stale_reads_total",
 			Help: "Cached rows that were found to be stale, and would have been read."}),
 		age: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "ringside_staleness_seconds",
-			Help:                        "Age of stale cached rows when they were found, since they were cached.",
+			Help:                        "Histogram of the age of cached rows that were found stale.",
 			Buckets:                     []float64{1, 2, 5, 10, 30, 60, 300, 600, 3600, 86400},
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}),

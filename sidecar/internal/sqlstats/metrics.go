@@ -62,7 +62,7 @@ func emit(s Snapshot, m metrics) {
 	for code, n := range map[string]uint64{
 		"40001": c.Conflicts, "0A000": c.Unsupported, "53300": c.Overloaded, "08007": c.UnknownOutcomes,
 	} {
-		m.add("errors_total", "Errors sent to SQL clients, for four SQLSTATEs.", float64(n), prometheus.Labels{"code": code})
+		m.add("errors_total", "Errors 40001, 0A000, 53300 and 08007 sent to clients.", float64(n), prometheus.Labels{"code": code})
 	}
 	for _, shard := range s.Shards {
 		sum := s.Sum(func(p Pool) bool { return p.Shard == shard })
@@ -71,6 +71,6 @@ func emit(s Snapshot, m metrics) {
 		gauge("sessions_kept", "Sessions in use that stay with their client between transactions.", float64(sum.Kept))
 		gauge("sessions_idle", "Sessions that are ready for a SQL client.", float64(sum.Idle))
 		gauge("queue_waiting", "SQL clients that wait for a session.", float64(sum.Waiting))
-		gauge("queue_oldest_seconds", "The longest wait of those clients.", sum.OldestWait.Seconds())
+		gauge("queue_oldest_seconds", "The longest current wait of a client for a session.", sum.OldestWait.Seconds())
 	}
 }
