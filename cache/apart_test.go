@@ -9,8 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // TestRowsWithoutAServerAreNotMixed guards P7 where a cache server is out of use and its rows are read without one: what is loaded for one
@@ -66,9 +65,9 @@ func TestRowsWithoutAServerAreNotMixed(t *testing.T) {
 
 // TestBusyIsNotDown guards P6: a writer that got no connection in time is told that too much is under way here, not that the server is gone.
 func TestBusyIsNotDown(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.StepTimeout = 5 * time.Second // all have given up waiting for a connection before the first ones give theirs back
 	s := newSidecar(t, cfg, r)

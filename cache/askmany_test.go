@@ -10,13 +10,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestManyAreAskedAndFilledTogether: rows that are read together are asked for, and put, by scripts for many; what each finds is as if it had been read alone.
 func TestManyAreAskedAndFilledTogether(t *testing.T) {
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.LeaseWait = 3 * time.Second // in which all else is done
 	s, db := newSidecar(t, cfg, r), admin(t, r)
@@ -103,7 +103,7 @@ func TestManyAreAskedAndFilledTogether(t *testing.T) {
 
 // TestRowsAreToldAsTheyCome: a row whose lease somebody else holds keeps no other row waiting.
 func TestRowsAreToldAsTheyCome(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.LeaseWait, cfg.ReadTimeout = time.Minute, 2*time.Minute
 	s, db := newSidecar(t, cfg, r), admin(t, r)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestDueEntries(t *testing.T) {
@@ -30,7 +30,7 @@ func TestDueEntries(t *testing.T) {
 // Guards P3: a server that fails after the commit leaves only the rows that have an entry on it, and of those the later
 // entries keep their poison.
 func TestAFailingServerHoldsUpOnlyItsRows(t *testing.T) {
-	failing, working := realredis.T(t), realredis.T(t)
+	failing, working := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), failing, working)
 	held := []Ref{{Server: "c1", Name: "rs:1.0:a"}, {Server: "c2", Name: "rs:2.0:a"}}
 	free := []Ref{{Server: "c2", Name: "rs:1.0:b"}, {Server: "c2", Name: "rs:2.0:b"}}

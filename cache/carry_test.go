@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // handOver is a row that changes from server c1 to c2.
@@ -29,7 +30,7 @@ const epoch = 9
 
 func newHandOver(t *testing.T) *handOver {
 	t.Helper()
-	c1, c2 := realredis.T(t), realredis.T(t)
+	c1, c2 := rig.Redis(t), rig.Redis(t)
 	h := &handOver{sidecar: newSidecar(t, patient(), c1, c2), from: admin(t, c1), to: admin(t, c2), server: c1}
 	h.was = Ref{Server: "c1", RunID: runIDOf(t, c1), Name: "rs:1.0:user:1"}
 	h.is = Ref{Server: "c2", RunID: runIDOf(t, c2), Name: "rs:9.0:user:1"}
@@ -273,7 +274,7 @@ func TestClosingBetweenAskAndHand(t *testing.T) {
 
 // A read of many rows asks each former server once, takes what is there and loads the rest in one go.
 func TestManyRowsFromSeveralFormerServers(t *testing.T) {
-	c1, c2, c3 := realredis.T(t), realredis.T(t), realredis.T(t)
+	c1, c2, c3 := rig.Redis(t), rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), c1, c2, c3)
 	var asked [2]atomic.Int64
 	for i := range asked {

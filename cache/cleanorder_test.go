@@ -8,13 +8,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestTheFormerCopyIsCleanedFirst (P3): the new copy is not touched after the commit before the former one is clean; and if the former one cannot be
 // cleaned, the new one keeps its poison.
 func TestTheFormerCopyIsCleanedFirst(t *testing.T) {
-	former, present := realredis.T(t), realredis.T(t)
+	former, present := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), former, present)
 	refs := []Ref{{Server: "c1", Name: "rs:1.0:k"}, {Server: "c2", Name: "rs:2.0:k"}}
 	var committed bool

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // Guards P3 against clocks that are wrong or are set: the times in an entry are of the clock of whoever wrote it, and no sidecar decides by them
 // what it serves, fills, cleans or takes over. Poison ends by the clock of its own cache server alone (TestEachWriterEndsByItself).
 func TestEntriesOfAWrongClockAreServedAndCleaned(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
 	none := func(context.Context) (Loaded, error) {

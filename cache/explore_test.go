@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -160,7 +161,7 @@ func (st *storm) rage(t *testing.T, db *redis.Client, d time.Duration, enough fu
 }
 
 func TestNoStaleReadInAStorm(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	st := newStorm(t, r, func(*sidecar) {})
 	enough := func() bool { return st.reads.Load() > 500 && st.writes.Load() > 50 }
 	st.rage(t, admin(t, r), 2*time.Second, enough)
@@ -185,7 +186,7 @@ func TestTheStormFindsStaleReads(t *testing.T) {
 		"who may be given": func(s *sidecar) { s.serves = func(_, _ uint64) bool { return true } },
 	} {
 		t.Run(rule, func(t *testing.T) {
-			r := realredis.T(t)
+			r := rig.Redis(t)
 			st := newStorm(t, r, off)
 			st.rage(t, admin(t, r), 0, func() bool { return false })
 			if s := st.stale.Load(); s == nil {

@@ -5,12 +5,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestExamineTellsVersionAndEviction(t *testing.T) {
 	t.Parallel()
-	client := redis.NewClient(&redis.Options{Addr: realredis.T(t).Addr()})
+	client := redis.NewClient(&redis.Options{Addr: rig.Redis(t).Addr()})
 	defer client.Close()
 	version := infoField(client.Info(t.Context(), "server").Val(), "redis_version")
 	for _, c := range []struct{ limit, policy, evicts string }{

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // lateJoiner lets a flight of sidecar a get as far as a load, which reads the row; then a write through b is acknowledged; then a
@@ -53,7 +53,7 @@ func lateJoiner(t *testing.T, a, b *sidecar, ref Ref, reg *row, mayFill bool) Va
 
 // TestNobodyIsGivenALoadThatIsOlderThanHisCall guards P3 within a flight (I5): each way in which a load ends without proof.
 func TestNobodyIsGivenALoadThatIsOlderThanHisCall(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	for name, tc := range map[string]struct {
 		ref     Ref
@@ -96,7 +96,7 @@ func TestNobodyIsGivenALoadThatIsOlderThanHisCall(t *testing.T) {
 
 // TestNobodyIsGivenAFillThatIsOlderThanHisCall: the fill has been done, its answer is on its way; then comes the write, then a reader.
 func TestNobodyIsGivenAFillThatIsOlderThanHisCall(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	for _, rule := range []bool{true, false} {
 		for _, step := range []string{"fill", "ask"} {
 			reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k"}
@@ -152,7 +152,7 @@ func TestNobodyIsGivenAFillThatIsOlderThanHisCall(t *testing.T) {
 
 // TestLocalWriteDetachesTheFlight: who reads after a write does not wait for a load from before it (and would get it too late).
 func TestLocalWriteDetachesTheFlight(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	loaded, goOn := make(chan struct{}), make(chan struct{})
 	first := make(chan Value, 1)
@@ -186,7 +186,7 @@ func TestLocalWriteDetachesTheFlight(t *testing.T) {
 }
 
 func TestErrorsAreNotGivenToLateCallers(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	loading, goOn := make(chan struct{}), make(chan struct{})
 	first := make(chan error, 1)

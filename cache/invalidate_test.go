@@ -8,15 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // TestCleanKeepsToTheProcessThatIsNamed: an entry is said to be gone only when that process has been asked, not the one that was named before.
 func TestCleanKeepsToTheProcessThatIsNamed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.CleanTimeout = cfg.StepTimeout
 	s := newSidecar(t, cfg, r)
@@ -31,7 +30,7 @@ func TestCleanKeepsToTheProcessThatIsNamed(t *testing.T) {
 
 // TestManyRowsAreCleaned: whatever is there goes, but poison of writers; rows in one call may have one place or two.
 func TestManyRowsAreCleaned(t *testing.T) {
-	c1, c2 := realredis.T(t), realredis.T(t)
+	c1, c2 := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), c1, c2)
 	db1, db2 := admin(t, c1), admin(t, c2)
 	var rows [][]Ref
@@ -79,7 +78,7 @@ func TestManyRowsAreCleaned(t *testing.T) {
 // TestAFormerCopyThatIsNotCleanKeepsTheNewOne (P3): what cannot be cleaned in the first place is not cleaned in the second one either, since it could be
 // carried there afterwards; and the other rows are cleaned nevertheless.
 func TestAFormerCopyThatIsNotCleanKeepsTheNewOne(t *testing.T) {
-	c1, c2 := realredis.T(t), realredis.T(t)
+	c1, c2 := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), c1, c2)
 	db2 := admin(t, c2)
 	for _, name := range []string{"rs:2.0:a", "rs:2.0:b"} {
@@ -112,7 +111,7 @@ func TestAFormerCopyThatIsNotCleanKeepsTheNewOne(t *testing.T) {
 }
 
 func TestEntriesAreReadAsTheyAre(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	entry := AppendValue(nil, time.Now(), time.Now(), []byte("{\xff}"))
 	if err := errors.Join(db.Set(ctxb, "rs:1.0:a", entry, 0).Err(), db.RPush(ctxb, "rs:1.0:list", "x").Err()); err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // somethingAt listens and does with each connection what do says, until the test ends.
@@ -98,7 +98,7 @@ func TestAnErrorQuotesNoEmptyRunID(t *testing.T) {
 
 // TestMeetAsksAllThatAWatcherAsks: a server that could not be watched is not to join.
 func TestMeetAsksAllThatAWatcherAsks(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db, s := admin(t, r), watch(t).servers
 	db.ConfigSet(ctxb, "maxmemory-policy", "noeviction")
 	db.ConfigSet(ctxb, "maxmemory", "1")

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // The near cache of rows, in the model of ringchange_test.go. Sidecar 0 has the link of nearlink_test.go.
@@ -154,7 +154,7 @@ func nearSpaces(t *testing.T) map[string]func() *model {
 }
 
 func TestSearchOfTheNearCache(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, space := range nearSpaces(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -168,7 +168,7 @@ func TestSearchOfTheNearCache(t *testing.T) {
 }
 
 func TestSearchNeedsEachRuleOfTheNearCache(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, off := range map[string]struct {
 		where string
 		rule  func(r *nearRules) *bool

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // An exhaustive search through writes that could not put a copy out of reach (consistency: bounded), in a small model: one row, the server X that has its
@@ -247,7 +247,7 @@ func (m *outboxModel) readNear(s *outboxState, next func(func(*outboxState)), st
 }
 
 func TestSearchOfBoundedWritesOfNearRows(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, c := range map[string]struct {
 		near  outboxNear
 		stale bool
@@ -269,7 +269,7 @@ func TestSearchOfBoundedWritesOfNearRows(t *testing.T) {
 }
 
 func TestSearchOfBoundedWrites(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	all := outboxRules{true, true, true, true, true, true}
 	found, states := (&outboxModel{all, newModel(t, true), nil}).search()
 	if found != "" {

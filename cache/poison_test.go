@@ -9,8 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -35,7 +34,7 @@ func writersOf(t *testing.T, db *redis.Client, name string) []Writer {
 // it cleans. Poison that only one writer can own fails this.
 func TestAWriterThatDiesIsCoveredWhileOthersCome(t *testing.T) {
 	for rule, want := range map[bool]int{true: 2, false: 1} {
-		r := realredis.T(t)
+		r := rig.Redis(t)
 		a, b := newSidecar(t, testConfig(), r), newSidecar(t, testConfig(), r)
 		if !rule {
 			a.scripts.poison, b.scripts.poison = newScript(onePoison), newScript(onePoison)
@@ -59,7 +58,7 @@ func TestAWriterThatDiesIsCoveredWhileOthersCome(t *testing.T) {
 
 // TestOverlappingWritesOfOneRow through Write itself: each takes away only its own poison, and the last one leaves nothing.
 func TestOverlappingWritesOfOneRow(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	err := s.Write(ctxb, []Ref{ref}, func(ctx context.Context, poisoned func() error) error {
@@ -96,9 +95,9 @@ func TestOverlappingWritesOfOneRow(t *testing.T) {
 
 // TestEachWriterEndsByItself by the server's clock: the entry lives as long as its last writer, and those whose time is over are dropped.
 func TestEachWriterEndsByItself(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	a, b := newSidecar(t, testConfig(), r), newSidecar(t, testConfig(), r)
 	a.cfg.PoisonTTL = 3 * time.Second // too short for a commit, and there is none
@@ -144,7 +143,7 @@ func TestEachWriterEndsByItself(t *testing.T) {
 // TestACrowdOfWritersIsBounded: of more writers than an entry has room for those that came first share a place, which ends by itself
 // only. Nobody is refused and nobody uncovered.
 func TestACrowdOfWritersIsBounded(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
 	const merged = 11 // the ten that there is no room for, and the place that they share
@@ -184,7 +183,7 @@ func TestACrowdOfWritersIsBounded(t *testing.T) {
 
 // TestAFullServerCanBeCleaned: a committed write must not be held up because its server's memory is full.
 func TestAFullServerCanBeCleaned(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	other := s.newWrite(ctxb, []Ref{ref})

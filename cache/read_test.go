@@ -11,14 +11,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 const aMinute = time.Minute
 
 // TestColdReadersLoadOnce guards P5, in one sidecar and in two.
 func TestColdReadersLoadOnce(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	a, b := newSidecar(t, patient(), r), newSidecar(t, patient(), r)
 	for name, sides := range map[string][]*sidecar{"one": {a}, "two": {a, b}} {
 		reg := new(row)
@@ -42,7 +42,7 @@ func TestColdReadersLoadOnce(t *testing.T) {
 }
 
 func TestFirstCallersCancelFailsNobodyElse(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	loading, goOn := make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithCancel(ctxb)
@@ -76,7 +76,7 @@ func TestFirstCallersCancelFailsNobodyElse(t *testing.T) {
 }
 
 func TestReadManyKeepsOrderAndLoadsTogether(t *testing.T) {
-	r1, r2 := realredis.T(t), realredis.T(t)
+	r1, r2 := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), r1, r2)
 	var items []Item
 	for i := range 60 {
@@ -129,7 +129,7 @@ func TestReadManyKeepsOrderAndLoadsTogether(t *testing.T) {
 }
 
 func TestReadOfEachEntry(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	now := time.Now()
 	for _, tc := range []struct {
@@ -167,7 +167,7 @@ func TestReadOfEachEntry(t *testing.T) {
 }
 
 func TestLeaseOfADeadReaderExpires(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, patient(), r), admin(t, r)
 	db.Set(ctxb, "rs:1.0:k", AppendLease(nil, Token{9}), 100*time.Millisecond)
 	v, err := s.Read(ctxb, Ref{Server: "c1", Name: "rs:1.0:k"}, aMinute, 0, new(row).loader)
@@ -177,7 +177,7 @@ func TestLeaseOfADeadReaderExpires(t *testing.T) {
 }
 
 func TestWhatIsNotCachedGivesTheLeaseBack(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	for _, tc := range []struct {
 		why         string
@@ -202,7 +202,7 @@ func TestWhatIsNotCachedGivesTheLeaseBack(t *testing.T) {
 }
 
 func TestLifeIsJitteredAndNeverLonger(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	lives := make(map[time.Duration]bool)
 	for i := range 30 {
@@ -244,7 +244,7 @@ func TestReadWithoutAServer(t *testing.T) {
 }
 
 func TestLoadThatBreaksItsRuleIsAnError(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	for _, res := range s.ReadMany(ctxb, []Item{{Ref: Ref{Server: "c1", Name: "a"}}, {Ref: Ref{Server: "c1", Name: "b"}}},
 		func(context.Context, []int) ([]Loaded, error) { return make([]Loaded, 1), nil }) {
 		if !errors.Is(res.Err, errLoadShort) {
@@ -254,7 +254,7 @@ func TestLoadThatBreaksItsRuleIsAnError(t *testing.T) {
 }
 
 func TestCloseEndsReads(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	loading := make(chan struct{})
 	got := make(chan error)
 	go func() {
@@ -276,7 +276,7 @@ func TestCloseEndsReads(t *testing.T) {
 }
 
 func TestEndedContextFailsOnlyWhatIsMissing(t *testing.T) {
-	s := newSidecar(t, testConfig(), realredis.T(t))
+	s := newSidecar(t, testConfig(), rig.Redis(t))
 	wantValue := func(r Result) bool { return r.Err == nil && string(r.Body) == "0" }
 	if _, err := s.Read(ctxb, Ref{Server: "c1", Name: "warm"}, aMinute, 0, new(row).loader); err != nil {
 		t.Fatal(err)
@@ -301,7 +301,7 @@ func TestEndedContextFailsOnlyWhatIsMissing(t *testing.T) {
 // TestWaitingForOthersGoesOnBesideALoad: an item that another sidecar fills is there as soon as that one has filled it, not when the
 // load of other items in the same call has ended.
 func TestWaitingForOthersGoesOnBesideALoad(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, patient(), r), admin(t, r)
 	theirs := Ref{Server: "c1", Name: "rs:1.0:theirs"}
 	lease := AppendLease(nil, Token{9})

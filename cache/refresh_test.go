@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestDue(t *testing.T) {
@@ -71,7 +71,7 @@ func hot(t *testing.T, s *sidecar, reg *row) Ref {
 
 // TestOneReaderRefreshesAndTheOthersKeepTheValue guards P5 at the end of an entry's life.
 func TestOneReaderRefreshesAndTheOthersKeepTheValue(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	a, b := newSidecar(t, patient(), r), newSidecar(t, patient(), r)
 	reg := new(row)
 	ref := hot(t, a, reg)
@@ -115,7 +115,7 @@ func TestOneReaderRefreshesAndTheOthersKeepTheValue(t *testing.T) {
 
 // TestARefreshIsVoidedByWhatCameBetween guards P3: a write, an eviction, another value.
 func TestARefreshIsVoidedByWhatCameBetween(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	for what, between := range map[string]func(s *sidecar, ref Ref, reg *row){
 		"a write": func(s *sidecar, ref Ref, reg *row) {
@@ -161,7 +161,7 @@ func TestARefreshIsVoidedByWhatCameBetween(t *testing.T) {
 
 // TestAFailedRefreshKeepsTheValue, and another one is tried later.
 func TestAFailedRefreshKeepsTheValue(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	for what, l := range map[string]Loaded{
 		"the shard cannot be asked":           {Err: errors.New("shard is down")},
@@ -192,7 +192,7 @@ const hotLife = 2 * time.Second
 
 // readHotRow reads one row every millisecond until it has been refreshed twice, and returns the number of misses.
 func readHotRow(tb testing.TB) (misses float64) {
-	s, reg := newSidecar(tb, patient(), realredis.T(tb)), new(row)
+	s, reg := newSidecar(tb, patient(), rig.Redis(tb)), new(row)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
 	for deadline := time.Now().Add(time.Minute); testutil.ToFloat64(s.metrics.refreshes) < 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -220,7 +220,7 @@ func BenchmarkAHotRowNeverMisses(b *testing.B) {
 
 // TestRefreshesAreBounded guards P6.
 func TestRefreshesAreBounded(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, patient(), r), admin(t, r)
 	goOn := make(chan struct{})
 	var loads atomic.Int32

@@ -7,13 +7,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestAWriteThatIsRememberedCleansWhatItCan: of two entries one cannot be poisoned; the commit goes on because it has made sure that this is not
 // forgotten.
 func TestAWriteThatIsRememberedCleansWhatItCan(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg := new(row)
 	here, lost := Ref{Server: "c1", Name: "rs:1.0:k"}, Ref{Server: "c9", Name: "rs:1.0:k"}

@@ -5,7 +5,7 @@ package cache
 import (
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // spaces are small enough to be searched whole, and large enough that each rule is needed in one of them.
@@ -60,7 +60,7 @@ func spaces(t *testing.T) map[string]func() *model {
 }
 
 func TestSearchOfAChangeOfTheRing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, space := range spaces(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -75,7 +75,7 @@ func TestSearchOfAChangeOfTheRing(t *testing.T) {
 
 // TestSearchNeedsEachRule shows that the search can fail: with any one rule left out it finds a stale read, in the space that is named.
 func TestSearchNeedsEachRule(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, off := range map[string]struct {
 		where string
 		rule  func(r *rules) *bool

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // guarded is one server, c1, and a client of the test's own.
@@ -67,7 +68,7 @@ func (g guarded) changeRoleAndBack() {
 
 // Guards P3 in a sidecar that stands still: no goroutine waits on this guard.
 func TestAChangeOfRoleEndsTheTrustByItself(t *testing.T) {
-	server := realredis.T(t)
+	server := rig.Redis(t)
 	g := newGuarded(t, ServerConfig{Addr: server.Addr()}, server)
 	guard, err := g.openGuard(t.Context(), "c1")
 	g.must(err)
@@ -111,7 +112,7 @@ func TestTheTrustOutlastsRenewalsOfTheGuard(t *testing.T) {
 }
 
 func TestAServerIsTrustedWithoutAGuard(t *testing.T) {
-	server := realredis.T(t)
+	server := rig.Redis(t)
 	g := newGuarded(t, ServerConfig{Addr: server.Addr()}, server)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan bool, 1)

@@ -8,12 +8,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestScriptsOnEveryEntry runs each script against each state that an entry can be in: the transitions of the protocol, whole.
 func TestScriptsOnEveryEntry(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s := newSidecar(t, testConfig(), r)
 	db := admin(t, r)
 	srv := s.servers.acquire("c1")
@@ -140,7 +140,7 @@ func TestScriptsOnEveryEntry(t *testing.T) {
 }
 
 func TestScriptsSurviveScriptFlush(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s := newSidecar(t, testConfig(), r)
 	db := admin(t, r)
 	reg := new(row)

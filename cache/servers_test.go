@@ -11,8 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // told collects what OnIncarnation was told.
@@ -41,7 +40,7 @@ func (o *told) of(server string) string {
 func TestAReturnedServerIsNotUsedUntilItIsNamed(t *testing.T) {
 	for name, keepsData := range map[string]bool{"empty": false, "with old data": true} {
 		t.Run(name, func(t *testing.T) {
-			r := realredis.T(t)
+			r := rig.Redis(t)
 			s, db := newSidecar(t, testConfig(), r), admin(t, r)
 			var heard told
 			s.servers.OnIncarnation(heard.tell)
@@ -105,9 +104,9 @@ func TestAReturnedServerIsNotUsedUntilItIsNamed(t *testing.T) {
 
 // TestCleanStaysWithTheProcessThatWasPoisoned: another process named meanwhile says nothing about what the poisoned one holds.
 func TestCleanStaysWithTheProcessThatWasPoisoned(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.CleanTimeout, cfg.StepTimeout = 6*time.Second, 6*time.Second // a machine that has other things to do still connects once in that time
 	s, reg := newSidecar(t, cfg, r), new(row)
@@ -132,7 +131,7 @@ func TestCleanStaysWithTheProcessThatWasPoisoned(t *testing.T) {
 }
 
 func TestNoProcessNamedYet(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, reg := newSidecar(t, testConfig(), r), new(row)
 	var heard told
 	s.servers.OnIncarnation(heard.tell)
@@ -161,7 +160,7 @@ func TestNoProcessNamedYet(t *testing.T) {
 // TestAServerThatDoesNotAnswerIsDoneWithout guards P7 and the bounds of P6.
 func TestAServerThatDoesNotAnswerIsDoneWithout(t *testing.T) {
 	t.Parallel() // it waits
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, reg := newSidecar(t, testConfig(), r), new(row)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
 	v, err := s.Read(ctxb, ref, aMinute, 0, reg.loader)
@@ -197,7 +196,7 @@ func TestAServerThatDoesNotAnswerIsDoneWithout(t *testing.T) {
 }
 
 func TestAServerThatRefusesIsDoneWithout(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k"}
 	for why, tc := range map[string]struct{ refuse, allow func() error }{
@@ -236,7 +235,7 @@ func TestAServerThatRefusesIsDoneWithout(t *testing.T) {
 
 // TestALateCommandChangesNothing guards I3: what was sent before a time-out is executed when the server wakes up.
 func TestALateCommandChangesNothing(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k"}
 	if _, err := s.Read(ctxb, Ref{Server: "c1", Name: "warm"}, aMinute, 0, reg.loader); err != nil { // a connection is there
@@ -267,7 +266,7 @@ func TestALateCommandChangesNothing(t *testing.T) {
 }
 
 func TestApply(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s := newSidecar(t, testConfig(), r)
 	ss, conf := s.servers, s.config[0]
 	client := func() *redis.Client {
@@ -311,7 +310,7 @@ func TestApply(t *testing.T) {
 
 // TestConnectionsAreBoundedAndPlain: what one sidecar costs a server.
 func TestConnectionsAreBoundedAndPlain(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg := new(row)
 	var wg sync.WaitGroup
@@ -338,7 +337,7 @@ func TestConnectionsAreBoundedAndPlain(t *testing.T) {
 // A row's Ref is worked out by one topology; the servers may be configured by the next one a moment later. Its name means nothing on the
 // process that is configured then. Found with a server that came back with an old snapshot, in the moment of its adoption (P3).
 func TestARefIsUsedOnTheProcessItWasMadeForOnly(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k", RunID: "the process before"}
 	entry := AppendValue(nil, time.Now(), time.Now(), []byte("what the snapshot brought back"))

@@ -12,14 +12,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestMain(m *testing.M) {
 	LogRedis(slog.New(slog.DiscardHandler)) // else it prints each refused connection
-	goleak.VerifyTestMain(m)
+	rig.Main(m)
 }
 
 // row is a shard made of memory: one register whose value is its version. A load sees what is committed when it runs.

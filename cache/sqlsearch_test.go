@@ -5,7 +5,7 @@ package cache
 import (
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // The part of the model that is a transaction of the SQL endpoint. It differs from the other writers in three ways. It
@@ -175,7 +175,7 @@ func sqlSpaces(t *testing.T) map[string]func() *model {
 }
 
 func TestSearchOfASQLCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, space := range sqlSpaces(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -189,7 +189,7 @@ func TestSearchOfASQLCommit(t *testing.T) {
 }
 
 func TestSearchNeedsEachStepOfASQLCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for name, off := range map[string]struct {
 		where string
 		rule  func(m *model) *bool

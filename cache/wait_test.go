@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // meeting is a reader of sidecar a whose load goes on when it is told to, and one of sidecar b that waits for it.
@@ -34,7 +34,7 @@ type meeting struct {
 
 func meet(t *testing.T, cfg Config, configure ...func(m *meeting)) *meeting {
 	t.Helper()
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	m := &meeting{t: t, a: newSidecar(t, cfg, r), b: newSidecar(t, cfg, r), db: admin(t, r), ref: Ref{Server: "c1", Name: "rs:1.0:k"}, reg: new(row),
 		goOn: make(chan struct{}), first: make(chan Value, 1), second: make(chan Value, 1)}
 	for _, f := range configure {
@@ -179,7 +179,7 @@ func TestALostWordCostsTheTimeForWaiting(t *testing.T) {
 
 // TestALeaseIsWaitedForNoLongerThanItLives: its holder may be dead.
 func TestALeaseIsWaitedForNoLongerThanItLives(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, patient(), r), admin(t, r)
 	db.Set(ctxb, "rs:1.0:k", AppendLease(nil, Token{9}), 300*time.Millisecond)
 	v, err := s.Read(ctxb, Ref{Server: "c1", Name: "rs:1.0:k"}, aMinute, 0, new(row).loader)
@@ -211,7 +211,7 @@ func TestAServerThatMayNotBeListenedToIsAsked(t *testing.T) {
 
 // TestOneConnectionIsListenedTo guards P6: whatever the number of rows that are waited for; and nothing is left of it.
 func TestOneConnectionIsListenedTo(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	a, b, db := newSidecar(t, patient(), r), newSidecar(t, patient(), r), admin(t, r)
 	pubsub := func() (connections int) {
 		list, err := db.ClientList(ctxb).Result()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func watch(t *testing.T, servers ...ServerConfig) *Watcher {
@@ -49,7 +49,7 @@ func wantHealth(t *testing.T, w *Watcher, want Health) {
 }
 
 func TestWatcherSaysHowAServerIs(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	w := watch(t, ServerConfig{Name: "c1", Addr: r.Addr(), RunID: "another process"}) // any process is asked
 	first := runIDOf(t, r)
@@ -102,7 +102,7 @@ func TestWatcherSaysHowAServerIs(t *testing.T) {
 }
 
 func TestWatcherNeedsNoMoreThanTheRightsOfASidecar(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := admin(t, r)
 	if err := db.Do(ctxb, "acl", "setuser", "side", "on", ">pw", "~*", "&*", "+@all", "-@dangerous", "+info").Err(); err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func TestWatcherNeedsNoMoreThanTheRightsOfASidecar(t *testing.T) {
 }
 
 func TestMeet(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db, s := admin(t, r), watch(t).servers
 	want := Stranger{RunID: runIDOf(t, r), Mode: "standalone", Role: "master"}
 	check := func(what string) {
@@ -151,7 +151,7 @@ func TestMeet(t *testing.T) {
 
 // A server knows who looks after it, also those that gossip does not reach; who has been silent for long does not count.
 func TestAServerKnowsWhoLooksAfterIt(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	for _, name := range []string{"one", "two"} {
 		cfg := DefaultServersConfig()
 		cfg.Watcher, cfg.ConnectTimeout = name, 20*time.Second

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // The race windows, explored: readers and writers whose steps are the product's own, run one at a time against a real server in every
@@ -270,7 +270,7 @@ var scenarios = []scenario{
 }
 
 func newWorld(t *testing.T) *world {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	cfg := testConfig()
 	cfg.SoftTTL = 1e-9 // all that is cached may be refreshed
 	return &world{s: newSidecar(t, cfg, r), db: admin(t, r), ref: Ref{Server: "c1", Name: "rs:1.0:k"}}

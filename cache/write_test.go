@@ -11,12 +11,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
 func TestWritePoisonsCommitsCleans(t *testing.T) {
-	r1, r2 := realredis.T(t), realredis.T(t)
+	r1, r2 := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), r1, r2)
 	db := []*redis.Client{admin(t, r1), admin(t, r2)}
 	refs := []Ref{{Server: "c1", Name: "rs:1.0:k"}, {Server: "c2", Name: "rs:2.0:k"}} // old and new owner
@@ -62,7 +62,7 @@ func TestWritePoisonsCommitsCleans(t *testing.T) {
 }
 
 func TestAFailedWriteLiftsItsPoisonOnly(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref := Ref{Server: "c1", Name: "rs:1.0:k"}
 	refused := &shard.BadRowError{Column: "visits", Reason: "is a number"}
@@ -109,7 +109,7 @@ func TestAFailedWriteLiftsItsPoisonOnly(t *testing.T) {
 
 // TestUnknownOutcomeKeepsThePoison: the commit may still become visible, so nobody may fill until the poison expires.
 func TestUnknownOutcomeKeepsThePoison(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	ref, reg := Ref{Server: "c1", Name: "rs:1.0:k"}, new(row)
 	lost := &shard.DownError{Shard: "s1", Err: fmt.Errorf("commit: %w", shard.ErrOutcomeUnknown)}
@@ -132,7 +132,7 @@ func TestUnknownOutcomeKeepsThePoison(t *testing.T) {
 }
 
 func TestNothingIsCommittedWithoutPoison(t *testing.T) {
-	r1, r2 := realredis.T(t), realredis.T(t)
+	r1, r2 := rig.Redis(t), rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r1, r2), admin(t, r1)
 	if err := r2.Kill(); err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestNothingIsCommittedWithoutPoison(t *testing.T) {
 }
 
 func TestCommittedWriteThatCannotBeCleaned(t *testing.T) {
-	r1, r2 := realredis.T(t), realredis.T(t)
+	r1, r2 := rig.Redis(t), rig.Redis(t)
 	s := newSidecar(t, testConfig(), r1, r2)
 	reg, refs := new(row), []Ref{{Server: "c1", Name: "rs:1.0:k"}, {Server: "c2", Name: "rs:1.0:k"}}
 	started := time.Now()
@@ -174,7 +174,7 @@ func TestCommittedWriteThatCannotBeCleaned(t *testing.T) {
 }
 
 func TestCleaningIsRepeatedUntilTheServerAnswers(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s := newSidecar(t, testConfig(), r)
 	reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k"}
 	var resumed sync.WaitGroup
@@ -199,7 +199,7 @@ func TestCleaningIsRepeatedUntilTheServerAnswers(t *testing.T) {
 }
 
 func TestCleaningSurvivesTheCallersCancel(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, db := newSidecar(t, testConfig(), r), admin(t, r)
 	reg, ref := new(row), Ref{Server: "c1", Name: "rs:1.0:k"}
 	ctx, cancel := context.WithCancel(ctxb)

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // picky is a node that admits only peers with its own cluster id. These tests guard invariant I6.
@@ -176,7 +176,7 @@ func TestUpgradeDropsNoMember(t *testing.T) {
 }
 
 func TestLastingRefusalExpelsAndHeals(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	a := preparePicky(t, "a1", "")
 	a.grace = 0
@@ -202,7 +202,7 @@ func TestRestartIntoTheNewFormat(t *testing.T) {
 }
 
 func TestForeignSidecarInPlaceOfADeadMember(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	a := startPicky(t, "a1", ourID)
 	b, c := startPicky(t, "a2", ourID, seeds(a.Addr())), startPicky(t, "a3", ourID, seeds(a.Addr()))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Nobody takes anything out (Run was never called, so no callback is made and nothing is sent): what memberlist calls returns all the
@@ -69,7 +69,7 @@ func TestDelegatesNeverBlock(t *testing.T) {
 
 // A partition that outlasts our own memory of the other side heals through the seeds.
 func TestPartitionThatOutlastsAllMemoryHeals(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	forgetful := func(name string, opts ...option) *node {
 		n := prepare(t, name, append(opts, rejoinEvery(time.Second))...)

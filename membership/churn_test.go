@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // remembered counts everything that is kept about others, by where.
@@ -78,7 +78,7 @@ func heap() uint64 {
 // left of them (2 KiB for each), and no table has any of them a short time after it may forget.
 // It takes RINGSIDE_LONG for the whole thousand; without it ten batches come and go.
 func TestThousandJoinsAndLeaves(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const batch, retained = 40 / crowded, 8 * time.Second
 	const allowance = 2 << 20
 	total := 10 * batch

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const fifty = 50 / crowded / 2 * 2 // even
@@ -70,7 +70,7 @@ func rate(nodes []*node, during func()) float64 {
 
 // With the settings of production: how soon a change is known to all of fifty, and what gossip costs them.
 func TestFiftySidecars(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	nodes := startFifty(t, func(*memberlist.Config) {})
 	var took []time.Duration
 	changing := rate(nodes, func() {
@@ -120,7 +120,7 @@ func TestFiftySidecars(t *testing.T) {
 // A partition that lasts until each half has given up and forgotten the other heals without help. RINGSIDE_LONG makes it a minute long, at the
 // settings of production.
 func TestFiftySidecarsHeal(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	lasting, every := 3*time.Second, time.Second
 	tune := func(c *memberlist.Config) {
 		c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = time.Second, 800*time.Millisecond, 3

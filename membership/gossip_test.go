@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 func TestHintReachesAll(t *testing.T) {
@@ -246,7 +246,7 @@ func TestNameTaken(t *testing.T) {
 }
 
 func TestPartitionHeals(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	nodes := startCluster(t, 4, rejoinEvery(time.Second))
 	left, right := nodes[:2], nodes[2:]

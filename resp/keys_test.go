@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestKeys(t *testing.T) {
@@ -43,7 +43,7 @@ func TestKeys(t *testing.T) {
 
 // TestKeysLive compares the keys of random calls with what COMMAND GETKEYS of a live server says.
 func TestKeysLive(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	random := rand.New(rand.NewPCG(5, 6))
 	words := []string{"a", "b", "c", "0", "1", "2", "3", "-1", "", "STORE", "storedist", "STREAMS", "KEYS", "BY", "GET", "LIMIT", "COPY", "AUTH", "AUTH2", "COUNT", "99999999999"}
 	var commands []CommandInfo

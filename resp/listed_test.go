@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // What is read from a server's COMMAND in one protocol is written as that server writes it, in both.
 func TestParsedCommandsAreWrittenAsTheServerDoes(t *testing.T) {
-	replies := ask(t, realredis.T(t), request("COMMAND"), request("HELLO", "3"), request("COMMAND"))
+	replies := ask(t, rig.Redis(t), request("COMMAND"), request("HELLO", "3"), request("COMMAND"))
 	for _, read := range [][]byte{replies[0], replies[2]} {
 		commands, err := ParseCommands(decodeAll(t, read))
 		if err != nil || len(commands) < 200 {

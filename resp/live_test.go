@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestRefusals compares the texts of refusals with a live server's.
 func TestRefusals(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	long := strings.Repeat("x", 200)
 	calls := [][]string{
 		{"FOO"}, {"foo", "bar"}, {"FOO", long, "y"}, {long, "a", "b"}, {"FOO", "a\r\nb", "q\x00z", "t"}, {"f\x00o", "a"}, {"f\r\no"}, {""}, {"", ""},
@@ -55,7 +56,7 @@ func bytesOf(words []string) [][]byte {
 
 // TestProtocolErrors compares the texts for broken framing with a live server's.
 func TestProtocolErrors(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	big := strings.Repeat("x", 70000)
 	for _, input := range []string{
 		"*x\r\n", "*\r\n", "*01\r\n", "*-0\r\n", "*+1\r\n", "*9223372036854775808\r\n", "*1\r\nx\r\n", "*1\r\n\r\n", "*1\r\n\xff\r\n", "*1\r\n$-1\r\n", "*1\r\n$\r\n", "*1\r\n$00\r\n",
@@ -89,7 +90,7 @@ func hangUp(t *testing.T, s *realredis.Server, input string) string {
 
 // TestInlineWords compares the splitting of inline commands with a live server's: COMMAND GETKEYS gives the words back.
 func TestInlineWords(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	pieces := []string{"a", "b", "c", " ", "\t", "\v", "\f", "\r", `"`, `"`, `'`, `\`, `\x4`, `\x41`, `\n`, `\'`, `\"`, "\x7f", "é"}
 	for range 2000 {
@@ -114,7 +115,7 @@ func TestInlineWords(t *testing.T) {
 
 // TestDoubles compares doubles with a live server's.
 func TestDoubles(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	random := rand.New(rand.NewPCG(3, 4))
 	doubles := []float64{0, 1, -1, 3, 0.1, 100000, 1e17, 1e16, 123456789012345678, 1e21, 1e-5, 1e300, math.MaxFloat64, math.SmallestNonzeroFloat64, math.Inf(1), math.Inf(-1)}
 	for range 500 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 var update = flag.Bool("update", false, "write table.go from the COMMAND answer of a live redis-server 7.0")
@@ -77,7 +78,7 @@ func liveVersion(t testing.TB, s *realredis.Server) string {
 // TestTable compares the table with the COMMAND answer of a live server: byte for byte when that is the version that the table is of,
 // else (a developer's machine may have a newer one) by what routing depends on.
 func TestTable(t *testing.T) {
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	version := liveVersion(t, s)
 	replies := ask(t, s, request("COMMAND"), request("HELLO", "3"), request("COMMAND"))
 	live := commandsOf(t, decodeAll(t, replies[0]))

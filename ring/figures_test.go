@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // figure is what placement must reach with so many servers of equal weight (P2; docs/design/benchmarks.md has the table), to
@@ -115,7 +115,7 @@ func changes(t *testing.T, set string, servers int, most uint32) map[string]chan
 }
 
 func TestFiguresOfBalance(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := 0.0
@@ -136,7 +136,7 @@ func TestFiguresOfBalance(t *testing.T) {
 }
 
 func TestFiguresOfMovement(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := make(map[string]change)
@@ -172,7 +172,7 @@ func TestFiguresOfMovement(t *testing.T) {
 // TestFiguresOfWeights: unequal weights 1 to 4 keep to each server's own cap and move hardly more. The least possible is a smaller number
 // here where a light server changes, so the ratios are a little wider.
 func TestFiguresOfWeights(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, f := range []struct {
 		servers                   int

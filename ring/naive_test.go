@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // naiveAssign is the twin of assign: sort all pairs of a free vnode and a server by cost, then give each pair its way in turn if the vnode
@@ -51,7 +51,7 @@ func naiveAssign(table []uint16, b *bidders, capacity []int) []uint16 {
 
 // TestPlaceAsNaive (P1, I1): deferred acceptance finds what sorting everything finds.
 func TestPlaceAsNaive(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	caps := []int{0, 1_000, 20_000, 50_000}
 	for c := range twinCases {

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // checkPlan (P2) holds a plan against what the planner promises, computed another way.
@@ -100,7 +100,7 @@ func fleetOf(t *testing.T, weights map[string]uint32) []Node {
 // TestPlanOverTime follows one table through random joins, leaves, drains and new weights: each plan is balanced and moves no more
 // than it must.
 func TestPlanOverTime(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(11, 12))
 	weights := map[string]uint32{"s0": 1}

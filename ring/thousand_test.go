@@ -7,14 +7,14 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // TestFiguresOfAThousand: with 65 vnodes a server, balance still holds (I2), while what moves is no longer the least: a full server lets go of a vnode
 // whenever a server that ranks it higher joins. The bounds are what was measured, with room; docs/design/internals.md says
 // where the ring is at home.
 func TestFiguresOfAThousand(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, most := range []uint32{1, 4} {
 		t.Run(fmt.Sprintf("weights 1 to %d", most), func(t *testing.T) {

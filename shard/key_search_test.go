@@ -5,13 +5,13 @@ package shard
 import (
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Promise P4 for keys that overrides place, in a vnode that moves as well: in no order of steps is a write lost, are there two owners, is anything left behind, or is the
 // map wrong in the end.
 func TestSearchOfKeysAndTheirVnode(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	e := keyExplorer{keyRules: allKeyRules()}
 	if wrong, way := e.explore(); wrong != "" {
 		t.Errorf("%s after\n\t%s", wrong, way)

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Promise P4, and P3 as far as the shards answer: in no order of steps is anything lost, are there two owners, is an old row read, or is anything left behind.
 func TestSearchOfAMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	e := moveExplorer{moveRules: allMoveRules(), faulty: true}
 	if wrong, way := e.explore(); wrong != "" {
 		t.Errorf("%s after\n\t%s", wrong, way)
@@ -25,7 +25,7 @@ func TestSearchOfAMove(t *testing.T) {
 // Each rule is needed: without it the search finds what goes wrong. Those about changes that are missed are looked at without the comparison, which would
 // find that something is missing and call the move off.
 func TestSearchNeedsEachRuleOfAMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for _, c := range []struct {
 		name, want string
 		off        func(r *moveRules)
@@ -58,7 +58,7 @@ func TestSearchNeedsEachRuleOfAMove(t *testing.T) {
 // Promise P4 for clients of the SQL endpoint, over a move there and back: none reads an old row or misses one, none
 // loses a write, and one that idles in its transaction holds up only the deletion of its row.
 func TestSearchOfAMoveWithSQLClients(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for _, role := range []sqlRole{sqlReads, sqlWrites, sqlIdles} {
 		e := moveExplorer{moveRules: allMoveRules(), sqlRules: allSQLRules(), role: role, oneDriver: role != sqlWrites}
 		e.compare = false // it would hide a change that is missed
@@ -73,7 +73,7 @@ func TestSearchOfAMoveWithSQLClients(t *testing.T) {
 }
 
 func TestSearchNeedsEachRuleOfSQLClients(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for _, c := range []struct {
 		name, want string
 		role       sqlRole

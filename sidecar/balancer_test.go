@@ -18,9 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
@@ -42,10 +40,10 @@ admin: { listen: "127.0.0.1:0" }
 caches: [{ name: c1, addr: %q }]
 keyspaces: [{ name: counter, pattern: "counter:{id:int}", table: counters, value: n, ttl: 1ms }]
 shards:
-`, realredis.T(t).Addr())
+`, rig.Redis(t).Addr())
 	var dsn string
 	for i := range 3 {
-		dsn = realpg.T(t).Database(t)
+		dsn = rig.Postgres(t).Database(t)
 		conn, err := pgx.Connect(t.Context(), dsn)
 		if err != nil {
 			t.Fatal(err)
@@ -160,7 +158,7 @@ func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
 }
 
 func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := newBalancedCluster(t)
 	var clients []*redis.Client

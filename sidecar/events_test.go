@@ -6,6 +6,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestConfigSetCausesNoNotificationOfItsOwn(t *testing.T) {
@@ -13,7 +14,7 @@ func TestConfigSetCausesNoNotificationOfItsOwn(t *testing.T) {
 	for name, more := range map[string]string{"spread": "", "whole": "databases: [{ number: 0, server: c1 }]\n"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, c := t.Context(), &cluster{redis: []*realredis.Server{realredis.T(t)}}
+			ctx, c := t.Context(), &cluster{redis: []*realredis.Server{rig.Redis(t)}}
 			c.start(t, 1, more)
 			client := redis.NewClient(&redis.Options{Addr: c.sidecars[0].proxy.Addr().String()})
 			defer client.Close()

@@ -16,9 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
-	"ringside/internal/realpg"
 	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
@@ -44,7 +43,7 @@ func newCluster(t *testing.T, sidecars, servers int) *cluster {
 	t.Helper()
 	c := &cluster{}
 	for range servers {
-		c.redis = append(c.redis, realredis.T(t))
+		c.redis = append(c.redis, rig.Redis(t))
 	}
 	c.start(t, sidecars, "")
 	return c
@@ -205,7 +204,7 @@ func keysOn(t *testing.T, r *realredis.Server) []string {
 
 // TestAServerThatDiesIsTakenOutAndComesBackEmpty guards P3: what a server brings back from its disk is never read.
 func TestAServerThatDiesIsTakenOutAndComesBackEmpty(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	before := server(c.sidecars[0], "c2")
@@ -312,7 +311,7 @@ func TestASidecarThatGossipDoesNotReachIsNoMajority(t *testing.T) {
 // TestAServerThatWasNeverMetKeepsItsKeys: it was not there when the cluster began, so nothing on it can be older than what was written.
 func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 	t.Parallel()
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	db := redis.NewClient(&redis.Options{Addr: r.Addr()})
 	defer db.Close()
 	if err := errors.Join(db.Set(t.Context(), "kept", "x", 0).Err(), db.Save(t.Context()).Err(), r.Kill()); err != nil {
@@ -340,13 +339,13 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 
 // TestChangesAtTheSameTimeAreBothMade: without a catalog two topologies of one epoch meet, and the one that loses is made anew.
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {
 		return s.topology.Current().Digest() == c.sidecars[0].topology.Current().Digest()
 	}
-	addrs := []string{realredis.T(t).Addr(), realredis.T(t).Addr()}
+	addrs := []string{rig.Redis(t).Addr(), rig.Redis(t).Addr()}
 	// Once, but for a machine that is very busy: as the error says, look, and try again if it is not there.
 	for err := operator.ErrNotSpread; err != nil; {
 		var group errgroup.Group
@@ -415,11 +414,11 @@ func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
 
 // TestTheRightsThatAreAskedForAreEnough: those of docs/reference/requirements.md, for every change of cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := &cluster{}
 	for range 3 {
-		r := realredis.T(t)
+		r := rig.Redis(t)
 		db := redis.NewClient(&redis.Options{Addr: r.Addr()})
 		err := db.Do(t.Context(), "acl", "setuser", "side", "on", ">pw", "~*", "&*", "+@all", "-@dangerous", "+info", "+client", "+flushdb", "+restore").Err()
 		if err := errors.Join(err, db.Do(t.Context(), "acl", "setuser", "default", "off").Err(), db.Close()); err != nil {
@@ -458,16 +457,16 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 
 // TestASidecarWaitsForABusyCatalog: it is there, but does not answer in time as the sidecar starts.
 func TestASidecarWaitsForABusyCatalog(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	pg := realpg.Alone(t, nil)
+	pg := rig.OwnPostgres(t, nil)
 	if err := pg.Pause(); err != nil {
 		t.Fatal(err)
 	}
 	resume := time.AfterFunc(feed.Timeout+feed.Timeout/4, func() { _ = pg.Resume() }) // what fails shows below
 	defer resume.Stop()
 	began := time.Now()
-	s := run(t, fmt.Sprintf("catalog: { dsn: %q }\ncaches: [{ name: c1, addr: %q }]\n", pg.DSN(), realredis.T(t).Addr()))
+	s := run(t, fmt.Sprintf("catalog: { dsn: %q }\ncaches: [{ name: c1, addr: %q }]\n", pg.DSN(), rig.Redis(t).Addr()))
 	if took := time.Since(began); took < feed.Timeout {
 		t.Errorf("ready after %v, before the catalog could answer", took)
 	}

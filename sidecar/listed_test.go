@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
 func TestAListedDatabaseStartsWhereItsKeysAre(t *testing.T) {
 	t.Parallel()
-	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t)}}
+	c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t)}}
 	plantKeys(t, c.redis[0], 1, 100)
 	c.start(t, 2, "databases: [{ number: 1, server: c2 }]\n")
 	c.eventually(t, "database 1 is on c1", func(s *Sidecar) bool {
@@ -19,7 +20,7 @@ func TestAListedDatabaseStartsWhereItsKeysAre(t *testing.T) {
 
 func TestAListedDatabaseWaitsForAServerThatMayHaveItsKeys(t *testing.T) {
 	t.Parallel()
-	c := &cluster{redis: []*realredis.Server{realredis.T(t, "--dir", t.TempDir()), realredis.T(t)}}
+	c := &cluster{redis: []*realredis.Server{rig.Redis(t, "--dir", t.TempDir()), rig.Redis(t)}}
 	plantKeys(t, c.redis[0], 1, 100)
 	if err := directTo(t, c.redis[0], 0).Save(t.Context()).Err(); err != nil {
 		t.Fatal(err)

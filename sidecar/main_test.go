@@ -3,7 +3,7 @@ package sidecar
 import (
 	"testing"
 
-	"ringside/sidecar/internal/testrig"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { testrig.Main(m) }
+func TestMain(m *testing.M) { rig.Main(m) }

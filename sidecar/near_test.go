@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/nearcache"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestAPrefixTurnsOnAndOffUnderBlockedClients(t *testing.T) {
 	t.Parallel()
 	const lease = 20 * time.Millisecond
-	ctx, c := t.Context(), &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t)}}
+	ctx, c := t.Context(), &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t)}}
 	c.start(t, 2, "near_prefixes: [{ prefix: 'flags:', lease: 20ms }]\n")
 	flags := nearcache.Keys{Prefix: "flags:"}
 	settled := func(lease time.Duration) {

@@ -10,8 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/topology"
@@ -54,7 +53,7 @@ func missing(t *testing.T, s *Sidecar, keys int) int {
 
 // TestChangesAtTheSameTimeLoseNoKeys: of two topologies of one epoch one is displaced, and nothing may have been carried by it before that is known.
 func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const keys = 500
 	c := newCluster(t, 2, 3)
@@ -162,7 +161,7 @@ func TestATopologyThatIsLostWithItsMakerIsOvertaken(t *testing.T) {
 func TestAServerOfAnotherRingJoins(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1)
-	other := realredis.T(t)
+	other := rig.Redis(t)
 	db := redis.NewClient(&redis.Options{Addr: other.Addr()})
 	defer db.Close()
 	if err := db.Set(t.Context(), topology.MarkerName, "50 49:handed", 0).Err(); err != nil {

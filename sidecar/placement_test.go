@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -47,7 +47,7 @@ func TestDatabasesOfTheFirstTopology(t *testing.T) {
 	for name, keysOnC2 := range map[string]int{"all keys are on the listed server": 0, "another server has some": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t)}}
+			c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t)}}
 			plantKeys(t, c.redis[0], 0, 20)
 			plantKeys(t, c.redis[1], 0, keysOnC2)
 			plantKeys(t, c.redis[1], 2, 1)
@@ -84,7 +84,7 @@ func loneSidecar(t *testing.T, r *realredis.Server, more string) *Sidecar {
 
 func TestAListedDatabaseThatItsServerLacksStopsTheFirstStart(t *testing.T) {
 	t.Parallel()
-	s := loneSidecar(t, realredis.T(t, "--databases", "2"), "databases: [{ number: 2, server: c1 }]\n")
+	s := loneSidecar(t, rig.Redis(t, "--databases", "2"), "databases: [{ number: 2, server: c1 }]\n")
 	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "c1 refuses SELECT 2") {
 		t.Errorf("got %v", err)
 	}
@@ -104,7 +104,7 @@ func TestASidecarWithOtherDatabasesTakesTheClustersOwn(t *testing.T) {
 }
 
 func TestSidecarsWithoutACatalogPlaceADatabaseAlike(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	got := make([][3]string, len(c.sidecars))
@@ -128,9 +128,9 @@ func TestSidecarsWithoutACatalogPlaceADatabaseAlike(t *testing.T) {
 
 // Guards P9. The share of c2 fails over and is emptied at its return; its whole database is neither.
 func TestADisposableServerComesBackWithItsDatabase(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t, "--dir", t.TempDir()), realredis.T(t)}}
+	c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t, "--dir", t.TempDir()), rig.Redis(t)}}
 	c.start(t, 1, "databases: [{ number: 1, server: c2 }]\n")
 	s := c.sidecars[0]
 	put(t, s, 30)
@@ -156,7 +156,7 @@ func TestADisposableServerComesBackWithItsDatabase(t *testing.T) {
 
 func TestADatabaseThatALostTopologyHasMovedIsFound(t *testing.T) {
 	t.Parallel()
-	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t)}}
+	c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t)}}
 	c.start(t, 1, "databases: [{ number: 1, server: c1 }]\n")
 	plantKeys(t, c.redis[1], 1, 5)
 	const lostEpoch = 9
@@ -169,7 +169,7 @@ func TestADatabaseThatALostTopologyHasMovedIsFound(t *testing.T) {
 
 func TestKeyspaceEventsOutliveARestart(t *testing.T) {
 	t.Parallel()
-	c := &cluster{redis: []*realredis.Server{realredis.T(t), realredis.T(t, "--rename-command", "CONFIG", "")}}
+	c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t, "--rename-command", "CONFIG", "")}}
 	c.start(t, 1, "plain_keys: keep\n")
 	s := c.sidecars[0]
 	if err := s.events.SetKeyspaceEvents(t.Context(), "?"); err == nil || s.topology.Current().KeyspaceEvents != nil {

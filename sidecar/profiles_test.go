@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestProfilesAreServedIfAskedFor(t *testing.T) {
-	addr := realredis.T(t).Addr()
+	addr := rig.Redis(t).Addr()
 	for setting, want := range map[string]int{"": http.StatusNotFound, ", pprof: false": http.StatusNotFound, ", pprof: true": http.StatusOK} {
 		s := run(t, fmt.Sprintf("admin: { listen: \"127.0.0.1:0\"%s }\ncaches: [{ name: c1, addr: %q }]\n", setting, addr))
 		answer, err := http.Get("http://" + s.admin.Addr() + "/debug/pprof/goroutine")

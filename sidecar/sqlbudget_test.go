@@ -16,8 +16,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Three sidecars have five slots, of which SQL clients can take two.
@@ -31,7 +30,7 @@ type sqlCluster struct {
 }
 
 func newSQLCluster(t *testing.T) *sqlCluster {
-	c := &sqlCluster{shard: realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})}
+	c := &sqlCluster{shard: rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})}
 	c.admin = connectSQL(t, c.shard.SuperuserDSN)
 	runSQL(t, connectSQL(t, c.shard.DSN), `create table items (id bigint primary key, n bigint);
 insert into items values (1, 7)`).Close(t.Context())
@@ -48,7 +47,7 @@ postgres:
   database: app
   users: [{ name: %s, password: secret }]
   query_wait: %v
-`, realredis.T(t).Addr(), realpg.T(t).Database(t), c.shard.DSN, sqlBudget, c.shard.Owner, patience)
+`, rig.Redis(t).Addr(), rig.Postgres(t).Database(t), c.shard.DSN, sqlBudget, c.shard.Owner, patience)
 	for i, join := 0, ""; i < sqlSidecars; i++ {
 		cfg := load(t, t.TempDir(), text+fmt.Sprintf("gossip: { listen: \"127.0.0.1:0\", join: [%s] }\n", join))
 		cfg.Name = fmt.Sprint("a", i+1)
@@ -124,7 +123,7 @@ func (c *sqlCluster) watchSessions(t *testing.T) (stop func() int) {
 }
 
 func TestSQLClientsStayWithinTheBudget(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newSQLCluster(t)
 	most := c.watchSessions(t)
 	t.Run("every sidecar serves its clients, and misses", c.testBusyClients)

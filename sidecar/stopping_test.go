@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // TestAStoppingSidecarIsNotReady: it takes no new clients, while those that it has get their replies.
 func TestAStoppingSidecarIsNotReady(t *testing.T) {
-	r := realredis.T(t)
+	r := rig.Redis(t)
 	s, err := New(load(t, t.TempDir(), fmt.Sprintf("redis: { listen: \"127.0.0.1:0\" }\nadmin: { listen: \"127.0.0.1:0\" }\ngossip: { listen: \"127.0.0.1:0\" }\n"+
 		"caches: [{ name: c1, addr: %q }]\nlimits: { reply_timeout: 1m, cache_down_after: 1m }\n", r.Addr())), "v0", slog.New(slog.DiscardHandler))
 	if err != nil {

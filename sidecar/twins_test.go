@@ -9,22 +9,20 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
 
 // TestAServerIsUsedUnderOneName: what is carried from one of two names to the other would be taken from both.
 func TestAServerIsUsedUnderOneName(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const keys = 200
 	c := newCluster(t, 1, 2)
 	s := c.sidecars[0]
 	put(t, s, keys)
-	spare := realredis.T(t)
+	spare := rig.Redis(t)
 	_, port, _ := net.SplitHostPort(spare.Addr())
 	alias := net.JoinHostPort("localhost", port)
 	// Both at once, so that nobody can see when they are added that they are one.
@@ -74,9 +72,9 @@ func TestAServerIsUsedUnderOneName(t *testing.T) {
 // TestAFirstRingOfOneServerWithTwoNamesIsRefused: with the place in the file.
 func TestAFirstRingOfOneServerWithTwoNamesIsRefused(t *testing.T) {
 	t.Parallel()
-	addr := realredis.T(t).Addr()
+	addr := rig.Redis(t).Addr()
 	_, port, _ := net.SplitHostPort(addr)
-	for _, catalog := range []string{"", fmt.Sprintf("catalog: { dsn: %q }\n", realpg.T(t).Database(t))} {
+	for _, catalog := range []string{"", fmt.Sprintf("catalog: { dsn: %q }\n", rig.Postgres(t).Database(t))} {
 		dir := t.TempDir()
 		s, err := New(load(t, dir, fmt.Sprintf("redis: { listen: \"127.0.0.1:0\" }\nadmin: { listen: \"127.0.0.1:0\" }\ngossip: { listen: \"127.0.0.1:0\" }\n"+
 			"caches:\n  - { name: c1, addr: %q }\n  - { name: c2, addr: \"localhost:%s\" }\n%s", addr, port, catalog)), "v0", slog.New(slog.DiscardHandler))

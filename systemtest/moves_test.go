@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/localcluster"
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -318,7 +318,7 @@ func TestAShardJoinsAndIsDrained(t *testing.T) { shardJoinsAndIsDrained(t, quick
 // shardJoinsAndIsDrained returns how many requests got another error than TRYAGAIN.
 func shardJoinsAndIsDrained(t testing.TB, config string) (failed int64) {
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + config })
-	server := realpg.Alone(t, map[string]string{"wal_level": "logical"})
+	server := rig.OwnPostgres(t, map[string]string{"wal_level": "logical"})
 	third := sql(t, server.DSN())
 	execute(t, third, "create table public.users (id bigint primary key, name text, email text, visits bigint, updated_at timestamptz)")
 	if out, err := c.tryCommand("shard", "add", "s3", server.DSN()); err == nil || !strings.Contains(out, "no table orders") {

@@ -84,7 +84,7 @@ func prove(t *testing.T, seed uint64, near bool) {
 	wanted := proofGoal(t, near)
 	length := wanted.length
 	var c *cluster
-	var r *rig
+	var r *network
 	long := length > time.Minute
 	lanes, config := slices.Concat(everyLane, migrationLanes(length)), proofConfig(seed%2 == 0)
 	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
@@ -194,7 +194,7 @@ func chosen(t *testing.T, all []lane) (some []lane) {
 }
 
 // proofCluster starts a cluster whose sidecars can be made to fail from within.
-func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *rig) {
+func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *network) {
 	t.Helper()
 	program(t) // its commands are used
 	r := newRig(t)

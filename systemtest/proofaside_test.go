@@ -18,7 +18,7 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
@@ -37,7 +37,7 @@ func newAside(t *testing.T, p *proof) (*aside, []*localcluster.Cache) {
 	var caches []*localcluster.Cache
 	servers := ""
 	for i := range 3 {
-		s := realredis.T(t)
+		s := rig.Redis(t)
 		caches = append(caches, &localcluster.Cache{Name: fmt.Sprintf("c%d", i+1), Server: s})
 		servers += fmt.Sprintf("   - %s:1 c%d\n", s.Addr(), i+1)
 	}

@@ -14,7 +14,7 @@ const poisonLife = 15 * time.Second
 
 // deathAfterCommit kills a sidecar between the commit of a write and its clean-up. Nobody reads the older value then, through any sidecar, although nobody may
 // fill the entry. The function that it returns looks whether the entry is filled again once the poison's life is over.
-func deathAfterCommit(t *testing.T, c *cluster, r *rig) (afterwards func(t *testing.T)) {
+func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *testing.T)) {
 	t.Helper()
 	const key = "user:4001"
 	victim := c.Sidecars[1]

@@ -195,7 +195,7 @@ func onShard(sh *localcluster.Shard, text string) error {
 func (s *schedule) hurtSidecar(rnd *rand.Rand) (string, error) {
 	a := s.p.c.Sidecars[rnd.IntN(len(s.p.c.Sidecars))]
 	d := between(rnd, 100*time.Millisecond, 5*time.Second)
-	busy := s.p.rig.alone(a.Name)
+	busy := s.p.network.alone(a.Name)
 	defer busy.Unlock()
 	switch rnd.IntN(5) {
 	case 0, 1:

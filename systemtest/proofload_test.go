@@ -75,7 +75,7 @@ func (r *row) noted() []history.Op {
 type proof struct {
 	t        *testing.T
 	c        *cluster
-	rig      *rig
+	network  *network
 	addrs    []string // of the sidecars
 	rows     []*row
 	plain    []*plainRegister // none, unless runPlain was called
@@ -105,9 +105,9 @@ type proof struct {
 }
 
 // newProof prepares a proof on a cluster whose shards note the writes. Proofs with different numbers use different rows.
-func newProof(t *testing.T, c *cluster, r *rig, number int) *proof {
+func newProof(t *testing.T, c *cluster, r *network, number int) *proof {
 	t.Helper()
-	p := &proof{t: t, c: c, rig: r, begun: time.Now(), patience: proofPatience, journal: &journal{}, stop: make(chan struct{}), codes: map[string]int{}, answers: map[string]string{}}
+	p := &proof{t: t, c: c, network: r, begun: time.Now(), patience: proofPatience, journal: &journal{}, stop: make(chan struct{}), codes: map[string]int{}, answers: map[string]string{}}
 	for _, s := range c.Sidecars {
 		p.addrs = append(p.addrs, s.Redis)
 	}

@@ -48,7 +48,7 @@ func (s *schedule) dieAtPoint(rnd *rand.Rand) (string, error) {
 }
 
 func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint.Order, rnd *rand.Rand) (string, error) {
-	busy := s.p.rig.alone(a.Name)
+	busy := s.p.network.alone(a.Name)
 	defer busy.Unlock()
 	what := fmt.Sprintf("a sidecar dies at %q: ", p)
 	patience := pointPatience
@@ -63,12 +63,12 @@ func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint
 			from = s.any(rnd)
 		}
 		for _, c := range s.p.c.Caches[:2] {
-			l := s.p.rig.link(from.Name, c.Name)
+			l := s.p.network.link(from.Name, c.Name)
 			l.refuse()
 			defer l.heal()
 		}
 	}
-	if err := s.p.rig.order(a.Name, func(all *failpoint.Orders) { all.At[p] = o }); err != nil {
+	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { all.At[p] = o }); err != nil {
 		return what, err
 	}
 	died := false
@@ -78,11 +78,11 @@ func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint
 	case <-time.After(patience):
 	case <-s.stop:
 	}
-	if err := s.p.rig.order(a.Name, func(all *failpoint.Orders) { delete(all.At, p) }); err != nil {
+	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { delete(all.At, p) }); err != nil {
 		return what, err
 	}
 	if !died { // it may have died in the last moment, or die until it has seen that it need not
-		if err := s.p.rig.seen(a); err != nil {
+		if err := s.p.network.seen(a); err != nil {
 			return what, err
 		}
 		select {
@@ -109,11 +109,11 @@ func (s *schedule) waitAtPoint(rnd *rand.Rand) (string, error) {
 func (s *schedule) waitAt(a *localcluster.Sidecar, p failpoint.Point, d, during time.Duration) (string, error) {
 	what := fmt.Sprintf("a sidecar waits at %q: %s for %v", p, a.Name, d)
 	order := failpoint.Order{Sleep: max(int(d.Milliseconds()), 1)}
-	if err := s.p.rig.order(a.Name, func(all *failpoint.Orders) { all.At[p] = order }); err != nil {
+	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { all.At[p] = order }); err != nil {
 		return what, err
 	}
 	s.pause(during)
-	return what, s.p.rig.order(a.Name, func(all *failpoint.Orders) { delete(all.At, p) })
+	return what, s.p.network.order(a.Name, func(all *failpoint.Orders) { delete(all.At, p) })
 }
 
 // hurtPath lets the way from a sidecar to a cache server fail, hurtShardPath that to a shard; there is always only one of each.
@@ -135,7 +135,7 @@ func (s *schedule) hurtShardPath(rnd *rand.Rand) (string, error) {
 
 func (s *schedule) hurtLink(rnd *rand.Rand, servers []string, longest time.Duration) (string, error) {
 	a, server := s.any(rnd), servers[rnd.IntN(len(servers))]
-	l := s.p.rig.link(a.Name, server)
+	l := s.p.network.link(a.Name, server)
 	d := between(rnd, 100*time.Millisecond, longest)
 	how := ""
 	switch rnd.IntN(6) {
@@ -168,9 +168,9 @@ func (s *schedule) hurtGossip(rnd *rand.Rand) (string, error) {
 	a := s.any(rnd)
 	d := between(rnd, time.Second, 12*time.Second)
 	what := fmt.Sprintf("gossip is cut: %s for %v", a.Name, d)
-	if err := s.p.rig.order(a.Name, func(o *failpoint.Orders) { o.NoPeers = true }); err != nil {
+	if err := s.p.network.order(a.Name, func(o *failpoint.Orders) { o.NoPeers = true }); err != nil {
 		return what, err
 	}
 	s.pause(d)
-	return what, s.p.rig.order(a.Name, func(o *failpoint.Orders) { o.NoPeers = false })
+	return what, s.p.network.order(a.Name, func(o *failpoint.Orders) { o.NoPeers = false })
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // rig is what makes the sidecars of a cluster fail from within: for each one the file of its orders, and a link to each server.
-type rig struct {
+type network struct {
 	t   *testing.T
 	dir string
 
@@ -29,9 +29,9 @@ type rig struct {
 	busy   map[string]*sync.Mutex      // by sidecar: held by who kills it, and starts it again
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T) *network {
 	t.Helper()
-	r := &rig{t: t, dir: t.TempDir(), orders: map[string]*failpoint.Orders{}, links: map[string]map[string]*link{}, busy: map[string]*sync.Mutex{}}
+	r := &network{t: t, dir: t.TempDir(), orders: map[string]*failpoint.Orders{}, links: map[string]map[string]*link{}, busy: map[string]*sync.Mutex{}}
 	t.Cleanup(func() {
 		for _, links := range r.links {
 			for _, l := range links {
@@ -42,10 +42,10 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) file(sidecar string) string { return filepath.Join(r.dir, sidecar+".json") }
+func (r *network) file(sidecar string) string { return filepath.Join(r.dir, sidecar+".json") }
 
 // env is localcluster.Options.Env.
-func (r *rig) env(c *localcluster.Cluster, sidecar string) []string {
+func (r *network) env(c *localcluster.Cluster, sidecar string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.orders[sidecar] == nil || !r.reaches(sidecar, c) { // else it is started again
@@ -57,12 +57,12 @@ func (r *rig) env(c *localcluster.Cluster, sidecar string) []string {
 }
 
 // reaches reports whether the links are those to the servers of c: a cluster whose ports were taken is started once more on others.
-func (r *rig) reaches(sidecar string, c *localcluster.Cluster) bool {
+func (r *network) reaches(sidecar string, c *localcluster.Cluster) bool {
 	l := r.links[sidecar][c.Caches[0].Name]
 	return l != nil && l.target == c.Caches[0].Addr()
 }
 
-func (r *rig) prepare(c *localcluster.Cluster, sidecar string) error {
+func (r *network) prepare(c *localcluster.Cluster, sidecar string) error {
 	r.busy[sidecar] = &sync.Mutex{}
 	r.orders[sidecar] = &failpoint.Orders{At: map[failpoint.Point]failpoint.Order{}, Routes: map[string]string{}}
 	for _, l := range r.links[sidecar] {
@@ -92,7 +92,7 @@ func (r *rig) prepare(c *localcluster.Cluster, sidecar string) error {
 }
 
 // write is called with mu held.
-func (r *rig) write(sidecar string) error {
+func (r *network) write(sidecar string) error {
 	r.orders[sidecar].Number++
 	text, err := json.Marshal(r.orders[sidecar])
 	if err != nil {
@@ -106,7 +106,7 @@ func (r *rig) write(sidecar string) error {
 }
 
 // order changes the orders of a sidecar. It has them a few milliseconds later.
-func (r *rig) order(sidecar string, change func(o *failpoint.Orders)) error {
+func (r *network) order(sidecar string, change func(o *failpoint.Orders)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change(r.orders[sidecar])
@@ -114,7 +114,7 @@ func (r *rig) order(sidecar string, change func(o *failpoint.Orders)) error {
 }
 
 // seen waits until a sidecar goes by its present orders, or has died. It does not die by earlier ones from then on.
-func (r *rig) seen(a *localcluster.Sidecar) error {
+func (r *network) seen(a *localcluster.Sidecar) error {
 	for limit := time.After(time.Minute); ; {
 		text, err := os.ReadFile(r.file(a.Name) + failpoint.Seen)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -137,7 +137,7 @@ func (r *rig) seen(a *localcluster.Sidecar) error {
 }
 
 // without has all sidecars leave out these rules, and no others.
-func (r *rig) without(rules ...failpoint.Rule) error {
+func (r *network) without(rules ...failpoint.Rule) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var errs []error
@@ -149,7 +149,7 @@ func (r *rig) without(rules ...failpoint.Rule) error {
 }
 
 // alone waits until nobody else kills and starts a sidecar, and returns what is to be unlocked afterwards.
-func (r *rig) alone(sidecar string) *sync.Mutex {
+func (r *network) alone(sidecar string) *sync.Mutex {
 	r.mu.Lock()
 	busy := r.busy[sidecar]
 	r.mu.Unlock()
@@ -158,14 +158,14 @@ func (r *rig) alone(sidecar string) *sync.Mutex {
 }
 
 // link is the one from a sidecar to a server.
-func (r *rig) link(sidecar, server string) *link {
+func (r *network) link(sidecar, server string) *link {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.links[sidecar][server]
 }
 
 // heal undoes all orders but those about rules, and heals all links.
-func (r *rig) heal() error {
+func (r *network) heal() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var errs []error

@@ -98,7 +98,7 @@ func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lan
 	took := p.elapsed()
 	s.end()
 	p.end()
-	if err := errors.Join(p.rig.without(), p.rig.heal()); err != nil {
+	if err := errors.Join(p.network.without(), p.network.heal()); err != nil {
 		t.Fatal(err)
 	}
 	p.tell()
@@ -136,7 +136,7 @@ func (s *schedule) waitBeforeCommitting(rnd *rand.Rand) (string, error) {
 func (s *schedule) cutFromCaches(rnd *rand.Rand) (string, error) {
 	a := s.any(rnd)
 	for _, c := range s.p.c.Caches {
-		l := s.p.rig.link(a.Name, c.Name)
+		l := s.p.network.link(a.Name, c.Name)
 		l.refuse()
 		defer l.heal()
 	}
@@ -168,7 +168,7 @@ func (s *schedule) writeThroughAChange(rnd *rand.Rand) (string, error) {
 	const late = 4 * second // longer than the change takes, and shorter than a write may (proxy.Config.RowTimeout)
 	begun := time.Now()
 	order := failpoint.Order{Sleep: int(late.Milliseconds())}
-	if err := s.p.rig.order(a.Name, func(all *failpoint.Orders) { all.At[failpoint.WriteBegins] = order }); err != nil {
+	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { all.At[failpoint.WriteBegins] = order }); err != nil {
 		return "writers wait while the ring changes: " + a.Name, err
 	}
 	s.pause(second / 4)
@@ -178,7 +178,7 @@ func (s *schedule) writeThroughAChange(rnd *rand.Rand) (string, error) {
 	}
 	// They go on before the ring changes back: what they clean would be the right entries again.
 	s.pause(max(2*second, time.Until(begun.Add(late+second))))
-	return "writers wait while the ring changes: " + a.Name, errors.Join(err, s.p.rig.heal())
+	return "writers wait while the ring changes: " + a.Name, errors.Join(err, s.p.network.heal())
 }
 
 // settled reports whether all shards have done with the present change of the ring.

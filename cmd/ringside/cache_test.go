@@ -19,7 +19,7 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 )
 
@@ -75,7 +75,7 @@ func serveWith(t *testing.T, n int, token, more string) *served {
 	fmt.Fprintf(&text, "name: a1\ndata_dir: %q\nredis: { listen: %q }\nadmin: { listen: %q, token: %q }\n%scaches:\n",
 		dir, s.redis, s.admin, token, more)
 	for i := range n {
-		s.servers = append(s.servers, realredis.T(t))
+		s.servers = append(s.servers, rig.Redis(t))
 		fmt.Fprintf(&text, "  - { name: c%d, addr: %q }\n", i+1, s.servers[i].Addr())
 	}
 	path := filepath.Join(dir, "ringside.yaml")
@@ -121,7 +121,7 @@ func (s *served) refused(t *testing.T, want string, args ...string) {
 }
 
 func TestCacheServersComeAndGo(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	s := serve(t, 2, "secret")
 	client := redis.NewClient(&redis.Options{Addr: s.redis})
 	defer client.Close()
@@ -140,7 +140,7 @@ func TestCacheServersComeAndGo(t *testing.T) {
 		}
 	}
 
-	spare := realredis.T(t)
+	spare := rig.Redis(t)
 	got := s.cache(t, "add", "c3", spare.Addr(), "--wait", "--wait-limit=2m")
 	if got.code != 0 || !strings.HasPrefix(got.stdout, "c3 is active, epoch ") {
 		t.Fatalf("add: %v", got)
@@ -176,7 +176,7 @@ func TestCacheServersComeAndGo(t *testing.T) {
 
 func TestCacheChangesThatAreRefused(t *testing.T) {
 	s := serve(t, 1, "secret")
-	c1, spare := s.servers[0], realredis.T(t)
+	c1, spare := s.servers[0], rig.Redis(t)
 	_, port, _ := net.SplitHostPort(c1.Addr())
 
 	s.refused(t, "there is no cache server c9: ringside ring lists those that there are", "drain", "c9")
@@ -223,7 +223,7 @@ func TestCacheChangesThatAreRefused(t *testing.T) {
 	}
 	s.refused(t, s.redis+" is a ringside sidecar: name the Redis server behind it", "add", "c3", s.redis)
 	s.refused(t, s.admin+" does not speak the Redis protocol", "add", "c3", s.admin)
-	cluster := realredis.T(t, "--cluster-enabled", "yes")
+	cluster := rig.Redis(t, "--cluster-enabled", "yes")
 	s.refused(t, "the server at "+cluster.Addr()+" runs in cluster mode: only a standalone server can be a cache server", "add", "c3", cluster.Addr())
 }
 

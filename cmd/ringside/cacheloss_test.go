@@ -7,12 +7,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // TestWaitSaysWhatIsLost: a server that dies while it is drained takes what was not carried with it, and the command that waits for it fails.
 func TestWaitSaysWhatIsLost(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	s := serve(t, 2, "secret")
 	c2 := s.servers[1]
 	db := redis.NewClient(&redis.Options{Addr: c2.Addr()})

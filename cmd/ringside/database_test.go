@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/localcluster"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -70,7 +70,7 @@ func commandIn(t *testing.T, addr string, db int, args ...any) string {
 }
 
 func TestDatabaseMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 3, "token")
 	commandIn(t, s.servers[0].Addr(), 1, "MSET", "a", "1", "b", "2")
@@ -115,7 +115,7 @@ func TestDatabaseMove(t *testing.T) {
 }
 
 func TestDatabase0WholeAndSpread(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 3, "token")
 	var keys []any
@@ -148,7 +148,7 @@ func TestDatabase0WholeAndSpread(t *testing.T) {
 }
 
 func TestServersWithDatabasesLeave(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 4, "token", "gossip: { listen: \"127.0.0.1:0\" }\n"+
 		"databases: [{ number: 1, server: c1 }, { number: 2, server: c2 }]\n")
@@ -183,7 +183,7 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 }
 
 func TestCancelTakesAMoveBack(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", "gossip: { listen: \"127.0.0.1:0\" }\ndatabases: [{ number: 1, server: c1 }]\n")
 	commandIn(t, s.redis, 1, "EVAL", "for i = 1, 5000 do redis.call('SET', 'job:' .. i, i) end "+

@@ -7,17 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const anyGossipPort = "gossip: { listen: \"127.0.0.1:0\" }\n"
 
 func TestKeysThatStayBehindAreNamed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 1, "token", anyGossipPort+"databases: [{ number: 0, server: c1 }, { number: 1, server: c1 }]\n")
-	old := realredis.T(t, "--databases", "32").Addr()
+	old := rig.Redis(t, "--databases", "32").Addr()
 	s.expect(t, "cache add old "+old+" --wait", 0, "old is active…", "…")
 	commandIn(t, old, 0, "SET", "stray", "1")
 	commandIn(t, old, 1, "MSET", "a", "1", "b", "2")
@@ -37,7 +36,7 @@ func TestKeysThatStayBehindAreNamed(t *testing.T) {
 }
 
 func TestMovesAwayFromAOFWarn(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 0, server: c1 }, { number: 1, server: c1 }]\n")
 	s.expect(t, "database move 1 --to c2 --dry-run", 0, "…", "")
@@ -55,7 +54,7 @@ func TestMovesAwayFromAOFWarn(t *testing.T) {
 }
 
 func TestAWholeDatabase0IsListedAloneAndSpreadWithAWarning(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 0, server: c2 }]\n")
 	commandIn(t, s.redis, 0, "SET", "job", "1")
@@ -72,7 +71,7 @@ func TestAWholeDatabase0IsListedAloneAndSpreadWithAWarning(t *testing.T) {
 }
 
 func TestAStoppedDrainOfADatabaseNamesTheWayOut(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 1, server: c1 }]\n")
 	s.expect(t, "cache weight c1 0 --wait", 0, "…", "…")
@@ -93,13 +92,13 @@ func TestAStoppedDrainOfADatabaseNamesTheWayOut(t *testing.T) {
 	s.expect(t, "status", 1, wayOut, "…")
 
 	s.expect(t, "cache cancel --wait", 0, "…", "…")
-	s.expect(t, "cache add c3 "+realredis.T(t).Addr()+" --weight 0 --wait", 0, "…", "…")
+	s.expect(t, "cache add c3 "+rig.Redis(t).Addr()+" --weight 0 --wait", 0, "…", "…")
 	s.expect(t, "database move 1 --to c3 --wait", 0, "database 1 is on c3…", "…")
 	s.wantKeys(t, 1, map[string]int64{"c3": 2})
 }
 
 func TestTheRecipeForOneExistingRedis(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/ADOPT.md")
 	if err != nil {
@@ -110,7 +109,7 @@ func TestTheRecipeForOneExistingRedis(t *testing.T) {
 	if !found {
 		t.Fatal("there is no recipe")
 	}
-	existing := realredis.T(t).Addr()
+	existing := rig.Redis(t).Addr()
 	commandIn(t, existing, 0, "MSET", "a", "1", "b", "2")
 	commandIn(t, existing, 3, "SET", "c", "3")
 

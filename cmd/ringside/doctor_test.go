@@ -18,8 +18,7 @@ import (
 	"ringside/internal/doctor"
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const doctorPassword = "s3cr3t-pw"
@@ -31,7 +30,7 @@ func redisOf(t *testing.T, addr string) *redis.Client {
 }
 
 func TestDoctorWithPostgreSQL(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	dir, err := os.MkdirTemp("", "doctor") // the server's account could not enter a t.TempDir
 	if err == nil {
 		err = os.Chmod(dir, 0o755)
@@ -89,7 +88,7 @@ create unlogged table carts (id uuid primary key); alter table carts owner to ap
 create table secrets (id int primary key); alter table secrets owner to app;
 alter table secrets enable row level security, force row level security;
 create table locked (id serial primary key); insert into "Sales"."Order" values (1, 'first')`)
-	server := realredis.T(t, "--maxmemory", "50mb", "--maxmemory-policy", "allkeys-lru")
+	server := rig.Redis(t, "--maxmemory", "50mb", "--maxmemory-policy", "allkeys-lru")
 	direct := redisOf(t, server.Addr())
 	direct.MSet(t.Context(), "session:1", "a", "order:7", "b")
 	direct.Do(t.Context(), "acl", "setuser", "side", "on", ">"+doctorPassword, "~*", "&*", "+@all", "-unlink",
@@ -202,7 +201,7 @@ create table parent (id int primary key); create table child (primary key (id)) 
 create table pay (at date, id serial, mail text, primary key (at, id), unique (at, mail)) partition by range (at);
 create table pay1 partition of pay default; alter table pay1 add foreign key (id) references country`)
 	e.set("catalog", "dsn: "+doctorDSN(pg, "shop", "s1"))
-	e.set("caches[0]", "name: c1", "addr: "+realredis.T(t).Addr())
+	e.set("caches[0]", "name: c1", "addr: "+rig.Redis(t).Addr())
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h")
 	e.set("keyspaces[1]", "name: order", `pattern: "order:{user_id:int}:{id:int}"`, "shard_by: user_id",
 		"table: orders", "ttl: 1h")
@@ -254,7 +253,7 @@ func doctorPooler(t *testing.T, pg *realpg.Server) {
 	pooled := realpgbouncer.Start(t, db.DSN, realpgbouncer.Options{PoolSize: 1}).DSN()
 	e := newExaminee(t, pg)
 	e.set("catalog", "dsn: "+pooled)
-	e.set("caches[0]", "name: c1", "addr: "+realredis.T(t).Addr())
+	e.set("caches[0]", "name: c1", "addr: "+rig.Redis(t).Addr())
 	e.set("shards[0]", "name: s1", "dsn: "+pooled)
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h")
 	e.cure(e.finds("fault pooler s1"))
@@ -299,16 +298,16 @@ alter database `+readOnly.Name+` set default_transaction_read_only = on`)
 }
 
 func TestDoctorWithUnusableCacheServers(t *testing.T) {
-	good, full := realredis.T(t), realredis.T(t)
+	good, full := rig.Redis(t), rig.Redis(t)
 	redisOf(t, full.Addr()).ConfigSet(t.Context(), "maxmemory", "1")
 	redisOf(t, good.Addr()).Do(t.Context(), "acl", "setuser", "reader", "on", "nopass", "~app:*", "+@read",
 		"+@connection")
 	_, port, _ := net.SplitHostPort(good.Addr())
-	replica := realredis.T(t)
+	replica := rig.Redis(t)
 	_, nowhere, _ := net.SplitHostPort(freeAddr(t))
 	redisOf(t, replica.Addr()).ReplicaOf(t.Context(), "127.0.0.1", nowhere)
 	_, bus, _ := net.SplitHostPort(freeAddr(t))
-	clustered := realredis.T(t, "--cluster-enabled", "yes", "--cluster-port", bus)
+	clustered := rig.Redis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 
 	e := newExaminee(t, nil)
 	for i, addr := range []string{good.Addr(), `"[::ffff:127.0.0.1]:` + port + `"`, full.Addr(), replica.Addr(),
@@ -332,10 +331,10 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 }
 
 func TestDoctorWithKeysOfAnotherRing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	e, other := newExaminee(t, nil), newExaminee(t, nil)
 	for i := range 2 {
-		server := realredis.T(t)
+		server := rig.Redis(t)
 		client := redisOf(t, server.Addr())
 		for n := range 20 {
 			client.Set(t.Context(), fmt.Sprintf("k%d-%d", i, n), n, 0)

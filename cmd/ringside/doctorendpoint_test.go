@@ -7,7 +7,7 @@ import (
 
 	"ringside/internal/doctor"
 	"ringside/internal/realpg"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // doctorEndpoint has a role that may use the schema ringside and read the table, but owns neither.
@@ -19,7 +19,7 @@ create schema ringside; grant usage, create on schema ringside to %[1]s; create 
 	e.superusers["s1"] = db.SuperuserDSN
 	e.set("", `invalidation: "off"`)
 	e.set("catalog", "dsn: "+db.DSN)
-	e.set("caches[0]", "name: c1", "addr: "+realredis.T(t).Addr())
+	e.set("caches[0]", "name: c1", "addr: "+rig.Redis(t).Addr())
 	e.set("shards[0]", "name: s1", "dsn: "+db.DSN, "max_connections: 8")
 	e.set("keyspaces[0]", "name: user", `pattern: "user:{id:int}"`, "table: users", "ttl: 1h")
 	e.set("postgres", fmt.Sprintf("listen: %q", freeAddr(t)),

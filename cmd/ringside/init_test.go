@@ -21,8 +21,7 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/realpg"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/internal/twemproxy"
 	"ringside/sidecar/config"
 )
@@ -143,13 +142,13 @@ create table lent (id int primary key);
 grant select on lent to %s`
 
 func TestInitForADatabase(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	pg := realpg.Alone(t, map[string]string{"autovacuum": "off", "max_slot_wal_keep_size": "1GB"})
+	pg := rig.OwnPostgres(t, map[string]string{"autovacuum": "off", "max_slot_wal_keep_size": "1GB"})
 	db := pg.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
 	queryText(t, db.DSN, applicationSchema)
 	queryText(t, db.SuperuserDSN, fmt.Sprintf(othersSchema, db.Owner))
-	existing := realredis.T(t).Addr()
+	existing := rig.Redis(t).Addr()
 	commandIn(t, existing, 0, "MSET", "customer:42", "cached by the application", "a", "1", "b", "2")
 	commandIn(t, existing, 3, "SET", "c", "3")
 
@@ -254,10 +253,10 @@ func wantAccepted(t *testing.T, env map[string]string, path string) {
 
 func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 	t.Parallel()
-	guarded := realredis.T(t, "--requirepass", "zq7right")
+	guarded := rig.Redis(t, "--requirepass", "zq7right")
 	_, busPort, _ := net.SplitHostPort(freeAddr(t))
-	clustered := realredis.T(t, "--cluster-enabled", "yes", "--cluster-port", busPort).Addr()
-	replica := realredis.T(t, "--replicaof", "127.0.0.1", strconv.Itoa(guarded.Port())).Addr()
+	clustered := rig.Redis(t, "--cluster-enabled", "yes", "--cluster-port", busPort).Addr()
+	replica := rig.Redis(t, "--replicaof", "127.0.0.1", strconv.Itoa(guarded.Port())).Addr()
 	sentinel, file := freeAddr(t), filepath.Join(t.TempDir(), "sentinel.conf")
 	if err := os.WriteFile(file, []byte("bind "+strings.Replace(sentinel, ":", "\nport ", 1)+"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -311,10 +310,10 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 }
 
 func TestInitFromTwemproxy(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
-	servers := []string{realredis.T(t).Addr(), realredis.T(t).Addr(), realredis.T(t).Addr()}
+	servers := []string{rig.Redis(t).Addr(), rig.Redis(t).Addr(), rig.Redis(t).Addr()}
 	old, err := twemproxy.Start(context.Background(), twemproxy.Options{Servers: servers, Dir: dir, Hash: "fnv1a_64"})
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/loadtest"
 )
 
@@ -55,7 +55,7 @@ func writeFile(t *testing.T, name, text string) string {
 }
 
 func TestLoadtestOfACluster(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	cluster, demo := startDemo(t, 400)
 	t.Run("exercise", func(t *testing.T) { loadtestExercise(t, cluster, demo) })
 	t.Run("scenario", func(t *testing.T) { loadtestScenario(t, cluster, demo) })

@@ -15,14 +15,14 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
+	"ringside/internal/rig"
 )
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		main() // which exits
 	}
-	goleak.VerifyTestMain(m)
+	rig.Main(m)
 }
 
 // asProgram in its environment makes this test program ringside itself, for tests that need it as a process.

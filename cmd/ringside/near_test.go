@@ -16,9 +16,7 @@ import (
 
 	"ringside/internal/localcluster"
 	"ringside/internal/nearcache"
-	"ringside/internal/realpg"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -27,7 +25,7 @@ const nearHeader = "KEYS … STATE … LEASE  WRITES WAIT  IN THE FILE\n"
 
 // The cluster has no catalog.
 func TestNearPrefixesAreSetAndTurnedOff(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 2, "token")
 	s.expect(t, "near list", 0, "nothing is near\n", "")
@@ -158,9 +156,9 @@ func (s *served) topShows(t *testing.T, texts ...string) bool {
 }
 
 func TestNearRowsFromTheAdviceToTheHits(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	dsn := realpg.Alone(t, nil).Database(t)
+	dsn := rig.OwnPostgres(t, nil).Database(t)
 	queryText(t, dsn, "create table users (id bigint primary key, name text); insert into users values (1, 'Ada')")
 	s := serveWith(t, 1, "token", fmt.Sprintf(`gossip: { listen: "127.0.0.1:0" }
 loops: 1
@@ -207,7 +205,7 @@ func (s *served) expectStatusWithout(t *testing.T, command, stdout string) {
 }
 
 func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 1, "token")
 	commandIn(t, s.servers[0].Addr(), 0, "ACL", "SETUSER", "default", "-client|tracking")
@@ -228,7 +226,7 @@ func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
 }
 
 func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 1, "token")
 	commandIn(t, s.redis, 0, "SET", "flags:a", "1")
@@ -251,9 +249,9 @@ func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
 }
 
 func TestStatusComparesTheFileWithTheNearRecords(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	cache, seed, kept := realredis.T(t), freeAddr(t), t.TempDir()
+	cache, seed, kept := rig.Redis(t), freeAddr(t), t.TempDir()
 	format1, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: cache.Addr(), Weight: 1}}, nil)
 	if err == nil {
 		err = topology.Save(filepath.Join(kept, "topology"), format1)

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"ringside/internal/childproc"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 )
 
@@ -28,7 +28,7 @@ func serveProcess(t *testing.T, redis, prelude string) (*childproc.Process, stri
 	text := fmt.Sprintf("name: a1\ndata_dir: %q\nredis: { %s }\nadmin: { listen: %q }\n", dir, redis, adminAddr)
 	text += "gossip: { listen: \"127.0.0.1:0\" }\nloops: 2\nlimits: { cache_down_after: 20s, connect_timeout: 5s }\ncaches:\n"
 	for i := range 3 {
-		text += fmt.Sprintf("  - { name: c%d, addr: %q }\n", i+1, realredis.T(t).Addr())
+		text += fmt.Sprintf("  - { name: c%d, addr: %q }\n", i+1, rig.Redis(t).Addr())
 	}
 	path := filepath.Join(dir, "ringside.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -12,8 +12,7 @@ import (
 	"time"
 
 	"ringside/internal/childproc"
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 func (s *served) serveArgs(servers []string) []string {
@@ -42,9 +41,9 @@ func (s *served) proxy(t *testing.T, servers ...string) (stop func()) {
 }
 
 func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	first, second := realredis.T(t), realredis.T(t)
+	first, second := rig.Redis(t), rig.Redis(t)
 	a, b := first.Addr(), second.Addr()
 	commandIn(t, a, 0, "MSET", "who", "a", "x", "1")
 	commandIn(t, b, 0, "MSET", "who", "b", "x", "1")
@@ -107,7 +106,7 @@ func TestServeWithoutAFileOutlivesSIGHUP(t *testing.T) {
 	t.Parallel()
 	s := &served{admin: freeAddr(t), redis: freeAddr(t)}
 	p, err := childproc.Start(childproc.Options{
-		Path: os.Args[0], Args: append(s.serveArgs([]string{realredis.T(t).Addr()}), "--data-dir", t.TempDir()),
+		Path: os.Args[0], Args: append(s.serveArgs([]string{rig.Redis(t).Addr()}), "--data-dir", t.TempDir()),
 		Env: []string{asProgram + "=1", "RINGSIDE_PASSWORD=secret"},
 	})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/alecthomas/kong"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestFlagsTakeWhatTheFileTakes(t *testing.T) {
@@ -92,7 +92,7 @@ func TestNoArgumentShowsItsPassword(t *testing.T) {
 
 func TestCacheServersByURL(t *testing.T) {
 	const password = "Hush @#/%&Hush"
-	c1, c2 := realredis.T(t, "--requirepass", password), realredis.T(t, "--requirepass", password)
+	c1, c2 := rig.Redis(t, "--requirepass", password), rig.Redis(t, "--requirepass", password)
 	s := &served{admin: freeAddr(t), redis: freeAddr(t)}
 	s.env = map[string]string{
 		"RINGSIDE_TOKEN": "secret", "PW": password, "C1": c1.Addr(), "ADMIN": s.admin, "REDIS": s.redis,
@@ -125,7 +125,7 @@ caches: [{ name: C1, addr: "redis://default:${PW}@${C1}/0" }]
 		t.Errorf("cache add: %v", added)
 	}
 	// This server repeats the arguments of the commands that it does not know.
-	c3 := realredis.T(t, "--rename-command", "AUTH", "", "--rename-command", "HELLO", "")
+	c3 := rig.Redis(t, "--rename-command", "AUTH", "", "--rename-command", "HELLO", "")
 	refused := s.cache(t, "add", "c3", c3.Addr())
 	if !strings.Contains(refused.stderr, "unknown command") {
 		t.Errorf("cache add of a server without AUTH: %v", refused)

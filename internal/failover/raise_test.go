@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -39,7 +39,7 @@ func newTwoShards(t *testing.T) twoShards {
 	s := twoShards{t: t, fleet: origin.New(cfg, nil, nil), admin: map[string]*pgx.Conn{}}
 	var shards []origin.ShardConfig
 	for _, name := range []string{"s1", "s2"} {
-		db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+		db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 		conn, err := pgx.Connect(t.Context(), db.SuperuserDSN)
 		must(t, err)
 		t.Cleanup(func() { must(t, conn.Close(context.Background())) })

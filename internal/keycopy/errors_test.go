@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func wantServerError(t *testing.T, err error, destination bool, text string) {
@@ -73,7 +74,7 @@ func TestRefusalsNameTheServer(t *testing.T) {
 func TestServerDiesBetweenPieces(t *testing.T) {
 	for name, destination := range map[string]bool{"source": false, "destination": true} {
 		t.Run(name, func(t *testing.T) {
-			servers := map[bool]*realredis.Server{false: realredis.T(t), true: realredis.T(t)}
+			servers := map[bool]*realredis.Server{false: rig.Redis(t), true: rig.Redis(t)}
 			p := pair{connect(t, servers[false].Addr()), connect(t, servers[true].Addr())}
 			run(t, p.from, "setrange K 1000 x")
 			_, err := p.stage(t, Options{PieceBytes: 100, OnPiece: func() { _ = servers[destination].Kill() }})
@@ -114,7 +115,7 @@ func TestCanceledContext(t *testing.T) {
 
 // K1.
 func TestKeyIsNotStagedOntoItself(t *testing.T) {
-	c := connect(t, realredis.T(t).Addr())
+	c := connect(t, rig.Redis(t).Addr())
 	run(t, c, "set K value")
 	if _, err := Stage(t.Context(), c, c, key, key, Options{}); !errors.Is(err, errSameName) {
 		t.Errorf("error %v", err)

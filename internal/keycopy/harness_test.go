@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // The names are binary, so that every test covers that.
@@ -25,7 +25,7 @@ const (
 type pair struct{ from, to *redis.Client }
 
 func newPair(t *testing.T) pair {
-	return pair{connect(t, realredis.T(t).Addr()), connect(t, realredis.T(t).Addr())}
+	return pair{connect(t, rig.Redis(t).Addr()), connect(t, rig.Redis(t).Addr())}
 }
 
 func connect(t *testing.T, addr string) *redis.Client {

@@ -56,6 +56,15 @@ type Options struct {
 	Env func(c *Cluster, sidecar string) []string
 	// Progress is told what is done; Log gets what the servers print. Nil: nobody.
 	Progress, Log io.Writer
+
+	// FreePorts gives each listener a port from childproc.FreePort, in place of one counted from BasePort.
+	FreePorts bool
+	// SidecarLog returns where a sidecar prints; nil: to Log.
+	SidecarLog func(name string) io.Writer
+	// Render returns a sidecar's whole configuration file; nil: that of the demo.
+	Render func(*Sidecar) string
+	// Launch runs a sidecar in place of Binary; nil: a child process.
+	Launch func(configFile string, log io.Writer) Process
 }
 
 // DefaultOptions are those of `ringside demo`, which adds an Endpoint.
@@ -122,8 +131,9 @@ type Cluster struct {
 	Token    string
 	Dir      string
 
-	o    Options
-	temp bool
+	o     Options
+	temp  bool
+	ports portMap
 }
 
 // Cache is one cache server.
@@ -153,6 +163,12 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 		return nil, errors.Join(err, c.Stop())
 	}
 	return c, nil
+}
+
+// New returns a cluster without servers and sidecars. The caller's Options.Render names servers of its own.
+func New(o Options) (*Cluster, error) {
+	c := &Cluster{o: o, Dir: o.Dir}
+	return c, c.makeDir()
 }
 
 // StartServers is the first half of Start: the servers run, and there is no table and no sidecar yet.
@@ -270,13 +286,13 @@ func (c *Cluster) startServers(ctx context.Context) error {
 		})
 	}
 	for i := range c.Caches {
-		cache(&c.Caches[i], cacheName(i), c.o.BasePort+300+i+1)
+		cache(&c.Caches[i], cacheName(i), c.port(300+i+1))
 	}
-	cache(&c.Spares[0], "spare", c.o.BasePort+350)
+	cache(&c.Spares[0], "spare", c.port(350))
 	for i := range c.Shards {
 		group.Go(func() error {
 			name := fmt.Sprintf("s%d", i+1)
-			s, err := realpg.Start(ctx, realpg.Options{Port: c.o.BasePort + 400 + i + 1, Dir: filepath.Join(c.Dir, name), Settings: c.settings(), Log: c.o.Log})
+			s, err := realpg.Start(ctx, realpg.Options{Port: c.port(400 + i + 1), Dir: filepath.Join(c.Dir, name), Settings: c.settings(), Log: c.o.Log})
 			if err != nil {
 				return fmt.Errorf("shard %s: %w", name, err)
 			}

@@ -6,7 +6,40 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync"
+
+	"ringside/internal/childproc"
 )
+
+// portMap has the ports that a cluster with FreePorts has drawn.
+type portMap struct {
+	mu       sync.Mutex
+	byOffset map[int]int
+	err      error // of a draw; the next launch of a sidecar reports it
+}
+
+// port returns the port that stands at an offset from the base.
+func (c *Cluster) port(offset int) int {
+	if !c.o.FreePorts {
+		return c.o.BasePort + offset
+	}
+	m := &c.ports
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.byOffset == nil {
+		m.byOffset = map[int]int{}
+	}
+	if m.byOffset[offset] == 0 && m.err == nil {
+		m.byOffset[offset], m.err = childproc.FreePort()
+	}
+	return m.byOffset[offset]
+}
+
+func (m *portMap) failure() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.err
+}
 
 // FreeBase finds a base from which every port of a cluster is free, and those of four more sidecars, for tests. The range is below the one of outgoing
 // connections and away from the demo's ports. Until the cluster has them somebody else may take them.

@@ -38,19 +38,33 @@ type Sidecar struct {
 	Endpoint *Endpoint
 
 	cluster *Cluster
-	proc    *childproc.Process
+	proc    Process
 	panics  *panicWatch
+}
+
+// Process is a launched sidecar. Its methods are those of childproc.Process.
+type Process interface {
+	PID() int
+	Done() <-chan struct{}
+	Err() error
+	Output() string
+	Signal(syscall.Signal) error
+	Stop(sig syscall.Signal, grace time.Duration) error
+	Kill() error
 }
 
 // NewSidecar describes a sidecar of this cluster; i fixes its ports. Start starts it. The cluster's Stop stops only those in Sidecars.
 func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	at := func(offset int) string {
-		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.o.BasePort+offset+i))
+		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port(offset+i)))
 	}
 	s := &Sidecar{
 		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), Postgres: at(450), Endpoint: c.o.Endpoint,
 		ConfigFile: filepath.Join(c.Dir, name+".yaml"), Binary: c.o.Binary, Extra: c.o.Config, cluster: c,
 		Pprof: c.o.Pprof, panics: &panicWatch{next: c.o.Log},
+	}
+	if c.o.SidecarLog != nil {
+		s.panics.next = c.o.SidecarLog(name)
 	}
 	if i != 1 {
 		s.Join = []string{c.NewSidecar("a1", 1).Gossip}
@@ -58,8 +72,8 @@ func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	return s
 }
 
-// Config is the sidecar's configuration file.
-func (s *Sidecar) Config() string {
+// OwnConfig is the part of the configuration file that differs among sidecars. label is gossip.cluster, or empty.
+func (s *Sidecar) OwnConfig(label string) string {
 	c := s.cluster
 	var b strings.Builder
 	fmt.Fprintf(&b, "name: %s\n", s.Name)
@@ -74,7 +88,21 @@ func (s *Sidecar) Config() string {
 	for _, addr := range s.Join {
 		join = append(join, strconv.Quote(addr))
 	}
-	fmt.Fprintf(&b, "gossip: { listen: %q, join: [%s], cluster: demo }\n", s.Gossip, strings.Join(join, ", "))
+	if label != "" {
+		label = ", cluster: " + label
+	}
+	fmt.Fprintf(&b, "gossip: { listen: %q, join: [%s]%s }\n", s.Gossip, strings.Join(join, ", "), label)
+	return b.String()
+}
+
+// Config is the sidecar's configuration file.
+func (s *Sidecar) Config() string {
+	c := s.cluster
+	if c.o.Render != nil {
+		return c.o.Render(s)
+	}
+	var b strings.Builder
+	b.WriteString(s.OwnConfig("demo"))
 	if !c.o.CachesOnly {
 		fmt.Fprintf(&b, "catalog: { dsn: %q }\n", c.Catalog())
 	}
@@ -122,20 +150,26 @@ func (s *Sidecar) Reload() error {
 }
 
 // startLimit bounds the start of a sidecar.
-const startLimit = 30 * time.Second
+const startLimit = 90 * time.Second
 
 // Launch writes the configuration and starts the process. It does not wait: the sidecar may never become ready.
 func (s *Sidecar) Launch() error {
-	if err := s.writeConfig(); err != nil {
+	if err := errors.Join(s.cluster.ports.failure(), s.writeConfig()); err != nil {
 		return err
+	}
+	if launch := s.cluster.o.Launch; launch != nil {
+		s.proc = launch(s.ConfigFile, s.panics)
+		return nil
 	}
 	// SIGTERM, so that a sidecar whose demo was killed says goodbye.
 	o := childproc.Options{Path: s.Binary, Args: []string{"serve", "-c", s.ConfigFile}, Log: s.panics, DeathSignal: syscall.SIGTERM}
 	if env := s.cluster.o.Env; env != nil {
 		o.Env = append(os.Environ(), env(s.cluster, s.Name)...)
 	}
-	var err error
-	s.proc, err = childproc.Start(o)
+	proc, err := childproc.Start(o)
+	if err == nil {
+		s.proc = proc
+	}
 	return err
 }
 
@@ -144,6 +178,11 @@ func (s *Sidecar) Start(ctx context.Context) error {
 	if err := s.Launch(); err != nil {
 		return err
 	}
+	return s.AwaitReady(ctx)
+}
+
+// AwaitReady returns when a launched sidecar answers clients.
+func (s *Sidecar) AwaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	for {
@@ -182,6 +221,22 @@ func (s *Sidecar) Kill() error { return s.proc.Kill() }
 
 // Done is closed when the process has ended.
 func (s *Sidecar) Done() <-chan struct{} { return s.proc.Done() }
+
+// Running reports whether the sidecar has been launched and has not ended.
+func (s *Sidecar) Running() bool {
+	if s.proc == nil {
+		return false
+	}
+	select {
+	case <-s.proc.Done():
+		return false
+	default:
+		return true
+	}
+}
+
+// Err waits for the end of the process, and is nil for exit 0.
+func (s *Sidecar) Err() error { return s.proc.Err() }
 
 // Signal sends the process a signal.
 func (s *Sidecar) Signal(sig syscall.Signal) error { return s.proc.Signal(sig) }

@@ -14,6 +14,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -104,7 +105,7 @@ func (db *database) claimLocks() int {
 }
 
 func TestClientSessionIsTheRolesOwn(t *testing.T) {
-	owned := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	owned := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	db := &database{t: t, conn: connect(t, owned.SuperuserDSN)}
 	db.exec(`alter role ` + owned.Other + ` set default_transaction_read_only = on`)
 	db.exec(`alter role ` + owned.Other + ` set default_transaction_isolation = serializable`)
@@ -171,7 +172,7 @@ func TestClientSessionNeedsTheProbedDatabase(t *testing.T) {
 	if !e.Clients().Reusable(s) {
 		t.Error("a new session is not reusable")
 	}
-	e.Clients().SetDSN(realpg.T(t).DSN())
+	e.Clients().SetDSN(rig.Postgres(t).DSN())
 	if e.Clients().Reusable(s) {
 		t.Error("a session of the former DSN is reusable")
 	}
@@ -200,7 +201,7 @@ func TestClientSessionsBesideAPooler(t *testing.T) {
 
 // A pooler keeps the Monitor's connection open while the server behind it is restarted or replaced.
 func TestClientSessionsAfterARestartBehindAPooler(t *testing.T) {
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	e := newEndpoint(t, realpgbouncer.Start(t, server.DSN(), realpgbouncer.Options{}).DSN(), Config{})
 	e.Clients().SetDSN(server.DSN())
 	e.probe(Usage{Wanted: 1})

@@ -9,11 +9,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 func TestOnlyWhatIsDurableSurvivesAFailover(t *testing.T) {
 	t.Parallel()
-	server := realpg.Alone(t, map[string]string{"synchronous_commit": "local", "client_min_messages": "error"})
+	server := rig.OwnPostgres(t, map[string]string{"synchronous_commit": "local", "client_min_messages": "error"})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*plenty)
 	defer cancel()
 	check := func(err error) {

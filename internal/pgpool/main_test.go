@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // plenty is the time that a busy machine is given.
 const plenty = time.Minute
@@ -55,7 +54,7 @@ type database struct {
 
 func newDatabase(t *testing.T) *database {
 	t.Helper()
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	return &database{t: t, dsn: dsn, conn: connect(t, dsn)}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/rig"
 )
 
 // rowOptions are like those of the sessions that load and write rows.
@@ -34,7 +35,7 @@ current_setting('client_encoding'))`
 // oddDatabase is owned by a role that is no superuser, and has a default that would do harm for every setting.
 func oddDatabase(t *testing.T) *database {
 	t.Helper()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	owned := server.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
 	odd := []string{
 		`default_transaction_isolation = serializable`, `timezone = 'Asia/Tokyo'`, `datestyle = German`,

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -44,7 +44,7 @@ func (p *Pool) dialsBy(t *testing.T, dial pgconn.DialFunc) {
 // Guards P6: the signal of a starving sidecar ends when that sidecar stalls. Otherwise the others would keep yielding
 // sessions to it.
 func TestTheSignalOfAStalledSidecarExpires(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	db := newDatabase(t)
 	oneSlot := Config{Budget: 2}

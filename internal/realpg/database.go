@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
+	"os"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -52,6 +52,35 @@ func (s *Server) Database(t TB) string {
 	return s.dsn("ringside", name)
 }
 
+// Template creates an empty database that lasts as long as the server, for DatabaseFrom.
+func (s *Server) Template(t TB) (name, dsn string) {
+	t.Helper()
+	name = s.nextName()
+	if err := s.exec("CREATE DATABASE " + name + " OWNER ringside"); err != nil {
+		t.Fatalf("create database %s: %v", name, err)
+	}
+	return name, s.dsn("ringside", name)
+}
+
+// DatabaseFrom is Database with the contents of a template.
+func (s *Server) DatabaseFrom(t TB, template string) string {
+	t.Helper()
+	name := s.nextName()
+	s.createDatabase(t, name, "OWNER ringside TEMPLATE "+template)
+	return s.dsn("ringside", name)
+}
+
+// DropRoles drops the roles that tests have made, so that later tests may use their names. It leaves a role on which a
+// database depends, as after a test binary has crashed.
+func (s *Server) DropRoles() error {
+	return s.exec(`DO $$ DECLARE role name; BEGIN
+	FOR role IN SELECT rolname FROM pg_roles WHERE rolname !~ '^(pg_|postgres$|ringside$)' LOOP
+		BEGIN
+			EXECUTE format('DROP OWNED BY %1$I; DROP ROLE %1$I', role);
+		EXCEPTION WHEN dependent_objects_still_exist THEN END;
+	END LOOP; END $$`)
+}
+
 // OwnedOptions say how an Owned database differs from the plainest one.
 type OwnedOptions struct {
 	Replication bool   // the owner may read the write-ahead log, which invalidation and moves need
@@ -69,7 +98,7 @@ type Owned struct {
 }
 
 // OwnedDatabase is Database with an owner that is no superuser. The two roles are this database's own, so a test may
-// alter them; they stay until the server ends.
+// alter them; they stay until DropRoles.
 func (s *Server) OwnedDatabase(t TB, o OwnedOptions) Owned {
 	t.Helper()
 	name := s.nextName()
@@ -88,7 +117,8 @@ func (s *Server) OwnedDatabase(t TB, o OwnedOptions) Owned {
 	}
 }
 
-func (s *Server) nextName() string { return "test_" + strconv.FormatInt(s.databases.Add(1), 10) }
+// nextName has the process id, since the test binaries of a run take turns on one server.
+func (s *Server) nextName() string { return fmt.Sprintf("test_%d_%d", os.Getpid(), s.databases.Add(1)) }
 
 // exec runs statements as the superuser.
 func (s *Server) exec(statements string) error {

@@ -15,8 +15,7 @@
 //	    into place.
 //	R3  PostgreSQL refuses to run as root. For root it runs as the user postgres, who gets the data directory, and a search bit
 //	    on the directories above it only where that can surprise nobody (see account.go).
-//	R4  Databases of one test are dropped at its end, with their replication slots; the server that tests share is stopped by
-//	    Main. That server is the only process-wide state of this package.
+//	R4  Databases of one test are dropped at its end, with their replication slots.
 //
 // It imports nothing of ringside but childproc: the schema that ringside keeps on a shard is installed by those who own it.
 package realpg

@@ -43,6 +43,7 @@ type Server struct {
 	root     string // temporary directory above dir, ours to remove; "" when the caller named dir
 	settings map[string]string
 	log      io.Writer
+	attached bool // another process runs it
 
 	databases atomic.Int64 // numbers the databases made by Database
 
@@ -182,7 +183,7 @@ func (s *Server) Resume() error {
 func (s *Server) running() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.proc.Running()
+	return s.attached || s.proc.Running()
 }
 
 // shutDown is called with mu held.

@@ -18,7 +18,7 @@ import (
 	"ringside/internal/childproc"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(Main(m)) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func connect(t *testing.T, dsn string) *pgx.Conn {
 	t.Helper()
@@ -51,11 +51,8 @@ func execute(t *testing.T, c *pgx.Conn, statement string) {
 	}
 }
 
-func TestTheSharedServerIsAsPromised(t *testing.T) {
-	s := T(t)
-	if again := T(t); again != s {
-		t.Fatal("two shared servers")
-	}
+func TestAServerIsAsPromised(t *testing.T) {
+	s := Alone(t, nil)
 	c := connect(t, s.DSN())
 	for query, want := range map[string]string{
 		"SELECT current_user":       "ringside",
@@ -77,7 +74,7 @@ func TestTheSharedServerIsAsPromised(t *testing.T) {
 
 // Guards R4.
 func TestDatabasesAreApartAndDropped(t *testing.T) {
-	s := T(t)
+	s := Alone(t, nil)
 	var name string
 	t.Run("one test", func(t *testing.T) {
 		one, two := connect(t, s.Database(t)), connect(t, s.Database(t))
@@ -98,8 +95,9 @@ func TestDatabasesAreApartAndDropped(t *testing.T) {
 func TestTheOwnerOfAnOwnedDatabaseIsNoSuperuser(t *testing.T) {
 	const rights = `SELECT format('%s superuser=%s replication=%s create=%s', rolname, rolsuper, rolreplication,
 		has_database_privilege(current_database(), 'CREATE')) FROM pg_roles WHERE rolname = current_user`
-	plain := T(t).OwnedDatabase(t, OwnedOptions{With: "ENCODING 'LATIN1' TEMPLATE template0"})
-	replicating := T(t).OwnedDatabase(t, OwnedOptions{Replication: true})
+	s := Alone(t, nil)
+	plain := s.OwnedDatabase(t, OwnedOptions{With: "ENCODING 'LATIN1' TEMPLATE template0"})
+	replicating := s.OwnedDatabase(t, OwnedOptions{Replication: true})
 	for dsn, want := range map[string]string{
 		plain.DSN:          plain.Owner + " superuser=f replication=f create=t",
 		plain.OtherDSN:     plain.Other + " superuser=f replication=f create=f",
@@ -116,7 +114,7 @@ func TestTheOwnerOfAnOwnedDatabaseIsNoSuperuser(t *testing.T) {
 }
 
 func TestProgramsAreOfTheServersVersion(t *testing.T) {
-	s := T(t)
+	s := Alone(t, nil)
 	want := text(t, connect(t, s.DSN()), "SELECT (current_setting('server_version_num')::int / 10000)::text")
 	if got := strconv.Itoa(s.Version(t)); got != want {
 		t.Errorf("version %s, want %s", got, want)
@@ -259,7 +257,7 @@ func TestPauseHoldsOpenSessionsAndResumeAnswers(t *testing.T) {
 func TestAKeptDirectoryIsUsedAgain(t *testing.T) {
 	dir := filepath.Join(openFolder(t), "deep", "s1")
 	start := func() *Server {
-		s, err := Start(t.Context(), Options{Dir: dir, Settings: testSettings(nil)})
+		s, err := Start(t.Context(), Options{Dir: dir, Settings: TestSettings(nil)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -271,7 +269,7 @@ func TestAKeptDirectoryIsUsedAgain(t *testing.T) {
 	if _, err := Start(t.Context(), Options{Dir: dir}); err == nil || !strings.Contains(err.Error(), "postmaster.pid") {
 		t.Fatalf("two servers on one directory: %v", err)
 	}
-	if _, err := Start(t.Context(), Options{Port: first.Port(), Settings: testSettings(nil)}); err == nil {
+	if _, err := Start(t.Context(), Options{Port: first.Port(), Settings: TestSettings(nil)}); err == nil {
 		t.Fatal("two servers on one port")
 	}
 	if err := first.Stop(); err != nil {
@@ -360,7 +358,7 @@ func TestServersOfOneTemplate(t *testing.T) {
 	var errs [2]error
 	var group sync.WaitGroup
 	for i := range servers {
-		group.Go(func() { servers[i], errs[i] = Start(t.Context(), Options{Settings: testSettings(nil)}) })
+		group.Go(func() { servers[i], errs[i] = Start(t.Context(), Options{Settings: TestSettings(nil)}) })
 	}
 	group.Wait()
 	for i, s := range servers {

@@ -6,7 +6,8 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"sync"
+	"strconv"
+	"strings"
 )
 
 // TB is what the functions for tests need of *testing.T, *testing.B and *testing.F. It is an interface so that the demo, which
@@ -18,69 +19,33 @@ type TB interface {
 	Fatalf(format string, args ...any)
 }
 
-// shared is the server that the tests of one binary share (R4): initdb and a start cost a second or two, a database 50 ms.
-// It is process-wide because a test binary has no other place that its tests and its TestMain both reach.
-var shared struct {
-	sync.Mutex
-	owned  bool // by Main, which will stop it
-	server *Server
-	err    error // why it could not start; once is enough
-}
-
-// Tests is the run of a test binary whose tests share a server; see Main.
-type Tests struct{ m interface{ Run() int } }
-
-// Main wraps the *testing.M of a test binary so that the shared server is stopped after the tests:
-//
-//	func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
-func Main(m interface{ Run() int }) Tests { return Tests{m} }
-
-// Run runs the tests, then stops the shared server. It returns the exit code.
-func (r Tests) Run() int {
-	shared.Lock()
-	shared.owned = true
-	shared.Unlock()
-	code := r.m.Run()
-	shared.Lock()
-	defer shared.Unlock()
-	shared.owned = false
-	if shared.server == nil {
-		return code
+// Attach returns the server that another process runs on a data directory. The caller may make databases and standbys
+// there, but must not end, pause or restart it.
+func Attach(ctx context.Context, dir string) (s *Server, err error) {
+	s = &Server{dir: dir, settings: TestSettings(nil), attached: true}
+	if s.account, err = serverAccount(); err != nil {
+		return nil, err
 	}
-	err := shared.server.Stop()
-	shared.server = nil
+	if s.bin, err = binaries(ctx, s.account); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "stop the shared PostgreSQL:", err)
-		return max(code, 1)
+		return nil, err
 	}
-	return code
-}
-
-// Run is Main(m).Run, for a TestMain that checks nothing else: os.Exit(realpg.Run(m)).
-func Run(m interface{ Run() int }) int { return Main(m).Run() }
-
-// T returns the server that all tests of this binary share, started by the first of them. Use Database for a database of your
-// own, and Alone for a server to kill, pause or configure. TestMain must call Main or Run.
-func T(t TB) *Server {
-	t.Helper()
-	shared.Lock()
-	defer shared.Unlock()
-	if !shared.owned {
-		t.Fatalf("TestMain must wrap its *testing.M in realpg.Main, which stops the shared server")
+	const portLine = 3
+	lines := strings.Split(string(text), "\n")
+	if len(lines) <= portLine {
+		return nil, fmt.Errorf("the server in %s has no port yet", dir)
 	}
-	if shared.server == nil && shared.err == nil {
-		shared.server, shared.err = Start(context.Background(), Options{Settings: testSettings(nil)})
-	}
-	if shared.err != nil {
-		t.Fatalf("%v", shared.err)
-	}
-	return shared.server
+	s.port, err = strconv.Atoi(lines[portLine])
+	return s, err
 }
 
 // Alone starts a server for one test and stops it at the end of that test. settings are added to the usual ones of tests.
 func Alone(t TB, settings map[string]string) *Server {
 	t.Helper()
-	s, err := Start(context.Background(), Options{Settings: testSettings(settings)})
+	s, err := Start(context.Background(), Options{Settings: TestSettings(settings)})
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
@@ -143,10 +108,13 @@ func (s *Server) Version(t TB) int {
 	return version(string(text))
 }
 
-// testSettings give up what only a crash of the machine could lose. synchronous_commit stays on: a commit that was
+// TestSettings give up what only a crash of the machine could lose. synchronous_commit stays on: a commit that was
 // acknowledged survives Kill.
-func testSettings(more map[string]string) map[string]string {
-	settings := map[string]string{"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB"}
+func TestSettings(more map[string]string) map[string]string {
+	settings := map[string]string{
+		"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB", "wal_init_zero": "off",
+		"dynamic_shared_memory_type": "mmap", // a killed server would leave its segments in /dev/shm
+	}
 	maps.Copy(settings, more)
 	return settings
 }

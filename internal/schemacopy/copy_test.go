@@ -3,17 +3,16 @@ package schemacopy
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { os.Exit(realpg.Run(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // run returns the first value that the last of some statements gives.
 func run(t *testing.T, dsn, sql string) string {
@@ -35,7 +34,7 @@ func run(t *testing.T, dsn, sql string) string {
 
 // I2 and I3, and that --copy-as is the cure which the error says it is.
 func TestACopyIsWholeOrNothingAndMayBeRepeated(t *testing.T) {
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	t.Setenv("PATH", filepath.Dir(server.Program(t, "pg_dump")))
 	run(t, server.AdminDSN(), `create role plain login`)
 	at := func(role, database string) string {

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/internal/sqlroute"
 )
 
@@ -134,7 +134,7 @@ func randomData(f Format, random *rand.Rand) string {
 
 // Guards P10: rows that are split and loaded apart are those of one COPY, or fail in the same line.
 func TestSplittingAgreesWithTheServer(t *testing.T) {
-	pg := realpg.T(t)
+	pg := rig.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), pg.Database(t))
 	if err != nil {
 		t.Fatal(err)
@@ -181,7 +181,7 @@ func TestSplittingAgreesWithTheServer(t *testing.T) {
 
 // Guards P10: Output writes what a server does.
 func TestOutputAgreesWithTheServer(t *testing.T) {
-	conn, err := pgconn.Connect(t.Context(), realpg.T(t).Database(t))
+	conn, err := pgconn.Connect(t.Context(), rig.Postgres(t).Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/ring"
 )
 
@@ -129,7 +129,7 @@ func (k keyOracle) check(column string, kt keyType, use keyUse, expression strin
 }
 
 func TestKeysAreWhatTheServerStoresAndFinds(t *testing.T) {
-	conn, err := pgconn.Connect(t.Context(), realpg.T(t).Database(t))
+	conn, err := pgconn.Connect(t.Context(), rig.Postgres(t).Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}

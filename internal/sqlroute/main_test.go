@@ -1,10 +1,9 @@
 package sqlroute
 
 import (
-	"os"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { os.Exit(realpg.Run(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }

@@ -10,8 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Each table lacks a key, so that outer joins and NOT EXISTS have rows without a partner.
@@ -41,7 +40,7 @@ func soundnessSchema() *Schema {
 // Whenever a generated statement is not AllRows, a server that has only the rows of its keys must give the same rows,
 // the same count and the same changes as one that has all rows.
 func TestRoutedStatementsGiveWhatOneServerGives(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const statements = 3000
 	conn, schema := soundnessConnect(t), soundnessSchema()
 	if _, err := conn.Exec(t.Context(), soundnessTables).ReadAll(); err != nil {
@@ -73,7 +72,7 @@ func TestRoutedStatementsGiveWhatOneServerGives(t *testing.T) {
 }
 
 func soundnessConnect(t *testing.T) *pgconn.PgConn {
-	conn, err := pgconn.Connect(t.Context(), realpg.T(t).Database(t))
+	conn, err := pgconn.Connect(t.Context(), rig.Postgres(t).Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}

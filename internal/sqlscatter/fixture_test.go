@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/internal/sqlroute"
 )
 
@@ -83,7 +84,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) fixture {
-	conn, err := pgconn.Connect(t.Context(), realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN)
+	conn, err := pgconn.Connect(t.Context(), rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,9 +9,8 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/deployment"
-	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/cdc"
 	"ringside/sidecar/topology"
 )
@@ -24,9 +23,9 @@ create table logs_0 partition of logs for values with (modulus 1, remainder 0)`
 
 // Invariant U4. The role is named ringside, so that it gets a search_path, and the catalog is another database.
 func TestEveryStepMayBeTheLastOfARun(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	addr, client := startRedis(t)
-	shardDSN, catalogDSN := realpg.T(t).Database(t), realpg.T(t).Database(t)
+	shardDSN, catalogDSN := rig.Postgres(t).Database(t), rig.Postgres(t).Database(t)
 	f := configure(t, addr, catalogDSN, shardDSN)
 	f.exec(shardDSN, users, events)
 	before, blank := f.dump(shardDSN), f.dump(catalogDSN)

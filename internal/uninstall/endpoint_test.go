@@ -3,7 +3,7 @@ package uninstall
 import (
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/origin"
 )
 
@@ -38,7 +38,7 @@ alter table copied enable always trigger audit`)
 
 // The decision of a prepared branch would go with the schema of its shard.
 func TestAPreparedBranchIsRefused(t *testing.T) {
-	dsn := realpg.Alone(t, map[string]string{"max_prepared_transactions": "1"}).Database(t)
+	dsn := rig.OwnPostgres(t, map[string]string{"max_prepared_transactions": "1"}).Database(t)
 	f := configure(t, "", dsn, dsn)
 	f.exec(dsn, users)
 	f.install()

@@ -16,12 +16,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/realpg"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/cdc"
@@ -32,7 +31,7 @@ import (
 
 func TestMain(m *testing.M) {
 	cache.LogRedis(slog.New(slog.DiscardHandler))
-	goleak.VerifyTestMain(realpg.Main(m))
+	rig.Main(m)
 }
 
 const (
@@ -88,7 +87,7 @@ func configure(t *testing.T, cacheAddr, catalogDSN string, shardDSNs ...string) 
 // owned returns a database with these tables, whose owner is no superuser.
 func owned(t *testing.T, tables string) realpg.Owned {
 	t.Helper()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
 	(&fixture{T: t}).exec(db.DSN, tables)
 	return db
 }
@@ -153,7 +152,7 @@ var dumpKey = regexp.MustCompile(`(?m)^\\(un)?restrict .*$`)
 // dump is a database with its roles' settings, as pg_dump shows it, and its replication slots.
 func (f *fixture) dump(dsn string) string {
 	f.Helper()
-	out, err := exec.CommandContext(f.Context(), realpg.T(f).Program(f, "pg_dump"), "--create", dsn).Output()
+	out, err := exec.CommandContext(f.Context(), rig.Postgres(f).Program(f, "pg_dump"), "--create", dsn).Output()
 	f.must(err)
 	conn := f.connect(dsn)
 	defer conn.Close(f.Context())
@@ -172,7 +171,7 @@ func (f *fixture) wantDump(dsn, want string) {
 
 // startRedis starts a server, and returns its address and a client.
 func startRedis(t *testing.T) (string, *redis.Client) {
-	addr := realredis.T(t).Addr()
+	addr := rig.Redis(t).Addr()
 	client := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: time.Minute})
 	t.Cleanup(func() { _ = client.Close() })
 	return addr, client

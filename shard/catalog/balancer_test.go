@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 func TestOneBalancerStartsOneMoveAtATime(t *testing.T) {
 	t.Parallel()
-	c, ctx := open(t, realpg.T(t).Database(t)), t.Context()
+	c, ctx := open(t, rig.Postgres(t).Database(t)), t.Context()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

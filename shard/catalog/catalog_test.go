@@ -13,12 +13,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 func open(t testing.TB, dsn string) *Catalog {
 	t.Helper()
@@ -69,7 +68,7 @@ func sql(t testing.TB, dsn string, statements ...string) string {
 }
 
 func TestLife(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	c := open(t, dsn)
 	if r, found, err := c.Load(t.Context()); found || err != nil {
 		t.Fatalf("of an empty catalog: %+v, %v, %v", r, found, err)
@@ -110,7 +109,7 @@ func TestLife(t *testing.T) {
 }
 
 func TestBadRecordsAreRefused(t *testing.T) {
-	c := open(t, realpg.T(t).Database(t))
+	c := open(t, rig.Postgres(t).Database(t))
 	for want, r := range map[string]Record{
 		"epoch 0":     {Digest: "d", Body: []byte("b")},
 		"epoch 9223":  {Epoch: math.MaxInt64 + 1, Digest: "d", Body: []byte("b")},
@@ -131,7 +130,7 @@ func TestBadRecordsAreRefused(t *testing.T) {
 
 // P1: of all who open and create at once exactly one succeeds, and all go on with that one's.
 func TestCreateAtOnce(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	const n = 20
 	var wg sync.WaitGroup
 	got, created := make([]Record, n), make([]bool, n)
@@ -174,7 +173,7 @@ func TestCreateAtOnce(t *testing.T) {
 
 // Of all who change one epoch exactly one succeeds; no change is lost or made twice.
 func TestChangeAtOnce(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	first := open(t, dsn)
 	if _, _, err := first.Create(t.Context(), Record{Epoch: 1, Digest: "-", Body: []byte(".")}); err != nil {
 		t.Fatal(err)
@@ -217,7 +216,7 @@ func TestChangeAtOnce(t *testing.T) {
 
 // The catalog may live in a shard's database; whoever installs first, both find what they need.
 func TestInstallBesideShards(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -259,7 +258,7 @@ func TestInstallBesideShards(t *testing.T) {
 
 // A role that may not create anything can use a catalog that is installed.
 func TestModestRole(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	open(t, dsn).Close()
 	role := "modest_" + strings.ToLower(strings.ReplaceAll(t.Name(), "/", "_"))
 	sql(t, dsn, `create role `+role+` login`, `grant usage on schema ringside to `+role, `grant select, insert, update on ringside.catalog to `+role)
@@ -288,7 +287,7 @@ func TestModestRole(t *testing.T) {
 }
 
 func TestServerKilledAndBack(t *testing.T) {
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	c := open(t, server.DSN())
 	if _, _, err := c.Create(t.Context(), rec(1, "a")); err != nil {
 		t.Fatal(err)
@@ -331,7 +330,7 @@ func TestServerKilledAndBack(t *testing.T) {
 }
 
 func TestCallsEndInTime(t *testing.T) {
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	c := open(t, server.DSN())
 	if err := server.Pause(); err != nil {
 		t.Fatal(err)
@@ -386,7 +385,7 @@ func TestErrorsShowNoPassword(t *testing.T) {
 		}
 	}
 	// Wrong for good, as opposed to unavailable.
-	dsn := strings.Replace(realpg.T(t).DSN(), "/app", "/nonexistent", 1)
+	dsn := strings.Replace(rig.Postgres(t).DSN(), "/app", "/nonexistent", 1)
 	if _, err := Open(t.Context(), dsn, nil); err == nil || errors.Is(err, ErrUnavailable) {
 		t.Errorf("a database that does not exist: %v", err)
 	}

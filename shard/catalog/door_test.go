@@ -9,13 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Guards P6: never more inside than there are tickets, whichever sidecar they are of, and everybody comes in.
 func TestADoorLetsInAsManyAsItHasTickets(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	for _, tickets := range []int{1, 3} {
 		var inside, most, entered atomic.Int32
 		var callers sync.WaitGroup
@@ -49,7 +48,7 @@ func TestADoorLetsInAsManyAsItHasTickets(t *testing.T) {
 
 // A sidecar that dies in the door does not hold it up, and a ticket that is not free is waited for no longer than the caller likes.
 func TestADoorIsFreeWhenItsHolderIsGone(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	dead, other := open(t, dsn), open(t, dsn)
 	leave, err := dead.Enter(t.Context(), "s1", 1)
 	if err != nil {
@@ -81,7 +80,7 @@ func TestADoorIsFreeWhenItsHolderIsGone(t *testing.T) {
 
 // A sidecar that stands still in the door, or whose machine is gone without a word, does not keep it shut for longer than a ticket lives; one that has left it keeps its session.
 func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	silent, other := open(t, dsn), open(t, dsn)
 	silent.doors.life = 100 * time.Millisecond
 	leave, err := silent.Enter(t.Context(), "s1", 1)
@@ -117,9 +116,9 @@ func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
 
 // Guards P6: a catalog that stands still holds up the sessions of shards once, not each time that it might be back; and its doors are guarded again when it is.
 func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	c, inside := open(t, server.DSN()), open(t, server.DSN())
 	leave, err := inside.Enter(t.Context(), "s2", 1)
 	if err != nil {

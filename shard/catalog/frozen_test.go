@@ -8,16 +8,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Promise P11: a sidecar that stops loses its connect permit and its transactions within 10 s. One that is only slow
 // to connect keeps its permit.
 func TestAFrozenSidecarKeepsNoLocksInTheCatalog(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	slow, frozen, other := open(t, dsn), open(t, dsn), open(t, dsn)
 	for name, c := range map[string]*Catalog{"slow": slow, "frozen": frozen} {
 		release, err := c.Enter(t.Context(), name, 1)

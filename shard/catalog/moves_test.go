@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 func vnodes(from, to int) (out []uint16) {
@@ -22,7 +22,7 @@ func vnodes(from, to int) (out []uint16) {
 // A large move is created in no time however many there were before it: a plan of the server's for all of them once compared each vnode with each, until the catalog seemed to be down.
 func TestManyLargeMovesOneAfterTheOther(t *testing.T) {
 	t.Parallel()
-	c := open(t, realpg.T(t).Database(t))
+	c := open(t, rig.Postgres(t).Database(t))
 	ctx := t.Context()
 	token, ok, err := c.Lead(ctx, "a", 0, time.Minute)
 	if err != nil || !ok {
@@ -47,7 +47,7 @@ func TestManyLargeMovesOneAfterTheOther(t *testing.T) {
 // A vnode is part of one move at a time.
 func TestMovesDoNotOverlap(t *testing.T) {
 	t.Parallel()
-	c := open(t, realpg.T(t).Database(t))
+	c := open(t, rig.Postgres(t).Database(t))
 	ctx := t.Context()
 	first, err := c.CreateMove(ctx, []NewPart{{From: "s1", To: "s2", Vnodes: vnodes(0, 30_000), Rows: 5, Bytes: 6}, {From: "s1", To: "s3", Vnodes: vnodes(30_000, 30_001), Rows: 0, Bytes: 0}})
 	if err != nil {
@@ -110,7 +110,7 @@ func TestMovesDoNotOverlap(t *testing.T) {
 // One drives at a time; whoever takes over has a higher token, and what the one before reports does not count any more.
 func TestOneDrives(t *testing.T) {
 	t.Parallel()
-	c := open(t, realpg.T(t).Database(t))
+	c := open(t, rig.Postgres(t).Database(t))
 	ctx := t.Context()
 	id, err := c.CreateMove(ctx, []NewPart{{From: "s1", To: "s2", Vnodes: vnodes(0, 1), Rows: 0, Bytes: 0}})
 	if err != nil {
@@ -179,7 +179,7 @@ func TestOneDrives(t *testing.T) {
 // A catalog that an older ringside made gets the journal.
 func TestTheJournalIsAdded(t *testing.T) {
 	t.Parallel()
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	c := open(t, dsn)
 	if _, _, err := c.Create(t.Context(), rec(1, "a")); err != nil {
 		t.Fatal(err)
@@ -201,7 +201,7 @@ func TestTheJournalIsAdded(t *testing.T) {
 // A driver that was replaced does not change the map any more.
 func TestOnlyTheDriverChangesTheMapAsSuch(t *testing.T) {
 	t.Parallel()
-	c := open(t, realpg.T(t).Database(t))
+	c := open(t, rig.Postgres(t).Database(t))
 	ctx := t.Context()
 	if _, _, err := c.Create(ctx, Record{Epoch: 1, Digest: "a", Body: []byte("1")}); err != nil {
 		t.Fatal(err)

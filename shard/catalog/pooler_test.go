@@ -10,12 +10,13 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/rig"
 )
 
 // Guards P1: the loser of a race is told so, whatever the database's default isolation is, and behind a pooler too.
 func TestALostRaceIsAConflictUnderASerializableDefault(t *testing.T) {
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	sql(t, db.DSN, "alter database "+db.Name+" set default_transaction_isolation = serializable")
 	ctx := t.Context()
 	winner, err := pgx.Connect(ctx, db.DSN)
@@ -52,7 +53,7 @@ where datname = current_database() and wait_event_type = 'Lock'`
 func TestTicketsAreTakenOnlyWhereSessionLocksWork(t *testing.T) {
 	t.Parallel()
 	for mode, want := range map[realpgbouncer.Mode]string{realpgbouncer.Transaction: "0", realpgbouncer.Session: "1"} {
-		db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+		db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 		c := open(t, realpgbouncer.Start(t, db.DSN, realpgbouncer.Options{Mode: mode}).DSN())
 		leave, err := c.Enter(t.Context(), "s1", 1)
 		locks := sql(t, db.DSN, `select count(*)::text from pg_locks where locktype = 'advisory'
@@ -68,7 +69,7 @@ and database = (select oid from pg_database where datname = current_database())`
 
 func TestAKnownTopologyIsNotSentAgain(t *testing.T) {
 	t.Parallel()
-	c := open(t, realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN)
+	c := open(t, rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN)
 	if _, _, err := c.Create(t.Context(), rec(3, "a")); err != nil {
 		t.Fatal(err)
 	}

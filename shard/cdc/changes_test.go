@@ -12,8 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -194,7 +193,7 @@ func TestTenThousandRowsInOneTransaction(t *testing.T) {
 
 // P6: a transaction of any size takes a bounded amount of memory, and a server that waits for us keeps the connection.
 func TestReadingStopsWhileNothingCanBeHandedOut(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	b := newBed(t)
 	cfg := quick()
 	cfg.BatchKeys, cfg.PendingKeys = 50, 200
@@ -253,7 +252,7 @@ func TestWhatFailedComesAgain(t *testing.T) {
 
 // I2, the hazard of a commit that is in the log and not yet visible: here because it waits for a standby that is not there.
 func TestNothingIsHandedOutBeforeItIsVisible(t *testing.T) {
-	server := realpg.Alone(t, map[string]string{"synchronous_standby_names": "nobody", "synchronous_commit": "local"})
+	server := rig.OwnPostgres(t, map[string]string{"synchronous_standby_names": "nobody", "synchronous_commit": "local"})
 	b := bedAt(t, server.DSN())
 	b.script("insert into users values (1, 'old', '')")
 	var s sink

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -27,7 +27,7 @@ func TestNothingIsLeftWhereNoSidecarFollows(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, _ := ownedBed(t, realpg.T(t), "")
+			b, _ := ownedBed(t, rig.Postgres(t), "")
 			cfg := quick()
 			cfg.Sidecar = "passive"
 			change(&cfg)
@@ -60,7 +60,7 @@ func TestNothingIsLeftWhereNoSidecarFollows(t *testing.T) {
 
 func TestASwitchoverLeavesNoSlotOnTheFormerPrimary(t *testing.T) {
 	t.Parallel()
-	first := realpg.Alone(t, nil)
+	first := rig.OwnPostgres(t, nil)
 	b, admin := ownedBed(t, first, "")
 	second := first.Standby(t)
 	var s sink
@@ -98,8 +98,8 @@ func TestASwitchoverLeavesNoSlotOnTheFormerPrimary(t *testing.T) {
 // Two clusters without an id have a shard of one name on one server.
 func TestTheSlotOfAnotherDatabaseIsNamed(t *testing.T) {
 	t.Parallel()
-	one, _ := ownedBed(t, realpg.T(t), "")
-	other, _ := ownedBed(t, realpg.T(t), "")
+	one, _ := ownedBed(t, rig.Postgres(t), "")
+	other, _ := ownedBed(t, rig.Postgres(t), "")
 	other.name = one.name
 	other.exec(`update ringside.view set shard = $1`, other.name)
 	var s sink
@@ -116,7 +116,7 @@ func TestTheSlotOfAnotherDatabaseIsNamed(t *testing.T) {
 // A shard is removed whose dsn leads to the database of another.
 func TestAnotherShardKeepsItsPublication(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	b.script("create publication " + Publication)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	for _, c := range [][2]string{{"another", "1"}, {b.name, "0"}} {

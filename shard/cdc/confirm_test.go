@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 func TestMayMatch(t *testing.T) {
@@ -63,7 +63,7 @@ func (b *bed) commitSynchronously() (pid int, ended chan error) {
 // is confirmed by it; and a real standby that connects after it is the one that counts.
 func TestTheStreamIsNoSynchronousStandby(t *testing.T) {
 	t.Parallel()
-	server := realpg.Alone(t, map[string]string{"synchronous_commit": "local"})
+	server := rig.OwnPostgres(t, map[string]string{"synchronous_commit": "local"})
 	b, admin := ownedBed(t, server, "")
 	cfg := quick()
 	cfg.Beat = 50 * time.Millisecond

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -117,7 +117,7 @@ func TestTimelineChanged(t *testing.T) {
 
 // The server gave the slot up because it kept too much log.
 func TestSlotInvalidatedByTheServer(t *testing.T) {
-	server := realpg.Alone(t, map[string]string{"max_slot_wal_keep_size": "1MB", "min_wal_size": "32MB", "max_wal_size": "32MB"})
+	server := rig.OwnPostgres(t, map[string]string{"max_slot_wal_keep_size": "1MB", "min_wal_size": "32MB", "max_wal_size": "32MB"})
 	b := bedAt(t, server.DSN())
 	var s sink
 	f, stop := b.follow(quick(), &s)
@@ -164,7 +164,7 @@ func TestPublicationDropped(t *testing.T) {
 
 // A server that crashed comes back with its slot: nothing was missed.
 func TestServerCrashes(t *testing.T) {
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	b := bedAt(t, server.DSN())
 	var s sink
 	f, _ := b.follow(quick(), &s)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -43,7 +44,7 @@ func (b *bed) openSite() *site {
 
 func TestWhatChangesAFingerprint(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	b.script(migratedTables)
 	site, keyspaces := b.openSite(), migratedKeyspaces(t)
 	take := func() fingerprints {
@@ -93,7 +94,7 @@ func TestWhatChangesAFingerprint(t *testing.T) {
 // A migration holds its locks for as long as it takes, and the other tables are to be watched meanwhile.
 func TestASurveyWaitsForNoMigration(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	b.script(migratedTables + "create publication ringside for table users (id), parted")
 	b.script("begin; lock table users, orders, docs, visits, parted, named")
 	v, err := b.openSite().survey(t.Context(), migratedKeyspaces(t))
@@ -132,7 +133,7 @@ func TestMigrationsAreFlushed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := bedAt(t, realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{Replication: c.replication}).DSN)
+			b := bedAt(t, rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{Replication: c.replication}).DSN)
 			cfg := quick()
 			cfg.Keyspaces, cfg.NoLog = testKeyspaces(t), c.noLog
 			var s sink
@@ -157,7 +158,7 @@ func TestMigrationsAreFlushed(t *testing.T) {
 
 func TestAKeyspaceOnAPartitionAndOneOnItsRoot(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	b.script(migratedTables + "insert into parted values (1, 10)")
 	cfg := quick()
 	cfg.Keyspaces = migratedKeyspaces(t)
@@ -176,7 +177,7 @@ func TestAKeyspaceOnAPartitionAndOneOnItsRoot(t *testing.T) {
 // A standby that is promoted may lack the last commits, also where the log is not followed.
 func TestAPromotionIsFlushedWithoutALogicalLog(t *testing.T) {
 	t.Parallel()
-	server := realpg.Alone(t, map[string]string{"wal_level": "replica"})
+	server := rig.OwnPostgres(t, map[string]string{"wal_level": "replica"})
 	b, admin := ownedBed(t, server, "")
 	// Aurora raises an error in such functions while wal_level is not logical.
 	admin.script("revoke execute on function pg_wal_lsn_diff from public")

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -41,7 +41,7 @@ func (b *bed) poll(cfg Config, s *sink) (f *Followers, stop func()) {
 // Only the holder of the lease connects, also when its predecessor has just ended, and all know what it leaves out.
 func TestOnlyTheHolderOfTheLeaseConnects(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	var s sink
 	var mu sync.Mutex
 	dialed := map[string]bool{}
@@ -92,7 +92,7 @@ func TestOnlyTheHolderOfTheLeaseConnects(t *testing.T) {
 // A sidecar whose dsn leads to a pooler watches the tables, says why it is off, and makes way for one that can follow.
 func TestBehindAPoolerWithoutADirectDSN(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	pooled := *b
 	pooled.dsn = realpgbouncer.Start(t, b.dsn, realpgbouncer.Options{Mode: realpgbouncer.Transaction}).DSN()
 	var s sink

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	if dsn := os.Getenv(childDSN); dsn != "" {
 		os.Exit(followAsChild(dsn))
 	}
-	goleak.VerifyTestMain(realpg.Main(m))
+	rig.Main(m)
 }
 
 // patience is how long a test waits for what must happen. The machine may be slow and shared.
@@ -76,7 +76,7 @@ func compile(t testing.TB, spec keyspace.Spec) *keyspace.Keyspace {
 
 func newBed(t testing.TB) *bed {
 	t.Helper()
-	return bedAt(t, realpg.T(t).Database(t))
+	return bedAt(t, rig.Postgres(t).Database(t))
 }
 
 // ownedBed is a bed whose role is no superuser, but may replicate. admin is the same bed as a superuser.

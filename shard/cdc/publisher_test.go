@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // awaitLeft waits until the sidecar follows and leaves out exactly these keyspaces.
@@ -22,7 +22,7 @@ func (b *bed) awaitLeft(f *Followers, names ...string) (state State) {
 // the first release made it, with column lists.
 func TestThePublicationBlocksNoMigration(t *testing.T) {
 	t.Parallel()
-	b, _ := ownedBed(t, realpg.T(t), "")
+	b, _ := ownedBed(t, rig.Postgres(t), "")
 	b.script(`insert into users values (1, '', ''); insert into orders values ('a', 1, '');
 create publication ringside for table users (id), orders (tenant, id), docs (id) with (publish_via_partition_root = true)`)
 	var s sink
@@ -55,7 +55,7 @@ create publication ringside for table users (id), orders (tenant, id), docs (id)
 // while the cache servers hold up the session, and is followed again after a flush once it has one.
 func TestATableThatCannotBeUpdatedIsTakenOut(t *testing.T) {
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	cases := [][2]string{
 		{"drop constraint docs_pkey", "add primary key (id)"},
 		{"replica identity nothing", "replica identity default"},
@@ -95,7 +95,7 @@ func TestAValueThatIsNoUTF8(t *testing.T) {
 	for encoding, flushed := range map[string][]string{"SQL_ASCII": nil, "WIN1252": {""}} {
 		t.Run(encoding, func(t *testing.T) {
 			t.Parallel()
-			b, _ := ownedBed(t, realpg.T(t), "ENCODING '"+encoding+"' LOCALE 'C' TEMPLATE template0")
+			b, _ := ownedBed(t, rig.Postgres(t), "ENCODING '"+encoding+"' LOCALE 'C' TEMPLATE template0")
 			var s sink
 			f, _ := b.follow(quick(), &s)
 			b.awaitRole(f, Active)
@@ -112,7 +112,7 @@ func TestAValueThatIsNoUTF8(t *testing.T) {
 // The user's own publication is left as it is, and every write passes beside it, ringside's too.
 func TestBesideAPublicationForAllTables(t *testing.T) {
 	t.Parallel()
-	b, admin := ownedBed(t, realpg.T(t), "")
+	b, admin := ownedBed(t, rig.Postgres(t), "")
 	admin.script("create publication theirs for all tables")
 	var s sink
 	f, _ := b.follow(quick(), &s)

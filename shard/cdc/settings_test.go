@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
 // Where the settings do not allow it, the follower says what to do, is off without making a fuss, and tries again.
 func TestOffWithoutLogicalLog(t *testing.T) {
-	server := realpg.Alone(t, map[string]string{"wal_level": "replica"})
+	server := rig.OwnPostgres(t, map[string]string{"wal_level": "replica"})
 	b := bedAt(t, server.DSN())
 	var s sink
 	f, _ := b.follow(quick(), &s)
@@ -27,7 +27,7 @@ func TestOffWithoutLogicalLog(t *testing.T) {
 }
 
 func TestOffWithoutAFreeSlotUntilThereIsOne(t *testing.T) {
-	server := realpg.Alone(t, map[string]string{"max_replication_slots": "1"})
+	server := rig.OwnPostgres(t, map[string]string{"max_replication_slots": "1"})
 	b := bedAt(t, server.DSN())
 	b.exec("select pg_create_physical_replication_slot('somebody')")
 	var s sink
@@ -53,7 +53,7 @@ func (b *bed) asRole(role string) string {
 
 // A role that owns nothing and may not replicate; then one that may; then one whose publication somebody made.
 func TestPrivileges(t *testing.T) {
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	b := bedAt(t, server.DSN())
 	b.script(`create role app login; grant usage on schema ringside to app; grant select on ringside.view to app; grant select, update on ringside.cdc to app;
 grant all on ringside.watcher, ringside.fingerprint to app`)
@@ -368,7 +368,7 @@ func TestTheSlotGoesWithItsShard(t *testing.T) {
 // A managed service may refuse the functions that tell positions in the log, and a database may limit transactions.
 func TestFollowedDespiteOddRightsAndLimits(t *testing.T) {
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	b, admin := ownedBed(t, server, "")
 	admin.script("revoke execute on function pg_current_wal_lsn from public")
 	admin.script("alter database " + b.name + " set default_transaction_isolation = serializable")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -14,7 +15,7 @@ import (
 // A table's name may have capital letters, and a dsn settings of pools: what the sidecar's pools take, a database that is to become a shard is asked with too.
 func TestAdmitAndAttachTakeWhatPoolsTake(t *testing.T) {
 	t.Parallel()
-	dsn := realpg.T(t).Database(t) + "&pool_max_conns=7"
+	dsn := rig.Postgres(t).Database(t) + "&pool_max_conns=7"
 	fleet := origin.New(origin.Config{}, nil, nil)
 	defer fleet.Close()
 	if err := fleet.Apply([]origin.ShardConfig{{Name: "s9", DSN: dsn, MaxConnections: 4}}); err != nil {
@@ -49,7 +50,7 @@ func TestAdmitAndAttachTakeWhatPoolsTake(t *testing.T) {
 
 func TestAdmitTakesWhatCanWork(t *testing.T) {
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	s := newSoleShard(t, server, ``)
 	s.deps.Ring = func() Ring { return Ring{Shards: []string{"s1"}} }
 	db := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})

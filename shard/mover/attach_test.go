@@ -6,15 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Guards P9: behind an open reader, Attach does not stay queued with the table's writers behind it.
 func TestAttachLetsWritersPassAnOpenReader(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	s := newSoleShard(t, realpg.T(t), `create table users (id int primary key)`)
+	s := newSoleShard(t, rig.Postgres(t), `create table users (id int primary key)`)
 	reader := s.session(s.DSN, `begin; select from users`)
 	process := fmt.Sprint("process ", reader.PgConn().PID())
 	err := alterTable(t.Context(), s.session(s.DSN, ``), "users", nil, func(t *tableSession) error {
@@ -43,7 +42,7 @@ func TestAttachLetsWritersPassAnOpenReader(t *testing.T) {
 // The session of an attach that was killed goes on until its statement ends. A repeat waits for it.
 func TestAttachAfterAnAttachThatIsUnderWay(t *testing.T) {
 	t.Parallel()
-	s := newSoleShard(t, realpg.Alone(t, nil), `create table users (id int primary key)`)
+	s := newSoleShard(t, rig.OwnPostgres(t, nil), `create table users (id int primary key)`)
 	first := s.session(s.DSN, `begin; select ringside.attach('users', 'id')`)
 	done := make(chan error, 2)
 	direct := s.session(s.DSN, ``)
@@ -62,7 +61,7 @@ func TestAttachAfterAnAttachThatIsUnderWay(t *testing.T) {
 
 func TestDetachTableKeepsAColumnThatIsUsed(t *testing.T) {
 	t.Parallel()
-	s := newSoleShard(t, realpg.T(t), eventsByDay)
+	s := newSoleShard(t, rig.Postgres(t), eventsByDay)
 	for i, c := range []struct{ use, columns, indexes string }{
 		{``, "2", "1"},
 		{`create view v as select * from T`, "3", "1"},

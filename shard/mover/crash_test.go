@@ -9,8 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -49,7 +48,7 @@ func back() []shard.MoveStep {
 	return []shard.MoveStep{shard.MoveCancel, shard.MoveRestore, shard.MoveWipe}
 }
 
-func (r *rig) made(seen map[shard.MoveStep]bool, want []shard.MoveStep) {
+func (r *fixture) made(seen map[shard.MoveStep]bool, want []shard.MoveStep) {
 	r.t.Helper()
 	for _, step := range want {
 		if !seen[step] {
@@ -62,7 +61,7 @@ func short(c *Config) { c.Lease = 400 * time.Millisecond }
 
 // Promise P4: the driver dies after each step, and another one takes over; then the same for a move that is called off.
 func TestTheDriverDiesAfterEachStep(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 1000
 	r := newRig(t, rows)
@@ -85,7 +84,7 @@ func TestTheDriverDiesAfterEachStep(t *testing.T) {
 
 // What a driver has copied counts, also if it died before it could tell the journal, and if the next one only calls the move off.
 func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 1000)
 	for _, want := range []catalog.PartState{catalog.PartCancelled, catalog.PartDone} {
@@ -123,7 +122,7 @@ func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
 }
 
 func TestTheDriverDiesWhileItCallsOff(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 1000
 	r := newRig(t, rows)
@@ -171,11 +170,11 @@ func TestTheSourceDiesAfterEachStep(t *testing.T) { serverDies(t, "s1") }
 func TestTheDestinationDiesAfterEachStep(t *testing.T) { serverDies(t, "s2") }
 
 func serverDies(t *testing.T, name string) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 500
-	shared := realpg.T(t)
-	mortal := realpg.Alone(t, nil)
+	shared := rig.Postgres(t)
+	mortal := rig.OwnPostgres(t, nil)
 	dsn := map[string]string{"s1": "", "s2": ""}
 	for other := range dsn {
 		if dsn[other] = mortal.DSN(); other != name {
@@ -240,7 +239,7 @@ func serverDies(t *testing.T, name string) {
 
 // A driver that was stopped before it commits goes on after another one has finished the move and moved all back: nothing that it does counts.
 func TestAStoppedDriverGoesOn(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, at := range []shard.MoveStep{shard.MoveCapture, shard.MoveFreeze, shard.MoveClose} {
 		t.Run(at.String(), func(t *testing.T) {

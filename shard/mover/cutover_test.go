@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // status returns the first part of a move.
-func (r *rig) status(id int64) catalog.Part {
+func (r *fixture) status(id int64) catalog.Part {
 	r.t.Helper()
 	parts, err := r.journal.Parts(context.Background(), 100, 0)
 	if err != nil {
@@ -30,7 +30,7 @@ func (r *rig) status(id int64) catalog.Part {
 	return catalog.Part{}
 }
 
-func (r *rig) eventually(what string, ok func() bool) {
+func (r *fixture) eventually(what string, ok func() bool) {
 	r.t.Helper()
 	for deadline := time.Now().Add(4 * time.Minute); !ok(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -41,7 +41,7 @@ func (r *rig) eventually(what string, ok func() bool) {
 
 // Promise P6: a block of writes that takes too long is undone, writes go on, and it is tried again. Called off, the move leaves nothing behind.
 func TestACutOverThatTakesTooLongIsUndone(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 500
 	r := newRig(t, rows)
@@ -67,7 +67,7 @@ func TestACutOverThatTakesTooLongIsUndone(t *testing.T) {
 
 // A transaction that stays open keeps the cut-over off, and nobody else waits for long; when it has ended, what it wrote is moved too.
 func TestAnOpenTransactionPutsTheCutOverOff(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 500
 	r := newRig(t, rows)
@@ -111,7 +111,7 @@ func itoa(n int) string {
 
 // Rows that differ on the destination are found before the commit, whatever made them so: the move is called off, the source goes on.
 func TestRowsThatDifferAreFound(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for name, harm := range map[string]string{
 		"changed": `update counters set n = n + 1000 where id = (select min(id) from counters)`,
@@ -186,7 +186,7 @@ func TestRingChangesAndCutOversExcludeEachOther(t *testing.T) {
 
 // A driver dies while it has the views kept, of one shard or of both, and the ring changes before another one takes over: the change goes on, and then the move.
 func TestViewsThatADeadDriverHeldAreLetGo(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, held := range [][]string{{"s2"}, {"s2", "s1"}} {
 		t.Run(strings.Join(held, " and "), func(t *testing.T) {
@@ -228,7 +228,7 @@ func TestViewsThatADeadDriverHeldAreLetGo(t *testing.T) {
 // What others have done before the move began may still have to be read from the source's log. Were it a TRUNCATE, what is cached of the rows would be flushed only where the source
 // is by then: so no vnode leaves it before.
 func TestNothingLeavesBeforeTheLogIsRead(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 50)
 	r.exec("s1", `select pg_create_logical_replication_slot('ringside_' || current_database(), 'pgoutput')`)
@@ -252,7 +252,7 @@ func TestNothingLeavesBeforeTheLogIsRead(t *testing.T) {
 
 // Where invalidation was switched off, nobody reads the log any more, or pays the flush that may still be owed: rows move all the same.
 func TestNobodyIsWaitedForWhereNobodyFollows(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 50)
 	r.exec("s1", `select pg_create_logical_replication_slot('ringside_' || current_database(), 'pgoutput')`)

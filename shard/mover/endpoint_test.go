@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -19,7 +19,7 @@ import (
 	"ringside/shard/origin"
 )
 
-func (r *rig) needs(name string, users ...string) []origin.EndpointNeed {
+func (r *fixture) needs(name string, users ...string) []origin.EndpointNeed {
 	r.t.Helper()
 	needs, err := r.fleet.EndpointNeeds(r.t.Context(), name, users, []*keyspace.Keyspace{r.ks, r.ks})
 	if err != nil {
@@ -29,7 +29,7 @@ func (r *rig) needs(name string, users ...string) []origin.EndpointNeed {
 }
 
 // supply does to a shard what a sidecar with the SQL endpoint does.
-func (r *rig) supply(name string, users ...string) {
+func (r *fixture) supply(name string, users ...string) {
 	r.t.Helper()
 	r.until("the endpoint's needs are supplied", func() bool { // autovacuum may be in the way
 		needs := r.needs(name, users...)
@@ -41,7 +41,7 @@ func (r *rig) supply(name string, users ...string) {
 	})
 }
 
-func (r *rig) until(what string, ok func() bool) {
+func (r *fixture) until(what string, ok func() bool) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -51,7 +51,7 @@ func (r *rig) until(what string, ok func() bool) {
 }
 
 // endpointTransaction is a session of the SQL endpoint that has run sql.
-func (r *rig) endpointTransaction(name, sql string) *pgx.Conn {
+func (r *fixture) endpointTransaction(name, sql string) *pgx.Conn {
 	r.t.Helper()
 	conn := connect(r.t, r.dsn[name])
 	if _, err := conn.Exec(r.t.Context(), `set ringside.endpoint = on; `+sql); err != nil {
@@ -61,8 +61,8 @@ func (r *rig) endpointTransaction(name, sql string) *pgx.Conn {
 }
 
 // ownedRig has shards whose role is no superuser, so that it cannot keep triggers from firing.
-func ownedRig(t *testing.T, rows int, more ...string) (*rig, realpg.Owned) {
-	server := realpg.T(t)
+func ownedRig(t *testing.T, rows int, more ...string) (*fixture, realpg.Owned) {
+	server := rig.Postgres(t)
 	one, two := server.OwnedDatabase(t, realpg.OwnedOptions{}), server.OwnedDatabase(t, realpg.OwnedOptions{})
 	return rigAt(t, rows, one.DSN, two.DSN, server.Database(t), more...), one
 }
@@ -70,7 +70,7 @@ func ownedRig(t *testing.T, rows int, more ...string) (*rig, realpg.Owned) {
 // Promise P4: open transactions of the SQL endpoint hold up no change of the ring and no cut-over, nor the parts after
 // those whose rows they lock.
 func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows, parts = 40, partsAtOnce + 1
 	r, _ := ownedRig(t, rows)

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // pauseAfter makes the driver wait after its first step of a kind. during runs a function in that pause.
-func (r *rig) pauseAfter(m *Mover, step shard.MoveStep) (during func(func())) {
+func (r *fixture) pauseAfter(m *Mover, step shard.MoveStep) (during func(func())) {
 	reached, resume := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	m.after = func(made shard.MoveStep) error {
@@ -54,14 +54,14 @@ func vnodesOfCounters(first, last int) (vnodes []uint16) {
 	return slices.Compact(vnodes)
 }
 
-func (r *rig) wantCounters(name, want string) {
+func (r *fixture) wantCounters(name, want string) {
 	r.t.Helper()
 	if got := r.text(name, `select count(*)::text from counters`); got != want {
 		r.t.Fatalf("shard %s has %s rows, want %s", name, got, want)
 	}
 }
 
-func (r *rig) wantDone(id int64) catalog.Part {
+func (r *fixture) wantDone(id int64) catalog.Part {
 	r.t.Helper()
 	p := r.await(id)[0]
 	if p.State != catalog.PartDone {
@@ -72,9 +72,9 @@ func (r *rig) wantDone(id int64) catalog.Part {
 
 // Invariant I13, for each way in which an asynchronous standby can be behind.
 func TestTheSourceKeepsItsRowsUntilTheStandbysHaveThem(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, server := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	db := server.OwnedDatabase(t, realpg.OwnedOptions{})
 	r := plainRig{rigAt(t, 20, shared.Database(t), db.DSN, shared.Database(t)), map[string]realpg.Owned{"s2": db}}
 	r.asSuperuser("s2", `grant pg_monitor to `+db.Owner)
@@ -106,9 +106,9 @@ func TestTheSourceKeepsItsRowsUntilTheStandbysHaveThem(t *testing.T) {
 
 // Invariant I13 for the shard map.
 func TestTheSourceKeepsItsRowsUntilTheMapIsDurable(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, journal := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	shared, journal := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	r := rigAt(t, 20, shared.Database(t), shared.Database(t), journal.DSN())
 	ofJournal := journal.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", nil)
@@ -124,9 +124,9 @@ func TestTheSourceKeepsItsRowsUntilTheMapIsDurable(t *testing.T) {
 
 // Invariant I13 for the changes of tables.
 func TestChangesOfTablesWaitForStandbys(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, server := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	r := rigAt(t, 0, shared.Database(t), server.DSN(), shared.Database(t),
 		`create table notes (id bigint primary key)`, `create table colors (id bigint primary key)`)
 	r.exec("s1", `insert into notes select generate_series(1, 20); insert into colors values (1)`)
@@ -162,9 +162,9 @@ func TestChangesOfTablesWaitForStandbys(t *testing.T) {
 
 // Invariant I13: a commit can succeed without its synchronous standby, if the wait for that is cancelled.
 func TestAnUnconfirmedCommitIsNotPublished(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, server := realpg.T(t), realpg.Alone(t, nil)
+	shared, server := rig.Postgres(t), rig.OwnPostgres(t, nil)
 	r := rigAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
 	pair := server.Pair(t, realpg.Synchronous)
 	m := r.mover("a", nil)
@@ -191,9 +191,9 @@ where wait_event = 'SyncRep' and application_name like 'ringside mover%'`) != "0
 // Promise P4: a standby of the source that does not know of the cut-over would be a second owner. The role sees this
 // standby's position only by its slot.
 func TestNoCommitBeforeTheSourcesStandbyIsClosed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.Alone(t, map[string]string{"wal_sender_timeout": "0", "primary_slot_name": "second"})
+	server := rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0", "primary_slot_name": "second"})
 	r := plainRigOn(t, server, 20)
 	r.asSuperuser("s1", `select pg_create_physical_replication_slot('second', true)`)
 	pair := server.Pair(t, realpg.Asynchronous)

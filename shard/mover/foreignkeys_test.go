@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -39,7 +39,7 @@ func TestForeignKeyRefusal(t *testing.T) {
 
 // I12. Bills refer to loans without the shard key, by a key that is declared on one of their partitions.
 func TestLinks(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 0, `create table loans (id int primary key, who int not null);
 create table bills (id int primary key, who int not null, loan int) partition by range (id);

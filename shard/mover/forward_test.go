@@ -8,12 +8,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Guards P4: a shard that had rows two moves ago names the one that has them now, whether they went by vnode or by shard key.
 func TestAFormerOwnerNamesThePresentOne(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newTenantRig(t, 1000)
 	m := r.mover("a", nil)

@@ -14,9 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -24,12 +23,12 @@ import (
 	"ringside/shard/origin"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 const viewTTL = 200 * time.Millisecond
 
 // rig is two shards with a table of counters, s1 owning all of it, and what a sidecar has around a Mover: a map, a fleet, and keepers of views.
-type rig struct {
+type fixture struct {
 	t       testing.TB
 	dsn     map[string]string
 	catalog string
@@ -51,14 +50,14 @@ const countersTable = `create table counters (id bigint primary key, n bigint no
 	twice bigint generated always as (n * 2) stored)`
 
 // newRig makes the shards in two databases of one server, or on servers that the test may kill.
-func newRig(t testing.TB, rows int, more ...string) *rig {
-	server := realpg.T(t)
+func newRig(t testing.TB, rows int, more ...string) *fixture {
+	server := rig.Postgres(t)
 	return rigAt(t, rows, server.Database(t), server.Database(t), server.Database(t), more...)
 }
 
-func rigAt(t testing.TB, rows int, one, two, journal string, more ...string) *rig {
+func rigAt(t testing.TB, rows int, one, two, journal string, more ...string) *fixture {
 	t.Helper()
-	r := &rig{t: t, dsn: map[string]string{"s1": one, "s2": two}, catalog: journal, sql: map[string]*pgx.Conn{}, pause: 50 * time.Millisecond}
+	r := &fixture{t: t, dsn: map[string]string{"s1": one, "s2": two}, catalog: journal, sql: map[string]*pgx.Conn{}, pause: 50 * time.Millisecond}
 	r.ring = Ring{Epoch: 7, Settled: true, Shards: []string{"s1", "s2"}, Weights: []uint32{1, 1}, Owners: make([]uint16, ring.Vnodes)}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	var err error
@@ -117,7 +116,7 @@ func connect(t testing.TB, dsn string) *pgx.Conn {
 }
 
 // keep brings the shards to the epoch of the map, as keepers do.
-func (r *rig) keep(ctx context.Context) {
+func (r *fixture) keep(ctx context.Context) {
 	for sleep(ctx, 20*time.Millisecond) == nil {
 		now := r.now()
 		for _, name := range now.Shards {
@@ -128,13 +127,13 @@ func (r *rig) keep(ctx context.Context) {
 	}
 }
 
-func (r *rig) now() Ring {
+func (r *fixture) now() Ring {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ring
 }
 
-func (r *rig) publish(_ context.Context, _ uint64, p catalog.NewPart) error {
+func (r *fixture) publish(_ context.Context, _ uint64, p catalog.NewPart) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if p.Key != "" {
@@ -163,7 +162,7 @@ func (r *rig) publish(_ context.Context, _ uint64, p catalog.NewPart) error {
 }
 
 // mover makes a Mover that is not running yet.
-func (r *rig) mover(holder string, change func(c *Config)) *Mover {
+func (r *fixture) mover(holder string, change func(c *Config)) *Mover {
 	r.t.Helper()
 	cfg := Config{Holder: holder, ViewTTL: viewTTL, Look: 50 * time.Millisecond, Lease: 10 * time.Second, Retry: 20 * time.Millisecond, Grace: 50 * time.Millisecond,
 		Block: 10 * time.Second, Preflight: 2 * time.Minute} // the machine may be slow; what the bound does has tests of its own
@@ -184,7 +183,7 @@ func (r *rig) mover(holder string, change func(c *Config)) *Mover {
 }
 
 // start runs a mover until it is stopped, which waits for its end.
-func (r *rig) start(m *Mover) (stop func()) {
+func (r *fixture) start(m *Mover) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
@@ -209,7 +208,7 @@ func every(n int) (out []uint16) {
 }
 
 // request asks for a move in so many parts.
-func (r *rig) request(from, to string, vnodes []uint16, parts int) int64 {
+func (r *fixture) request(from, to string, vnodes []uint16, parts int) int64 {
 	r.t.Helper()
 	var list []catalog.NewPart
 	for chunk := range slices.Chunk(vnodes, (len(vnodes)+parts-1)/parts) {
@@ -223,7 +222,7 @@ func (r *rig) request(from, to string, vnodes []uint16, parts int) int64 {
 }
 
 // heard waits until the driver has read the journal once more: it reports after it has read, and has read before its second report from now on.
-func (r *rig) heard() {
+func (r *fixture) heard() {
 	conn, err := pgx.Connect(context.Background(), r.catalog)
 	if err != nil {
 		r.t.Error(err)
@@ -249,7 +248,7 @@ func (r *rig) heard() {
 }
 
 // await waits until all parts of a move have ended, and returns them.
-func (r *rig) await(id int64) []catalog.Part {
+func (r *fixture) await(id int64) []catalog.Part {
 	r.t.Helper()
 	for deadline := time.Now().Add(4 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		all, err := r.journal.Parts(context.Background(), 100, 0)
@@ -275,14 +274,14 @@ func (r *rig) await(id int64) []catalog.Part {
 	}
 }
 
-func (r *rig) exec(name, sql string, args ...any) {
+func (r *fixture) exec(name, sql string, args ...any) {
 	r.t.Helper()
 	if _, err := r.sql[name].Exec(context.Background(), sql, args...); err != nil {
 		r.t.Fatalf("%s: %s: %v", name, sql, err)
 	}
 }
 
-func (r *rig) text(name, sql string, args ...any) string {
+func (r *fixture) text(name, sql string, args ...any) string {
 	r.t.Helper()
 	var s *string
 	err := r.sql[name].QueryRow(context.Background(), sql, args...).Scan(&s)
@@ -299,7 +298,7 @@ func (r *rig) text(name, sql string, args ...any) string {
 
 // check is what must hold when nothing is moved any more: every vnode has one owner, which the map names; every row is there and only there; nothing is
 // left behind.
-func (r *rig) check() {
+func (r *fixture) check() {
 	r.t.Helper()
 	owners := map[int32]string{}
 	for name := range r.dsn {

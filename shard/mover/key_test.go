@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -16,7 +16,7 @@ import (
 const eventsTable = `create table events (tenant text, id bigint, body text, primary key (tenant, id))`
 
 // newKeyRig is a rig with a second table, of which shard key 1 has many rows.
-func newKeyRig(t testing.TB, rows, events int) *rig {
+func newKeyRig(t testing.TB, rows, events int) *fixture {
 	r := newRig(t, rows, eventsTable)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('events', 'tenant')`)
@@ -29,7 +29,7 @@ func newKeyRig(t testing.TB, rows, events int) *rig {
 func vnodeOf(key string) uint16 { return ring.NewHasher().Vnode([]byte(key)) }
 
 // moveKey asks for one shard key to be moved, to "": where its vnode is.
-func (r *rig) moveKey(m *Mover, key, to string) {
+func (r *fixture) moveKey(m *Mover, key, to string) {
 	r.t.Helper()
 	id, _, err := m.Start(r.t.Context(), Request{Key: key, To: to})
 	if err != nil {
@@ -43,7 +43,7 @@ func (r *rig) moveKey(m *Mover, key, to string) {
 	r.check()
 }
 
-func (r *rig) moveVnodes(m *Mover, from, to string, vnodes ...uint16) {
+func (r *fixture) moveVnodes(m *Mover, from, to string, vnodes ...uint16) {
 	r.t.Helper()
 	for _, p := range r.await(r.request(from, to, vnodes, 1)) {
 		if p.State != catalog.PartDone {
@@ -54,7 +54,7 @@ func (r *rig) moveVnodes(m *Mover, from, to string, vnodes ...uint16) {
 }
 
 // holds checks on which shard the rows of a key are.
-func (r *rig) holds(key, want string, events int) {
+func (r *fixture) holds(key, want string, events int) {
 	r.t.Helper()
 	for name := range r.dsn {
 		count := 0
@@ -70,7 +70,7 @@ func (r *rig) holds(key, want string, events int) {
 // Promises P3 and P4: shard keys move under writers, with the rows of all tables that they have; their vnodes move to where they are, and away from there, and they
 // stay.
 func TestShardKeysMoveUnderWriters(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const rows, events = 200, 3000
 	r := newKeyRig(t, rows, events)
 	w := r.write(4, rows)
@@ -113,7 +113,7 @@ func TestShardKeysMoveUnderWriters(t *testing.T) {
 
 // Promise P4: the driver of a key's move dies after each step that is another one for keys, and a second one takes over; then the same when the key's override ends, and when one begins where it is.
 func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)
@@ -157,7 +157,7 @@ func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
 
 // Promise P4: a key's move is called off in the middle of the cut-over, and leaves nothing behind.
 func TestAKeysMoveIsCalledOff(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)

@@ -11,25 +11,25 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // plainRig is a rig whose shards belong to roles that are no superusers.
 type plainRig struct {
-	*rig
+	*fixture
 	db map[string]realpg.Owned
 }
 
 func newPlainRig(t *testing.T, rows int, more ...string) plainRig {
-	return plainRigOn(t, realpg.T(t), rows, more...)
+	return plainRigOn(t, rig.Postgres(t), rows, more...)
 }
 
 // plainRigOn has s1 on a server of the caller's choice.
 func plainRigOn(t *testing.T, first *realpg.Server, rows int, more ...string) plainRig {
 	t.Helper()
-	shared := realpg.T(t)
+	shared := rig.Postgres(t)
 	db := map[string]realpg.Owned{"s1": first.OwnedDatabase(t, realpg.OwnedOptions{}), "s2": shared.OwnedDatabase(t, realpg.OwnedOptions{})}
 	return plainRig{rigAt(t, rows, db["s1"].DSN, db["s2"].DSN, shared.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, more...), db}
 }
@@ -41,13 +41,13 @@ func (r plainRig) asSuperuser(name, sql string) {
 	}
 }
 
-func (r *rig) both(sql string) {
+func (r *fixture) both(sql string) {
 	r.t.Helper()
 	r.script(map[string]string{"s1": sql, "s2": sql})
 }
 
 // shardTable shards a table on both shards without the column ringside_vnode.
-func (r *rig) shardTable(table, column string) {
+func (r *fixture) shardTable(table, column string) {
 	r.t.Helper()
 	for name := range r.dsn {
 		if err := r.mover("sharder", nil).ShardTable(context.Background(), name, table, column); err != nil {
@@ -57,7 +57,7 @@ func (r *rig) shardTable(table, column string) {
 }
 
 // digest sums up the rows that both shards have of a table, whichever has which.
-func (r *rig) digest(table string) string {
+func (r *fixture) digest(table string) string {
 	r.t.Helper()
 	var all []string
 	for name := range r.dsn {
@@ -68,7 +68,7 @@ func (r *rig) digest(table string) string {
 }
 
 // wantPlan checks that a plan is refused for exactly one reason, or for none if that is empty, and has the notes.
-func (r *rig) wantPlan(m *Mover, want Request, refused string, notes ...string) Plan {
+func (r *fixture) wantPlan(m *Mover, want Request, refused string, notes ...string) Plan {
 	r.t.Helper()
 	p, err := m.Plan(context.Background(), want)
 	if err != nil {
@@ -96,7 +96,7 @@ const (
 // Tables without the column ringside_vnode move with their vnodes and by overrides, also between different partitions,
 // and while rows change their partition.
 func TestTablesWithoutTheColumnMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 0, partitionedEvents, notesTable)
 	r.script(map[string]string{
@@ -147,7 +147,7 @@ func TestTablesWithoutTheColumnMove(t *testing.T) {
 
 // A page is found and read by the index, with or without statistics, and no vnode is computed to read it.
 func TestPagesOfComputedVnodesUseTheIndex(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 0, partitionedEvents, `create table early partition of events for values from (0) to (10);
 		create table late partition of events for values from (10) to (20)`)
@@ -193,7 +193,7 @@ func TestPagesOfComputedVnodesUseTheIndex(t *testing.T) {
 
 // Each thing that would put rows out of reach is refused, once, with its cure.
 func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 10, notesTable, `create table part (id bigint primary key)`, `create schema app; create table app.counters (id bigint primary key)`)
 	r.shardTable("notes", "author")
@@ -238,16 +238,16 @@ func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
 }
 
 func TestPlanRefusesAnotherEncoding(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	latin := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})
 	r := rigAt(t, 10, latin.DSN, server.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, server.Database(t))
 	r.wantPlan(r.mover("a", nil), Request{To: "s2", Vnodes: some()}, "shard s1 has the encoding LATIN1, shard s2 has UTF8")
 }
 
 func TestPlanRefusesATransactionPooler(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 10)
 	pooled := realpgbouncer.Start(t, r.dsn["s2"], realpgbouncer.Options{Mode: realpgbouncer.Transaction}).DSN()
@@ -261,7 +261,7 @@ func TestPlanRefusesATransactionPooler(t *testing.T) {
 // Verify counts rows by the column that they are looked up by, whether the table is attached by it, by another, or not
 // at all.
 func TestVerifyFindsRowsOutOfReach(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 0, notesTable, `create table late (id bigint primary key)`)
 	r.shardTable("notes", "author")

@@ -13,8 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -113,7 +112,7 @@ func (w *wire) forward(to, from net.Conn, letGo <-chan struct{}) {
 
 // Promise P4: a commit whose connection was lost reaches the destination when the driver has looked again. There are never two owners.
 func TestACommitThatComesLate(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 300
 	r := newRig(t, rows)
@@ -152,10 +151,10 @@ func TestACommitThatComesLate(t *testing.T) {
 
 // A destination that stands still in the cut-over, its connections open, does not keep writers waiting: the source is thawed, and the move goes on when it is back.
 func TestADestinationThatStandsStill(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 300
-	shared, mortal := realpg.T(t), realpg.Alone(t, nil)
+	shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
 	r := rigAt(t, rows, shared.Database(t), mortal.DSN(), shared.Database(t))
 	m := r.mover("a", func(c *Config) { c.Block = time.Second })
 	frozen := make(chan struct{})
@@ -195,10 +194,10 @@ func TestADestinationThatStandsStill(t *testing.T) {
 
 // The source dies right after the commit, and stays away: the map says who owns the vnodes all the same, and the destination's view is let go. When it is back, it is cleaned up.
 func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 300
-	shared, mortal := realpg.T(t), realpg.Alone(t, nil)
+	shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
 	r := rigAt(t, rows, mortal.DSN(), shared.Database(t), shared.Database(t))
 	m := r.mover("a", func(c *Config) { c.Patience = 300 * time.Millisecond })
 	var committed sync.Once
@@ -241,13 +240,13 @@ func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
 
 // One of the shards dies right before the cut-over, and stays away: the view of the other one is let go, so that the ring can change there, whoever drives the move by then.
 func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		dies, stays string
 		driver      string // after that
 	}{{"s1", "s2", "a"}, {"s1", "s2", "b"}, {"s2", "s1", "a"}, {"s2", "s1", "b"}} {
-		shared, mortal := realpg.T(t), realpg.Alone(t, nil)
+		shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
 		dsn := map[string]string{c.dies: mortal.DSN(), c.stays: shared.Database(t)}
 		r := rigAt(t, 300, dsn["s1"], dsn["s2"], shared.Database(t))
 		m := r.mover("a", nil)
@@ -292,7 +291,7 @@ func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
 
 // Promise P4: a destination loses what it had taken last, after it was compared, as a standby would that is promoted. The driver's session ends with that: all is compared again.
 func TestADestinationThatLosesItsLastChanges(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 3000
 	r := newRig(t, rows)
@@ -333,7 +332,7 @@ func TestADestinationThatLosesItsLastChanges(t *testing.T) {
 
 // What was begun on the shards is called off there, also if the journal could not be told that it was begun.
 func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	id := r.request("s1", "s2", some(), 1)
@@ -361,7 +360,7 @@ func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
 
 // A part to a shard that was removed in the very moment when the move was begun waits, says why, can be called off, and keeps nobody else waiting.
 func TestAPartToAShardThatIsGone(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	gone := r.request("s1", "s9", some(), 4)
@@ -390,7 +389,7 @@ func TestAPartToAShardThatIsGone(t *testing.T) {
 
 // A driver is lost in the middle of a COPY, and its server does not hear of it. Another one takes over all the same.
 func TestADriverThatIsLostInACopy(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 300)
 	wire := newWire(t, r.dsn["s2"])

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/catalog"
 )
 
 // Promises P3 and P4: while writers increment rows, half of the vnodes move, and move back.
 func TestMoveThereAndBackUnderWriters(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const rows = 2000
 	r := newRig(t, rows)
 	w := r.write(8, rows)
@@ -33,7 +33,7 @@ func TestMoveThereAndBackUnderWriters(t *testing.T) {
 
 // Promise P3: a row whose cached copies are still to be deleted does not move, since readers by the new map would not hear of it.
 func TestAMoveWaitsForTheOutbox(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const rows = 500
 	r := newRig(t, rows)
 	r.exec("s1", `insert into ringside.outbox (key, vnode, shard_vnode) values ('counter:1', 0, $1), ('counter:2', 0, 1)`, int(some()[3]))

@@ -9,8 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
@@ -48,7 +47,7 @@ func TestTablesWithNamesThatAreQuoted(t *testing.T) {
 
 // A journal that was lost, and begins anew, does not give parts the ids of those that the shards remember: they would count as ended.
 func TestALostJournalBeginsAnew(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	m := r.mover("a", nil)
@@ -56,7 +55,7 @@ func TestALostJournalBeginsAnew(t *testing.T) {
 	r.moveVnodes(m, "s1", "s2", some()...)
 	r.moveVnodes(m, "s2", "s1", some()...)
 	stop()
-	journal, err := catalog.Open(t.Context(), realpg.T(t).Database(t), slog.New(slog.DiscardHandler))
+	journal, err := catalog.Open(t.Context(), rig.Postgres(t).Database(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,9 +78,9 @@ func TestALostJournalBeginsAnew(t *testing.T) {
 
 // A prepared transaction keeps the cut-over off as any other that has written; it belongs to no process, so it is named.
 func TestAPreparedTransactionIsNamed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, own := realpg.T(t), realpg.Alone(t, map[string]string{"max_prepared_transactions": "2"})
+	shared, own := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"max_prepared_transactions": "2"})
 	r := rigAt(t, 100, own.DSN(), shared.Database(t), shared.Database(t))
 	for _, sql := range []string{`begin`, `update counters set n = n + 1 where id = 1`, `prepare transaction 'forgotten'`} {
 		r.exec("s1", sql)
@@ -99,7 +98,7 @@ func TestAPreparedTransactionIsNamed(t *testing.T) {
 
 // Changes of a table that are not noted any more while its rows are moved are not lost: the move is called off.
 func TestATablesTriggerIsSwitchedOffDuringAMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 300)
 	m := r.mover("a", nil)
@@ -127,7 +126,7 @@ func TestATablesTriggerIsSwitchedOffDuringAMove(t *testing.T) {
 
 // TRUNCATE is refused while rows are moved, also to a transaction whose snapshot is older than the move; that of others goes on.
 func TestTruncateAtEveryIsolationLevel(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	for _, level := range []string{"read committed", "repeatable read", "serializable"} {
@@ -184,7 +183,7 @@ func TestTruncateAtEveryIsolationLevel(t *testing.T) {
 
 // Whoever changes a shard's view keeps its writers waiting meanwhile. So a part that begins, for which much is looked up on both shards, does not keep the view locked.
 func TestABeginningPartDoesNotHoldTheView(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 10)
 	r.script(map[string]string{"s1": `begin; lock table ringside.override`})

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
 )
@@ -36,7 +36,7 @@ func TestForeignShardIsRefused(t *testing.T) {
 	if err := p.from.open(t.Context()); err != nil {
 		t.Errorf("our own shard: %v", err)
 	}
-	if err := m.Admit(t.Context(), "s3", realpg.T(t).Database(t), nil); err != nil {
+	if err := m.Admit(t.Context(), "s3", rig.Postgres(t).Database(t), nil); err != nil {
 		t.Errorf("a blank database: %v", err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -44,7 +44,7 @@ func TestTheEstimateUsesTheRate(t *testing.T) {
 // The parts of a move share its pace, which a new driver takes from the journal. That journal is the release's, which
 // has no column for it.
 func TestTheRateIsKeptWithTheMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rate = 200
 	r := newPlainRig(t, 4000)

@@ -9,13 +9,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 )
 
 // Pages are small, hold each row once, and together also what only another shard has: of vnodes without rows here, and beyond the first and the last keys.
 func TestPagesHoldAllRowsOnce(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 0, wideTable)
 	r.exec("s1", wideRows)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/catalog"
 )
@@ -91,7 +91,7 @@ func TestCut(t *testing.T) {
 
 // Each thing that speaks against a move is said before it is begun, all at once, and nothing is written down.
 func TestPreflight(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 10)
 	m := r.mover("a", nil)
@@ -185,7 +185,7 @@ func TestPreflight(t *testing.T) {
 }
 
 // script runs statements on shards.
-func (r *rig) script(on map[string]string) {
+func (r *fixture) script(on map[string]string) {
 	r.t.Helper()
 	for name, sql := range on {
 		if _, err := r.sql[name].PgConn().Exec(context.Background(), sql).ReadAll(); err != nil {

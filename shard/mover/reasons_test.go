@@ -6,14 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // awaitReason waits until the status of a move has a text.
-func (r *rig) awaitReason(id int64, want string) {
+func (r *fixture) awaitReason(id int64, want string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		p := r.status(id)
@@ -42,7 +41,7 @@ func TestEachObstacleOfAViewHasItsOwnReason(t *testing.T) {
 
 // A move that waits for a lock, a flush or a view names the shard, and the process if there is one.
 func TestWaitsNameTheirCause(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 300)
 	other := connect(t, r.dsn["s2"])
@@ -77,9 +76,9 @@ func TestWaitsNameTheirCause(t *testing.T) {
 // A standby that replays late holds no move up, one that receives nothing is named, and a server need not tell the
 // position of its log.
 func TestStandbys(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	primary := realpg.Alone(t, map[string]string{"recovery_min_apply_delay": "1h", "wal_sender_timeout": "0"})
+	primary := rig.OwnPostgres(t, map[string]string{"recovery_min_apply_delay": "1h", "wal_sender_timeout": "0"})
 	r := plainRigOn(t, primary, 300)
 	r.asSuperuser("s1", `grant pg_monitor to `+r.db["s1"].Owner)
 	standby := primary.Standby(t)

@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // What happens to the tables after the rows were compared fails the move, and leaves all rows on the source.
 func TestTheCommitPointChecksAgain(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 300, partitionedEvents, `create table early partition of events for values from (0) to (10)`,
 		`create type mood as enum ('sad'); alter table counters add column m mood default 'sad'`, `create table late (id bigint primary key)`)
@@ -83,7 +83,7 @@ func TestTheCommitPointChecksAgain(t *testing.T) {
 
 // DDL that changes no row, DDL that is under way, and a catalog that does not answer only put the cut-over off.
 func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 100, partitionedEvents, `create table early partition of events for values from (0) to (20)`)
 	r.shardTable("events", "token")
@@ -128,7 +128,7 @@ func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
 // A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on
 // either shard and by whichever driver.
 func TestATableAttachedDuringAMoveLosesNoRow(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 100)
 	for _, c := range []struct {

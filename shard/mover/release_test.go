@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
@@ -14,7 +14,7 @@ import (
 // Guards P3. The ring changes during a cut-over, so there is an epoch with new places for cached copies and the former map. If a keeper that has heard of no later one
 // brought the source there, the copies of rows that have moved would be taken to the new places while their writers, by the destination's view, clean only the old ones.
 func TestTheSourceComesToNoEpochOfTheFormerMap(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	r.unkept.Store(true)
@@ -44,7 +44,7 @@ func TestTheSourceComesToNoEpochOfTheFormerMap(t *testing.T) {
 
 // Guards P3. Who has the former map hears what the source withholds, not what the destination does.
 func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	m := r.mover("a", nil)
@@ -96,7 +96,7 @@ func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
 
 // The topology changes between the hold and the freeze. The cut-over waits for the shards to come to it, so it must let them.
 func TestViewsAreNotHeldForACutOverThatWaits(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 100)
 	m := r.mover("a", nil)

@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 // repair wants a fault to be shown before, and none after.
-func (r *rig) repair(m *Mover, fault string) {
+func (r *fixture) repair(m *Mover, fault string) {
 	r.t.Helper()
 	shown := func() string {
 		var faults []string
@@ -36,16 +36,16 @@ func (r *rig) repair(m *Mover, fault string) {
 }
 
 // asMover changes rows past the guard.
-func (r *rig) asMover(name, sql string) {
+func (r *fixture) asMover(name, sql string) {
 	r.t.Helper()
 	r.exec(name, `set local ringside.mover = 'on'; `+sql)
 }
 
 // Promise P4: the destination fails over to an asynchronous standby that lacks the commit.
 func TestRepairAfterALostCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, server := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	r := rigAt(t, 30, shared.Database(t), server.DSN(), shared.Database(t))
 	for _, c := range []struct {
 		part          catalog.NewPart
@@ -92,7 +92,7 @@ func TestRepairAfterALostCommit(t *testing.T) {
 
 // Promise P4 after one server was restored to an earlier time.
 func TestRepairWithoutAMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 10)
 	m := r.mover("a", nil)
@@ -129,7 +129,7 @@ insert into counters (id) values (1)`)
 
 // The journal loses a part that the shards have begun.
 func TestRepairOfAForgottenPart(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 10)
 	m := r.mover("a", nil)

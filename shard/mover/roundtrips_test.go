@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -27,7 +27,7 @@ type distance struct {
 }
 
 // farAway puts a distance between m and the shards.
-func (r *rig) farAway(m *Mover) *distance {
+func (r *fixture) farAway(m *Mover) *distance {
 	d := &distance{trips: map[string]*atomic.Int64{}}
 	dsns := map[string]string{}
 	for name, dsn := range r.dsn {
@@ -94,7 +94,7 @@ func (w hookedWriter) Write(p []byte) (int, error) {
 // Promise P6: the round trips of a cut-over are few, however many tables have changed, so that a move between shards
 // 25 ms away ends within the default bound.
 func TestRoundTripsOfACutOver(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	r := newRig(t, 6, `create table notes (id bigint primary key, body text)`)
 	r.shardTable("notes", "id")
 	r.exec("s1", `insert into notes select generate_series(1, 6)`)

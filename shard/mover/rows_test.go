@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -29,7 +29,7 @@ insert into wide (tenant, at, k, f, i, d, t) values ('odd', 'infinity', 'NaN', '
 // Composite keys and columns of any type arrive as they were; a vnode with more rows than a page is copied in pieces, and a driver that takes over goes on
 // where the one before was.
 func TestAnyColumnsAndLargeVnodes(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 0, wideTable)
 	r.exec("s1", wideRows)
@@ -77,7 +77,7 @@ func TestAnyColumnsAndLargeVnodes(t *testing.T) {
 
 // Guards P4: what is changed after the comparison is known by its noted key alone, whatever its type is and however its writer has values shown.
 func TestLateChangesByKeysOfAnyType(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 0, `create type pair as (a int, b text)`)
 	keys := map[string]string{
@@ -113,7 +113,7 @@ func TestLateChangesByKeysOfAnyType(t *testing.T) {
 
 // Each shard has numbered a row 1. The plan warns, and the move ends instead of trying for ever.
 func TestAUniqueValueThatBothShardsHave(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 0, `create table accounts (id bigserial primary key, name text not null unique)`)
 	for name := range r.dsn {
@@ -141,7 +141,7 @@ func TestAUniqueValueThatBothShardsHave(t *testing.T) {
 
 // A value that must be unique goes from one row to another while both are copied.
 func TestUniqueValuesWander(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 400
 	r := newRig(t, rows)
@@ -174,7 +174,7 @@ func TestUniqueValuesWander(t *testing.T) {
 
 // Triggers of others see nothing of a move, and rows joined by foreign keys go together.
 func TestTriggersAndForeignKeys(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const lines = `create table lines (id bigint, line int, primary key (id, line));
 create table seen (what text);

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 func TestHeadroom(t *testing.T) {
@@ -54,7 +54,7 @@ func TestDrawnAtHome(t *testing.T) {
 
 // Sequences refuse a move only where ids would clash, and the SQL of the refusal cures it.
 func TestSequencesAreFollowed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newPlainRig(t, 0)
 	m, ask := r.mover("a", nil), Request{To: "s2", Vnodes: every(8)}

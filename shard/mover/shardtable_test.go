@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -120,7 +120,7 @@ insert into events select 't' || n, n % 20, 'x' from generate_series(1, 2000) n;
 
 func TestShardTableAndDetachTable(t *testing.T) {
 	t.Parallel()
-	s := newSoleShard(t, realpg.T(t), eventsByDay+`create domain code as text; create schema "App";
+	s := newSoleShard(t, rig.Postgres(t), eventsByDay+`create domain code as text; create schema "App";
 create table users (id bigint primary key); insert into users select generate_series(1, 2000);
 create table "App"."a ""long"" table with a name that uses all 63 bytes: äöüäö" ("Te ""x""" code primary key)`)
 	for _, c := range []struct{ table, quoted, column string }{
@@ -156,7 +156,7 @@ from ringside.table_tree('`+c.quoted+`') r`, "2")
 
 func TestShardTableRepairs(t *testing.T) {
 	t.Parallel()
-	s := newSoleShard(t, realpg.T(t), eventsByDay+`create table users (id int primary key, n int not null);
+	s := newSoleShard(t, rig.Postgres(t), eventsByDay+`create table users (id int primary key, n int not null);
 create table stored (id int primary key, n int not null); select ringside.attach('stored', 'id')`)
 	s.must(s.ShardTable(t.Context(), "s1", "events", "tenant"))
 	s.must(s.ShardTable(t.Context(), "s1", "users", "id"))
@@ -185,7 +185,7 @@ from ringside.table_tree('`+c.table+`') r`, "2 2")
 
 func TestShardingRefusesByName(t *testing.T) {
 	t.Parallel()
-	s := newSoleShard(t, realpg.T(t), eventsByDay+`create view v as select 1 as id; create table nokey (id int not null);
+	s := newSoleShard(t, rig.Postgres(t), eventsByDay+`create view v as select 1 as id; create table nokey (id int not null);
 create table odd (id int primary key, maybe int, at timestamptz not null, n numeric not null, c char(3) not null);
 create table parent (id int primary key); create table heir () inherits (parent);
 create table users (id int primary key, n int not null); select ringside.guard_table('users', 'id');
@@ -227,9 +227,9 @@ revoke create on schema closed from current_user; grant create on schema public 
 
 // Guards P9: a step that an open transaction holds up names it, lets other writers pass, and goes on after it.
 func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	s := newSoleShard(t, realpg.Alone(t, nil), eventsByDay+`create table users (id int primary key)`)
+	s := newSoleShard(t, rig.OwnPostgres(t, nil), eventsByDay+`create table users (id int primary key)`)
 	const pass = `set ringside.mover = on; set statement_timeout = '30s'; `
 	for i, c := range []struct {
 		table, column, write string
@@ -282,9 +282,9 @@ func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
 
 // Autovacuum gives way to no short attempt, and may take hours on a large table.
 func TestShardingMakesAutovacuumGiveWay(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.Alone(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1"})
+	server := rig.OwnPostgres(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1"})
 	s := newSoleShard(t, server, `create table users (id int primary key, pad text)
 	with (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1);
 insert into users select n, repeat('x', 700) from generate_series(1, 5000) n`)

@@ -9,16 +9,16 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
 
 // Invariant I13: the server keeps no trace of a disconnected standby without a slot.
 func TestTheNextDriverWaitsForAStandbyThatItHasNeverSeen(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	shared, server := realpg.T(t), realpg.Alone(t, map[string]string{"wal_sender_timeout": "0"})
+	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	r := rigAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
 	pair := server.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", nil)
@@ -59,7 +59,7 @@ func TestNoViewIsReleasedToAMapThatHasGoneBack(t *testing.T) {
 
 // Promise P11, where a driver stops without the part's row, by which the next driver would notice its session.
 func TestAStoppedDriverOfAMoveLosesItsLocks(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newRig(t, 1)
 	dsn := r.mover("a", nil).deps.DSN

@@ -7,8 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
@@ -36,12 +35,12 @@ func tenantVnodes(which func(group uint32) bool) (out []uint16) {
 	return out
 }
 
-func newTenantRig(t testing.TB, events int) *rig {
+func newTenantRig(t testing.TB, events int) *fixture {
 	r := newRig(t, 0, eventsTable)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('events', 'tenant')`)
 	}
-	r.dsn["s3"] = realpg.T(t).Database(t)
+	r.dsn["s3"] = rig.Postgres(t).Database(t)
 	r.sql["s3"] = connect(t, r.dsn["s3"])
 	r.exec("s3", countersTable)
 	r.exec("s3", eventsTable)
@@ -75,7 +74,7 @@ where exists (select from ringside.owner o where o.vnode = ringside.vnode(t::tex
 }
 
 // shares checks the shares of the three shards in the events, in percent, within half a point of each; and how many tenants each has.
-func (r *rig) shares(when string, want [3]float64, tenants [3]int) {
+func (r *fixture) shares(when string, want [3]float64, tenants [3]int) {
 	r.t.Helper()
 	var rows, each [3]float64
 	var sum float64
@@ -97,7 +96,7 @@ func (r *rig) shares(when string, want [3]float64, tenants [3]int) {
 }
 
 // hotTenantExercise carries it out. It returns how long the tenant's move took.
-func hotTenantExercise(r *rig) (took time.Duration) {
+func hotTenantExercise(r *fixture) (took time.Duration) {
 	m := r.mover("a", nil)
 	r.start(m)
 	move := func(want Request) time.Duration {
@@ -133,7 +132,7 @@ func hotTenantExercise(r *rig) (took time.Duration) {
 
 // What an override does for a hot tenant, and what it does not: alone it takes the heat elsewhere; the shard must be the tenant's alone.
 func TestTheHotTenant(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	hotTenantExercise(newTenantRig(t, 10_000))
 }

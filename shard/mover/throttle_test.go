@@ -8,8 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/catalog"
 )
 
@@ -90,11 +89,11 @@ func TestRestsOfPartsAddUp(t *testing.T) {
 
 // Copying takes at least as long as its log may, and the status says why.
 func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rate = 128 << 10
-	others := realpg.T(t)
-	r := rigAt(t, 32000, others.Database(t), realpg.Alone(t, nil).DSN(), others.Database(t)) // all databases of a server have one log
+	others := rig.Postgres(t)
+	r := rigAt(t, 32000, others.Database(t), rig.OwnPostgres(t, nil).DSN(), others.Database(t)) // all databases of a server have one log
 	m := r.mover("a", nil)
 	m.deps.MaxWALRate = func(string) int64 { return rate }
 	r.start(m)

@@ -16,7 +16,7 @@ import (
 
 // writers increment counters where the map says they are, as sidecars do, and read them now and then. They remember what was acknowledged.
 type writers struct {
-	r     *rig
+	r     *fixture
 	rows  int
 	acked []atomic.Int64 // by id
 	wait  sync.WaitGroup
@@ -26,7 +26,7 @@ type writers struct {
 	worst atomic.Int64 // the longest that an increment took, in microseconds
 }
 
-func (r *rig) write(n, rows int) *writers {
+func (r *fixture) write(n, rows int) *writers {
 	ctx, stop := context.WithCancel(context.Background())
 	w := &writers{r: r, rows: rows, acked: make([]atomic.Int64, rows+1), stop: stop}
 	for i := range n {
@@ -47,7 +47,7 @@ func (r *rig) write(n, rows int) *writers {
 	return w
 }
 
-func (r *rig) key(id int) keyspace.Key {
+func (r *fixture) key(id int) keyspace.Key {
 	var k keyspace.Key
 	if ok, err := r.set.Match(ring.NewHasher(), fmt.Appendf(nil, "counter:%d", id), &k); !ok || err != nil {
 		r.t.Errorf("counter:%d is no key: %v", id, err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -107,7 +107,7 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 
 // A caller that gives up leaves nothing behind, and one whose time is over is refused as by any queue.
 func TestLoadsThatWaitGiveUp(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFixture(t, Config{QueueWait: 4 * time.Second}, usersTable)
 	f.run()
 	ks := users(t)

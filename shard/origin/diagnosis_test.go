@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // What the shard's own sessions do is asked while requests are shed, and only then.
 func TestALongTransactionIsFound(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	f := newFixture(t, Config{QueueLimit: 1, QueueWait: 50 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
 	f.SetLimit("s1", 2)

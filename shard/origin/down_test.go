@@ -14,7 +14,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -22,7 +22,7 @@ import (
 // crashing is a shard on a server of its own.
 func crashing(t *testing.T, cfg Config, tables ...string) (*realpg.Server, *fixture) {
 	t.Helper()
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	return server, fixtureAt(t, server.DSN(), cfg, tables...)
 }
 
@@ -124,7 +124,7 @@ func TestCallsSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // A server that hangs is found out, and costs its callers no more than their time limit.
 func TestAShardThatHangs(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	server, f := crashing(t, Config{LoadTimeout: 2 * time.Second, ConnectTimeout: 2 * time.Second},
 		usersTable, `insert into users values (1, 'a')`)
@@ -223,7 +223,7 @@ func TestCrashDuringWrites(t *testing.T) {
 func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable)
-	link := newLink(t, realpg.T(t).Port())
+	link := newLink(t, rig.Postgres(t).Port())
 	dsn := replacePort(t, f.dsn, link.port)
 	over := newFleet(t, Config{WriteTimeout: 3 * time.Second}, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9})
 	k := key(t, users(t), "user:1")
@@ -267,7 +267,7 @@ func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 func TestTheWordOfAPoolerIsNoOutcome(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)
-	link := newLink(t, realpg.T(t).Port())
+	link := newLink(t, rig.Postgres(t).Port())
 	over := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: replacePort(t, f.dsn, link.port), MaxConnections: 9})
 	increment := keyspace.Op{Kind: keyspace.Increment, Key: key(t, users(t), "user:1"), Column: "visits", Delta: 1}
 	visits := func() string { return f.text(`select visits::text from users`) }
@@ -319,7 +319,7 @@ func TestAPausedWriterCannotCommitLate(t *testing.T) {
 
 // A slow statement ends by the server's own limit, and the connection lives.
 func TestASlowStatementKeepsItsConnection(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	// Long enough for the tables to be attached within it on a busy machine.
 	f := newFixture(t, Config{LoadTimeout: 700 * time.Millisecond, WriteTimeout: 700 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)

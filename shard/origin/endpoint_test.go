@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 var isolationLevels = []string{"read committed", "repeatable read", "serializable"}
@@ -51,7 +52,7 @@ func (f *fixture) wantCheck(conn *pgx.Conn, when, want, sql string, args ...any)
 // Guards P4: a role without rights on ringside's tables learns whether the shard may be read for a key.
 func TestTheEndpointsChecks(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t))
+	f := newGuest(t, rig.Postgres(t))
 	f.exec(`grant usage on schema ringside to ` + f.Other)
 	client := endpointSession(t, f.OtherDSN)
 	f.wantCode(client, `set search_path = ''`, "")
@@ -117,7 +118,7 @@ func (f *fixture) deferGuards() {
 
 // newDeferred has a table of each form, and partitions that came before and after the pair.
 func newDeferred(t *testing.T) guest {
-	f := newGuest(t, realpg.T(t), partitionedEvents, `create table users (id text primary key, n int)`)
+	f := newGuest(t, rig.Postgres(t), partitionedEvents, `create table users (id text primary key, n int)`)
 	f.shardBy("events", "tenant")
 	f.exec(`select ringside.attach('users', 'id')`)
 	f.deferGuards()
@@ -225,7 +226,7 @@ and connamespace <> 'ringside'::regnamespace`) +
 // The triggers of the endpoint survive a dump, in every partition.
 func TestThePairIsRestored(t *testing.T) {
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	f := newDeferred(t)
 	f.exec(`select ringside.report_table('events', 'id', '{day,tenant}'); insert into events values ('a', 11)`)
 	restored := server.OwnedDatabase(t, realpg.OwnedOptions{})

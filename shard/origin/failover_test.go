@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/pgpool"
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -40,9 +39,9 @@ func (p *pool) address(t *testing.T, port *atomic.Int64) {
 // Guards P3 and P4: no answer comes from a standby, whichever way a session came to it, and callers do not notice as long as there is a primary. When the
 // primary dies, the other host of the DSN is the shard as soon as it is promoted, with all that was acknowledged.
 func TestFailoverToAStandby(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	primary := realpg.Alone(t, nil)
+	primary := rig.OwnPostgres(t, nil)
 	standby := primary.Standby(t)
 	dsn := fmt.Sprintf("postgres://ringside@127.0.0.1:%d,127.0.0.1:%d/app?sslmode=disable&target_session_attrs=", standby.Port(), primary.Port())
 	f := fixtureAt(t, dsn+"read-write", Config{}, usersTable)

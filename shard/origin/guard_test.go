@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 )
@@ -161,7 +161,7 @@ func TestTheGuardNotesChanges(t *testing.T) {
 
 // Guards P4: a write that has passed the fence is let off by the guard for that vnode only, and not when changes of it are to be noted.
 func TestTheGuardBelievesTheFence(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	f := newGuarded(t)
 	f.exec(`insert into users values (2, 'before')`)

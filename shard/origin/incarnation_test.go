@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -13,9 +13,9 @@ import (
 // Guards P3: after a load from a new incarnation, no row of the old one is served. The fleet does not run, so there are
 // no polls but the test's own.
 func TestANewIncarnationIsNoticedWithoutAPoll(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	f := fixtureAt(t, server.DSN(), Config{ViewTTL: time.Minute}, usersTable)
 	f.WatchIncarnations(func() {})
 	p, ks := f.pools["s1"], users(t)

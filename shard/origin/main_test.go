@@ -8,16 +8,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"ringside/internal/pgpool"
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // at is the view that every shard of these tests is installed at.
 var at = shard.View{Epoch: 7, Phase: shard.Done}
@@ -33,7 +32,7 @@ type fixture struct {
 // newFixture installs s1, owner of all vnodes, with the given tables.
 func newFixture(t testing.TB, cfg Config, tables ...string) *fixture {
 	t.Helper()
-	return fixtureAt(t, realpg.T(t).Database(t), cfg, tables...)
+	return fixtureAt(t, rig.Postgres(t).Database(t), cfg, tables...)
 }
 
 func fixtureAt(t testing.TB, dsn string, cfg Config, tables ...string) *fixture {

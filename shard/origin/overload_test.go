@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -51,7 +50,7 @@ func (f *fixture) storm(keys []keyspace.Key, rate, count int) (served, shed int6
 // Guards P6: beyond its capacity a shard goes on serving and sheds the rest, and after the load it serves every write.
 // The program loadtest/overload bounds the throughput and the time to a refusal.
 func TestOverloadIsShedAndEnds(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFixture(t, Config{QueueLimit: 64, QueueWait: 200 * time.Millisecond, WriteTimeout: plenty}, slowTable)
 	f.SetLimit("s1", 5) // four for requests
 	f.run()
@@ -87,9 +86,9 @@ func TestOverloadIsShedAndEnds(t *testing.T) {
 
 // Guards P6, P7: a shard that stands still costs another one nothing and this process no memory; saturation is not taken for down, and when it goes on it is used again.
 func TestAShardThatStandsStillIsBounded(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	still := realpg.Alone(t, nil)
+	still := rig.OwnPostgres(t, nil)
 	f := fixtureAt(t, still.DSN(), Config{QueueLimit: 64, ConnectTimeout: time.Second, LoadTimeout: 2 * time.Second, QueueWait: 500 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
 	other := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)
 	f.run()

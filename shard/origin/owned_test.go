@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -21,7 +22,7 @@ type rowFixture struct {
 func newRowFixture(t *testing.T, cfg Config, with string, keyspaces []string, tables ...string) rowFixture {
 	t.Helper()
 	cfg.Keyspaces = keyspaceSet(t, keyspaces...)
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{With: with})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{With: with})
 	return rowFixture{fixtureAt(t, db.DSN, cfg, tables...), cfg.Keyspaces}
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -48,7 +48,7 @@ and database = (select oid from pg_database where datname = current_database())`
 }
 
 func blankFixture(t *testing.T) *fixture {
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	return &fixture{t: t, dsn: dsn, sql: connect(t, dsn)}
 }
 
@@ -140,9 +140,9 @@ func TestSessionsOfABlankDatabaseAreCheckedAgain(t *testing.T) {
 
 func TestForeignReplicaIsNotUsed(t *testing.T) {
 	t.Parallel()
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	fixtureAt(t, server.DSN(), Config{})
-	f := ownerFleet(t, "ours", realpg.T(t).Database(t), server.Standby(t).DSN())
+	f := ownerFleet(t, "ours", rig.Postgres(t).Database(t), server.Standby(t).DSN())
 	if err := f.Install(t.Context(), "s1", at, []byte("ours"), nil); err != nil {
 		t.Fatal(err)
 	}

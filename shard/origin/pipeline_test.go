@@ -7,14 +7,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
 // A session keeps a bounded number of statements prepared, however many sets of columns are written, and those that it has are those it says it has.
 func TestPreparedStatementsAreBounded(t *testing.T) {
 	t.Parallel()
-	conn, err := pgx.Connect(t.Context(), realpg.T(t).Database(t))
+	conn, err := pgx.Connect(t.Context(), rig.Postgres(t).Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -31,7 +30,7 @@ func (f *fixture) sessions() int {
 
 // Guards P6: however many callers, there are never more sessions than the limit, the poller's included; and all are served.
 func TestSessionsNeverExceedTheLimit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFixture(t, Config{QueueLimit: 1000, QueueWait: plenty, ViewTTL: 10 * time.Second}, usersTable, `insert into users select n, 'u' from generate_series(1, 200) n`)
 	ks := users(t)
 	for _, limit := range []int{5, 1, 8} {
@@ -90,7 +89,7 @@ func TestSessionsNeverExceedTheLimit(t *testing.T) {
 
 // Guards P6: a full queue and a long wait are refused, nothing is sent, and saturation is not taken for the shard being down.
 func TestQueueFullAndQueueWait(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	f := newFixture(t, Config{QueueLimit: 2, QueueWait: 4 * time.Second}, usersTable, `insert into users values (1, 'a')`)
 	f.SetLimit("s1", 2) // one for the poller, one for requests
@@ -267,7 +266,7 @@ func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	f := New(Config{}, reg, nil)
 	defer f.Close()
-	if err := f.Apply([]ShardConfig{{Name: "s1", DSN: realpg.T(t).Database(t), MaxConnections: 4}}); err != nil {
+	if err := f.Apply([]ShardConfig{{Name: "s1", DSN: rig.Postgres(t).Database(t), MaxConnections: 4}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Install(t.Context(), "s1", at, nil, allVnodes()); err != nil {

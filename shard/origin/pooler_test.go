@@ -13,7 +13,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -21,7 +21,7 @@ import (
 // pooledFixture is a shard that is installed and used through PgBouncer, by a role that is no superuser.
 func pooledFixture(t *testing.T, o realpgbouncer.Options, cfg Config, statements ...string) *fixture {
 	t.Helper()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	direct := connect(t, db.DSN)
 	for _, sql := range statements {
 		if _, err := direct.Exec(t.Context(), strings.ReplaceAll(sql, "DATABASE", "database "+db.Name)); err != nil {
@@ -129,7 +129,7 @@ func TestCommitDoesNotWaitInAPoolersQueue(t *testing.T) {
 }
 
 func TestSidecarsThatOutnumberTheSlotsAreAllServedBehindAPooler(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const sidecars, budget = 12, 3
 	f := pooledFixture(t, realpgbouncer.Options{PoolSize: 2}, Config{}, usersTable)
@@ -172,9 +172,9 @@ func TestAWarningSaysThatSidecarsOutnumberTheSlots(t *testing.T) {
 
 // Guards P6.
 func TestTheBudgetChangesWithoutFailingARequest(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := fixtureAt(t, db.DSN, Config{}, usersTable,
 		`create function slow() returns trigger language plpgsql as 'begin perform pg_sleep(0.05); return new; end'`,
 		`create trigger slow before update on users for each row execute function slow()`)
@@ -212,7 +212,7 @@ and database = (select oid from pg_database where datname = current_database())`
 
 func TestALastingSetUpErrorIsReportedUntilItIsMended(t *testing.T) {
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := &fixture{t: t, sql: connect(t, db.DSN)}
 	f.Fleet = newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.OtherDSN, MaxConnections: 9})
 	f.run()
@@ -250,7 +250,7 @@ func TestALastingSetUpErrorIsReportedUntilItIsMended(t *testing.T) {
 
 func TestAShardThatIsDownHasNoSetUpError(t *testing.T) {
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	pooler := realpgbouncer.Start(t, db.DSN, realpgbouncer.Options{})
 	f := fixtureAt(t, pooler.DSN(), Config{})
 	f.run()
@@ -266,9 +266,9 @@ func TestAShardThatIsDownHasNoSetUpError(t *testing.T) {
 
 // The server hides the state and the age of another role's session, but not that it is in the way.
 func TestTheProcessThatBlocksWritesIsNamed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := fixtureAt(t, db.DSN, Config{LockTimeout: 2 * time.Second}, usersTable,
 		`insert into users values (1, 'a')`, `grant all on users to `+db.Other)
 	f.run()

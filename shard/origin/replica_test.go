@@ -11,7 +11,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -27,7 +27,7 @@ type replicated struct {
 func newReplicated(t *testing.T, cfg Config) *replicated {
 	t.Helper()
 	// The base backup for a second standby recycles the log, which the first one may still need on a busy machine.
-	r := &replicated{primary: realpg.Alone(t, map[string]string{"wal_keep_size": "256MB"}), ks: users(t)}
+	r := &replicated{primary: rig.OwnPostgres(t, map[string]string{"wal_keep_size": "256MB"}), ks: users(t)}
 	r.fixture = fixtureAt(t, r.primary.DSN(), cfg, usersTable, `insert into users (id, name) values (1, 'one')`)
 	r.standby = r.primary.Standby(t)
 	r.use(r.primary.DSN(), r.standby.DSN())
@@ -85,7 +85,7 @@ func (r *replicated) on(s *realpg.Server, sql string) {
 
 // Guards P3 and P7: a load has all that was committed before it, and does not fail, whatever becomes of a replica.
 func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newReplicated(t, Config{LoadTimeout: 8 * time.Second})
 	// At this level the snapshot would be older than the wait for the mark.
@@ -148,7 +148,7 @@ func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
 
 // Guards P3: what is no standby of the shard as it is now serves nothing, however far its log goes, and the operator is told why.
 func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	r := newReplicated(t, Config{})
 	r.exec(`create role reader login in role pg_read_all_data`)

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -38,7 +38,7 @@ insert into users values (1), (2); insert into "Orders" values ('é', 5, 1); ins
 
 func newReporting(t testing.TB) *reporting {
 	t.Helper()
-	f := &reporting{guest: newGuest(t, realpg.T(t))}
+	f := &reporting{guest: newGuest(t, rig.Postgres(t))}
 	f.wantCode(connect(t, f.SuperuserDSN), fmt.Sprintf(`grant %s to %s; grant create on schema public to %[1]s;
 grant usage on schema ringside to %[1]s; set role %[1]s;`, f.Other, f.Owner)+reportedTables, "")
 	for _, spec := range []keyspace.Spec{

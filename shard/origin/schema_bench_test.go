@@ -3,7 +3,7 @@ package origin
 import (
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // BenchmarkGuard is an update of 1,000 rows by a writer that is no sidecar, with each form of the guard.
@@ -14,7 +14,7 @@ func BenchmarkGuard(b *testing.B) {
 		{"computed", `select ringside.guard_table('users', 'id')`},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			f := fixtureAt(b, realpg.T(b).Database(b), Config{}, usersTable,
+			f := fixtureAt(b, rig.Postgres(b).Database(b), Config{}, usersTable,
 				`insert into users select n, 'x' from generate_series(1, 1000) n`)
 			f.exec(c.setUp)
 			f.exec(`analyze`)

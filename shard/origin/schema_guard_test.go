@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // guest is a shard whose role is no superuser.
@@ -56,7 +57,7 @@ create table events_1 partition of events for values from (0) to (10)`
 // Guards P4 for tables without the column ringside_vnode.
 func TestTheGuardComputesTheVnode(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t), partitionedEvents, `insert into events values ('gone', 1, 'x')`)
+	f := newGuest(t, rig.Postgres(t), partitionedEvents, `insert into events values ('gone', 1, 'x')`)
 	f.shardBy("events", "tenant")
 	f.exec(`create table events_2 partition of events for values from (10) to (20);
 create table events_3 (junk int, note text, day int not null, tenant text not null); alter table events_3 drop junk;
@@ -113,7 +114,7 @@ truncate events_2; alter table events attach partition events_2 for values from 
 // That holds too for a writer whose snapshot is older than the migration.
 func TestTheGuardFollowsMigrations(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t))
+	f := newGuest(t, rig.Postgres(t))
 	f.part(1, "owned", true, vnodeOf("7"))
 	f.part(2, "moved", false, vnodeOf("8"))
 	old := connect(t, f.dsn)
@@ -172,7 +173,7 @@ where tbl = $1::text::regclass`, table)
 
 func TestAWriterWithAnOldSnapshotNotesARenamedKey(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t), `create table flags (tenant text, flag boolean, primary key (tenant, flag))`)
+	f := newGuest(t, rig.Postgres(t), `create table flags (tenant text, flag boolean, primary key (tenant, flag))`)
 	f.shardBy("flags", "tenant")
 	f.part(1, "owned", true, vnodeOf("a"))
 	old := connect(t, f.dsn)
@@ -184,7 +185,7 @@ func TestAWriterWithAnOldSnapshotNotesARenamedKey(t *testing.T) {
 // The mover locks a part and then its vnodes. A writer that held its vnode while it waits for the part would deadlock.
 func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t), `create table flags (tenant text primary key)`)
+	f := newGuest(t, rig.Postgres(t), `create table flags (tenant text primary key)`)
 	f.shardBy("flags", "tenant")
 	f.part(1, "owned", false, vnodeOf("a"))
 	mover, writer := connect(t, f.dsn), connect(t, f.dsn)
@@ -208,7 +209,7 @@ func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
 // Guards P9: a role that puts the guard on a table of its own runs no code as ringside's role, and disturbs no move.
 func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.Alone(t, nil))
+	f := newGuest(t, rig.OwnPostgres(t, nil))
 	f.exec(`grant usage on schema ringside to ` + f.Other + `; grant create on schema public to ` + f.Other)
 	f.part(1, "owned", true, vnodeOf("7"), 7)
 	f.exec(`insert into ringside.override (shard_key, vnode, state) values ('k', $1, 'owned')`, vnodeOf("7"))
@@ -266,7 +267,7 @@ insert into t%[2]d%[1]s (id) values ('7'); update t%[2]d%[1]s set id = id; delet
 // Guards P9: the owner of a sharded table, and its writers, need no right from the operator.
 func TestAnotherRoleKeepsItsTable(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t))
+	f := newGuest(t, rig.Postgres(t))
 	f.wantCode(connect(t, f.SuperuserDSN),
 		`grant `+f.Other+` to `+f.Owner+`; grant create on schema public to `+f.Other, "")
 	other := connect(t, f.OtherDSN)

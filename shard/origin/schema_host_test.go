@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 //go:embed testdata/schema10.sql
@@ -31,7 +31,7 @@ select ringside.attach('users', 'id'); insert into users values (1, 'a'), (2, 'b
 // Guards P6: the upgrade waits for no backup, writer or move, and what they have begun goes on.
 func TestTheUpgradeOfAReleasedShardInUse(t *testing.T) {
 	t.Parallel()
-	f := released(t, realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{}))
+	f := released(t, rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{}))
 	f.part(1, "owned", true, vnodeOf("1"))
 	f.part(2, "moved", false, vnodeOf("2"))
 	object := f.text(`select lo::text from ringside.forwarding`)
@@ -59,7 +59,7 @@ lock table `+f.text(`select string_agg('ringside.' || tablename, ', ') from pg_t
 // The release serves with a role that has only been granted the schema's tables.
 func TestARoleThatMayNotUpgradeIsServed(t *testing.T) {
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := released(t, db)
 	f.exec(`grant usage on schema ringside to public; grant all on all tables in schema ringside, public to public`)
 	fleet := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.OtherDSN, MaxConnections: 4})
@@ -87,9 +87,9 @@ func pipe(t *testing.T, server *realpg.Server, input []byte, program string, arg
 
 // Guards P9: a backup role dumps a shard, and the owner of a new database restores it, in each of the usual ways.
 func TestDumpAndRestore(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	f := newGuest(t, server, usersTable, partitionedEvents, `alter table events drop note`,
 		`insert into users values (1, 'a'); insert into events values ('a', 1), ('b', 2)`)
 	f.exec(`select ringside.attach('users', 'id')`)
@@ -135,7 +135,7 @@ func TestDumpAndRestore(t *testing.T) {
 // Guards P9: a missing large object is made anew, and one of the application that has got its number is left alone.
 func TestTheForwardingObjectIsMadeAnew(t *testing.T) {
 	t.Parallel()
-	f := newGuest(t, realpg.T(t))
+	f := newGuest(t, rig.Postgres(t))
 	object := f.text(`select lo::text from ringside.forwarding`)
 	f.exec(`select lo_unlink(` + object + `); select lo_from_bytea(` + object + `, 'a photo')`)
 	if got := f.text(`select ringside.forwarded(7, 'k')`); got != "" {
@@ -151,7 +151,7 @@ func TestTheForwardingObjectIsMadeAnew(t *testing.T) {
 // Guards P9: the tables that a role named ringside creates stay where they were, or the operator is told.
 func TestARoleNamedRingsideKeepsItsSearchPath(t *testing.T) {
 	t.Parallel()
-	server := realpg.Alone(t, nil)
+	server := rig.OwnPostgres(t, nil)
 	cases := []struct{ before, lands, warning, dsn string }{
 		{before: `select`, lands: "public"},
 		{before: `create schema app; alter role ringside in database DB set search_path = app`, lands: "app"},

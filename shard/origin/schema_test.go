@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 )
@@ -146,7 +146,7 @@ func TestAWriterThatWaitedBehindAMoverIsRefusedAfterIt(t *testing.T) {
 
 func TestInstallTwiceAtOnceAndAgain(t *testing.T) {
 	t.Parallel()
-	dsn := realpg.T(t).Database(t)
+	dsn := rig.Postgres(t).Database(t)
 	var fleets []*Fleet
 	for range 4 {
 		fleets = append(fleets, newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 8}))
@@ -203,7 +203,7 @@ func TestInstallRefusesTheDatabaseOfAnotherShard(t *testing.T) {
 // The schema's owner need not be a superuser.
 func TestInstallAsAnOrdinaryRole(t *testing.T) {
 	t.Parallel()
-	server := realpg.T(t)
+	server := rig.Postgres(t)
 	dsn := server.Database(t)
 	super := &fixture{t: t, dsn: dsn, sql: connect(t, dsn)}
 	role := fmt.Sprintf("plain_%d", rand.Uint32())

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/internal/sqlroute"
 )
 
 func TestSystemCatalogDescribesWhatRoutingNeeds(t *testing.T) {
-	f := fixtureAt(t, realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN, Config{}, `
+	f := fixtureAt(t, rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN, Config{}, `
 create domain code as varchar(3); create domain tenant as code;
 create table users (gone int, tenant tenant not null, id int, primary key (tenant, id)) partition by range (id);
 alter table users drop gone;

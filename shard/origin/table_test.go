@@ -10,6 +10,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -233,7 +234,7 @@ func TestAKeyspaceWhoseColumnIsGoneIsRefusedUntilItIsBack(t *testing.T) {
 
 func TestAShardThatIsNotSetUpYetIsDown(t *testing.T) {
 	t.Parallel()
-	db := realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	blank := &fixture{t: t, sql: connect(t, db.DSN)}
 	blank.Fleet = newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.DSN, MaxConnections: 9})
 	f := rowFixture{blank, keyspaceSet(t, "r:{id:int} r")}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // TestHistory is the buffer as a table: what is seen and when, and what is told of it.
@@ -104,7 +104,7 @@ func TestHistoryForgets(t *testing.T) {
 
 // TestRecords: a server that runs takes samples by itself.
 func TestRecords(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	s := newSetup(t, small(t))
 	counted := make(chan struct{}, 10)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -76,7 +76,7 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 
 // H5: a large key that never stands still does not keep its database from moving.
 func TestABusyQueueMoves(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for kind, read := range map[string][]any{
 		"list": {"LRANGE", "queue", 0, -1}, "zset": {"ZRANGE", "queue", 0, -1, "WITHSCORES"},
 		"stream": {"XRANGE", "queue", "-", "+"},

@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -243,7 +243,7 @@ func TestACarrierMayStopAnywhere(t *testing.T) {
 
 // TestALateTopologyChangesNothing guards H3.
 func TestALateTopologyChangesNothing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFleet(t, 2, 3)
 	f.join("c3")
 	cfg := testConfig()

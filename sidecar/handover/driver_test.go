@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -106,7 +106,7 @@ func TestWhoHoldsAHandoverUpIsSentAway(t *testing.T) {
 
 // TestADriverCarriesAndCountsStrays guards H1, and that keys which a server does not own stay there.
 func TestADriverCarriesAndCountsStrays(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFleet(t, 2, 3)
 	f.join("c3") // so that c3 owns something: what lies about of its vnodes has no business on c1
 	for _, h := range slices.Clone(f.current().Handovers) {
@@ -285,7 +285,7 @@ func TestALostMarkerIsPutBack(t *testing.T) {
 
 // TestThroughput: what is small is carried in seconds. The time is logged; only a gross failure is one.
 func TestThroughput(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	f := newFleet(t, 3, 4)
 	const n = 100_000
 	for _, name := range []string{"c1", "c2", "c3"} {

@@ -12,17 +12,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"ringside/cache"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
 func TestMain(m *testing.M) {
 	cache.LogRedis(slog.New(slog.DiscardHandler))
-	goleak.VerifyTestMain(m)
+	rig.Main(m)
 }
 
 var ctxb = context.Background()
@@ -46,7 +46,7 @@ func newFleet(t testing.TB, active, all int, args ...string) *fleet {
 	var caches []topology.Cache
 	for i := range all {
 		name := fmt.Sprintf("c%d", i+1)
-		r := realredis.T(t, args...)
+		r := rig.Redis(t, args...)
 		f.servers[name] = r
 		db := redis.NewClient(&redis.Options{Addr: r.Addr(), Protocol: 2, MaxRetries: -1, DisableIdentity: true, ReadTimeout: 20 * time.Second})
 		t.Cleanup(func() { db.Close() })

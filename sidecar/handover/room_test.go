@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // P9: copies may displace copies of rows on a server that evicts, and nothing else anywhere.
@@ -22,7 +22,7 @@ func TestRoomOnAFullServer(t *testing.T) {
 		{"allkeys-lru", "session:", false},
 		{"noeviction", cache.Prefix + "1.1:user:", false},
 	} {
-		client := redis.NewClient(&redis.Options{Addr: realredis.T(t, "--maxmemory-policy", test.policy).Addr()})
+		client := redis.NewClient(&redis.Options{Addr: rig.Redis(t, "--maxmemory-policy", test.policy).Addr()})
 		defer client.Close()
 		for i := range 100 {
 			if err := client.Set(t.Context(), fmt.Sprint(test.prefix, i), strings.Repeat("x", 100_000), 0).Err(); err != nil {

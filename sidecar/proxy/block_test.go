@@ -10,8 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -19,7 +18,7 @@ import (
 func TestBlockingCommandsAnswerAsOneRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 3, nil)
-	alikeConversations(t, b, realredis.T(t).Addr(), []string{
+	alikeConversations(t, b, rig.Redis(t).Addr(), []string{
 		"BLPOP {t}l 0.01", "BRPOP {t}l {t}k 0.01", "BLMOVE {t}l {t}k LEFT RIGHT 0.01", "BRPOPLPUSH {t}l {t}k 0.01", "BLMPOP 0.01 1 {t}l LEFT",
 		"BZPOPMIN {t}z 0.01", "BZPOPMAX {t}z 0.01", "BZMPOP 0.01 1 {t}z MIN", "XREAD BLOCK 10 STREAMS {t}s $",
 		"RPUSH {t}l a b c d e f", "BLPOP {t}l 0", "BRPOP {t}k {t}l 0", "BLMOVE {t}l {t}k LEFT RIGHT 0", "BRPOPLPUSH {t}l {t}k 0", "BLMPOP 0 1 {t}l LEFT COUNT 2",
@@ -52,7 +51,7 @@ func (b *bench) waits(server, n int) {
 
 // TestBlockedClientKeepsItsOrder: what comes before is over, what comes behind has not begun, others go on.
 func TestBlockedClientKeepsItsOrder(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ReplyTimeout = 5 * time.Second })
 	w, other := b.dial(), b.dial()

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -117,7 +117,7 @@ func TestClientKill(t *testing.T) {
 
 func TestClientReply(t *testing.T) {
 	b := start(t, 3, nil)
-	direct := realredis.T(t)
+	direct := rig.Redis(t)
 	for i := range 4 {
 		apart, ringside := i%2 == 0, i < 2
 		w := dial(t, direct.Addr()) // Redis does the same
@@ -360,7 +360,7 @@ func TestWhatIsNotOffered(t *testing.T) {
 func TestCommandAsksAnswerAsRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 1, nil)
-	direct := realredis.T(t)
+	direct := rig.Redis(t)
 	// The proxy's flags and texts are those of Redis 7.0. Other versions agree with it only on the positions of keys.
 	sameVersion := strings.Contains(textOf(t, dial(t, direct.Addr()).do("INFO server")), "redis_version:7.0.")
 	for proto := 2; proto <= 3; proto++ {

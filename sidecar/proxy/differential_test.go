@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -33,7 +33,7 @@ func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
 			} else {
 				b = start(t, 3, nil)
 			}
-			direct := realredis.T(t)
+			direct := rig.Redis(t)
 			for _, s := range append(b.caches, direct) {
 				dial(t, s.Addr()).want("CONFIG SET hz 500", "+OK\r\n") // a blocking command times out at the next tick
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -39,7 +40,7 @@ func persistent(t *testing.T, n int, change func(*Config)) *bench {
 	var servers []*realredis.Server
 	var caches []topology.Cache
 	for i := range n {
-		s := realredis.T(t, "--appendonly", "yes", "--appendfsync", "no")
+		s := rig.Redis(t, "--appendonly", "yes", "--appendfsync", "no")
 		servers = append(servers, s)
 		caches = append(caches, topology.Cache{Name: fmt.Sprintf("c%d", i+1), Addr: s.Addr(), Weight: 1, RunID: runIDAt(t, s.Addr())})
 	}
@@ -240,7 +241,7 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 }
 
 func TestUpstreamByNameAndPassword(t *testing.T) {
-	s := realredis.T(t, "--requirepass", "pw")
+	s := rig.Redis(t, "--requirepass", "pw")
 	direct := dial(t, s.Addr())
 	direct.want("AUTH pw", "+OK\r\n")
 	id := runIDOf([]byte(direct.do("INFO server")))

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -164,7 +165,7 @@ func start(t testing.TB, n int, change func(*Config)) *bench {
 	var servers []*realredis.Server
 	var caches []topology.Cache
 	for i := range n {
-		s := realredis.T(t)
+		s := rig.Redis(t)
 		servers = append(servers, s)
 		caches = append(caches, topology.Cache{Name: fmt.Sprintf("c%d", i+1), Addr: s.Addr(), Weight: 1, RunID: runIDAt(t, s.Addr())})
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -40,7 +40,7 @@ func (b *bench) count(name, label string) float64 {
 
 // Of all that a server allows an unused sidecar takes nothing.
 func TestUnusedUpstreamsAreClosed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.Loops, c.UpstreamIdle = 1, 3*time.Second })
 	direct := dial(t, b.caches[0].Addr())
@@ -67,7 +67,7 @@ func TestUnusedUpstreamsAreClosed(t *testing.T) {
 
 // A connection that is used is kept, and so is one on which something waits.
 func TestUsedUpstreamsAreKept(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.Loops, c.UpstreamIdle = 1, 3*time.Second })
 	w, waiting, listening := b.dial(), b.dial(), b.dial()
@@ -125,7 +125,7 @@ func TestRowHitAfterIdleness(t *testing.T) {
 }
 
 func TestIdleClientsAreClosed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ClientIdle = 3500 * time.Millisecond })
 	silent, spoke, busy, waiting, listening := b.dial(), b.dial(), b.dial(), b.dial(), b.dial()

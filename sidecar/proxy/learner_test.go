@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -34,7 +35,7 @@ func withToys(t *testing.T, whole map[int]string, loaded ...string) *toyFleet {
 	var servers []*realredis.Server
 	var caches []topology.Cache
 	for i, module := range loaded {
-		s, name := realredis.T(t, "--enable-module-command", "yes"), fmt.Sprint("c", i+1)
+		s, name := rig.Redis(t, "--enable-module-command", "yes"), fmt.Sprint("c", i+1)
 		servers = append(servers, s)
 		caches = append(caches, topology.Cache{Name: name, Addr: s.Addr(), Weight: 1, RunID: runIDAt(t, s.Addr())})
 		f.direct, f.carrier.wires[name] = append(f.direct, dial(t, s.Addr())), dial(t, s.Addr())

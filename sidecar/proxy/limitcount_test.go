@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -64,7 +64,7 @@ func TestRequestLimitsAreCounted(t *testing.T) {
 
 // Every other limit of the data plane, reached once: what the client is told, and what is counted.
 func TestLimitsAreToldAndCounted(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	mute := func(t *testing.T) string {
 		return fake(t, func(args []string) string {
 			if args[0] == "GET" {

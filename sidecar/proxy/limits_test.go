@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ringside/internal/evloop"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard"
 )
@@ -279,7 +279,7 @@ func TestIdleClientsAreCheap(t *testing.T) {
 }
 
 func TestFullQueuesShed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	s := fake(t, func(args []string) string {
 		if args[0] == "GET" {

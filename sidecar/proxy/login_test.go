@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -12,7 +12,7 @@ import (
 // shared: NOAUTH and WRONGPASS would tell the application that its own password is wrong.
 func TestUpstreamUsers(t *testing.T) {
 	t.Parallel()
-	s := realredis.T(t)
+	s := rig.Redis(t)
 	id := runIDAt(t, s.Addr())
 	direct := dial(t, s.Addr())
 	for _, command := range []string{

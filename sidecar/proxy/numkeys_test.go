@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -33,7 +33,7 @@ func badKeyCounts() []string {
 func TestABadNumberOfKeysFailsAsInRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 2, nil)
-	w, direct := b.dial(), dial(t, realredis.T(t).Addr())
+	w, direct := b.dial(), dial(t, rig.Redis(t).Addr())
 	calls := badKeyCounts()
 	if len(calls) < 150 {
 		t.Errorf("only %d calls", len(calls))

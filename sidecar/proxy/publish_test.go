@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -166,7 +166,7 @@ func TestFormat1KeepsTheOrderOfAPipelineWithinTheSidecar(t *testing.T) {
 func TestSubscribersInTransactionsAndOwnMessagesAsInRedis(t *testing.T) {
 	t.Parallel()
 	m := withDatabases(t, nil)
-	for _, addr := range []string{realredis.T(t).Addr(), m.addr} {
+	for _, addr := range []string{rig.Redis(t).Addr(), m.addr} {
 		w, other := dial(t, addr), dial(t, addr)
 		w.do("HELLO 3")
 		w.wantAll("MULTI", replyOK, "SUBSCRIBE a", replyQueued, "PSUBSCRIBE p*", replyQueued, "EXEC",

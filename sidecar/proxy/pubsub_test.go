@@ -10,8 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -42,7 +41,7 @@ func (w *wire) expect(replies ...string) {
 func TestSubscriptionsAnswerAsOneRedis(t *testing.T) {
 	t.Parallel()
 	b := start(t, 3, nil)
-	direct := realredis.T(t)
+	direct := rig.Redis(t)
 	for _, proto := range []int{2, 3} {
 		ours, theirs := b.dial(), dial(t, direct.Addr())
 		for _, w := range []*wire{ours, theirs} {
@@ -140,7 +139,7 @@ func (w *wire) expectAnyOrder(replies ...string) {
 func TestMessagesWithoutReplies(t *testing.T) {
 	t.Parallel()
 	b := start(t, 2, nil)
-	direct := realredis.T(t)
+	direct := rig.Redis(t)
 	for _, addr := range []string{b.addr, direct.Addr()} {
 		for proto := 2; proto <= 3; proto++ {
 			w, other := dial(t, addr), dial(t, addr)
@@ -246,7 +245,7 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 }
 
 func TestSubscriptionsFollowTheRing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 2, nil)
 	w, other := b.dial(), b.dial()

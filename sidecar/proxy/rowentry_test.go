@@ -7,6 +7,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -24,7 +25,7 @@ type changing struct {
 func newChanging(t *testing.T) *changing {
 	t.Helper()
 	b := &changing{bench: start(t, 2, func(c *Config) { c.Loops = 1 })}
-	third := realredis.T(t)
+	third := rig.Redis(t)
 	one := b.holder.Current()
 	two, err := topology.AddCache(one, topology.Cache{Name: "c3", Addr: third.Addr(), Weight: 1})
 	if err != nil {

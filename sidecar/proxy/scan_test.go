@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -201,7 +201,7 @@ func TestScanDuringAChangeOfTheTopology(t *testing.T) {
 	b := start(t, 3, nil)
 	fill(t, b, 3000)
 	before := b.holder.Current()
-	joining := realredis.T(t)
+	joining := rig.Redis(t)
 	after := withCaches(t, before, func(caches []topology.Cache) []topology.Cache {
 		caches = slices.DeleteFunc(caches, func(c topology.Cache) bool { return c.Name == "c2" })
 		return append(caches, topology.Cache{Name: "c0", Addr: joining.Addr(), Weight: 1, State: topology.Active})

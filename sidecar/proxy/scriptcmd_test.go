@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -231,7 +232,7 @@ func TestFunctionsRunOnEveryServer(t *testing.T) {
 		each(again, says)
 	}
 	// A server that joins later is taught too.
-	joining := realredis.T(t)
+	joining := rig.Redis(t)
 	b.holder.Publish(withCaches(t, b.holder.Current(), func(caches []topology.Cache) []topology.Cache {
 		return append(caches, topology.Cache{Name: "c3", Addr: joining.Addr(), Weight: 1, State: topology.Active, RunID: runIDAt(t, joining.Addr())})
 	}))

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -117,7 +117,7 @@ func (c *caller) check(n int, frame string) {
 // 300 clients with values of their own, connections cut at random, one server paused, killed and restarted: nobody ever gets another's
 // reply, nor nil for a key that exists, and no INCR is run twice.
 func TestStorm(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	b := persistent(t, 3, func(c *Config) { c.ReplyTimeout = time.Second })
 	b.adopts.Store(true)
 	const clients = 300

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -154,7 +154,7 @@ func TestSubscribersAreServedWithoutTheirLane(t *testing.T) {
 
 func TestGlobsMatchAsInRedis(t *testing.T) {
 	t.Parallel()
-	server := realredis.T(t)
+	server := rig.Redis(t)
 	listener, asker := dial(t, server.Addr()), dial(t, server.Addr())
 	random := rand.New(rand.NewPCG(1, 2))
 	text := func(alphabet string, longest int) string {

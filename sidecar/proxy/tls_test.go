@@ -14,7 +14,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -220,7 +220,7 @@ func TestTLSSilentServer(t *testing.T) {
 
 // A server that dies, returns, stands still and goes on: errors meanwhile, then replies, each to its request, and nothing is left over.
 func TestTLSServerFails(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--appendonly", "yes")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, a)}, func(c *Config) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 const flushPush = ">2\r\n$10\r\ninvalidate\r\n_\r\n"
@@ -94,7 +94,7 @@ func TestTrackingAnswersAsRedis(t *testing.T) {
 	for _, db := range []int{0, 1} {
 		t.Run(fmt.Sprint("database ", db), func(t *testing.T) {
 			t.Parallel()
-			real, b := realredis.T(t), withDatabases(t, map[int]string{1: "c1"})
+			real, b := rig.Redis(t), withDatabases(t, map[int]string{1: "c1"})
 			for name, script := range scripts {
 				for _, server := range b.direct {
 					server.want("FLUSHALL", replyOK) // which also forgets the keys that the last script has left tracked

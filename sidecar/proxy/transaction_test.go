@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -42,7 +42,7 @@ func alikeConversations(t *testing.T, b *bench, direct string, lines []string) {
 
 func TestTransactionsAnswerAsOneRedis(t *testing.T) {
 	b := start(t, 3, nil)
-	alikeConversations(t, b, realredis.T(t).Addr(), []string{
+	alikeConversations(t, b, rig.Redis(t).Addr(), []string{
 		"EXEC", "DISCARD", "EXEC now", "UNWATCH", "WATCH", "MULTI now",
 		"MULTI", "EXEC",
 		"MULTI", "SET {t}a 1", "INCR {t}a", "GET {t}a", "GET {t}none", "HGETALL {t}none", "EXEC", "GET {t}a",
@@ -79,7 +79,7 @@ func TestTransactionsAnswerAsOneRedis(t *testing.T) {
 func TestTransactionsInOnePipeline(t *testing.T) {
 	t.Parallel()
 	b := start(t, 3, nil)
-	direct := realredis.T(t)
+	direct := rig.Redis(t)
 	lines := []string{"DEL {t}a {t}b"}
 	for range 50 {
 		lines = append(lines, "INCR {t}a", "MULTI", "INCR {t}a", "PING", "INCR {t}b", "EXEC", "GET {t}a",

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -51,7 +51,7 @@ func trickled(t *testing.T, try func() (steady bool, fault string)) {
 
 // A server that sends a long reply in pieces is not silent, also where the reply is gathered first.
 func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	reply := "*1\r\n" + bulk(strings.Repeat("x", 300_000))
 	steady := make(chan bool, 1)
@@ -75,7 +75,7 @@ func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
 
 // A server that takes a long request slowly is not silent either.
 func TestLongRequestIsTakenSlowly(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	// Not parallel: the copying of the request must not wait for other tests' work.
 	const size = 24 << 20
 	s := fake(t, func([]string) string { return "" })
@@ -100,7 +100,7 @@ func TestLongRequestIsTakenSlowly(t *testing.T) {
 
 // A client that sends a long value in pieces is not idle.
 func TestLongRequestInPiecesIsNoIdleness(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ClientIdle = trickleLimit })
 	request := string(resp.AppendCommandString(nil, "SET", "k", strings.Repeat("x", 300_000)))

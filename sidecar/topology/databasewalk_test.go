@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // walk applies random changes to a topology, and tracks where the keys of its databases really are.
@@ -153,7 +153,7 @@ func (w *walk) check(was *Topology, n int) {
 
 // Guards P9: a whole database changes its server only by a completed hand-over, or by an operator's --lose-keys.
 func TestNoOrderOfChangesStrandsADatabase(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

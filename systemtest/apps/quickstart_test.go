@@ -3,7 +3,7 @@ package apps
 import (
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // A quickStart uses a library as its documentation shows, at REDIS_URL and, if it needs a second sidecar, at
@@ -74,7 +74,7 @@ func TestQuickStarts(t *testing.T) {
 	// The control: it shows that a failure below is ringside's, and not that of a library's version.
 	t.Run("one Redis", func(t *testing.T) {
 		t.Parallel()
-		addr := realredis.T(t).Addr()
+		addr := rig.Redis(t).Addr()
 		runQuickStarts(t, addr, addr, 0)
 	})
 	for _, s := range []setting{defaults, whole} {

@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/localcluster"
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // waitLimit bounds every wait. Only a failing test reaches it, however busy the machine is.
@@ -72,9 +73,9 @@ func prepare(t testing.TB, p plan) *cluster {
 	c := &cluster{TB: t, plan: p}
 	c.must(lookAtSources())
 	if p.ownServer {
-		c.server = realpg.Alone(t, p.settings)
+		c.server = rig.OwnPostgres(t, p.settings)
 	} else {
-		c.server = realpg.T(t)
+		c.server = rig.Postgres(t)
 	}
 	for range p.shards + p.spares {
 		c.addDatabase().exec(p.schema)

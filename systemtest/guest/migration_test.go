@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // The table that is migrated has three groups of rows. Only the migration changes the quiet ones, so nothing else
@@ -75,7 +75,7 @@ var migrations = []migration{
 
 // Guards P3 and P9: after a migration every read becomes right, later changes are seen, and no write fails.
 func TestMigrationsAreSeen(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	for _, m := range migrations {
 		t.Run(m.name, func(t *testing.T) {

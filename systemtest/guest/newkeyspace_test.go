@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // addShard adds the first spare as s2, which owns nothing until a move.
@@ -16,7 +16,7 @@ func (c *cluster) addShard() {
 
 // The flush that a new keyspace asks of a shard without vnodes must count as done, since a cut-over waits for it.
 func TestAKeyspaceAddedAfterAShardDoesNotHoldUpMoves(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1, sidecars: 2})
 	const rows = 50
@@ -66,7 +66,7 @@ func (c *cluster) awaitMove(state string) {
 //  3. Clients write rows of it, in the moving vnodes too, and the source stores them.
 //  4. The move commits. Those rows must still be looked for at the source, until their table is sharded.
 func TestAKeyspaceAddedDuringAMoveLosesNothing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1, sidecars: 2})
 	const rows = 100

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // requirePassword makes the server ask the owner of d for this password.
@@ -42,7 +42,7 @@ func (d *database) withPassword(password string) string {
 }
 
 func TestANewShardsPasswordArrivesByReload(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const password, mistyped = "pw-of-s2", "pw-mistyped"
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, spares: 1, ownServer: true})

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // shop has a cycle of foreign keys, a trigger, generated and identity columns, and values whose text depends on
@@ -101,7 +101,7 @@ func (c *cluster) countVisits() (stop func()) {
 
 // Guards R1 to R3 and T7, on a schema's way from one database to three and back.
 func TestReferenceTables(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 1, spares: 2, ownServer: true, schema: shop,
 		keyspaces: []string{keyspace("city", "city:{id:int}", "cities", "sharded: false")}})

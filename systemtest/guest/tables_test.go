@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // listedTable is a line of `table list`.
@@ -114,7 +114,7 @@ func (c *cluster) countUp(n int) (stop func()) {
 
 // Guards P3 and P4 while a home table becomes a sharded one.
 func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	const rows = 5000
 	home := keyspace("counter", "counter:{id:int}", "counters", "sharded: false")
@@ -161,7 +161,7 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 
 // A keyspace asks for a sharded table, but half of the rows would be out of reach then.
 func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 40)
 	a := c.first()
@@ -176,7 +176,7 @@ func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
 
 // Rows that were loaded into the home shard after the keyspace was declared join those that the owners have.
 func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 0)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
@@ -202,7 +202,7 @@ func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
 
 // Each step is held up by a lock, and the sidecars are killed in it.
 func TestADistributionOutlivesItsSidecars(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{ownServer: true}, 3000)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
@@ -251,7 +251,7 @@ func TestADistributionOutlivesItsSidecars(t *testing.T) {
 }
 
 func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: counters + `;
 		create table notes (id bigint primary key, counter bigint not null references counters);
@@ -273,7 +273,7 @@ func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
 
 // A home table needs to exist on the home shard only, and stays there when vnodes move.
 func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: counters, spares: 1, keyspaces: []string{
 		keyspace("counter", "counter:{id:int}", "counters"),
@@ -303,7 +303,7 @@ func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
 }
 
 func TestAPartitionedTableIsDistributedAndItsOverridesAreKept(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: `
 		create table events (tenant text, id int, primary key (tenant, id)) partition by range (id);

@@ -13,8 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realredis"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // rentals has the shapes of a schema that was not written for ringside.
@@ -159,10 +158,10 @@ redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD',
 
 // The servers are those of the topology, whatever the file lists.
 func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1})
-	a1, s1, s2, c2 := c.first(), c.databases[0], c.databases[1], realredis.T(t)
+	a1, s1, s2, c2 := c.first(), c.databases[0], c.databases[1], rig.Redis(t)
 	blank := s2.whole()
 	s1.exec("insert into users select n, 'u' || n from generate_series(1, 50) n")
 	a1.mustRun("cache", "add", "c2", c2.Addr(), "--wait")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // A layout says what a cluster is made of. It has no shards: all keys are plain.
@@ -61,7 +61,7 @@ func (c *cluster) sharedConfig() string {
 	// A busy machine must not make a server look dead. A killed one fails at once, whatever these limits are.
 	text := "limits: { connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }\n"
 	if c.layout.catalog {
-		text += fmt.Sprintf("catalog: { dsn: %q }\n", realpg.T(c.t).Database(c.t))
+		text += fmt.Sprintf("catalog: { dsn: %q }\n", rig.Postgres(c.t).Database(c.t))
 	}
 	if c.layout.plainKeys != "" {
 		text += "plain_keys: " + c.layout.plainKeys + "\n"

@@ -11,7 +11,7 @@ func TestADisposableServerIsTakenOverAndReturnsEmptied(t *testing.T) {
 		rows, paused bool
 	}
 	cases := map[string]absence{"killed": {}, "killed, with rows": {rows: true}, "paused for long": {paused: true}}
-	eachCase(t, cases, func(r *rig, a absence) {
+	eachCase(t, cases, func(r *fixture, a absence) {
 		servers := r.newServers(3)
 		victim := servers[0]
 		c := r.start(r.withRowsIf(a.rows, planOf(servers...)), 2)
@@ -65,7 +65,7 @@ func TestADisposableServerThatRestartsAtOnceIsEmptied(t *testing.T) {
 }
 
 func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		victim := r.newServer(withAOF...)
 		c := r.start(r.withRowsIf(rows, planOf(victim, r.newServer(), r.newServer())), 2)
 		s, other := c.sidecars[0], c.sidecars[1]
@@ -97,7 +97,7 @@ func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 }
 
 func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		only, next := r.newServer(), r.newServer()
 		c := r.start(r.withRowsIf(rows, planOf(only)), 2)
 		s, other := c.sidecars[0], c.sidecars[1]

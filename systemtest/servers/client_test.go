@@ -105,7 +105,7 @@ func isTransient(reply string) bool {
 
 // An endpoint is a Redis address of a test: that of a sidecar or of a server.
 type endpoint struct {
-	r    *rig
+	r    *fixture
 	addr string
 }
 

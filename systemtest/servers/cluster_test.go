@@ -62,19 +62,19 @@ func (p plan) yaml() string {
 
 // A cluster is a group of sidecars with one plan.
 type cluster struct {
-	r *rig
+	r *fixture
 	plan
 	prefix   string // of its sidecars' names
 	sidecars []*sidecar
 }
 
 // newCluster starts nothing. A test with several clusters gives each a prefix of its own.
-func (r *rig) newCluster(prefix string, p plan) *cluster {
+func (r *fixture) newCluster(prefix string, p plan) *cluster {
 	return &cluster{r: r, plan: p, prefix: prefix}
 }
 
 // start starts a cluster, and returns when its sidecars agree and use all cache servers.
-func (r *rig) start(p plan, sidecars int) *cluster {
+func (r *fixture) start(p plan, sidecars int) *cluster {
 	r.Helper()
 	c := r.newCluster("a", p)
 	for range sidecars {

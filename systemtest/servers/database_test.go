@@ -6,14 +6,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // newDatabase returns the connection string of a database on the server that all tests share. Its table users has
 // rowCount rows with the given name.
-func (r *rig) newDatabase(name string) string {
+func (r *fixture) newDatabase(name string) string {
 	r.Helper()
-	dsn := realpg.T(r).Database(r)
+	dsn := rig.Postgres(r).Database(r)
 	conn := r.connect(dsn)
 	defer conn.Close(r.Context())
 	_, err := conn.Exec(r.Context(), "create table public.users (id bigint primary key, name text, visits bigint)")
@@ -25,13 +25,13 @@ func (r *rig) newDatabase(name string) string {
 }
 
 // withRows gives a plan a shard, whose database holds the catalog too.
-func (r *rig) withRows(p plan) plan {
+func (r *fixture) withRows(p plan) plan {
 	r.Helper()
 	return r.withRowsNamed("user", p)
 }
 
 // withRowsNamed is withRows for a test that has to tell the rows of two clusters apart.
-func (r *rig) withRowsNamed(name string, p plan) plan {
+func (r *fixture) withRowsNamed(name string, p plan) plan {
 	r.Helper()
 	p.shard = r.newDatabase(name)
 	p.catalog = p.shard
@@ -39,7 +39,7 @@ func (r *rig) withRowsNamed(name string, p plan) plan {
 }
 
 // withRowsIf is for the tests of withAndWithoutRows.
-func (r *rig) withRowsIf(rows bool, p plan) plan {
+func (r *fixture) withRowsIf(rows bool, p plan) plan {
 	r.Helper()
 	if rows {
 		return r.withRows(p)
@@ -47,7 +47,7 @@ func (r *rig) withRowsIf(rows bool, p plan) plan {
 	return p
 }
 
-func (r *rig) connect(dsn string) *pgx.Conn {
+func (r *fixture) connect(dsn string) *pgx.Conn {
 	r.Helper()
 	conn, err := pgx.Connect(r.Context(), dsn)
 	r.must(err)
@@ -55,7 +55,7 @@ func (r *rig) connect(dsn string) *pgx.Conn {
 }
 
 // query returns the one text that a statement gives.
-func (r *rig) query(dsn, statement string) (text string) {
+func (r *fixture) query(dsn, statement string) (text string) {
 	r.Helper()
 	conn := r.connect(dsn)
 	defer conn.Close(r.Context())
@@ -64,15 +64,15 @@ func (r *rig) query(dsn, statement string) (text string) {
 }
 
 // administer runs statements as the superuser, outside the databases of the tests.
-func (r *rig) administer(statements string) error {
+func (r *fixture) administer(statements string) error {
 	r.Helper()
-	conn := r.connect(realpg.T(r).AdminDSN())
+	conn := r.connect(rig.Postgres(r).AdminDSN())
 	defer conn.Close(r.Context())
 	_, err := conn.Exec(r.Context(), statements)
 	return err
 }
 
-func (r *rig) databaseName(dsn string) string {
+func (r *fixture) databaseName(dsn string) string {
 	r.Helper()
 	config, err := pgx.ParseConfig(dsn)
 	r.must(err)
@@ -80,12 +80,12 @@ func (r *rig) databaseName(dsn string) string {
 }
 
 // closeDatabase ends the sessions of a database, and refuses new ones until the test calls reopen.
-func (r *rig) closeDatabase(dsn string) (reopen func()) {
+func (r *fixture) closeDatabase(dsn string) (reopen func()) {
 	r.Helper()
 	name := r.databaseName(dsn)
 	r.must(r.administer("alter database " + name + " allow_connections false"))
 	r.eventually(func() error {
-		return equal(r.query(realpg.T(r).AdminDSN(),
+		return equal(r.query(rig.Postgres(r).AdminDSN(),
 			"select count(pg_terminate_backend(pid))::text from pg_stat_activity where datname = '"+name+"'"), "0")
 	})
 	return func() {
@@ -96,7 +96,7 @@ func (r *rig) closeDatabase(dsn string) (reopen func()) {
 
 // swapDatabases gives two databases each other's names: each connection string then leads to the other one's data, as
 // when a host name is pointed to the wrong server.
-func (r *rig) swapDatabases(a, b string) {
+func (r *fixture) swapDatabases(a, b string) {
 	r.Helper()
 	reopenA, reopenB := r.closeDatabase(a), r.closeDatabase(b)
 	const swap = "alter database %[1]s rename to %[1]s_aside; alter database %[2]s rename to %[1]s; " +

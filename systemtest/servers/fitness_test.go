@@ -30,7 +30,7 @@ const credentials = "default_cache: { username: ringside, password: secret }"
 const documentedRights = "~* &* +@all -@dangerous +info +client +restore +sort +sort_ro"
 
 // newClusterNode returns a node of a Redis Cluster that has all slots, and so answers most commands.
-func (r *rig) newClusterNode() *server {
+func (r *fixture) newClusterNode() *server {
 	r.Helper()
 	node := r.newServer("--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.freePort()))
 	node.do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
@@ -38,7 +38,7 @@ func (r *rig) newClusterNode() *server {
 }
 
 // newRedis62 returns a server and an address at which it passes for Redis 6.2.
-func (r *rig) newRedis62() (*server, string) {
+func (r *fixture) newRedis62() (*server, string) {
 	r.Helper()
 	s := r.newServer(without("FUNCTION", "FCALL")...)
 	return s, r.newRelay(s, relayOptions{editInfo: replaceField("redis_version", "redis_version:6.2.14")}).addr
@@ -46,30 +46,30 @@ func (r *rig) newRedis62() (*server, string) {
 
 // An unfit server is one that ringside cannot use at all.
 type unfit struct {
-	start func(r *rig) (s *server, addr string)
+	start func(r *fixture) (s *server, addr string)
 	words string // of the reason
 }
 
 func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 	cases := map[string]unfit{
-		"Redis Cluster": {words: "cluster mode", start: func(r *rig) (*server, string) {
+		"Redis Cluster": {words: "cluster mode", start: func(r *fixture) (*server, string) {
 			node := r.newClusterNode()
 			return node, node.addr
 		}},
-		"Valkey cluster": {words: "cluster mode", start: func(r *rig) (*server, string) {
+		"Valkey cluster": {words: "cluster mode", start: func(r *fixture) (*server, string) {
 			node, valkey := r.newClusterNode(), replaceField("redis_mode|server_mode", "server_mode:cluster")
 			return node, r.newRelay(node, relayOptions{editInfo: valkey}).addr
 		}},
-		"no CLIENT": {words: "CLIENT SETNAME", start: func(r *rig) (*server, string) {
+		"no CLIENT": {words: "CLIENT SETNAME", start: func(r *fixture) (*server, string) {
 			s := r.newServer(without("CLIENT")...)
 			return s, s.addr
 		}},
-		"no scripts": {words: "EVAL", start: func(r *rig) (*server, string) {
+		"no scripts": {words: "EVAL", start: func(r *fixture) (*server, string) {
 			s := r.newServer(without("EVAL", "EVALSHA")...)
 			return s, s.addr
 		}},
 	}
-	eachCase(t, cases, func(r *rig, u unfit) {
+	eachCase(t, cases, func(r *fixture, u unfit) {
 		bad, addr := u.start(r)
 		good := r.newServers(2)
 
@@ -136,7 +136,7 @@ func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
 			args: withUser("~* &* +@all -@dangerous +info"), extra: credentials, problem: "CLIENT LIST, CLIENT KILL",
 		},
 	}
-	eachCase(t, cases, func(r *rig, l lack) {
+	eachCase(t, cases, func(r *fixture, l lack) {
 		servers := []*server{r.newServer(l.args...), r.newServer(l.args...), r.newServer(l.args...)}
 		p := planOf(servers...)
 		p.extra = l.extra
@@ -186,7 +186,7 @@ func TestAServerThatLosesARightShowsAsFailing(t *testing.T) {
 }
 
 func TestTheDocumentedRightsAreEnough(t *testing.T) {
-	eachCase(t, map[string]string{"with FLUSHDB": " +flushdb", "without FLUSHDB": ""}, func(r *rig, more string) {
+	eachCase(t, map[string]string{"with FLUSHDB": " +flushdb", "without FLUSHDB": ""}, func(r *fixture, more string) {
 		args := withUser(documentedRights + more)
 		servers := []*server{r.newServer(args...), r.newServer(args...), r.newServer(args...)}
 		p := planOf(servers[:2]...)

@@ -8,7 +8,7 @@ import (
 // These tests guard P9 between clusters: what carries another id is not used, not changed, and named by status.
 
 // startProduction starts the cluster that must not be harmed, with rows and sessions on its only server.
-func (r *rig) startProduction(rows bool) (*sidecar, *server) {
+func (r *fixture) startProduction(rows bool) (*sidecar, *server) {
 	r.Helper()
 	redis := r.newServer()
 	p := planOf(redis)
@@ -25,7 +25,7 @@ func (r *rig) startProduction(rows bool) (*sidecar, *server) {
 }
 
 func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		production, shared := r.startProduction(rows)
 		marker, own := shared.marker(), r.newServer()
 		p := planOf(shared, own)
@@ -61,7 +61,7 @@ func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 }
 
 func TestAServerOfAFormerClusterIsUsedOnlyAfterAClaim(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		former, used := r.startProduction(true)
 		formerID := former.clusterID()
 		former.stop()
@@ -128,7 +128,7 @@ func TestAnotherClustersServerAtAKnownAddressIsLeftAlone(t *testing.T) {
 }
 
 // shardState is what a cluster that meddled with a shard or a catalog would change.
-func (r *rig) shardState(dsn string) string {
+func (r *fixture) shardState(dsn string) string {
 	r.Helper()
 	return r.query(dsn, `select concat_ws(' ',
 		(select md5(string_agg(v::text, '')) from ringside.view v),
@@ -229,7 +229,7 @@ func TestAnotherClustersCatalogIsLeftAlone(t *testing.T) {
 
 // TestClustersWithOneGossipLabelDoNotMerge has a sidecar of one cluster start at the address of the other's dead one.
 func TestClustersWithOneGossipLabelDoNotMerge(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		clusters := map[string]*cluster{}
 		for _, name := range []string{"x", "y"} {
 			c := r.newCluster(name, r.withRowsIf(rows, planOf(r.newServer())))

@@ -26,7 +26,7 @@ func (c *cluster) wantOneCluster(servers []*server) {
 	}
 }
 
-func (r *rig) newClusterOf(sidecars int, p plan) *cluster {
+func (r *fixture) newClusterOf(sidecars int, p plan) *cluster {
 	c := r.newCluster("a", p)
 	for range sidecars {
 		c.add()
@@ -35,7 +35,7 @@ func (r *rig) newClusterOf(sidecars int, p plan) *cluster {
 }
 
 func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		servers := r.newServers(3)
 		c := r.newClusterOf(4, r.withRowsIf(rows, planOf(servers...)))
 		c.startTogether()
@@ -44,7 +44,7 @@ func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
 }
 
 func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
-	eachCase(t, map[string]bool{"all servers at once": false, "one server first": true}, func(r *rig, oneFirst bool) {
+	eachCase(t, map[string]bool{"all servers at once": false, "one server first": true}, func(r *fixture, oneFirst bool) {
 		servers := r.newServers(3)
 		for _, s := range servers {
 			s.shutDown()

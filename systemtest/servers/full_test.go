@@ -26,7 +26,7 @@ type fullCluster struct {
 	ballast string
 }
 
-func (r *rig) startFull(complete func(p plan) plan) *fullCluster {
+func (r *fixture) startFull(complete func(p plan) plan) *fullCluster {
 	r.Helper()
 	f := &fullCluster{full: r.newServer(slices.Concat(smallMemory, withAOF)...)}
 	f.cluster = r.start(complete(planOf(f.full, r.newServer(), r.newServer())), 2)
@@ -51,7 +51,7 @@ func (f *fullCluster) check() {
 }
 
 func TestAFullKeepServerIsServedAfterARestart(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		f := r.startFull(func(p plan) plan { return r.withRowsIf(rows, p) })
 		f.full.restart()
 		f.check()
@@ -77,7 +77,7 @@ func TestAFullKeepServerIsServedWhenTheCatalogReturnsLater(t *testing.T) {
 }
 
 func TestAFullServerIsServedAtTheFirstStart(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		full := r.newServer(smallMemory...)
 		theirs := full.fill()
 		full.overfill("ballast")

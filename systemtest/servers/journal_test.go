@@ -62,7 +62,7 @@ func (j *journal) deletions() []string {
 	})
 }
 
-func (r *rig) wantNoDeletion() {
+func (r *fixture) wantNoDeletion() {
 	r.Helper()
 	if lines := r.log.deletions(); len(lines) > 0 {
 		r.Fatalf("keys were deleted: %s", lines)
@@ -70,7 +70,7 @@ func (r *rig) wantNoDeletion() {
 }
 
 // awaitDeletion waits for the one warning that counts the keys which were deleted from a server.
-func (r *rig) awaitDeletion(name string, keys int) {
+func (r *fixture) awaitDeletion(name string, keys int) {
 	r.Helper()
 	r.eventually(func() error {
 		lines := r.log.deletions()

@@ -29,7 +29,7 @@ const (
 )
 
 func TestModesAtTheFirstStart(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		bare, durable, replicated, used := r.newServer(), r.newServer(withAOF...), r.newServer(), r.newServer()
 		r.newServer().follow(replicated)
 		used.fill()

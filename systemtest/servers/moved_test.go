@@ -14,7 +14,7 @@ type move struct {
 	others    []*server
 }
 
-func (r *rig) startMove(rows bool) *move {
+func (r *fixture) startMove(rows bool) *move {
 	r.Helper()
 	m := &move{old: r.newServer(), next: r.newServer(), others: r.newServers(2)}
 	m.address = r.newRelay(m.old, relayOptions{})
@@ -35,7 +35,7 @@ func (m *move) awaitWritesOn(to *server, key string) {
 }
 
 func TestAMovedNameIsNotEmptiedByChangesOfTheRing(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		m := r.startMove(rows)
 		onOld := sessions("v1").write(m.first().endpoint).on(m.old)
 

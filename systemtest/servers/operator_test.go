@@ -82,7 +82,7 @@ func (s *sidecar) awaitProblem(parts ...string) {
 	})
 }
 
-func decode[T any](r *rig, text string) (value T) {
+func decode[T any](r *fixture, text string) (value T) {
 	r.Helper()
 	if err := json.Unmarshal([]byte(text), &value); err != nil {
 		r.Fatalf("%v: %.300s", err, text)

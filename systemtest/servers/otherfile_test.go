@@ -26,7 +26,7 @@ func pick(servers []*server, indexes []int) (picked []*server) {
 }
 
 func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
-	eachCase(t, otherFiles, func(r *rig, indexes []int) {
+	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
 		servers := r.newServers(3)
 		c := r.start(keepPlan(servers[:2]...), 1)
 		keys := sessions("v1").write(c.first().endpoint)
@@ -44,7 +44,7 @@ func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
 }
 
 func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
-	eachCase(t, otherFiles, func(r *rig, indexes []int) {
+	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
 		servers := r.newServers(3)
 		c := r.start(keepPlan(servers[:2]...), 1)
 		keys := sessions("v1").write(c.first().endpoint)
@@ -87,7 +87,7 @@ func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
 }
 
 func TestAServerThatWasGivenUpComesBackWithItsKeys(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		kept := r.newServer("--appendonly", "yes")
 		c := r.start(r.withRowsIf(rows, keepPlan(r.newServer(), kept)), 1)
 		s := c.first()

@@ -38,7 +38,7 @@ func replaceField(names, line string) func(string) string {
 	return func(info string) string { return field.ReplaceAllString(info, line) }
 }
 
-func (r *rig) newRelay(target *server, o relayOptions) *relay {
+func (r *fixture) newRelay(target *server, o relayOptions) *relay {
 	r.Helper()
 	listener, err := net.Listen("tcp", loopback(r.freePort()))
 	r.must(err)

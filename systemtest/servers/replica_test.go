@@ -14,7 +14,7 @@ type pair struct {
 	rows             *rowLoad
 }
 
-func (r *rig) startPair(servers int) *pair {
+func (r *fixture) startPair(servers int) *pair {
 	r.Helper()
 	p := &pair{servers: r.newServers(servers), replica: r.newServer()}
 	p.primary = p.servers[0]
@@ -24,7 +24,7 @@ func (r *rig) startPair(servers int) *pair {
 }
 
 // startPairBehindRelay is startPair with one server, whose address can be moved.
-func (r *rig) startPairBehindRelay() (*pair, *relay) {
+func (r *fixture) startPairBehindRelay() (*pair, *relay) {
 	r.Helper()
 	p := &pair{primary: r.newServer(), replica: r.newServer()}
 	address := r.newRelay(p.primary, relayOptions{})
@@ -67,7 +67,7 @@ func (p *pair) resync() {
 var oneAndThreeServers = map[string]int{"one server": 1, "three servers": 3}
 
 func TestASentinelFailoverAndFailbackServeNoStaleRow(t *testing.T) {
-	eachCase(t, oneAndThreeServers, func(r *rig, servers int) {
+	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.replicate()
 		app := p.startApplication(p.primary)
@@ -89,7 +89,7 @@ func TestASentinelFailoverAndFailbackServeNoStaleRow(t *testing.T) {
 }
 
 func TestAResyncBetweenTwoProbesServesNoStaleRow(t *testing.T) {
-	eachCase(t, oneAndThreeServers, func(r *rig, servers int) {
+	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.hurry()
 		for range 3 {
@@ -129,7 +129,7 @@ func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
 
 // TestAResyncFromABackupServesNoStaleRow has a primary that never had a replica, so no probe could warn of the resync.
 func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
-	eachCase(t, map[string]bool{"the first server": false, "after the name has moved": true}, func(r *rig, moved bool) {
+	eachCase(t, map[string]bool{"the first server": false, "after the name has moved": true}, func(r *fixture, moved bool) {
 		p, address := r.startPairBehindRelay()
 		if moved {
 			p.primary = r.newServer()
@@ -147,7 +147,7 @@ func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
 }
 
 func TestAResyncWhileNoSidecarRunsServesNoStaleRow(t *testing.T) {
-	eachCase(t, oneAndThreeServers, func(r *rig, servers int) {
+	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.replicate()
 		p.replica.promote()

@@ -17,21 +17,21 @@ import (
 const waitLimit = 90 * time.Second
 
 // A rig is what one test owns: its processes and their output.
-type rig struct {
+type fixture struct {
 	*testing.T
 	log *journal
 }
 
 // newRig makes the test a parallel one.
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T) *fixture {
 	t.Parallel()
-	r := &rig{T: t, log: &journal{}}
+	r := &fixture{T: t, log: &journal{}}
 	t.Cleanup(r.checkOutput)
 	return r
 }
 
 // eachCase runs test once for each case, on a rig of its own.
-func eachCase[T any](t *testing.T, cases map[string]T, test func(r *rig, c T)) {
+func eachCase[T any](t *testing.T, cases map[string]T, test func(r *fixture, c T)) {
 	t.Parallel()
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
 		t.Run(name, func(t *testing.T) { test(newRig(t), cases[name]) })
@@ -39,12 +39,12 @@ func eachCase[T any](t *testing.T, cases map[string]T, test func(r *rig, c T)) {
 }
 
 // withAndWithoutRows runs test for both kinds of cluster: with a catalog and a shard, and with cache servers only.
-func withAndWithoutRows(t *testing.T, test func(r *rig, rows bool)) {
+func withAndWithoutRows(t *testing.T, test func(r *fixture, rows bool)) {
 	eachCase(t, map[string]bool{"rows": true, "no rows": false}, test)
 }
 
 // checkOutput fails if a process has crashed, and shows what the processes of a failed test printed last.
-func (r *rig) checkOutput() {
+func (r *fixture) checkOutput() {
 	printed := r.log.String()
 	for _, never := range []string{"panic:", "fatal error:"} {
 		if _, rest, found := strings.Cut(printed, never); found {
@@ -56,7 +56,7 @@ func (r *rig) checkOutput() {
 	}
 }
 
-func (r *rig) freePort() int {
+func (r *fixture) freePort() int {
 	r.Helper()
 	port, err := childproc.FreePort()
 	r.must(err)
@@ -65,7 +65,7 @@ func (r *rig) freePort() int {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.Helper()
 	if err != nil {
 		r.Fatal(err)
@@ -73,7 +73,7 @@ func (r *rig) must(err error) {
 }
 
 // eventually repeats check until it returns nil; at the limit the test fails with the last error.
-func (r *rig) eventually(check func() error) {
+func (r *fixture) eventually(check func() error) {
 	r.Helper()
 	for deadline := time.Now().Add(waitLimit); ; time.Sleep(100 * time.Millisecond) {
 		err := check()
@@ -87,7 +87,7 @@ func (r *rig) eventually(check func() error) {
 }
 
 // background repeats step on a goroutine until the test calls stop, or ends.
-func (r *rig) background(pause time.Duration, step func()) (stop func()) {
+func (r *fixture) background(pause time.Duration, step func()) (stop func()) {
 	quit, done := make(chan struct{}, 1), make(chan struct{})
 	go func() {
 		defer close(done)

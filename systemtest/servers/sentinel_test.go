@@ -14,7 +14,7 @@ const sentinelGroup = "cache"
 // A sentinel is a real Redis Sentinel that watches one primary. It fails over only when the test says so.
 type sentinel struct{ endpoint }
 
-func (r *rig) newSentinel(primary *server) *sentinel {
+func (r *fixture) newSentinel(primary *server) *sentinel {
 	r.Helper()
 	dir, port := r.TempDir(), r.freePort()
 	file := filepath.Join(dir, "sentinel.conf")

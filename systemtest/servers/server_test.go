@@ -22,7 +22,7 @@ type server struct {
 	dir string
 }
 
-func (r *rig) newServer(args ...string) *server {
+func (r *fixture) newServer(args ...string) *server {
 	r.Helper()
 	dir := r.TempDir()
 	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)
@@ -36,7 +36,7 @@ func (r *rig) newServer(args ...string) *server {
 	return &server{Server: s, endpoint: endpoint{r, s.Addr()}, dir: dir}
 }
 
-func (r *rig) newServers(n int) (all []*server) {
+func (r *fixture) newServers(n int) (all []*server) {
 	r.Helper()
 	for range n {
 		all = append(all, r.newServer())

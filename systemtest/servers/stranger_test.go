@@ -25,7 +25,7 @@ type intrusion struct {
 	strangerUnchanged func()
 }
 
-func (r *rig) startIntrusion(mode string) *intrusion {
+func (r *fixture) startIntrusion(mode string) *intrusion {
 	r.Helper()
 	servers := r.newServers(3)
 	in := &intrusion{own: servers[0], stranger: r.newServer(), address: r.newRelay(servers[0], relayOptions{})}
@@ -92,7 +92,7 @@ func TestAClaimedStrangerIsUsedWithWhatItHolds(t *testing.T) {
 }
 
 func TestKeysFromBeforeTheFirstStartAreNeverDeleted(t *testing.T) {
-	withAndWithoutRows(t, func(r *rig, rows bool) {
+	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		servers, spare := r.newServers(2), r.newServer()
 		theirs := servers[0].fill()
 		c := r.newCluster("a", r.withRowsIf(rows, planOf(servers...)))
@@ -124,7 +124,7 @@ func TestAnExistingRedisSurvivesItsRestart(t *testing.T) {
 		"RDB":                        {args: []string{"--save", "3600 1"}},
 		"RDB, while no sidecar runs": {args: []string{"--save", "3600 1"}, sidecarDown: true},
 	}
-	eachCase(t, cases, func(r *rig, e existing) {
+	eachCase(t, cases, func(r *fixture, e existing) {
 		redis := r.newServer(e.args...)
 		theirs := redis.fill()
 		c := r.start(r.withRows(planOf(redis)), 1)

@@ -22,7 +22,7 @@ type outage struct {
 	rows    *rowLoad
 }
 
-func (r *rig) startOutage(p plan, servers ...*server) *outage {
+func (r *fixture) startOutage(p plan, servers ...*server) *outage {
 	r.Helper()
 	c := r.start(r.withRows(p), 2)
 	return &outage{cluster: c, servers: servers, app: c.startApplication(servers[0]), rows: c.startRowLoad(servers...)}
@@ -35,7 +35,7 @@ func (o *outage) check() {
 }
 
 func TestAPausedKeepServerLosesNothing(t *testing.T) {
-	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "12s": beyondSilence}, func(r *rig, pause time.Duration) {
+	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "12s": beyondSilence}, func(r *fixture, pause time.Duration) {
 		servers := r.newServers(3)
 		p := planOf(servers...)
 		p.extra = "plain_keys: keep"
@@ -63,7 +63,7 @@ return 1`
 
 func TestALongScriptLosesNothing(t *testing.T) {
 	cases := map[string][]string{"defaults": nil, "cache_down_after 60s": {"cache_down_after: 60s"}}
-	eachCase(t, cases, func(r *rig, limits []string) {
+	eachCase(t, cases, func(r *fixture, limits []string) {
 		servers := r.newServers(3)
 		p := planOf(servers...)
 		p.limits = limits
@@ -91,7 +91,7 @@ func TestPausedWritesLoseNothing(t *testing.T) {
 }
 
 func TestAFullServerLosesNothing(t *testing.T) {
-	eachCase(t, map[string]time.Duration{"3s": 3 * time.Second, "12s": beyondSilence}, func(r *rig, full time.Duration) {
+	eachCase(t, map[string]time.Duration{"3s": 3 * time.Second, "12s": beyondSilence}, func(r *fixture, full time.Duration) {
 		servers := r.newServers(3)
 		o := r.startOutage(planOf(servers...), servers...)
 		o.awaitMode("c1", "disposable")
@@ -134,7 +134,7 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 		slow   bool
 	}
 	cases := map[string]restart{"at once": {2, false}, "after it went down": {2, true}, "the only server": {0, false}}
-	eachCase(t, cases, func(r *rig, c restart) {
+	eachCase(t, cases, func(r *fixture, c restart) {
 		servers := append([]*server{r.newServer(withAOF...)}, r.newServers(c.others)...)
 		o := r.startOutage(planOf(servers...), servers...)
 
@@ -150,7 +150,7 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 }
 
 func TestAFailoverBehindOneAddressLosesNothing(t *testing.T) {
-	eachCase(t, map[string]bool{"connections are cut": true, "connections stay": false}, func(r *rig, cut bool) {
+	eachCase(t, map[string]bool{"connections are cut": true, "connections stay": false}, func(r *fixture, cut bool) {
 		servers, replica := r.newServers(3), r.newServer()
 		primary := servers[0]
 		replica.follow(primary)

@@ -14,13 +14,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Promise P10. Generated statements go to three shards and to one PostgreSQL that has all rows.
 // RINGSIDE_SEED chooses other statements, and RINGSIDE_SQL_QUERIES their number at rest.
 func TestThreeShardsAnswerAsOneServer(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{shards: 3, config: "invalidation: off", settings: map[string]string{
 		"max_prepared_transactions": "20", "jit": "off",

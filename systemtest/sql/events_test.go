@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const eventsTable = `create table events (
@@ -18,7 +18,7 @@ from (select tenant from generate_series(1, 500) tenant where %s offset 0) tenan
 	generate_series(tenant * 1000::int8 + 1, tenant * 1000 + 600 + (tenant + 1) / 2 * (tenant %% 2 * 2 - 1)) id`
 
 func TestReportsOnManyEventsEqualTheSingleServers(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := sharedThreeShards.get(t)
 	single := createSingleServer(c, "reports")

@@ -8,12 +8,12 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // With synchronous standbys a transaction is on all shards or on none, whichever shard fails over at whichever step.
 func TestCommitThroughFailover(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	b := openBankAt(t, true)
 	run := func(name string, f commitFailover) {

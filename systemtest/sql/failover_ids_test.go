@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // No id is given twice, whatever the home shard has lost of its sequences.
 func TestIDsThroughFailover(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off",

@@ -14,7 +14,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -156,7 +156,7 @@ func transferWithEntries(ctx context.Context, conn *pgx.Conn, from, to string) (
 
 // Promises P4 and P11 through failovers during a move.
 func TestFailoversDuringAMove(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	opened := openMovingBank(t)
 	in := func(t *testing.T) movingBank {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // routerSchema has the tables that the tests of package sqlroute imagine.
@@ -32,7 +32,7 @@ insert into orders select i, i % 8, i from generate_series(10, 25) i`
 
 // Promises P10 and P11 for every form in which a driver may send a statement.
 func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off", settings: map[string]string{"jit": "off"},

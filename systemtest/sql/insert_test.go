@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const insertSchema = `
@@ -32,7 +32,7 @@ create table tickets (id serial primary key, seat int unique)`
 
 // Promise P10 for INSERT, and ids that are unique in the cluster.
 func TestInsertsAcrossShards(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, schema: insertSchema, config: "invalidation: off",

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 const migratedTable = "create table @ (id int primary key, v text)"
@@ -39,7 +39,7 @@ func migratedKeyspace(name, table, value string, sharded bool) string {
 
 // Promise P11: a migration costs only the keyspace that it breaks.
 func TestASidecarStartsAfterAnyMigration(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	p, byKind := plan{shards: 2, defaultLimits: true, schema: "create schema attic;"}, map[string][]string{}
 	for _, m := range breakingMigrations {

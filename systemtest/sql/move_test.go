@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/sidecar/config"
 )
@@ -20,7 +20,7 @@ const moveAccounts = 500
 
 // Promise P4 for SQL clients. The second shard joins a running cluster, so it gets its triggers and grants late.
 func TestMovesUnderSQLClients(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, spares: 1, endpoint: []string{"idle_transaction: 0s"},

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // These tests guard P3 and P9 while cache servers are away: rows are written and read, no copy from before is
@@ -122,7 +122,7 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 		t.Run("the old one "+end, func(t *testing.T) {
 			t.Parallel()
 			c := startForOutage(t, 1)
-			s, old, fresh := c.first(), c.local.Caches[0], realredis.T(t)
+			s, old, fresh := c.first(), c.local.Caches[0], rig.Redis(t)
 			wantKept := c.setPlainKeys()
 			c.onCache(old.Port(), "SAVE")
 			must(t, old.Kill())

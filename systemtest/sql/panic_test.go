@@ -11,12 +11,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // Promise P11: a panic ends one client, frees what that holds, and is logged and counted.
 func TestAPanicEndsOnlyItsClient(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	opened := openBankAt(t, true)
 	injected := 0

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // librarySchema has the shapes that make a real schema hard to shard: a chain of lookup tables, a partitioned table
@@ -59,7 +59,7 @@ from pg_class c where c.relnamespace = 'public'::regnamespace order by 1`
 
 // A schema goes from one database to three and back, under writes, and keeps its foreign keys and partitions.
 func TestASchemaIsShardedWhole(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{spares: 1, schema: librarySchema, maxConnections: 12, config: "invalidation: off",
 		settings: map[string]string{"max_prepared_transactions": "20"}})

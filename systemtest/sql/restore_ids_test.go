@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // No id is given twice after any restore of the home shard, even if no shard shows it. A mere restart skips none.
 func TestIDsThroughRestores(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off",

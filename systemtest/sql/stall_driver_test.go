@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/origin"
 )
 
 // Promise P11 for the sidecar that changes a table. It is the only one, so no other sidecar can end its sessions.
 func TestAStalledDriverKeepsNoLocksOnHealthyShards(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, plan{shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id"}, schema: `

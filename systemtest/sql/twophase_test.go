@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 )
 
 // commitSteps are the points between the steps of a two-phase commit. From Decided on, the transaction is committed.
@@ -17,7 +17,7 @@ var commitSteps = []failpoint.Point{
 
 // A transaction commits on all shards or on none, whoever dies when, and no cached row is left stale (P3, P10).
 func TestTwoPhaseCommit(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	t.Parallel()
 	b := openBank(t)
 	run := func(name string, test func(*bank)) {

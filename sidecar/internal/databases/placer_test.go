@@ -15,6 +15,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
@@ -41,7 +42,7 @@ func newFleet(t *testing.T, args ...[]string) *fleet {
 	var caches []topology.Cache
 	var configs []cache.ServerConfig
 	for i := range args {
-		f.redis = append(f.redis, realredis.T(t, args[i]...))
+		f.redis = append(f.redis, rig.Redis(t, args[i]...))
 		name, addr := fmt.Sprint("c", i+1), f.redis[i].Addr()
 		runID := cache.InfoField(f.client(t, i, 0).Info(t.Context(), "server").Val(), "run_id")
 		caches = append(caches, topology.Cache{Name: name, Addr: addr, Weight: 1, RunID: runID, Gen: 1})

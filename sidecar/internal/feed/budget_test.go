@@ -12,8 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -46,8 +45,8 @@ var budgetView = shard.View{Epoch: 3, Phase: shard.Done}
 
 func newBudgetCluster(t *testing.T, budget int) *budgetCluster {
 	t.Helper()
-	c := &budgetCluster{t: t, catalog: realpg.T(t).Database(t), sides: map[*budgetSide]bool{}}
-	c.shard = origin.ShardConfig{Name: "s1", DSN: realpg.T(t).Database(t), MaxConnections: budget}
+	c := &budgetCluster{t: t, catalog: rig.Postgres(t).Database(t), sides: map[*budgetSide]bool{}}
+	c.shard = origin.ShardConfig{Name: "s1", DSN: rig.Postgres(t).Database(t), MaxConnections: budget}
 	conn := c.connect()
 	const schema = `create table users (id bigint primary key, name text);
 		insert into users select n, 'u' from generate_series(1, 64) n`
@@ -198,7 +197,7 @@ func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed
 // Guards P6: the sessions of all sidecars together never exceed the budget, and every sidecar is served. That holds
 // when all start at once and each assumes it is alone, when some restart, and with more sidecars than sessions.
 func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	const budget, sidecars = 40, 40
 	c := newBudgetCluster(t, budget)
 	watcher := c.connect()

@@ -3,7 +3,7 @@ package feed_test
 import (
 	"testing"
 
-	"ringside/sidecar/internal/testrig"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { testrig.Main(m) }
+func TestMain(m *testing.M) { rig.Main(m) }

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -37,7 +37,7 @@ func (f *sharedFeed) Commit(_ context.Context, _, next *topology.Topology) error
 
 func TestAnOlderValueOfKeyspaceEventsIsNotSentOverANewerOne(t *testing.T) {
 	const eventsSetting = "notify-keyspace-events"
-	ctx, log, server := t.Context(), slog.New(slog.DiscardHandler), realredis.T(t)
+	ctx, log, server := t.Context(), slog.New(slog.DiscardHandler), rig.Redis(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer client.Close()
 	runID := cache.InfoField(client.Info(ctx, "server").Val(), "run_id")

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"ringside/sidecar/internal/testrig"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { testrig.Main(m) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 var t0 = time.Unix(1_000_000, 0)

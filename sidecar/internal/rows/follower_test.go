@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
-	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
@@ -52,7 +52,7 @@ func TestFlushCovers(t *testing.T) {
 // Guards P3: rows are changed repeatedly on their shards, bypassing the sidecars, during ring changes and a flush. In
 // every phase, no reader sees an old row once the follower has deleted the entries.
 func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	reconciling, following := c.newSide(true), c.newSide(false)
 	const n = 16

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/nearcache"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -97,7 +97,7 @@ func TestAWriteWaitsForTheLeaseWithoutItsSessionOrLock(t *testing.T) {
 
 // Guards P3: see the interleaving in Outbox.batch.
 func TestTheOutboxKeepsARowForTheLeaseAfterItsEntryIsDeleted(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	writer, other := c.newSide(true), c.newSide(true)
 	c.enableOutbox(writer, 0)

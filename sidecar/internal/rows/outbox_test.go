@@ -14,8 +14,8 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
-	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -134,7 +134,7 @@ func (c *rowCluster) isCached(k keyspace.Key) bool {
 // Guards P3 for bounded writes. The writer's sidecar cannot reach the server with the old copy, and another sidecar
 // can. Once the write is acknowledged, that sidecar never serves the copy, before or after its deletion.
 func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	a, b := c.newSide(true), c.newSide(true)
 	c.enableOutbox(a, 0)()

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
-	"ringside/internal/testtier"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/testrig"
@@ -47,7 +47,7 @@ func (c *rowCluster) readAll(s *rowSide, n int) {
 // read. Hardly any row that changes servers is loaded from its shard, during the change or when all rows are read
 // afterwards.
 func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 3)
 	for range 2 {
 		c.newSide(true)
@@ -103,7 +103,7 @@ func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
 // Guards P3 and P4: while servers join, are drained and change weight, no write is refused, and no sidecar returns an
 // older version than one acknowledged before the read.
 func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 3)
 	for range 2 {
 		c.newSide(true)
@@ -183,7 +183,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 // If a server stops while it hands over rows, the shards stay in their phase until a topology drops it, and then
 // finish.
 func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
-	testtier.Slow(t)
+	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	c.StepTimeout = 2 * time.Second // shorter than the server's pause
 	s := c.newSide(true)

@@ -14,8 +14,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/internal/realpg"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -73,7 +73,7 @@ func New(t *testing.T, n int) *Cluster {
 	}
 	var shards []topology.Shard
 	for _, name := range []string{"s1", "s2"} {
-		s := origin.ShardConfig{Name: name, DSN: realpg.T(t).Database(t), MaxConnections: 16}
+		s := origin.ShardConfig{Name: name, DSN: rig.Postgres(t).Database(t), MaxConnections: 16}
 		c.Shards = append(c.Shards, s)
 		shards = append(shards, topology.Shard{Name: name, Weight: 1, MaxConnections: 16})
 	}
@@ -86,7 +86,7 @@ func New(t *testing.T, n int) *Cluster {
 // StartCache starts a cache server and returns its description. It does not change the topology.
 func (c *Cluster) StartCache(name string) topology.Cache {
 	c.t.Helper()
-	s := realredis.T(c.t)
+	s := rig.Redis(c.t)
 	c.Caches[name] = s
 	return topology.Cache{Name: name, Addr: s.Addr(), Weight: 1, RunID: c.runID(name)}
 }

@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(realpg.Main(m)) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // plenty is the time that a busy machine is given.
 const plenty = time.Minute
@@ -49,7 +49,7 @@ type database struct {
 
 func newDatabase(t *testing.T) *database {
 	t.Helper()
-	db := &database{Owned: realpg.T(t).OwnedDatabase(t, realpg.OwnedOptions{})}
+	db := &database{Owned: rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})}
 	fleet := origin.New(origin.Config{ConnectTimeout: plenty, AdminTimeout: plenty}, nil, nil)
 	defer fleet.Close()
 	must(t, fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: db.DSN, MaxConnections: 2}}))

@@ -1,0 +1,9 @@
+package keycopy
+
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }
