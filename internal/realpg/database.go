@@ -67,6 +67,12 @@ func (s *Server) DatabaseFrom(t TB, template string) string {
 	t.Helper()
 	name := s.nextName()
 	s.createDatabase(t, name, "OWNER ringside TEMPLATE "+template)
+	// CREATE DATABASE does not copy the settings of a database, and ringside's installation may make one.
+	err := s.exec(`INSERT INTO pg_db_role_setting SELECT d.oid, setrole, setconfig FROM pg_db_role_setting, pg_database d
+	WHERE d.datname = '` + name + `' AND setdatabase = (SELECT oid FROM pg_database WHERE datname = '` + template + `')`)
+	if err != nil {
+		t.Fatalf("copy the settings of %s: %v", template, err)
+	}
 	return s.dsn("ringside", name)
 }
 

@@ -52,6 +52,9 @@ func (r *run) join() (err error) {
 		slot, err = r.create()
 	}
 	r.permits = newPermits(r.dir, slot)
+	if flag.Parse(); flag.Lookup("test.fuzz").Value.String() != "" {
+		return err // -parallel is the number of fuzzing processes
+	}
 	// Permits limit the parallel tests. A second limit would let tests that wait for a permit block the subtests of a
 	// test that has one.
 	return errors.Join(err, flag.Set("test.parallel", "1024"))

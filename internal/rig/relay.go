@@ -3,6 +3,7 @@ package rig
 import (
 	"io"
 	"net"
+	"net/url"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ const (
 )
 
 // A Copier passes one direction of one connection on, and may read, change or delay what passes. It returns nil at the
-// end of src. An error ends both directions.
+// end of src. An error ends both directions. dst is the connection itself, which the copier may close.
 type Copier func(dst io.Writer, src io.Reader) error
 
 // A Tap returns the copiers of a new connection. A nil copier passes everything unchanged.
@@ -59,6 +60,16 @@ func NewRelay(t testing.TB, target string, tap Tap) *Relay {
 		r.running.Wait()
 	})
 	return r
+}
+
+// RelayDSN puts a Relay before the server of a PostgreSQL URL, and returns the URL that leads through it.
+func RelayDSN(t testing.TB, dsn string, tap Tap) (*Relay, string) {
+	t.Helper()
+	u, err := url.Parse(dsn)
+	Must(t, err)
+	r := NewRelay(t, u.Host, tap)
+	u.Host = r.Addr()
+	return r, u.String()
 }
 
 // Addr is the host:port to connect to.
