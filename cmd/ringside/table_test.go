@@ -63,7 +63,7 @@ func TestATableChangeIsWaitedFor(t *testing.T) {
 		}, result{exitDone, ordersSteps + "table public.orders is sharded by tenant\n",
 			"table public.orders is preparing (s2 is down)\n" +
 				"table public.orders is distributing: 3 of about 9 rows copied\n" + said}},
-		"cancelled": {shard, []string{ordersList(`"kind":"home","state":"ready","problem":"a key is null"`)},
+		"failed": {shard, []string{ordersList(`"kind":"home","state":"ready","problem":"a key is null"`)},
 			result{exitFailed, ordersSteps, said + "ringside: sharding table public.orders was cancelled: a key is null\n"}},
 		"cancelled": {shard, []string{`{"tables":[]}`}, result{exitFailed, ordersSteps,
 			said + "ringside: table public.orders has ended as home and ready: another command has changed it meanwhile\n"}},
