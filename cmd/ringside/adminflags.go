@@ -16,9 +16,9 @@ const defaultAdmin = "127.0.0.1:" + adminclient.DefaultPort
 
 // adminFlags are the flags of every subcommand that asks a sidecar.
 type adminFlags struct {
-	Admin   *string       `placeholder:"HOST:PORT" help:"Admin address of any sidecar, or its URL (default: RINGSIDE_ADMIN, else 127.0.0.1:6381)."`
-	Token   string        `placeholder:"TOKEN" help:"Token of the sidecar; better given as RINGSIDE_TOKEN, where others cannot see it."`
-	Timeout time.Duration `default:"10s" placeholder:"10s" help:"How long to wait for the answer (default: 10s)."`
+	Admin   *string       `placeholder:"HOST:PORT" help:"Admin address or URL of any sidecar (default: RINGSIDE_ADMIN, else 127.0.0.1:6381)."`
+	Token   string        `placeholder:"TOKEN" help:"Admin token. Prefer RINGSIDE_TOKEN, which does not show in the process list."`
+	Timeout time.Duration `default:"10s" placeholder:"10s" help:"How long to wait for a reply (default: 10s)."`
 }
 
 // address returns the address of the sidecar to ask, and where the user has given it.
@@ -53,9 +53,9 @@ func (f adminFlags) client(env *environment) (*adminclient.Client, error) {
 // changeFlags are the flags of every change.
 type changeFlags struct {
 	Admin     adminFlags    `embed:""`
-	JSON      bool          `name:"json" help:"Print the answer as JSON."`
-	Wait      bool          `help:"Return when the change is carried out, and show how far it is."`
-	WaitLimit time.Duration `default:"1h" placeholder:"1h" help:"How long to wait at most; the change goes on by itself (default: 1h)."`
+	JSON      bool          `name:"json" help:"Print the result as JSON."`
+	Wait      bool          `help:"Show progress until the change completes."`
+	WaitLimit time.Duration `default:"1h" placeholder:"1h" help:"Stop waiting after this long; the change continues (default: 1h)."`
 }
 
 // client checks the flags and returns a client of the sidecar that they name.

@@ -11,14 +11,8 @@ import (
 )
 
 type cacheAdoptCmd struct {
-	Flush  bool        `help:"Delete those keys instead. Keys that are on their owner stay."`
+	Flush  bool        `help:"Delete the misplaced keys instead of moving them."`
 	Change changeFlags `embed:""`
-}
-
-// Help is shown by ringside cache adopt --help.
-func (c *cacheAdoptCmd) Help() string {
-	return `Servers that another proxy has filled hold most keys where ringside does not look for them. Stop the programs that write
-through that proxy first. The command always waits for the end. A key that two servers have is left alone and named (exit 1).`
 }
 
 // Run adopts the keys and waits for the end: only the sidecar that was asked knows the result.

@@ -12,20 +12,14 @@ import (
 )
 
 type balancerCmd struct {
-	On     balancerOnCmd     `cmd:"" help:"Start moves automatically, one at a time, when a shard stays above its share."`
-	Off    balancerOffCmd    `cmd:"" help:"Start no more moves; one that is under way goes on."`
-	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and what it waits for."`
-}
-
-// Help is shown by ringside balancer --help.
-func (c *balancerCmd) Help() string {
-	return "Load is the rows that all sidecars load and write; the weights set each shard's share of it. The balancer " +
-		"is off until it is switched on, for the whole cluster. Switching needs the token: RINGSIDE_TOKEN, or --token."
+	On     balancerOnCmd     `cmd:"" help:"Start moves automatically, one at a time, when a shard stays overloaded."`
+	Off    balancerOffCmd    `cmd:"" help:"Stop starting moves. A running move continues."`
+	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and hot keys."`
 }
 
 type balancerFlags struct {
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 type balancerOnCmd struct {

@@ -13,52 +13,45 @@ import (
 )
 
 type cacheCmd struct {
-	Add    cacheAddCmd    `cmd:"" help:"Let a cache server join the ring."`
-	Drain  cacheDrainCmd  `cmd:"" help:"Take all that a cache server owns from it, so that it can be removed."`
-	Weight cacheWeightCmd `cmd:"" help:"Give a cache server another weight; 0 leaves it only its whole databases."`
-	Remove cacheRemoveCmd `cmd:"" help:"Forget a cache server that is drained, down, or has never joined."`
-	Set    cacheSetCmd    `cmd:"" help:"Say what the failure of a cache server means for its plain keys."`
-	Adopt  cacheAdoptCmd  `cmd:"" help:"Carry keys that lie on the wrong cache server, as after another proxy, to their owners."`
-	Claim  cacheClaimCmd  `cmd:"" help:"Say that the server at a cache server's address is the right one, with what it holds."`
-	Cancel cacheCancelCmd `cmd:"" help:"Take back the change of the cache servers, or the move of a database, that is being carried out."`
-}
-
-// Help is shown by ringside cache --help.
-func (c *cacheCmd) Help() string {
-	return `Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token. Each returns once it is committed; with --wait, once it is carried out.
-
-Example: ringside cache add c4 10.0.0.4:6379 --wait`
+	Add    cacheAddCmd    `cmd:"" help:"Add a cache server."`
+	Drain  cacheDrainCmd  `cmd:"" help:"Move all keys off a cache server, so that it can be removed."`
+	Weight cacheWeightCmd `cmd:"" help:"Change a cache server's share of the keys."`
+	Remove cacheRemoveCmd `cmd:"" help:"Remove a cache server that is drained, is down, or never joined."`
+	Set    cacheSetCmd    `cmd:"" help:"Choose what happens to a cache server's plain keys when it fails."`
+	Adopt  cacheAdoptCmd  `cmd:"" help:"Move keys that are on the wrong cache server to the right one."`
+	Claim  cacheClaimCmd  `cmd:"" help:"Accept the server now at a cache server's address, with its data."`
+	Cancel cacheCancelCmd `cmd:"" help:"Undo the running cache server change or database move."`
 }
 
 type cacheAddCmd struct {
-	Name      string      `arg:"" type:"name" help:"Its name, which places it on the ring for good."`
-	Addr      string      `arg:"" help:"host, host:port or a redis:// URL, as all sidecars reach it."`
-	Weight    int64       `default:"1" placeholder:"1" help:"Its share of the ring is weight / sum of all weights (default: 1)."`
-	Flush     bool        `xor:"keys" help:"Add it although it holds keys. They are deleted."`
-	Adopt     bool        `xor:"keys" help:"Add it with the keys that it holds, and with weight 0, for ringside cache adopt."`
-	PlainKeys string      `placeholder:"MODE" help:"auto, keep or disposable (default: plain_keys of the sidecar's configuration)."`
+	Name      string      `arg:"" type:"name" help:"A permanent name. It decides which keys the server gets."`
+	Addr      string      `arg:"" help:"host, host:port or a redis:// URL that all sidecars can reach."`
+	Weight    int64       `default:"1" placeholder:"1" help:"Relative share of the keys (default: 1)."`
+	Flush     bool        `xor:"keys" help:"Delete any keys that the server holds."`
+	Adopt     bool        `xor:"keys" help:"Keep the server's keys and give it weight 0; then run ringside cache adopt."`
+	PlainKeys string      `placeholder:"MODE" help:"auto, keep or disposable (default: plain_keys in the sidecar's configuration)."`
 	Change    changeFlags `embed:""`
 }
 
 type cacheDrainCmd struct {
-	Name   string      `arg:"" type:"name" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"The cache server."`
 	Change changeFlags `embed:""`
 }
 
 type cacheWeightCmd struct {
-	Name   string      `arg:"" type:"name" help:"Its name."`
-	Weight int64       `arg:"" help:"Its new weight."`
+	Name   string      `arg:"" type:"name" help:"The cache server."`
+	Weight int64       `arg:"" help:"The new weight. With 0 the server holds only its whole databases."`
 	Change changeFlags `embed:""`
 }
 
 type cacheSetCmd struct {
-	Name      string      `arg:"" type:"name" help:"Its name."`
-	PlainKeys string      `required:"" enum:"auto,keep,disposable" placeholder:"MODE" help:"keep: they give errors while it is away, and it is never emptied. disposable: the others take over. Or auto."`
+	Name      string      `arg:"" type:"name" help:"The cache server."`
+	PlainKeys string      `required:"" enum:"auto,keep,disposable" placeholder:"MODE" help:"keep: its keys give errors until it returns. disposable: other servers replace it, and its keys are lost. Or auto."`
 	Change    changeFlags `embed:""`
 }
 
 type cacheClaimCmd struct {
-	Name   string      `arg:"" type:"name" help:"Its name."`
+	Name   string      `arg:"" type:"name" help:"The cache server."`
 	Change changeFlags `embed:""`
 }
 
@@ -67,8 +60,8 @@ type cacheCancelCmd struct {
 }
 
 type cacheRemoveCmd struct {
-	Name     string      `arg:"" type:"name" help:"Its name."`
-	LoseKeys bool        `help:"Forget it although it is away with plain keys or whole databases. They are given up; nothing on it is deleted."`
+	Name     string      `arg:"" type:"name" help:"The cache server."`
+	LoseKeys bool        `help:"Give up the plain keys and whole databases of an unreachable server."`
 	Change   changeFlags `embed:""`
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 type clusterCmd struct {
-	Upgrade clusterUpgradeCmd `cmd:"" help:"Raise the cluster to the newest format, once all sidecars know it. There is no way back."`
+	Upgrade clusterUpgradeCmd `cmd:"" help:"Raise the cluster format once all sidecars support it. This cannot be undone."`
 }
 
 type clusterUpgradeCmd struct {

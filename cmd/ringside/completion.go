@@ -12,11 +12,6 @@ type completionCmd struct {
 	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
 }
 
-// Help is shown by ringside completion --help.
-func (c *completionCmd) Help() string {
-	return `Prints a script that lets the shell complete commands and flags. It knows those of this version: make it anew after an upgrade.`
-}
-
 // Run prints the script. It is made of what kong knows of the commands, so nothing else has to be kept in step.
 func (c *completionCmd) Run(env *environment, app *kong.Kong) error {
 	levels := levelsOf(app.Model.Node)

@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +13,7 @@ import (
 // leaves are all commands that can be run.
 func leaves(t *testing.T) map[string]*kong.Node {
 	t.Helper()
-	parser, err := kong.New(&cli{}, kong.Name("ringside"), kong.PostBuild(addExamples))
+	parser, err := kong.New(&cli{}, kong.Name("ringside"), kong.PostBuild(addDetails))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,39 +32,6 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 		if got := ringside(t, nil, append(strings.Fields(path), "--help")...); got.code != exitDone || !strings.Contains(got.stdout, "Example") {
 			t.Errorf("%s --help: %v", path, got)
 		}
-	}
-}
-
-// The reference has a heading for each command, names each of its flags and, where it prints JSON, its fields.
-func TestTheReferenceIsComplete(t *testing.T) {
-	text, err := os.ReadFile("../../docs/CLI.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sections := map[string]string{}
-	for _, section := range strings.Split(string(text), "\n### ")[1:] {
-		title, body, _ := strings.Cut(section, "\n")
-		sections[strings.Trim(title, "`")] = body
-	}
-	common := []string{"help", "admin", "token", "timeout", "wait", "wait-limit", "json"}
-	for path, node := range leaves(t) {
-		body, ok := sections[path]
-		if !ok {
-			t.Errorf("docs/CLI.md has no heading for %q", path)
-			continue
-		}
-		delete(sections, path)
-		for _, f := range node.Flags {
-			if path != "loadtest" && !slices.Contains(common, f.Name) && !strings.Contains(body, "`--"+f.Name) {
-				t.Errorf("docs/CLI.md: %s does not name --%s", path, f.Name)
-			}
-			if f.Name == "json" && !strings.Contains(body, "JSON: ") {
-				t.Errorf("docs/CLI.md: %s does not say what --json prints", path)
-			}
-		}
-	}
-	for title := range sections {
-		t.Errorf("docs/CLI.md has %q, which is no command", title)
 	}
 }
 

@@ -15,27 +15,19 @@ import (
 )
 
 type databaseCmd struct {
-	List   databaseListCmd   `cmd:"" help:"Show where each database is, and how many keys it has."`
-	Move   databaseMoveCmd   `cmd:"" help:"Move a database, whole, to a cache server."`
-	Spread databaseSpreadCmd `cmd:"" help:"Spread a whole database 0 over the ring again."`
-}
-
-// Help is shown by ringside database --help.
-func (c *databaseCmd) Help() string {
-	return `A whole database lives on one cache server, and takes any keys in MULTI, scripts and blocking commands.
-Databases 1 to 15 are always whole. Database 0 is spread over the ring until it is moved to a server.
-
-Example: ringside database move 1 --to c2 --wait`
+	List   databaseListCmd   `cmd:"" help:"Show each database's server and number of keys."`
+	Move   databaseMoveCmd   `cmd:"" help:"Move a whole database to a cache server."`
+	Spread databaseSpreadCmd `cmd:"" help:"Spread database 0 over all cache servers again."`
 }
 
 type databaseListCmd struct {
-	DryRun bool        `help:"Accepted as by the other database commands; a list changes nothing."`
+	DryRun bool        `help:"Has no effect."`
 	Change changeFlags `embed:""`
 }
 
 type databaseMoveCmd struct {
 	Number int           `arg:"" help:"The database, from 0 to 15."`
-	To     string        `required:"" type:"name" placeholder:"SERVER" help:"The name of the cache server."`
+	To     string        `required:"" type:"name" placeholder:"SERVER" help:"The destination cache server."`
 	Flags  databaseFlags `embed:""`
 }
 
@@ -46,7 +38,7 @@ type databaseSpreadCmd struct {
 
 // databaseFlags are the flags of every change of a database.
 type databaseFlags struct {
-	DryRun bool        `help:"Try it on the servers and show what would move; change nothing."`
+	DryRun bool        `help:"Test the change on the servers and show what would move."`
 	Change changeFlags `embed:""`
 }
 

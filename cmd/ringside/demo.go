@@ -23,24 +23,16 @@ import (
 )
 
 type demoCmd struct {
-	Caches   int           `default:"3" help:"Cache servers."`
-	Shards   int           `default:"2" help:"Shards, each a PostgreSQL server."`
-	Sidecars int           `default:"2" help:"Sidecars."`
-	BasePort int           `default:"16000" help:"Sidecar i answers on this port + i."`
-	Dir      string        `help:"Keep the data here; a second start uses it. Default: a temporary folder." type:"path"`
-	Rows     int           `default:"100000" help:"Rows of table users."`
+	Caches   int           `default:"3" help:"Number of cache servers."`
+	Shards   int           `default:"2" help:"Number of shards, each a PostgreSQL server."`
+	Sidecars int           `default:"2" help:"Number of sidecars."`
+	BasePort int           `default:"16000" help:"Sidecar i has its Redis port at this port + i, and its SQL port 450 higher."`
+	Dir      string        `help:"Keep the data in this directory for later runs (default: a temporary one)." type:"path"`
+	Rows     int           `default:"100000" help:"Number of rows in the table users."`
 	Database []string      `placeholder:"N=SERVER" help:"Make database N whole on this cache server, such as 0=c1. Repeatable."`
-	Near     time.Duration `placeholder:"LEASE" help:"Keep hot users in the sidecars' memory, with this lease, such as 5ms."`
+	Near     time.Duration `placeholder:"LEASE" help:"Turn on the near cache for users with this lease, such as 5ms."`
 	JSON     bool          `name:"json" help:"Print the ready line as one JSON object."`
-	Verbose  bool          `short:"v" help:"Show what the servers print."`
-}
-
-// Help is shown by ringside demo --help.
-func (c *demoCmd) Help() string {
-	return `Starts real redis-servers, PostgreSQL servers and sidecars on 127.0.0.1, loads two tables, prints a line that starts
-with "ready" and runs until it is interrupted; then it stops all that it has started. Redis and PostgreSQL must be installed.
-
-Example: ringside demo --rows 5000`
+	Verbose  bool          `short:"v" help:"Show the servers' logs."`
 }
 
 // Run starts the demo and waits for the end.

@@ -17,7 +17,7 @@ var errReported = errors.New("faults were found")
 type doctorCmd struct {
 	Config  string        `short:"c" required:"" placeholder:"FILE" help:"Configuration file."`
 	JSON    bool          `help:"Print the report as JSON."`
-	Timeout time.Duration `default:"20s" help:"How long each server has for all its answers."`
+	Timeout time.Duration `default:"20s" help:"Time limit for checking each server."`
 }
 
 func (c *doctorCmd) Run(ctx context.Context, env *environment) error {

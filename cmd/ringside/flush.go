@@ -8,15 +8,9 @@ import (
 )
 
 type flushCmd struct {
-	Keyspace string     `arg:"" type:"name" help:"The keyspace, by its name in the configuration."`
+	Keyspace string     `arg:"" type:"name" help:"The keyspace's name."`
 	Admin    adminFlags `embed:""`
-	JSON     bool       `name:"json" help:"Print the answer as JSON."`
-}
-
-// Help is shown by ringside flush --help.
-func (c *flushCmd) Help() string {
-	return `Returns after a few seconds, once no sidecar can serve an older copy. It deletes no row and no plain key; ` +
-		`the next reads go to the shards. It needs the token of the sidecar: RINGSIDE_TOKEN, or --token.`
+	JSON     bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run flushes the keyspace.

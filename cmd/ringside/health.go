@@ -7,7 +7,7 @@ import (
 )
 
 type healthCmd struct {
-	Ready bool       `help:"Ask whether it is ready to serve (/readyz), not only whether it runs (/healthz)."`
+	Ready bool       `help:"Check readiness (/readyz) instead of liveness (/healthz)."`
 	Admin adminFlags `embed:""`
 }
 

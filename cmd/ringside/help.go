@@ -1,20 +1,51 @@
 package main
 
 import (
+	_ "embed"
 	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 )
 
-const description = `A sidecar that speaks Redis in front of Redis caches and PostgreSQL shards on one ring.
+const description = `A Redis and PostgreSQL proxy that caches rows and shards tables.
 
-Most commands ask one sidecar: --admin HOST:PORT, else RINGSIDE_ADMIN, else ` + defaultAdmin + `. ` +
-	`Those that change something need RINGSIDE_TOKEN. Exit codes: 0 done, 1 failed, 2 called wrongly.`
+Most commands talk to one sidecar: --admin HOST:PORT, else RINGSIDE_ADMIN, else ` + defaultAdmin + `. ` +
+	`Changes need RINGSIDE_TOKEN. Exit codes: 0 success, 1 failure, 2 usage error.`
+
+//go:embed help.txt
+var longHelp string
+
+// detailOf returns a command's section of help.txt, or "" if it has none.
+func detailOf(command string) string {
+	_, rest, _ := strings.Cut(longHelp, "\n== "+command+"\n")
+	section, _, _ := strings.Cut(rest, "\n== ")
+	return strings.TrimSpace(section)
+}
+
+// addDetails gives each command its long help.
+func addDetails(k *kong.Kong) error {
+	return kong.Visit(k.Model, func(n kong.Visitable, next kong.Next) error {
+		if node, ok := n.(*kong.Node); ok && node.Type == kong.CommandNode {
+			node.Detail = detailOf(pathOf(node))
+		}
+		return next(nil)
+	})
+}
+
+// pathOf is the command as one writes it, without the program's name.
+func pathOf(node *kong.Node) string {
+	var words []string
+	for ; node != nil && node.Type == kong.CommandNode; node = node.Parent {
+		words = append([]string{node.Name}, words...)
+	}
+	return strings.Join(words, " ")
+}
 
 func commandGroups() []kong.Group {
 	return []kong.Group{
 		{Key: "start", Title: "Try, set up and run:"},
-		{Key: "watch", Title: "Look at a cluster:"},
+		{Key: "watch", Title: "Inspect a cluster:"},
 		{Key: "caches", Title: "Change the cache servers:"},
 		{Key: "shards", Title: "Change the shards:"},
 		{Key: "other", Title: "Other commands:"},

@@ -12,10 +12,10 @@ import (
 
 // sidecarFlags describe a sidecar without a file. init and serve share them.
 type sidecarFlags struct {
-	Redis   []string `placeholder:"URL" sep:"none" help:"A Redis server: host:port, a redis:// or rediss:// URL, or env:NAME. Repeat it for several. Without a password in it, RINGSIDE_CACHE_PASSWORD counts."`
-	Listen  string   `placeholder:"IP:PORT" help:"Where applications connect (default: 127.0.0.1:6380), or unix:/path. Beyond loopback it needs RINGSIDE_PASSWORD."`
-	Admin   string   `placeholder:"IP:PORT" help:"Where commands and browsers connect (default: 127.0.0.1:6381). Changes need RINGSIDE_TOKEN."`
-	Gossip  string   `placeholder:"IP:PORT" help:"Where other sidecars connect (default: 127.0.0.1:7946). RINGSIDE_GOSSIP_KEY encrypts it."`
+	Redis   []string `placeholder:"URL" sep:"none" help:"A Redis server: host:port, a redis:// or rediss:// URL, or env:NAME. Repeatable. The password defaults to RINGSIDE_CACHE_PASSWORD."`
+	Listen  string   `placeholder:"IP:PORT" help:"Address of the Redis port (default: 127.0.0.1:6380), or unix:/path. A non-loopback address needs RINGSIDE_PASSWORD."`
+	Admin   string   `placeholder:"IP:PORT" help:"Address of the admin port (default: 127.0.0.1:6381). Changes need RINGSIDE_TOKEN."`
+	Gossip  string   `placeholder:"IP:PORT" help:"Address for other sidecars (default: 127.0.0.1:7946). RINGSIDE_GOSSIP_KEY turns on encryption."`
 	Join    []string `placeholder:"HOST:PORT" help:"The gossip address of another sidecar."`
 	Name    string   `help:"The sidecar's name, unique in the cluster (default: the host name)."`
 	DataDir string   `placeholder:"DIR" help:"Where the sidecar stores the topology."`
@@ -23,9 +23,9 @@ type sidecarFlags struct {
 
 type initCmd struct {
 	sidecarFlags
-	Postgres      string `placeholder:"DSN" help:"The application's database, or env:NAME. Each table that fits gets a keyspace."`
-	FromTwemproxy string `placeholder:"FILE" help:"Take the servers and settings from twemproxy's nutcracker.yml, in place of --redis."`
-	Pool          string `placeholder:"NAME" help:"The pool of that file, if it has several."`
+	Postgres      string `placeholder:"DSN" help:"The application's database, or env:NAME. Each suitable table gets a keyspace."`
+	FromTwemproxy string `placeholder:"FILE" help:"Read servers and settings from twemproxy's nutcracker.yml instead of --redis."`
+	Pool          string `placeholder:"NAME" help:"The twemproxy pool to use, if the file has several."`
 }
 
 // Run prints the configuration, and all else to standard error, so that the output can be saved as it is.

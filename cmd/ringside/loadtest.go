@@ -16,61 +16,41 @@ import (
 )
 
 type loadtestCmd struct {
-	Demo     string   `placeholder:"FILE" help:"demo.json of the demo's folder, or what ringside demo --json has printed: load its sidecars. - reads standard input."`
-	Addr     []string `placeholder:"HOST:PORT,..." help:"Load these Redis addresses of sidecars instead."`
+	Demo     string   `placeholder:"FILE" help:"Test a demo: its demo.json, or - to read the output of ringside demo --json from standard input."`
+	Addr     []string `placeholder:"HOST:PORT,..." help:"Redis addresses of the sidecars to test, instead of --demo."`
 	Admin    []string `placeholder:"HOST:PORT,..." help:"Their admin addresses, for hit ratio, shard reads and events."`
-	Token    string   `placeholder:"TOKEN" help:"Token of the sidecars, for events, and from another machine for their metrics; better given as RINGSIDE_TOKEN. With --demo, the demo's."`
-	Password string   `placeholder:"PASSWORD" help:"Redis password of the sidecars; better given as RINGSIDE_PASSWORD."`
+	Token    string   `placeholder:"TOKEN" help:"Admin token, for events and remote metrics (default: RINGSIDE_TOKEN, or the demo's)."`
+	Password string   `placeholder:"PASSWORD" help:"Redis password of the sidecars. Prefer RINGSIDE_PASSWORD."`
 
-	Rate        *float64       `placeholder:"N" help:"Requests a second, sent when they are due whatever becomes of those before (default: 2000)."`
-	Duration    *time.Duration `placeholder:"30s" help:"How long (default: 30s)."`
-	Ramp        time.Duration  `placeholder:"0s" help:"The rate rises from 0 in this time, which is a part of the duration."`
-	Poisson     bool           `help:"Requests are due at random, as those of many users are, instead of evenly spaced."`
+	Rate        *float64       `placeholder:"N" help:"Requests per second, sent without waiting for earlier replies (default: 2000)."`
+	Duration    *time.Duration `placeholder:"30s" help:"Length of the test (default: 30s)."`
+	Ramp        time.Duration  `placeholder:"0s" help:"Raise the rate from 0 during this first part of the test."`
+	Poisson     bool           `help:"Send requests at random intervals instead of evenly."`
 	Connections *int           `placeholder:"N" help:"Connections, spread over the sidecars (default: 50)."`
-	Pipeline    *int           `placeholder:"N" help:"Requests that follow each other on one connection, if as many are due together (default: 1)."`
-	Batch       *time.Duration `placeholder:"200us" help:"What is due within this time is sent together (default: 200us)."`
-	Timeout     *time.Duration `name:"request-timeout" placeholder:"5s" help:"A request without reply for this long has failed, and its connection is given up (default: 5s)."`
+	Pipeline    *int           `placeholder:"N" help:"Most requests to pipeline on one connection (default: 1)."`
+	Batch       *time.Duration `placeholder:"200us" help:"Send requests that are due within this interval together (default: 200us)."`
+	Timeout     *time.Duration `name:"request-timeout" placeholder:"5s" help:"Fail a request and close its connection after this long (default: 5s)."`
 
-	Pattern       *string  `placeholder:"PATTERN" help:"Keys to ask for; numbers from 1 on are put for {id} (default: user:{id})."`
-	Keys          *int     `placeholder:"N" help:"How many keys (default: 100000, or the rows of the demo if it has fewer)."`
-	Zipf          *float64 `placeholder:"S" help:"Exponent of Zipf's law by which keys are chosen; 0 chooses all alike (default: 0.99)."`
-	Reads         *float64 `placeholder:"SHARE" help:"Share of requests that read (GET); the others write (SET) (default: 0.95)."`
-	ValueSize     *string  `placeholder:"N[-M]" help:"Bytes of text in what is written, chosen at random (default: 20-100)."`
-	Text          bool     `help:"The keys are plain keys, not rows."`
-	VersionColumn *string  `placeholder:"COLUMN" help:"bigint column of the rows in which versions are written (default: visits)."`
-	TextColumn    *string  `placeholder:"COLUMN" help:"Text column of the rows that makes them large (default: name)."`
-	Warm          bool     `help:"Before, read every row once (with --text: write every key), so that the cache holds them."`
-	Seed          *uint64  `placeholder:"N" help:"The same seed draws the same keys (default: 1)."`
+	Pattern       *string  `placeholder:"PATTERN" help:"Key pattern; {id} stands for the numbers from 1 (default: user:{id})."`
+	Keys          *int     `placeholder:"N" help:"Number of keys (default: 100000, or the demo's rows if fewer)."`
+	Zipf          *float64 `placeholder:"S" help:"Zipf exponent of the key distribution; 0 is uniform (default: 0.99)."`
+	Reads         *float64 `placeholder:"SHARE" help:"Fraction of requests that are GET; the rest are SET (default: 0.95)."`
+	ValueSize     *string  `placeholder:"N[-M]" help:"Bytes of text in each write, or a range (default: 20-100)."`
+	Text          bool     `help:"Use plain keys instead of rows."`
+	VersionColumn *string  `placeholder:"COLUMN" help:"The bigint column that stores each write's version (default: visits)."`
+	TextColumn    *string  `placeholder:"COLUMN" help:"The text column that stores the payload (default: name)."`
+	Warm          bool     `help:"Fill the cache first: read every row or, with --text, write every key."`
+	Seed          *uint64  `placeholder:"N" help:"Seed for choosing keys (default: 1)."`
 
-	Exercise  bool     `help:"The known exercise: the demo's spare cache server is added after a third of the time, with modulo routing and with ringside. Taken away again at the end."`
-	Compare   []string `enum:"redis,twemproxy,postgres,modulo" placeholder:"NAME,..." help:"Load these likewise, before, all of them warm: ${enum}. The last two need --demo."`
-	Table     string   `default:"users" placeholder:"TABLE" help:"The rows' table, for postgres and modulo (default: users)."`
-	KeyColumn string   `default:"id" placeholder:"COLUMN" help:"Its key (default: id)."`
+	Exercise  bool     `help:"Add the demo's spare cache server a third of the way in, and compare hit ratios with modulo routing. Removes it afterwards."`
+	Compare   []string `enum:"redis,twemproxy,postgres,modulo" placeholder:"NAME,..." help:"First run the same load, warm, against these: ${enum}. The last two need --demo."`
+	Table     string   `default:"users" placeholder:"TABLE" help:"Table to use for postgres and modulo (default: users)."`
+	KeyColumn string   `default:"id" placeholder:"COLUMN" help:"Key column of that table (default: id)."`
 
-	Scenario string `placeholder:"FILE" help:"YAML file of events at times, such as { at: 10s, do: cache add spare }."`
+	Scenario string `placeholder:"FILE" help:"YAML file of timed events."`
 
-	HTML string `name:"html" placeholder:"FILE" help:"Write a report with charts, in one file that needs nothing else." type:"path"`
+	HTML string `name:"html" placeholder:"FILE" help:"Write a self-contained HTML report with charts." type:"path"`
 	JSON bool   `name:"json" help:"Print the report as one JSON object."`
-}
-
-// Help is shown by ringside loadtest --help.
-func (c *loadtestCmd) Help() string {
-	return `Latency is counted from when a request was due, so a slow answer counts for all that waited behind it. Every value is checked while it is
-read: exit 1 if one is older than a value whose write had been acknowledged before. It writes: never point it at rows that matter.
-
-The known exercise shows what adding a cache server costs a client that routes by modulo, beside ringside: hit ratio and reads of
-the database over time, in one report.
-
-Events of a scenario: the commands cache, shard, move and override with their arguments (the demo's addresses are known), each carried out as with
---wait; and kill, pause and resume with the name of a process of the demo.
-
-Examples:
-  ringside demo --dir /tmp/demo &
-  ringside loadtest --demo /tmp/demo/demo.json --rate 20000 --duration 60s --warm
-  ringside loadtest --demo /tmp/demo/demo.json --scenario events.yaml --html report.html
-  ringside loadtest --demo /tmp/demo/demo.json --exercise --html exercise.html
-  ringside loadtest --demo /tmp/demo/demo.json --compare redis,twemproxy,postgres
-  ringside loadtest --addr 127.0.0.1:6380 --admin 127.0.0.1:6381 --text --pattern 'test:{id}' --keys 10000 --warm`
 }
 
 // plan is the load that the flags ask for. rows is how many the demo has, or 0 if that is not known.

@@ -205,12 +205,8 @@ func TestLoadtestOfNothing(t *testing.T) {
 
 // What the documentation shows can be run on the demo.
 func TestTheScenarioOfTheDocumentation(t *testing.T) {
-	text, err := os.ReadFile("../../docs/LOADTEST.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, found := strings.Cut(string(text), "```yaml\n")
-	example, _, ended := strings.Cut(rest, "```")
+	_, rest, found := strings.Cut(detailOf("loadtest"), " events:\n")
+	example, _, ended := strings.Cut("events:\n"+rest, "\n\n")
 	if !found || !ended {
 		t.Fatal("there is no example of a scenario")
 	}

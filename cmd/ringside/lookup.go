@@ -9,10 +9,10 @@ import (
 )
 
 type lookupCmd struct {
-	Key      string     `arg:"" help:"The key; write -- before one that begins with a hyphen."`
+	Key      string     `arg:"" help:"The key. Put -- before a key that starts with a hyphen."`
 	Database int        `placeholder:"N" help:"The database of the key (default: 0)."`
 	Admin    adminFlags `embed:""`
-	JSON     bool       `name:"json" help:"Print the answer as JSON."`
+	JSON     bool       `name:"json" help:"Print the result as JSON."`
 }
 
 func (c *lookupCmd) Run(ctx context.Context, env *environment) error {

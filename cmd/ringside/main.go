@@ -21,38 +21,38 @@ import (
 
 // cli lists the subcommands, in the order of the help. commandGroups has the titles of the groups.
 type cli struct {
-	Demo        demoCmd        `cmd:"" group:"start" help:"Run a whole cluster on this machine, with real servers, to try things out."`
-	Init        initCmd        `cmd:"" group:"start" help:"Look at your Redis and PostgreSQL, change nothing, and print a configuration for them."`
-	Doctor      doctorCmd      `cmd:"" group:"start" help:"Check the servers of a configuration, and change nothing: exit 0 or 1."`
+	Demo        demoCmd        `cmd:"" group:"start" help:"Run a complete cluster on this machine."`
+	Init        initCmd        `cmd:"" group:"start" help:"Inspect your Redis and PostgreSQL and print a configuration."`
+	Doctor      doctorCmd      `cmd:"" group:"start" help:"Check the servers in a configuration, without changing them."`
 	Serve       serveCmd       `cmd:"" group:"start" help:"Run a sidecar."`
-	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Check a configuration file and print what it comes to, secrets masked."`
-	Uninstall   uninstallCmd   `cmd:"" group:"start" help:"Take out all that ringside has put into databases and cache servers."`
+	CheckConfig checkConfigCmd `cmd:"" group:"start" help:"Validate a configuration file and print its effective values."`
+	Uninstall   uninstallCmd   `cmd:"" group:"start" help:"Remove ringside's objects from databases and cache servers."`
 
-	Status statusCmd `cmd:"" group:"watch" help:"Say what is wrong in the cluster, and the cure: exit 0 if all is well."`
-	Nodes  nodesCmd  `cmd:"" group:"watch" help:"List the sidecars, cache servers and shards of the cluster, and its problems."`
-	Top    topCmd    `cmd:"" group:"watch" help:"Show live what sidecars do: requests, hit ratio, latency, queues, hot keys, per shard and cache server."`
-	Ring   ringCmd   `cmd:"" group:"watch" help:"Show the ring: servers, shards and what each owns."`
-	Lookup lookupCmd `cmd:"" group:"watch" help:"Say where a key lives."`
-	Verify verifyCmd `cmd:"" group:"watch" help:"Compare what is cached with the shards."`
-	Health healthCmd `cmd:"" group:"watch" help:"Ask a sidecar whether it is well, for probes: exit 0 or 1."`
+	Status statusCmd `cmd:"" group:"watch" help:"List the cluster's problems and how to fix them."`
+	Nodes  nodesCmd  `cmd:"" group:"watch" help:"List sidecars, cache servers and shards."`
+	Top    topCmd    `cmd:"" group:"watch" help:"Show live traffic, latency, queues and hot keys."`
+	Ring   ringCmd   `cmd:"" group:"watch" help:"Show each cache server's and shard's share of the keys."`
+	Lookup lookupCmd `cmd:"" group:"watch" help:"Show where a key is stored."`
+	Verify verifyCmd `cmd:"" group:"watch" help:"Compare cached rows with the shards."`
+	Health healthCmd `cmd:"" group:"watch" help:"Check one sidecar, for liveness and readiness probes."`
 
-	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain, weigh and remove cache servers while everything runs."`
-	Database databaseCmd `cmd:"" group:"caches" help:"List the databases, and move whole ones between cache servers while everything runs."`
-	Near     nearCmd     `cmd:"" group:"caches" help:"Answer reads of hot keys from the sidecars' own memory, never stale."`
+	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain and remove cache servers."`
+	Database databaseCmd `cmd:"" group:"caches" help:"List Redis databases and move them between cache servers."`
+	Near     nearCmd     `cmd:"" group:"caches" help:"Serve hot keys from the sidecars' own memory."`
 	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace."`
 
-	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, weigh and remove shards, and set their budgets."`
-	Table    tableCmd    `cmd:"" group:"shards" help:"Shard, detach and list tables."`
-	Move     moveCmd     `cmd:"" group:"shards" help:"Move vnodes between shards while everything runs."`
-	Balancer balancerCmd `cmd:"" group:"shards" help:"Move vnodes automatically when a shard stays above its share of the load."`
-	Override overrideCmd `cmd:"" group:"shards" help:"Place single shard keys, such as a large tenant, on a shard of their own choice."`
+	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, configure and remove shards."`
+	Table    tableCmd    `cmd:"" group:"shards" help:"Shard tables, or copy them to every shard."`
+	Move     moveCmd     `cmd:"" group:"shards" help:"Move rows between shards."`
+	Balancer balancerCmd `cmd:"" group:"shards" help:"Move rows automatically to even out the load."`
+	Override overrideCmd `cmd:"" group:"shards" help:"Pin a shard key, such as a large tenant, to a shard."`
 
-	RestorePoint restorePointCmd `cmd:"" group:"shards" help:"Mark one consistent point for recovery on all shards and the catalog."`
+	RestorePoint restorePointCmd `cmd:"" group:"shards" help:"Create a consistent restore point on all shards and the catalog."`
 
-	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the format of the cluster."`
-	Loadtest   loadtestCmd   `cmd:"" group:"other" help:"Load a cluster, check every value that is read, and report latency, hits and errors second by second."`
-	Simulate   simulateCmd   `cmd:"" group:"other" help:"Show on paper what changes of the fleet move, next to other schemes."`
-	Completion completionCmd `cmd:"" group:"other" help:"Print a script by which a shell completes commands and flags."`
+	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the cluster format."`
+	Loadtest   loadtestCmd   `cmd:"" group:"other" help:"Run a load test that checks every value it reads."`
+	Simulate   simulateCmd   `cmd:"" group:"other" help:"Compare how many keys different hashing schemes move."`
+	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
 	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
 }
 
@@ -153,7 +153,7 @@ func parseArgs(args []string, env *environment) (_ command, err error) {
 		// After printing the help kong wants to exit the process. It must not go on parsing, so the only way out is a panic.
 		kong.Exit(func(code int) { panic(helpPrinted(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true}),
-		kong.PostBuild(addExamples),
+		kong.PostBuild(addDetails),
 		valueMappers(),
 	)
 	if err != nil {

@@ -12,26 +12,19 @@ import (
 )
 
 type moveCmd struct {
-	Plan   movePlanCmd   `cmd:"" help:"Show what the weights ask for, or what was named, and what speaks against it; changes nothing."`
-	Start  moveStartCmd  `cmd:"" help:"Move vnodes between shards while everything runs."`
-	Status moveStatusCmd `cmd:"" help:"Show how far moves are."`
-	Cancel moveCancelCmd `cmd:"" help:"Call a move off: what of it is not committed yet."`
-	Verify moveVerifyCmd `cmd:"" help:"Compare what the shards own and hold with the shard map: exit 1 if they differ."`
-}
-
-// Help is shown by ringside move --help.
-func (c *moveCmd) Help() string {
-	return `Without --vnodes and --to it is about what the shards' weights ask for. Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
-
-Example: ringside shard weight s1 0; ringside move plan; ringside move start --wait`
+	Plan   movePlanCmd   `cmd:"" help:"Preview a move and list what blocks it."`
+	Start  moveStartCmd  `cmd:"" help:"Start moving rows between shards."`
+	Status moveStatusCmd `cmd:"" help:"Show the progress of recent moves."`
+	Cancel moveCancelCmd `cmd:"" help:"Cancel the parts of a move that are not yet committed."`
+	Verify moveVerifyCmd `cmd:"" help:"Check that every row is on the shard that owns it."`
 }
 
 // whichFlags say what is to be moved, and how fast.
 type whichFlags struct {
-	Vnodes string `placeholder:"A-B" help:"Vnodes to move, with --to."`
-	To     string `type:"name" placeholder:"NAME" help:"The shard to move them to."`
-	By     string `enum:"vnodes,load" default:"vnodes" placeholder:"load" help:"What the weights divide: vnodes, or the load that all sidecars have put on the shards lately (default: vnodes)."`
-	Rate   int64  `placeholder:"ROWS" help:"Rows to copy a second (default: a pace that adapts to the load of the shards)."`
+	Vnodes string `placeholder:"A-B" help:"Range of vnodes to move; needs --to."`
+	To     string `type:"name" placeholder:"NAME" help:"The destination shard."`
+	By     string `enum:"vnodes,load" default:"vnodes" placeholder:"load" help:"What to balance: vnodes, or recent load (default: vnodes)."`
+	Rate   int64  `placeholder:"ROWS" help:"Rows to copy per second (default: adapts to the shards' load)."`
 }
 
 func (w whichFlags) check() error {
@@ -54,7 +47,7 @@ func (w whichFlags) selection() adminclient.MoveSelection {
 type movePlanCmd struct {
 	Admin adminFlags `embed:""`
 	Which whichFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run shows the plan. It fails if the move would be refused.
@@ -187,7 +180,7 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 
 type moveStatusCmd struct {
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run shows the latest moves.
@@ -231,7 +224,7 @@ func partEnded(p admin.MovePart) bool {
 }
 
 type moveCancelCmd struct {
-	ID     int64       `arg:"" help:"The move, as ringside move status shows it."`
+	ID     int64       `arg:"" help:"The move's id, from ringside move status."`
 	Change changeFlags `embed:""`
 }
 
@@ -267,8 +260,8 @@ func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
 
 type moveVerifyCmd struct {
 	Admin  adminFlags `embed:""`
-	Repair bool       `help:"First give each vnode one owner, as after a failover that lost commits."`
-	JSON   bool       `name:"json" help:"Print the answer as JSON."`
+	Repair bool       `help:"First give each vnode exactly one owner, for example after a failover that lost commits."`
+	JSON   bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run compares the shards with the map.

@@ -14,22 +14,14 @@ import (
 )
 
 type nearCmd struct {
-	Set  nearSetCmd  `cmd:"" aliases:"on" help:"Answer reads of a keyspace or a prefix from the sidecars' memory, or change its lease."`
-	Off  nearOffCmd  `cmd:"" help:"Turn that off for a keyspace or a prefix, or for all."`
-	List nearListCmd `cmd:"" help:"Show what is near, and with which lease."`
-}
-
-// Help is shown by ringside near --help.
-func (c *nearCmd) Help() string {
-	return `The near cache answers reads of hot keys from each sidecar's own memory, and never with a stale value.
-In return, each write of such a key takes one lease longer. The settings are the whole cluster's.
-
-Example: ringside near set user 5ms --wait`
+	Set  nearSetCmd  `cmd:"" aliases:"on" help:"Turn on the near cache for a keyspace or prefix, or change its lease."`
+	Off  nearOffCmd  `cmd:"" help:"Turn off the near cache for a keyspace, a prefix, or everything."`
+	List nearListCmd `cmd:"" help:"List the near cache's settings."`
 }
 
 type nearSetCmd struct {
 	Name   string        `arg:"" name:"keyspace|prefix" help:"A keyspace; any other name is a prefix of plain keys."`
-	Lease  time.Duration `arg:"" help:"How much longer each write takes, such as 5ms; at most half of view_ttl."`
+	Lease  time.Duration `arg:"" help:"The delay added to each write, from 1ms to half of view_ttl."`
 	Change changeFlags   `embed:""`
 }
 

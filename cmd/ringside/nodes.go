@@ -9,7 +9,7 @@ import (
 
 type nodesCmd struct {
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 func (c *nodesCmd) Run(ctx context.Context, env *environment) error {

@@ -12,21 +12,14 @@ import (
 )
 
 type overrideCmd struct {
-	Set   overrideSetCmd   `cmd:"" help:"Move the rows of one shard key to a shard of its own choice, and keep them there, while everything runs."`
-	Clear overrideClearCmd `cmd:"" help:"Move them back to the shard of their vnode."`
-}
-
-// Help is shown by ringside override --help.
-func (c *overrideCmd) Help() string {
-	return `A shard key is what places a row on a shard: the value of the keyspace's shard_by field, such as a tenant. Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
-
-Example: ringside override set acme s3 --dry-run; ringside override set acme s3 --wait`
+	Set   overrideSetCmd   `cmd:"" help:"Move one shard key's rows to a shard and pin them there."`
+	Clear overrideClearCmd `cmd:"" help:"Unpin a shard key and move its rows back."`
 }
 
 type overrideSetCmd struct {
 	ShardKey string      `arg:"" help:"The shard key."`
-	Shard    string      `arg:"" type:"name" help:"The shard that is to have its rows."`
-	DryRun   bool        `help:"Show what would be moved, and what speaks against it; change nothing."`
+	Shard    string      `arg:"" type:"name" help:"The destination shard."`
+	DryRun   bool        `help:"Preview the move and list what blocks it."`
 	Change   changeFlags `embed:""`
 }
 
@@ -37,7 +30,7 @@ func (c *overrideSetCmd) Run(ctx context.Context, env *environment) error {
 
 type overrideClearCmd struct {
 	ShardKey string      `arg:"" help:"The shard key."`
-	DryRun   bool        `help:"Show what would be moved, and what speaks against it; change nothing."`
+	DryRun   bool        `help:"Preview the move and list what blocks it."`
 	Change   changeFlags `embed:""`
 }
 

@@ -9,16 +9,9 @@ import (
 )
 
 type restorePointCmd struct {
-	Name  string     `arg:"" help:"A name that was not used before: up to 63 letters, digits and . _ : -"`
+	Name  string     `arg:"" help:"A new name of up to 63 letters, digits and . _ : -"`
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
-}
-
-// Help is shown by ringside restore-point --help.
-func (c *restorePointCmd) Help() string {
-	return `Recovery of every server with this recovery_target_name tears no transaction. It copies nothing: you also ` +
-		`need base backups and archived WAL. Commits across shards wait meanwhile, for 2 s at most. It is refused ` +
-		`during a move or a change of a table. It needs the token of the sidecar: RINGSIDE_TOKEN, or --token.`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run makes the restore point.

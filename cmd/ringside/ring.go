@@ -11,7 +11,7 @@ import (
 
 type ringCmd struct {
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 func (c *ringCmd) Run(ctx context.Context, env *environment) error {

@@ -14,29 +14,22 @@ import (
 )
 
 type shardCmd struct {
-	Add    shardAddCmd    `cmd:"" help:"Let a PostgreSQL database become a shard. It owns nothing until vnodes are moved to it."`
-	Weight shardWeightCmd `cmd:"" help:"Give a shard another weight; 0 drains it. Moves carry it out: ringside move start."`
-	Set    shardSetCmd    `cmd:"" help:"Change how many connections all sidecars together may open to a shard."`
-	Remove shardRemoveCmd `cmd:"" help:"Forget a shard that has weight 0, and owns nothing any more."`
-	Attach shardAttachCmd `cmd:"" help:"Give the table of a keyspace, on every shard, what it needs to be moved. It adds a column; ringside table shard does not."`
-}
-
-// Help is shown by ringside shard --help.
-func (c *shardCmd) Help() string {
-	return `Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
-
-Example: ringside shard add s3 postgres://ringside@10.0.0.3/app --copy-schema --wait; ringside table shard users --by id --wait; ringside move start --wait`
+	Add    shardAddCmd    `cmd:"" help:"Add a PostgreSQL database as an empty shard."`
+	Weight shardWeightCmd `cmd:"" help:"Set the share of rows that the next move gives a shard."`
+	Set    shardSetCmd    `cmd:"" help:"Change a shard's connection budget."`
+	Remove shardRemoveCmd `cmd:"" help:"Remove a shard that has weight 0 and owns no rows."`
+	Attach shardAttachCmd `cmd:"" help:"Make a keyspace's table movable by adding a column. Prefer ringside table shard."`
 }
 
 type shardAddCmd struct {
-	Name           string      `arg:"" type:"name" help:"Its name, for good."`
-	DSN            string      `arg:"" help:"Its connection string, without a password: put that under shards in each sidecar's file, and send SIGHUP first."`
-	Weight         int64       `default:"1" placeholder:"1" help:"Its share of the rows is weight / sum of all weights, once they have moved (default: 1)."`
-	MaxConnections int64       `default:"64" placeholder:"64" help:"How many connections all sidecars together may open to it (default: 64)."`
-	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"The server itself, without a password, where DSN names a transaction pooler."`
-	CopySchema     bool        `help:"First give the empty database the home shard's schema. This runs pg_dump here, with the passwords of PGPASSWORD or ~/.pgpass."`
-	CopyAs         string      `placeholder:"ROLE" help:"The role that reads and creates the schema, if the sidecars' role may not."`
-	CopyFrom       string      `placeholder:"DSN" help:"The home shard, without a password, if this host cannot use the sidecars' DSN."`
+	Name           string      `arg:"" type:"name" help:"A permanent name."`
+	DSN            string      `arg:"" help:"Connection string, without a password."`
+	Weight         int64       `default:"1" placeholder:"1" help:"Relative share of the rows, after a move (default: 1)."`
+	MaxConnections int64       `default:"64" placeholder:"64" help:"Connection budget, for all sidecars together (default: 64)."`
+	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"Direct connection string, without a password, if the DSN leads to a transaction pooler."`
+	CopySchema     bool        `help:"First copy the home shard's schema into the empty database. Runs pg_dump locally, using PGPASSWORD or ~/.pgpass."`
+	CopyAs         string      `placeholder:"ROLE" help:"Role for copying the schema, if the sidecars' role lacks the privileges."`
+	CopyFrom       string      `placeholder:"DSN" help:"Connection string of the home shard, without a password, if this host cannot use the sidecars' one."`
 	Change         changeFlags `embed:""`
 }
 
@@ -119,8 +112,8 @@ func (c *shardAddCmd) copySchema(
 }
 
 type shardWeightCmd struct {
-	Name   string      `arg:"" type:"name" help:"Its name."`
-	Weight int64       `arg:"" help:"Its new weight."`
+	Name   string      `arg:"" type:"name" help:"The shard."`
+	Weight int64       `arg:"" help:"The new weight. With 0 the next move drains the shard."`
 	Change changeFlags `embed:""`
 }
 
@@ -132,8 +125,8 @@ func (c *shardWeightCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type shardSetCmd struct {
-	Name           string      `arg:"" type:"name" help:"Its name."`
-	MaxConnections int64       `required:"" placeholder:"N" help:"Its new budget, for all sidecars together."`
+	Name           string      `arg:"" type:"name" help:"The shard."`
+	MaxConnections int64       `required:"" placeholder:"N" help:"Connection budget, for all sidecars together."`
 	Change         changeFlags `embed:""`
 }
 
@@ -149,9 +142,9 @@ func (c *shardSetCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type shardRemoveCmd struct {
-	Name  string     `arg:"" type:"name" help:"Its name."`
+	Name  string     `arg:"" type:"name" help:"The shard."`
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run removes the shard. Its database stays as it is, but for the replication slot.
@@ -194,9 +187,9 @@ func (f *changeFlags) shard(
 }
 
 type shardAttachCmd struct {
-	Table string     `arg:"" help:"The table, as the keyspace names it. It is rewritten the first time; nobody can use it meanwhile."`
+	Table string     `arg:"" help:"The table, as named in the keyspace. The first run locks and rewrites it."`
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // Run attaches the table on every shard. It may be repeated.

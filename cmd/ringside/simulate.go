@@ -13,19 +13,10 @@ import (
 )
 
 type simulateCmd struct {
-	Servers int      `default:"10" help:"Cache servers before the change."`
-	Weights []uint32 `help:"Their weights, in turn; used again from the first when there are fewer than servers." placeholder:"W,..."`
-	Keys    int      `default:"100000" help:"Keys to place."`
+	Servers int      `default:"10" help:"Number of cache servers before the change."`
+	Weights []uint32 `help:"Their weights; a shorter list is repeated." placeholder:"W,..."`
+	Keys    int      `default:"100000" help:"Number of keys."`
 	JSON    bool     `name:"json" help:"Print the result as JSON."`
-}
-
-// Help is shown by ringside simulate --help.
-func (c *simulateCmd) Help() string {
-	return `Shows on paper what a join, a leave and a doubled weight move, next to other schemes; nothing is contacted or changed.
-MOVED and COLLATERAL are shares of all keys, COLLATERAL those that move between two servers that the change is not about;
-BALANCE is the fullest server's load relative to its fair share.
-
-Example: ringside simulate --servers 50 --weights 1,1,2`
 }
 
 // simulation is the output of --json.

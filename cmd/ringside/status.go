@@ -13,7 +13,7 @@ import (
 
 type statusCmd struct {
 	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the answer as JSON."`
+	JSON  bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // clusterStatus is what status and cluster upgrade print.

@@ -12,29 +12,21 @@ import (
 )
 
 type tableCmd struct {
-	Shard     tableShardCmd     `cmd:"" help:"Spread the rows of tables over the shards, by one column. It adds no column."`
+	Shard     tableShardCmd     `cmd:"" help:"Distribute the rows of tables over the shards by one column."`
 	Reference tableReferenceCmd `cmd:"" help:"Keep a copy of tables on every shard, or repair the copies."`
-	Detach    tableDetachCmd    `cmd:"" help:"Make sharded or reference tables home tables again, or cancel their change."`
-	List      tableListCmd      `cmd:"" help:"Show how the rows of each table are placed, and the work under way."`
-}
-
-// Help is shown by ringside table --help.
-func (c *tableCmd) Help() string {
-	return `A table is a home table, with all its rows on the first shard, until it is sharded or made ` +
-		`a reference table. Changes need the token of the sidecar: RINGSIDE_TOKEN, or --token.
-
-Example: ringside table shard orders --by tenant --wait; ringside table list`
+	Detach    tableDetachCmd    `cmd:"" help:"Turn tables back into home tables, or cancel a running change."`
+	List      tableListCmd      `cmd:"" help:"Show each table's kind and state."`
 }
 
 // tableFlags are the argument and the flags of a change of tables.
 type tableFlags struct {
 	Tables []string    `arg:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
-	DryRun bool        `help:"Check it and show the steps; change nothing."`
+	DryRun bool        `help:"Check the tables and show the steps without running them."`
 	Change changeFlags `embed:""`
 }
 
 type tableShardCmd struct {
-	By    string     `required:"" placeholder:"COLUMN" help:"The column whose value decides the shard of a row."`
+	By    string     `required:"" placeholder:"COLUMN" help:"The shard key column."`
 	Flags tableFlags `embed:""`
 }
 
@@ -48,14 +40,6 @@ func (c *tableShardCmd) Run(ctx context.Context, env *environment) error {
 
 type tableReferenceCmd struct {
 	Flags tableFlags `embed:""`
-}
-
-// Help is shown by ringside table reference --help.
-func (c *tableReferenceCmd) Help() string {
-	return `Name tables that have foreign keys to each other in one command. From then on they can be written only ` +
-		`through the SQL port.
-
-Example: ringside table reference countries cities --wait`
 }
 
 // Run begins to copy the tables. With --wait it returns when every shard has them.
@@ -150,13 +134,8 @@ func tableOutcome(t admin.Table) string {
 }
 
 type tableListCmd struct {
-	DryRun bool        `help:"Accepted as by the other table commands; a list changes nothing."`
+	DryRun bool        `help:"Has no effect."`
 	Change changeFlags `embed:""`
-}
-
-// Help is shown by ringside table list --help.
-func (c *tableListCmd) Help() string {
-	return "With --wait it prints the list once no table has work under way."
 }
 
 // Run prints the tables.

@@ -9,15 +9,10 @@ import (
 
 type topCmd struct {
 	Admin adminFlags    `embed:""`
-	All   bool          `help:"Ask all living sidecars that this one knows, at the admin addresses that they tell."`
-	Every time.Duration `default:"2s" placeholder:"2s" help:"How often to ask (default: 2s)."`
-	Once  bool          `help:"Print one view and end, for scripts: the rates of one such interval."`
-	JSON  bool          `name:"json" help:"Print each view as one JSON object on a line, instead of drawing it."`
-}
-
-// Help is shown by ringside top --help.
-func (c *topCmd) Help() string {
-	return `Rates are those since the view before. It ends with q or Ctrl-C.`
+	All   bool          `help:"Include every live sidecar whose admin address is reachable."`
+	Every time.Duration `default:"2s" placeholder:"2s" help:"Refresh interval (default: 2s)."`
+	Once  bool          `help:"Print the rates of one interval and exit."`
+	JSON  bool          `name:"json" help:"Print one line of JSON per interval."`
 }
 
 // Run shows views until it is told to end.

@@ -17,8 +17,8 @@ import (
 
 type uninstallCmd struct {
 	Config string `short:"c" required:"" help:"A sidecar's configuration file." type:"path" placeholder:"FILE"`
-	DryRun bool   `help:"Print the plan, and change nothing."`
-	Yes    bool   `short:"y" help:"Do not ask."`
+	DryRun bool   `help:"Only print the plan."`
+	Yes    bool   `short:"y" help:"Do not ask for confirmation."`
 }
 
 // Run prints the plan, asks, and carries the plan out.

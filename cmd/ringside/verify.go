@@ -10,13 +10,13 @@ import (
 )
 
 type verifyCmd struct {
-	Cache verifyCacheCmd `cmd:"" help:"Compare cached rows with the shards: exit 1 if stale ones are found."`
+	Cache verifyCacheCmd `cmd:"" help:"Compare a sample of cached rows with the shards."`
 }
 
 type verifyCacheCmd struct {
 	Admin  adminFlags `embed:""`
-	Sample int        `default:"1000" placeholder:"1000" help:"How many entries to look at, chosen at random: 1 to 10000 (default: 1000)."`
-	JSON   bool       `name:"json" help:"Print the answer as JSON."`
+	Sample int        `default:"1000" placeholder:"1000" help:"Number of random entries to check, 1 to 10000 (default: 1000)."`
+	JSON   bool       `name:"json" help:"Print the result as JSON."`
 }
 
 // staleError makes the exit code 1.

@@ -8,7 +8,7 @@ import (
 )
 
 type versionCmd struct {
-	JSON bool `name:"json" help:"Print it as JSON."`
+	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
 // version says which build this is.
