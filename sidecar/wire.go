@@ -42,6 +42,8 @@ type seams struct {
 	timing reconcile.Timing
 	round  time.Duration // of the balancer
 	watch  func(servers *cache.Servers, name string) reconcile.Watcher
+
+	newRegistry func() *prometheus.Registry
 }
 
 func defaultSeams() seams {
@@ -49,6 +51,8 @@ func defaultSeams() seams {
 		timing: reconcile.DefaultTiming(),
 		round:  balancer.Round,
 		watch:  func(servers *cache.Servers, name string) reconcile.Watcher { return servers.Watch(name) },
+
+		newRegistry: prometheus.NewRegistry,
 	}
 }
 
@@ -75,7 +79,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		cfg: cfg, loaded: loaded, version: version, log: log, topology: held, ready: make(chan struct{}),
 	}
 
-	reg := prometheus.NewRegistry()
+	reg := with.newRegistry()
 	reg.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		operator.NewStrayCollector(held))

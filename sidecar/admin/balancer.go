@@ -44,8 +44,10 @@ const (
 
 // The kinds of the balancer's warnings.
 const (
-	BalancerHotKey  ProblemKind = "key_hot"          // see HotSpot
-	BalancerFailing ProblemKind = "balancer_failing" // its moves are refused or fail
+	// Warning: a key is too hot for any move to help.
+	BalancerHotKey ProblemKind = "key_hot"
+	// Warning: the balancer's moves are refused or fail.
+	BalancerFailing ProblemKind = "balancer_failing"
 )
 
 // ShardLoad is the load of a shard: rows loaded and written a second, by all sidecars.

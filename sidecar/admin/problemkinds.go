@@ -16,76 +16,135 @@ func (k ProblemKind) Group() string {
 	return group
 }
 
-// The kinds of problems and warnings.
+// The kinds of problems and warnings. Each comment becomes a row of docs/reference/http.md#problem-kinds.
 const (
-	ShardDown       ProblemKind = "shard_down"
-	ShardSetUp      ProblemKind = "shard_setup"
-	ShardTable      ProblemKind = "shard_table" // a keyspace cannot use its table there
-	ShardColumns    ProblemKind = "shard_columns"
-	ShardUncached   ProblemKind = "shard_uncached"
+	// A shard refuses connections or does not answer.
+	ShardDown ProblemKind = "shard_down"
+	// ringside cannot be set up on a shard.
+	ShardSetUp ProblemKind = "shard_setup"
+	// A keyspace cannot use its table on a shard.
+	ShardTable ProblemKind = "shard_table"
+	// A table lacks a column that another shard has.
+	ShardColumns ProblemKind = "shard_columns"
+	// The flush after a restart or restore is not committed yet.
+	ShardUncached ProblemKind = "shard_uncached"
+	// Requests were shed in the last 10 s, or sidecars outnumber the connections.
 	ShardOverloaded ProblemKind = "shard_overloaded"
-	ShardOrphan     ProblemKind = "shard_orphan" // a two-phase commit cannot be completed there
+	// A two-phase commit cannot be finished, or its rows invalidated.
+	ShardOrphan ProblemKind = "shard_orphan"
 
-	ShardStandby     ProblemKind = "shard_standby"   // commits wait for a synchronous standby
-	ShardSequences   ProblemKind = "shard_sequences" // the home shard gives no ids
-	ShardLostWAL     ProblemKind = "shard_lost_wal"
+	// Commits wait for a synchronous standby.
+	ShardStandby ProblemKind = "shard_standby"
+	// The home shard gives no ids until its sequences are raised.
+	ShardSequences ProblemKind = "shard_sequences"
+	// A failover or restore has lost WAL.
+	ShardLostWAL ProblemKind = "shard_lost_wal"
+	// Warning: a failover or restore may have lost WAL.
 	ShardNewTimeline ProblemKind = "shard_new_timeline"
 
-	CatalogDown    ProblemKind = "catalog_down"
-	CatalogBehind  ProblemKind = "catalog_behind"
+	// The catalog is unreachable.
+	CatalogDown ProblemKind = "catalog_down"
+	// The catalog is behind the cluster, as after a restore.
+	CatalogBehind ProblemKind = "catalog_behind"
+	// The catalog belongs to another cluster.
 	CatalogForeign ProblemKind = "catalog_foreign"
 
-	CacheDown          ProblemKind = "cache_down"
-	CacheFull          ProblemKind = "cache_full"
-	CacheReadOnly      ProblemKind = "cache_readonly"
+	// A cache server does not answer.
+	CacheDown ProblemKind = "cache_down"
+	// A server cannot evict, and is out of memory or nearly so.
+	CacheFull ProblemKind = "cache_full"
+	// A server is a replica.
+	CacheReadOnly ProblemKind = "cache_readonly"
+	// A server answers MISCONF or NOREPLICAS.
 	CacheRefusesWrites ProblemKind = "cache_refuses_writes"
-	CacheBusy          ProblemKind = "cache_busy"
-	CacheRefused       ProblemKind = "cache_unused" // it answers, and ringside cannot or must not use it
-	CacheEvicts        ProblemKind = "cache_evicts"
-	CacheStrays        ProblemKind = "cache_strays"
-	CacheLacks         ProblemKind = "cache_lacks"
-	CacheNearlyFull    ProblemKind = "cache_nearly_full"
-	CacheEmptied       ProblemKind = "cache_emptied"
-	CacheRefusesNear   ProblemKind = "cache_refuses_near"
+	// A server is loading data, running a script or paused.
+	CacheBusy ProblemKind = "cache_busy"
+	// A server answers but cannot be used.
+	CacheRefused ProblemKind = "cache_unused"
+	// A server evicts keys; only a warning unless it is set to keep, has AOF or holds a database from 1 to 15.
+	CacheEvicts ProblemKind = "cache_evicts"
+	// Keys are on the wrong server until `ringside cache adopt` runs.
+	CacheStrays ProblemKind = "cache_strays"
+	// A server refuses a command that ringside needs.
+	CacheLacks ProblemKind = "cache_lacks"
+	// Warning: a server that cannot evict is at 90% of maxmemory.
+	CacheNearlyFull ProblemKind = "cache_nearly_full"
+	// Warning: a disposable server lost its plain keys in the last 10 minutes.
+	CacheEmptied ProblemKind = "cache_emptied"
+	// Warning: a server refuses a command that the near cache needs.
+	CacheRefusesNear ProblemKind = "cache_refuses_near"
 
-	InvalidationOff      ProblemKind = "invalidation_off"
-	InvalidationLate     ProblemKind = "invalidation_degraded"
-	InvalidationSlot     ProblemKind = "invalidation_wal_limit"
+	// Direct writes are not seen: wal_level, a privilege or a replica identity is missing.
+	InvalidationOff ProblemKind = "invalidation_off"
+	// The WAL reader lags, or its slot is gone or used by another program.
+	InvalidationLate ProblemKind = "invalidation_degraded"
+	// The slot retains 80% of max_slot_wal_keep_size.
+	InvalidationSlot ProblemKind = "invalidation_wal_limit"
+	// Warning: a slot was lost and replaced in the last 10 minutes.
 	InvalidationSlotLost ProblemKind = "invalidation_slot_lost"
-	InvalidationHazard   ProblemKind = "invalidation_hazard"
+	// The publication can block writes or migrations.
+	InvalidationHazard ProblemKind = "invalidation_hazard"
 
-	SidecarUndecided    ProblemKind = "sidecar_undecided"
-	SidecarNotReady     ProblemKind = "sidecar_not_ready"
-	SidecarDiverged     ProblemKind = "sidecar_diverged"
-	SidecarSilent       ProblemKind = "sidecar_silent"
-	SidecarLags         ProblemKind = "sidecar_lags"
-	SidecarRefused      ProblemKind = "sidecar_refused"
+	// A sidecar does not know its cluster yet.
+	SidecarUndecided ProblemKind = "sidecar_undecided"
+	// A sidecar is not ready.
+	SidecarNotReady ProblemKind = "sidecar_not_ready"
+	// A sidecar has a different ring.
+	SidecarDiverged ProblemKind = "sidecar_diverged"
+	// A live sidecar does not answer.
+	SidecarSilent ProblemKind = "sidecar_silent"
+	// A sidecar stays at an older epoch.
+	SidecarLags ProblemKind = "sidecar_lags"
+	// A sidecar is not admitted to the cluster.
+	SidecarRefused ProblemKind = "sidecar_refused"
+	// A sidecar has rejected a reload.
 	SidecarReloadFailed ProblemKind = "sidecar_reload_failed"
 
-	RingEmpty     ProblemKind = "ring_empty"
-	RingLost      ProblemKind = "ring_lost"
+	// The ring has no cache server.
+	RingEmpty ProblemKind = "ring_empty"
+	// The ring differs from the one that placed the plain keys.
+	RingLost ProblemKind = "ring_lost"
+	// The ring cannot change until `ringside cache adopt` has finished.
 	RingUnadopted ProblemKind = "ring_unadopted"
 
+	// Plain keys cannot be moved until you act.
 	HandoverStopped ProblemKind = "handover_stopped"
-	HandoverStuck   ProblemKind = "handover_stuck"
-	MoveFailed      ProblemKind = "move_failed"
-	MoveStuck       ProblemKind = "move_stuck"
-	TableStuck      ProblemKind = "table_stuck"
+	// Moving plain keys keeps failing.
+	HandoverStuck ProblemKind = "handover_stuck"
+	// The newest move has failed; only a warning after 10 minutes.
+	MoveFailed ProblemKind = "move_failed"
+	// All parts of a move have been blocked for 30 s.
+	MoveStuck ProblemKind = "move_stuck"
+	// A table change has waited 30 s for a standby.
+	TableStuck ProblemKind = "table_stuck"
+	// Vnodes or shard keys have no owner, two, or the wrong one.
 	OwnershipBroken ProblemKind = "ownership_broken"
 
-	NearStalled     ProblemKind = "near_stalled"
+	// Warning: a near cache change has been blocked for 5 s.
+	NearStalled ProblemKind = "near_stalled"
+	// Warning: a file's near cache settings are not those of the cluster.
 	NearFileDiffers ProblemKind = "near_file_differs"
-	NearLeaseLong   ProblemKind = "near_lease_long"
+	// Warning: a lease is above half of a sidecar's view_ttl.
+	NearLeaseLong ProblemKind = "near_lease_long"
 
-	GossipSplit      ProblemKind = "gossip_split"
-	KeyspacesDiffer  ProblemKind = "keyspaces_differ"
-	TableMisplaced   ProblemKind = "table_misplaced"
-	TableUncopied    ProblemKind = "table_uncopied"
-	DatabaseAtRisk   ProblemKind = "database_at_risk"
+	// Warning: the cache servers see sidecars that gossip does not reach.
+	GossipSplit ProblemKind = "gossip_split"
+	// Sidecars have different keyspaces.
+	KeyspacesDiffer ProblemKind = "keyspaces_differ"
+	// A keyspace disagrees with its table's recorded placement.
+	TableMisplaced ProblemKind = "table_misplaced"
+	// A shard cannot get its copies of the reference tables.
+	TableUncopied ProblemKind = "table_uncopied"
+	// Warning: a whole database may be evicted, or has keys on other servers.
+	DatabaseAtRisk ProblemKind = "database_at_risk"
+	// Warning: clients got CROSSSLOT in the last 10 minutes.
 	ClientsCrossSlot ProblemKind = "clients_crossslot"
-	SQLOverloaded    ProblemKind = "sql_overloaded"
-	SQLLoginRefused  ProblemKind = "sql_login_refused"
-	SQLPolicy        ProblemKind = "sql_policy"
+	// Warning: SQL clients got 53300 for lack of a session in the last minute.
+	SQLOverloaded ProblemKind = "sql_overloaded"
+	// Warning: a shard refused one of postgres.users in the last minute.
+	SQLLoginRefused ProblemKind = "sql_login_refused"
+	// Warning: statements are refused because of a row security policy.
+	SQLPolicy ProblemKind = "sql_policy"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
