@@ -23,7 +23,7 @@ import (
 
 const (
 	metricsReference = "../docs/METRICS.md"
-	runbook          = "../docs/OPERATIONS.md"
+	runbook          = "../docs/operate/runbook.md"
 )
 
 // checkMetrics looks at the metrics of real sidecars: how they are named, that all of them are explained, and that what the dashboard and the alerts ask for exists.
@@ -221,7 +221,7 @@ func exist(t *testing.T, where, text string, names map[string]bool) {
 	}
 }
 
-// checkRunbook: each alert has a heading in OPERATIONS.md to which it leads, and no other alert has one.
+// checkRunbook: each alert has a heading in the runbook to which it leads, and no other alert has one.
 func checkRunbook(t *testing.T, alerts string) {
 	t.Helper()
 	text, err := os.ReadFile(runbook)
@@ -241,7 +241,7 @@ func checkRunbook(t *testing.T, alerts string) {
 			t.Errorf("%s does not say what to do about %s", runbook, name)
 		}
 		delete(explained, name)
-		for _, want := range []string{"runbook: docs/OPERATIONS.md#" + strings.ToLower(name) + "\n", "severity: ", "summary: "} {
+		for _, want := range []string{"runbook: docs/operate/runbook.md#" + strings.ToLower(name) + "\n", "severity: ", "summary: "} {
 			if !strings.Contains(rest, want) {
 				t.Errorf("%s has no %q", name, want)
 			}

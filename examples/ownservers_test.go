@@ -1,6 +1,8 @@
 package examples
 
 import (
+	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,36 +14,42 @@ import (
 	"ringside/internal/realredis"
 )
 
-// application is a schema that was not written for ringside: not every table fits a keyspace.
+// application is a schema that was not written for ringside: beside the tutorial's tables, one fits no keyspace.
 const application = `
 create type rating as enum ('G', 'PG');
-create table film (film_id serial primary key, title text not null, rating rating, features text[]);
-create table customer (customer_id serial primary key, first_name text not null, favorite integer references film);
-create table payment (customer_id integer references customer, amount numeric, paid date) partition by range (paid);
-create table payment_rest partition of payment default;
+create table store (store_id serial primary key, city text not null, rating rating, features text[]);
+create table customer (customer_id serial primary key, first_name text not null, store_id integer references store);
+create table payment (payment_id serial primary key, amount numeric, customer_id integer not null references customer);
+create table visit (page text, seen date) partition by range (seen);
+create table visit_rest partition of visit default;
 create view customer_list as select * from customer;
-insert into film (title, rating, features) values ('ACADEMY DINOSAUR', 'PG', '{Trailers}');
-insert into customer (first_name, favorite) values ('MARY', 1), ('PATRICIA', null);
-insert into payment values (1, 2.99, '2026-01-01');`
+insert into store (city, rating, features) values ('Lethbridge', 'PG', '{Parking}');
+insert into customer (first_name, store_id) values ('MARY', 1);
+insert into customer (first_name) select 'PATRICIA' from generate_series(2, 100);
+insert into payment (amount, customer_id) select 2.99, 1 + n % 100 from generate_series(1, 300) n;
+insert into visit values ('/', '2026-01-01');`
 
 // ownServers are what a user has before ringside: a Redis with keys, and a database with PostgreSQL's default
-// wal_level whose owner has no other right.
+// wal_level whose owner has no other right. Both ask for the tutorial's passwords.
 type ownServers struct {
 	redis    *redis.Client
-	database realpg.Owned
-	pgDump   string
+	postgres *realpg.Server
+	dataDir  string
 }
 
-func startOwnServers(t *testing.T) ownServers {
+func startOwnServers(t *testing.T) *ownServers {
 	t.Helper()
-	postgres := realpg.Alone(t, map[string]string{"wal_level": "replica"})
-	s := ownServers{
-		redis:    redis.NewClient(&redis.Options{Addr: realredis.T(t).Addr()}),
-		database: postgres.OwnedDatabase(t, realpg.OwnedOptions{}),
-		pgDump:   postgres.Program(t, "pg_dump"),
+	const password = "redis-secret"
+	s := &ownServers{
+		redis:   redis.NewClient(&redis.Options{Addr: realredis.T(t, "--requirepass", password).Addr(), Password: password}),
+		dataDir: filepath.Join(t.TempDir(), "data"),
 	}
 	t.Cleanup(func() { _ = s.redis.Close() }) // nothing is left to send
-	run(t, ".", nil, postgres.Program(t, "psql"), "--no-psqlrc", "--command", application, s.database.DSN)
+	s.startPostgres(t, 0, "replica")
+	write(t, filepath.Join(s.dataDir, "pg_hba.conf"),
+		"host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n", 0o600)
+	s.asSuperuser(t, "select pg_reload_conf()", "create role app login password 'app-secret'",
+		"create database shop owner app", `\connect shop`, "set role app", application)
 	for _, command := range [][]any{
 		{"set", "session:1", "a", "ex", 86400}, {"rpush", "queue", "a", "b"}, {"hset", "settings", "theme", "dark"},
 	} {
@@ -52,15 +60,57 @@ func startOwnServers(t *testing.T) ownServers {
 	return s
 }
 
-// dump is all that pg_dump sees of the database, without the random key that recent versions add.
-func (s ownServers) dump(t *testing.T) string {
+func (s *ownServers) startPostgres(t *testing.T, port int, walLevel string) {
 	t.Helper()
-	dump := run(t, ".", nil, s.pgDump, "--create", s.database.SuperuserDSN)
-	return regexp.MustCompile(`(?m)^\\(un)?restrict .*$`).ReplaceAllString(dump, "")
+	server, err := realpg.Start(t.Context(), realpg.Options{Dir: s.dataDir, Port: port, Settings: map[string]string{
+		"wal_level": walLevel, "max_connections": "100", "fsync": "off", "shared_buffers": "32MB",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := server.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	s.postgres = server
+}
+
+// restartPostgres applies what ALTER SYSTEM has set. realpg gives wal_level on the command line, which overrides the
+// files, so their value is passed on.
+func (s *ownServers) restartPostgres(t *testing.T) {
+	t.Helper()
+	walLevel := s.asSuperuser(t, "select setting from pg_file_settings where name = 'wal_level'")
+	if err := s.postgres.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	s.startPostgres(t, s.postgres.Port(), walLevel)
+}
+
+// asSuperuser runs commands in one psql, and returns what they printed.
+func (s *ownServers) asSuperuser(t *testing.T, commands ...string) string {
+	t.Helper()
+	args := []string{"--no-psqlrc", "-At", "--set", "ON_ERROR_STOP=1", "--dbname", s.postgres.AdminDSN()}
+	for _, command := range commands {
+		args = append(args, "--command", command)
+	}
+	return strings.TrimSpace(run(t, ".", nil, s.postgres.Program(t, "psql"), args...))
+}
+
+// dump is all that pg_dump sees of the database, without the random key that recent versions add. Each table's rows
+// are sorted, since updates and moves reorder them.
+func (s *ownServers) dump(t *testing.T) string {
+	t.Helper()
+	dsn := fmt.Sprintf("postgres://postgres@127.0.0.1:%d/shop", s.postgres.Port())
+	dump := run(t, ".", nil, s.postgres.Program(t, "pg_dump"), "--create", dsn)
+	dump = regexp.MustCompile(`(?m)^\\(un)?restrict .*$`).ReplaceAllString(dump, "")
+	return regexp.MustCompile(`(?ms)^COPY .*?^\\\.\n`).ReplaceAllStringFunc(dump, func(table string) string {
+		return strings.Join(slices.Sorted(strings.Lines(table)), "")
+	})
 }
 
 // keys lists each key with its expiry time and its value, sorted.
-func (s ownServers) keys(t *testing.T) []string {
+func (s *ownServers) keys(t *testing.T) []string {
 	t.Helper()
 	const script = `local all = redis.call('keys', '*')
 for i, key in ipairs(all) do all[i] = key .. ' ' .. redis.call('expiretime', key) .. ' ' .. redis.call('dump', key) end
@@ -74,7 +124,7 @@ return all`
 }
 
 // caches reports whether Redis holds a copy of a row with this text.
-func (s ownServers) caches(t *testing.T, text string) bool {
+func (s *ownServers) caches(t *testing.T, text string) bool {
 	t.Helper()
 	for _, key := range s.redis.Keys(t.Context(), "*").Val() {
 		if strings.Contains(s.redis.Get(t.Context(), key).Val(), text) {

@@ -176,7 +176,8 @@ func checkProgram(t *testing.T, root, program, bash, zsh, fish string) {
 func checkDocuments(t *testing.T, dir string) {
 	t.Helper()
 	for _, file := range []string{
-		"LICENSE", "README.md", "CHANGELOG.md", "docs/INSTALL.md", "docs/ringside.yaml", "examples/systemd/ringside.service",
+		"LICENSE", "README.md", "CHANGELOG.md", "docs/start/install.md", "docs/ringside.yaml",
+		"examples/systemd/ringside.service",
 	} {
 		if read(t, dir, file) != read(t, "..", file) {
 			t.Errorf("%s differs in %s", file, dir)

@@ -2,97 +2,74 @@ package examples
 
 import (
 	"fmt"
-	"net/http"
-	"reflect"
+	"os"
+	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
+	"strconv"
 	"testing"
+
+	"ringside/internal/localcluster"
+	"ringside/internal/realpg"
 )
 
-// step is a command of the README, and the lines that are shown as its output.
-type step struct {
-	line   string
-	output []string
-}
-
-// steps reads all code blocks. In a block `sh` each line is a command. In a block `console` a command follows "$ ", and
-// the other lines are output, in which "..." stands for any text. A comment is no part of a command.
-func steps(markdown string) (all []step, err error) {
-	comment := regexp.MustCompile(`\s+# .*`)
-	block := ""
-	for line := range strings.Lines(markdown) {
-		line = strings.TrimSpace(line)
-		language, isFence := strings.CutPrefix(line, "```")
-		command, hasPrompt := strings.CutPrefix(line, "$ ")
-		switch {
-		case isFence && block != "":
-			block = ""
-		case isFence && (language == "sh" || language == "console"):
-			block = language
-		case isFence:
-			return nil, fmt.Errorf("the test cannot run a block that begins with %s: make it sh or console", line)
-		case block == "" || line == "":
-		case block == "sh" || hasPrompt:
-			all = append(all, step{line: comment.ReplaceAllString(command, "")})
-		case len(all) == 0:
-			return nil, fmt.Errorf("%q is output of no command", line)
-		default:
-			last := &all[len(all)-1]
-			last.output = append(last.output, strings.Split(line, "...")...)
-		}
-	}
-	return all, nil
-}
-
-func TestStepsAreRead(t *testing.T) {
-	got, err := steps("text\n```sh\nmake x   # why\n```\n$ text\n```console\n$ a 'b#c'\nd...e\n\n$ f\n```\n")
-	want := []step{{line: "make x"}, {"a 'b#c'", []string{"d", "e"}}, {line: "f"}}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%q, %v", got, err)
-	}
-	for _, unknown := range []string{"```\nls\n```\n", "```sql\nselect 1\n```\n", "```console\nringside x\n```\n"} {
-		if _, err := steps(unknown); err == nil {
-			t.Errorf("%q was accepted", unknown)
-		}
-	}
-}
-
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
-// demo prints. It runs the program that `make install` has installed, in an empty folder. Addresses are replaced, and
-// the load test is shortened. Afterwards the user's own database and Redis are as they were.
+// demo prints. It runs the program that `make install` has installed. Ports are replaced, and the load test is
+// shortened.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
-	readme := read(t, "../README.md")
-	all, err := steps(readme)
-	if err != nil {
-		t.Fatal(err)
-	}
-	u := newUser(t)
-	dump, keys := u.own.dump(t), u.own.keys(t)
-	for _, s := range all {
-		said(t, u.follow(t, u.localize(s.line)), s.output...)
-	}
-	if !u.cachedARow {
-		t.Error("the README has not cached a row of the user's database")
-	}
-	if got := u.own.dump(t); got != dump {
-		t.Errorf("pg_dump was\n%s\nand is\n%s", dump, got)
-	}
-	if got := u.own.keys(t); !slices.Equal(got, keys) {
-		t.Errorf("the keys were %q and are %q", keys, got)
+	readme, u := read(t, "../README.md"), newReadmeUser(t)
+	u.follow(t, readme, u.enter)
+	for _, target := range regexp.MustCompile("`make ([a-z-]+)`").FindAllStringSubmatch(readme, -1) {
+		u.clone.make(t, "--dry-run", target[1]) // it would run tests again
 	}
 	if u.demo.Process == nil {
 		t.Fatal("the README does not start the demo")
 	}
-	for _, link := range regexp.MustCompile(`<(http://127[^>]*)>`).FindAllStringSubmatch(readme, -1) {
-		res, err := http.Get(u.localize(link[1]))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if res.Body.Close(); res.StatusCode != http.StatusOK {
-			t.Errorf("%s: %s", link[1], res.Status)
-		}
-	}
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
+}
+
+// readmeUser has a clone and no servers.
+type readmeUser struct {
+	user
+	clone checkout
+	base  int // the demo's --base-port
+	demo  job
+}
+
+func newReadmeUser(t *testing.T) *readmeUser {
+	t.Helper()
+	base, reservation, err := localcluster.ReserveBase(localcluster.DefaultOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
+	// The demo must quote its folder in the commands that it prints.
+	prefix, temp := t.TempDir(), filepath.Join(t.TempDir(), "it's here")
+	if err := os.Mkdir(temp, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	u := &readmeUser{clone: newCheckout(t), base: base}
+	u.clone.env = append(u.clone.env, "PREFIX="+prefix)
+	u.term = newTerminal(t, filepath.Join(prefix, "bin"), realpg.Alone(t, nil).Programs()) // psql need not be in PATH
+	u.term.env = append(u.term.env, "TMPDIR="+temp)
+	u.localize = func(text string) string {
+		return regexp.MustCompile(`\b16[0-4]\d\d\b`).ReplaceAllStringFunc(text, func(found string) string {
+			port, _ := strconv.Atoi(found) // it is digits
+			return strconv.Itoa(port - localcluster.DefaultOptions().BasePort + base)
+		})
+	}
+	return u
+}
+
+// enter runs one command and returns what it printed.
+func (u *readmeUser) enter(t *testing.T, line string) string {
+	t.Helper()
+	switch line {
+	case "make install":
+		return u.clone.make(t, "install")
+	case "ringside demo":
+		u.demo = u.term.start(t, fmt.Sprintf("%s --rows 5000 --base-port %d", line, u.base))
+		return u.demo.printed(t, `(?s).*\nready .*`)[0]
+	}
+	return u.runClient(t, line)
 }

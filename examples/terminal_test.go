@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,6 +23,13 @@ type terminal struct {
 func (term terminal) run(t *testing.T, line string) string {
 	t.Helper()
 	return run(t, term.dir, term.env, "/bin/sh", "-c", line)
+}
+
+// export runs a line that exports one variable, and keeps its value for the later lines.
+func (term *terminal) export(t *testing.T, line string) {
+	t.Helper()
+	name, _, _ := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+	term.env = append(term.env, name+"="+term.run(t, line+` && printf %s "$`+name+`"`))
 }
 
 // job is a command that runs until it is interrupted.

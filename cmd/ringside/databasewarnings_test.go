@@ -100,7 +100,7 @@ func TestAStoppedDrainOfADatabaseNamesTheWayOut(t *testing.T) {
 func TestTheRecipeForOneExistingRedis(t *testing.T) {
 	rig.Slow(t)
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/ADOPT.md")
+	page, err := os.ReadFile("../../docs/guides/cache-servers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -116,7 +116,7 @@ func (r *restoreRig) wantNoPoint(name string, words ...string) {
 // runbookBlocks returns the shell blocks under a heading of the runbook, of which there must be n.
 func runbookBlocks(t *testing.T, heading string, n int) (blocks []string) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(moduleRoot, "docs", "OPERATIONS.md"))
+	page, err := os.ReadFile(filepath.Join(moduleRoot, "docs", "operate", "runbook.md"))
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n### "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
