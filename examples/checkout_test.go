@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
 const hostPlatform = runtime.GOOS + "/" + runtime.GOARCH
@@ -49,7 +50,7 @@ func newCheckout(t *testing.T) checkout {
 		write(t, filepath.Join(dir, file), read(t, "..", file), 0o644)
 	}
 	goCommand := filepath.Join(t.TempDir(), "go")
-	program := childproc.CommandLine(filepath.Join(build(t), "ringside"))
+	program := childproc.CommandLine(rig.Program(t))
 	write(t, goCommand, fmt.Sprintf(fakeGo, program, hostPlatform), 0o755)
 	// The make that runs the tests must not hand down its variables, and no test may install outside its own folders.
 	return checkout{dir, []string{

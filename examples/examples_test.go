@@ -12,28 +12,32 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
-
-// limit bounds one example.
-const limit = 2 * time.Minute
 
 // TestExamples runs every example against one cluster, each with the command that its README names, or that command's own steps where it would
 // write into the sources.
 func TestExamples(t *testing.T) {
-	programs := build(t)
-	c := start(t, filepath.Join(programs, "ringside"))
+	t.Parallel()
+	program := rig.Program(t)
+	c := rig.StartDemo(t, func(o *localcluster.Options) {
+		o.Rows = 6000
+		o.Endpoint = &localcluster.Endpoint{} // as in the demo, so that the sidecars have every metric
+		o.Config += "view_ttl: 500ms\n"       // changes take less time
+	}).Cluster
 	environment := []string{
 		"RINGSIDE=" + c.Sidecars[0].Redis, "RINGSIDE_ADMIN=" + c.Sidecars[0].Admin, "RINGSIDE_TOKEN=" + c.Token,
-		"RINGSIDE_SPARE=" + c.Spares[0].Addr(), "RINGSIDE_PROGRAM=" + filepath.Join(programs, "ringside"), "RINGSIDE_DEMO=" + c.Dir,
+		"RINGSIDE_SPARE=" + c.Spares[0].Addr(), "RINGSIDE_PROGRAM=" + program, "RINGSIDE_DEMO=" + c.Dir,
 	}
-	t.Run("configurations", func(t *testing.T) { checkConfigurations(t, filepath.Join(programs, "ringside")) })
-	t.Run("systemd", func(t *testing.T) { checkUnit(t, filepath.Join(programs, "ringside")) })
+	t.Run("configurations", func(t *testing.T) { checkConfigurations(t, program) })
+	t.Run("systemd", func(t *testing.T) { checkUnit(t, program) })
 	t.Run("goredis", func(t *testing.T) {
-		said(t, run(t, ".", environment, filepath.Join(programs, "goredis")),
+		said(t, run(t, ".", environment, rig.Build(t, "example-goredis", "goredis")),
 			"user:1001 is user 1001, id 1001\n", "now she is Ada, with 42 visits\n", "MGET: session 1001, a row of ", ", and <nil> for a row",
 			"an error: BADROW column \"shoe_size\": the table has no such column\n")
 	})
 	t.Run("node", func(t *testing.T) {
+		rig.Soak(t)
 		dir := copied(t, "node")
 		run(t, dir, environment, "npm", "run", "--silent", "prestart")
 		said(t, run(t, dir, environment, "node", "main.mjs"),
@@ -41,6 +45,7 @@ func TestExamples(t *testing.T) {
 			"an error: BADROW column \"shoe_size\": the table has no such column\n")
 	})
 	t.Run("python", func(t *testing.T) {
+		rig.Soak(t)
 		if _, err := exec.LookPath("python3"); err != nil {
 			t.Log("there is no python3 here: the example was not looked at")
 			return
@@ -64,10 +69,12 @@ func TestExamples(t *testing.T) {
 			`{"id":7,"name":"product 7","cents":700}`, "table products is attached on s1, s2\n0\n", `{"id":7,"name":"product 7","cents":650,"ringside_vnode":`)
 	})
 	t.Run("hot-tenant", func(t *testing.T) {
+		rig.Soak(t)
 		said(t, run(t, ".", environment, "hot-tenant/run.sh"), "tenant7 is on s", "tenant7 is on s", "acknowledged: ")
 	})
 	t.Run("addcache", func(t *testing.T) {
-		out := run(t, ".", environment, filepath.Join(programs, "addcache"))
+		rig.Soak(t)
+		out := run(t, ".", environment, rig.Build(t, "example-addcache", "addcache"))
 		said(t, out, "adding spare, "+c.Spares[0].Addr()+"\n", "spare is active and owns 2")
 		// The very first second may still count what was cold before.
 		if _, rest, _ := strings.Cut(out, "\n      1 "); strings.Count(rest, "%") < 6 || strings.Contains(rest, "   0.00%") {
@@ -75,45 +82,10 @@ func TestExamples(t *testing.T) {
 		}
 	})
 	t.Run("metrics", func(t *testing.T) { checkMetrics(t, c) })
-}
-
-// start starts a cluster like the demo's on ports that are free.
-func start(t *testing.T, program string) *localcluster.Cluster {
-	t.Helper()
-	printed, err := os.Create(filepath.Join(t.TempDir(), "printed"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer printed.Close()
-	o := localcluster.DefaultOptions()
-	o.Binary, o.Rows, o.Log = program, 6000, printed
-	o.Endpoint = &localcluster.Endpoint{} // as in the demo, so that the sidecars have every metric
-	o.Settings = map[string]string{"fsync": "off", "full_page_writes": "off", "shared_buffers": "32MB"}
-	o.Config = "view_ttl: 500ms\nlimits: { cache_down_after: 20s }\n" // changes take less time, and a server that waits for a busy machine is not dead
-	var c *localcluster.Cluster
-	for range 3 {
-		if o.BasePort, err = localcluster.FreeBase(o); err != nil {
-			break
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-		c, err = localcluster.Start(ctx, o)
-		cancel()
-		if err == nil {
-			break
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if text, err := os.ReadFile(printed.Name()); t.Failed() {
-			t.Logf("the processes printed (%v):\n... %s", err, text[max(0, len(text)-8000):])
-		}
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
+	t.Run("promtool", func(t *testing.T) {
+		rig.Soak(t)
+		checkQueries(t)
 	})
-	return c
 }
 
 // pids are those of the sidecars, for examples that send them signals.
@@ -138,7 +110,7 @@ func copied(t *testing.T, example string) string {
 // run runs a program in dir, which must end with status 0, and returns what it printed.
 func run(t *testing.T, dir string, environment []string, name string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), rig.Limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), environment...)

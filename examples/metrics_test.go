@@ -1,7 +1,6 @@
 package examples
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,10 +18,11 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 const (
-	metricsReference = "../docs/METRICS.md"
+	metricsReference = "../docs/reference/metrics.md"
 	runbook          = "../docs/operate/runbook.md"
 )
 
@@ -112,11 +112,8 @@ func checkExplained(t *testing.T, names map[string]bool) {
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	// An item of the list starts with the names that it explains, up to the first colon.
-	for _, item := range regexp.MustCompile(`(?m)^- [^:]+:`).FindAllString(string(text), -1) {
-		for _, found := range regexp.MustCompile("`([a-z_]+)[`{]").FindAllStringSubmatch(item, -1) {
-			explained["ringside_"+found[1]] = true
-		}
+	for _, found := range regexp.MustCompile("(?m)^\\| `(ringside_[a-z_]+)").FindAllStringSubmatch(string(text), -1) {
+		explained[found[1]] = true
 	}
 	for name := range names {
 		if strings.HasPrefix(name, "ringside_") && !explained[name] {
@@ -153,19 +150,15 @@ type dashboard struct {
 	}
 }
 
-// checkAsked: what the dashboard and the alerts ask for exists, is valid, and each alert is explained.
+func readDashboard(t *testing.T) dashboard {
+	t.Helper()
+	return rig.Decode[dashboard](t, read(t, "grafana/ringside.json"))
+}
+
+// checkAsked: what the dashboard and the alerts ask for exists, and each alert is explained.
 func checkAsked(t *testing.T, names map[string]bool) {
 	t.Helper()
-	var board dashboard
-	text, err := os.ReadFile("grafana/ringside.json")
-	if err == nil {
-		err = json.Unmarshal(text, &board)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	// promtool reads rules, so each query becomes one.
-	rules := "groups:\n- name: dashboard\n  rules:\n"
+	board := readDashboard(t)
 	ids := map[int]bool{}
 	for _, p := range board.Panels {
 		if ids[p.ID] {
@@ -178,10 +171,8 @@ func checkAsked(t *testing.T, names map[string]bool) {
 		if p.Title == "" || p.Description == "" || len(p.Targets) == 0 {
 			t.Errorf("panel %d (%s) has no title, no description or no query", p.ID, p.Title)
 		}
-		for i, target := range p.Targets {
+		for _, target := range p.Targets {
 			exist(t, "panel "+p.Title, target.Expr, names)
-			expr := strings.NewReplacer("$__rate_interval", "5m", "$job", ".+", "$instance", ".+").Replace(target.Expr)
-			rules += fmt.Sprintf("  - record: panel_%d_%d\n    expr: %q\n", p.ID, i, expr)
 		}
 	}
 	for _, v := range board.Templating.List {
@@ -193,7 +184,19 @@ func checkAsked(t *testing.T, names map[string]bool) {
 	}
 	exist(t, "an alert", string(alerts), names)
 	checkRunbook(t, string(alerts))
+}
 
+// checkQueries: the dashboard's queries, the alerts and the Prometheus configuration are valid.
+func checkQueries(t *testing.T) {
+	t.Helper()
+	// promtool reads rules, so each query becomes one.
+	rules := "groups:\n- name: dashboard\n  rules:\n"
+	for _, p := range readDashboard(t).Panels {
+		for i, target := range p.Targets {
+			expr := strings.NewReplacer("$__rate_interval", "5m", "$job", ".+", "$instance", ".+").Replace(target.Expr)
+			rules += fmt.Sprintf("  - record: panel_%d_%d\n    expr: %q\n", p.ID, i, expr)
+		}
+	}
 	queries := filepath.Join(t.TempDir(), "dashboard.yml")
 	if err := os.WriteFile(queries, []byte(rules), 0o644); err != nil {
 		t.Fatal(err)

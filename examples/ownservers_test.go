@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realpg"
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // application is a schema that was not written for ringside: beside the tutorial's tables, one fits no keyspace.
@@ -41,7 +41,7 @@ func startOwnServers(t *testing.T) *ownServers {
 	t.Helper()
 	const password = "redis-secret"
 	s := &ownServers{
-		redis:   redis.NewClient(&redis.Options{Addr: realredis.T(t, "--requirepass", password).Addr(), Password: password}),
+		redis:   redis.NewClient(&redis.Options{Addr: rig.Redis(t, "--requirepass", password).Addr(), Password: password}),
 		dataDir: filepath.Join(t.TempDir(), "data"),
 	}
 	t.Cleanup(func() { _ = s.redis.Close() }) // nothing is left to send
@@ -62,17 +62,10 @@ func startOwnServers(t *testing.T) *ownServers {
 
 func (s *ownServers) startPostgres(t *testing.T, port int, walLevel string) {
 	t.Helper()
-	server, err := realpg.Start(t.Context(), realpg.Options{Dir: s.dataDir, Port: port, Settings: map[string]string{
-		"wal_level": walLevel, "max_connections": "100", "fsync": "off", "shared_buffers": "32MB",
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := server.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	settings := realpg.TestSettings(map[string]string{"wal_level": walLevel, "max_connections": "100"})
+	server, err := realpg.Start(t.Context(), realpg.Options{Dir: s.dataDir, Port: port, Settings: settings})
+	rig.Must(t, err)
+	t.Cleanup(func() { rig.Must(t, server.Stop()) })
 	s.postgres = server
 }
 

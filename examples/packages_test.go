@@ -12,10 +12,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // TestMakeInstall: make install puts four files below DESTDIR and PREFIX, and make uninstall takes them out.
 func TestMakeInstall(t *testing.T) {
+	rig.Soak(t)
 	c, root := newCheckout(t), filepath.Join(t.TempDir(), "with space")
 	where := []string{"DESTDIR=" + root, "PREFIX=/opt/x"}
 	install := append([]string{"install"}, where...)
@@ -65,6 +68,7 @@ func TestInstallWithoutTheRight(t *testing.T) {
 
 // TestMakeDist: each platform gets its own program, in packages that are complete and can be reproduced.
 func TestMakeDist(t *testing.T) {
+	rig.Soak(t)
 	c := newCheckout(t)
 	c.env = append(c.env, "SOURCE_DATE_EPOCH=1700000000")
 	dist := filepath.Join(c.dir, "dist")
@@ -204,6 +208,7 @@ func filesBelow(t *testing.T, root string) (files []string) {
 
 // TestPackageVersions: whatever git describes, dpkg accepts the version, and orders it as the history does.
 func TestPackageVersions(t *testing.T) {
+	rig.Soak(t)
 	previous := "0"
 	for _, c := range []struct{ description, seconds, want string }{
 		{"unknown", "99", "0.0.0+git99.unknown"},

@@ -9,13 +9,16 @@ import (
 	"testing"
 
 	"ringside/internal/localcluster"
-	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
 // demo prints. It runs the program that `make install` has installed. Ports are replaced, and the load test is
 // shortened.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	rig.Permit(t)
 	readme, u := read(t, "../README.md"), newReadmeUser(t)
 	u.follow(t, readme, u.enter)
 	for _, target := range regexp.MustCompile("`make ([a-z-]+)`").FindAllStringSubmatch(readme, -1) {
@@ -38,11 +41,8 @@ type readmeUser struct {
 
 func newReadmeUser(t *testing.T) *readmeUser {
 	t.Helper()
-	base, reservation, err := localcluster.ReserveBase(localcluster.DefaultOptions())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
+	base, err := localcluster.FreeBase(localcluster.DefaultOptions())
+	rig.Must(t, err)
 	// The demo must quote its folder in the commands that it prints.
 	prefix, temp := t.TempDir(), filepath.Join(t.TempDir(), "it's here")
 	if err := os.Mkdir(temp, 0o755); err != nil {
@@ -50,7 +50,7 @@ func newReadmeUser(t *testing.T) *readmeUser {
 	}
 	u := &readmeUser{clone: newCheckout(t), base: base}
 	u.clone.env = append(u.clone.env, "PREFIX="+prefix)
-	u.term = newTerminal(t, filepath.Join(prefix, "bin"), realpg.Alone(t, nil).Programs()) // psql need not be in PATH
+	u.term = newTerminal(t, filepath.Join(prefix, "bin"), rig.Postgres(t).Programs()) // psql need not be in PATH
 	u.term.env = append(u.term.env, "TMPDIR="+temp)
 	u.localize = func(text string) string {
 		return regexp.MustCompile(`\b16[0-4]\d\d\b`).ReplaceAllStringFunc(text, func(found string) string {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
 // terminal runs command lines through a shell, as a user types them.
@@ -71,18 +72,8 @@ func (j job) wait(t *testing.T) {
 	t.Helper()
 	select {
 	case <-j.Done():
-	case <-time.After(limit):
+	case <-time.After(rig.Limit):
 		t.Fatalf("the job did not end, and was killed (%v)", j.Kill())
-	}
-}
-
-// await returns when the condition holds. The job must not end before.
-func (j job) await(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(limit); !condition(); time.Sleep(50 * time.Millisecond) {
-		if !j.Running() || time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s; the job runs: %v", what, j.Running())
-		}
 	}
 }
 
@@ -90,8 +81,11 @@ func (j job) await(t *testing.T, what string, condition func() bool) {
 func (j job) printed(t *testing.T, pattern string) (found []string) {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	j.await(t, pattern, func() bool {
+	rig.Await(t, pattern, func() bool {
 		found = re.FindStringSubmatch(read(t, j.log))
+		if found == nil && !j.Running() {
+			t.Fatalf("the job ended before it printed %s", pattern)
+		}
 		return found != nil
 	})
 	return found

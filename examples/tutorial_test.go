@@ -2,6 +2,7 @@ package examples
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
 // TestTheTutorialRunsAsPrinted runs the tutorial's commands on servers with passwords, and compares their output with
@@ -34,12 +36,11 @@ type tutorialUser struct {
 	user
 	own        *ownServers
 	sidecar    job
-	cachedARow bool // when a sidecar was stopped
+	cachedARow bool
 }
 
 func newTutorialUser(t *testing.T) *tutorialUser {
 	t.Helper()
-	programs := build(t)
 	u := &tutorialUser{own: startOwnServers(t)}
 	addresses := []string{"127.0.0.1:6379", u.own.redis.Options().Addr, "5432", strconv.Itoa(u.own.postgres.Port())}
 	for _, printed := range []string{"6380", "6381", "6432", "7946"} {
@@ -50,7 +51,7 @@ func newTutorialUser(t *testing.T) *tutorialUser {
 		addresses = append(addresses, printed, strconv.Itoa(port))
 	}
 	u.localize = strings.NewReplacer(addresses...).Replace
-	u.term = newTerminal(t, programs, u.own.postgres.Programs())
+	u.term = newTerminal(t, filepath.Dir(rig.Program(t)), u.own.postgres.Programs())
 	u.term.env = append(u.term.env, u.localize("RINGSIDE_ADMIN=127.0.0.1:6381"))
 	return u
 }
@@ -89,13 +90,14 @@ func (u *tutorialUser) enter(t *testing.T, line string) string {
 	case program == "export":
 		u.term.export(t, line)
 	case strings.HasPrefix(line, "ringside init "):
-		return u.term.run(t, line+u.localize(" --listen 127.0.0.1:6380 --admin 127.0.0.1:6381 --gossip 127.0.0.1:7946"))
+		u.term.run(t, line+u.localize(" --listen 127.0.0.1:6380 --admin 127.0.0.1:6381 --gossip 127.0.0.1:7946"))
+		file := filepath.Join(u.term.dir, "ringside.yaml")
+		write(t, file, read(t, file)+rig.Patient().YAML(), 0o600)
 	case strings.HasPrefix(line, "ringside serve -c ") && strings.HasSuffix(line, inBackground):
 		u.sidecar = u.term.start(t, strings.TrimSuffix(line, inBackground))
 		u.sidecar.printed(t, sidecarIsReady)
 	case line == "kill $! && wait $!" && u.sidecar.Process != nil:
-		u.cachedARow = u.cachedARow || u.own.caches(t, "MARY")
-		if err := u.sidecar.Stop(syscall.SIGTERM, limit); err != nil || u.sidecar.Err() != nil {
+		if err := u.sidecar.Stop(syscall.SIGTERM, rig.Limit); err != nil || u.sidecar.Err() != nil {
 			t.Fatalf("%s: %v, %v", line, err, u.sidecar.Err())
 		}
 	case strings.HasPrefix(line, "ringside uninstall "):
@@ -103,7 +105,9 @@ func (u *tutorialUser) enter(t *testing.T, line string) string {
 	case slices.Contains([]string{"ringside", "cat", "grep", "sed"}, program):
 		return u.term.run(t, line)
 	default:
-		return u.runClient(t, line)
+		printed := u.runClient(t, line)
+		u.cachedARow = u.cachedARow || u.own.caches(t, "MARY")
+		return printed
 	}
 	return ""
 }
