@@ -25,6 +25,7 @@ func TestTheTutorialRunsAsPrinted(t *testing.T) {
 		u.leavesNoTrace(t, section[2:]...)
 	})
 	t.Run("without a superuser", func(t *testing.T) {
+		rig.Soak(t)
 		t.Parallel()
 		said(t, section[1], "you can still do steps 2, 3 and 6")
 		newTutorialUser(t).leavesNoTrace(t, section[2], section[3], section[6])
