@@ -27,7 +27,7 @@ type demoCmd struct {
 	Shards   int           `default:"2" help:"Number of shards, each a PostgreSQL server."`
 	Sidecars int           `default:"2" help:"Number of sidecars."`
 	BasePort int           `default:"16000" help:"Sidecar i has its Redis port at this port + i, and its SQL port 450 higher."`
-	Dir      string        `help:"Keep the data in this directory for later runs (default: a temporary one)." type:"path"`
+	Dir      string        `help:"Keep the data in this directory for later runs (default: a temporary one)." type:"path" placeholder:"DIR"`
 	Rows     int           `default:"100000" help:"Number of rows in the table users."`
 	Database []string      `placeholder:"N=SERVER" help:"Make database N whole on this cache server, such as 0=c1. Repeatable."`
 	Near     time.Duration `placeholder:"LEASE" help:"Turn on the near cache for users with this lease, such as 5ms."`

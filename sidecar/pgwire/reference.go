@@ -230,7 +230,7 @@ func unseenReferenceWrite(t *topology.Topology, refusal *pgconn.PgError) *pgconn
 	if table := t.Table(refusal.SchemaName + "." + refusal.TableName); table == nil || !table.MayHaveCopies() {
 		return nil
 	}
-	err := refuse(stateNotSupported, "Write it by a statement that names it and has no override, "+
+	err := refuse(stateNotSupported, "Write it by a statement that names it and has no routing hint, "+
 		"not from a function, a DO block or another table's trigger.", "%s", refusal.Message)
 	err.Where = refusal.Where
 	return err
