@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/redisinfo"
 )
 
 // markerName is topology.MarkerName, which this package may not import. It reads the text and does not look into it.
@@ -67,7 +69,7 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 	if err != nil {
 		return Facts{}, fmt.Errorf("INFO server: %w", err)
 	}
-	f := Facts{RunID: infoField(info, "run_id"), Version: infoField(info, "redis_version")}
+	f := Facts{RunID: InfoField(info, "run_id"), Version: InfoField(info, "redis_version")}
 	if f.RunID == "" {
 		return Facts{}, errors.New("INFO server: no run_id in the answer")
 	}
@@ -99,7 +101,7 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 	if err != nil {
 		return fmt.Errorf("INFO replication: %w", err)
 	}
-	f.ReplID, f.Replica = infoField(info, "master_replid"), infoField(info, "role") != "master"
+	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
 	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
 	if all != nil {
 		f.AOF = InfoNumber(all.Val(), "aof_enabled") > 0
@@ -115,10 +117,10 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
 
 // modeOf reads INFO server. Valkey calls the field server_mode.
 func modeOf(info string) string {
-	if mode := infoField(info, "redis_mode"); mode != "" {
+	if mode := InfoField(info, "redis_mode"); mode != "" {
 		return mode
 	}
-	return infoField(info, "server_mode")
+	return InfoField(info, "server_mode")
 }
 
 func unfitMode(info string) string {
@@ -129,7 +131,7 @@ func unfitMode(info string) string {
 }
 
 func tooOld(info string) string {
-	version := infoField(info, "redis_version")
+	version := InfoField(info, "redis_version")
 	major, _, _ := strings.Cut(version, ".")
 	if n, err := strconv.Atoi(major); err == nil && n < 7 {
 		return "it is Redis " + version + ", and ringside needs 7.0 or later"
@@ -223,10 +225,7 @@ func IsMissing(err error) bool {
 }
 
 // InfoField reads a field from the answer to INFO; empty if there is none.
-func InfoField(info, name string) string { return infoField(info, name) }
+func InfoField(info, name string) string { return redisinfo.Field(info, name) }
 
 // InfoNumber reads a number from the answer to INFO; 0 if there is none.
-func InfoNumber(info, name string) int64 {
-	n, _ := strconv.ParseInt(infoField(info, name), 10, 64)
-	return n
-}
+func InfoNumber(info, name string) int64 { return redisinfo.Number(info, name) }

@@ -12,7 +12,7 @@ func TestExamineTellsVersionAndEviction(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: rig.Redis(t).Addr()})
 	defer client.Close()
-	version := infoField(client.Info(t.Context(), "server").Val(), "redis_version")
+	version := InfoField(client.Info(t.Context(), "server").Val(), "redis_version")
 	for _, c := range []struct{ limit, policy, evicts string }{
 		{"1gb", "allkeys-lfu", "allkeys-lfu"},
 		{"0", "allkeys-lfu", ""},

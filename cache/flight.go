@@ -292,13 +292,3 @@ func (c *Cache) countBypass(f *flight) {
 		c.metrics.leaseWaitsOver.Inc()
 	}
 }
-
-// sleep returns after d or with ctx.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}

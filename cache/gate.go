@@ -3,6 +3,8 @@ package cache
 import (
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // gate keeps reads from trying a server that just failed: they would each wait for it before they load the row anyway. After a pause
@@ -49,10 +51,8 @@ func (g *gate) report(o outcome, now time.Time) {
 	case o == answered:
 		g.pause, g.trial = 0, false
 		return
-	case g.pause == 0:
-		g.pause = g.min
-	case g.trial:
-		g.pause = min(2*g.pause, g.max)
+	case g.pause == 0, g.trial:
+		g.pause = wait.Backoff(g.pause, g.min, g.max)
 	default:
 		return // one of several that were under way when the first one failed
 	}

@@ -49,7 +49,7 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 	if err != nil {
 		return Stranger{}, fmt.Errorf("INFO server: %w", err)
 	}
-	met := Stranger{RunID: infoField(info, "run_id"), Mode: modeOf(info)}
+	met := Stranger{RunID: InfoField(info, "run_id"), Mode: modeOf(info)}
 	if met.RunID == "" {
 		return Stranger{}, errors.New("INFO server: no run_id in the answer")
 	}
@@ -62,7 +62,7 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 	if info, err = client.Info(ctx, "replication").Result(); err != nil {
 		return Stranger{}, fmt.Errorf("INFO replication: %w", err)
 	}
-	if met.Role = infoField(info, "role"); met.Role != "master" || met.Mode != "" && met.Mode != "standalone" {
+	if met.Role = InfoField(info, "role"); met.Role != "master" || met.Mode != "" && met.Mode != "standalone" {
 		return met, nil // what it answers to the rest says no more
 	}
 	if met.Refuses, err = takesWrites(ctx, client); err != nil {

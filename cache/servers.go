@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -340,10 +339,8 @@ func askRunID(ctx context.Context, c interface {
 	if err != nil {
 		return "", fmt.Errorf("INFO server: %w", err)
 	}
-	for line := range strings.Lines(info) {
-		if id, ok := strings.CutPrefix(line, "run_id:"); ok && strings.TrimSpace(id) != "" {
-			return strings.TrimSpace(id), nil
-		}
+	if id := InfoField(info, "run_id"); id != "" {
+		return id, nil
 	}
 	return "", errors.New("INFO server: no run_id in the answer")
 }

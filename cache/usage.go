@@ -1,8 +1,9 @@
 package cache
 
 import (
-	"fmt"
 	"strings"
+
+	"ringside/internal/redisinfo"
 )
 
 // Usage is what a cache server says of its memory and its keys.
@@ -28,17 +29,12 @@ func (u Usage) CanEvict() bool {
 func usageOf(info string) Usage {
 	u := Usage{
 		Used: InfoNumber(info, "used_memory") - InfoNumber(info, "mem_not_counted_for_evict"),
-		Max:  InfoNumber(info, "maxmemory"), Policy: infoField(info, "maxmemory_policy"),
+		Max:  InfoNumber(info, "maxmemory"), Policy: InfoField(info, "maxmemory_policy"),
 		Evicted: InfoNumber(info, "evicted_keys"),
 	}
-	for line := range strings.Lines(info) {
-		if !strings.HasPrefix(line, "db") {
-			continue
-		}
-		var db, keys, expiring int64
-		if _, err := fmt.Sscanf(line, "db%d:keys=%d,expires=%d", &db, &keys, &expiring); err == nil {
-			u.Keys, u.Expiring = u.Keys+keys, u.Expiring+expiring
-		}
+	databases, _ := redisinfo.Databases(info) // a malformed line must not fail the health check
+	for _, db := range databases {
+		u.Keys, u.Expiring = u.Keys+db.Keys, u.Expiring+db.Expires
 	}
 	return u
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
+	"ringside/internal/wait"
 )
 
 // The pauses between two asks while somebody else fills the entry and the server cannot be listened to.
@@ -104,7 +105,7 @@ func (c *Cache) next(ctx context.Context, w *waits) []*flight {
 		}
 		if len(again) > 0 {
 			if !now.Before(poll) {
-				w.pause = min(2*w.pause, lastPause)
+				w.pause = wait.Backoff(w.pause, firstPause, lastPause)
 			}
 			w.flights = rest
 			c.rouse(again)

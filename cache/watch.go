@@ -171,12 +171,3 @@ func takesWrites(ctx context.Context, c *redis.Client) (refuses string, err erro
 	}
 	return "", err
 }
-
-func infoField(info, name string) string {
-	for line := range strings.Lines(info) {
-		if value, ok := strings.CutPrefix(line, name+":"); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
-}

@@ -3,11 +3,12 @@ package cache
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/redisinfo"
 )
 
 // watcherPrefix begins the names of the connections by which sidecars look after a server:
@@ -46,35 +47,16 @@ func Onlookers(ctx context.Context, c redis.Cmdable) ([]Onlooker, error) {
 	return onlookers(list), err
 }
 
-// onlookers reads the answer to CLIENT LIST: a line for each connection, "id=7 ... name=... idle=0 ...".
+// onlookers finds the watchers in the reply to CLIENT LIST.
 func onlookers(list string) []Onlooker {
 	var out []Onlooker
-	for line := range strings.Lines(list) {
-		var name, addr string
-		var age, idle time.Duration
-		for field := range strings.FieldsSeq(line) {
-			switch key, value, _ := strings.Cut(field, "="); key {
-			case "name":
-				name = value
-			case "addr":
-				addr = value
-			case "age":
-				age = wholeSeconds(value)
-			case "idle":
-				idle = wholeSeconds(value)
-			}
-		}
-		if o, ok := ParseWatcher(name); ok && idle < watcherIdle {
-			o.Addr, o.Age, o.Idle = addr, age, idle
+	for _, c := range redisinfo.Clients(list) {
+		if o, ok := ParseWatcher(c.Name); ok && c.Idle < watcherIdle {
+			o.Addr, o.Age, o.Idle = c.Addr, c.Age, c.Idle
 			out = append(out, o)
 		}
 	}
 	return out
-}
-
-func wholeSeconds(text string) time.Duration {
-	n, _ := strconv.Atoi(text) // 0 if it is no number
-	return time.Duration(n) * time.Second
 }
 
 // ParseWatcher reads the name of a connection; false: it is not a watcher's. The result has only what that says.

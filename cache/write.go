@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 )
 
 // mostWriters is the most writers in the poison of one entry, each with a token. When there are more, those that came first share one
@@ -173,8 +174,8 @@ func (w *write) clean() error {
 			}
 		}
 		if !advanced {
-			sleep(ctx, pause)
-			pause = min(2*pause, lastCleanPause)
+			_ = wait.Sleep(ctx, pause)
+			pause = wait.Backoff(pause, firstCleanPause, lastCleanPause)
 		}
 	}
 	return nil

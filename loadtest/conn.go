@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/resp"
 )
 
@@ -188,16 +189,7 @@ func (c *conn) serve(ctx context.Context) {
 			c.read()
 			c.drop()
 		}
-		if ctx.Err() != nil {
-			return
-		}
-		timer := time.NewTimer(redialAfter)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
-		if ctx.Err() != nil {
+		if wait.Sleep(ctx, redialAfter) != nil {
 			return
 		}
 		if c.dial(ctx) == nil && ctx.Err() != nil {

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // keeper turns what the recorders count into a line for each second, and looks at the target's counts.
@@ -36,12 +38,8 @@ func newKeeper(ctx context.Context, plan Plan, target Target, recorders []*recor
 // watch looks at the end of every second until ctx ends.
 func (k *keeper) watch(ctx context.Context, began time.Time) {
 	for n := 0; ; n++ {
-		timer := time.NewTimer(time.Until(began.Add(time.Duration(n+1) * time.Second)))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if wait.Sleep(ctx, time.Until(began.Add(time.Duration(n+1)*time.Second))) != nil {
 			return
-		case <-timer.C:
 		}
 		k.sample(ctx, n)
 		k.fold(n - int((k.plan.Timeout+settleTime)/time.Second))

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"ringside/internal/wait"
 )
 
 // Target is what is loaded: servers that speak Redis's protocol, or clients of something else.
@@ -172,13 +174,9 @@ func (r *run) load(ctx context.Context, target Target, g generator, events []Eve
 
 func (r *run) occur(ctx context.Context, e Event) Occurrence {
 	o := Occurrence{Name: e.Name, At: e.At}
-	timer := time.NewTimer(time.Until(r.began.Add(e.At)))
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
+	if wait.Sleep(ctx, time.Until(r.began.Add(e.At))) != nil {
 		o.Error = "not done: the load had ended"
 		return o
-	case <-timer.C:
 	}
 	o.At = r.now()
 	if err := e.Do(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ringside/internal/childproc"
+	"ringside/internal/wait"
 )
 
 // Sidecars are what is loaded.
@@ -99,12 +100,7 @@ func (m *meter) settle(ctx context.Context) {
 			if ctx.Err() != nil || err == nil && !brief(text) {
 				break
 			}
-			timer := time.NewTimer(200 * time.Millisecond)
-			select {
-			case <-ctx.Done():
-			case <-timer.C:
-			}
-			timer.Stop()
+			_ = wait.Sleep(ctx, 200*time.Millisecond)
 		}
 	}
 }

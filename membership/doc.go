@@ -56,5 +56,5 @@
 // one of up to 10 it waits 12 s when four more sidecars confirm the suspicion and up to 72 s when fewer do; with 100
 // sidecars, 24 to 144 s. Nothing that must be exact may be built on it.
 //
-// Imports nothing of ringside. It must not import ring: a list of members is not a placement.
+// Of ringside it imports only internal/wait. It must not import ring: a list of members is not a placement.
 package membership

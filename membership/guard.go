@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -53,10 +55,8 @@ func (g *Gossip) guardName(ctx context.Context, ml *memberlist.Memberlist) error
 		case watch:
 			g.log.Warn("a process that had this sidecar's name does not answer; waiting for the others to forget it", "addr", r.addr.String())
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pause) != nil {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }
@@ -78,10 +78,8 @@ func (g *Gossip) watchRival(ctx context.Context, ml *memberlist.Memberlist, r ri
 		if v != watch {
 			return v, nil
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, askRival) != nil {
 			return watch, errNameUnsettled
-		case <-time.After(askRival):
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // pace says how eagerly topologies travel.
@@ -40,11 +42,7 @@ type asking struct {
 
 // wait is how long the question stays open.
 func (a asking) wait(p pace) time.Duration {
-	d := p.askAgain
-	for i := 1; i < a.count && d < p.askAtMost; i++ {
-		d *= 2
-	}
-	return min(d, p.askAtMost)
+	return wait.BackoffAfter(max(a.count, 1), p.askAgain, p.askAtMost)
 }
 
 // planTopology decides who is sent our topology unasked, and whom we ask for theirs. peers are those alive, their relation to own up to
@@ -124,16 +122,16 @@ func (j joining) due(now time.Time, interval time.Duration) bool {
 	if j.last.IsZero() {
 		return true
 	}
-	wait := time.Duration(float64(interval) * (1 + j.jitter))
+	pause := time.Duration(float64(interval) * (1 + j.jitter))
 	switch {
 	case j.disputed:
-		wait = min(wait, 2*time.Second)
+		pause = min(pause, 2*time.Second)
 	case j.alone:
-		wait = min(wait, 500*time.Millisecond<<min(j.failures, 10))
+		pause = wait.BackoffAfter(min(j.failures, 10)+1, 500*time.Millisecond, pause)
 	case j.following():
-		wait = min(wait, time.Duration(float64(followFirst<<(2*j.follows))*(1+j.jitter)))
+		pause = min(pause, time.Duration(float64(followFirst<<(2*j.follows))*(1+j.jitter)))
 	}
-	return now.Sub(j.last) >= wait
+	return now.Sub(j.last) >= pause
 }
 
 // maxSeeds is how many addresses one attempt dials. memberlist alone would dial every address of a name, one after another.

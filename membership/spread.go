@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -58,10 +60,8 @@ func (g *Gossip) spread(ctx context.Context, ml *memberlist.Memberlist) error {
 		g.mu.Unlock()
 		if p.msg != nil {
 			g.sendPacket(ml, p)
-			select {
-			case <-ctx.Done():
+			if wait.Sleep(ctx, eagerPause) != nil {
 				return nil
-			case <-time.After(eagerPause):
 			}
 		}
 		select {

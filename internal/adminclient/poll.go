@@ -3,6 +3,8 @@ package adminclient
 import (
 	"context"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // poller repeats one request until its answer ends a wait. A failed request is retried, since the sidecar may be
@@ -37,10 +39,7 @@ func (p poller[T]) run(ctx context.Context, c *Client, limit time.Duration) erro
 		if time.Since(began) > limit {
 			return p.expired(answer.Value)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(c.pollInterval):
-		}
+		_ = wait.Sleep(ctx, c.pollInterval)
 	}
 }
 

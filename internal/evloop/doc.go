@@ -38,5 +38,5 @@
 //
 // # Imports
 //
-// It imports nothing of ringside: the proxy is tested on it, and it is tested on nothing but sockets.
+// Of ringside it imports only internal/wait: the proxy is tested on it, and it is tested on nothing but sockets.
 package evloop

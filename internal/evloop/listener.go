@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ringside/internal/wait"
 )
 
 // ListenConfig says where to listen.
@@ -174,7 +176,7 @@ func (n *Listener) suspend() {
 	}
 	n.loop.stats.acceptPauses.Add(1)
 	n.resume = n.loop.AfterFunc(n.pause, n.watchAgain)
-	n.pause = min(2*n.pause, maxAcceptPause)
+	n.pause = wait.Backoff(n.pause, minAcceptPause, maxAcceptPause)
 }
 
 func (n *Listener) watchAgain() {

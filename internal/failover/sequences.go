@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -139,10 +140,7 @@ func (s *Sequences) Run(ctx context.Context) error {
 		s.pending, s.failure = nil, a.err
 		s.mu.Unlock()
 		close(a.done)
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryPause):
-		}
+		_ = wait.Sleep(ctx, retryPause)
 	}
 }
 

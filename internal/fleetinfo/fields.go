@@ -1,8 +1,10 @@
 package fleetinfo
 
 import (
+	"maps"
 	"strconv"
-	"strings"
+
+	"ringside/internal/redisinfo"
 )
 
 // Fields are one server's values by name, from INFO or from CONFIG GET. nil stands for a server that did not answer.
@@ -12,15 +14,7 @@ type Fields map[string]string
 type Field struct{ Name, Value string }
 
 // Parse reads the answer to INFO. A section's heading is kept as a name without a value.
-func Parse(info string) Fields {
-	fields := Fields{}
-	for line := range strings.Lines(info) {
-		if name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name != "" {
-			fields[name] = value
-		}
-	}
-	return fields
-}
+func Parse(info string) Fields { return maps.Collect(redisinfo.Fields(info)) }
 
 // listed is a name that may be passed on, and how its values are combined.
 type listed struct {

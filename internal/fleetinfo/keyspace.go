@@ -3,14 +3,12 @@ package fleetinfo
 import (
 	"fmt"
 	"strconv"
+
+	"ringside/internal/redisinfo"
 )
 
 // Keyspace is one line of INFO keyspace.
-type Keyspace struct {
-	Keys    int64
-	Expires int64 // of Keys, those with an expiry
-	AvgTTL  int64 // of those, in milliseconds
-}
+type Keyspace redisinfo.Database
 
 const keyspaceFormat = "keys=%d,expires=%d,avg_ttl=%d"
 
@@ -24,8 +22,8 @@ func (f Fields) Keyspace(db int) (k Keyspace, known bool) {
 		_, known = f["# Keyspace"]
 		return Keyspace{}, known
 	}
-	_, err := fmt.Sscanf(line, keyspaceFormat, &k.Keys, &k.Expires, &k.AvgTTL)
-	return k, err == nil
+	d, ok := redisinfo.ParseDatabase(line)
+	return Keyspace(d), ok
 }
 
 // Without takes keys away, of which expires are known to have an expiry. They were counted a moment later than k, so

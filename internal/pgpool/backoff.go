@@ -3,6 +3,8 @@ package pgpool
 import (
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -21,7 +23,7 @@ type backoff struct {
 
 // backoffAfter is the pause after so many refusals in a row. random lies in [0, 1).
 func backoffAfter(refusals int, random float64) time.Duration {
-	pause := min(firstBackoff<<min(refusals-1, 10), lastBackoff)
+	pause := wait.BackoffAfter(refusals, firstBackoff, lastBackoff)
 	return time.Duration(float64(pause) * (0.5 + random/2))
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/wait"
 )
 
 // ConnectSemaphore admits at most width callers of the whole cluster at a time to connect to the named server. It keeps
@@ -113,7 +115,7 @@ func (p *Pool) connectPermit(ctx context.Context) (release func(), err error) {
 		p.backoff.refused(time.Now(), rand.Float64())
 		return nil, ErrNoConnectPermit
 	}
-	if release == nil && sleep(ctx, p.backoff.left(time.Now())) != nil {
+	if release == nil && wait.Sleep(ctx, p.backoff.left(time.Now())) != nil {
 		return nil, ErrNoConnectPermit
 	}
 	return release, nil

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/wait"
 )
 
 // The server itself enforces the budget. Before a session does any work it takes one of the numbered slots, a
@@ -122,15 +124,15 @@ func withSlotWait(ctx context.Context) context.Context {
 // takeSlot gives a new session a slot, or returns errNoSlot.
 func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 	p.slots.contested.Store(true)
-	var wait time.Duration
+	var maxWait time.Duration
 	if ctx.Value(slotWaitKey{}) != nil && p.Held() == 0 {
-		wait = StarvingWait
+		maxWait = StarvingWait
 	}
 	started := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout+wait)
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout+maxWait)
 	defer cancel()
 	var signal starvingSignal
-	for pause := starvingPoll; ; pause = min(2*pause, lastStarvingPoll) {
+	for pause := starvingPoll; ; pause = wait.Backoff(pause, starvingPoll, lastStarvingPoll) {
 		got, err := p.trySlot(ctx, conn)
 		if err != nil {
 			return err
@@ -138,7 +140,7 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 		if got {
 			break
 		}
-		waits := time.Since(started) < wait
+		waits := time.Since(started) < maxWait
 		if waits {
 			if err := signal.raise(ctx, conn); err != nil {
 				return err
@@ -150,7 +152,7 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 			p.backoff.refused(time.Now(), rand.Float64())
 			return errNoSlot
 		}
-		if err := sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
+		if err := wait.Sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
 			return err
 		}
 	}
@@ -212,7 +214,7 @@ func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
 	if holders := p.clients.holders(); holders != nil {
 		sql, args = listedWithClientsSQL, append(args, holders)
 	}
-	for started, pause := time.Now(), listedPause; ; pause *= 2 {
+	for started, pause := time.Now(), listedPause; ; pause = wait.Backoff(pause, listedPause, listedWait) {
 		var listed int
 		if err := conn.QueryRow(ctx, sql, args...).Scan(&listed); err != nil {
 			return err
@@ -220,19 +222,8 @@ func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
 		if listed <= p.slots.count() || time.Since(started) > listedWait {
 			return nil
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -85,7 +87,7 @@ func openBeside(ctx context.Context, conn *pgx.Conn, sql string) (*pgconn.PgConn
 func (w *Watchdog) beat(ctx context.Context) {
 	defer close(w.stopped)
 	defer w.closeSessions()
-	for sleep(ctx, heartbeatEvery) == nil {
+	for wait.Sleep(ctx, heartbeatEvery) == nil {
 		if w.heartbeat.Ping(ctx) != nil {
 			return
 		}

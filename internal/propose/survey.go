@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,6 +15,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/redisinfo"
 	"ringside/sidecar/topology"
 )
 
@@ -62,9 +61,6 @@ func (d *draft) surveyServers(ctx context.Context, dep *deployment.Deployment) [
 	return errs
 }
 
-// keyspaceLine matches a database in the answer to INFO keyspace.
-var keyspaceLine = regexp.MustCompile(`(?m)^db([0-9]+):keys=([1-9][0-9]*)`)
-
 // survey fills s.found. The error continues a sentence that begins with the server.
 func (s *server) survey(ctx context.Context, client *redis.Client) (err error) {
 	if s.facts, err = cache.Examine(ctx, client); err != nil {
@@ -80,10 +76,15 @@ func (s *server) survey(ctx context.Context, client *redis.Client) (err error) {
 	if err != nil {
 		return s.explain(err)
 	}
+	databases, err := redisinfo.Databases(info)
+	if err != nil {
+		return s.explain(err)
+	}
 	s.keys = map[int]int64{}
-	for _, m := range keyspaceLine.FindAllStringSubmatch(info, -1) {
-		n, _ := strconv.Atoi(m[1])
-		s.keys[n], _ = strconv.ParseInt(m[2], 10, 64)
+	for n, db := range databases {
+		if db.Keys > 0 {
+			s.keys[n] = db.Keys
+		}
 	}
 	if s.keys[0], err = cache.CountKeys(ctx, client); err != nil {
 		return s.explain(err)

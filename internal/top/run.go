@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/adminclient"
+	"ringside/internal/wait"
 )
 
 // Options are the flags of ringside top.
@@ -38,7 +39,7 @@ func Run(ctx context.Context, client *adminclient.Client, o Options, out io.Writ
 
 // printViews is the mode for scripts, in which a failed refresh is an error.
 func printViews(ctx context.Context, c *collector, o Options, out io.Writer) error {
-	for sleep(ctx, o.Every) {
+	for wait.Sleep(ctx, o.Every) == nil {
 		v, err := c.collect(ctx)
 		if err != nil {
 			return err
@@ -71,7 +72,7 @@ func drawViews(ctx context.Context, c *collector, every time.Duration, latest vi
 	show := func(v view) bool {
 		now := time.Now().Format(time.TimeOnly)
 		s.draw(fmt.Sprintf("ringside top   %s   %s   every %v, q ends it", host, now, every), v.lines())
-		return sleep(ctx, every)
+		return wait.Sleep(ctx, every) == nil
 	}
 	for show(latest) {
 		v, err := c.collect(ctx)
@@ -82,14 +83,4 @@ func drawViews(ctx context.Context, c *collector, every time.Duration, latest vi
 		}
 	}
 	return nil
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/redisinfo"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -88,7 +89,16 @@ func (c *cacheServer) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.runID, c.keys = cache.InfoField(info, "run_id"), keysByDatabase(info)
+	c.runID, c.keys = cache.InfoField(info, "run_id"), map[int]int64{}
+	databases, err := redisinfo.Databases(info)
+	if err != nil {
+		return err
+	}
+	for n, db := range databases {
+		if n < topology.Databases {
+			c.keys[n] = db.Keys
+		}
+	}
 	text, err := c.client.Get(ctx, topology.MarkerName).Result()
 	if err != nil && !noString(err) {
 		return err
@@ -99,18 +109,6 @@ func (c *cacheServer) read(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// keysByDatabase reads the lines "db0:keys=5,expires=1,avg_ttl=0" of INFO. Pure.
-func keysByDatabase(info string) map[int]int64 {
-	counts := map[int]int64{}
-	for db := range topology.Databases {
-		var keys int64
-		if n, _ := fmt.Sscanf(cache.InfoField(info, "db"+strconv.Itoa(db)), "keys=%d", &keys); n == 1 {
-			counts[db] = keys
-		}
-	}
-	return counts
 }
 
 // identity returns that of the cluster; the zero value if there is none. Without a catalog and a saved topology the

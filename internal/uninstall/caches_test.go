@@ -64,7 +64,7 @@ func TestSidecarHosts(t *testing.T) {
 		"ringside-fan":                        false,
 		"":                                    false,
 	} {
-		hosts := sidecarHosts(connections("id=1 addr=127.0.0.9:4711 name="+name+" idle=9000\n"), cluster)
+		hosts := sidecarHosts("id=1 addr=127.0.0.9:4711 name="+name+" idle=9000\n", cluster)
 		if slices.Equal(hosts, []string{"127.0.0.9"}) != want {
 			t.Errorf("%q: %q", name, hosts)
 		}

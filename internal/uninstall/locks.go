@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
 
@@ -66,7 +67,7 @@ func (db *database) step(what string, on object, sql string) Step {
 				return inUse(now)
 			}
 			before = now
-			if err := sleep(ctx, lockPause/2+rand.N(lockPause)); err != nil {
+			if err := wait.Sleep(ctx, lockPause/2+rand.N(lockPause)); err != nil {
 				return err
 			}
 		}
@@ -135,14 +136,5 @@ func (s *survey) lockDatabases(ctx context.Context) {
 			s.plan.refuse("%v: a sidecar is starting, or another uninstall is at work: let it end, and run the "+
 				"command again", db)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
 	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/display"
+	"ringside/internal/redisinfo"
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
@@ -45,7 +47,7 @@ func (s *survey) sightings(ctx context.Context) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%v: %w", c, err)
 		}
-		if from := sidecarHosts(connections(list), s.identity()); len(from) > 0 {
+		if from := sidecarHosts(list, s.identity()); len(from) > 0 {
 			seen = append(seen, fmt.Sprintf("cache server %s from %s", c.name, some(from)))
 		}
 	}
@@ -69,7 +71,7 @@ func (s *survey) sightings(ctx context.Context) ([]string, error) {
 
 func (s *survey) refuseWhileSidecarsRun(ctx context.Context) {
 	seen, err := s.sightings(ctx)
-	for start := time.Now(); len(seen) > 0 && time.Since(start) < leavingTime && sleep(ctx, leavingPoll) == nil; {
+	for start := time.Now(); len(seen) > 0 && time.Since(start) < leavingTime && wait.Sleep(ctx, leavingPoll) == nil; {
 		seen, err = s.sightings(ctx)
 	}
 	listing := func(c *cacheServer) bool { return !c.unlisted }
@@ -96,38 +98,18 @@ func (s *survey) checkNoSidecar(ctx context.Context) error {
 	return nil
 }
 
-// connection is a line of CLIENT LIST.
-type connection struct{ name, addr string }
-
-func connections(list string) []connection {
-	var all []connection
-	for line := range strings.Lines(list) {
-		var c connection
-		for field := range strings.FieldsSeq(line) {
-			switch key, value, _ := strings.Cut(field, "="); key {
-			case "name":
-				c.name = value
-			case "addr":
-				c.addr = value
-			}
-		}
-		all = append(all, c)
-	}
-	return all
-}
-
 // sidecarHosts returns the hosts from which sidecars are connected, but for those of another cluster that only watch
 // the server. Pure.
-func sidecarHosts(all []connection, cluster topology.Identity) []string {
+func sidecarHosts(clientList string, cluster topology.Identity) []string {
 	var hosts []string
-	for _, c := range all {
-		_, calls := topology.ParseCaller(c.name)
-		if w, watches := cache.ParseWatcher(c.name); !calls && (!watches || !w.Uses && otherID(w.Cluster, cluster)) {
+	for _, c := range redisinfo.Clients(clientList) {
+		_, calls := topology.ParseCaller(c.Name)
+		if w, watches := cache.ParseWatcher(c.Name); !calls && (!watches || !w.Uses && otherID(w.Cluster, cluster)) {
 			continue
 		}
-		host, _, err := net.SplitHostPort(c.addr)
+		host, _, err := net.SplitHostPort(c.Addr)
 		if err != nil {
-			host = c.addr
+			host = c.Addr
 		}
 		hosts = append(hosts, host)
 	}

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -31,7 +33,7 @@ func (b backoff) after(success bool, now time.Time, random float64) backoff {
 	if success {
 		return backoff{pause: b.pause / 2, until: now}
 	}
-	pause := min(max(2*b.pause, firstPause), lastPause)
+	pause := wait.Backoff(b.pause, firstPause, lastPause)
 	return backoff{pause: pause, until: now.Add(time.Duration(float64(pause) * (0.5 + random)))}
 }
 
@@ -58,12 +60,5 @@ func (s *backoffs) await(ctx context.Context, door string) error {
 	if left <= 0 {
 		return nil
 	}
-	timer := time.NewTimer(left)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
+	return wait.Sleep(ctx, left)
 }

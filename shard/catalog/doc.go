@@ -22,5 +22,5 @@
 // The database may be a shard as well: the table stands in the schema "ringside" beside the shard's own, and is installed under the same
 // advisory lock.
 //
-// Imports nothing of ringside.
+// Of ringside it imports only internal/wait.
 package catalog

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 )
 
 // maxDoor is the largest number of tickets of one door.
@@ -170,10 +171,8 @@ func (c *Catalog) shutDoors(err error) {
 // awaitAnswer asks a silent catalog until it says anything, if only that it is down, or Close is called.
 func (c *Catalog) awaitAnswer() {
 	for silent := true; silent; {
-		select {
-		case <-c.ctx.Done():
+		if wait.Sleep(c.ctx, doorShut) != nil {
 			return
-		case <-time.After(doorShut):
 		}
 		call, cancel := context.WithTimeout(c.ctx, doorCall)
 		silent = errors.Is(c.db.Ping(call), context.DeadlineExceeded)

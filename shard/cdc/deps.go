@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // failedPause is the first pause after a failed Invalidate or Flush. It doubles up to failedMost.
@@ -52,7 +54,7 @@ func (f *follower) insist(
 		defer cancel()
 		return call(limited)
 	}
-	for pause := failedPause; ; pause = min(2*pause, failedMost) {
+	for pause := failedPause; ; pause = wait.Backoff(pause, failedPause, failedMost) {
 		err := once()
 		if err == nil {
 			if pause > failedPause {

@@ -65,6 +65,6 @@
 //
 // # Imports
 //
-// It imports shard, shard/keyspace, internal/pgpool and pgx. It knows no cache, no ring and no topology: what is done
-// about a change is a function that it is given.
+// It imports shard, shard/keyspace, internal/pgpool, internal/wait and pgx. It knows no cache, no ring and no topology:
+// what is done about a change is a function that it is given.
 package cdc

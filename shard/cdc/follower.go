@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -120,11 +121,7 @@ func (f *follower) setStage(s stage) {
 
 // sleep waits for about d. Its error is that of ctx.
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(jitter(d, rand.N[time.Duration])):
-	}
-	return ctx.Err()
+	return wait.Sleep(ctx, jitter(d, rand.N[time.Duration]))
 }
 
 // afterTerm draws the conclusions of what ended a term, and returns the pause until the lease is claimed again.

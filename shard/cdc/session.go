@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -262,10 +264,10 @@ func (s *session) deliver(ctx context.Context) error {
 	switch {
 	case blocked == 0:
 		s.blocked = 0
-	case progress || s.blocked == 0:
+	case progress:
 		s.blocked = notVisiblePause
 	default:
-		s.blocked = min(2*s.blocked, notVisibleMost)
+		s.blocked = wait.Backoff(s.blocked, notVisiblePause, notVisibleMost)
 	}
 	if passed > s.beats.passed {
 		return s.beatPassed(ctx, passed)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 )
 
 const (
@@ -175,7 +176,7 @@ func (t *term) conclude(err error) (pause, yield time.Duration) {
 		t.become(StandBy, "the change stream cannot be read on: "+t.broken, "")
 		t.say(slog.LevelWarn, "the change stream cannot be read on: a new slot will be made, and cached rows flushed",
 			"error", err)
-		return min(look<<min(t.failures-1, 8), retryMost), 2 * retryMost
+		return wait.BackoffAfter(t.failures, look, min(256*look, retryMost)), 2 * retryMost
 	}
 	t.upkeep.Store(uint32(relax))
 	if s != setting {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -32,9 +33,9 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 			return shard.ErrMoveTaken
 		}
 		if s.Lost {
-			return sleep(ctx, afterError)
+			return wait.Sleep(ctx, afterError)
 		}
-		return sleep(ctx, glance)
+		return wait.Sleep(ctx, glance)
 	case shard.MoveClaimTo:
 		return p.to.claim(ctx)
 	case shard.MoveClaimFrom:
@@ -104,7 +105,7 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveStuck:
 		p.holdUp(fmt.Sprintf("the two shards contradict each other (shard %s says %q, shard %s says %q), so one has lost commits: "+
 			"run ringside move verify --repair", p.spec.From, s.From.State, p.spec.To, s.To.State))
-		return sleep(ctx, afterError)
+		return wait.Sleep(ctx, afterError)
 	}
 	return nil
 }
@@ -299,7 +300,7 @@ func (p *part) unpin(ctx context.Context) error {
 
 // later puts the next attempt at a cut-over off.
 func (p *part) later(ctx context.Context, why error) error {
-	p.pause = min(max(2*p.pause, p.cfg.Retry), 16*p.cfg.Retry)
+	p.pause = wait.Backoff(p.pause, p.cfg.Retry, 16*p.cfg.Retry)
 	p.next = time.Now().Add(p.pause)
 	p.setBack(fmt.Sprintf("the cut-over is tried again: %v", why))
 	p.met.attempts.WithLabelValues("put off").Inc()

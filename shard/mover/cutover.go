@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/standby"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -123,7 +124,7 @@ func (p *part) awaitClosed(ctx context.Context) error {
 			return &putOff{fmt.Sprintf("after %v (limits.move_cutover) %s",
 				p.cfg.Block, last.Reason("shard "+p.spec.From, p.closedAt))}
 		}
-		if err := sleep(ctx, pollingPause); err != nil {
+		if err := wait.Sleep(ctx, pollingPause); err != nil {
 			return err
 		}
 	}

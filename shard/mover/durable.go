@@ -10,6 +10,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/internal/standby"
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -153,7 +154,7 @@ func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
 	}
 	if step == shard.MoveClean && !p.deps.Ring().has(p.spec.NewPart) { // the catalog has lost the new map
 		p.published = false
-		return cmpErr(sleep(ctx, standbyPoll), shard.ErrMoveState)
+		return cmpErr(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
 	}
 	if sessions := p.from.sessions + p.to.sessions; p.pending.step != step || p.pending.sessions != sessions {
 		p.pending = stepProof{proof: newProof(p.standbys), step: step, sessions: sessions}
@@ -171,7 +172,7 @@ func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
 	if why != "" {
 		p.pending.why = why
 		p.holdUp(why)
-		return cmpErr(sleep(ctx, standbyPoll), shard.ErrMoveState)
+		return cmpErr(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
 	}
 	if p.pending.why != "" {
 		p.holdUp("")
@@ -237,7 +238,7 @@ func (w *TableWork) await(ctx context.Context, ask func() (why string, err error
 		if why == "" {
 			return nil
 		}
-		if sleep(ctx, standbyPoll) != nil {
+		if wait.Sleep(ctx, standbyPoll) != nil {
 			return errors.New(why)
 		}
 	}

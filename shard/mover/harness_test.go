@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/rig"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -117,7 +118,7 @@ func connect(t testing.TB, dsn string) *pgx.Conn {
 
 // keep brings the shards to the epoch of the map, as keepers do.
 func (r *fixture) keep(ctx context.Context) {
-	for sleep(ctx, 20*time.Millisecond) == nil {
+	for wait.Sleep(ctx, 20*time.Millisecond) == nil {
 		now := r.now()
 		for _, name := range now.Shards {
 			if v, _ := r.fleet.Confirmation(name).View(); v.Epoch < now.Epoch && !r.unkept.Load() {

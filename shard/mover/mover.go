@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ringside/internal/standby"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -140,7 +141,7 @@ func (m *Mover) attend(ctx context.Context) error {
 
 // keepLease renews the lease until ctx ends or it may be over.
 func (m *Mover) keepLease(ctx context.Context, journal *catalog.Catalog, token uint64, renewed time.Time) {
-	for sleep(ctx, m.cfg.Lease/4) == nil {
+	for wait.Sleep(ctx, m.cfg.Lease/4) == nil {
 		asked := time.Now()
 		_, ok, err := journal.Lead(ctx, m.cfg.Holder, token, m.cfg.Lease)
 		switch {
@@ -257,7 +258,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 		if len(under) == 0 && !quiet {
 			pause = 10 * time.Millisecond
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

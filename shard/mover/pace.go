@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // work is what is done to the rows of a page.
@@ -80,5 +82,5 @@ func (p *part) afterPage(ctx context.Context, w work, rows int64, took time.Dura
 	if p.pace == nil {
 		return p.rest(ctx, took)
 	}
-	return sleep(ctx, p.pace.owe(w, rows, took, time.Now()))
+	return wait.Sleep(ctx, p.pace.owe(w, rows, took, time.Now()))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/standby"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
@@ -165,12 +166,12 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 			pause := afterError
 			switch {
 			case errors.Is(err, errBusy): // each attempt keeps writers waiting
-				p.pause = min(max(2*p.pause, p.cfg.Retry), 16*p.cfg.Retry)
+				p.pause = wait.Backoff(p.pause, p.cfg.Retry, 16*p.cfg.Retry)
 				pause = p.pause
 			case !p.frozen.IsZero():
 				pause = glance
 			}
-			_ = sleep(ctx, pause)
+			_ = wait.Sleep(ctx, pause)
 		}
 	}
 	p.giveUp()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -388,7 +389,7 @@ func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint1
 			if err != nil || there {
 				return t.Name, err
 			}
-			if err := sleep(ctx, time.Since(begun)); err != nil {
+			if err := wait.Sleep(ctx, time.Since(begun)); err != nil {
 				return "", err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/wait"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
 )
@@ -145,7 +146,7 @@ select ringside.lock_references(); set local lock_timeout to default`, milliseco
 			waiting(inTheWay)
 		}
 		before = writers
-		if err := sleep(ctx, tableLockPause/2+rand.N(tableLockPause)); err != nil {
+		if err := wait.Sleep(ctx, tableLockPause/2+rand.N(tableLockPause)); err != nil {
 			return err
 		}
 	}

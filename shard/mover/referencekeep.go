@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -253,7 +254,7 @@ func (p *part) awaitCopies(ctx context.Context) error {
 	err := p.requireCopies(ctx)
 	if why, later := errors.AsType[*putOff](err); later {
 		p.holdUp(why.Error())
-		return cmpErr(sleep(ctx, afterError), shard.ErrMoveState)
+		return cmpErr(wait.Sleep(ctx, afterError), shard.ErrMoveState)
 	}
 	return err
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/wait"
 )
 
 // This file compares the copies of reference tables with the home shard's rows.
@@ -282,7 +284,7 @@ func (s shardSession) awaitWriters(ctx context.Context, tables []reference) erro
 		if time.Since(begun) > settleWithin {
 			return fmt.Errorf("shard %s: %s is still writing a copy: look again", s.name, processNames(pids))
 		}
-		if err := sleep(ctx, pollingPause); err != nil {
+		if err := wait.Sleep(ctx, pollingPause); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -27,7 +28,7 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 	// A failover of the catalog can bring the former map back, until the source's view has a copy of the new one.
 	if !current.has(p.spec.NewPart) {
 		p.published, p.release = false, release{}
-		return cmpErr(sleep(ctx, glance), shard.ErrMoveState)
+		return cmpErr(wait.Sleep(ctx, glance), shard.ErrMoveState)
 	}
 	if !r.from && !lost {
 		if err := p.drop(ctx, p.from); err != nil {
@@ -54,13 +55,13 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 		r.done, p.aged = true, time.Now().Add(p.cfg.Grace)
 		return nil
 	case lost:
-		return sleep(ctx, afterError)
+		return wait.Sleep(ctx, afterError)
 	case r.come.IsZero() && time.Since(r.began) > 2*p.cfg.ViewTTL:
 		p.holdUp(behind(p.spec.From, p.viewOf(p.spec.From).Epoch, r.epoch))
 	default:
 		p.holdUp("")
 	}
-	return sleep(ctx, glance)
+	return wait.Sleep(ctx, glance)
 }
 
 // drop lets the view of one shard change again, the source's only to an epoch that has the new map: a keeper may have heard of a change of the ring during the cut-over, and of

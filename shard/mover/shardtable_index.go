@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/wait"
 )
 
 // blockerInterval is how often a concurrent build is asked what it waits for.
@@ -104,7 +106,7 @@ func (t *tableSession) concurrently(ctx context.Context, sql string) error {
 
 // watchBlockers reports what a process waits for, until ctx ends. It is only for messages, so it gives up on an error.
 func watchBlockers(ctx context.Context, config *pgx.ConnConfig, pid uint32, report func(string)) {
-	if sleep(ctx, blockerInterval) != nil {
+	if wait.Sleep(ctx, blockerInterval) != nil {
 		return
 	}
 	conn, err := pgx.ConnectConfig(ctx, config)
@@ -118,7 +120,7 @@ func watchBlockers(ctx context.Context, config *pgx.ConnConfig, pid uint32, repo
 			return
 		}
 		report(processNames(pids))
-		if sleep(ctx, blockerInterval) != nil {
+		if wait.Sleep(ctx, blockerInterval) != nil {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
 
@@ -81,7 +82,7 @@ func (t *tableSession) lock(ctx context.Context) error {
 			return nil
 		}
 		t.report(processNames(holders))
-		if err := sleep(ctx, tableLockPause); err != nil {
+		if err := wait.Sleep(ctx, tableLockPause); err != nil {
 			return err
 		}
 	}
@@ -166,7 +167,7 @@ func (t *tableSession) brieflyAfter(ctx context.Context, before []holder, r rela
 			return errTableInUse
 		}
 		before = holders
-		if err := sleep(ctx, tableLockPause/2+rand.N(tableLockPause)); err != nil {
+		if err := wait.Sleep(ctx, tableLockPause/2+rand.N(tableLockPause)); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
@@ -312,7 +313,7 @@ func retryLock(ctx context.Context, attempt func(queue bool) error) error {
 				return errBusy
 			}
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -417,17 +418,6 @@ func code(err error) string {
 		return pg.Code
 	}
 	return ""
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }
 
 // numbers writes vnodes as an array literal of SQL.

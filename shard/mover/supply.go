@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
 
@@ -36,7 +37,7 @@ func supply(ctx context.Context, conn *pgx.Conn, need origin.EndpointNeed) error
 	t := &tableSession{conn: conn, oid: need.Table, name: need.TableName, patience: time.Nanosecond}
 	before, err := t.holders(ctx, t.whole(), blockWrites)
 	if err == nil && len(before) > 0 {
-		err = sleep(ctx, tableLockWait) // shows which of them last
+		err = wait.Sleep(ctx, tableLockWait) // shows which of them last
 	}
 	if err != nil {
 		return err

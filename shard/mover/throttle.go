@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // breathe waits while copying would harm: a standby lags, the log grows too fast, or requests wait for connections. It is no error however long it takes.
@@ -29,7 +31,7 @@ func (p *part) breathe(ctx context.Context) error {
 		if owed := time.Until(p.to.logPaid); owed > 0 {
 			pause = min(pause, owed) // pages may be much shorter than a pause
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -138,7 +140,7 @@ func (p *part) restUpTo(ctx context.Context, took time.Duration, most float64) e
 	if p.gently() {
 		share = min(p.toll.rest(), most)
 	}
-	err := sleep(ctx, p.toll.owe(time.Duration(share*float64(took)), time.Now()))
+	err := wait.Sleep(ctx, p.toll.owe(time.Duration(share*float64(took)), time.Now()))
 	p.uses(p.toll.whileResting)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -33,7 +34,7 @@ func (r *fixture) write(n, rows int) *writers {
 		w.wait.Go(func() {
 			random := rand.New(rand.NewPCG(uint64(i), 1))
 			for ctx.Err() == nil {
-				_ = sleep(ctx, time.Duration(random.IntN(int(w.r.pause)+1)))
+				_ = wait.Sleep(ctx, time.Duration(random.IntN(int(w.r.pause)+1)))
 				id := 1 + random.IntN(w.rows)
 				if random.IntN(4) == 0 {
 					w.read(ctx, id)
@@ -90,7 +91,7 @@ func (w *writers) increment(ctx context.Context, id int) {
 			return
 		}
 		now = w.r.now()
-		_ = sleep(ctx, 2*time.Millisecond)
+		_ = wait.Sleep(ctx, 2*time.Millisecond)
 	}
 }
 
@@ -113,7 +114,7 @@ func (w *writers) read(ctx context.Context, id int) {
 			return
 		}
 		now = w.r.now()
-		_ = sleep(ctx, time.Millisecond)
+		_ = wait.Sleep(ctx, time.Millisecond)
 	}
 }
 

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -160,10 +160,8 @@ func (p *pool) standBack(ctx context.Context, tx pgx.Tx) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(queuedTime):
+	if err := wait.Sleep(ctx, queuedTime); err != nil {
+		return err
 	}
 	after, err := look()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -177,8 +178,7 @@ func nextQuestion(ttl time.Duration, failures int, random float64) time.Duration
 	if failures == 0 {
 		return time.Duration(float64(ttl) * (0.40 + 0.06*random))
 	}
-	pause := firstPause << min(failures-1, 10)
-	pause = min(pause, maxPause)
+	pause := wait.BackoffAfter(failures, firstPause, maxPause)
 	return time.Duration(float64(pause) * (0.75 + 0.25*random))
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -91,13 +92,13 @@ func (c *Carrier) Close() {
 
 // queue are the keys of one route that somebody waits for. They are carried in batches: whoever comes while one is under way waits for the next.
 type queue struct {
-	byKey   map[string]*wait // those whose outcome is not known yet
-	next    []*wait          // those that are in no batch
+	byKey   map[string]*awaitedKey // those whose outcome is not known yet
+	next    []*awaitedKey          // those that are in no batch
 	workers int
 }
 
-// wait is one key that is waited for, by one or more callers.
-type wait struct {
+// awaitedKey is one key that is waited for, by one or more callers.
+type awaitedKey struct {
 	key   string
 	until time.Time
 	tries int
@@ -124,7 +125,7 @@ func (c *Carrier) Carry(ctx context.Context, h topology.Handover, to string, key
 	}
 }
 
-func (c *Carrier) enqueue(r route, key string) (*wait, error) {
+func (c *Carrier) enqueue(r route, key string) (*awaitedKey, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -132,7 +133,7 @@ func (c *Carrier) enqueue(r route, key string) (*wait, error) {
 	}
 	q := c.queues[r]
 	if q == nil {
-		q = &queue{byKey: map[string]*wait{}}
+		q = &queue{byKey: map[string]*awaitedKey{}}
 		c.queues[r] = q
 	}
 	if w := q.byKey[key]; w != nil {
@@ -142,7 +143,7 @@ func (c *Carrier) enqueue(r route, key string) (*wait, error) {
 		return nil, cache.ErrBusy
 	}
 	c.metrics.asked.Inc()
-	w := &wait{key: key, until: time.Now().Add(c.cfg.CarryTimeout), done: make(chan struct{})}
+	w := &awaitedKey{key: key, until: time.Now().Add(c.cfg.CarryTimeout), done: make(chan struct{})}
 	q.byKey[key] = w
 	q.next = append(q.next, w)
 	if q.workers < c.cfg.Parallel {
@@ -163,13 +164,13 @@ func (c *Carrier) serve(r route, q *queue) {
 			return
 		}
 		if c.attempt(r, q, batch) {
-			sleep(c.ctx, tryPause)
+			_ = wait.Sleep(c.ctx, tryPause)
 		}
 	}
 }
 
 // take returns the next batch, or nil when the worker is not needed any more.
-func (c *Carrier) take(r route, q *queue) []*wait {
+func (c *Carrier) take(r route, q *queue) []*awaitedKey {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := min(len(q.next), c.cfg.Batch)
@@ -185,7 +186,7 @@ func (c *Carrier) take(r route, q *queue) []*wait {
 }
 
 // attempt carries a batch and tells those who wait for it. It reports whether some of it goes back into the queue.
-func (c *Carrier) attempt(r route, q *queue, batch []*wait) (again bool) {
+func (c *Carrier) attempt(r route, q *queue, batch []*awaitedKey) (again bool) {
 	items := make([]*item, len(batch))
 	tries := 0
 	for i, w := range batch {
@@ -323,16 +324,4 @@ func (c *Carrier) openDatabase(name, runID string, db int) (*redis.Client, error
 	}
 	cfg.RunID = runID
 	return c.deps.Servers.OpenDatabase(cfg, db, c.cfg.StepTimeout), nil
-}
-
-// sleep waits; false: ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

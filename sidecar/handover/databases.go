@@ -2,12 +2,12 @@ package handover
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/redisinfo"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -79,10 +79,12 @@ func countWhole(ctx context.Context, conn *redis.Conn, t *topology.Topology, ser
 		return 0, nil
 	}
 	info, err := conn.Info(ctx, "keyspace").Result()
+	if err != nil {
+		return 0, err
+	}
+	all, err := redisinfo.Databases(info)
 	for _, db := range numbers {
-		var n int64
-		_, _ = fmt.Sscanf(cache.InfoField(info, fmt.Sprint("db", db)), "keys=%d", &n) // an empty database has no line
-		keys += n
+		keys += all[db].Keys
 	}
 	return keys, err
 }

@@ -134,6 +134,7 @@
 //
 // # Imports
 //
-// It imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy and go-redis.
+// It imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy, internal/redisinfo,
+// internal/wait and go-redis.
 // It knows no client, no row and no shard.
 package handover

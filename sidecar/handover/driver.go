@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -152,20 +153,20 @@ func (d *driver) run(ctx context.Context) {
 			log.Info("the hand-over has ended", "carried", d.get().Carried, "strays", d.get().Strays.Count)
 			return
 		}
-		wait := pause
+		delay := pause
 		if errors.Is(err, errElsewhere) {
-			pause, wait = retryMin, d.c.cfg.Asserting
+			pause, delay = retryMin, d.c.cfg.Asserting
 		} else {
 			d.c.metrics.failures.Inc()
 			d.set(func(p *Progress) { p.Err, p.Stopped = err, false })
 			log.Warn("a hand-over does not go on; it is tried again", "error", err)
-			pause = min(2*pause, retryMax)
+			pause = wait.Backoff(pause, retryMin, retryMax)
 		}
 		var other *cache.IncarnationError
 		if errors.As(err, &other) && other.Server == d.h.From && d.c.deps.Current().Format() == topology.Format1 {
 			return
 		}
-		if !sleep(ctx, wait) {
+		if wait.Sleep(ctx, delay) != nil {
 			return
 		}
 	}
@@ -236,7 +237,7 @@ func (d *driver) hold(ctx context.Context, from *redis.Client) error {
 // the lease is lost, and when commands are held that would wait for the end of a whole copy.
 func (d *driver) keep(ctx context.Context, cancel context.CancelCauseFunc, from *redis.Client) {
 	renewed := time.Now()
-	for sleep(ctx, d.c.cfg.Asserting) {
+	for wait.Sleep(ctx, d.c.cfg.Asserting) == nil {
 		asked := time.Now()
 		err := d.hold(ctx, from)
 		switch {
@@ -338,7 +339,7 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 			if f := d.c.deps.Carried; f != nil {
 				f(d.h)
 			}
-			if !sleep(ctx, d.c.cfg.Asserting) {
+			if wait.Sleep(ctx, d.c.cfg.Asserting) != nil {
 				return ctx.Err()
 			}
 		}
@@ -386,7 +387,7 @@ func (d *driver) awaitDecision(ctx context.Context) error {
 		if f := d.c.deps.Decided; f == nil || slices.Contains(t.Handovers, d.h) && f(ctx) && d.c.deps.Current() == t {
 			return nil
 		}
-		if !sleep(ctx, decisionPause) {
+		if wait.Sleep(ctx, decisionPause) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -98,7 +99,7 @@ func awaitFounding(ctx context.Context, client *redis.Client, token string) (mar
 			return n > 0
 		}
 		err := client.SetArgs(ctx, foundingName, token, redis.SetArgs{Mode: "NX", TTL: foundingTTL}).Err()
-		if !errors.Is(err, redis.Nil) || !sleep(ctx, foundingPoll) {
+		if !errors.Is(err, redis.Nil) || wait.Sleep(ctx, foundingPoll) != nil {
 			return false
 		}
 	}

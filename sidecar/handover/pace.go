@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // pace spreads work over time: at most rate units per second, after a burst of a tenth of that.
@@ -28,7 +30,7 @@ func (p *pace) take(now time.Time, n float64) time.Duration {
 // wait waits for n units; false: ctx has ended.
 func (p *pace) wait(ctx context.Context, n float64) bool {
 	if d := p.take(time.Now(), n); d > 0 {
-		return sleep(ctx, d)
+		return wait.Sleep(ctx, d) == nil
 	}
 	return ctx.Err() == nil
 }

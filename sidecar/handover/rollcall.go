@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/redisinfo"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -18,23 +19,12 @@ type connection struct {
 	caller topology.Caller
 }
 
-// callers reads the answer to CLIENT LIST: a line for each connection, "id=7 addr=... name=... ...". What is not one of ours is left out.
+// callers finds the sidecars' connections in the reply to CLIENT LIST.
 func callers(list string) []connection {
 	var out []connection
-	for line := range strings.Lines(list) {
-		var c connection
-		found := false
-		for field := range strings.FieldsSeq(line) {
-			name, value, _ := strings.Cut(field, "=")
-			switch name {
-			case "id":
-				c.id, _ = strconv.ParseInt(value, 10, 64) // 0 is nobody's
-			case "name":
-				c.caller, found = topology.ParseCaller(value)
-			}
-		}
-		if found && c.id > 0 {
-			out = append(out, c)
+	for _, c := range redisinfo.Clients(list) {
+		if caller, ok := topology.ParseCaller(c.Name); ok && c.ID > 0 {
+			out = append(out, connection{id: c.ID, caller: caller})
 		}
 	}
 	return out
@@ -50,7 +40,7 @@ const (
 func (c *Carrier) rollCall(ctx context.Context, client redis.Cmdable, server string, patience time.Duration, hinders func(topology.Caller) bool) error {
 	begun := time.Now()
 	seen := map[int64]bool{}
-	for pause := rollPauseMin; ; pause = min(2*pause, rollPauseMax) {
+	for pause := rollPauseMin; ; pause = wait.Backoff(pause, rollPauseMin, rollPauseMax) {
 		left, err := c.hindering(ctx, client, server, hinders)
 		if err != nil || len(left) == 0 {
 			return err
@@ -69,7 +59,7 @@ func (c *Carrier) rollCall(ctx context.Context, client redis.Cmdable, server str
 				return err
 			}
 		}
-		if !sleep(ctx, pause) {
+		if wait.Sleep(ctx, pause) != nil {
 			return ctx.Err()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -94,7 +95,7 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 	}
 	d.set(func(p *Progress) { p.Err = nil })
 	if p.left > 0 { // to others who hold the lease, or until a topology has come here too
-		sleep(ctx, tryPause)
+		_ = wait.Sleep(ctx, tryPause)
 	}
 	return found, nil
 }

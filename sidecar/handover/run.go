@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -80,7 +81,8 @@ func (c *Carrier) markAll(ctx context.Context, work *sync.WaitGroup, t *topology
 		}
 		work.Go(func() {
 			// Not all sidecars at the same moment; most find it done.
-			for pause := rand.N(2 * retryMin); sleep(ctx, pause); pause = min(max(2*pause, retryMin), retryMax) {
+			pause := rand.N(2 * retryMin)
+			for ; wait.Sleep(ctx, pause) == nil; pause = wait.Backoff(pause, retryMin, retryMax) {
 				client, err := c.client(t, name, "")
 				if err == nil {
 					err = c.raise(ctx, client, name, t.Epoch)

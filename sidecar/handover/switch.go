@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -82,7 +83,7 @@ func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (top
 	if err == nil {
 		err = d.heardOfLater(copying, from)
 	}
-	for pause := stopPauseMin; err == nil; pause = min(2*pause, stopPauseMax) {
+	for pause := stopPauseMin; err == nil; pause = wait.Backoff(pause, stopPauseMin, stopPauseMax) {
 		err = d.attempt(copying, from)
 		if cache.IsMissing(err) { // such as an ACL on keys, which no repetition gets past
 			err = stop("the keys of %s cannot be carried: %v", d.h.From, err)
@@ -97,7 +98,7 @@ func (d *driver) copyUntilSwitched(ctx context.Context, from *redis.Client) (top
 		}
 		d.c.metrics.failures.Inc()
 		d.set(func(p *Progress) { p.Err, p.Stopped = stopped, true })
-		if err = nil; !sleep(copying, pause) {
+		if err = nil; wait.Sleep(copying, pause) != nil {
 			err = context.Cause(copying)
 		}
 	}
@@ -301,7 +302,7 @@ func (d *driver) rest(ctx context.Context, all []*destination) error {
 		if f := d.c.deps.Carried; f != nil {
 			f(d.h)
 		}
-		if !sleep(ctx, d.c.cfg.Asserting) {
+		if wait.Sleep(ctx, d.c.cfg.Asserting) != nil {
 			return ctx.Err()
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/keycopy"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -259,7 +260,7 @@ func scriptError(err error) error {
 func (c *Carrier) whenCurrent(ctx context.Context, step func() error) error {
 	for began := time.Now(); ; {
 		err := step()
-		if !errors.Is(err, errStale) || time.Since(began) >= c.cfg.HearPatience || !sleep(ctx, retryMin) {
+		if !errors.Is(err, errStale) || time.Since(began) >= c.cfg.HearPatience || wait.Sleep(ctx, retryMin) != nil {
 			return err
 		}
 	}

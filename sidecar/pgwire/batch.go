@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -45,13 +46,13 @@ type retry struct {
 	from, to string // the keys that the map places on one shard are tried on the other
 }
 
-// next decides how long to wait before the batch is repeated after err, and where. It reports false once wait has
+// next decides how long to wait before the batch is repeated after err, and where. It reports false once maxWait has
 // passed since the first conflict.
-func (r *retry) next(err error, now time.Time, wait time.Duration) (pause time.Duration, again bool) {
+func (r *retry) next(err error, now time.Time, maxWait time.Duration) (pause time.Duration, again bool) {
 	if r.since.IsZero() {
 		r.since = now
 	}
-	if now.Sub(r.since) >= wait {
+	if now.Sub(r.since) >= maxWait {
 		return 0, false
 	}
 	moved, ok := errors.AsType[*conflictError](err)
@@ -63,7 +64,7 @@ func (r *retry) next(err error, now time.Time, wait time.Duration) (pause time.D
 		return 0, true
 	}
 	r.from, r.to, r.hops = "", "", 0
-	r.pause = min(max(2*r.pause, firstPause), lastPause)
+	r.pause = wait.Backoff(r.pause, firstPause, lastPause)
 	return r.pause, true
 }
 

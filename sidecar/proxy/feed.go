@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/wait"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -170,7 +171,7 @@ func (f *feed) lost(err error) {
 			w.server.log.Warn("a connection that counts subscribers cannot be opened: messages are delivered, but "+
 				"PUBLISH and PUBSUB count too few", "server", f.key.name, "error", err)
 		}
-		f.pause = min(max(2*f.pause, pauseMin), pauseMax)
+		f.pause = wait.Backoff(f.pause, pauseMin, pauseMax)
 		f.after(max(f.pause, f.up.retryAt.Sub(w.loop.Now())))
 	}
 	f.fail(err)

@@ -7,8 +7,10 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"strings"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/redisinfo"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -238,12 +240,7 @@ func (u *upstream) selectOrBegin() {
 
 // runIDOf finds the run_id in the reply to INFO server; empty if there is none.
 func runIDOf(frame []byte) string {
-	_, rest, found := bytes.Cut(frame, []byte("\nrun_id:"))
-	if !found {
-		return ""
-	}
-	id, _, _ := bytes.Cut(rest, []byte("\r"))
-	return string(id)
+	return strings.Clone(redisinfo.Field(string(frame), "run_id")) // the caller keeps the id, not the whole reply
 }
 
 // markerIn reads the reply to GET rs:ring.

@@ -9,6 +9,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 	"ringside/resp"
 )
 
@@ -340,7 +341,7 @@ func (u *upstream) lost(err error) {
 		if u.pause == 0 && err != evloop.ErrLoopStopped && u.near == nil {
 			u.worker.server.log.Warn("cache server is lost", "server", u.name, "addr", u.addr, "requests", failed.len()+waiting.len(), "error", err)
 		}
-		u.pause = min(max(2*u.pause, pauseMin), pauseMax)
+		u.pause = wait.Backoff(u.pause, pauseMin, pauseMax)
 		// Spread by a quarter, so that the loops of many sidecars do not all come back in the same moment.
 		u.retryAt = u.worker.loop.Now().Add(u.pause*3/4 + rand.N(u.pause/4))
 	}

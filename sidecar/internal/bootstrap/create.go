@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/peers"
@@ -43,10 +44,8 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	if s.Feed.Catalog() == nil && cl.Format > topology.Format1 && cl.ID == "" && len(surveys) > 0 {
 		if peers.HasSeeds(s.Config) {
 			// A peer that has just started, or has just seen a server restart, becomes visible with its next probe.
-			select {
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			case <-time.After(2 * reconcile.ProbeInterval):
+			if err := wait.Sleep(ctx, 2*reconcile.ProbeInterval); err != nil {
+				return nil, err
 			}
 		}
 		release := s.Handover.LeaseFounding(ctx, s.unmarked(cl, caches, surveys))

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -72,10 +73,8 @@ func (s *Starter) installAtStart(ctx context.Context, t *topology.Topology, name
 			return err
 		}
 		s.Log.Warn("not ready until the schema of a shard is upgraded", "shard", name, "error", err)
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(reconcile.UpgradeRetry):
+		if err := wait.Sleep(ctx, reconcile.UpgradeRetry); err != nil {
+			return err
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
@@ -77,10 +78,7 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 	began := time.Now()
 	for err != nil && saved == nil && catalog.IsBusy(err) && time.Since(began) < catalogWait && ctx.Err() == nil {
 		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(catalogRetry):
-		}
+		_ = wait.Sleep(ctx, catalogRetry)
 		t, err = s.loadOrCreate(ctx, saved)
 	}
 	if err == nil {

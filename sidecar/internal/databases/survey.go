@@ -3,16 +3,15 @@ package databases
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/redisinfo"
 	"ringside/sidecar/topology"
 )
 
@@ -102,19 +101,18 @@ func parseInfo(info string) (Server, error) {
 		return Server{}, errLoading
 	}
 	s := Server{Offer: topology.OfferOf(func(field string) string { return cache.InfoField(info, field) }, 0)}
-	for line := range strings.Lines(info) {
-		var n uint32
-		var keys int64
-		switch read, err := fmt.Sscanf(line, "db%d:keys=%d", &n, &keys); {
-		case read == 0: // another field
-		case err != nil:
-			return Server{}, fmt.Errorf("INFO says %s: %w", strings.TrimSpace(line), err)
+	all, err := redisinfo.Databases(info)
+	if err != nil {
+		return Server{}, err
+	}
+	for n, db := range all {
+		switch {
 		case n < topology.Databases:
-			s.Keys[n] = keys
+			s.Keys[n] = db.Keys
 		case s.Beyond == nil:
-			s.Beyond = map[int]int64{int(n): keys}
+			s.Beyond = map[int]int64{n: db.Keys}
 		default:
-			s.Beyond[int(n)] = keys
+			s.Beyond[n] = db.Keys
 		}
 	}
 	return s, nil

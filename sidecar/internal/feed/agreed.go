@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -18,7 +19,7 @@ func AwaitAgreed(ctx context.Context, holder *topology.Holder, unanimous func() 
 		if t := holder.Current(); unanimous() && holder.Current() == t {
 			return t, nil
 		}
-		if Await(ctx, nil, agreedPoll); ctx.Err() != nil {
+		if wait.Sleep(ctx, agreedPoll) != nil {
 			return nil, fmt.Errorf("not all sidecars have the same ring yet: %w", ctx.Err())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/topology"
@@ -74,10 +75,8 @@ func (f *Feed) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		timer.Reset(f.step(ctx))
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, debounce) != nil {
 			return nil
-		case <-time.After(debounce):
 		}
 	}
 }

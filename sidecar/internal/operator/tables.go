@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/admin"
-	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
@@ -51,7 +51,7 @@ const keyspacesSpread = 3 * time.Second
 
 // requireSameKeyspaces refuses a request that is checked against this sidecar's keyspaces, if others have other ones.
 func (s *Shards) requireSameKeyspaces(ctx context.Context) error {
-	for begun := time.Now(); ; feed.Await(ctx, nil, keyspacesSpread/30) {
+	for begun := time.Now(); ; _ = wait.Sleep(ctx, keyspacesSpread/30) {
 		others := s.KeyspacesDiffer()
 		if len(others) == 0 {
 			return s.requireShards()

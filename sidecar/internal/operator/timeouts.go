@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"ringside/sidecar/internal/feed"
+	"ringside/internal/wait"
 )
 
 // recheckPause is the time between a check that has timed out and its repetition.
@@ -20,7 +20,7 @@ func repeatOnTimeout(ctx context.Context, check func() error) error {
 		if cause, ok := errors.AsType[net.Error](err); !ok || !cause.Timeout() {
 			return err
 		}
-		if feed.Await(ctx, nil, recheckPause); ctx.Err() != nil {
+		if wait.Sleep(ctx, recheckPause) != nil {
 			return err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/sidecar/config"
-	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -122,7 +122,7 @@ func (h *Health) untilRevived(
 	watcher.Go(func() {
 		defer cancel()
 		for ctx.Err() == nil && len(withoutRevived(t, slices.Clone(servers), before, h.Statuses())) == len(servers) {
-			feed.Await(ctx, nil, revivalPoll)
+			_ = wait.Sleep(ctx, revivalPoll)
 		}
 	})
 	return ctx, func() {

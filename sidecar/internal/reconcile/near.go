@@ -11,6 +11,7 @@ import (
 
 	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
@@ -110,14 +111,14 @@ func (r *NearReconciler) keepSettled(ctx context.Context, kind nearcache.Kind) {
 		}
 		if err := r.settle(ctx, kind, since); err != nil {
 			obstacles.Store(&obstacle{began, err})
-			feed.Await(ctx, nil, nearRetry)
+			_ = wait.Sleep(ctx, nearRetry)
 		}
 	}
 }
 
 // settle makes one attempt to complete the changes of a kind up to the epoch since.
 func (r *NearReconciler) settle(ctx context.Context, kind nearcache.Kind, since uint64) error {
-	feed.Await(ctx, nil, nearStagger*time.Duration(min(r.Rank(), nearMaxRank)))
+	_ = wait.Sleep(ctx, nearStagger*time.Duration(min(r.Rank(), nearMaxRank)))
 	t := r.Topology.Current()
 	if t.NearUnsettled(kind) != since {
 		return nil
@@ -126,7 +127,7 @@ func (r *NearReconciler) settle(ctx context.Context, kind nearcache.Kind, since 
 	if err != nil {
 		return err
 	}
-	if feed.Await(ctx, nil, hold); ctx.Err() != nil {
+	if wait.Sleep(ctx, hold) != nil {
 		return ctx.Err()
 	}
 	for range feed.CommitTries {

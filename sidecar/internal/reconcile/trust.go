@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -112,10 +113,7 @@ func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
 		r.roleChanges++ // a probe in flight may predate the change, and must not restore the trust
 		p.Servers.Trust(server).Revoke()
 		p.mu.Unlock()
-		select {
-		case <-ctx.Done():
-		case <-time.After(ProbeInterval):
-		}
+		_ = wait.Sleep(ctx, ProbeInterval)
 	}
 }
 

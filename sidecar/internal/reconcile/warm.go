@@ -8,6 +8,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/internal/rowroute"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -210,12 +211,8 @@ func (w *warmer) scan(ctx context.Context, t *topology.Topology, src *source) er
 		start := time.Now()
 		src.copied += w.cache.CarryOver(ctx, items[:n])
 		items = items[n:]
-		pause := time.NewTimer(min(warmRestFactor*time.Since(start), maxWarmRest))
-		select {
-		case <-ctx.Done():
-			pause.Stop()
-			return ctx.Err()
-		case <-pause.C:
+		if err := wait.Sleep(ctx, min(warmRestFactor*time.Since(start), maxWarmRest)); err != nil {
+			return err
 		}
 	}
 	src.cursor, src.scanned = next, next == 0

@@ -14,6 +14,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/internal/rowroute"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -256,7 +257,7 @@ type batchResult struct {
 func pauseAfter(b batchResult, failures int, minAge time.Duration) time.Duration {
 	switch {
 	case b.err != nil:
-		return min(outboxRetry<<min(failures, 10), outboxMaxRetry)
+		return wait.BackoffAfter(failures+1, outboxRetry, outboxMaxRetry)
 	case b.found == 0:
 		return minAge + outboxStagger
 	}

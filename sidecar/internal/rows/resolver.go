@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
 
@@ -196,10 +197,8 @@ func (r *Resolver) resolveShard(ctx context.Context, name string) {
 }
 
 func (r *Resolver) deleteCompleted(ctx context.Context, name string) {
-	select {
-	case <-ctx.Done():
+	if wait.Sleep(ctx, forgetDelay) != nil {
 		return
-	case <-time.After(forgetDelay):
 	}
 	var completed []origin.Decision
 	r.update(name, func(s *resolverState) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -239,16 +240,13 @@ func (v *Verifier) compare(ctx context.Context, samples []*sample) {
 		}
 	}
 	if len(suspects) > 0 {
-		timer := time.NewTimer(v.grace)
-		select {
-		case <-timer.C:
+		if wait.Sleep(ctx, v.grace) == nil {
 			v.compareOnce(ctx, suspects)
-		case <-ctx.Done():
+		} else {
 			for _, p := range suspects {
 				p.found, p.fault = unchecked, ctx.Err()
 			}
 		}
-		timer.Stop()
 	}
 	for _, p := range samples {
 		if p.found == differs && !bytes.Equal(p.before, was[p]) {

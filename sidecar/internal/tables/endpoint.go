@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -77,7 +78,7 @@ func (s *Supplier) Run(ctx context.Context) error {
 			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
 		}
 		if feed.Await(ctx, changed, pause) {
-			feed.Await(ctx, nil, min(rank*supplyStagger, longestSupplyPause))
+			_ = wait.Sleep(ctx, min(rank*supplyStagger, longestSupplyPause))
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
@@ -44,9 +45,9 @@ func (r *Reconciler) Run(ctx context.Context) error {
 			feed.Await(ctx, changed, registerPause)
 			continue
 		}
-		feed.Await(ctx, nil, time.Duration(r.Rank())*retryPause)
+		_ = wait.Sleep(ctx, time.Duration(r.Rank())*retryPause)
 		if table := r.Topology.Current().ChangingTable(); table != nil && !r.drive(ctx, *table) {
-			feed.Await(ctx, nil, retryPause)
+			_ = wait.Sleep(ctx, retryPause)
 		}
 	}
 	return nil
@@ -226,7 +227,7 @@ func awaitSwitch(ctx context.Context, work *mover.TableWork, epoch uint64) error
 		if err != nil || view.Epoch >= epoch && view.Phase == shard.Done {
 			return err
 		}
-		feed.Await(ctx, nil, viewPoll)
+		_ = wait.Sleep(ctx, viewPoll)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/internal/feed"
@@ -209,7 +210,7 @@ func (r *Reconciler) KeepCopies(ctx context.Context) error {
 			r.Log.Warn("a shard lacks its copies of reference tables, or cannot be asked", "error", err)
 		}
 		if feed.Await(ctx, changed, pause) {
-			feed.Await(ctx, nil, min((1+rank)*supplyStagger, longestSupplyPause))
+			_ = wait.Sleep(ctx, min((1+rank)*supplyStagger, longestSupplyPause))
 		}
 	}
 	return nil

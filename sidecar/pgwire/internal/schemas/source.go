@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/sqlroute"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -259,10 +260,8 @@ func (s *Source) Run(ctx context.Context) error {
 			s.log.Warn("the SQL port cannot notice migrations for now", "error", err)
 		}
 		failing = err != nil
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, rest) != nil {
 			return nil
-		case <-time.After(rest):
 		}
 	}
 }

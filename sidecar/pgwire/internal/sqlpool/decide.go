@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 )
 
 const (
@@ -82,7 +83,9 @@ func shouldReplace(giver, taker int, age, idleFor time.Duration) bool {
 }
 
 // retryPause is the pause after so many failures in a row to open a session.
-func retryPause(failures int) time.Duration { return min(firstRetry<<min(failures-1, 10), lastRetry) }
+func retryPause(failures int) time.Duration {
+	return wait.BackoffAfter(failures, firstRetry, lastRetry)
+}
 
 // outcome is what a failure to open a session means for the clients that wait for it.
 type outcome uint8
