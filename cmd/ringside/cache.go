@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
@@ -120,7 +121,7 @@ func (c *cacheCancelCmd) Run(ctx context.Context, env *environment) error {
 	return c.Change.run(ctx, env, admin.Change{Verb: admin.CancelChange})
 }
 
-// request commits a change and prints the sidecar's warning, if there is one.
+// request commits a change and prints the sidecar's warning, if there is one. With --wait it waits for its turn.
 func (f *changeFlags) request(
 	ctx context.Context, env *environment, change admin.Change,
 ) (*adminclient.Client, admin.Changed, error) {
@@ -128,7 +129,16 @@ func (f *changeFlags) request(
 	if err != nil {
 		return nil, admin.Changed{}, err
 	}
-	changed, err := client.Change(ctx, change)
+	var changed adminclient.Answer[admin.Changed]
+	if f.Wait && !change.DryRun {
+		wait, end := f.waiting(env)
+		began := time.Now()
+		changed, err = client.ChangeInTurn(ctx, change, wait)
+		end()
+		f.WaitLimit = max(0, f.WaitLimit-time.Since(began).Truncate(time.Second)) // one limit covers both waits
+	} else {
+		changed, err = client.Change(ctx, change)
+	}
 	warn(env, changed.Value)
 	return client, changed.Value, err
 }
