@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // P9: a change that is taken back leaves the ring as it was, and every key with its last value where it was.
@@ -29,14 +31,17 @@ func TestCancelPutsEverythingBack(t *testing.T) {
 			name = tc.change + " when some sources have switched"
 		}
 		t.Run(name, func(t *testing.T) {
+			if name != "drain c1 after the switch" {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, spares: 1, sidecars: 2, catalog: tc.catalog})
-			data := fill(t, c.client(), manyKeys, 0)
+			data := fill(t, c.asked.Client, manyKeys, 0)
 			before := c.placement()
 			load := c.startLoad()
 			args := strings.Fields("cache " + tc.change + " --wait")
 			if args[1] == "add" {
-				args = append(args, c.server("c4").relay.addr())
+				args = append(args, c.server("c4").relay.Addr())
 			}
 			var trapped []*server
 			if tc.late != "" {
@@ -44,20 +49,20 @@ func TestCancelPutsEverythingBack(t *testing.T) {
 			}
 			trap := c.trapAt(tc.at, trapped...)
 
-			change := c.begin(args...)
+			change := c.asked.Begin(args...)
 			trap.await()
 			if tc.late != "" {
-				await(t, "c2 has switched", func() bool { return c.asked.changes().hasSwitched("c2") })
+				rig.Await(t, "c2 has switched", func() bool { return c.changesAt(c.asked).hasSwitched("c2") })
 			}
 			if tc.at.name != held.name {
 				load.awaitRound()
 			}
-			epoch := c.asked.changes().Epoch
-			cancel := c.begin("cache", "cancel", "--wait")
-			await(t, "the cancel is committed", func() bool { return c.asked.changes().Epoch > epoch })
+			epoch := c.changesAt(c.asked).Epoch
+			cancel := c.asked.Begin("cache", "cancel", "--wait")
+			rig.Await(t, "the cancel is committed", func() bool { return c.changesAt(c.asked).Epoch > epoch })
 			trap.release()
-			cancel().succeeds("the change is taken back")
-			change().fails("taken back")
+			cancel().Succeeds("the change is taken back")
+			change().Fails("taken back")
 
 			load.finish()
 			c.wantRing("c1 active 1, c2 active 1, c3 active 1")
@@ -68,8 +73,8 @@ func TestCancelPutsEverythingBack(t *testing.T) {
 			if !maps.EqualFunc(before, after, slices.Equal) {
 				t.Error("the keys are not where they were")
 			}
-			c.run("status").succeeds("all is well")
-			c.run("cache", "cancel").fails("no change")
+			c.asked.Run("status").Succeeds("all is well")
+			c.asked.Run("cache", "cancel").Fails("no change")
 		})
 	}
 }

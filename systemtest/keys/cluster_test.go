@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/internal/rig"
 )
 
@@ -22,11 +20,12 @@ type layout struct {
 }
 
 type cluster struct {
-	t        *testing.T
-	layout   layout
-	servers  []*server // the spares too
-	sidecars []*sidecar
-	asked    *sidecar // gets the operator's commands and the test's reads
+	*rig.Cluster // nil until startSidecars
+
+	t       *testing.T
+	layout  layout
+	servers []*server    // the spares too
+	asked   *rig.Sidecar // gets the operator's commands and the test's reads
 }
 
 // newCluster starts only the cache servers.
@@ -48,56 +47,41 @@ func startCluster(t *testing.T, l layout) *cluster {
 
 func (c *cluster) startSidecars() {
 	c.t.Helper()
-	shared, seed := c.sharedConfig(), ""
-	for i := range max(c.layout.sidecars, 1) {
-		c.sidecars = append(c.sidecars, startSidecar(c.t, program(c.t), fmt.Sprintf("a%d", i+1), shared, seed))
-		seed = c.sidecars[0].gossip
-	}
-	c.asked = c.sidecars[0]
-	c.awaitRest()
-}
-
-func (c *cluster) sharedConfig() string {
-	// A busy machine must not make a server look dead. A killed one fails at once, whatever these limits are.
-	text := "limits: { connect_timeout: 10s, reply_timeout: 30s, cache_down_after: 30s }\n"
+	plan := rig.Plan{Limits: rig.Patient()}
 	if c.layout.catalog {
-		text += fmt.Sprintf("catalog: { dsn: %q }\n", rig.Postgres(c.t).Database(c.t))
+		plan.Catalog = rig.Postgres(c.t).Database(c.t)
 	}
 	if c.layout.plainKeys != "" {
-		text += "plain_keys: " + c.layout.plainKeys + "\n"
+		plan.Config = "plain_keys: " + c.layout.plainKeys
 	}
-	text += "caches:\n"
 	for _, s := range c.servers[:c.layout.servers] {
-		text += fmt.Sprintf("  - { name: %s, addr: %q }\n", s.name, s.relay.addr())
+		plan.Caches = append(plan.Caches, rig.Cache{Addr: s.relay.Addr()})
 	}
-	return text
+	c.Cluster = rig.Start(c.t, plan, max(c.layout.sidecars, 1))
+	c.asked = c.First()
+	c.AwaitMembers()
+	c.awaitRest()
 }
-
-func (c *cluster) client() *redis.Client { return c.asked.client }
 
 func (c *cluster) server(name string) *server {
 	return c.servers[slices.IndexFunc(c.servers, func(s *server) bool { return s.name == name })]
 }
 
-func (c *cluster) living() []*sidecar {
-	return slices.DeleteFunc(slices.Clone(c.sidecars), func(s *sidecar) bool { return !s.process.Running() })
-}
-
 // owner returns the server on which the ring places a key.
 func (c *cluster) owner(key string) *server {
 	c.t.Helper()
-	fields, err := c.client().Do(c.t.Context(), "RING", "LOOKUP", key).Slice()
-	must(c.t, err)
+	fields, err := c.asked.Client.Do(c.t.Context(), "RING", "LOOKUP", key).Slice()
+	rig.Must(c.t, err)
 	return c.server(fmt.Sprint(fields[slices.Index(fields, "cache")+1]))
 }
 
 // awaitRest returns when all living sidecars have the same ring, use its active servers, and carry out no change.
 func (c *cluster) awaitRest() {
 	c.t.Helper()
-	await(c.t, "the ring is at rest", func() bool {
-		epoch := c.asked.changes().Epoch
-		return !slices.ContainsFunc(c.living(), func(s *sidecar) bool {
-			now := s.changes()
+	rig.Await(c.t, "the ring is at rest", func() bool {
+		epoch := c.changesAt(c.asked).Epoch
+		return !slices.ContainsFunc(c.Running(), func(s *rig.Sidecar) bool {
+			now := c.changesAt(s)
 			return now.Changing || now.Epoch != epoch || slices.ContainsFunc(now.Servers, func(s serverState) bool {
 				return s.State == "joining" || s.State == "active" && !s.Well
 			})
@@ -108,7 +92,7 @@ func (c *cluster) awaitRest() {
 // wantRing checks the states and weights of the servers; see changes.ring.
 func (c *cluster) wantRing(want string) {
 	c.t.Helper()
-	if got := c.asked.changes().ring(); got != want {
+	if got := c.changesAt(c.asked).ring(); got != want {
 		c.t.Errorf("the ring is %q, want %q", got, want)
 	}
 }
@@ -126,10 +110,7 @@ func (c *cluster) placement() map[string][]string {
 }
 
 func (c *cluster) livingServers() []*server {
-	return slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool {
-		target, _ := s.relay.settings()
-		return target == ""
-	})
+	return slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return s.dead })
 }
 
 // wantTidy checks that the servers hold the keys that clients see, each once, and nothing that a hand-over has left
@@ -137,8 +118,8 @@ func (c *cluster) livingServers() []*server {
 func (c *cluster) wantTidy() {
 	c.t.Helper()
 	c.awaitRest()
-	visible, err := c.client().Keys(c.t.Context(), "*").Result()
-	must(c.t, err)
+	visible, err := c.asked.Client.Keys(c.t.Context(), "*").Result()
+	rig.Must(c.t, err)
 	var stored []string
 	for _, s := range c.livingServers() {
 		stored = append(stored, s.plainKeys()...)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 // someKeys is several pages of SCAN, so that the copy of a database can be stopped halfway.
@@ -19,26 +21,28 @@ type tenant struct {
 	data dataset
 }
 
-func (c *cluster) database(db int) *redis.Client { return c.connectTo(c.asked.redis, db) }
+func (c *cluster) database(db int) *redis.Client {
+	return rig.DialRedis(c.t, c.asked.Redis, db).Client
+}
 
 // held returns how many keys a server has in a database.
 func (c *cluster) held(server string, db int) int64 {
 	c.t.Helper()
-	n, err := c.connectTo(c.server(server).process.Addr(), db).DBSize(c.t.Context()).Result()
-	must(c.t, err)
+	n, err := rig.DialRedis(c.t, c.server(server).process.Addr(), db).Client.DBSize(c.t.Context()).Result()
+	rig.Must(c.t, err)
 	return n
 }
 
 func (c *cluster) awaitDown(name string) {
 	c.t.Helper()
-	await(c.t, name+" is down", func() bool { return c.asked.changes().server(name).State == "down" })
+	rig.Await(c.t, name+" is down", func() bool { return c.changesAt(c.asked).server(name).State == "down" })
 }
 
 func (c *cluster) moveIn() *tenant {
 	c.t.Helper()
 	for db, server := range map[int]string{1: "c1", 2: "c1", 3: "c2"} {
-		c.run("database", "move", strconv.Itoa(db), "--to", server, "--wait").succeeds()
-		must(c.t, c.database(db).Set(c.t.Context(), "rs:ring", db, 0).Err())
+		c.asked.Run("database", "move", strconv.Itoa(db), "--to", server, "--wait").Succeeds()
+		rig.Must(c.t, c.database(db).Set(c.t.Context(), "rs:ring", db, 0).Err())
 	}
 	c.awaitRest()
 	data := fill(c.t, c.database(1), someKeys, 0)
@@ -51,8 +55,8 @@ func (c *tenant) wantOn(name string) {
 	c.t.Helper()
 	c.finish()
 	c.wantTidy()
-	for _, s := range c.living() {
-		wantSameKeys(c.t, "GET through "+s.name, c.data.found(c.t, c.connectTo(s.redis, 1)), c.data.keys())
+	for _, s := range c.Running() {
+		wantSameKeys(c.t, "GET through "+s.Name, c.data.found(c.t, rig.DialRedis(c.t, s.Redis, 1).Client), c.data.keys())
 	}
 	for _, s := range c.livingServers() {
 		if n := c.held(s.name, 1); (n > 0) != (s.name == name) {
@@ -60,7 +64,7 @@ func (c *tenant) wantOn(name string) {
 		}
 	}
 	own, err := c.database(1).Keys(c.t.Context(), "rs:*").Result()
-	must(c.t, err)
+	rig.Must(c.t, err)
 	wantSameKeys(c.t, "KEYS rs:*", own, []string{"rs:ring"})
 }
 
@@ -79,18 +83,18 @@ func (c *tenant) wantUntouched(numbers ...int) {
 func TestDatabaseMovesUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, layout{servers: 2, sidecars: 2}).moveIn()
-	c.run("database", "move", "4", "--to", "c1", "--wait").succeeds()
-	writeEveryType(t, c.database(4), "")
+	c.asked.Run("database", "move", "4", "--to", "c1", "--wait").Succeeds()
+	writeEveryType(t, c.database(4), "", rig.Size(1000, largeElements))
 	values := readValues(t, c.database(4))
-	must(t, c.server("c1").client().FunctionLoad(t.Context(),
+	rig.Must(t, c.server("c1").direct.FunctionLoad(t.Context(),
 		"#!lua name=jobs\nredis.register_function('size', function() return redis.call('DBSIZE') end)").Err())
 
 	trap := c.trapAt(beforeHold)
-	move := c.begin("database", "move", "1", "--to", "c2", "--wait")
+	move := c.asked.Begin("database", "move", "1", "--to", "c2", "--wait")
 	trap.await()
 	c.awaitBusiness() // which makes the copies old
 	trap.release()
-	move().succeeds("database 1 is on c2")
+	move().Succeeds("database 1 is on c2")
 	c.awaitBusiness()
 	c.wantUntouched(2, 3)
 	if c.held("c1", 2) != 1 || c.held("c1", 1) != 0 {
@@ -98,9 +102,9 @@ func TestDatabaseMovesUnderLoad(t *testing.T) {
 	}
 
 	// A drain moves several databases and a share of database 0 at once.
-	c.run("database", "move", "1", "--to", "c1", "--wait").succeeds()
-	spread := fill(t, c.client(), someKeys, 0)
-	c.run("cache", "drain", "c1", "--wait").succeeds("c1 is draining")
+	c.asked.Run("database", "move", "1", "--to", "c1", "--wait").Succeeds()
+	spread := fill(t, c.asked.Client, someKeys, 0)
+	c.asked.Run("cache", "drain", "c1", "--wait").Succeeds("c1 is draining")
 	c.wantOn("c2")
 	c.wantUntouched(2, 3)
 	c.wantReadable(spread)
@@ -114,25 +118,26 @@ func TestDatabaseMovesUnderLoad(t *testing.T) {
 	if left := c.server("c1").info("db2") + c.server("c1").info("db4"); left != "" {
 		t.Errorf("the drained server has %s", left)
 	}
-	c.run("status").succeeds("all is well")
+	c.asked.Run("status").Succeeds("all is well")
 }
 
 // H1 and H3: another sidecar ends the move of one that died, whose last command changes nothing.
 func TestDatabaseOutlivesItsDriver(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, at := range []step{copying, held, sealed} {
 		t.Run(at.name, func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, layout{servers: 2, sidecars: 2, catalog: at.name == held.name}).moveIn()
 			trap := c.trapAt(at)
-			c.run("database", "move", "1", "--to", "c2").succeeds()
+			c.asked.Run("database", "move", "1", "--to", "c2").Succeeds()
 			trap.await()
 			driver, other := c.driver()
 			c.outage.Store(true)
-			must(t, driver.process.Kill())
+			rig.Must(t, driver.Kill())
 			trap.disarm()
 			c.asked = other
-			c.run("database", "move", "1", "--to", "c2", "--wait").succeeds("database 1 is on c2")
+			c.asked.Run("database", "move", "1", "--to", "c2", "--wait").Succeeds("database 1 is on c2")
 			c.awaitBusiness()
 			c.outage.Store(false)
 			trap.release()
@@ -144,21 +149,22 @@ func TestDatabaseOutlivesItsDriver(t *testing.T) {
 
 // P9: a move that is taken back leaves the database where it was, and nothing of it elsewhere.
 func TestDatabaseMoveIsCancelled(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, at := range []step{copying, switched} {
 		t.Run(at.name, func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, layout{servers: 2, sidecars: 2}).moveIn()
 			trap := c.trapAt(at)
-			move := c.begin("database", "move", "1", "--to", "c2", "--wait")
+			move := c.asked.Begin("database", "move", "1", "--to", "c2", "--wait")
 			trap.await()
 			c.awaitBusiness()
-			epoch := c.asked.changes().Epoch
-			cancel := c.begin("cache", "cancel", "--wait")
-			await(t, "the cancel is committed", func() bool { return c.asked.changes().Epoch > epoch })
+			epoch := c.changesAt(c.asked).Epoch
+			cancel := c.asked.Begin("cache", "cancel", "--wait")
+			rig.Await(t, "the cancel is committed", func() bool { return c.changesAt(c.asked).Epoch > epoch })
 			trap.release()
-			cancel().succeeds("taken back")
-			move().fails("taken back")
+			cancel().Succeeds("taken back")
+			move().Fails("taken back")
 			c.wantOn("c1")
 			c.wantUntouched(2, 3)
 		})
@@ -168,6 +174,7 @@ func TestDatabaseMoveIsCancelled(t *testing.T) {
 // P9: a whole database is kept although its servers are disposable, and the move goes on when they are back. Before the
 // seal it does not matter whether the destination comes back with its files.
 func TestDatabaseOutlivesRestarts(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, tc := range []struct {
 		role, victim string
@@ -186,14 +193,14 @@ func TestDatabaseOutlivesRestarts(t *testing.T) {
 			}
 			c := startCluster(t, l).moveIn()
 			trap, victim := c.trapAt(tc.at), c.server(tc.victim)
-			move := c.begin("database", "move", "1", "--to", "c2", "--wait")
+			move := c.asked.Begin("database", "move", "1", "--to", "c2", "--wait")
 			trap.await()
 			c.outage.Store(true)
 			victim.kill()
 			trap.release()
 			c.awaitDown(victim.name)
 			victim.start()
-			move().succeeds("database 1 is on c2")
+			move().Succeeds("database 1 is on c2")
 			c.wantOn("c2")
 			c.wantLosses()
 			if c.wantUntouched(2); tc.persistent {
@@ -205,27 +212,29 @@ func TestDatabaseOutlivesRestarts(t *testing.T) {
 
 // H1: a destination that is given up before the switch takes nothing of the database with it.
 func TestDatabaseStaysWhenItsDestinationIsLost(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 2, sidecars: 2}).moveIn()
 	trap := c.trapAt(copying)
-	c.run("database", "move", "1", "--to", "c2").succeeds()
+	c.asked.Run("database", "move", "1", "--to", "c2").Succeeds()
 	trap.await()
 	c.server("c2").kill()
 	trap.release()
 	c.awaitDown("c2")
-	c.run("cache", "remove", "c2", "--lose-keys").succeeds()
+	c.asked.Run("cache", "remove", "c2", "--lose-keys").Succeeds()
 	c.wantOn("c1")
 	c.wantUntouched(2)
 }
 
 // Database 0 is gathered from three servers, moves whole, and is spread again, and no command fails.
 func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
-	data := fill(t, c.client(), someKeys, 0)
+	data := fill(t, c.asked.Client, someKeys, 0)
 	load := c.startLoad()
 	moveTo := func(name string) {
-		c.run("database", "move", "0", "--to", name, "--wait").succeeds("database 0 is on " + name)
+		c.asked.Run("database", "move", "0", "--to", name, "--wait").Succeeds("database 0 is on " + name)
 		c.awaitRest()
 		for _, s := range c.servers {
 			if n := len(s.plainKeys()); (n > 0) != (s.name == name) {
@@ -237,7 +246,7 @@ func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 	bank := c.openBank(0)
 	moveTo("c2")
 	bank.finish()
-	c.run("database", "spread", "0", "--wait").succeeds()
+	c.asked.Run("database", "spread", "0", "--wait").Succeeds()
 
 	load.finish()
 	c.wantReadable(data)
@@ -247,5 +256,5 @@ func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 			t.Errorf("%s has only %d keys", s.name, n)
 		}
 	}
-	c.run("status").succeeds("all is well")
+	c.asked.Run("status").Succeeds("all is well")
 }

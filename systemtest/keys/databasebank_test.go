@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 const accounts = 40
@@ -32,7 +34,7 @@ return {sum, redis.call('INCR', ARGV[1])}`
 // workers wait for the jobs, by BLPOP and by XREADGROUP, and must get each once, in order.
 type bank struct {
 	cluster *cluster
-	clients map[*sidecar]*redis.Client
+	clients map[*rig.Sidecar]*redis.Client
 	// outage is set while commands may fail. Wrong values are never allowed.
 	outage  atomic.Bool
 	streaks [4]atomic.Int64 // of each teller and worker: its commands in a row that succeeded
@@ -42,23 +44,13 @@ type bank struct {
 	faults []string
 }
 
-// connectTo is connect for a database.
-func (c *cluster) connectTo(addr string, db int) *redis.Client {
-	client := redis.NewClient(&redis.Options{
-		Addr: addr, DB: db, Protocol: 2, DisableIdentity: true, MaxRetries: -1, DialerRetries: 1,
-		DialTimeout: waitLimit, ReadTimeout: waitLimit,
-	})
-	c.t.Cleanup(func() { _ = client.Close() }) // a bank has closed its own
-	return client
-}
-
 func (c *cluster) openBank(db int) *bank {
 	c.t.Helper()
-	b := &bank{cluster: c, clients: map[*sidecar]*redis.Client{}}
-	for _, s := range c.sidecars {
-		b.clients[s] = c.connectTo(s.redis, db)
+	b := &bank{cluster: c, clients: map[*rig.Sidecar]*redis.Client{}}
+	for _, s := range c.Sidecars {
+		b.clients[s] = rig.DialRedis(c.t, s.Redis, db).Client
 	}
-	must(c.t, b.clients[c.asked].XGroupCreateMkStream(c.t.Context(), "bank:stream", "workers", "0").Err())
+	rig.Must(c.t, b.clients[c.asked].XGroupCreateMkStream(c.t.Context(), "bank:stream", "workers", "0").Err())
 	ctx, cancel := context.WithCancel(context.Background())
 	var work sync.WaitGroup
 	for i, next := range []func(*redis.Client) (int64, error){b.byScript, b.byTransaction, popJob, readJob} {
@@ -83,7 +75,7 @@ func (c *cluster) openBank(db int) *bank {
 func (b *bank) count(ctx context.Context, actor int, next func(*redis.Client) (int64, error)) {
 	var last, failures int64
 	for {
-		living := b.cluster.living()
+		living := b.cluster.Running()
 		n, err := next(b.clients[living[rand.IntN(len(living))]])
 		switch {
 		case ctx.Err() != nil:
@@ -179,7 +171,7 @@ func (b *bank) awaitBusiness() {
 		b.streaks[i].Store(0)
 	}
 	for i := range b.streaks {
-		await(b.cluster.t, fmt.Sprint("actor ", i, " succeeds"), func() bool { return b.streaks[i].Load() >= 10 })
+		rig.Await(b.cluster.t, fmt.Sprint("actor ", i, " succeeds"), func() bool { return b.streaks[i].Load() >= 10 })
 	}
 }
 

@@ -82,7 +82,7 @@ func (d dataset) without(keys []string) dataset {
 // wantReadable checks all keys of a dataset through each living sidecar.
 func (c *cluster) wantReadable(d dataset) {
 	c.t.Helper()
-	for _, s := range c.living() {
-		wantSameKeys(c.t, "GET through "+s.name, d.found(c.t, s.client), d.keys())
+	for _, s := range c.Running() {
+		wantSameKeys(c.t, "GET through "+s.Name, d.found(c.t, s.Client), d.keys())
 	}
 }

@@ -15,7 +15,7 @@
 //	database_test.go  whole databases move under load, crashes and cancels
 //	pubsub_test.go    subscribers hear each message once, and nothing of copies and purges
 //
-// The other files are the rig. Sidecars reach each cache server through a relay, where a trap stops a hand-over at a
+// The other files are fixtures. Sidecars reach each cache server through a relay, where a trap stops a hand-over at a
 // chosen step for as long as a test needs: no test races against the hand-over. Only trap_test.go and the relay's
 // corruption of payloads know what a hand-over sends.
 package keys

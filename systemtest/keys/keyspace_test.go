@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 // waits counts the commands that have waited for a hand-over.
@@ -34,22 +36,22 @@ func distinct(names []string) []string { return slices.Compact(slices.Sorted(sli
 // askListings sends KEYS, DBSIZE and SCAN through every sidecar, each on a goroutine of asking, and checks the replies.
 func (c *cluster) askListings(asking *sync.WaitGroup, want []string) {
 	t := c.t
-	for _, s := range c.sidecars {
+	for _, s := range c.Sidecars {
 		asking.Go(func() {
-			names, err := s.client.Keys(t.Context(), "*").Result()
+			names, err := s.Client.Keys(t.Context(), "*").Result()
 			if err != nil {
 				t.Errorf("KEYS: %v", err)
 			}
-			wantSameKeys(t, "KEYS through "+s.name, names, want)
+			wantSameKeys(t, "KEYS through "+s.Name, names, want)
 		})
 		asking.Go(func() {
-			if n, err := s.client.DBSize(t.Context()).Result(); err != nil || int(n) != len(want) {
-				t.Errorf("DBSIZE through %s: %d, %v; want %d", s.name, n, err, len(want))
+			if n, err := s.Client.DBSize(t.Context()).Result(); err != nil || int(n) != len(want) {
+				t.Errorf("DBSIZE through %s: %d, %v; want %d", s.Name, n, err, len(want))
 			}
 		})
 		asking.Go(func() {
-			names, _ := scanFrom(t, s.client, 0, allPages)
-			wantSameKeys(t, "SCAN through "+s.name, distinct(names), want)
+			names, _ := scanFrom(t, s.Client, 0, allPages)
+			wantSameKeys(t, "SCAN through "+s.Name, distinct(names), want)
 		})
 	}
 }
@@ -67,7 +69,7 @@ func (c *cluster) deleteSome(data dataset) dataset {
 	for keys := range slices.Chunk(data.keys(), 10) {
 		doomed = append(doomed, keys[0])
 	}
-	must(c.t, c.client().Del(c.t.Context(), doomed...).Err())
+	rig.Must(c.t, c.asked.Client.Del(c.t.Context(), doomed...).Err())
 	return data.without(doomed)
 }
 
@@ -75,27 +77,27 @@ func (c *cluster) deleteSome(data dataset) dataset {
 func TestListingsDuringAHandOver(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
-	data := fill(t, c.client(), manyKeys, 0)
+	data := fill(t, c.asked.Client, manyKeys, 0)
 	traps := []*trap{c.trapAt(copying), c.trapAt(beforeHold), c.trapAt(switched)}
 	// One SCAN spans the whole change, with some pages at each step.
-	spanning, cursor := scanFrom(t, c.client(), 0, 5)
+	spanning, cursor := scanFrom(t, c.asked.Client, 0, 5)
 
-	drain := c.begin("cache", "drain", "c1", "--wait")
+	drain := c.asked.Begin("cache", "drain", "c1", "--wait")
 	for _, trap := range traps {
 		trap.await()
 		data = c.deleteSome(data)
 		c.wantListed(data.keys())
 		var names []string
-		names, cursor = scanFrom(t, c.client(), cursor, 4)
+		names, cursor = scanFrom(t, c.asked.Client, cursor, 4)
 		spanning = append(spanning, names...)
 		trap.release()
 	}
-	drain().succeeds()
+	drain().Succeeds()
 
 	if cursor == 0 {
 		t.Fatal("the SCAN has ended before the change")
 	}
-	rest, _ := scanFrom(t, c.client(), cursor, allPages)
+	rest, _ := scanFrom(t, c.asked.Client, cursor, allPages)
 	wantSameKeys(t, "what the SCAN has passed over", data.without(append(spanning, rest...)).keys(), nil)
 	c.wantListed(data.keys())
 	c.wantTidy()
@@ -103,11 +105,12 @@ func TestListingsDuringAHandOver(t *testing.T) {
 
 // In the hold the destinations still have copies of the keys that were deleted just before it.
 func TestListingsInTheHold(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
-	data := fill(t, c.client(), manyKeys, 0)
+	data := fill(t, c.asked.Client, manyKeys, 0)
 	before := c.trapAt(beforeHold)
-	drain := c.begin("cache", "drain", "c1", "--wait")
+	drain := c.asked.Begin("cache", "drain", "c1", "--wait")
 	before.await()
 	data = c.deleteSome(data)
 	catchingUp := c.trapAt(copying)
@@ -117,14 +120,14 @@ func TestListingsInTheHold(t *testing.T) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	c.askListings(&asking, data.keys())
-	await(t, "the listings wait for the end of the hold, or one is wrong", func() bool {
-		return t.Failed() || !slices.ContainsFunc(c.sidecars, func(s *sidecar) bool {
-			return s.metric(waits) < 3
+	rig.Await(t, "the listings wait for the end of the hold, or one is wrong", func() bool {
+		return t.Failed() || !slices.ContainsFunc(c.Sidecars, func(s *rig.Sidecar) bool {
+			return s.Metric(waits) < 3
 		})
 	})
 	catchingUp.release()
 
-	drain().succeeds()
+	drain().Succeeds()
 	c.wantListed(data.keys())
 }
 
@@ -133,26 +136,29 @@ func TestFlushDuringAHandOver(t *testing.T) {
 	t.Parallel()
 	for _, at := range []step{copying, beforeHold, held, sealed, switched} {
 		t.Run(at.name, func(t *testing.T) {
+			if at.name != held.name {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, sidecars: 2})
-			data := fill(t, c.client(), manyKeys, 0)
+			data := fill(t, c.asked.Client, manyKeys, 0)
 			trap := c.trapAt(at)
-			drain := c.begin("cache", "drain", "c1", "--wait")
+			drain := c.asked.Begin("cache", "drain", "c1", "--wait")
 			trap.await()
 
 			flushed := make(chan error, 1)
-			go func() { flushed <- c.sidecars[1].client.FlushDB(t.Context()).Err() }()
+			go func() { flushed <- c.Sidecars[1].Client.FlushDB(t.Context()).Err() }()
 			if at.name == held.name || at.name == sealed.name {
-				await(t, "the flush has met the hold", func() bool {
-					return c.sidecars[1].metric(waits) > 0 || len(c.placement()) < len(data)
+				rig.Await(t, "the flush has met the hold", func() bool {
+					return c.Sidecars[1].Metric(waits) > 0 || len(c.placement()) < len(data)
 				})
 				trap.release()
 			}
-			must(t, <-flushed)
+			rig.Must(t, <-flushed)
 			c.wantListed(nil)
-			later := fill(t, c.client(), 300, 1)
+			later := fill(t, c.asked.Client, 300, 1)
 			trap.release()
-			drain().succeeds()
+			drain().Succeeds()
 
 			c.wantListed(later.keys())
 			c.wantReadable(later)

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 const (
@@ -27,13 +29,16 @@ func TestDrainToAFullServerIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, policy := range policies {
 		t.Run(policy, func(t *testing.T) {
+			if policy != "allkeys-lru" {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			c := startCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", policy}})
-			data := fill(t, c.client(), largeKeys, largeSize)
+			data := fill(t, c.asked.Client, largeKeys, largeSize)
 			c.server("c2").leaveFree(littleRoom)
 
-			c.run("cache", "drain", "c1", "--wait").fails("nothing was changed", "c2 has not enough memory")
-			c.run("cache", "weight", "c1", "0", "--wait").fails("nothing was changed", "c2 has not enough memory")
+			c.asked.Run("cache", "drain", "c1", "--wait").Fails("nothing was changed", "c2 has not enough memory")
+			c.asked.Run("cache", "weight", "c1", "0", "--wait").Fails("nothing was changed", "c2 has not enough memory")
 
 			c.wantRing("c1 active 1, c2 active 1")
 			c.wantReadable(data)
@@ -45,11 +50,12 @@ func TestDrainToAFullServerIsRefused(t *testing.T) {
 
 // P9: copies never cost a destination its own keys or its clients their writes, and the operator has two ways out.
 func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, policy := range policies {
 		for name, wayOut := range map[string]func(c *cluster){
 			"cancel": func(c *cluster) {
-				c.run("cache", "cancel", "--wait").succeeds()
+				c.asked.Run("cache", "cancel", "--wait").Succeeds()
 				c.wantRing("c1 active 1, c2 active 1")
 			},
 			"more memory": func(c *cluster) {
@@ -62,17 +68,17 @@ func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
 			t.Run(policy+" "+name, func(t *testing.T) {
 				t.Parallel()
 				c := startCluster(t, layout{servers: 2, sidecars: 2, redisArgs: []string{"--maxmemory-policy", policy}})
-				data := fill(t, c.client(), largeKeys, largeSize)
+				data := fill(t, c.asked.Client, largeKeys, largeSize)
 				load := c.startLoad()
 				trap := c.trapAt(copying)
 
-				drain := c.begin("cache", "drain", "c1", "--wait")
+				drain := c.asked.Begin("cache", "drain", "c1", "--wait")
 				trap.await()
 				c.server("c2").leaveFree(littleRoom)
 				trap.release()
-				drain().fails("the change is stopped", "c2 has not enough memory", "ringside cache cancel")
+				drain().Fails("the change is stopped", "c2 has not enough memory", "ringside cache cancel")
 
-				c.run("status").fails("the hand-over from c1 is stopped", "c2 has not enough memory")
+				c.asked.Run("status").Fails("the hand-over from c1 is stopped", "c2 has not enough memory")
 				c.wantReadable(data)
 				load.awaitRound()
 				wayOut(c)
@@ -80,7 +86,7 @@ func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
 				c.wantReadable(data)
 				c.wantTidy()
 				wantNoEvictions(t, c.server("c2"))
-				c.run("status").succeeds("all is well")
+				c.asked.Run("status").Succeeds("all is well")
 			})
 		}
 	}
@@ -88,34 +94,35 @@ func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
 
 // Adding a server is the cure for a full one, so a hand-over must need no memory on its source.
 func TestFullSourceHandsOver(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 1, spares: 1})
-	data := fill(t, c.client(), largeKeys, largeSize)
+	data := fill(t, c.asked.Client, largeKeys, largeSize)
 	c.server("c1").leaveFree(-littleRoom)
-	if err := c.client().Set(t.Context(), "more", "x", 0).Err(); !redis.IsOOMError(err) {
+	if err := c.asked.Client.Set(t.Context(), "more", "x", 0).Err(); !redis.IsOOMError(err) {
 		t.Fatalf("SET on the full server: %v, want OOM", err)
 	}
 
-	c.run("cache", "add", "c2", c.server("c2").relay.addr(), "--wait").succeeds("c2 is active")
+	c.asked.Run("cache", "add", "c2", c.server("c2").relay.Addr(), "--wait").Succeeds("c2 is active")
 
 	c.wantReadable(data)
 	c.wantTidy()
-	data.each(t, c.client(), func(pipe redis.Pipeliner, key string) { pipe.Set(t.Context(), key, "new", 0) })
+	data.each(t, c.asked.Client, func(pipe redis.Pipeliner, key string) { pipe.Set(t.Context(), key, "new", 0) })
 }
 
 // P9: adoption fills no server either.
 func TestAdoptionStopsAtAFullServer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", "allkeys-lru"}})
-	data := fill(t, c.server("c1").client(), largeKeys, largeSize)
+	data := fill(t, c.server("c1").direct, largeKeys, largeSize)
 	c.startSidecars()
 	c.server("c2").leaveFree(littleRoom)
 
-	c.run("cache", "adopt").fails("none is lost", "c2 has not enough memory")
+	c.asked.Run("cache", "adopt").Fails("none is lost", "c2 has not enough memory")
 	wantNoEvictions(t, c.server("c2"))
 
 	c.server("c2").configure("maxmemory", "100mb")
-	c.run("cache", "adopt").succeeds()
+	c.asked.Run("cache", "adopt").Succeeds()
 	c.wantReadable(data)
 	c.wantTidy()
 }

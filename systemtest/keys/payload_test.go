@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // corruptPayloads gives each DUMP payload a version that no server knows, as one of a newer server has. The script that
@@ -22,12 +24,15 @@ func corruptPayloads(command []string) {
 func TestEveryTypeArrivesWithoutRestore(t *testing.T) {
 	t.Parallel()
 	for name, refuse := range map[string]func(s *server){
-		"foreign payloads": func(s *server) { s.relay.addFilter(corruptPayloads) },
+		"foreign payloads": func(s *server) { s.filters.add(corruptPayloads) },
 		"denied by ACL": func(s *server) {
-			must(s.t, s.client().ACLSetUser(s.t.Context(), "default", "-restore").Err())
+			rig.Must(s.t, s.direct.ACLSetUser(s.t.Context(), "default", "-restore").Err())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "foreign payloads" {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			c := newCluster(t, layout{servers: 2})
 			for _, s := range c.servers {
@@ -35,18 +40,18 @@ func TestEveryTypeArrivesWithoutRestore(t *testing.T) {
 			}
 			c.startSidecars()
 			// One tag puts all keys on one server, so that each of them moves both times.
-			writeEveryType(t, c.client(), "{all}:")
-			want, home := readValues(t, c.client()), c.owner("all")
+			writeEveryType(t, c.asked.Client, "{all}:", rig.Size(1000, largeElements))
+			want, home := readValues(t, c.asked.Client), c.owner("all")
 
-			c.run("cache", "weight", home.name, "0", "--wait").succeeds()
+			c.asked.Run("cache", "weight", home.name, "0", "--wait").Succeeds()
 			wantSameKeys(t, "the drained server", home.plainKeys(), nil)
-			wantSameValues(t, readValues(t, c.client()), want)
+			wantSameValues(t, readValues(t, c.asked.Client), want)
 
-			c.run("cache", "weight", home.name, "1", "--wait").succeeds()
+			c.asked.Run("cache", "weight", home.name, "1", "--wait").Succeeds()
 			if n := len(home.plainKeys()); n != len(want) {
 				t.Errorf("%d keys are back on %s, want %d", n, home.name, len(want))
 			}
-			wantSameValues(t, readValues(t, c.client()), want)
+			wantSameValues(t, readValues(t, c.asked.Client), want)
 			c.wantTidy()
 			for _, s := range c.servers {
 				wantOnlyRefusedRestores(t, s)

@@ -5,8 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 // A subscriber of one sidecar hears what a client of the other does while keys change their servers: each message once
@@ -18,19 +21,20 @@ func TestSubscribersHearOnlyClientsWhileKeysMove(t *testing.T) {
 		{"database move 1 --to c1", "database move 1 --to c2"},
 	} {
 		t.Run(fmt.Sprint("database ", db), func(t *testing.T) {
+			if db != 0 {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			ctx := t.Context()
 			c := startCluster(t, layout{servers: 2, sidecars: 2, redisArgs: []string{"--notify-keyspace-events", "EA"}})
-			options := c.client().Options()
-			writer := redis.NewClient(&redis.Options{Addr: options.Addr, DB: db, MaxRetries: -1, ReadTimeout: waitLimit})
-			defer writer.Close()
+			writer := c.database(db)
 			for i := range 200 {
-				must(t, writer.Set(ctx, fmt.Sprint("resting:", i), i, 0).Err())
+				rig.Must(t, writer.Set(ctx, fmt.Sprint("resting:", i), i, 0).Err())
 			}
-			subscriber := c.sidecars[1].client.PSubscribe(ctx, "*")
+			subscriber := c.Sidecars[1].Client.PSubscribe(ctx, "*")
 			defer subscriber.Close()
-			_, err := subscriber.ReceiveTimeout(ctx, waitLimit)
-			must(t, err)
+			_, err := subscriber.ReceiveTimeout(ctx, rig.Limit)
+			rig.Must(t, err)
 
 			var wantMessages, wantEvents []string
 			write := func() {
@@ -45,15 +49,15 @@ func TestSubscribersHearOnlyClientsWhileKeysMove(t *testing.T) {
 					}
 					return nil
 				})
-				must(t, err)
+				rig.Must(t, err)
 				wantEvents = append(wantEvents, fmt.Sprintf("__keyevent@%d__:set %s", db, key),
 					fmt.Sprintf("__keyevent@%d__:del %s", db, key))
 			}
 			var messages, events []string
 			hear := func() {
 				for len(messages) < len(wantMessages) || len(events) < len(wantEvents) {
-					said, err := subscriber.ReceiveTimeout(ctx, waitLimit)
-					must(t, err)
+					said, err := subscriber.ReceiveTimeout(ctx, rig.Limit)
+					rig.Must(t, err)
 					m := said.(*redis.Message)
 					if line := m.Channel + " " + m.Payload; strings.HasPrefix(line, "channel") {
 						messages = append(messages, line)
@@ -62,20 +66,20 @@ func TestSubscribersHearOnlyClientsWhileKeysMove(t *testing.T) {
 					}
 				}
 			}
-			for _, change := range changes {
-				end, ended := c.begin(strings.Fields(change+" --wait")...), make(chan struct{})
+			for _, change := range rig.Size(changes[:1], changes) {
+				end, ended := c.asked.Begin(strings.Fields(change+" --wait")...), make(chan struct{})
 				go func() { end(); close(ended) }()
 				for moving := true; moving; hear() {
 					select {
 					case <-ended:
 						moving = false
-					default:
+					case <-time.After(rig.Size(writePause, time.Millisecond)):
 					}
 					for range 5 {
 						write()
 					}
 				}
-				end().succeeds()
+				end().Succeeds()
 				c.awaitRest()
 			}
 			if !slices.Equal(messages, wantMessages) {

@@ -13,6 +13,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"ringside/internal/rig"
 )
 
 const jobs = 6000
@@ -36,11 +39,11 @@ func startWorker(t *testing.T, command ...string) *worker {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	input, err := cmd.StdinPipe()
-	must(t, err)
+	rig.Must(t, err)
 	output, err := cmd.StdoutPipe()
-	must(t, err)
+	rig.Must(t, err)
 	cmd.Stderr = cmd.Stdout
-	must(t, cmd.Start())
+	rig.Must(t, cmd.Start())
 	w := &worker{t: t, input: input}
 	var reading sync.WaitGroup
 	reading.Go(func() { w.read(output) })
@@ -54,7 +57,7 @@ func startWorker(t *testing.T, command ...string) *worker {
 			t.Logf("the worker has run %d jobs, ended with %v, and printed: %s", len(w.ran), err, few(w.other))
 		}
 	})
-	await(t, "the jobs are queued", func() bool {
+	rig.Await(t, "the jobs are queued", func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		return len(w.other) > 0
@@ -84,9 +87,9 @@ func (w *worker) count() int {
 func (w *worker) allow(total, atLeast int) {
 	w.t.Helper()
 	_, err := fmt.Fprintln(w.input, total)
-	must(w.t, err)
+	rig.Must(w.t, err)
 	for n := w.count(); n < atLeast; n = w.count() {
-		await(w.t, fmt.Sprint("the worker has run more jobs than ", n), func() bool { return w.count() > n })
+		rig.Await(w.t, fmt.Sprint("the worker has run more jobs than ", n), func() bool { return w.count() > n })
 	}
 }
 
@@ -94,29 +97,29 @@ func (w *worker) allow(total, atLeast int) {
 // change, in portions: however fast it is, it runs jobs during the copy, into the hold, and after the switch.
 func runJobsThroughTwoHandOvers(t *testing.T, tag string, command ...string) {
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
-	fill(t, c.client(), manyKeys, 0)
+	fill(t, c.asked.Client, manyKeys, 0)
 	home := c.owner(tag)
-	w := startWorker(t, append(command, c.sidecars[1].redis, strconv.Itoa(jobs))...)
+	w := startWorker(t, append(command, c.Sidecars[1].Redis, strconv.Itoa(jobs))...)
 
 	for i, weight := range []string{"0", "1"} {
 		done, half := i*jobs/2, (i+1)*jobs/2
 		source := c.owner(tag)
 		var atSwitch atomic.Int64
-		source.relay.addFilter(func(command []string) {
+		source.filters.add(func(command []string) {
 			if sealed.reached(source, command) {
 				atSwitch.Store(int64(w.count()))
 			}
 		})
 		halfway, copied := c.trapAt(copying), c.trapAt(beforeHold, source)
 
-		change := c.begin("cache", "weight", home.name, weight, "--wait")
+		change := c.asked.Begin("cache", "weight", home.name, weight, "--wait")
 		halfway.await()
 		w.allow(done+200, done+200)
 		halfway.release()
 		copied.await()
 		w.allow(half, done+300)
 		copied.release()
-		change().succeeds()
+		change().Succeeds()
 
 		if n := int(atSwitch.Load()); n < done+300 || n >= half {
 			t.Fatalf("the worker had run %d jobs at the switch, want from %d to below %d", n, done+300, half)
@@ -127,7 +130,7 @@ func runJobsThroughTwoHandOvers(t *testing.T, tag string, command ...string) {
 		}
 	}
 
-	must(t, w.finish())
+	rig.Must(t, w.finish())
 	want := make([]string, jobs)
 	for n := range want {
 		want[n] = fmt.Sprintf("job-%d data-%d", n, n)
@@ -137,23 +140,23 @@ func runJobsThroughTwoHandOvers(t *testing.T, tag string, command ...string) {
 		t.Errorf("the worker printed %.2000q, want %q", got, want)
 	}
 	c.wantTidy()
-	c.run("status").succeeds("all is well")
+	c.asked.Run("status").Succeeds("all is well")
 }
 
 // P9: all keys of a tag change their owner at one instant. BullMQ's scripts use keys that they do not declare.
 func TestBullMQRunsEachJobOnce(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("testdata/bullmq")))
-	must(t, runTool(dir, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--omit=optional",
-		"--no-audit", "--no-fund", "--no-update-notifier"))
+	rig.Must(t, os.CopyFS(dir, os.DirFS("testdata/bullmq")))
+	rig.Command{Dir: dir, Timeout: 10 * time.Minute}.Run(t, "npm", "ci", "--prefer-offline", "--ignore-scripts",
+		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier").Succeeds()
 	runJobsThroughTwoHandOvers(t, "bull", "node", filepath.Join(dir, "worker.mjs"))
 }
 
 // The same for asynq, whose tag is the name of the queue.
 func TestAsynqRunsEachTaskOnce(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "worker")
-	must(t, goBuild("testdata/asynq", path))
-	runJobsThroughTwoHandOvers(t, "default", path)
+	runJobsThroughTwoHandOvers(t, "default", rig.Build(t, "keys-asynq-worker", "testdata/asynq"))
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // pushUndeclared makes a list whose name has no tag in common with the declared key, as dramatiq's scripts do.
@@ -14,7 +16,7 @@ const pushUndeclared = `return redis.call("rpush", KEYS[1] .. ":" .. ARGV[1], "m
 func (c *cluster) makeStrays() (home *server, lists []string) {
 	c.t.Helper()
 	for i := range 60 {
-		must(c.t, c.client().Eval(c.t.Context(), pushUndeclared, []string{"ns"}, fmt.Sprint("q", i)).Err())
+		rig.Must(c.t, c.asked.Client.Eval(c.t.Context(), pushUndeclared, []string{"ns"}, fmt.Sprint("q", i)).Err())
 		lists = append(lists, fmt.Sprint("ns:q", i))
 	}
 	return c.owner("ns"), lists
@@ -28,7 +30,7 @@ func (c *cluster) wantStored(lists []string) {
 		if len(where[key]) != 1 {
 			c.t.Fatalf("%s is on the servers %q, want one", key, where[key])
 		}
-		got := c.server(where[key][0]).client().LRange(c.t.Context(), key, 0, -1).Val()
+		got := c.server(where[key][0]).direct.LRange(c.t.Context(), key, 0, -1).Val()
 		if !slices.Equal(got, []string{"m"}) {
 			c.t.Errorf("%s is %q", key, got)
 		}
@@ -36,7 +38,7 @@ func (c *cluster) wantStored(lists []string) {
 }
 
 // wantStraysReported checks what the change's output, status, /changes and the metric say of a server's strays.
-func (c *cluster) wantStraysReported(change result, s *server) {
+func (c *cluster) wantStraysReported(change rig.Result, s *server) {
 	c.t.Helper()
 	strays := slices.DeleteFunc(s.plainKeys(), func(key string) bool { return c.owner(key) == s })
 	if len(strays) == 0 {
@@ -44,52 +46,54 @@ func (c *cluster) wantStraysReported(change result, s *server) {
 	}
 	c.awaitRest()
 	count := fmt.Sprintf("%s holds %d keys that it does not own", s.name, len(strays))
-	for _, sidecar := range c.sidecars {
-		shown := sidecar.changes().server(s.name)
-		metric := sidecar.metric(fmt.Sprintf("ringside_cache_stray_keys{server=%q}", s.name))
+	for _, sidecar := range c.Sidecars {
+		shown := c.changesAt(sidecar).server(s.name)
+		metric := int(sidecar.Metric("ringside_cache_stray_keys", fmt.Sprintf("server=%q", s.name)))
 		if shown.Strays != len(strays) || metric != len(strays) {
 			c.t.Errorf("%s counts %d strays in /changes and %d in its metric, want %d",
-				sidecar.name, shown.Strays, metric, len(strays))
+				sidecar.Name, shown.Strays, metric, len(strays))
 		}
 		for name := range strings.SplitSeq(strings.TrimSuffix(shown.StrayNames, ", ..."), ", ") {
 			if !slices.Contains(strays, strings.Trim(name, `"`)) {
-				c.t.Errorf("%s names %s, which is no stray", sidecar.name, name)
+				c.t.Errorf("%s names %s, which is no stray", sidecar.Name, name)
 			}
 		}
-		change.succeeds("warning: "+count, shown.StrayNames)
-		c.run("status").fails(count, shown.StrayNames, "ringside cache adopt")
+		change.Succeeds("warning: "+count, shown.StrayNames)
+		c.asked.Run("status").Fails(count, shown.StrayNames, "ringside cache adopt")
 	}
 }
 
 // P9: no change of the ring deletes a key that a script made outside its tag, and the operator is told of such keys.
 func TestStraysOutliveChangesOfTheRing(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
 	home, lists := c.makeStrays()
 	other := c.servers[(slices.Index(c.servers, home)+1)%3]
 
-	c.wantStraysReported(c.run("cache", "weight", other.name, "2", "--wait"), home)
+	c.wantStraysReported(c.asked.Run("cache", "weight", other.name, "2", "--wait"), home)
 	c.wantStored(lists)
 
-	c.wantStraysReported(c.run("cache", "drain", home.name, "--wait"), home)
+	c.wantStraysReported(c.asked.Run("cache", "drain", home.name, "--wait"), home)
 	c.wantStored(lists)
 
 	left := fmt.Sprintf("still holds %d keys", len(home.plainKeys()))
-	c.run("cache", "remove", home.name).fails(left, "--lose-keys", "cache adopt")
-	c.run("cache", "remove", home.name, "--lose-keys", "--wait").succeeds(home.name + " is gone")
+	c.asked.Run("cache", "remove", home.name).Fails(left, "--lose-keys", "cache adopt")
+	c.asked.Run("cache", "remove", home.name, "--lose-keys", "--wait").Succeeds(home.name + " is gone")
 	c.wantStored(lists)
-	c.run("status").succeeds("all is well")
+	c.asked.Run("status").Succeeds("all is well")
 }
 
 // P9: the count follows the ring. A server that gets the vnodes of its strays owns them, and clients read them.
 func TestStraysAreCountedAnewWhenTheirServerGrows(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3})
 	home, lists := c.makeStrays()
 	other := c.servers[(slices.Index(c.servers, home)+1)%3]
-	c.wantStraysReported(c.run("cache", "weight", other.name, "2", "--wait"), home)
+	c.wantStraysReported(c.asked.Run("cache", "weight", other.name, "2", "--wait"), home)
 
-	c.wantStraysReported(c.run("cache", "weight", other.name, "0", "--wait"), home)
+	c.wantStraysReported(c.asked.Run("cache", "weight", other.name, "0", "--wait"), home)
 	c.wantStored(lists)
 }
 
@@ -98,13 +102,13 @@ func TestStraysOfADrainedServerAreAdopted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, catalog: true})
 	home, lists := c.makeStrays()
-	c.wantStraysReported(c.run("cache", "drain", home.name, "--wait"), home)
+	c.wantStraysReported(c.asked.Run("cache", "drain", home.name, "--wait"), home)
 
 	strays := len(home.plainKeys())
-	c.run("cache", "adopt").succeeds(fmt.Sprintf("%d keys carried", strays))
+	c.asked.Run("cache", "adopt").Succeeds(fmt.Sprintf("%d keys carried", strays))
 
-	wantSameKeys(t, "KEYS", c.client().Keys(t.Context(), "*").Val(), lists)
+	wantSameKeys(t, "KEYS", c.asked.Client.Keys(t.Context(), "*").Val(), lists)
 	c.wantStored(lists)
-	c.run("status").succeeds("all is well")
-	c.run("cache", "remove", home.name).succeeds()
+	c.asked.Run("status").Succeeds("all is well")
+	c.asked.Run("cache", "remove", home.name).Succeeds()
 }

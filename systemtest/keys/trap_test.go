@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"ringside/internal/rig"
 )
 
 // A step is a place in a hand-over, known by the command that the driver is about to send to a server.
@@ -48,7 +50,7 @@ func marks(state string) func(*server, []string) bool {
 func storesMoreCopies(s *server, command []string) bool {
 	const ledger = 5
 	return isScript(command) && len(command) > ledger && strings.HasPrefix(command[ledger], "rs:copied:") &&
-		s.client().Exists(context.Background(), command[ledger]).Val() == 1
+		s.direct.Exists(context.Background(), command[ledger]).Val() == 1
 }
 
 // A trap delays the commands of a step, so that no hand-over gets past it. A driver whose command times out begins
@@ -76,7 +78,7 @@ func (c *cluster) trapAt(at step, servers ...*server) *trap {
 		servers = c.servers
 	}
 	for _, s := range servers {
-		s.relay.addFilter(func(command []string) {
+		s.filters.add(func(command []string) {
 			if tr.armed.Load() && at.reached(s, command) {
 				tr.caught.Add(1)
 				<-released
@@ -89,7 +91,7 @@ func (c *cluster) trapAt(at step, servers ...*server) *trap {
 // await returns when a hand-over has come to the trap.
 func (tr *trap) await() {
 	tr.cluster.t.Helper()
-	await(tr.cluster.t, "a hand-over is "+tr.step.name, func() bool { return tr.caught.Load() > 0 })
+	rig.Await(tr.cluster.t, "a hand-over is "+tr.step.name, func() bool { return tr.caught.Load() > 0 })
 }
 
 // disarm lets further commands pass. Those that were caught stay delayed.

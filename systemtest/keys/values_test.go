@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 // A large list has 70,000 elements of 1,000 bytes: more than a hand-over carries by DUMP.
@@ -56,8 +58,8 @@ func queueLine(t *testing.T, pipe redis.Pipeliner, line, key string) {
 	pipe.Do(t.Context(), args...)
 }
 
-// writeEveryType writes each value with a TTL and without, and the large list. All names begin with prefix.
-func writeEveryType(t *testing.T, client *redis.Client, prefix string) {
+// writeEveryType writes each value with a TTL and without, and a list of random elements. All names begin with prefix.
+func writeEveryType(t *testing.T, client *redis.Client, prefix string, listLength int) {
 	t.Helper()
 	values := maps.Clone(smallValues)
 	for name, line := range longValues {
@@ -73,19 +75,19 @@ func writeEveryType(t *testing.T, client *redis.Client, prefix string) {
 		}
 		pipe.Expire(t.Context(), prefix+name+":ttl", 24*time.Hour)
 		_, err := pipe.Exec(t.Context())
-		must(t, err)
+		rig.Must(t, err)
 	}
 	random := rand.NewChaCha8([32]byte{}) // so that DUMP cannot compress the list
-	for range largeElements / 1000 {
+	for range listLength / 1000 {
 		elements := make([]string, 1000)
 		for i := range elements {
 			element := make([]byte, elementSize)
 			_, _ = random.Read(element) // never fails
 			elements[i] = string(element)
 		}
-		must(t, client.RPush(t.Context(), prefix+"large", elements).Err())
+		rig.Must(t, client.RPush(t.Context(), prefix+"large", elements).Err())
 	}
-	must(t, client.Expire(t.Context(), prefix+"large", 24*time.Hour).Err())
+	rig.Must(t, client.Expire(t.Context(), prefix+"large", 24*time.Hour).Err())
 }
 
 // A value is all that a client can tell of a key.
@@ -98,11 +100,11 @@ type value struct {
 func readValues(t *testing.T, client *redis.Client) map[string]value {
 	t.Helper()
 	keys, err := client.Keys(t.Context(), "*").Result()
-	must(t, err)
+	rig.Must(t, err)
 	values := map[string]value{}
 	for key, expiry := range expiryOf(t, client, keys) {
 		kind, err := client.Type(t.Context(), key).Result()
-		must(t, err)
+		rig.Must(t, err)
 		values[key] = value{kind, contentOf(t, client, key, kind), expiry}
 	}
 	return values
@@ -111,7 +113,7 @@ func readValues(t *testing.T, client *redis.Client) map[string]value {
 func contentOf(t *testing.T, client *redis.Client, key, kind string) string {
 	t.Helper()
 	show := func(reply any, err error) string {
-		must(t, err)
+		rig.Must(t, err)
 		return fmt.Sprintf("%#v", reply)
 	}
 	ctx := t.Context()
@@ -130,7 +132,7 @@ func contentOf(t *testing.T, client *redis.Client, key, kind string) string {
 	digest := sha256.New()
 	for from := int64(0); ; from += 5000 {
 		page, err := client.LRange(ctx, key, from, from+4999).Result()
-		must(t, err)
+		rig.Must(t, err)
 		if len(page) == 0 {
 			return fmt.Sprintf("%x", digest.Sum(nil))
 		}
@@ -144,7 +146,7 @@ func contentOf(t *testing.T, client *redis.Client, key, kind string) string {
 func streamContent(t *testing.T, client *redis.Client, key string) string {
 	t.Helper()
 	full, err := client.XInfoStreamFull(t.Context(), key, 100).Result()
-	must(t, err)
+	rig.Must(t, err)
 	text := fmt.Sprintln(full.Length, full.LastGeneratedID, full.MaxDeletedEntryID, full.EntriesAdded)
 	for _, g := range full.Groups {
 		text += fmt.Sprintln(g.Name, g.LastDeliveredID, g.EntriesRead, g.Pending)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 const (
@@ -77,11 +79,11 @@ func (c *cluster) startLoad() *load {
 func (l *load) write(ctx context.Context, own []*register, streak *atomic.Int64) {
 	for version := 1; ctx.Err() == nil; version++ {
 		for batch := range slices.Chunk(own, writeBatch) {
-			living := l.cluster.living()
+			living := l.cluster.Running()
 			if len(living) == 0 || ctx.Err() != nil {
 				return
 			}
-			if l.writeBatch(living[rand.IntN(len(living))].client, batch, version) {
+			if l.writeBatch(living[rand.IntN(len(living))].Client, batch, version) {
 				streak.Add(1)
 			} else {
 				streak.Store(0)
@@ -154,7 +156,7 @@ func (l *load) awaitRound() {
 	for i := range l.streaks {
 		l.streaks[i].Store(0)
 	}
-	await(l.cluster.t, "all writes succeed", func() bool {
+	rig.Await(l.cluster.t, "all writes succeed", func() bool {
 		for i := range l.streaks {
 			if l.streaks[i].Load() <= keysPerWriter/writeBatch {
 				return false
