@@ -2,6 +2,8 @@ package servers
 
 import (
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard what becomes of the share of a server that is away, by its mode (P7, P9).
@@ -12,9 +14,12 @@ func TestADisposableServerIsTakenOverAndReturnsEmptied(t *testing.T) {
 	}
 	cases := map[string]absence{"killed": {}, "killed, with rows": {rows: true}, "paused for long": {paused: true}}
 	eachCase(t, cases, func(r *fixture, a absence) {
+		if !a.rows {
+			rig.Soak(r)
+		}
 		servers := r.newServers(3)
 		victim := servers[0]
-		c := r.start(r.withRowsIf(a.rows, planOf(servers...)), 2)
+		c := r.start(r.withRowsIf(a.rows, impatientPlan(servers...)), 2)
 		s, other := c.sidecars[0], c.sidecars[1]
 		old := sessions("v1").write(s.endpoint)
 		onVictim := old.on(victim)
@@ -24,17 +29,17 @@ func TestADisposableServerIsTakenOverAndReturnsEmptied(t *testing.T) {
 		victim.do("SAVE")
 
 		if a.paused {
-			r.must(victim.Pause())
+			rig.Must(r, victim.Pause())
 		} else {
-			r.must(victim.Kill())
+			rig.Must(r, victim.Kill())
 		}
-		onVictim.wantGone(s.endpoint)
-		onVictim.wantGone(other.endpoint)
+		onVictim.wantGoneAfterOutage(s.endpoint)
+		onVictim.wantGoneAfterOutage(other.endpoint)
 		rewritten := keySet{names: onVictim.names[:10], value: "v2"}.write(other.endpoint)
 		s.awaitProblem("c1")
 
 		if a.paused {
-			r.must(victim.Resume())
+			rig.Must(r, victim.Resume())
 		} else {
 			victim.restart()
 		}
@@ -50,7 +55,7 @@ func TestADisposableServerIsTakenOverAndReturnsEmptied(t *testing.T) {
 
 // TestADisposableServerThatRestartsAtOnceIsEmptied has an RDB that is older than an acknowledged write.
 func TestADisposableServerThatRestartsAtOnceIsEmptied(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	servers := r.newServers(3)
 	c := r.start(planOf(servers...), 1)
 	s := c.first()
@@ -59,13 +64,16 @@ func TestADisposableServerThatRestartsAtOnceIsEmptied(t *testing.T) {
 	sessions("v2").write(s.endpoint)
 
 	servers[0].restart()
-	onVictim.wantGone(s.endpoint)
+	onVictim.wantGoneAfterOutage(s.endpoint)
 	r.awaitDeletion("c1", len(onVictim.names))
 	c.awaitWell()
 }
 
 func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
+		if rows {
+			rig.Soak(r)
+		}
 		victim := r.newServer(withAOF...)
 		c := r.start(r.withRowsIf(rows, planOf(victim, r.newServer(), r.newServer())), 2)
 		s, other := c.sidecars[0], c.sidecars[1]
@@ -73,7 +81,7 @@ func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 		onVictim := keys.on(victim)
 		s.wantRefused("c1 answers", "remove", "c1", "--lose-keys")
 
-		r.must(victim.Kill())
+		rig.Must(r, victim.Kill())
 		c.awaitState("c1", "down")
 		s.awaitProblem("c1", "ringside cache remove c1 --lose-keys")
 		s.wantRefused("--lose-keys", "remove", "c1")
@@ -97,6 +105,7 @@ func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 }
 
 func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
+	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		only, next := r.newServer(), r.newServer()
 		c := r.start(r.withRowsIf(rows, planOf(only)), 2)
@@ -104,7 +113,7 @@ func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 		keys := sessions("v1").write(s.endpoint)
 		s.wantRefused("c1 answers", "remove", "c1", "--lose-keys")
 
-		r.must(only.Kill())
+		rig.Must(r, only.Kill())
 		s.awaitProblem("c1", "ringside cache remove c1 --lose-keys")
 		keys.wantCacheDown(other.endpoint, "c1")
 		s.wantRefused("c1", "remove", "c1")
@@ -124,9 +133,9 @@ func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 
 // TestLoseKeysIsRefusedForABusyServer has a server that fails every probe, and is not dead.
 func TestLoseKeysIsRefusedForABusyServer(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	busy := r.newServer(append([]string{"--busy-reply-threshold", "10"}, withAOF...)...)
-	c := r.start(planOf(busy, r.newServer(), r.newServer()), 1)
+	c := r.start(impatientPlan(busy, r.newServer(), r.newServer()), 1)
 	s := c.first()
 	keys := sessions("v1").write(s.endpoint)
 
@@ -134,7 +143,7 @@ func TestLoseKeysIsRefusedForABusyServer(t *testing.T) {
 	s.awaitProblem("c1", "BUSY")
 	s.wantRefused("c1 answers", "remove", "c1", "--lose-keys")
 	end()
-	keys.want(s.endpoint)
+	keys.wantAfterOutage(s.endpoint)
 }
 
 // runEndlessScript returns when the server answers BUSY, which it does until the test calls end.

@@ -1,7 +1,6 @@
 package servers
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -32,7 +32,7 @@ func (c *client) close() {
 // send pipelines commands and returns their replies as text; see textOf.
 func (c *client) send(commands ...command) (replies []string, err error) {
 	if c.conn == nil {
-		if c.conn, err = net.DialTimeout("tcp", c.addr, waitLimit); err != nil {
+		if c.conn, err = net.DialTimeout("tcp", c.addr, rig.Limit); err != nil {
 			return nil, err
 		}
 	}
@@ -47,7 +47,7 @@ func (c *client) exchange(commands []command) (replies []string, err error) {
 	for _, one := range commands {
 		request = resp.AppendCommandString(request, one...)
 	}
-	if err := c.conn.SetDeadline(time.Now().Add(waitLimit)); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(rig.Limit)); err != nil {
 		return nil, err
 	}
 	if _, err := c.conn.Write(request); err != nil {
@@ -71,13 +71,11 @@ func (c *client) exchange(commands []command) (replies []string, err error) {
 	return replies, nil
 }
 
-const nilReply = "(nil)"
-
 // textOf begins an error with "-", and joins the elements of an array with spaces.
 func textOf(v resp.Value) string {
 	switch {
 	case v.Null:
-		return nilReply
+		return rig.NilReply
 	case v.Kind == resp.KindError:
 		return "-" + v.Text
 	case v.Kind == resp.KindInt:
@@ -97,10 +95,10 @@ func isError(reply string) bool {
 	return strings.HasPrefix(reply, "-") && notANumber != nil
 }
 
-// isTransient reports whether a reply tells an application to repeat its command.
-func isTransient(reply string) bool {
+// isOutage reports whether a reply says that the key's cache server cannot serve it now.
+func isOutage(reply string) bool {
 	code, _, _ := strings.Cut(reply, " ")
-	return slices.Contains([]string{"-OVERLOADED", "-CACHEDOWN", "-SHARDDOWN", "-TRYAGAIN", "-LOADING"}, code)
+	return slices.Contains([]string{"-CACHEDOWN", "-TRYAGAIN", "-LOADING"}, code)
 }
 
 // An endpoint is a Redis address of a test: that of a sidecar or of a server.
@@ -115,25 +113,14 @@ func (e endpoint) try(commands ...command) []string {
 	c := &client{addr: e.addr}
 	defer c.close()
 	replies, err := c.send(commands...)
-	e.r.must(err)
+	rig.Must(e.r, err)
 	return replies
 }
 
-// doAll repeats commands until none gets a transient error, so they must be idempotent. Any other error is fatal.
-func (e endpoint) doAll(commands []command) (replies []string) {
+// doAll is try for commands that have to succeed.
+func (e endpoint) doAll(commands []command) []string {
 	e.r.Helper()
-	c := &client{addr: e.addr}
-	defer c.close()
-	e.r.eventually(func() (err error) {
-		replies, err = c.send(commands...)
-		if i := slices.IndexFunc(replies, isTransient); i >= 0 {
-			err = errors.New(replies[i])
-		}
-		if err != nil {
-			return fmt.Errorf("%.80q and %d more at %s: %w", commands[0], len(commands)-1, e.addr, err)
-		}
-		return nil
-	})
+	replies := e.try(commands...)
 	if i := slices.IndexFunc(replies, isError); i >= 0 {
 		e.r.Fatalf("%.80q at %s: %s", commands[i], e.addr, replies[i])
 	}
@@ -146,7 +133,7 @@ func (e endpoint) do(words ...string) string {
 	return e.doAll([]command{words})[0]
 }
 
-// want fails unless the first reply that is no transient error is the given one.
+// want fails unless a command gets this reply at its only try.
 func (e endpoint) want(reply string, words ...string) {
 	e.r.Helper()
 	if got := e.do(words...); got != reply {
@@ -154,10 +141,10 @@ func (e endpoint) want(reply string, words ...string) {
 	}
 }
 
-// awaitReply repeats a command until its reply begins with the given text.
+// awaitReply polls a command that changes nothing until its reply begins with the given text.
 func (e endpoint) awaitReply(begin string, words ...string) {
 	e.r.Helper()
-	e.r.eventually(func() error {
+	rig.Eventually(e.r, func() error {
 		if got := e.try(words)[0]; !strings.HasPrefix(got, begin) {
 			return fmt.Errorf("%q at %s: got %.200s, want %s", words, e.addr, got, begin)
 		}

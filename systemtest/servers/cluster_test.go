@@ -4,82 +4,68 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
+
+	"ringside/internal/rig"
 )
 
-// A plan is what the configuration files of a cluster have in common.
-type plan struct {
-	caches []string // the addresses of c1, c2 and so on
-	// modes is plain_keys of single servers, by their names.
-	modes map[string]string
-	// catalog and shard are connection strings; both are empty in a cluster without rows.
-	catalog, shard string
-	// label is gossip.cluster; empty: the default.
-	label string
-	// limits are lines of the section limits; extra are lines at the top level.
-	limits []string
-	extra  string
-	// defaultLimits leaves view_ttl and limits at the program's defaults.
-	defaultLimits bool
-}
-
-func (p plan) atDefaultLimits() plan {
-	p.defaultLimits = true
-	return p
-}
-
 // planOf is the plan of a cluster without rows on these servers.
-func planOf(servers ...*server) (p plan) {
+func planOf(servers ...*server) rig.Plan {
+	var addrs []string
 	for _, s := range servers {
-		p.caches = append(p.caches, s.addr)
+		addrs = append(addrs, s.addr)
+	}
+	return planAt(addrs...)
+}
+
+// planAt is planOf for addresses.
+func planAt(addrs ...string) rig.Plan {
+	p := rig.Plan{Limits: rig.Patient()}
+	for _, addr := range addrs {
+		p.Caches = append(p.Caches, rig.Cache{Addr: addr})
 	}
 	return p
 }
 
-// shardLimits keep a busy machine from looking like a shard that is down. What concerns cache servers has its default.
-var shardLimits = []string{"shard_queue_wait: 2s", "shard_connect_timeout: 10s", "shard_read_timeout: 3s"}
-
-func (p plan) yaml() string {
-	var b strings.Builder
-	if !p.defaultLimits {
-		fmt.Fprintf(&b, "view_ttl: 200ms\nlimits: { %s }\n", strings.Join(slices.Concat(shardLimits, p.limits), ", "))
-	}
-	b.WriteString("caches:\n")
-	for i, addr := range p.caches {
-		name := fmt.Sprintf("c%d", i+1)
-		fmt.Fprintf(&b, "  - name: %s\n    addr: %q\n", name, addr)
-		if mode := p.modes[name]; mode != "" {
-			fmt.Fprintf(&b, "    plain_keys: %s\n", mode)
-		}
-	}
-	if p.catalog != "" {
-		fmt.Fprintf(&b, "catalog: { dsn: %q }\n", p.catalog)
-		fmt.Fprintf(&b, "shards: [{ name: s1, dsn: %q, max_connections: 8 }]\n", p.shard)
-		b.WriteString(`keyspaces: [{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }]` + "\n")
-	}
-	return b.String() + p.extra + "\n"
+// impatientPlan is planOf with the default limits for cache servers, for a test of how the sidecars judge one.
+func impatientPlan(servers ...*server) rig.Plan {
+	p := planOf(servers...)
+	p.Limits = rig.PatientShards()
+	return p
 }
+
+// atDefaults leaves view_ttl and all limits at the program's defaults.
+func atDefaults(p rig.Plan) rig.Plan {
+	p.Limits, p.Config = nil, ""
+	return p
+}
+
+// plainKeys gives a server of a plan its mode.
+func plainKeys(mode string) []string { return []string{"plain_keys: " + mode} }
 
 // A cluster is a group of sidecars with one plan.
 type cluster struct {
-	r *fixture
-	plan
+	*rig.Cluster
+	r        *fixture
 	prefix   string // of its sidecars' names
 	sidecars []*sidecar
 }
 
 // newCluster starts nothing. A test with several clusters gives each a prefix of its own.
-func (r *fixture) newCluster(prefix string, p plan) *cluster {
-	return &cluster{r: r, plan: p, prefix: prefix}
+func (r *fixture) newCluster(prefix string, p rig.Plan) *cluster {
+	r.Helper()
+	c := &cluster{Cluster: rig.NewCluster(r, p), r: r, prefix: prefix}
+	r.clusters = append(r.clusters, c)
+	return c
 }
 
 // start starts a cluster, and returns when its sidecars agree and use all cache servers.
-func (r *fixture) start(p plan, sidecars int) *cluster {
+func (r *fixture) start(p rig.Plan, sidecars int) *cluster {
 	r.Helper()
 	c := r.newCluster("a", p)
 	for range sidecars {
 		c.add().start()
 	}
+	c.AwaitMembers()
 	c.awaitWell()
 	return c
 }
@@ -90,7 +76,7 @@ func (c *cluster) first() *sidecar { return c.sidecars[0] }
 func (c *cluster) stop() {
 	c.r.Helper()
 	for _, s := range c.sidecars {
-		s.stop()
+		s.MustStop()
 	}
 }
 
@@ -98,17 +84,17 @@ func (c *cluster) stop() {
 func (c *cluster) startTogether() {
 	c.r.Helper()
 	for _, s := range c.sidecars {
-		s.launch()
+		rig.Must(c.r, s.Launch())
 	}
 	for _, s := range c.sidecars {
-		s.awaitReady()
+		rig.Must(c.r, s.AwaitReady(c.r.Context()))
 	}
 }
 
 // await waits until check accepts what each sidecar says, and all have one topology.
 func (c *cluster) await(check func(p progress) error) {
 	c.r.Helper()
-	c.r.eventually(func() error {
+	rig.Eventually(c.r, func() error {
 		seen := map[string]bool{}
 		for _, s := range c.sidecars {
 			p, err := s.progress()
@@ -116,7 +102,7 @@ func (c *cluster) await(check func(p progress) error) {
 				err = check(p)
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
+				return fmt.Errorf("%s: %w", s.Name, err)
 			}
 			seen[fmt.Sprintf("%s/%d", p.Cluster, p.Epoch)] = true
 		}
@@ -165,12 +151,8 @@ func (c *cluster) awaitState(name, state string) {
 // awaitMode waits until the mode that counts for a cache server is keep or disposable on all sidecars.
 func (c *cluster) awaitMode(name, mode string) {
 	c.r.Helper()
+	c.await(func(p progress) error { return equal(p.server(name).PlainKeys, mode) })
 	for _, s := range c.sidecars {
-		c.r.eventually(func() error {
-			if got := s.node(name).PlainKeys; got != mode {
-				return fmt.Errorf("%s shows %s as %s, want %s", s.name, name, got, mode)
-			}
-			return nil
-		})
+		rig.Must(c.r, equal(s.node(name).PlainKeys, mode))
 	}
 }

@@ -1,7 +1,7 @@
 // Package servers shows what becomes of cache servers, of their keys and of a cluster's identity when things go wrong.
 //
-// It holds tests only. They build the program, run it on real servers, and look from outside as an application, an
-// operator and the owner of a server do. Each test has a cluster of its own; only the PostgreSQL server is shared.
+// It holds tests only. They run the program on real servers, and look from outside as an application, an
+// operator and the owner of a server do. Each test has a cluster of its own.
 //
 //	survive_test.go   pauses, scripts, OOM, failed saves, restarts and failovers lose no key and serve no stale row
 //	full_test.go      a server that comes back full

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard that a server is tried when it is taken in: what it lacks is worked around or refused by name,
@@ -41,7 +43,7 @@ func (r *fixture) newClusterNode() *server {
 func (r *fixture) newRedis62() (*server, string) {
 	r.Helper()
 	s := r.newServer(without("FUNCTION", "FCALL")...)
-	return s, r.newRelay(s, relayOptions{editInfo: replaceField("redis_version", "redis_version:6.2.14")}).addr
+	return s, rig.NewRelay(r, s.addr, replaceField("redis_version", "redis_version:6.2.14")).Addr()
 }
 
 // An unfit server is one that ringside cannot use at all.
@@ -58,7 +60,7 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 		}},
 		"Valkey cluster": {words: "cluster mode", start: func(r *fixture) (*server, string) {
 			node, valkey := r.newClusterNode(), replaceField("redis_mode|server_mode", "server_mode:cluster")
-			return node, r.newRelay(node, relayOptions{editInfo: valkey}).addr
+			return node, rig.NewRelay(r, node.addr, valkey).Addr()
 		}},
 		"no CLIENT": {words: "CLIENT SETNAME", start: func(r *fixture) (*server, string) {
 			s := r.newServer(without("CLIENT")...)
@@ -70,6 +72,9 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 		}},
 	}
 	eachCase(t, cases, func(r *fixture, u unfit) {
+		if u.words != "EVAL" {
+			rig.Soak(r)
+		}
 		bad, addr := u.start(r)
 		good := r.newServers(2)
 
@@ -77,7 +82,7 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 		added.wantRefused(u.words, "add", "c2", addr)
 		added.wantRefused(u.words, "add", "c2", addr, "--flush")
 
-		s := r.newCluster("b", plan{caches: []string{addr, good[0].addr, good[1].addr}}).add().start()
+		s := r.newCluster("b", planAt(addr, good[0].addr, good[1].addr)).add().start()
 		s.awaitProblem("c1", u.words)
 		s.awaitMetric(`ringside_cache_server_up{server="c1"} 0`)
 		s.cluster.awaitState("c1", "down")
@@ -88,17 +93,18 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 }
 
 func TestValkeyThatRunsAloneIsTaken(t *testing.T) {
-	r := newRig(t)
-	valkey := relayOptions{editInfo: replaceField("redis_mode|server_mode", "server_mode:standalone")}
+	rig.Soak(t)
+	r := newFixture(t)
+	valkey := replaceField("redis_mode|server_mode", "server_mode:standalone")
 	servers := r.newServers(2)
-	s := r.start(plan{caches: []string{r.newRelay(servers[0], valkey).addr}}, 1).first()
+	s := r.start(planAt(rig.NewRelay(r, servers[0].addr, valkey).Addr()), 1).first()
 	keys := sessions("v1").write(s.endpoint)
-	s.change("add", "c2", r.newRelay(servers[1], valkey).addr)
+	s.change("add", "c2", rig.NewRelay(r, servers[1].addr, valkey).Addr())
 	keys.on(servers[1]).want(s.endpoint)
 }
 
 func TestRedis62IsRefusedByCacheAdd(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	old, addr := r.newRedis62()
 	r.start(planOf(r.newServer()), 1).first().wantRefused("Redis 6.2.14", "add", "c2", addr)
 	old.want("0", "DBSIZE")
@@ -106,9 +112,10 @@ func TestRedis62IsRefusedByCacheAdd(t *testing.T) {
 
 // TestRedis62AtTheFirstStartIsNamed serves the server's plain keys, which may be all that an application has.
 func TestRedis62AtTheFirstStartIsNamed(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	old, addr := r.newRedis62()
-	s := r.newCluster("a", r.withRows(plan{caches: []string{addr, r.newServer().addr}})).add().start()
+	s := r.newCluster("a", r.withRows(planAt(addr, r.newServer().addr))).add().start()
 	s.awaitProblem("c1", "Redis 6.2.14", "7.0")
 	s.wantRowsNamed("user")
 	onOld := sessions("v1").write(s.endpoint).on(old)
@@ -122,6 +129,7 @@ func TestRedis62AtTheFirstStartIsNamed(t *testing.T) {
 }
 
 func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
+	rig.Soak(t)
 	type lack struct {
 		args    []string
 		extra   string
@@ -139,14 +147,14 @@ func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
 	eachCase(t, cases, func(r *fixture, l lack) {
 		servers := []*server{r.newServer(l.args...), r.newServer(l.args...), r.newServer(l.args...)}
 		p := planOf(servers...)
-		p.extra = l.extra
+		p.Config = l.extra
 		c := r.newCluster("a", p)
 		s := c.add().start()
 		keys := sessions("v1").write(s.endpoint)
 		onVictim := keys.on(servers[0])
 		servers[0].do("SAVE")
 
-		r.must(servers[0].Kill())
+		rig.Must(r, servers[0].Kill())
 		c.awaitState("c1", "down")
 		servers[0].restart()
 		c.awaitState("c1", "active")
@@ -155,7 +163,7 @@ func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
 			onVictim.wantGone(s.endpoint)
 		} else {
 			// Servers that cannot hand keys over keep them: a share that they took over could never go back.
-			keys.want(s.endpoint)
+			keys.wantAfterOutage(s.endpoint)
 			s.awaitProblem("c1", l.problem)
 			s.wantRefused(l.problem, "add", "c4", r.newServer(l.args...).addr)
 		}
@@ -165,15 +173,15 @@ func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
 }
 
 func TestAServerThatLosesARightShowsAsFailing(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	servers := []*server{r.newServer(append(withUser(documentedRights), withAOF...)...)}
 	p := planOf(servers...)
-	p.extra = credentials
+	p.Config = credentials
 	c := r.start(p, 1)
 	s := c.first()
 	keys := sessions("v1").write(s.endpoint)
 
-	s.stop()
+	s.MustStop()
 	servers[0].restart()
 	servers[0].do("ACL", "SETUSER", "ringside", "-evalsha")
 	s.start()
@@ -181,16 +189,17 @@ func TestAServerThatLosesARightShowsAsFailing(t *testing.T) {
 	s.awaitMetric(`ringside_cache_server_up{server="c1"} 0`)
 
 	servers[0].do("ACL", "SETUSER", "ringside", "+evalsha")
-	keys.want(s.endpoint)
+	keys.wantAfterOutage(s.endpoint)
 	c.awaitWell()
 }
 
 func TestTheDocumentedRightsAreEnough(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, map[string]string{"with FLUSHDB": " +flushdb", "without FLUSHDB": ""}, func(r *fixture, more string) {
 		args := withUser(documentedRights + more)
 		servers := []*server{r.newServer(args...), r.newServer(args...), r.newServer(args...)}
 		p := planOf(servers[:2]...)
-		p.extra = credentials
+		p.Config = credentials
 		c := r.start(r.withRows(p), 1)
 		s := c.first()
 		s.cacheRowsOn(servers[0], "user")
@@ -209,7 +218,7 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 		onC3 := keys.on(servers[2])
 		servers[2].do("SAVE")
 		servers[2].restart()
-		onC3.wantGone(s.endpoint)
+		onC3.wantGoneAfterOutage(s.endpoint)
 		c.awaitWell()
 		onC3.wantGone(s.endpoint)
 		keys.without(onC3).want(s.endpoint)
@@ -219,20 +228,22 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 
 // TestConnectTimeoutCountsForAllConnections has servers whose first answer takes longer than the default of 500 ms.
 func TestConnectTimeoutCountsForAllConnections(t *testing.T) {
-	r := newRig(t)
-	servers, slow := r.newServers(2), relayOptions{firstReplyDelay: 700 * time.Millisecond}
-	p := plan{caches: []string{r.newRelay(servers[0], slow).addr}, limits: []string{"connect_timeout: 5s"}}
+	rig.Soak(t)
+	r := newFixture(t)
+	servers, slow := r.newServers(2), delayFirstReply(700*time.Millisecond)
+	p := planAt(rig.NewRelay(r, servers[0].addr, slow).Addr())
+	p.Limits = rig.PatientShards().With(rig.Limits{"connect_timeout": "5s"})
 	c := r.start(r.withRows(p), 1)
 	s := c.first()
 	s.cacheRowsOn(servers[0], "user")
 	s.do("HINCRBY", rowKey(coldRows), "visits", "1")
 	keys := sessions("v1").write(s.endpoint)
 
-	s.change("add", "c2", r.newRelay(servers[1], slow).addr)
+	s.change("add", "c2", rig.NewRelay(r, servers[1].addr, slow).Addr())
 	keys.on(servers[1])
 	keys.want(s.endpoint)
 	s.cacheRowsOn(servers[1], "user")
-	if lines := r.log.lines("votes against it"); len(lines) > 0 {
+	if lines := r.logged("votes against it"); len(lines) > 0 {
 		r.Errorf("a probe has failed: %s", lines)
 	}
 }

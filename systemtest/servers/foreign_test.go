@@ -3,6 +3,8 @@ package servers
 import (
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard P9 between clusters: what carries another id is not used, not changed, and named by status.
@@ -26,13 +28,16 @@ func (r *fixture) startProduction(rows bool) (*sidecar, *server) {
 
 func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
+		if rows {
+			rig.Soak(r)
+		}
 		production, shared := r.startProduction(rows)
 		marker, own := shared.marker(), r.newServer()
 		p := planOf(shared, own)
 		if rows {
 			p = r.withRowsNamed("staging", p)
 		} else {
-			p.label = "staging" // without a catalog, sidecars with one label and one server are one cluster
+			p.Label = "staging" // without a catalog, sidecars with one label and one server are one cluster
 		}
 		staging := r.newCluster("staging", p).add().start()
 
@@ -40,7 +45,7 @@ func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 			staging.wantRowsNamed("staging")
 		}
 		for _, reply := range staging.try(sessions("").reads()...) {
-			if reply != nilReply && !isError(reply) {
+			if reply != rig.NilReply && !isError(reply) {
 				r.Fatalf("staging serves %s", reply)
 			}
 		}
@@ -51,7 +56,7 @@ func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 		staging.wantRefused("another cluster", "add", "c3", shared.addr, "--flush")
 		sessions("staging").write(staging.endpoint)
 
-		r.must(equal(shared.marker(), marker))
+		rig.Must(r, equal(shared.marker(), marker))
 		sessions("production").want(production.endpoint)
 		if production.cluster.awaitWell(); rows {
 			staging.cacheRowsOn(own, "staging")
@@ -61,10 +66,11 @@ func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 }
 
 func TestAServerOfAFormerClusterIsUsedOnlyAfterAClaim(t *testing.T) {
+	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		former, used := r.startProduction(true)
 		formerID := former.clusterID()
-		former.stop()
+		former.MustStop()
 		unchanged := used.snapshot()
 		c := r.newCluster("a", r.withRowsIf(rows, planOf(used)))
 		s := c.add().start()
@@ -87,9 +93,10 @@ func TestAServerOfAFormerClusterIsUsedOnlyAfterAClaim(t *testing.T) {
 }
 
 func TestAServerOfAFormerClusterIsAddedOnlyWithFlush(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	former, used := r.startProduction(true)
-	former.stop()
+	former.MustStop()
 	unchanged := used.snapshot()
 	s := r.start(r.withRows(planOf(r.newServer())), 1).first()
 
@@ -113,15 +120,17 @@ func TestAServerOfAFormerClusterIsAddedOnlyWithFlush(t *testing.T) {
 
 // TestAnotherClustersServerAtAKnownAddressIsLeftAlone has a disposable c1, which a restart of its own would empty.
 func TestAnotherClustersServerAtAKnownAddressIsLeftAlone(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	production, theirs := r.startProduction(false)
 	unchanged := theirs.snapshot()
 	m := r.startMove(false)
 
-	m.address.moveTo(theirs)
-	m.address.cut()
+	m.address.MoveTo(theirs.addr)
+	m.address.Cut()
 	m.first().awaitProblem("c1", production.clusterID())
 	m.awaitState("c1", "down")
+	m.first().awaitEndOfOutage()
 	sessions("v1").write(m.first().endpoint).want(m.first().endpoint)
 	unchanged()
 	sessions("production").want(production.endpoint)
@@ -141,7 +150,7 @@ func (r *fixture) shardState(dsn string) string {
 func (s *sidecar) stopWithSlot() {
 	s.r.Helper()
 	s.awaitSlot()
-	s.stop()
+	s.MustStop()
 }
 
 // wantShardDown reads and writes a hot row, which no test of this file has cached.
@@ -156,79 +165,80 @@ func (s *sidecar) wantShardDown() {
 }
 
 func TestAnotherClustersShardIsLeftAlone(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	production, _ := r.startProduction(true)
-	id, theirs := production.clusterID(), production.cluster.shard
+	id, theirs := production.clusterID(), production.cluster.Plan.Shards[0].DSN
 	production.stopWithSlot()
 	before := r.shardState(theirs)
 
-	p := planOf(r.newServer())
-	p.catalog, p.shard = r.newDatabase("catalog"), theirs
+	p := withShard(planOf(r.newServer()), r.newDatabase("catalog"), theirs)
 	c := r.newCluster("a", p)
 	s := c.add()
 	s.wantNoStart("shard s1", id)
 
-	c.shard = r.newDatabase("user")
+	c.Plan.Shards[0].DSN = r.newDatabase("user")
 	s.start().wantRowsNamed("user")
-	if got := s.run("shard", "add", "s2", theirs); got.code != 1 || !strings.Contains(got.stderr, id) {
+	if got := s.Run("shard", "add", "s2", theirs); got.Code != 1 || !strings.Contains(got.Stderr, id) {
 		r.Errorf("shard add: %+v, want exit 1 with %s", got, id)
 	}
 
-	s.stop()
-	c.shard = theirs
+	s.MustStop()
+	c.Plan.Shards[0].DSN = theirs
 	s.start().awaitProblem("shard s1", id)
 	s.wantShardDown()
-	r.must(equal(r.shardState(theirs), before))
+	rig.Must(r, equal(r.shardState(theirs), before))
 }
 
 func TestAnotherClustersShardBehindAMovedNameIsLeftAlone(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	production, _ := r.startProduction(true)
-	id, theirs := production.clusterID(), production.cluster.shard
+	id, theirs := production.clusterID(), production.cluster.Plan.Shards[0].DSN
 	production.stopWithSlot()
-	p := planOf(r.newServer())
-	p.catalog, p.shard = r.newDatabase("catalog"), r.newDatabase("user")
+	p := withShard(planOf(r.newServer()), r.newDatabase("catalog"), r.newDatabase("user"))
 	s := r.start(p, 1).first()
 	s.awaitSlot()
 	before := r.shardState(theirs)
 
-	r.swapDatabases(p.shard, theirs)
+	r.swapDatabases(p.Shards[0].DSN, theirs)
 	s.awaitProblem("s1", id)
 	s.wantShardDown()
-	r.must(equal(r.shardState(p.shard), before))
+	rig.Must(r, equal(r.shardState(p.Shards[0].DSN), before))
 
-	r.swapDatabases(p.shard, theirs)
+	r.swapDatabases(p.Shards[0].DSN, theirs)
 	s.cluster.awaitWell()
 	s.wantRowsNamed("user")
 }
 
 func TestAnotherClustersCatalogIsLeftAlone(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	production, _ := r.startProduction(true)
-	id, theirs := production.clusterID(), production.cluster.catalog
+	id, theirs := production.clusterID(), production.cluster.Plan.Catalog
 	production.stopWithSlot()
 	before := r.shardState(theirs)
 	c := r.start(r.withRows(planOf(r.newServers(2)...)), 1)
 	s := c.first()
 	ownID, keys := s.clusterID(), sessions("v1").write(s.endpoint)
 
-	s.stop()
-	c.catalog = theirs
+	s.MustStop()
+	c.Plan.Catalog = theirs
 	s.start().awaitProblem("catalog", id, ownID)
-	r.must(equal(s.clusterID(), ownID))
+	rig.Must(r, equal(s.clusterID(), ownID))
 	keys.want(s.endpoint)
 	s.wantRowsNamed("user")
 	s.wantRefused("catalog", "weight", "c1", "2")
-	r.must(equal(r.shardState(theirs), before))
+	rig.Must(r, equal(r.shardState(theirs), before))
 
-	s.stop()
-	c.catalog = c.shard
+	s.MustStop()
+	c.Plan.Catalog = c.Plan.Shards[0].DSN
 	s.start()
 	c.awaitWell()
 }
 
 // TestClustersWithOneGossipLabelDoNotMerge has a sidecar of one cluster start at the address of the other's dead one.
 func TestClustersWithOneGossipLabelDoNotMerge(t *testing.T) {
+	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		clusters := map[string]*cluster{}
 		for _, name := range []string{"x", "y"} {
@@ -240,9 +250,9 @@ func TestClustersWithOneGossipLabelDoNotMerge(t *testing.T) {
 		ids := map[string]string{"x": x.first().clusterID(), "y": y.first().clusterID()}
 		x2 := x.add().start()
 		x.first().awaitMembers("x1", "x2")
-		r.must(x2.proc.Kill())
+		rig.Must(r, x2.Kill())
 		y2 := y.add()
-		y2.gossip = x2.gossip
+		y2.Gossip = x2.Gossip
 		y2.start()
 
 		x.first().awaitProblem("y2", ids["y"])
@@ -251,8 +261,8 @@ func TestClustersWithOneGossipLabelDoNotMerge(t *testing.T) {
 		for _, s := range []*sidecar{x.first(), y.first(), y2} {
 			name := s.cluster.prefix
 			s.want(name, "GET", "who")
-			r.must(equal(s.clusterID(), ids[name]))
-			r.must(equal(s.node("c1").Addr, s.cluster.caches[0]))
+			rig.Must(r, equal(s.clusterID(), ids[name]))
+			rig.Must(r, equal(s.node("c1").Addr, s.cluster.Plan.Caches[0].Addr))
 		}
 		y.first().awaitMembers("y1", "y2")
 		y2.awaitMembers("y1", "y2")

@@ -2,6 +2,8 @@ package servers
 
 import (
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard that a cluster gets one id, however its sidecars start (P1), and that all its parts carry it.
@@ -17,16 +19,16 @@ func (c *cluster) wantOneCluster(servers []*server) {
 	keys := sessions("v1").write(c.first().endpoint)
 	var names []string
 	for _, s := range c.sidecars {
-		names = append(names, s.name)
+		names = append(names, s.Name)
 	}
 	for _, s := range c.sidecars {
 		s.awaitMembers(names...)
 		keys.want(s.endpoint)
-		s.mustRun("status")
+		s.MustRun("status")
 	}
 }
 
-func (r *fixture) newClusterOf(sidecars int, p plan) *cluster {
+func (r *fixture) newClusterOf(sidecars int, p rig.Plan) *cluster {
 	c := r.newCluster("a", p)
 	for range sidecars {
 		c.add()
@@ -36,6 +38,9 @@ func (r *fixture) newClusterOf(sidecars int, p plan) *cluster {
 
 func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
+		if rows {
+			rig.Soak(r)
+		}
 		servers := r.newServers(3)
 		c := r.newClusterOf(4, r.withRowsIf(rows, planOf(servers...)))
 		c.startTogether()
@@ -44,6 +49,7 @@ func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
 }
 
 func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, map[string]bool{"all servers at once": false, "one server first": true}, func(r *fixture, oneFirst bool) {
 		servers := r.newServers(3)
 		for _, s := range servers {
@@ -64,7 +70,8 @@ func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
 
 // TestSidecarsThatSeeDifferentServersFirstEndWithOneID has no server on which the two could meet at their start.
 func TestSidecarsThatSeeDifferentServersFirstEndWithOneID(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(2)
 	c := r.newClusterOf(2, planOf(servers...))
 	servers[1].shutDown()
@@ -81,7 +88,8 @@ func TestSidecarsThatSeeDifferentServersFirstEndWithOneID(t *testing.T) {
 
 // TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers plays the peer, which is about to mark c2 and cannot reach c1.
 func TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(2)
 	peer := r.start(planOf(servers...), 1)
 	id, marker := peer.first().clusterID(), servers[1].marker()
@@ -92,17 +100,17 @@ func TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers(t *testing.T) {
 	servers[1].want("OK", "SET", "rs:founding", "the peer's")
 
 	c := r.newClusterOf(1, planOf(servers...))
-	c.first().launch()
+	rig.Must(r, c.first().Launch())
 	servers[0].awaitReply("1", "EXISTS", "rs:founding")
 	servers[1].want("OK", "SET", "rs:ring", marker)
-	c.first().awaitReady()
+	rig.Must(r, c.first().AwaitReady(r.Context()))
 	c.wantOneCluster(servers)
-	r.must(equal(c.first().clusterID(), id))
+	rig.Must(r, equal(c.first().clusterID(), id))
 	servers[0].want("0", "EXISTS", "rs:founding")
 }
 
 func TestTheIDOutlivesAllDataDirs(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	servers := r.newServers(2)
 	c := r.start(planOf(servers...), 1)
 	id, keys := c.first().clusterID(), sessions("v0").write(c.first().endpoint)
@@ -112,18 +120,19 @@ func TestTheIDOutlivesAllDataDirs(t *testing.T) {
 	c.startTogether()
 	keys.want(c.first().endpoint)
 	c.wantOneCluster(servers)
-	r.must(equal(c.first().clusterID(), id))
+	rig.Must(r, equal(c.first().clusterID(), id))
 }
 
 // TestReplicationSlotsCarryTheID has two clusters whose shards have one name and lie on one PostgreSQL server.
 func TestReplicationSlotsCarryTheID(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	for _, name := range []string{"x", "y"} {
 		redis := r.newServer()
 		s := r.newCluster(name, r.withRows(planOf(redis))).add().start()
-		r.must(equal(s.awaitSlot(), "ringside_s1_"+s.clusterID()))
+		rig.Must(r, equal(s.awaitSlot(), "ringside_s1_"+s.clusterID()))
 		s.cacheRowsOn(redis, "user")
-		r.query(s.cluster.shard, "update public.users set name = 'changed' where id = 0 returning name")
+		r.query(s.cluster.Plan.Shards[0].DSN, "update public.users set name = 'changed' where id = 0 returning name")
 		s.awaitReply("changed", "HGET", rowKey(0), "name")
 	}
 }

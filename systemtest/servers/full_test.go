@@ -2,8 +2,11 @@ package servers
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard against a deadlock: only clients can make room on a full server, and they reach it only if a
@@ -26,10 +29,10 @@ type fullCluster struct {
 	ballast string
 }
 
-func (r *fixture) startFull(complete func(p plan) plan) *fullCluster {
+func (r *fixture) startFull(complete func(p rig.Plan) rig.Plan) *fullCluster {
 	r.Helper()
 	f := &fullCluster{full: r.newServer(slices.Concat(smallMemory, withAOF)...)}
-	f.cluster = r.start(complete(planOf(f.full, r.newServer(), r.newServer())), 2)
+	f.cluster = r.start(complete(impatientPlan(f.full, r.newServer(), r.newServer())), 2)
 	f.app = f.startApplication(f.full)
 	f.ballast = f.app.lock + "ballast"
 	f.full.overfill(f.ballast)
@@ -40,19 +43,25 @@ func (r *fixture) startFull(complete func(p plan) plan) *fullCluster {
 func (f *fullCluster) check() {
 	f.r.Helper()
 	for _, s := range f.sidecars {
-		if f.app.sessions.want(s.endpoint); f.shard != "" {
+		if f.app.sessions.wantAfterOutage(s.endpoint); len(f.Plan.Shards) > 0 {
 			s.wantRowsNamed("user")
 		}
 	}
-	f.first().awaitReply("-OOM", "SET", f.app.counter, "1000")
+	if reply := f.first().try(command{"SET", f.app.counter, "1000"})[0]; !strings.HasPrefix(reply, "-OOM") {
+		f.r.Fatalf("SET on the full server: %s, want OOM", reply)
+	}
 	f.first().do("DEL", f.ballast)
-	f.first().awaitReply("OK", "SET", f.app.counter, "1000")
+	f.full.awaitReply("0", "RPUSHX", "no-such-list", "x") // a server may free memory in the background
+	f.first().want("OK", "SET", f.app.counter, "1000")
 	f.app.check()
 }
 
 func TestAFullKeepServerIsServedAfterARestart(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		f := r.startFull(func(p plan) plan { return r.withRowsIf(rows, p) })
+		if rows {
+			rig.Soak(r)
+		}
+		f := r.startFull(func(p rig.Plan) rig.Plan { return r.withRowsIf(rows, p) })
 		f.full.restart()
 		f.check()
 	})
@@ -61,12 +70,12 @@ func TestAFullKeepServerIsServedAfterARestart(t *testing.T) {
 // TestAFullKeepServerIsServedWhenTheCatalogReturnsLater has the order of a power failure: no sidecar can take the
 // server in before it has refused writes for long.
 func TestAFullKeepServerIsServedWhenTheCatalogReturnsLater(t *testing.T) {
-	r := newRig(t)
-	f := r.startFull(func(p plan) plan {
-		p.catalog, p.shard = r.newDatabase("catalog"), r.newDatabase("user")
-		return p
+	rig.Soak(t)
+	r := newFixture(t)
+	f := r.startFull(func(p rig.Plan) rig.Plan {
+		return withShard(p, r.newDatabase("catalog"), r.newDatabase("user"))
 	})
-	reopen := r.closeDatabase(f.catalog)
+	reopen := r.closeDatabase(f.Plan.Catalog)
 	f.full.restart()
 	over := time.After(7 * time.Second) // a sidecar votes against a server that has refused writes for 5 s
 	f.first().awaitProblem("c1", "not taken in")
@@ -77,6 +86,7 @@ func TestAFullKeepServerIsServedWhenTheCatalogReturnsLater(t *testing.T) {
 }
 
 func TestAFullServerIsServedAtTheFirstStart(t *testing.T) {
+	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		full := r.newServer(smallMemory...)
 		theirs := full.fill()
@@ -91,15 +101,16 @@ func TestAFullServerIsServedAtTheFirstStart(t *testing.T) {
 }
 
 func TestAFullDisposableServerIsEmptiedAfterARestart(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	full := r.newServer(smallMemory...)
 	c := r.start(r.withRows(planOf(full, r.newServer(), r.newServer())), 1)
 	onFull := sessions("v1").write(c.first().endpoint).on(full)
 	full.overfill(onFull.names[0])
 	full.do("SAVE")
 
-	r.must(full.Kill())
-	onFull.wantGone(c.first().endpoint)
+	rig.Must(r, full.Kill())
+	onFull.wantGoneAfterOutage(c.first().endpoint)
 	full.restart()
 	r.awaitDeletion("c1", len(onFull.names))
 	c.awaitWell()

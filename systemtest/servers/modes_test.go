@@ -3,6 +3,8 @@ package servers
 import (
 	"regexp"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard which mode counts for the plain keys of a server. absence_test.go has what the modes mean.
@@ -10,7 +12,7 @@ import (
 // wantModes fails unless `ringside nodes` shows these modes in its last column, and the same as JSON.
 func (s *sidecar) wantModes(modes map[string]string) {
 	s.r.Helper()
-	table := s.mustRun("nodes")
+	table := s.MustRun("nodes")
 	for _, n := range s.nodes().Caches {
 		got, want := n.PlainKeys, modes[n.Name]
 		if n.Mode != n.PlainKeys {
@@ -18,7 +20,7 @@ func (s *sidecar) wantModes(modes map[string]string) {
 		}
 		line := regexp.MustCompile(`(?m)^` + n.Name + ` .*% +` + regexp.QuoteMeta(want) + `$`)
 		if got != want || !line.MatchString(table) {
-			s.r.Fatalf("%s shows %s as %s, want %s:\n%s", s.name, n.Name, got, want, table)
+			s.r.Fatalf("%s shows %s as %s, want %s:\n%s", s.Name, n.Name, got, want, table)
 		}
 	}
 }
@@ -30,14 +32,17 @@ const (
 
 func TestModesAtTheFirstStart(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
+		if rows {
+			rig.Soak(r)
+		}
 		bare, durable, replicated, used := r.newServer(), r.newServer(withAOF...), r.newServer(), r.newServer()
 		r.newServer().follow(replicated)
 		used.fill()
 		p := planOf(bare, durable, replicated, used, r.newServer(), r.newServer(withAOF...))
-		p.modes = map[string]string{"c5": "keep", "c6": "disposable"}
+		p.Caches[4].Keys, p.Caches[5].Keys = plainKeys("keep"), plainKeys("disposable")
 		c := r.newCluster("a", r.withRowsIf(rows, p))
 		c.add().start()
-		c.first().mustRun("cache", "adopt") // until then all servers keep their keys
+		c.first().MustRun("cache", "adopt") // until then all servers keep their keys
 		c.add().start()
 		c.awaitWell()
 		for _, s := range c.sidecars {
@@ -49,9 +54,10 @@ func TestModesAtTheFirstStart(t *testing.T) {
 }
 
 func TestAServersModeOverridesTheTopLevelOne(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	p := planOf(r.newServers(3)...)
-	p.extra, p.modes = "plain_keys: keep", map[string]string{"c2": "disposable", "c3": "auto"}
+	p.Config, p.Caches[1].Keys, p.Caches[2].Keys = "plain_keys: keep", plainKeys("disposable"), plainKeys("auto")
 	s := r.start(p, 1).first()
 	s.change("add", "c4", r.newServer().addr)
 	s.change("add", "c5", r.newServer(withAOF...).addr, "--plain-keys", "auto")
@@ -59,21 +65,23 @@ func TestAServersModeOverridesTheTopLevelOne(t *testing.T) {
 }
 
 func TestTheOnlyServerKeepsItsKeys(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	only := r.newServer()
 	s := r.start(planOf(only), 1).first()
 	s.wantModes(map[string]string{"c1": autoKeep})
 	keys := sessions("v1").write(s.endpoint)
 	only.do("SAVE")
 	only.restart()
-	keys.want(s.endpoint)
+	keys.wantAfterOutage(s.endpoint)
 
 	s.change("add", "c2", r.newServer().addr)
 	s.wantModes(map[string]string{"c1": autoKeep, "c2": autoDisposable})
 }
 
 func TestAServerThatIsLeftAloneKeepsItsKeys(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(2)
 	s := r.start(planOf(servers...), 1).first()
 	keys := sessions("v1").write(s.endpoint)
@@ -82,11 +90,12 @@ func TestAServerThatIsLeftAloneKeepsItsKeys(t *testing.T) {
 	s.wantModes(map[string]string{"c1": autoKeep})
 	servers[0].do("SAVE")
 	servers[0].restart()
-	keys.want(s.endpoint)
+	keys.wantAfterOutage(s.endpoint)
 }
 
 func TestAutoTurnsToKeepAndNeverBack(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers, replica := r.newServers(3), r.newServer()
 	c := r.start(planOf(servers...), 2)
 	c.first().wantModes(map[string]string{"c1": autoDisposable, "c2": autoDisposable, "c3": autoDisposable})
@@ -98,7 +107,7 @@ func TestAutoTurnsToKeepAndNeverBack(t *testing.T) {
 	c.awaitMode("c2", "keep")
 
 	// After the restarts neither a server nor a sidecar's memory has the reasons.
-	r.must(replica.Kill())
+	rig.Must(r, replica.Kill())
 	c.stop()
 	servers[0].do("CONFIG", "SET", "appendonly", "no")
 	for _, s := range servers[:2] {
@@ -106,14 +115,15 @@ func TestAutoTurnsToKeepAndNeverBack(t *testing.T) {
 		s.restart()
 	}
 	c.startTogether()
-	keys.want(c.first().endpoint)
+	keys.wantAfterOutage(c.first().endpoint)
 	for _, s := range c.sidecars {
 		s.wantModes(map[string]string{"c1": autoKeep, "c2": autoKeep, "c3": autoDisposable})
 	}
 }
 
 func TestCacheSetChangesWhatARestartMeans(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := []*server{r.newServer(), r.newServer(withAOF...), r.newServer()}
 	c := r.start(planOf(servers...), 2)
 	s, other := c.sidecars[0], c.sidecars[1]
@@ -128,8 +138,8 @@ func TestCacheSetChangesWhatARestartMeans(t *testing.T) {
 		one.do("SAVE")
 		one.restart()
 	}
-	keys.without(onC2).want(other.endpoint)
-	onC2.wantGone(other.endpoint)
+	keys.without(onC2).wantAfterOutage(other.endpoint)
+	onC2.wantGoneAfterOutage(other.endpoint)
 	r.awaitDeletion("c2", len(onC2.names))
 
 	c.awaitWell()

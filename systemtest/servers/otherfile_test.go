@@ -1,12 +1,16 @@
 package servers
 
-import "testing"
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
 
 // These tests guard that, without a catalog, a sidecar's file never replaces the cluster's ring unnoticed (P7, P9).
 
-func keepPlan(servers ...*server) plan {
+func keepPlan(servers ...*server) rig.Plan {
 	p := planOf(servers...)
-	p.extra = "plain_keys: keep"
+	p.Config = "plain_keys: keep"
 	return p
 }
 
@@ -27,23 +31,27 @@ func pick(servers []*server, indexes []int) (picked []*server) {
 
 func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
 	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
+		if len(indexes) != 3 {
+			rig.Soak(r)
+		}
 		servers := r.newServers(3)
 		c := r.start(keepPlan(servers[:2]...), 1)
 		keys := sessions("v1").write(c.first().endpoint)
-		ring := c.first().mustRun("ring")
+		ring := c.first().MustRun("ring")
 
-		c.plan = keepPlan(pick(servers, indexes)...)
+		c.Plan.Caches = planOf(pick(servers, indexes)...).Caches
 		c.add().start()
 		c.awaitWell()
 		for _, s := range c.sidecars {
 			keys.want(s.endpoint)
-			r.must(equal(s.mustRun("ring"), ring))
+			rig.Must(r, equal(s.MustRun("ring"), ring))
 		}
-		r.must(equal(servers[2].marker(), "(nil)"))
+		rig.Must(r, equal(servers[2].marker(), "(nil)"))
 	})
 }
 
 func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
 		servers := r.newServers(3)
 		c := r.start(keepPlan(servers[:2]...), 1)
@@ -59,12 +67,13 @@ func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
 		stray.wantRefused("has not been told the cluster's ring", "claim", "c1")
 
 		keys.want(c.first().endpoint)
-		r.must(equal(servers[0].marker(), marker))
+		rig.Must(r, equal(servers[0].marker(), marker))
 	})
 }
 
 func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(3)
 	c := r.start(keepPlan(servers[:2]...), 1)
 	keys := sessions("v1").write(c.first().endpoint)
@@ -75,18 +84,19 @@ func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
 	s := anew.add().start()
 	s.awaitProblem("ring was lost", "--adopt")
 	anew.awaitNoChange()
-	s.mustRun("cache", "adopt")
+	s.MustRun("cache", "adopt")
 	s.wantRefused("--adopt keeps them", "add", "c3", servers[2].addr)
 	s.change("add", "c3", servers[2].addr, "--adopt")
-	s.mustRun("cache", "adopt")
+	s.MustRun("cache", "adopt")
 	keys.want(s.endpoint)
-	s.mustRun("status")
+	s.MustRun("status")
 
 	// The sidecar that had the lost ring must not serve beside its successor.
 	c.first().start().awaitProblem("this sidecar still at", "gossip.join")
 }
 
 func TestAServerThatWasGivenUpComesBackWithItsKeys(t *testing.T) {
+	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		kept := r.newServer("--appendonly", "yes")
 		c := r.start(r.withRowsIf(rows, keepPlan(r.newServer(), kept)), 1)
@@ -100,7 +110,7 @@ func TestAServerThatWasGivenUpComesBackWithItsKeys(t *testing.T) {
 		kept.restart()
 		s.change("add", "c2", kept.addr, "--adopt")
 		s.awaitProblem("cache adopt")
-		s.mustRun("cache", "adopt")
+		s.MustRun("cache", "adopt")
 		keys.want(s.endpoint)
 		s.change("weight", "c2", "1")
 		keys.want(s.endpoint)

@@ -1,10 +1,13 @@
 package servers
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 const (
@@ -63,15 +66,49 @@ func (k keySet) reads() (commands []command) {
 	return commands
 }
 
-// want waits until all keys can be read, and fails if one has another value. A wrong value is not read a second time.
+func (k keySet) isValue(name, reply string) bool { return reply == k.valueOf(name) }
+
+func isGone(_, reply string) bool { return reply == rig.NilReply }
+
+// want reads once, and fails unless each key has its value.
 func (k keySet) want(from endpoint) {
 	from.r.Helper()
-	k.judge(from, from.doAll(k.reads()), func(name, reply string) bool { return reply == k.valueOf(name) })
+	k.judge(from, from.try(k.reads()...), k.isValue)
 }
 
 func (k keySet) wantGone(from endpoint) {
 	from.r.Helper()
-	k.judge(from, from.doAll(k.reads()), func(_, reply string) bool { return reply == nilReply })
+	k.judge(from, from.try(k.reads()...), isGone)
+}
+
+// wantAfterOutage is want for keys on a server that the test has made fail.
+func (k keySet) wantAfterOutage(from endpoint) {
+	from.r.Helper()
+	k.watchOutage(from, k.isValue)
+}
+
+func (k keySet) wantGoneAfterOutage(from endpoint) {
+	from.r.Helper()
+	k.watchOutage(from, isGone)
+}
+
+// watchOutage reads until the outage is over. It judges every reply, since a wrong value may show for a moment only.
+func (k keySet) watchOutage(from endpoint, right func(name, reply string) bool) {
+	from.r.Helper()
+	rig.Eventually(from.r, func() error {
+		replies := from.try(k.reads()...)
+		k.judge(from, replies, func(name, reply string) bool { return isOutage(reply) || right(name, reply) })
+		if i := slices.IndexFunc(replies, isOutage); i >= 0 {
+			return fmt.Errorf("%s at %s: %s", k.names[i], from.addr, replies[i])
+		}
+		return nil
+	})
+}
+
+// awaitEndOfOutage returns when each session has a server that answers, whatever it holds.
+func (s *sidecar) awaitEndOfOutage() {
+	s.r.Helper()
+	sessions("").watchOutage(s.endpoint, func(_, reply string) bool { return !isError(reply) })
 }
 
 // wantCacheDown reads once, and fails unless each key gives the error that names its server.
@@ -131,15 +168,15 @@ func (a *application) watch(s *sidecar) {
 	for _, name := range a.sessions.names {
 		want = append(want, a.sessions.valueOf(name))
 	}
-	want = append(want, strconv.Itoa(queueLength), nilReply)
+	want = append(want, strconv.Itoa(queueLength), rig.NilReply)
 	conn, failed := &client{addr: s.addr}, false
 	a.c.r.Cleanup(conn.close)
-	a.stopWatching = append(a.stopWatching, a.c.r.background(200*time.Millisecond, func() {
+	a.stopWatching = append(a.stopWatching, rig.Background(a.c.r, 200*time.Millisecond, func() {
 		replies, _ := conn.send(commands...) // a sidecar that is stopped gives no reply, and so no wrong one
 		for i, reply := range replies {
 			if !failed && !isError(reply) && reply != want[i] {
 				failed = true
-				a.c.r.Errorf("%s: %q through %s gave %s, want %s", clock(), commands[i], s.name, reply, want[i])
+				a.c.r.Errorf("%s: %q through %s gave %s, want %s", clock(), commands[i], s.Name, reply, want[i])
 			}
 		}
 	}))
@@ -151,8 +188,8 @@ func (a *application) check() {
 	r.Helper()
 	a.c.awaitWell()
 	for _, s := range a.c.sidecars {
-		a.sessions.want(s.endpoint)
-		s.want(nilReply, "SET", a.lock, "thief", "NX", "EX", "600")
+		a.sessions.wantAfterOutage(s.endpoint)
+		s.want(rig.NilReply, "SET", a.lock, "thief", "NX", "EX", "600")
 		s.want("holder", "GET", a.lock)
 		s.want("1000", "GET", a.counter)
 		s.want(strings.Join(a.jobs, " "), "LRANGE", a.queue, "0", "-1")

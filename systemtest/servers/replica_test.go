@@ -1,7 +1,10 @@
 package servers
 
 import (
+	"syscall"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard P3 and invariant I4: a resync brings older copies of rows back to a server and leaves its run_id.
@@ -24,11 +27,11 @@ func (r *fixture) startPair(servers int) *pair {
 }
 
 // startPairBehindRelay is startPair with one server, whose address can be moved.
-func (r *fixture) startPairBehindRelay() (*pair, *relay) {
+func (r *fixture) startPairBehindRelay() (*pair, *rig.Relay) {
 	r.Helper()
 	p := &pair{primary: r.newServer(), replica: r.newServer()}
-	address := r.newRelay(p.primary, relayOptions{})
-	p.cluster = r.start(r.withRows(plan{caches: []string{address.addr}}), 2)
+	address := rig.NewRelay(r, p.primary.addr, nil)
+	p.cluster = r.start(r.withRows(planAt(address.Addr())), 2)
 	p.rows = p.startRowLoad(p.primary)
 	return p, address
 }
@@ -67,6 +70,7 @@ func (p *pair) resync() {
 var oneAndThreeServers = map[string]int{"one server": 1, "three servers": 3}
 
 func TestASentinelFailoverAndFailbackServeNoStaleRow(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.replicate()
@@ -89,6 +93,7 @@ func TestASentinelFailoverAndFailbackServeNoStaleRow(t *testing.T) {
 }
 
 func TestAResyncBetweenTwoProbesServesNoStaleRow(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.hurry()
@@ -108,7 +113,8 @@ func TestAResyncBetweenTwoProbesServesNoStaleRow(t *testing.T) {
 
 // TestAResyncWhileTheSidecarsStandStillServesNoStaleRow has them wake with reads and the change of role both waiting.
 func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
-	p := newRig(t).startPair(1)
+	rig.Soak(t)
+	p := newFixture(t).startPair(1)
 	p.hurry()
 	p.replicate()
 	p.awaitWell() // the first replica has changed the replid
@@ -118,11 +124,11 @@ func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
 	p.replica.promote()
 	p.outdateReplica()
 	for _, s := range p.sidecars {
-		p.r.must(s.proc.Pause())
+		rig.Must(p.r, s.Signal(syscall.SIGSTOP))
 	}
 	p.resync()
 	for _, s := range p.sidecars {
-		p.r.must(s.proc.Resume())
+		rig.Must(p.r, s.Signal(syscall.SIGCONT))
 	}
 	p.rows.check(p.primary)
 }
@@ -130,11 +136,14 @@ func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
 // TestAResyncFromABackupServesNoStaleRow has a primary that never had a replica, so no probe could warn of the resync.
 func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
 	eachCase(t, map[string]bool{"the first server": false, "after the name has moved": true}, func(r *fixture, moved bool) {
+		if moved {
+			rig.Soak(r)
+		}
 		p, address := r.startPairBehindRelay()
 		if moved {
 			p.primary = r.newServer()
-			address.moveTo(p.primary)
-			p.first().do("WATCH", "key") // needs a connection of its own, which meets the new server
+			address.MoveTo(p.primary.addr)
+			p.first().try(command{"WATCH", "key"}) // needs a connection of its own, which meets the new server
 			p.rows.awaitCached(p.primary)
 		}
 		p.replica.restoreBackupOf(p.primary)
@@ -147,6 +156,7 @@ func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
 }
 
 func TestAResyncWhileNoSidecarRunsServesNoStaleRow(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, oneAndThreeServers, func(r *fixture, servers int) {
 		p := r.startPair(servers)
 		p.replicate()
@@ -161,13 +171,14 @@ func TestAResyncWhileNoSidecarRunsServesNoStaleRow(t *testing.T) {
 
 // TestALaggingReplicaBehindTheAddressServesNoStaleRow has a failover that loses the latest invalidations.
 func TestALaggingReplicaBehindTheAddressServesNoStaleRow(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	p, address := r.startPairBehindRelay()
 	p.replicate()
 	p.replica.promote()
 	p.outdateReplica()
 
-	address.moveTo(p.replica)
-	r.must(p.primary.Kill())
+	address.MoveTo(p.replica.addr)
+	rig.Must(r, p.primary.Kill())
 	p.rows.check(p.replica)
 }

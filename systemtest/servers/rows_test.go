@@ -1,12 +1,16 @@
 package servers
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // Only the test writes the cold rows, at moments of its choice: a writer that never rests would overwrite a stale copy
@@ -45,8 +49,8 @@ func (c *cluster) startRowLoad(servers ...*server) *rowLoad {
 		c.r.Cleanup(reader.close)
 		c.r.Cleanup(writer.close)
 		l.stops = append(l.stops,
-			c.r.background(50*time.Millisecond, func() { _ = l.read(s, reader) }), // an error is not a stale row
-			c.r.background(100*time.Millisecond, func() {
+			rig.Background(c.r, 50*time.Millisecond, func() { _ = l.read(s, reader) }), // an error is not a stale row
+			rig.Background(c.r, 100*time.Millisecond, func() {
 				turn++
 				_ = l.write(writer, coldRows+i*hot+turn%hot) // what is not acknowledged promises nothing
 			}))
@@ -77,63 +81,50 @@ func (l *rowLoad) read(s *sidecar, conn *client) error {
 	var stale []string
 	for id, reply := range replies {
 		if isError(reply) {
-			err = fmt.Errorf("%s through %s: %s", rowKey(id), s.name, reply)
+			err = fmt.Errorf("%s through %s: %s", rowKey(id), s.Name, reply)
 		} else if visits, bad := strconv.ParseInt(reply, 10, 64); bad != nil || visits < least[id] {
 			stale = append(stale, fmt.Sprintf("%s is %s after %d was acknowledged", rowKey(id), reply, least[id]))
 		}
 	}
 	if len(stale) > 0 && !l.stale.Swap(true) {
-		l.c.r.Errorf("%s: %d rows are stale through %s: %s", clock(), len(stale), s.name, stale[0])
+		l.c.r.Errorf("%s: %d rows are stale through %s: %s", clock(), len(stale), s.Name, stale[0])
 	}
 	return err
 }
 
-// writeCold returns when a write of each cold row is acknowledged. The sidecars take turns.
+// writeCold writes each cold row once, and fails unless that is acknowledged. The sidecars take turns. The writes run
+// side by side, since one whose cache server is away waits for twice view_ttl.
 func (l *rowLoad) writeCold() {
 	l.c.r.Helper()
 	for i, s := range l.c.sidecars {
-		var pending []int
+		var writing sync.WaitGroup
+		errs := make([]error, coldRows)
 		for id := i; id < coldRows; id += len(l.c.sidecars) {
-			pending = append(pending, id)
+			writing.Go(func() {
+				conn := &client{addr: s.addr}
+				defer conn.close()
+				errs[id] = l.write(conn, id)
+			})
 		}
-		// Side by side, since a write whose cache server is away waits for twice view_ttl.
-		l.c.r.eventually(func() error {
-			failed := make(chan int)
-			for _, id := range pending {
-				go func() {
-					conn := &client{addr: s.addr}
-					defer conn.close()
-					if l.write(conn, id) == nil {
-						id = -1
-					}
-					failed <- id
-				}()
-			}
-			for i := range pending {
-				pending[i] = <-failed
-			}
-			if pending = slices.DeleteFunc(pending, func(id int) bool { return id < 0 }); len(pending) > 0 {
-				return fmt.Errorf("the rows %v cannot be written through %s", pending, s.name)
-			}
-			return nil
-		})
+		writing.Wait()
+		rig.Must(l.c.r, errors.Join(errs...))
 	}
 }
 
-// readAll returns when each sidecar has served all rows.
+// readAll fails unless each sidecar serves all rows.
 func (l *rowLoad) readAll() {
 	l.c.r.Helper()
 	for _, s := range l.c.sidecars {
 		conn := &client{addr: s.addr}
 		l.c.r.Cleanup(conn.close)
-		l.c.r.eventually(func() error { return l.read(s, conn) })
+		rig.Must(l.c.r, l.read(s, conn))
 	}
 }
 
 // awaitCached waits until the servers together hold a copy of each cold row as it is now.
 func (l *rowLoad) awaitCached(servers ...*server) {
 	l.c.r.Helper()
-	l.c.r.eventually(func() error {
+	rig.Eventually(l.c.r, func() error {
 		if n := l.cached(servers...); n < coldRows {
 			return fmt.Errorf("%d of %d rows are cached", n, coldRows)
 		}
@@ -178,7 +169,7 @@ func (s *server) rowCopies() map[int][]string {
 	replies := s.doAll(commands)
 	for i, name := range names {
 		id, err := strconv.Atoi(name[strings.LastIndexByte(name, ':')+1:])
-		if s.r.must(err); id < coldRows && isLasting(replies[2*i+1]) {
+		if rig.Must(s.r, err); id < coldRows && isLasting(replies[2*i+1]) {
 			copies[id] = append(copies[id], replies[2*i])
 		}
 	}
@@ -204,7 +195,7 @@ func (s *sidecar) wantRowsNamed(name string) {
 	for range 2 { // the second round reads what the first one has cached
 		for id, got := range s.doAll(rowReads(coldRows, "name")) {
 			if got != name {
-				s.r.Fatalf("%s serves %s of %s, want that of %s", s.name, rowKey(id), got, name)
+				s.r.Fatalf("%s serves %s of %s, want that of %s", s.Name, rowKey(id), got, name)
 			}
 		}
 	}
@@ -213,7 +204,7 @@ func (s *sidecar) wantRowsNamed(name string) {
 // cacheRowsOn reads the cold rows until the server holds copies of some.
 func (s *sidecar) cacheRowsOn(on *server, name string) {
 	s.r.Helper()
-	s.r.eventually(func() error {
+	rig.Eventually(s.r, func() error {
 		s.wantRowsNamed(name)
 		for _, copies := range on.rowCopies() {
 			if strings.Contains(strings.Join(copies, ""), strconv.Quote(name)) {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
 const sentinelGroup = "cache"
@@ -20,9 +21,9 @@ func (r *fixture) newSentinel(primary *server) *sentinel {
 	file := filepath.Join(dir, "sentinel.conf")
 	config := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %q\nsentinel monitor %s 127.0.0.1 %d 1\n",
 		port, dir, sentinelGroup, primary.Port())
-	r.must(os.WriteFile(file, []byte(config), 0o600))
+	rig.Must(r, os.WriteFile(file, []byte(config), 0o600))
 	proc, err := childproc.Start(childproc.Options{Path: "redis-server", Args: []string{file, "--sentinel"}})
-	r.must(err)
+	rig.Must(r, err)
 	r.Cleanup(func() {
 		if err := proc.Kill(); err != nil {
 			r.Error(err)
@@ -31,7 +32,8 @@ func (r *fixture) newSentinel(primary *server) *sentinel {
 			r.Logf("Sentinel printed:\n%s", proc.Output())
 		}
 	})
-	s := &sentinel{endpoint{r, loopback(port)}}
+	s := &sentinel{endpoint{r, "127.0.0.1:" + strconv.Itoa(port)}}
+	rig.DialRedis(r, s.addr, 0).AwaitReply("PONG", "PING")
 	// By default Sentinel asks its servers every 10 s, and does nothing for 30 s after the machine has stalled.
 	s.do("SENTINEL", "DEBUG", "INFO-PERIOD", "200", "TILT-PERIOD", "500")
 	return s
@@ -43,7 +45,8 @@ func (s *sentinel) failOver(replica *server) {
 	// Sentinel demotes a former primary after four of these periods.
 	s.do("SENTINEL", "DEBUG", "PUBLISH-PERIOD", "600000")
 	want := "127.0.0.1 " + strconv.Itoa(replica.Port())
-	s.r.eventually(func() error {
+	// Sentinel refuses or abandons a failover whenever its last INFO of the replica is older than three periods.
+	rig.Eventually(s.r, func() error {
 		if s.do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", sentinelGroup) == want {
 			return nil
 		}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // withAOF are the arguments of a server that loses nothing at a restart.
@@ -24,10 +24,11 @@ type server struct {
 
 func (r *fixture) newServer(args ...string) *server {
 	r.Helper()
+	rig.Permit(r)
 	dir := r.TempDir()
 	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)
-	s, err := realredis.Start(r.Context(), realredis.Options{Port: r.freePort(), Dir: dir, Args: args})
-	r.must(err)
+	s, err := realredis.Start(r.Context(), realredis.Options{Dir: dir, Args: args})
+	rig.Must(r, err)
 	r.Cleanup(func() {
 		if err := s.Kill(); err != nil {
 			r.Error(err)
@@ -47,13 +48,13 @@ func (r *fixture) newServers(n int) (all []*server) {
 // restart ends the server cleanly if it runs, and starts it with what it has on disk.
 func (s *server) restart() {
 	s.r.Helper()
-	s.r.must(s.Restart(s.r.Context()))
+	rig.Must(s.r, s.Restart(s.r.Context()))
 }
 
-// shutDown ends the server cleanly. Its folder stays, since the rig owns it.
+// shutDown ends the server cleanly. Its folder stays, since the test owns it.
 func (s *server) shutDown() {
 	s.r.Helper()
-	s.r.must(s.Stop())
+	rig.Must(s.r, s.Stop())
 }
 
 // restoreBackupOf restarts the server with a copy of what another one holds.
@@ -61,8 +62,8 @@ func (s *server) restoreBackupOf(other *server) {
 	s.r.Helper()
 	other.do("SAVE")
 	dump, err := os.ReadFile(filepath.Join(other.dir, "dump.rdb"))
-	s.r.must(err)
-	s.r.must(os.WriteFile(filepath.Join(s.dir, "dump.rdb"), dump, 0o600))
+	rig.Must(s.r, err)
+	rig.Must(s.r, os.WriteFile(filepath.Join(s.dir, "dump.rdb"), dump, 0o600))
 	s.restart()
 }
 
@@ -77,14 +78,9 @@ func (s *server) info(section, field string) string {
 	return ""
 }
 
-// awaitInfo polls without the pause of eventually, since some tests race the sidecars' probes.
 func (s *server) awaitInfo(section, field, want string) {
 	s.r.Helper()
-	for deadline := time.Now().Add(waitLimit); s.info(section, field) != want; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.r.Fatalf("%s of %s is still not %s after %v", field, s.addr, want, waitLimit)
-		}
-	}
+	rig.Await(s.r, field+" of "+s.addr+" is "+want, func() bool { return s.info(section, field) == want })
 }
 
 // follow makes the server a replica, and returns when it has the primary's data.
@@ -104,11 +100,11 @@ func (s *server) awaitReplicated(primary *server) {
 	s.r.Helper()
 	offset := func(of *server) int {
 		n, err := strconv.Atoi(of.info("replication", "master_repl_offset"))
-		s.r.must(err)
+		rig.Must(s.r, err)
 		return n
 	}
 	want := offset(primary)
-	s.r.eventually(func() error {
+	rig.Eventually(s.r, func() error {
 		if got := offset(s); got < want {
 			return fmt.Errorf("the replica is at offset %d of %d", got, want)
 		}
@@ -131,7 +127,7 @@ func (s *server) marker() string {
 // awaitMarker waits until the server carries the id of a cluster.
 func (s *server) awaitMarker(id string) {
 	s.r.Helper()
-	s.r.eventually(func() error {
+	rig.Eventually(s.r, func() error {
 		if m := s.marker(); !strings.Contains(m, " id="+id+" ") {
 			return fmt.Errorf("%s has the marker %q, want one with the id %s", s.addr, m, id)
 		}

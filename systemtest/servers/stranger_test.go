@@ -2,6 +2,8 @@ package servers
 
 import (
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard P9 for data that ringside did not make: on a stranger's server, or from before the first start.
@@ -19,7 +21,7 @@ func (s *server) fill() keySet {
 type intrusion struct {
 	*cluster
 	stranger          *server
-	address           *relay
+	address           *rig.Relay
 	own               *server
 	onC1              keySet
 	strangerUnchanged func()
@@ -28,16 +30,16 @@ type intrusion struct {
 func (r *fixture) startIntrusion(mode string) *intrusion {
 	r.Helper()
 	servers := r.newServers(3)
-	in := &intrusion{own: servers[0], stranger: r.newServer(), address: r.newRelay(servers[0], relayOptions{})}
+	in := &intrusion{own: servers[0], stranger: r.newServer(), address: rig.NewRelay(r, servers[0].addr, nil)}
 	in.stranger.fill()
 	in.strangerUnchanged = in.stranger.snapshot()
 	p := planOf(servers...)
-	p.caches[0], p.modes = in.address.addr, map[string]string{"c1": mode}
+	p.Caches[0] = rig.Cache{Addr: in.address.Addr(), Keys: plainKeys(mode)}
 	in.cluster = r.start(p, 2)
 	in.onC1 = sessions("v1").write(in.first().endpoint).on(in.own)
 
-	in.address.moveTo(in.stranger)
-	in.address.cut()
+	in.address.MoveTo(in.stranger.addr)
+	in.address.Cut()
 	in.awaitState("c1", "down")
 	for _, s := range in.sidecars {
 		s.awaitProblem("c1", "1000 keys")
@@ -47,19 +49,21 @@ func (r *fixture) startIntrusion(mode string) *intrusion {
 }
 
 func TestAStrangerAtADisposableServersAddressIsEmptiedOnlyByOrder(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	in := r.startIntrusion("disposable")
 	s := in.first()
+	s.awaitEndOfOutage()
 	written := sessions("v2").write(s.endpoint)
 	in.strangerUnchanged()
 
 	in.awaitNoChange()
 	s.change("remove", "c1")
-	s.wantRefused("holds 1000 keys", "add", "c1", in.address.addr)
+	s.wantRefused("holds 1000 keys", "add", "c1", in.address.Addr())
 	in.strangerUnchanged()
 	r.wantNoDeletion()
 
-	s.change("add", "c1", in.address.addr, "--flush")
+	s.change("add", "c1", in.address.Addr(), "--flush")
 	r.awaitDeletion("c1", 1000)
 	in.stranger.want("", "KEYS", "theirs:*")
 	written.on(in.stranger)
@@ -67,24 +71,26 @@ func TestAStrangerAtADisposableServersAddressIsEmptiedOnlyByOrder(t *testing.T) 
 }
 
 func TestAStrangerAtAKeepServersAddressIsLeftAlone(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	in := r.startIntrusion("keep")
 	in.onC1.wantCacheDown(in.first().endpoint, "c1")
 
-	in.address.moveTo(in.own)
-	in.address.cut()
+	in.address.MoveTo(in.own.addr)
+	in.address.Cut()
 	in.awaitWell()
-	sessions("v1").want(in.sidecars[1].endpoint)
+	sessions("v1").wantAfterOutage(in.sidecars[1].endpoint)
 	in.strangerUnchanged()
 }
 
 func TestAClaimedStrangerIsUsedWithWhatItHolds(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	in := r.startIntrusion("keep")
 	in.first().awaitProblem("c1", "ringside cache claim c1")
 
 	in.first().change("claim", "c1")
 	in.awaitState("c1", "active")
+	in.sidecars[1].awaitEndOfOutage()
 	in.onC1.write(in.sidecars[1].endpoint).want(in.stranger.endpoint)
 	newKeySet("theirs", 1000, "v").want(in.stranger.endpoint)
 	in.stranger.want("42", "FCALL", "answer", "0")
@@ -93,12 +99,15 @@ func TestAClaimedStrangerIsUsedWithWhatItHolds(t *testing.T) {
 
 func TestKeysFromBeforeTheFirstStartAreNeverDeleted(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
+		if rows {
+			rig.Soak(r)
+		}
 		servers, spare := r.newServers(2), r.newServer()
 		theirs := servers[0].fill()
 		c := r.newCluster("a", r.withRowsIf(rows, planOf(servers...)))
 		s := c.add().start()
 		s.awaitProblem("c1", "keys that it does not own", "ringside cache adopt")
-		if len(r.log.lines("level=WARN", "ringside cache adopt", " keys=")) == 0 {
+		if len(r.logged("level=WARN", "ringside cache adopt", " keys=")) == 0 {
 			r.Error("the start gave no warning that counts the hidden keys")
 		}
 		s.wantRefused("ringside cache adopt", "add", "c3", spare.addr)
@@ -106,7 +115,7 @@ func TestKeysFromBeforeTheFirstStartAreNeverDeleted(t *testing.T) {
 		own := sessions("v1").write(s.endpoint)
 		servers[0].do("SAVE")
 		servers[0].restart()
-		own.want(s.endpoint)
+		own.wantAfterOutage(s.endpoint)
 		theirs.want(servers[0].endpoint)
 		servers[0].want("42", "FCALL", "answer", "0")
 		r.wantNoDeletion()
@@ -115,6 +124,7 @@ func TestKeysFromBeforeTheFirstStartAreNeverDeleted(t *testing.T) {
 
 // TestAnExistingRedisSurvivesItsRestart is how people try ringside: one sidecar in front of the Redis that they have.
 func TestAnExistingRedisSurvivesItsRestart(t *testing.T) {
+	rig.Soak(t)
 	type existing struct {
 		args        []string
 		sidecarDown bool
@@ -133,12 +143,12 @@ func TestAnExistingRedisSurvivesItsRestart(t *testing.T) {
 		own := sessions("v1").write(s.endpoint)
 
 		if e.sidecarDown {
-			s.stop()
+			s.MustStop()
 		}
 		if redis.restart(); e.sidecarDown {
 			s.start()
 		}
-		theirs.want(s.endpoint)
+		theirs.wantAfterOutage(s.endpoint)
 		own.want(s.endpoint)
 		redis.want("42", "FCALL", "answer", "0")
 		c.awaitWell()
@@ -148,7 +158,7 @@ func TestAnExistingRedisSurvivesItsRestart(t *testing.T) {
 
 // TestABackupFromBeforeRingsideIsRefusedUntilItIsClaimed has the right data without the marker.
 func TestABackupFromBeforeRingsideIsRefusedUntilItIsClaimed(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	redis := r.newServer()
 	theirs := redis.fill()
 	redis.do("SAVE")
@@ -168,12 +178,13 @@ func TestABackupFromBeforeRingsideIsRefusedUntilItIsClaimed(t *testing.T) {
 
 // TestAServerThatLostItsMarkerGetsItBack has an operator's FLUSHALL; without the marker a restart would be refused.
 func TestAServerThatLostItsMarkerGetsItBack(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	redis := r.newServer(withAOF...)
 	s := r.start(planOf(redis), 1).first()
 	redis.do("FLUSHALL")
 	keys := sessions("v1").write(s.endpoint)
 	redis.awaitMarker(s.clusterID())
 	redis.restart()
-	keys.want(s.endpoint)
+	keys.wantAfterOutage(s.endpoint)
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // These tests guard P9 and P3: a server that has lost nothing is not emptied, and rows are never stale meanwhile.
@@ -22,7 +24,7 @@ type outage struct {
 	rows    *rowLoad
 }
 
-func (r *fixture) startOutage(p plan, servers ...*server) *outage {
+func (r *fixture) startOutage(p rig.Plan, servers ...*server) *outage {
 	r.Helper()
 	c := r.start(r.withRows(p), 2)
 	return &outage{cluster: c, servers: servers, app: c.startApplication(servers[0]), rows: c.startRowLoad(servers...)}
@@ -36,12 +38,15 @@ func (o *outage) check() {
 
 func TestAPausedKeepServerLosesNothing(t *testing.T) {
 	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "12s": beyondSilence}, func(r *fixture, pause time.Duration) {
+		if pause == beyondSilence {
+			rig.Soak(r)
+		}
 		servers := r.newServers(3)
-		p := planOf(servers...)
-		p.extra = "plain_keys: keep"
+		p := impatientPlan(servers...)
+		p.Config = "plain_keys: keep"
 		o := r.startOutage(p, servers...)
 
-		r.must(servers[0].Pause())
+		rig.Must(r, servers[0].Pause())
 		over := time.After(pause)
 		o.awaitState("c1", "down")
 		o.rows.writeCold()
@@ -49,7 +54,7 @@ func TestAPausedKeepServerLosesNothing(t *testing.T) {
 		o.app.onVictim.wantCacheDown(o.sidecars[1].endpoint, "c1")
 		o.app.sessions.without(o.app.onVictim).want(o.first().endpoint)
 		<-over
-		r.must(servers[0].Resume())
+		rig.Must(r, servers[0].Resume())
 		o.check()
 	})
 }
@@ -62,11 +67,12 @@ while now() < stop do end
 return 1`
 
 func TestALongScriptLosesNothing(t *testing.T) {
-	cases := map[string][]string{"defaults": nil, "cache_down_after 60s": {"cache_down_after: 60s"}}
-	eachCase(t, cases, func(r *fixture, limits []string) {
+	rig.Soak(t)
+	cases := map[string]rig.Limits{"defaults": nil, "cache_down_after 60s": {"cache_down_after": "60s"}}
+	eachCase(t, cases, func(r *fixture, limits rig.Limits) {
 		servers := r.newServers(3)
-		p := planOf(servers...)
-		p.limits = limits
+		p := impatientPlan(servers...)
+		p.Limits = p.Limits.With(limits)
 		o := r.startOutage(p, servers...)
 		o.awaitMode("c1", "disposable")
 
@@ -79,9 +85,10 @@ func TestALongScriptLosesNothing(t *testing.T) {
 }
 
 func TestPausedWritesLoseNothing(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(3)
-	o := r.startOutage(planOf(servers...), servers...)
+	o := r.startOutage(impatientPlan(servers...), servers...)
 	o.awaitMode("c1", "disposable")
 
 	servers[0].do("CLIENT", "PAUSE", strconv.FormatInt(beyondSilence.Milliseconds(), 10), "WRITE")
@@ -91,9 +98,10 @@ func TestPausedWritesLoseNothing(t *testing.T) {
 }
 
 func TestAFullServerLosesNothing(t *testing.T) {
+	rig.Soak(t)
 	eachCase(t, map[string]time.Duration{"3s": 3 * time.Second, "12s": beyondSilence}, func(r *fixture, full time.Duration) {
 		servers := r.newServers(3)
-		o := r.startOutage(planOf(servers...), servers...)
+		o := r.startOutage(impatientPlan(servers...), servers...)
 		o.awaitMode("c1", "disposable")
 
 		servers[0].do("CONFIG", "SET", "maxmemory", "1")
@@ -107,14 +115,15 @@ func TestAFullServerLosesNothing(t *testing.T) {
 }
 
 func TestAFailedSaveLosesNothing(t *testing.T) {
-	r := newRig(t)
+	rig.Soak(t)
+	r := newFixture(t)
 	servers := r.newServers(3)
-	o := r.startOutage(planOf(servers...), servers...)
+	o := r.startOutage(impatientPlan(servers...), servers...)
 	o.awaitMode("c1", "disposable")
 
 	// Redis cannot rename its file to a folder, whichever user it runs as.
 	obstacle := filepath.Join(servers[0].dir, "dump.rdb")
-	r.must(os.Mkdir(obstacle, 0o700))
+	rig.Must(r, os.Mkdir(obstacle, 0o700))
 	servers[0].doAll([]command{{"CONFIG", "SET", "save", "3600 1"}, {"BGSAVE"}})
 	servers[0].awaitInfo("persistence", "rdb_last_bgsave_status", "err")
 	over := time.After(beyondSilence)
@@ -123,7 +132,7 @@ func TestAFailedSaveLosesNothing(t *testing.T) {
 	o.rows.awaitCached(servers[1:]...)
 	<-over
 	o.app.sessions.want(o.first().endpoint)
-	r.must(os.Remove(obstacle))
+	rig.Must(r, os.Remove(obstacle))
 	servers[0].do("SAVE")
 	o.check()
 }
@@ -135,8 +144,11 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 	}
 	cases := map[string]restart{"at once": {2, false}, "after it went down": {2, true}, "the only server": {0, false}}
 	eachCase(t, cases, func(r *fixture, c restart) {
+		if c.others > 0 {
+			rig.Soak(r)
+		}
 		servers := append([]*server{r.newServer(withAOF...)}, r.newServers(c.others)...)
-		o := r.startOutage(planOf(servers...), servers...)
+		o := r.startOutage(impatientPlan(servers...), servers...)
 
 		servers[0].shutDown()
 		if c.slow {
@@ -151,17 +163,20 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 
 func TestAFailoverBehindOneAddressLosesNothing(t *testing.T) {
 	eachCase(t, map[string]bool{"connections are cut": true, "connections stay": false}, func(r *fixture, cut bool) {
+		if !cut {
+			rig.Soak(r)
+		}
 		servers, replica := r.newServers(3), r.newServer()
 		primary := servers[0]
 		replica.follow(primary)
-		address, p := r.newRelay(primary, relayOptions{}), planOf(servers...)
-		p.caches[0] = address.addr
+		address, p := rig.NewRelay(r, primary.addr, nil), impatientPlan(servers...)
+		p.Caches[0].Addr = address.Addr()
 		o := r.startOutage(p, servers...)
 
 		primary.do("FAILOVER")
 		replica.awaitInfo("replication", "role", "master")
-		if address.moveTo(replica); cut {
-			address.cut()
+		if address.MoveTo(replica.addr); cut {
+			address.Cut()
 		}
 		o.rows.writeCold()
 		o.servers[0] = replica
