@@ -1,32 +1,31 @@
 package guest
 
 import (
-	"os/exec"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Guards P9: a role that could dump the database before the first start can still do so.
 func TestBackupsGoOnWorking(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: counters, keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}})
 	d := c.databases[0]
 	d.exec("grant select on all tables in schema public to " + d.Other)
-	dump := func(when string) {
+	dump := func() {
 		t.Helper()
-		if out, err := exec.CommandContext(t.Context(), c.server.Program(t, "pg_dump"), "-f", "/dev/null", "--no-sync",
-			d.OtherDSN).CombinedOutput(); err != nil {
-			t.Fatalf("pg_dump %s: %v\n%s", when, err, out)
-		}
+		rig.Command{}.Run(t, c.server.Program(t, "pg_dump"), d.OtherDSN).Succeeds()
 	}
-	dump("before the first start")
-	c.first().start()
-	c.first().mustRun("table", "shard", "counters", "--by", "id", "--wait")
-	dump("with ringside")
+	dump()
+	c.first().MustStart()
+	c.first().MustRun("table", "shard", "counters", "--by", "id", "--wait")
+	dump()
 
 	// A role named ringside may have created tables of the application in that schema.
 	d.exec("create table ringside.salaries (id serial primary key)")
-	c.must(c.first().Stop())
-	c.first().start()
+	c.first().MustStop()
+	c.first().MustStart()
 	const readable = `select (has_table_privilege($1, 'ringside.salaries', 'select')
 		or has_sequence_privilege($1, 'ringside.salaries_id_seq', 'select'))::text`
 	if d.query(readable, d.Other) != "false" {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // slowUsers makes each write hold its session for a while.
@@ -13,25 +15,26 @@ const slowUsers = usersAndItems + `;
 
 // Guards P6: `shard set` raises and lowers the sessions that running sidecars take, and counts over their files.
 func TestShardSetChangesTheBudget(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	const small, large = 6, 40
 	c := start(t, plan{schema: slowUsers, keyspaces: []string{userNames}, sidecars: 2, maxConnections: small})
 	stop := c.writeSlowly(2 * large)
 	c.awaitSessions(1, small)
-	c.first().mustRun("shard", "set", "s1", "--max-connections", fmt.Sprint(large))
+	c.first().MustRun("shard", "set", "s1", "--max-connections", fmt.Sprint(large))
 	c.awaitSessions(2*small, large)
 	stop()
 
 	for _, s := range c.sidecars {
-		c.must(s.Stop())
-		s.start()
+		s.MustStop()
+		s.MustStart()
 	}
 	stop = c.writeSlowly(2 * large)
 	c.awaitSessions(2*small, large)
-	c.first().mustRun("shard", "set", "s1", "--max-connections", fmt.Sprint(small))
+	c.first().MustRun("shard", "set", "s1", "--max-connections", fmt.Sprint(small))
 	c.awaitSessions(1, small)
 	stop()
-	c.first().want("OK", "SET", "user:1", "served")
+	c.first().Want("OK", "SET", "user:1", "served")
 }
 
 // writeSlowly keeps writers busy with rows of their own until stop is called. They ask for more than any budget gives,
@@ -39,16 +42,16 @@ func TestShardSetChangesTheBudget(t *testing.T) {
 func (c *cluster) writeSlowly(writers int) (stop func()) {
 	var steps []func()
 	for i, key := range numbered("user", writers) {
-		steps = append(steps, func() { c.sidecars[i%len(c.sidecars)].try("SET", key, "slow") })
+		steps = append(steps, func() { c.sidecars[i%len(c.sidecars)].Try("SET", key, "slow") })
 	}
-	return c.repeat(100*time.Millisecond, steps...)
+	return rig.Background(c.t, 100*time.Millisecond, steps...)
 }
 
 // awaitSessions waits until the sidecars together have between least and most sessions for rows on the first shard.
 func (c *cluster) awaitSessions(least, most int) {
-	c.Helper()
-	c.eventually(func() error {
-		n := decode[int](c, c.databases[0].query(`select count(*)::text from pg_stat_activity
+	c.t.Helper()
+	rig.Eventually(c.t, func() error {
+		n := rig.Decode[int](c.t, c.databases[0].query(`select count(*)::text from pg_stat_activity
 			where datname = current_database() and application_name = 'ringside'`))
 		if n < least || n > most {
 			return fmt.Errorf("%d sessions, want %d to %d", n, least, most)

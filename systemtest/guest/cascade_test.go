@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 const cascadeSchema = `
@@ -54,16 +56,14 @@ func TestCascadesOfRowWritesAreFresh(t *testing.T) {
 	}
 	c := prepare(t, p)
 	writer, reader, db := c.first(), c.sidecars[1], c.databases[0]
-	for _, s := range c.sidecars {
-		servers, _, _ := strings.Cut(c.config(), "view_ttl:")
-		s.Extra = servers + p.config + "\n"
-		c.must(s.Start(c.Context()))
-	}
-	writer.mustRun("near", "set", "totals", lease.String(), "--wait")
+	c.Plan.Limits, c.Plan.Config = nil, p.config
+	writer.MustStart()
+	reader.MustStart()
+	writer.MustRun("near", "set", "totals", lease.String(), "--wait")
 
 	awaitReporters := func(want string) {
 		t.Helper()
-		c.eventually(func() error {
+		rig.Eventually(t, func() error {
 			if got := db.query(`select coalesce(string_agg(distinct tgrelid::regclass::text, ' '), '') from pg_trigger
 where tgname ~ '^ringside_report_[^_]*$' and tgparentid = 0`); got != want {
 				return fmt.Errorf("the tables with report triggers are %q, want %q", got, want)
@@ -74,7 +74,7 @@ where tgname ~ '^ringside_report_[^_]*$' and tgparentid = 0`); got != want {
 	// fresh runs ddl and at once the command, and returns how long that took.
 	fresh := func(ddl, command, key, want string) time.Duration {
 		t.Helper()
-		c.eventually(func() error { return reader.cached(key) })
+		rig.Eventually(t, func() error { return reader.cached(key) })
 		if ddl != "" {
 			db.exec(ddl)
 		}
@@ -83,24 +83,24 @@ where tgname ~ '^ringside_report_[^_]*$' and tgparentid = 0`); got != want {
 			args = append(args, word)
 		}
 		began := time.Now()
-		reply, took := writer.do(args...), time.Since(began)
-		if got := reader.do("GET", key); got != want || strings.HasPrefix(reply, "-") {
+		reply, took := writer.Try(args...), time.Since(began)
+		if got := reader.Try("GET", key); got != want || strings.HasPrefix(reply, "-") {
 			t.Errorf("after %s = %s: GET %s = %s, want %s", command, reply, key, got, want)
 		}
 		return took
 	}
 	wantFlushes := func(want int) {
 		t.Helper()
-		if got := strings.Count(writer.Output(), "too many rows or unreported ones"); got != want {
+		if got := strings.Count(writer.Printed(), "too many rows or unreported ones"); got != want {
 			t.Errorf("writes have caused %d flushes, want %d", got, want)
 		}
 	}
 
 	awaitReporters("tokens totals users")
-	fresh("", "DEL users:3", "tokens:3", nilReply)
-	c.eventually(func() error { return reader.cached("tokens:2") })
-	fresh("", "UNLINK users:1 users:9", "users:2", nilReply)
-	reader.want(nilReply, "GET", "tokens:2")
+	fresh("", "DEL users:3", "tokens:3", rig.NilReply)
+	rig.Eventually(t, func() error { return reader.cached("tokens:2") })
+	fresh("", "UNLINK users:1 users:9", "users:2", rig.NilReply)
+	reader.Want(rig.NilReply, "GET", "tokens:2")
 	for i, command := range []string{
 		"SET likes:1 1", "SET likes:2 1 NX", "SET likes:2 2 XX", "HSET likes:1 n 3", "HMSET likes:1 n 4",
 		"HINCRBY likes:1 n 1", "DEL likes:1", "SET late:1 1", "SET tokens:4 u", "SET bills:1 {}",
@@ -109,19 +109,19 @@ where tgname ~ '^ringside_report_[^_]*$' and tgparentid = 0`); got != want {
 			t.Errorf("%s has changed a near row, and is acknowledged after %v", command, took)
 		}
 	}
-	writer.want("OK", "SET", "stamped:1", "a")
+	writer.Want("OK", "SET", "stamped:1", "a")
 	fresh("", "SET stamped:1 b", "stamped:1", "B")
 	wantFlushes(0)
 
-	fresh("", "DEL users:4", "tokens:1200", nilReply) // too many rows to report
-	writer.want("0", "DEL", "parents:9")              // the sidecar now knows that this table has no cascade
+	fresh("", "DEL users:4", "tokens:1200", rig.NilReply) // too many rows to report
+	writer.Want("0", "DEL", "parents:9")                  // the sidecar now knows that this table has no cascade
 	fresh("alter table children add foreign key (parent) references parents on delete cascade",
-		"DEL parents:1", "children:1", nilReply)
+		"DEL parents:1", "children:1", rig.NilReply)
 	awaitReporters("children tokens totals users")
-	writer.want("0", "DEL", "late:9")
+	writer.Want("0", "DEL", "late:9")
 	fresh("create rule r as on delete to late do instead update totals set v = 20 returning old.id, old.n",
 		"DEL late:1", "totals:1", "20")
-	writer.want("OK", "SET", "parents:2", "q")
+	writer.Want("OK", "SET", "parents:2", "q")
 	fresh(`create function hide() returns trigger language plpgsql as $$ begin
 	execute format('update %I set v = $1', 'stamped') using new.v; return null; end $$;
 create trigger hide after update on parents for each row execute function hide()`,
@@ -130,5 +130,5 @@ create trigger hide after update on parents for each row execute function hide()
 	db.exec("insert into tokens values (5000, 't', null)")
 	fresh(`create or replace function hide() returns trigger language plpgsql as $$ begin
 	execute format('drop table %s', (select tableoid::regclass from tokens where id = 5000)); return null; end $$`,
-		"SET parents:2 s", "tokens:5000", nilReply)
+		"SET parents:2 s", "tokens:5000", rig.NilReply)
 }

@@ -7,38 +7,19 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // A database is a shard, or a spare that may become one. Its methods act as its owner, past ringside, as psql would.
 type database struct {
 	realpg.Owned
-	c      *cluster
-	shard  string // its name in the cluster
-	listed string // how the configuration reaches it: `dsn: "..."`, unless a test changes it
-}
-
-func (c *cluster) addDatabase() *database {
-	c.Helper()
-	owned := c.server.OwnedDatabase(c, realpg.OwnedOptions{Replication: !c.plan.withoutReplication})
-	d := &database{
-		Owned: owned, c: c, shard: fmt.Sprintf("s%d", len(c.databases)+1), listed: fmt.Sprintf("dsn: %q", owned.DSN),
-	}
-	c.databases = append(c.databases, d)
-	return d
-}
-
-// connect opens a session that lasts until the test closes it, or ends.
-func (c *cluster) connect(dsn string) *pgx.Conn {
-	c.Helper()
-	conn, err := pgx.Connect(c.Context(), dsn)
-	c.must(err)
-	c.Cleanup(func() { _ = conn.Close(context.Background()) }) // nothing is left to lose
-	return conn
+	c     *cluster
+	shard string // its name in the cluster
 }
 
 // try runs statements in a session of their own, and in one transaction. Any goroutine may call it.
 func (d *database) try(statements string) error {
-	ctx, cancel := context.WithTimeout(d.c.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(d.c.t.Context(), rig.Limit)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, d.DSN)
 	if err == nil {
@@ -53,22 +34,32 @@ func (d *database) try(statements string) error {
 
 // exec is try for statements that have to succeed.
 func (d *database) exec(statements string) {
-	d.c.Helper()
-	d.c.must(d.try(statements))
+	d.c.t.Helper()
+	rig.Must(d.c.t, d.try(statements))
+}
+
+// hold runs statements as the superuser, in a transaction that stays open until release.
+func (d *database) hold(statements string) (release func()) {
+	t := d.c.t
+	t.Helper()
+	conn := rig.Connect(t, d.SuperuserDSN)
+	_, err := conn.Exec(t.Context(), "begin; "+statements)
+	rig.Must(t, err)
+	return func() { rig.Must(t, conn.Close(t.Context())) }
 }
 
 // query returns the one text that a statement gives. It prepares nothing, since the dsn may lead to a pooler.
 func (d *database) query(statement string, args ...any) (text string) {
-	d.c.Helper()
-	conn := d.c.connect(d.DSN)
-	defer conn.Close(d.c.Context())
-	d.c.must(conn.QueryRow(d.c.Context(), statement, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text))
+	d.c.t.Helper()
+	conn := rig.Connect(d.c.t, d.DSN)
+	defer conn.Close(d.c.t.Context())
+	rig.Must(d.c.t, conn.QueryRow(d.c.t.Context(), statement, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text))
 	return text
 }
 
 // exec runs statements in every database, one after the other, as a migration does.
 func (c *cluster) exec(statements string) {
-	c.Helper()
+	c.t.Helper()
 	for _, d := range c.databases {
 		d.exec(statements)
 	}

@@ -1,6 +1,10 @@
 package guest
 
-import "testing"
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
 
 // `ringside flush` puts the copies of one keyspace out of every sidecar's reach, and leaves the others cached.
 func TestFlushConcernsOneKeyspace(t *testing.T) {
@@ -12,20 +16,20 @@ func TestFlushConcernsOneKeyspace(t *testing.T) {
 	const rows = 20
 	for _, name := range []string{"user", "item"} {
 		for _, key := range numbered(name, rows) {
-			c.first().want("OK", "SET", key, "old")
-			c.eventually(func() error { return c.first().cached(key) })
+			c.first().Want("OK", "SET", key, "old")
+			rig.Eventually(t, func() error { return c.first().cached(key) })
 		}
 	}
 	c.exec("update users set name = 'new'; update items set name = 'new'")
-	c.sidecars[1].want("old", "GET", "user:1")
+	c.sidecars[1].Want("old", "GET", "user:1")
 
-	c.first().mustRun("flush", "user")
+	c.first().MustRun("flush", "user")
 	for _, s := range c.sidecars {
 		for _, key := range numbered("user", rows) {
-			s.want("new", "GET", key)
+			s.Want("new", "GET", key)
 		}
 		for _, key := range numbered("item", rows) {
-			s.await("old", "GET", key)
+			s.AwaitReply("old", "GET", key)
 		}
 	}
 	c.first().wantFailure("flush nothing", "nothing")

@@ -1,14 +1,15 @@
 package guest
 
 import (
-	byteorder "encoding/binary"
+	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // A statementCounter relays connections to a PostgreSQL server, and counts them and their statements.
@@ -18,46 +19,29 @@ type statementCounter struct {
 }
 
 func countStatements(c *cluster, dsn string) *statementCounter {
-	c.Helper()
+	c.t.Helper()
 	address, err := url.Parse(dsn)
-	c.must(err)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	c.must(err)
-	c.Cleanup(func() { _ = listener.Close() }) // the connections end with their sidecar
-	server := address.Host
-	address.Host = listener.Addr().String()
-	counter := &statementCounter{dsn: address.String()}
-	go func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			go counter.relay(client, server)
-		}
-	}()
+	rig.Must(c.t, err)
+	counter := &statementCounter{}
+	tap := func() (toServer, toClient rig.Copier) { return counter.count, nil }
+	address.Host = rig.NewRelay(c.t, address.Host, tap).Addr()
+	counter.dsn = address.String()
 	return counter
 }
 
-func (s *statementCounter) relay(client net.Conn, address string) {
-	defer client.Close()
-	server, err := net.Dial("tcp", address)
-	if err != nil {
-		return
-	}
-	defer server.Close()
+func (s *statementCounter) count(server io.Writer, client io.Reader) error {
 	s.sessions.Add(1)
 	defer s.sessions.Add(-1)
-	go func() {
-		_, _ = io.Copy(client, server) // either side may end it
-		_ = client.Close()
-	}()
 	sent := io.TeeReader(client, server)
 	for header := make([]byte, 4); ; header = make([]byte, 5) { // the first message has no type
 		if _, err := io.ReadFull(sent, header); err != nil {
-			return
+			return err
 		}
 		if header[0] == 'Q' || header[0] == 'E' { // Query, Execute
 			s.statements.Add(1)
 		}
-		if _, err := io.CopyN(io.Discard, sent, int64(byteorder.BigEndian.Uint32(header[len(header)-4:]))-4); err != nil {
-			return
+		if _, err := io.CopyN(io.Discard, sent, int64(binary.BigEndian.Uint32(header[len(header)-4:]))-4); err != nil {
+			return err
 		}
 	}
 }
@@ -65,31 +49,32 @@ func (s *statementCounter) relay(client net.Conn, address string) {
 // The sidecar's timers pace its statements, so a busy machine makes them fewer. A window that has more, because
 // something was still going on, is followed by another.
 func TestAnIdleSidecarCostsLittle(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{
 		schema:    `create table users (id bigint primary key, name text)`,
 		keyspaces: []string{keyspace("user", "user:{id:int}", "users", "value: name")},
 		sidecars:  2, viewTTL: "1s",
 	})
-	c.first().start()
-	c.eventually(c.first().following) // so it is not the second one that follows the log
+	c.first().MustStart()
+	rig.Eventually(t, c.first().following) // so it is not the second one that follows the log
 
 	d := c.databases[0]
 	shard, catalog := countStatements(c, d.DSN), countStatements(c, d.DSN)
-	d.listed, d.DSN = fmt.Sprintf("dsn: %q", shard.dsn), catalog.dsn
+	c.Plan.Shards[0].DSN, c.Plan.Catalog = shard.dsn, catalog.dsn
 	idle := c.sidecars[1]
-	idle.start()
-	idle.want("OK", "SET", "user:1", "Ada")
+	idle.MustStart()
+	idle.Want("OK", "SET", "user:1", "Ada")
 	c.awaitFollowing()
-	idle.want("Ada", "GET", "user:1") // it stays cached, so the sidecar verifies it from time to time
+	idle.Want("Ada", "GET", "user:1") // it stays cached, so the sidecar verifies it from time to time
 
-	c.eventually(func() error {
+	rig.Eventually(t, func() error {
 		if n := shard.sessions.Load(); n != 1 {
 			return fmt.Errorf("%d sessions on the shard", n)
 		}
 		began, onShard, onCatalog := time.Now(), shard.statements.Load(), catalog.statements.Load()
 		const window = 30 // statements on the shard
-		c.eventually(func() error {
+		rig.Eventually(t, func() error {
 			if n := shard.statements.Load() - onShard; n < window {
 				return fmt.Errorf("only %d statements on the shard", n)
 			}

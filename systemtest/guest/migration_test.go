@@ -75,9 +75,8 @@ var migrations = []migration{
 
 // Guards P3 and P9: after a migration every read becomes right, later changes are seen, and no write fails.
 func TestMigrationsAreSeen(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	for _, m := range migrations {
+	for _, m := range rig.Size(migrations[:1], migrations) {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
 			m.check(t, "")
@@ -140,7 +139,7 @@ func (m migration) setUp(t testing.TB, viewTTL string) *cluster {
 		sidecars: 2, shards: 2, viewTTL: viewTTL,
 		config: "verify_rate: 0", // the sampler deletes the stale copies that it finds
 	})
-	c.first().mustRun("table", "shard", "things", "--by", "id", "--wait")
+	c.first().MustRun("table", "shard", "things", "--by", "id", "--wait")
 	c.exec(fmt.Sprintf(`insert into things (id, code) select i, -i from generate_series(1, %d) i
 		join ringside.ownership o on o.vnode = ringside.vnode(i::text) and o.state = 'owned'`, lastBusy))
 	c.awaitFollowing()
@@ -151,7 +150,7 @@ func (m migration) setUp(t testing.TB, viewTTL string) *cluster {
 // outwaitFlushes returns when the quiet rows are cached and the flushes for earlier changes of the table are over. It
 // runs a last change that shows in every row: once that one has been seen, the earlier ones have.
 func (c *cluster) outwaitFlushes(lastChange string) {
-	c.Helper()
+	c.t.Helper()
 	c.cacheThings()
 	c.exec(lastChange)
 	c.awaitThings(lastQuiet)
@@ -160,14 +159,14 @@ func (c *cluster) outwaitFlushes(lastChange string) {
 
 // writeThroughRingside wants a write to be stored as given, although the sidecar may not have noticed the migration.
 func (m migration) writeThroughRingside(c *cluster) {
-	c.Helper()
+	c.t.Helper()
 	column := "n"
 	if m.column != "" {
 		column = m.column
 	}
-	c.sidecars[1].want("OK", "SET", thingKey(written), fmt.Sprintf(`{%q:4242}`, column), "XX")
-	if row := c.things()[written]; string(decode[map[string]json.RawMessage](c, row)[column]) != "4242" {
-		c.Errorf("%s was set to 4242, and the shard has %s", column, row)
+	c.sidecars[1].Want("OK", "SET", thingKey(written), fmt.Sprintf(`{%q:4242}`, column), "XX")
+	if row := c.things()[written]; string(rig.Decode[map[string]json.RawMessage](c.t, row)[column]) != "4242" {
+		c.t.Errorf("%s was set to 4242, and the shard has %s", column, row)
 	}
 }
 
@@ -175,14 +174,14 @@ func thingKey(id int) string { return "thing:" + strconv.Itoa(id) }
 
 // things returns what GET should give for each id, by the shards' own word.
 func (c *cluster) things() map[int]string {
-	c.Helper()
+	c.t.Helper()
 	all := map[int]string{}
 	for id := 1; id <= lastBusy; id++ {
-		all[id] = nilReply
+		all[id] = rig.NilReply
 	}
 	for _, d := range c.shards() {
 		rows := d.query("select coalesce(json_object_agg(id, row_to_json(t)::text), '{}')::text from things t")
-		for id, row := range decode[map[int]string](c, rows) {
+		for id, row := range rig.Decode[map[int]string](c.t, rows) {
 			all[id] = row
 		}
 	}
@@ -191,19 +190,19 @@ func (c *cluster) things() map[int]string {
 
 // awaitThings waits until every sidecar gives the rows up to an id as the shards have them.
 func (c *cluster) awaitThings(last int) {
-	c.Helper()
+	c.t.Helper()
 	right := c.things()
 	for _, s := range c.sidecars {
 		for id := 1; id <= last; id++ {
-			s.await(right[id], "GET", thingKey(id))
+			s.AwaitReply(right[id], "GET", thingKey(id))
 		}
 	}
 }
 
 // cacheThings waits until the quiet rows are cached for longer than any wait of a test.
 func (c *cluster) cacheThings() {
-	c.Helper()
-	c.eventually(func() error {
+	c.t.Helper()
+	rig.Eventually(c.t, func() error {
 		for id := 1; id <= lastQuiet; id++ {
 			if err := c.first().cached(thingKey(id)); err != nil {
 				return err
@@ -215,17 +214,17 @@ func (c *cluster) cacheThings() {
 
 // updateBusyThings updates rows on every shard as psql would, until stop is called. A write that fails fails the test.
 func (c *cluster) updateBusyThings() (stop func()) {
-	c.Helper()
+	c.t.Helper()
 	var steps []func()
 	for _, d := range c.shards() {
-		conn := c.connect(d.DSN)
+		conn := rig.Connect(c.t, d.DSN)
 		steps = append(steps, func() {
 			const update = "update things set n = n + 1 where id > $1"
-			tag, err := conn.Exec(c.Context(), update, pgx.QueryExecModeSimpleProtocol, written)
-			if (err != nil || tag.RowsAffected() == 0) && !c.Failed() {
-				c.Errorf("a write past ringside on %s: %q, %v", d.shard, tag, err)
+			tag, err := conn.Exec(c.t.Context(), update, pgx.QueryExecModeSimpleProtocol, written)
+			if (err != nil || tag.RowsAffected() == 0) && !c.t.Failed() {
+				c.t.Errorf("a write past ringside on %s: %q, %v", d.shard, tag, err)
 			}
 		})
 	}
-	return c.repeat(20*time.Millisecond, steps...)
+	return rig.Background(c.t, 20*time.Millisecond, steps...)
 }

@@ -5,16 +5,30 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
+
+// awaitStatusPage waits until /status has all the parts. Polling a page costs less than polling a command.
+func (s *sidecar) awaitStatusPage(parts ...string) {
+	s.c.t.Helper()
+	rig.Eventually(s.c.t, func() error {
+		if page := s.Page("/status"); !rig.ContainsAll(page, parts...) {
+			return fmt.Errorf("the status of %s lacks some of %q: %s", s.Name, parts, page)
+		}
+		return nil
+	})
+}
 
 // awaitProblem waits until one line that nodes prints has all the parts.
 func (s *sidecar) awaitProblem(parts ...string) {
-	s.c.Helper()
-	s.c.eventually(func() error {
-		nodes := s.mustRun("nodes")
+	s.c.t.Helper()
+	s.awaitStatusPage(parts...)
+	rig.Eventually(s.c.t, func() error {
+		nodes := s.MustRun("nodes")
 		_, problems, _ := strings.Cut(nodes, "\nPROBLEM\n")
 		for line := range strings.Lines(problems) {
-			if !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(line, part) }) {
+			if rig.ContainsAll(line, parts...) {
 				return nil
 			}
 		}
@@ -24,9 +38,9 @@ func (s *sidecar) awaitProblem(parts ...string) {
 
 // awaitSample waits until the sidecar's metrics have this line.
 func (s *sidecar) awaitSample(sample string) {
-	s.c.Helper()
-	s.c.eventually(func() error {
-		if !strings.Contains(s.get("/metrics"), "\n"+sample+"\n") {
+	s.c.t.Helper()
+	rig.Eventually(s.c.t, func() error {
+		if !strings.Contains(s.Page("/metrics"), "\n"+sample+"\n") {
 			return fmt.Errorf("the metrics of %s lack %s", s.Name, sample)
 		}
 		return nil
@@ -35,23 +49,20 @@ func (s *sidecar) awaitSample(sample string) {
 
 // awaitAllWell waits until status finds no problem.
 func (s *sidecar) awaitAllWell() {
-	s.c.Helper()
-	s.c.eventually(func() error {
-		if got := s.run("status"); got.code != 0 {
-			return fmt.Errorf("status at %s: %s%s", s.Name, got.stdout, got.stderr)
-		}
-		return nil
-	})
+	s.c.t.Helper()
+	s.awaitStatusPage("all is well")
+	rig.Eventually(s.c.t, func() error { return s.Run("status").Err() })
 }
 
 const usersAndRentals = `create table users (id bigint primary key, name text); insert into users values (1, 'Ada');
 	create table rentals (id bigint primary key, customer bigint not null, staff int, unique (customer, id))`
 
 func TestSidecarsWhoseKeyspacesDifferAreNamed(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndRentals, keyspaces: []string{userNames}, sidecars: 2})
 	a1, a2 := c.sidecars[0], c.sidecars[1]
-	c.plan.keyspaces = append(c.plan.keyspaces, keyspace("rental", "rental:{id:int}", "rentals"))
+	c.Plan.Keyspaces = append(c.Plan.Keyspaces, keyspace("rental", "rental:{id:int}", "rentals"))
 	if !a1.reload() {
 		t.Fatal("the added keyspace was refused")
 	}
@@ -60,7 +71,7 @@ func TestSidecarsWhoseKeyspacesDifferAreNamed(t *testing.T) {
 	a2.awaitSample("ringside_gossip_keyspaces_differ 1")
 
 	// The same keyspaces in another order.
-	slices.Reverse(c.plan.keyspaces)
+	slices.Reverse(c.Plan.Keyspaces)
 	if !a2.reload() {
 		t.Fatal("the added keyspace was refused")
 	}
@@ -72,6 +83,7 @@ func TestSidecarsWhoseKeyspacesDifferAreNamed(t *testing.T) {
 
 // The key has a column outside the replica identity, so the write-ahead log does not say which key has changed.
 func TestAKeyspaceThatIsNotFollowedShowsOnEverySidecar(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	rental := keyspace("rental", "rental:{customer:int}:{id:int}", "rentals", "shard_by: customer")
 	c := start(t, plan{schema: usersAndRentals, keyspaces: []string{rental}, sidecars: 2})
@@ -96,11 +108,12 @@ func TestInvalidationThatIsOffForLackOfARightShows(t *testing.T) {
 }
 
 func TestAShardThatCannotBeSetUpShowsUntilItIsMended(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: usersAndRentals, keyspaces: []string{userNames}, shards: 2})
 	s, second := c.first(), c.databases[1]
 	second.exec("revoke create on database " + second.Name + " from current_user")
-	s.start()
+	s.MustStart()
 	s.awaitProblem("the set-up of shard s2 fails", "permission denied")
 	s.awaitSample(`ringside_shard_setup_error{shard="s2"} 1`)
 	s.awaitSample(`ringside_shard_setup_error{shard="s1"} 0`)
@@ -110,41 +123,43 @@ func TestAShardThatCannotBeSetUpShowsUntilItIsMended(t *testing.T) {
 }
 
 func TestShardAddChecksTheDirectDSNAndWarnsOnlyOfFaults(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndRentals, keyspaces: []string{userNames}, spares: 1})
 	s, spare := c.first(), c.databases[1]
 	missing := strings.ReplaceAll(spare.DSN, spare.Name, "missing")
-	if got := s.run("shard", "add", "s2", spare.DSN, "--direct-dsn", missing); got.code != 1 ||
-		!strings.Contains(got.stderr, "does not exist") {
+	if got := s.Run("shard", "add", "s2", spare.DSN, "--direct-dsn", missing); got.Code != 1 ||
+		!strings.Contains(got.Stderr, "does not exist") {
 		t.Fatalf("with a wrong direct DSN: %+v", got)
 	}
-	_, err := c.connect(spare.SuperuserDSN).Exec(t.Context(), "create publication everything for all tables")
-	c.must(err)
-	if got := s.run("shard", "add", "s2", spare.DSN, "--direct-dsn", spare.DSN, "--wait"); got.code != 0 ||
-		!strings.HasPrefix(got.stderr, "ringside: warning: ") || !strings.Contains(got.stderr, "everything") {
+	_, err := rig.Connect(t, spare.SuperuserDSN).Exec(t.Context(), "create publication everything for all tables")
+	rig.Must(t, err)
+	if got := s.Run("shard", "add", "s2", spare.DSN, "--direct-dsn", spare.DSN, "--wait"); got.Code != 0 ||
+		!strings.HasPrefix(got.Stderr, "ringside: warning: ") || !strings.Contains(got.Stderr, "everything") {
 		t.Fatalf("with a publication that takes in ringside's tables: %+v", got)
 	}
-	if topology := s.get("/topology"); !strings.Contains(topology, `"direct_dsn"`) {
+	if topology := s.Page("/topology"); !strings.Contains(topology, `"direct_dsn"`) {
 		t.Errorf("the topology lacks the direct DSN: %.500s", topology)
 	}
 	s.awaitAllWell()
-	if strings.Contains(s.Output(), "did not say its view") {
+	if strings.Contains(s.Printed(), "did not say its view") {
 		t.Error("the first start or the new shard was logged as a fault")
 	}
 }
 
 func TestATableThatAMigrationHasBrokenShowsUntilItIsMended(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndRentals, keyspaces: []string{userNames}})
 	s := c.first()
 	c.exec("alter table users rename to people")
-	if got := s.do("GET", "user:1"); !strings.HasPrefix(got, "-BADROW") {
+	if got := s.Try("GET", "user:1"); !strings.HasPrefix(got, "-BADROW") {
 		t.Fatalf("without its table: %s", got)
 	}
 	s.awaitProblem("keyspace user", "table users", "shard s1")
 	s.awaitSample(`ringside_shard_table_errors{shard="s1"} 1`)
 	c.exec("alter table people rename to users")
-	s.await("Ada", "GET", "user:1")
+	s.AwaitReply("Ada", "GET", "user:1")
 	s.awaitAllWell()
 	s.awaitSample(`ringside_shard_table_errors{shard="s1"} 0`)
 }

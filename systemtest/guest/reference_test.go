@@ -46,25 +46,25 @@ const asMover = `set local ringside.mover = on; `
 
 // contents is the text of all rows of the shop's reference tables.
 func (d *database) contents() string {
-	d.c.Helper()
+	d.c.t.Helper()
 	return d.query(`select concat((select string_agg(t::text, '' order by id) from cities t),
 		(select string_agg(t::text, '' order by id) from stores t), (select string_agg(t::text, '' order by id) from staff t))`)
 }
 
 func (c *cluster) wantCopies(on ...*database) {
-	c.Helper()
+	c.t.Helper()
 	for _, d := range on {
 		if got, want := d.contents(), c.databases[0].contents(); got != want {
-			c.Fatalf("%s has %d bytes of rows that differ from the %d of s1", d.shard, len(got), len(want))
+			c.t.Fatalf("%s has %d bytes of rows that differ from the %d of s1", d.shard, len(got), len(want))
 		}
 	}
 }
 
 func (c *cluster) wantListed(shards string) {
-	c.Helper()
+	c.t.Helper()
 	const sql = `select coalesce(string_agg(distinct shard, ' '), '') from ringside.reference_copy`
 	if got := c.databases[0].query(sql); got != shards {
-		c.Fatalf("writes go to %q, want %q", got, shards)
+		c.t.Fatalf("writes go to %q, want %q", got, shards)
 	}
 }
 
@@ -72,11 +72,11 @@ func (c *cluster) wantListed(shards string) {
 // two-phase commit, those commit later than the home shard.
 func (c *cluster) countVisits() (stop func()) {
 	const update = asMover + `update cities set visits = visits + 1 where id = 1`
-	ctx, conns := context.WithoutCancel(c.Context()), map[string]*pgx.Conn{}
+	ctx, conns := context.WithoutCancel(c.t.Context()), map[string]*pgx.Conn{}
 	for _, d := range c.databases {
-		conns[d.shard] = c.connect(d.DSN)
+		conns[d.shard] = rig.Connect(c.t, d.DSN)
 	}
-	return c.repeat(5*time.Millisecond, func() {
+	return rig.Background(c.t, 5*time.Millisecond, func() {
 		var listed []string
 		_, err := conns["s1"].Exec(ctx, `begin`)
 		errs := []error{err, conns["s1"].QueryRow(ctx,
@@ -94,44 +94,29 @@ func (c *cluster) countVisits() (stop func()) {
 			exec(shard, `select pg_sleep(0.02); commit`)
 		}
 		if err := errors.Join(errs...); err != nil {
-			c.Error(err)
+			c.t.Error(err)
 		}
 	})
 }
 
 // Guards R1 to R3 and T7, on a schema's way from one database to three and back.
 func TestReferenceTables(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 1, spares: 2, ownServer: true, schema: shop,
 		keyspaces: []string{keyspace("city", "city:{id:int}", "cities", "sharded: false")}})
 	a, home, second, third := c.first(), c.databases[0], c.databases[1], c.databases[2]
 	home.exec(shopRows)
-	a.start()
-	hold := func(d *database, statements string) (release func()) {
-		conn := c.connect(d.SuperuserDSN)
-		_, err := conn.Exec(t.Context(), "begin; "+statements)
-		c.must(err)
-		return func() { c.must(conn.Close(t.Context())) }
-	}
-	await := func(state, problem string) {
-		t.Helper()
-		c.eventually(func() error {
-			if got := a.listedTable("public.cities"); got.State != state || !strings.Contains(got.Problem, problem) {
-				return fmt.Errorf("got %+v, want %s and %q", got, state, problem)
-			}
-			return nil
-		})
-	}
+	a.MustStart()
 	const all = "table reference cities stores staff"
 
 	t.Log("what cannot be copied is refused")
-	a.mustRun("shard", "add", "s2", second.DSN, "--wait")
+	a.MustRun("shard", "add", "s2", second.DSN, "--wait")
 	a.wantFailure("table reference cities log", "log has no primary key")
 	a.wantFailure("table reference cities nothing", "no table nothing")
 	a.wantFailure(all, "shard s2", "session_replication_role")
 	for _, d := range c.databases {
-		hold(d, "grant set on parameter session_replication_role to "+d.Owner+"; commit")()
+		d.hold("grant set on parameter session_replication_role to " + d.Owner + "; commit")()
 	}
 	a.wantFailure("table reference staff", "name these tables too: public.stores public.cities")
 	second.exec("alter table cities rename to towns")
@@ -141,7 +126,7 @@ func TestReferenceTables(t *testing.T) {
 	second.exec("alter table cities drop mayor; insert into cities (name) values ('mine')")
 	a.wantFailure(all, "shard s2 has rows of table public.cities", "1 with other values, key (1)")
 	second.exec("delete from cities")
-	if out := a.mustRun(strings.Fields(all + " --dry-run")...); !strings.Contains(out, "max_prepared_transactions is 0") {
+	if out := a.MustRun(strings.Fields(all + " --dry-run")...); !strings.Contains(out, "max_prepared_transactions is 0") {
 		t.Errorf("no warning in:\n%s", out)
 	}
 	a.wantTable("public.cities", "home", "ready")
@@ -158,29 +143,29 @@ func TestReferenceTables(t *testing.T) {
 	}
 
 	t.Log("the sidecar is killed in the copy, and between its commit and its listing")
-	writer := hold(home, "update cities set visits = 1 where id = 2")
-	a.mustRun(strings.Fields(all)...)
-	await("copying", "shard s1: it waits for process")
+	writer := home.hold("update cities set visits = 1 where id = 2")
+	a.MustRun(strings.Fields(all)...)
+	a.awaitTable("public.cities", "copying", "shard s1: it waits for process")
 	const listing = `insert into ringside.reference_copy values ('staff', 's2')`
-	committing, beingListed := hold(second, listing), hold(home, listing)
+	committing, beingListed := second.hold(listing), home.hold(listing)
 	writer()
 	for _, stage := range []struct {
 		at      *database
 		release func()
 	}{{second, committing}, {home, beingListed}} {
-		c.eventually(func() error {
+		rig.Eventually(t, func() error {
 			if stage.at.query(`select count(*)::text from pg_stat_activity where datname = current_database()
 				and wait_event = 'transactionid' and query like 'insert into ringside.reference_copy%'`) == "0" {
 				return fmt.Errorf("no copier waits on %s", stage.at.shard)
 			}
 			return nil
 		})
-		c.must(a.Kill())
+		rig.Must(t, a.Kill())
 		stage.release()
 		c.wantListed("")
-		a.start()
+		a.MustStart()
 	}
-	await("ready", "")
+	a.awaitTable("public.cities", "ready", "")
 	a.wantTable("public.staff", "reference", "ready")
 	c.wantCopies(second)
 	for _, d := range []*database{home, second} {
@@ -190,48 +175,43 @@ func TestReferenceTables(t *testing.T) {
 	}
 
 	t.Log("a keyspace reads the home shard, and cannot write")
-	a.want("0", "HGET", "city:3", "visits")
-	if got := a.do("HSET", "city:3", "visits", 1); !strings.HasPrefix(got, "-BADROW") || !strings.Contains(got, "SQL") {
+	a.Want("0", "HGET", "city:3", "visits")
+	if got := a.Try("HSET", "city:3", "visits", 1); !strings.HasPrefix(got, "-BADROW") || !strings.Contains(got, "SQL") {
 		t.Errorf("HSET gives %s", got)
 	}
 	c.awaitFollowing()
-	c.eventually(func() error { return a.cached("city:3") })
+	rig.Eventually(t, func() error { return a.cached("city:3") })
 	for _, d := range []*database{home, second} {
 		d.exec(asMover + "update cities set visits = 7 where id = 3")
 	}
-	a.await("7", "HGET", "city:3", "visits")
+	a.AwaitReply("7", "HGET", "city:3", "visits")
 
 	t.Log("under writes, a new shard gets its copies before any row, and verify gives no false alarm")
 	a.wantFailure("table shard customers cities --by id", "customers")
 	a.wantFailure("table shard cities --by id", "is a reference table")
 	stop := c.countVisits()
 	third.exec("alter table staff rename to crew")
-	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
-	await("incomplete", "shard s3: it has no table public.staff")
+	a.MustRun("shard", "add", "s3", third.DSN, "--wait")
+	a.awaitTable("public.cities", "incomplete", "shard s3: it has no table public.staff")
 	a.awaitProblem("cannot get its copies of reference tables", "shard s3: it has no table public.staff")
 	a.wantFailure("move start --vnodes 0-9 --to s3", "shard s3 needs the reference tables first")
-	copying := hold(third, "lock table cities in row exclusive mode")
+	copying := third.hold("lock table cities in row exclusive mode")
 	third.exec("alter table crew rename to staff")
-	a.mustRun("move", "start", "--vnodes", "0-9", "--to", "s3")
-	c.eventually(func() error {
-		if out := a.mustRun("move", "status"); !strings.Contains(out, "shard s3 has no copy of reference table") {
+	a.MustRun("move", "start", "--vnodes", "0-9", "--to", "s3")
+	rig.Eventually(t, func() error {
+		if out := a.MustRun("move", "status"); !strings.Contains(out, "shard s3 has no copy of reference table") {
 			return fmt.Errorf("the move does not wait:\n%s", out)
 		}
 		return nil
 	})
 	copying()
-	await("ready", "")
-	c.eventually(func() error {
-		if o := a.run("table", "shard", "customers", "sales", "--by", "customer", "--dry-run"); strings.Contains(o.stderr, "a move is") {
-			return errors.New(o.stderr)
-		}
-		return nil
-	})
-	a.mustRun("move", "start", "--vnodes", "0-9", "--to", "s1", "--wait")
-	a.mustRun("table", "shard", "customers", "sales", "--by", "customer", "--wait")
-	a.mustRun("move", "start", "--vnodes", "0-4095", "--to", "s2", "--wait")
+	a.awaitTable("public.cities", "ready", "")
+	c.awaitMove("done")
+	a.MustRun("move", "start", "--vnodes", "0-9", "--to", "s1", "--wait")
+	a.MustRun("table", "shard", "customers", "sales", "--by", "customer", "--wait")
+	a.MustRun("move", "start", "--vnodes", "0-4095", "--to", "s2", "--wait")
 	for range 3 {
-		a.mustRun("move", "verify")
+		a.MustRun("move", "verify")
 	}
 	if got := c.rowCounts("sales"); got[0]+got[1] != 600 || got[1] == 0 {
 		t.Fatalf("the shards have %v sales", got)
@@ -246,37 +226,37 @@ func TestReferenceTables(t *testing.T) {
 	a.wantFailure(all+" --wait", "cancelled", "sales_seller_fkey")
 	a.wantTable("public.staff", "reference", "incomplete")
 	second.exec("update sales set seller = 2 where id = 1")
-	a.mustRun(strings.Fields(all + " --wait")...)
+	a.MustRun(strings.Fields(all + " --wait")...)
 	stop()
 	c.wantCopies(second, third)
-	a.mustRun("move", "verify")
+	a.MustRun("move", "verify")
 
 	t.Log("a removed shard gets no writes, and is copied again when it returns")
-	a.mustRun("shard", "weight", "s3", "0")
-	a.mustRun("shard", "remove", "s3")
+	a.MustRun("shard", "weight", "s3", "0")
+	a.MustRun("shard", "remove", "s3")
 	c.wantListed("s2")
 	for _, d := range []*database{home, second} {
 		d.exec(asMover + "delete from cities where id > 450")
 	}
 	third.exec(asMover + "delete from cities where id = 7")
 	third.exec("alter table cities add constraint fixed check (id <> 7)")
-	a.mustRun("shard", "add", "s3", third.DSN, "--wait")
-	await("incomplete", `constraint "fixed"`)
+	a.MustRun("shard", "add", "s3", third.DSN, "--wait")
+	a.awaitTable("public.cities", "incomplete", `constraint "fixed"`)
 	third.exec("alter table cities drop constraint fixed")
-	a.mustRun(strings.Fields(all + " --wait")...)
+	a.MustRun(strings.Fields(all + " --wait")...)
 	c.wantListed("s2 s3")
 	c.wantCopies(third)
 
 	t.Log("back to home tables")
 	a.wantFailure("table detach cities", "reference table public.stores needs table public.cities")
 	a.wantFailure("table detach cities stores staff", "the sharded table public.customers needs table public.stores")
-	a.mustRun("move", "start", "--vnodes", "0-4095", "--to", "s1", "--wait")
+	a.MustRun("move", "start", "--vnodes", "0-4095", "--to", "s1", "--wait")
 	c.exec("create table flags (id int primary key)")
-	a.mustRun("table", "reference", "flags", "--wait")
+	a.MustRun("table", "reference", "flags", "--wait")
 	c.exec("drop table flags")
-	a.mustRun("table", "detach", "cities", "stores", "staff", "flags", "--wait")
+	a.MustRun("table", "detach", "cities", "stores", "staff", "flags", "--wait")
 	c.wantListed("")
-	a.want("1", "HINCRBY", "city:9", "visits", 1)
+	a.Want("1", "HINCRBY", "city:9", "visits", 1)
 	if got := c.rowCounts("cities"); !slices.Equal(got, []int{450, 0, 0}) {
 		t.Errorf("the shards have %v cities", got)
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 var shardedRows = flag.Int("sharded-rows", 1_000_000, "rows of the table in BenchmarkTableShard")
@@ -49,7 +51,7 @@ func shardUnderWrites(b *testing.B, table, open string) {
 	defer stop()
 	// repeat runs statements with pauses until the end, and returns the longest time that one took.
 	repeat := func(pause time.Duration, next func() string) *time.Duration {
-		conn, longest := c.connect(db.DSN), new(time.Duration)
+		conn, longest := rig.Connect(c.t, db.DSN), new(time.Duration)
 		running.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(pause) {
 				began := time.Now()
@@ -69,7 +71,7 @@ func shardUnderWrites(b *testing.B, table, open string) {
 	}
 
 	began := time.Now()
-	c.first().mustRun("table", "shard", "big", "--by", "id", "--wait")
+	c.first().MustRun("table", "shard", "big", "--by", "id", "--wait")
 	took := time.Since(began)
 	stop()
 	running.Wait()

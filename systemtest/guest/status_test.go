@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"ringside/internal/rig"
 )
 
 // A failure is something that `ringside status` and the ring page must name in their first line, without any traffic.
@@ -27,12 +27,9 @@ func failures(t testing.TB) (*cluster, []failure) {
 	})
 	c.awaitFollowing()
 
-	type server struct{ Addr string }
-	addr := decode[struct{ Caches []server }](c, c.first().mustRun("ring", "--json")).Caches[0].Addr
-	cache := redis.NewClient(&redis.Options{Addr: addr})
-	c.Cleanup(func() { _ = cache.Close() }) // no reply is wanted any more
+	cache := rig.DialRedis(t, c.Plan.Caches[0].Addr, 0)
 	limitMemory := func(bytes string) {
-		c.must(cache.Do(c.Context(), "CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", bytes).Err())
+		cache.Want("OK", "CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", bytes)
 	}
 	const down = "shard s1 is down"
 	return c, []failure{
@@ -47,16 +44,16 @@ func failures(t testing.TB) (*cluster, []failure) {
 		},
 		{
 			name: "frozen-shard", headline: down,
-			cause: func() { c.must(c.server.Pause()) }, cure: func() { c.must(c.server.Resume()) },
+			cause: func() { rig.Must(c.t, c.server.Pause()) }, cure: func() { rig.Must(c.t, c.server.Resume()) },
 		},
 		{
 			name: "smart-shutdown", headline: down, // the server waits for the sidecars' sessions
-			cause: func() { c.must(syscall.Kill(c.server.PID(), syscall.SIGTERM)) },
-			cure:  func() { c.must(errors.Join(c.server.Kill(), c.server.Restart(c.Context()))) },
+			cause: func() { rig.Must(c.t, syscall.Kill(c.server.PID(), syscall.SIGTERM)) },
+			cure:  func() { rig.Must(c.t, errors.Join(c.server.Kill(), c.server.Restart(c.t.Context()))) },
 		},
 		{
 			name: "killed-shard", headline: down,
-			cause: func() { c.must(c.server.Kill()) }, cure: func() { c.must(c.server.Restart(c.Context())) },
+			cause: func() { rig.Must(c.t, c.server.Kill()) }, cure: func() { rig.Must(c.t, c.server.Restart(c.t.Context())) },
 		},
 	}
 }
@@ -64,10 +61,10 @@ func failures(t testing.TB) (*cluster, []failure) {
 // frozenFollower returns the failure of the sidecar that follows the shard now, and the other sidecar. The failure ends
 // by itself within seconds, when the other sidecar takes the lease.
 func (c *cluster) frozenFollower() (f failure, other *sidecar) {
-	c.Helper()
-	c.awaitMembers() // status can name only a sidecar that gossip knows
+	c.t.Helper()
+	c.AwaitMembers() // status can name only a sidecar that gossip knows
 	var follower *sidecar
-	c.eventually(func() error {
+	rig.Eventually(c.t, func() error {
 		if follower, other = c.sidecars[0], c.sidecars[1]; other.hasLease() {
 			follower, other = other, follower
 		}
@@ -79,16 +76,16 @@ func (c *cluster) frozenFollower() (f failure, other *sidecar) {
 	return failure{
 		name:     "frozen-follower",
 		headline: "sidecar " + follower.Name + " does not answer, so invalidation is degraded on shard s1",
-		cause:    func() { c.must(follower.Signal(syscall.SIGSTOP)) },
-		cure:     func() { c.must(follower.Signal(syscall.SIGCONT)) },
+		cause:    func() { rig.Must(c.t, follower.Signal(syscall.SIGSTOP)) },
+		cure:     func() { rig.Must(c.t, follower.Signal(syscall.SIGCONT)) },
 	}, other
 }
 
 // hasLease reports whether the sidecar follows the changes of the only shard.
 func (s *sidecar) hasLease() bool {
-	s.c.Helper()
+	s.c.t.Helper()
 	type shard struct{ State string }
-	return slices.Equal(decode[struct{ Shards []shard }](s.c, s.get("/invalidation")).Shards, []shard{{"active"}})
+	return slices.Equal(rig.Decode[struct{ Shards []shard }](s.c.t, s.Page("/invalidation")).Shards, []shard{{"active"}})
 }
 
 // says returns nil if status has this first line and the exit code that goes with it.
@@ -97,16 +94,22 @@ func (s *sidecar) says(headline string) error {
 	if headline == "all is well" {
 		code = 0
 	}
-	got := s.run("status")
-	if got.code != code || !strings.HasPrefix(got.stdout, headline+"\n") || strings.Count(got.stdout, "\n- ") != code {
+	got := s.Run("status")
+	if got.Code != code || !strings.HasPrefix(got.Stdout, headline+"\n") || strings.Count(got.Stdout, "\n- ") != code {
 		return fmt.Errorf("status at %s: %+v, want %q alone", s.Name, got, headline)
 	}
 	return nil
 }
 
+func (s *sidecar) awaitHeadline(headline string) {
+	s.c.t.Helper()
+	s.awaitStatusPage(headline)
+	rig.Eventually(s.c.t, func() error { return s.says(headline) })
+}
+
 // shows returns nil if the ring page has this first line, in a box of that class.
 func (s *sidecar) shows(class, headline string) error {
-	part := s.get("/ring?format=html&part=status")
+	part := s.Page("/ring?format=html&part=status")
 	if !strings.Contains(part, `<div id="verdict" class="`+class+`"`) || !strings.Contains(part, "<b>"+headline+"</b>") {
 		return fmt.Errorf("the page of %s is not %s with %q: %.1500s", s.Name, class, headline, part)
 	}
@@ -114,9 +117,9 @@ func (s *sidecar) shows(class, headline string) error {
 }
 
 func (c *cluster) awaitAllSayWell() {
-	c.Helper()
+	c.t.Helper()
 	for _, s := range c.sidecars {
-		c.eventually(func() error { return s.says("all is well") })
+		s.awaitHeadline("all is well")
 	}
 }
 
@@ -124,35 +127,29 @@ func TestStatusAndThePageNameEachFailureUntilItIsCured(t *testing.T) {
 	t.Parallel()
 	c, all := failures(t)
 	c.awaitAllSayWell()
-	c.eventually(func() error { return c.first().shows("good", "all is well") })
-	c.eventually(func() (err error) { // on a busy machine the failure may end before status has been asked
-		f, other := c.frozenFollower()
-		f.cause()
-		defer f.cure()
-		c.eventually(func() error {
-			if err = other.says(f.headline); other.hasLease() {
-				return nil
-			}
-			return err
-		})
-		return err
-	})
+	rig.Eventually(t, func() error { return c.first().shows("good", "all is well") })
+	frozen, other := c.frozenFollower()
+	frozen.cause()
+	release := c.databases[0].hold("select from ringside.watcher for update") // the other cannot take the lease yet
+	other.awaitHeadline(frozen.headline)
+	release()
+	frozen.cure()
 	c.awaitAllSayWell()
 
 	markedDown := regexp.MustCompile(`\ns1 +active, down `)
-	for _, f := range all {
+	for _, f := range rig.Size(all[len(all)-1:], all) {
 		func() {
 			f.cause()
 			defer f.cure() // nothing may stay frozen
 			for _, s := range c.sidecars {
-				c.eventually(func() error { return s.says(f.headline) })
+				s.awaitHeadline(f.headline)
 			}
-			c.eventually(func() error { return c.first().shows("bad", f.headline) })
+			rig.Eventually(t, func() error { return c.first().shows("bad", f.headline) })
 			if f.name != "killed-shard" {
 				return
 			}
 			for _, command := range []string{"ring", "nodes"} {
-				if got := c.first().mustRun(command); !markedDown.MatchString(got) {
+				if got := c.first().MustRun(command); !markedDown.MatchString(got) {
 					t.Errorf("%s does not show that s1 is down:\n%s", command, got)
 				}
 			}
@@ -160,10 +157,10 @@ func TestStatusAndThePageNameEachFailureUntilItIsCured(t *testing.T) {
 		c.awaitAllSayWell()
 	}
 
-	c.first().do("SINTERSTORE", "a", "b", "c")
-	c.eventually(func() error {
-		got := c.sidecars[1].run("status", "--json")
-		if got.code != 0 || !strings.Contains(got.stdout, `"kind":"clients_crossslot"`) {
+	c.first().Try("SINTERSTORE", "a", "b", "c")
+	rig.Eventually(t, func() error {
+		got := c.sidecars[1].Run("status", "--json")
+		if got.Code != 0 || !strings.Contains(got.Stdout, `"kind":"clients_crossslot"`) {
 			return fmt.Errorf("another sidecar does not warn of CROSSSLOT: %+v", got)
 		}
 		return nil
@@ -180,7 +177,7 @@ func BenchmarkStatus(b *testing.B) {
 		var slowest time.Duration
 		f.cause()
 		began := time.Now()
-		c.eventually(func() error {
+		rig.Eventually(c.t, func() error {
 			asked := time.Now()
 			defer func() { slowest = max(slowest, time.Since(asked)) }()
 			return other.says(f.headline)

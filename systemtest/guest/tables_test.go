@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
+	"time"
 
 	"ringside/internal/rig"
 )
@@ -18,38 +17,45 @@ type listedTable struct {
 	Keyspaces                          []string
 }
 
-func (s *sidecar) listedTable(name string) listedTable {
-	s.c.Helper()
-	all := decode[struct{ Tables []listedTable }](s.c, s.mustRun("table", "list", "--json")).Tables
+func (s *sidecar) listedTable(listing, name string) listedTable {
+	s.c.t.Helper()
+	all := rig.Decode[struct{ Tables []listedTable }](s.c.t, listing).Tables
 	i := slices.IndexFunc(all, func(t listedTable) bool { return t.Name == name })
 	if i < 0 {
-		s.c.Fatalf("%s is not among %+v", name, all)
+		s.c.t.Fatalf("%s is not among %+v", name, all)
 	}
 	return all[i]
 }
 
 func (s *sidecar) wantTable(name, kind, state string) {
-	s.c.Helper()
-	if got := s.listedTable(name); got.Kind != kind || got.State != state {
-		s.c.Fatalf("got %+v, want it %s and %s", got, kind, state)
+	s.c.t.Helper()
+	if got := s.listedTable(s.MustRun("table", "list", "--json"), name); got.Kind != kind || got.State != state {
+		s.c.t.Fatalf("got %+v, want it %s and %s", got, kind, state)
 	}
+}
+
+func (s *sidecar) awaitTable(name, state, problem string) {
+	s.c.t.Helper()
+	rig.Eventually(s.c.t, func() error {
+		if got := s.listedTable(s.Page("/tables"), name); got.State != state || !strings.Contains(got.Problem, problem) {
+			return fmt.Errorf("got %+v, want %s and %q", got, state, problem)
+		}
+		return nil
+	})
 }
 
 // wantFailure fails unless a command ends with an error that has all the parts.
 func (s *sidecar) wantFailure(command string, parts ...string) {
-	s.c.Helper()
-	o := s.run(strings.Fields(command)...)
-	if o.code != 1 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(o.stdout+o.stderr, part) }) {
-		s.c.Fatalf("ringside %s: exit %d, want 1 and %q\n%s%s", command, o.code, parts, o.stdout, o.stderr)
-	}
+	s.c.t.Helper()
+	s.Run(strings.Fields(command)...).Fails(parts...)
 }
 
 // rowCounts returns how many rows of a table each shard has.
 func (c *cluster) rowCounts(table string) (counts []int) {
-	c.Helper()
+	c.t.Helper()
 	for _, d := range c.databases {
 		n, err := strconv.Atoi(d.query("select count(*)::text from " + table))
-		c.must(err)
+		rig.Must(c.t, err)
 		counts = append(counts, n)
 	}
 	return counts
@@ -57,11 +63,11 @@ func (c *cluster) rowCounts(table string) (counts []int) {
 
 // wantSpread fails unless two shards have n rows between them, each on its owner, and both have some.
 func (c *cluster) wantSpread(table string, n int) {
-	c.Helper()
+	c.t.Helper()
 	if got := c.rowCounts(table); got[0]+got[1] != n || got[0] == 0 || got[1] == 0 {
-		c.Fatalf("the shards have %v rows of %s, want %d on both together", got, table, n)
+		c.t.Fatalf("the shards have %v rows of %s, want %d on both together", got, table, n)
 	}
-	c.first().mustRun("move", "verify")
+	c.first().MustRun("move", "verify")
 }
 
 const counters = `create table counters (id bigint primary key, n bigint not null default 0)`
@@ -73,56 +79,55 @@ func startWithRowsAtHome(t *testing.T, p plan, rows int) *cluster {
 	c := prepare(t, p)
 	c.databases[0].exec(fmt.Sprintf("insert into counters select generate_series(1, %d)", rows))
 	for _, s := range c.sidecars {
-		s.start()
+		s.MustStart()
 	}
 	return c
 }
 
 // countUp increments counters 1 to n through one sidecar and reads them through the other, until stop is called. Each
-// read must show all acknowledged increments. A refused one must have changed nothing.
-func (c *cluster) countUp(n int) (stop func()) {
-	var stopping atomic.Bool
-	var wg sync.WaitGroup
-	for id := 1; id <= n; id++ {
-		wg.Go(func() {
-			key, acknowledged := fmt.Sprint("counter:", id), 0
-			for round, last := 0, false; !last; round++ {
-				last = stopping.Load()
-				reply := c.sidecars[round%2].try("HINCRBY", key, "n", 1)
-				if !mayPass(reply) {
-					if acknowledged++; reply != strconv.Itoa(acknowledged) {
-						c.Errorf("increment %d of %s gives %s", acknowledged, key, reply)
-						return
-					}
+// read must show all acknowledged increments. A distribution refuses commands for a while, and those must have changed
+// nothing. stop runs a last round, in which none may be refused.
+func (c *cluster) countUp(n int, pause time.Duration) (stop func()) {
+	distributing := true
+	refused := func(reply string) bool { return distributing && strings.HasPrefix(reply, "-TRYAGAIN") }
+	var steps []func()
+	for _, key := range numbered("counter", n) {
+		round, acknowledged := 0, 0
+		steps = append(steps, func() {
+			if round++; c.t.Failed() {
+				return
+			}
+			if reply := c.sidecars[round%2].Try("HINCRBY", key, "n", 1); !refused(reply) {
+				if acknowledged++; reply != strconv.Itoa(acknowledged) {
+					c.t.Errorf("increment %d of %s gives %s", acknowledged, key, reply)
 				}
-				read := c.sidecars[(round+1)%2].try("HGET", key, "n")
-				if !mayPass(read) && read != strconv.Itoa(acknowledged) {
-					c.Errorf("%s reads %s after %d increments", key, read, acknowledged)
-					return
-				}
-				last = last && !mayPass(reply)
+			}
+			read := c.sidecars[(round+1)%2].Try("HGET", key, "n")
+			if !refused(read) && read != strconv.Itoa(acknowledged) {
+				c.t.Errorf("%s reads %s after %d increments", key, read, acknowledged)
 			}
 		})
 	}
-	stop = sync.OnceFunc(func() {
-		stopping.Store(true)
-		wg.Wait()
-	})
-	c.Cleanup(stop)
-	return stop
+	stopSteps := rig.Background(c.t, pause, steps...)
+	return func() {
+		stopSteps()
+		distributing = false
+		for _, step := range steps {
+			step()
+		}
+	}
 }
 
 // Guards P3 and P4 while a home table becomes a sharded one.
 func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	const rows = 5000
+	rows := rig.Size(500, 5000)
 	home := keyspace("counter", "counter:{id:int}", "counters", "sharded: false")
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{home}, sidecars: 2}, rows)
 	a := c.first()
 	for id := 101; id <= 120; id++ {
-		a.want("0", "HGET", fmt.Sprint("counter:", id), "n")
-		a.want("OK", "SET", fmt.Sprint("counter:", rows+id), `{"n":7}`)
+		a.Want("0", "HGET", fmt.Sprint("counter:", id), "n")
+		a.Want("OK", "SET", fmt.Sprint("counter:", rows+id), `{"n":7}`)
 	}
 	if got := c.rowCounts("counters"); got[0] != rows+20 || got[1] != 0 {
 		t.Fatalf("the shards have %v rows", got)
@@ -130,58 +135,58 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 	c.awaitFollowing()
 	c.databases[0].exec("update counters set n = 5 where id between 101 and 120")
 	for id := 101; id <= 120; id++ {
-		a.await("5", "HGET", fmt.Sprint("counter:", id), "n")
+		a.AwaitReply("5", "HGET", fmt.Sprint("counter:", id), "n")
 	}
 
-	a.mustRun("table", "shard", "counters", "--by", "id", "--dry-run")
+	a.MustRun("table", "shard", "counters", "--by", "id", "--dry-run")
 	a.wantTable("public.counters", "home", "ready")
-	stop := c.countUp(8)
-	c.sidecars[1].mustRun("table", "shard", "counters", "--by", "id", "--wait")
+	stop := c.countUp(8, rig.Size(50*time.Millisecond, 0))
+	c.sidecars[1].MustRun("table", "shard", "counters", "--by", "id", "--wait")
 	stop()
 	a.wantTable("public.counters", "sharded", "ready")
 	c.wantSpread("counters", rows+20)
 	for id := 101; id <= 120; id++ {
-		a.want(fmt.Sprintf(`{"id":%d,"n":5}`, id), "GET", fmt.Sprint("counter:", id))
+		a.Want(fmt.Sprintf(`{"id":%d,"n":5}`, id), "GET", fmt.Sprint("counter:", id))
 	}
 	a.wantFailure("table detach counters", "shard s2 has rows", "weight 0")
 
 	// Back to one shard, and out.
-	a.mustRun("shard", "weight", "s2", "0")
-	a.mustRun("move", "start", "--wait")
-	a.mustRun("table", "detach", "counters", "--wait")
+	a.MustRun("shard", "weight", "s2", "0")
+	a.MustRun("move", "start", "--wait")
+	a.MustRun("table", "detach", "counters", "--wait")
 	a.wantTable("public.counters", "home", "ready")
 	const left = `select ((select count(*) from pg_trigger where tgrelid = 'counters'::regclass) +
 		(select count(*) from pg_index where indrelid = 'counters'::regclass and not indisprimary))::text`
 	if got := c.databases[0].query(left); got != "0" {
 		t.Errorf("%s triggers and indexes are left", got)
 	}
-	a.want("5", "HGET", "counter:101", "n")
+	a.Want("5", "HGET", "counter:101", "n")
 	a.wantFailure("shard remove s1", "home shard")
 }
 
 // A keyspace asks for a sharded table, but half of the rows would be out of reach then.
 func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 40)
 	a := c.first()
 	for id := 1; id <= 40; id++ {
-		a.want("0", "HGET", fmt.Sprint("counter:", id), "n")
+		a.Want("0", "HGET", fmt.Sprint("counter:", id), "n")
 	}
-	if o := a.run("nodes"); !strings.Contains(o.stdout+o.stderr, "ringside table shard public.counters --by id") {
-		t.Errorf("nodes does not give the cure:\n%s%s", o.stdout, o.stderr)
+	if o := a.Run("nodes"); !strings.Contains(o.Stdout+o.Stderr, "ringside table shard public.counters --by id") {
+		t.Errorf("nodes does not give the cure:\n%s%s", o.Stdout, o.Stderr)
 	}
 	a.wantFailure("shard attach counters", "table shard")
 }
 
 // Rows that were loaded into the home shard after the keyspace was declared join those that the owners have.
 func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 0)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
 	for id := 1; id <= 20; id++ {
-		a.want("1", "HINCRBY", fmt.Sprint("counter:", id), "n", 1)
+		a.Want("1", "HINCRBY", fmt.Sprint("counter:", id), "n", 1)
 	}
 	doubled := other.query("select min(id)::text from counters")
 	home.exec("insert into counters select generate_series(21, 1000) union select " + doubled)
@@ -193,65 +198,49 @@ func TestADistributionThatFailsLeavesNothingBehind(t *testing.T) {
 	}
 	home.exec("update counters set n = 2 where id > 20; delete from counters where id = " + doubled)
 
-	a.mustRun("table", "shard", "counters", "--by", "id", "--wait")
+	a.MustRun("table", "shard", "counters", "--by", "id", "--wait")
 	c.wantSpread("counters", 1000)
 	for id := 1; id <= 40; id++ {
-		a.want(strconv.Itoa(1+(id-1)/20), "HGET", fmt.Sprint("counter:", id), "n")
+		a.Want(strconv.Itoa(1+(id-1)/20), "HGET", fmt.Sprint("counter:", id), "n")
 	}
 }
 
 // Each step is held up by a lock, and the sidecars are killed in it.
 func TestADistributionOutlivesItsSidecars(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	c := startWithRowsAtHome(t, plan{ownServer: true}, 3000)
+	c := startWithRowsAtHome(t, plan{}, 3000)
 	a, home, other := c.first(), c.databases[0], c.databases[1]
-	hold := func(d *database, statements string) (release func()) {
-		conn := c.connect(d.SuperuserDSN)
-		_, err := conn.Exec(t.Context(), "begin; "+statements)
-		c.must(err)
-		return func() { c.must(conn.Close(t.Context())) }
-	}
-	await := func(state, problem string) {
-		t.Helper()
-		c.eventually(func() error {
-			if got := a.listedTable("public.counters"); got.State != state || !strings.Contains(got.Problem, problem) {
-				return fmt.Errorf("got %+v, want %s and %q", got, state, problem)
-			}
-			return nil
-		})
-	}
 	restart := func() {
-		c.must(a.Kill())
-		a.start()
+		rig.Must(t, a.Kill())
+		a.MustStart()
 	}
 
-	writer := hold(home, "update counters set n = 1 where id = 1")
-	a.mustRun("table", "shard", "counters", "--by", "id")
-	await("preparing", "shard s1: it waits for process")
+	writer := home.hold("update counters set n = 1 where id = 1")
+	a.MustRun("table", "shard", "counters", "--by", "id")
+	a.awaitTable("public.counters", "preparing", "shard s1: it waits for process")
 	a.wantFailure("move start --vnodes 0-9 --to s2", "table public.counters is being changed")
-	a.mustRun("table", "detach", "counters")
+	a.MustRun("table", "detach", "counters")
 	writer()
-	await("ready", "")
+	a.awaitTable("public.counters", "ready", "")
 	a.wantTable("public.counters", "home", "ready")
 
-	copying := hold(other, "insert into ringside.table_change (tbl, begun) values ('public.counters', 0)")
-	a.mustRun("table", "shard", "counters", "--by", "id")
-	await("distributing", "")
-	cleaning := hold(home, "select from counters for share")
+	copying := other.hold("insert into ringside.table_change (tbl, begun) values ('public.counters', 0)")
+	a.MustRun("table", "shard", "counters", "--by", "id")
+	a.awaitTable("public.counters", "distributing", "")
+	cleaning := home.hold("select from counters for share")
 	restart()
 	copying()
-	await("cleaning", "")
+	a.awaitTable("public.counters", "cleaning", "")
 	a.wantFailure("table detach counters", "committed")
 	restart()
 	cleaning()
-	await("ready", "")
+	a.awaitTable("public.counters", "ready", "")
 	a.wantTable("public.counters", "sharded", "ready")
 	c.wantSpread("counters", 3000)
 }
 
 func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: counters + `;
 		create table notes (id bigint primary key, counter bigint not null references counters);
@@ -260,7 +249,7 @@ func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
 	})
 	c.databases[0].exec("insert into counters select generate_series(1, 100)")
 	a := c.first()
-	a.start()
+	a.MustStart()
 	a.wantFailure("table shard nothing --by id", "no table nothing")
 	a.wantFailure("table shard counters --by nothing", "nothing")
 	a.wantFailure("table shard log --by line", "primary key")
@@ -273,7 +262,7 @@ func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
 
 // A home table needs to exist on the home shard only, and stays there when vnodes move.
 func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: counters, spares: 1, keyspaces: []string{
 		keyspace("counter", "counter:{id:int}", "counters"),
@@ -283,17 +272,17 @@ func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
 		insert into films select i, 'film ' || i from generate_series(1, 40) i;
 		insert into counters select generate_series(1, 100)`)
 	a := c.first()
-	a.start()
-	a.mustRun("shard", "add", "s0", c.databases[1].DSN, "--wait") // before s1 by name
+	a.MustStart()
+	a.MustRun("shard", "add", "s0", c.databases[1].DSN, "--wait") // before s1 by name
 	a.wantTable("public.counters", "sharded", "unguarded")
-	a.mustRun("table", "shard", "counters", "--by", "id", "--wait")
-	a.mustRun("move", "start", "--wait")
+	a.MustRun("table", "shard", "counters", "--by", "id", "--wait")
+	a.MustRun("move", "start", "--wait")
 	c.wantSpread("counters", 100)
 	for id := 1; id <= 40; id++ {
 		key := fmt.Sprint("film:", id)
-		a.want(fmt.Sprint("film ", id), "GET", key)
-		a.want("OK", "SET", key, "new")
-		a.want("new", "GET", key)
+		a.Want(fmt.Sprint("film ", id), "GET", key)
+		a.Want("OK", "SET", key, "new")
+		a.Want("new", "GET", key)
 	}
 
 	// A guard that was put on it by hand would have a move take its rows away from the home shard.
@@ -303,7 +292,7 @@ func TestAHomeTableStaysWhenVnodesMove(t *testing.T) {
 }
 
 func TestAPartitionedTableIsDistributedAndItsOverridesAreKept(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: `
 		create table events (tenant text, id int, primary key (tenant, id)) partition by range (id);
@@ -311,14 +300,14 @@ func TestAPartitionedTableIsDistributedAndItsOverridesAreKept(t *testing.T) {
 		create table late partition of events default`})
 	c.databases[0].exec("insert into events select 'tenant' || n, i from generate_series(1, 50) n, generate_series(1, 20) i")
 	a := c.first()
-	a.start()
+	a.MustStart()
 	c.exec("create table pins (tenant text primary key)")
-	a.mustRun("table", "shard", "pins", "--by", "tenant", "--wait")
+	a.MustRun("table", "shard", "pins", "--by", "tenant", "--wait")
 	const ownedAtHome = `select min(tenant) from events, ringside.owner o where o.vnode = ringside.vnode(tenant)`
 	pinned := c.databases[0].query(ownedAtHome)
-	a.mustRun("override", "set", pinned, "s2", "--wait")
+	a.MustRun("override", "set", pinned, "s2", "--wait")
 
-	a.mustRun("table", "shard", "events", "--by", "tenant", "--wait")
+	a.MustRun("table", "shard", "events", "--by", "tenant", "--wait")
 	c.wantSpread("events", 1000)
 	if got := c.databases[1].query("select count(*)::text from late where tenant = $1", pinned); got != "11" {
 		t.Errorf("s2 has %s late rows of %s, want 11", got, pinned)

@@ -1,17 +1,14 @@
 package guest
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/rig"
 )
@@ -41,23 +38,8 @@ insert into payment values (1, 1, '2020-05-01'), (2, 2, '2022-05-01');
 select lo_from_bytea(0, 'a poster')`
 
 // uninstall runs the command with the sidecar's file and this input.
-func (s *sidecar) uninstall(input string, args ...string) outcome {
-	ctx, cancel := context.WithTimeout(s.c.Context(), waitLimit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, append([]string{"uninstall", "-c", s.ConfigFile}, args...)...)
-	var stderr strings.Builder
-	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
-	stdout, _ := cmd.Output() // the exit code says it
-	return outcome{cmd.ProcessState.ExitCode(), string(stdout), stderr.String()}
-}
-
-// expect fails unless a command has ended with this code and printed these texts.
-func (c *cluster) expect(o outcome, code int, texts ...string) {
-	c.Helper()
-	missing := slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(o.stdout+o.stderr, text) })
-	if o.code != code || len(missing) > 0 {
-		c.Fatalf("exit %d, want %d; missing %q in:\n%s%s", o.code, code, missing, o.stdout, o.stderr)
-	}
+func (s *sidecar) uninstall(input string, args ...string) rig.Result {
+	return rig.Command{Input: input}.Run(s.c.t, append([]string{s.Binary, "uninstall", "-c", s.ConfigFile}, args...)...)
 }
 
 // dumpKey is the line by which pg_dump makes each dump differ.
@@ -65,36 +47,29 @@ var dumpKey = regexp.MustCompile(`(?m)^\\(un)?restrict .*$`)
 
 // whole is the database as pg_dump shows it, and its replication slots.
 func (d *database) whole() string {
-	d.c.Helper()
-	program := d.c.server.Program(d.c, "pg_dump")
-	out, err := exec.CommandContext(d.c.Context(), program, "--create", d.SuperuserDSN).Output()
-	d.c.must(err)
-	return dumpKey.ReplaceAllString(string(out), "") +
+	d.c.t.Helper()
+	program := d.c.server.Program(d.c.t, "pg_dump")
+	out := rig.Command{}.Run(d.c.t, program, "--create", d.SuperuserDSN).Succeeds().Stdout
+	return dumpKey.ReplaceAllString(out, "") +
 		d.query(`select array(select slot_name from pg_replication_slots where database = current_database())::text`)
 }
 
 // keysOf lists the keys of database 0 with their values and expiries.
 func (c *cluster) keysOf(addr string) string {
-	c.Helper()
-	client := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: waitLimit})
-	defer client.Close()
-	names, err := client.Keys(c.Context(), "*").Result()
-	c.must(err)
+	c.t.Helper()
+	client := rig.DialRedis(c.t, addr, 0).Client
+	names, err := client.Keys(c.t.Context(), "*").Result()
+	rig.Must(c.t, err)
 	var b strings.Builder
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		value, expiry := client.Dump(c.Context(), name), client.PExpireTime(c.Context(), name)
+		value, expiry := client.Dump(c.t.Context(), name), client.PExpireTime(c.t.Context(), name)
 		fmt.Fprintf(&b, "%s %q %v\n", name, value.Val(), expiry.Val())
 	}
 	return b.String()
 }
 
-// setting returns the first quoted value of a key in the sidecar's file.
-func (s *sidecar) setting(key string) string {
-	return regexp.MustCompile(key + `: "([^"]+)"`).FindStringSubmatch(s.Config())[1]
-}
-
 func (c *cluster) same(what, got, want string) {
-	c.Helper()
+	c.t.Helper()
 	if got == want {
 		return
 	}
@@ -103,7 +78,7 @@ func (c *cluster) same(what, got, want string) {
 	for a[i] == b[i] {
 		i++
 	}
-	c.Fatalf("%s differs in line %d:\n got %q\nwant %q", what, i+1, a[i], b[i])
+	c.t.Fatalf("%s differs in line %d:\n got %q\nwant %q", what, i+1, a[i], b[i])
 }
 
 // Guards P9: afterwards the database and the cache server are as they were.
@@ -116,77 +91,76 @@ func TestUninstallLeavesNoTrace(t *testing.T) {
 	}})
 	d, a1 := c.databases[0], c.first()
 	d.exec("grant select on all tables in schema public to " + d.Other)
-	addr := a1.setting("addr")
-	direct := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: waitLimit})
-	defer direct.Close()
-	c.must(direct.Eval(t.Context(), `redis.call('MSET', 'plain', 1, 'rs:session', 2, 'rs:founding:year', 3)
+	addr := c.Plan.Caches[0].Addr
+	direct := rig.DialRedis(t, addr, 0).Client
+	rig.Must(t, direct.Eval(t.Context(), `redis.call('MSET', 'plain', 1, 'rs:session', 2, 'rs:founding:year', 3)
 redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD', 'rs:copied:files', 'a')`, nil).Err())
 	dump, keys := d.whole(), c.keysOf(addr)
 
-	a1.start()
+	a1.MustStart()
 	c.awaitFollowing()
-	a1.mustRun("table", "shard", "customer", "--by", "id", "--wait")
-	a1.mustRun("table", "shard", "payment", "--by", "customer", "--wait")
-	a1.mustRun("shard", "attach", "Rental")
-	c.eventually(func() error { return a1.cached("film:1") })
+	a1.MustRun("table", "shard", "customer", "--by", "id", "--wait")
+	a1.MustRun("table", "shard", "payment", "--by", "customer", "--wait")
+	a1.MustRun("shard", "attach", "Rental")
+	rig.Eventually(t, func() error { return a1.cached("film:1") })
 
-	c.must(a1.Signal(syscall.SIGSTOP))
-	c.expect(a1.uninstall("", "--yes"), 1, "sidecars are running", "cache server c1", "as process")
-	c.must(a1.Kill())
+	rig.Must(t, a1.Signal(syscall.SIGSTOP))
+	a1.uninstall("", "--yes").Fails("sidecars are running", "cache server c1", "as process")
+	rig.Must(t, a1.Kill())
 	installed := d.whole()
-	c.expect(a1.uninstall("yes\n", "--dry-run"), 0, "the publication ringside", "the replication slot ringside_s1_",
+	a1.uninstall("yes\n", "--dry-run").Succeeds("the publication ringside", "the replication slot ringside_s1_",
 		"the trigger ringside_guard on public.payment", "the index public.customer_ringside_idx",
 		`the column ringside_vnode of public."Rental"`, "1 large object", "the file topology", "4 keys of yours")
-	c.expect(a1.uninstall(""), 1, "the answer was not yes")
-	c.expect(a1.uninstall("y\nyes\n"), 1, "the answer was not yes")
+	a1.uninstall("").Fails("the answer was not yes")
+	a1.uninstall("y\nyes\n").Fails("the answer was not yes")
 	c.same("the database", d.whole(), installed)
 
-	c.expect(a1.uninstall("yes\n"), 0, "ringside is uninstalled", "all rows are on shard s1", "5 in database 0")
+	a1.uninstall("yes\n").Succeeds("ringside is uninstalled", "all rows are on shard s1", "5 in database 0")
 	c.same("the database", d.whole(), dump)
 	c.same("the cache server", c.keysOf(addr), keys)
-	if left, err := os.ReadDir(a1.setting("data_dir")); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(filepath.Join(c.Dir, a1.Name)); err != nil || len(left) > 0 {
 		t.Errorf("data_dir holds %v, %v", left, err)
 	}
-	c.expect(a1.uninstall(""), 0, "there is nothing to remove")
+	a1.uninstall("").Succeeds("there is nothing to remove")
 
 	d.exec("update film set name = 'Nosferatu'")
-	a1.start()
+	a1.MustStart()
 	c.awaitFollowing()
-	a1.want("Nosferatu", "GET", "film:1")
-	a1.want("1", "GET", "plain")
+	a1.Want("Nosferatu", "GET", "film:1")
+	a1.Want("1", "GET", "plain")
 }
 
 // The servers are those of the topology, whatever the file lists.
 func TestUninstallOfAClusterThatHasGrown(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, spares: 1})
 	a1, s1, s2, c2 := c.first(), c.databases[0], c.databases[1], rig.Redis(t)
 	blank := s2.whole()
 	s1.exec("insert into users select n, 'u' || n from generate_series(1, 50) n")
-	a1.mustRun("cache", "add", "c2", c2.Addr(), "--wait")
-	a1.mustRun("shard", "add", "s2", s2.DSN, "--max-connections", "16", "--wait")
-	a1.mustRun("table", "shard", "users", "--by", "id", "--wait")
-	a1.mustRun("move", "start", "--wait")
-	c.expect(a1.run("balancer", "status"), 0, "the balancer is off", "\ns2 ")
-	c.expect(a1.run("balancer", "on"), 0, "the balancer is on") // which adds a table to the catalog
+	a1.MustRun("cache", "add", "c2", c2.Addr(), "--wait")
+	a1.MustRun("shard", "add", "s2", s2.DSN, "--max-connections", "16", "--wait")
+	a1.MustRun("table", "shard", "users", "--by", "id", "--wait")
+	a1.MustRun("move", "start", "--wait")
+	a1.Run("balancer", "status").Succeeds("the balancer is off", "\ns2 ")
+	a1.Run("balancer", "on").Succeeds("the balancer is on") // which adds a table to the catalog
 	for _, key := range numbered("plain", 40) {
-		a1.want("OK", "SET", key, "v")
+		a1.Want("OK", "SET", key, "v")
 	}
-	c.must(a1.Stop())
-	c.expect(a1.uninstall("", "--yes"), 1, "rows lie on several shards, ", "`ringside shard weight NAME 0` for s2",
+	a1.MustStop()
+	a1.uninstall("", "--yes").Fails("rows lie on several shards, ", "`ringside shard weight NAME 0` for s2",
 		"the plain keys are spread over 2 servers")
 
-	a1.start()
-	c.expect(a1.run("balancer", "status", "--json"), 0, `"on":true`)
-	c.expect(a1.run("balancer", "off"), 0, "the balancer is off")
-	a1.mustRun("shard", "weight", "s2", "0")
-	a1.mustRun("move", "start", "--wait")
-	c.must(a1.Stop())
-	c.expect(a1.uninstall("", "--yes"), 0, "done: shard s2", "done: cache server c2", "all rows are on shard s1")
+	a1.MustStart()
+	a1.Run("balancer", "status", "--json").Succeeds(`"on":true`)
+	a1.Run("balancer", "off").Succeeds("the balancer is off")
+	a1.MustRun("shard", "weight", "s2", "0")
+	a1.MustRun("move", "start", "--wait")
+	a1.MustStop()
+	a1.uninstall("", "--yes").Succeeds("done: shard s2", "done: cache server c2", "all rows are on shard s1")
 	c.same("shard s2", s2.whole(), blank)
 	c.same("the catalog's schema", s1.query("select (to_regnamespace('ringside') is null)::text"), "true")
-	keys := c.keysOf(a1.setting("addr")) + c.keysOf(c2.Addr())
+	keys := c.keysOf(c.Plan.Caches[0].Addr) + c.keysOf(c2.Addr())
 	if rows := s1.query("select count(*)::text from users"); rows != "50" || strings.Count(keys, "\n") != 40 {
 		t.Errorf("%s rows, and the keys:\n%s", rows, keys)
 	}
