@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"os/exec"
-	"strings"
 	"time"
 
-	"ringside/internal/localcluster"
 	"ringside/loadtest"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // options are the flags.
@@ -31,52 +27,33 @@ const (
 )
 
 func main() {
-	var o options
-	gauge.Suite{
-		Name: "movecost", About: "Measures what a move of vnodes costs whoever reads and writes meanwhile.", Flags: &o, Options: &o.Options, Names: []string{"move", "rate"},
-		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
-			r, err := newRig(ctx, o, log)
-			if err != nil {
-				return nil, "", nil, err
-			}
-			return []gauge.Measure{{Name: "move", Run: r.move}, {Name: "rate", Run: r.rate}}, "during a move : without one", r.stop, nil
-		},
-	}.Main()
+	r := &rig{plan: loadtest.DefaultPlan()}
+	r.Main(&bench.Program{
+		Name: "movecost", About: "Measures what a move of vnodes costs whoever reads and writes meanwhile.",
+		Ratios: "during a move : without one", Flags: &r.o, Options: &r.o.Options, Start: r.start,
+		Measures: []gauge.Measure{{Name: "move", Run: r.move}, {Name: "rate", Run: r.rate}},
+	})
 }
 
 // rig is the cluster.
 type rig struct {
+	bench.Runner
 	o       options
-	log     io.Writer
-	dir     string
-	program string
-	cluster *localcluster.Cluster
+	cluster bench.Cluster
 	plan    loadtest.Plan
 	target  loadtest.Target
 	moved   int // how often the first half of the vnodes has changed its shard
 }
 
-func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
-	r := &rig{o: o, log: log, plan: loadtest.DefaultPlan()}
-	r.plan.Rate, r.plan.Keys, r.plan.Duration = o.Rate, rowCount, moveWithin
+func (r *rig) start(ctx context.Context) (err error) {
+	r.plan.Rate, r.plan.Keys, r.plan.Duration = r.o.Rate, rowCount, moveWithin
 	if err := r.plan.Validate(); err != nil {
-		return nil, err
+		return err
 	}
-	if r.dir, err = os.MkdirTemp("", "movecost-"); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.stop())
-		}
-	}()
-	if r.program, err = o.Build(ctx, r.dir); err != nil {
-		return nil, err
-	}
-	c := localcluster.DefaultOptions()
-	c.Binary, c.Rows, c.BasePort, c.Progress = r.program, rowCount, o.BasePort, log
-	if r.cluster, err = localcluster.Start(ctx, c); err != nil {
-		return nil, err
+	c := r.ClusterOptions(r.o.BasePort)
+	c.Caches, c.Shards, c.Sidecars, c.Rows = 3, 2, 2, rowCount
+	if r.cluster, err = r.StartCluster(ctx, c); err != nil {
+		return err
 	}
 	var to loadtest.Sidecars
 	for _, s := range r.cluster.Sidecars {
@@ -86,20 +63,14 @@ func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
 	r.target = to.Target(r.plan)
 	// Half of the vnodes go from shard to shard in each round. First all come together.
 	if err := r.moves(ctx, "0-65535", "s2"); err != nil {
-		return nil, err
+		return err
 	}
-	return r, r.target.Warm(ctx)
+	return r.target.Warm(ctx)
 }
 
 // moves has the program move vnodes, and waits until all of it is done.
 func (r *rig) moves(ctx context.Context, vnodes, to string, flags ...string) error {
-	args := []string{"move", "start", "--vnodes", vnodes, "--to", to, "--wait", "--admin", r.cluster.Sidecars[0].Admin}
-	command := exec.CommandContext(ctx, r.program, append(args, flags...)...)
-	command.Env = append(os.Environ(), "RINGSIDE_TOKEN="+r.cluster.Token)
-	if out, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("moving vnodes %s to shard %s: %w: %s", vnodes, to, err, strings.TrimSpace(string(out)))
-	}
-	return nil
+	return r.cluster.Change(ctx, append([]string{"move", "start", "--vnodes", vnodes, "--to", to}, flags...)...)
 }
 
 // nextShard returns the shard that the first half of the vnodes goes to next.
@@ -116,7 +87,7 @@ func (r *rig) turn(ctx context.Context, load float64, long time.Duration, move f
 	if move != nil {
 		events = []loadtest.Event{{Name: "move", Do: move, Last: true}}
 	}
-	result, err := loadtest.Run(ctx, r.target, plan, events, func(s loadtest.Second) { fmt.Fprintln(r.log, "   ", s) })
+	result, err := loadtest.Run(ctx, r.target, plan, events, func(s loadtest.Second) { fmt.Fprintln(r.Log, "   ", s) })
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +124,7 @@ func (r *rig) move(ctx context.Context) ([]gauge.Figure, error) {
 		worst = append(worst, float64(longest))
 		failed = append(failed, float64(moving.Failed))
 		took = append(took, long.Seconds())
-		fmt.Fprintf(r.log, "  round %d: p99 %.1f ms without a move, %.1f ms during one of %.1f s, %.1f ms in its worst second, %d failed: %v\n",
+		fmt.Fprintf(r.Log, "  round %d: p99 %.1f ms without a move, %.1f ms during one of %.1f s, %.1f ms in its worst second, %d failed: %v\n",
 			round+1, before[round]/1e3, during[round]/1e3, took[round], worst[round]/1e3, moving.Failed, moving.Errors)
 	}
 	detail := fmt.Sprintf("%.0f requests/s, %d rows, the move took %.1f s", r.o.Rate, rowCount/2, gauge.Median(took))
@@ -162,13 +133,4 @@ func (r *rig) move(ctx context.Context) ([]gauge.Figure, error) {
 		gauge.Judge("p99 of the worst second", gauge.Limit{}, gauge.Ratios(worst, before), "%.1f : %.1f ms", gauge.Median(worst)/1e3, gauge.Median(before)/1e3),
 		gauge.Judge("requests that failed during the move", gauge.Limit{Exact: true}, failed, "of %.0f", r.o.Rate*gauge.Median(took)),
 	}, nil
-}
-
-// stop ends everything.
-func (r *rig) stop() error {
-	var err error
-	if r.cluster != nil {
-		err = r.cluster.Stop()
-	}
-	return errors.Join(err, os.RemoveAll(r.dir))
 }

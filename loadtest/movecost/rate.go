@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"time"
 
@@ -43,7 +42,7 @@ func (r *rig) rate(ctx context.Context) ([]gauge.Figure, error) {
 		rate := float64(last.rows-first.rows) / last.at.Sub(first.at).Seconds()
 		kept, failed = append(kept, rate/float64(r.o.Pace)), append(failed, float64(result.Failed))
 		took = append(took, (result.Events[0].Until - result.Events[0].At).Seconds())
-		fmt.Fprintf(r.log, "  round %d: %.0f rows/s, the move took %.1f s, p99 %.1f ms\n",
+		fmt.Fprintf(r.Log, "  round %d: %.0f rows/s, the move took %.1f s, p99 %.1f ms\n",
 			round+1, rate, took[round], float64(result.All.P99)/1e3)
 	}
 	return []gauge.Figure{
@@ -78,17 +77,9 @@ func (r *rig) watch(ctx context.Context, move func() error) (samples []sample, e
 
 // copied returns how many rows the move under way has copied; 0 if there is none.
 func (r *rig) copied(ctx context.Context) (rows int64, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.cluster.Sidecars[0].Admin+"/moves", nil)
+	page, err := r.cluster.Page(ctx, r.cluster.Sidecars[0], "/moves")
 	if err != nil {
 		return 0, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return 0, fmt.Errorf("/moves: %s", response.Status)
 	}
 	var answer struct {
 		Parts []struct {
@@ -96,7 +87,7 @@ func (r *rig) copied(ctx context.Context) (rows int64, err error) {
 			State        string
 		} `json:"moves"`
 	}
-	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
+	if err := json.Unmarshal([]byte(page), &answer); err != nil {
 		return 0, err
 	}
 	open := false

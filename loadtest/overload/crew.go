@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 	"ringside/resp"
 )
@@ -238,7 +239,7 @@ func (c *crew) saturate(ctx context.Context, window int, d time.Duration) error 
 		l.send(ctx, max(window-l.owed, 0), now)
 		l.mu.Unlock()
 	}
-	err := wait(ctx, d)
+	err := wait.Sleep(ctx, d)
 	c.window.Store(0)
 	return errors.Join(err, c.broken())
 }
@@ -247,7 +248,7 @@ func (c *crew) saturate(ctx context.Context, window int, d time.Duration) error 
 func (c *crew) offer(ctx context.Context, rate float64, d time.Duration) error {
 	begun := c.now()
 	for done := time.Duration(0); done < d; {
-		if err := wait(ctx, begun+done+tick-c.now()); err != nil {
+		if err := wait.Sleep(ctx, begun+done+tick-c.now()); err != nil {
 			return err
 		}
 		done += tick
@@ -281,7 +282,7 @@ func (c *crew) drain(ctx context.Context) error {
 		if c.now()-begun > limit {
 			return errors.Join(fmt.Errorf("%d requests were not answered within %v", owed, limit), c.broken())
 		}
-		if err := wait(ctx, tick); err != nil {
+		if err := wait.Sleep(ctx, tick); err != nil {
 			return err
 		}
 	}

@@ -20,25 +20,14 @@ const (
 )
 
 // overload offers twice, and five times, what the shards can do.
-func overload(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *rig) overload(ctx context.Context) ([]gauge.Figure, error) {
 	var figures []gauge.Figure
 	for _, times := range []float64{2, 5} {
-		var results []result
-		for range r.o.Rounds {
-			res, err := r.overloaded(ctx, times)
-			if err != nil {
-				return figures, err
-			}
-			results = append(results, res)
-			fmt.Fprintf(r.log, "  %+v\n", res)
+		results, err := rounds(r, func() (result, error) { return r.overloaded(ctx, times) })
+		if err != nil {
+			return figures, err
 		}
-		of := func(value func(result) float64) (list []float64) {
-			for _, res := range results {
-				list = append(list, value(res))
-			}
-			return list
-		}
-		median := func(value func(result) float64) float64 { return gauge.Median(of(value)) }
+		of, median := results.Each, results.Median
 		what := fmt.Sprintf("%.0f times the load", times)
 		figures = append(figures,
 			gauge.Judge(what+": served : what the shards can do", gauge.Limit{Least: 0.9}, of(func(x result) float64 { return x.share }),

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // options are the flags.
@@ -34,57 +33,13 @@ func (o *options) Validate() error {
 }
 
 func main() {
-	var o options
-	gauge.Suite{
-		Name: "overload", About: "Measures what many sidecars do to shards that are asked for more than they can do.", Flags: &o, Options: &o.Options, Names: names(),
-		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
-			list, stop := schedule(o, log)
-			return list, "what is offered : what the shards can do", stop, nil
-		},
-	}.Main()
-}
-
-// schedule returns all measures in their order. The first has a cluster of its own, so the cluster of the others starts
-// only when one of them needs it.
-func schedule(o options, log io.Writer) (list []gauge.Measure, stop func() error) {
-	list = []gauge.Measure{
-		{Name: "sql", Run: func(ctx context.Context) ([]gauge.Figure, error) { return sqlOverload(ctx, o, log) }},
-	}
-	var r *rig
-	var failed error
-	for _, m := range measures() {
-		list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) {
-			if r == nil && failed == nil {
-				r, failed = newRig(ctx, o, nil, log)
-			}
-			if failed != nil {
-				return nil, failed
-			}
-			return m.run(ctx, r)
-		}})
-	}
-	return list, func() error {
-		if r == nil || failed != nil {
-			return nil
-		}
-		return r.stop()
-	}
-}
-
-// measure is one part of the table.
-type measure struct {
-	name string
-	run  func(ctx context.Context, r *rig) ([]gauge.Figure, error)
-}
-
-func measures() []measure {
-	return []measure{{"load", overload}, {"pause", pause}, {"sessions", sessions}, {"pooler", pooled}}
-}
-
-func names() []string {
-	list := []string{"sql"}
-	for _, m := range measures() {
-		list = append(list, m.name)
-	}
-	return list
+	r := &rig{Runner: &bench.Runner{}}
+	// The measure "sql" has a cluster of its own on the same ports, so the shared one starts after it.
+	shared := bench.OnDemand(r.start, r.Scoped("load", r.overload), r.Scoped("pause", r.pause),
+		r.Scoped("sessions", r.sessions), r.Scoped("pooler", r.pooled))
+	r.Main(&bench.Program{
+		Name: "overload", About: "Measures what many sidecars do to shards that are asked for more than they can do.",
+		Ratios: "what is offered : what the shards can do", Flags: &r.o, Options: &r.o.Options, ManyClients: true,
+		Measures: append([]gauge.Measure{r.Scoped("sql", r.sqlOverload)}, shared...),
+	})
 }

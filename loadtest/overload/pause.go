@@ -7,29 +7,29 @@ import (
 	"time"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // pausedFor is how long a shard stands still.
 const pausedFor = 5 * time.Second
 
 // pause lets one shard stand still and looks at the requests to the other one. The first shard has the catalog, too.
-func pause(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *rig) pause(ctx context.Context) ([]gauge.Figure, error) {
 	var figures []gauge.Figure
 	for still := range shardCount {
 		other := 1 - still
-		var ratios, before, during, memory, mib, back, lost []float64
-		for range r.o.Rounds {
-			res, err := r.paused(ctx, still, other)
-			if err != nil {
-				return figures, err
-			}
-			fmt.Fprintf(r.log, "  %+v\n", res)
-			ratios, before, during = append(ratios, res.during/res.before), append(before, res.before), append(during, res.during)
+		results, err := rounds(r, func() (pausedResult, error) { return r.paused(ctx, still, other) })
+		if err != nil {
+			return figures, err
+		}
+		var before, during, memory, mib, back, lost []float64
+		for _, res := range results {
+			before, during = append(before, res.before), append(during, res.during)
 			memory, mib, back, lost = append(memory, res.memory), append(mib, res.mib), append(back, res.back), append(lost, res.lost)
 		}
 		what := fmt.Sprintf("shard s%d stands still for 5 s", still+1)
 		figures = append(figures,
-			gauge.Judge(what+": p99 of the other : before", gauge.Limit{Most: 2}, ratios, "%.0f : %.0f ms", gauge.Median(during), gauge.Median(before)),
+			bench.Compare(what+": p99 of the other : before", gauge.Limit{Most: 2}, during, before, "%.0f : %.0f ms"),
 			gauge.Judge(what+": share of those to the other that were shed, beyond twice what it was before", gauge.Limit{Exact: true}, lost, "sidecars that outnumber the seats take turns"),
 			gauge.Judge(what+": memory of the sidecars : before", gauge.Limit{Most: 2}, memory, "%.0f MiB all together", gauge.Median(mib)),
 			gauge.Judge(what+": seconds until all is as before", gauge.Limit{Most: 3}, back, "from when it goes on"),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/realpgbouncer"
+	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 )
 
@@ -20,14 +21,14 @@ const (
 
 // pooled puts a transaction pooler before each shard and the catalog, and offers half of what the shards can do through
 // it, spread over all sidecars. It leaves no sidecar running, so it is the last measure.
-func pooled(ctx context.Context, r *rig) (figures []gauge.Figure, err error) {
+func (r *rig) pooled(ctx context.Context) ([]gauge.Figure, error) {
 	var replace []string
 	for _, s := range r.cluster.Shards {
-		pooler, startErr := realpgbouncer.New(s.DSN(), realpgbouncer.Options{PoolSize: poolSize, MaxClients: 1000})
-		if startErr != nil {
-			return nil, startErr
+		pooler, err := realpgbouncer.New(s.DSN(), realpgbouncer.Options{PoolSize: poolSize, MaxClients: 1000})
+		if err != nil {
+			return nil, err
 		}
-		defer func() { err = errors.Join(err, pooler.Stop()) }()
+		r.Defer(pooler.Stop)
 		replace = append(replace,
 			fmt.Sprintf("dsn: %q,", s.DSN()), fmt.Sprintf("dsn: %q, direct_dsn: %q,", pooler.DSN(), s.DSN()),
 			fmt.Sprintf("dsn: %q }", s.DSN()), fmt.Sprintf("dsn: %q }", pooler.DSN()))
@@ -36,22 +37,21 @@ func pooled(ctx context.Context, r *rig) (figures []gauge.Figure, err error) {
 	if err := errors.Join(r.host.end(ctx, all[1:]), all[0].Stop()); err != nil {
 		return nil, err
 	}
-	behind := host{log: r.log, running: map[string]*tenant{}, rewrite: strings.NewReplacer(replace...)}
-	defer func() { err = errors.Join(err, behind.close()) }()
+	behind := host{log: r.Log, running: map[string]*tenant{}, rewrite: strings.NewReplacer(replace...)}
+	r.Defer(behind.close)
 	if err := behind.start(ctx, all); err != nil {
 		return nil, err
 	}
-	if err := wait(ctx, seated); err != nil {
+	if err := wait.Sleep(ctx, seated); err != nil {
 		return nil, err
 	}
 
+	results, err := rounds(r, func() (halfLoad, error) { return r.halfLoaded(ctx) })
+	if err != nil {
+		return nil, err
+	}
 	var shares, capacities, p99s, sessions []float64
-	for range r.o.Rounds {
-		res, err := r.halfLoaded(ctx)
-		if err != nil {
-			return nil, err
-		}
-		fmt.Fprintf(r.log, "  %+v\n", res)
+	for _, res := range results {
 		shares, capacities = append(shares, res.share), append(capacities, res.capacity)
 		p99s, sessions = append(p99s, res.p99), append(sessions, float64(res.sessions))
 	}

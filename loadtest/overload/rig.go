@@ -4,15 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
 	"ringside/internal/localcluster"
+	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 const (
@@ -25,14 +27,14 @@ const (
 
 // rig is the cluster, and who looks at the sessions on its shards.
 type rig struct {
-	o       options
-	dir     string
-	log     io.Writer
-	cluster *localcluster.Cluster
-	host    host
-	rows    [shardCount][]int // by shard: the ids that it has
-	watch   *watch
-	started seen // the sessions that were seen while the sidecars started
+	*bench.Runner
+	endpoint *localcluster.Endpoint // nil: the sidecars have no SQL port
+	o        options
+	cluster  bench.Cluster
+	host     host
+	rows     [shardCount][]int // by shard: the ids that it has
+	watch    watch
+	started  seen // the sessions that were seen while the sidecars started
 }
 
 // slowRows makes each row take its time: a policy is asked for every row that is read or changed. The function seems to be dear, so that nobody reads rows
@@ -43,40 +45,29 @@ create policy dawdle on public.users using (public.dawdle()) with check (true);
 alter table public.users enable row level security;
 alter table public.users force row level security`
 
-// newRig starts a cluster. endpoint may be nil.
-func newRig(ctx context.Context, o options, endpoint *localcluster.Endpoint, log io.Writer) (_ *rig, err error) {
-	if err := gauge.RaiseDescriptorLimit(); err != nil {
-		return nil, err
-	}
-	r := &rig{o: o, log: log, host: host{processes: o.Processes, log: log, running: map[string]*tenant{}}}
-	if r.dir, err = os.MkdirTemp("", "overload-"); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.stop())
-		}
-	}()
-	program, err := o.Build(ctx, r.dir)
-	if err != nil {
-		return nil, err
-	}
-	c := localcluster.DefaultOptions()
-	c.Binary, c.Caches, c.Shards, c.Sidecars, c.Rows, c.BasePort, c.Progress = program, cacheCount, shardCount, 1, rowCount, o.BasePort, log
-	c.MaxConnections, c.Endpoint = o.Budget, endpoint
+func (r *rig) start(ctx context.Context) (err error) {
+	c := r.ClusterOptions(r.o.BasePort)
+	c.Caches, c.Shards, c.Rows = cacheCount, shardCount, rowCount
+	c.MaxConnections, c.Endpoint = r.o.Budget, r.endpoint
 	// What is read by this name is cached for a second only, so that there are always rows that are not. Nobody but the clients reads rows.
 	c.Config = "  - { name: cold, pattern: \"cold:{id:int}\", table: users, value: row, ttl: 1s, negative_ttl: 1s }\nverify_rate: 0\n"
-	c.Settings = map[string]string{"max_connections": strconv.Itoa(10*o.Sidecars + 100)}
-	if r.cluster, err = localcluster.Start(ctx, c); err != nil {
-		return nil, err
+	c.Settings = map[string]string{"max_connections": strconv.Itoa(10*r.o.Sidecars + 100)}
+	if r.cluster, err = r.StartCluster(ctx, c); err != nil {
+		return err
 	}
 	if err := r.readRows(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	if r.watch, err = newWatch(ctx, r.cluster.Shards); err != nil {
-		return nil, err
+	for _, s := range r.cluster.Shards {
+		conn, err := r.Connect(ctx, s.AdminDSN())
+		if err != nil {
+			return err
+		}
+		r.watch.conns = append(r.watch.conns, conn)
 	}
-	return r, r.startOthers(ctx)
+	r.host = host{processes: r.o.Processes, log: r.Log, running: map[string]*tenant{}}
+	r.Defer(r.host.close)
+	return r.startOthers(ctx)
 }
 
 // readRows learns which rows a shard has, and makes them slow.
@@ -129,7 +120,7 @@ func (r *rig) slowDown(ctx context.Context, s *localcluster.Shard, conn *pgx.Con
 
 // startOthers starts all sidecars but the first one, at the same time.
 func (r *rig) startOthers(ctx context.Context) error {
-	fmt.Fprintf(r.log, "starting %d sidecars at once\n", r.o.Sidecars-1)
+	fmt.Fprintf(r.Log, "starting %d sidecars at once\n", r.o.Sidecars-1)
 	for i := 1; i < r.o.Sidecars; i++ {
 		r.cluster.Sidecars = append(r.cluster.Sidecars, r.cluster.NewSidecar(fmt.Sprintf("a%d", i+1), i+1))
 	}
@@ -139,35 +130,10 @@ func (r *rig) startOthers(ctx context.Context) error {
 		if err := r.host.start(ctx, r.cluster.Sidecars[1:]); err != nil {
 			return err
 		}
-		fmt.Fprintf(r.log, "all are ready after %v\n", time.Since(began))
-		return wait(ctx, seated)
+		fmt.Fprintf(r.Log, "all are ready after %v\n", time.Since(began))
+		return wait.Sleep(ctx, seated)
 	})
 	return err
-}
-
-// stop ends everything.
-func (r *rig) stop() error {
-	var errs []error
-	if r.watch != nil {
-		errs = append(errs, r.watch.close())
-	}
-	errs = append(errs, r.host.close())
-	if r.cluster != nil {
-		errs = append(errs, r.cluster.Stop())
-	}
-	return errors.Join(append(errs, os.RemoveAll(r.dir))...)
-}
-
-// wait returns after d, or with ctx.
-func wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }
 
 // memory is how much the sidecars have resident, in MiB, all together, with this process if some run in it.
@@ -214,4 +180,15 @@ func (r *rig) watchMemory() (stop func() (most float64, err error)) {
 		watching.Wait()
 		return most, failed
 	}
+}
+
+// rounds runs the rounds of a measure, and logs their results.
+func rounds[T any](r *rig, round func() (T, error)) (bench.Series[T], error) {
+	return bench.Repeat(r.o.Rounds, func() (T, error) {
+		res, err := round()
+		if err == nil {
+			fmt.Fprintf(r.Log, "  %+v\n", res)
+		}
+		return res, err
+	})
 }

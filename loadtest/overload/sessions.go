@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 )
 
 // sessions counts the sessions of the sidecars while they are asked for as much as the shards can do, and a quarter of them is started again.
-func sessions(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *rig) sessions(ctx context.Context) ([]gauge.Figure, error) {
 	limit := gauge.Limit{Most: float64(r.o.Budget)}
 	figures := []gauge.Figure{gauge.Judge(fmt.Sprintf("%d sidecars start at once: sessions on a shard", r.o.Sidecars), limit, []float64{float64(r.started.most)}, "in %d looks", r.started.looks)}
 	var steady, restarted []float64
@@ -29,7 +30,7 @@ func sessions(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			c.window.Store(window) // those that are started again lose their connections
 			err := r.restart(ctx, round)
 			if err == nil {
-				err = wait(ctx, seated)
+				err = wait.Sleep(ctx, seated)
 			}
 			return err
 		})
@@ -39,7 +40,7 @@ func sessions(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		}
 		steady, restarted = append(steady, float64(calm.most)), append(restarted, float64(busy.most))
 		looks += calm.looks + busy.looks
-		fmt.Fprintf(r.log, "  %+v %+v\n", calm, busy)
+		fmt.Fprintf(r.Log, "  %+v %+v\n", calm, busy)
 	}
 	return append(figures,
 		gauge.Judge("while all are asked for as much as there is: sessions on a shard", limit, steady, "the most that was seen"),
@@ -58,6 +59,6 @@ func (r *rig) restart(ctx context.Context, round int) error {
 		return err
 	}
 	err := r.host.start(ctx, which)
-	fmt.Fprintf(r.log, "  %d sidecars were started again within %v\n", len(which), time.Since(begun))
+	fmt.Fprintf(r.Log, "  %d sidecars were started again within %v\n", len(which), time.Since(begun))
 	return err
 }

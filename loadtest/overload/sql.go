@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"ringside/internal/localcluster"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // The cluster of the measure "sql".
@@ -30,28 +30,28 @@ const (
 
 // sqlOverload offers SQL statements for one shard, at half and at five times the rate that its client slots can serve,
 // while Redis clients ask for rows that are not cached. It starts and stops a cluster of its own.
-func sqlOverload(ctx context.Context, o options, log io.Writer) (_ []gauge.Figure, err error) {
-	o.Sidecars, o.Budget, o.RowTime = sqlSidecars, sqlBudget, 0
-	r, err := newRig(ctx, o, &localcluster.Endpoint{Keys: map[string]string{"query_wait": sqlQueryWait.String()}}, log)
-	if err != nil {
+func (r *rig) sqlOverload(ctx context.Context) ([]gauge.Figure, error) {
+	own := &rig{Runner: r.Runner, o: r.o}
+	own.o.Sidecars, own.o.Budget, own.o.RowTime = sqlSidecars, sqlBudget, 0
+	own.endpoint = &localcluster.Endpoint{Keys: map[string]string{"query_wait": sqlQueryWait.String()}}
+	if err := own.start(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.stop()) }()
 	var half, five []sqlResult
-	for range o.Rounds {
-		capacity, err := r.sqlCapacity(ctx)
+	for range r.o.Rounds {
+		capacity, err := own.sqlCapacity(ctx)
 		if err != nil {
 			return nil, err
 		}
-		low, err := r.sqlRound(ctx, capacity, normal)
+		low, err := own.sqlRound(ctx, capacity, normal)
 		if err != nil {
 			return nil, err
 		}
-		high, err := r.sqlRound(ctx, capacity, 5)
+		high, err := own.sqlRound(ctx, capacity, 5)
 		if err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(log, "  %+v\n  %+v\n", low, high)
+		fmt.Fprintf(r.Log, "  %+v\n  %+v\n", low, high)
 		half, five = append(half, low), append(five, high)
 	}
 	return sqlFigures(half, five), nil
@@ -70,40 +70,34 @@ type sqlResult struct {
 	said             string  // the first odd error
 }
 
-func sqlFigures(half, five []sqlResult) []gauge.Figure {
-	of := func(results []sqlResult, value func(sqlResult) float64) (list []float64) {
-		for _, res := range results {
-			list = append(list, value(res))
-		}
-		return list
-	}
+func sqlFigures(half, five bench.Series[sqlResult]) []gauge.Figure {
 	all, said := slices.Concat(half, five), "none"
 	if i := slices.IndexFunc(all, func(x sqlResult) bool { return x.said != "" }); i >= 0 {
 		said = all[i].said
 	}
-	sessions := of(all, func(x sqlResult) float64 { return x.sessions })
+	sessions := all.Each(func(x sqlResult) float64 { return x.sessions })
 	return []gauge.Figure{
 		gauge.Judge(fmt.Sprintf("%d sidecars with %d SQL clients each: sessions on a shard", sqlSidecars, sqlClients),
 			gauge.Limit{Most: sqlBudget}, []float64{slices.Max(sessions)}, "the most that was seen in any round"),
 		gauge.Judge("SQL, half the load: served : asked", gauge.Limit{Least: 0.99},
-			of(half, func(x sqlResult) float64 { return x.servedOfAsked }), "p99 %.0f ms for a statement of %v",
-			gauge.Median(of(half, func(x sqlResult) float64 { return x.servedP99 })), sqlStatementTime),
+			half.Each(func(x sqlResult) float64 { return x.servedOfAsked }), "p99 %.0f ms for a statement of %v",
+			half.Median(func(x sqlResult) float64 { return x.servedP99 }), sqlStatementTime),
 		gauge.Judge("SQL, 5 times the load: served : capacity", gauge.Limit{Least: 0.9},
-			of(five, func(x sqlResult) float64 { return x.served / x.capacity }),
+			five.Each(func(x sqlResult) float64 { return x.served / x.capacity }),
 			"%d direct sessions serve %.1f/s; %.1f sessions opened a second", sqlSessions,
-			gauge.Median(of(five, func(x sqlResult) float64 { return x.capacity })),
-			gauge.Median(of(five, func(x sqlResult) float64 { return x.opened }))),
+			five.Median(func(x sqlResult) float64 { return x.capacity }),
+			five.Median(func(x sqlResult) float64 { return x.opened })),
 		gauge.Judge("SQL, 5 times the load: the sidecar that served least : the mean", gauge.Limit{Least: 0.5},
-			of(five, func(x sqlResult) float64 { return x.leastServed }), "%d sidecars take turns at %d sessions",
+			five.Each(func(x sqlResult) float64 { return x.leastServed }), "%d sidecars take turns at %d sessions",
 			sqlSidecars, sqlSessions),
 		gauge.Judge("SQL, 5 times the load: the last refusal, ms after it was asked",
 			gauge.Limit{Most: float64(sqlQueryWait.Milliseconds())},
-			of(five, func(x sqlResult) float64 { return x.lastRefusal }), "query_wait is %v", sqlQueryWait),
+			five.Each(func(x sqlResult) float64 { return x.lastRefusal }), "query_wait is %v", sqlQueryWait),
 		gauge.Judge("SQL, 5 times the load: cache misses served : asked", gauge.Limit{Least: 0.99},
-			of(five, func(x sqlResult) float64 { return x.misses }), "p99 %.0f ms",
-			gauge.Median(of(five, func(x sqlResult) float64 { return x.missP99 }))),
+			five.Each(func(x sqlResult) float64 { return x.misses }), "p99 %.0f ms",
+			five.Median(func(x sqlResult) float64 { return x.missP99 })),
 		gauge.Judge("SQL: neither served nor refused as overload", gauge.Limit{Exact: true},
-			[]float64{slices.Max(of(all, func(x sqlResult) float64 { return x.odd }))}, "%s", said),
+			[]float64{slices.Max(all.Each(func(x sqlResult) float64 { return x.odd }))}, "%s", said),
 	}
 }
 
@@ -115,20 +109,15 @@ func (r *rig) sqlCapacity(ctx context.Context) (float64, error) {
 		return 0, err
 	}
 	defer direct.close(ctx)
-	var group errgroup.Group
-	begun := time.Now()
-	for _, conn := range direct.all {
-		group.Go(func() error {
-			for _, id := range r.rows[0][:each] {
-				if err := runStatement(ctx, conn, id); err != nil {
-					return err
-				}
+	took, err := bench.Together(sqlSessions, func(i int) error {
+		for _, id := range r.rows[0][:each] {
+			if err := runStatement(ctx, direct.all[i], id); err != nil {
+				return err
 			}
-			return nil
-		})
-	}
-	err = group.Wait()
-	return sqlSessions * each / time.Since(begun).Seconds(), err
+		}
+		return nil
+	})
+	return sqlSessions * each / took.Seconds(), err
 }
 
 // sqlRound offers a multiple of capacity. It judges the time after the queues have filled.

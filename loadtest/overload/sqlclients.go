@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/wait"
 )
 
 const codeTooManyConnections = "53300"
@@ -85,7 +87,7 @@ func offerSQL(ctx context.Context, pools []*sqlPool, ids []int, rate float64, d 
 	begun := time.Now()
 	for i := range int(rate * d.Seconds()) {
 		due := time.Duration(float64(i) / rate * float64(time.Second))
-		if err := wait(ctx, due-time.Since(begun)); err != nil {
+		if err := wait.Sleep(ctx, due-time.Since(begun)); err != nil {
 			return err
 		}
 		asking.Go(func() { pools[i%len(pools)].ask(ctx, ids[rand.N(len(ids))], begun) })

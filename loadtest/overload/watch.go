@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/wait"
 )
 
 // watch looks at the sessions of the sidecars on every shard.
@@ -31,26 +31,6 @@ const lookAgain = 10 * time.Millisecond
 // sessionsSQL lists the sidecars' own sessions, and those of the role of their SQL clients.
 const sessionsSQL = `select coalesce(array_agg(pid), '{}') from pg_stat_activity
 where application_name = 'ringside' or usename = 'app'`
-
-func newWatch(ctx context.Context, shards []*localcluster.Shard) (*watch, error) {
-	w := &watch{}
-	for _, s := range shards {
-		conn, err := pgx.Connect(ctx, s.AdminDSN())
-		if err != nil {
-			return nil, errors.Join(err, w.close())
-		}
-		w.conns = append(w.conns, conn)
-	}
-	return w, nil
-}
-
-func (w *watch) close() error {
-	var errs []error
-	for _, c := range w.conns {
-		errs = append(errs, c.Close(context.Background()))
-	}
-	return errors.Join(errs...)
-}
 
 // during looks at the shards again and again while do runs.
 func (w *watch) during(do func() error) (seen, error) {
@@ -89,7 +69,7 @@ func look(ctx context.Context, conn *pgx.Conn) (s seen, err error) {
 			}
 		}
 		s.most, s.looks, last = max(s.most, both), s.looks+1, now
-		if wait(ctx, lookAgain) != nil {
+		if wait.Sleep(ctx, lookAgain) != nil {
 			break
 		}
 	}

@@ -4,61 +4,40 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // clients are connections, each for one goroutine.
 type clients []*gauge.Conn
 
-// dial connects n clients to the given sidecars in turn.
-func (r *rig) dial(ctx context.Context, n int, sidecars ...int) (clients, error) {
-	var list clients
-	for i := range n {
-		c, err := gauge.Dial(ctx, r.cluster.Sidecars[sidecars[i%len(sidecars)]].Redis)
-		if err != nil {
-			list.hangup()
-			return nil, err
-		}
-		list = append(list, c)
+// dial connects n clients to the first few sidecars in turn, until the measure ends.
+func (r *rig) dial(ctx context.Context, n, few int) (clients, error) {
+	var addrs []string
+	for _, s := range r.cluster.Sidecars[:few] {
+		addrs = append(addrs, s.Redis)
 	}
-	return list, nil
+	return r.Dial(ctx, n, addrs...)
 }
 
-func (l clients) hangup() {
-	for _, c := range l {
-		c.Hangup()
-	}
+// together runs n parts at the same time. It returns what the shard was asked meanwhile, and how long they took.
+func (r *rig) together(ctx context.Context, n int, part func(i int) error) (_ asked, took time.Duration, _ error) {
+	was, now, err := bench.Around(func() (asked, error) { return r.asked(ctx) }, func() (err error) {
+		took, err = bench.Together(n, part)
+		return err
+	})
+	return asked{now.loads - was.loads, now.rows - was.rows, now.statements - was.statements}, took, err
 }
 
-// together has every client do its part at the same time, and returns how long all of them took.
-func (l clients) together(part func(i int, c *gauge.Conn) error) (time.Duration, error) {
-	return together(len(l), func(i int) error { return part(i, l[i]) })
-}
-
-// together runs parts at the same time, all from the same moment on.
-func together(n int, part func(i int) error) (time.Duration, error) {
-	start := make(chan struct{})
-	errs := make([]error, n)
-	var group sync.WaitGroup
-	for i := range n {
-		group.Go(func() {
-			<-start
-			errs[i] = part(i)
-		})
+// read gets a row and checks the reply.
+func read(c *gauge.Conn, id int) error {
+	reply, err := c.Ask("GET", key(id))
+	if err != nil {
+		return err
 	}
-	began := time.Now()
-	close(start)
-	group.Wait()
-	took := time.Since(began)
-	for _, err := range errs {
-		if err != nil {
-			return took, err
-		}
-	}
-	return took, nil
+	return isRow(reply, id)
 }
 
 // isRow says what is wrong with the reply to a GET of a row that is there.

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // A mix of reads of which 99 in 100 are of rows that are cached.
@@ -16,27 +17,19 @@ const (
 )
 
 // hits counts what a mix of reads costs the shard that nearly all hit.
-func hits(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *rig) hits(ctx context.Context) ([]gauge.Figure, error) {
 	warm, err := r.fresh(warmRows)
 	if err != nil {
 		return nil, err
 	}
-	all, err := r.dial(ctx, hitClients, 0, 1, 2, 3)
+	all, err := r.dial(ctx, hitClients, sidecars)
 	if err != nil {
 		return nil, err
 	}
-	defer all.hangup()
-	read := func(c *gauge.Conn, id int) error {
-		reply, err := c.Ask("GET", key(id))
-		if err != nil {
-			return err
-		}
-		return isRow(reply, id)
-	}
-	if _, err := all.together(func(i int, c *gauge.Conn) error {
+	if _, err := bench.Together(len(all), func(i int) error {
 		for range 2 { // what could not be filled the first time
 			for id := warm + i; id < warm+warmRows; id += hitClients {
-				if err := read(c, id); err != nil {
+				if err := read(all[i], id); err != nil {
 					return err
 				}
 			}
@@ -52,11 +45,7 @@ func hits(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		before, err := r.asked(ctx)
-		if err != nil {
-			return nil, err
-		}
-		took, err := all.together(func(i int, c *gauge.Conn) error {
+		cost, took, err := r.together(ctx, len(all), func(i int) error {
 			next := cold + i
 			for n := range reads {
 				id := warm + rand.IntN(warmRows)
@@ -64,7 +53,7 @@ func hits(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 					id = next
 					next += hitClients
 				}
-				if err := read(c, id); err != nil {
+				if err := read(all[i], id); err != nil {
 					return err
 				}
 			}
@@ -73,11 +62,6 @@ func hits(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		now, err := r.asked(ctx)
-		if err != nil {
-			return nil, err
-		}
-		cost := now.minus(before)
 		share = append(share, 100*float64(cost.loads)/float64(reads*hitClients))
 		statements = append(statements, 100*float64(cost.statements)/float64(reads*hitClients))
 		rate = append(rate, float64(reads*hitClients)/took.Seconds())

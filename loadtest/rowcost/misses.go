@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
-	"strconv"
 	"time"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -25,18 +25,17 @@ const (
 // misses compares the rate at which distinct rows are read that are not cached with that of pgbench's own reads, on the same shard and
 // with as many connections as the sidecar has there. That says what one session yields, and has the target. Two more
 // figures say what pgbench gets out of the whole machine: with a connection for each processor, and with pipelines too.
-func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
-	if _, err := r.pgbench(ctx, "-i", "-q", "-s", strconv.Itoa(pgbenchScale)); err != nil {
+func (r *rig) misses(ctx context.Context) ([]gauge.Figure, error) {
+	if err := bench.InitPgbench(ctx, r.cluster.Shards[0].DSN(), pgbenchScale); err != nil {
 		return nil, err
 	}
 	if err := r.followed(ctx); err != nil { // the log of that has to be read through, too
 		return nil, err
 	}
-	all, err := r.dial(ctx, missClients, 0)
+	all, err := r.dial(ctx, missClients, 1)
 	if err != nil {
 		return nil, err
 	}
-	defer all.hangup()
 	reads := missClients * r.o.Scaled(missReads)
 	cold, err := r.shuffled(missClients*missPipeline + 2*r.o.Rounds*reads)
 	if err != nil {
@@ -53,47 +52,43 @@ func misses(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	var gets, mgets, alone, saturated, pipelined, connections []float64
-	for range r.o.Rounds {
-		began := time.Now()
-		one, err := r.missTurn(ctx, all, missPipeline, 1, take(reads))
-		if err != nil {
-			return nil, err
-		}
-		n, err := r.sessions(ctx, began)
-		if err != nil {
-			return nil, err
-		}
-		direct, err := r.pgbenchTurn(ctx, singleSelect, n)
-		if err != nil {
-			return nil, err
-		}
-		many, err := r.missTurn(ctx, all, 1, missMGet, take(reads))
-		if err != nil {
-			return nil, err
-		}
-		most, err := r.pgbenchTurn(ctx, singleSelect, runtime.NumCPU())
-		if err != nil {
-			return nil, err
-		}
-		best, err := r.pgbenchTurn(ctx, pipeline, runtime.NumCPU())
-		if err != nil {
-			return nil, err
-		}
-		saturated, pipelined = append(saturated, most), append(pipelined, best)
-		gets, mgets, alone, connections = append(gets, one), append(mgets, many), append(alone, direct), append(connections, float64(n))
+	var connections []float64
+	turns := []func() (float64, error){
+		func() (float64, error) {
+			began := time.Now()
+			rate, err := r.missTurn(ctx, all, missPipeline, 1, take(reads))
+			if err != nil {
+				return 0, err
+			}
+			n, err := r.sessions(ctx, began)
+			connections = append(connections, float64(n))
+			return rate, err
+		},
+		func() (float64, error) { return r.pgbenchTurn(ctx, singleSelect, int(connections[len(connections)-1])) },
+		func() (float64, error) { return r.missTurn(ctx, all, 1, missMGet, take(reads)) },
+		func() (float64, error) { return r.pgbenchTurn(ctx, singleSelect, runtime.NumCPU()) },
+		func() (float64, error) { return r.pgbenchTurn(ctx, pipeline, runtime.NumCPU()) },
 	}
-	detail := fmt.Sprintf("%%.0f : %%.0f k rows/s; %.0f connections each", gauge.Median(connections))
+	got, err := bench.Interleave(bench.Rounds{Count: r.o.Rounds}, len(turns), func(i int) (float64, error) {
+		rate, err := turns[i]()
+		return rate / 1e3, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	gets, alone, mgets, saturated, pipelined := got[0], got[1], got[2], got[3], got[4]
+	const rates = "%.0f : %.0f k rows/s"
+	detail := rates + fmt.Sprintf("; %.0f connections each", gauge.Median(connections))
 	perSession := singleSelect.settings(int(gauge.Median(connections)))
 	return []gauge.Figure{
-		gauge.Judge(fmt.Sprintf("misses of GET, %d clients, P=%d: rows/s : pgbench -S", missClients, missPipeline), gauge.Limit{Least: 2}, gauge.Ratios(gets, alone),
-			detail, gauge.Median(gets)/1e3, gauge.Median(alone)/1e3).Against(perSession),
-		gauge.Judge(fmt.Sprintf("misses of MGET of %d, %d clients: rows/s : pgbench -S", missMGet, missClients), gauge.Limit{Least: 3}, gauge.Ratios(mgets, alone),
-			detail, gauge.Median(mgets)/1e3, gauge.Median(alone)/1e3).Against(perSession),
-		gauge.Judge("misses of GET: rows/s : pgbench -S with a connection for each processor", gauge.Limit{}, gauge.Ratios(gets, saturated),
-			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(saturated)/1e3).Against(singleSelect.settings(runtime.NumCPU())),
-		gauge.Judge("misses of GET: rows/s : the same, pipelined", gauge.Limit{}, gauge.Ratios(gets, pipelined),
-			"%.0f : %.0f k rows/s", gauge.Median(gets)/1e3, gauge.Median(pipelined)/1e3).Against(pipeline.settings(runtime.NumCPU())),
+		bench.Compare(fmt.Sprintf("misses of GET, %d clients, P=%d: rows/s : pgbench -S", missClients, missPipeline),
+			gauge.Limit{Least: 2}, gets, alone, detail).Against(perSession),
+		bench.Compare(fmt.Sprintf("misses of MGET of %d, %d clients: rows/s : pgbench -S", missMGet, missClients),
+			gauge.Limit{Least: 3}, mgets, alone, detail).Against(perSession),
+		bench.Compare("misses of GET: rows/s : pgbench -S with a connection for each processor",
+			gauge.Limit{}, gets, saturated, rates).Against(singleSelect.settings(runtime.NumCPU())),
+		bench.Compare("misses of GET: rows/s : the same, pipelined",
+			gauge.Limit{}, gets, pipelined, rates).Against(pipeline.settings(runtime.NumCPU())),
 	}, nil
 }
 
@@ -112,16 +107,12 @@ func (r *rig) shuffled(n int) ([]int, error) {
 
 // missTurn reads rows that are not cached, by pipelines of commands with so many keys each, and returns how many a second.
 func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys int, ids []int) (float64, error) {
-	before, err := r.asked(ctx)
-	if err != nil {
-		return 0, err
-	}
 	name := "GET"
 	if keys > 1 {
 		name = "MGET"
 	}
 	each := len(ids) / len(all)
-	took, err := all.together(func(i int, c *gauge.Conn) error {
+	cost, took, err := r.together(ctx, len(all), func(i int) error {
 		args := make([]string, 1+keys)
 		args[0] = name
 		var raw []byte
@@ -136,10 +127,10 @@ func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys int, ids
 				at += n
 				raw = resp.AppendCommandString(raw, args[:1+n]...)
 			}
-			if err := c.Send(raw); err != nil {
+			if err := all[i].Send(raw); err != nil {
 				return err
 			}
-			if err := c.Replies(sent); err != nil {
+			if err := all[i].Replies(sent); err != nil {
 				return err
 			}
 		}
@@ -148,11 +139,7 @@ func (r *rig) missTurn(ctx context.Context, all clients, pipeline, keys int, ids
 	if err != nil {
 		return 0, err
 	}
-	now, err := r.asked(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if cost := now.minus(before); cost.rows < int64(each*len(all)) {
+	if cost.rows < int64(each*len(all)) {
 		return 0, fmt.Errorf("the shard was asked for %d rows of %d: the others were cached", cost.rows, each*len(all))
 	}
 	return float64(each*len(all)) / took.Seconds(), nil

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // Clients that write, each rows of its own, one after the other: one alone, which finds nobody in its way, and so many.
@@ -30,25 +32,20 @@ select exists (select from changed), exists (select from inserted), null::bigint
 const pgxSettings = "pgx: statements prepared once (cache_statement), autocommit, one connection per client"
 
 // writes compares the time of a write with that of the same statement sent directly, by as many clients, which take turns.
-func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
-	all, err := r.dial(ctx, writeClients, 0)
+func (r *rig) writes(ctx context.Context) ([]gauge.Figure, error) {
+	all, err := r.dial(ctx, writeClients, 1)
 	if err != nil {
 		return nil, err
 	}
-	defer all.hangup()
 	direct := make([]*pgx.Conn, writeClients)
 	for i := range direct {
-		if direct[i], err = pgx.Connect(ctx, r.cluster.Shards[0].DSN()); err != nil {
+		if direct[i], err = r.Connect(ctx, r.cluster.Shards[0].DSN()); err != nil {
 			return nil, err
 		}
-		defer func() { _ = direct[i].Close(context.WithoutCancel(ctx)) }() // nothing is left to lose
 	}
-	caches := make(clients, writeClients)
-	for i := range caches {
-		if caches[i], err = gauge.Dial(ctx, r.cluster.Caches[0].Addr()); err != nil {
-			return nil, err
-		}
-		defer caches[i].Hangup()
+	caches, err := r.Dial(ctx, writeClients, r.cluster.Caches[0].Addr())
+	if err != nil {
+		return nil, err
 	}
 	first, err := r.fresh(writeClients)
 	if err != nil {
@@ -93,28 +90,31 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 		way     string
 		clients int
 	}
-	medians := map[turn][]float64{}
-	for range r.o.Rounds {
-		for _, n := range []int{1, writeClients} {
-			for _, way := range []string{"direct", "ringside", "floor", "cache-aside", "plain"} {
-				times := make([][]time.Duration, n)
-				_, err := together(n, func(i int) error {
-					for k := range r.o.Scaled(writeCount) {
-						began := time.Now()
-						if err := ways[way](i, k); err != nil {
-							return err
-						}
-						times[i] = append(times[i], time.Since(began))
-					}
-					return nil
-				})
-				if err != nil {
-					return nil, fmt.Errorf("%s: %w", way, err)
-				}
-				t := turn{way, n}
-				medians[t] = append(medians[t], p50(times))
-			}
+	var turns []turn
+	for _, n := range []int{1, writeClients} {
+		for _, way := range []string{"direct", "ringside", "floor", "cache-aside", "plain"} {
+			turns = append(turns, turn{way, n})
 		}
+	}
+	medians, err := bench.Interleave(bench.Rounds{Count: r.o.Rounds}, len(turns), func(t int) (float64, error) {
+		way, times := turns[t].way, make([][]time.Duration, turns[t].clients)
+		_, err := bench.Together(len(times), func(i int) error {
+			for k := range r.o.Scaled(writeCount) {
+				began := time.Now()
+				if err := ways[way](i, k); err != nil {
+					return err
+				}
+				times[i] = append(times[i], time.Since(began))
+			}
+			return nil
+		})
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", way, err)
+		}
+		return p50(times), nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if err := r.sameStatement(ctx); err != nil {
 		return nil, err
@@ -131,9 +131,9 @@ func writes(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			{"a plain UPDATE by pgx", "ringside", "plain", gauge.Limit{}},
 			{"the floor: pgx, then deleting a plain key : pgx", "floor", "direct", gauge.Limit{}},
 		} {
-			ours, others := medians[turn{c.way, clients}], medians[turn{c.with, clients}]
-			figures = append(figures, gauge.Judge(fmt.Sprintf("p50 of a write, clients: %d; %s", clients, c.what), c.limit, gauge.Ratios(ours, others),
-				"%.2f : %.2f ms", gauge.Median(ours), gauge.Median(others)).Against(pgxSettings))
+			of := func(way string) []float64 { return medians[slices.Index(turns, turn{way, clients})] }
+			figures = append(figures, bench.Compare(fmt.Sprintf("p50 of a write, clients: %d; %s", clients, c.what),
+				c.limit, of(c.way), of(c.with), "%.2f : %.2f ms").Against(pgxSettings))
 		}
 	}
 	return figures, nil

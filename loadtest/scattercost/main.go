@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
-	"io"
-
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // options are the flags.
@@ -14,22 +12,13 @@ type options struct {
 }
 
 func main() {
-	var o options
-	gauge.Suite{
+	r := &rig{created: map[string]bool{}}
+	r.Main(&bench.Program{
 		Name: "scattercost", About: "Measures what SQL across shards costs, beside direct connections.",
-		Flags: &o, Options: &o.Options, Names: []string{"aggregate", "page", "copy", "stream", "collated"},
-		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
-			r, err := newRig(ctx, o, log)
-			if err != nil {
-				return nil, "", nil, err
-			}
-			return []gauge.Measure{
-				{Name: "aggregate", Run: r.aggregate},
-				{Name: "page", Run: r.page},
-				{Name: "copy", Run: r.copyIn},
-				{Name: "stream", Run: r.stream},
-				{Name: "collated", Run: r.streamCollated},
-			}, "endpoint : direct", r.stop, nil
+		Ratios: "endpoint : direct", Flags: &r.o, Options: &r.o.Options, Start: r.start,
+		Measures: []gauge.Measure{
+			{Name: "aggregate", Run: r.aggregate}, {Name: "page", Run: r.page}, {Name: "copy", Run: r.copyIn},
+			{Name: "stream", Run: r.stream}, {Name: "collated", Run: r.streamCollated},
 		},
-	}.Main()
+	})
 }

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 const (
@@ -87,13 +86,10 @@ func (r *rig) peaks(ctx context.Context, readings ...reading) (figures []gauge.F
 
 // footprint makes a reading through a new process, whose peak owes nothing to an earlier one.
 func (r *rig) footprint(ctx context.Context, table string, q reading) (f footprint, err error) {
-	if err := errors.Join(r.endpoint.Close(ctx), r.sidecar.Stop()); err != nil {
+	if err := errors.Join(r.endpoint.Close(ctx), bench.Restart(ctx, r.sidecar)); err != nil {
 		return f, err
 	}
-	if err := r.sidecar.Start(ctx); err != nil {
-		return f, err
-	}
-	if r.endpoint, err = pgx.Connect(ctx, r.sidecar.DSN()); err != nil {
+	if r.endpoint, err = r.Connect(ctx, r.sidecar.DSN()); err != nil {
 		return f, err
 	}
 	// The first scatter opens the sessions, reads the catalog and pages the program in.

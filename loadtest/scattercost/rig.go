@@ -2,18 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/url"
-	"os"
-	"os/exec"
-	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/localcluster"
+	"ringside/loadtest/internal/bench"
 )
 
 const (
@@ -33,55 +27,42 @@ type shard struct {
 
 // rig is three shards and a sidecar.
 type rig struct {
+	bench.Runner
 	o        options
-	dir      string
-	cluster  *localcluster.Cluster
+	cluster  bench.Cluster
 	sidecar  *localcluster.Sidecar
 	endpoint *pgx.Conn
 	shards   [shardCount]shard
 	created  map[string]bool // the sharded tables
 }
 
-func newRig(ctx context.Context, o options, log io.Writer) (_ *rig, err error) {
-	r := &rig{o: o, created: map[string]bool{}}
-	if r.dir, err = os.MkdirTemp("", "scattercost-"); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.stop())
-		}
-	}()
-	c := localcluster.DefaultOptions()
-	if c.Binary, err = o.Build(ctx, r.dir); err != nil {
-		return nil, err
-	}
-	c.Caches, c.Shards, c.Sidecars, c.Rows, c.BasePort, c.Progress = 1, shardCount, 1, 0, o.BasePort, log
+func (r *rig) start(ctx context.Context) (err error) {
+	c := r.ClusterOptions(r.o.BasePort)
+	c.Shards = shardCount
 	c.Endpoint = &localcluster.Endpoint{Users: []localcluster.User{{Name: role}}}
 	c.Config = "invalidation: off\n" // otherwise the shards decode the log of one turn during the next
-	if r.cluster, err = localcluster.Start(ctx, c); err != nil {
-		return nil, err
+	if r.cluster, err = r.StartCluster(ctx, c); err != nil {
+		return err
 	}
 	r.sidecar = r.cluster.Sidecars[0]
 	for i, server := range r.cluster.Shards {
-		if err := r.shards[i].connect(ctx, server); err != nil {
-			return nil, err
+		if err := r.connectShard(ctx, &r.shards[i], server); err != nil {
+			return err
 		}
 	}
-	r.endpoint, err = pgx.Connect(ctx, r.sidecar.DSN())
-	return r, err
+	r.endpoint, err = r.Connect(ctx, r.sidecar.DSN())
+	return err
 }
 
-func (s *shard) connect(ctx context.Context, server *localcluster.Shard) error {
-	dsn, err := url.Parse(server.DSN())
+func (r *rig) connectShard(ctx context.Context, s *shard, server *localcluster.Shard) error {
+	dsn, err := bench.AsRole(server.DSN(), role)
 	if err != nil {
 		return err
 	}
-	dsn.User = url.User(role)
-	if s.direct, err = pgx.Connect(ctx, dsn.String()); err != nil {
+	if s.direct, err = r.Connect(ctx, dsn); err != nil {
 		return err
 	}
-	if s.admin, err = pgx.Connect(ctx, server.DSN()); err != nil {
+	if s.admin, err = r.Connect(ctx, server.DSN()); err != nil {
 		return err
 	}
 	return s.admin.QueryRow(ctx, `select array(select i from generate_series(0, $1::int - 1) i
@@ -90,11 +71,8 @@ func (s *shard) connect(ctx context.Context, server *localcluster.Shard) error {
 
 // onShards calls do for all shards at once.
 func (r *rig) onShards(do func(i int, s shard) error) error {
-	var group errgroup.Group
-	for i, s := range r.shards {
-		group.Go(func() error { return do(i, s) })
-	}
-	return group.Wait()
+	_, err := bench.Together(shardCount, func(i int) error { return do(i, r.shards[i]) })
+	return err
 }
 
 // create makes a sharded table with so many rows, unless an earlier measure has.
@@ -107,11 +85,8 @@ func (r *rig) create(ctx context.Context, table string, rows int) error {
 	}); err != nil {
 		return err
 	}
-	command := exec.CommandContext(ctx, r.sidecar.Binary,
-		"table", "shard", "public."+table, "--by", "tenant", "--wait", "--admin", r.sidecar.Admin)
-	command.Env = append(os.Environ(), "RINGSIDE_TOKEN="+r.cluster.Token)
-	if out, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %.500q", command, err, out)
+	if err := r.cluster.Change(ctx, "table", "shard", "public."+table, "--by", "tenant"); err != nil {
+		return err
 	}
 	r.created[table] = true
 	return r.onShards(func(_ int, s shard) error {
@@ -137,42 +112,14 @@ func execute(ctx context.Context, conn *pgx.Conn, statements ...string) error {
 	return nil
 }
 
-// alternate returns the seconds that each turn has taken, by round. The order changes from round to round, and an
-// uncounted first round opens the sessions and fills the caches. after follows each turn, and is not timed.
-func (r *rig) alternate(after func(turn int) error, turns ...func() error) ([][]float64, error) {
-	seconds := make([][]float64, len(turns))
-	for round := range r.o.Rounds + 1 {
-		for place := range turns {
-			i := (round + place) % len(turns)
-			began := time.Now()
-			if err := turns[i](); err != nil {
-				return nil, err
-			}
-			if round > 0 {
-				seconds[i] = append(seconds[i], time.Since(began).Seconds())
-			}
-			if err := after(i); err != nil {
-				return nil, err
-			}
+// alternate returns the seconds that each turn has taken, by round. after follows each turn, and is not timed.
+func (r *rig) alternate(after func(turn int) error, turns ...func() error) ([]bench.Series[float64], error) {
+	rounds := bench.Rounds{Count: r.o.Rounds, WarmUp: 1, Rotate: true}
+	return bench.Interleave(rounds, len(turns), func(i int) (float64, error) {
+		ms, err := bench.Millis(turns[i])
+		if err != nil {
+			return 0, err
 		}
-	}
-	return seconds, nil
-}
-
-// stop ends everything.
-func (r *rig) stop() error {
-	conns := []*pgx.Conn{r.endpoint}
-	for _, s := range r.shards {
-		conns = append(conns, s.admin, s.direct)
-	}
-	var errs []error
-	for _, conn := range conns {
-		if conn != nil {
-			errs = append(errs, conn.Close(context.Background()))
-		}
-	}
-	if r.cluster != nil {
-		errs = append(errs, r.cluster.Stop())
-	}
-	return errors.Join(append(errs, os.RemoveAll(r.dir))...)
+		return ms / 1e3, after(i)
+	})
 }

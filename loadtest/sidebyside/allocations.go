@@ -2,25 +2,25 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"strconv"
 	"strings"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // allocations runs the proxy's own benchmarks, which measure inside the process what cannot be seen from outside. They are of this
 // source, whatever --ringside says.
-func allocations(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *testbed) allocations(ctx context.Context) ([]gauge.Figure, error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", "^BenchmarkRequest$/^(plain_GET|plain_SET|row_hit)$", "-benchtime", strconv.Itoa(r.o.Scaled(30_000))+"x",
 		"-benchmem", "ringside/sidecar/proxy")
-	out, err := cmd.CombinedOutput()
+	out, err := bench.Output(cmd)
 	if err != nil {
-		return nil, fmt.Errorf("go test -bench: %w\n%s", errors.Join(err, ctx.Err()), out)
+		return nil, err
 	}
-	found, err := parseAllocations(string(out))
+	found, err := parseAllocations(out)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/childproc"
-	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // A round of a comparison has many short turns for each server, because the speed of a machine changes within seconds.
@@ -38,34 +38,19 @@ func (t tally) commandShare() float64  { return 100 * t.commands / t.requests } 
 func (t tally) generatorShare() float64 { return t.generator.Seconds() / t.elapsed.Seconds() }
 
 // tallies are those of one endpoint, by round.
-type tallies []tally
+type tallies = bench.Series[tally]
 
-func (list tallies) each(of func(tally) float64) []float64 {
-	values := make([]float64, len(list))
-	for i, t := range list {
-		values[i] = of(t)
-	}
-	return values
-}
-
-func (list tallies) median(of func(tally) float64) float64 { return gauge.Median(list.each(of)) }
-
-func compareRates(what string, limit gauge.Limit, a, b tallies) gauge.Figure {
-	return gauge.Judge(what, limit, gauge.Ratios(a.each(tally.rate), b.each(tally.rate)),
-		"%.0f : %.0f k/s", a.median(tally.rate)/1e3, b.median(tally.rate)/1e3)
-}
-
-func compareCosts(what string, limit gauge.Limit, a, b tallies) gauge.Figure {
-	return gauge.Judge(what, limit, gauge.Ratios(a.each(tally.serverCost), b.each(tally.serverCost)),
-		"%.2f : %.2f us", a.median(tally.serverCost), b.median(tally.serverCost))
-}
+var (
+	compareRates = bench.Comparison(func(t tally) float64 { return t.rate() / 1e3 }, "%.0f : %.0f k/s")
+	compareCosts = bench.Comparison(tally.serverCost, "%.2f : %.2f us")
+)
 
 // scaled is a length of time at the chosen --scale.
-func (r *rig) scaled(d time.Duration) time.Duration { return time.Duration(float64(d) * r.o.Scale) }
+func (r *testbed) scaled(d time.Duration) time.Duration { return time.Duration(float64(d) * r.o.Scale) }
 
 // alternate sends the same load to the endpoints in turns, and returns their tallies in their order. Who comes first
 // changes from turn to turn. Two turns each, which do not count, come first: they fill buffers and the near cache.
-func (r *rig) alternate(ctx context.Context, choices []exchange, pipeline int, all ...endpoint) ([]tallies, error) {
+func (r *testbed) alternate(ctx context.Context, choices []exchange, pipeline int, all ...endpoint) ([]tallies, error) {
 	checkers, results := make([]*checker, len(all)), make([]tallies, len(all))
 	for i, e := range all {
 		c, err := dialChecker(e.addr)
@@ -78,38 +63,29 @@ func (r *rig) alternate(ctx context.Context, choices []exchange, pipeline int, a
 		}
 		checkers[i], results[i] = c, make(tallies, r.o.Rounds)
 	}
-	for turn := range r.o.Rounds * turnsPerRound {
-		for place := range all {
-			i := (turn + place) % len(all)
-			err := all[i].count(&results[i][turn/turnsPerRound], func() (int, error) {
-				return checkers[i].run(ctx, atRandom(choices, pipeline, r.scaled(shortTurn)))
-			})
-			if err != nil {
-				return nil, err
-			}
+	rounds := bench.Rounds{Count: r.o.Rounds * turnsPerRound, Rotate: true}
+	turns, err := bench.Interleave(rounds, len(all), func(i int) (t tally, _ error) {
+		before, after, err := bench.Around(all[i].counters, func() error {
+			began := time.Now()
+			requests, err := checkers[i].run(ctx, atRandom(choices, pipeline, r.scaled(shortTurn)))
+			t.requests, t.elapsed = float64(requests), time.Since(began)
+			return err
+		})
+		t.commands = after.commands - before.commands
+		t.server, t.generator = after.server-before.server, after.generator-before.generator
+		return t, err
+	})
+	for i := range turns {
+		for n, t := range turns[i] {
+			results[i][n/turnsPerRound].add(t)
 		}
 	}
-	return results, nil
+	return results, err
 }
 
-// count adds one turn to a tally.
-func (e endpoint) count(t *tally, turn func() (requests int, err error)) error {
-	before, err := e.counters()
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	requests, err := turn()
-	if err != nil {
-		return err
-	}
-	t.elapsed += time.Since(began)
-	after, err := e.counters()
-	t.requests += float64(requests)
-	t.commands += after.commands - before.commands
-	t.server += after.server - before.server
-	t.generator += after.generator - before.generator
-	return err
+func (t *tally) add(more tally) {
+	t.requests, t.commands = t.requests+more.requests, t.commands+more.commands
+	t.elapsed, t.server, t.generator = t.elapsed+more.elapsed, t.server+more.server, t.generator+more.generator
 }
 
 // counters returns the commands and processor times since the processes started.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/loadtest/internal/bench"
 )
 
 // load is what redis-benchmark is to send.
@@ -44,11 +44,11 @@ func (l load) run(ctx context.Context, addr string, pid int) (turn, error) {
 	}
 	args := []string{"-h", host, "-p", port, "-c", strconv.Itoa(l.clients), "-P", strconv.Itoa(l.pipeline), "-n", strconv.Itoa(l.requests),
 		"-r", strconv.Itoa(l.keys), "--dbnum", strconv.Itoa(l.database), "--csv"}
-	before, err := childproc.ProcessorTime(pid)
-	if err != nil {
-		return turn{}, err
-	}
-	out, err := exec.CommandContext(ctx, "redis-benchmark", append(args, l.command...)...).Output()
+	var out []byte
+	used, err := bench.CPU(pid, func() (err error) {
+		out, err = exec.CommandContext(ctx, "redis-benchmark", append(args, l.command...)...).Output()
+		return err
+	})
 	if err != nil {
 		said := out // an error reply that ends it stands among the results
 		if failed, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -56,12 +56,8 @@ func (l load) run(ctx context.Context, addr string, pid int) (turn, error) {
 		}
 		return turn{}, fmt.Errorf("redis-benchmark %s: %w: %.500q", strings.Join(args, " "), errors.Join(err, ctx.Err()), said)
 	}
-	after, err := childproc.ProcessorTime(pid)
-	if err != nil {
-		return turn{}, err
-	}
 	t, err := parseBenchmark(string(out))
-	t.processor = float64((after - before).Nanoseconds()) / 1e3 / float64(l.requests)
+	t.processor = used / float64(l.requests)
 	return t, err
 }
 
@@ -96,14 +92,11 @@ func parseBenchmark(out string) (turn, error) {
 	return t, nil
 }
 
-// turns are what one contestant reached, by round.
-type turns struct{ processor, rate, p50 []float64 }
-
-func (t *turns) add(one turn) {
-	t.processor = append(t.processor, one.processor)
-	t.rate = append(t.rate, one.rate)
-	t.p50 = append(t.p50, one.p50)
-}
+var (
+	compareProcessor  = bench.Comparison(func(t turn) float64 { return t.processor }, "%.2f : %.2f us")
+	compareThroughput = bench.Comparison(func(t turn) float64 { return t.rate / 1e3 }, "%.0f : %.0f k/s")
+	compareP50        = bench.Comparison(func(t turn) float64 { return t.p50 }, "%.3f : %.3f ms")
+)
 
 // contestant is a load on a proxy.
 type contestant struct {
@@ -114,29 +107,19 @@ type contestant struct {
 
 // takeTurns runs the two in turns. Who comes first changes from round to round. A short round before the first one, which does not
 // count, opens connections and fills buffers.
-func takeTurns(ctx context.Context, rounds int, a, b contestant) (ofA, ofB turns, err error) {
+func takeTurns(ctx context.Context, rounds int, a, b contestant) (ofA, ofB bench.Series[turn], err error) {
 	const warmUp = 10
-	for _, c := range []contestant{a, b} {
+	both := []contestant{a, b}
+	for _, c := range both {
 		c.load.requests = max(c.load.requests/warmUp, 1)
 		if _, err := c.load.run(ctx, c.addr, c.pid); err != nil {
 			return ofA, ofB, err
 		}
 	}
-	for i := range rounds {
-		list := []struct {
-			contestant
-			into *turns
-		}{{a, &ofA}, {b, &ofB}}
-		if i%2 == 1 {
-			list[0], list[1] = list[1], list[0]
-		}
-		for _, c := range list {
-			t, err := c.load.run(ctx, c.addr, c.pid)
-			if err != nil {
-				return ofA, ofB, err
-			}
-			c.into.add(t)
-		}
+	got, err := bench.Interleave(bench.Rounds{Count: rounds, Rotate: true}, len(both),
+		func(i int) (turn, error) { return both[i].load.run(ctx, both[i].addr, both[i].pid) })
+	if err != nil {
+		return nil, nil, err
 	}
-	return ofA, ofB, nil
+	return got[0], got[1], nil
 }

@@ -2,10 +2,11 @@ package main
 
 import (
 	"context"
-	"os"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -17,8 +18,8 @@ const (
 
 // idleClients measures what a client costs that has asked once and then says nothing. Each proxy is a fresh one, so that no memory is
 // left over from other measures.
-func idleClients(ctx context.Context, r *rig) ([]gauge.Figure, error) {
-	mine, err := r.startRingside(ctx, "ringside", r.ringside, r.addrs, "")
+func (r *testbed) idleClients(ctx context.Context) ([]gauge.Figure, error) {
+	mine, err := r.startRingside(ctx, "ringside", r.Binary, r.addrs, "")
 	if err != nil {
 		return nil, err
 	}
@@ -37,9 +38,9 @@ func idleClients(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	return against(theirs,
+	return bench.Against(theirs.settings,
 		gauge.Judge("KiB resident per idle client", gauge.Limit{Most: 2}, []float64{kib}, "%.2f : %.2f KiB", kib, rival),
-	), theirs.stop()
+	), nil
 }
 
 // idleMemory returns by how many KiB the process grows per client.
@@ -62,14 +63,9 @@ func idleMemory(ctx context.Context, p *proxy) (float64, error) {
 			return 0, err
 		}
 	}
-	select {
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	case <-time.After(idleSettle):
+	if err := wait.Sleep(ctx, idleSettle); err != nil {
+		return 0, err
 	}
 	after, err := gauge.ResidentKiB(p.proc.PID())
 	return float64(after-before) / idleCount, err
 }
-
-// openToAll lets PostgreSQL, which may run as another user, reach its folder below ours.
-func openToAll(dir string) error { return os.Chmod(dir, 0o755) }

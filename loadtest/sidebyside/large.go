@@ -2,14 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"ringside/internal/childproc"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -21,7 +18,7 @@ const (
 )
 
 // largeValues compares GET of 1 MiB through both proxies.
-func largeValues(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *testbed) largeValues(ctx context.Context) ([]gauge.Figure, error) {
 	value := strings.Repeat("v", largeBytes)
 	requests := r.o.Scaled(largeClients*largeRequests) / largeClients
 	rival, err := r.rival(ctx, largeValueMbufs, func(p *proxy) (float64, error) {
@@ -34,32 +31,25 @@ func largeValues(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	var a, b turns
-	sides := []struct {
-		*proxy
-		into *turns
-	}{{r.subject, &a}, {rival, &b}}
+	sides := []*proxy{r.subject, rival}
 	for _, side := range sides {
 		if err := fillLarge(ctx, side.addr, value); err != nil {
 			return nil, err
 		}
 	}
-	for round := range 1 + r.o.Rounds {
-		for i := range sides {
-			side := sides[(i+round)%len(sides)]
-			t, err := largeTurn(ctx, side.proxy, requests, value)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", side.name, err)
-			}
-			if round > 0 { // the first one fills buffers
-				side.into.add(t)
-			}
-		}
+	rounds := bench.Rounds{Count: r.o.Rounds, WarmUp: 1, Rotate: true}
+	got, err := bench.Interleave(rounds, len(sides), func(i int) (turn, error) {
+		t, err := largeTurn(ctx, sides[i], requests, value)
+		return t, failureOf(sides[i].name, err)
+	})
+	if err != nil {
+		return nil, err
 	}
-	return against(rival,
-		gauge.Judge("throughput of 1 MiB values", gauge.Limit{}, gauge.Ratios(a.rate, b.rate),
-			"%.0f : %.0f MiB/s", gauge.Median(a.rate), gauge.Median(b.rate)),
-		gauge.Judge("processor time of 1 MiB values", gauge.Limit{}, gauge.Ratios(a.processor, b.processor), "%.0f : %.0f us", gauge.Median(a.processor), gauge.Median(b.processor)),
+	rate := bench.Comparison(func(t turn) float64 { return t.rate }, "%.0f : %.0f MiB/s")
+	processor := bench.Comparison(func(t turn) float64 { return t.processor }, "%.0f : %.0f us")
+	return bench.Against(rival.settings,
+		rate("throughput of 1 MiB values", gauge.Limit{}, got[0], got[1]),
+		processor("processor time of 1 MiB values", gauge.Limit{}, got[0], got[1]),
 	), nil
 }
 
@@ -84,30 +74,16 @@ func largeTurn(ctx context.Context, p *proxy, requests int, value string) (turn,
 		defer a.conn.Hangup()
 		askers = append(askers, a)
 	}
-	before, err := childproc.ProcessorTime(p.proc.PID())
-	if err != nil {
-		return turn{}, err
-	}
-	began := time.Now()
-	var group errgroup.Group
-	for _, a := range askers {
-		group.Go(func() error {
-			for range requests {
-				if err := a.ask(); err != nil {
-					return err
-				}
+	var took time.Duration
+	used, err := bench.CPU(p.proc.PID(), func() (err error) {
+		took, err = bench.Together(len(askers), func(i int) (err error) {
+			for n := 0; n < requests && err == nil; n++ {
+				err = askers[i].ask()
 			}
-			return nil
+			return err
 		})
-	}
-	if err := group.Wait(); err != nil {
-		return turn{}, err
-	}
-	took := time.Since(began)
-	after, err := childproc.ProcessorTime(p.proc.PID())
-	if err != nil {
-		return turn{}, err
-	}
+		return err
+	})
 	n := float64(requests * largeClients)
-	return turn{processor: float64((after - before).Nanoseconds()) / 1e3 / n, rate: n / took.Seconds()}, nil
+	return turn{processor: used / n, rate: n / took.Seconds()}, err
 }

@@ -2,10 +2,9 @@ package main
 
 import (
 	"context"
-	"io"
-	"slices"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // options are the flags.
@@ -17,60 +16,31 @@ type options struct {
 }
 
 func main() {
-	var o options
-	gauge.Suite{
-		Name: "sidebyside", About: "Measures ringside beside twemproxy.", Flags: &o, Options: &o.Options, Names: names(),
-		Start: func(ctx context.Context, _ io.Writer) ([]gauge.Measure, string, func() error, error) {
-			r, err := newRig(ctx, o)
-			if err != nil {
-				return nil, "", nil, err
-			}
-			if slices.Contains(o.Only, nearGroup) {
-				for _, m := range nearMeasures() {
-					o.Only = append(o.Only, m.name)
-				}
-			}
-			var list []gauge.Measure
-			for _, m := range measures() {
-				list = append(list, gauge.Measure{Name: m.name, Run: func(ctx context.Context) ([]gauge.Figure, error) { return m.run(ctx, r) }})
-			}
-			return list, "ringside : " + r.rivalName() + " unless named", r.stop, nil
-		},
-	}.Main()
+	r := &testbed{}
+	p := &bench.Program{
+		Name: "sidebyside", About: "Measures ringside beside twemproxy.",
+		Flags: &r.o, Options: &r.o.Options, ManyClients: true, Measures: r.measures(), Groups: []string{"near"},
+	}
+	p.Start = func(ctx context.Context) error {
+		err := r.start(ctx)
+		p.Ratios = "ringside : " + r.rivalName() + " unless named"
+		return err
+	}
+	r.Main(p)
 }
 
-// measure is one part of the table.
-type measure struct {
-	name string
-	run  measureFunc
-}
-
-type measureFunc func(ctx context.Context, r *rig) ([]gauge.Figure, error)
-
-func measures() []measure {
-	all := []measure{}
+func (r *testbed) measures() (all []gauge.Measure) {
 	for _, m := range requestMeasures() {
-		all = append(all, measure{m.name, m.run})
+		all = append(all, r.Scoped(m.name, func(ctx context.Context) ([]gauge.Figure, error) { return m.run(ctx, r) }))
 	}
-	all = append(all, measure{"rows", rowHits}, measure{"whole", wholeDatabase}, measure{"tls", overTLS},
-		measure{"mget", mget}, measure{"large", largeValues}, measure{"idle", idleClients}, measure{"allocations", allocations})
-	return append(all, nearMeasures()...)
+	all = append(all, r.Scoped("rows", r.rowHits), r.Scoped("whole", r.wholeDatabase), r.Scoped("tls", r.overTLS),
+		r.Scoped("mget", r.mget), r.Scoped("large", r.largeValues), r.Scoped("idle", r.idleClients),
+		r.Scoped("allocations", r.allocations))
+	return append(all, r.nearMeasures()...)
 }
 
-// nearGroup is what --only takes for all of nearMeasures.
-const nearGroup = "near"
-
-func nearMeasures() []measure {
-	return []measure{
-		{"near-reads", withNear(nearReads)}, {"near-key", withNear(nearHotKey)}, {"near-writes", withNear(nearWrites)},
-		{"near-others", withNear(nearOthers)}, {"near-memory", withNear(nearMemory)},
-	}
-}
-
-func names() []string {
-	var list []string
-	for _, m := range measures() {
-		list = append(list, m.name)
-	}
-	return append(list, nearGroup)
+func (r *testbed) nearMeasures() []gauge.Measure {
+	return bench.OnDemand(r.startNear,
+		r.Scoped("near-reads", r.nearReads), r.Scoped("near-key", r.nearHotKey), r.Scoped("near-writes", r.nearWrites),
+		r.Scoped("near-others", r.nearOthers), r.Scoped("near-memory", r.nearMemory))
 }

@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strings"
-	"time"
 
-	"ringside/internal/realredis"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -16,12 +13,11 @@ import (
 const mgetTurns = 8
 
 // mget compares MGET over all servers with the same MGET on one redis-server that holds all the keys.
-func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
-	single, err := realredis.Start(ctx, realredis.Options{})
+func (r *testbed) mget(ctx context.Context) ([]gauge.Figure, error) {
+	single, err := r.StartRedis(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, single.Stop()) }()
 	keys := numbered("key:", keyCount)
 	value := strings.Repeat("v", valueBytes)
 	rival, err := r.rival(ctx, mgetMbufs, func(p *proxy) (float64, error) {
@@ -35,7 +31,6 @@ func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	times := map[string][]float64{}
 	asked := []struct {
 		what, addr string
 		keys       []string
@@ -53,25 +48,21 @@ func mget(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 		defer one.conn.Hangup()
 		askers = append(askers, one)
 	}
-	for round := range 1 + r.o.Rounds {
-		for i, a := range askers {
-			took, err := a.median(mgetTurns)
-			if err != nil {
-				return nil, fmt.Errorf("MGET, %s: %w", asked[i].what, err)
-			}
-			if round > 0 { // the first one fills buffers
-				times[asked[i].what] = append(times[asked[i].what], took)
-			}
-		}
+	rounds := bench.Rounds{Count: r.o.Rounds, WarmUp: 1}
+	times, err := bench.Interleave(rounds, len(askers), func(i int) (float64, error) {
+		took, err := askers[i].median(mgetTurns)
+		return took, failureOf("MGET, "+asked[i].what, err)
+	})
+	if err != nil {
+		return nil, err
 	}
-	compare := func(what string, l gauge.Limit, a, b string) gauge.Figure {
-		return gauge.Judge(what, l, gauge.Ratios(times[a], times[b]), "%.2f : %.2f ms", gauge.Median(times[a]), gauge.Median(times[b]))
-	}
+	many, manyOnOne, few, fewOnOne, ofRival := times[0], times[1], times[2], times[3], times[4]
+	const ms = "%.2f : %.2f ms"
 	return []gauge.Figure{
-		compare("time of 10,000 keys : on one server", gauge.Limit{Most: 2.5}, "10k", "10k on one server"),
-		compare("time of 10,000 keys : 1,000 keys", gauge.Limit{Most: 12}, "10k", "1k"),
-		compare("time of 1,000 keys : on one server", gauge.Limit{}, "1k", "1k on one server"),
-		compare("time of 10,000 keys : "+rival.name, gauge.Limit{}, "10k", "10k of the rival").Against(rival.settings),
+		bench.Compare("time of 10,000 keys : on one server", gauge.Limit{Most: 2.5}, many, manyOnOne, ms),
+		bench.Compare("time of 10,000 keys : 1,000 keys", gauge.Limit{Most: 12}, many, few, ms),
+		bench.Compare("time of 1,000 keys : on one server", gauge.Limit{}, few, fewOnOne, ms),
+		bench.Compare("time of 10,000 keys : "+rival.name, gauge.Limit{}, many, ofRival, ms).Against(rival.settings),
 	}, nil
 }
 
@@ -114,13 +105,6 @@ func (a *asker) ask() error {
 
 // median asks n times and returns the median time, in ms.
 func (a *asker) median(n int) (float64, error) {
-	var times []float64
-	for range n {
-		began := time.Now()
-		if err := a.ask(); err != nil {
-			return 0, err
-		}
-		times = append(times, time.Since(began).Seconds()*1e3)
-	}
-	return gauge.Median(times), nil
+	times, err := bench.Repeat(n, func() (float64, error) { return bench.Millis(a.ask) })
+	return gauge.Median(times), err
 }

@@ -1,45 +1,41 @@
 package main
 
 import (
+	"io"
 	"math"
-	"path/filepath"
 	"testing"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/testtier"
+	"ringside/internal/rig"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
+
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // The measures run against a real cluster. Their verdicts depend on the machine, and do not count here. They read
 // resident memory from /proc.
 func TestTheNearMeasuresRun(t *testing.T) {
-	testtier.Slow(t)
-	const root = "../.."
-	o := options{Options: gauge.Options{Rounds: 1, Scale: 0.01, Ringside: filepath.Join(t.TempDir(), "ringside")}}
-	o.MbufSize = smallValueMbufs[0]
-	if err := localcluster.LookAtSources(root); err != nil {
-		t.Fatal(err)
-	}
-	if err := localcluster.Build(root, o.Ringside); err != nil {
-		t.Fatal(err)
-	}
-	r, err := newRig(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
+	rig.Soak(t)
+	r := &testbed{
+		Runner: bench.Runner{Binary: rig.Program(t), Dir: t.TempDir(), Log: io.Discard},
+		o:      options{Options: gauge.Options{Rounds: 1, Scale: 0.01}, MbufSize: smallValueMbufs[0]},
 	}
 	defer func() {
-		if err := r.stop(); err != nil {
+		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
 	}()
-	for _, m := range nearMeasures() {
-		figures, err := m.run(t.Context(), r)
+	if err := r.start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range r.nearMeasures() {
+		figures, err := m.Run(t.Context())
 		if err != nil || len(figures) == 0 {
-			t.Fatalf("%s: %d figures, %v", m.name, len(figures), err)
+			t.Fatalf("%s: %d figures, %v", m.Name, len(figures), err)
 		}
 		for _, f := range figures {
 			if math.IsNaN(f.Value) || math.IsInf(f.Value, 0) {
-				t.Errorf("%s: %v", m.name, f)
+				t.Errorf("%s: %v", m.Name, f)
 			}
 		}
 	}

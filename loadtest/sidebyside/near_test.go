@@ -76,15 +76,3 @@ func TestNearFigures(t *testing.T) {
 		t.Errorf("the largest increase is %v, want 20", n)
 	}
 }
-
-func TestNumberAfter(t *testing.T) {
-	const text = "# HELP bytes 1\nbytes_total 2\nbytes 4.1e+06\ncommands:7\r\n"
-	for prefix, want := range map[string]float64{"bytes ": 4.1e6, "commands:": 7} {
-		if got, err := numberAfter(text, prefix); got != want || err != nil {
-			t.Errorf("%q: %v, %v", prefix, got, err)
-		}
-	}
-	if _, err := numberAfter(text, "absent "); err == nil {
-		t.Error("a missing line is no error")
-	}
-}

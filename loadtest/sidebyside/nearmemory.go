@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 const (
@@ -29,14 +30,14 @@ type memoryUse struct {
 // nearMemory reads ten times as many plain keys as fit into the near cache, and the hot rows between them. The cold
 // keys are plain so that the metrics tell their hits from those of the rows. It leaves the sidecars with a small
 // near_memory, so it must be the last measure that uses them.
-func nearMemory(ctx context.Context, r *rig, n *nearRig) ([]gauge.Figure, error) {
+func (r *testbed) nearMemory(ctx context.Context) ([]gauge.Figure, error) {
 	limit := max(1, int(smallNearMemory*r.o.Scale)) * mib
 	keys := numbered(nearPrefix, 10*limit/coldValueBytes)
-	hot, _, err := n.rows(ctx, userKey)
+	hot, _, err := r.near.rows(ctx, userKey)
 	if err != nil {
 		return nil, err
 	}
-	clusters := []*nearCluster{n.on, n.off}
+	clusters := []*nearCluster{r.near.on, r.near.off}
 	for _, c := range clusters {
 		set := func(i int) exchange { return setOf(keys[i], padded(keys[i], coldValueBytes)) }
 		if _, err := runOnce(ctx, c.sidecar.Redis, eachOnce(len(keys), set)); err != nil {
@@ -45,25 +46,17 @@ func nearMemory(ctx context.Context, r *rig, n *nearRig) ([]gauge.Figure, error)
 		// The loops divide near_memory. With only one, the load can fill all of it.
 		c.sidecar.Extra = fmt.Sprintf("%sloops: 1\nlimits: { near_memory: %dMiB }\n", c.near, limit/mib)
 	}
-	var uses [2][]memoryUse
-	for range min(r.o.Rounds, memoryRounds) {
-		for i, c := range clusters {
-			use, err := c.readColdKeys(ctx, keys, hot)
-			if err != nil {
-				return nil, err
-			}
-			uses[i] = append(uses[i], use)
-		}
+	uses, err := bench.Interleave(bench.Rounds{Count: min(r.o.Rounds, memoryRounds)}, len(clusters),
+		func(i int) (memoryUse, error) { return clusters[i].readColdKeys(ctx, keys, hot) })
+	if err != nil {
+		return nil, err
 	}
 	return judgeMemory(float64(limit), float64(len(keys)), uses[0], uses[1]), nil
 }
 
 // readColdKeys starts the sidecar anew and makes one pass.
 func (c *nearCluster) readColdKeys(ctx context.Context, keys []string, hot []exchange) (use memoryUse, err error) {
-	if err := c.sidecar.Stop(); err != nil {
-		return use, err
-	}
-	if err := c.sidecar.Start(ctx); err != nil {
+	if err := bench.Restart(ctx, c.sidecar); err != nil {
 		return use, err
 	}
 	// Garbage of any origin first fills the collector's headroom. Both sidecars get there before the start is taken.

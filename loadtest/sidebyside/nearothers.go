@@ -10,8 +10,8 @@ import (
 
 // nearOthers measures keys that are not near on a sidecar that has a near keyspace and a near prefix. It compares them
 // with a sidecar that has neither, and with the program of --before.
-func nearOthers(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, err error) {
-	orders, _, err := n.rows(ctx, orderKey)
+func (r *testbed) nearOthers(ctx context.Context) (list []gauge.Figure, err error) {
+	orders, _, err := r.near.rows(ctx, orderKey)
 	if err != nil {
 		return nil, err
 	}
@@ -20,9 +20,9 @@ func nearOthers(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, e
 		value := padded(key, valueBytes)
 		gets, sets = append(gets, getOf(key, value)), append(sets, setOf(key, value))
 	}
-	all, names := []endpoint{n.on.endpoint(), n.off.endpoint()}, []string{"near on", "near off"}
-	if n.before != nil {
-		all, names = append(all, n.before.endpoint()), append(names, "before")
+	all, names := []endpoint{r.near.on.endpoint(), r.near.off.endpoint()}, []string{"near on", "near off"}
+	if r.near.before != nil {
+		all, names = append(all, r.near.before.endpoint()), append(names, "before")
 	}
 	// The rows come first, so that all clusters cache them at the same time, and refresh them in the same rounds.
 	for _, c := range []struct {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/realredis"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // readTargets are those of one pipeline depth.
@@ -19,16 +19,15 @@ type readTargets struct {
 
 // nearReads compares GET of hot rows with GET of the same keys and values from a bare redis-server, through twemproxy,
 // and through a sidecar that has nothing near.
-func nearReads(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, err error) {
-	gets, sets, err := n.rows(ctx, userKey)
+func (r *testbed) nearReads(ctx context.Context) (list []gauge.Figure, err error) {
+	gets, sets, err := r.near.rows(ctx, userKey)
 	if err != nil {
 		return nil, err
 	}
-	server, err := realredis.Start(ctx, realredis.Options{})
+	server, err := r.StartRedis(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, server.Stop()) }()
 	bare := endpoint{addr: server.Addr(), pid: server.PID()}
 	if err := sendAll(ctx, bare.addr, sets); err != nil {
 		return nil, err
@@ -47,11 +46,11 @@ func nearReads(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, er
 		if err != nil {
 			return list, err
 		}
-		if err := errors.Join(sendAll(ctx, rival.addr, sets), n.on.warm(ctx, gets)); err != nil {
+		if err := errors.Join(sendAll(ctx, rival.addr, sets), r.near.on.warm(ctx, gets)); err != nil {
 			return list, err
 		}
 		got, err := r.alternate(ctx, gets, t.pipeline,
-			n.on.endpoint(), bare, endpoint{addr: rival.addr, pid: rival.proc.PID()}, n.off.endpoint())
+			r.near.on.endpoint(), bare, endpoint{addr: rival.addr, pid: rival.proc.PID()}, r.near.off.endpoint())
 		if err := errors.Join(err, rival.stop()); err != nil {
 			return list, err
 		}
@@ -68,46 +67,42 @@ func (t readTargets) judge(near, bare, twemproxy, off tallies, settings string) 
 		compareRates(name("throughput : twemproxy"), t.twemproxy, near, twemproxy).Against(name(settings)),
 		compareRates(name("throughput : near off"), gauge.Limit{}, near, off),
 		compareCosts(name("processor time : bare Redis"), gauge.Limit{}, near, bare),
-		gauge.Judge(name("cache servers' commands, % of reads"), gauge.Limit{Most: 3}, near.each(tally.commandShare),
-			"near off: %.0f%%", off.median(tally.commandShare)),
-		gauge.Judge(name("share of the time that the generator is busy"), gauge.Limit{}, near.each(busy),
+		gauge.Judge(name("cache servers' commands, % of reads"), gauge.Limit{Most: 3}, near.Each(tally.commandShare),
+			"near off: %.0f%%", off.Median(tally.commandShare)),
+		gauge.Judge(name("share of the time that the generator is busy"), gauge.Limit{}, near.Each(busy),
 			"%.2f us a read; with bare Redis %.2f, %.2f us",
-			near.median(tally.generatorCost), bare.median(busy), bare.median(tally.generatorCost)),
+			near.Median(tally.generatorCost), bare.Median(busy), bare.Median(tally.generatorCost)),
 	}
 }
 
 // nearHotKey counts the commands of the busiest cache server while all clients read one row.
-func nearHotKey(ctx context.Context, r *rig, n *nearRig) ([]gauge.Figure, error) {
-	gets, _, err := n.rows(ctx, userKey)
+func (r *testbed) nearHotKey(ctx context.Context) ([]gauge.Figure, error) {
+	gets, _, err := r.near.rows(ctx, userKey)
 	if err != nil {
 		return nil, err
 	}
-	if err := n.on.warm(ctx, gets[:1]); err != nil {
+	if err := r.near.on.warm(ctx, gets[:1]); err != nil {
 		return nil, err
 	}
-	c, err := dialChecker(n.on.sidecar.Redis)
+	c, err := dialChecker(r.near.on.sidecar.Redis)
 	if err != nil {
 		return nil, err
 	}
 	defer c.close()
 	var commands, reads []float64
 	for range r.o.Rounds {
-		before, err := n.on.commands()
-		if err != nil {
-			return nil, err
-		}
-		began := time.Now()
-		requests, err := c.run(ctx, atRandom(gets[:1], 1, r.scaled(time.Second)))
-		if err != nil {
-			return nil, err
-		}
-		seconds := time.Since(began).Seconds()
-		after, err := n.on.commands()
+		var seconds float64
+		before, after, err := bench.Around(r.near.on.commands, func() error {
+			began := time.Now()
+			requests, err := c.run(ctx, atRandom(gets[:1], 1, r.scaled(time.Second)))
+			seconds = time.Since(began).Seconds()
+			reads = append(reads, float64(requests)/seconds)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
 		commands = append(commands, largestIncrease(before, after)/seconds/float64(eventLoops()))
-		reads = append(reads, float64(requests)/seconds)
 	}
 	return []gauge.Figure{
 		gauge.Judge("its server's commands per second and event loop", gauge.Limit{Most: 500}, commands,

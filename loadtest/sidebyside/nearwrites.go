@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // writesPerRound is how many writes of each kind a sidecar gets in a round.
@@ -43,17 +44,16 @@ func (w writer) plain(_ context.Context, n int) error {
 
 // nearWrites measures how much longer a write takes with the near cache than without. One client writes to the two
 // sidecars alternately.
-func nearWrites(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, err error) {
+func (r *testbed) nearWrites(ctx context.Context) (list []gauge.Figure, err error) {
 	var writers [2]writer
-	for i, c := range []*nearCluster{n.on, n.off} {
+	for i, c := range []*nearCluster{r.near.on, r.near.off} {
 		if writers[i].redis, err = gauge.Dial(ctx, c.sidecar.Redis); err != nil {
 			return nil, err
 		}
 		defer writers[i].redis.Hangup()
-		if writers[i].sql, err = pgx.Connect(ctx, c.sidecar.DSN()); err != nil {
+		if writers[i].sql, err = r.Connect(ctx, c.sidecar.DSN()); err != nil {
 			return nil, err
 		}
-		defer func() { _ = writers[i].sql.Close(ctx) }() // nothing is left to lose
 	}
 	count, written := int(math.Ceil(writesPerRound*r.o.Scale)), 0
 	for _, kind := range []struct {
@@ -62,16 +62,12 @@ func nearWrites(ctx context.Context, r *rig, n *nearRig) (list []gauge.Figure, e
 	}{{"a row by HSET", writer.row}, {"a row by SQL", writer.rowBySQL}, {"a plain key", writer.plain}} {
 		var medians [2][]float64 // in ms, by round
 		for range r.o.Rounds {
-			var times [2][]float64
-			for range count {
+			times, err := bench.Interleave(bench.Rounds{Count: count}, len(writers), func(i int) (float64, error) {
 				written++
-				for i, w := range writers {
-					began := time.Now()
-					if err := kind.write(w, ctx, written); err != nil {
-						return list, fmt.Errorf("%s: %w", kind.name, err)
-					}
-					times[i] = append(times[i], time.Since(began).Seconds()*1e3)
-				}
+				return bench.Millis(func() error { return kind.write(writers[i], ctx, written) })
+			})
+			if err != nil {
+				return list, failureOf(kind.name, err)
 			}
 			for i := range times {
 				medians[i] = append(medians[i], gauge.Median(times[i]))

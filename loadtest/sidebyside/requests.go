@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -39,7 +40,7 @@ func requestMeasures() []requestMeasure {
 	}
 }
 
-func (m requestMeasure) run(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (m requestMeasure) run(ctx context.Context, r *testbed) ([]gauge.Figure, error) {
 	value, keys := strings.Repeat("v", valueBytes), numbered("key:", keyCount)
 	l := load{clients: clients, pipeline: m.pipeline, requests: r.o.Scaled(m.requests), keys: keyCount, command: m.command}
 	trial := l
@@ -68,10 +69,10 @@ func (m requestMeasure) run(ctx context.Context, r *rig) ([]gauge.Figure, error)
 	if r.before != nil {
 		target = gauge.Limit{} // the targets are ratios to twemproxy
 	}
-	return against(rival,
-		gauge.Judge("processor time", target, gauge.Ratios(a.processor, b.processor), "%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)),
-		gauge.Judge("throughput", gauge.Limit{}, gauge.Ratios(a.rate, b.rate), "%.0f : %.0f k/s", gauge.Median(a.rate)/1e3, gauge.Median(b.rate)/1e3),
-		gauge.Judge("p50", gauge.Limit{}, gauge.Ratios(a.p50, b.p50), "%.3f : %.3f ms", gauge.Median(a.p50), gauge.Median(b.p50)),
+	return bench.Against(rival.settings,
+		compareProcessor("processor time", target, a, b),
+		compareThroughput("throughput", gauge.Limit{}, a, b),
+		compareP50("p50", gauge.Limit{}, a, b),
 	), nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // No one size of twemproxy's buffers (mbufs) is best for every load. Larger ones need fewer system calls. But each
@@ -22,7 +23,7 @@ const idleMbuf = 512
 // trialRounds is how many trials of each size count at most. One more before them fills the buffers.
 const trialRounds = 3
 
-func (r *rig) rivalName() string {
+func (r *testbed) rivalName() string {
 	if r.before != nil {
 		return r.before.name
 	}
@@ -30,7 +31,9 @@ func (r *rig) rivalName() string {
 }
 
 // rival returns the proxy that a measure compares ringside with: the program of --before, or else bestTwemproxy.
-func (r *rig) rival(ctx context.Context, mbufSizes []int, trial func(*proxy) (cost float64, err error)) (*proxy, error) {
+func (r *testbed) rival(
+	ctx context.Context, mbufSizes []int, trial func(*proxy) (cost float64, err error),
+) (*proxy, error) {
 	if r.before != nil {
 		return r.before, nil
 	}
@@ -39,7 +42,9 @@ func (r *rig) rival(ctx context.Context, mbufSizes []int, trial func(*proxy) (co
 
 // bestTwemproxy starts a twemproxy with that one of the buffer sizes for which trial returns the lowest cost. The sizes
 // take turns, as all contestants do.
-func (r *rig) bestTwemproxy(ctx context.Context, mbufSizes []int, trial func(*proxy) (float64, error)) (*proxy, error) {
+func (r *testbed) bestTwemproxy(
+	ctx context.Context, mbufSizes []int, trial func(*proxy) (float64, error),
+) (*proxy, error) {
 	if r.o.MbufSize != 0 {
 		return r.startTwemproxy(ctx, r.o.MbufSize)
 	}
@@ -50,17 +55,13 @@ func (r *rig) bestTwemproxy(ctx context.Context, mbufSizes []int, trial func(*pr
 			return nil, err
 		}
 	}
-	costs := make([][]float64, len(candidates))
-	for round := range 1 + min(trialRounds, r.o.Rounds) {
-		for i, p := range candidates {
-			cost, err := trial(p)
-			if err != nil {
-				return nil, fmt.Errorf("trial of %s: %w", p.settings, err)
-			}
-			if round > 0 {
-				costs[i] = append(costs[i], cost)
-			}
-		}
+	rounds := bench.Rounds{Count: min(trialRounds, r.o.Rounds), WarmUp: 1}
+	costs, err := bench.Interleave(rounds, len(candidates), func(i int) (float64, error) {
+		cost, err := trial(candidates[i])
+		return cost, failureOf("trial of "+candidates[i].settings, err)
+	})
+	if err != nil {
+		return nil, err
 	}
 	best := candidates[cheapest(costs)]
 	best.settings += fmt.Sprintf("; -m is the best of %v", mbufSizes)
@@ -76,7 +77,7 @@ func (r *rig) bestTwemproxy(ctx context.Context, mbufSizes []int, trial func(*pr
 }
 
 // cheapest returns the index of the candidate whose trials have the lowest median cost.
-func cheapest(costs [][]float64) int {
+func cheapest(costs []bench.Series[float64]) int {
 	best := 0
 	for i := range costs {
 		if gauge.Median(costs[i]) < gauge.Median(costs[best]) {
@@ -86,10 +87,10 @@ func cheapest(costs [][]float64) int {
 	return best
 }
 
-// against names the rival and its settings in each of the figures.
-func against(rival *proxy, figures ...gauge.Figure) []gauge.Figure {
-	for i, f := range figures {
-		figures[i] = f.Against(rival.settings)
+// failureOf names the contestant in an error. It returns nil for nil.
+func failureOf(name string, err error) error {
+	if err == nil {
+		return nil
 	}
-	return figures
+	return fmt.Errorf("%s: %w", name, err)
 }

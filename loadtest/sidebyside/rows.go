@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"ringside/internal/localcluster"
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 	"ringside/resp"
 )
 
@@ -27,12 +26,11 @@ const clusterPorts = 500
 
 // rowHits compares GET of a row that the cache holds with GET of a plain key, on the same sidecar of a cluster of its
 // own, values equally long. With --before it also compares the hits with those of that program, in a second cluster.
-func rowHits(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
-	ours, err := r.startRowCluster(ctx, r.ringside, r.o.BasePort)
+func (r *testbed) rowHits(ctx context.Context) ([]gauge.Figure, error) {
+	ours, err := r.startRowCluster(ctx, r.Binary, r.o.BasePort)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, ours.Stop()) }()
 	list, err := r.compareGets(ctx, "plain GET", gauge.Limit{Most: 1.2}, gets{ours, rowPrefix}, gets{ours, plainPrefix})
 	if err != nil || r.before == nil {
 		return list, err
@@ -41,20 +39,15 @@ func rowHits(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 	if err != nil {
 		return list, err
 	}
-	defer func() { err = errors.Join(err, theirs.Stop()) }()
 	change, err := r.compareGets(ctx, "a hit before", gauge.Limit{}, gets{ours, rowPrefix}, gets{theirs, rowPrefix})
-	return append(list, against(r.before, change...)...), err
+	return append(list, bench.Against(r.before.settings, change...)...), err
 }
 
 // startRowCluster starts a cluster with one sidecar, whose cache holds the rows and as many plain keys.
-func (r *rig) startRowCluster(ctx context.Context, program string, basePort int) (*localcluster.Cluster, error) {
-	o := localcluster.DefaultOptions()
-	o.Binary, o.Caches, o.Shards, o.Sidecars, o.Rows, o.BasePort = program, serverCount, 1, 1, 0, basePort
-	o.Dir = filepath.Join(r.dir, fmt.Sprint("cluster", basePort))
-	if err := openToAll(r.dir); err != nil {
-		return nil, err
-	}
-	cluster, err := localcluster.Start(ctx, o)
+func (r *testbed) startRowCluster(ctx context.Context, program string, basePort int) (*localcluster.Cluster, error) {
+	o := r.ClusterOptions(basePort)
+	o.Binary, o.Caches = program, serverCount
+	cluster, err := r.StartCluster(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -63,10 +56,7 @@ func (r *rig) startRowCluster(ctx context.Context, program string, basePort int)
 	if err == nil {
 		err = fill(ctx, addr, strings.Repeat("v", size), numbered(plainPrefix, rowCount))
 	}
-	if err != nil {
-		return nil, errors.Join(err, cluster.Stop())
-	}
-	return cluster, nil
+	return cluster.Cluster, err
 }
 
 // gets are GETs of the keys with one prefix, through the sidecar of a cluster.
@@ -76,7 +66,9 @@ type gets struct {
 }
 
 // compareGets compares the processor time of hits with that of other GETs, without and with pipelining.
-func (r *rig) compareGets(ctx context.Context, name string, limit gauge.Limit, hits, other gets) ([]gauge.Figure, error) {
+func (r *testbed) compareGets(
+	ctx context.Context, name string, limit gauge.Limit, hits, other gets,
+) ([]gauge.Figure, error) {
 	var list []gauge.Figure
 	for _, c := range []struct{ pipeline, requests int }{{1, 60_000}, {16, 200_000}} {
 		side := func(g gets) contestant {
@@ -92,8 +84,7 @@ func (r *rig) compareGets(ctx context.Context, name string, limit gauge.Limit, h
 			return nil, err
 		}
 		what := fmt.Sprintf("processor time of a hit : %s, P=%d", name, c.pipeline)
-		list = append(list, gauge.Judge(what, limit, gauge.Ratios(a.processor, b.processor),
-			"%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)))
+		list = append(list, compareProcessor(what, limit, a, b))
 	}
 	return list, nil
 }
@@ -115,16 +106,25 @@ func fillRows(ctx context.Context, addr string) (int, error) {
 			return 0, fmt.Errorf("HSET %s: %w", key, err)
 		}
 		for range 2 { // the second one is a hit
-			reply, err := c.Ask("GET", key)
+			row, err := getRow(c, key)
 			if err != nil {
-				return 0, fmt.Errorf("GET %s: %w", key, err)
+				return 0, err
 			}
-			body, ok := resp.BulkOf(reply)
-			if !ok {
-				return 0, fmt.Errorf("GET %s: %q is not a row", key, reply)
-			}
-			size = len(body)
+			size = len(row)
 		}
 	}
 	return size, nil
+}
+
+// getRow reads a row that must exist.
+func getRow(c *gauge.Conn, key string) (string, error) {
+	reply, err := c.Ask("GET", key)
+	if err != nil {
+		return "", fmt.Errorf("GET %s: %w", key, err)
+	}
+	row, ok := resp.BulkOf(reply)
+	if !ok {
+		return "", fmt.Errorf("GET %s: %q is not a row", key, reply)
+	}
+	return string(row), nil
 }

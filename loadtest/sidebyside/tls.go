@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -15,8 +14,8 @@ import (
 
 // overTLS compares a sidecar that speaks TLS with its cache servers with one that speaks plain TCP. Each has
 // its own servers, since a sidecar refuses those of another cluster.
-func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
-	authority, err := realredis.NewAuthority(r.dir, "authority")
+func (r *testbed) overTLS(ctx context.Context) ([]gauge.Figure, error) {
+	authority, err := realredis.NewAuthority(r.Dir, "authority")
 	if err != nil {
 		return nil, err
 	}
@@ -34,20 +33,18 @@ func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 		if err != nil {
 			return nil, err
 		}
-		s, err := realredis.Start(ctx, realredis.Options{Args: []string{
-			"--tls-port", strconv.Itoa(port), "--tls-cert-file", own.Cert, "--tls-key-file", own.Key, "--tls-ca-cert-file", authority.CA, "--tls-auth-clients", "no",
-		}})
+		_, err = r.StartRedis(ctx, "--tls-port", strconv.Itoa(port), "--tls-cert-file", own.Cert,
+			"--tls-key-file", own.Key, "--tls-ca-cert-file", authority.CA, "--tls-auth-clients", "no")
 		if err != nil {
 			return nil, err
 		}
-		defer func() { err = errors.Join(err, s.Stop()) }()
 		encrypted = append(encrypted, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	}
-	without, err := r.startRingside(ctx, "plain", r.ringside, plain, "")
+	without, err := r.startRingside(ctx, "plain", r.Binary, plain, "")
 	if err != nil {
 		return nil, err
 	}
-	with, err := r.startRingside(ctx, "encrypted", r.ringside, encrypted, authority.CA)
+	with, err := r.startRingside(ctx, "encrypted", r.Binary, encrypted, authority.CA)
 	if err != nil {
 		return nil, err
 	}
@@ -64,11 +61,10 @@ func overTLS(ctx context.Context, r *rig) (_ []gauge.Figure, err error) {
 			return nil, err
 		}
 		list = append(list,
-			gauge.Judge(fmt.Sprintf("processor time of a GET by TLS : plain, P=%d", c.pipeline), gauge.Limit{}, gauge.Ratios(a.processor, b.processor),
-				"%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)),
-			gauge.Judge(fmt.Sprintf("throughput by TLS : plain, P=%d", c.pipeline), gauge.Limit{}, gauge.Ratios(a.rate, b.rate),
-				"%.0f : %.0f k/s", gauge.Median(a.rate)/1e3, gauge.Median(b.rate)/1e3),
-			gauge.Judge(fmt.Sprintf("p50 by TLS : plain, P=%d", c.pipeline), gauge.Limit{}, gauge.Ratios(a.p50, b.p50), "%.3f : %.3f ms", gauge.Median(a.p50), gauge.Median(b.p50)))
+			compareProcessor(fmt.Sprintf("processor time of a GET by TLS : plain, P=%d", c.pipeline),
+				gauge.Limit{}, a, b),
+			compareThroughput(fmt.Sprintf("throughput by TLS : plain, P=%d", c.pipeline), gauge.Limit{}, a, b),
+			compareP50(fmt.Sprintf("p50 by TLS : plain, P=%d", c.pipeline), gauge.Limit{}, a, b))
 	}
 	return list, nil
 }

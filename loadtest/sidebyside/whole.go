@@ -10,12 +10,12 @@ import (
 
 // wholeDatabase compares GET in database 1, which is whole, with GET in the spread database 0 of the same sidecar. The
 // cluster has one server: with more, the whole database would gain by sending all requests in one write.
-func wholeDatabase(ctx context.Context, r *rig) ([]gauge.Figure, error) {
+func (r *testbed) wholeDatabase(ctx context.Context) ([]gauge.Figure, error) {
 	servers, err := r.startServers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p, err := r.startRingside(ctx, "whole", r.ringside, servers[:1], "")
+	p, err := r.startRingside(ctx, "whole", r.Binary, servers[:1], "")
 	if err != nil {
 		return nil, err
 	}
@@ -37,8 +37,7 @@ func wholeDatabase(ctx context.Context, r *rig) ([]gauge.Figure, error) {
 			return nil, err
 		}
 		what := fmt.Sprintf("processor time of a GET, whole : spread, P=%d", c.pipeline)
-		list = append(list, gauge.Judge(what, gauge.Limit{Most: 1.1}, gauge.Ratios(a.processor, b.processor),
-			"%.2f : %.2f us", gauge.Median(a.processor), gauge.Median(b.processor)))
+		list = append(list, compareProcessor(what, gauge.Limit{Most: 1.1}, a, b))
 	}
 	return list, nil
 }

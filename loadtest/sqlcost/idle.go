@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sync/errgroup"
 
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 const (
@@ -17,6 +19,8 @@ const (
 	idleBaseline = 200
 	// arriving is how many clients log in at a time.
 	arriving = 4
+	// arrivalLimit bounds a client's login and statement.
+	arrivalLimit = time.Minute
 )
 
 // idleClients measures what a client costs that has run one statement and then says nothing.
@@ -86,7 +90,7 @@ func (r *rig) growth(
 		group.SetLimit(arriving)
 		for j := range batch {
 			group.Go(func() (err error) {
-				ctx, cancel := context.WithTimeout(ctx, turnSlack)
+				ctx, cancel := context.WithTimeout(ctx, arrivalLimit)
 				defer cancel()
 				if batch[j], err = pgconn.ConnectConfig(ctx, config); err != nil {
 					return err
@@ -106,15 +110,15 @@ func (r *rig) growth(
 
 // liveKiB returns the sidecar's heap and stacks. It collects twice, because a sync.Pool is emptied in two steps.
 func (r *rig) liveKiB(ctx context.Context, profile string) (float64, error) {
-	var text []byte
+	var text string
 	var err error
 	for range 2 {
 		if text, err = r.pprof(ctx, "heap?gc=1&debug=1"); err != nil {
 			return 0, err
 		}
 	}
-	heap, heapErr := numberAfter("# HeapAlloc = ", string(text))
-	stacks, stackErr := numberAfter("# Stack = ", string(text))
+	heap, heapErr := bench.NumberAfter("# HeapAlloc = ", text)
+	stacks, stackErr := bench.NumberAfter("# Stack = ", text)
 	if err = errors.Join(heapErr, stackErr); err == nil && r.o.Profiles != "" {
 		err = r.saveProfile(ctx, profile, "heap")
 	}

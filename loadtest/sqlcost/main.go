@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
-	"io"
-
 	"ringside/loadtest/gauge"
+	"ringside/loadtest/internal/bench"
 )
 
 // options are the flags.
@@ -15,25 +13,15 @@ type options struct {
 }
 
 func main() {
-	var o options
-	gauge.Suite{
+	r := &rig{}
+	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
-		Flags: &o, Options: &o.Options,
-		Names: []string{
-			"simple", "extended", "idle", "cached-simple", "cached-prepared", "near-simple", "near-prepared",
+		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true, Start: r.start,
+		Measures: []gauge.Measure{
+			r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients},
+			// These come last, because the sidecar keeps the keyspace that they give it.
+			r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),
+			r.cachedSelects("near-simple", "simple", near), r.cachedSelects("near-prepared", "prepared", near),
 		},
-		Start: func(ctx context.Context, log io.Writer) ([]gauge.Measure, string, func() error, error) {
-			r, err := newRig(ctx, o, log)
-			if err != nil {
-				return nil, "", nil, err
-			}
-			measures := []gauge.Measure{
-				r.selects("simple"), r.selects("extended"), {Name: "idle", Run: r.idleClients},
-				// These come last, because the sidecar keeps the keyspace that they give it.
-				r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),
-				r.cachedSelects("near-simple", "simple", near), r.cachedSelects("near-prepared", "prepared", near),
-			}
-			return measures, "ringside : its peer", r.stop, nil
-		},
-	}.Main()
+	})
 }
