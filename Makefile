@@ -12,6 +12,7 @@ DESTDIR     ?=
 PLATFORMS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 FORMATS     ?= tar.gz deb
 OUTPUT      := bin/ringside
+PACKAGES    ?=
 TESTFLAGS   ?=
 TIMEOUT     ?= 60m
 # How long make proof goes on: at least 2,000,000 checked reads and 100,000 writes are wanted.
@@ -27,7 +28,7 @@ SQLCOST     ?=
 SCATTER     ?=
 ARGS        ?=
 
-.PHONY: build install uninstall dist demo test-setup test test-fast drivers vet lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build install uninstall dist demo test-setup test test-fast soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
@@ -46,25 +47,37 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 	@$(MAKE) --no-print-directory build PROFILE=off
 	@exec bin/ringside demo $(ARGS)
 
+# With -trimpath, clones and the releases that systemtest/compat builds share the build cache. The compiler is faster if
+# it writes nothing for debuggers, and it and the tests are faster if they collect less often.
+CHECKS := test-fast test soak drivers docs vet vet-linux staticcheck
+$(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath -gcflags=all=-dwarf=false
+$(CHECKS): export GOGC ?= 400
+RUNNER = $(GO) run ./internal/rig/runner
+
+test-fast: ## the tests that need no server, in a minute; PACKAGES=./ring/... and TESTFLAGS='-run X -v' choose
+	@$(RUNNER) fast $(PACKAGES) $(TESTFLAGS)
+
 test-setup:
-	@scripts/setup race clients queues sql bench metrics page pooler dist
+	@scripts/setup race pooler
 
-test: test-setup ## all tests, most of them with the race detector; TESTFLAGS='-run X' and so on
-	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test $(TESTFLAGS)
+test: test-setup ## what CI runs, in ten minutes: real servers, the race detector, a short form of each fault
+	@$(RUNNER) test $(PACKAGES) $(TESTFLAGS)
 
-test-fast: ## the inner loop: go test -short without system tests, examples and race detector; TESTFLAGS as above
-	@scripts/setup bench metrics page pooler
-	@GO='$(GO)' TIMEOUT='$(TIMEOUT)' scripts/test-fast $(TESTFLAGS)
+soak: ## the rest, in forty minutes: all kill points, large tables, other languages' libraries, the browser, packages
+	@scripts/setup race pooler clients queues sql drivers bench metrics page dist
+	@$(GO) -C examples/lint test -count=1 ./...
+	@$(RUNNER) soak $(PACKAGES) $(TESTFLAGS)
 
-drivers: ## psycopg, asyncpg, JDBC and ActiveRecord through the SQL endpoint; TESTFLAGS as above
+drivers: ## the part of make soak that runs psycopg, asyncpg, JDBC and ActiveRecord through the SQL port
 	@scripts/setup drivers
-	$(GO) test -tags drivers -count=1 -timeout $(TIMEOUT) -run '^TestDriver' $(TESTFLAGS) ./systemtest/sql
+	@$(RUNNER) soak ./systemtest/sql -run '^TestDriver' $(TESTFLAGS)
 
-vet: # both systems: what the other one builds must compile here too
+vet-linux:
 	GOOS=linux $(GO) vet ./...
+
+vet: vet-linux # both systems: what the other one builds must compile here too
 	GOOS=darwin $(GO) vet ./...
 	$(GO) vet -tags failpoint ./...
-	$(GO) vet -tags drivers ./systemtest/sql
 	$(GO) -C examples/lint vet ./...
 	$(GO) -C systemtest/keys/testdata/asynq vet ./...
 	$(GO) -C systemtest/apps/testdata/rueidis vet ./...
@@ -75,10 +88,9 @@ lint: fmt-check vet staticcheck
 fmt-check:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 
-staticcheck: # tests too; each tag changes the files of one package only
+staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags failpoint ./internal/failpoint
-	$(GO) run $(STATICCHECK) -tags drivers ./systemtest/sql
 	$(GO) -C examples/lint run $(STATICCHECK) ./...
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...

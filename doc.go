@@ -75,8 +75,9 @@
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor
 // 0, but for the event loop, are pure: no socket, no clock, no file.
 //
-// Beside the floors stand the rigs of tests and of the demo, which no package that serves imports: internal/realredis,
-// realpg, realpgbouncer, realbrowser, twemproxy, localcluster, childproc and testtier, and sidecar/internal/testrig.
+// Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
+// internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through
+// internal/rig.
 //
 // layering_test.go has the same as a table, with the reason for each rule, and fails on an import that breaks it.
 package ringside

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"ringside/internal/realpg"
+	"ringside/internal/rig/internal/slots"
+	"ringside/internal/wait"
+)
+
+// A run owns a directory with the slots, their servers and the programs under test.
+type run struct {
+	tier  tier
+	flags []string // for each test binary
+
+	dir     slots.Dir
+	servers []*realpg.Server
+}
+
+// all runs the suites, each as soon as a slot is free, and prints each result when it is there.
+func (r *run) all(ctx context.Context, suites []suite) (results []result, err error) {
+	defer func() { err = errors.Join(err, r.close()) }()
+	if err := r.open(ctx, suites); err != nil {
+		return nil, err
+	}
+	var (
+		running sync.WaitGroup
+		mu      sync.Mutex
+	)
+	for _, s := range suites {
+		var slot int
+		var release func()
+		if slot, release, err = r.acquire(ctx); err != nil {
+			break
+		}
+		running.Go(func() {
+			defer release()
+			res := r.one(ctx, s, slot)
+			mu.Lock()
+			defer mu.Unlock()
+			results = append(results, res)
+			res.print(os.Stdout, slices.Contains(r.flags, "-test.v"))
+		})
+	}
+	running.Wait()
+	return results, err
+}
+
+func (r *run) open(ctx context.Context, suites []suite) error {
+	dir, err := os.MkdirTemp("", "ringside-run-")
+	if r.dir = slots.Dir(dir); err != nil || r.tier == fast {
+		return err
+	}
+	if slices.ContainsFunc(suites, func(s suite) bool { return strings.HasPrefix(s.dir, "systemtest") }) {
+		if _, err := r.dir.Build(slots.Program, "cmd/ringside"); err != nil {
+			return err
+		}
+		if _, err := r.dir.Build(slots.FailingProgram, "cmd/ringside", "-tags=failpoint"); err != nil {
+			return err
+		}
+	}
+	if err := os.Setenv(realpg.TemplatesVar, dir); err != nil {
+		return err
+	}
+	for slot := range slots.Count() {
+		server, err := realpg.Start(ctx, realpg.Options{Dir: r.dir.Postgres(slot), Settings: realpg.TestSettings(nil)})
+		if err != nil {
+			return err
+		}
+		r.servers = append(r.servers, server)
+	}
+	return nil
+}
+
+func (r *run) close() (err error) {
+	for _, server := range r.servers {
+		err = errors.Join(err, server.Stop())
+	}
+	return errors.Join(err, os.RemoveAll(string(r.dir)))
+}
+
+// acquire polls more often than tests do. So a package that has not begun goes before a further parallel test, and the
+// run does not end with one package that runs its tests in sequence.
+func (r *run) acquire(ctx context.Context) (slot int, release func(), err error) {
+	for err == nil && release == nil {
+		if err = wait.Sleep(ctx, slots.PollInterval/3); err == nil {
+			slot, release, err = r.dir.TryAcquire()
+		}
+	}
+	return slot, release, err
+}
+
+func (r *run) one(ctx context.Context, s suite, slot int) result {
+	binary, err := filepath.Abs(s.binary())
+	if err != nil {
+		return result{suite: s, err: err}
+	}
+	cmd := exec.CommandContext(ctx, binary, r.args(s)...)
+	cmd.Dir = s.dir
+	soaking := ""
+	if r.tier == soak {
+		soaking = "1"
+	}
+	cmd.Env = append(cmd.Environ(),
+		slots.DirVar+"="+string(r.dir), slots.SlotVar+"="+strconv.Itoa(slot), slots.SoakVar+"="+soaking,
+		"GORACE=atexit_sleep_ms=0")
+	// Linux may share the processors among sessions first (autogroup), and each PostgreSQL backend starts a session. In
+	// one session, all tests together would get as much as one busy backend.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.WaitDelay = 5 * time.Second // the children of a binary that has crashed may hold its output
+	began := time.Now()
+	out, err := cmd.CombinedOutput()
+	res := result{suite: s, output: string(out), err: err, elapsed: time.Since(began)}
+	if state := cmd.ProcessState; state != nil {
+		res.cpu = state.UserTime() + state.SystemTime()
+	}
+	return res
+}
+
+// args ends with the caller's flags, which therefore win.
+func (r *run) args(s suite) []string {
+	var names []string
+	for _, x := range s.tests {
+		names = append(names, x.name)
+	}
+	timeout := map[tier]string{fast: "5m", standard: "30m", soak: "90m"}[r.tier]
+	return append([]string{
+		"-test.paniconexit0", "-test.timeout=" + timeout, fmt.Sprint("-test.short=", r.tier == fast),
+		"-test.run=^(" + strings.Join(names, "|") + ")$",
+	}, r.flags...)
+}

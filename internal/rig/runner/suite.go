@@ -1,0 +1,121 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// unraced reports whether a package's tests run without the race detector. They only compute, or only drive other
+// processes, so it could find next to nothing, and would make them many times slower.
+func unraced(dir string) bool {
+	if dir == "systemtest/engine" {
+		return false
+	}
+	for _, prefix := range []string{"systemtest", "cmd/", "examples", "ring", "loadtest/", "internal/real"} {
+		if strings.HasPrefix(dir, prefix) && dir != "loadtest/page" {
+			return true
+		}
+	}
+	return slices.Contains([]string{
+		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
+		"internal/childproc", "internal/localcluster", "internal/uninstall", "internal/schemacopy", "internal/sqlroute",
+		"internal/sqlscatter", "internal/sqlcopy", "internal/sqlinsert", "internal/sqltree",
+	}, dir)
+}
+
+// needsProcesses reports whether the fast tier can leave a package out without building it.
+func needsProcesses(dir string) bool {
+	return strings.HasPrefix(dir, "systemtest") && dir != "systemtest/history" || dir == "examples" ||
+		strings.HasPrefix(dir, "internal/real") // the rig stands on these, so their tests cannot ask it for the tier
+}
+
+// A suite is one test binary, and the tests to run in it.
+type suite struct {
+	dir   string // of the package, from the module's root
+	race  bool
+	tests []test
+}
+
+func (s suite) String() string {
+	if s.race {
+		return s.dir + " (race)"
+	}
+	return s.dir
+}
+
+// findSuites returns the suites of a tier. The largest come first, so that no long one starts last.
+func findSuites(t tier, patterns []string) ([]suite, error) {
+	plain, err := listTests(patterns)
+	if err != nil {
+		return nil, err
+	}
+	raced, err := listTests(append([]string{"-tags=race"}, patterns...))
+	if err != nil {
+		return nil, err
+	}
+	var suites []suite
+	for dir := range plain {
+		suites = append(suites, divide(t, dir, plain[dir], raced[dir])...)
+	}
+	slices.SortFunc(suites, func(a, b suite) int {
+		return cmp.Or(cmp.Compare(len(b.tests), len(a.tests)), cmp.Compare(a.String(), b.String()))
+	})
+	return suites, nil
+}
+
+// divide returns a package's suites, given its tests without and with the build tag race. Tests that a build constraint
+// keeps from the detector get a binary of their own.
+func divide(t tier, dir string, plain, raced []test) (suites []suite) {
+	if t == fast && needsProcesses(dir) {
+		return nil
+	}
+	if t == fast || unraced(dir) {
+		raced = nil
+	}
+	plain = slices.DeleteFunc(slices.Clone(plain), func(x test) bool { return slices.Contains(raced, x) })
+	for _, s := range []suite{{dir, true, slices.Clone(raced)}, {dir, false, plain}} {
+		if s.tests = slices.DeleteFunc(s.tests, func(x test) bool { return !x.runsIn(t) }); len(s.tests) > 0 {
+			suites = append(suites, s)
+		}
+	}
+	return suites
+}
+
+// listTests returns the tests of the packages that go list finds with these arguments, by directory.
+func listTests(args []string) (map[string][]test, error) {
+	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,TestGoFiles,XTestGoFiles"}, args...)...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	all := map[string][]test{}
+	for packages := json.NewDecoder(strings.NewReader(string(out))); packages.More(); {
+		var p struct {
+			ImportPath                string
+			TestGoFiles, XTestGoFiles []string
+		}
+		if err := packages.Decode(&p); err != nil {
+			return nil, err
+		}
+		dir := filepath.Clean("." + strings.TrimPrefix(p.ImportPath, module))
+		for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
+			source, err := os.ReadFile(filepath.Join(dir, name))
+			if err != nil {
+				return nil, err
+			}
+			tests, err := parseTests(filepath.Join(dir, name), source)
+			if err != nil {
+				return nil, err
+			}
+			all[dir] = append(all[dir], tests...)
+		}
+	}
+	return all, nil
+}
