@@ -115,7 +115,7 @@ func changes(t *testing.T, set string, servers int, most uint32) map[string]chan
 }
 
 func TestFiguresOfBalance(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := 0.0
@@ -172,7 +172,7 @@ func TestFiguresOfMovement(t *testing.T) {
 // TestFiguresOfWeights: unequal weights 1 to 4 keep to each server's own cap and move hardly more. The least possible is a smaller number
 // here where a light server changes, so the ratios are a little wider.
 func TestFiguresOfWeights(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, f := range []struct {
 		servers                   int

@@ -82,6 +82,7 @@ func TestPlaceAsNaive(t *testing.T) {
 
 // TestAssignAsNaiveWhenCrowded tries what a fleet's own caps never cause: rooms that have nothing to do with the weights and are too few.
 func TestAssignAsNaiveWhenCrowded(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	for c := range twinCases {
 		rng := rand.New(rand.NewPCG(uint64(c), 8))

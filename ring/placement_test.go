@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"ringside/internal/rig"
 )
 
 // TestPlaceIsOrderIndependent (P1): the list may come in any order and is not touched.
@@ -121,6 +123,7 @@ func TestSmallFleets(t *testing.T) {
 
 // TestThousandServers: balance holds where a server has but 65 vnodes (I2).
 func TestThousandServers(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	nodes := fleet("thousand", 1000)
 	p := mustPlace(t, nodes, DefaultParams())

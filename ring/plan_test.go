@@ -100,7 +100,7 @@ func fleetOf(t *testing.T, weights map[string]uint32) []Node {
 // TestPlanOverTime follows one table through random joins, leaves, drains and new weights: each plan is balanced and moves no more
 // than it must.
 func TestPlanOverTime(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(11, 12))
 	weights := map[string]uint32{"s0": 1}

@@ -14,7 +14,7 @@ import (
 // whenever a server that ranks it higher joins. The bounds are what was measured, with room; docs/design/internals.md says
 // where the ring is at home.
 func TestFiguresOfAThousand(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, most := range []uint32{1, 4} {
 		t.Run(fmt.Sprintf("weights 1 to %d", most), func(t *testing.T) {

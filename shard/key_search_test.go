@@ -11,7 +11,7 @@ import (
 // Promise P4 for keys that overrides place, in a vnode that moves as well: in no order of steps is a write lost, are there two owners, is anything left behind, or is the
 // map wrong in the end.
 func TestSearchOfKeysAndTheirVnode(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	e := keyExplorer{keyRules: allKeyRules()}
 	if wrong, way := e.explore(); wrong != "" {
 		t.Errorf("%s after\n\t%s", wrong, way)

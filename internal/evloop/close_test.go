@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ringside/internal/rig"
 )
 
 // TestStaleHandle (E1): a closed Conn does not reach the connection that has its descriptor number now.
@@ -149,7 +151,7 @@ func TestCloseOthersInOneTurn(t *testing.T) {
 	for range n {
 		peers = append(peers, dial(t, addr))
 	}
-	waitFor(t, "all to be open", func() bool {
+	rig.Await(t, "all to be open", func() bool {
 		var open int
 		on(t, l, func() { open = len(conns) })
 		return open == n
@@ -241,7 +243,7 @@ func TestStopWithOpenConnections(t *testing.T) {
 	for range 5 {
 		peers = append(peers, dial(t, ln.Addr().String()))
 	}
-	waitFor(t, "connections", func() bool { return l.Stats().Conns == 5 })
+	rig.Await(t, "connections", func() bool { return l.Stats().Conns == 5 })
 	on(t, l, func() { l.AfterFunc(time.Hour, func() { t.Error("fired") }) })
 	l.Stop()
 	l.Stop()
@@ -351,7 +353,7 @@ func TestConnIsFreed(t *testing.T) {
 		l.Dial("tcp", addr, time.Hour, h)
 	})
 	await(t, "OnClose", closed)
-	waitFor(t, "the handler to be freed", func() bool {
+	rig.Await(t, "the handler to be freed", func() bool {
 		runtime.GC()
 		return len(freed) > 0
 	})

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 func TestEcho(t *testing.T) {
@@ -271,7 +273,7 @@ func TestLastRead(t *testing.T) {
 	last := l.base
 	for range 5 {
 		send(t, c, "some")
-		waitFor(t, "the next piece", func() (later bool) {
+		rig.Await(t, "the next piece", func() (later bool) {
 			on(t, l, func() {
 				if conn != nil && conn.LastRead().After(last) {
 					later, last = true, conn.LastRead()

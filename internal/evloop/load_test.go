@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // whimsical echoes, but consumes, waits, pauses and writes as it pleases. Its peer must see an ordinary echo.
@@ -199,7 +201,7 @@ func TestLargeInputWithoutWant(t *testing.T) {
 	c := dial(t, addr)
 	go func() { _, _ = c.Write(make([]byte, size+5)) }()
 	expect(t, c, "k")
-	waitFor(t, "the rest", func() bool { return l.Stats().InputBytes == 5 })
+	rig.Await(t, "the rest", func() bool { return l.Stats().InputBytes == 5 })
 	on(t, l, func() {
 		if n := cap(conn.input.buf); n > maxPooled {
 			t.Errorf("5 bytes are kept in a buffer of %d", n)
@@ -258,7 +260,7 @@ func TestWriteThroughKeepsOrder(t *testing.T) {
 	if _, err := c.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "output that waits", func() bool { return l.Stats().OutputBytes > 0 })
+	rig.Await(t, "output that waits", func() bool { return l.Stats().OutputBytes > 0 })
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("what came is not what was written (%v)", err)
@@ -270,7 +272,7 @@ func TestWriteThroughKeepsOrder(t *testing.T) {
 	if err := gone.Close(); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the end of the one that has gone", func() bool { return l.Stats().Conns == 1 })
+	rig.Await(t, "the end of the one that has gone", func() bool { return l.Stats().Conns == 1 })
 }
 
 // TestIdleConnectionsAreSmall (E4): after use, a connection holds no buffer and little else.

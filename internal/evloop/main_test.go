@@ -183,15 +183,6 @@ func await[T any](t testing.TB, what string, ch <-chan T) T {
 	}
 }
 
-func waitFor(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited too long for %s", what)
-		}
-	}
-}
-
 // openDescriptors counts this process's descriptors, or returns -1. The runtime's own poller is among them from the start.
 func openDescriptors() int {
 	if ln, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {

@@ -147,7 +147,7 @@ func TestClientSessionIsTheRolesOwn(t *testing.T) {
 	}
 
 	sleeping := conn.Exec(t.Context(), "select pg_sleep(600)")
-	eventually(t, "the statement runs", func() bool {
+	rig.Await(t, "the statement runs", func() bool {
 		return db.count(`select count(*) from pg_stat_activity where pid = $1 and wait_event = 'PgSleep'`, s.PID) == 1
 	})
 	if err := s.Cancel(t.Context()); err != nil {
@@ -161,7 +161,7 @@ func TestClientSessionIsTheRolesOwn(t *testing.T) {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" {
 		t.Errorf("an unknown role: %v", err)
 	}
-	eventually(t, "the permit is returned", func() bool { return permits.Load() == 0 })
+	rig.Await(t, "the permit is returned", func() bool { return permits.Load() == 0 })
 }
 
 func TestClientSessionNeedsTheProbedDatabase(t *testing.T) {
@@ -255,7 +255,7 @@ func TestPoolGivesWayToClients(t *testing.T) {
 	}
 
 	var sessions []*ClientSession
-	eventually(t, "the clients have all client slots", func() bool {
+	rig.Await(t, "the clients have all client slots", func() bool {
 		if a := busy.probe(Usage{Held: len(sessions), Wanted: 9}); len(sessions) < a.Open {
 			sessions = append(sessions, busy.open(superuser))
 		}
@@ -287,7 +287,7 @@ func TestOutdatedClaimEndsWithItsSession(t *testing.T) {
 	}
 	e.probe(Usage{Wanted: 1})
 	former.Release()
-	eventually(t, "one session has a claim", func() bool {
+	rig.Await(t, "one session has a claim", func() bool {
 		return db.count(`select count(distinct pid) from `+ownLocksSQL+` and classid = $1`, LockClaim) == 1
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 func TestDiagnose(t *testing.T) {
@@ -70,7 +72,7 @@ from pg_stat_activity where pid = $1`, int32(pid))) / 1e6
 		_, err := reader.Exec(context.WithoutCancel(ctx), `select pg_sleep(600)`)
 		ended <- err
 	}()
-	eventually(t, "the statement is long", func() bool { return seconds(pid) > 0.3 })
+	rig.Await(t, "the statement is long", func() bool { return seconds(pid) > 0.3 })
 	for _, writes := range []bool{false, true} {
 		db.exec(`begin`)
 		if writes {

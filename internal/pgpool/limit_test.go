@@ -1,6 +1,10 @@
 package pgpool
 
-import "testing"
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
 
 func TestLimitOf(t *testing.T) {
 	for _, c := range []struct {
@@ -37,7 +41,7 @@ func TestAPoolAtRestKeepsOneSession(t *testing.T) {
 		t.Error("it is not at rest")
 	}
 	m.Maintain()
-	eventually(t, "one session is left", func() bool { return db.sessions() == 1 && p.Held() == 1 })
+	rig.Await(t, "one session is left", func() bool { return db.sessions() == 1 && p.Held() == 1 })
 	acquire(t, p).Release()
 	if n := p.db.Stat().NewConnsCount(); n != 3 {
 		t.Errorf("%d sessions were opened: the first caller after the rest should have had the one that is left", n)

@@ -96,12 +96,3 @@ func (db *database) slotsTaken() int {
 	return db.count(`select count(*) from pg_locks where locktype = 'advisory' and granted and classid = $1 and objid > 0
 and database = (select oid from pg_database where datname = current_database())`, LockSlot)
 }
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(plenty); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", plenty, what)
-		}
-	}
-}

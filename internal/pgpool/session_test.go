@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -59,7 +60,7 @@ func TestASessionIsHeldAcrossATransaction(t *testing.T) {
 		defer s.Release()
 		next <- s.Conn().PgConn().PID()
 	}()
-	eventually(t, "the next caller waits", func() bool { return p.Stats(time.Now()).Waiting == 1 })
+	rig.Await(t, "the next caller waits", func() bool { return p.Stats(time.Now()).Waiting == 1 })
 	if s, err := other.Acquire(t.Context(), Background); !errors.Is(err, shard.ErrOverloaded) {
 		t.Errorf("another sidecar: %v", err)
 		if err == nil {
@@ -69,7 +70,7 @@ func TestASessionIsHeldAcrossATransaction(t *testing.T) {
 	if s := other.Stats(time.Now()); s.NoSlot != 1 || s.InUse != 0 {
 		t.Errorf("another sidecar: %+v", s)
 	}
-	eventually(t, "the session without a slot has ended", func() bool { return db.sessions() == 1 })
+	rig.Await(t, "the session without a slot has ended", func() bool { return db.sessions() == 1 })
 	if slots, rows := db.slotsTaken(), db.count(`select count(*) from visits`); slots != 1 || rows != 0 {
 		t.Errorf("before the commit: %d slots taken, %d rows", slots, rows)
 	}
@@ -83,7 +84,7 @@ func TestASessionIsHeldAcrossATransaction(t *testing.T) {
 	if rows := db.count(`select count(*) from visits`); rows != 1 {
 		t.Errorf("after the commit: %d rows", rows)
 	}
-	eventually(t, "the session is idle", func() bool {
+	rig.Await(t, "the session is idle", func() bool {
 		s := p.Stats(time.Now())
 		return s.InUse == 0 && s.Idle == 1 && s.Served == 2
 	})
@@ -101,7 +102,7 @@ func TestASessionReleasedInATransactionIsNotUsedAgain(t *testing.T) {
 	if acquire(t, p).Conn().PgConn().PID() == pid {
 		t.Error("the next caller has the same session")
 	}
-	eventually(t, "its slot is free", func() bool { return db.slotsTaken() == 1 })
+	rig.Await(t, "its slot is free", func() bool { return db.slotsTaken() == 1 })
 	if rows := db.count(`select count(*) from visits`); rows != 0 {
 		t.Errorf("%d rows", rows)
 	}

@@ -83,9 +83,9 @@ and classid = $1 and database = (select oid from pg_database where datname = cur
 			}
 		}
 	}()
-	eventually(t, "it signals", signals)
+	rig.Await(t, "it signals", signals)
 	close(still)
-	eventually(t, "the signal has expired", func() bool { return !signals() })
+	rig.Await(t, "the signal has expired", func() bool { return !signals() })
 	close(done)
 	if err := <-refused; err == nil {
 		t.Error("it has a session")
@@ -103,7 +103,7 @@ and classid = $1 and database = (select oid from pg_database where datname = cur
 			}
 		}
 	}()
-	eventually(t, "another one signals", signals)
+	rig.Await(t, "another one signals", signals)
 	had.Release()
 	first.Reset()
 	c := <-got

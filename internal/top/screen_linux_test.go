@@ -9,9 +9,10 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ringside/internal/rig"
 )
 
 // terminal opens a pseudo-terminal. The test types and reads at the controlling end; the program gets the other.
@@ -84,11 +85,7 @@ func TestTopOnATerminal(t *testing.T) {
 				t.Fatal(err)
 			}
 			// The second view has rates.
-			for begun := time.Now(); strings.Count(out.String(), cursorHome) < 3; time.Sleep(10 * time.Millisecond) {
-				if time.Since(begun) > 30*time.Second {
-					t.Fatalf("nothing was drawn: %q", out.String())
-				}
-			}
+			rig.Await(t, "three views are drawn", func() bool { return strings.Count(out.String(), cursorHome) >= 3 })
 			now, err := unix.IoctlGetTermios(int(program.Fd()), unix.TCGETS)
 			if err != nil || now.Lflag&(unix.ICANON|unix.ECHO) != 0 {
 				t.Errorf("keys would not come at once: %x, %v", now.Lflag, err)
@@ -102,11 +99,7 @@ func TestTopOnATerminal(t *testing.T) {
 			if after, err := unix.IoctlGetTermios(int(program.Fd()), unix.TCGETS); err != nil || *after != *before {
 				t.Errorf("the terminal is left as %+v, was %+v: %v", after, before, err)
 			}
-			for begun := time.Now(); !strings.HasSuffix(out.String(), leaveScreen); time.Sleep(10 * time.Millisecond) {
-				if time.Since(begun) > 30*time.Second {
-					t.Fatalf("the screen is not left: %q", out.String())
-				}
-			}
+			rig.Await(t, "the screen is left", func() bool { return strings.HasSuffix(out.String(), leaveScreen) })
 			text := out.String()
 			if !strings.HasPrefix(text, enterScreen) || !strings.Contains(text, "REQUESTS/S") || !strings.Contains(text, "c2     down") {
 				t.Errorf("it drew %q", text)

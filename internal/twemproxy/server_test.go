@@ -13,6 +13,7 @@ import (
 // The default log level would flatter every comparison. The test reads the arguments of the running process from the
 // operating system, and checks that reports name the same ones.
 func TestRunsWithoutPerRequestLogging(t *testing.T) {
+	rig.Soak(t)
 	s, err := Start(t.Context(), Options{Servers: []string{rig.Redis(t).Addr()}, Dir: t.TempDir(), MbufSize: 512})
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/childproc"
 	"ringside/internal/deployment"
@@ -23,7 +22,6 @@ create table logs_0 partition of logs for values with (modulus 1, remainder 0)`
 
 // Invariant U4. The role is named ringside, so that it gets a search_path, and the catalog is another database.
 func TestEveryStepMayBeTheLastOfARun(t *testing.T) {
-	rig.Slow(t)
 	addr, client := startRedis(t)
 	shardDSN, catalogDSN := rig.Postgres(t).Database(t), rig.Postgres(t).Database(t)
 	f := configure(t, addr, catalogDSN, shardDSN)
@@ -209,13 +207,14 @@ func TestAnOpenTransactionHoldsUpOnlyTheUninstall(t *testing.T) {
 	}
 	p, ended := f.survey(), make(chan error, 1)
 	go func() { ended <- f.run(p) }()
-	for begun := false; !begun; time.Sleep(10 * time.Millisecond) {
+	rig.Await(t, "the uninstall has its lock", func() (begun bool) {
 		f.must(application.QueryRow(t.Context(), `select exists (select from pg_locks where locktype = 'advisory'
 	and database = (select oid from pg_database where datname = current_database()))`).Scan(&begun))
 		if len(ended) > 0 {
 			t.Fatalf("it has not waited for the transaction: %v", <-ended)
 		}
-	}
+		return begun
+	})
 	f.exec(db.DSN, `select from users`)
 	if err := f.run(p); err == nil || !strings.Contains(err.Error(), "another uninstall is at work") {
 		t.Errorf("a second run at the same time: %v", err)

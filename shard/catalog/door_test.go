@@ -116,7 +116,6 @@ func TestATicketIsNotHeldByWhoIsSilent(t *testing.T) {
 
 // Guards P6: a catalog that stands still holds up the sessions of shards once, not each time that it might be back; and its doors are guarded again when it is.
 func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, nil)
 	c, inside := open(t, server.DSN()), open(t, server.DSN())
@@ -142,16 +141,13 @@ func TestASilentCatalogIsNotAskedForTicketsUntilItAnswers(t *testing.T) {
 	if err := resume(); err != nil {
 		t.Fatal(err)
 	}
-	for begun := time.Now(); ; time.Sleep(firstPause) {
+	rig.Eventually(t, func() error {
 		leave, err := c.Enter(t.Context(), "s1", 1)
 		if err == nil {
 			leave()
-			return
 		}
-		if time.Since(begun) > time.Minute {
-			t.Fatalf("it is back, and gives no tickets: %v", err)
-		}
-	}
+		return err
+	})
 }
 
 func TestTicketsOfDoors(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 // Promise P11: a sidecar that stops loses its connect permit and its transactions within 10 s. One that is only slow
 // to connect keeps its permit.
 func TestAFrozenSidecarKeepsNoLocksInTheCatalog(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	dsn := rig.Postgres(t).Database(t)
 	slow, frozen, other := open(t, dsn), open(t, dsn), open(t, dsn)

@@ -140,7 +140,7 @@ func TestLatency(t *testing.T) {
 		b.exec("insert into users (id) values ($1)", i)
 		committed := time.Now()
 		var at time.Time
-		eventually(t, "the change is handed out", func() bool {
+		rig.Await(t, "the change is handed out", func() bool {
 			var ok bool
 			at, ok = s.has(fmt.Sprintf("user:%d", i))
 			return ok
@@ -162,7 +162,7 @@ func TestHandOutsAreGathered(t *testing.T) {
 	b.awaitRole(f, Active)
 	begun := time.Now()
 	b.script(`do $$ begin for i in 1..2000 loop insert into users (id) values (i); commit; end loop; end $$`)
-	eventually(t, "all rows are handed out", func() bool { return s.distinct() == 2000 })
+	rig.Await(t, "all rows are handed out", func() bool { return s.distinct() == 2000 })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if most := int(time.Since(begun)/gather) + 1; s.calls > most || s.calls > 2000/2 {
@@ -179,7 +179,7 @@ func TestTenThousandRowsInOneTransaction(t *testing.T) {
 	begun := time.Now()
 	b.script("update users set name = 'x'")
 	committed := time.Now()
-	eventually(t, "all rows are handed out", func() bool { return s.distinct() == 10000 })
+	rig.Await(t, "all rows are handed out", func() bool { return s.distinct() == 10000 })
 	t.Logf("10,000 updates took %v, and were handed out %v later", committed.Sub(begun).Round(time.Millisecond), time.Since(committed).Round(time.Millisecond))
 	// The same row ten thousand times is one key of each piece.
 	b.probe(&s)
@@ -193,7 +193,7 @@ func TestTenThousandRowsInOneTransaction(t *testing.T) {
 
 // P6: a transaction of any size takes a bounded amount of memory, and a server that waits for us keeps the connection.
 func TestReadingStopsWhileNothingCanBeHandedOut(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	b := newBed(t)
 	cfg := quick()
 	cfg.BatchKeys, cfg.PendingKeys = 50, 200
@@ -215,7 +215,7 @@ func TestReadingStopsWhileNothingCanBeHandedOut(t *testing.T) {
 	}
 	// Longer than the server waits for a sidecar that is silent.
 	until := time.Now().Add(senderTimeout + 2*time.Second)
-	eventually(t, "the lag shows", func() bool { lag, known := f.Lag(b.name); return known && lag > time.Second && time.Now().After(until) })
+	rig.Await(t, "the lag shows", func() bool { lag, known := f.Lag(b.name); return known && lag > time.Second && time.Now().After(until) })
 	before := confirmed()
 	if now := b.text("select active_pid from pg_replication_slots where slot_name = $1", SlotName(b.name)); now != pid {
 		t.Errorf("the slot was lost meanwhile: pid %s, now %s", pid, now)
@@ -224,11 +224,11 @@ func TestReadingStopsWhileNothingCanBeHandedOut(t *testing.T) {
 		t.Fatalf("%d rows were taken by nobody", n)
 	}
 	refuse.Store(false)
-	eventually(t, "all rows are handed out", func() bool { return s.distinct() == 100000 })
+	rig.Await(t, "all rows are handed out", func() bool { return s.distinct() == 100000 })
 	if s.largest > cfg.BatchKeys+cfg.pieceKeys() {
 		t.Errorf("a batch of %d rows, the limit is about %d", s.largest, cfg.BatchKeys)
 	}
-	eventually(t, "the log is acknowledged", func() bool { return confirmed() != before })
+	rig.Await(t, "the log is acknowledged", func() bool { return confirmed() != before })
 }
 
 // I1: what was not handed out successfully is not acknowledged, and comes again.
@@ -240,11 +240,11 @@ func TestWhatFailedComesAgain(t *testing.T) {
 	b.probe(&first)
 	first.setFail(func() error { return errors.New("no") })
 	b.script("insert into users values (1, '', '')")
-	eventually(t, "the failure is counted", func() bool { return f.State()[0].Role == Active && failures(t, f) > 0 })
+	rig.Await(t, "the failure is counted", func() bool { return f.State()[0].Role == Active && failures(t, f) > 0 })
 	stop()
 	g, _ := b.follow(quick(), &second)
 	b.awaitRole(g, Active)
-	eventually(t, "the change comes again", func() bool { _, ok := second.has("user:1"); return ok })
+	rig.Await(t, "the change comes again", func() bool { _, ok := second.has("user:1"); return ok })
 	if got := second.flushes(); len(got) > 0 {
 		t.Errorf("flushed %q", got)
 	}
@@ -272,7 +272,7 @@ func TestNothingIsHandedOutBeforeItIsVisible(t *testing.T) {
 		_, err := writer.Exec(ctx, "update users set name = 'new' where id = 1", pgx.QueryExecModeSimpleProtocol)
 		ended <- err
 	}()
-	eventually(t, "the commit waits for the standby", func() bool {
+	rig.Await(t, "the commit waits for the standby", func() bool {
 		return b.text("select wait_event from pg_stat_activity where pid = $1", pid) == "SyncRep"
 	})
 	// Another transaction, which waits for no standby, is handed out although it is behind in the log; so it was read, and the first one too.
@@ -284,7 +284,7 @@ func TestNothingIsHandedOutBeforeItIsVisible(t *testing.T) {
 	if _, ok := s.has("user:1"); ok {
 		t.Fatal("the change was handed out while readers see the old row")
 	}
-	eventually(t, "heartbeats pass what is not visible", func() bool {
+	rig.Await(t, "heartbeats pass what is not visible", func() bool {
 		later, ok := f.Lag(b.name)
 		return known && ok && later < lag+cfg.Beat*5
 	})
@@ -292,7 +292,7 @@ func TestNothingIsHandedOutBeforeItIsVisible(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Logf("the writer was told: %v", err)
 	}
-	eventually(t, "the change is handed out", func() bool { _, ok := s.has("user:1"); return ok })
+	rig.Await(t, "the change is handed out", func() bool { _, ok := s.has("user:1"); return ok })
 	if got := b.text("select name from users where id = 1"); got != "new" {
 		t.Errorf("a reader sees %q", got)
 	}

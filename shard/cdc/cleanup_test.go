@@ -14,7 +14,7 @@ import (
 
 func (b *bed) awaitNothingLeft() {
 	b.t.Helper()
-	eventually(b.t, "slot and publication are gone", func() bool {
+	rig.Await(b.t, "slot and publication are gone", func() bool {
 		return b.slots() == "" && b.text("select count(*) from pg_publication") == "0"
 	})
 }
@@ -59,6 +59,7 @@ func TestNothingIsLeftWhereNoSidecarFollows(t *testing.T) {
 }
 
 func TestASwitchoverLeavesNoSlotOnTheFormerPrimary(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	first := rig.OwnPostgres(t, nil)
 	b, admin := ownedBed(t, first, "")
@@ -69,7 +70,7 @@ func TestASwitchoverLeavesNoSlotOnTheFormerPrimary(t *testing.T) {
 	signal := filepath.Join(admin.text("select current_setting('data_directory')"), "standby.signal")
 	admin.exec("alter system set primary_conninfo = '" + second.AdminDSN() + "'")
 	promoted := admin.on(first, second)
-	eventually(t, "the standby has all", func() bool { return promoted.text("select slot from ringside.cdc") != "" })
+	rig.Await(t, "the standby has all", func() bool { return promoted.text("select slot from ringside.cdc") != "" })
 	if err := os.WriteFile(signal, nil, 0o666); err != nil {
 		t.Fatal(err)
 	}
@@ -87,8 +88,8 @@ func TestASwitchoverLeavesNoSlotOnTheFormerPrimary(t *testing.T) {
 		t.Fatal("the former primary has no slot: the test shows nothing")
 	}
 	promoted.exec("select pg_promote()")
-	eventually(t, "the former primary has no slot", func() bool { return former.slots() == "" })
-	eventually(t, "all is flushed", func() bool { return slices.Contains(s.flushes(), "") })
+	rig.Await(t, "the former primary has no slot", func() bool { return former.slots() == "" })
+	rig.Await(t, "all is flushed", func() bool { return slices.Contains(s.flushes(), "") })
 	b.on(first, second).probe(&s)
 	if err := first.Kill(); err != nil { // a standby cannot drop the test's database
 		t.Error(err)

@@ -25,7 +25,7 @@ func TestMayMatch(t *testing.T) {
 func (b *bed) awaitConfirmed() {
 	b.t.Helper()
 	end := b.text("select pg_current_wal_lsn()")
-	eventually(b.t, "the slot is confirmed up to "+end, func() bool {
+	rig.Await(b.t, "the slot is confirmed up to "+end, func() bool {
 		return b.text("select bool_and(confirmed_flush_lsn >= $1::text::pg_lsn) from pg_replication_slots", end) == "true"
 	})
 }
@@ -35,7 +35,7 @@ func (b *bed) setStandbys(names string) {
 	b.t.Helper()
 	b.exec("alter system set synchronous_standby_names = '" + names + "'")
 	b.exec("select pg_reload_conf()")
-	eventually(b.t, "the setting is read", func() bool {
+	rig.Await(b.t, "the setting is read", func() bool {
 		return b.text("select current_setting('synchronous_standby_names')") == names
 	})
 	b.exec("checkpoint") // the checkpointer tells the other processes
@@ -62,6 +62,7 @@ func (b *bed) commitSynchronously() (pid int, ended chan error) {
 // Promise P9: whatever the setting is changed to under the stream, following goes on and the slot moves, but no commit
 // is confirmed by it; and a real standby that connects after it is the one that counts.
 func TestTheStreamIsNoSynchronousStandby(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, map[string]string{"synchronous_commit": "local"})
 	b, admin := ownedBed(t, server, "")
@@ -79,7 +80,7 @@ func TestTheStreamIsNoSynchronousStandby(t *testing.T) {
 		waiting := func() bool {
 			return admin.text("select wait_event from pg_stat_activity where pid = $1", pid) == "SyncRep"
 		}
-		eventually(t, "the commit waits under "+names, waiting)
+		rig.Await(t, "the commit waits under "+names, waiting)
 		b.probe(&s)
 		admin.awaitConfirmed()
 		if !waiting() {

@@ -25,7 +25,7 @@ func failures(t testing.TB, f *Followers) float64 {
 // cutAndDrop drops the slot by hand, in spite of whoever follows.
 func (b *bed) cutAndDrop() {
 	b.t.Helper()
-	eventually(b.t, "the slot can be dropped", func() bool {
+	rig.Await(b.t, "the slot can be dropped", func() bool {
 		b.exec("select pg_terminate_backend(active_pid) from pg_replication_slots where slot_name = $1 and active", SlotName(b.name))
 		_, err := b.sql.Exec(context.Background(), "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", SlotName(b.name))
 		return err == nil && b.text("select count(*) from pg_replication_slots where slot_name = $1 and confirmed_flush_lsn is not null and not active", SlotName(b.name)) == "0"
@@ -40,7 +40,7 @@ func TestSlotDroppedWhileFollowed(t *testing.T) {
 	b.awaitRole(f, Active)
 	b.probe(&s)
 	b.cutAndDrop()
-	eventually(t, "everything is flushed", func() bool { return slices.Contains(s.flushes(), "") })
+	rig.Await(t, "everything is flushed", func() bool { return slices.Contains(s.flushes(), "") })
 	b.awaitRole(f, Active)
 	b.probe(&s)
 	if got := b.text("select flush_due from ringside.cdc"); got != "{}" {
@@ -123,7 +123,7 @@ func TestSlotInvalidatedByTheServer(t *testing.T) {
 	f, stop := b.follow(quick(), &s)
 	b.awaitRole(f, Active)
 	stop()
-	eventually(t, "the slot is lost", func() bool {
+	rig.Await(t, "the slot is lost", func() bool {
 		b.script("insert into users values (" + fmt.Sprint(time.Now().UnixNano()) + ", '', '')")
 		b.script("select pg_switch_wal()")
 		b.script("checkpoint")
@@ -135,7 +135,7 @@ func TestSlotInvalidatedByTheServer(t *testing.T) {
 		t.Errorf("flushed %q, want everything once", got)
 	}
 	b.probe(&s)
-	eventually(t, "the slot is well", func() bool { return b.text("select wal_status from pg_replication_slots") == "reserved" })
+	rig.Await(t, "the slot is well", func() bool { return b.text("select wal_status from pg_replication_slots") == "reserved" })
 }
 
 // A publication that somebody dropped makes the log undecodable up to where it is made anew.
@@ -147,10 +147,10 @@ func TestPublicationDropped(t *testing.T) {
 	b.script("drop publication " + Publication)
 	b.script("insert into users values (1, 'missed', '')")
 	// From 18 on the server skips what it cannot decode, and the marks show which keyspaces that concerns.
-	eventually(t, "everything is flushed", func() bool {
+	rig.Await(t, "everything is flushed", func() bool {
 		return slices.Contains(s.flushes(), "") || includes(s.flushes(), []string{"doc", "order", "order2", "user"})
 	})
-	eventually(t, "changes are followed again", func() bool {
+	rig.Await(t, "changes are followed again", func() bool {
 		n := time.Now().UnixNano()
 		b.exec("insert into users (id) values ($1)", n)
 		for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
@@ -178,7 +178,7 @@ func TestServerCrashes(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.sql = b.connect()
-		eventually(t, "the change from before the crash is handed out", func() bool { _, ok := s.has(fmt.Sprintf("user:%d", i)); return ok })
+		rig.Await(t, "the change from before the crash is handed out", func() bool { _, ok := s.has(fmt.Sprintf("user:%d", i)); return ok })
 		b.probe(&s)
 	}
 	if got := s.flushes(); len(got) > 0 {
@@ -232,7 +232,7 @@ func TestManyStartAtOnce(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "one follows and four stand by", func() bool { return count(Active) == 1 && count(StandBy) == 4 })
+	rig.Await(t, "one follows and four stand by", func() bool { return count(Active) == 1 && count(StandBy) == 4 })
 	b.probe(&s)
 	if got := s.flushes(); len(got) > 0 {
 		t.Errorf("flushed %q, but nothing was missed", got)
@@ -250,7 +250,7 @@ func TestASlotWaitsForOpenTransactions(t *testing.T) {
 	cfg.SlotWait = 300 * time.Millisecond
 	var s sink
 	f, _ := b.follow(cfg, &s)
-	eventually(t, "the reason shows", func() bool {
+	rig.Await(t, "the reason shows", func() bool {
 		states := f.State()
 		return len(states) == 1 && strings.Contains(states[0].Reason, "transactions that are under way")
 	})
@@ -300,7 +300,7 @@ func TestKillNine(t *testing.T) {
 		}
 	}
 	defer kill()
-	eventually(t, "the child follows", func() bool {
+	rig.Await(t, "the child follows", func() bool {
 		return b.text("select beat is not null and follower = 'child' from ringside.cdc") == "true"
 	})
 
@@ -313,9 +313,9 @@ func TestKillNine(t *testing.T) {
 	kill()
 	begun := time.Now()
 	b.exec("insert into users (id) values (1)")
-	eventually(t, "the change is handed out by the heir", func() bool { _, ok := s.has("user:1"); return ok })
+	rig.Await(t, "the change is handed out by the heir", func() bool { _, ok := s.has("user:1"); return ok })
 	t.Logf("taken over %v after kill -9", time.Since(begun).Round(time.Millisecond))
-	eventually(t, "no longer degraded", func() bool { return !f.Degraded(b.name) })
+	rig.Await(t, "no longer degraded", func() bool { return !f.Degraded(b.name) })
 }
 
 // A sidecar was paused right after it had got the slot, and another one follows by now. It must not write down that it does: the keyspaces that it knows are
@@ -344,7 +344,7 @@ func TestWhoHasLostTheSlotDoesNotSayThatItFollows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the slot is had", func() bool { return s.start(t.Context()) == nil })
+		rig.Await(t, "the slot is had", func() bool { return s.start(t.Context()) == nil })
 		return s, now
 	}
 	first, now := take(true)
@@ -381,7 +381,7 @@ func TestATableThatWasLockedIsFollowedLater(t *testing.T) {
 	if _, err := locking.Exec(t.Context(), "rollback"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the table is followed", func() bool {
+	rig.Await(t, "the table is followed", func() bool {
 		state := f.State()[0]
 		return state.Role == Active && len(state.Left) == 0 && state.Reason == ""
 	})

@@ -110,7 +110,7 @@ func TestASurveyWaitsForNoMigration(t *testing.T) {
 func (b *bed) awaitMigrated(s *sink, keyspaces []*keyspace.Keyspace, want ...string) {
 	b.t.Helper()
 	site := b.openSite()
-	eventually(b.t, fmt.Sprintf("the fingerprints of %q are stored", want), func() bool {
+	rig.Await(b.t, fmt.Sprintf("the fingerprints of %q are stored", want), func() bool {
 		v, err := site.survey(context.Background(), keyspaces)
 		if err != nil {
 			b.t.Fatal(err)
@@ -176,6 +176,7 @@ func TestAKeyspaceOnAPartitionAndOneOnItsRoot(t *testing.T) {
 
 // A standby that is promoted may lack the last commits, also where the log is not followed.
 func TestAPromotionIsFlushedWithoutALogicalLog(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, map[string]string{"wal_level": "replica"})
 	b, admin := ownedBed(t, server, "")
@@ -189,7 +190,7 @@ func TestAPromotionIsFlushedWithoutALogicalLog(t *testing.T) {
 		t.Errorf("%+v", state)
 	}
 	promoted := admin.on(server, standby)
-	eventually(t, "the standby has the fingerprints", func() bool {
+	rig.Await(t, "the standby has the fingerprints", func() bool {
 		return promoted.text("select count(*) from ringside.fingerprint") == "5"
 	})
 	if err := server.Kill(); err != nil {

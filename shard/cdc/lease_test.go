@@ -62,7 +62,7 @@ func TestOnlyTheHolderOfTheLeaseConnects(t *testing.T) {
 	}
 	for terms := 1; terms <= 3; terms++ {
 		var holder string
-		eventually(t, "one follows, and all know what it leaves out", func() bool {
+		rig.Await(t, "one follows, and all know what it leaves out", func() bool {
 			holder = ""
 			for name, f := range all {
 				states := f.State()

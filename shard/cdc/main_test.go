@@ -275,7 +275,7 @@ func (b *bed) follow(cfg Config, s *sink) (f *Followers, stop func()) {
 func (b *bed) awaitRole(f *Followers, role Role) State {
 	b.t.Helper()
 	var s State
-	eventually(b.t, fmt.Sprintf("role %s", role), func() bool {
+	rig.Await(b.t, fmt.Sprintf("role %s", role), func() bool {
 		states := f.State()
 		if len(states) != 1 {
 			return false
@@ -291,20 +291,11 @@ func (b *bed) probe(s *sink) {
 	b.t.Helper()
 	n := time.Now().UnixNano()
 	b.exec("insert into users (id) values ($1)", n)
-	eventually(b.t, "the probe is handed out", func() bool {
+	rig.Await(b.t, "the probe is handed out", func() bool {
 		_, ok := s.has(fmt.Sprintf("user:%d", n))
 		return ok
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keys = slices.DeleteFunc(s.keys, func(k string) bool { return strings.HasPrefix(k, fmt.Sprintf("user:%d ", n)) })
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }

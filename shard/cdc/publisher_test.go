@@ -11,7 +11,7 @@ import (
 // awaitLeft waits until the sidecar follows and leaves out exactly these keyspaces.
 func (b *bed) awaitLeft(f *Followers, names ...string) (state State) {
 	b.t.Helper()
-	eventually(b.t, "left are "+strings.Join(names, ", "), func() bool {
+	rig.Await(b.t, "left are "+strings.Join(names, ", "), func() bool {
 		state = b.awaitRole(f, Active)
 		return len(state.Left) == len(names) && !slices.ContainsFunc(names, func(n string) bool { return state.Left[n] == "" })
 	})
@@ -73,9 +73,9 @@ func TestATableThatCannotBeUpdatedIsTakenOut(t *testing.T) {
 		flushed, failed := len(s.flushes()), failures(t, f)
 		s.setFail(func() error { return errEnded })
 		b.script("update docs set body = 'before'")
-		eventually(t, "the session is held up", func() bool { return failures(t, f) > failed })
+		rig.Await(t, "the session is held up", func() bool { return failures(t, f) > failed })
 		b.script("alter table docs " + c[0])
-		eventually(t, "the table can be updated after: "+c[0], func() bool {
+		rig.Await(t, "the table can be updated after: "+c[0], func() bool {
 			_, err := b.sql.Exec(t.Context(), "update docs set body = 'after'")
 			return err == nil
 		})
@@ -84,7 +84,7 @@ func TestATableThatCannotBeUpdatedIsTakenOut(t *testing.T) {
 			t.Errorf("%s: problems are %+v", c[0], problems)
 		}
 		b.script("alter table docs " + c[1])
-		eventually(t, "the keyspace is flushed", func() bool { return slices.Contains(s.flushes()[flushed:], "doc") })
+		rig.Await(t, "the keyspace is flushed", func() bool { return slices.Contains(s.flushes()[flushed:], "doc") })
 	}
 }
 
@@ -100,7 +100,7 @@ func TestAValueThatIsNoUTF8(t *testing.T) {
 			f, _ := b.follow(quick(), &s)
 			b.awaitRole(f, Active)
 			b.script(`insert into orders values (E'caf\201', 1, '')`)
-			eventually(t, "what is to be flushed is", func() bool { return slices.Equal(s.flushes(), flushed) })
+			rig.Await(t, "what is to be flushed is", func() bool { return slices.Equal(s.flushes(), flushed) })
 			b.probe(&s)
 			if got := s.flushes(); !slices.Equal(got, flushed) {
 				t.Errorf("flushed %q, want %q", got, flushed)

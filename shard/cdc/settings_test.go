@@ -65,7 +65,7 @@ grant all on ringside.watcher, ringside.fingerprint to app`)
 		t.Errorf("state %+v", state)
 	}
 	b.script(`alter role app replication`)
-	eventually(t, "the lack of the next privilege shows", func() bool {
+	rig.Await(t, "the lack of the next privilege shows", func() bool {
 		return strings.Contains(f.State()[0].Reason, "create the publication")
 	})
 	b.script(`create publication ringside for table users (id), orders (tenant, id) with (publish_via_partition_root = true)`)
@@ -107,7 +107,7 @@ create table mail (id int primary key, address text not null unique); create unl
 	}
 	// Mended while it is followed: everything of those tables that may have been cached is flushed.
 	b.script("alter table bare replica identity using index bare_id_idx; alter table mail replica identity full; create table absent (id int primary key)")
-	eventually(t, "the tables are followed", func() bool {
+	rig.Await(t, "the tables are followed", func() bool {
 		states := f.State()
 		return states[0].Role == Active && len(states[0].Left) == 1 && states[0].Reason == ""
 	})
@@ -140,7 +140,7 @@ func TestATableIsReplaced(t *testing.T) {
 	}
 	run("begin; insert into other values (1)")
 	b.script(`begin; alter table users rename to former; alter table next rename to users; commit`)
-	eventually(t, "the table is flushed", func() bool { return slices.Contains(s.flushes(), "user") })
+	rig.Await(t, "the table is flushed", func() bool { return slices.Contains(s.flushes(), "user") })
 	if state := f.State()[0]; state.Role == Active && state.Reason == "" {
 		t.Errorf("nothing is owed while a transaction from before is under way: %+v", state)
 	}
@@ -169,7 +169,7 @@ func TestDegradedWhileFollowingLags(t *testing.T) {
 	g, _ := b.follow(other, &idle)
 	b.awaitRole(g, StandBy)
 	well := func() bool { return !f.Degraded(b.name) && !g.Degraded(b.name) }
-	eventually(t, "all is well", well)
+	rig.Await(t, "all is well", well)
 	var refuse atomic.Bool
 	refuse.Store(true)
 	s.setFail(func() error {
@@ -179,9 +179,9 @@ func TestDegradedWhileFollowingLags(t *testing.T) {
 		return nil
 	})
 	b.script("insert into users values (1, '', '')")
-	eventually(t, "both are degraded", func() bool { return f.Degraded(b.name) && g.Degraded(b.name) })
+	rig.Await(t, "both are degraded", func() bool { return f.Degraded(b.name) && g.Degraded(b.name) })
 	refuse.Store(false)
-	eventually(t, "all is well again", well)
+	rig.Await(t, "all is well again", well)
 	if got := b.text("select (select s < 3600 from (" + LagSQL + ") as l(who, s))"); got != "true" {
 		t.Errorf("LagSQL is not a number: %q", got)
 	}
@@ -211,7 +211,7 @@ func TestOnlyTheShardItself(t *testing.T) {
 	if err := f.Apply(nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "nothing is followed", func() bool { return len(f.State()) == 0 })
+	rig.Await(t, "nothing is followed", func() bool { return len(f.State()) == 0 })
 }
 
 // What a table's rows are logged with is for each partition to say. None may be published with fewer columns than its replica identity has: PostgreSQL would refuse the
@@ -244,7 +244,7 @@ create table parent (id int primary key, v text); create table child () inherits
 		t.Errorf("handed out %q, want %q", got, want)
 	}
 	b.script(`alter table code_1 replica identity full`)
-	eventually(t, "the other table is followed", func() bool { return slices.Contains(s.flushes(), "code") && f.State()[0].Left["code"] == "" })
+	rig.Await(t, "the other table is followed", func() bool { return slices.Contains(s.flushes(), "code") && f.State()[0].Left["code"] == "" })
 	b.awaitRole(f, Active)
 	b.script(`update code set code = 3`)
 	b.probe(&s)
@@ -292,7 +292,7 @@ func TestThePublicationWasAnotherForAMoment(t *testing.T) {
 				slices.Sort(got)
 				return slices.Compact(got)
 			}
-			eventually(t, fmt.Sprintf("flushed are %q", c.flushed), func() bool { return slices.Equal(flushes(), c.flushed) })
+			rig.Await(t, fmt.Sprintf("flushed are %q", c.flushed), func() bool { return slices.Equal(flushes(), c.flushed) })
 			b.awaitRole(f, Active)
 			b.probe(&s)
 			if got := flushes(); !slices.Equal(got, c.flushed) {
@@ -362,7 +362,7 @@ func TestTheSlotGoesWithItsShard(t *testing.T) {
 	if err := late.Apply(nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the slot is gone", func() bool { return slots() == "0" })
+	rig.Await(t, "the slot is gone", func() bool { return slots() == "0" })
 }
 
 // A managed service may refuse the functions that tell positions in the log, and a database may limit transactions.

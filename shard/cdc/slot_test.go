@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 const oneCluster, otherCluster = "0123456789abcdef", "fedcba9876543210"
@@ -50,7 +52,7 @@ func TestClustersHaveSlotsOfTheirOwn(t *testing.T) {
 	if err := f.Apply(nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the removed shard's slot is gone", func() bool { return one.slots() == "" })
+	rig.Await(t, "the removed shard's slot is gone", func() bool { return one.slots() == "" })
 	other.probe(&otherHeard)
 }
 
@@ -64,7 +66,7 @@ func TestChangedClusterReplacesTheSlot(t *testing.T) {
 	if err := f.Apply([]Shard{{Name: b.name, DSN: b.dsn, Cluster: oneCluster}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "only the new slot is left, and all is flushed", func() bool {
+	rig.Await(t, "only the new slot is left, and all is flushed", func() bool {
 		return b.slots() == ClusterSlotName(oneCluster, b.name) && slices.Contains(s.flushes(), "")
 	})
 	b.probe(&s)

@@ -11,7 +11,6 @@ import (
 
 // Guards P9: behind an open reader, Attach does not stay queued with the table's writers behind it.
 func TestAttachLetsWritersPassAnOpenReader(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := newSoleShard(t, rig.Postgres(t), `create table users (id int primary key)`)
 	reader := s.session(s.DSN, `begin; select from users`)

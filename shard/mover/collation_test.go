@@ -9,7 +9,7 @@ import (
 // Shards need not sort texts alike: their databases, or the systems that they run on, may have other collations. Pages of rows are the same rows on both all the same.
 func TestShardsThatSortTextsDifferently(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 0)
+	r := newFixture(t, 0)
 	r.exec("s1", `create table names (tenant text, name text, n int, primary key (tenant, name))`)
 	r.exec("s2", `create table names (tenant text, name text collate "und-x-icu", n int, primary key (tenant, name))`)
 	for name := range r.dsn {

@@ -61,10 +61,9 @@ func short(c *Config) { c.Lease = 400 * time.Millisecond }
 
 // Promise P4: the driver dies after each step, and another one takes over; then the same for a move that is called off.
 func TestTheDriverDiesAfterEachStep(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const rows = 1000
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	w := r.write(4, rows)
 	after, seen := once(func(shard.MoveStep) error { return errCrash })
 	for _, holder := range []string{"a", "b"} {
@@ -84,9 +83,9 @@ func TestTheDriverDiesAfterEachStep(t *testing.T) {
 
 // What a driver has copied counts, also if it died before it could tell the journal, and if the next one only calls the move off.
 func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 1000)
+	r := newFixture(t, 1000)
 	for _, want := range []catalog.PartState{catalog.PartCancelled, catalog.PartDone} {
 		id := r.request("s1", "s2", some(), 1)
 		dying, died := r.mover("a", short), make(chan struct{})
@@ -122,10 +121,10 @@ func TestRowsCopiedByADeadDriverAreCounted(t *testing.T) {
 }
 
 func TestTheDriverDiesWhileItCallsOff(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 1000
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	w := r.write(4, rows)
 	var id int64
 	requested := make(chan struct{})
@@ -170,7 +169,7 @@ func TestTheSourceDiesAfterEachStep(t *testing.T) { serverDies(t, "s1") }
 func TestTheDestinationDiesAfterEachStep(t *testing.T) { serverDies(t, "s2") }
 
 func serverDies(t *testing.T, name string) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 500
 	shared := rig.Postgres(t)
@@ -181,7 +180,7 @@ func serverDies(t *testing.T, name string) {
 			dsn[other] = shared.Database(t)
 		}
 	}
-	r := rigAt(t, rows, dsn["s1"], dsn["s2"], shared.Database(t))
+	r := fixtureAt(t, rows, dsn["s1"], dsn["s2"], shared.Database(t))
 	w := r.write(3, rows)
 	var after atomic.Pointer[func(shard.MoveStep) error]
 	killAfter := func(steps []shard.MoveStep) (seen func() map[shard.MoveStep]bool) {
@@ -223,13 +222,13 @@ func serverDies(t *testing.T, name string) {
 		"s1": {shard.MoveEnlist, shard.MoveCommit, shard.MoveClean}, "s2": {shard.MoveExpect, shard.MoveCommit, shard.MoveForget},
 	}[name])
 	var id int64
-	r.eventually("the shards can be asked", func() (ok bool) {
+	rig.Await(r.t, "the shards can be asked", func() (ok bool) {
 		var err error
 		id, _, err = m.Start(t.Context(), Request{Key: itoa(key), To: "s2"})
 		return err == nil
 	})
 	moved(id)
-	r.sql[name] = connect(t, r.dsn[name])
+	r.sql[name] = rig.Connect(t, r.dsn[name])
 	if got := r.text("s2", `select count(*)::text from counters where id = $1`, key); got != "1" {
 		t.Errorf("s2 holds %s rows of the key", got)
 	}
@@ -239,7 +238,7 @@ func serverDies(t *testing.T, name string) {
 
 // A driver that was stopped before it commits goes on after another one has finished the move and moved all back: nothing that it does counts.
 func TestAStoppedDriverGoesOn(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, at := range []shard.MoveStep{shard.MoveCapture, shard.MoveFreeze, shard.MoveClose} {
 		t.Run(at.String(), func(t *testing.T) {
@@ -251,7 +250,7 @@ func TestAStoppedDriverGoesOn(t *testing.T) {
 
 func stoppedAfter(t *testing.T, at shard.MoveStep) {
 	const rows = 500
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	w := r.write(3, rows)
 	stopped, goOn := make(chan struct{}), make(chan struct{})
 	m := r.mover("a", func(c *Config) { c.Lease = time.Minute })
@@ -268,7 +267,7 @@ func stoppedAfter(t *testing.T, at shard.MoveStep) {
 	end := r.start(m)
 	id := r.request("s1", "s2", some(), 1)
 	<-stopped
-	if _, err := connect(t, r.catalog).Exec(t.Context(), `update ringside.driver set until = '-infinity'`); err != nil {
+	if _, err := rig.Connect(t, r.catalog).Exec(t.Context(), `update ringside.driver set until = '-infinity'`); err != nil {
 		t.Fatal(err)
 	}
 	r.start(r.mover("b", nil))

@@ -30,28 +30,18 @@ func (r *fixture) status(id int64) catalog.Part {
 	return catalog.Part{}
 }
 
-func (r *fixture) eventually(what string, ok func() bool) {
-	r.t.Helper()
-	for deadline := time.Now().Add(4 * time.Minute); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // Promise P6: a block of writes that takes too long is undone, writes go on, and it is tried again. Called off, the move leaves nothing behind.
 func TestACutOverThatTakesTooLongIsUndone(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const rows = 500
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	w := r.write(3, rows)
 	r.start(r.mover("a", func(c *Config) { c.Block = time.Nanosecond }))
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("several attempts", func() bool { return r.status(id).Attempts >= 3 })
+	rig.Await(r.t, "several attempts", func() bool { return r.status(id).Attempts >= 3 })
 	before := w.sent.Load()
-	r.eventually("writes go on", func() bool { return w.sent.Load() > before+100 })
-	r.eventually("it says why", func() bool { return strings.Contains(r.status(id).Why, "the cut-over is tried again") })
+	rig.Await(r.t, "writes go on", func() bool { return w.sent.Load() > before+100 })
+	rig.Await(r.t, "it says why", func() bool { return strings.Contains(r.status(id).Why, "the cut-over is tried again") })
 	if _, open, err := r.journal.CancelMove(t.Context(), id); err != nil || !open {
 		t.Fatal(open, err)
 	}
@@ -67,15 +57,15 @@ func TestACutOverThatTakesTooLongIsUndone(t *testing.T) {
 
 // A transaction that stays open keeps the cut-over off, and nobody else waits for long; when it has ended, what it wrote is moved too.
 func TestAnOpenTransactionPutsTheCutOverOff(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 500
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	moving := some()
 	id := 0
 	for id = 1; ring.Vnode([]byte(itoa(id)))%16 != 0; id++ {
 	}
-	other := connect(t, r.dsn["s1"])
+	other := rig.Connect(t, r.dsn["s1"])
 	for _, sql := range []string{`begin`, `update counters set note = 'late' where id = ` + itoa(id)} {
 		if _, err := other.Exec(t.Context(), sql); err != nil {
 			t.Fatal(err)
@@ -84,9 +74,9 @@ func TestAnOpenTransactionPutsTheCutOverOff(t *testing.T) {
 	w := r.write(3, id-1) // others, lest they wait for its row
 	r.start(r.mover("a", nil))
 	move := r.request("s1", "s2", moving, 1)
-	r.eventually("it says why it waits", func() bool { return strings.Contains(r.status(move).Why, "open transaction") })
+	rig.Await(r.t, "it says why it waits", func() bool { return strings.Contains(r.status(move).Why, "open transaction") })
 	before := w.sent.Load()
-	r.eventually("writes go on", func() bool { return w.sent.Load() > before+10 })
+	rig.Await(r.t, "writes go on", func() bool { return w.sent.Load() > before+10 })
 	if _, err := other.Exec(t.Context(), `commit`); err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +101,7 @@ func itoa(n int) string {
 
 // Rows that differ on the destination are found before the commit, whatever made them so: the move is called off, the source goes on.
 func TestRowsThatDifferAreFound(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for name, harm := range map[string]string{
 		"changed": `update counters set n = n + 1000 where id = (select min(id) from counters)`,
@@ -121,7 +111,7 @@ func TestRowsThatDifferAreFound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const rows = 300
-			r := newRig(t, rows)
+			r := newFixture(t, rows)
 			w := r.write(2, rows)
 			m := r.mover("a", nil)
 			harmed := false
@@ -153,7 +143,7 @@ func TestRowsThatDifferAreFound(t *testing.T) {
 // While a shard's view is held for a cut-over nothing changes it, and no cut-over begins while the view is not settled.
 func TestRingChangesAndCutOversExcludeEachOther(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 200)
+	r := newFixture(t, 200)
 	m := r.mover("a", nil)
 	next := shard.View{Epoch: 8, Phase: shard.Preparing}
 	m.after = func(step shard.MoveStep) error {
@@ -171,7 +161,7 @@ func TestRingChangesAndCutOversExcludeEachOther(t *testing.T) {
 	r.mu.Unlock()
 	r.start(m)
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("it waits for the ring", func() bool { return strings.Contains(r.status(id).Why, "ring of cache servers is changing") })
+	rig.Await(r.t, "it waits for the ring", func() bool { return strings.Contains(r.status(id).Why, "ring of cache servers is changing") })
 	if got := r.text("s1", `select state from ringside.part`); got != "owned" {
 		t.Errorf("the source is %s", got)
 	}
@@ -186,13 +176,13 @@ func TestRingChangesAndCutOversExcludeEachOther(t *testing.T) {
 
 // A driver dies while it has the views kept, of one shard or of both, and the ring changes before another one takes over: the change goes on, and then the move.
 func TestViewsThatADeadDriverHeldAreLetGo(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, held := range [][]string{{"s2"}, {"s2", "s1"}} {
 		t.Run(strings.Join(held, " and "), func(t *testing.T) {
 			t.Parallel()
 			const rows = 100
-			r := newRig(t, rows)
+			r := newFixture(t, rows)
 			var died sync.Once
 			after := func(step shard.MoveStep) (err error) {
 				if step == shard.MoveCompare {
@@ -228,19 +218,18 @@ func TestViewsThatADeadDriverHeldAreLetGo(t *testing.T) {
 // What others have done before the move began may still have to be read from the source's log. Were it a TRUNCATE, what is cached of the rows would be flushed only where the source
 // is by then: so no vnode leaves it before.
 func TestNothingLeavesBeforeTheLogIsRead(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newRig(t, 50)
+	r := newFixture(t, 50)
 	r.exec("s1", `select pg_create_logical_replication_slot('ringside_' || current_database(), 'pgoutput')`)
 	t.Cleanup(func() { r.exec("s1", `select pg_drop_replication_slot('ringside_' || current_database())`) })
 	r.exec("s1", `update ringside.cdc set slot = 'ringside_' || current_database(), beat = clock_timestamp() - interval '1 second'`)
 	r.start(r.mover("a", nil))
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("it says why", func() bool { return strings.Contains(r.status(id).Why, "still to be read from its log") })
+	rig.Await(r.t, "it says why", func() bool { return strings.Contains(r.status(id).Why, "still to be read from its log") })
 	if got := r.text("s1", `select state from ringside.part`); got != "owned" {
 		t.Errorf("the part is %s already", got)
 	}
-	r.eventually("the part is moved", func() bool { // should a cut-over be tried twice, the second one wants a later mark
+	rig.Await(r.t, "the part is moved", func() bool { // should a cut-over be tried twice, the second one wants a later mark
 		r.exec("s1", `update ringside.cdc set beat = clock_timestamp()`)
 		return r.status(id).State.Ended()
 	})
@@ -252,9 +241,9 @@ func TestNothingLeavesBeforeTheLogIsRead(t *testing.T) {
 
 // Where invalidation was switched off, nobody reads the log any more, or pays the flush that may still be owed: rows move all the same.
 func TestNobodyIsWaitedForWhereNobodyFollows(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 50)
+	r := newFixture(t, 50)
 	r.exec("s1", `select pg_create_logical_replication_slot('ringside_' || current_database(), 'pgoutput')`)
 	t.Cleanup(func() { r.exec("s1", `select pg_drop_replication_slot('ringside_' || current_database())`) })
 	r.exec("s1", `update ringside.cdc set slot = 'ringside_' || current_database(), beat = clock_timestamp() - interval '1 day', flush_due = '{*}'`)
@@ -262,7 +251,7 @@ func TestNobodyIsWaitedForWhereNobodyFollows(t *testing.T) {
 	m.deps.Unfollowed = true
 	r.start(m)
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("it ends, or is held up", func() bool {
+	rig.Await(r.t, "it ends, or is held up", func() bool {
 		p := r.status(id)
 		return p.State.Ended() || strings.Contains(p.Why, "owes a flush")
 	})

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -31,7 +30,7 @@ func (r *fixture) needs(name string, users ...string) []origin.EndpointNeed {
 // supply does to a shard what a sidecar with the SQL endpoint does.
 func (r *fixture) supply(name string, users ...string) {
 	r.t.Helper()
-	r.until("the endpoint's needs are supplied", func() bool { // autovacuum may be in the way
+	rig.Await(r.t, "the endpoint's needs are supplied", func() bool { // autovacuum may be in the way
 		needs := r.needs(name, users...)
 		err := errors.Join(r.mover("supplier", nil).Supply(r.t.Context(), name, needs)...)
 		if err != nil && !errors.Is(err, errTableInUse) {
@@ -41,19 +40,10 @@ func (r *fixture) supply(name string, users ...string) {
 	})
 }
 
-func (r *fixture) until(what string, ok func() bool) {
-	r.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("it does not come about that %s", what)
-		}
-	}
-}
-
 // endpointTransaction is a session of the SQL endpoint that has run sql.
 func (r *fixture) endpointTransaction(name, sql string) *pgx.Conn {
 	r.t.Helper()
-	conn := connect(r.t, r.dsn[name])
+	conn := rig.Connect(r.t, r.dsn[name])
 	if _, err := conn.Exec(r.t.Context(), `set ringside.endpoint = on; `+sql); err != nil {
 		r.t.Fatal(err)
 	}
@@ -64,13 +54,13 @@ func (r *fixture) endpointTransaction(name, sql string) *pgx.Conn {
 func ownedRig(t *testing.T, rows int, more ...string) (*fixture, realpg.Owned) {
 	server := rig.Postgres(t)
 	one, two := server.OwnedDatabase(t, realpg.OwnedOptions{}), server.OwnedDatabase(t, realpg.OwnedOptions{})
-	return rigAt(t, rows, one.DSN, two.DSN, server.Database(t), more...), one
+	return fixtureAt(t, rows, one.DSN, two.DSN, server.Database(t), more...), one
 }
 
 // Promise P4: open transactions of the SQL endpoint hold up no change of the ring and no cut-over, nor the parts after
 // those whose rows they lock.
 func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows, parts = 40, partsAtOnce + 1
 	r, _ := ownedRig(t, rows)
@@ -99,7 +89,7 @@ func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
 	r.unkept.Store(false)
 
 	m := r.mover("a", nil)
-	watcher := connect(t, r.dsn["s2"])
+	watcher := rig.Connect(t, r.dsn["s2"])
 	m.after = func(step shard.MoveStep) error {
 		if step != shard.MoveCompare || early.PgConn().TxStatus() == 'I' { // one part compares at a time
 			return nil
@@ -116,7 +106,7 @@ func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
 	r.start(m)
 	id := r.request("s1", "s2", vnodes, parts)
 	holder := fmt.Sprintf("an open transaction on shard s1 is in the way (process %d", doomed.PgConn().PID())
-	r.until("the last part is done, and the others name the transaction that they wait for", func() bool {
+	rig.Await(r.t, "the last part is done, and the others name the transaction that they wait for", func() bool {
 		all, err := r.journal.Parts(t.Context(), parts, 0)
 		return err == nil && len(all) == parts && !slices.ContainsFunc(all, func(p catalog.Part) bool {
 			if p.State.Ended() {
@@ -151,7 +141,7 @@ func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
 func TestSupplyingTheEndpoint(t *testing.T) {
 	t.Parallel()
 	r, db := ownedRig(t, 1, `create table later (id int primary key)`)
-	super := connect(t, db.SuperuserDSN)
+	super := rig.Connect(t, db.SuperuserDSN)
 	group := db.Other + "_group"
 	if _, err := super.Exec(t.Context(), fmt.Sprintf(`create role %s role %s; alter role %[2]s noinherit`, group, db.Other)); err != nil {
 		t.Fatal(err)
@@ -171,7 +161,7 @@ func TestSupplyingTheEndpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.supply("s1", db.Other)
-	if _, err := connect(t, db.OtherDSN).Exec(t.Context(),
+	if _, err := rig.Connect(t, db.OtherDSN).Exec(t.Context(),
 		origin.ServesAllSQL+`; set role `+group+`; `+origin.ServesAllSQL); err != nil {
 		t.Errorf("the user, and a role that it may assume: %v", err)
 	}

@@ -33,7 +33,7 @@ func (r *fixture) pauseAfter(m *Mover, step shard.MoveStep) (during func(func())
 	return func(do func()) {
 		r.t.Helper()
 		defer close(resume)
-		r.eventually("the step "+step.String(), func() bool {
+		rig.Await(r.t, "the step "+step.String(), func() bool {
 			select {
 			case <-reached:
 				return true
@@ -72,11 +72,11 @@ func (r *fixture) wantDone(id int64) catalog.Part {
 
 // Invariant I13, for each way in which an asynchronous standby can be behind.
 func TestTheSourceKeepsItsRowsUntilTheStandbysHaveThem(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
 	db := server.OwnedDatabase(t, realpg.OwnedOptions{})
-	r := plainRig{rigAt(t, 20, shared.Database(t), db.DSN, shared.Database(t)), map[string]realpg.Owned{"s2": db}}
+	r := plainFixture{fixtureAt(t, 20, shared.Database(t), db.DSN, shared.Database(t)), map[string]realpg.Owned{"s2": db}}
 	r.asSuperuser("s2", `grant pg_monitor to `+db.Owner)
 	pair := server.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", nil)
@@ -106,10 +106,10 @@ func TestTheSourceKeepsItsRowsUntilTheStandbysHaveThem(t *testing.T) {
 
 // Invariant I13 for the shard map.
 func TestTheSourceKeepsItsRowsUntilTheMapIsDurable(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, journal := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
-	r := rigAt(t, 20, shared.Database(t), shared.Database(t), journal.DSN())
+	r := fixtureAt(t, 20, shared.Database(t), shared.Database(t), journal.DSN())
 	ofJournal := journal.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", nil)
 	during := r.pauseAfter(m, shard.MoveGive)
@@ -124,10 +124,10 @@ func TestTheSourceKeepsItsRowsUntilTheMapIsDurable(t *testing.T) {
 
 // Invariant I13 for the changes of tables.
 func TestChangesOfTablesWaitForStandbys(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
-	r := rigAt(t, 0, shared.Database(t), server.DSN(), shared.Database(t),
+	r := fixtureAt(t, 0, shared.Database(t), server.DSN(), shared.Database(t),
 		`create table notes (id bigint primary key)`, `create table colors (id bigint primary key)`)
 	r.exec("s1", `insert into notes select generate_series(1, 20); insert into colors values (1)`)
 	m := r.mover("a", nil)
@@ -145,7 +145,7 @@ func TestChangesOfTablesWaitForStandbys(t *testing.T) {
 		pair.Stall()
 		ended := make(chan error, 1)
 		go func() { ended <- step(t.Context()) }()
-		r.eventually("the step ends or waits", func() bool {
+		rig.Await(r.t, "the step ends or waits", func() bool {
 			stall, _ := m.Stall()
 			return len(ended) > 0 || strings.Contains(stall.Why, "of shard s2 is")
 		})
@@ -162,10 +162,9 @@ func TestChangesOfTablesWaitForStandbys(t *testing.T) {
 
 // Invariant I13: a commit can succeed without its synchronous standby, if the wait for that is cancelled.
 func TestAnUnconfirmedCommitIsNotPublished(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	shared, server := rig.Postgres(t), rig.OwnPostgres(t, nil)
-	r := rigAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
+	r := fixtureAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
 	pair := server.Pair(t, realpg.Synchronous)
 	m := r.mover("a", nil)
 	during := r.pauseAfter(m, shard.MoveClose)
@@ -173,7 +172,7 @@ func TestAnUnconfirmedCommitIsNotPublished(t *testing.T) {
 	id := r.request("s1", "s2", vnodesOfCounters(1, 10), 1)
 	during(pair.Stall)
 	for range 3 {
-		r.eventually("the driver waits for the standby", func() bool {
+		rig.Await(r.t, "the driver waits for the standby", func() bool {
 			return r.text("s2", `select count(pg_cancel_backend(pid))::text from pg_stat_activity
 where wait_event = 'SyncRep' and application_name like 'ringside mover%'`) != "0"
 		})
@@ -182,7 +181,7 @@ where wait_event = 'SyncRep' and application_name like 'ringside mover%'`) != "0
 		t.Fatalf("the source is %s", got)
 	}
 	pair.Failover()
-	r.sql["s2"] = connect(t, r.dsn["s2"])
+	r.sql["s2"] = rig.Connect(t, r.dsn["s2"])
 	r.wantDone(id)
 	r.wantCounters("s2", "10")
 	r.check()
@@ -191,10 +190,10 @@ where wait_event = 'SyncRep' and application_name like 'ringside mover%'`) != "0
 // Promise P4: a standby of the source that does not know of the cut-over would be a second owner. The role sees this
 // standby's position only by its slot.
 func TestNoCommitBeforeTheSourcesStandbyIsClosed(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0", "primary_slot_name": "second"})
-	r := plainRigOn(t, server, 20)
+	r := plainFixtureOn(t, server, 20)
 	r.asSuperuser("s1", `select pg_create_physical_replication_slot('second', true)`)
 	pair := server.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", func(c *Config) { c.Block = time.Second })
@@ -207,7 +206,7 @@ func TestNoCommitBeforeTheSourcesStandbyIsClosed(t *testing.T) {
 		t.Fatalf("the destination is %s", got)
 	}
 	pair.Failover()
-	r.sql["s1"] = connect(t, r.dsn["s1"])
+	r.sql["s1"] = rig.Connect(t, r.dsn["s1"])
 	r.wantDone(id)
 	r.check()
 }

@@ -39,9 +39,9 @@ func TestForeignKeyRefusal(t *testing.T) {
 
 // I12. Bills refer to loans without the shard key, by a key that is declared on one of their partitions.
 func TestLinks(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 0, `create table loans (id int primary key, who int not null);
+	r := newFixture(t, 0, `create table loans (id int primary key, who int not null);
 create table bills (id int primary key, who int not null, loan int) partition by range (id);
 create table bills_new partition of bills for values from (0) to (maxvalue);
 create table bills_old partition of bills default;
@@ -77,7 +77,7 @@ insert into bills select i, i, i from generate_series(1, 200) i; insert into bil
 
 	// moveWith writes a pair right after a step.
 	moveWith := func(after shard.MoveStep, sql string) (id int64, stop func()) {
-		m, writer, written := r.mover("a", nil), connect(t, r.dsn["s1"]), false
+		m, writer, written := r.mover("a", nil), rig.Connect(t, r.dsn["s1"]), false
 		m.after = func(step shard.MoveStep) (err error) {
 			if step == after && !written {
 				written = true

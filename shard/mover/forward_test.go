@@ -13,7 +13,7 @@ import (
 
 // Guards P4: a shard that had rows two moves ago names the one that has them now, whether they went by vnode or by shard key.
 func TestAFormerOwnerNamesThePresentOne(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	r := newTenantRig(t, 1000)
 	m := r.mover("a", nil)
@@ -35,9 +35,9 @@ func TestAFormerOwnerNamesThePresentOne(t *testing.T) {
 // Parts that are called off together end on one shard at the same time.
 func TestForwardingTakesTurns(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 0)
+	r := newFixture(t, 0)
 	begin := func(vnode int) pgx.Tx {
-		tx, err := connect(t, r.dsn["s1"]).Begin(t.Context())
+		tx, err := rig.Connect(t, r.dsn["s1"]).Begin(t.Context())
 		if err == nil {
 			_, err = tx.Exec(t.Context(), `update ringside.owner set state = 'moved', moved_to = 's2' where vnode = $1`, vnode)
 		}

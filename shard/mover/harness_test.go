@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { rig.Main(m) }
 
 const viewTTL = 200 * time.Millisecond
 
-// rig is two shards with a table of counters, s1 owning all of it, and what a sidecar has around a Mover: a map, a fleet, and keepers of views.
+// fixture is two shards with a table of counters, s1 owning all of it, and what a sidecar has around a Mover: a map, a fleet, and keepers of views.
 type fixture struct {
 	t       testing.TB
 	dsn     map[string]string
@@ -50,13 +50,25 @@ type fixture struct {
 const countersTable = `create table counters (id bigint primary key, n bigint not null default 0, note text unique, at timestamptz default now(),
 	twice bigint generated always as (n * 2) stored)`
 
-// newRig makes the shards in two databases of one server, or on servers that the test may kill.
-func newRig(t testing.TB, rows int, more ...string) *fixture {
-	server := rig.Postgres(t)
-	return rigAt(t, rows, server.Database(t), server.Database(t), server.Database(t), more...)
+// newFixture makes the shards in two databases of one server, or on servers that the test may kill.
+func newFixture(t testing.TB, rows int, more ...string) *fixture {
+	return fixtureAt(t, rows, installedS1(t), installedS2(t), rig.Postgres(t).Database(t), more...)
 }
 
-func rigAt(t testing.TB, rows int, one, two, journal string, more ...string) *fixture {
+var installedS1, installedS2 = installed("s1", every(1)), installed("s2", nil)
+
+// installed makes databases that have the schema ringside, so that fixtureAt finds nothing left to install.
+func installed(name string, owned []uint16) func(testing.TB) string {
+	return rig.Template(func(t testing.TB, dsn string) {
+		cfg := origin.Config{ConnectTimeout: time.Minute, QueueWait: time.Minute, AdminTimeout: time.Minute}
+		fleet := origin.New(cfg, nil, slog.New(slog.DiscardHandler))
+		defer fleet.Close()
+		rig.Must(t, fleet.Apply([]origin.ShardConfig{{Name: name, DSN: dsn, MaxConnections: 16}}))
+		rig.Must(t, fleet.Install(t.Context(), name, shard.View{Epoch: 7, Phase: shard.Done}, []byte("topology"), owned))
+	})
+}
+
+func fixtureAt(t testing.TB, rows int, one, two, journal string, more ...string) *fixture {
 	t.Helper()
 	r := &fixture{t: t, dsn: map[string]string{"s1": one, "s2": two}, catalog: journal, sql: map[string]*pgx.Conn{}, pause: 50 * time.Millisecond}
 	r.ring = Ring{Epoch: 7, Settled: true, Shards: []string{"s1", "s2"}, Weights: []uint32{1, 1}, Owners: make([]uint16, ring.Vnodes)}
@@ -79,7 +91,7 @@ func rigAt(t testing.TB, rows int, one, two, journal string, more ...string) *fi
 		all[v] = uint16(v)
 	}
 	for name, owned := range map[string][]uint16{"s1": all, "s2": nil} {
-		r.sql[name] = connect(t, r.dsn[name])
+		r.sql[name] = rig.Connect(t, r.dsn[name])
 		for _, sql := range append([]string{countersTable}, more...) {
 			r.exec(name, sql)
 		}
@@ -100,20 +112,6 @@ func rigAt(t testing.TB, rows int, one, two, journal string, more ...string) *fi
 	r.sidecars.Go(func() { _ = r.fleet.Run(ctx) })
 	r.sidecars.Go(func() { r.keep(ctx) })
 	return r
-}
-
-func connect(t testing.TB, dsn string) *pgx.Conn {
-	t.Helper()
-	conn, err := pgx.Connect(context.Background(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		_ = conn.Close(ctx) // the test may have killed its server
-	})
-	return conn
 }
 
 // keep brings the shards to the epoch of the map, as keepers do.
@@ -231,48 +229,42 @@ func (r *fixture) heard() {
 	}
 	defer func() { _ = conn.Close(context.Background()) }() // it only reads
 	last, reports := "", -1
-	for deadline := time.Now().Add(time.Minute); reports < 2; time.Sleep(10 * time.Millisecond) {
+	err = rig.Poll(rig.Limit, func() error {
+		const versions = `select coalesce(string_agg(xmin::text, ' ' order by id), '') from ringside.move_part`
 		var now string
-		if err := conn.QueryRow(context.Background(), `select coalesce(string_agg(xmin::text, ' ' order by id), '') from ringside.move_part`).Scan(&now); err != nil {
-			r.t.Error(err)
-			return
+		if err := conn.QueryRow(context.Background(), versions).Scan(&now); err != nil {
+			return err
 		}
 		if now != last {
 			last = now
 			reports++
 		}
-		if time.Now().After(deadline) {
-			r.t.Error("the driver reports nothing")
-			return
+		if reports < 2 {
+			return errors.New("the driver reports nothing")
 		}
+		return nil
+	})
+	if err != nil {
+		r.t.Error(err)
 	}
 }
 
 // await waits until all parts of a move have ended, and returns them.
 func (r *fixture) await(id int64) []catalog.Part {
 	r.t.Helper()
-	for deadline := time.Now().Add(4 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	var parts []catalog.Part
+	rig.Must(r.t, rig.Poll(2*rig.Limit, func() error {
 		all, err := r.journal.Parts(context.Background(), 100, 0)
-		var parts []catalog.Part
-		open := 0
-		for _, p := range all {
-			if p.Move == id {
-				parts = append(parts, p)
-				if !p.State.Ended() {
-					open++
-				}
-			}
+		parts = slices.DeleteFunc(all, func(p catalog.Part) bool { return p.Move != id })
+		if len(parts) == 0 {
+			return errors.Join(err, errors.New("the move has no part"))
 		}
-		if err == nil && open == 0 && len(parts) > 0 {
-			return parts
+		if i := slices.IndexFunc(parts, func(p catalog.Part) bool { return !p.State.Ended() }); i >= 0 {
+			return fmt.Errorf("part %d has not ended: %s: %+v", parts[i].ID, parts[i].State, parts[i].Progress)
 		}
-		if time.Now().After(deadline) {
-			for i := range parts {
-				parts[i].Vnodes = nil
-			}
-			r.t.Fatalf("the move has not ended: %+v, %v", parts, err)
-		}
-	}
+		return err
+	}))
+	return parts
 }
 
 func (r *fixture) exec(name, sql string, args ...any) {

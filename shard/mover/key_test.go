@@ -17,7 +17,7 @@ const eventsTable = `create table events (tenant text, id bigint, body text, pri
 
 // newKeyRig is a rig with a second table, of which shard key 1 has many rows.
 func newKeyRig(t testing.TB, rows, events int) *fixture {
-	r := newRig(t, rows, eventsTable)
+	r := newFixture(t, rows, eventsTable)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('events', 'tenant')`)
 	}
@@ -70,7 +70,7 @@ func (r *fixture) holds(key, want string, events int) {
 // Promises P3 and P4: shard keys move under writers, with the rows of all tables that they have; their vnodes move to where they are, and away from there, and they
 // stay.
 func TestShardKeysMoveUnderWriters(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	const rows, events = 200, 3000
 	r := newKeyRig(t, rows, events)
 	w := r.write(4, rows)
@@ -113,7 +113,7 @@ func TestShardKeysMoveUnderWriters(t *testing.T) {
 
 // Promise P4: the driver of a key's move dies after each step that is another one for keys, and a second one takes over; then the same when the key's override ends, and when one begins where it is.
 func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)
@@ -157,7 +157,6 @@ func TestTheDriverOfAKeyDiesAfterEachStep(t *testing.T) {
 
 // Promise P4: a key's move is called off in the middle of the cut-over, and leaves nothing behind.
 func TestAKeysMoveIsCalledOff(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const rows = 100
 	r := newKeyRig(t, rows, 500)

@@ -16,27 +16,27 @@ import (
 	"ringside/shard/catalog"
 )
 
-// plainRig is a rig whose shards belong to roles that are no superusers.
-type plainRig struct {
+// plainFixture is a rig whose shards belong to roles that are no superusers.
+type plainFixture struct {
 	*fixture
 	db map[string]realpg.Owned
 }
 
-func newPlainRig(t *testing.T, rows int, more ...string) plainRig {
-	return plainRigOn(t, rig.Postgres(t), rows, more...)
+func newPlainFixture(t *testing.T, rows int, more ...string) plainFixture {
+	return plainFixtureOn(t, rig.Postgres(t), rows, more...)
 }
 
-// plainRigOn has s1 on a server of the caller's choice.
-func plainRigOn(t *testing.T, first *realpg.Server, rows int, more ...string) plainRig {
+// plainFixtureOn has s1 on a server of the caller's choice.
+func plainFixtureOn(t *testing.T, first *realpg.Server, rows int, more ...string) plainFixture {
 	t.Helper()
 	shared := rig.Postgres(t)
 	db := map[string]realpg.Owned{"s1": first.OwnedDatabase(t, realpg.OwnedOptions{}), "s2": shared.OwnedDatabase(t, realpg.OwnedOptions{})}
-	return plainRig{rigAt(t, rows, db["s1"].DSN, db["s2"].DSN, shared.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, more...), db}
+	return plainFixture{fixtureAt(t, rows, db["s1"].DSN, db["s2"].DSN, shared.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, more...), db}
 }
 
-func (r plainRig) asSuperuser(name, sql string) {
+func (r plainFixture) asSuperuser(name, sql string) {
 	r.t.Helper()
-	if _, err := connect(r.t, r.db[name].SuperuserDSN).Exec(context.Background(), sql); err != nil {
+	if _, err := rig.Connect(r.t, r.db[name].SuperuserDSN).Exec(context.Background(), sql); err != nil {
 		r.t.Fatalf("%s: %s: %v", name, sql, err)
 	}
 }
@@ -96,9 +96,8 @@ const (
 // Tables without the column ringside_vnode move with their vnodes and by overrides, also between different partitions,
 // and while rows change their partition.
 func TestTablesWithoutTheColumnMove(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newPlainRig(t, 0, partitionedEvents, notesTable)
+	r := newPlainFixture(t, 0, partitionedEvents, notesTable)
 	r.script(map[string]string{
 		"s1": `create table early partition of events for values from (0) to (10);
 			create table late partition of events for values from (10) to (20)`,
@@ -147,9 +146,9 @@ func TestTablesWithoutTheColumnMove(t *testing.T) {
 
 // A page is found and read by the index, with or without statistics, and no vnode is computed to read it.
 func TestPagesOfComputedVnodesUseTheIndex(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 0, partitionedEvents, `create table early partition of events for values from (0) to (10);
+	r := newPlainFixture(t, 0, partitionedEvents, `create table early partition of events for values from (0) to (10);
 		create table late partition of events for values from (10) to (20)`)
 	r.exec("s1", eventsRows)
 	r.shardTable("events", "token")
@@ -193,9 +192,9 @@ func TestPagesOfComputedVnodesUseTheIndex(t *testing.T) {
 
 // Each thing that would put rows out of reach is refused, once, with its cure.
 func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 10, notesTable, `create table part (id bigint primary key)`, `create schema app; create table app.counters (id bigint primary key)`)
+	r := newPlainFixture(t, 10, notesTable, `create table part (id bigint primary key)`, `create schema app; create table app.counters (id bigint primary key)`)
 	r.shardTable("notes", "author")
 	m, ask := r.mover("a", nil), Request{To: "s2", Vnodes: every(1024)}
 	var placed []Placement
@@ -238,18 +237,17 @@ func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
 }
 
 func TestPlanRefusesAnotherEncoding(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	server := rig.Postgres(t)
 	latin := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})
-	r := rigAt(t, 10, latin.DSN, server.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, server.Database(t))
+	r := fixtureAt(t, 10, latin.DSN, server.OwnedDatabase(t, realpg.OwnedOptions{}).DSN, server.Database(t))
 	r.wantPlan(r.mover("a", nil), Request{To: "s2", Vnodes: some()}, "shard s1 has the encoding LATIN1, shard s2 has UTF8")
 }
 
 func TestPlanRefusesATransactionPooler(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 10)
+	r := newPlainFixture(t, 10)
 	pooled := realpgbouncer.Start(t, r.dsn["s2"], realpgbouncer.Options{Mode: realpgbouncer.Transaction}).DSN()
 	m := r.mover("a", nil)
 	m.deps.DSN = func(name string) (string, bool) {
@@ -261,9 +259,9 @@ func TestPlanRefusesATransactionPooler(t *testing.T) {
 // Verify counts rows by the column that they are looked up by, whether the table is attached by it, by another, or not
 // at all.
 func TestVerifyFindsRowsOutOfReach(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 0, notesTable, `create table late (id bigint primary key)`)
+	r := newPlainFixture(t, 0, notesTable, `create table late (id bigint primary key)`)
 	r.shardTable("notes", "author")
 	r.exec("s1", `insert into notes select n, n + 1000 from generate_series(1, 200) n; insert into late select generate_series(1, 200)`)
 	m := r.mover("a", nil)

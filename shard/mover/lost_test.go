@@ -4,14 +4,11 @@ import (
 	"bufio"
 	"encoding/binary"
 	"io"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/rig"
 	"ringside/shard"
@@ -32,52 +29,29 @@ type wire struct {
 
 func newWire(t *testing.T, dsn string) *wire {
 	t.Helper()
-	cfg, err := pgx.ParseConfig(dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := net.JoinHostPort(cfg.Host, itoa(int(cfg.Port)))
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	late := make(chan struct{})
-	w := &wire{dsn: strings.Replace(dsn, server, listener.Addr().String(), 1), letGo: sync.OnceFunc(func() { close(late) }), end: make(chan struct{})}
-	if w.dsn == dsn {
-		t.Fatalf("%s does not name %s", dsn, server)
-	}
-	var conns sync.WaitGroup
-	conns.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			upstream, err := net.Dial("tcp", server)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			conns.Go(func() {
-				_, _ = io.Copy(client, upstream)
-				_ = client.Close()
-			})
-			conns.Go(func() {
-				w.forward(upstream, client, late)
-				_ = upstream.Close()
-			})
+	w := &wire{letGo: sync.OnceFunc(func() { close(late) }), end: make(chan struct{})}
+	_, w.dsn = rig.RelayDSN(t, dsn, func() (toServer, toClient rig.Copier) {
+		client := make(chan io.Closer, 1)
+		toServer = func(to io.Writer, from io.Reader) error {
+			w.forward(to, from, <-client, late)
+			return nil
 		}
+		toClient = func(to io.Writer, from io.Reader) error {
+			client <- to.(io.Closer)
+			_, _ = io.Copy(to, from) // an error would end the server's side too
+			return nil
+		}
+		return toServer, toClient
 	})
 	t.Cleanup(func() {
 		w.letGo()
 		close(w.end)
-		_ = listener.Close()
-		conns.Wait()
 	})
 	return w
 }
 
-func (w *wire) forward(to, from net.Conn, letGo <-chan struct{}) {
+func (w *wire) forward(to io.Writer, from io.Reader, client io.Closer, letGo <-chan struct{}) {
 	in := bufio.NewReader(from)
 	for first := true; ; first = false {
 		head := make([]byte, 5)
@@ -92,7 +66,7 @@ func (w *wire) forward(to, from net.Conn, letGo <-chan struct{}) {
 			return
 		}
 		if !first && head[0] == 'Q' && string(body) == "commit\x00" && w.armed.CompareAndSwap(true, false) {
-			_ = from.Close()
+			_ = client.Close()
 			w.withheld.Store(true)
 			<-letGo
 			_, _ = to.Write(append(head, body...))
@@ -112,10 +86,9 @@ func (w *wire) forward(to, from net.Conn, letGo <-chan struct{}) {
 
 // Promise P4: a commit whose connection was lost reaches the destination when the driver has looked again. There are never two owners.
 func TestACommitThatComesLate(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const rows = 300
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	wire := newWire(t, r.dsn["s2"])
 	r.dsn["s2"] = wire.dsn
 	w := r.write(2, rows)
@@ -132,7 +105,7 @@ func TestACommitThatComesLate(t *testing.T) {
 	}
 	r.start(m)
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("it ends", func() bool {
+	rig.Await(r.t, "it ends", func() bool {
 		// In this order: what the destination owns it keeps, and the source may have been frozen since it was asked.
 		if r.text("s2", `select state from ringside.part`) == "owned" && r.text("s1", `select state from ringside.part`) == "owned" {
 			t.Fatal("both shards own the vnodes")
@@ -151,11 +124,11 @@ func TestACommitThatComesLate(t *testing.T) {
 
 // A destination that stands still in the cut-over, its connections open, does not keep writers waiting: the source is thawed, and the move goes on when it is back.
 func TestADestinationThatStandsStill(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 300
 	shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
-	r := rigAt(t, rows, shared.Database(t), mortal.DSN(), shared.Database(t))
+	r := fixtureAt(t, rows, shared.Database(t), mortal.DSN(), shared.Database(t))
 	m := r.mover("a", func(c *Config) { c.Block = time.Second })
 	frozen := make(chan struct{})
 	stand := sync.OnceFunc(func() {
@@ -177,12 +150,9 @@ func TestADestinationThatStandsStill(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("it is never frozen")
 	}
-	for deadline := time.Now().Add(time.Minute); r.text("s1", `select state from ringside.part`) != "owned"; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Error("writers wait for a minute")
-			break
-		}
-	}
+	rig.Within(t, time.Minute, "writers pass again", func() bool {
+		return r.text("s1", `select state from ringside.part`) == "owned"
+	})
 	if err := mortal.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -194,11 +164,10 @@ func TestADestinationThatStandsStill(t *testing.T) {
 
 // The source dies right after the commit, and stays away: the map says who owns the vnodes all the same, and the destination's view is let go. When it is back, it is cleaned up.
 func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const rows = 300
 	shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
-	r := rigAt(t, rows, mortal.DSN(), shared.Database(t), shared.Database(t))
+	r := fixtureAt(t, rows, mortal.DSN(), shared.Database(t), shared.Database(t))
 	m := r.mover("a", func(c *Config) { c.Patience = 300 * time.Millisecond })
 	var committed sync.Once
 	m.after = func(step shard.MoveStep) error {
@@ -221,17 +190,12 @@ func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
 		"it says what it waits for":  func() bool { return strings.Contains(r.status(id).Why, "the source cannot be asked") },
 		"its new owner takes writes": func() bool { return r.text("s2", `select state from ringside.part`) == "owned" },
 	} {
-		for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(50 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Errorf("never: %s", what)
-				break
-			}
-		}
+		rig.Within(t, time.Minute, what, ok)
 	}
 	if err := mortal.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.sql["s1"] = connect(t, r.dsn["s1"])
+	r.sql["s1"] = rig.Connect(t, r.dsn["s1"])
 	if p := r.await(id)[0]; p.State != catalog.PartDone {
 		t.Errorf("%s: %+v", p.State, p.Progress)
 	}
@@ -240,7 +204,7 @@ func TestTheSourceStaysAwayAfterTheCommit(t *testing.T) {
 
 // One of the shards dies right before the cut-over, and stays away: the view of the other one is let go, so that the ring can change there, whoever drives the move by then.
 func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, c := range []struct {
 		dies, stays string
@@ -248,7 +212,7 @@ func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
 	}{{"s1", "s2", "a"}, {"s1", "s2", "b"}, {"s2", "s1", "a"}, {"s2", "s1", "b"}} {
 		shared, mortal := rig.Postgres(t), rig.OwnPostgres(t, nil)
 		dsn := map[string]string{c.dies: mortal.DSN(), c.stays: shared.Database(t)}
-		r := rigAt(t, 300, dsn["s1"], dsn["s2"], shared.Database(t))
+		r := fixtureAt(t, 300, dsn["s1"], dsn["s2"], shared.Database(t))
 		m := r.mover("a", nil)
 		held := make(chan struct{})
 		die := sync.OnceFunc(func() {
@@ -277,11 +241,11 @@ func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
 			stop()
 			r.start(r.mover("b", nil))
 		}
-		r.eventually("the view is the shard's", func() bool { return r.text(c.stays, `select (cutover is null)::text from ringside.view`) == "true" })
+		rig.Await(r.t, "the view is the shard's", func() bool { return r.text(c.stays, `select (cutover is null)::text from ringside.view`) == "true" })
 		if err := mortal.Restart(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		r.sql[c.dies] = connect(t, r.dsn[c.dies])
+		r.sql[c.dies] = rig.Connect(t, r.dsn[c.dies])
 		if p := r.await(id)[0]; p.State != catalog.PartDone {
 			t.Errorf("%v: %s: %+v", c, p.State, p.Progress)
 		}
@@ -291,10 +255,10 @@ func TestAShardStaysAwayBeforeTheCommit(t *testing.T) {
 
 // Promise P4: a destination loses what it had taken last, after it was compared, as a standby would that is promoted. The driver's session ends with that: all is compared again.
 func TestADestinationThatLosesItsLastChanges(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 3000
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	m := r.mover("a", nil)
 	changed, lost := false, false
 	m.after = func(step shard.MoveStep) error {
@@ -332,11 +296,11 @@ func TestADestinationThatLosesItsLastChanges(t *testing.T) {
 
 // What was begun on the shards is called off there, also if the journal could not be told that it was begun.
 func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	id := r.request("s1", "s2", some(), 1)
-	other := connect(t, r.catalog)
+	other := rig.Connect(t, r.catalog)
 	for _, sql := range []string{`begin`, `select from ringside.move_part for update`} {
 		if _, err := other.Exec(t.Context(), sql); err != nil {
 			t.Fatal(err)
@@ -360,9 +324,9 @@ func TestCalledOffBeforeTheJournalKnowsThatItWasBegun(t *testing.T) {
 
 // A part to a shard that was removed in the very moment when the move was begun waits, says why, can be called off, and keeps nobody else waiting.
 func TestAPartToAShardThatIsGone(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	gone := r.request("s1", "s9", some(), 4)
 	var others []uint16
 	for _, v := range some() {
@@ -372,7 +336,7 @@ func TestAPartToAShardThatIsGone(t *testing.T) {
 	if p := r.await(r.request("s1", "s2", others, 1))[0]; p.State != catalog.PartDone {
 		t.Errorf("%s: %+v", p.State, p.Progress)
 	}
-	r.eventually("it says why", func() bool { return strings.Contains(r.status(gone).Why, "shard s9 is not in the topology") })
+	rig.Await(r.t, "it says why", func() bool { return strings.Contains(r.status(gone).Why, "shard s9 is not in the topology") })
 	if p := r.status(gone); p.State != catalog.PartWaiting || !p.Started.IsZero() {
 		t.Errorf("%+v", p)
 	}
@@ -389,16 +353,16 @@ func TestAPartToAShardThatIsGone(t *testing.T) {
 
 // A driver is lost in the middle of a COPY, and its server does not hear of it. Another one takes over all the same.
 func TestADriverThatIsLostInACopy(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 300)
+	r := newFixture(t, 300)
 	wire := newWire(t, r.dsn["s2"])
 	direct := r.dsn["s2"]
 	r.dsn["s2"] = wire.dsn
 	wire.stall.Store(true)
 	end := r.start(r.mover("a", nil))
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("it copies", wire.stalled.Load)
+	rig.Await(r.t, "it copies", wire.stalled.Load)
 	end()
 	r.dsn["s2"] = direct
 	r.start(r.mover("b", nil))

@@ -1,9 +1,7 @@
 package mover
 
 import (
-	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/rig"
 	"ringside/shard/catalog"
@@ -11,9 +9,9 @@ import (
 
 // Promises P3 and P4: while writers increment rows, half of the vnodes move, and move back.
 func TestMoveThereAndBackUnderWriters(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	const rows = 2000
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	w := r.write(8, rows)
 	r.start(r.mover("a", nil))
 	for _, ends := range [][2]string{{"s1", "s2"}, {"s2", "s1"}} {
@@ -33,21 +31,13 @@ func TestMoveThereAndBackUnderWriters(t *testing.T) {
 
 // Promise P3: a row whose cached copies are still to be deleted does not move, since readers by the new map would not hear of it.
 func TestAMoveWaitsForTheOutbox(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	const rows = 500
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	r.exec("s1", `insert into ringside.outbox (key, vnode, shard_vnode) values ('counter:1', 0, $1), ('counter:2', 0, 1)`, int(some()[3]))
 	r.start(r.mover("a", nil))
 	id := r.request("s1", "s2", some(), 1)
-	for deadline := time.Now().Add(4 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		parts, err := r.journal.Parts(t.Context(), 1, 0)
-		if err == nil && len(parts) == 1 && strings.Contains(parts[0].Why, errOwed.Error()) {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the move does not say what it waits for: %v, %v", parts, err)
-		}
-	}
+	r.awaitReason(id, errOwed.Error())
 	if got := r.text("s2", `select count(*)::text from ringside.ownership where state = 'owned'`); got != "0" {
 		t.Errorf("%s vnodes have moved", got)
 	}

@@ -18,7 +18,7 @@ import (
 // The table of a keyspace is named as PostgreSQL keeps the name, whatever must be quoted in SQL.
 func TestTablesWithNamesThatAreQuoted(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 10, `create table "user" (id bigint primary key)`, `create table "Order" (id bigint primary key)`)
+	r := newFixture(t, 10, `create table "user" (id bigint primary key)`, `create table "Order" (id bigint primary key)`)
 	m := r.mover("a", nil)
 	tables := []string{"user", "Order", "public.Order", "counters"}
 	m.deps.Tables = func() []string { return tables }
@@ -47,9 +47,9 @@ func TestTablesWithNamesThatAreQuoted(t *testing.T) {
 
 // A journal that was lost, and begins anew, does not give parts the ids of those that the shards remember: they would count as ended.
 func TestALostJournalBeginsAnew(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	m := r.mover("a", nil)
 	stop := r.start(m)
 	r.moveVnodes(m, "s1", "s2", some()...)
@@ -78,17 +78,17 @@ func TestALostJournalBeginsAnew(t *testing.T) {
 
 // A prepared transaction keeps the cut-over off as any other that has written; it belongs to no process, so it is named.
 func TestAPreparedTransactionIsNamed(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, own := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"max_prepared_transactions": "2"})
-	r := rigAt(t, 100, own.DSN(), shared.Database(t), shared.Database(t))
+	r := fixtureAt(t, 100, own.DSN(), shared.Database(t), shared.Database(t))
 	for _, sql := range []string{`begin`, `update counters set n = n + 1 where id = 1`, `prepare transaction 'forgotten'`} {
 		r.exec("s1", sql)
 	}
 	m := r.mover("a", nil)
 	id := r.request("s1", "s2", some(), 1)
 	r.start(m)
-	r.eventually("it says who is in the way", func() bool { return strings.Contains(r.status(id).Why, "prepared transaction 'forgotten'") })
+	rig.Await(r.t, "it says who is in the way", func() bool { return strings.Contains(r.status(id).Why, "prepared transaction 'forgotten'") })
 	r.exec("s1", `commit prepared 'forgotten'`)
 	if p := r.await(id)[0]; p.State != catalog.PartDone {
 		t.Errorf("%s: %+v", p.State, p.Progress)
@@ -98,9 +98,9 @@ func TestAPreparedTransactionIsNamed(t *testing.T) {
 
 // Changes of a table that are not noted any more while its rows are moved are not lost: the move is called off.
 func TestATablesTriggerIsSwitchedOffDuringAMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 300)
+	r := newFixture(t, 300)
 	m := r.mover("a", nil)
 	var compared sync.Once
 	m.after = func(step shard.MoveStep) error {
@@ -126,9 +126,9 @@ func TestATablesTriggerIsSwitchedOffDuringAMove(t *testing.T) {
 
 // TRUNCATE is refused while rows are moved, also to a transaction whose snapshot is older than the move; that of others goes on.
 func TestTruncateAtEveryIsolationLevel(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	for _, level := range []string{"read committed", "repeatable read", "serializable"} {
 		for name := range r.dsn {
 			r.script(map[string]string{name: `begin isolation level ` + level + `; select count(*) from counters; truncate counters; rollback`})
@@ -137,7 +137,7 @@ func TestTruncateAtEveryIsolationLevel(t *testing.T) {
 	type session struct{ shard, level, code string }
 	others := map[session]func(sql string) error{}
 	for _, s := range []session{{"s1", "read committed", "RS003"}, {"s2", "read committed", "RS003"}, {"s1", "repeatable read", "40001"}, {"s2", "serializable", "40001"}} {
-		conn := connect(t, r.dsn[s.shard])
+		conn := rig.Connect(t, r.dsn[s.shard])
 		others[s] = func(sql string) error {
 			_, err := conn.PgConn().Exec(context.Background(), sql).ReadAll()
 			return err
@@ -183,22 +183,18 @@ func TestTruncateAtEveryIsolationLevel(t *testing.T) {
 
 // Whoever changes a shard's view keeps its writers waiting meanwhile. So a part that begins, for which much is looked up on both shards, does not keep the view locked.
 func TestABeginningPartDoesNotHoldTheView(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 10)
+	r := newFixture(t, 10)
 	r.script(map[string]string{"s1": `begin; lock table ringside.override`})
 	m := r.mover("a", nil)
 	r.start(m)
 	id := r.request("s1", "s2", some(), 1)
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if r.text("s1", `select count(*)::text from pg_locks where relation = 'ringside.override'::regclass and not granted`) != "0" &&
-			r.text("s2", `select count(*)::text from pg_locks where relation = 'ringside.override'::regclass and granted and mode = 'ShareRowExclusiveLock'`) != "0" {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the source is not asked for its overrides")
-		}
-	}
+	rig.Await(t, "the source is asked for its overrides", func() bool {
+		const locks = `select count(*)::text from pg_locks where relation = 'ringside.override'::regclass and `
+		return r.text("s1", locks+`not granted`) != "0" &&
+			r.text("s2", locks+`granted and mode = 'ShareRowExclusiveLock'`) != "0"
+	})
 	r.exec("s2", `select from ringside.view for update nowait`)
 	r.script(map[string]string{"s1": `commit`})
 	if p := r.await(id)[0]; p.State != catalog.PartDone {

@@ -12,7 +12,7 @@ import (
 // Promise P9: no session of the mover is used on the database of another cluster.
 func TestForeignShardIsRefused(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	r.exec("s2", `update ringside.view set topology = 'theirs'`)
 	m := r.mover("a", nil)
 	m.deps.Owns = func(topology []byte) error {

@@ -44,11 +44,11 @@ func TestTheEstimateUsesTheRate(t *testing.T) {
 // The parts of a move share its pace, which a new driver takes from the journal. That journal is the release's, which
 // has no column for it.
 func TestTheRateIsKeptWithTheMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rate = 200
-	r := newPlainRig(t, 4000)
-	if _, err := connect(t, r.catalog).Exec(t.Context(), `alter table ringside.move drop column pace`); err != nil {
+	r := newPlainFixture(t, 4000)
+	if _, err := rig.Connect(t, r.catalog).Exec(t.Context(), `alter table ringside.move drop column pace`); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.journal.OpenParts(t.Context()); err != nil {

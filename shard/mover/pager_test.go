@@ -9,15 +9,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/rig"
 	"ringside/ring"
 )
 
 // Pages are small, hold each row once, and together also what only another shard has: of vnodes without rows here, and beyond the first and the last keys.
 func TestPagesHoldAllRowsOnce(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newRig(t, 0, wideTable)
+	r := newFixture(t, 0, wideTable)
 	r.exec("s1", wideRows)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('wide', 'tenant')`)
@@ -83,7 +81,7 @@ func TestPagesHoldAllRowsOnce(t *testing.T) {
 // all rows for each of them: 24 s for 4,559 rows.
 func TestRowsAreNotJoinedWithTheirOwners(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 0, wideTable)
+	r := newFixture(t, 0, wideTable)
 	r.exec("s1", wideRows)
 	r.exec("s1", `select ringside.attach('wide', 'tenant')`)
 	r.exec("s1", `update ringside.owner set move_id = 1 where vnode % 3 = 0`)

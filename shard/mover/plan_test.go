@@ -91,9 +91,9 @@ func TestCut(t *testing.T) {
 
 // Each thing that speaks against a move is said before it is begun, all at once, and nothing is written down.
 func TestPreflight(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 10)
+	r := newFixture(t, 10)
 	m := r.mover("a", nil)
 	const parents = `create table parents (id bigint primary key); alter table counters add column p bigint references parents`
 	const orphans = `alter table counters drop column p; drop table parents`
@@ -245,7 +245,7 @@ func TestHowATableIsAttachedAgain(t *testing.T) {
 // What is not as the map says is told.
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	m := r.mover("a", nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

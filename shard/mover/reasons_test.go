@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -14,15 +15,17 @@ import (
 // awaitReason waits until the status of a move has a text.
 func (r *fixture) awaitReason(id int64, want string) {
 	r.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	rig.Eventually(r.t, func() error {
 		p := r.status(id)
 		if strings.Contains(p.Why, want) {
-			return
+			return nil
 		}
-		if p.State.Ended() || time.Now().After(deadline) {
-			r.t.Fatalf("%s: %+v, want the reason %q", p.State, p.Progress, want)
+		err := fmt.Errorf("%s: %+v, want the reason %q", p.State, p.Progress, want)
+		if p.State.Ended() {
+			r.t.Fatal(err)
 		}
-	}
+		return err
+	})
 }
 
 func TestEachObstacleOfAViewHasItsOwnReason(t *testing.T) {
@@ -41,10 +44,10 @@ func TestEachObstacleOfAViewHasItsOwnReason(t *testing.T) {
 
 // A move that waits for a lock, a flush or a view names the shard, and the process if there is one.
 func TestWaitsNameTheirCause(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 300)
-	other := connect(t, r.dsn["s2"])
+	r := newPlainFixture(t, 300)
+	other := rig.Connect(t, r.dsn["s2"])
 	m := r.mover("a", nil)
 	m.after, _ = once(func(step shard.MoveStep) (err error) {
 		switch step {
@@ -76,13 +79,13 @@ func TestWaitsNameTheirCause(t *testing.T) {
 // A standby that replays late holds no move up, one that receives nothing is named, and a server need not tell the
 // position of its log.
 func TestStandbys(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	primary := rig.OwnPostgres(t, map[string]string{"recovery_min_apply_delay": "1h", "wal_sender_timeout": "0"})
-	r := plainRigOn(t, primary, 300)
+	r := plainFixtureOn(t, primary, 300)
 	r.asSuperuser("s1", `grant pg_monitor to `+r.db["s1"].Owner)
 	standby := primary.Standby(t)
-	r.eventually("the standby streams", func() bool {
+	rig.Await(r.t, "the standby streams", func() bool {
 		return r.text("s1", `select count(*)::text from pg_stat_replication where state = 'streaming' and replay_lsn is not null`) == "1"
 	})
 	m := r.mover("a", func(c *Config) { c.Block = 2 * time.Second })

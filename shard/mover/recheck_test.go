@@ -14,9 +14,9 @@ import (
 
 // What happens to the tables after the rows were compared fails the move, and leaves all rows on the source.
 func TestTheCommitPointChecksAgain(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 300, partitionedEvents, `create table early partition of events for values from (0) to (10)`,
+	r := newPlainFixture(t, 300, partitionedEvents, `create table early partition of events for values from (0) to (10)`,
 		`create type mood as enum ('sad'); alter table counters add column m mood default 'sad'`, `create table late (id bigint primary key)`)
 	r.shardTable("events", "token")
 	r.both(`create table later partition of events for values from (10) to (20)`) // it has no trigger for TRUNCATE
@@ -83,12 +83,12 @@ func TestTheCommitPointChecksAgain(t *testing.T) {
 
 // DDL that changes no row, DDL that is under way, and a catalog that does not answer only put the cut-over off.
 func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 100, partitionedEvents, `create table early partition of events for values from (0) to (20)`)
+	r := newPlainFixture(t, 100, partitionedEvents, `create table early partition of events for values from (0) to (20)`)
 	r.shardTable("events", "token")
 	r.exec("s1", eventsRows)
-	migration := connect(t, r.dsn["s1"])
+	migration := rig.Connect(t, r.dsn["s1"])
 	m := r.mover("a", nil)
 	var down atomic.Bool
 	m.deps.Sharded = func(context.Context) ([]Placement, error) {
@@ -128,9 +128,8 @@ func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
 // A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on
 // either shard and by whichever driver.
 func TestATableAttachedDuringAMoveLosesNoRow(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newPlainRig(t, 100)
+	r := newPlainFixture(t, 100)
 	for _, c := range []struct {
 		table, on string
 		after     shard.MoveStep

@@ -56,7 +56,7 @@ func TestWhichCopiesAShardLacks(t *testing.T) {
 // See the interleaving in replica.checkRows.
 func TestACopyThatArrivesDuringACheckIsNotTakenForTheUsersRows(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 0, `create table cities (id int primary key, visits int)`)
+	r := newFixture(t, 0, `create table cities (id int primary key, visits int)`)
 	pair := replica{shardSession{"s1", true, r.sql["s1"]}, shardSession{"s2", false, r.sql["s2"]}}
 	tables := []string{"public.cities"}
 	before, err := pair.to.references(t.Context(), tables)

@@ -14,9 +14,9 @@ import (
 // Guards P3. The ring changes during a cut-over, so there is an epoch with new places for cached copies and the former map. If a keeper that has heard of no later one
 // brought the source there, the copies of rows that have moved would be taken to the new places while their writers, by the destination's view, clean only the old ones.
 func TestTheSourceComesToNoEpochOfTheFormerMap(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	r.unkept.Store(true)
 	m := r.mover("a", nil)
 	m.after = func(step shard.MoveStep) error {
@@ -29,7 +29,7 @@ func TestTheSourceComesToNoEpochOfTheFormerMap(t *testing.T) {
 	}
 	r.start(m)
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("the source is let go", func() bool {
+	rig.Await(r.t, "the source is let go", func() bool {
 		return r.now().Epoch == 9 && r.text("s1", `select (cutover is null)::text from ringside.view`) == "true"
 	})
 	for _, step := range []struct{ to, want uint64 }{{8, 7}, {9, 9}} {
@@ -44,9 +44,9 @@ func TestTheSourceComesToNoEpochOfTheFormerMap(t *testing.T) {
 
 // Guards P3. Who has the former map hears what the source withholds, not what the destination does.
 func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	m := r.mover("a", nil)
 	var published atomic.Int32
 	m.after = func(step shard.MoveStep) error {
@@ -76,14 +76,14 @@ func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.eventually("the map is published", func() bool { return int(published.Load()) > i })
+		rig.Await(r.t, "the map is published", func() bool { return int(published.Load()) > i })
 		remembers(r.key(1+i), shard.ErrNotOwner)
 		if i > 0 {
 			remembers(first, nil) // it came before
 		}
 		r.unkept.Store(false)
 		r.await(id)
-		r.eventually("the destination has the map", func() bool {
+		rig.Await(r.t, "the destination has the map", func() bool {
 			view, _ := r.fleet.Confirmation("s2").View()
 			return view.Epoch == r.now().Epoch
 		})
@@ -96,9 +96,9 @@ func TestWhatHasJustComeIsNotRemembered(t *testing.T) {
 
 // The topology changes between the hold and the freeze. The cut-over waits for the shards to come to it, so it must let them.
 func TestViewsAreNotHeldForACutOverThatWaits(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 100)
+	r := newFixture(t, 100)
 	m := r.mover("a", nil)
 	m.after = func(step shard.MoveStep) error {
 		switch step {

@@ -16,7 +16,7 @@ func (r *fixture) repair(m *Mover, fault string) {
 	r.t.Helper()
 	shown := func() string {
 		var faults []string
-		r.eventually("the shards answer", func() bool {
+		rig.Await(r.t, "the shards answer", func() bool {
 			var err error
 			faults, err = m.OwnershipFaults(r.t.Context(), r.fleet)
 			return err == nil
@@ -43,10 +43,10 @@ func (r *fixture) asMover(name, sql string) {
 
 // Promise P4: the destination fails over to an asynchronous standby that lacks the commit.
 func TestRepairAfterALostCommit(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
-	r := rigAt(t, 30, shared.Database(t), server.DSN(), shared.Database(t))
+	r := fixtureAt(t, 30, shared.Database(t), server.DSN(), shared.Database(t))
 	for _, c := range []struct {
 		part          catalog.NewPart
 		client, clean string // on the source, before the cut-over and after it
@@ -73,10 +73,10 @@ func TestRepairAfterALostCommit(t *testing.T) {
 			r.exec("s1", c.client)
 			want = r.text("s1", rows)
 		})
-		r.eventually("the source waits to delete", func() bool { return r.status(id).Step == "clean" })
+		rig.Await(r.t, "the source waits to delete", func() bool { return r.status(id).Step == "clean" })
 		r.asMover("s1", c.clean)
 		pair.Failover()
-		r.sql["s2"] = connect(t, r.dsn["s2"])
+		r.sql["s2"] = rig.Connect(t, r.dsn["s2"])
 		r.awaitReason(id, "move verify --repair")
 		r.repair(m, `shard s1 says "moved", shard s2 says "incoming"`)
 		if p := r.await(id)[0]; p.State != catalog.PartCancelled {
@@ -92,9 +92,9 @@ func TestRepairAfterALostCommit(t *testing.T) {
 
 // Promise P4 after one server was restored to an earlier time.
 func TestRepairWithoutAMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 10)
+	r := newFixture(t, 10)
 	m := r.mover("a", nil)
 	r.start(m)
 	old := r.now()
@@ -129,9 +129,8 @@ insert into counters (id) values (1)`)
 
 // The journal loses a part that the shards have begun.
 func TestRepairOfAForgottenPart(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newRig(t, 10)
+	r := newFixture(t, 10)
 	m := r.mover("a", nil)
 	m.after = func(step shard.MoveStep) error {
 		if step == shard.MoveClose {
@@ -146,7 +145,7 @@ func TestRepairOfAForgottenPart(t *testing.T) {
 	if done, err := m.Repair(t.Context(), nil); err != nil || len(done) > 0 {
 		t.Fatalf("a part that another driver can end was repaired: %q, %v", done, err)
 	}
-	if _, err := connect(t, r.catalog).Exec(t.Context(), `delete from ringside.move_part`); err != nil {
+	if _, err := rig.Connect(t, r.catalog).Exec(t.Context(), `delete from ringside.move_part`); err != nil {
 		t.Fatal(err)
 	}
 	r.repair(m, `shard s1 says "closed"`)

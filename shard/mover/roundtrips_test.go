@@ -3,16 +3,10 @@ package mover
 import (
 	"bytes"
 	"context"
-	"io"
 	"maps"
-	"net"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/rig"
 	"ringside/shard"
@@ -32,70 +26,34 @@ func (r *fixture) farAway(m *Mover) *distance {
 	dsns := map[string]string{}
 	for name, dsn := range r.dsn {
 		d.trips[name] = new(atomic.Int64)
-		dsns[name] = d.relay(r.t, dsn, d.trips[name])
+		_, dsns[name] = rig.RelayDSN(r.t, dsn, d.tap(d.trips[name]))
 	}
 	m.deps.DSN = func(name string) (string, bool) { return dsns[name], true }
 	return d
 }
 
-func (d *distance) relay(t testing.TB, dsn string, trips *atomic.Int64) string {
-	cfg, err := pgx.ParseConfig(dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := net.JoinHostPort(cfg.Host, itoa(int(cfg.Port)))
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var conns sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); conns.Wait() })
-	pipe := func(to, from net.Conn, before func(sent []byte)) {
-		_, _ = io.Copy(hookedWriter{to, before}, from)
-		_ = to.Close()
-	}
-	conns.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
+func (d *distance) tap(trips *atomic.Int64) rig.Tap {
+	return func() (toServer, toClient rig.Copier) {
+		var asking atomic.Bool
+		toServer = rig.Observe(func(sent []byte) error {
+			d.freezes.Add(int64(bytes.Count(sent, []byte("set_config('ringside.locked'"))))
+			if !asking.Swap(true) {
+				trips.Add(1)
+				time.Sleep(time.Duration(d.delay.Load()))
 			}
-			upstream, err := net.Dial("tcp", server)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			var asking atomic.Bool
-			conns.Go(func() { pipe(client, upstream, func([]byte) { asking.Store(false) }) })
-			conns.Go(func() {
-				pipe(upstream, client, func(sent []byte) {
-					d.freezes.Add(int64(bytes.Count(sent, []byte("set_config('ringside.locked'"))))
-					if !asking.Swap(true) {
-						trips.Add(1)
-						time.Sleep(time.Duration(d.delay.Load()))
-					}
-				})
-			})
-		}
-	})
-	return strings.Replace(dsn, server, listener.Addr().String(), 1)
-}
-
-type hookedWriter struct {
-	to     io.Writer
-	before func(sent []byte)
-}
-
-func (w hookedWriter) Write(p []byte) (int, error) {
-	w.before(p)
-	return w.to.Write(p)
+			return nil
+		})
+		return toServer, rig.Observe(func([]byte) error {
+			asking.Store(false)
+			return nil
+		})
+	}
 }
 
 // Promise P6: the round trips of a cut-over are few, however many tables have changed, so that a move between shards
 // 25 ms away ends within the default bound.
 func TestRoundTripsOfACutOver(t *testing.T) {
-	rig.Slow(t)
-	r := newRig(t, 6, `create table notes (id bigint primary key, body text)`)
+	r := newFixture(t, 6, `create table notes (id bigint primary key, body text)`)
 	r.shardTable("notes", "id")
 	r.exec("s1", `insert into notes select generate_series(1, 6)`)
 	for id, c := range []struct {

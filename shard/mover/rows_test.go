@@ -29,9 +29,9 @@ insert into wide (tenant, at, k, f, i, d, t) values ('odd', 'infinity', 'NaN', '
 // Composite keys and columns of any type arrive as they were; a vnode with more rows than a page is copied in pieces, and a driver that takes over goes on
 // where the one before was.
 func TestAnyColumnsAndLargeVnodes(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 0, wideTable)
+	r := newFixture(t, 0, wideTable)
 	r.exec("s1", wideRows)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('wide', 'tenant')`)
@@ -77,9 +77,8 @@ func TestAnyColumnsAndLargeVnodes(t *testing.T) {
 
 // Guards P4: what is changed after the comparison is known by its noted key alone, whatever its type is and however its writer has values shown.
 func TestLateChangesByKeysOfAnyType(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
-	r := newRig(t, 0, `create type pair as (a int, b text)`)
+	r := newFixture(t, 0, `create type pair as (a int, b text)`)
 	keys := map[string]string{
 		"jsonb": `'"1"'`, "float8": `0.1::float8 + 0.2`, "daterange": `'[2026-02-01,2026-03-01)'`, "int[]": `'[0:1]={1,2}'`, "interval": `'-1 day -2 hours'`,
 		"timestamptz": `'2026-02-01 00:00+05'`, "bytea": `'\x00ff'`, "pair": `row(1, 'a,b')`, "char(4)": `'a'`, "inet": `'10.0.0.1'`, "boolean": `true`, "money": `1234.5`,
@@ -113,9 +112,9 @@ func TestLateChangesByKeysOfAnyType(t *testing.T) {
 
 // Each shard has numbered a row 1. The plan warns, and the move ends instead of trying for ever.
 func TestAUniqueValueThatBothShardsHave(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 0, `create table accounts (id bigserial primary key, name text not null unique)`)
+	r := newFixture(t, 0, `create table accounts (id bigserial primary key, name text not null unique)`)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('accounts', 'name')`)
 	}
@@ -141,10 +140,10 @@ func TestAUniqueValueThatBothShardsHave(t *testing.T) {
 
 // A value that must be unique goes from one row to another while both are copied.
 func TestUniqueValuesWander(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 400
-	r := newRig(t, rows)
+	r := newFixture(t, rows)
 	m := r.mover("a", func(c *Config) { c.Page = time.Nanosecond })
 	n := 0
 	m.after = func(step shard.MoveStep) error {
@@ -174,12 +173,12 @@ func TestUniqueValuesWander(t *testing.T) {
 
 // Triggers of others see nothing of a move, and rows joined by foreign keys go together.
 func TestTriggersAndForeignKeys(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const lines = `create table lines (id bigint, line int, primary key (id, line));
 create table seen (what text);
 create function note_it() returns trigger language plpgsql as $$ begin insert into seen values (tg_op); return null; end $$`
-	r := newRig(t, 200, lines)
+	r := newFixture(t, 200, lines)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('lines', 'id')`)
 		r.exec(name, `alter table lines add foreign key (id) references counters on delete cascade`)
@@ -204,7 +203,7 @@ create function note_it() returns trigger language plpgsql as $$ begin insert in
 // BenchmarkMove copies rows of about 100 bytes from one shard to another, with comparison, on one machine.
 func BenchmarkMove(b *testing.B) {
 	const rows = 200_000
-	r := newRig(b, 0)
+	r := newFixture(b, 0)
 	r.exec("s1", fmt.Sprintf(`insert into counters (id, note) select i, rpad('note ' || i, 80) from generate_series(1, %d) i`, rows))
 	r.exec("s1", `vacuum analyze counters`)
 	r.start(r.mover("a", nil))

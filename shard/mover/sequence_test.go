@@ -54,9 +54,9 @@ func TestDrawnAtHome(t *testing.T) {
 
 // Sequences refuse a move only where ids would clash, and the SQL of the refusal cures it.
 func TestSequencesAreFollowed(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newPlainRig(t, 0)
+	r := newPlainFixture(t, 0)
 	m, ask := r.mover("a", nil), Request{To: "s2", Vnodes: every(8)}
 	const drawn = `insert into x (owner) select generate_series(1, 200)`
 	cure := regexp.MustCompile("on shard (s.) run `([^`]*)`")

@@ -80,11 +80,7 @@ func (s *soleShard) want(sql, want string) {
 
 func (s *soleShard) await(sql string) {
 	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); s.text(sql) != "true"; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("never true: %s", sql)
-		}
-	}
+	rig.Await(s.t, sql, func() bool { return s.text(sql) == "true" })
 }
 
 func (s *soleShard) must(err error) {
@@ -227,7 +223,7 @@ revoke create on schema closed from current_user; grant create on schema public 
 
 // Guards P9: a step that an open transaction holds up names it, lets other writers pass, and goes on after it.
 func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := newSoleShard(t, rig.OwnPostgres(t, nil), eventsByDay+`create table users (id int primary key)`)
 	const pass = `set ringside.mover = on; set statement_timeout = '30s'; `
@@ -282,7 +278,7 @@ func TestShardingWaitsBesideAnOpenTransaction(t *testing.T) {
 
 // Autovacuum gives way to no short attempt, and may take hours on a large table.
 func TestShardingMakesAutovacuumGiveWay(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1"})
 	s := newSoleShard(t, server, `create table users (id int primary key, pad text)

@@ -16,10 +16,10 @@ import (
 
 // Invariant I13: the server keeps no trace of a disconnected standby without a slot.
 func TestTheNextDriverWaitsForAStandbyThatItHasNeverSeen(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	shared, server := rig.Postgres(t), rig.OwnPostgres(t, map[string]string{"wal_sender_timeout": "0"})
-	r := rigAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
+	r := fixtureAt(t, 20, shared.Database(t), server.DSN(), shared.Database(t))
 	pair := server.Pair(t, realpg.Asynchronous)
 	m := r.mover("a", nil)
 	during := r.pauseAfter(m, shard.MoveClose)
@@ -39,7 +39,7 @@ func TestTheNextDriverWaitsForAStandbyThatItHasNeverSeen(t *testing.T) {
 // Invariant I6, when a failover of the catalog brings the former map back in a later epoch.
 func TestNoViewIsReleasedToAMapThatHasGoneBack(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 20)
+	r := newFixture(t, 20)
 	former, m, lost := r.now().Owners, r.mover("a", nil), false
 	m.after = func(step shard.MoveStep) error {
 		r.mu.Lock()
@@ -59,9 +59,9 @@ func TestNoViewIsReleasedToAMapThatHasGoneBack(t *testing.T) {
 
 // Promise P11, where a driver stops without the part's row, by which the next driver would notice its session.
 func TestAStoppedDriverOfAMoveLosesItsLocks(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	r := newRig(t, 1)
+	r := newFixture(t, 1)
 	dsn := r.mover("a", nil).deps.DSN
 	open := func(token uint64) *side {
 		s := &side{shard: "s1", part: 1, token: token, dsn: dsn}
@@ -78,7 +78,7 @@ func TestAStoppedDriverOfAMoveLosesItsLocks(t *testing.T) {
 	}
 	// No timer of the server ends a statement whose output is not read.
 	open(1).conn.PgConn().Exec(context.Background(), `copy (select generate_series(1, 1e9) from counters) to stdout`)
-	r.eventually("the server waits for the driver", func() bool {
+	rig.Await(r.t, "the server waits for the driver", func() bool {
 		return r.text("s1", `select count(*)::text from pg_stat_activity
 where datname = current_database() and wait_event = 'ClientWrite' and now() - query_start > '1s'`) == "1"
 	})

@@ -36,12 +36,12 @@ func tenantVnodes(which func(group uint32) bool) (out []uint16) {
 }
 
 func newTenantRig(t testing.TB, events int) *fixture {
-	r := newRig(t, 0, eventsTable)
+	r := newFixture(t, 0, eventsTable)
 	for name := range r.dsn {
 		r.exec(name, `select ringside.attach('events', 'tenant')`)
 	}
 	r.dsn["s3"] = rig.Postgres(t).Database(t)
-	r.sql["s3"] = connect(t, r.dsn["s3"])
+	r.sql["s3"] = rig.Connect(t, r.dsn["s3"])
 	r.exec("s3", countersTable)
 	r.exec("s3", eventsTable)
 	var all []origin.ShardConfig
@@ -132,7 +132,7 @@ func hotTenantExercise(r *fixture) (took time.Duration) {
 
 // What an override does for a hot tenant, and what it does not: alone it takes the heat elsewhere; the shard must be the tenant's alone.
 func TestTheHotTenant(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	hotTenantExercise(newTenantRig(t, 10_000))
 }

@@ -89,17 +89,17 @@ func TestRestsOfPartsAddUp(t *testing.T) {
 
 // Copying takes at least as long as its log may, and the status says why.
 func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const rate = 128 << 10
 	others := rig.Postgres(t)
-	r := rigAt(t, 32000, others.Database(t), rig.OwnPostgres(t, nil).DSN(), others.Database(t)) // all databases of a server have one log
+	r := fixtureAt(t, 32000, others.Database(t), rig.OwnPostgres(t, nil).DSN(), others.Database(t)) // all databases of a server have one log
 	m := r.mover("a", nil)
 	m.deps.MaxWALRate = func(string) int64 { return rate }
 	r.start(m)
 	begun := time.Now()
 	id := r.request("s1", "s2", some(), 1)
-	r.eventually("the status tells of the rate", func() bool { return strings.Contains(r.status(id).Why, "the log of shard s2 may grow by 128") })
+	rig.Await(r.t, "the status tells of the rate", func() bool { return strings.Contains(r.status(id).Why, "the log of shard s2 may grow by 128") })
 	if p := r.await(id)[0]; p.State != catalog.PartDone {
 		t.Fatalf("%s: %+v", p.State, p.Progress)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -54,7 +55,7 @@ func TestAnAdmittedWriteMayBeLate(t *testing.T) {
 		_, err = pass.Write(t.Context(), view, upsert(t, k, `{"name":"late"}`), nil)
 		return err
 	}
-	eventually(t, "there is a session", func() bool { return write(at, 0) == nil })
+	rig.Await(t, "there is a session", func() bool { return write(at, 0) == nil })
 	if err := write(at, 3*wait); err != nil {
 		t.Error(err)
 	}

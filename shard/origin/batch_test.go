@@ -33,7 +33,7 @@ func takeLanes(t *testing.T, b *batcher, begin func()) {
 	t.Helper()
 	for n := 1; n <= lanes; n++ {
 		begin()
-		eventually(t, "one more lane is taken", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return b.flying == n && b.unsent == 0 })
+		rig.Await(t, "one more lane is taken", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return b.flying == n && b.unsent == 0 })
 	}
 }
 
@@ -77,7 +77,7 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 		t.Fatalf("a lone load: %d statements for %.0f rows", n, rows)
 	}
 	// While the table is locked statements stay under way, so what comes meanwhile has to wait for a lane.
-	holder := connect(t, f.dsn)
+	holder := rig.Connect(t, f.dsn)
 	if _, err := holder.Exec(t.Context(), "begin; lock table users in access exclusive mode"); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 	for i := range 300 {
 		loads.Go(func() { errs <- load(2*i+1, 1+i%2) })
 	}
-	eventually(t, "all wait", func() bool { n, _ := b.queued(time.Now()); return n == 300 })
+	rig.Await(t, "all wait", func() bool { n, _ := b.queued(time.Now()); return n == 300 })
 	if _, err := holder.Exec(t.Context(), "commit"); err != nil {
 		t.Fatal(err)
 	}
@@ -107,11 +107,10 @@ func TestLoadsThatWaitShareAStatement(t *testing.T) {
 
 // A caller that gives up leaves nothing behind, and one whose time is over is refused as by any queue.
 func TestLoadsThatWaitGiveUp(t *testing.T) {
-	rig.Slow(t)
 	f := newFixture(t, Config{QueueWait: 4 * time.Second}, usersTable)
 	f.run()
 	ks := users(t)
-	holder := connect(t, f.dsn)
+	holder := rig.Connect(t, f.dsn)
 	if _, err := holder.Exec(t.Context(), "begin; lock table users in access exclusive mode"); err != nil {
 		t.Fatal(err)
 	}

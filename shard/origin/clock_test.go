@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -16,17 +17,12 @@ func TestTheAgeOfAWordIsMonotonic(t *testing.T) {
 	f.run()
 	confirmation := f.Confirmation("s1")
 	seen := map[time.Time]bool{}
-	for deadline := time.Now().Add(30 * time.Second); len(seen) < 5; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the shard is not asked")
+	rig.Await(t, "the shard is asked five times", func() bool {
+		if view, asked := confirmation.View(); view != (shard.View{}) {
+			if seen[asked] = true; !strings.Contains(asked.String(), " m=") {
+				t.Fatalf("asked at %v: a reading of the wall clock alone", asked)
+			}
 		}
-		view, asked := confirmation.View()
-		if view == (shard.View{}) || seen[asked] {
-			continue
-		}
-		seen[asked] = true
-		if !strings.Contains(asked.String(), " m=") {
-			t.Fatalf("asked at %v: a reading of the wall clock alone", asked)
-		}
-	}
+		return len(seen) >= 5
+	})
 }

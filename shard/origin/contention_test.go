@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -43,7 +44,7 @@ func TestWritesOfALockedRowDoNotKeepTheViewFromChanging(t *testing.T) {
 		})
 		time.Sleep(lockTimeout / writers) // so that they do not all time out during one attempt
 	}
-	eventually(t, "writes wait", func() bool { return f.text(waitingSQL) != "0" })
+	rig.Await(t, "writes wait", func() bool { return f.text(waitingSQL) != "0" })
 	next := shard.View{Epoch: at.Epoch + 1, Phase: shard.Done}
 	if got, err := f.Advance(ctx, "s1", next, nil); err != nil || !got.Same(next) {
 		t.Errorf("the view is %v: %v", got, err)
@@ -63,7 +64,7 @@ func TestAWriteThatYieldsIsDoneOnce(t *testing.T) {
 			var write sync.WaitGroup
 			write.Go(func() { f.want(c.write, c.result) })
 			attempts := map[string]bool{"<none>": true}
-			eventually(t, "it makes several attempts", func() bool {
+			rig.Await(t, "it makes several attempts", func() bool {
 				attempts[f.text(strings.Replace(waitingSQL, "count(*)", "virtualtransaction", 1))] = true
 				return len(attempts) > 3
 			})
@@ -99,13 +100,13 @@ func TestAChangeThatOutlastsItsLockTimeoutIsCancelled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), plenty)
 	defer cancel()
 	queue := func(function string, class int) <-chan error {
-		conn, ended := connect(t, f.dsn), make(chan error, 1)
+		conn, ended := rig.Connect(t, f.dsn), make(chan error, 1)
 		pid := conn.PgConn().PID()
 		go func() {
 			_, err := conn.Exec(ctx, fmt.Sprintf(`select %s(%d, 0)`, function, class))
 			ended <- err
 		}()
-		eventually(t, "it has waited for long", func() bool {
+		rig.Await(t, "it has waited for long", func() bool {
 			return f.text(`select (waitstart < clock_timestamp() - $2::interval)::text from pg_locks
 where pid = $1 and not granted`, pid, overdueWait) == "true"
 		})

@@ -10,7 +10,6 @@ import (
 
 // What the shard's own sessions do is asked while requests are shed, and only then.
 func TestALongTransactionIsFound(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	f := newFixture(t, Config{QueueLimit: 1, QueueWait: 50 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
 	f.SetLimit("s1", 2)
@@ -38,7 +37,7 @@ func TestALongTransactionIsFound(t *testing.T) {
 			<-both
 		}
 	}()
-	eventually(t, "the transaction is long", func() bool { return f.Pools()[0].Diagnosis == LongTransaction })
+	rig.Await(t, "the transaction is long", func() bool { return f.Pools()[0].Diagnosis == LongTransaction })
 	cancel()
 	f.exec(`rollback`)
 	<-ended

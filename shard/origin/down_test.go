@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
-	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
@@ -48,7 +48,7 @@ func TestAShardGoesDownAndComesBack(t *testing.T) {
 	if err := server.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the shard is known to be down", func() bool { return !f.Pools()[0].DownSince.IsZero() })
+	rig.Await(t, "the shard is known to be down", func() bool { return !f.Pools()[0].DownSince.IsZero() })
 	for range 100 {
 		start := time.Now()
 		if err := load(); !isDown(err) || errors.Is(err, shard.ErrOutcomeUnknown) || time.Since(start) > plenty/4 {
@@ -59,14 +59,14 @@ func TestAShardGoesDownAndComesBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the view expires", func() bool {
+	rig.Await(t, "the view expires", func() bool {
 		v, standing := f.Confirmation("s1").Trust(time.Now(), time.Second, 0)
 		return v.Epoch == at.Epoch && standing == shard.Expired
 	})
 	if err := server.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the shard is back", func() bool { return load() == nil })
+	rig.Await(t, "the shard is back", func() bool { return load() == nil })
 	if _, err := f.Write(t.Context(), "s1", at, upsert(t, keys[0], `{"name":"b"}`), nil); err != nil {
 		t.Error(err)
 	}
@@ -108,7 +108,7 @@ func TestCallsSurviveConnectionsThatDiedInThePool(t *testing.T) {
 	carriedOut := func() bool {
 		return f.text(`select count(*)::text from pg_stat_activity where application_name = 'ringside' and datname = current_database() and state = 'idle in transaction'`) == "1"
 	}
-	if err := write(func() error { eventually(t, "the statement is carried out", carriedOut); die(); return nil }); !isDown(err) || called != 1 {
+	if err := write(func() error { rig.Await(t, "the statement is carried out", carriedOut); die(); return nil }); !isDown(err) || called != 1 {
 		t.Errorf("its session ended before COMMIT: %v, beforeCommit called %d times", err, called)
 	}
 	f.exec(`create sequence once`)
@@ -124,14 +124,13 @@ func TestCallsSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // A server that hangs is found out, and costs its callers no more than their time limit.
 func TestAShardThatHangs(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	server, f := crashing(t, Config{LoadTimeout: 2 * time.Second, ConnectTimeout: 2 * time.Second},
 		usersTable, `insert into users values (1, 'a')`)
 	f.run()
 	ks := users(t)
 	keys := []keyspace.Key{key(t, ks, "user:1")}
-	eventually(t, "the shard is heard", func() bool { _, _, err := f.Load(t.Context(), "s1", ks, keys); return err == nil })
+	rig.Await(t, "the shard is heard", func() bool { _, _, err := f.Load(t.Context(), "s1", ks, keys); return err == nil })
 	if err := server.Pause(); err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +138,7 @@ func TestAShardThatHangs(t *testing.T) {
 	if _, _, err := f.Load(t.Context(), "s1", ks, keys); !isDown(err) || time.Since(start) > plenty/4 {
 		t.Errorf("%v after %v", err, time.Since(start))
 	}
-	eventually(t, "the shard is known to be down", func() bool { return !f.Pools()[0].DownSince.IsZero() })
+	rig.Await(t, "the shard is known to be down", func() bool { return !f.Pools()[0].DownSince.IsZero() })
 	start = time.Now()
 	if _, _, err := f.Load(t.Context(), "s1", ks, keys); !isDown(err) || time.Since(start) > 2*time.Second {
 		t.Errorf("%v after %v", err, time.Since(start))
@@ -147,7 +146,7 @@ func TestAShardThatHangs(t *testing.T) {
 	if err := server.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the shard is back", func() bool { _, _, err := f.Load(t.Context(), "s1", ks, keys); return err == nil })
+	rig.Await(t, "the shard is back", func() bool { _, _, err := f.Load(t.Context(), "s1", ks, keys); return err == nil })
 }
 
 // Guards P4: when the server dies during COMMIT nobody is told that the write failed, and every write that was acknowledged is there.
@@ -178,7 +177,7 @@ func TestCrashDuringWrites(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "writes are acknowledged", func() bool {
+	rig.Await(t, "writes are acknowledged", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		acknowledged := 0
@@ -198,7 +197,7 @@ func TestCrashDuringWrites(t *testing.T) {
 	if err := server.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	f.sql = connect(t, server.DSN())
+	f.sql = rig.Connect(t, server.DSN())
 	var ok, lost, failed, unknown int
 	for id, err := range outcomes {
 		there := f.text(`select 'yes' from users where id = $1`, id) == "yes"
@@ -223,8 +222,8 @@ func TestCrashDuringWrites(t *testing.T) {
 func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable)
-	link := newLink(t, rig.Postgres(t).Port())
-	dsn := replacePort(t, f.dsn, link.port)
+	link := newLink(t, f.dsn)
+	dsn := link.dsn
 	over := newFleet(t, Config{WriteTimeout: 3 * time.Second}, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9})
 	k := key(t, users(t), "user:1")
 	for name, cut := range map[string]bool{"cut": true, "silent": false} {
@@ -232,11 +231,11 @@ func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 		written := func() bool { return f.text(`select name from users where id = 1`) == "x" }
 		var ended sync.WaitGroup
 		_, err := over.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), func() (bool, error) {
-			link.dropAnswers()
+			link.dropping.Store(true)
 			if cut {
 				ended.Go(func() {
-					eventually(t, "the write is there", written)
-					link.sever()
+					rig.Await(t, "the write is there", written)
+					link.Cut()
 				})
 			}
 			return false, nil
@@ -245,9 +244,9 @@ func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 		if !isDown(err) || !errors.Is(err, shard.ErrOutcomeUnknown) {
 			t.Errorf("%s: got %v", name, err)
 		}
-		eventually(t, "the write is there", written)
-		link.restore()
-		eventually(t, "writes pass again", func() bool {
+		rig.Await(t, "the write is there", written)
+		link.dropping.Store(false)
+		rig.Await(t, "writes pass again", func() bool {
 			_, err := over.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"y"}`), nil)
 			return err == nil
 		})
@@ -267,8 +266,8 @@ func TestOutcomeIsUnknownWhenTheLinkBreaksAtCommit(t *testing.T) {
 func TestTheWordOfAPoolerIsNoOutcome(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)
-	link := newLink(t, rig.Postgres(t).Port())
-	over := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: replacePort(t, f.dsn, link.port), MaxConnections: 9})
+	link := newLink(t, f.dsn)
+	over := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: link.dsn, MaxConnections: 9})
 	increment := keyspace.Op{Kind: keyspace.Increment, Key: key(t, users(t), "user:1"), Column: "visits", Delta: 1}
 	visits := func() string { return f.text(`select visits::text from users`) }
 	message, err := (&pgproto3.ErrorResponse{Severity: "FATAL", SeverityUnlocalized: "FATAL", Code: "08P01", Message: "server conn crashed?"}).Encode(nil)
@@ -278,17 +277,17 @@ func TestTheWordOfAPoolerIsNoOutcome(t *testing.T) {
 	// The second time all statements are prepared, so that the write is one piece and its answers another.
 	for n, want := range []string{"1", "2"} {
 		if n > 0 {
-			link.dropAnswers()
+			link.dropping.Store(true)
 		}
 		written := make(chan error, 1)
 		go func() {
 			_, err := over.Write(t.Context(), "s1", at, increment, nil)
 			written <- err
 		}()
-		eventually(t, "it is written", func() bool { return visits() == want })
+		rig.Await(t, "it is written", func() bool { return visits() == want })
 		if n > 0 {
-			link.restore()
 			link.end(message)
+			link.dropping.Store(false)
 		}
 		if err := <-written; n == 0 && err != nil || n > 0 && (!isDown(err) || !errors.Is(err, shard.ErrOutcomeUnknown)) {
 			t.Errorf("got %v", err)
@@ -311,7 +310,7 @@ func TestAPausedWriterCannotCommitLate(t *testing.T) {
 	if got := f.text(`select count(*)::text from users`); got != "0" {
 		t.Errorf("%s rows", got)
 	}
-	eventually(t, "the next write passes", func() bool {
+	rig.Await(t, "the next write passes", func() bool {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), nil)
 		return err == nil
 	})
@@ -319,7 +318,6 @@ func TestAPausedWriterCannotCommitLate(t *testing.T) {
 
 // A slow statement ends by the server's own limit, and the connection lives.
 func TestASlowStatementKeepsItsConnection(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	// Long enough for the tables to be attached within it on a busy machine.
 	f := newFixture(t, Config{LoadTimeout: 700 * time.Millisecond, WriteTimeout: 700 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
@@ -366,7 +364,7 @@ func TestASlowStatementKeepsItsConnection(t *testing.T) {
 	// It is for requests only.
 	installed := make(chan error, 1)
 	go func() { installed <- brief.Install(context.Background(), "s1", at, nil, nil) }()
-	eventually(t, "the installation waits", func() bool {
+	rig.Await(t, "the installation waits", func() bool {
 		return f.text(`select count(*)::text from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database() and clock_timestamp() > query_start + interval '200 ms'`) == "1"
 	})
 	f.exec(`rollback`)
@@ -384,12 +382,12 @@ func TestAStandbyOrReadOnlyShardIsDown(t *testing.T) {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), nil)
 		return err
 	}
-	eventually(t, "a write passes", func() bool { return write() == nil })
+	rig.Await(t, "a write passes", func() bool { return write() == nil })
 	database := f.text(`select current_database()::text`)
 	f.exec(`alter database ` + database + ` set default_transaction_read_only = on`)
 	// A session that was just being opened is not in the list yet, and keeps what the setting was.
 	var ended time.Time
-	eventually(t, "the shard is down", func() bool {
+	rig.Await(t, "the shard is down", func() bool {
 		if time.Since(ended) > 3*time.Second {
 			f.exec(`select pg_terminate_backend(pid, 5000) from pg_stat_activity where application_name = 'ringside' and datname = current_database()`)
 			ended = time.Now()
@@ -401,7 +399,7 @@ func TestAStandbyOrReadOnlyShardIsDown(t *testing.T) {
 	}
 	f.exec(`set default_transaction_read_only = off`)
 	f.exec(`alter database ` + database + ` reset default_transaction_read_only`)
-	eventually(t, "a write passes again", func() bool { return write() == nil })
+	rig.Await(t, "a write passes again", func() bool { return write() == nil })
 }
 
 func TestViewsAreHeardAndAnnounced(t *testing.T) {
@@ -445,7 +443,7 @@ func TestViewsAreHeardAndAnnounced(t *testing.T) {
 		t.Errorf("%s was announced twice", v)
 	case <-time.After(time.Second):
 	}
-	eventually(t, "the view counts", func() bool {
+	rig.Await(t, "the view counts", func() bool {
 		v, standing := asking.Confirmation("s1").Trust(time.Now(), time.Second, 0)
 		return v.Epoch == 8 && standing == shard.Current
 	})
@@ -465,107 +463,47 @@ func TestNothingPassesAfterClose(t *testing.T) {
 	if err := f.Apply(nil); !errors.Is(err, errShutDown) {
 		t.Errorf("got %v", err)
 	}
-	eventually(t, "no session is left", func() bool { return f.sessions() == 0 })
+	rig.Await(t, "no session is left", func() bool { return f.sessions() == 0 })
 	f.Close() // twice is once
 }
 
-// link forwards connections to a server, and can stop forwarding its answers.
+// A link leads to a database, and can lose its answers.
 type link struct {
-	port  int
-	mu    sync.Mutex
-	mode  string // "", "drop": swallow answers
-	conns []net.Conn
+	*rig.Relay
+	dsn      string
+	dropping atomic.Bool
+
+	mu      sync.Mutex
+	clients []io.Writer
 }
 
-func newLink(t *testing.T, to int) *link {
+func newLink(t *testing.T, dsn string) *link {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := &link{port: listener.Addr().(*net.TCPAddr).Port}
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(to))
-			if err != nil {
-				client.Close()
-				continue
-			}
-			l.mu.Lock()
-			l.conns = append(l.conns, client, server)
-			l.mu.Unlock()
-			wg.Go(func() { l.pipe(server, client, false) })
-			wg.Go(func() { l.pipe(client, server, true) })
-		}
-	})
-	t.Cleanup(func() {
-		listener.Close()
-		l.sever()
-		wg.Wait()
-	})
+	l := &link{}
+	l.Relay, l.dsn = rig.RelayDSN(t, dsn, func() (toServer, toClient rig.Copier) { return nil, l.answer })
 	return l
 }
 
-func (l *link) pipe(to, from net.Conn, answers bool) {
-	defer to.Close()
-	buffer := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buffer)
-		if err != nil {
-			return
-		}
-		l.mu.Lock()
-		mode := l.mode
-		l.mu.Unlock()
-		if answers && mode == "drop" {
-			continue
-		}
-		if _, err := to.Write(buffer[:n]); err != nil {
-			return
-		}
-	}
-}
-
-func (l *link) set(mode string) {
+func (l *link) answer(client io.Writer, server io.Reader) error {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mode = mode
+	l.clients = append(l.clients, client)
+	l.mu.Unlock()
+	return rig.Observe(func(chunk []byte) (err error) {
+		if !l.dropping.Load() {
+			_, err = client.Write(chunk)
+		}
+		return err
+	})(io.Discard, server)
 }
 
-func (l *link) dropAnswers() { l.set("drop") }
-func (l *link) restore()     { l.set("") }
-
-// end has every client told that, and no more.
+// end sends each client a last message.
 func (l *link) end(message []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := 0; i < len(l.conns); i += 2 {
-		_, _ = l.conns[i].Write(message)
-		l.conns[i].Close()
+	for _, client := range l.clients {
+		_, _ = client.Write(message) // it may have left
 	}
-}
-
-// sever closes what is connected now.
-func (l *link) sever() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, c := range l.conns {
-		c.Close()
-	}
-}
-
-func replacePort(t *testing.T, dsn string, port int) string {
-	t.Helper()
-	conf, err := pgpool.Configure(dsn, pgpool.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s?sslmode=disable", conf.ConnConfig.User, port, conf.ConnConfig.Database)
+	l.Cut()
 }
 
 // A name server that does not answer is as good as none: the shard cannot be reached, which is no overload.
@@ -586,7 +524,7 @@ func TestANameServerThatIsSilent(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- f.Run(ctx) }()
 	defer func() { cancel(); <-ended }()
-	eventually(t, "the shard is down", func() bool {
+	rig.Await(t, "the shard is down", func() bool {
 		_, down := errors.AsType[*shard.DownError](f.Down("s1"))
 		return down
 	})

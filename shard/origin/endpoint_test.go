@@ -232,7 +232,7 @@ func TestThePairIsRestored(t *testing.T) {
 	restored := server.OwnedDatabase(t, realpg.OwnedOptions{})
 	dump := pipe(t, server, nil, "pg_dump", "--no-owner", "--no-acl", "--exclude-table-data=ringside.owner", f.DSN)
 	pipe(t, server, dump, "psql", "-X", "-v", "ON_ERROR_STOP=1", restored.DSN)
-	after := fixture{t: t, sql: connect(t, restored.DSN)}
+	after := fixture{t: t, sql: rig.Connect(t, restored.DSN)}
 	got := after.text(`select concat_ws(' ', (select count(*) from events), ringside.has_report('events', 'id'),
 	(select count(*) from ringside.sharded_table where guarded), (select count(*) from ringside.undeferred()))`)
 	if got != "1 t 2 0" {

@@ -39,7 +39,6 @@ func (p *pool) address(t *testing.T, port *atomic.Int64) {
 // Guards P3 and P4: no answer comes from a standby, whichever way a session came to it, and callers do not notice as long as there is a primary. When the
 // primary dies, the other host of the DSN is the shard as soon as it is promoted, with all that was acknowledged.
 func TestFailoverToAStandby(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	primary := rig.OwnPostgres(t, nil)
 	standby := primary.Standby(t)
@@ -61,8 +60,8 @@ func TestFailoverToAStandby(t *testing.T) {
 	if err := write(f.Fleet, "old"); err != nil {
 		t.Fatal(err)
 	}
-	behind := connect(t, standby.DSN())
-	eventually(t, "the standby has the row", func() bool {
+	behind := rig.Connect(t, standby.DSN())
+	rig.Await(t, "the standby has the row", func() bool {
 		var name string
 		return behind.QueryRow(t.Context(), `select name from users`).Scan(&name) == nil && name == "old"
 	})
@@ -147,7 +146,7 @@ func TestFailoverToAStandby(t *testing.T) {
 	// The failover, once the standby has the log of all that was acknowledged.
 	f.run()
 	written := f.text(`select pg_current_wal_flush_lsn()::text`)
-	eventually(t, "the standby has the log", func() bool {
+	rig.Await(t, "the standby has the log", func() bool {
 		var has bool
 		return behind.QueryRow(t.Context(), `select pg_last_wal_receive_lsn() >= $1::text::pg_lsn`, written).Scan(&has) == nil && has
 	})
@@ -157,12 +156,12 @@ func TestFailoverToAStandby(t *testing.T) {
 	if _, err := load(f.Fleet); !isDown(err) {
 		t.Errorf("without a primary: %v", err)
 	}
-	promoter := connect(t, standby.AdminDSN())
+	promoter := rig.Connect(t, standby.AdminDSN())
 	if _, err := promoter.Exec(t.Context(), `select pg_promote(true, 60)`); err != nil {
 		t.Fatal(err)
 	}
 	want := `{"id":1,"name":"newer","email":null,"visits":0}`
-	eventually(t, "the standby is the shard", func() bool {
+	rig.Await(t, "the standby is the shard", func() bool {
 		got, err := load(f.Fleet)
 		if err == nil && got != want {
 			t.Fatalf("read %s, want %s", got, want)

@@ -56,7 +56,7 @@ func TestTheGuardRefusesWritersOfOthers(t *testing.T) {
 		want := []string{codeFrozen, codeClosed, codeNotOwner}[n]
 		var begun []*pgx.Conn
 		for _, level := range []string{"read committed", "repeatable read", "serializable"} {
-			c := connect(t, f.dsn)
+			c := rig.Connect(t, f.dsn)
 			for _, sql := range []string{`begin isolation level ` + level, `select count(*) from users`} {
 				if _, err := c.Exec(ctx, sql); err != nil {
 					t.Fatal(err)
@@ -71,7 +71,7 @@ func TestTheGuardRefusesWritersOfOthers(t *testing.T) {
 		}
 		for _, level := range []string{"read committed", "repeatable read", "serializable"} {
 			for _, sql := range []string{update, `delete from users where id = 1`, `insert into users values (1, 'again') on conflict (id) do update set name = 'again'`} {
-				c := connect(t, f.dsn)
+				c := rig.Connect(t, f.dsn)
 				if _, err := c.Exec(ctx, `begin isolation level `+level); err != nil {
 					t.Fatal(err)
 				}
@@ -90,7 +90,7 @@ func TestTheGuardOfAWriterThatWaited(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"read committed", "repeatable read"} {
 		f := newGuarded(t)
-		c := connect(t, f.dsn)
+		c := rig.Connect(t, f.dsn)
 		for _, sql := range []string{`begin isolation level ` + level, `select count(*) from users`} {
 			if _, err := c.Exec(t.Context(), sql); err != nil {
 				t.Fatal(err)
@@ -103,8 +103,8 @@ func TestTheGuardOfAWriterThatWaited(t *testing.T) {
 			_, err := c.Exec(context.Background(), `update users set name = 'after' where id = 1`)
 			written <- err
 		}()
-		probe := connect(t, f.dsn)
-		eventually(t, "the writer waits for the lock", func() bool {
+		probe := rig.Connect(t, f.dsn)
+		rig.Await(t, "the writer waits for the lock", func() bool {
 			var waiting bool
 			err := probe.QueryRow(context.Background(), `select exists (select from pg_locks where locktype = 'advisory' and not granted and database =
 				(select oid from pg_database where datname = current_database()))`).Scan(&waiting)
@@ -121,7 +121,7 @@ func TestTheGuardOfAWriterThatWaited(t *testing.T) {
 func TestTheGuardOfAVnodeThatCame(t *testing.T) {
 	t.Parallel()
 	f := newGuarded(t)
-	c := connect(t, f.dsn)
+	c := rig.Connect(t, f.dsn)
 	for _, sql := range []string{`begin isolation level repeatable read`, `select count(*) from users`} {
 		if _, err := c.Exec(t.Context(), sql); err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestTheGuardNotesChanges(t *testing.T) {
 
 // Guards P4: a write that has passed the fence is let off by the guard for that vnode only, and not when changes of it are to be noted.
 func TestTheGuardBelievesTheFence(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	f := newGuarded(t)
 	f.exec(`insert into users values (2, 'before')`)
@@ -250,6 +250,7 @@ func TestTheGuardIsForEverybodyButTheMover(t *testing.T) {
 
 // The locks of a statement that changes very many rows of very many vnodes are few.
 func TestTheGuardOfManyRows(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	f := newGuarded(t)
 	f.exec(`insert into users select n, 'x' from generate_series(2, 30000) n`)
@@ -263,6 +264,7 @@ func TestTheGuardOfManyRows(t *testing.T) {
 
 // What forward writes is what ownership says, of every vnode: also of the first and the last one, of runs, and of those that came back.
 func TestForwardedIsWhatOwnershipSays(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	f := newGuarded(t)
 	for _, change := range []string{

@@ -13,7 +13,7 @@ import (
 // Guards P3: after a load from a new incarnation, no row of the old one is served. The fleet does not run, so there are
 // no polls but the test's own.
 func TestANewIncarnationIsNoticedWithoutAPoll(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.OwnPostgres(t, nil)
 	f := fixtureAt(t, server.DSN(), Config{ViewTTL: time.Minute}, usersTable)
@@ -29,7 +29,7 @@ func TestANewIncarnationIsNoticedWithoutAPoll(t *testing.T) {
 	}
 	flushAt := func(epoch uint64) {
 		t.Helper()
-		_, err := connect(t, server.DSN()).Exec(t.Context(), `insert into ringside.incarnation (id, valid_from)
+		_, err := rig.Connect(t, server.DSN()).Exec(t.Context(), `insert into ringside.incarnation (id, valid_from)
 			values (ringside.incarnation_id(), $1) on conflict (one) do update set id = excluded.id, valid_from = $1`, epoch)
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -167,6 +168,7 @@ func TestLoadSeesANewColumnWithoutAnError(t *testing.T) {
 func TestLoadIsOneStatement(t *testing.T) {
 	t.Parallel()
 	var log lockedBuffer
+	rig.Permit(t)
 	server, err := realpg.Start(t.Context(), realpg.Options{Log: &log, Settings: map[string]string{"fsync": "off", "log_statement": "all"}})
 	if err != nil {
 		t.Fatal(err)
@@ -189,7 +191,7 @@ func TestLoadIsOneStatement(t *testing.T) {
 	mark := func() { // what the server logs reaches us through a pipe, in order
 		marker++
 		f.exec(fmt.Sprintf("select 'marker %d'", marker))
-		eventually(t, "the log", func() bool { return strings.Contains(log.String(), fmt.Sprintf("'marker %d'", marker)) })
+		rig.Await(t, "the log", func() bool { return strings.Contains(log.String(), fmt.Sprintf("'marker %d'", marker)) })
 	}
 	mark()
 	for _, n := range []int{1, 2, 500} {

@@ -32,23 +32,34 @@ type fixture struct {
 // newFixture installs s1, owner of all vnodes, with the given tables.
 func newFixture(t testing.TB, cfg Config, tables ...string) *fixture {
 	t.Helper()
-	return fixtureAt(t, rig.Postgres(t).Database(t), cfg, tables...)
+	return openFixture(t, installedDatabase(t), cfg, tables)
 }
 
+var installedDatabase = rig.Template(installS1)
+
+// installS1 uses a fleet of its own: the limits that a test is about are not for this.
+func installS1(t testing.TB, dsn string) {
+	t.Helper()
+	installer := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9})
+	defer installer.Close()
+	rig.Must(t, installer.Install(t.Context(), "s1", at, []byte("topology 7"), allVnodes()))
+}
+
+// fixtureAt is newFixture on a database of the test's choice. The tables are there before the schema ringside.
 func fixtureAt(t testing.TB, dsn string, cfg Config, tables ...string) *fixture {
 	t.Helper()
-	f := &fixture{t: t, dsn: dsn, sql: connect(t, dsn)}
+	f := openFixture(t, dsn, cfg, tables)
+	installS1(t, dsn)
+	return f
+}
+
+func openFixture(t testing.TB, dsn string, cfg Config, tables []string) *fixture {
+	t.Helper()
+	f := &fixture{t: t, dsn: dsn, sql: rig.Connect(t, dsn)}
 	for _, statement := range tables {
 		f.exec(statement)
 	}
-	s := ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9}
-	// By one of its own: the limits that a test is about are not for this.
-	installer := newFleet(t, Config{}, s)
-	defer installer.Close()
-	if err := installer.Install(t.Context(), "s1", at, []byte("topology 7"), allVnodes()); err != nil {
-		t.Fatal(err)
-	}
-	f.Fleet = newFleet(t, cfg, s)
+	f.Fleet = newFleet(t, cfg, ShardConfig{Name: "s1", DSN: dsn, MaxConnections: 9})
 	f.pools["s1"].installed.Store(true)
 	return f
 }
@@ -97,20 +108,6 @@ func allVnodes() []uint16 {
 		all[i] = uint16(i)
 	}
 	return all
-}
-
-func connect(t testing.TB, dsn string) *pgx.Conn {
-	t.Helper()
-	conn, err := pgx.Connect(context.Background(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		_ = conn.Close(ctx) // the test may have killed its server
-	})
-	return conn
 }
 
 func (f *fixture) exec(sql string, args ...any) {
@@ -185,18 +182,6 @@ func columns(t testing.TB, doc string) []keyspace.Column {
 		t.Fatal(err)
 	}
 	return c
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(plenty); ; time.Sleep(10 * time.Millisecond) {
-		if ok() {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", plenty, what)
-		}
-	}
 }
 
 // session takes a session of the pool, which the test must release.

@@ -50,7 +50,6 @@ func (f *fixture) storm(keys []keyspace.Key, rate, count int) (served, shed int6
 // Guards P6: beyond its capacity a shard goes on serving and sheds the rest, and after the load it serves every write.
 // The program loadtest/overload bounds the throughput and the time to a refusal.
 func TestOverloadIsShedAndEnds(t *testing.T) {
-	rig.Slow(t)
 	f := newFixture(t, Config{QueueLimit: 64, QueueWait: 200 * time.Millisecond, WriteTimeout: plenty}, slowTable)
 	f.SetLimit("s1", 5) // four for requests
 	f.run()
@@ -64,7 +63,7 @@ func TestOverloadIsShedAndEnds(t *testing.T) {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, keys[0], `{"name":"v"}`), nil)
 		return err
 	}
-	eventually(t, "the shard is used", func() bool { return write() == nil })
+	rig.Await(t, "the shard is used", func() bool { return write() == nil })
 	for _, times := range []int{2, 5} {
 		served, shed := f.storm(keys, times*capacity, times*capacity*3/2)
 		if served == 0 || shed == 0 {
@@ -86,7 +85,7 @@ func TestOverloadIsShedAndEnds(t *testing.T) {
 
 // Guards P6, P7: a shard that stands still costs another one nothing and this process no memory; saturation is not taken for down, and when it goes on it is used again.
 func TestAShardThatStandsStillIsBounded(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	still := rig.OwnPostgres(t, nil)
 	f := fixtureAt(t, still.DSN(), Config{QueueLimit: 64, ConnectTimeout: time.Second, LoadTimeout: 2 * time.Second, QueueWait: 500 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
@@ -99,7 +98,7 @@ func TestAShardThatStandsStillIsBounded(t *testing.T) {
 		_, _, err := f.Load(context.Background(), "s1", keys[0].Keyspace, keys)
 		return time.Since(begun), err
 	}
-	eventually(t, "the shard is used", func() bool {
+	rig.Await(t, "the shard is used", func() bool {
 		_, err := load(f)
 		return err == nil
 	})
@@ -132,7 +131,7 @@ func TestAShardThatStandsStillIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	callers.Wait()
-	eventually(t, "the shard is used again", func() bool {
+	rig.Await(t, "the shard is used again", func() bool {
 		_, err := load(f)
 		return err == nil
 	})

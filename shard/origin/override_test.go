@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -50,7 +51,7 @@ func TestTheGuardKnowsOverrides(t *testing.T) {
 	f.exec(`insert into users values ($1, 'before')`, other)
 	writes := []string{`update users set name = 'after' where id = %d`, `delete from users where id = %d`, `insert into users values (%d, 'x') on conflict (id) do update set name = 'y'`}
 	begin := func(level string) *pgx.Conn {
-		c := connect(t, f.dsn)
+		c := rig.Connect(t, f.dsn)
 		for _, sql := range []string{`begin isolation level ` + level, `select count(*) from users`} {
 			if _, err := c.Exec(ctx, sql); err != nil {
 				t.Fatal(err)

@@ -49,7 +49,7 @@ and database = (select oid from pg_database where datname = current_database())`
 
 func blankFixture(t *testing.T) *fixture {
 	dsn := rig.Postgres(t).Database(t)
-	return &fixture{t: t, dsn: dsn, sql: connect(t, dsn)}
+	return &fixture{t: t, dsn: dsn, sql: rig.Connect(t, dsn)}
 }
 
 func TestForeignShardIsNotUsed(t *testing.T) {
@@ -69,7 +69,7 @@ func TestForeignShardIsNotUsed(t *testing.T) {
 	_, err = f.Advance(t.Context(), "s1", shard.View{Epoch: 8, Phase: shard.Done}, []byte("ours"))
 	wantForeign(t, "Advance", err)
 	runFleet(t, f)
-	eventually(t, "the shard is down", func() bool { return f.Down("s1") != nil })
+	rig.Await(t, "the shard is down", func() bool { return f.Down("s1") != nil })
 	wantForeign(t, "Down", f.Down("s1"))
 	const want = "shard s1: its database belongs to another cluster: topology 7 is not ours"
 	if s := f.Pools()[0]; s.LastError != want || s.Diagnosis != Down {
@@ -83,7 +83,7 @@ func TestForeignShardIsNotUsed(t *testing.T) {
 
 	theirs.exec(`select pg_advisory_unlock_all()`)
 	theirs.exec(`update ringside.view set topology = 'ours'`)
-	eventually(t, "the shard is back", func() bool { return f.Down("s1") == nil })
+	rig.Await(t, "the shard is back", func() bool { return f.Down("s1") == nil })
 	if _, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), nil); err != nil {
 		t.Error(err)
 	}
@@ -100,7 +100,7 @@ func TestTwoClustersRaceForABlankDatabase(t *testing.T) {
 		results[name] = result
 		go func() { result <- f.Install(t.Context(), "s1", at, []byte(name), nil) }()
 	}
-	eventually(t, "both wait inside their transactions", func() bool { return db.advisoryLocks(LockSchema, false) == "2" })
+	rig.Await(t, "both wait inside their transactions", func() bool { return db.advisoryLocks(LockSchema, false) == "2" })
 	db.exec(`select pg_advisory_unlock_all()`)
 	errs := map[string]error{"one": <-results["one"], "two": <-results["two"]}
 	winner := db.text(`select convert_from(topology, 'UTF8') from ringside.view`)
@@ -119,7 +119,7 @@ func TestSessionsOfABlankDatabaseAreCheckedAgain(t *testing.T) {
 	db.exec(usersTable)
 	polling, idle := ownerFleet(t, "ours", db.dsn), ownerFleet(t, "ours", db.dsn)
 	runFleet(t, polling)
-	eventually(t, "the poller has a session", func() bool { return strings.Contains(polling.Pools()[0].LastError, "set up") })
+	rig.Await(t, "the poller has a session", func() bool { return strings.Contains(polling.Pools()[0].LastError, "set up") })
 	if err := idle.CheckTable(t.Context(), "s1", users(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -131,11 +131,11 @@ func TestSessionsOfABlankDatabaseAreCheckedAgain(t *testing.T) {
 
 	_, err := idle.Advance(t.Context(), "s1", shard.View{Epoch: 8, Phase: shard.Done}, []byte("ours"))
 	wantForeign(t, "Advance", err)
-	eventually(t, "the shard is down", func() bool { return polling.Down("s1") != nil })
+	rig.Await(t, "the shard is down", func() bool { return polling.Down("s1") != nil })
 	if v, _ := polling.Confirmation("s1").View(); v != (shard.View{}) {
 		t.Errorf("the other cluster's view %v was heard", v)
 	}
-	eventually(t, "no seat is held", func() bool { return db.advisoryLocks(LockSeat, true) == "0" })
+	rig.Await(t, "no seat is held", func() bool { return db.advisoryLocks(LockSeat, true) == "0" })
 }
 
 func TestForeignReplicaIsNotUsed(t *testing.T) {
@@ -147,7 +147,7 @@ func TestForeignReplicaIsNotUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	runFleet(t, f)
-	eventually(t, "the replica is refused", func() bool {
+	rig.Await(t, "the replica is refused", func() bool {
 		return strings.Contains(f.Pools()[0].Replicas[0].Fault, "another cluster")
 	})
 	if err := f.Down("s1"); err != nil {

@@ -30,7 +30,6 @@ func (f *fixture) sessions() int {
 
 // Guards P6: however many callers, there are never more sessions than the limit, the poller's included; and all are served.
 func TestSessionsNeverExceedTheLimit(t *testing.T) {
-	rig.Slow(t)
 	f := newFixture(t, Config{QueueLimit: 1000, QueueWait: plenty, ViewTTL: 10 * time.Second}, usersTable, `insert into users select n, 'u' from generate_series(1, 200) n`)
 	ks := users(t)
 	for _, limit := range []int{5, 1, 8} {
@@ -39,8 +38,8 @@ func TestSessionsNeverExceedTheLimit(t *testing.T) {
 			f.run()
 		}
 		// What was admitted before the limit became smaller finishes, also when its caller has gone.
-		eventually(t, "nothing is under way", func() bool { return f.Pools()[0].InUse == 0 })
-		eventually(t, "surplus sessions are closed", func() bool { return f.sessions() <= limit })
+		rig.Await(t, "nothing is under way", func() bool { return f.Pools()[0].InUse == 0 })
+		rig.Await(t, "surplus sessions are closed", func() bool { return f.sessions() <= limit })
 		ctx, cancel := context.WithCancel(t.Context())
 		var served atomic.Int64
 		var callers sync.WaitGroup
@@ -89,7 +88,6 @@ func TestSessionsNeverExceedTheLimit(t *testing.T) {
 
 // Guards P6: a full queue and a long wait are refused, nothing is sent, and saturation is not taken for the shard being down.
 func TestQueueFullAndQueueWait(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	f := newFixture(t, Config{QueueLimit: 2, QueueWait: 4 * time.Second}, usersTable, `insert into users values (1, 'a')`)
 	f.SetLimit("s1", 2) // one for the poller, one for requests
@@ -111,7 +109,7 @@ func TestQueueFullAndQueueWait(t *testing.T) {
 			late <- err
 		}()
 	}
-	eventually(t, "two wait", func() bool { return f.Pools()[0].Waiting == 2 })
+	rig.Await(t, "two wait", func() bool { return f.Pools()[0].Waiting == 2 })
 	start := time.Now()
 	if _, _, err := f.Load(t.Context(), "s1", ks, []keyspace.Key{k}); !errors.Is(err, shard.ErrOverloaded) || time.Since(start) > 3*time.Second {
 		t.Errorf("queue full: %v after %v", err, time.Since(start))
@@ -161,9 +159,9 @@ func TestAShrunkLimitClosesIdleSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The pool may still count one that has ended on the shard, and would close one more for it.
-	eventually(t, "3 sessions are left", func() bool { return f.sessions() == 3 && p.sessions.Stats(time.Now()).Open == 3 })
+	rig.Await(t, "3 sessions are left", func() bool { return f.sessions() == 3 && p.sessions.Stats(time.Now()).Open == 3 })
 	f.SetLimit("s1", 2) // while all are idle
-	eventually(t, "2 sessions are left", func() bool { return f.sessions() == 2 })
+	rig.Await(t, "2 sessions are left", func() bool { return f.sessions() == 2 })
 	f.SetLimit("s1", -1)
 	if s := f.Pools()[0]; s.Limit != 1 {
 		t.Errorf("%+v", s)
@@ -201,7 +199,7 @@ func TestApplyAddsChangesAndRemoves(t *testing.T) {
 		t.Errorf("before: %v", err)
 	}
 	apply(ShardConfig{Name: "s1", DSN: one.dsn, MaxConnections: 4})
-	eventually(t, "the shard is heard", heard)
+	rig.Await(t, "the shard is heard", heard)
 	if f.Confirmation("s1") != confirmation {
 		t.Error("the confirmation is another one")
 	}
@@ -209,13 +207,13 @@ func TestApplyAddsChangesAndRemoves(t *testing.T) {
 		t.Error(err)
 	}
 	apply(ShardConfig{Name: "s1", DSN: two.dsn, MaxConnections: 4})
-	eventually(t, "the former database is left", func() bool { return one.sessions() == 0 })
-	eventually(t, "the shard is heard", heard)
+	rig.Await(t, "the former database is left", func() bool { return one.sessions() == 0 })
+	rig.Await(t, "the shard is heard", heard)
 	if err := load(); err != nil {
 		t.Error(err)
 	}
 	apply()
-	eventually(t, "the database is left", func() bool { return two.sessions() == 0 })
+	rig.Await(t, "the database is left", func() bool { return two.sessions() == 0 })
 	if heard() {
 		t.Error("a removed shard still confirms")
 	}

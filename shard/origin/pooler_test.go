@@ -22,7 +22,7 @@ import (
 func pooledFixture(t *testing.T, o realpgbouncer.Options, cfg Config, statements ...string) *fixture {
 	t.Helper()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
-	direct := connect(t, db.DSN)
+	direct := rig.Connect(t, db.DSN)
 	for _, sql := range statements {
 		if _, err := direct.Exec(t.Context(), strings.ReplaceAll(sql, "DATABASE", "database "+db.Name)); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestRowsWorkBehindPgBouncer(t *testing.T) {
 			if rows, _, err := f.Load(ctx, "s1", ks, []keyspace.Key{k}); err != nil || string(rows[0].Body) != want {
 				t.Errorf("read %+v, %v; want %s", rows, err, want)
 			}
-			eventually(t, "the poller hears of the outbox", func() bool { return f.Pools()[0].Outbox == 1 })
+			rig.Await(t, "the poller hears of the outbox", func() bool { return f.Pools()[0].Outbox == 1 })
 			if err := f.Remember(ctx, "s1", &k); err != nil {
 				t.Error(err)
 			}
@@ -109,8 +109,8 @@ func TestCommitDoesNotWaitInAPoolersQueue(t *testing.T) {
 	t.Parallel()
 	f := pooledFixture(t, realpgbouncer.Options{PoolSize: 1}, Config{WriteTimeout: time.Second}, usersTable)
 	ks := users(t)
-	eventually(t, "the statement is prepared", func() bool { return writeAndRead(t, f.Fleet, ks, 1, "early") == nil })
-	other := connect(t, f.dsn)
+	rig.Await(t, "the statement is prepared", func() bool { return writeAndRead(t, f.Fleet, ks, 1, "early") == nil })
+	other := rig.Connect(t, f.dsn)
 	if _, err := other.Exec(t.Context(), `begin`); err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func TestCommitDoesNotWaitInAPoolersQueue(t *testing.T) {
 }
 
 func TestSidecarsThatOutnumberTheSlotsAreAllServedBehindAPooler(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	const sidecars, budget = 12, 3
 	f := pooledFixture(t, realpgbouncer.Options{PoolSize: 2}, Config{}, usersTable)
@@ -158,7 +158,7 @@ func TestAWarningSaysThatSidecarsOutnumberTheSlots(t *testing.T) {
 	f := newFixture(t, Config{})
 	f.SetLimit("s1", Share(9, 11))
 	f.run()
-	eventually(t, "it warns", func() bool { return f.Pools()[0].Shortfall == 3 })
+	rig.Await(t, "it warns", func() bool { return f.Pools()[0].Shortfall == 3 })
 	for _, want := range []string{"11 sidecars", "8 connection slots", "ringside shard set s1 --max-connections"} {
 		if got := f.Pools()[0].Warning; !strings.Contains(got, want) {
 			t.Errorf("%q lacks %q", got, want)
@@ -172,7 +172,6 @@ func TestAWarningSaysThatSidecarsOutnumberTheSlots(t *testing.T) {
 
 // Guards P6.
 func TestTheBudgetChangesWithoutFailingARequest(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := fixtureAt(t, db.DSN, Config{}, usersTable,
@@ -199,7 +198,7 @@ func TestTheBudgetChangesWithoutFailingARequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := fmt.Sprint(Seats(budget), " ", Seats(budget))
-		eventually(t, fmt.Sprint("the sessions hold just the slots of a budget of ", budget), func() bool {
+		rig.Await(t, fmt.Sprint("the sessions hold just the slots of a budget of ", budget), func() bool {
 			return want == f.text(`select count(*) || ' ' || coalesce(max(objid), 0) from pg_locks
 where locktype = 'advisory' and classid = $1 and objid > 0
 and database = (select oid from pg_database where datname = current_database())`, LockSeat)
@@ -213,13 +212,13 @@ and database = (select oid from pg_database where datname = current_database())`
 func TestALastingSetUpErrorIsReportedUntilItIsMended(t *testing.T) {
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
-	f := &fixture{t: t, sql: connect(t, db.DSN)}
+	f := &fixture{t: t, sql: rig.Connect(t, db.DSN)}
 	f.Fleet = newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.OtherDSN, MaxConnections: 9})
 	f.run()
 	install := func() error { return f.Install(t.Context(), "s1", at, []byte("topology 7"), allVnodes()) }
 	reports := func(text string, metric int) {
 		t.Helper()
-		eventually(t, "the set-up error is "+text, func() bool {
+		rig.Await(t, "the set-up error is "+text, func() bool {
 			got := f.Pools()[0].SetupError
 			return strings.Contains(got, text) && (got == "") == (text == "")
 		})
@@ -241,7 +240,7 @@ func TestALastingSetUpErrorIsReportedUntilItIsMended(t *testing.T) {
 	}
 	reports("", 0)
 
-	f.sql = connect(t, db.OtherDSN)
+	f.sql = rig.Connect(t, db.OtherDSN)
 	f.exec("revoke select on ringside.view from " + db.Other)
 	reports("permission denied for table view", 1)
 	f.exec("grant select on ringside.view to " + db.Other)
@@ -257,7 +256,7 @@ func TestAShardThatIsDownHasNoSetUpError(t *testing.T) {
 	if err := pooler.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is down", func() bool { return f.Down("s1") != nil })
+	rig.Await(t, "it is down", func() bool { return f.Down("s1") != nil })
 	err := f.Install(t.Context(), "s1", at, nil, nil)
 	if got := f.Pools()[0].SetupError; err == nil || got != "" {
 		t.Errorf("Install: %v; set-up error: %s", err, got)
@@ -266,18 +265,18 @@ func TestAShardThatIsDownHasNoSetUpError(t *testing.T) {
 
 // The server hides the state and the age of another role's session, but not that it is in the way.
 func TestTheProcessThatBlocksWritesIsNamed(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := fixtureAt(t, db.DSN, Config{LockTimeout: 2 * time.Second}, usersTable,
 		`insert into users values (1, 'a')`, `grant all on users to `+db.Other)
 	f.run()
-	holder := connect(t, db.OtherDSN+"&application_name=report")
+	holder := rig.Connect(t, db.OtherDSN+"&application_name=report")
 	if _, err := holder.Exec(t.Context(), `begin; select from users for update`); err != nil {
 		t.Fatal(err)
 	}
 	var got Process
-	eventually(t, "the blocker is seen twice", func() bool {
+	rig.Await(t, "the blocker is seen twice", func() bool {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, key(t, users(t), "user:1"), `{"name":"b"}`), nil)
 		if !errors.Is(err, shard.ErrLocked) {
 			t.Fatalf("writing a locked row: %v", err)

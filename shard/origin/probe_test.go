@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -19,7 +20,7 @@ func TestAProbeThatFailsDoesNotFailThePoll(t *testing.T) {
 		return &shard.Probe{SQL: `(select said || $1::text from public.later)`, Args: []string{"!"}, Answer: answer}
 	})
 	f.run()
-	eventually(t, "the probe fails and the view is heard", func() bool {
+	rig.Await(t, "the probe fails and the view is heard", func() bool {
 		v, _ := f.Confirmation("s1").View()
 		return last.Load() == codeUndefinedTable && v.Same(at)
 	})
@@ -27,5 +28,5 @@ func TestAProbeThatFailsDoesNotFailThePoll(t *testing.T) {
 		t.Error(err)
 	}
 	f.exec(`create table public.later as select 'yes' as said`)
-	eventually(t, "the probe is answered", func() bool { return last.Load() == "yes!" })
+	rig.Await(t, "the probe is answered", func() bool { return last.Load() == "yes!" })
 }

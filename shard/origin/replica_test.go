@@ -63,14 +63,14 @@ func (r *replicated) change() {
 func (r *replicated) awaitServed() {
 	r.t.Helper()
 	before := r.replica().Loads.Served
-	eventually(r.t, "the replica serves", func() bool { r.change(); return r.replica().Loads.Served > before })
+	rig.Await(r.t, "the replica serves", func() bool { r.change(); return r.replica().Loads.Served > before })
 }
 
 // awaitFault goes on until the replica is said to have that fault, and it must serve nothing meanwhile.
 func (r *replicated) awaitFault(text string) {
 	r.t.Helper()
 	before := r.replica().Loads.Served
-	eventually(r.t, "the replica "+text, func() bool { r.change(); return strings.Contains(r.replica().Fault, text) })
+	rig.Await(r.t, "the replica "+text, func() bool { r.change(); return strings.Contains(r.replica().Fault, text) })
 	if now := r.replica(); now.Loads.Served != before {
 		r.t.Fatalf("it has served: %+v", now)
 	}
@@ -78,14 +78,13 @@ func (r *replicated) awaitFault(text string) {
 
 func (r *replicated) on(s *realpg.Server, sql string) {
 	r.t.Helper()
-	if _, err := connect(r.t, s.DSN()).Exec(r.t.Context(), sql); err != nil {
+	if _, err := rig.Connect(r.t, s.DSN()).Exec(r.t.Context(), sql); err != nil {
 		r.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
 // Guards P3 and P7: a load has all that was committed before it, and does not fail, whatever becomes of a replica.
 func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	r := newReplicated(t, Config{LoadTimeout: 8 * time.Second})
 	// At this level the snapshot would be older than the wait for the mark.
@@ -128,7 +127,7 @@ func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
 
 	// Who owns a row the primary says.
 	k := key(t, r.ks, "user:1")
-	eventually(t, "the replica leaves it to the primary", func() bool {
+	rig.Await(t, "the replica leaves it to the primary", func() bool {
 		r.setOwner(k.ShardVnode, "closed")
 		if rows, _, err := r.Load(t.Context(), "s1", r.ks, []keyspace.Key{k}); err != nil || !errors.Is(rows[0].Err, shard.ErrNotOwner) {
 			t.Fatalf("a row that is closed: %+v, %v", rows, err)
@@ -148,7 +147,7 @@ func TestAReplicaIsReadOnlyWhileItKeepsUp(t *testing.T) {
 
 // Guards P3: what is no standby of the shard as it is now serves nothing, however far its log goes, and the operator is told why.
 func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	r := newReplicated(t, Config{})
 	r.exec(`create role reader login in role pg_read_all_data`)
@@ -159,7 +158,7 @@ func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
 
 	r.exec(`revoke execute on function pg_last_wal_replay_lsn from public`)
 	r.use(r.primary.DSN(), strings.Replace(r.standby.DSN(), "ringside@", "reader@", 1)+"&application_name=anew")
-	eventually(t, "the missing right is named", func() bool {
+	rig.Await(t, "the missing right is named", func() bool {
 		return strings.Contains(r.replica().Fault, "permission denied for function pg_last_wal_replay_lsn")
 	})
 	r.awaitFault("grant it what the server names")
@@ -183,7 +182,7 @@ func TestAReplicaOfSomethingElseIsNotRead(t *testing.T) {
 	heir := r.primary.Standby(t)
 	r.on(heir, `select pg_promote()`)
 	r.exec(`create table ahead as select generate_series(1, 100000)`)
-	r.sql = connect(t, heir.DSN())
+	r.sql = rig.Connect(t, heir.DSN())
 	r.use(heir.DSN(), r.standby.DSN())
 	r.awaitFault("follows timeline 1, and the primary is on 2")
 }

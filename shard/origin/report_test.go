@@ -39,7 +39,7 @@ insert into users values (1), (2); insert into "Orders" values ('é', 5, 1); ins
 func newReporting(t testing.TB) *reporting {
 	t.Helper()
 	f := &reporting{guest: newGuest(t, rig.Postgres(t))}
-	f.wantCode(connect(t, f.SuperuserDSN), fmt.Sprintf(`grant %s to %s; grant create on schema public to %[1]s;
+	f.wantCode(rig.Connect(t, f.SuperuserDSN), fmt.Sprintf(`grant %s to %s; grant create on schema public to %[1]s;
 grant usage on schema ringside to %[1]s; set role %[1]s;`, f.Other, f.Owner)+reportedTables, "")
 	for _, spec := range []keyspace.Spec{
 		{Name: "user", Pattern: "user:{id:int}", Table: "users"},

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -31,7 +32,7 @@ func TestWaitersForOneRowLeaveSessionsToOtherRows(t *testing.T) {
 	for range waiters {
 		writes.Go(func() { f.want(`INCR r:1 n`, "changed") })
 	}
-	eventually(t, "all wait", func() bool { return queues.queued("r:1") == waiters && f.Pools()[0].InUse == rowWriters })
+	rig.Await(t, "all wait", func() bool { return queues.queued("r:1") == waiters && f.Pools()[0].InUse == rowWriters })
 	f.want(`INCR r:2 n`, "inserted")
 	k := f.key("r:1")
 	if _, err := f.AdmitRow(t.Context(), "s1", &k); !errors.Is(err, shard.ErrOverloaded) {

@@ -117,7 +117,7 @@ func TestTheGuardFollowsMigrations(t *testing.T) {
 	f := newGuest(t, rig.Postgres(t))
 	f.part(1, "owned", true, vnodeOf("7"))
 	f.part(2, "moved", false, vnodeOf("8"))
-	old := connect(t, f.dsn)
+	old := rig.Connect(t, f.dsn)
 	const lost = `-[]` // a note of no table, which ends the move
 	for i, c := range []struct {
 		migration, key, state string
@@ -176,7 +176,7 @@ func TestAWriterWithAnOldSnapshotNotesARenamedKey(t *testing.T) {
 	f := newGuest(t, rig.Postgres(t), `create table flags (tenant text, flag boolean, primary key (tenant, flag))`)
 	f.shardBy("flags", "tenant")
 	f.part(1, "owned", true, vnodeOf("a"))
-	old := connect(t, f.dsn)
+	old := rig.Connect(t, f.dsn)
 	f.wantNoted(old, `begin isolation level repeatable read; select 1`, ``)
 	f.exec(`alter table flags rename tenant to org; alter table flags rename flag to "on"`)
 	f.wantNoted(old, `insert into flags values ('a', true); commit`, `flags["a", "true"]`)
@@ -188,7 +188,7 @@ func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
 	f := newGuest(t, rig.Postgres(t), `create table flags (tenant text primary key)`)
 	f.shardBy("flags", "tenant")
 	f.part(1, "owned", false, vnodeOf("a"))
-	mover, writer := connect(t, f.dsn), connect(t, f.dsn)
+	mover, writer := rig.Connect(t, f.dsn), rig.Connect(t, f.dsn)
 	f.wantCode(mover, `begin; select from ringside.part where id = 1 for update`, "")
 	written := make(chan error)
 	go func() {
@@ -196,7 +196,7 @@ func TestAWriterWithASnapshotLocksInTheMoversOrder(t *testing.T) {
 		_, err := writer.Exec(t.Context(), write)
 		written <- err
 	}()
-	eventually(t, "the writer waits", func() bool {
+	rig.Await(t, "the writer waits", func() bool {
 		return f.text(`select cardinality(pg_blocking_pids($1))::text`, writer.PgConn().PID()) == "1"
 	})
 	f.wantCode(mover, `select from ringside.owner where move_id = 1 for update nowait`, "")
@@ -227,7 +227,7 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 		t.Errorf("functions that run as ringside's role, and whether any role may call them: %s", got)
 	}
 
-	other := connect(t, f.OtherDSN)
+	other := rig.Connect(t, f.OtherDSN)
 	f.wantCode(other, `create function check_role() returns int language plpgsql immutable as $$ begin
 	if current_user <> session_user then raise exception 'runs as %', current_user; end if; return 7; end $$;
 create type own as enum ('7');
@@ -268,16 +268,16 @@ insert into t%[2]d%[1]s (id) values ('7'); update t%[2]d%[1]s set id = id; delet
 func TestAnotherRoleKeepsItsTable(t *testing.T) {
 	t.Parallel()
 	f := newGuest(t, rig.Postgres(t))
-	f.wantCode(connect(t, f.SuperuserDSN),
+	f.wantCode(rig.Connect(t, f.SuperuserDSN),
 		`grant `+f.Other+` to `+f.Owner+`; grant create on schema public to `+f.Other, "")
-	other := connect(t, f.OtherDSN)
+	other := rig.Connect(t, f.OtherDSN)
 	f.wantCode(other, partitionedEvents+`; create table users (id int primary key)`, "")
 	f.shardBy("events", "tenant")
 	f.wantCode(other, `alter table events alter tenant type varchar(40)`, "")
 	f.wantCode(other, `select ringside.attach('users', 'id')`, "")
 	f.exec(`revoke usage on schema ringside from ` + f.Other)
 	f.part(1, "owned", true, vnodeOf("a"), vnodeOf("1"))
-	other = connect(t, f.OtherDSN)
+	other = rig.Connect(t, f.OtherDSN)
 	f.wantNoted(other, `create table events_2 partition of events for values from (10) to (20);
 insert into events values ('a', 11); insert into users values (1)`, `users["1"] events["11", "a"]`)
 	for _, sql := range []string{

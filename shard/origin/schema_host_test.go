@@ -19,7 +19,7 @@ var releasedSchema string
 
 // released is a shard as the release has left it, with an attached table.
 func released(t *testing.T, db realpg.Owned) *fixture {
-	f := &fixture{t: t, dsn: db.DSN, sql: connect(t, db.DSN)}
+	f := &fixture{t: t, dsn: db.DSN, sql: rig.Connect(t, db.DSN)}
 	f.exec(releasedSchema + usersTable + `;
 insert into ringside.view (shard, epoch, phase) values ('s1', 7, 3);
 insert into ringside.owner (vnode, state, epoch) select n, 'owned', 7 from generate_series(0, 65535) n;
@@ -35,7 +35,7 @@ func TestTheUpgradeOfAReleasedShardInUse(t *testing.T) {
 	f.part(1, "owned", true, vnodeOf("1"))
 	f.part(2, "moved", false, vnodeOf("2"))
 	object := f.text(`select lo::text from ringside.forwarding`)
-	busy := connect(t, f.dsn)
+	busy := rig.Connect(t, f.dsn)
 	f.wantCode(busy, `begin; select ringside.forward(); update users set name = 'c' where id = 1;
 lock table `+f.text(`select string_agg('ringside.' || tablename, ', ') from pg_tables where schemaname = 'ringside'`)+
 		` in row exclusive mode`, "")
@@ -87,7 +87,7 @@ func pipe(t *testing.T, server *realpg.Server, input []byte, program string, arg
 
 // Guards P9: a backup role dumps a shard, and the owner of a new database restores it, in each of the usual ways.
 func TestDumpAndRestore(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.Postgres(t)
 	f := newGuest(t, server, usersTable, partitionedEvents, `alter table events drop note`,
@@ -97,7 +97,7 @@ func TestDumpAndRestore(t *testing.T) {
 	f.exec(`alter table events rename tenant to org`)
 	f.exec(`delete from ringside.owner where vnode <> all($1)`,
 		[]int{vnodeOf("1"), vnodeOf("a"), vnodeOf("b"), vnodeOf("c")})
-	f.wantCode(connect(t, f.SuperuserDSN), `grant pg_read_all_data to `+f.Other, "")
+	f.wantCode(rig.Connect(t, f.SuperuserDSN), `grant pg_read_all_data to `+f.Other, "")
 	for name, dumps := range map[string][][]string{
 		"whole":             {nil},
 		"schema, then data": {{"--schema-only"}, {"--data-only"}},
@@ -105,8 +105,8 @@ func TestDumpAndRestore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := server.OwnedDatabase(t, realpg.OwnedOptions{})
-			g := &fixture{t: t, dsn: db.DSN, sql: connect(t, db.DSN)}
-			g.wantCode(connect(t, db.SuperuserDSN), `alter schema public owner to `+db.Owner, "")
+			g := &fixture{t: t, dsn: db.DSN, sql: rig.Connect(t, db.DSN)}
+			g.wantCode(rig.Connect(t, db.SuperuserDSN), `alter schema public owner to `+db.Owner, "")
 			for _, options := range dumps {
 				dump := pipe(t, server, nil, "pg_dump",
 					slices.Concat(options, []string{"--no-owner", "-x", f.OtherDSN})...)
@@ -126,7 +126,7 @@ func TestDumpAndRestore(t *testing.T) {
 			if err := fleet.Install(t.Context(), "s1", at, nil, nil); err != nil {
 				t.Fatal(err)
 			}
-			g.wantCode(connect(t, db.SuperuserDSN), `grant pg_read_all_data to `+db.Other, "")
+			g.wantCode(rig.Connect(t, db.SuperuserDSN), `grant pg_read_all_data to `+db.Other, "")
 			pipe(t, server, nil, "pg_dump", db.OtherDSN)
 		})
 	}
@@ -163,16 +163,16 @@ func TestARoleNamedRingsideKeepsItsSearchPath(t *testing.T) {
 	}
 	for i, c := range cases {
 		cases[i].dsn = server.Database(t)
-		f := &fixture{t: t, sql: connect(t, cases[i].dsn)}
+		f := &fixture{t: t, sql: rig.Connect(t, cases[i].dsn)}
 		f.exec(strings.ReplaceAll(c.before, "DB", f.text(`select current_database()`)))
 	}
-	(&fixture{t: t, sql: connect(t, server.AdminDSN())}).exec(`alter role ringside nosuperuser`)
+	(&fixture{t: t, sql: rig.Connect(t, server.AdminDSN())}).exec(`alter role ringside nosuperuser`)
 	for _, c := range cases {
 		if err := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: c.dsn, MaxConnections: 4}).
 			Install(t.Context(), "s1", at, nil, []uint16{1}); err != nil {
 			t.Fatal(err)
 		}
-		f := &fixture{t: t, sql: connect(t, c.dsn)}
+		f := &fixture{t: t, sql: rig.Connect(t, c.dsn)}
 		f.exec(`create table invoices ()`)
 		if got := f.text(`select schemaname::text from pg_tables where tablename = 'invoices'`); got != c.lands {
 			t.Errorf("%s: a new table lands in %s, want %s", c.before, got, c.lands)

@@ -125,8 +125,8 @@ func TestAWriterThatWaitedBehindAMoverIsRefusedAfterIt(t *testing.T) {
 			_, err := f.Write(context.Background(), "s1", at, upsert(t, k, `{"name":"after"}`), nil)
 			written <- err
 		}()
-		probe := connect(t, f.dsn)
-		eventually(t, "the writer waits for the lock", func() bool {
+		probe := rig.Connect(t, f.dsn)
+		rig.Await(t, "the writer waits for the lock", func() bool {
 			var waiting bool
 			err := probe.QueryRow(context.Background(),
 				`select exists (select from pg_locks where locktype = 'advisory' and not granted and database =
@@ -161,7 +161,7 @@ func TestInstallTwiceAtOnceAndAgain(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	f := &fixture{Fleet: fleets[0], t: t, dsn: dsn, sql: connect(t, dsn)}
+	f := &fixture{Fleet: fleets[0], t: t, dsn: dsn, sql: rig.Connect(t, dsn)}
 	got := f.text(`select epoch || ' ' || convert_from(topology, 'UTF8') || ' ' || (select count(*) from ringside.owner) from ringside.view`)
 	if !regexp.MustCompile(`^(\d) t(\d) (\d)00$`).MatchString(got) || got[0] != got[3] || got[0] != got[5] {
 		t.Errorf("the installations were mixed: %s", got)
@@ -194,7 +194,7 @@ func TestInstallRefusesTheDatabaseOfAnotherShard(t *testing.T) {
 	}
 	// The poller finds it out too, and then nothing is read there.
 	runFleet(t, swapped)
-	eventually(t, "the shard is down", func() bool { return !swapped.Pools()[0].DownSince.IsZero() })
+	rig.Await(t, "the shard is down", func() bool { return !swapped.Pools()[0].DownSince.IsZero() })
 	if _, when := swapped.Confirmation("s2").View(); !when.IsZero() {
 		t.Error("the other shard's view was taken for its own")
 	}
@@ -205,7 +205,7 @@ func TestInstallAsAnOrdinaryRole(t *testing.T) {
 	t.Parallel()
 	server := rig.Postgres(t)
 	dsn := server.Database(t)
-	super := &fixture{t: t, dsn: dsn, sql: connect(t, dsn)}
+	super := &fixture{t: t, dsn: dsn, sql: rig.Connect(t, dsn)}
 	role := fmt.Sprintf("plain_%d", rand.Uint32())
 	super.exec(`create role ` + role + ` login`)
 	t.Cleanup(func() { super.exec(`drop owned by ` + role + `; drop role ` + role) })
@@ -303,7 +303,7 @@ func TestFollowWaitsForNobody(t *testing.T) {
 	op := upsert(t, key(t, users(t), "user:1"), `{"name":"x"}`)
 	done := func(epoch uint64) shard.View { return shard.View{Epoch: epoch, Phase: shard.Done} }
 	awaitFenced := func() { // Write calls back once it has sent its statements, which the shard may not have run yet
-		eventually(t, "the writer has passed the fence", func() bool {
+		rig.Await(t, "the writer has passed the fence", func() bool {
 			return f.text(`select count(*)::text from pg_stat_activity
 where datname = current_database() and state = 'idle in transaction' and backend_xid is not null`) == "1"
 		})

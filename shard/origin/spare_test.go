@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -29,7 +30,7 @@ func TestLoadSpareIsRefusedWhileRequestsWait(t *testing.T) {
 		_, _, err := f.Load(context.Background(), "s1", ks, keys)
 		done <- err
 	}()
-	eventually(t, "a request waits", func() bool { return f.Pools()[0].Waiting == 1 })
+	rig.Await(t, "a request waits", func() bool { return f.Pools()[0].Waiting == 1 })
 	start := time.Now()
 	if _, _, err := f.LoadSpare(t.Context(), "s1", ks, keys); !errors.Is(err, shard.ErrOverloaded) || time.Since(start) > plenty/4 {
 		t.Errorf("got %v after %v", err, time.Since(start))

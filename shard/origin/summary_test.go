@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -56,7 +57,7 @@ func TestTheSummaryIsVoidedByEveryChangeOfOwners(t *testing.T) {
 func TestASummaryDoesNotStrikeOutWhatItHasNotSeen(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{})
-	mover := connect(t, f.dsn)
+	mover := rig.Connect(t, f.dsn)
 	if _, err := mover.Exec(t.Context(), `begin; update ringside.owner set state = 'moved' where vnode = 1`); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestLoadsGoByTheSummaryAndRenewIt(t *testing.T) {
 
 	f.exec(`insert into ringside.owner (vnode, state, epoch) select n, 'owned', 7 from generate_series(1, 65535) n`)
 	f.wantLoaded(keys, "void", nil)
-	eventually(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
+	rig.Await(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
 
 	f.setOwner(keys[0].ShardVnode, "moved")
 	f.wantLoaded(keys, "void, and moved", shard.ErrNotOwner)
@@ -98,7 +99,7 @@ func TestLoadsByKeyRenewTheSummaryToo(t *testing.T) {
 	if _, _, err := f.Load(t.Context(), "s1", ks, []keyspace.Key{key(t, ks, "user:1"), key(t, ks, "user:2")}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
+	rig.Await(t, "it is made anew", func() bool { return f.text(summarized) == "{0}" })
 }
 
 func TestASummaryIsDueOnceInAWhile(t *testing.T) {

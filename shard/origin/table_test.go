@@ -80,7 +80,7 @@ func TestAWriteThatWaitsForAMigrationGoesByItsResult(t *testing.T) {
 	f.exec(`begin; alter table m alter doc type jsonb using doc::jsonb`)
 	var write sync.WaitGroup
 	write.Go(func() { f.want(`HSET m:1 doc {"a":1}`, "changed") })
-	eventually(t, "the write waits for the table", func() bool {
+	rig.Await(t, "the write waits for the table", func() bool {
 		return f.text(`select count(*)::text from pg_locks where relation = 'm'::regclass and not granted`) != "0"
 	})
 	f.exec(`commit`)
@@ -228,14 +228,14 @@ func TestAKeyspaceWhoseColumnIsGoneIsRefusedUntilItIsBack(t *testing.T) {
 			t.Errorf("without %s: problems %v", column, got)
 		}
 		f.exec(`alter table r rename title to ` + column)
-		eventually(t, "the problem ends without a request", func() bool { return len(f.Problems()) == 0 })
+		rig.Await(t, "the problem ends without a request", func() bool { return len(f.Problems()) == 0 })
 	}
 }
 
 func TestAShardThatIsNotSetUpYetIsDown(t *testing.T) {
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
-	blank := &fixture{t: t, sql: connect(t, db.DSN)}
+	blank := &fixture{t: t, sql: rig.Connect(t, db.DSN)}
 	blank.Fleet = newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.DSN, MaxConnections: 9})
 	f := rowFixture{blank, keyspaceSet(t, "r:{id:int} r")}
 	for _, ddl := range []string{`select`, `create table r (id bigint primary key)`} {
@@ -262,7 +262,7 @@ func TestRememberSeesAnOwnerThatChangedWhileItWaited(t *testing.T) {
 	f.setOwner(k.ShardVnode, "moved")
 	result := make(chan error)
 	go func() { result <- f.Remember(t.Context(), "s1", &k) }()
-	eventually(t, "Remember waits", func() bool {
+	rig.Await(t, "Remember waits", func() bool {
 		return f.text(`select count(*)::text from pg_locks where pg_backend_pid() = any(pg_blocking_pids(pid))`) != "0"
 	})
 	f.exec(`commit`)
@@ -308,9 +308,9 @@ func TestAWriteThatAPoolerHoldsBackIsNotCommittedLater(t *testing.T) {
 	t.Parallel()
 	direct := newRowFixture(t, Config{}, "", []string{"r:{id:int} r"}, `create table r (id int primary key, n int)`)
 	pooler := realpgbouncer.Start(t, direct.dsn, realpgbouncer.Options{Mode: realpgbouncer.Transaction, PoolSize: 1})
-	f := rowFixture{&fixture{t: t, sql: connect(t, pooler.DSN())}, direct.set}
+	f := rowFixture{&fixture{t: t, sql: rig.Connect(t, pooler.DSN())}, direct.set}
 	f.Fleet = newFleet(t, Config{WriteTimeout: time.Second}, ShardConfig{Name: "s1", DSN: pooler.DSN(), MaxConnections: 9})
-	eventually(t, "the statements are prepared", func() bool { return f.do(`SET r:1 {"n":1}`) == "changed" })
+	rig.Await(t, "the statements are prepared", func() bool { return f.do(`SET r:1 {"n":1}`) == "changed" })
 	f.exec(`begin`) // takes the pooler's only server connection
 	if got := f.do(`SET r:1 {"n":2}`); !strings.Contains(got, "no answer") || strings.Contains(got, "unknown") {
 		t.Errorf("got %s, want it known to have failed", got)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )
 
@@ -88,7 +89,7 @@ func TestAWriteThatWaitsForADeleteFindsNoRow(t *testing.T) {
 		f.exec(`begin; delete from r`)
 		var write sync.WaitGroup
 		write.Go(func() { f.want(command, want) })
-		eventually(t, "the write waits for the row", func() bool {
+		rig.Await(t, "the write waits for the row", func() bool {
 			return f.text(`select count(*)::text from pg_locks where pg_backend_pid() = any(pg_blocking_pids(pid))`) != "0"
 		})
 		f.exec(`commit`)

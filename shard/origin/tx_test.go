@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -61,7 +62,7 @@ func TestTheEndingsOfATx(t *testing.T) {
 			if got != c.counts {
 				t.Errorf("%s, session lost %v: counts %s, want %s", c.name, lost, got, c.counts)
 			}
-			eventually(t, "the session is released", func() bool { return f.Pools()[0].InUse == 0 })
+			rig.Await(t, "the session is released", func() bool { return f.Pools()[0].InUse == 0 })
 		}
 	}
 }
@@ -71,7 +72,7 @@ func TestBeginDoesNotWaitForTheShard(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable, `insert into users values (1, 'a')`)
 	f.exec(`begin; select from users for update`)
 	tx := f.begin(at)
-	eventually(t, "the statement waits for the row", func() bool {
+	rig.Await(t, "the statement waits for the row", func() bool {
 		return f.text(`select count(*)::text from pg_locks where pg_backend_pid() = any(pg_blocking_pids(pid))`) != "0"
 	})
 	f.exec(`rollback`)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -20,7 +21,7 @@ func TestInstallUpgrades(t *testing.T) {
 	f.exec(`drop table ringside.cdc, ringside.owner_summary, ringside.owner_changed; drop trigger changed on ringside.owner`)
 	f.exec(`update ringside.schema_version set version = 1`)
 	for range 2 { // the second time there is nothing to do
-		eventually(t, "nobody is in the way", func() bool { // autovacuum may be
+		rig.Await(t, "nobody is in the way", func() bool { // autovacuum may be
 			err := f.Install(t.Context(), "s1", at, nil, nil)
 			if err != nil && !errors.Is(err, shard.ErrLocked) {
 				t.Fatal(err)
@@ -50,7 +51,7 @@ func TestAnUpgradeStandsBackForALongTransaction(t *testing.T) {
 	f := newFixture(t, Config{}, usersTable)
 	f.pools["s1"].installed.Store(false)
 	f.exec(`update ringside.schema_version set version = $1`, baseVersion-1)
-	backup := connect(t, f.dsn)
+	backup := rig.Connect(t, f.dsn)
 	if _, err := backup.Exec(t.Context(), `begin; lock table ringside.view, ringside.owner, ringside.outbox in access share mode`); err != nil {
 		t.Fatal(err)
 	}

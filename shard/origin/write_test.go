@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -379,7 +380,7 @@ func TestATransactionHasItsLimitsWhateverTheSessionHas(t *testing.T) {
 	called := false
 	_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), func() (bool, error) {
 		called = true
-		eventually(t, "the shard has ended the session", func() bool { return f.text(`select count(*)::text from pg_stat_activity where pid = $1`, pid) == "0" })
+		rig.Await(t, "the shard has ended the session", func() bool { return f.text(`select count(*)::text from pg_stat_activity where pid = $1`, pid) == "0" })
 		return false, nil
 	})
 	if !called || !isDown(err) || errors.Is(err, shard.ErrOutcomeUnknown) {
