@@ -72,6 +72,9 @@ drivers: ## the part of make soak that runs psycopg, asyncpg, JDBC and ActiveRec
 	@scripts/setup drivers
 	@$(RUNNER) soak ./systemtest/sql -run '^TestDriver' $(TESTFLAGS)
 
+docs: ## the generated pages of docs/reference
+	$(GO) test -count=1 -run '^TestReferencePage' ./cmd/ringside ./sidecar ./sidecar/admin -update
+
 vet-linux:
 	GOOS=linux $(GO) vet ./...
 

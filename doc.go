@@ -3,7 +3,7 @@
 //
 // Ringside is a sidecar: it runs beside each application pod, speaks the protocols of Redis and PostgreSQL to the
 // application, and stands between it and two fleets on one ring, Redis servers that cache and PostgreSQL shards that
-// own the data. docs/ARCHITECTURE.md says how.
+// own the data. docs/design/architecture.md says how.
 //
 // The packages stand on floors, and imports lead only downward:
 //
@@ -68,12 +68,13 @@
 //	   internal/display            tables and quoting for terminals
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/sqltree            SQL parsed, walked and printed
-//	   internal/wait               a peer's silence, without this process's own pauses
+//	   internal/wait               pauses, backoff, and a peer's silence
+//	   internal/redisinfo          the replies of INFO and CLIENT LIST
 //	   internal/nearcache          settings, store and lease of the near cache
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor
-// 0, but for the event loop, are pure: no socket, no clock, no file.
+// 0, but for the event loop and wait, are pure: no socket, no clock, no file.
 //
 // Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
 // internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through
