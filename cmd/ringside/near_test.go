@@ -198,7 +198,7 @@ func (s *served) expectStatusWithout(t *testing.T, command, stdout string) {
 	t.Helper()
 	got := ringside(t, s.env, "status", "--admin", s.admin)
 	if strings.Contains(got.stdout, "it refuses "+command) {
-		got.match(t, "status", exitFailed, stdout, "ringside: not all is well: 1 to see to\n")
+		got.match(t, "status", exitFailed, stdout, "ringside: not all is well: 1 to fix\n")
 	} else {
 		got.match(t, "status", exitDone, "all is well\n"+stdout, "")
 	}

@@ -63,7 +63,7 @@ func (c *statusCmd) Run(ctx context.Context, env *environment) error {
 		_, err = fmt.Fprint(env.stdout, s.text())
 	}
 	if err == nil && len(s.Problems) > 0 {
-		err = fmt.Errorf("not all is well: %d to see to", len(s.Problems))
+		err = fmt.Errorf("not all is well: %d to fix", len(s.Problems))
 	}
 	return err
 }

@@ -139,7 +139,7 @@ func (p *page) proposal(x *Proposal) {
 	line("Keep on every shard, as reference tables, if they are seldom written", x.Reference)
 	line("These stay home; a query that joins them with sharded tables is faster if they are reference tables", x.Home)
 	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
-	line("First remove these keyspaces, or give them the shard key as a field and as shard_by", x.Keyspaces)
+	line("First edit these keyspaces: set shard_by if the pattern has the shard key, and remove the others", x.Keyspaces)
 	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
 	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)
 	if len(x.Commands) > 0 {

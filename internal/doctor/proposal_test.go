@@ -162,3 +162,16 @@ func TestTheProposalNamesKeyspacesByAnotherColumn(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestNoOtherWayToShardIsOfferedBesideAProposal(t *testing.T) {
+	for _, proposal := range []*Proposal{nil, {}} {
+		var text strings.Builder
+		report := Report{Proposal: proposal, Tables: []Table{{Name: "region", By: "region_id"}}}
+		if err := report.WriteText(&text); err != nil {
+			t.Fatal(err)
+		}
+		if offered := strings.Contains(text.String(), "region (by region_id)"); offered != (proposal == nil) {
+			t.Errorf("with the proposal %v:\n%s", proposal, &text)
+		}
+	}
+}

@@ -76,7 +76,7 @@ func (k foreignKey) refusal() string {
 	case !k.FromSharded:
 		return fmt.Sprintf("foreign key %s refers from table %s, which is not sharded, to rows of table %s, "+
 			"which would leave its shard: run ringside table shard %s --by COLUMN, with a column that has their "+
-			"shard key, or %s",
+			"shard key, or undo the sharding with ringside table detach %[3]s, or %[5]s",
 			k.Name, k.From, k.To, k.Root, drop)
 	case !k.ToSharded && !k.ToReference:
 		return fmt.Sprintf("foreign key %s refers from table %s to table %s, whose rows only the home shard has: "+

@@ -125,7 +125,7 @@ begin
 		end if;
 		return null;
 	elsif current_setting('ringside.endpoint', true) is null then
-		raise exception 'table % is a reference table: write it through the SQL endpoint, which changes every copy',
+		raise exception 'table % is a reference table: write it through the SQL port, which changes every copy',
 			tg_relid::regclass using errcode = '0A000';
 	end if;
 	if home then
