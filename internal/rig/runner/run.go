@@ -16,7 +16,6 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/rig/internal/slots"
-	"ringside/internal/wait"
 )
 
 // A run owns a directory with the slots, their servers and the programs under test.
@@ -34,27 +33,42 @@ func (r *run) all(ctx context.Context, suites []suite) (results []result, err er
 	if err := r.open(ctx, suites); err != nil {
 		return nil, err
 	}
+	queue := make(chan suite, len(suites))
+	for _, s := range suites {
+		queue <- s
+	}
+	close(queue)
+	// The runner gives up no slot while a suite waits. So packages go before further parallel tests, and the run does
+	// not end with one package that runs its tests in sequence.
+	releases := map[int]func(){}
+	for range slots.Count() {
+		slot, release, err := r.dir.TryAcquire() // no test runs yet, so all are free
+		if err != nil {
+			return nil, err
+		}
+		releases[slot] = release
+	}
 	var (
 		running sync.WaitGroup
 		mu      sync.Mutex
 	)
-	for _, s := range suites {
-		var slot int
-		var release func()
-		if slot, release, err = r.acquire(ctx); err != nil {
-			break
-		}
+	for slot, release := range releases {
 		running.Go(func() {
 			defer release()
-			res := r.one(ctx, s, slot)
-			mu.Lock()
-			defer mu.Unlock()
-			results = append(results, res)
-			res.print(os.Stdout, slices.Contains(r.flags, "-test.v"))
+			for s := range queue {
+				res := r.one(ctx, s, slot)
+				if ctx.Err() != nil {
+					return
+				}
+				mu.Lock()
+				results = append(results, res)
+				res.print(os.Stdout, slices.Contains(r.flags, "-test.v"))
+				mu.Unlock()
+			}
 		})
 	}
 	running.Wait()
-	return results, err
+	return results, ctx.Err()
 }
 
 func (r *run) open(ctx context.Context, suites []suite) error {
@@ -88,17 +102,6 @@ func (r *run) close() (err error) {
 		err = errors.Join(err, server.Stop())
 	}
 	return errors.Join(err, os.RemoveAll(string(r.dir)))
-}
-
-// acquire polls more often than tests do. So a package that has not begun goes before a further parallel test, and the
-// run does not end with one package that runs its tests in sequence.
-func (r *run) acquire(ctx context.Context) (slot int, release func(), err error) {
-	for err == nil && release == nil {
-		if err = wait.Sleep(ctx, slots.PollInterval/3); err == nil {
-			slot, release, err = r.dir.TryAcquire()
-		}
-	}
-	return slot, release, err
 }
 
 func (r *run) one(ctx context.Context, s suite, slot int) result {

@@ -48,7 +48,7 @@ func (d Dir) TryAcquire() (slot int, release func(), err error) {
 func (d Dir) Lock(name string) (release func(), err error) { return d.lock(name, 0) }
 
 func (d Dir) lock(name string, flags int) (release func(), err error) {
-	file, err := os.Create(d.Path(name + ".lock"))
+	file, err := os.OpenFile(d.Path(name+".lock"), os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
