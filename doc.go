@@ -57,16 +57,16 @@
 //	   internal/sqlroute           a statement in, its effects and shard keys out
 //	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
+//	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
+//	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
 //	   internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards
 //	   resp                        the Redis protocol and its command table, without sockets
 //	   shard                       epochs, phases, the errors by which a shard refuses
 //	   shard/keyspace              which keys are rows, and of which table
-//	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
 //	   internal/panics             recovers, logs and counts the panics that clients meet
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
-//	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/sqltree            SQL parsed, walked and printed
 //	   internal/wait               pauses, backoff, and a peer's silence
 //	   internal/redisinfo          the replies of INFO and CLIENT LIST
@@ -74,7 +74,7 @@
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor
-// 0, but for the event loop and wait, are pure: no socket, no clock, no file.
+// 0, but for wait, are pure: no socket, no clock, no file.
 //
 // Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
 // internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through

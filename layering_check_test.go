@@ -63,6 +63,9 @@ func violation(e edge, table map[string]place, outside []outside) string {
 		return "its package is missing from the table in layering_test.go"
 	}
 	if other, own := strings.CutPrefix(e.imported, "ringside/"); own {
+		if from.floor != 0 && slices.Contains(common(), other) {
+			return ""
+		}
 		if slices.Contains(from.may, other) || e.inTest() && testMayImport(table, e.from, other) {
 			return ""
 		}

@@ -23,6 +23,9 @@ func together() map[string][]string {
 	}
 }
 
+// common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
+func common() []string { return []string{"internal/wait", "internal/redisinfo"} }
+
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
 const beside = -1
 
@@ -57,7 +60,7 @@ func floors() map[string]place {
 		"resp":                {0, nil, pure},
 		"shard":               {0, nil, pure},
 		"shard/keyspace":      {0, []string{"ring", "shard"}, pure},
-		"internal/evloop":     {0, nil, "the event loop knows no Redis and no ring"},
+		"internal/evloop":     {1, nil, "the event loop knows no Redis and no ring"},
 		"sidecar/topology":    {2, []string{"ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
 		"sidecar/config":      {2, []string{"shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
 		"cache":               {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
@@ -73,7 +76,7 @@ func floors() map[string]place {
 		"internal/ownership":  {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
 		"internal/standby":    {2, []string{"internal/pgpool"}, "it asks one server and knows no shard"},
 		"internal/vnodetable": {1, []string{"ring"}, "it packs a table and knows no topology"},
-		"internal/pgpool":     {1, []string{"shard", "internal/failpoint", "internal/wait"}, "sessions know no row, table or view, so that any front end can hold one"},
+		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
 		"internal/sqlroute":   {1, []string{"ring", "internal/sqltree"}, "it is pure: a statement in, its keys out"},
@@ -92,7 +95,7 @@ func floors() map[string]place {
 		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
 		"sidecar/pgwire/internal/login":   {1, nil, "it authenticates a connection and knows no shard"},
 		"sidecar/pgwire/internal/console": {2, []string{"sidecar/internal/sqlstats"}, single},
-		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool", "internal/wait"},
+		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
 			"it hands out sessions and knows no statement"},
 		"sidecar/pgwire/internal/schemas": {3, []string{"internal/panics", "internal/sqlroute", "sidecar/topology"}, narrow},
 		"sidecar/pgwire": {4, []string{
@@ -118,7 +121,6 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
-			"internal/wait",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/tables": {5, []string{
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
@@ -152,48 +154,41 @@ func floors() map[string]place {
 		"sidecar/internal/operator":  {6, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/feed",
-			"internal/realpg", "internal/realredis",
+			"internal/rig", "internal/realredis",
 		}, "the tests of rows and reconcile import it, so it imports neither"},
 		"internal/adminclient": {4, []string{"internal/display", "sidecar/admin", "sidecar/topology"}, "it knows the admin API by its types only"},
 		"internal/top":         {5, []string{"internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
-		"internal/testtier":    {beside, nil, "every package's tests import it"},
-		"sidecar":              {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
-		"cmd/ringside":         {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
-		"loadtest":             {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
-		"loadtest/sidebyside": {programs, []string{"resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
+		"internal/refpage":     {beside, nil, "it writes pages from what tests hand it"},
+		"internal/redisinfo":   {0, nil, pure},
+		"internal/rig/...": {beside, []string{
+			"internal/rig/internal/slots", "internal/failpoint", "internal/localcluster", "internal/realpg", "internal/realredis",
+		}, "every package's tests import it, and it must not share the mistakes of what they test"},
+		"loadtest/internal/bench": {beside, []string{"resp", "internal/childproc", "internal/realredis", "internal/localcluster", "loadtest/gauge"},
+			"it runs the program from outside: it must be able to measure any build"},
+		"sidecar":      {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
+		"cmd/ringside": {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
+		"loadtest":     {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
+		"loadtest/sidebyside": {programs, []string{"loadtest/internal/bench", "resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build of them"},
-		"loadtest/rowcost": {programs, []string{"resp", "internal/localcluster", "internal/realpg", "loadtest/gauge"},
+		"loadtest/rowcost": {programs, []string{"loadtest/internal/bench", "resp", "internal/localcluster", "internal/realpg", "loadtest/gauge"},
 			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
-		"loadtest/movecost": {programs, []string{"internal/localcluster", "loadtest", "loadtest/gauge"},
+		"loadtest/movecost": {programs, []string{"loadtest/internal/bench", "internal/localcluster", "loadtest", "loadtest/gauge"},
 			"it asks the program from outside: it must be able to measure any build"},
-		"loadtest/overload": {programs, []string{"resp", "internal/realpgbouncer", "internal/localcluster", "loadtest/gauge", "sidecar", "sidecar/config"},
+		"loadtest/overload": {programs, []string{"loadtest/internal/bench", "resp", "internal/realpgbouncer", "internal/localcluster", "loadtest/gauge", "sidecar", "sidecar/config"},
 			"it measures from outside: it must not share our mistakes. It may run sidecars in its own process, since 40 processes are too many for two processors"},
 		"loadtest/page":  {beside, []string{"loadtest"}, "it draws what was measured, and measures nothing"},
 		"loadtest/gauge": {beside, []string{"resp"}, "it measures from outside: it must not share our mistakes"},
 		"examples/...":   {programs, append([]string{"sidecar"}, serving...), "examples show the API, not the tools of the tests"},
-		"systemtest": {programs, []string{"internal/localcluster", "internal/realredis", "internal/realpg", "resp", "ring", "shard/keyspace", "sidecar/topology", "internal/failpoint"},
-			"it asks the real program from outside, and must not link what it tests"},
-		"systemtest/apps": {programs, []string{"internal/localcluster", "internal/realpg", "internal/realredis"},
-			"it asks the real program from outside, and must not link what it tests"},
-		"systemtest/compat": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "resp"},
-			"it compares two builds from outside, and must link neither"},
-		"systemtest/servers": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "resp"},
-			"it asks the real program from outside, and must not link what it tests"},
-		"systemtest/guest": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/testtier"},
-			"it asks the real program from outside, and must not link what it tests"},
-		"systemtest/sql": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realpg", "internal/realredis", "internal/testtier"},
-			"it asks the real program from outside, and must not link what it tests"},
-		"loadtest/scattercost": {programs, []string{"internal/localcluster", "loadtest/gauge"},
+		"systemtest/...": {programs, nil, "it has only tests"},
+		"loadtest/scattercost": {programs, []string{"loadtest/internal/bench", "internal/localcluster", "loadtest/gauge"},
 			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
-		"loadtest/sqlcost": {programs, []string{"internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
+		"loadtest/sqlcost": {programs, []string{"loadtest/internal/bench", "internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build"},
-		"systemtest/keys": {programs, []string{"internal/localcluster", "internal/childproc", "internal/realredis", "internal/realpg", "internal/twemproxy", "resp"},
-			"it asks the real program from outside, and must not link what it tests"},
 		"internal/display":   {0, nil, pure},
 		"internal/heat":      {0, nil, pure},
 		"internal/nearcache": {0, nil, pure},
 		"internal/panics":    {0, nil, "every package that serves clients recovers through it"},
-		"internal/fleetinfo": {0, nil, pure},
+		"internal/fleetinfo": {1, nil, pure},
 		"internal/failpoint": {0, nil,
 			"points of failure are named where they are, and know nothing of it"},
 		"systemtest/history": {beside, nil, "it must not share the mistakes of what it judges"},
@@ -223,24 +218,24 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqltree", "internal/sqlroute", "internal/sqlscatter", "internal/sqlcopy", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},
-		{[]string{"net/http/..."}, []string{"sidecar/admin", "internal/adminclient", "internal/localcluster", "cmd/...", "loadtest", "loadtest/...", "examples/..."}, true, "HTTP is served by the admin part alone, and asked by programs"},
+		{[]string{"net/http/..."}, []string{"sidecar/admin", "internal/adminclient", "internal/localcluster", "internal/rig", "cmd/...", "loadtest", "loadtest/...", "examples/..."}, true, "HTTP is served by the admin part alone, and asked by programs"},
 		{[]string{"net", "net/url/...", "os/...", "log/...", "syscall", "database/sql/..."}, everybodyButPure, true, "pure packages touch nothing outside the process"},
 		{[]string{"github.com/alecthomas/kong/..."}, []string{"cmd/...", "loadtest/..."}, false, "flags are parsed only by programs"},
 		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "internal/propose", "loadtest"}, false, "one package reads the configuration file, one twemproxy's, and one the scenarios of load tests"},
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
-		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/testtier", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
+		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/refpage", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
 	}
 }
 
@@ -249,7 +244,7 @@ func TestTheTableOfFloorsLeadsDownward(t *testing.T) {
 	table := floors()
 	for path, p := range table {
 		for _, other := range p.may {
-			q, ok := table[other]
+			q, ok := placeOf(table, other)
 			switch {
 			case !ok:
 				t.Errorf("%s may import %s, which is not in the table", path, other)

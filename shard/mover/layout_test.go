@@ -96,6 +96,7 @@ const (
 // Tables without the column ringside_vnode move with their vnodes and by overrides, also between different partitions,
 // and while rows change their partition.
 func TestTablesWithoutTheColumnMove(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	r := newPlainFixture(t, 0, partitionedEvents, notesTable)
 	r.script(map[string]string{
