@@ -3,17 +3,20 @@ package sql
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"ringside/internal/rig"
 )
 
 // runApp runs a program of testdata, which checks its own results, against the endpoint.
 func runApp(t *testing.T, c *cluster, command ...string) {
 	t.Helper()
 	env := []string{"DATABASE_URL=" + c.endpoint(), "PYTHONDONTWRITEBYTECODE=1", "PYTHONOPTIMIZE="}
-	if printed := (tool{env: env}).run(t, command...).succeeded(t); !strings.HasSuffix(printed, "ok\n") {
+	printed := rig.Command{Env: env}.Run(t, command...).Succeeds().Stdout
+	if !strings.HasSuffix(printed, "ok\n") {
 		t.Errorf("%q has not come to its end:\n%s", command, printed)
 	}
 }
@@ -24,7 +27,7 @@ func interpreter(t *testing.T, name string, probe ...string) string {
 	t.Helper()
 	var errs []error
 	for _, path := range []string{name, "/usr/bin/" + name} {
-		err := tool{}.run(t, append([]string{path}, probe...)...).err()
+		err := rig.Command{}.Run(t, append([]string{path}, probe...)...).Err()
 		if err == nil {
 			return path
 		}
@@ -35,20 +38,18 @@ func interpreter(t *testing.T, name string, probe ...string) string {
 }
 
 func TestNodePostgres(t *testing.T) {
-	t.Parallel()
+	rig.Soak(t)
 	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS("testdata/node")))
-	// Only go test's timeout bounds this, since npm may have to fetch.
-	npm := exec.CommandContext(t.Context(), "npm", "ci", "--prefix", dir, "--prefer-offline", "--ignore-scripts",
-		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier")
-	if out, err := npm.CombinedOutput(); err != nil {
-		t.Fatalf("%s (`scripts/setup sql` installs npm): %v\n%s", npm, err, out)
-	}
+	rig.Must(t, os.CopyFS(dir, os.DirFS("testdata/node")))
+	npm := rig.Command{Timeout: 10 * time.Minute} // it may have to fetch
+	npm.Run(t, "npm", "ci", "--prefix", dir, "--prefer-offline", "--ignore-scripts",
+		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier").Succeeds()
 	runApp(t, oneShard(t), "node", filepath.Join(dir, "pg.mjs"))
 }
 
 // Django has a cluster of its own, because CREATE INDEX CONCURRENTLY waits for the snapshots of all other tests.
 func TestDjango(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	python := interpreter(t, "python3", "-c", "import django, psycopg2")
 	runApp(t, start(t, plan{}), python, "testdata/django/main.py")
@@ -63,6 +64,7 @@ create trigger see_book after insert on shop_book for each row execute function 
 
 // The same application runs on two shards. Authors are a reference table, because their names are unique.
 func TestDjangoOnTwoShards(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	python := interpreter(t, "python3", "-c", "import django, psycopg2")
 	c := start(t, plan{shards: 2, settings: map[string]string{"max_prepared_transactions": "20"}})
@@ -75,13 +77,13 @@ func TestDjangoOnTwoShards(t *testing.T) {
 	for _, table := range []string{
 		"django_content_type", "auth_permission", "auth_group", "auth_group_permissions", "shop_author",
 	} {
-		c.first().mustRun("table", "reference", table, "--wait")
+		c.First().MustRun("table", "reference", table, "--wait")
 	}
 	for _, table := range [][2]string{
 		{"auth_user", "id"}, {"auth_user_groups", "user_id"}, {"auth_user_user_permissions", "user_id"},
 		{"shop_book", "id"},
 	} {
-		c.first().mustRun("table", "shard", table[0], "--by", table[1], "--wait")
+		c.First().MustRun("table", "shard", table[0], "--by", table[1], "--wait")
 	}
 	runApp(t, c, python, "testdata/django/main.py")
 	for _, shard := range shards {

@@ -6,13 +6,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"ringside/internal/rig"
 )
 
 // Guards the promise of docs/guides/caching.md: an answer from the cache has PostgreSQL's bytes, and is never stale.
@@ -62,7 +63,7 @@ func cachedValues(t *testing.T, c *cluster) {
 	for range 20 {
 		values["n"] = append(values["n"], fmt.Sprintf("%de%d", random.Int64N(2e12)-1e12, random.IntN(40)-25))
 	}
-	writer, w := connect(t, c.endpoint()), newTwins(t, c.first(), 1, "app", "set timezone = 'UTC'")
+	writer, w := connect(t, c.endpoint()), newTwins(c, c.First(), 1, "app", "set timezone = 'UTC'")
 	ids := c.keysOn(1, 1000, 100)
 	for column, texts := range values {
 		for _, text := range texts {
@@ -85,7 +86,7 @@ func cachedValues(t *testing.T, c *cluster) {
 }
 
 func cachedStatements(t *testing.T, c *cluster) {
-	id, w := kindsRow(c, 10_000), newTwins(t, c.first(), 1, "app")
+	id, w := kindsRow(c, 10_000), newTwins(c, c.First(), 1, "app")
 	fill := strings.NewReplacer("{id}", id, "{absent}", fmt.Sprint(c.keysOn(1, 11_000, 1)[0])).Replace
 	for _, sql := range []string{
 		`select t from kinds where id = {id};`, `select t from kinds where id = {absent}`,
@@ -127,7 +128,7 @@ func cachedKeys(t *testing.T, c *cluster) {
 	connect(t, c.endpoint()).exec(fmt.Sprintf(`insert into pairs values ('%s', '%s', 'found', 'null', 0.1);
 insert into words values ('it''s', 1), ('é', 2), ('', 3), ('a\b', 4); insert into parted values (1, 'low');
 insert into changing values (-5, 5, 'negative')`, tenant, uuid))
-	w, quoted := newTwins(t, c.first(), 1, "app"), "'"+tenant+"'"
+	w, quoted := newTwins(c, c.First(), 1, "app"), "'"+tenant+"'"
 	for _, id := range []string{"'" + uuid + "'", "'A0EEBC999C0B4EF8BB6D6BB9BD380A11'::uuid"} {
 		w.cached(msgQuery(fmt.Sprintf(pair, quoted+"::varchar", id)))
 	}
@@ -140,7 +141,7 @@ insert into changing values (-5, 5, 'negative')`, tenant, uuid))
 		w.uncached(msgQuery(strings.Replace(fmt.Sprintf(pair, quoted, "'"+uuid+"'"), "item", column, 1)))
 	}
 
-	w = newTwins(t, c.first(), 0, "app")
+	w = newTwins(c, c.First(), 0, "app")
 	for _, word := range []string{`'it''s'`, `'é'`, `'a\b'`, `'É'`, `'é '`} {
 		w.cached(msgQuery("select * from words where word = " + word))
 	}
@@ -176,7 +177,7 @@ insert into changing values (-5, 5, 'negative')`, tenant, uuid))
 
 func cachedMessages(t *testing.T, c *cluster) {
 	const sql = "select id, t from kinds where id = $1 limit $2"
-	id, w := kindsRow(c, 12_000), newTwins(t, c.first(), 1, "app")
+	id, w := kindsRow(c, 12_000), newTwins(c, c.First(), 1, "app")
 	absent := fmt.Sprint(c.keysOn(1, 13_000, 1)[0])
 	w.uncached(msgParse("named", sql), msgSync)
 	for _, key := range []string{id, absent} {
@@ -220,9 +221,9 @@ func cachedRandom(t *testing.T, c *cluster) {
 		"set search_path = elsewhere", "reset all", "reset all",
 	}
 	connect(t, c.endpoint()).exec("insert into secrets values (1, 'public', 'hidden') on conflict do nothing")
-	w, r := newTwins(t, c.first(), 0, "app"), rand.New(rand.NewPCG(3, 4))
-	before := c.first().cachedReads()
-	for n := 0; n < 1500 || c.first().cachedReads() < before+50; n++ {
+	w, r := newTwins(c, c.First(), 0, "app"), rand.New(rand.NewPCG(3, 4))
+	before := cachedReads(c.First())
+	for n := 0; n < 1500 || cachedReads(c.First()) < before+50; n++ {
 		var request []pgproto3.FrontendMessage
 		for range pick(r, 1, 1, 1, 2) {
 			sql, name := pick(r, texts...), pick(r, "", "s1")
@@ -244,7 +245,7 @@ func cachedRandom(t *testing.T, c *cluster) {
 func cachedSessions(t *testing.T, c *cluster) {
 	id := kindsRow(c, 14_000)
 	of := func(columns string) string { return "select " + columns + " from kinds where id = " + id }
-	w := newTwins(t, c.first(), 1, "app", "set timezone = 'Asia/Kolkata'")
+	w := newTwins(c, c.First(), 1, "app", "set timezone = 'Asia/Kolkata'")
 	w.cached(msgQuery(of("d, ts")))
 	w.uncached(msgQuery(of("tz")))
 	w.cached(msgsBinary(of("tz"))...)
@@ -256,24 +257,24 @@ func cachedSessions(t *testing.T, c *cluster) {
 		"set client_encoding = LATIN1", "set default_transaction_isolation = serializable", "begin",
 		"set search_path = public, pg_catalog", "set search_path = elsewhere",
 	} {
-		w := newTwins(t, c.first(), 1, "app")
+		w := newTwins(c, c.First(), 1, "app")
 		w.cached(msgQuery(of("t")))
 		w.same(msgQuery(setup))
 		w.uncached(msgQuery(of("t")))
 	}
-	newTwins(t, c.first(), 1, "batch").uncached(msgQuery(of("t")))
+	newTwins(c, c.First(), 1, "batch").uncached(msgQuery(of("t")))
 
 	connect(t, c.endpoint()).exec("insert into secrets values (1, 'public', 'hidden') on conflict do nothing")
 	read := msgQuery("select open from secrets where id = 1")
-	w = newTwins(t, c.first(), 0, "app")
+	w = newTwins(c, c.First(), 0, "app")
 	w.cached(read)
 	w.uncached(append(msgsOnce("set local search_path = elsewhere", read.String), msgSync)...)
 	w.same(msgQuery("set search_path = elsewhere, public"))
 	w.uncached(read)
 	w.cached(msgQuery("select open from public.secrets where id = 1"))
 	w.same(msgQuery("reset search_path; create temp table secrets as select 1 as id, 'temporary' as open"))
-	before := c.first().cachedReads()
-	if got := w.endpoint.raw(read); !strings.Contains(got, "temporary") || c.first().cachedReads() != before {
+	before := cachedReads(c.First())
+	if got := w.endpoint.raw(read); !strings.Contains(got, "temporary") || cachedReads(c.First()) != before {
 		t.Errorf("with a temporary table of that name: %s", got)
 	}
 	w.same(msgQuery("drop table secrets"))
@@ -284,11 +285,11 @@ func cachedRights(t *testing.T, c *cluster) {
 	owner := connect(t, c.endpoint())
 	owner.exec("insert into secrets values (1, 'public', 'hidden') on conflict do nothing")
 	open, hidden := msgQuery("select open from secrets where id = 1"), msgQuery("select * from secrets where id = 1")
-	newTwins(t, c.first(), 0, "app").cached(hidden)
-	here, there := newTwins(t, c.first(), 0, "other"), newTwins(t, c.sidecars[1], 0, "app", "set role other")
+	newTwins(c, c.First(), 0, "app").cached(hidden)
+	here, there := newTwins(c, c.First(), 0, "other"), newTwins(c, c.Sidecars[1], 0, "app", "set role other")
 	denied := func(w twins, m *pgproto3.Query) {
 		t.Helper()
-		must(t, differ(m.String, w.uncached(m), "E 42501\nZ \"I\"\n"))
+		rig.Must(t, differ(m.String, w.uncached(m), "E 42501\nZ \"I\"\n"))
 	}
 	denied(here, open)
 	owner.exec("grant select (open) on secrets to other")
@@ -302,7 +303,7 @@ func cachedRights(t *testing.T, c *cluster) {
 	owner.exec("revoke all on secrets from other")
 	revoked := time.Now()
 	denied(here, open)
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		sent, answer := time.Now(), there.endpoint.raw(open)
 		if !strings.HasPrefix(answer, "E 42501") && sent.Sub(revoked) > time.Second {
 			t.Fatalf("%v after REVOKE another sidecar answers %s", sent.Sub(revoked), answer)
@@ -318,7 +319,7 @@ create policy none on secrets using (false)`)
 
 // cachedMigrations reads through another sidecar than the one that alters the table, at once after the answer.
 func cachedMigrations(t *testing.T, c *cluster) {
-	owner, w := connect(t, c.endpoint()), newTwins(t, c.sidecars[1], 0, "app")
+	owner, w := connect(t, c.endpoint()), newTwins(c, c.Sidecars[1], 0, "app")
 	owner.exec("insert into changing values (1, 10, 'text')")
 	all := msgQuery("select * from changing where id = 1")
 	w.same(msgParse("old", all.String), msgSync)
@@ -327,10 +328,10 @@ func cachedMigrations(t *testing.T, c *cluster) {
 	owner.exec("alter table changing alter a type numeric(5, 2), add c bool default true")
 	w.same(all)
 	w.cached(all)
-	must(t, differ("a statement of before", w.uncached(msgBind("", "old"), msgExecute("", 0), msgSync),
+	rig.Must(t, differ("a statement of before", w.uncached(msgBind("", "old"), msgExecute("", 0), msgSync),
 		"E 0A000\nZ \"I\"\n"))
 
-	w = newTwins(t, c.first(), 0, "app")
+	w = newTwins(c, c.First(), 0, "app")
 	w.cached(all)
 	owner.exec("create table heir () inherits (changing); insert into heir values (1, 0, 'heir')")
 	w.uncached(all)
@@ -341,47 +342,42 @@ func cachedMigrations(t *testing.T, c *cluster) {
 
 func cachedFreshness(t *testing.T, c *cluster) {
 	readAfterWrites(t, c, "counters", "ringside_row_hits_total")
-	readAfterWrites(t, c, "hot", `ringside_near_hits_total{kind="row"}`)
+	readAfterWrites(t, c, "hot", "ringside_near_hits_total", `kind="row"`)
 }
 
 // readAfterWrites writes through one sidecar, by SQL and by Redis, and reads through the other at once after each
 // answer. It goes on until the counter hits shows that the reads have met cached copies.
-func readAfterWrites(t *testing.T, c *cluster, table, hits string) {
-	far, id := c.sidecars[1], c.keysOn(1, 1, 1)[0]
+func readAfterWrites(t *testing.T, c *cluster, table, hits string, labels ...string) {
+	far, id := c.Sidecars[1], c.keysOn(1, 1, 1)[0]
 	writer := connect(t, c.endpoint())
-	reader, rival := connect(t, far.dsn("app", "app")), connect(t, far.dsn("app", "app"))
+	reader, rival := connect(t, dsn(far.Postgres, "app", "app")), connect(t, dsn(far.Postgres, "app", "app"))
 	read, key := "select n from "+table+" where id = $1", fmt.Sprint(table, ":", id)
-	stopped := make(chan error, 1)
-	var stop atomic.Bool
-	go func() { // fills the cache while the writes commit
-		var err error
-		for err == nil && !stop.Load() {
-			_, err = rival.try(read, id)
+	defer rig.Background(t, time.Millisecond, func() { // fills the cache while the writes commit
+		if _, err := rival.try(read, id); err != nil && !t.Failed() {
+			t.Error(err)
 		}
-		stopped <- err
-	}()
-	defer func() { stop.Store(true); must(t, <-stopped) }()
-	n, before := 0, far.counter(hits)
-	eventually(t, func() error {
+	})()
+	n, before := 0, far.Metric(hits, labels...)
+	rig.Eventually(t, func() error {
 		for end := n + 60; n < end; n++ {
 			want := strconv.Itoa(n)
 			switch n % 4 {
 			case 0:
 				writer.exec("insert into "+table+" values ($1, $2)", id, n)
 			case 1:
-				must(t, differ("SET", c.first().try("SET", key, n), "OK"))
+				c.First().Want("OK", "SET", key, n)
 			case 2:
 				writer.exec(fmt.Sprintf("begin; update %s set n = %d where id = %d; commit", table, n, id))
 			case 3:
 				want = ""
-				must(t, differ("DEL", c.first().try("DEL", key), "1"))
+				c.First().Want("1", "DEL", key)
 			}
 			for range 3 { // the later ones leave a copy for the next write
 				reader.want(want, read, id)
 			}
 		}
-		if got := far.counter(hits) - before; got < 60 {
-			return fmt.Errorf("%s has grown by only %d", hits, got)
+		if got := far.Metric(hits, labels...) - before; got < 60 {
+			return fmt.Errorf("%s has grown by only %v", hits, got)
 		}
 		return nil
 	})
@@ -403,32 +399,24 @@ func cachedExplain(t *testing.T, c *cluster) {
 }
 
 func cachedFailures(t *testing.T, c *cluster) {
-	id, w := kindsRow(c, 16_000), newTwins(t, c.first(), 1, "app")
+	id, w := kindsRow(c, 16_000), newTwins(c, c.First(), 1, "app")
 	read := msgQuery("select t from kinds where id = " + id)
 	w.cached(read)
 
-	// A read that waits for the cache can be cancelled.
+	// A read that waits for the cache can be cancelled, long before reply_timeout. If a late confirmation sends it to
+	// the shard, it waits for the lock instead.
+	blocker := connect(t, c.direct(1, "app"))
+	blocker.exec("begin; lock kinds")
 	signal := func(s syscall.Signal) {
-		for _, server := range c.local.Caches {
-			must(t, syscall.Kill(server.PID(), s))
+		for _, server := range c.caches {
+			rig.Must(t, syscall.Kill(server.PID(), s))
 		}
 	}
 	signal(syscall.SIGSTOP)
 	resume := sync.OnceFunc(func() { signal(syscall.SIGCONT) })
 	defer resume()
-	eventually(t, func() error {
-		w.endpoint.send(read)
-		answered := make(chan string)
-		go func() { answer, _ := w.endpoint.read("Ready"); answered <- answer }()
-		for {
-			select {
-			case answer := <-answered:
-				return differ("cancelled", answer, "Error(57014) Ready(I)")
-			default:
-				w.endpoint.cancel()
-			}
-		}
-	})
+	rig.Must(t, differ("cancelled", w.endpoint.askAndCancel(read), "Error(57014) Ready(I)"))
+	blocker.exec("rollback")
 	resume()
 	w.cached(read)
 
@@ -441,7 +429,7 @@ insert into pairs (tenant, id, item, trap)
 values ('` + id + `', '00000000-0000-0000-0000-000000000000', 'found', 'set')`)
 	sql := "select item from pairs where id = '00000000-0000-0000-0000-000000000000' and tenant = '" + id + "'"
 	a := connect(t, c.endpoint())
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		explained := a.exec("explain (route) " + sql)
 		return differ(explained, fmt.Sprint(strings.Contains(explained, "served from the cache")), "true")
 	})

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/rig"
 )
 
 // A client is a connection by pgx, to an endpoint or a shard. Its methods send a statement without arguments by the
@@ -20,18 +22,14 @@ type client struct {
 // connect returns a client that is closed at the end of the test.
 func connect(t testing.TB, dsn string) *client {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
-	conn, err := pgx.Connect(ctx, dsn)
-	must(t, err)
-	c := &client{conn, t}
+	c := &client{rig.Connect(t, dsn), t}
 	t.Cleanup(c.close)
 	return c
 }
 
 // close may be called again.
 func (c *client) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), rig.Limit)
 	defer cancel()
 	_ = c.Close(ctx) // the test may have broken the connection
 	<-c.PgConn().CleanupDone()
@@ -39,7 +37,7 @@ func (c *client) close() {
 
 // try returns the rows of the last statement as text: "1|a\n2|NULL". Any one goroutine may call it.
 func (c *client) try(sql string, args ...any) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit) // it also works in a test's clean-up
+	ctx, cancel := context.WithTimeout(context.Background(), rig.Limit) // it also works in a test's clean-up
 	defer cancel()
 	var lines []string
 	if len(args) == 0 {
@@ -81,13 +79,13 @@ func (c *client) exec(sql string, args ...any) string {
 // want fails unless the statement gives these rows.
 func (c *client) want(rows, sql string, args ...any) {
 	c.t.Helper()
-	must(c.t, differ(sql, c.exec(sql, args...), rows))
+	rig.Must(c.t, differ(sql, c.exec(sql, args...), rows))
 }
 
 // await repeats the statement until it gives these rows.
 func (c *client) await(rows, sql string, args ...any) {
 	c.t.Helper()
-	eventually(c.t, func() error { return differ(sql, c.exec(sql, args...), rows) })
+	rig.Eventually(c.t, func() error { return differ(sql, c.exec(sql, args...), rows) })
 }
 
 // wantError fails unless the statement fails with this SQLSTATE, and returns the error.

@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // consoleRows returns the rows of a SHOW command that have all the values, each by the names of its columns.
 func consoleRows(t *testing.T, console *client, command string, having map[string]string) (rows []map[string]string) {
 	t.Helper()
 	results, err := console.PgConn().Exec(t.Context(), command).ReadAll()
-	must(t, err)
+	rig.Must(t, err)
 	for _, values := range results[0].Rows {
 		row, matches := map[string]string{}, true
 		for i, column := range results[0].FieldDescriptions {
@@ -30,7 +32,7 @@ func consoleRows(t *testing.T, console *client, command string, having map[strin
 // consoleRow waits until exactly one row has all the values.
 func consoleRow(t *testing.T, console *client, command string, having map[string]string) (row map[string]string) {
 	t.Helper()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		rows := consoleRows(t, console, command, having)
 		if len(rows) != 1 {
 			return fmt.Errorf("%s has %d rows with %v: %v", command, len(rows), having, consoleRows(t, console, command, nil))
@@ -42,9 +44,8 @@ func consoleRow(t *testing.T, console *client, command string, having map[string
 }
 
 func TestConsolePairsAClientWithItsSession(t *testing.T) {
-	t.Parallel()
 	c := oneShard(t)
-	console := connect(t, c.first().dsn("other", "pgbouncer"))
+	console := connect(t, dsn(c.First().Postgres, "other", "pgbouncer"))
 	a := connect(t, c.endpoint()+"&application_name=console_test")
 	a.exec("begin")
 	pid, _, _ := strings.Cut(a.exec("select pg_backend_pid(), 'private text'"), "|")
@@ -72,29 +73,30 @@ func TestConsolePairsAClientWithItsSession(t *testing.T) {
 			t.Errorf("%s is 0 after a transaction", column)
 		}
 	}
-	psql := tool{}.run(t, c.postgresTool("psql"), "-X", "-c", "SHOW POOLS", c.first().dsn("app", "pgbouncer"))
-	if out := psql.succeeded(t); !strings.Contains(out, "cl_waiting") {
+	psql := rig.Command{}.Run(t, c.postgresTool("psql"), "-X", "-c", "SHOW POOLS",
+		dsn(c.First().Postgres, "app", "pgbouncer"))
+	if out := psql.Succeeds().Stdout; !strings.Contains(out, "cl_waiting") {
 		t.Errorf("psql printed %s", out)
 	}
 }
 
 func TestAWantOfSessionsShowsEverywhere(t *testing.T) {
 	t.Parallel()
-	c := start(t, plan{maxConnections: 6, queryWait: "1s"})
-	s := c.first()
+	const budget = 6
+	c := start(t, plan{maxConnections: budget, queryWait: "3s"})
+	s := c.First()
 	held := 0
-	eventually(t, func() error { // each client keeps a session, until one is refused
-		_, err := connect(t, s.dsn("batch", "app")).try("select 1")
-		if err == nil {
-			held++
+	for ; ; held++ { // each client keeps a session, until one is refused
+		_, err := connect(t, dsn(s.Postgres, "batch", "app")).try("select 1")
+		if held > 0 && sqlState(err) == "53300" {
+			break
 		}
-		if held == 0 || sqlState(err) != "53300" {
-			return fmt.Errorf("%d sessions are held, and the next client got %v", held, err)
+		if err != nil || held == budget {
+			t.Fatalf("%d sessions are held, and the next client got %v", held, err)
 		}
-		return nil
-	})
+	}
 
-	consoleRow(t, connect(t, s.dsn("app", "pgbouncer")), "show pools",
+	consoleRow(t, connect(t, dsn(s.Postgres, "app", "pgbouncer")), "show pools",
 		map[string]string{"user": "batch", "sv_active": fmt.Sprint(held), "cl_waiting": "0"})
 	var pools struct {
 		SQL struct {
@@ -102,11 +104,11 @@ func TestAWantOfSessionsShowsEverywhere(t *testing.T) {
 			Shed  int
 		}
 	}
-	must(t, json.Unmarshal([]byte(s.page("/pools")), &pools))
+	rig.Must(t, json.Unmarshal([]byte(s.Page("/pools")), &pools))
 	if pools.SQL.InUse != held || pools.SQL.Shed == 0 {
 		t.Errorf("/pools has %+v, while %d sessions are held", pools.SQL, held)
 	}
-	metrics := s.page("/metrics")
+	metrics := s.Page("/metrics")
 	for _, want := range []string{
 		fmt.Sprintf("ringside_sql_sessions_kept{shard=\"s1\"} %d\n", held),
 		fmt.Sprintf("ringside_sql_errors_total{code=\"53300\"} %d\n", pools.SQL.Shed),
@@ -115,7 +117,7 @@ func TestAWantOfSessionsShowsEverywhere(t *testing.T) {
 			t.Errorf("/metrics lacks %s", want)
 		}
 	}
-	if status := s.run("status").stdout; !strings.Contains(status, "refused for want of sessions") {
+	if status := s.Run("status").Stdout; !strings.Contains(status, "refused for want of sessions") {
 		t.Errorf("status says %s", status)
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 const copySchema = `
@@ -52,7 +54,10 @@ func TestCopyAcrossShards(t *testing.T) {
 		{"ids", copyTest.ids}, {"a bulk load", copyTest.bulk}, {"a move", copyTest.move}, {"pg_dump", copyTest.pgDump},
 	} {
 		t.Run(part.name, func(t *testing.T) {
-			ct := copyTest{c.servers.handle(t), t, plain}
+			if part.name == "a move" {
+				rig.Soak(t)
+			}
+			ct := copyTest{c.handle(t), t, plain}
 			for _, dsn := range []string{c.endpoint(), plain} {
 				connect(t, dsn).exec("truncate cp.items, cp.tickets, cp.events")
 			}
@@ -126,8 +131,8 @@ func (c copyTest) formats() {
 		{"cp.late from stdin (format csv, force_not_null (tenant))", ",11\n" + copyLines("t%[1]d,12\n", 1, 9)},
 	} {
 		outcome := got.copyFrom("copy "+load[0], load[1])
-		must(c.t, differ(load[0], outcome, want.copyFrom("copy "+load[0], load[1])))
-		must(c.t, differ(load[0], outcome[:4], "COPY"))
+		rig.Must(c.t, differ(load[0], outcome, want.copyFrom("copy "+load[0], load[1])))
+		rig.Must(c.t, differ(load[0], outcome[:4], "COPY"))
 	}
 	for table, key := range map[string]string{"cp.items": "id", "cp.events": "tenant"} {
 		sameLines(c.t, table, c.rowsOnShards(table, key), sortedLines(want.exec("table "+table)))
@@ -149,7 +154,7 @@ func (c copyTest) formats() {
 		"copy (select id from cp.items where id < 0) to stdout binary",
 		"copy (select count(*), sum(id) from cp.items) to stdout (header)",
 	} {
-		must(c.t, differ(sql, gotWire.query(sql), wantWire.query(sql)))
+		rig.Must(c.t, differ(sql, gotWire.query(sql), wantWire.query(sql)))
 	}
 }
 
@@ -172,19 +177,20 @@ func (c copyTest) errors() {
 		{"(id, n) from stdin", copyLines("%[1]d\t1\n", 1, 4000) + "4001\tx\n" + copyLines("%[1]d\t1\n", 5000, 200_000)},
 	} {
 		sql := "copy cp.items " + load[0]
-		must(c.t, differ(sql, got.copyFrom(sql, load[1]), want.copyFrom(sql, load[1])))
+		rig.Must(c.t, differ(sql, got.copyFrom(sql, load[1]), want.copyFrom(sql, load[1])))
 	}
-	must(c.t, differ("no key", got.copyFrom("copy cp.items (n) from stdin", "1\n"), "0A000 "))
-	must(c.t, differ("a filter that reads the table",
+	rig.Must(c.t, differ("no key", got.copyFrom("copy cp.items (n) from stdin", "1\n"), "0A000 "))
+	rig.Must(c.t, differ("a filter that reads the table",
 		got.copyFrom("copy cp.items (id, n) from stdin where not cp.has(id + 1)", good), "0A000 "))
-	must(c.t, differ("a key in LATIN1", got.copyFrom("copy cp.events from stdin (encoding 'latin1')", "a\t1\n\xe9\t1\n"),
+	rig.Must(c.t, differ("a key in LATIN1",
+		got.copyFrom("copy cp.events from stdin (encoding 'latin1')", "a\t1\n\xe9\t1\n"),
 		"0A000 COPY events, line 2"))
-	must(c.t, differ("the rows", c.rowsOnShards("cp.items", "id")+c.rowsOnShards("cp.events", "tenant"), ""))
+	rig.Must(c.t, differ("the rows", c.rowsOnShards("cp.items", "id")+c.rowsOnShards("cp.events", "tenant"), ""))
 
 	got.exec("begin; insert into cp.items (id) values (100); savepoint s")
-	must(c.t, differ("in a block", got.copyFrom("copy cp.items (id, n) from stdin", good+"x\n")[:5], "22P02"))
+	rig.Must(c.t, differ("in a block", got.copyFrom("copy cp.items (id, n) from stdin", good+"x\n")[:5], "22P02"))
 	got.exec("rollback to s")
-	must(c.t, differ("after it", got.copyFrom("copy cp.items (id, n) from stdin", good), "COPY 30"))
+	rig.Must(c.t, differ("after it", got.copyFrom("copy cp.items (id, n) from stdin", good), "COPY 30"))
 	got.want("31", "commit; select count(*) from cp.items")
 }
 
@@ -207,17 +213,18 @@ func (c copyTest) protocol() {
 		{&pgproto3.Query{String: sql + "; select count(*) from cp.items; select 1/0"}, many, done},
 	} {
 		const count = "select count(*), sum(id) from cp.items"
-		must(c.t, differ(fmt.Sprint("script ", i), got.ask(script...)+got.query(count), want.ask(script...)+want.query(count)))
+		rig.Must(c.t, differ(fmt.Sprint("script ", i), got.ask(script...)+got.query(count),
+			want.ask(script...)+want.query(count)))
 	}
 
 	for _, end := range []func(*wire){
 		func(w *wire) {
 			w.cancel()
-			must(c.t, differ("cancel", w.until("Ready"), "Error(57014) Ready(I)"))
+			rig.Must(c.t, differ("cancel", w.until("Ready"), "Error(57014) Ready(I)"))
 		},
 		func(w *wire) {
 			connect(c.t, c.shards[1].AdminDSN()).want("t", "select pg_terminate_backend(pid) from pg_stat_progress_copy")
-			must(c.t, differ("a lost session", w.until("Ready"), "Error(08006) Ready(I)"))
+			rig.Must(c.t, differ("a lost session", w.until("Ready"), "Error(08006) Ready(I)"))
 		},
 		(*wire).drop,
 	} {
@@ -238,15 +245,15 @@ func (c copyTest) ids() {
 	app := connect(c.t, c.endpoint())
 	const sql = "copy cp.tickets (title) from stdin"
 	titles := copyLines("t%[1]d\n", 1, 20)
-	must(c.t, differ("text", app.copyFrom(sql+" (header match)", "title\n"+titles), "COPY 20"))
+	rig.Must(c.t, differ("text", app.copyFrom(sql+" (header match)", "title\n"+titles), "COPY 20"))
 	n, err := app.CopyFrom(c.Context(), pgx.Identifier{"cp", "tickets"}, []string{"title"},
 		pgx.CopyFromRows(slices.Repeat([][]any{{"binary"}}, 20)))
-	must(c.t, differ("binary", fmt.Sprint(n, err), "20 <nil>"))
+	rig.Must(c.t, differ("binary", fmt.Sprint(n, err), "20 <nil>"))
 	app.exec("begin; truncate cp.items") // from here on the ids come from the transaction's own session
-	must(c.t, differ("after DDL", app.copyFrom(sql+" csv header where title <> 't1'", "title\n"+titles), "COPY 19"))
+	rig.Must(c.t, differ("after DDL", app.copyFrom(sql+" csv header where title <> 't1'", "title\n"+titles), "COPY 19"))
 	app.exec("commit")
 	app.want("59|59|59", "select count(*), count(distinct id), count(distinct number) from cp.tickets")
-	must(c.t, differ("rows", fmt.Sprint(strings.Count(c.rowsOnShards("cp.tickets", "id"), "\n")+1), "59"))
+	rig.Must(c.t, differ("rows", fmt.Sprint(strings.Count(c.rowsOnShards("cp.tickets", "id"), "\n")+1), "59"))
 }
 
 // Guards P4: the guard skips a large load, and yet no row is committed on a shard that does not own it.
@@ -255,7 +262,7 @@ func (c copyTest) bulk() {
 	const sql = "copy cp.items (id, note) from stdin csv header"
 	data := "id,note\n" + copyLines("%[1]d,"+strings.Repeat("x", 300)+"\n", 1, 5000)
 	app.exec("begin")
-	must(c.t, differ("the load", app.copyFrom(sql, data), "COPY 5000"))
+	rig.Must(c.t, differ("the load", app.copyFrom(sql, data), "COPY 5000"))
 	for shard := range c.shards {
 		connect(c.t, c.direct(shard, "ringside")).want("1", "select count(*) from pg_locks where relation = 'ringside.load'::regclass")
 	}
@@ -268,7 +275,7 @@ create trigger shift before insert on cp.items for each row execute function cp.
 	if outcome := app.copyFrom(sql, data); !strings.HasPrefix(outcome, "40001") && !strings.HasPrefix(outcome, "0A000") {
 		c.Errorf("a trigger has changed the keys, and the load ends with %s", outcome)
 	}
-	must(c.t, differ("the rows", c.rowsOnShards("cp.items", "id"), ""))
+	rig.Must(c.t, differ("the rows", c.rowsOnShards("cp.items", "id"), ""))
 }
 
 func (c copyTest) pgDump() {
@@ -284,7 +291,7 @@ func (c copyTest) pgDump() {
 		return rows
 	}
 	want := all(app)
-	must(c.t, differ("lines", fmt.Sprint(strings.Count(want, "\n")), "126"))
+	rig.Must(c.t, differ("lines", fmt.Sprint(strings.Count(want, "\n")), "126"))
 	text, archive := filepath.Join(c.TempDir(), "text.sql"), filepath.Join(c.TempDir(), "archive")
 	c.dump(c.endpoint(), "--schema=cp", "--data-only", "--no-sync", "--file", text)
 	c.dump(c.endpoint(), "--schema=cp", "--format=custom", "--no-sync", "--file", archive)
@@ -296,19 +303,21 @@ func (c copyTest) pgDump() {
 	c.load(c.endpoint(), text)
 	sameLines(c.t, "restored by psql", all(app), want)
 	app.exec("truncate " + tables)
-	tool{}.run(c, c.postgresTool("pg_restore"), "--data-only", "--single-transaction", "--dbname", c.endpoint(), archive).
-		succeeded(c)
+	rig.Command{}.Run(c, c.postgresTool("pg_restore"), "--data-only", "--single-transaction", "--dbname",
+		c.endpoint(), archive).
+		Succeeds()
 	sameLines(c.t, "restored by pg_restore", all(app), want)
 	app.exec("drop table cp.events") // on any server --clean fails to drop the primary key of a partition
 	// As the manual says: a sidecar adds the triggers of a new table, and may be faster than pg_restore.
-	entries := tool{}.run(c, c.postgresTool("pg_restore"), "--list", archive).succeeded(c)
+	entries := rig.Command{}.Run(c, c.postgresTool("pg_restore"), "--list", archive).Succeeds().Stdout
 	list := filepath.Join(c.TempDir(), "list")
-	must(c.t, os.WriteFile(list, []byte(regexp.MustCompile(`.*[ _]ringside[ _].*`).ReplaceAllString(entries, "")), 0o600))
-	tool{}.run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--use-list", list,
-		"--dbname", c.endpoint(), archive).succeeded(c)
+	rig.Must(c.t, os.WriteFile(list,
+		[]byte(regexp.MustCompile(`.*[ _]ringside[ _].*`).ReplaceAllString(entries, "")), 0o600))
+	rig.Command{}.Run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--use-list", list,
+		"--dbname", c.endpoint(), archive).Succeeds()
 	sameLines(c.t, "restored with the definitions", all(app), want)
 	sameLines(c.t, "on the shards", c.rowsOnShards("cp.items", "id"), sortedLines(plain.exec("table cp.items")))
-	must(c.t, differ("a new id", app.copyFrom("copy cp.tickets (title) from stdin", "f\n"), "COPY 1"))
+	rig.Must(c.t, differ("a new id", app.copyFrom("copy cp.tickets (title) from stdin", "f\n"), "COPY 1"))
 }
 
 // Guards P4: while vnodes move, every load that succeeds is there, no other is, and COPY TO has each row once.
@@ -317,17 +326,18 @@ func (c copyTest) move() {
 	load := func(rows int) {
 		outcome := app.copyFrom("copy cp.items (id) from stdin", copyLines("%[1]d\n", loaded+1, loaded+rows))
 		if !strings.HasPrefix(outcome, "40001") {
-			must(c.t, differ("a load", outcome, fmt.Sprint("COPY ", rows)))
+			rig.Must(c.t, differ("a load", outcome, fmt.Sprint("COPY ", rows)))
 			loaded += rows
 		}
 	}
 	load(3000)
 	early := connect(c.t, c.endpoint())
 	early.exec("begin")
-	must(c.t, differ("a load before the move", early.copyFrom("copy cp.items (id) from stdin", copyLines("-%[1]d\n", 1, 3000)),
+	rig.Must(c.t, differ("a load before the move",
+		early.copyFrom("copy cp.items (id) from stdin", copyLines("-%[1]d\n", 1, 3000)),
 		"COPY 3000"))
 
-	c.first().mustRun("move", "start", "--vnodes", "0-8191", "--to", "s2")
+	c.First().MustRun("move", "start", "--vnodes", "0-8191", "--to", "s2")
 	source := connect(c.t, c.direct(0, "ringside"))
 	for moving := true; moving; {
 		moving = source.exec(`select exists (select from ringside.owner where vnode < 8192 and state = 'owned')`) == "t"
@@ -338,5 +348,6 @@ func (c copyTest) move() {
 	}
 	early.wantError("40001", "commit")
 	source.await("t", "select ringside.at_rest()")
-	must(c.t, differ("rows", fmt.Sprint(strings.Count(c.rowsOnShards("cp.items", "id"), "\n")+1), fmt.Sprint(loaded)))
+	rig.Must(c.t, differ("rows", fmt.Sprint(strings.Count(c.rowsOnShards("cp.items", "id"), "\n")+1),
+		fmt.Sprint(loaded)))
 }

@@ -5,14 +5,8 @@ import "testing"
 // fewSessionsLimit is how many sessions the clients of fewSessions can have together.
 const fewSessionsLimit = 3
 
-var sharedFewSessions = sharedCluster{plan: plan{maxConnections: 5, queryWait: "20s", config: "invalidation: off"}}
-
-// fewSessions returns a shared cluster of one shard with a small budget. Its tests do not call t.Parallel, so each has
-// all its sessions.
-func fewSessions(t testing.TB) *cluster {
-	t.Helper()
-	return sharedFewSessions.get(t)
-}
+// fewSessions has one shard with a small budget. Each test has all its sessions.
+var fewSessions = shared(plan{maxConnections: 5, queryWait: "20s", config: "invalidation: off"})
 
 // A crowd is clients in open transactions, which decide what sessions of fewSessions are left for a test's own.
 type crowd struct {

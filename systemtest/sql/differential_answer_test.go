@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"ringside/internal/rig"
 )
 
 // A delivery says how a statement is sent. The zero value is the simple protocol.
@@ -46,7 +48,7 @@ func newRespondent(t testing.TB, dsn, catalog string) *respondent {
 	for line := range strings.SplitSeq(types.exec("select oid, typname from pg_type"), "\n") {
 		number, name, _ := strings.Cut(line, "|")
 		oid, err := strconv.ParseUint(number, 10, 32)
-		must(t, err)
+		rig.Must(t, err)
 		r.typeNames[uint32(oid)] = name
 	}
 	return r
@@ -86,7 +88,7 @@ func (r *respondent) answer(s sample, d delivery) (got reply) {
 // collect adds the messages up to ReadyForQuery to a reply, and reports whether the portal has more rows.
 func (r *respondent) collect(s sample, into *reply) (suspended bool) {
 	r.t.Helper()
-	must(r.t, r.Conn.SetReadDeadline(time.Now().Add(waitLimit)))
+	rig.Must(r.t, r.Conn.SetReadDeadline(time.Now().Add(rig.Limit)))
 	for {
 		message, err := r.Frontend.Receive()
 		if err != nil {

@@ -20,22 +20,25 @@ import (
 // Promise P10. Generated statements go to three shards and to one PostgreSQL that has all rows.
 // RINGSIDE_SEED chooses other statements, and RINGSIDE_SQL_QUERIES their number at rest.
 func TestThreeShardsAnswerAsOneServer(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
+	if rig.Size(false, true) {
+		rig.Busy(t)
+	}
 	c := start(t, plan{shards: 3, config: "invalidation: off", settings: map[string]string{
 		"max_prepared_transactions": "20", "jit": "off",
 	}})
 	loadSamples(c)
 	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
 	t.Run("at rest", func(t *testing.T) {
-		d := newDifferential(c.servers.handle(t), seed)
-		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", 2500) {
+		d := newDifferential(c.handle(t), seed)
+		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](100, 2500)) {
 			d.runInEveryForm(d.next())
 		}
 		d.finish()
 	})
 	t.Run("while vnodes move", func(t *testing.T) {
-		d := newDifferential(c.servers.handle(t), seed+1<<32)
+		rig.Soak(t)
+		d := newDifferential(c.handle(t), seed+1<<32)
 		d.moving = true
 		d.during("--vnodes", "0-32767", "--to", "s3")
 		d.during() // back to equal shares
@@ -46,7 +49,7 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 func numberFromEnvironment(t testing.TB, name string, otherwise uint64) uint64 {
 	t.Helper()
 	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), strconv.FormatUint(otherwise, 10)), 10, 64)
-	must(t, err)
+	rig.Must(t, err)
 	return n
 }
 
@@ -83,10 +86,10 @@ func loadSamples(c *cluster) {
 		single.exec(table.insert(wanted))
 		if table.shardKey == "" {
 			admins[0].exec(table.insert(wanted))
-			c.first().mustRun("table", "reference", table.name, "--wait")
+			c.First().MustRun("table", "reference", table.name, "--wait")
 			continue
 		}
-		c.first().mustRun("table", "shard", table.name, "--by", table.shardKey, "--wait")
+		c.First().MustRun("table", "shard", table.name, "--by", table.shardKey, "--wait")
 		for _, admin := range admins {
 			admin.exec(table.insert(wanted + " and " + ownedHere(table.shardKey)))
 		}
@@ -277,9 +280,9 @@ func (d *differential) during(flags ...string) {
 		return owners, copies
 	}
 	first, _ := look()
-	ended := make(chan outcome, 1)
+	ended := make(chan rig.Result, 1)
 	go func() {
-		ended <- d.first().run(slices.Concat([]string{"move", "start", "--wait", "--rate", "60"}, flags)...)
+		ended <- d.First().Run(slices.Concat([]string{"move", "start", "--wait", "--rate", "60"}, flags)...)
 	}()
 	var before, after int // trials that began and ended among copies
 	for owners, copies := first, false; len(ended) == 0; {
@@ -299,7 +302,7 @@ func (d *differential) during(flags ...string) {
 			time.Sleep(30 * time.Millisecond) // the source keeps its copies for seconds, which would cost many trials
 		}
 	}
-	(<-ended).succeeded(d)
+	(<-ended).Succeeds()
 	last, _ := look()
 	d.Logf("tenants by shard:%s, then%s; among copies, %d trials before the first cut-over and %d after it",
 		first, last, before, after)

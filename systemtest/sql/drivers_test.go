@@ -1,36 +1,39 @@
-//go:build drivers
-
 package sql
 
 import (
 	"cmp"
 	"os"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
-// `make drivers` installs these libraries and runs these tests. They are too large to install for every run of CI.
-
 func TestDriverPsycopg2(t *testing.T) {
+	rig.Soak(t)
 	python := interpreter(t, "python3", "-c", "import psycopg2")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_psycopg2.py")
 }
 
 func TestDriverPsycopg3(t *testing.T) {
+	rig.Soak(t)
 	python := interpreter(t, "python3", "-c", "import psycopg")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_psycopg3.py")
 }
 
 func TestDriverAsyncpg(t *testing.T) {
+	rig.Soak(t)
 	python := interpreter(t, "python3", "-c", "import asyncpg")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_asyncpg.py")
 }
 
 func TestDriverJDBC(t *testing.T) {
+	rig.Soak(t)
 	jar := cmp.Or(os.Getenv("RINGSIDE_JDBC_JAR"), "/usr/share/java/postgresql.jar")
 	runApp(t, oneShard(t), "java", "--class-path", jar, "testdata/drivers/WithJDBC.java")
 }
 
 func TestDriverActiveRecord(t *testing.T) {
+	rig.Soak(t)
 	ruby := interpreter(t, "ruby", "-e", `gem "activerecord"; gem "pg"`)
 	runApp(t, oneShard(t), ruby, "testdata/drivers/with_activerecord.rb")
 }

@@ -13,11 +13,15 @@ import (
 
 // With synchronous standbys a transaction is on all shards or on none, whichever shard fails over at whichever step.
 func TestCommitThroughFailover(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	b := openBankAt(t, true)
 	run := func(name string, f commitFailover) {
-		if !t.Run(fmt.Sprintf("s%d %s", f.shard+1, name), func(t *testing.T) { f.run(b.in(t)) }) {
+		if !t.Run(fmt.Sprintf("s%d %s", f.shard+1, name), func(t *testing.T) {
+			if f != (commitFailover{shard: 1, step: failpoint.Decided, end: "pg_cancel_backend"}) {
+				rig.Soak(t)
+			}
+			f.run(b.in(t))
+		}) {
 			t.FailNow() // the next would find the cluster in any state
 		}
 	}
@@ -31,11 +35,17 @@ func TestCommitThroughFailover(t *testing.T) {
 	}
 	run("is not to wait for the second phase",
 		commitFailover{1, failpoint.Decided, `set synchronous_commit = off`, "pg_cancel_backend"})
-	if status := b.coordinator.page("/status"); strings.Contains(status, "shard_lost_wal") {
+	if status := b.coordinator.Page("/status"); strings.Contains(status, "shard_lost_wal") {
 		t.Errorf("nothing that was acknowledged is lost, but the status is %s", status)
 	}
-	t.Run("a statement timeout", func(t *testing.T) { timeOutSecondPhase(b.in(t)) })
-	t.Run("an asynchronous standby", func(t *testing.T) { loseOnePart(b.in(t)) })
+	t.Run("a statement timeout", func(t *testing.T) {
+		rig.Soak(t)
+		timeOutSecondPhase(b.in(t))
+	})
+	t.Run("an asynchronous standby", func(t *testing.T) {
+		rig.Soak(t)
+		loseOnePart(b.in(t))
+	})
 }
 
 // commitFailover is a transfer during which a shard's synchronous standby stalls, and is promoted later.
@@ -56,7 +66,7 @@ func (f commitFailover) run(b *bank) {
 	}
 	// The sidecars get the time to do all that they will: they finish, or keep asking for the standby.
 	refused := 0
-	eventually(b, func() error {
+	rig.Eventually(b, func() error {
 		refused += strings.Count(admins[f.shard].exec(
 			`select query, `+f.end+`(pid) from pg_stat_activity where wait_event = 'SyncRep'`), "ringside_durable")
 		if len(answered) == 0 {
@@ -70,6 +80,7 @@ func (f commitFailover) run(b *bank) {
 		return nil
 	})
 	pair.Failover()
+	b.awaitRecovery(f.shard)
 	if !b.audit(<-answered) && (f.step == failpoint.Decided || f.step == failpoint.BranchesCommitted) {
 		b.Error("it is not committed")
 	}
@@ -95,14 +106,15 @@ func timeOutSecondPhase(b *bank) {
 	if sqlState(answer) != "08007" {
 		b.Fatalf("the answer is %v, although the standby lacks the commit", answer)
 	}
-	b.coordinator.awaitStatusLine("commits on shard s2 wait for a standby", true)
-	must(b, differ("the abandoned sessions", b.admin(1, `select count(*) from pg_stat_activity
+	b.awaitStatusLine("commits on shard s2 wait for a standby", true)
+	rig.Must(b, differ("the abandoned sessions", b.admin(1, `select count(*) from pg_stat_activity
 		where wait_event = 'SyncRep' and query like '%ringside_durable%'`), "1"))
 	pair.Failover()
+	b.awaitRecovery(1)
 	if !b.audit(answer) {
 		b.Error("it is not committed")
 	}
-	b.coordinator.awaitStatusLine("wait for a standby", false)
+	b.awaitStatusLine("wait for a standby", false)
 }
 
 // loseOnePart loses what PostgreSQL has lost and no more. The status says so until an operator has seen to it.
@@ -118,26 +130,14 @@ func loseOnePart(b *bank) {
 	}
 	pair.Failover()
 	n := b.transfers
-	must(b, differ("the balances", fmt.Sprint(b.balances()), fmt.Sprint([]int{-2 * n, n, n - 1})))
-	b.coordinator.awaitStatusLine(problem, true)
-	for _, s := range b.sidecars {
-		must(b, s.Stop())
+	rig.Must(b, differ("the balances", fmt.Sprint(b.balances()), fmt.Sprint([]int{-2 * n, n, n - 1})))
+	b.awaitStatusLine(problem, true)
+	for _, s := range b.Sidecars {
+		s.MustStop()
 	}
 	b.launch(b.coordinator)
 	const cure = "update ringside.wal_timeline set changed_at = null"
-	b.coordinator.awaitStatusLine(problem, true)
+	b.awaitStatusLine(problem, true)
 	b.admin(2, cure)
-	b.coordinator.awaitStatusLine(problem, false)
-}
-
-// awaitStatusLine returns when `ringside status` has a text, or lacks it.
-func (s *sidecar) awaitStatusLine(text string, has bool) {
-	s.c.Helper()
-	eventually(s.c, func() error {
-		out := s.run("status")
-		if out.stdout == "" || strings.Contains(strings.Join(strings.Fields(out.stdout), " "), text) != has {
-			return fmt.Errorf("the status should have %q: %t, and is %+v", text, has, out)
-		}
-		return nil
-	})
+	b.awaitStatusLine(problem, false)
 }

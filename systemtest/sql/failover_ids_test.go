@@ -11,7 +11,7 @@ import (
 
 // No id is given twice, whatever the home shard has lost of its sequences.
 func TestIDsThroughFailover(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off",
@@ -21,10 +21,10 @@ func TestIDsThroughFailover(t *testing.T) {
 			create function next_sale() returns bigint language sql as 'select draw()';
 			create table regions (id serial primary key)`,
 	})
-	c.first().mustRun("table", "reference", "regions", "--wait")
+	c.First().MustRun("table", "reference", "regions", "--wait")
 	given, away := map[string]bool{}, c.keysOn(1, 1, 1)[0]
 	run := func(name string, test func(idLedger)) {
-		t.Run(name, func(t *testing.T) { test(idLedger{c.servers.handle(t), given, away}) })
+		t.Run(name, func(t *testing.T) { test(idLedger{c.handle(t), given, away}) })
 	}
 	run("synchronous", idLedger.stallDraws)
 	run("uncommitted and unused", idLedger.loseOpenDraws)
@@ -45,22 +45,34 @@ func (l idLedger) insertSQL() string {
 	return fmt.Sprintf(`insert into sales (account) values (%d) returning id`, l.away)
 }
 
-// draw runs a statement that returns an id n times. It repeats one that has failed because a shard was unavailable.
+// draw runs a statement that returns an id n times.
 func (l idLedger) draw(c *client, sql string, n int) {
 	l.Helper()
 	for range n {
-		eventually(l, func() error {
-			id, err := c.try(sql)
-			if sqlState(err) == "08006" || sqlState(err) == "53300" {
-				return err
-			}
-			if must(l, err); l.given[id] {
-				l.Fatalf("%s: id %s is given twice", sql, id)
-			}
-			l.given[id] = true
-			return nil
-		})
+		l.note(c.exec(sql))
 	}
+}
+
+func (l idLedger) note(id string) {
+	l.Helper()
+	if l.given[id] {
+		l.Fatalf("id %s is given twice", id)
+	}
+	l.given[id] = true
+}
+
+// drawInOutage draws once while a shard may still count as down, and then waits for the end of the outage. It returns
+// how many ids it was given.
+func (l idLedger) drawInOutage(c *client, sql string) int {
+	l.Helper()
+	id, err := c.try(sql)
+	l.awaitAllShardsServed()
+	if sqlState(err) == "08006" || sqlState(err) == "53300" {
+		return 0
+	}
+	rig.Must(l, err)
+	l.note(id)
+	return 1
 }
 
 func (l idLedger) stallDraws() {
@@ -73,24 +85,25 @@ func (l idLedger) stallDraws() {
 		_, err := c.try(l.insertSQL())
 		answer <- err
 	}()
-	eventually(l, func() error {
+	rig.Eventually(l, func() error {
 		admin.exec(`select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'`)
 		return differ("the answers", fmt.Sprint(len(answer)), "1")
 	})
-	must(l, differ("the SQLSTATE after a cancelled wait", sqlState(<-answer), "08006"))
+	rig.Must(l, differ("the SQLSTATE after a cancelled wait", sqlState(<-answer), "08006"))
 	for range 60 {
 		c.wantError("08006", l.insertSQL())
 	}
 	admin.want("t", `select count(*) < 10 from pg_stat_activity where wait_event = 'SyncRep'`)
 
 	pair.Failover()
-	l.draw(c, l.insertSQL(), 60)
+	early := l.drawInOutage(c, l.insertSQL())
+	l.draw(c, l.insertSQL(), 60-early)
 	connect(l, l.direct(1, "app")).want("63", `select count(*) from sales`)
 }
 
 func (l idLedger) loseOpenDraws() {
 	pair := l.standbyOf(0, realpg.Asynchronous)
-	c, open := connect(l, l.endpoint()), connect(l, l.sidecars[1].dsn("app", "app"))
+	c, open := connect(l, l.endpoint()), connect(l, dsn(l.Sidecars[1].Postgres, "app", "app"))
 	pair.Stall()
 	l.draw(c, l.insertSQL(), 150)
 	l.draw(open, l.insertSQL(), 1)
@@ -100,6 +113,7 @@ func (l idLedger) loseOpenDraws() {
 	const addRegion = `insert into regions default values returning 'region ' || id`
 	l.draw(c, addRegion, 1)
 	pair.Failover()
+	l.drawInOutage(c, addRegion)
 	l.draw(c, addRegion, 1)
 	l.draw(c, nextSaleSQL, 50)
 	open.exec(`commit`)
@@ -113,11 +127,11 @@ func (l idLedger) failOverUnseen() {
 	c.exec(`select setval('sales_id_seq', 50000000)`)
 	l.draw(c, l.insertSQL(), 1)
 	c.close()
-	for _, s := range l.sidecars {
-		must(l, s.Stop())
+	for _, s := range l.Sidecars {
+		s.MustStop()
 	}
 	pair.Failover()
-	must(l, l.first().Start(l.Context()))
+	l.First().MustStart()
 	// A direct writer needs no draw of a sidecar's to come first.
 	direct := connect(l, l.direct(0, "app"))
 	direct.await("t", `select last_value > 50000001 from sales_id_seq`)
@@ -128,20 +142,21 @@ func (l idLedger) failOverAlone() {
 	pair, c := l.standbyOf(0, realpg.Asynchronous), connect(l, l.endpoint())
 	pair.Stall()
 	l.draw(c, l.insertSQL(), 60)
-	must(l, l.shards[1].Kill())
+	rig.Must(l, l.shards[1].Kill())
 	pair.Failover()
 	l.awaitShardServed(0)
 	insert := fmt.Sprintf(`insert into sales (account) values (%d) returning id`, l.keysOn(0, 1, 1)[0])
 	for _, sql := range []string{insert, nextSaleSQL, "select next_sale()", "do $$ begin perform draw(); end $$"} {
-		eventually(l, func() error {
+		rig.Eventually(l, func() error {
 			if err := c.wantError("08006", sql); !strings.Contains(err.Message, "s2") {
 				return fmt.Errorf("the error does not name the shard that is needed: %w", err)
 			}
 			return nil
 		})
 	}
-	l.first().awaitStatusLine("shard s1 gives no ids", true)
-	must(l, l.shards[1].Restart(l.Context()))
+	l.awaitStatusLine("shard s1 gives no ids", true)
+	rig.Must(l, l.shards[1].Restart(l.Context()))
+	l.drawInOutage(c, insert)
 	l.draw(c, insert, 60)
-	l.first().awaitStatusLine("gives no ids", false)
+	l.awaitStatusLine("gives no ids", false)
 }

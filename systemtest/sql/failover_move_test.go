@@ -24,31 +24,30 @@ const movingAccounts = 2000
 type movingBank struct{ *bank }
 
 func openMovingBank(t *testing.T) movingBank {
-	dir := t.TempDir()
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id", "entries": "account"},
 		settings: map[string]string{"wal_sender_timeout": "0"},
 		schema: `create table accounts (id bigint primary key, balance bigint not null default 100);
 create table entries (id bigserial, account bigint, amount int, primary key (account, id))`,
 	})
-	b := movingBank{&bank{cluster: c, bankState: &bankState{dir: dir}}}
+	b := movingBank{&bank{cluster: c, bankState: &bankState{}}}
 	for i := range c.shards {
 		b.admin(i, fmt.Sprintf(`insert into accounts select i from generate_series(1, %d) i
 where (select state from ringside.ownership where vnode = ringside.vnode(i::text)) = 'owned'`, movingAccounts))
 	}
-	must(t, c.first().Stop())
-	c.first().Binary = failingProgram(t)
-	b.launch(c.first())
+	c.First().MustStop()
+	c.First().Binary = rig.FailingProgram(t)
+	b.launch(c.First())
 	return b
 }
 
 func (b movingBank) holdBefore(step shard.MoveStep) {
-	b.order(b.first(), points{failpoint.BeforeMove(step.String()): holds})
+	b.order(b.First(), points{failpoint.BeforeMove(step.String()): holds})
 }
 
 func (b movingBank) awaitHeldBefore(step shard.MoveStep) {
 	b.Helper()
-	b.awaitHeld(b.first(), failpoint.BeforeMove(step.String()))
+	b.awaitHeld(b.First(), failpoint.BeforeMove(step.String()))
 }
 
 // awaitMove returns how the last move has ended.
@@ -65,18 +64,13 @@ func (b movingBank) wantAccounts() (sum string) {
 	b.Helper()
 	c := connect(b, b.endpoint())
 	defer c.close()
-	var got string
-	eventually(b, func() (err error) { // only an error is tried again
-		got, err = c.try(`select count(*), sum(balance) from accounts`)
-		return err
-	})
-	count, sum, _ := strings.Cut(got, "|")
-	must(b, differ("the accounts", count, fmt.Sprint(movingAccounts)))
+	count, sum, _ := strings.Cut(c.exec(`select count(*), sum(balance) from accounts`), "|")
+	rig.Must(b, differ("the accounts", count, fmt.Sprint(movingAccounts)))
 	for i := range b.shards {
-		must(b, differ("the accounts that differ from their entries", b.admin(i, `select id from accounts a
+		rig.Must(b, differ("the accounts that differ from their entries", b.admin(i, `select id from accounts a
 where balance <> 100 + (select coalesce(sum(amount), 0) from entries where account = a.id)`), ""))
 	}
-	b.first().mustRun("move", "verify")
+	b.First().MustRun("move", "verify")
 	return sum
 }
 
@@ -98,7 +92,7 @@ func (t *trading) acknowledged() []string {
 func (t *trading) awaitMore(tb testing.TB) []string {
 	tb.Helper()
 	want := len(t.acknowledged()) + 40
-	eventually(tb, func() error {
+	rig.Eventually(tb, func() error {
 		if got := len(t.acknowledged()); got < want {
 			return fmt.Errorf("%d entries are acknowledged, want %d", got, want)
 		}
@@ -156,11 +150,11 @@ func transferWithEntries(ctx context.Context, conn *pgx.Conn, from, to string) (
 
 // Promises P4 and P11 through failovers during a move.
 func TestFailoversDuringAMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	opened := openMovingBank(t)
 	in := func(t *testing.T) movingBank {
-		return movingBank{&bank{cluster: opened.servers.handle(t), bankState: opened.bankState}}
+		return movingBank{&bank{cluster: opened.handle(t), bankState: opened.bankState}}
 	}
 	t.Run("synchronous", func(t *testing.T) { in(t).failOverAtEachStep() })
 	// These come last, because they lose halves of transfers.
@@ -174,11 +168,11 @@ func (b movingBank) failOverWithLag(server, firstVnode int, step shard.MoveStep,
 	pair, clients := b.standbyOf(server, realpg.Asynchronous), b.trade(firstVnode)
 	clients.awaitMore(b)
 	b.holdBefore(step)
-	b.first().mustRun("move", "start", "--vnodes", fmt.Sprintf("%d-%d", firstVnode, firstVnode+1999), "--to", "s2")
+	b.First().MustRun("move", "start", "--vnodes", fmt.Sprintf("%d-%d", firstVnode, firstVnode+1999), "--to", "s2")
 	b.awaitHeldBefore(step)
 	older := clients.acknowledged()
 	pair.Stall()
-	b.order(b.first(), nil)
+	b.order(b.First(), nil)
 	clients.awaitMore(b)
 	b.awaitOutput(waits, "move", "status")
 	pair.Failover()
@@ -196,31 +190,31 @@ func (b movingBank) failOverWithLag(server, firstVnode int, step shard.MoveStep,
 // loseTheMap loses the new shard map after the views were released, and the last draws of ids.
 func (b movingBank) loseTheMap() {
 	check := b.failOverWithLag(0, 8000, shard.MovePublish, "of the catalog is")
-	must(b, differ("the move", b.awaitMove(), "done"))
+	rig.Must(b, differ("the move", b.awaitMove(), "done"))
 	check()
 }
 
 // loseTheCommit promotes a standby of the destination that has stalled just before the commit.
 func (b movingBank) loseTheCommit() {
 	check := b.failOverWithLag(1, 4000, shard.MoveCommit, "of shard s2 is")
-	if out := b.awaitOutput("ringside move verify --repair", "status"); out.code == 0 {
-		b.Errorf("status exits 0:\n%s", out.stdout)
+	if out := b.awaitOutput("ringside move verify --repair", "status"); out.Code == 0 {
+		b.Errorf("status exits 0:\n%s", out.Stdout)
 	}
 	b.awaitOutput("ownership_broken", "status", "--json")
-	b.Log(b.first().mustRun("move", "verify", "--repair"))
-	must(b, differ("the move", b.awaitMove(), "cancelled"))
+	b.Log(b.First().MustRun("move", "verify", "--repair"))
+	rig.Must(b, differ("the move", b.awaitMove(), "cancelled"))
 	check()
-	eventually(b, func() error {
-		status := b.first().run("status", "--json").stdout
+	rig.Eventually(b, func() error {
+		status := b.First().Run("status", "--json").Stdout
 		return differ(status, fmt.Sprint(strings.Contains(status, "ownership_broken")), "false")
 	})
 }
 
-func (b movingBank) awaitOutput(text string, command ...string) (out outcome) {
+func (b movingBank) awaitOutput(text string, command ...string) (out rig.Result) {
 	b.Helper()
-	eventually(b, func() error {
-		if out = b.first().run(command...); !strings.Contains(strings.Join(strings.Fields(out.stdout), " "), text) {
-			return fmt.Errorf("%v does not say %q:\n%s%s", command, text, out.stdout, out.stderr)
+	rig.Eventually(b, func() error {
+		if out = b.First().Run(command...); !strings.Contains(strings.Join(strings.Fields(out.Stdout), " "), text) {
+			return fmt.Errorf("%v does not say %q:\n%s%s", command, text, out.Stdout, out.Stderr)
 		}
 		return nil
 	})
@@ -244,7 +238,7 @@ func (b movingBank) failOverAtEachStep() {
 	}
 	clients := b.trade(0)
 	b.holdBefore(steps[0].MoveStep)
-	b.first().mustRun("move", "start", "--vnodes", "0-1999", "--to", "s2")
+	b.First().MustRun("move", "start", "--vnodes", "0-1999", "--to", "s2")
 	for i, step := range steps[:len(steps)-1] {
 		pair := b.standbyOf(step.server, realpg.Synchronous)
 		b.awaitHeldBefore(step.MoveStep)
@@ -259,11 +253,11 @@ func (b movingBank) failOverAtEachStep() {
 		b.awaitShardServed(step.server)
 		b.Logf("failed over at step %q", step.MoveStep)
 	}
-	b.order(b.first(), nil)
-	must(b, differ("the move", b.awaitMove(), "done"))
+	b.order(b.First(), nil)
+	rig.Must(b, differ("the move", b.awaitMove(), "done"))
 	clients.stop()
 	b.wantEntries(clients.acknowledged())
-	must(b, differ("the sum", b.wantAccounts(), fmt.Sprint(100*movingAccounts)))
+	rig.Must(b, differ("the sum", b.wantAccounts(), fmt.Sprint(100*movingAccounts)))
 }
 
 func (b movingBank) wantEntries(acknowledged []string) {

@@ -3,8 +3,9 @@ package sql
 import (
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // sleeping returns a statement that sleeps until it is cancelled, on the shard of a key, and a function that returns
@@ -16,7 +17,7 @@ func sleeping(c *cluster, shard int, key int64) (sql string, session func() stri
 	sql = fmt.Sprintf("select pg_sleep(600) from users where id = %d", key)
 	return sql, func() (pid string) {
 		c.Helper()
-		eventually(c, func() error {
+		rig.Eventually(c, func() error {
 			const asleep = "select pid from pg_stat_activity where wait_event = 'PgSleep' and query like $1"
 			if pid = admin.exec(asleep, "%"+sql+"%"); pid == "" {
 				return fmt.Errorf("no session runs %s", sql)
@@ -33,7 +34,6 @@ const (
 )
 
 func TestCancelReachesEachShard(t *testing.T) {
-	t.Parallel()
 	c := twoShards(t)
 	a := dial(t, c.endpoint())
 	for shard := range c.shards {
@@ -41,7 +41,7 @@ func TestCancelReachesEachShard(t *testing.T) {
 		a.send(msgQuery(sleep))
 		asleep()
 		a.cancel()
-		must(t, differ("the cancelled statement", a.until("Ready"), cancelledSleep))
+		rig.Must(t, differ("the cancelled statement", a.until("Ready"), cancelledSleep))
 
 		a.query("create table cancelled_ddl (n int)")
 		blocker, admin := connect(t, c.direct(shard, "app")), connect(t, c.direct(shard, "ringside"))
@@ -49,9 +49,9 @@ func TestCancelReachesEachShard(t *testing.T) {
 		a.send(msgQuery("alter table cancelled_ddl add m int"))
 		admin.await("1", "select count(*) from pg_locks where relation = 'cancelled_ddl'::regclass and not granted")
 		a.cancel()
-		must(t, differ("the cancelled DDL", a.until("Ready"), "Error(57014) Ready(I)"))
+		rig.Must(t, differ("the cancelled DDL", a.until("Ready"), "Error(57014) Ready(I)"))
 		blocker.exec("rollback")
-		must(t, differ("the next statement", a.query("drop table cancelled_ddl"), "Complete(DROP TABLE) Ready(I)"))
+		rig.Must(t, differ("the next statement", a.query("drop table cancelled_ddl"), "Complete(DROP TABLE) Ready(I)"))
 	}
 }
 
@@ -59,21 +59,9 @@ func TestALateCancelHitsNoOtherClient(t *testing.T) {
 	c := fewSessions(t)
 	newCrowd(c, 1)
 	a, b := dial(t, c.endpoint()), connect(t, c.endpoint())
-	var group sync.WaitGroup
-	defer group.Wait()
-	done := make(chan struct{})
-	defer close(done)
-	group.Go(func() {
-		for {
-			select {
-			case <-done:
-				return
-			default:
-			}
-			if _, err := b.try("select pg_sleep(0.005)"); err != nil {
-				t.Errorf("the other client: %v", err)
-				return
-			}
+	rig.Background(t, 0, func() {
+		if _, err := b.try("select pg_sleep(0.005)"); err != nil && !t.Failed() {
+			t.Errorf("the other client: %v", err)
 		}
 	})
 	// The statement ends at about the time at which the cancel arrives, and the other client is next in its session.
@@ -84,7 +72,7 @@ func TestALateCancelHitsNoOtherClient(t *testing.T) {
 			!strings.HasSuffix(got, "Error(57014) Ready(I)") {
 			t.Fatalf("the cancelled statement: %s", got)
 		}
-		must(t, differ("the statement after a cancel", a.query("select 1"), selectedOne))
+		rig.Must(t, differ("the statement after a cancel", a.query("select 1"), selectedOne))
 	}
 }
 
@@ -92,23 +80,8 @@ func TestCancelEndsTheWaitForASession(t *testing.T) {
 	c := fewSessions(t)
 	newCrowd(c, 0)
 	a := dial(t, c.endpoint())
-	a.send(msgQuery("select from notes"))
-	answer := make(chan string)
-	go func() {
-		text, _ := a.read("Ready") // a timeout shows as a wrong answer
-		answer <- text
-	}()
-	var got string
-	eventually(t, func() error { // a cancel that overtakes its statement does nothing
-		a.cancel()
-		select {
-		case got = <-answer:
-			return nil
-		default:
-			return fmt.Errorf("the client still waits")
-		}
-	})
-	must(t, differ("the waiting statement", got, "Error(57014) Ready(I)"))
+	got := a.askAndCancel(msgQuery("select from notes"))
+	rig.Must(t, differ("the waiting statement", got, "Error(57014) Ready(I)"))
 }
 
 func TestAClientThatVanishesFreesItsSessionAndLocks(t *testing.T) {
@@ -126,7 +99,7 @@ func TestAClientThatVanishesFreesItsSessionAndLocks(t *testing.T) {
 		"in a message": func(w *wire, _ func()) {
 			w.query("begin;" + update)
 			_, err := w.Conn.Write([]byte("Q\x00\x00\x00\x0bcomm"))
-			must(w.t, err)
+			rig.Must(w.t, err)
 		},
 		"in COPY": func(w *wire, _ func()) {
 			w.send(msgQuery(update + "; copy notes from stdin"))
@@ -165,7 +138,6 @@ func lostSession(w *wire, answer, status string) {
 }
 
 func TestAClientGoesOnAfterItsSessionIsKilled(t *testing.T) {
-	t.Parallel()
 	c := twoShards(t)
 	key := c.keysOn(1, 300, 1)[0]
 	sleep, asleep := sleeping(c, 1, key)
@@ -175,7 +147,7 @@ func TestAClientGoesOnAfterItsSessionIsKilled(t *testing.T) {
 	a.ask(msgParse("s", fmt.Sprintf("select visits, current_setting('work_mem') from users where id = %d", key)), msgSync)
 	goesOn := func() {
 		t.Helper()
-		must(t, differ("the next statement", a.ask(msgBind("", "s"), msgExecute("", 0), msgSync),
+		rig.Must(t, differ("the next statement", a.ask(msgBind("", "s"), msgExecute("", 0), msgSync),
 			"BindComplete Row(0|7MB) Complete(SELECT 1) Ready(I)"))
 	}
 
@@ -197,7 +169,6 @@ func TestAClientGoesOnAfterItsSessionIsKilled(t *testing.T) {
 
 // A client that went on would take its lock for granted.
 func TestAClientIsToldThatItsSessionLockIsLost(t *testing.T) {
-	t.Parallel()
 	c := oneShard(t)
 	a := dial(t, c.endpoint())
 	a.query("select pg_advisory_lock(400)")
@@ -209,13 +180,14 @@ func TestAClientIsToldThatItsSessionLockIsLost(t *testing.T) {
 }
 
 func TestAClientGoesOnAfterAShardIsKilled(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{shards: 2, config: "invalidation: off"})
 	home, lost := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
 	insert := func(key int64) string { return fmt.Sprintf("insert into users values (%d)", key) }
 	a := dial(t, c.endpoint())
 	a.query("begin;" + insert(lost))
-	must(t, c.shards[1].Kill())
+	rig.Must(t, c.shards[1].Kill())
 
 	lostSession(a, a.query("commit"), "Ready(I)")
 	lostSession(a, a.query(insert(lost)), "Ready(I)")
@@ -223,10 +195,11 @@ func TestAClientGoesOnAfterAShardIsKilled(t *testing.T) {
 		t.Errorf("the error does not name the shard: %s", a.lastError.Message)
 	}
 	const inserted = "Complete(INSERT 0 1) Ready(I)"
-	must(t, differ("the other shard", a.query(insert(home)), inserted))
+	rig.Must(t, differ("the other shard", a.query(insert(home)), inserted))
 
-	must(t, c.shards[1].Restart(t.Context()))
-	eventually(t, func() error { return differ("after the restart", a.query(insert(lost)), inserted) })
+	rig.Must(t, c.shards[1].Restart(t.Context()))
+	c.awaitShardServed(1)
+	rig.Must(t, differ("after the restart", a.query(insert(lost)), inserted))
 }
 
 func TestAnIdleTransactionIsEnded(t *testing.T) {
@@ -243,7 +216,7 @@ func TestAnIdleTransactionIsEnded(t *testing.T) {
 	idle.exec("begin; update users set visits = 1 where id = 3; select pg_sleep(1.5); commit") // it is busy, not idle
 
 	for _, w := range []*wire{inTransaction, inPipeline} {
-		must(t, differ("the idle client", w.until("Ready"), "Fatal(25P03) Closed"))
+		rig.Must(t, differ("the idle client", w.until("Ready"), "Fatal(25P03) Closed"))
 	}
 	owner.want("0\n0\n1", "select visits from users order by id for update")
 	idle.want("7MB", "show work_mem")

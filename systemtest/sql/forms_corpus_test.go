@@ -32,8 +32,9 @@ insert into orders select i, i % 8, i from generate_series(10, 25) i`
 
 // Promises P10 and P11 for every form in which a driver may send a statement.
 func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
+	rig.Busy(t)
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off", settings: map[string]string{"jit": "off"},
 	})
@@ -57,25 +58,25 @@ func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
 		"shard router.orders router.items router.invoices planner.orders planner.items planner.events writes.posts --by tenant",
 		"shard router.labels --by name", "shard planner.labels --by code", "reference planner.regions writes.kinds",
 	} {
-		c.first().mustRun(strings.Fields("table " + command + " --wait")...)
+		c.First().MustRun(strings.Fields("table " + command + " --wait")...)
 	}
 	t.Run("the router's tests", func(t *testing.T) {
-		trySourceFile(c.servers.handle(t), "router", "internal/sqlroute/route_test.go")
+		trySourceFile(c.handle(t), "router", "internal/sqlroute/route_test.go")
 	})
 	t.Run("the planner's tests", func(t *testing.T) {
-		trySourceFile(c.servers.handle(t), "planner", "internal/sqlscatter/queries_test.go")
+		trySourceFile(c.handle(t), "planner", "internal/sqlscatter/queries_test.go")
 	})
-	t.Run("generated writes", func(t *testing.T) { tryGeneratedWrites(c.servers.handle(t)) })
+	t.Run("generated writes", func(t *testing.T) { tryGeneratedWrites(c.handle(t)) })
 }
 
 // stringsInSource returns the string constants of a Go file, so that a case which is added there also runs here.
 func stringsInSource(t testing.TB, path string) (all []string) {
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(moduleRoot, path), nil, 0)
-	must(t, err)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(rig.Root(t), path), nil, 0)
+	rig.Must(t, err)
 	for n := range ast.Preorder(file) {
 		if constant, ok := n.(*ast.BasicLit); ok && constant.Kind == token.STRING {
 			text, err := strconv.Unquote(constant.Value)
-			must(t, err)
+			rig.Must(t, err)
 			all = append(all, text)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/rig"
 	"ringside/internal/sqltree"
 )
 
@@ -163,7 +164,7 @@ type formAnswer struct{ verdict, rows, message string }
 
 func (f formTrial) run(s sample, d delivery) formAnswer {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(f.t.Context(), rig.Limit)
 	defer cancel()
 	conn, begin, undo := f.PgConn(), "begin", "rollback"
 	switch conn.TxStatus() {
@@ -180,7 +181,7 @@ func (f formTrial) run(s sample, d delivery) formAnswer {
 	result := &pgconn.Result{}
 	switch {
 	case d.named:
-		must(f.t, conn.Deallocate(ctx, "form"))
+		rig.Must(f.t, conn.Deallocate(ctx, "form"))
 		if _, result.Err = conn.Prepare(ctx, "form", s.sql, types); result.Err == nil {
 			result = conn.ExecPrepared(ctx, "form", values, nil, nil).Read()
 		}

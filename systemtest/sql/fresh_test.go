@@ -2,9 +2,10 @@ package sql
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // freshSchema has sharded tables with keyspaces, and the ways in which a statement changes rows that it does not name.
@@ -32,7 +33,7 @@ func TestAGetThroughAnotherSidecarIsFresh(t *testing.T) {
 		connect(t, c.direct(shard, "ringside")).await("t", `select count(distinct tgrelid) >= 3 from pg_trigger
 where tgname like 'ringside_report_%'`)
 	}
-	a, reader, id := connect(t, c.endpoint()), c.sidecars[1], c.keysOn(1, 1, 1)[0]
+	a, reader, id := connect(t, c.endpoint()), c.Sidecars[1], c.keysOn(1, 1, 1)[0]
 	user := fmt.Sprint("user:", id)
 	a.exec("insert into users values ($1, 'first')", id)
 	a.exec("insert into orders values ('t', 1, 'first'); insert into lines values ('t', 1, 1, 'first')")
@@ -43,10 +44,10 @@ where tgname like 'ringside_report_%'`)
 		{"a transaction", fmt.Sprintf("begin; update users set name = 'committed' where id = %d; commit", id),
 			user, "committed"},
 		{"a trigger", "update orders set item = 'copied' where tenant = 't' and id = 1", "line:t:1", "copied"},
-		{"a cascade", "delete from orders where tenant = 't' and id = 1", "line:t:1", nilReply},
+		{"a cascade", "delete from orders where tenant = 't' and id = 1", "line:t:1", rig.NilReply},
 		{"MERGE", fmt.Sprintf("/* ringside: key=%d */ merge into users using (select 1) s on id = %[1]d "+
 			"when matched then update set name = 'merged'", id), user, "merged"},
-		{"DELETE", fmt.Sprint("delete from users where id = ", id), user, nilReply},
+		{"DELETE", fmt.Sprint("delete from users where id = ", id), user, rig.NilReply},
 		{"COPY", fmt.Sprintf("/* ringside: key=%d */ copy users (id, name) from stdin", id), user, "copied"},
 		{"a home table's UPDATE", "update notes set body = 'updated'", "note:1", "updated"},
 		{"a function", "select rename_note(1, 'by a function')", "note:1", "by a function"},
@@ -54,30 +55,28 @@ where tgname like 'ringside_report_%'`)
 		{"a large statement", "insert into notes select n, 'large' from generate_series(3000, 1, -1) n " +
 			"on conflict (id) do update set body = excluded.body", "note:1", "large"},
 		{"ALTER TABLE", "alter table users alter name type text using upper(name)", user, "COPIED"},
-		{"TRUNCATE", "truncate users", user, nilReply},
+		{"TRUNCATE", "truncate users", user, rig.NilReply},
 	} {
-		eventually(t, func() error { return freshIsCached(reader, step.key) })
-		if reader.get(step.key) == step.want {
+		rig.Eventually(t, func() error { return freshIsCached(reader, step.key) })
+		if reader.Try("GET", step.key) == step.want {
 			t.Fatalf("%s: %s is %s beforehand", step.what, step.key, step.want)
 		}
 		if step.what == "COPY" {
 			_, err := a.PgConn().CopyFrom(t.Context(), strings.NewReader(fmt.Sprintf("%d\tcopied\n", id)), step.sql)
-			must(t, err)
+			rig.Must(t, err)
 		} else {
 			a.exec(step.sql)
 		}
-		if got := reader.get(step.key); got != step.want {
+		if got := reader.Try("GET", step.key); got != step.want {
 			t.Errorf("after %s: GET %s = %s, want %s", step.what, step.key, got, step.want)
 		}
 	}
 }
 
-var freshHits = regexp.MustCompile(`(?m)^ringside_row_hits_total.*`)
-
 // freshIsCached reads a key, and returns an error unless the cache has answered.
-func freshIsCached(s *sidecar, key string) error {
-	before := freshHits.FindString(s.page("/metrics"))
-	if s.get(key); freshHits.FindString(s.page("/metrics")) == before {
+func freshIsCached(s *rig.Sidecar, key string) error {
+	before := s.Metric("ringside_row_hits_total")
+	if s.Try("GET", key); s.Metric("ringside_row_hits_total") == before {
 		return fmt.Errorf("%s is not cached", key)
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 const freshDDLSchema = `
@@ -30,6 +32,7 @@ insert into green.swapped values (1, 'green')`
 // Guards P3 for DDL that runs outside a transaction block or inside a function, or takes no exclusive lock on the
 // keyspace's table.
 func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off", schema: freshDDLSchema,
@@ -42,8 +45,8 @@ func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 			`{ name: swapped, pattern: "swapped:{id:int}", table: blue.swapped, value: v, sharded: false, ttl: 10m }`,
 		},
 	})
-	a, reader, id := connect(t, c.endpoint()), c.sidecars[1], c.keysOn(1, 1, 1)[0]
-	flushes := func() int { return strings.Count(c.first().Output(), "has altered their table") }
+	a, reader, id := connect(t, c.endpoint()), c.Sidecars[1], c.keysOn(1, 1, 1)[0]
+	flushes := func() int { return strings.Count(c.First().Output(), "has altered their table") }
 	a.exec("create index concurrently on spots (id)")
 	a.exec("create table unrelated (id int); comment on table parts is 'x'")
 	a.exec("vacuum parents")
@@ -59,27 +62,27 @@ func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 	a.exec("insert into moods values ($1, 'm0')", id)
 	mood := fmt.Sprint("moods:", id)
 	for _, step := range []struct{ sql, key, want string }{
-		{"alter table parts detach partition parts1 concurrently", "parts:1", nilReply},
+		{"alter table parts detach partition parts1 concurrently", "parts:1", rig.NilReply},
 		{"alter type mood rename value 'm0' to 'm1'", mood, "m1"},
 		{"begin; alter type mood rename value 'm1' to 'm2'; commit and chain; rollback", mood, "m2"},
 		{"do $$ begin alter type spot rename attribute x to y; end $$", "spots:1", `{"y":1}`},
-		{"alter table heirs no inherit parents", "parents:1", nilReply},
+		{"alter table heirs no inherit parents", "parents:1", rig.NilReply},
 		{"alter schema blue rename to old; alter schema green rename to blue", "swapped:1", "green"},
-		{"select run('drop table parts3')", "parts:3", nilReply},
+		{"select run('drop table parts3')", "parts:3", rig.NilReply},
 		{"select run('alter type spot rename attribute y to z')", "spots:1", `{"z":1}`},
-		{"update moods set v = v; select run('alter table parts detach partition parts4')", "parts:4", nilReply},
+		{"update moods set v = v; select run('alter table parts detach partition parts4')", "parts:4", rig.NilReply},
 	} {
-		eventually(t, func() error { return freshIsCached(reader, step.key) })
+		rig.Eventually(t, func() error { return freshIsCached(reader, step.key) })
 		a.exec(step.sql)
-		if got := reader.get(step.key); got != step.want {
+		if got := reader.Try("GET", step.key); got != step.want {
 			t.Errorf("after %s: GET %s = %s, want %s", step.sql, step.key, got, step.want)
 		}
 	}
 
 	// The statement fails while it waits for a reader, and its first step has hidden the partition by then.
-	eventually(t, func() error { return freshIsCached(reader, "parts:2") })
+	rig.Eventually(t, func() error { return freshIsCached(reader, "parts:2") })
 	connect(t, c.direct(0, "app")).exec("begin; select from parts")
 	a.exec("set lock_timeout = '500ms'")
 	a.wantError("55P03", "alter table parts detach partition parts2 concurrently")
-	reader.wantGet("parts:2", nilReply)
+	reader.Want(rig.NilReply, "GET", "parts:2")
 }

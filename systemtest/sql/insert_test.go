@@ -32,16 +32,15 @@ create table tickets (id serial primary key, seat int unique)`
 
 // Promise P10 for INSERT, and ids that are unique in the cluster.
 func TestInsertsAcrossShards(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, schema: insertSchema, config: "invalidation: off",
 		settings:  map[string]string{"max_prepared_transactions": "20"},
 		keyspaces: []string{`{ name: person, pattern: "person:{id:int}", table: people, value: name, ttl: 10m }`},
 	})
-	c.first().mustRun("table", "shard", "people", "tokens", "tickets", "--by", "id", "--wait")
+	c.First().MustRun("table", "shard", "people", "tokens", "tickets", "--by", "id", "--wait")
 	for table, column := range map[string]string{"posts": "author", "tags": "owner", "visits": "person"} {
-		c.first().mustRun("table", "shard", table, "--by", column, "--wait")
+		c.First().MustRun("table", "shard", table, "--by", column, "--wait")
 	}
 	createSingleServer(c, "single").exec(tables + ";" + insertSchema)
 	for _, step := range []struct {
@@ -51,10 +50,13 @@ func TestInsertsAcrossShards(t *testing.T) {
 		{"as one server", insertAsOneServer}, {"with parameters", insertWithParameters}, {"refusals", insertRefusals},
 		{"in every form", insertInEveryForm},
 		{"the client's own use of sequences", insertBesideSequences}, {"RING NEXTID", insertNextID},
-		{"weight 0, and two sidecars during a move", insertDuringMove},
 	} {
-		t.Run(step.name, func(t *testing.T) { step.run(t, c.servers.handle(t)) })
+		t.Run(step.name, func(t *testing.T) { step.run(t, c.handle(t)) })
 	}
+	t.Run("weight 0, and two sidecars during a move", func(t *testing.T) {
+		rig.Soak(t)
+		insertDuringMove(t, c.handle(t))
+	})
 }
 
 var insertStatements = []string{
@@ -144,14 +146,14 @@ func insertAsOneServer(t *testing.T, c *cluster) {
 		&pgproto3.Parse{Query: "insert into posts (author) select generate_series(1, 5) returning id, author"},
 		&pgproto3.Bind{}, &pgproto3.Execute{MaxRows: 2}, &pgproto3.Execute{}, &pgproto3.Sync{},
 	}
-	must(t, differ("in portions", endpoint.ask(portions...), single.ask(portions...)))
+	rig.Must(t, differ("in portions", endpoint.ask(portions...), single.ask(portions...)))
 }
 
 func insertWithParameters(t *testing.T, c *cluster) {
 	endpoint, single := connect(t, c.endpoint()), connect(t, singleServer(c, "single"))
 	same := func(sql string, args ...any) {
 		t.Helper()
-		must(t, differ(sql, endpoint.exec(sql, args...), single.exec(sql, args...)))
+		rig.Must(t, differ(sql, endpoint.exec(sql, args...), single.exec(sql, args...)))
 	}
 	for i, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement, pgx.QueryExecModeExec} {
 		for author := range 4 {
@@ -177,10 +179,10 @@ func insertWithParameters(t *testing.T, c *cluster) {
 	w := dial(t, c.endpoint())
 	w.ask(&pgproto3.Parse{Name: "all", Query: "insert into tickets default values returning *"}, &pgproto3.Sync{})
 	run := []pgproto3.FrontendMessage{&pgproto3.Bind{PreparedStatement: "all"}, &pgproto3.Execute{}, &pgproto3.Sync{}}
-	must(t, differ("before", w.ask(run...), "BindComplete Row(1|NULL) Complete(INSERT 0 1) Ready(I)"))
+	rig.Must(t, differ("before", w.ask(run...), "BindComplete Row(1|NULL) Complete(INSERT 0 1) Ready(I)"))
 	endpoint.exec("alter table tickets add column extra int")
 	for range 6 {
-		must(t, differ("after", w.ask(run...), "Error(0A000) Ready(I)"))
+		rig.Must(t, differ("after", w.ask(run...), "Error(0A000) Ready(I)"))
 	}
 }
 
@@ -208,13 +210,13 @@ func insertRefusals(t *testing.T, c *cluster) {
 	}
 	app.exec("grant insert on tokens to other")
 	const forbidden = "insert into tokens (n, code) values (nextval('people_id_seq'), '')"
-	other := connect(t, c.first().dsn("other", "app"))
+	other := connect(t, dsn(c.First().Postgres, "other", "app"))
 	c.tryForms(other, forbidden)
 	other.wantError("42501", forbidden)
 }
 
 func insertBesideSequences(t *testing.T, c *cluster) {
-	app := routingTest{cluster: c, client: connect(t, c.first().dsn("batch", "app"))}
+	app := routingTest{cluster: c, client: connect(t, dsn(c.First().Postgres, "batch", "app"))}
 	busy := func() { // so that the sidecar has a block
 		for range 200 {
 			app.exec("insert into tickets (seat) values ($1)", nil)
@@ -245,8 +247,8 @@ func insertBesideSequences(t *testing.T, c *cluster) {
 func insertNextID(t *testing.T, c *cluster) {
 	app := connect(t, c.endpoint())
 	app.exec("select setval('people_id_seq', 10000)")
-	must(t, differ("one", c.first().try("ring", "nextid", "person"), "10001"))
-	must(t, differ("three", c.sidecars[1].try("ring", "nextid", "person", 3), "[10002 10003 10004]"))
+	c.First().Want("10001", "ring", "nextid", "person")
+	c.Sidecars[1].Want("[10002 10003 10004]", "ring", "nextid", "person", 3)
 	app.want("10005", "insert into people default values returning id")
 	for words, args := range map[string][]any{
 		"-ERR there is no keyspace":     {"people"},
@@ -255,7 +257,7 @@ func insertNextID(t *testing.T, c *cluster) {
 		"-ERR count must be an integer": {"person", "many"},
 		"-ERR syntax":                   {},
 	} {
-		if got := c.first().try(append([]any{"ring", "nextid"}, args...)...); !strings.HasPrefix(got, words) {
+		if got := c.First().Try(append([]any{"ring", "nextid"}, args...)...); !strings.HasPrefix(got, words) {
 			t.Errorf("RING NEXTID %v: %s, want %s", args, got, words)
 		}
 	}
@@ -264,22 +266,22 @@ func insertNextID(t *testing.T, c *cluster) {
 func insertDuringMove(t *testing.T, c *cluster) {
 	app, home := connect(t, c.endpoint()), connect(t, c.direct(0, "app"))
 	app.exec("truncate people, posts")
-	c.first().mustRun("shard", "weight", "s1", "0")
+	c.First().MustRun("shard", "weight", "s1", "0")
 	app.exec("insert into people (name) select 'many' from generate_series(1, 100)")
 	for range 10 {
 		app.exec("insert into people default values")
-		c.first().try("set", "person:"+c.first().try("ring", "nextid", "person"), "redis")
+		c.First().Try("set", "person:"+c.First().Try("ring", "nextid", "person"), "redis")
 	}
 	home.want("0", "select count(*) from people")
 	app.want("120", "select count(*) from people")
-	c.first().mustRun("shard", "weight", "s1", "1")
+	c.First().MustRun("shard", "weight", "s1", "1")
 	app.exec("truncate people")
 
 	var writers sync.WaitGroup
 	moved := make(chan struct{})
-	acknowledged := make([][]string, 2*len(c.sidecars))
+	acknowledged := make([][]string, 2*len(c.Sidecars))
 	for i := range acknowledged {
-		writer, pause := connect(t, c.sidecars[i/2].dsn("app", "app")), "select pg_sleep(0.02)"
+		writer, pause := connect(t, dsn(c.Sidecars[i/2].Postgres, "app", "app")), "select pg_sleep(0.02)"
 		sql := "insert into posts (author) values (1), (2), (3), (4), (5), (6) returning id"
 		if i%2 == 0 {
 			sql = fmt.Sprintf("insert into posts (author) values (%d) returning id", i)
@@ -303,14 +305,14 @@ func insertDuringMove(t *testing.T, c *cluster) {
 		})
 	}
 	app.await("t", "select count(*) > 20 from posts")
-	outcome := c.first().run("move", "start", "--vnodes", "0-49151", "--to", "s2", "--wait")
+	outcome := c.First().Run("move", "start", "--vnodes", "0-49151", "--to", "s2", "--wait")
 	close(moved)
 	writers.Wait()
-	outcome.succeeded(t)
+	outcome.Succeeds()
 
 	want, got := slices.Concat(acknowledged...), strings.Fields(app.exec("select distinct id from posts"))
 	slices.Sort(want)
 	slices.Sort(got)
-	must(t, differ("the ids of the rows", strings.Join(got, " "), strings.Join(want, " ")))
+	rig.Must(t, differ("the ids of the rows", strings.Join(got, " "), strings.Join(want, " ")))
 	app.want(strconv.Itoa(len(want)), "select count(*) from posts")
 }

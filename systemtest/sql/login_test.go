@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,11 +20,12 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // tryLogin connects and disconnects.
 func tryLogin(dsn string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), rig.Limit)
 	defer cancel()
 	conn, err := pgconn.Connect(ctx, dsn)
 	if err != nil {
@@ -42,22 +44,21 @@ func loginRefused(dsn, code, text string) error {
 }
 
 func TestLoginsThatAreRefused(t *testing.T) {
-	t.Parallel()
 	c := oneShard(t)
-	s := c.first()
-	must(t, loginRefused(c.endpoint()+"&password=wrong", "28P01", `for user "app"`))
-	must(t, loginRefused(s.dsn("ringside", "app"), "28P01", `for user "ringside"`))
-	must(t, loginRefused(s.dsn("app", "shop"), "3D000", `serves the database "app"`))
-	must(t, loginRefused(s.dsn("app", "app/s9"), "3D000", "the name of a shard: s1."))
-	must(t, loginRefused(c.endpoint()+"&options=--ringside.mover%3Don", "42501", "ringside.mover"))
-	must(t, loginRefused(c.endpoint()+"&replication=database", "0A000", "replication"))
-	must(t, loginRefused(c.endpoint()+"&work_mem=plenty", "22023", "work_mem"))
-	must(t, loginRefused(dsn(s.Redis, "app", "app"), "08P01", "postgres.listen"))
-	psql := tool{}.run(t, c.postgresTool("psql"), "postgres://app@"+s.Redis+"/app")
-	if !strings.Contains(psql.stderr, "this is ringside's Redis port") {
-		t.Errorf("on the Redis port psql says %q", psql.stderr)
+	s := c.First()
+	rig.Must(t, loginRefused(c.endpoint()+"&password=wrong", "28P01", `for user "app"`))
+	rig.Must(t, loginRefused(dsn(s.Postgres, "ringside", "app"), "28P01", `for user "ringside"`))
+	rig.Must(t, loginRefused(dsn(s.Postgres, "app", "shop"), "3D000", `serves the database "app"`))
+	rig.Must(t, loginRefused(dsn(s.Postgres, "app", "app/s9"), "3D000", "the name of a shard: s1."))
+	rig.Must(t, loginRefused(c.endpoint()+"&options=--ringside.mover%3Don", "42501", "ringside.mover"))
+	rig.Must(t, loginRefused(c.endpoint()+"&replication=database", "0A000", "replication"))
+	rig.Must(t, loginRefused(c.endpoint()+"&work_mem=plenty", "22023", "work_mem"))
+	rig.Must(t, loginRefused(dsn(s.Redis, "app", "app"), "08P01", "postgres.listen"))
+	psql := rig.Command{}.Run(t, c.postgresTool("psql"), "postgres://app@"+s.Redis+"/app")
+	if !strings.Contains(psql.Stderr, "this is ringside's Redis port") {
+		t.Errorf("on the Redis port psql says %q", psql.Stderr)
 	}
-	connect(t, s.dsn("app", "app/s1")+"&options=--work-mem%3D5MB").want("5MB", "show work_mem")
+	connect(t, dsn(s.Postgres, "app", "app/s1")+"&options=--work-mem%3D5MB").want("5MB", "show work_mem")
 }
 
 // The steps share one cluster, whose sidecar each may reload or restart. Its shard demands TLS and passwords.
@@ -65,12 +66,13 @@ func TestTheEndpointFromStartToStop(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{})
 	ca, err := realredis.NewAuthority(t.TempDir(), "ca")
-	must(t, err)
-	e := &securedEndpoint{servers: c.servers, ca: ca, addr: c.first().addr}
+	rig.Must(t, err)
+	e := &securedEndpoint{cluster: c, ca: ca, addr: c.First().Postgres}
 	e.secureShard(t)
 	files := e.issue(t, "endpoint")
-	c.plan.endpoint = []string{fmt.Sprintf("tls: { cert: %q, key: %q }", files.Cert, files.Key)}
-	e.restart(t, e.addr)
+	c.Plan.Catalog = strings.Replace(c.Plan.Catalog, "sslmode=disable", "sslmode=verify-full&sslrootcert="+ca.CA, 1)
+	c.Plan.Shards[0].DSN = c.Plan.Catalog
+	e.restart(t, e.addr, fmt.Sprintf("tls: { cert: %q, key: %q }", files.Cert, files.Key))
 
 	t.Run("TLS on both sides", e.testTLS)
 	t.Run("the shard refuses the password", e.testShardRefuses)
@@ -81,15 +83,16 @@ func TestTheEndpointFromStartToStop(t *testing.T) {
 }
 
 type securedEndpoint struct {
-	*servers
+	*cluster
 	ca   *realredis.Authority
 	addr string
+	sql  []string // the section postgres at the last start
 }
 
 func (e *securedEndpoint) issue(t *testing.T, name string) realredis.Certificate {
 	t.Helper()
 	files, err := e.ca.Issue(name, "127.0.0.1")
-	must(t, err)
+	rig.Must(t, err)
 	return files
 }
 
@@ -99,15 +102,15 @@ func (e *securedEndpoint) secureShard(t *testing.T) {
 	defer admin.close()
 	dir := admin.exec("show data_directory")
 	info, err := os.Stat(dir)
-	must(t, err)
+	rig.Must(t, err)
 	put := func(name string, content []byte) {
-		must(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
-		must(t, os.Chown(filepath.Join(dir, name), int(info.Sys().(*syscall.Stat_t).Uid), -1))
+		rig.Must(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+		rig.Must(t, os.Chown(filepath.Join(dir, name), int(info.Sys().(*syscall.Stat_t).Uid), -1))
 	}
 	files := e.issue(t, "shard")
 	for name, from := range map[string]string{"server.crt": files.Cert, "server.key": files.Key} {
 		content, err := os.ReadFile(from)
-		must(t, err)
+		rig.Must(t, err)
 		put(name, content)
 	}
 	put("pg_hba.conf", []byte("host all ringside 127.0.0.1/32 trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n"))
@@ -117,29 +120,27 @@ func (e *securedEndpoint) secureShard(t *testing.T) {
 	admin.await("on", "show ssl")
 }
 
-// configure sets the sidecar's next configuration, with each old text replaced by the new one after it.
-func (e *securedEndpoint) configure(listen string, oldNew ...string) {
-	oldNew = append(oldNew, "sslmode=disable", "sslmode=verify-full&sslrootcert="+e.ca.CA)
-	e.local.Sidecars[0].Extra = strings.NewReplacer(oldNew...).Replace(e.config(listen))
-}
-
-func (e *securedEndpoint) restart(t *testing.T, listen string) {
+// restart gives the sidecar another address, and one more pair in the section postgres.
+func (e *securedEndpoint) restart(t *testing.T, listen, pair string) {
 	t.Helper()
-	s := e.local.Sidecars[0]
-	must(t, s.Stop())
-	e.configure(listen)
-	must(t, s.Start(t.Context()))
+	s := e.For(t).First()
+	s.MustStop()
+	e.sql = append(plan{}.withoutServers().SQL, pair)
+	e.Plan.SQL, s.Postgres = slices.Clone(e.sql), listen
+	s.MustStart()
 }
 
-// reload returns when the sidecar has taken the changes over.
+// reload replaces each old text of the section postgres by the new one after it, and waits until that counts.
 func (e *securedEndpoint) reload(t *testing.T, oldNew ...string) {
 	t.Helper()
 	const line = `msg="configuration reloaded" `
-	s := e.local.Sidecars[0]
+	s := e.First()
 	before := strings.Count(s.Output(), line)
-	e.configure(e.addr, oldNew...)
-	must(t, s.Reload())
-	eventually(t, func() error {
+	for i, pair := range e.sql {
+		e.Plan.SQL[i] = strings.NewReplacer(oldNew...).Replace(pair)
+	}
+	rig.Must(t, s.Reload())
+	rig.Eventually(t, func() error {
 		return differ("reloads", fmt.Sprint(strings.Count(s.Output(), line)), fmt.Sprint(before+1))
 	})
 }
@@ -161,41 +162,43 @@ func (e *securedEndpoint) testTLS(t *testing.T) {
 	}
 	a.exec("create table wide (id int, body text)")
 	_, err := a.PgConn().CopyFrom(t.Context(), bytes.NewReader(rows.Bytes()), "copy wide from stdin")
-	must(t, err)
+	rig.Must(t, err)
 	var copied bytes.Buffer
 	_, err = a.PgConn().CopyTo(t.Context(), &copied, "copy (select * from wide order by id) to stdout")
-	must(t, err)
+	rig.Must(t, err)
 	selected := strings.ReplaceAll(a.exec("select * from wide order by id"), "|", "\t") + "\n"
 	if copied.String() != rows.String() || selected != rows.String() {
 		t.Errorf("of %d bytes, COPY returned %d and SELECT %d, or other ones", rows.Len(), copied.Len(), len(selected))
 	}
 
 	a.exec("insert into users (id, name) values (1, 'Ada')")
-	c.first().wantGet("user:1", "Ada")
+	c.First().Want("Ada", "GET", "user:1")
 	a.exec("update users set name = 'Grace' where id = $1", 1)
-	c.first().wantGet("user:1", "Grace")
+	c.First().Want("Grace", "GET", "user:1")
 
 	cancelled := make(chan error)
 	go func() { _, err := a.try("select pg_sleep(600)"); cancelled <- err }()
 	connect(t, c.direct(0, "ringside")).await("1", "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")
-	must(t, a.PgConn().CancelRequest(t.Context()))
-	must(t, differ("the cancelled statement", sqlState(<-cancelled), "57014"))
+	rig.Must(t, a.PgConn().CancelRequest(t.Context()))
+	rig.Must(t, differ("the cancelled statement", sqlState(<-cancelled), "57014"))
 
-	must(t, tryLogin(e.dsn("app", "app")+"&sslnegotiation=direct&max_protocol_version=3.2"))
-	got := tool{}.run(t, c.postgresTool("psql"), "-XAtc", "select name from users where id = 1", e.dsn("app", "app"))
-	must(t, differ("psql", got.succeeded(t), "Grace\n"))
+	rig.Must(t, tryLogin(e.dsn("app", "app")+"&sslnegotiation=direct&max_protocol_version=3.2"))
+	got := rig.Command{}.Run(t, c.postgresTool("psql"), "-XAtc", "select name from users where id = 1",
+		e.dsn("app", "app"))
+	rig.Must(t, differ("psql", got.Succeeds().Stdout, "Grace\n"))
 }
 
 func (e *securedEndpoint) testShardRefuses(t *testing.T) {
-	must(t, loginRefused(e.dsn("other", "app"), "28P01", "s1"))
+	rig.Must(t, loginRefused(e.dsn("other", "app"), "28P01", "s1"))
 	connect(t, e.dsn("app", "app")).want("1", "select 1")
 
-	s := e.handle(t).first()
+	s := e.handle(t).First()
 	const warning, fault = "s1 has lately refused the SQL user other", "refuses the password that postgres.users has"
-	if said := s.run("status").stdout; !strings.Contains(said, warning) || strings.Contains(said, "SQL user app") {
+	if said := s.Run("status").Stdout; !strings.Contains(said, warning) || strings.Contains(said, "SQL user app") {
 		t.Errorf("status says:\n%s", said)
 	}
-	if said := (tool{}).run(t, program(t), "doctor", "-c", s.ConfigFile).stdout; !strings.Contains(said, fault) {
+	said := rig.Command{}.Run(t, s.Binary, "doctor", "-c", s.ConfigFile).Stdout
+	if !strings.Contains(said, fault) {
 		t.Errorf("doctor says:\n%s", said)
 	}
 }
@@ -213,12 +216,12 @@ func (e *securedEndpoint) testReload(t *testing.T) {
 		t.Error("the certificate is still the first one")
 	}
 	early.want("1", "select 1")
-	must(t, loginRefused(e.dsn("batch", "app"), "28P01", `for user "batch"`))
-	must(t, loginRefused(e.dsn("other", "app"), "28P01", `for user "other"`))
-	eventually(t, func() error { return tryLogin(e.dsn("other", "app") + "&password=another") })
+	rig.Must(t, loginRefused(e.dsn("batch", "app"), "28P01", `for user "batch"`))
+	rig.Must(t, loginRefused(e.dsn("other", "app"), "28P01", `for user "other"`))
+	rig.Must(t, tryLogin(e.dsn("other", "app")+"&password=another"))
 	// SASLprep makes IX of the Roman numeral, in libpq as in the sidecar.
 	numeral := e.dsn("new", "pgbouncer") + "&password=%E2%85%A8"
-	tool{}.run(t, e.handle(t).postgresTool("psql"), "-Xc", "show version", numeral).succeeded(t)
+	rig.Command{}.Run(t, e.handle(t).postgresTool("psql"), "-Xc", "show version", numeral).Succeeds()
 }
 
 func (e *securedEndpoint) testMaxClients(t *testing.T) {
@@ -229,48 +232,51 @@ func (e *securedEndpoint) testMaxClients(t *testing.T) {
 
 	// The second client stops in the middle of its login.
 	slow, err := net.Dial("tcp", e.addr)
-	must(t, err)
+	rig.Must(t, err)
 	defer slow.Close()
-	must(t, slow.SetDeadline(time.Now().Add(waitLimit)))
+	rig.Must(t, slow.SetDeadline(time.Now().Add(rig.Limit)))
 	frontend := pgproto3.NewFrontend(slow, slow)
 	frontend.Send(&pgproto3.StartupMessage{ProtocolVersion: 3 << 16, Parameters: map[string]string{"user": "app"}})
-	must(t, frontend.Flush())
+	rig.Must(t, frontend.Flush())
 	_, err = frontend.Receive()
-	must(t, err)
+	rig.Must(t, err)
 
 	e.reload(t, "database: app", "database: app\n  max_clients: 2")
-	must(t, loginRefused(e.dsn("app", "app"), "53300", "postgres.max_clients"))
+	rig.Must(t, loginRefused(e.dsn("app", "app"), "53300", "postgres.max_clients"))
 	w.cancel()
 	if got := w.until("Ready"); !strings.HasSuffix(got, "Error(57014) Ready(I)") {
 		t.Errorf("after a cancel request to a full endpoint: %s", got)
 	}
-	must(t, slow.Close())
-	eventually(t, func() error { return tryLogin(e.dsn("app", "app")) })
+	rig.Must(t, slow.(*net.TCPConn).CloseWrite())
+	_, err = io.Copy(io.Discard, slow) // until the sidecar has let this client go
+	rig.Must(t, err)
+	c.awaitClients(1)
+	rig.Must(t, tryLogin(e.dsn("app", "app")))
 	e.reload(t)
 }
 
 func (e *securedEndpoint) testDrain(t *testing.T) {
 	c := e.handle(t)
-	s := c.first()
+	s := c.First()
 	idle := []*wire{dial(t, c.endpoint()), dial(t, e.dsn("app", "app")), dial(t, e.dsn("app", "pgbouncer"))}
 	silent, err := net.Dial("tcp", e.addr)
-	must(t, err)
+	rig.Must(t, err)
 	defer silent.Close()
 	busy := dial(t, e.dsn("app", "app"))
-	must(t, differ("before", busy.query("begin; insert into notes values (1, 'last')"),
+	rig.Must(t, differ("before", busy.query("begin; insert into notes values (1, 'last')"),
 		"Complete(BEGIN) Complete(INSERT 0 1) Ready(T)"))
 
-	must(t, s.Signal(syscall.SIGTERM))
+	rig.Must(t, s.Signal(syscall.SIGTERM))
 	for i, w := range idle {
-		must(t, differ(fmt.Sprint("idle client ", i), w.until(closed), "Fatal(57P01) Closed"))
+		rig.Must(t, differ(fmt.Sprint("idle client ", i), w.until(closed), "Fatal(57P01) Closed"))
 		w.drop()
 	}
-	must(t, silent.SetDeadline(time.Now().Add(waitLimit)))
+	rig.Must(t, silent.SetDeadline(time.Now().Add(rig.Limit)))
 	if _, err := io.ReadAll(silent); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("a client that had not logged in is still connected")
 	}
-	must(t, differ("the commit", busy.query("commit"), "Complete(COMMIT) Ready(I)"))
-	must(t, differ("after it", busy.until(closed), "Fatal(57P01) Closed"))
+	rig.Must(t, differ("the commit", busy.query("commit"), "Complete(COMMIT) Ready(I)"))
+	rig.Must(t, differ("after it", busy.until(closed), "Fatal(57P01) Closed"))
 	busy.drop()
 	<-s.Done()
 	if strings.Contains(s.Output(), "not everything was finished") {
@@ -281,19 +287,18 @@ func (e *securedEndpoint) testDrain(t *testing.T) {
 
 func (e *securedEndpoint) testUnixSocket(t *testing.T) {
 	dir, err := os.MkdirTemp("", "sql") // t.TempDir's names are too long for a socket
-	must(t, err)
+	rig.Must(t, err)
 	defer os.RemoveAll(dir)
-	e.plan.endpoint = []string{"socket_mode: 660"}
-	e.restart(t, "unix:"+dir)
+	e.restart(t, "unix:"+dir, "socket_mode: 660")
 	c := e.handle(t)
 
 	info, err := os.Stat(filepath.Join(dir, ".s.PGSQL.6432"))
-	must(t, err)
-	must(t, differ("the socket's mode", info.Mode().String(), "Srw-rw----"))
-	got := tool{env: []string{"PGPASSWORD=" + password}}.run(t, c.postgresTool("psql"),
+	rig.Must(t, err)
+	rig.Must(t, differ("the socket's mode", info.Mode().String(), "Srw-rw----"))
+	got := rig.Command{Env: []string{"PGPASSWORD=" + password}}.Run(t, c.postgresTool("psql"),
 		"-h", dir, "-p", "6432", "-U", "app", "-XAtc", "select current_user")
-	must(t, differ("psql", got.succeeded(t), "app\n"))
-	must(t, c.first().Stop())
+	rig.Must(t, differ("psql", got.Succeeds().Stdout, "app\n"))
+	c.First().MustStop()
 	if left, err := os.ReadDir(dir); len(left) > 0 || err != nil {
 		t.Errorf("the sidecar has left %v behind: %v", left, err)
 	}

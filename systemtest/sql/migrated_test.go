@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,7 +40,7 @@ func migratedKeyspace(name, table, value string, sharded bool) string {
 
 // Promise P11: a migration costs only the keyspace that it breaks.
 func TestASidecarStartsAfterAnyMigration(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	p, byKind := plan{shards: 2, defaultLimits: true, schema: "create schema attic;"}, map[string][]string{}
 	for _, m := range breakingMigrations {
@@ -48,9 +49,9 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 		byKind[m.kind] = append(byKind[m.kind], m.name)
 	}
 	c := start(t, p)
-	s := c.first()
-	s.mustRun(append([]string{"table", "shard", "--by", "id", "--wait"}, byKind["shard"]...)...)
-	s.mustRun(append([]string{"table", "reference", "--wait"}, byKind["reference"]...)...)
+	s := c.First()
+	s.MustRun(append([]string{"table", "shard", "--by", "id", "--wait"}, byKind["shard"]...)...)
+	s.MustRun(append([]string{"table", "reference", "--wait"}, byKind["reference"]...)...)
 	app := connect(t, c.endpoint())
 	var do, undo string // each is one transaction, so that all tables share a flush
 	for _, m := range breakingMigrations {
@@ -64,32 +65,30 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 	}
 
 	// A new pod, whose file lacks one of the keyspaces until a reload.
-	must(t, s.Stop())
-	must(t, os.RemoveAll(filepath.Join(c.local.Dir, s.Name)))
-	s.Extra = strings.Replace(s.Extra, "\n  - "+p.keyspaces[0], "", 1)
-	must(t, s.Start(t.Context()))
-	with := func(config, keyspace string) string {
-		return strings.Replace(config, "\npostgres:", "\n  - "+keyspace+"\npostgres:", 1)
-	}
-	awaitReload := func(config, successful string) {
-		s.Extra = config
-		must(t, s.Reload())
-		eventually(t, func() error {
-			_, rest, _ := strings.Cut(s.page("/metrics"), "\nringside_config_last_reload_successful ")
+	s.MustStop()
+	rig.Must(t, os.RemoveAll(filepath.Join(c.Dir, s.Name)))
+	c.Plan.Keyspaces = slices.Concat(keyspaces, p.keyspaces[1:])
+	s.MustStart()
+	with := func(list []string, keyspace string) []string { return append(slices.Clone(list), keyspace) }
+	awaitReload := func(list []string, successful string) {
+		c.Plan.Keyspaces = list
+		rig.Must(t, s.Reload())
+		rig.Eventually(t, func() error {
+			_, rest, _ := strings.Cut(s.Page("/metrics"), "\nringside_config_last_reload_successful ")
 			return differ("the reload's success", rest[:1], successful)
 		})
 	}
-	good := with(s.Extra, p.keyspaces[0])
+	good := with(c.Plan.Keyspaces, p.keyspaces[0])
 	awaitReload(with(good, migratedKeyspace("typo", "notes", "bdoy", false)), "0")
 	awaitReload(good, "1")
 
 	app = connect(t, c.endpoint())
 	app.exec("insert into users values (1, 'Ada')")
 	app.want("a|a", "select s.v, r.v from sharded_renamed2 s, reference_renamed2 r")
-	s.wantGet("user:1", "Ada")
-	status := s.run("status").stdout
+	s.Want("Ada", "GET", "user:1")
+	status := s.Run("status").Stdout
 	for _, m := range breakingMigrations {
-		get, set := s.get(m.name+":1"), s.try("SET", m.name+":1", "b")
+		get, set := s.Try("GET", m.name+":1"), s.Try("SET", m.name+":1", "b")
 		named := strings.Contains(status, "keyspace "+m.name+" cannot use")
 		if !named || !strings.HasPrefix(get, "-BADROW") || !strings.HasPrefix(set, "-") {
 			t.Errorf("%s: named by status: %v, GET: %s, SET: %s", m.name, named, get, set)
@@ -98,30 +97,31 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 	app.exec(undo)
 	for _, m := range breakingMigrations {
 		if m.undo == migratedTable {
-			s.wantGet(m.name+":1", nilReply)
+			s.Want(rig.NilReply, "GET", m.name+":1")
 		} else {
-			s.wantGet(m.name+":1", "a")
+			s.Want("a", "GET", m.name+":1")
 		}
 	}
-	eventually(t, func() error {
-		_, rest, _ := strings.Cut(s.run("status").stdout, "cannot use table")
+	rig.Eventually(t, func() error {
+		_, rest, _ := strings.Cut(s.Run("status").Stdout, "cannot use table")
 		return differ("status", rest, "")
 	})
 
 	// Shards whose schema is from before the record of served keyspaces.
 	app.exec("alter table value_dropped drop v")
-	must(t, s.Stop())
+	s.MustStop()
 	for shard := range c.shards {
 		connect(t, c.direct(shard, "postgres")).exec(`alter role ringside superuser; drop table ringside.served_keyspace;
 			delete from ringside.fingerprint; update ringside.schema_version set version = 14`)
 	}
-	must(t, s.Start(t.Context()))
+	s.MustStart()
 
-	must(t, s.Stop())
-	for _, s.Extra = range []string{
-		with(good, migratedKeyspace("typo", "nowhere", "v", true)),
-		strings.Replace(good, "value: body", "value: bdoy", 1),
-	} {
+	s.MustStop()
+	misspelt := slices.Clone(good)
+	for i := range misspelt {
+		misspelt[i] = strings.Replace(misspelt[i], "value: body", "value: bdoy", 1)
+	}
+	for _, c.Plan.Keyspaces = range [][]string{with(good, migratedKeyspace("typo", "nowhere", "v", true)), misspelt} {
 		if err := s.Start(t.Context()); err == nil || !strings.Contains(s.Output(), ".yaml:") {
 			t.Fatalf("a start with a keyspace that was never served: %v", err)
 		}

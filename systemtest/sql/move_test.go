@@ -20,7 +20,6 @@ const moveAccounts = 500
 
 // Promise P4 for SQL clients. The second shard joins a running cluster, so it gets its triggers and grants late.
 func TestMovesUnderSQLClients(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, spares: 1, endpoint: []string{"idle_transaction: 0s"},
@@ -29,14 +28,17 @@ func TestMovesUnderSQLClients(t *testing.T) {
 create table history (aid int, id uuid default gen_random_uuid(), delta int, primary key (aid, id))`,
 	})
 	connect(t, c.endpoint()).exec(fmt.Sprintf(`insert into accounts select generate_series(1, %d)`, moveAccounts))
-	c.first().mustRun("shard", "add", "s2", config.DSN(c.shards[1].DSN()).Bare())
+	c.First().MustRun("shard", "add", "s2", config.DSN(c.shards[1].DSN()).Bare())
 	connect(t, c.direct(1, "ringside")).await("t", `select to_regclass('ringside.owner_away') is not null`)
 	for table, column := range map[string]string{"users": "id", "orders": "tenant", "accounts": "aid", "history": "aid"} {
-		c.first().mustRun("table", "shard", table, "--by", column, "--wait")
+		c.First().MustRun("table", "shard", table, "--by", column, "--wait")
 	}
-	t.Run("pgbench", func(t *testing.T) { movePgbench(t, c.servers.handle(t)) })
-	t.Run("a cut-over", func(t *testing.T) { moveCutOver(t, c.servers.handle(t)) })
-	t.Run("own changes", func(t *testing.T) { moveOwnChanges(t, c.servers.handle(t)) })
+	t.Run("pgbench", func(t *testing.T) {
+		rig.Soak(t)
+		movePgbench(t, c.handle(t))
+	})
+	t.Run("a cut-over", func(t *testing.T) { moveCutOver(t, c.handle(t)) })
+	t.Run("own changes", func(t *testing.T) { moveOwnChanges(t, c.handle(t)) })
 }
 
 // movePgbench moves half of the vnodes there and back, under pgbench and beside clients that idle in transactions.
@@ -44,33 +46,33 @@ func movePgbench(t *testing.T, c *cluster) {
 	const half = "0-32767"
 	moves, stays := moveSpareAccount(true), moveSpareAccount(false)
 	connect(t, c.endpoint()).exec(`insert into accounts values ($1), ($2)`, moves, stays)
-	doomed, spared := connect(t, c.sidecars[1].dsn("app", "app")), connect(t, c.endpoint())
+	doomed, spared := connect(t, dsn(c.Sidecars[1].Postgres, "app", "app")), connect(t, c.endpoint())
 	doomed.exec(`begin`)
 	doomed.want("7", `update accounts set balance = 7 where aid = $1 returning balance`, moves)
 	spared.exec(`begin isolation level repeatable read`)
 	spared.exec(`update accounts set balance = 7 where aid = $1`, stays)
 	spared.exec(`insert into history (aid, delta) values ($1, 7)`, stays)
 
-	transfers := moveStartPgbench(t, c, c.sidecars[0], "prepared", `\set delta random(-5000, 5000)
+	transfers := moveStartPgbench(t, c, c.Sidecars[0], "prepared", `\set delta random(-5000, 5000)
 begin;
 update accounts set balance = balance + :delta where aid = :aid;
 select balance from accounts where aid = :aid;
 insert into history (aid, delta) values (:aid, :delta);
 end;`)
-	snapshots := moveStartPgbench(t, c, c.sidecars[0], "extended", `begin isolation level repeatable read;
+	snapshots := moveStartPgbench(t, c, c.Sidecars[0], "extended", `begin isolation level repeatable read;
 select from accounts where aid = :aid;
 \sleep 50 ms
 update accounts set hits = hits where aid = :aid;
 end;`)
 	// \gset aborts the client unless there is exactly one row.
-	hits := moveStartPgbench(t, c, c.sidecars[1], "simple", `select balance from accounts where aid = :aid \gset
+	hits := moveStartPgbench(t, c, c.Sidecars[1], "simple", `select balance from accounts where aid = :aid \gset
 update accounts set hits = hits + 1 where aid = :aid returning hits \gset`)
 	home, away := connect(t, c.direct(0, "app")), connect(t, c.direct(1, "app"))
 	home.await("t|t", `select sum(hits) > 0, exists (select from history) from accounts`)
 
-	c.first().mustRun("move", "start", "--vnodes", half, "--to", "s2", "--wait")
+	c.First().MustRun("move", "start", "--vnodes", half, "--to", "s2", "--wait")
 	away.want("t|t", fmt.Sprintf(`select count(*) > %d, bool_or(aid = %d) from accounts`, moveAccounts/3, moves))
-	c.first().mustRun("move", "start", "--vnodes", half, "--to", "s1", "--wait")
+	c.First().MustRun("move", "start", "--vnodes", half, "--to", "s1", "--wait")
 	away.want("0|0", `select count(*), (select count(*) from history) from accounts`)
 
 	transferred, refused := transfers()
@@ -85,7 +87,7 @@ update accounts set hits = hits + 1 where aid = :aid returning hits \gset`)
 	home.want(fmt.Sprintf("%d|%d|%d|0", moveAccounts+2, transferred+1, hit), `select count(*), sum(h.n), sum(a.hits),
 	count(*) filter (where a.balance <> h.sum)
 from accounts a, lateral (select count(*) as n, coalesce(sum(delta), 0) as sum from history where aid = a.aid) h`)
-	c.first().mustRun("move", "verify")
+	c.First().MustRun("move", "verify")
 }
 
 // moveSpareAccount returns an account that pgbench leaves alone, in the first half of the vnodes or in the second.
@@ -103,14 +105,14 @@ var (
 )
 
 // moveStartPgbench runs a script about an account :aid until stop is called. Any error but 40001 fails the test.
-func moveStartPgbench(t *testing.T, c *cluster, s *sidecar, mode, script string) (stop func() (done, refused int)) {
+func moveStartPgbench(t *testing.T, c *cluster, s *rig.Sidecar, mode, script string) (stop func() (done, refused int)) {
 	path := filepath.Join(t.TempDir(), "script")
-	must(t, os.WriteFile(path, fmt.Appendf(nil, "\\set aid random(1, %d)\n%s\n", moveAccounts, script), 0o600))
+	rig.Must(t, os.WriteFile(path, fmt.Appendf(nil, "\\set aid random(1, %d)\n%s\n", moveAccounts, script), 0o600))
 	cmd := exec.CommandContext(t.Context(), c.postgresTool("pgbench"), "--no-vacuum", "--client=3", "--rate=60",
-		"--time=3600", "--failures-detailed", "--protocol="+mode, "--file="+path, s.dsn("app", "app"))
+		"--time=3600", "--failures-detailed", "--protocol="+mode, "--file="+path, dsn(s.Postgres, "app", "app"))
 	var printed strings.Builder
 	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"LC_ALL=C"}, &printed, &printed
-	must(t, cmd.Start())
+	rig.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // after a failure: the end of the test's context has killed it
 	return func() (done, refused int) {
 		t.Helper()
@@ -130,29 +132,29 @@ func moveStartPgbench(t *testing.T, c *cluster, s *sidecar, mode, script string)
 func moveCutOver(t *testing.T, c *cluster) {
 	seen, source := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))
 	seen.exec(`insert into orders values ('mover', 1, ''), ('mover', 2, ''), ('mover', 3, '')`)
-	c.first().wantGet("order:mover:1", "")
+	c.First().Want("", "GET", "order:mover:1")
 	source.exec(`begin; select from orders where tenant = 'mover' and id < 3 for update`) // takes no lock of the move
 	seen.exec(`begin`)
 	seen.want("seen", `update orders set item = 'seen' where tenant = 'mover' and id = 3 returning item`)
 
 	const update = `update orders set item = item || 'x' where tenant = 'mover' and id = %s returning item`
-	simple, extended := connect(t, c.endpoint()), connect(t, c.sidecars[1].dsn("app", "app"))
+	simple, extended := connect(t, c.endpoint()), connect(t, dsn(c.Sidecars[1].Postgres, "app", "app"))
 	answers := make(chan string, 2)
 	go func() { answers <- fmt.Sprint(simple.try(fmt.Sprintf(update, "1"))) }()
 	go func() { answers <- fmt.Sprint(extended.try(fmt.Sprintf(update, "$1"), 2)) }()
 	watcher := connect(t, c.direct(0, "ringside"))
 	watcher.await("2", `select count(*) from pg_stat_activity where wait_event_type = 'Lock'`)
 
-	c.first().mustRun("override", "set", "mover", "s2")
+	c.First().MustRun("override", "set", "mover", "s2")
 	watcher.await("moved", `select state from ringside.key_ownership where shard_key = 'mover'`)
 	source.exec(`rollback`)
 	for range 2 {
-		must(t, differ("an UPDATE in autocommit", <-answers, "x<nil>"))
+		rig.Must(t, differ("an UPDATE in autocommit", <-answers, "x<nil>"))
 	}
 	seen.wantError("40001", `update orders set item = 'again' where tenant = 'mover' and id = 3`)
 	seen.exec(`rollback`)
 	seen.want("x\nx\n", `select item from orders where tenant = 'mover' order by id`)
-	c.sidecars[1].wantGet("order:mover:1", "x")
+	c.Sidecars[1].Want("x", "GET", "order:mover:1")
 	watcher.await("0", `select count(*) from orders where tenant = 'mover'`)
 }
 
@@ -198,8 +200,8 @@ func moveOwnChanges(t *testing.T, c *cluster) {
 	watcher := connect(t, c.direct(0, "ringside"))
 	watcher.await("1", `select count(*) from pg_stat_activity where wait_event_type = 'Lock'`)
 
-	c.first().mustRun("override", "set", "leaver", "s2")
-	eventually(t, func() error {
+	c.First().MustRun("override", "set", "leaver", "s2")
+	rig.Eventually(t, func() error {
 		shard, _, _ := strings.Cut(app.exec(`explain (route) `+byKey), "|")
 		return differ("the key's shard", shard, "s2")
 	})

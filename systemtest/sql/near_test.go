@@ -6,28 +6,32 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
-const nearLease = 250 * time.Millisecond
+// nearLease leaves a busy machine the time to look at the sessions while a commit waits.
+const nearLease = time.Second
 
 // Guards P3 for near rows, in each way that a commit can take. The wait holds neither a session nor the view.
 func TestSQLCommitsWaitForTheNearLease(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
-		sidecars: 2, shards: 2, config: "invalidation: off",
+		sidecars: 2, shards: 2, config: "invalidation: off", viewTTL: "2s",
 		settings: map[string]string{"max_prepared_transactions": "8"},
 		schema: `create function touch() returns bigint language sql as $$ update notes set body = 'hidden' returning id $$;
 create view touched as select touch()`,
 		keyspaces: []string{
-			`{ name: hot, pattern: "hot:{id:int}", table: users, value: name, ttl: 10m, near: 250ms }`,
-			`{ name: hotnote, pattern: "hotnote:{id:int}", table: notes, sharded: false, value: body, ttl: 10m, near: 250ms }`,
+			`{ name: hot, pattern: "hot:{id:int}", table: users, value: name, ttl: 10m, near: 1s }`,
+			`{ name: hotnote, pattern: "hotnote:{id:int}", table: notes, sharded: false, value: body, ttl: 10m, near: 1s }`,
 		},
 	})
 	for shard := range c.shards {
 		connect(t, c.direct(shard, "ringside")).await("t", `select count(distinct tgrelid) >= 2 from pg_trigger
 where tgname like 'ringside_report_%'`)
 	}
-	a, reader := connect(t, c.endpoint()), c.sidecars[1]
+	a, reader := connect(t, c.endpoint()), c.Sidecars[1]
 	first, second := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
 	a.exec("insert into users values ($1, 'first'), ($2, 'first'); ", first, second)
 	a.exec("insert into notes values (1, 'first')")
@@ -40,9 +44,9 @@ where tgname like 'ringside_report_%'`)
 		{"begin; " + fmt.Sprintf(update+update, "two", first, "two", second) + "commit", user, "two"},
 		{"select * from touched", "hotnote:1", "hidden"},
 	} {
-		eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			before := nearHits(reader)
-			if reader.get(step.key); nearHits(reader) == before {
+			if reader.Try("GET", step.key); nearHits(reader) == before {
 				return errors.New(step.key + " is not near yet")
 			}
 			return nil
@@ -52,38 +56,25 @@ where tgname like 'ringside_report_%'`)
 		if took := time.Since(began); took < nearLease {
 			t.Errorf("%s is answered after %v", step.sql, took)
 		}
-		reader.wantGet(step.key, step.want)
+		reader.Want(step.want, "GET", step.key)
 	}
 
-	direct, console, round := connect(t, c.direct(1, "ringside")), connect(t, c.first().dsn("app", "pgbouncer")), 0
-	eventually(t, func() error {
-		round++
-		name, answered := fmt.Sprint("round ", round), make(chan error, 1)
-		go func() {
-			_, err := a.try(fmt.Sprintf(update, name, second))
-			answered <- err
-		}()
-		direct.await(name, "select name from users where id = $1", second)
-		free := false
-		for !free && len(answered) == 0 {
-			servers := console.exec("show servers")
-			locks := direct.exec("select count(*) from pg_locks where locktype = 'advisory' and classid = x'52530001'::int")
-			free = locks == "0" && strings.Contains(servers, "idle") && !strings.Contains(servers, "active") && len(answered) == 0
-		}
-		must(t, <-answered)
-		if !free {
-			return errors.New("the commit has held a session or a lock until its answer")
-		}
-		return nil
+	direct, console := connect(t, c.direct(1, "ringside")), connect(t, dsn(c.First().Postgres, "app", "pgbouncer"))
+	name, answered := "last", make(chan error, 1)
+	go func() {
+		_, err := a.try(fmt.Sprintf(update, name, second))
+		answered <- err
+	}()
+	direct.await(name, "select name from users where id = $1", second)
+	rig.Await(t, "the release of the commit's session and lock", func() bool {
+		servers := console.exec("show servers")
+		locks := direct.exec("select count(*) from pg_locks where locktype = 'advisory' and classid = x'52530001'::int")
+		return locks == "0" && strings.Contains(servers, "idle") && !strings.Contains(servers, "active")
 	})
+	if len(answered) > 0 {
+		t.Error("the commit has held a session or a lock until its answer")
+	}
+	rig.Must(t, <-answered)
 }
 
-// nearHits returns the line of the metric for rows.
-func nearHits(s *sidecar) string {
-	for line := range strings.Lines(s.page("/metrics")) {
-		if strings.HasPrefix(line, `ringside_near_hits_total{kind="row"}`) {
-			return line
-		}
-	}
-	return ""
-}
+func nearHits(s *rig.Sidecar) float64 { return s.Metric("ringside_near_hits_total", `kind="row"`) }

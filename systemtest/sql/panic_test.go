@@ -16,7 +16,6 @@ import (
 
 // Promise P11: a panic ends one client, frees what that holds, and is logged and counted.
 func TestAPanicEndsOnlyItsClient(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	opened := openBankAt(t, true)
 	injected := 0
@@ -24,23 +23,21 @@ func TestAPanicEndsOnlyItsClient(t *testing.T) {
 		t.Run(name+" at "+string(at), func(t *testing.T) {
 			b := opened.in(t)
 			s := b.coordinator
-			sqlBystander, redisBystander := connect(t, b.endpoint()), s.redis.Conn()
+			sqlBystander, redisBystander := connect(t, b.endpoint()), s.Client.Conn()
 			defer redisBystander.Close()
 			sqlBystander.exec(fmt.Sprintf("begin; insert into notes values (%d)", injected))
 			id, err := redisBystander.ClientID(t.Context()).Result()
-			must(t, err)
+			rig.Must(t, err)
 
 			injected++
 			victim(b, func() { b.order(s, points{at: {Panic: true}}) })
 
 			logged := regexp.MustCompile("panic: " + failpoint.Injected + string(at) + `.*failpoint\.At\(`)
-			eventually(t, func() error {
-				return differ("the stack is logged", fmt.Sprint(logged.MatchString(s.Output())), "true")
-			})
-			counted := regexp.MustCompile(`(?m)^ringside_panics_total .*`).FindString(s.page("/metrics"))
-			must(t, differ("the metric", counted, fmt.Sprint("ringside_panics_total ", injected)))
+			rig.Await(t, "the stack in the log", func() bool { return logged.MatchString(s.Printed()) })
+			rig.Must(t, differ("the metric", fmt.Sprint(s.Metric("ringside_panics_total")), fmt.Sprint(injected)))
 			sqlBystander.exec("commit")
-			must(t, differ("another client", fmt.Sprint(redisBystander.ClientID(t.Context()).Val()), fmt.Sprint(id)))
+			rig.Must(t, differ("another client", fmt.Sprint(redisBystander.ClientID(t.Context()).Val()),
+				fmt.Sprint(id)))
 			for shard := range b.shards {
 				b.admin(shard, "begin; set local lock_timeout = '30s'; lock accounts, users in exclusive mode; commit")
 			}
@@ -82,10 +79,10 @@ func TestAPanicEndsOnlyItsClient(t *testing.T) {
 				args = append(args, word)
 			}
 			arm()
-			if got := s.try(args...); !strings.HasPrefix(got, reply) {
+			if got := s.Try(args...); !strings.HasPrefix(got, reply) {
 				b.Fatalf("got %s, want %s", got, reply)
 			}
-			s.wantGet(key, then)
+			s.Want(then, "GET", key)
 		})
 	}
 	for _, at := range []failpoint.Point{failpoint.RedisMissed, failpoint.Leased, failpoint.Querying, failpoint.Filling} {
@@ -93,7 +90,7 @@ func TestAPanicEndsOnlyItsClient(t *testing.T) {
 	}
 	onRow("SET key new", failpoint.Poisoned, "-NOREPLY", "old")
 	onRow("SET key new", failpoint.Cleaning, "-NOREPLY", "new")
-	onRow("DEL key key0000", failpoint.Acknowledging, "-NOREPLY", nilReply)
+	onRow("DEL key key0000", failpoint.Acknowledging, "-NOREPLY", rig.NilReply)
 
 	for _, at := range []failpoint.Point{failpoint.RedisSending, failpoint.RedisReplied, failpoint.RedisReceived} {
 		inject("shared connection", at, func(b *bank, arm func()) {
@@ -102,7 +99,10 @@ func TestAPanicEndsOnlyItsClient(t *testing.T) {
 			}
 		})
 	}
-	t.Run("nested input", func(t *testing.T) { sendNestedInput(opened.in(t).cluster) })
+	t.Run("nested input", func(t *testing.T) {
+		rig.Soak(t)
+		sendNestedInput(opened.handle(t))
+	})
 }
 
 // readThroughPanic has clients read keys of one server until each has had many replies after the first disconnection.
@@ -113,10 +113,10 @@ func readThroughPanic(b *bank, arm func()) int64 {
 	var readers sync.WaitGroup
 	for i := range 8 {
 		key := fmt.Sprint("{panic}", i)
-		must(b, differ("SET", s.try("SET", key, key), "OK"))
+		s.Want("OK", "SET", key, key)
 		readers.Go(func() {
 			for after := 0; after < 50 && !b.Failed(); {
-				switch got := s.try("GET", key); {
+				switch got := s.Try("GET", key); {
 				case strings.HasPrefix(got, "-NOREPLY"):
 					ended.Add(1)
 				case strings.HasPrefix(got, "-CACHEDOWN"):
@@ -129,7 +129,7 @@ func readThroughPanic(b *bank, arm func()) int64 {
 		})
 	}
 	arm()
-	eventually(b, func() error { return differ("a client is disconnected", fmt.Sprint(ended.Load() > 0), "true") })
+	rig.Await(b, "a disconnected client", func() bool { return ended.Load() > 0 })
 	readers.Wait()
 	return ended.Load()
 }
@@ -154,5 +154,5 @@ func sendNestedInput(c *cluster) {
 	const depth = 1 << 20
 	app.want("1", "select 1 "+strings.Repeat("/* ", depth)+strings.Repeat("*/ ", depth))
 	app.wantError("54000", "select from users where id = any('"+strings.Repeat("{", depth)+"')")
-	must(c, differ("a pattern", c.first().try("CONFIG", "GET", strings.Repeat("*?", depth)), "[]"))
+	c.First().Want("[]", "CONFIG", "GET", strings.Repeat("*?", depth))
 }

@@ -6,20 +6,21 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
-)
 
-var sharedThreeShards = sharedCluster{plan: plan{
-	shards: 3, config: "invalidation: off", settings: map[string]string{"max_prepared_transactions": "20"},
-	sharded: map[string]string{"t": "id", "events": "tenant"},
-	schema: eventsTable + `;
-create table t (id int primary key, name text, x int, g int, s text collate "en-x-icu");
-create function asleep(n int) returns int immutable language plpgsql as 'begin perform pg_sleep(600); return n; end'`,
-}}
+	"ringside/internal/rig"
+)
 
 // Faults that other proxies have had across shards. docs/design/testing.md has the whole list, with these numbers.
 func TestFaultsOfPeers(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
-	c := sharedThreeShards.get(t)
+	c := start(t, plan{
+		shards: 3, config: "invalidation: off", settings: map[string]string{"max_prepared_transactions": "20"},
+		sharded: map[string]string{"t": "id"},
+		schema: `
+create table t (id int primary key, name text, x int, g int, s text collate "en-x-icu");
+create function asleep(n int) returns int immutable language plpgsql as 'begin perform pg_sleep(600); return n; end'`,
+	})
 	// $a1 and $a2 are ids on the first shard, $b1 and $b2 on the second, $c1 and $c2 on the third.
 	var pairs []string
 	for shard, letter := range []string{"a", "b", "c"} {
@@ -36,7 +37,7 @@ func TestFaultsOfPeers(t *testing.T) {
 	}
 	run := func(name string, check func(r routingTest)) {
 		t.Run(name, func(t *testing.T) {
-			r := routingTest{c.servers.handle(t), connect(t, c.endpoint()), ids}
+			r := routingTest{c.handle(t), connect(t, c.endpoint()), ids}
 			r.everyForm = true
 			check(r)
 		})
@@ -91,7 +92,7 @@ func TestFaultsOfPeers(t *testing.T) {
 		r.gives("NULL", "select avg(x) from t where g > 4")
 	})
 	run("9 a cast of an aggregate", func(r routingTest) {
-		must(r.t, differ("count(*)::int in binary", dial(r.t, r.endpoint()).ask(
+		rig.Must(r.t, differ("count(*)::int in binary", dial(r.t, r.endpoint()).ask(
 			msgParse("", "select count(*)::int from t"), &pgproto3.Bind{ResultFormatCodes: []int16{1}},
 			msgDescribe('P', ""), msgExecute("", 0), &pgproto3.Sync{},
 		), "ParseComplete BindComplete Columns(count:23) Row(\x00\x00\x00\x06) Complete(SELECT 1) Ready(I)"))
@@ -136,7 +137,7 @@ func TestFaultsOfPeers(t *testing.T) {
 			for _, admin := range admins {
 				admin.await("0", sleepers)
 			}
-			must(r.t, differ("the next statement", w.query("select count(*) from t"),
+			rig.Must(r.t, differ("the next statement", w.query("select count(*) from t"),
 				"Columns(count:20) Row(6) Complete(SELECT 1) Ready(I)"))
 		}
 	})

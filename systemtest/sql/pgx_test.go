@@ -14,11 +14,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
+
+	"ringside/internal/rig"
 )
 
 // limited returns the context for a test's calls of pgx.
 func limited(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), rig.Limit)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -29,7 +31,7 @@ func TestPgxInEveryMode(t *testing.T) {
 			c, ctx, table := fewSessions(t), limited(t), "pgx_"+mode
 			others := newCrowd(c, 1)
 			a := connect(t, c.endpoint()+"&default_query_exec_mode="+mode)
-			must(t, a.Ping(ctx))
+			rig.Must(t, a.Ping(ctx))
 			a.exec("create table " + table + " (id int8 primary key, name text, data bytea, made timestamptz, tags text[])")
 			insert := "insert into " + table + " values ($1, $2, $3, $4, $5)"
 			read := "select * from " + table + " where id = $1"
@@ -68,7 +70,7 @@ func TestPgxInEveryMode(t *testing.T) {
 				a.want(last.count, "select count(*) from "+table)
 			}
 
-			must(t, pgx.BeginFunc(ctx, a, func(tx pgx.Tx) error {
+			rig.Must(t, pgx.BeginFunc(ctx, a, func(tx pgx.Tx) error {
 				undone := errors.New("undone")
 				if err := pgx.BeginFunc(ctx, tx, func(pgx.Tx) error {
 					a.exec("delete from "+table+" where id >= $1", 0)
@@ -87,7 +89,6 @@ func TestPgxInEveryMode(t *testing.T) {
 }
 
 func TestPgxPipeline(t *testing.T) {
-	t.Parallel()
 	a := connect(t, oneShard(t).endpoint())
 	a.exec("insert into users values (600) on conflict (id) do update set visits = 0")
 	pipeline := a.PgConn().StartPipeline(limited(t))
@@ -99,35 +100,34 @@ func TestPgxPipeline(t *testing.T) {
 		}
 		pipeline.SendPipelineSync()
 	}
-	must(t, pipeline.Flush())
+	rig.Must(t, pipeline.Flush())
 	visits := 0
 	for {
 		result, err := pipeline.GetResults()
-		must(t, err)
+		rig.Must(t, err)
 		if result == nil {
 			break
 		}
 		if reader, ok := result.(*pgconn.ResultReader); ok {
 			visits++
-			must(t, differ("the next result", fmt.Sprintf("%s", reader.Read().Rows), fmt.Sprintf("[[%d]]", visits)))
+			rig.Must(t, differ("the next result", fmt.Sprintf("%s", reader.Read().Rows), fmt.Sprintf("[[%d]]", visits)))
 		}
 	}
-	must(t, pipeline.Close())
+	rig.Must(t, pipeline.Close())
 	if visits != transactions*statements {
 		t.Errorf("got %d results, want %d", visits, transactions*statements)
 	}
 }
 
 func TestPgxListensAndCancels(t *testing.T) {
-	t.Parallel()
 	c, ctx := oneShard(t), limited(t)
 	config, err := pgx.ParseConfig(c.endpoint())
-	must(t, err)
+	rig.Must(t, err)
 	config.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
-		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: waitLimit}
+		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: rig.Limit}
 	}
 	conn, err := pgx.ConnectConfig(ctx, config)
-	must(t, err)
+	rig.Must(t, err)
 	a := &client{conn, t}
 	defer a.close()
 	a.exec("listen pgx")
@@ -148,8 +148,8 @@ func TestPgxListensAndCancels(t *testing.T) {
 
 	connect(t, c.endpoint()).exec("select pg_notify('pgx', $1)", "payload")
 	notification, err := a.WaitForNotification(ctx)
-	must(t, err)
-	must(t, differ("the notification", notification.Payload, "payload"))
+	rig.Must(t, err)
+	rig.Must(t, differ("the notification", notification.Payload, "payload"))
 }
 
 // Each client has its own setting, and its own statement under the name that all use.
@@ -157,19 +157,19 @@ func TestManyClientsInFewSessionsSeeOnlyTheirOwn(t *testing.T) {
 	c, ctx := fewSessions(t), limited(t)
 	const clients, rounds = 20, 15
 	pool, err := pgxpool.New(ctx, fmt.Sprintf("%s&pool_max_conns=%d", c.endpoint(), clients))
-	must(t, err)
+	rig.Must(t, err)
 	defer pool.Close()
 	var group errgroup.Group
 	for n := range clients {
 		conn, err := pool.Acquire(ctx)
-		must(t, err)
+		rig.Must(t, err)
 		defer conn.Release()
 		a := &client{conn.Conn(), t}
 		a.exec(fmt.Sprintf("set app.tenant = %d", n))
 		a.exec("insert into orders values ($1, 1, '') on conflict (tenant, id) do update set item = ''", fmt.Sprint("many", n))
 		_, err = a.Prepare(ctx, "s", fmt.Sprintf(`update orders set item = item || 'x' where tenant = 'many%d' and id = $1
 			returning tenant, current_setting('app.tenant'), length(item)`, n))
-		must(t, err)
+		rig.Must(t, err)
 		group.Go(func() error {
 			for round := 1; round <= rounds; round++ {
 				rows, err := a.try("s", 1)
@@ -185,5 +185,5 @@ func TestManyClientsInFewSessionsSeeOnlyTheirOwn(t *testing.T) {
 			return nil
 		})
 	}
-	must(t, group.Wait())
+	rig.Must(t, group.Wait())
 }

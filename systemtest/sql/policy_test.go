@@ -33,7 +33,7 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 	c.everyForm = true
 	ids := strings.NewReplacer("$a", fmt.Sprint(c.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(c.keysOn(1, 1, 1)[0]))
 	owner := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: ids}
-	other := routingTest{cluster: c, client: connect(t, c.first().dsn("other", "app")), ids: ids}
+	other := routingTest{cluster: c, client: connect(t, dsn(c.First().Postgres, "other", "app")), ids: ids}
 	owner.gives("", `insert into acct values ($a, 'a'), ($b, 'b'); insert into item values ($a, $b);
 		insert into blocked values ($b)`)
 	owner.exec("alter table acct enable row level security; create policy p on acct using (true)")
@@ -50,7 +50,7 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 		set local role other`)
 	inBlock.want("b", ids.Replace("select name from acct where id = $b"))
 	inBlock.exec("rollback")
-	elsewhere := routingTest{cluster: c, client: connect(t, c.sidecars[1].dsn("other", "app")), ids: ids}
+	elsewhere := routingTest{cluster: c, client: connect(t, dsn(c.Sidecars[1].Postgres, "other", "app")), ids: ids}
 	for range 3 {
 		owner.exec(hide)
 		elsewhere.refuses(refusal, "select name from acct where id = $b")
@@ -63,7 +63,8 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 	owner.exec("begin; " + hide)
 	var waiting sync.WaitGroup
 	for reader, want := range map[*client]string{
-		other.client: refusal, elsewhere.client: refusal, connect(t, c.sidecars[1].dsn("app", "app")): "b <nil>",
+		other.client: refusal, elsewhere.client: refusal,
+		connect(t, dsn(c.Sidecars[1].Postgres, "app", "app")): "b <nil>",
 	} {
 		waiting.Go(func() {
 			got := fmt.Sprintln(reader.try(ids.Replace("select name from acct where id = $b")))
@@ -106,7 +107,7 @@ func TestPoliciesAreRightOrRefused(t *testing.T) {
 	}
 	other.gives("a", "select name from acct where id = $a") // its shard has the home table
 	owner.refuses(refusal, "set local role other; select name from acct where id = $b")
-	if status := c.first().page("/status"); !strings.Contains(status, refusal) {
+	if status := c.First().Page("/status"); !strings.Contains(status, refusal) {
 		t.Errorf("the status does not name the policy: %s", status)
 	}
 

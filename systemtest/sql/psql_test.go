@@ -7,25 +7,29 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // psql runs a script, which goes on after errors, and returns its results and then its errors.
 func (c *cluster) psql(dsn, script string) string {
 	c.Helper()
-	o := tool{input: script}.run(c, c.postgresTool("psql"), "--no-psqlrc", dsn)
-	return o.succeeded(c) + o.stderr
+	o := rig.Command{Input: script}.Run(c, c.postgresTool("psql"), "--no-psqlrc", dsn)
+	return o.Succeeds().Stdout + o.Stderr
 }
 
 // load runs a file of SQL, and fails at its first error.
 func (c *cluster) load(dsn, file string) {
 	c.Helper()
-	tool{}.run(c, c.postgresTool("psql"), "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--file", file, dsn).succeeded(c)
+	rig.Command{}.Run(c, c.postgresTool("psql"), "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--file", file,
+		dsn).Succeeds()
 }
 
 // dump returns what pg_dump prints, without the key that it draws at random.
 func (c *cluster) dump(dsn string, args ...string) string {
 	c.Helper()
-	printed := tool{}.run(c, append([]string{c.postgresTool("pg_dump"), "--dbname", dsn}, args...)...).succeeded(c)
+	printed := rig.Command{}.Run(c,
+		append([]string{c.postgresTool("pg_dump"), "--dbname", dsn}, args...)...).Succeeds().Stdout
 	return regexp.MustCompile(`(?m)^\\(un)?restrict .*$`).ReplaceAllString(printed, "")
 }
 
@@ -35,7 +39,7 @@ func sameLines(t *testing.T, what, got, want string) {
 	gotLines, wantLines := strings.Split(got+"\n(end)", "\n"), strings.Split(want+"\n(end)", "\n")
 	for i := range min(len(gotLines), len(wantLines)) {
 		before := strings.Join(wantLines[max(0, i-3):i], "\n")
-		must(t, differ(fmt.Sprintf("%s, line %d, after\n%s", what, i+1, before), gotLines[i], wantLines[i]))
+		rig.Must(t, differ(fmt.Sprintf("%s, line %d, after\n%s", what, i+1, before), gotLines[i], wantLines[i]))
 	}
 }
 
@@ -77,6 +81,7 @@ commit;
 
 // The cluster is the test's own, because a dump of a whole database shows the tables of all other tests.
 func TestPsqlAndPgDump(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{})
 	direct := c.direct(0, "app")
@@ -97,7 +102,7 @@ func TestPsqlAndPgDump(t *testing.T) {
 	c.dump(c.endpoint(), "--schema=shop", "--no-sync", "--file", archive, "--format=directory", "--jobs=2")
 	restore := func(args ...string) func() {
 		command := append([]string{c.postgresTool("pg_restore"), "--exit-on-error", "--dbname", c.endpoint()}, args...)
-		return func() { tool{}.run(t, append(command, archive)...).succeeded(t) }
+		return func() { rig.Command{}.Run(t, append(command, archive)...).Succeeds() }
 	}
 	for name, restore := range map[string]func(){
 		"psql":                            func() { c.load(c.endpoint(), plain) },
@@ -111,14 +116,14 @@ func TestPsqlAndPgDump(t *testing.T) {
 }
 
 func TestPgbench(t *testing.T) {
-	t.Parallel()
 	c := oneShard(t)
 	pgbench := func(args ...string) string {
-		return tool{}.run(t, append(append([]string{c.postgresTool("pgbench")}, args...), c.endpoint())...).succeeded(t)
+		return rig.Command{}.Run(t,
+			append(append([]string{c.postgresTool("pgbench")}, args...), c.endpoint())...).Succeeds().Stdout
 	}
 	pgbench("--initialize")
 	pipeline := filepath.Join(t.TempDir(), "pipeline.sql")
-	must(t, os.WriteFile(pipeline, []byte(`\set aid random(1, 100000)
+	rig.Must(t, os.WriteFile(pipeline, []byte(`\set aid random(1, 100000)
 \startpipeline
 update pgbench_accounts set abalance = abalance + 1 where aid = :aid;
 select abalance from pgbench_accounts where aid = :aid;

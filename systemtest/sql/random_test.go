@@ -3,12 +3,12 @@ package sql
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 // randomTexts are what a random client sends. A text that is listed twice is sent twice as often.
@@ -49,12 +49,7 @@ func randomRequest(r *rand.Rand) (messages []pgproto3.FrontendMessage) {
 
 // TestRandomMessages sends what no scenario has thought of. RINGSIDE_SQL_SEEDS=1000 makes it try more.
 func TestRandomMessages(t *testing.T) {
-	seeds := uint64(10)
-	if text := os.Getenv("RINGSIDE_SQL_SEEDS"); text != "" {
-		var err error
-		seeds, err = strconv.ParseUint(text, 10, 64)
-		must(t, err)
-	}
+	seeds := numberFromEnvironment(t, "RINGSIDE_SQL_SEEDS", rig.Size[uint64](3, 10))
 	var scenarios []scenario
 	for seed := range seeds {
 		scenarios = append(scenarios, scenario{name: fmt.Sprint("seed ", seed), run: func(p *play) {

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/rig"
 	"ringside/shard/origin"
 )
 
@@ -29,11 +30,11 @@ create function tell() returns trigger language plpgsql as 'begin insert into hi
 create trigger stamp before insert or update on films for each row execute function stamp();
 create trigger tell after insert or update or delete on films for each row execute function tell()`
 
-var sharedReferences = sharedCluster{plan: plan{
+var sharedReferences = shared(plan{
 	shards: 3, config: "invalidation: off", schema: referenceSchema,
 	sharded:   map[string]string{"rentals": "id", "pets": "id"},
 	keyspaces: []string{`{ name: kind, pattern: "kind:{id:int}", table: kinds, sharded: false, value: name, ttl: 10m }`},
-}}
+})
 
 // A referenceTest has a client of the endpoint, and one of each shard. $a, $b and $c are ids on the three shards.
 type referenceTest struct {
@@ -42,7 +43,7 @@ type referenceTest struct {
 }
 
 func newReferenceTest(t *testing.T, c *cluster) referenceTest {
-	r := referenceTest{routingTest: routingTest{cluster: c.servers.handle(t), client: connect(t, c.endpoint())}}
+	r := referenceTest{routingTest: routingTest{cluster: c.handle(t), client: connect(t, c.endpoint())}}
 	var pairs []string
 	for shard, name := range []string{"$a", "$b", "$c"} {
 		pairs = append(pairs, name, fmt.Sprint(c.keysOn(shard, 1, 1)[0]))
@@ -70,9 +71,8 @@ func (r referenceTest) alike() {
 }
 
 func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
-	t.Parallel()
-	c := sharedReferences.get(t)
-	c.first().mustRun("table", "reference", "kinds", "films", "samples", "--wait")
+	c := sharedReferences(t)
+	c.First().MustRun("table", "reference", "kinds", "films", "samples", "--wait")
 	connect(t, c.endpoint()).exec(`alter table rentals add foreign key (film) references films,
 		add foreign key (kind) references kinds on update cascade on delete cascade`)
 	run := func(name string, check func(r referenceTest)) {
@@ -88,7 +88,7 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 	}
 
 	run("the count, the defaults and RETURNING are the home shard's", func(r referenceTest) {
-		must(r.t, differ("a Query", dial(r.t, r.endpoint()).query("insert into kinds (name) values (random())"),
+		rig.Must(r.t, differ("a Query", dial(r.t, r.endpoint()).query("insert into kinds (name) values (random())"),
 			"Complete(INSERT 0 1) Ready(I)"))
 		r.want("5|new", "insert into kinds (name) values ($1) returning id, name", "new")
 		r.want("1", "insert into kinds (name) values ('one') on conflict (name) do update set n = 1 returning kinds.n")
@@ -154,10 +154,10 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 			rows[i] = []any{i, strings.Repeat("x", 4000)}
 		}
 		n, err := r.CopyFrom(r.Context(), pgx.Identifier{"samples"}, []string{"id", "t"}, pgx.CopyFromRows(rows))
-		must(r.t, err)
+		rig.Must(r.t, err)
 		r.allGive(fmt.Sprint(n), "select count(*) from samples having count(*) = 300")
 		w := dial(r.t, r.endpoint())
-		must(r.t, differ("COPY TO", w.query("copy (delete from samples where id = 1 returning id) to stdout"),
+		rig.Must(r.t, differ("COPY TO", w.query("copy (delete from samples where id = 1 returning id) to stdout"),
 			`CopyOutResponse CopyData("1\n") CopyDone Complete(COPY 1) Ready(I)`))
 	})
 	run("DDL gives a new column the same values everywhere", func(r referenceTest) {
@@ -184,7 +184,7 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 			direct.wantError("0A000", "update kinds set n = 1")
 			direct.wantError("0A000", "truncate samples")
 		}
-		if reply := r.first().try("set", "kind:1", "other"); !strings.Contains(reply, "reference table") {
+		if reply := r.First().Try("set", "kind:1", "other"); !strings.Contains(reply, "reference table") {
 			r.t.Fatalf("SET gave %q, want a refusal", reply)
 		}
 		r.allGive("0|one", "select sum(n), min(name) from kinds")
@@ -200,12 +200,12 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 		r.copies[2].exec("alter table kinds drop extra")
 	})
 	run("a cached row is invalidated", func(r referenceTest) {
-		r.first().wantGet("kind:1", "one")
+		r.First().Want("one", "GET", "kind:1")
 		r.exec("update kinds set name = 'first' where id = 1")
-		r.first().wantGet("kind:1", "first")
+		r.First().Want("first", "GET", "kind:1")
 	})
 	run("a role needs its rights on the table, and no others", func(r referenceTest) {
-		other := connect(r.t, r.first().dsn("other", "app"))
+		other := connect(r.t, dsn(r.First().Postgres, "other", "app"))
 		r.exec("grant insert on samples to other")
 		other.wantError("42501", "insert into samples (id) values (1)")
 		r.exec("grant select on samples to other")
@@ -226,14 +226,15 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 				return err
 			})
 		}
-		must(r.t, writers.Wait())
+		rig.Must(r.t, writers.Wait())
 		r.allGive("43|40", "select count(*), sum(n) from kinds")
 	})
 	run("a writer waits for one that has committed on the home shard only", func(r referenceTest) {
 		home := r.copies[0]
 		home.exec("set ringside.endpoint = on; begin;" + origin.WriteReferencesSQL + "; insert into kinds values (9)")
 		var shards, chunk []byte
-		must(r.t, home.QueryRow(r.Context(), origin.TakeReferencesSQL, [][]byte{}, [][]byte{}).Scan(&shards, &chunk))
+		rig.Must(r.t, home.QueryRow(r.Context(), origin.TakeReferencesSQL, [][]byte{},
+			[][]byte{}).Scan(&shards, &chunk))
 		for _, direct := range r.copies[1:] {
 			direct.exec("begin")
 			direct.exec(origin.StageReferencesSQL, chunk)
@@ -249,7 +250,7 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 			direct.await("1", "select count(*) from pg_locks where locktype = 'advisory' and not granted")
 			direct.exec("commit")
 		}
-		must(r.t, second.Wait())
+		rig.Must(r.t, second.Wait())
 		r.allGive("1", "select n from kinds where id = 9")
 	})
 	run("an old snapshot cannot miss a new copy", func(r referenceTest) {

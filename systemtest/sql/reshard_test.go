@@ -59,7 +59,7 @@ from pg_class c where c.relnamespace = 'public'::regnamespace order by 1`
 
 // A schema goes from one database to three and back, under writes, and keeps its foreign keys and partitions.
 func TestASchemaIsShardedWhole(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{spares: 1, schema: librarySchema, maxConnections: 12, config: "invalidation: off",
 		settings: map[string]string{"max_prepared_transactions": "20"}})
@@ -70,29 +70,23 @@ func TestASchemaIsShardedWhole(t *testing.T) {
 	at := func(database string) string {
 		return fmt.Sprintf("postgres://ringside@127.0.0.1:%d/%s?sslmode=disable", c.shards[1].Port(), database)
 	}
-	add := func(path, name, database string) outcome {
-		return tool{env: []string{"RINGSIDE_TOKEN=" + c.local.Token, "PATH=" + path}}.run(t, c.first().Binary,
+	add := func(path, name, database string) rig.Result {
+		return rig.Command{Env: []string{"RINGSIDE_TOKEN=" + c.Token, "PATH=" + path}}.Run(t, c.First().Binary,
 			"shard", "add", name, at(database), "--copy-schema", "--max-connections=12", "--wait",
-			"--admin", c.first().Admin, "--timeout=1m")
+			"--admin", c.First().Admin, "--timeout=1m")
 	}
 	path := filepath.Dir(c.postgresTool("pg_dump")) + string(os.PathListSeparator) + os.Getenv("PATH")
-	wantRefusal := func(got outcome, says string) {
-		t.Helper()
-		if got.code != 1 || !strings.Contains(got.stdout+got.stderr, says) {
-			t.Fatalf("want a refusal with %q, got exit %d\n%s%s", says, got.code, got.stdout, got.stderr)
-		}
-	}
 	admin.exec(`create database s2 owner app`)
 	admin.exec(`create database s3 owner app`)
-	wantRefusal(add(t.TempDir(), "s2", "s2"), "needs pg_dump")
-	wantRefusal(add(path, "s2", "app"), "is not empty (table public.books")
+	add(t.TempDir(), "s2", "s2").Fails("needs pg_dump")
+	add(path, "s2", "app").Fails("is not empty (table public.books")
 
 	stop := libraryLend(t, c)
-	c.first().mustRun("table", "reference", "countries", "towns", "books", "--wait")
-	c.first().mustRun("table", "shard", "members", "loans", "fees", "--by", "member", "--wait")
+	c.First().MustRun("table", "reference", "countries", "towns", "books", "--wait")
+	c.First().MustRun("table", "shard", "members", "loans", "fees", "--by", "member", "--wait")
 	shards := []*client{home}
 	for _, name := range []string{"s2", "s3"} {
-		add(path, name, name).succeeded(t)
+		add(path, name, name).Succeeds()
 		shard := connect(t, at(name))
 		shard.want(home.exec(libraryDefinitions), libraryDefinitions)
 		shard.want("Asia/Tokyo|20|0",
@@ -100,11 +94,11 @@ func TestASchemaIsShardedWhole(t *testing.T) {
 		shards = append(shards, shard)
 	}
 	app.exec(`insert into fees values (0, 2020, 1, 1, 0)`) // loan 1 is of member 2
-	wantRefusal(c.first().run("override", "set", "1", "s2"), "public.fees (year, id)=(2020,0)")
+	c.First().Run("override", "set", "1", "s2").Fails("public.fees (year, id)=(2020,0)")
 	app.exec(`delete from fees where member = 1 and id = 0`)
 	// The time of a move grows with its vnodes, so each new shard gets an eighth.
-	c.first().mustRun("move", "start", "--vnodes", "0-8191", "--to", "s2")
-	c.first().mustRun("move", "start", "--vnodes", "8192-16383", "--to", "s3", "--wait")
+	c.First().MustRun("move", "start", "--vnodes", "0-8191", "--to", "s2")
+	c.First().MustRun("move", "start", "--vnodes", "8192-16383", "--to", "s3", "--wait")
 	home.await("0", `select count(*) from ringside.part where state <> 'gone'`)
 	app.exec(`insert into books (title) values ('new')`)
 	single.exec(`insert into books (title) values ('new')`)
@@ -123,11 +117,11 @@ func TestASchemaIsShardedWhole(t *testing.T) {
 	libraryCompare(app, single, "fees_by_stars")
 
 	stop = libraryLend(t, c)
-	eventually(t, func() error { // the catalog may not know yet that the first move has ended
-		return c.first().run("move", "start", "--vnodes", "0-16383", "--to", "s1", "--wait").err()
-	})
+	// The catalog may not know yet that the first move has ended.
+	home.await("0", `select count(*) from ringside.move_part where state in ('waiting', 'running')`)
+	c.First().MustRun("move", "start", "--vnodes", "0-16383", "--to", "s1", "--wait")
 	single.exec(stop())
-	c.first().mustRun("move", "verify")
+	c.First().MustRun("move", "verify")
 	libraryCompare(app, single, "")
 	libraryCompare(home, single, "")
 }

@@ -13,14 +13,16 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 )
 
 // The runbook's backup and restore, under transfers: the sum is exact, and every GET equals its shard's row.
 func TestTheRunbookRestoresAClusterUnderTransfers(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	backUp, restore := runbookBlocks(t, "Back up", 4), runbookBlocks(t, "Restore the cluster", 4)
-	r := startRestoreRig(t, plan{sidecars: 2})
+	r := startRestoreCluster(t, plan{sidecars: 2})
 	for shard := range r.shards {
 		r.admin(shard, `grant app to ringside; alter role ringside nosuperuser replication`)
 	}
@@ -45,14 +47,14 @@ func TestTheRunbookRestoresAClusterUnderTransfers(t *testing.T) {
 	awaitMore()
 	stop()
 	for range 2 { // these epochs are forgotten, and their entries stay
-		r.first().mustRun("flush", "account")
+		r.First().MustRun("flush", "account")
 		r.wantFreshUntilCached()
 	}
 	undone := fmt.Sprint(r.rows())
 
 	r.stopSidecars()
 	for _, shard := range r.shards {
-		must(t, shard.Kill())
+		rig.Must(t, shard.Kill())
 	}
 	r.follow(restore[0])
 	r.restartShards()
@@ -66,7 +68,7 @@ func TestTheRunbookRestoresAClusterUnderTransfers(t *testing.T) {
 	sum, moved := 0, false
 	for id := 1; id <= restoredAccounts; id++ {
 		balance, err := strconv.Atoi(rows[fmt.Sprint("account:", id)])
-		must(t, err)
+		rig.Must(t, err)
 		sum, moved = sum+balance, moved || balance != 0
 	}
 	if sum != 0 || !moved || fmt.Sprint(rows) == undone {
@@ -76,7 +78,7 @@ func TestTheRunbookRestoresAClusterUnderTransfers(t *testing.T) {
 	t.Run("refusals", func(t *testing.T) { r.in(t).checkPointRefusals() })
 }
 
-func (r *restoreRig) checkPointRefusals() {
+func (r *restoreCluster) checkPointRefusals() {
 	r.wantNoPoint("nightly", "used before")
 	r.wantNoPoint("it's", "1 to 63 letters")
 	r.wantNoPoint(strings.Repeat("x", 64), "1 to 63 letters")
@@ -86,29 +88,30 @@ func (r *restoreRig) checkPointRefusals() {
 	r.wantNoPoint("second", "shard s2", "keeps ringside.decision locked")
 	other.exec(`rollback`)
 	var point admin.RestorePoint
-	must(r, json.Unmarshal([]byte(r.first().mustRun("restore-point", "second", "--json")), &point))
+	rig.Must(r, json.Unmarshal([]byte(r.First().MustRun("restore-point", "second", "--json")), &point))
 	var servers string
 	for _, s := range point.Servers {
 		servers += fmt.Sprintln(s.Shards, s.Catalog, s.Archived, len(s.WALFile))
 	}
-	must(r, differ("the servers", servers, "[s1] true true 24\n[s2] false true 24\n"))
+	rig.Must(r, differ("the servers", servers, "[s1] true true 24\n[s2] false true 24\n"))
 
-	must(r, r.shards[1].Kill())
+	rig.Must(r, r.shards[1].Kill())
 	r.wantNoPoint("third", "shard s2", "bring it back")
-	must(r, r.shards[1].Restart(r.Context()))
+	rig.Must(r, r.shards[1].Restart(r.Context()))
+	r.awaitShardServed(1)
 	r.wantFreshUntilCached()
 	connect(r, r.direct(1, "postgres")).exec(`begin; lock ringside.part in exclusive mode`) // the move cannot end
-	r.first().mustRun("move", "start", "--vnodes", "0-16383", "--to", "s2")
+	r.First().MustRun("move", "start", "--vnodes", "0-16383", "--to", "s2")
 	r.wantNoPoint("third", "a move is under way")
 }
 
 // wantNoPoint fails unless restore-point fails with all these words.
-func (r *restoreRig) wantNoPoint(name string, words ...string) {
+func (r *restoreCluster) wantNoPoint(name string, words ...string) {
 	r.Helper()
-	got := r.first().run("restore-point", name)
+	got := r.First().Run("restore-point", name)
 	for _, want := range words {
-		if got.code == 0 || !strings.Contains(got.stderr, want) {
-			r.Fatalf("restore-point %s: exit %d, %q; want an error with %q", name, got.code, got.stderr, want)
+		if got.Code == 0 || !strings.Contains(got.Stderr, want) {
+			r.Fatalf("restore-point %s: exit %d, %q; want an error with %q", name, got.Code, got.Stderr, want)
 		}
 	}
 }
@@ -116,8 +119,8 @@ func (r *restoreRig) wantNoPoint(name string, words ...string) {
 // runbookBlocks returns the shell blocks under a heading of the runbook, of which there must be n.
 func runbookBlocks(t *testing.T, heading string, n int) (blocks []string) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(moduleRoot, "docs", "operate", "runbook.md"))
-	must(t, err)
+	page, err := os.ReadFile(filepath.Join(rig.Root(t), "docs", "operate", "runbook.md"))
+	rig.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n### "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	for _, match := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
@@ -130,13 +133,13 @@ func runbookBlocks(t *testing.T, heading string, n int) (blocks []string) {
 }
 
 // follow runs a block of the runbook: ringside's commands once, and the others on each server, as its user.
-func (r *restoreRig) follow(block string) {
+func (r *restoreCluster) follow(block string) {
 	r.Helper()
-	path := filepath.Dir(r.first().Binary) + ":" + filepath.Dir(r.postgresTool("psql")) + ":" + os.Getenv("PATH")
+	path := filepath.Dir(r.First().Binary) + ":" + filepath.Dir(r.postgresTool("psql")) + ":" + os.Getenv("PATH")
 	command := []string{"env", "PATH=" + path, "NAME=nightly", "sh", "-euc", block}
 	if strings.HasPrefix(block, "ringside ") {
-		env := []string{"RINGSIDE_ADMIN=" + r.first().Admin, "RINGSIDE_TOKEN=" + r.local.Token}
-		tool{env: env}.run(r, command...).succeeded(r)
+		env := []string{"RINGSIDE_ADMIN=" + r.First().Admin, "RINGSIDE_TOKEN=" + r.Token}
+		rig.Command{Env: env}.Run(r, command...).Succeeds()
 		return
 	}
 	if os.Geteuid() == 0 {
@@ -144,26 +147,26 @@ func (r *restoreRig) follow(block string) {
 	}
 	for shard, dir := range r.dataDirs {
 		env := []string{"PGDATA=" + dir, "BACKUP=" + dir + ".backup", "DSN=" + r.direct(shard, "postgres")}
-		tool{dir: filepath.Dir(dir), env: env}.run(r, command...).succeeded(r)
+		rig.Command{Dir: filepath.Dir(dir), Env: env}.Run(r, command...).Succeeds()
 	}
 }
 
-func (r *restoreRig) restartShards() {
+func (r *restoreCluster) restartShards() {
 	r.Helper()
 	for _, shard := range r.shards {
-		must(r, shard.Restart(r.Context()))
+		rig.Must(r, shard.Restart(r.Context()))
 	}
 }
 
 // transfer moves money between the shards, through all sidecars, until stop. No transfer may fail.
-func (r *restoreRig) transfer() (awaitMore, stop func()) {
+func (r *restoreCluster) transfer() (awaitMore, stop func()) {
 	const clients = 6
 	var committed atomic.Int64
 	var stopped atomic.Bool
 	var wg sync.WaitGroup
 	ids := [2][]int64{r.keysOn(0, 1, clients), r.keysOn(1, 1, clients)}
 	for i := range clients {
-		c := connect(r, r.sidecars[i%len(r.sidecars)].dsn("app", "app"))
+		c := connect(r, dsn(r.Sidecars[i%len(r.Sidecars)].Postgres, "app", "app"))
 		wg.Go(func() {
 			defer c.close()
 			for !stopped.Load() {
@@ -185,7 +188,7 @@ func (r *restoreRig) transfer() (awaitMore, stop func()) {
 	r.Cleanup(stop)
 	return func() {
 		want := committed.Load() + 50
-		eventually(r, func() error {
+		rig.Eventually(r, func() error {
 			if got := committed.Load(); got < want && !r.Failed() {
 				return fmt.Errorf("%d transfers, want %d", got, want)
 			}

@@ -7,24 +7,23 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // revokeLimit is several checks of a login, and well below the minute after which an idle session is closed anyway.
 const revokeLimit = 20 * time.Second
 
-// revokedSoon is eventually within revokeLimit of a change. The test goes on after a failure.
+// revokedSoon waits for a state that is due within revokeLimit of a change. The test goes on after a failure.
 func revokedSoon(t *testing.T, changed time.Time, check func() error) {
 	t.Helper()
-	for err := check(); err != nil; err = check() {
-		if time.Since(changed) > revokeLimit {
-			t.Error(err)
-			return
-		}
-		time.Sleep(50 * time.Millisecond)
+	if err := rig.Poll(revokeLimit-time.Since(changed), check); err != nil {
+		t.Error(err)
 	}
 }
 
 func TestTheEndpointFollowsChangesOfRoles(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	cases := []struct {
 		user, change, code string
@@ -46,26 +45,25 @@ func TestTheEndpointFollowsChangesOfRoles(t *testing.T) {
 		schema:    "create table tags (id bigint primary key, name text); insert into tags values (1, 'red')",
 		keyspaces: []string{cachedKeyspace("tags", "{id:int}", "sharded: false")},
 	})
-	s, admin := c.first(), connect(t, c.direct(0, "postgres"))
+	s, admin := c.First(), connect(t, c.direct(0, "postgres"))
 	writeHBA := func(first string) {
 		const rest = "host all gone,expired,rotated 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n"
-		must(t, os.WriteFile(admin.exec("show hba_file"), []byte(first+rest), 0o600))
+		rig.Must(t, os.WriteFile(admin.exec("show hba_file"), []byte(first+rest), 0o600))
 	}
 	writeHBA("")
 	admin.exec(`select pg_reload_conf(); create role members; revoke connect on database app from public;
 		grant connect on database app to members; grant select on tags to public`)
 	for _, of := range cases {
 		admin.exec(fmt.Sprintf("create role %s login password '%s' in role members", of.user, password))
-		user := fmt.Sprintf("users:\n    - { name: %s, password: %s }\n", of.user, password)
-		s.Extra = strings.Replace(s.Extra, "users:\n", user, 1)
+		c.Plan.SQL[0] += userEntry(of.user)
 	}
-	must(t, errors.Join(s.Stop(), s.Start(t.Context())))
+	rig.Must(t, errors.Join(s.Stop(), s.Start(t.Context())))
 
 	const read = "select name from tags where id = 1"
 	clients := map[string]*client{}
 	for _, of := range cases {
-		a := connect(t, s.dsn(of.user, "app"))
-		eventually(t, func() error {
+		a := connect(t, dsn(s.Postgres, of.user, "app"))
+		rig.Eventually(t, func() error {
 			route := a.exec("explain (route) " + read)
 			return differ(route, fmt.Sprint(strings.Contains(route, "served from the cache")), "true")
 		})
@@ -80,7 +78,7 @@ func TestTheEndpointFollowsChangesOfRoles(t *testing.T) {
 	changed := time.Now()
 	for _, of := range cases {
 		revokedSoon(t, changed, func() error {
-			return differ("the login of "+of.user, sqlState(tryLogin(s.dsn(of.user, "app"))), of.code)
+			return differ("the login of "+of.user, sqlState(tryLogin(dsn(s.Postgres, of.user, "app"))), of.code)
 		})
 		t.Logf("%s after %v", of.user, time.Since(changed))
 	}
@@ -96,7 +94,7 @@ func TestTheEndpointFollowsChangesOfRoles(t *testing.T) {
 	}
 	admin.exec("alter role barred login")
 	clients["barred"].want("red", read)
-	must(t, tryLogin(s.dsn("barred", "app")))
+	rig.Must(t, tryLogin(dsn(s.Postgres, "barred", "app")))
 
 	newClientHas := func(setting, value string) {
 		t.Helper()
@@ -109,14 +107,14 @@ func TestTheEndpointFollowsChangesOfRoles(t *testing.T) {
 	newClientHas("transaction_read_only", "on")
 	for _, a := range []*client{early, connect(t, c.endpoint())} { // each is told what its sessions have
 		zone := a.exec("show timezone")
-		must(t, differ("the reported time zone", a.PgConn().ParameterStatus("TimeZone"), zone))
+		rig.Must(t, differ("the reported time zone", a.PgConn().ParameterStatus("TimeZone"), zone))
 	}
 	admin.exec("alter database app set app.region = 'north'")
 	newClientHas("app.region", "north")
 
 	// SIGHUP renews sessions although the file is the same, and ends no transaction.
 	session := early.exec("begin; select pg_backend_pid() from tags")
-	must(t, s.Reload())
+	rig.Must(t, s.Reload())
 	revokedSoon(t, time.Now(), func() error {
 		early.exec("commit")
 		return differ("the session is the same",

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 // A routingTest has a client of the shared cluster of two shards, and users of its own, without orders.
@@ -21,7 +23,6 @@ type routingTest struct {
 }
 
 func newRoutingTest(t *testing.T, firstID int64) routingTest {
-	t.Parallel()
 	c := twoShards(t)
 	c.everyForm = true
 	r := routingTest{cluster: c, client: connect(t, c.endpoint())}
@@ -55,7 +56,7 @@ func (r routingTest) exec(sql string, args ...any) string {
 
 func (r routingTest) want(rows, sql string, args ...any) {
 	r.t.Helper()
-	must(r.t, differ(sql, r.exec(sql, args...), rows))
+	rig.Must(r.t, differ(sql, r.exec(sql, args...), rows))
 }
 
 // wantError always tries the other forms of a statement that is to be refused.
@@ -116,7 +117,7 @@ func TestRoutingReadsParametersInTextAndBinary(t *testing.T) {
 		text := r.fill("$" + name)
 		r.exec("insert into orders values ($1, 1, $2)", text, name)
 		id, err := strconv.ParseUint(text, 10, 32)
-		must(t, err)
+		rig.Must(t, err)
 		const byID, byIDs = "select name from users where id = $1", "select name from users where id = any($1)"
 		const byTenant = "select item as name from orders where tenant = $1"
 		for _, c := range []struct {
@@ -133,7 +134,7 @@ func TestRoutingReadsParametersInTextAndBinary(t *testing.T) {
 			{byTenant, 0, 0, []byte(text)},
 			{byTenant, 1043, 1, []byte(text)},
 		} {
-			must(t, differ(fmt.Sprintf("%+v", c), w.ask(
+			rig.Must(t, differ(fmt.Sprintf("%+v", c), w.ask(
 				&pgproto3.Parse{Query: c.sql, ParameterOIDs: []uint32{c.oid}},
 				&pgproto3.Bind{ParameterFormatCodes: []int16{c.format}, Parameters: [][]byte{c.value}},
 				&pgproto3.Execute{}, &pgproto3.Sync{},
@@ -182,7 +183,7 @@ func TestRoutingFollowsOverrides(t *testing.T) {
 	r.exec("commit")
 	r.gives("a1\nb1", both)
 
-	second := routingTest{r.cluster, connect(t, r.first().dsn("app", "app/s2")), r.ids}
+	second := routingTest{r.cluster, connect(t, dsn(r.First().Postgres, "app", "app/s2")), r.ids}
 	second.want("b1", r.fill(both))
 	second.want("a1", r.fill("/* ringside: key=$a1 */ "+both))
 
@@ -208,7 +209,7 @@ func TestExplainRoute(t *testing.T) {
 	if row := r.exec(merge); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "ringside table reference") {
 		t.Errorf("a statement that would be refused is explained as %q", row)
 	}
-	must(t, differ("the columns", dial(t, r.endpoint()).query("explain (route) select 1"),
+	rig.Must(t, differ("the columns", dial(t, r.endpoint()).query("explain (route) select 1"),
 		"Columns(shard:25,keys:25,reason:25) Row(s1|NULL|it uses no user table) Complete(EXPLAIN) Ready(I)"))
 	if plan := r.exec(r.fill("explain analyze select * from users where id = $b1")); !strings.Contains(plan, "rows=1") {
 		t.Errorf("EXPLAIN ANALYZE has not found the row:\n%s", plan)
@@ -257,7 +258,7 @@ func TestRoutingSeesThroughNamesAndDefinitions(t *testing.T) {
 	t.Cleanup(func() { r.exec("rollback; reset search_path; drop schema routing_names cascade") })
 
 	// The other sidecar has had no time to notice them.
-	other := routingTest{r.cluster, connect(t, r.sidecars[1].dsn("app", "app")), r.ids}
+	other := routingTest{r.cluster, connect(t, dsn(r.Sidecars[1].Postgres, "app", "app")), r.ids}
 	other.gives("2", "select count(*) from routing_names.everyone where id in ($a1, $b1)")
 	other.refuses("headcount", "select routing_names.headcount()")
 
@@ -297,7 +298,7 @@ func TestDDLRunsOnEveryShard(t *testing.T) {
 	}
 	r.shardsGive("2", "3", columns)
 
-	// VACUUM stands for all that cannot run in a transaction. CREATE INDEX CONCURRENTLY would wait for the other tests.
+	// VACUUM stands for all that cannot run in a transaction.
 	r.exec("/* ringside: shard=s1 */ alter table routing_ddl add c int")
 	r.exec("vacuum analyze routing_ddl (a)")
 	refusal = r.wantError("42703", "vacuum analyze routing_ddl (c)")
@@ -345,6 +346,7 @@ func TestATemporaryTableThatHidesAShardedOneLeadsToNoOtherShard(t *testing.T) {
 }
 
 func TestATriggerWritesNoHomeTableOnAnotherShard(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{shards: 2, sharded: map[string]string{"accounts": "aid"},
 		schema: `create table accounts (aid int primary key, balance int)`})

@@ -10,16 +10,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // sharedLimited has low limits. The tests that use it are not parallel, since they count its clients and sessions.
-var sharedLimited = sharedCluster{plan: plan{
+var sharedLimited = shared(plan{
 	shards:   2,
 	schema:   "create table probes (id bigint primary key, n int not null)",
 	sharded:  map[string]string{"probes": "id"},
 	endpoint: []string{"max_clients: 10", "max_message: 256KiB", "max_statements: 8"},
 	config:   "invalidation: off",
-}}
+})
 
 // A comparison plays scripts to the endpoint and to the second shard, which has the keys of the scripts.
 type comparison struct {
@@ -29,7 +31,7 @@ type comparison struct {
 }
 
 func newComparison(t *testing.T) *comparison {
-	c := sharedLimited.get(t)
+	c := sharedLimited(t)
 	return &comparison{cluster: c, keys: c.keysOn(1, 200_000, 2), shard: connect(t, c.direct(1, "app"))}
 }
 
@@ -144,7 +146,7 @@ func FuzzLegalSequences(f *testing.F) {
 	for seed := range uint64(30) {
 		f.Add(randomChoices(seed, 60))
 	}
-	sharedLimited.get(f) // the fuzzer gives an input 10 s, which is too little to start it
+	sharedLimited(f) // the fuzzer gives an input 10 s, which is too little to start it
 	f.Fuzz(func(t *testing.T, choices []byte) {
 		c, s := newComparison(t), scriptOf(choices)
 		want, got := c.outcome(c.direct(1, "app"), s), c.outcome(c.endpoint(), s)
@@ -160,16 +162,16 @@ func FuzzDamagedSequences(f *testing.F) {
 	for seed := range uint64(30) {
 		f.Add(randomChoices(seed, 60), randomChoices(seed+1000, 3*int(seed%4)), uint8(seed))
 	}
-	sharedLimited.get(f) // as above
+	sharedLimited(f) // as above
 	f.Fuzz(func(t *testing.T, choices, damage []byte, cut uint8) {
-		c := sharedLimited.get(t)
+		c := sharedLimited(t)
 		keys := c.keysOn(1, 200_000, 2)
 		var sent []byte
 		for _, step := range scriptOf(choices).steps(keys) {
 			if message := scriptMessage(step); message != nil {
 				var err error
 				sent, err = message.Encode(sent)
-				must(t, err)
+				rig.Must(t, err)
 			}
 		}
 		for ; len(damage) >= 3; damage = damage[3:] {
@@ -181,9 +183,9 @@ func FuzzDamagedSequences(f *testing.F) {
 		other.want("3MB|0", question, keys[0])
 
 		w := dial(t, c.endpoint())
-		must(t, w.Conn.SetDeadline(time.Now().Add(waitLimit)))
+		rig.Must(t, w.Conn.SetDeadline(time.Now().Add(rig.Limit)))
 		_, err := w.Conn.Write(sent[:max(len(sent)-int(cut), 0)])
-		must(t, err)
+		rig.Must(t, err)
 		if cut%2 == 0 {
 			_ = w.Conn.(*net.TCPConn).CloseWrite() // the endpoint may have closed it already
 			if _, err := io.Copy(io.Discard, w.Conn); err != nil && err.(net.Error).Timeout() {
@@ -200,9 +202,9 @@ func FuzzDamagedSequences(f *testing.F) {
 // awaitNoSessionInUse waits until the endpoint has no session for a client, and no shard a transaction of one.
 func (c *cluster) awaitNoSessionInUse() {
 	c.Helper()
-	console := dial(c, c.first().dsn("app", "pgbouncer"))
+	console := dial(c, dsn(c.First().Postgres, "app", "pgbouncer"))
 	defer console.drop()
-	eventually(c, func() error {
+	rig.Eventually(c, func() error {
 		if servers := console.query("show servers"); strings.Contains(servers, "|active|") || !strings.Contains(servers, "Complete") {
 			return fmt.Errorf("sessions are in use: %s", servers)
 		}

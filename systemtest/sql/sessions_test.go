@@ -6,15 +6,13 @@ import (
 	"testing"
 )
 
-var sharedSpread = sharedCluster{plan: plan{
-	shards: 2, queryWait: "2s", config: "invalidation: off", sharded: map[string]string{"probes": "id"},
-	schema: "create table probes (id bigint primary key, n int not null)",
-}}
-
 // Each script gets the same messages from two shards as from one server. {key} and {KEY} are on different shards.
 func TestTransactionsAcrossShardsBehaveAsOnOneServer(t *testing.T) {
 	t.Parallel()
-	c := sharedSpread.get(t)
+	c := start(t, plan{
+		shards: 2, queryWait: "2s", config: "invalidation: off", sharded: map[string]string{"probes": "id"},
+		schema: "create table probes (id bigint primary key, n int not null)",
+	})
 	keys := []int64{c.keysOn(1, 1, 1)[0], c.keysOn(0, 1000, 1)[0]}
 	createSingleServer(c, "single").exec("create table probes (id bigint primary key, n int not null)")
 	const (

@@ -11,9 +11,8 @@ import (
 
 // Promise P11 for the sidecar that changes a table. It is the only one, so no other sidecar can end its sessions.
 func TestAStalledDriverKeepsNoLocksOnHealthyShards(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
-	dir := t.TempDir()
 	c := start(t, plan{shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id"}, schema: `
 create function gate() returns bool language sql set lock_timeout = 0
 	as 'select pg_advisory_xact_lock_shared(7) is not null';
@@ -21,17 +20,17 @@ create table accounts (id bigint primary key);
 create table frozen (id bigint primary key check (gate()));
 create table silent (like frozen including all);
 create table spread (like frozen including all)`})
-	s := &stall{bank: &bank{cluster: c, bankState: &bankState{dir: dir}}}
+	s := &stall{bank: &bank{cluster: c, bankState: &bankState{}}}
 
 	proceed := s.inCopy("frozen", "reference")
-	resume := s.freeze(c.first())
+	resume := s.freeze(c.First())
 	proceed()
 	s.wantTableFree("frozen", 0, 1)
 	resume()
 	s.wantCopied("frozen")
 
 	proceed = s.inCopy("spread", "shard", "--by", "id")
-	resume = s.freeze(c.first())
+	resume = s.freeze(c.First())
 	s.wantTableFree("spread", 0, 1)
 	proceed()
 	resume()
@@ -41,13 +40,13 @@ create table spread (like frozen including all)`})
 	const copier = `select pid from pg_locks where locktype = 'advisory' and objid = 7 and not granted`
 	slow := s.admin(1, copier)
 	time.Sleep(lockLimit) // slow is not dead
-	must(t, differ("the session that copies", s.admin(1, copier), slow))
-	must(t, c.shards[1].Pause())
+	rig.Must(t, differ("the session that copies", s.admin(1, copier), slow))
+	rig.Must(t, c.shards[1].Pause())
 	s.wantTableFree("silent", 0)
-	must(t, c.shards[1].Resume())
+	rig.Must(t, c.shards[1].Resume())
 	proceed()
 	s.wantCopied("silent")
-	c.first().mustRun("move", "verify")
+	c.First().MustRun("move", "verify")
 }
 
 // inCopy fills a table and begins a change of it, whose COPY waits on s2 until proceed is called.
@@ -56,7 +55,7 @@ func (s *stall) inCopy(table, change string, flags ...string) (proceed func()) {
 	s.admin(0, "insert into "+table+" select generate_series(1, 100)")
 	gate := connect(s, s.direct(1, "postgres"))
 	gate.exec("select pg_advisory_lock(7)")
-	s.first().mustRun(append([]string{"table", change, table}, flags...)...)
+	s.First().MustRun(append([]string{"table", change, table}, flags...)...)
 	gate.await("1", "select count(*) from pg_locks where locktype = 'advisory' and objid = 7 and not granted")
 	return gate.close
 }
@@ -83,5 +82,5 @@ func (s *stall) wantCopied(table string) {
 	connect(s, s.direct(0, "postgres")).await("0",
 		fmt.Sprintf("select count(*) from pg_locks where classid = %d", origin.LockTableWork))
 	s.awaitShardServed(1)
-	must(s, differ(table, connect(s, s.endpoint()).exec("select count(*) from "+table), "100"))
+	rig.Must(s, differ(table, connect(s, s.endpoint()).exec("select count(*) from "+table), "100"))
 }

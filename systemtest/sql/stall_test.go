@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -31,7 +32,7 @@ create constraint trigger gate after update on accounts initially deferred
 	for each row when (new.balance = 7) execute function gate()`)
 	b.admin(0, `insert into rates values (1, 0)`)
 	b.admin(1, `alter role ringside superuser`)
-	b.coordinator.mustRun("table", "reference", "rates", "--wait")
+	b.coordinator.MustRun("table", "reference", "rates", "--wait")
 	b.admin(1, `alter role ringside nosuperuser`)
 	b.awaitPhase(shard.Done)
 	for _, c := range []struct {
@@ -45,7 +46,14 @@ create constraint trigger gate after update on accounts initially deferred
 		{"a silent shard", (*stall).silentShard},
 		{"a silent deciding shard", (*stall).silentDecider},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.test(&stall{bank: b.in(t), locked: map[string][]int64{}}) })
+		t.Run(c.name, func(t *testing.T) {
+			if c.name != "a frozen sidecar" {
+				rig.Soak(t)
+			}
+			s := &stall{bank: b.in(t), locked: map[string][]int64{}}
+			s.awaitAllShardsServed() // the sidecars recover from the last case
+			c.test(s)
+		})
 	}
 }
 
@@ -56,7 +64,7 @@ func setBalance(id int64, balance int) string {
 // begin returns a transaction that has locked a new account on each shard, and has changed those on the given ones.
 func (s *stall) begin(name string, changed ...int) (w *wire, ids []int64) {
 	s.Helper()
-	sql := "rollback; begin; "
+	sql := "begin; "
 	for shard := range s.shards {
 		s.accounts[shard] = s.keysOn(shard, s.accounts[shard]+1, 1)[0]
 		ids = append(ids, s.accounts[shard])
@@ -66,9 +74,8 @@ func (s *stall) begin(name string, changed ...int) (w *wire, ids []int64) {
 	for _, shard := range changed {
 		sql += setBalance(ids[shard], 1)
 	}
-	eventually(s, func() error { return tryLogin(s.endpoint()) }) // the sidecar recovers from the last case
 	w, s.locked[name] = dial(s, s.endpoint()), ids
-	eventually(s, func() error { return answerEnds(w.query(sql), "Ready(T)") })
+	rig.Must(s, answerEnds(w.query(sql), "Ready(T)"))
 	return w, ids
 }
 
@@ -126,23 +133,23 @@ func (s *stall) wantBalances(ids []int64, balances ...string) {
 	s.awaitResolved()
 	for shard, id := range ids {
 		sql := fmt.Sprintf("select balance from accounts where id = %d", id)
-		must(s, differ(sql, s.admin(shard, sql), balances[shard]))
+		rig.Must(s, differ(sql, s.admin(shard, sql), balances[shard]))
 	}
 }
 
-func (s *stall) freeze(process *sidecar) (resume func()) {
-	must(s, process.Signal(syscall.SIGSTOP))
+func (s *stall) freeze(process *rig.Sidecar) (resume func()) {
+	rig.Must(s, process.Signal(syscall.SIGSTOP))
 	resume = sync.OnceFunc(func() {
 		s.writeOrders(process, nil) // no earlier: some threads may run for a moment after SIGSTOP
-		must(s, process.Signal(syscall.SIGCONT))
+		rig.Must(s, process.Signal(syscall.SIGCONT))
 	})
 	s.Cleanup(resume)
 	return resume
 }
 
 func (s *stall) silence(shard int) (resume func()) {
-	must(s, s.shards[shard].Pause())
-	resume = sync.OnceFunc(func() { must(s, s.shards[shard].Resume()) })
+	rig.Must(s, s.shards[shard].Pause())
+	resume = sync.OnceFunc(func() { rig.Must(s, s.shards[shard].Resume()) })
 	s.Cleanup(resume)
 	s.order(s.coordinator, nil)
 	return resume
@@ -159,10 +166,10 @@ func (s *stall) slowCommitDuringFlush() {
 	s.order(s.survivor, nil)
 	s.order(s.coordinator, nil)
 
-	must(s, answerEnds(other.query("commit"), "Complete(COMMIT) Ready(I)"))
+	rig.Must(s, answerEnds(other.query("commit"), "Complete(COMMIT) Ready(I)"))
 	s.awaitPhase(shard.Done)
 	proceed()
-	must(s, answerEnds(slow.until("Ready"), "Complete(COMMIT) Ready(I)"))
+	rig.Must(s, answerEnds(slow.until("Ready"), "Complete(COMMIT) Ready(I)"))
 }
 
 // slowIsNotDead outlasts every limit, while s3 answers no poll.
@@ -174,16 +181,16 @@ func (s *stall) slowIsNotDead() {
 	s.admin(2, `select pg_terminate_backend(pid) from pg_stat_activity where usename = 'ringside'`)
 	answer := busy.query(fmt.Sprintf("select pg_sleep(9) from accounts where id = %d", ids[2]))
 	s.admin(2, `alter role ringside login`)
-	must(s, answerEnds(answer, "Ready(T)"))
+	rig.Must(s, answerEnds(answer, "Ready(T)"))
 	proceed()
 	for _, answer := range []string{committing.until("Ready"), idle.query("commit"), busy.query("commit")} {
-		must(s, answerEnds(answer, "Complete(COMMIT) Ready(I)"))
+		rig.Must(s, answerEnds(answer, "Complete(COMMIT) Ready(I)"))
 	}
 }
 
 func (s *stall) frozenSidecar() {
 	idle, hot := s.begin("idle", 0, 1, 2)
-	must(s, answerEnds(idle.query("set idle_in_transaction_session_timeout = 0; update rates set n = 1; "+
+	rig.Must(s, answerEnds(idle.query("set idle_in_transaction_session_timeout = 0; update rates set n = 1; "+
 		"select pg_advisory_unlock_all()"), "Ready(T)"))
 	queued, _ := s.begin("waiting for a row")
 	queued.send(msgQuery("set local lock_timeout = '1h'; " + setBalance(hot[1], 2)))
@@ -219,7 +226,7 @@ func (s *stall) allSidecarsFrozen() {
 	s.wantUnlocked(0, 1, 2)
 	resumeSurvivor()
 	resume()
-	must(s, answerEnds(idle.query("select pg_sleep(1)"), "Ready(T)"))
+	rig.Must(s, answerEnds(idle.query("select pg_sleep(1)"), "Ready(T)"))
 }
 
 func (s *stall) silentShard() {
@@ -246,11 +253,11 @@ func (s *stall) silentShard() {
 	}
 	s.wantUnlocked(0, 2)
 	for w := range statements {
-		must(s, answerEnds(w.until("Ready"), "Error(08006) Ready(E)"))
+		rig.Must(s, answerEnds(w.until("Ready"), "Error(08006) Ready(E)"))
 	}
-	must(s, answerEnds(idle.query("commit"), "Error(08006) Ready(I)"))
-	must(s, answerEnds(committing.until("Ready"), "Error(08006) Ready(I)"))
-	must(s, answerEnds(decided.until("Ready"), "Error(08007) Ready(I)"))
+	rig.Must(s, answerEnds(idle.query("commit"), "Error(08006) Ready(I)"))
+	rig.Must(s, answerEnds(committing.until("Ready"), "Error(08006) Ready(I)"))
+	rig.Must(s, answerEnds(decided.until("Ready"), "Error(08007) Ready(I)"))
 	resume()
 	s.wantBalances(ids, "1", "1", "0")
 }
@@ -268,8 +275,8 @@ func (s *stall) silentDecider() {
 	if branch == "" {
 		s.Fatalf("no branch is left prepared; the commit has ended with %+v", w.lastError)
 	}
-	eventually(s, func() error {
-		if out := s.survivor.run("status"); !strings.Contains(out.stdout, branch) {
+	rig.Eventually(s, func() error {
+		if out := s.survivor.Run("status"); !strings.Contains(out.Stdout, branch) {
 			return fmt.Errorf("the status lacks the branch %q: %+v", branch, out)
 		}
 		return nil

@@ -3,6 +3,8 @@ package sql
 import (
 	"fmt"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // showSettings treats a custom setting that is empty like one that is unknown: PostgreSQL cannot forget its name.
@@ -225,9 +227,8 @@ func TestSessionStateGivesItsSessionBack(t *testing.T) {
 }
 
 func TestASessionLockExcludesClientsOfAllSidecars(t *testing.T) {
-	t.Parallel()
 	c := twoShards(t)
-	a, b := connect(t, c.sidecars[0].dsn("app", "app")), dial(t, c.sidecars[1].dsn("app", "app"))
+	a, b := connect(t, dsn(c.Sidecars[0].Postgres, "app", "app")), dial(t, dsn(c.Sidecars[1].Postgres, "app", "app"))
 	// The clients' last statements ran on different shards, and the lock's number is a key of the second.
 	home, key := c.keysOn(0, 500, 1)[0], c.keysOn(1, 500, 1)[0]
 	a.exec("select from users where id = $1", home)
@@ -237,11 +238,11 @@ func TestASessionLockExcludesClientsOfAllSidecars(t *testing.T) {
 	connect(t, c.direct(0, "ringside")).await("f\nt",
 		"select granted from pg_locks where locktype = 'advisory' and classid = 0 and objid = $1 order by 1", key)
 	a.want("t", "select pg_advisory_unlock($1)", key)
-	must(t, differ("the second lock", b.until("Ready"), "Columns(pg_advisory_lock:2278) Row() Complete(SELECT 1) Ready(I)"))
+	rig.Must(t, differ("the second lock", b.until("Ready"),
+		"Columns(pg_advisory_lock:2278) Row() Complete(SELECT 1) Ready(I)"))
 }
 
 func TestDDLOfATemporaryTableSparesTheTableThatItHides(t *testing.T) {
-	t.Parallel()
 	c := twoShards(t)
 	a, second := connect(t, c.endpoint()), connect(t, c.direct(1, "app"))
 	a.exec("create table hidden (n int)")
@@ -257,7 +258,7 @@ func TestDDLOfATemporaryTableSparesTheTableThatItHides(t *testing.T) {
 func TestSessionModeKeepsEverything(t *testing.T) {
 	c := fewSessions(t)
 	newCrowd(c, 2)
-	a, b := connect(t, c.first().dsn("batch", "app")), connect(t, c.first().dsn("batch", "app"))
+	a, b := connect(t, dsn(c.First().Postgres, "batch", "app")), connect(t, dsn(c.First().Postgres, "batch", "app"))
 	const session = "select pg_backend_pid()"
 	own := a.exec(session)
 	a.exec(`create sequence session_mode; do $$ begin set app.tenant = 7; end $$; select nextval('session_mode')`)
@@ -268,7 +269,7 @@ func TestSessionModeKeepsEverything(t *testing.T) {
 	a.exec("drop sequence session_mode; create sequence pg_temp.numbers; select nextval('numbers')")
 	a.close()
 
-	next := connect(t, c.first().dsn("batch", "app"))
+	next := connect(t, dsn(c.First().Postgres, "batch", "app"))
 	next.want("|NULL", "select coalesce(current_setting('app.tenant', true), ''), to_regclass('numbers')")
 	next.wantError("55000", "select lastval()")
 }

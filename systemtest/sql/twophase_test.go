@@ -3,6 +3,7 @@ package sql
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,11 +18,19 @@ var commitSteps = []failpoint.Point{
 
 // A transaction commits on all shards or on none, whoever dies when, and no cached row is left stale (P3, P10).
 func TestTwoPhaseCommit(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	b := openBank(t)
+	short := []string{
+		"refusals", "the sidecar dies when " + string(failpoint.Decided),
+		"s2 dies when " + string(failpoint.Prepared), "a recovery that does not invalidate is found",
+	}
 	run := func(name string, test func(*bank)) {
-		if !t.Run(name, func(t *testing.T) { test(b.in(t)) }) {
+		if !t.Run(name, func(t *testing.T) {
+			if !slices.Contains(short, name) {
+				rig.Soak(t)
+			}
+			test(b.in(t))
+		}) {
 			t.FailNow() // the next would find the cluster in any state
 		}
 	}
@@ -43,7 +52,7 @@ func TestTwoPhaseCommit(t *testing.T) {
 	run("a cache server is down", commitWithoutCache)
 
 	b.awaitNoDecision()
-	must(t, differ("the prepared transactions", b.admin(1, `select gid from pg_prepared_xacts`), "theirs"))
+	rig.Must(t, differ("the prepared transactions", b.admin(1, `select gid from pg_prepared_xacts`), "theirs"))
 }
 
 func killCoordinator(b *bank, step failpoint.Point, decided bool) {
@@ -61,10 +70,11 @@ func killShard(b *bank, shard int, step failpoint.Point, decided bool) {
 	c := b.beginTransfer()
 	b.order(b.coordinator, points{step: holds})
 	await := b.commitUntil(c, step)
-	must(b, b.shards[shard].Kill())
+	rig.Must(b, b.shards[shard].Kill())
 	b.order(b.coordinator, nil)
 	answer := await()
-	must(b, b.shards[shard].Restart(context.Background()))
+	rig.Must(b, b.shards[shard].Restart(context.Background()))
+	b.awaitRecovery(shard)
 	if shard > 0 && step == failpoint.Decided && sqlState(answer) != "08007" {
 		b.Errorf("the answer is %v, although a shard has not committed", answer)
 	}
@@ -82,14 +92,14 @@ func recoverLate(b *bank, invalidates bool) {
 	answer := commitLater(c)()
 	b.awaitDeath(b.coordinator)
 	b.expirePoison()
-	must(b, differ("the prepared transactions", b.admin(2, ownPrepared), "1"))
+	rig.Must(b, differ("the prepared transactions", b.admin(2, ownPrepared), "1"))
 	if invalidates {
 		b.order(b.survivor, nil)
 	} else {
 		b.order(b.survivor, nil, failpoint.Recovery)
 		b.awaitNoDecision()
 		stale := fmt.Sprint([]int{-2 * (b.transfers + 1), b.transfers, b.transfers})
-		must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), stale))
+		rig.Must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), stale))
 		b.order(b.survivor, nil)
 		b.expirePoison()
 	}
@@ -124,16 +134,16 @@ func stuckOrphan(b *bank) {
 	b.admin(1, `revoke app from ringside; grant select on all tables in schema public to ringside`)
 	b.order(b.survivor, nil)
 
-	if out := b.survivor.run("shard", "remove", "s1"); !strings.Contains(out.stderr, "two-phase commit") {
+	if out := b.survivor.Run("shard", "remove", "s1"); !strings.Contains(out.Stderr, "two-phase commit") {
 		b.Errorf("the removal of the deciding shard: %+v", out)
 	}
-	eventually(b, func() error {
-		if out := b.survivor.run("status"); !strings.Contains(out.stdout, `grant app to ringside`) {
+	rig.Eventually(b, func() error {
+		if out := b.survivor.Run("status"); !strings.Contains(out.Stdout, `grant app to ringside`) {
 			return fmt.Errorf("the status lacks the cure: %+v", out)
 		}
 		return nil
 	})
-	if page := b.survivor.page("/metrics"); !strings.Contains(page, "ringside_twophase_unresolved 1\n") {
+	if page := b.survivor.Page("/metrics"); !strings.Contains(page, "ringside_twophase_unresolved 1\n") {
 		b.Error("the metrics lack the orphan")
 	}
 	b.admin(1, `grant app to ringside`)
@@ -145,14 +155,14 @@ func stuckOrphan(b *bank) {
 // commitWithoutCache needs the outbox of each shard.
 func commitWithoutCache(b *bank) {
 	c := b.beginTransfer()
-	for _, server := range b.local.Caches {
-		must(b, server.Pause())
+	for _, server := range b.caches {
+		rig.Must(b, server.Pause())
 	}
 	answer := commitLater(c)()
-	for _, server := range b.local.Caches {
-		must(b, server.Resume())
+	for _, server := range b.caches {
+		rig.Must(b, server.Resume())
 	}
-	must(b, answer)
+	rig.Must(b, answer)
 	b.audit(nil)
 }
 
@@ -173,10 +183,10 @@ func twoPhaseStatements(b *bank) {
 		`declare held cursor with hold for select * from receipt; `, `notify paid; commit`)
 	c.want("7", `fetch held`)
 	c.exec(`close held; drop table receipt`)
-	ctx, cancel := context.WithTimeout(b.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(b.Context(), rig.Limit)
 	defer cancel()
 	_, err := listener.WaitForNotification(ctx)
-	must(b, err)
+	rig.Must(b, err)
 
 	transfer(`begin isolation level repeatable read; `, `commit and chain`)
 	c.want("repeatable read", `show transaction_isolation`)
@@ -190,14 +200,14 @@ func twoPhaseStatements(b *bank) {
 
 	// Too many rows to name, and DDL: both flush.
 	absent := b.keysOn(1, 5000, 1)[0]
-	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), nilReply)
+	b.survivor.Want(rig.NilReply, "GET", fmt.Sprintf("account:%d", absent))
 	c.exec(`insert into accounts select i, 9 from generate_series(5000, 9000) i`)
-	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), "9")
+	b.survivor.Want("9", "GET", fmt.Sprintf("account:%d", absent))
 	c.exec(`delete from accounts where id >= 5000; alter table accounts add note text`)
-	b.survivor.wantGet(fmt.Sprintf("account:%d", absent), nilReply)
+	b.survivor.Want(rig.NilReply, "GET", fmt.Sprintf("account:%d", absent))
 
 	b.awaitNoDecision()
-	page := b.coordinator.page("/metrics")
+	page := b.coordinator.Page("/metrics")
 	for _, line := range []string{`commits_total{outcome="committed"} 8`, `commits_total{outcome="unknown"} 0`} {
 		if !strings.Contains(page, "ringside_twophase_"+line+"\n") {
 			b.Errorf("the metrics lack %s", line)

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
-	t.Parallel()
-	c := sharedReferences.get(t)
+	c := sharedReferences(t)
 	for shard := range c.shards { // each then gives the same names to other OIDs
 		direct := connect(t, c.direct(shard, "app"))
 		for i := range shard {
@@ -26,7 +27,7 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 	home := r.copies[0]
 	oidOf := func(name string) uint32 {
 		oid, err := strconv.ParseUint(home.exec("select $1::text::regtype::oid", name), 10, 32)
-		must(t, err)
+		rig.Must(t, err)
 		return uint32(oid)
 	}
 	tone, tones := oidOf("tone"), oidOf("tone[]")
@@ -39,7 +40,7 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 		app.exec(r.fill("begin; select from pets where id = $c")) // the lookups must leave that shard
 		for _, name := range []string{"tone", "_tone"} {
 			loaded, err := app.LoadType(t.Context(), name)
-			must(t, err)
+			rig.Must(t, err)
 			app.TypeMap().RegisterType(loaded)
 		}
 		app.want(fmt.Sprint(tone), "select 'tone'::regtype::oid")
@@ -56,12 +57,12 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 			n := 0
 			for ; rows.Next(); n++ {
 				var got []string
-				must(t, rows.Scan(&got))
+				rig.Must(t, rows.Scan(&got))
 				if oid := rows.FieldDescriptions()[0].DataTypeOID; oid != tones || !reflect.DeepEqual(got, want) {
 					t.Errorf("%s: got %v of type %d, want %v of type %d", sql, got, oid, want, tones)
 				}
 			}
-			if must(t, rows.Err()); n == 0 {
+			if rig.Must(t, rows.Err()); n == 0 {
 				t.Errorf("%s: no rows", sql)
 			}
 		}
@@ -84,18 +85,18 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 						bind, &pgproto3.Execute{}, &pgproto3.Sync{}) +
 						w.ask(bind, &pgproto3.Describe{ObjectType: 'P'}, &pgproto3.Execute{}, &pgproto3.Sync{})
 				}
-				must(t, differ(where, ask(w, r.fill(" from pets where "+where)), ask(direct, "")))
+				rig.Must(t, differ(where, ask(w, r.fill(" from pets where "+where)), ask(direct, "")))
 			}
 		}
 		const cursor = "begin; declare c binary cursor for select '{low}'::tone[] %s; fetch c; commit"
-		must(t, differ("a binary cursor", w.query(fmt.Sprintf(cursor, r.fill("from pets where id = $c"))),
+		rig.Must(t, differ("a binary cursor", w.query(fmt.Sprintf(cursor, r.fill("from pets where id = $c"))),
 			direct.query(fmt.Sprintf(cursor, ""))))
 	})
 
 	t.Run("a type that one shard lacks", func(t *testing.T) {
-		app := routingTest{cluster: c.servers.handle(t), client: connect(t, c.endpoint())}
+		app := routingTest{cluster: c.handle(t), client: connect(t, c.endpoint())}
 		app.wantError("0A000", "/* ringside: shard=s2 */ select 'here'::only_0")
-		connect(t, c.first().dsn("app", "app/s2")).want("here", "select 'here'::only_0")
+		connect(t, dsn(c.First().Postgres, "app", "app/s2")).want("here", "select 'here'::only_0")
 		home.exec("create type at_home as enum ('here')")
 		_, err := app.PgConn().ExecParams(t.Context(), r.fill("select $1 is null from pets where id = $b"),
 			[][]byte{nil}, []uint32{oidOf("at_home")}, nil, nil).Close()

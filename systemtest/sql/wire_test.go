@@ -13,6 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 // A wire is a connection after its start-up, to an endpoint or a shard, on which a test sends messages one by one. It
@@ -28,13 +30,13 @@ type wire struct {
 // dial returns a wire that is closed at the end of the test.
 func dial(t testing.TB, dsn string) *wire {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), rig.Limit)
 	defer cancel()
 	conn, err := pgconn.Connect(ctx, dsn)
-	must(t, err)
-	must(t, conn.SyncConn(ctx))
+	rig.Must(t, err)
+	rig.Must(t, conn.SyncConn(ctx))
 	hijacked, err := conn.Hijack()
-	must(t, err)
+	rig.Must(t, err)
 	hijacked.Frontend = pgproto3.NewFrontend(hijacked.Conn, hijacked.Conn)
 	w := &wire{HijackedConn: hijacked, t: t}
 	t.Cleanup(w.drop)
@@ -50,8 +52,8 @@ func (w *wire) send(messages ...pgproto3.FrontendMessage) {
 	for _, message := range messages {
 		w.Frontend.Send(message)
 	}
-	must(w.t, w.Conn.SetWriteDeadline(time.Now().Add(waitLimit)))
-	must(w.t, w.Frontend.Flush())
+	rig.Must(w.t, w.Conn.SetWriteDeadline(time.Now().Add(rig.Limit)))
+	rig.Must(w.t, w.Frontend.Flush())
 }
 
 // closed stands for the end of the connection among the answers.
@@ -61,18 +63,18 @@ const closed = "Closed"
 func (w *wire) until(prefix string) string {
 	w.t.Helper()
 	answers, err := w.read(prefix)
-	must(w.t, err)
+	rig.Must(w.t, err)
 	return answers
 }
 
 // read is until for any one goroutine.
 func (w *wire) read(prefix string) (string, error) {
-	_ = w.Conn.SetReadDeadline(time.Now().Add(waitLimit)) // it fails on a closed connection, and so does Receive
+	_ = w.Conn.SetReadDeadline(time.Now().Add(rig.Limit)) // it fails on a closed connection, and so does Receive
 	var answers []string
 	for {
 		message, err := w.Frontend.Receive()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return "", fmt.Errorf("no %s within %v, after: %.2000s", prefix, waitLimit, strings.Join(answers, " "))
+			return "", fmt.Errorf("no %s within %v, after: %.2000s", prefix, rig.Limit, strings.Join(answers, " "))
 		}
 		if err != nil {
 			return strings.Join(append(answers, closed), " "), nil
@@ -108,16 +110,33 @@ func (w *wire) query(sql string) string {
 // cancel sends a CancelRequest with the wire's key, and returns when the other side has closed that connection.
 func (w *wire) cancel() {
 	w.t.Helper()
-	conn, err := net.DialTimeout("tcp", w.Conn.RemoteAddr().String(), waitLimit)
-	must(w.t, err)
+	conn, err := net.DialTimeout("tcp", w.Conn.RemoteAddr().String(), rig.Limit)
+	rig.Must(w.t, err)
 	defer conn.Close()
-	must(w.t, conn.SetDeadline(time.Now().Add(waitLimit)))
+	rig.Must(w.t, conn.SetDeadline(time.Now().Add(rig.Limit)))
 	request, err := (&pgproto3.CancelRequest{ProcessID: w.PID, SecretKey: w.SecretKey}).Encode(nil)
-	must(w.t, err)
+	rig.Must(w.t, err)
 	_, err = conn.Write(request)
-	must(w.t, err)
+	rig.Must(w.t, err)
 	_, err = io.Copy(io.Discard, conn)
-	must(w.t, err)
+	rig.Must(w.t, err)
+}
+
+// askAndCancel cancels a statement that waits inside the sidecar, and returns the answer. It keeps cancelling, since a
+// cancel that overtakes its statement does nothing.
+func (w *wire) askAndCancel(query *pgproto3.Query) string {
+	w.t.Helper()
+	w.send(query)
+	answer := make(chan string, 1)
+	go func() {
+		text, _ := w.read("Ready") // a timeout shows as a wrong answer
+		answer <- text
+	}()
+	rig.Within(w.t, 15*time.Second, "the end of the cancelled statement", func() bool {
+		w.cancel()
+		return len(answer) > 0
+	})
+	return <-answer
 }
 
 // describe leaves out what differs between two servers with the same data: process ids, tables' OIDs, and the wording

@@ -4,12 +4,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/rig"
 )
 
 // cachedSchema has the tables whose keyspaces have sql_reads: cached. kinds, pairs, counters and hot are sharded.
@@ -62,36 +63,26 @@ func startCached(t testing.TB) *cluster {
 	return c
 }
 
-// counter returns the value of a series of /metrics.
-func (s *sidecar) counter(series string) int {
-	s.c.Helper()
-	_, rest, _ := strings.Cut(s.page("/metrics"), "\n"+series+" ")
-	value, _, _ := strings.Cut(rest, "\n")
-	n, err := strconv.ParseFloat(value, 64)
-	must(s.c, err)
-	return int(n)
-}
-
-func (s *sidecar) cachedReads() int { return s.counter("ringside_sql_cached_reads_total") }
+func cachedReads(s *rig.Sidecar) float64 { return s.Metric("ringside_sql_cached_reads_total") }
 
 // raw sends the messages, and returns the bytes of the answers up to ReadyForQuery, one message a line. Of an error or
 // a notice it keeps the SQLSTATE. It leaves out ParameterStatus, which a server may send at any time.
 func (w *wire) raw(messages ...pgproto3.FrontendMessage) string {
 	w.t.Helper()
 	w.send(messages...)
-	must(w.t, w.Conn.SetReadDeadline(time.Now().Add(waitLimit)))
+	rig.Must(w.t, w.Conn.SetReadDeadline(time.Now().Add(rig.Limit)))
 	var answers strings.Builder
 	for header := make([]byte, 5); header[0] != 'Z'; {
 		_, err := io.ReadFull(w.Conn, header)
-		must(w.t, err)
+		rig.Must(w.t, err)
 		body := make([]byte, binary.BigEndian.Uint32(header[1:])-4)
 		_, err = io.ReadFull(w.Conn, body)
-		must(w.t, err)
+		rig.Must(w.t, err)
 		switch header[0] {
 		case 'S':
 		case 'E', 'N':
 			var e pgproto3.ErrorResponse
-			must(w.t, e.Decode(body))
+			rig.Must(w.t, e.Decode(body))
 			fmt.Fprintf(&answers, "%c %s\n", header[0], e.Code)
 		default:
 			fmt.Fprintf(&answers, "%c %q\n", header[0], body)
@@ -103,16 +94,16 @@ func (w *wire) raw(messages ...pgproto3.FrontendMessage) string {
 // twins are a client of a sidecar and one of the shard that has the rows, with the same role and settings.
 type twins struct {
 	t               testing.TB
-	sidecar         *sidecar
+	sidecar         *rig.Sidecar
 	endpoint, shard *wire
 }
 
-func newTwins(t testing.TB, s *sidecar, shard int, user string, setup ...string) twins {
-	t.Helper()
-	w := twins{t, s, dial(t, s.dsn(user, "app")), dial(t, s.c.direct(shard, user))}
+func newTwins(c *cluster, s *rig.Sidecar, shard int, user string, setup ...string) twins {
+	c.Helper()
+	w := twins{c, s, dial(c, dsn(s.Postgres, user, "app")), dial(c, c.direct(shard, user))}
 	for _, sql := range setup {
 		if answer := w.same(msgQuery(sql)); strings.HasPrefix(answer, "E") {
-			t.Fatalf("%s: %s", sql, answer)
+			c.Fatalf("%s: %s", sql, answer)
 		}
 	}
 	return w
@@ -122,16 +113,16 @@ func newTwins(t testing.TB, s *sidecar, shard int, user string, setup ...string)
 func (w twins) same(messages ...pgproto3.FrontendMessage) string {
 	w.t.Helper()
 	got := w.endpoint.raw(messages...)
-	must(w.t, differ(messagesText(messages), got, w.shard.raw(messages...)))
+	rig.Must(w.t, differ(messagesText(messages), got, w.shard.raw(messages...)))
 	return got
 }
 
 // cached is same, repeated until the cache has answered: on a busy machine a shard's confirmation may be late.
 func (w twins) cached(messages ...pgproto3.FrontendMessage) {
 	w.t.Helper()
-	eventually(w.t, func() error {
-		before := w.sidecar.cachedReads()
-		if answer := w.same(messages...); w.sidecar.cachedReads() == before {
+	rig.Eventually(w.t, func() error {
+		before := cachedReads(w.sidecar)
+		if answer := w.same(messages...); cachedReads(w.sidecar) == before {
 			return fmt.Errorf("not from the cache: %s\n%s", messagesText(messages), answer)
 		}
 		return nil
@@ -141,9 +132,9 @@ func (w twins) cached(messages ...pgproto3.FrontendMessage) {
 // uncached is same for messages that the cache must not answer.
 func (w twins) uncached(messages ...pgproto3.FrontendMessage) string {
 	w.t.Helper()
-	before := w.sidecar.cachedReads()
+	before := cachedReads(w.sidecar)
 	answer := w.same(messages...)
-	if w.sidecar.cachedReads() != before {
+	if cachedReads(w.sidecar) != before {
 		w.t.Errorf("from the cache: %s", messagesText(messages))
 	}
 	return answer

@@ -5,34 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
 // resolveLimit is how long a prepared transaction may last while a sidecar and its shards are up.
 const resolveLimit = 10 * time.Second
-
-// failingProgram returns the path of ringside with its points of failure.
-var failingProgram = prepared(func() (string, error) {
-	path := filepath.Join(scratch, "ringside-failpoint")
-	cmd := exec.Command("go", "build", "-pgo=off", "-buildvcs=false", "-ldflags=-w", "-tags", "failpoint", "-o", path,
-		"./cmd/ringside")
-	cmd.Dir = moduleRoot
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return path, nil
-})
 
 // A bank is a cluster of three shards with one account on each. The first sidecar coordinates. The second has no SQL
 // endpoint, and nothing follows the shards' logs, so only its resolver can complete a commit and keep the cache fresh.
@@ -40,11 +26,10 @@ var failingProgram = prepared(func() (string, error) {
 type bank struct {
 	*cluster
 	*bankState
-	coordinator, survivor *sidecar
+	coordinator, survivor *rig.Sidecar
 }
 
 type bankState struct {
-	dir       string
 	orders    int     // how many have been given
 	accounts  []int64 // by shard
 	transfers int     // that are committed
@@ -54,9 +39,8 @@ func openBank(t *testing.T) *bank { return openBankAt(t, false) }
 
 // openBankAt also runs moreSchema before the sidecars start. Later DDL would begin flushes in the middle of the test.
 func openBankAt(t *testing.T, defaultLimits bool, moreSchema ...string) *bank {
-	dir := t.TempDir() // first, so that it outlasts the sidecars, which crash without their orders
 	c := start(t, plan{
-		sidecars: 2, shards: 3, config: "invalidation: off", queryWait: "10s", defaultLimits: defaultLimits,
+		shards: 3, config: "invalidation: off", queryWait: "10s", defaultLimits: defaultLimits,
 		settings: map[string]string{"max_prepared_transactions": "4"},
 		sharded:  map[string]string{"accounts": "id"},
 		schema: `create table accounts (id bigint primary key, balance bigint not null default 0);
@@ -65,44 +49,38 @@ func openBankAt(t *testing.T, defaultLimits bool, moreSchema ...string) *bank {
 			`{ name: account, pattern: "account:{id:int}", table: accounts, value: balance, ttl: 10m, negative_ttl: 10m }`,
 		},
 	})
-	b := (&bank{cluster: c, bankState: &bankState{dir: dir}}).in(t)
+	c.Add()
+	b := (&bank{cluster: c, bankState: &bankState{}}).in(t)
 	for shard := range c.shards {
 		b.accounts = append(b.accounts, c.keysOn(shard, 1, 1)[0])
 		b.admin(shard, fmt.Sprintf(`insert into accounts values (%d)`, b.accounts[shard]))
 	}
 	b.admin(1, `grant app to ringside; alter role ringside nosuperuser`)
-	withoutEndpoint, _, _ := strings.Cut(b.survivor.Extra, "postgres:\n")
-	b.survivor.Extra = withoutEndpoint + c.plan.config
-	for _, s := range b.sidecars {
-		must(t, s.Stop())
-		s.Binary = failingProgram(t)
-		b.launch(s)
-	}
+	b.coordinator.MustStop()
+	b.coordinator.Binary = rig.FailingProgram(t)
+	b.launch(b.coordinator)
+
+	endpoint := c.Plan.SQL
+	c.Plan.SQL, b.survivor.Postgres, b.survivor.Binary = nil, "", b.coordinator.Binary
+	b.launch(b.survivor)
+	c.Plan.SQL = endpoint
 	return b
 }
 
 // in returns the bank for a subtest.
 func (b *bank) in(t testing.TB) *bank {
-	c := b.servers.handle(t)
-	return &bank{cluster: c, bankState: b.bankState, coordinator: c.sidecars[0], survivor: c.sidecars[1]}
+	c := b.handle(t)
+	return &bank{cluster: c, bankState: b.bankState, coordinator: c.Sidecars[0], survivor: c.Sidecars[1]}
 }
 
-// admin runs statements on a shard as a superuser, in a new session, since the shard may have been restarted.
-func (b *bank) admin(shard int, sql string) string {
-	b.Helper()
-	c := connect(b, b.direct(shard, "postgres"))
-	defer c.close()
-	return c.exec(sql)
-}
-
-func (b *bank) ordersFile(s *sidecar) string { return filepath.Join(b.dir, s.Name) }
+func (b *bank) ordersFile(s *rig.Sidecar) string { return filepath.Join(b.Dir, s.Name+".orders") }
 
 // launch starts a sidecar without orders.
-func (b *bank) launch(s *sidecar) {
+func (b *bank) launch(s *rig.Sidecar) {
 	b.Helper()
 	b.writeOrders(s, nil)
-	b.plan.env = []string{failpoint.Environment + "=" + b.ordersFile(s)}
-	must(b, s.Start(b.Context()))
+	b.Plan.Env = []string{failpoint.Environment + "=" + b.ordersFile(s)}
+	s.MustStart()
 }
 
 // points says what a sidecar does where.
@@ -110,30 +88,30 @@ type points = map[failpoint.Point]failpoint.Order
 
 var dies, holds = failpoint.Order{}, failpoint.Order{Hold: true}
 
-func (b *bank) writeOrders(s *sidecar, at points, without ...failpoint.Rule) {
+func (b *bank) writeOrders(s *rig.Sidecar, at points, without ...failpoint.Rule) {
 	b.Helper()
 	b.orders++
 	text, err := json.Marshal(failpoint.Orders{Number: b.orders, At: at, Without: without})
 	file := b.ordersFile(s)
-	must(b, errors.Join(err, os.RemoveAll(file+failpoint.Held), os.WriteFile(file+".next", text, 0o600),
+	rig.Must(b, errors.Join(err, os.RemoveAll(file+failpoint.Held), os.WriteFile(file+".next", text, 0o600),
 		os.Rename(file+".next", file)))
 }
 
 // order replaces a sidecar's orders, which lets go whoever it holds.
-func (b *bank) order(s *sidecar, at points, without ...failpoint.Rule) {
+func (b *bank) order(s *rig.Sidecar, at points, without ...failpoint.Rule) {
 	b.Helper()
 	b.writeOrders(s, at, without...)
 	b.awaitFile(b.ordersFile(s)+failpoint.Seen, strconv.Itoa(b.orders))
 }
 
-func (b *bank) awaitHeld(s *sidecar, p failpoint.Point) {
+func (b *bank) awaitHeld(s *rig.Sidecar, p failpoint.Point) {
 	b.Helper()
 	b.awaitFile(b.ordersFile(s)+failpoint.Held, string(p))
 }
 
 func (b *bank) awaitFile(path, want string) {
 	b.Helper()
-	eventually(b, func() error {
+	rig.Eventually(b, func() error {
 		text, err := os.ReadFile(path)
 		return errors.Join(err, differ(path, string(text), want))
 	})
@@ -142,7 +120,7 @@ func (b *bank) awaitFile(path, want string) {
 // awaitPhase returns when all shards are in a phase of the catalog's epoch.
 func (b *bank) awaitPhase(phase shard.Phase) {
 	b.Helper()
-	eventually(b, func() (err error) {
+	rig.Eventually(b, func() (err error) {
 		epoch := b.admin(0, `select epoch from ringside.catalog`)
 		sql := fmt.Sprintf(`select epoch from ringside.view where phase = %d`, phase)
 		for i := range b.shards {
@@ -152,13 +130,9 @@ func (b *bank) awaitPhase(phase shard.Phase) {
 	})
 }
 
-func (b *bank) awaitDeath(s *sidecar) {
+func (b *bank) awaitDeath(s *rig.Sidecar) {
 	b.Helper()
-	select {
-	case <-s.Done():
-	case <-time.After(waitLimit):
-		b.Fatalf("%s has not died", s.Name)
-	}
+	rig.Await(b, "the death of "+s.Name, func() bool { return !s.Running() })
 }
 
 // transferSQL takes 2 from the first account, and gives 1 to each of the others. The last statement is not the deciding
@@ -173,10 +147,7 @@ func (b *bank) beginTransfer() *client {
 	b.Helper()
 	b.wantFresh()
 	c := connect(b, b.endpoint())
-	eventually(b, func() error { // the sidecar may not have noticed yet that a shard is back
-		_, err := c.try(`rollback; begin; ` + b.transferSQL())
-		return err
-	})
+	c.exec(`begin; ` + b.transferSQL())
 	return c
 }
 
@@ -195,7 +166,7 @@ func (b *bank) commitUntil(c *client, at failpoint.Point) func() error {
 	b.Helper()
 	began, answer := time.Now(), make(chan error, 1)
 	go func() { answer <- commitLater(c)() }()
-	eventually(b, func() error {
+	rig.Eventually(b, func() error {
 		if len(answer) > 0 {
 			b.Fatalf("COMMIT has ended before %q, after %v: %v", at, time.Since(began), <-answer)
 		}
@@ -214,14 +185,17 @@ func (b *bank) awaitResolved() {
 	began := time.Now()
 	for shard := range b.shards {
 		c := connect(b, b.direct(shard, "postgres"))
-		for c.exec(ownPrepared) != "0" {
-			if time.Since(began) > resolveLimit {
-				b.Fatalf("%s has a prepared transaction after %v", b.shards[shard].Name, resolveLimit)
-			}
-			time.Sleep(25 * time.Millisecond)
-		}
+		rig.Within(b, resolveLimit-time.Since(began), "no prepared transaction on "+b.shards[shard].Name,
+			func() bool { return c.exec(ownPrepared) == "0" })
 		c.close()
 	}
+}
+
+// awaitRecovery follows the return of a shard.
+func (b *bank) awaitRecovery(shard int) {
+	b.Helper()
+	b.awaitResolved()
+	b.awaitShardServed(shard)
 }
 
 func (b *bank) awaitNoDecision() {
@@ -242,7 +216,7 @@ func (b *bank) balances() (all []string) {
 func (b *bank) cachedBalances() (all []string) {
 	b.Helper()
 	for _, id := range b.accounts {
-		all = append(all, b.survivor.get(fmt.Sprintf("account:%d", id)))
+		all = append(all, b.survivor.Try("GET", fmt.Sprintf("account:%d", id)))
 	}
 	return all
 }
@@ -254,7 +228,7 @@ func balancesAfter(transfers int) string {
 // wantFresh fails unless the cache has the balances after all committed transfers.
 func (b *bank) wantFresh() {
 	b.Helper()
-	must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), balancesAfter(b.transfers)))
+	rig.Must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), balancesAfter(b.transfers)))
 }
 
 // audit follows a transfer whose COMMIT has got answer. It fails unless the transfer is on all shards or on none, as
@@ -278,13 +252,13 @@ func (b *bank) audit(answer error) (committed bool) {
 // expirePoison does what time would do to the accounts' entries, and has a reader cache what the shards show now.
 func (b *bank) expirePoison() {
 	b.Helper()
-	for _, server := range b.local.Caches {
-		c := redis.NewClient(&redis.Options{Addr: server.Addr(), ReadTimeout: waitLimit})
+	for _, server := range b.caches {
+		c := rig.DialRedis(b, server.Addr(), 0).Client
 		names, err := c.Keys(b.Context(), cache.Prefix+"*account:*").Result()
 		if len(names) > 0 {
 			err = c.Del(b.Context(), names...).Err()
 		}
-		must(b, errors.Join(err, c.Close()))
+		rig.Must(b, err)
 	}
 	b.cachedBalances()
 }

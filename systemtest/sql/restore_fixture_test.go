@@ -1,33 +1,31 @@
 package sql
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/cache"
+	"ringside/internal/rig"
 )
 
 const restoredAccounts = 40
 
-// A restoreRig is a cluster of two shards at default limits. Its accounts are cached, also near, and sum to 0.
-type restoreRig struct {
+// A restoreCluster is a cluster of two shards at default limits. Its accounts are cached, also near, and sum to 0.
+type restoreCluster struct {
 	*cluster
 	dataDirs []string // by shard
 }
 
-func startRestoreRig(t *testing.T, p plan) *restoreRig {
+func startRestoreCluster(t *testing.T, p plan) *restoreCluster {
 	p.shards, p.defaultLimits, p.sharded = 2, true, map[string]string{"accounts": "id"}
 	p.schema = `create table accounts (id bigint primary key, balance bigint not null default 0)`
 	p.keyspaces = []string{
 		`{ name: account, pattern: "account:{id:int}", table: accounts, value: balance, ttl: 10m, near: 5ms }`,
 	}
-	r := &restoreRig{cluster: start(t, p)}
+	r := &restoreCluster{cluster: start(t, p)}
 	for shard := range r.shards {
 		r.dataDirs = append(r.dataDirs, r.admin(shard, `show data_directory`))
 	}
@@ -36,18 +34,12 @@ func startRestoreRig(t *testing.T, p plan) *restoreRig {
 	return r
 }
 
-func (r *restoreRig) in(t *testing.T) *restoreRig { return &restoreRig{r.handle(t), r.dataDirs} }
-
-// admin runs statements on a shard as a superuser, in a new session.
-func (r *restoreRig) admin(shard int, sql string) string {
-	r.Helper()
-	c := connect(r, r.direct(shard, "postgres"))
-	defer c.close()
-	return c.exec(sql)
+func (r *restoreCluster) in(t *testing.T) *restoreCluster {
+	return &restoreCluster{r.handle(t), r.dataDirs}
 }
 
 // write runs statements through the endpoint, once no flush is under way.
-func (r *restoreRig) write(sql string) {
+func (r *restoreCluster) write(sql string) {
 	r.Helper()
 	r.awaitViews()
 	c := connect(r, r.endpoint())
@@ -56,40 +48,39 @@ func (r *restoreRig) write(sql string) {
 }
 
 // awaitViews returns when the catalog and all shards are at the first sidecar's epoch.
-func (r *restoreRig) awaitViews() {
+func (r *restoreCluster) awaitViews() {
 	r.Helper()
-	eventually(r, func() error {
-		var t struct{ Epoch uint64 }
-		must(r, json.Unmarshal([]byte(r.first().page("/topology")), &t))
+	rig.Eventually(r, func() error {
+		t := rig.Decode[struct{ Epoch uint64 }](r, r.First().Page("/topology"))
 		const done = `select epoch from ringside.view where phase = 3`
 		got := []string{r.admin(0, `select epoch from ringside.catalog`), r.admin(0, done), r.admin(1, done)}
 		return differ("the epochs", fmt.Sprint(got), fmt.Sprint([]uint64{t.Epoch, t.Epoch, t.Epoch}))
 	})
 }
 
-func (r *restoreRig) stopSidecars() {
+func (r *restoreCluster) stopSidecars() {
 	r.Helper()
-	for _, s := range r.sidecars {
-		must(r, s.Stop())
+	for _, s := range r.Sidecars {
+		s.MustStop()
 	}
 }
 
-func (r *restoreRig) startSidecars() {
+func (r *restoreCluster) startSidecars() {
 	r.Helper()
-	for _, s := range r.sidecars {
-		must(r, s.Start(r.Context()))
+	for _, s := range r.Sidecars {
+		s.MustStart()
 	}
 }
 
-func (r *restoreRig) removeSidecarData() {
+func (r *restoreCluster) removeSidecarData() {
 	r.Helper()
-	for _, s := range r.sidecars {
-		must(r, os.RemoveAll(filepath.Join(r.local.Dir, s.Name)))
+	for _, s := range r.Sidecars {
+		rig.Must(r, os.RemoveAll(filepath.Join(r.Dir, s.Name)))
 	}
 }
 
 // rows returns what the shards have, by key.
-func (r *restoreRig) rows() map[string]string {
+func (r *restoreCluster) rows() map[string]string {
 	r.Helper()
 	all := map[string]string{}
 	for shard := range r.shards {
@@ -107,21 +98,21 @@ func (r *restoreRig) rows() map[string]string {
 }
 
 // wantGets fails unless each sidecar's next GET of each row gives that value.
-func (r *restoreRig) wantGets(rows map[string]string) {
+func (r *restoreCluster) wantGets(rows map[string]string) {
 	r.Helper()
-	for _, s := range r.sidecars {
+	for _, s := range r.Sidecars {
 		for key, value := range rows {
-			s.wantGet(key, value)
+			s.Want(value, "GET", key)
 		}
 	}
 }
 
 // wantFreshUntilCached reads all rows until the cache serves them, and fails at the first that is not its shard's.
-func (r *restoreRig) wantFreshUntilCached() {
+func (r *restoreCluster) wantFreshUntilCached() {
 	r.Helper()
 	rows := r.rows()
 	loads := func() (counts string) {
-		for line := range strings.Lines(r.first().page("/metrics")) {
+		for line := range strings.Lines(r.First().Page("/metrics")) {
 			if strings.Contains(line, "_count{") && strings.Contains(line, `"load"`) {
 				counts += line
 			}
@@ -131,24 +122,22 @@ func (r *restoreRig) wantFreshUntilCached() {
 		}
 		return counts
 	}
-	eventually(r, func() error {
-		before, near := loads(), nearHits(r.first())
+	rig.Eventually(r, func() error {
+		before, near := loads(), nearHits(r.First())
 		r.wantGets(rows)
-		if nearHits(r.first()) == near {
-			return fmt.Errorf("no near copy was served: %s", near)
+		if nearHits(r.First()) == near {
+			return fmt.Errorf("no near copy was served after the first %v", near)
 		}
 		return differ("the loads", loads(), before)
 	})
 }
 
 // highestFlush returns the highest flush generation in the name of any entry.
-func (r *restoreRig) highestFlush() (highest uint64) {
+func (r *restoreCluster) highestFlush() (highest uint64) {
 	r.Helper()
-	for _, server := range r.local.Caches {
-		c := redis.NewClient(&redis.Options{Addr: server.Addr(), ReadTimeout: waitLimit})
-		names, err := c.Keys(r.Context(), cache.Prefix+"*").Result()
-		must(r, err)
-		must(r, c.Close())
+	for _, server := range r.caches {
+		names, err := rig.DialRedis(r, server.Addr(), 0).Client.Keys(r.Context(), cache.Prefix+"*").Result()
+		rig.Must(r, err)
 		for _, name := range names {
 			_, flush, _, _ := cache.ParseName(name)
 			highest = max(highest, flush)
