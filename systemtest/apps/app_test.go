@@ -9,9 +9,10 @@ import (
 	"testing"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
-// An app is a running program of testdata, or a command of ringside.
+// An app is a running program of testdata.
 type app struct {
 	*childproc.Process
 	t      *testing.T
@@ -23,17 +24,17 @@ type app struct {
 func startApp(t *testing.T, command []string, env ...string) *app {
 	t.Helper()
 	programsEnd, input, err := os.Pipe()
-	must(t, err)
+	rig.Must(t, err)
 	a := &app{t: t, input: input}
 	a.Process, err = childproc.Start(childproc.Options{
 		Path: command[0], Args: command[1:], Env: append(os.Environ(), env...),
 		Log: &a.output, Files: []*os.File{programsEnd},
 	})
-	must(t, errors.Join(err, programsEnd.Close()))
+	rig.Must(t, errors.Join(err, programsEnd.Close()))
 	t.Cleanup(func() {
 		_ = input.Close() // the test may have closed it
 		if a.Running() {
-			must(t, a.KillTree())
+			rig.Must(t, a.KillTree())
 		}
 		if t.Failed() {
 			t.Logf("%q printed:\n%s", command, a.Output())
@@ -45,8 +46,8 @@ func startApp(t *testing.T, command []string, env ...string) *app {
 // wait returns when the program has ended with status 0.
 func (a *app) wait() {
 	a.t.Helper()
-	await(a.t, "the program has ended", func() bool { return !a.Running() })
-	must(a.t, a.Err())
+	rig.Await(a.t, "the program has ended", func() bool { return !a.Running() })
+	rig.Must(a.t, a.Err())
 }
 
 // A transcript collects what a program prints. It may be read meanwhile.

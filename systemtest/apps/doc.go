@@ -6,6 +6,6 @@
 //	jobs_test.go        Sidekiq and BullMQ run each job once while their database moves and sidecars restart
 //	stop_test.go        a sidecar that stops passes on every element that a blocking command has popped
 //
-// The other files are the rig. The applications are in testdata. npm and the go command fetch the libraries of Node.js
+// `make soak` runs them all. The applications are in testdata. npm and the go command fetch the libraries of Node.js
 // and Go in the locked versions; `scripts/setup queues` installs those of Ruby and Python.
 package apps

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // leastJobs is how many jobs each library runs at least. It runs more if they are not enough to keep it busy until the
@@ -81,7 +81,7 @@ func (q *jobQueue) ran() int { return strings.Count(q.worker.output.String(), "r
 func (q *jobQueue) runUntil(goal int) {
 	q.t.Helper()
 	for n := q.ran(); n < goal; n = q.ran() {
-		await(q.t, fmt.Sprintf("%s has run more than %d jobs", q.library, n), func() bool {
+		rig.Await(q.t, fmt.Sprintf("%s has run more than %d jobs", q.library, n), func() bool {
 			if !q.worker.Running() || !q.producer.Running() && q.producer.Err() != nil {
 				q.t.Fatalf("%s: the worker or the producer has exited", q.library)
 			}
@@ -94,10 +94,10 @@ func (q *jobQueue) runUntil(goal int) {
 func (q *jobQueue) finish() {
 	q.t.Helper()
 	ordered := q.stopOrdering()
-	must(q.t, q.producer.input.Close())
+	rig.Must(q.t, q.producer.input.Close())
 	q.producer.wait()
 	q.runUntil(ordered)
-	must(q.t, q.worker.Signal(syscall.SIGTERM))
+	rig.Must(q.t, q.worker.Signal(syscall.SIGTERM))
 	q.worker.wait()
 
 	lines := map[string]int{}
@@ -120,6 +120,7 @@ func (q *jobQueue) finish() {
 }
 
 func TestJobsSurviveMovesAndRestarts(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, s := range []setting{defaults, whole} {
 		t.Run(s.name, func(t *testing.T) {
@@ -140,7 +141,7 @@ func runJobs(t *testing.T, s setting) {
 	}
 	rounds := []struct {
 		ahead            int64
-		asked, restarted *localcluster.Sidecar
+		asked, restarted *rig.Sidecar
 	}{
 		{backlog, ofWorkers, nil},
 		{noBacklog, ofProducers, nil},
@@ -150,13 +151,14 @@ func runJobs(t *testing.T, s setting) {
 	}
 	for i, round := range rounds {
 		advance(queues, i*leastJobs/len(rounds), round.ahead)
-		destination := c.Caches[(c.serverOfQueues(s.db)+1)%len(c.Caches)]
+		destination := c.Caches[(serverOfQueues(t, c, s.db)+1)%len(c.Caches)]
 		before := ranBy(queues)
-		moved := c.begin(round.asked, "database", "move", strconv.Itoa(s.db), "--to", destination.Name, "--wait")
+		moved := round.asked.Begin("database", "move", strconv.Itoa(s.db), "--to", destination.Name, "--wait")
 		if round.restarted != nil {
-			c.restart(round.restarted)
+			round.restarted.MustStop()
+			round.restarted.MustStart()
 		}
-		moved()
+		moved().Succeeds()
 		after := ranBy(queues)
 		t.Logf("during the move to %s the numbers of jobs went from %d to %d", destination.Name, before, after)
 
@@ -164,7 +166,7 @@ func runJobs(t *testing.T, s setting) {
 		if round.restarted == nil && (after[0] == before[0] || after[1] == before[1]) {
 			t.Error("a worker ran no job during the move")
 		}
-		if got := c.Caches[c.serverOfQueues(s.db)]; got != destination {
+		if got := c.Caches[serverOfQueues(t, c, s.db)]; got != destination {
 			t.Fatalf("the queues are on %s, want %s", got.Name, destination.Name)
 		}
 	}
@@ -198,18 +200,18 @@ func ranBy(queues []*jobQueue) (counts []int) {
 }
 
 // serverOfQueues returns the index of the one cache server that has keys of the two libraries.
-func (c cluster) serverOfQueues(db int) int {
-	c.t.Helper()
+func serverOfQueues(t *testing.T, c *rig.Cluster, db int) int {
+	t.Helper()
 	var found []int
 	for i, server := range c.Caches {
-		n, err := connect(c.t, server.Addr(), db).Exists(c.t.Context(), "queues", "bull:jobs:meta").Result()
-		must(c.t, err)
+		n, err := rig.DialRedis(t, server.Addr(), db).Client.Exists(t.Context(), "queues", "bull:jobs:meta").Result()
+		rig.Must(t, err)
 		if n > 0 {
 			found = append(found, i)
 		}
 	}
 	if len(found) != 1 {
-		c.t.Fatalf("the servers with the indexes %d have keys of the queues, want one server", found)
+		t.Fatalf("the servers with the indexes %d have keys of the queues, want one server", found)
 	}
 	return found[0]
 }

@@ -59,7 +59,7 @@ serverSideEmitWithAck a b c
 `,
 }, {
 	library: "rueidis",
-	command: func(t *testing.T) []string { return []string{rueidisApp(t)} },
+	command: func(t *testing.T) []string { return []string{rig.Build(t, "rueidis", "testdata/rueidis")} },
 	prints: `profile Ada
 profile Grace
 profile Edsger
@@ -70,6 +70,7 @@ user:1 Edsger
 }}
 
 func TestQuickStarts(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	// The control: it shows that a failure below is ringside's, and not that of a library's version.
 	t.Run("one Redis", func(t *testing.T) {

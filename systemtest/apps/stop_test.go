@@ -7,16 +7,19 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Sidekiq fetches with a plain BRPOP, so the reply is the only copy of a job. Half of the consumers have a backlog,
 // and the others mostly wait on the server.
 func TestStoppingSidecarLosesNoPoppedElement(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	const rounds, queues, consumersPerQueue = 4, 4, 4
 	c := startCluster(t, defaults)
 	stopping := c.Sidecars[1]
-	producer := connect(t, c.Sidecars[0].Redis, 0)
+	producer := rig.DialRedis(t, c.Sidecars[0].Redis, 0).Client
 
 	for round := range rounds {
 		var pushed, popped atomic.Int64
@@ -37,7 +40,7 @@ func TestStoppingSidecarLosesNoPoppedElement(t *testing.T) {
 				}
 			})
 			for range consumersPerQueue {
-				consumer := connect(t, stopping.Redis, 0)
+				consumer := rig.DialRedis(t, stopping.Redis, 0).Client
 				consuming.Go(func() {
 					for consumer.BRPop(t.Context(), 0, key).Err() == nil {
 						popped.Add(1)
@@ -46,23 +49,23 @@ func TestStoppingSidecarLosesNoPoppedElement(t *testing.T) {
 			}
 		}
 
-		await(t, "the consumers are at work", func() bool { return popped.Load() > 500 })
+		rig.Await(t, "the consumers are at work", func() bool { return popped.Load() > 500 })
 		err := stopping.Stop()
 		consuming.Wait()
 		stopProducing()
 		producing.Wait()
-		must(t, err)
+		rig.Must(t, err)
 
 		var left int64
 		for _, key := range keys {
 			n, err := producer.LLen(t.Context(), key).Result()
-			must(t, err)
+			rig.Must(t, err)
 			left += n
 		}
 		if popped.Load()+left != pushed.Load() {
 			t.Errorf("round %d: of %d elements, the consumers got %d and the lists have %d: %d are lost",
 				round, pushed.Load(), popped.Load(), left, pushed.Load()-popped.Load()-left)
 		}
-		must(t, stopping.Start(t.Context()))
+		rig.Must(t, stopping.Start(t.Context()))
 	}
 }
