@@ -2,7 +2,6 @@ package compat
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,16 +10,16 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
-// request asks a sidecar's admin address. It follows no redirect.
-func request(s *localcluster.Sidecar, method, path, token, body string) (status int, answer []byte, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+// request is for what Sidecar.Page does not do: it posts, returns the status, and follows no redirect.
+func request(s *rig.Sidecar, method, path, token, body string) (status int, answer string, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), rig.Limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.Admin+path, strings.NewReader(body))
 	if err != nil {
-		return 0, nil, err
+		return 0, "", err
 	}
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
@@ -28,40 +27,19 @@ func request(s *localcluster.Sidecar, method, path, token, body string) (status 
 	}
 	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
-		return 0, nil, err
+		return 0, "", err
 	}
-	answer, err = io.ReadAll(res.Body)
-	return res.StatusCode, answer, errors.Join(err, res.Body.Close())
-}
-
-// get returns the answer of a route, once that is a success.
-func get(t *testing.T, s *localcluster.Sidecar, path string) (answer []byte) {
-	t.Helper()
-	eventually(t, func() (err error) {
-		var status int
-		if status, answer, err = request(s, http.MethodGet, path, "", ""); err == nil && status != http.StatusOK {
-			err = fmt.Errorf("%s%s: %d %s", s.Name, path, status, answer)
-		}
-		return err
-	})
-	return answer
-}
-
-func decode[T any](t *testing.T, text []byte) (value T) {
-	t.Helper()
-	if err := json.Unmarshal(text, &value); err != nil {
-		t.Fatalf("%v: %.300s", err, text)
-	}
-	return value
+	text, err := io.ReadAll(res.Body)
+	return res.StatusCode, string(text), errors.Join(err, res.Body.Close())
 }
 
 // member is a line of /members.
 type member struct{ Name, State, Version, Digest string }
 
 // memberOf returns what a sidecar says of another one; the zero value if it does not know that one.
-func memberOf(t *testing.T, s *localcluster.Sidecar, name string) member {
+func memberOf(t *testing.T, s *rig.Sidecar, name string) member {
 	t.Helper()
-	all := decode[struct{ Members []member }](t, get(t, s, "/members")).Members
+	all := rig.Decode[struct{ Members []member }](t, s.Page("/members")).Members
 	if i := slices.IndexFunc(all, func(m member) bool { return m.Name == name }); i >= 0 {
 		return all[i]
 	}
@@ -72,8 +50,12 @@ func memberOf(t *testing.T, s *localcluster.Sidecar, name string) member {
 type progress struct {
 	Changing bool
 	Summary  string
-	Servers  []struct{ Name, State string }
-	Lost     []struct{ From string }
+	Servers  []struct {
+		Name, State string
+		Well        bool
+	}
+	Shards []struct{ Epoch, Down int }
+	Lost   []struct{ From string }
 }
 
 // ring lists the cache servers, such as "c1=draining c2=active".
@@ -85,15 +67,15 @@ func (p progress) ring() string {
 	return strings.Join(states, " ")
 }
 
-func progressOf(t *testing.T, s *localcluster.Sidecar) progress {
+func progressOf(t *testing.T, s *rig.Sidecar) progress {
 	t.Helper()
-	return decode[progress](t, get(t, s, "/changes"))
+	return rig.Decode[progress](t, s.Page("/changes"))
 }
 
 // settle waits until the sidecars see each other alive, have one topology, and carry out no change.
-func settle(t *testing.T, sidecars ...*localcluster.Sidecar) {
+func settle(t *testing.T, sidecars ...*rig.Sidecar) {
 	t.Helper()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		digest := memberOf(t, sidecars[0], sidecars[0].Name).Digest
 		for _, s := range sidecars {
 			if p := progressOf(t, s); p.Changing {
@@ -110,11 +92,29 @@ func settle(t *testing.T, sidecars ...*localcluster.Sidecar) {
 }
 
 // wantRing fails unless each sidecar has the cache servers in these states, and knows of no lost keys.
-func wantRing(t *testing.T, states string, sidecars ...*localcluster.Sidecar) {
+func wantRing(t *testing.T, states string, sidecars ...*rig.Sidecar) {
 	t.Helper()
 	for _, s := range sidecars {
 		if p := progressOf(t, s); p.ring() != states || len(p.Lost) > 0 {
 			t.Fatalf("%s has the servers %s and the losses %v, want %s and none", s.Name, p.ring(), p.Lost, states)
 		}
 	}
+}
+
+// awaitServers waits until a sidecar has heard from all servers. A release says that it is ready before that.
+func awaitServers(t *testing.T, s *rig.Sidecar) {
+	t.Helper()
+	rig.Eventually(t, func() error {
+		p, heard := progressOf(t, s), true
+		for _, server := range p.Servers {
+			heard = heard && server.Well
+		}
+		for _, shard := range p.Shards {
+			heard = heard && shard.Epoch > 0 && shard.Down == 0
+		}
+		if !heard {
+			return fmt.Errorf("%s has not heard from all servers: %+v", s.Name, p)
+		}
+		return nil
+	})
 }

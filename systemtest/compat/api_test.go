@@ -13,11 +13,11 @@ import (
 // Guards that a program which imports the release's packages compiles with the present ones, and writes the same JSON.
 func TestExportedGoNamesAreStillThere(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release, present *build) {
-		before := release.load(t, "./...")
+		before := release.public
 		if before.lookup("ringside/sidecar", "New") == nil {
 			t.Fatalf("the release's %d packages lack sidecar.New: they were not read properly", len(before))
 		}
-		for _, fault := range incompatibilities(before, present.load(t, "./...")) {
+		for _, fault := range incompatibilities(before, present.public) {
 			t.Error(fault)
 		}
 	})

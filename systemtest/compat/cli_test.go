@@ -16,7 +16,7 @@ func TestCommandsAndFlagsAreStillThere(t *testing.T) {
 		for command, help := range commandsOf(t, release, "") {
 			args := append(strings.Fields(command), "--help")
 			required := readHelp(before, command, help)
-			for _, flag := range readHelp(after, command, present.run(t, nil, args...).stdout) {
+			for _, flag := range readHelp(after, command, present.run(t, nil, args...).Stdout) {
 				if !slices.Contains(required, flag) {
 					t.Errorf("%s requires%s, which the release does not", command, flag)
 				}
@@ -37,7 +37,7 @@ var (
 // commandsOf returns the help of each command that can be run, such as "cache add", at or below a command. No release
 // has hidden ones.
 func commandsOf(t *testing.T, b *build, command string) map[string]string {
-	help := b.mustRun(t, nil, append(strings.Fields(command), "--help")...)
+	help := b.run(t, nil, append(strings.Fields(command), "--help")...).Succeeds().Stdout
 	if usage, _, _ := strings.Cut(help, "\n"); !strings.Contains(usage, "<command>") {
 		return map[string]string{command: help}
 	}

@@ -36,7 +36,7 @@ func TestTheReferenceConfigurationOfTheReleaseIsAccepted(t *testing.T) {
 			}
 		}
 		for _, b := range []*build{release, present} {
-			b.mustRun(t, env, "check-config", filepath.Join(release.source, reference))
+			b.run(t, env, "check-config", filepath.Join(release.source, reference)).Succeeds()
 		}
 	})
 }

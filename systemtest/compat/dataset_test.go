@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // An entry is one key: the commands that write it, and the command that reads it with its right reply.
 type entry struct {
-	writes [][]string
-	read   []string
+	db     int
+	writes []string
+	read   string
 	want   string
 }
 
@@ -21,12 +22,19 @@ type entry struct {
 type dataset []entry
 
 func newEntry(read, want string, writes ...string) entry {
-	e := entry{read: strings.Fields(read), want: want}
-	for _, write := range writes {
-		e.writes = append(e.writes, strings.Fields(write))
-	}
-	return e
+	return entry{writes: writes, read: read, want: want}
 }
+
+// send sends a command, whose arguments have no spaces, once.
+func send(c *rig.RedisClient, command string) (reply string) {
+	var args []any
+	for arg := range strings.FieldsSeq(command) {
+		args = append(args, arg)
+	}
+	return c.Try(args...)
+}
+
+func isError(reply string) bool { return strings.HasPrefix(reply, "-") }
 
 // plainKeys has n keys of each type, named after the group. Another value overwrites the same keys.
 func plainKeys(group, value string, n int) (d dataset) {
@@ -40,10 +48,10 @@ func plainKeys(group, value string, n int) (d dataset) {
 			d = append(d, newEntry(fill(read), fill(want), writes...))
 		}
 		add("GET string:$id", "$value", "SET string:$id $value")
-		add("HGETALL hash:{$id}", "f $value", "HSET hash:{$id} f $value")
-		add("LRANGE list:{$id} 0 -1", "a $value", "RPUSH list:{$id} a $value", "LTRIM list:{$id} -2 -1")
-		add("SMEMBERS set:$id", "$value", "DEL set:$id", "SADD set:$id $value")
-		add("ZRANGE zset:$id 0 -1 WITHSCORES", "$value 7", "DEL zset:$id", "ZADD zset:$id 7 $value")
+		add("HGETALL hash:{$id}", "[f $value]", "HSET hash:{$id} f $value")
+		add("LRANGE list:{$id} 0 -1", "[a $value]", "RPUSH list:{$id} a $value", "LTRIM list:{$id} -2 -1")
+		add("SMEMBERS set:$id", "[$value]", "DEL set:$id", "SADD set:$id $value")
+		add("ZRANGE zset:$id 0 -1 WITHSCORES", "[$value 7]", "DEL zset:$id", "ZADD zset:$id 7 $value")
 		add("GET session:$id", "$value", "SET session:$id $value EX 3600")
 		// XX answers 0 for a key that has lost its TTL. The reply of TTL itself would depend on the clock.
 		add("EXPIRE session:$id 3600 XX", "1")
@@ -53,8 +61,11 @@ func plainKeys(group, value string, n int) (d dataset) {
 
 // inDatabase1 has the same keys in database 1, which is whole.
 func (d dataset) inDatabase1() dataset {
-	return slices.Concat(dataset{newEntry("SELECT 1", "OK", "SELECT 1")}, d,
-		dataset{newEntry("SELECT 0", "OK", "SELECT 0")})
+	d = slices.Clone(d)
+	for i := range d {
+		d[i].db = 1
+	}
+	return d
 }
 
 // nearKey is a plain key with the prefix for which storeFormat2 turns the near cache on.
@@ -72,7 +83,7 @@ func rows(first int, value string, n int) (d dataset) {
 			newEntry("HGET "+order+" item", text, "HSET "+order+" item "+text))
 	}
 	deleted := fmt.Sprintf("user:%d", first+n)
-	return append(d, newEntry("GET "+deleted, nilReply, "HSET "+deleted+" name gone", "DEL "+deleted))
+	return append(d, newEntry("GET "+deleted, rig.NilReply, "HSET "+deleted+" name gone", "DEL "+deleted))
 }
 
 // loadedRows are the rows that were put into the shards directly, and that no test writes.
@@ -105,31 +116,38 @@ func (c *cluster) loaded() dataset {
 	return nil
 }
 
-func (d dataset) write(t *testing.T, s *localcluster.Sidecar) {
+// each calls visit with each entry and a client of its database.
+func (d dataset) each(t *testing.T, s *rig.Sidecar, visit func(entry, *rig.RedisClient)) {
 	t.Helper()
-	c := dial(t, s.Redis)
-	defer c.close()
+	clients := []*rig.RedisClient{s.RedisClient, rig.DialRedis(t, s.Redis, 1)}
+	defer clients[1].Client.Close()
 	for _, e := range d {
-		for _, command := range e.writes {
-			if reply := c.do(t, command...); isError(reply) {
-				t.Fatalf("%q through %s: %s", command, s.Name, reply)
-			}
-		}
+		visit(e, clients[e.db])
 	}
 }
 
-// check reads everything through each sidecar, which leaves the rows cached. A wrong value is not read a second time.
-func (d dataset) check(t *testing.T, sidecars ...*localcluster.Sidecar) {
+func (d dataset) write(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
-	for _, s := range sidecars {
-		c := dial(t, s.Redis)
-		var wrong []string
-		for _, e := range d {
-			if got := c.do(t, e.read...); got != e.want {
-				wrong = append(wrong, fmt.Sprintf("%q: got %s, want %s", e.read, got, e.want))
+	d.each(t, s, func(e entry, c *rig.RedisClient) {
+		t.Helper()
+		for _, command := range e.writes {
+			if reply := send(c, command); isError(reply) {
+				t.Fatalf("%q through %s: %s", command, s.Name, reply)
 			}
 		}
-		c.close()
+	})
+}
+
+// check reads everything once through each sidecar, which leaves the rows cached.
+func (d dataset) check(t *testing.T, sidecars ...*rig.Sidecar) {
+	t.Helper()
+	for _, s := range sidecars {
+		var wrong []string
+		d.each(t, s, func(e entry, c *rig.RedisClient) {
+			if got := send(c, e.read); got != e.want {
+				wrong = append(wrong, fmt.Sprintf("%q: got %s, want %s", e.read, got, e.want))
+			}
+		})
 		if len(wrong) > 0 {
 			t.Fatalf("%d of %d replies of %s are wrong, first of all %s", len(wrong), len(d), s.Name, wrong[0])
 		}

@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net/url"
@@ -17,37 +16,40 @@ import (
 
 	"ringside/internal/childproc"
 	"ringside/internal/localcluster"
+	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // Guards that demo --dir goes on with the release's folder and leaves its format alone. No plain key is kept: the
 // demo's cache servers keep nothing on disk, so each build also has to take in servers that were restarted.
 func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
-	forEachRelease(t, testDemo)
+	rig.Soak(t)
+	t.Parallel()
+	for _, r := range releases { // one at a time: between two starts a demo's ports look free
+		t.Run(r.name(), func(t *testing.T) { testDemo(t, r) })
+	}
 }
 
-func testDemo(t *testing.T, release, present *build) {
+func testDemo(t *testing.T, r release) {
+	release, present := builds(t, r)
 	o := localcluster.DefaultOptions()
-	o.Dir, o.Caches, o.Sidecars, o.Rows = filepath.Join(scratch, "demo-"+release.version), 2, 1, loadedUsers
-	o.BasePort = reservePorts(t, o)
-	t.Cleanup(func() {
-		if err := os.RemoveAll(o.Dir); err != nil {
-			t.Error(err)
-		}
-	})
+	// The cluster stays empty. The demo uses its log and its directory, which PostgreSQL can enter as another user.
+	c := &cluster{Cluster: rig.NewCluster(t, rig.Plan{}), catalog: true, format: release.format}
+	o.Dir, o.Caches, o.Sidecars, o.Rows = filepath.Join(c.Dir, "demo"), 2, 1, loadedUsers
+	var err error
+	o.BasePort, err = localcluster.FreeBase(o)
+	rig.Must(t, err)
 
-	first := startDemo(t, release, o)
+	first := c.startDemo(t, release, o)
+	awaitServers(t, first.sidecar)
 	stored := slices.Concat(loadedRows(), rows(1000, "release", 10))
 	stored.write(t, first.sidecar)
-	c := &cluster{
-		Cluster: &localcluster.Cluster{Token: first.token},
-		catalog: true, format: release.format, shardDSNs: first.shardDSNs,
-	}
+	c.Token, c.shardDSNs = first.token, first.shardDSNs
 	format2 := c.storeFormat2(t, release, first.sidecar)
-	release.mustRun(t, []string{"RINGSIDE_TOKEN=" + first.token},
-		"cache", "drain", "c2", "--wait", "--admin", first.sidecar.Admin)
+	c.change(t, release, first.sidecar, "cache", "drain", "c2")
 	first.stop(t)
 
-	second := startDemo(t, present, o)
+	second := c.startDemo(t, present, o)
 	wantKept(t, first.fields, second.fields, "demo --json .sidecars[].redis")
 	stored.check(t, second.sidecar)
 	stored = slices.Concat(loadedRows(), rows(1000, "present", 15))
@@ -64,46 +66,48 @@ func testDemo(t *testing.T, release, present *build) {
 	}
 	second.stop(t)
 
-	third := startDemo(t, release, o)
-	stored.check(t, third.sidecar)
+	third := c.startDemo(t, release, o)
 	awaitRestartedCache(t, third.sidecar)
+	stored.check(t, third.sidecar)
 	format2.check(t, third.sidecar)
 	format2.write(t, third.sidecar)
 }
 
 // awaitRestartedCache waits until plain keys are served again, and wants the ring that the release made.
-func awaitRestartedCache(t *testing.T, s *localcluster.Sidecar) {
+func awaitRestartedCache(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
-	plain := plainKeys("demo", "value", 2)
-	eventually(t, func() error {
+	awaitServers(t, s)
+	s.AwaitReply(rig.NilReply, "GET", "absent")
+	rig.Eventually(t, func() error {
 		if p := progressOf(t, s); p.Changing || p.Servers[0].State != "active" {
 			return fmt.Errorf("c1 is not in use: %+v", p)
 		}
 		return nil
 	})
-	plain.write(t, s)
+	plainKeys("demo", "value", 2).write(t, s)
 	wantRing(t, "c1=active c2=draining", s)
 }
 
 // A demo is a running ringside demo.
 type demo struct {
 	process   *childproc.Process
-	sidecar   *localcluster.Sidecar // its name and addresses only
+	sidecar   *rig.Sidecar // its name and addresses only
 	token     string
 	postgres  string // the DSN of its SQL endpoint
 	shardDSNs []string
 	fields    set // of the line that says it is ready
 }
 
-func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
+func (c *cluster) startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	t.Helper()
-	logFile, err := os.Create(filepath.Join(t.TempDir(), "output"))
-	if err != nil {
-		t.Fatal(err)
+	// The builds open each other's data, so they need the same PostgreSQL. The first release looks only in PATH.
+	env := os.Environ()
+	if dir := os.Getenv(realpg.BinVar); dir != "" {
+		env = append(env, "PATH="+dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	}
-	t.Cleanup(func() { checkOutput(t, logFile) })
+	earlier := len(c.Log.Of("demo"))
 	process, err := childproc.Start(childproc.Options{
-		Path: b.binary, Log: logFile, DeathSignal: syscall.SIGTERM,
+		Path: b.binary, Env: env, Log: c.Log.Writer("demo"), DeathSignal: syscall.SIGTERM,
 		Args: []string{
 			"demo", "--json", "--dir", o.Dir, "--base-port", strconv.Itoa(o.BasePort), "--rows", strconv.Itoa(o.Rows),
 			"--caches", strconv.Itoa(o.Caches), "--sidecars", strconv.Itoa(o.Sidecars),
@@ -114,15 +118,18 @@ func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	}
 	d := &demo{process: process, fields: set{}}
 	t.Cleanup(func() { d.stop(t) })
-	line := d.readyLine(t, logFile.Name())
-	ready := decode[struct {
+	line := d.readyLine(t, func() string { return c.Log.Of("demo")[earlier:] })
+	ready := rig.Decode[struct {
 		Sidecars []struct{ Name, Redis, Admin, Postgres string }
 		Shards   []struct{ DSN string }
 		Token    string
 	}](t, line)
 	s := ready.Sidecars[0]
-	d.sidecar, d.token = &localcluster.Sidecar{Name: s.Name, Redis: s.Redis, Admin: s.Admin}, ready.Token
-	d.postgres = s.Postgres
+	d.sidecar = &rig.Sidecar{
+		Sidecar:     &localcluster.Sidecar{Name: s.Name, Redis: s.Redis, Admin: s.Admin},
+		RedisClient: rig.DialRedis(t, s.Redis, 0),
+	}
+	d.token, d.postgres = ready.Token, s.Postgres
 	endpoint, err := url.Parse(s.Postgres)
 	if err != nil {
 		t.Fatal(err)
@@ -135,26 +142,25 @@ func startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	return d
 }
 
-func (d *demo) readyLine(t *testing.T, logFile string) (ready []byte) {
+func (d *demo) readyLine(t *testing.T, printed func() string) (ready string) {
 	t.Helper()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		if !d.process.Running() {
 			t.Fatalf("the demo has ended: %v", d.process.Err())
 		}
-		printed, err := os.ReadFile(logFile)
-		for ready = range bytes.Lines(printed) {
-			if bytes.HasPrefix(ready, []byte("{")) && bytes.HasSuffix(ready, []byte("}\n")) {
+		for ready = range strings.Lines(printed()) {
+			if strings.HasPrefix(ready, "{") && strings.HasSuffix(ready, "}\n") {
 				return nil
 			}
 		}
-		return errors.Join(errors.New("the demo is not ready"), err)
+		return errors.New("the demo is not ready")
 	})
 	return ready
 }
 
 func (d *demo) stop(t *testing.T) {
 	t.Helper()
-	if err := d.process.Stop(syscall.SIGTERM, waitLimit); err != nil {
+	if err := d.process.Stop(syscall.SIGTERM, rig.Limit); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.process.Err(); err != nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // nearLease is long enough for a busy machine to answer from memory.
@@ -20,7 +20,7 @@ type format2State struct {
 
 // storeFormat2 has a release turn on what format 2 offers. No configuration file asks for any of it, so another build
 // must learn of it from what is stored.
-func (c *cluster) storeFormat2(t *testing.T, release *build, s *localcluster.Sidecar) (f format2State) {
+func (c *cluster) storeFormat2(t *testing.T, release *build, s *rig.Sidecar) (f format2State) {
 	t.Helper()
 	if c.format < 2 {
 		return f
@@ -37,12 +37,13 @@ func (c *cluster) storeFormat2(t *testing.T, release *build, s *localcluster.Sid
 		f.records["public.plans is reference"] = true
 		f.records["public.accounts is sharded"] = true
 	}
+	settle(t, s)
 	f.write(t, s)
 	return f
 }
 
 // write commits to the ledger through a sidecar.
-func (f format2State) write(t *testing.T, s *localcluster.Sidecar) {
+func (f format2State) write(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
 	if f.ledger != nil {
 		f.ledger.write(t, s)
@@ -50,7 +51,7 @@ func (f format2State) write(t *testing.T, s *localcluster.Sidecar) {
 }
 
 // check fails unless each sidecar has the records and reads the ledger's last commit.
-func (f format2State) check(t *testing.T, sidecars ...*localcluster.Sidecar) {
+func (f format2State) check(t *testing.T, sidecars ...*rig.Sidecar) {
 	t.Helper()
 	if f.records == nil {
 		return
@@ -66,7 +67,7 @@ func (f format2State) check(t *testing.T, sidecars ...*localcluster.Sidecar) {
 }
 
 // wantNearCopiesDropped has the reader keep keys in its memory, and then has the writer change them.
-func (f format2State) wantNearCopiesDropped(t *testing.T, writer, reader *localcluster.Sidecar) {
+func (f format2State) wantNearCopiesDropped(t *testing.T, writer, reader *rig.Sidecar) {
 	t.Helper()
 	if f.records == nil {
 		return
@@ -84,25 +85,26 @@ func (f format2State) wantNearCopiesDropped(t *testing.T, writer, reader *localc
 }
 
 // awaitNearHit reads until a sidecar answers from its own memory.
-func awaitNearHit(t *testing.T, s *localcluster.Sidecar, kind string, d dataset) {
+func awaitNearHit(t *testing.T, s *rig.Sidecar, kind string, d dataset) {
 	t.Helper()
-	series := fmt.Sprintf("ringside_near_hits_total{kind=%q}", kind)
-	before := counter(t, s, series)
-	eventually(t, func() error {
-		if slices.Repeat(d, 5).check(t, s); counter(t, s, series) == before {
-			return fmt.Errorf("%s of %s stays at %d", series, s.Name, before)
+	const hits = "ringside_near_hits_total"
+	label := fmt.Sprintf("kind=%q", kind)
+	before := s.Metric(hits, label)
+	rig.Eventually(t, func() error {
+		if slices.Repeat(d, 5).check(t, s); s.Metric(hits, label) == before {
+			return fmt.Errorf("%s{%s} of %s stays at %v", hits, label, s.Name, before)
 		}
 		return nil
 	})
 }
 
-func recordsOf(t *testing.T, s *localcluster.Sidecar) set {
+func recordsOf(t *testing.T, s *rig.Sidecar) set {
 	t.Helper()
 	records := set{}
-	topology := decode[struct {
+	topology := rig.Decode[struct {
 		Databases []struct{ Number int }
 		Tables    []struct{ Name, Kind string }
-	}](t, get(t, s, "/topology"))
+	}](t, s.Page("/topology"))
 	for _, database := range topology.Databases {
 		records[fmt.Sprintf("database %d is whole", database.Number)] = true
 	}
@@ -113,7 +115,7 @@ func recordsOf(t *testing.T, s *localcluster.Sidecar) set {
 		Keyspace, Prefix, State string
 		Lease                   float64 `json:"lease_ms"`
 	}
-	for _, r := range decode[struct{ Records []near }](t, get(t, s, "/near")).Records {
+	for _, r := range rig.Decode[struct{ Records []near }](t, s.Page("/near")).Records {
 		records[fmt.Sprintf("%s is %s with %vms", r.Keyspace+r.Prefix, r.State, r.Lease)] = true
 	}
 	return records

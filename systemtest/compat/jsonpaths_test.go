@@ -1,26 +1,27 @@
 package compat
 
 import (
-	"bytes"
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // addPaths adds the path of each field of a JSON document, such as prefix + ".caches[].name". A list that has elements
 // adds prefix + ".caches[]" too.
-func addPaths(t *testing.T, paths set, prefix string, document []byte) {
+func addPaths(t *testing.T, paths set, prefix, document string) {
 	t.Helper()
-	switch document = bytes.TrimSpace(document); {
-	case bytes.HasPrefix(document, []byte("{")):
-		for name, value := range decode[map[string]json.RawMessage](t, document) {
+	switch document = strings.TrimSpace(document); {
+	case strings.HasPrefix(document, "{"):
+		for name, value := range rig.Decode[map[string]json.RawMessage](t, document) {
 			paths[prefix+"."+name] = true
-			addPaths(t, paths, prefix+"."+name, value)
+			addPaths(t, paths, prefix+"."+name, string(value))
 		}
-	case bytes.HasPrefix(document, []byte("[")):
-		for _, element := range decode[[]json.RawMessage](t, document) {
+	case strings.HasPrefix(document, "["):
+		for _, element := range rig.Decode[[]json.RawMessage](t, document) {
 			paths[prefix+"[]"] = true
-			addPaths(t, paths, prefix+"[]", element)
+			addPaths(t, paths, prefix+"[]", string(element))
 		}
 	}
 }

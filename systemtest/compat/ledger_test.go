@@ -1,15 +1,12 @@
 package compat
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 const (
@@ -38,7 +35,7 @@ func newLedger(t *testing.T, shards []string) *ledger {
 }
 
 // write commits one transaction across the shards, and fails if it is given an id a second time.
-func (l *ledger) write(t *testing.T, s *localcluster.Sidecar) {
+func (l *ledger) write(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
 	l.value = fmt.Sprintf("%s-%d", s.Name, len(l.ids))
 	statements := []string{
@@ -53,7 +50,7 @@ func (l *ledger) write(t *testing.T, s *localcluster.Sidecar) {
 			firstLedgerUser+i, l.value))
 	}
 	want := len(l.ids) + accountsPerCommit
-	drawn := queryEndpoint(t, s, append(statements, "commit")...)
+	drawn := query(t, s.DSN(), append(statements, "commit")...)
 	for _, id := range drawn {
 		l.ids[id] = true
 	}
@@ -71,19 +68,19 @@ func (l *ledger) users() (d dataset) {
 }
 
 // check wants the last commit on both ports of a sidecar, and on every shard.
-func (l *ledger) check(t *testing.T, s *localcluster.Sidecar) {
+func (l *ledger) check(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
 	l.users().check(t, s)
 	var byKey []string
 	for i := range ledgerUsers {
 		byKey = append(byKey, fmt.Sprintf("select name from users where id = %d", firstLedgerUser+i))
 	}
-	if got := queryEndpoint(t, s, byKey...); !slices.Equal(got, slices.Repeat([]string{l.value}, ledgerUsers)) {
+	if got := query(t, s.DSN(), byKey...); !slices.Equal(got, slices.Repeat([]string{l.value}, ledgerUsers)) {
 		t.Fatalf("the SQL port of %s has the users %q, want %s", s.Name, got, l.value)
 	}
 	current := fmt.Sprintf("select a.id::text from public.accounts a join public.plans p on p.id = a.plan "+
 		"where a.name = '%[1]s' and p.name = '%[1]s'", l.value)
-	got := queryEndpoint(t, s, current)
+	got := query(t, s.DSN(), current)
 	if slices.Sort(got); !slices.Equal(got, l.ids.without(nil)) {
 		t.Fatalf("%s finds %s in the accounts %v, want %v", s.Name, l.value, got, l.ids.without(nil))
 	}
@@ -92,19 +89,4 @@ func (l *ledger) check(t *testing.T, s *localcluster.Sidecar) {
 			t.Fatalf("shard s%d has no part of the commit %s", i+1, l.value)
 		}
 	}
-}
-
-// queryEndpoint runs statements through a sidecar. As an application does, it begins again after the errors that ask
-// for it: a serialization failure, and the lack of a session.
-func queryEndpoint(t *testing.T, s *localcluster.Sidecar, statements ...string) (texts []string) {
-	t.Helper()
-	eventually(t, func() (err error) {
-		texts, err = tryQuery(t.Context(), s.DSN(), statements...)
-		refusal, ok := errors.AsType[*pgconn.PgError](err)
-		if again := ok && (refusal.Code == "40001" || refusal.Code == "53300"); err != nil && !again {
-			t.Fatalf("the SQL port of %s: %v", s.Name, err)
-		}
-		return err
-	})
-	return texts
 }

@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"bytes"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,14 +8,14 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // addMetrics adds the name, the type and the labels of each metric that a sidecar shows now.
-func addMetrics(t *testing.T, metrics set, s *localcluster.Sidecar) {
+func addMetrics(t *testing.T, metrics set, s *rig.Sidecar) {
 	t.Helper()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(bytes.NewReader(get(t, s, "/metrics")))
+	families, err := parser.TextToMetricFamilies(strings.NewReader(s.Page("/metrics")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,17 +28,6 @@ func addMetrics(t *testing.T, metrics set, s *localcluster.Sidecar) {
 			}
 		}
 	}
-}
-
-// counter returns the value of a series, given with its labels; 0 if the sidecar does not show it yet.
-func counter(t *testing.T, s *localcluster.Sidecar, series string) int {
-	t.Helper()
-	for line := range bytes.Lines(get(t, s, "/metrics")) {
-		if value, ok := bytes.CutPrefix(line, []byte(series+" ")); ok {
-			return int(decode[float64](t, value))
-		}
-	}
-	return 0
 }
 
 // documentedMetrics reads the section Metrics of a release's manual, which a test of that release keeps complete.

@@ -3,10 +3,13 @@ package compat
 import (
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // A release has kept no record of the keyspaces that it served.
 func TestANewPodStartsAfterAMigrationUnderTheRelease(t *testing.T) {
+	rig.Soak(t)
 	forEachRelease(t, startAfterMigration)
 }
 
@@ -21,11 +24,9 @@ func startAfterMigration(t *testing.T, release, present *build) {
 	migrate("alter table public.orders rename to purchases")
 	s := c.add(t, present)
 	c.loaded().check(t, s)
-	if status := c.ask(t, present, s, "status").stdout; !strings.Contains(status, "keyspace order cannot use") {
+	if status := c.ask(t, present, s, "status").Stdout; !strings.Contains(status, "keyspace order cannot use") {
 		t.Errorf("status does not name the keyspace:\n%s", status)
 	}
 	migrate("alter table public.purchases rename to orders")
-	if reply := dial(t, s.Redis).do(t, "GET", "order:acme:1"); isError(reply) {
-		t.Errorf("with the table back: %s", reply)
-	}
+	s.AwaitReply(rig.NilReply, "GET", "order:acme:1") // once the sidecar has noticed the table
 }

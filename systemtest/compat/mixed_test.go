@@ -5,12 +5,13 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Guards a rolling upgrade, with P1, P3 and P4: sidecars of both builds are one cluster. Without a catalog a sidecar
 // with an empty data_dir makes a first topology of its own, which must not displace the cluster's.
 func TestBothBuildsServeOneCluster(t *testing.T) {
+	rig.Soak(t)
 	forEachRelease(t, testMixedCluster)
 }
 
@@ -25,14 +26,19 @@ func testMixedCluster(t *testing.T, release, present *build) {
 		current := c.add(t, present)
 		settle(t, old, current)
 		format.check(t, old, current)
-		for _, s := range []*localcluster.Sidecar{old, current} {
+		presentVersion := memberOf(t, current, current.Name).Version
+		if presentVersion == "" || presentVersion == release.version {
+			t.Fatalf("the present build has the version %q", presentVersion)
+		}
+		for _, s := range []*rig.Sidecar{old, current} {
 			a, b := memberOf(t, s, old.Name), memberOf(t, s, current.Name)
-			if a.Version != release.version || b.Version != present.version {
+			if a.Version != release.version || b.Version != presentVersion {
 				t.Fatalf("%s sees %+v and %+v, want one of each build", s.Name, a, b)
 			}
 		}
 		kept.check(t, current, old)
 		c.awaitSchemaAbove(t, release.schema)
+		settle(t, old, current)
 		format2.check(t, current, old)
 		format2.wantNearCopiesDropped(t, old, current)
 		format2.wantNearCopiesDropped(t, current, old)
@@ -41,7 +47,7 @@ func testMixedCluster(t *testing.T, release, present *build) {
 		var latest dataset
 		round := 0
 		exchange := func() {
-			for _, pair := range [][2]*localcluster.Sidecar{{old, current}, {current, old}} {
+			for _, pair := range [][2]*rig.Sidecar{{old, current}, {current, old}} {
 				round++
 				latest = c.data(2, fmt.Sprint("round", round), 4)
 				latest.write(t, pair[0])
@@ -56,17 +62,15 @@ func testMixedCluster(t *testing.T, release, present *build) {
 		// Each command goes to the sidecar of the other build, as an operator's may during the upgrade.
 		for _, change := range []struct {
 			cli     *build
-			asked   *localcluster.Sidecar
+			asked   *rig.Sidecar
 			command []string
 			ring    string
 		}{
 			{present, old, c.addSpare(), "c1=active c2=active spare=active"},
 			{release, current, []string{"cache", "drain", "c1"}, "c1=draining c2=active spare=active"},
 		} {
-			if r := c.ask(t, change.cli, change.asked, change.command...); r.code != 0 {
-				t.Fatalf("%q through %s: exit %d\n%s", change.command, change.asked.Name, r.code, r.stderr)
-			}
-			eventually(t, func() error {
+			c.ask(t, change.cli, change.asked, change.command...).Succeeds()
+			rig.Eventually(t, func() error {
 				exchange()
 				if p := progressOf(t, change.asked); p.Changing || p.ring() != change.ring {
 					return fmt.Errorf("%q is not carried out: %+v", change.command, p)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // probesOfOutage is how long the cache servers stay away: 8 s, in probes of a sidecar, of which it makes five a second.
@@ -18,6 +18,7 @@ const probesOfOutage = 40
 // Guards P3 in a rolling upgrade, at default limits: all cache servers are killed, and return with the rows that they
 // had before. Meanwhile any request may fail, but the release accepts every topology and no read is stale.
 func TestBothBuildsOutlastTheLossOfAllCacheServers(t *testing.T) {
+	rig.Soak(t)
 	forEachRelease(t, testOutage)
 }
 
@@ -25,8 +26,7 @@ func testOutage(t *testing.T, release, present *build) {
 	// The present build has the majority of the votes and the first name, so it decides and commits.
 	c, current := newCluster(t, release, true)
 	stop(t, current)
-	other, old := c.NewSidecar("a2", 2), c.NewSidecar("a3", 3)
-	c.Sidecars = append(c.Sidecars, other, old)
+	other, old := c.Add(), c.Add()
 	current.Extra, other.Extra, old.Extra = "", "", ""
 	c.start(t, present, current, other)
 	c.start(t, release, old)
@@ -39,10 +39,10 @@ func testOutage(t *testing.T, release, present *build) {
 	cacheRows(t, loadedRows(), old)
 
 	c.saveAndKillCaches(t)
-	const probes = `ringside_cache_probe_seconds_count{server="c1"}`
-	end := counter(t, current, probes) + probesOfOutage
-	eventually(t, func() error {
-		last := counter(t, current, probes) >= end
+	probes := func() float64 { return current.Metric("ringside_cache_probe_seconds_count", `server="c1"`) }
+	end := probes() + probesOfOutage
+	rig.Eventually(t, func() error {
+		last := probes() >= end
 		_, _ = users.write(t), users.read(t) // requests may fail
 		if !last || users.changed() == 0 {
 			return errors.New("the outage is too short so far, or no write has outdated the snapshots")
@@ -57,21 +57,21 @@ func testOutage(t *testing.T, release, present *build) {
 		}
 	}
 	// Nothing is written until the cache is in use again, since a write would remove the old copy of its row.
-	for _, s := range []*localcluster.Sidecar{old, current} {
-		hits := counter(t, s, "ringside_row_hits_total")
-		eventually(t, func() error {
+	for _, s := range []*rig.Sidecar{old, current} {
+		hits := s.Metric("ringside_row_hits_total")
+		rig.Eventually(t, func() error {
 			err := users.read(t)
 			p := progressOf(t, s)
-			if p.Changing || p.ring() != "c1=active c2=active" || counter(t, s, "ringside_row_hits_total") == hits {
+			if p.Changing || p.ring() != "c1=active c2=active" || s.Metric("ringside_row_hits_total") == hits {
 				return fmt.Errorf("%s does not use the cache yet: %+v", s.Name, p)
 			}
 			return err
 		})
 	}
 	settle(t, c.Sidecars...)
-	eventually(t, func() error { return users.read(t) })
+	rig.Must(t, users.read(t))
 	verifyCache(t, old)
-	eventually(t, func() error { return errors.Join(users.write(t), users.read(t)) })
+	rig.Must(t, errors.Join(users.write(t), users.read(t)))
 	plain := plainKeys("after", "outage", 4)
 	plain.write(t, old)
 	plain.check(t, current)
@@ -82,11 +82,7 @@ func testOutage(t *testing.T, release, present *build) {
 func (c *cluster) saveAndKillCaches(t *testing.T) {
 	t.Helper()
 	for _, server := range c.Caches {
-		conn := dial(t, server.Addr())
-		reply := conn.do(t, "SAVE")
-		if conn.close(); reply != "OK" {
-			t.Fatalf("SAVE on %s: %s", server.Name, reply)
-		}
+		rig.DialRedis(t, server.Addr(), 0).Want("OK", "SAVE")
 	}
 	for _, server := range c.Caches {
 		if err := server.Kill(); err != nil {
@@ -97,7 +93,7 @@ func (c *cluster) saveAndKillCaches(t *testing.T) {
 
 // A port is the Redis port or the SQL endpoint of a sidecar.
 type port struct {
-	sidecar *localcluster.Sidecar
+	sidecar *rig.Sidecar
 	sql     bool
 }
 
@@ -107,16 +103,11 @@ func (p port) ask(ctx context.Context, command, statement string) (string, error
 		texts, err := tryQuery(ctx, p.sidecar.DSN(), statement)
 		return strings.Join(texts, " "), err
 	}
-	conn, err := connect(p.sidecar.Redis)
-	if err != nil {
-		return "", err
+	reply := send(p.sidecar.RedisClient, command)
+	if isError(reply) {
+		return "", fmt.Errorf("%s through %s: %s", command, p.sidecar.Name, reply)
 	}
-	defer conn.close()
-	reply, err := conn.try(strings.Fields(command)...)
-	if err == nil && isError(reply) {
-		err = fmt.Errorf("%s through %s: %s", command, p.sidecar.Name, reply)
-	}
-	return reply, err
+	return reply, nil
 }
 
 // watchedUsers are loaded users, each of which is written through one port and read through all.
@@ -132,7 +123,7 @@ type watchedUser struct {
 	allowed []string // the last acknowledged name, and those of later writes, which may have committed despite an error
 }
 
-func watchUsers(sidecars ...*localcluster.Sidecar) *watchedUsers {
+func watchUsers(sidecars ...*rig.Sidecar) *watchedUsers {
 	w := &watchedUsers{}
 	for _, s := range sidecars {
 		w.ports = append(w.ports, port{sidecar: s})

@@ -16,17 +16,14 @@ type packages map[string]*types.Package
 
 func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
-// load reads the compiler's export data of the public packages that match the pattern.
-func (b *build) load(t *testing.T, pattern string) packages {
+// load reads the compiler's export data of the public packages.
+func (b *build) load(t testing.TB) packages {
 	t.Helper()
 	list := func(args ...string) []string {
-		out, err := b.goCommand("list", args...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' })
+		out := b.goCommand(t, "list", args...)
+		return strings.FieldsFunc(out, func(r rune) bool { return r == '\n' })
 	}
-	public := list("-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, pattern)
+	public := list("-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
 	public = slices.DeleteFunc(public, isInternal)
 	files := map[string]string{}
 	for _, line := range list(append([]string{"-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, public...)...) {
@@ -56,7 +53,7 @@ func (p packages) lookup(path, name string) types.Object {
 // typeOf returns an exported type of a package.
 func (b *build) typeOf(t *testing.T, path, name string) types.Type {
 	t.Helper()
-	object := b.load(t, path).lookup(path, name)
+	object := b.public.lookup(path, name)
 	if object == nil {
 		t.Fatalf("the %s build has no %s.%s", b.version, path, name)
 	}

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/rig"
 )
 
-// query returns the single text column of a statement's rows.
-func query(t *testing.T, dsn, statement string) []string {
+// query returns the single text column of the statements' rows.
+func query(t *testing.T, dsn string, statements ...string) []string {
 	t.Helper()
-	texts, err := tryQuery(t.Context(), dsn, statement)
+	texts, err := tryQuery(t.Context(), dsn, statements...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +23,7 @@ func query(t *testing.T, dsn, statement string) []string {
 
 // tryQuery runs statements on one connection, and returns the single text column of all their rows.
 func tryQuery(ctx context.Context, dsn string, statements ...string) (texts []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, waitLimit)
+	ctx, cancel := context.WithTimeout(ctx, rig.Limit)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {

@@ -6,15 +6,17 @@ import (
 	"testing"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Guards that all sidecars can be stopped and started in the present build, and that going back works: catalog, shards,
 // cache servers and data_dir stay in the release's format, also when the present build changes the ring.
 func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
-	forEachRelease(t, testThereAndBack)
+	andBack := rig.Size(false, true)
+	forEachRelease(t, func(t *testing.T, release, present *build) { testStored(t, release, present, andBack) })
 }
 
-func testThereAndBack(t *testing.T, release, present *build) {
+func testStored(t *testing.T, release, present *build, andBack bool) {
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
 		format := newFormatCheck(t, release)
 
@@ -55,6 +57,10 @@ func testThereAndBack(t *testing.T, release, present *build) {
 		format2.write(t, a1)
 		rewritten = c.data(2, "present", 15)
 		rewritten.write(t, a1)
+		if !andBack {
+			rewritten.check(t, a2)
+			return
+		}
 		c.change(t, present, a2, "cache", "drain", "c1")
 		settle(t, a1, a2)
 		format.check(t, a1, a2)
@@ -84,7 +90,7 @@ func testThereAndBack(t *testing.T, release, present *build) {
 
 func schemaOf(t *testing.T, shard *localcluster.Shard) int {
 	t.Helper()
-	return decode[int](t, []byte(query(t, shard.DSN(), "select max(version)::text from ringside.schema_version")[0]))
+	return rig.Decode[int](t, query(t, shard.DSN(), "select max(version)::text from ringside.schema_version")[0])
 }
 
 func (c *cluster) wantSchema(t *testing.T, want int) {
@@ -99,7 +105,7 @@ func (c *cluster) wantSchema(t *testing.T, want int) {
 // awaitSchemaAbove waits until the present build has upgraded every shard, and returns the new version.
 func (c *cluster) awaitSchemaAbove(t *testing.T, released int) (version int) {
 	t.Helper()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		for _, shard := range c.Shards {
 			if version = schemaOf(t, shard); version <= released {
 				return fmt.Errorf("shard %s has not been upgraded from the schema %d", shard.Name, version)
@@ -111,16 +117,16 @@ func (c *cluster) awaitSchemaAbove(t *testing.T, released int) (version int) {
 }
 
 // otherShard returns the shard that a tenant's orders are not on.
-func otherShard(t *testing.T, s *localcluster.Sidecar, tenant string) string {
+func otherShard(t *testing.T, s *rig.Sidecar, tenant string) string {
 	t.Helper()
-	if decode[struct{ Shard string }](t, get(t, s, "/ring/lookup?key=order:"+tenant+":1")).Shard == "s1" {
+	if rig.Decode[struct{ Shard string }](t, s.Page("/ring/lookup?key=order:"+tenant+":1")).Shard == "s1" {
 		return "s2"
 	}
 	return "s1"
 }
 
 // moveTenant leaves an override and a finished move in the catalog and on both shards.
-func (c *cluster) moveTenant(t *testing.T, b *build, s *localcluster.Sidecar, tenant string) {
+func (c *cluster) moveTenant(t *testing.T, b *build, s *rig.Sidecar, tenant string) {
 	t.Helper()
 	c.change(t, b, s, "override", "set", tenant, otherShard(t, s, tenant))
 }
@@ -129,10 +135,10 @@ func (c *cluster) moveTenant(t *testing.T, b *build, s *localcluster.Sidecar, te
 type verification struct{ Seen, Fresh, Stale, Superseded, Unchecked int }
 
 // verifyCache compares the cached rows with the shards, and fails if one is stale.
-func verifyCache(t *testing.T, s *localcluster.Sidecar) (found verification) {
+func verifyCache(t *testing.T, s *rig.Sidecar) (found verification) {
 	t.Helper()
-	eventually(t, func() error {
-		if found = decode[verification](t, get(t, s, "/verify")); found.Stale > 0 {
+	rig.Eventually(t, func() error {
+		if found = rig.Decode[verification](t, s.Page("/verify")); found.Stale > 0 {
 			t.Fatalf("%s finds stale rows: %+v", s.Name, found)
 		}
 		if found.Unchecked > 0 {
@@ -144,15 +150,13 @@ func verifyCache(t *testing.T, s *localcluster.Sidecar) (found verification) {
 }
 
 // cacheRows reads until rows are cached with their full TTL: a sidecar that lags behind a shard's log gives them 1 s.
-func cacheRows(t *testing.T, d dataset, s *localcluster.Sidecar) {
+func cacheRows(t *testing.T, d dataset, s *rig.Sidecar) {
 	t.Helper()
-	c := dial(t, s.Redis)
-	defer c.close()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		d.check(t, s)
 		for id := 1; id <= loadedUsers; id++ {
 			key := fmt.Sprintf("user:%d", id)
-			if ttl := c.do(t, "TTL", key); decode[int](t, []byte(ttl)) < 60 {
+			if ttl := s.Try("TTL", key); rig.Decode[int](t, ttl) < 60 {
 				return fmt.Errorf("the cached copy of %s has the TTL %s", key, ttl)
 			}
 		}

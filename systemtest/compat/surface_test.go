@@ -7,11 +7,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Guards what dashboards, scripts and SQL clients use of a running cluster. Each build makes a cluster, one tour is
 // made of both, and all that it meets in the release must be met in the present build.
 func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
+	rig.Soak(t)
 	forEachRelease(t, testSurface)
 }
 
@@ -76,6 +79,6 @@ func adminPaths(t *testing.T, release *build) []string {
 		t.Fatal(err)
 	}
 	stop(t, a1)
-	_, list, _ := strings.Cut(decode[struct{ Error string }](t, answer).Error, "but: ")
+	_, list, _ := strings.Cut(rig.Decode[struct{ Error string }](t, answer).Error, "but: ")
 	return strings.Fields(list)
 }

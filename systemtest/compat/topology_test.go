@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // topologyKeys are the fields of the type into which the release decodes a topology. It refuses any other field.
@@ -30,11 +30,11 @@ func newFormatCheck(t *testing.T, release *build) formatCheck {
 }
 
 // check fails if a sidecar's topology has a field that the release does not know.
-func (f formatCheck) check(t *testing.T, sidecars ...*localcluster.Sidecar) {
+func (f formatCheck) check(t *testing.T, sidecars ...*rig.Sidecar) {
 	t.Helper()
 	for _, s := range sidecars {
 		fields := set{}
-		addPaths(t, fields, "", get(t, s, "/topology"))
+		addPaths(t, fields, "", s.Page("/topology"))
 		for _, path := range fields.without(f.known) {
 			if !strings.HasSuffix(path, "[]") {
 				t.Fatalf("the topology of %s has the field %s, which the release does not know", s.Name, path)
@@ -80,8 +80,6 @@ func (c *cluster) wantTopologiesAccepted(t *testing.T, release *build) {
 		}
 		args = append(args, file)
 	}
-	if _, err := release.goCommand("run", args...); err != nil {
-		t.Fatal(err)
-	}
+	release.goCommand(t, "run", args...)
 	t.Logf("the release accepts all %d topologies", len(recorded))
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // A tour uses everything that a cluster offers an operator, and notes what it meets. It knows which requests are
@@ -18,7 +18,7 @@ type tour struct {
 
 	build   *build
 	cluster *cluster
-	sidecar *localcluster.Sidecar
+	sidecar *rig.Sidecar
 }
 
 // makeTour tours a new cluster of a build, and uses what a release offers.
@@ -62,51 +62,53 @@ func (r *tour) readRoutes(t *testing.T, paths []string) {
 		"/moves/plan":   "?vnodes=0-65535&to=s1",
 	}
 	for _, path := range paths {
-		eventually(t, func() error {
-			status, answer, err := request(r.sidecar, http.MethodGet, path+queries[path], "", "")
-			if err != nil {
-				return err
-			}
-			if status == http.StatusServiceUnavailable {
-				return fmt.Errorf("%s: %s", path, answer)
-			}
-			r.routes[routeOf(path, status)] = true
-			addPaths(t, r.fields, "GET "+path+" ", answer)
-			return nil
-		})
+		status, answer, err := request(r.sidecar, http.MethodGet, path+queries[path], "", "")
+		if err != nil || status == http.StatusServiceUnavailable {
+			t.Fatalf("GET %s: %d %s (%v)", path, status, answer, err)
+		}
+		r.routes[routeOf(path, status)] = true
+		addPaths(t, r.fields, "GET "+path+" ", answer)
 	}
 }
 
 // read notes the fields of one route.
-func (r *tour) read(t *testing.T, path string) []byte {
-	answer := get(t, r.sidecar, path)
+func (r *tour) read(t *testing.T, path string) string {
+	answer := r.sidecar.Page(path)
 	addPaths(t, r.fields, "GET "+path+" ", answer)
 	return answer
 }
 
-// tryPost makes a change and notes the fields of the answer. The error is a refusal that may pass.
-func (r *tour) tryPost(t *testing.T, path, body string) ([]byte, error) {
+// post makes a change once the one before has ended on all sidecars. A sidecar of the first release crashes if a shard
+// goes while it is fetching an earlier topology.
+func (r *tour) post(t *testing.T, path, body string) string {
+	t.Helper()
+	settle(t, r.cluster.Sidecars...)
+	return r.postNow(t, path, body)
+}
+
+// postNow makes a change and notes the fields of the answer.
+func (r *tour) postNow(t *testing.T, path, body string) string {
 	t.Helper()
 	status, answer, err := request(r.sidecar, http.MethodPost, path, r.cluster.Token, body)
-	switch {
-	case status == http.StatusConflict || status == http.StatusServiceUnavailable:
-		return nil, fmt.Errorf("POST %s %s: %s", path, body, answer)
-	case err != nil || status != http.StatusOK:
+	if err != nil || status != http.StatusOK {
 		t.Fatalf("POST %s %s: %d %s (%v)", path, body, status, answer, err)
 	}
 	r.fields["POST "+path+" "] = true
 	addPaths(t, r.fields, "POST "+path+" ", answer)
-	return answer, nil
+	return answer
 }
 
-// post waits out a conflict with the change before.
-func (r *tour) post(t *testing.T, path, body string) (answer []byte) {
+// whileLocked runs work while each shard has a lock on a table that lets no session write it.
+func (r *tour) whileLocked(t *testing.T, table string, work func()) {
 	t.Helper()
-	eventually(t, func() (err error) {
-		answer, err = r.tryPost(t, path, body)
-		return err
-	})
-	return answer
+	settle(t, r.cluster.Sidecars...)
+	for _, dsn := range r.cluster.shardDSNs {
+		conn := rig.Connect(t, dsn)
+		defer conn.Close(t.Context())
+		_, err := conn.Exec(t.Context(), "begin; lock table "+table+" in share mode")
+		rig.Must(t, err)
+	}
+	work()
 }
 
 func (r *tour) scrape(t *testing.T) {
@@ -119,7 +121,7 @@ func (r *tour) scrape(t *testing.T) {
 // one that the tour never met would not be compared.
 func (r *tour) awaitMetrics(t *testing.T, release *build) {
 	documented := documentedMetrics(t, release)
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		r.scrape(t)
 		if missing := documented.without(r.metrics); len(missing) > 0 {
 			return fmt.Errorf("the %s build has not shown the metrics %v", r.build.version, missing)
@@ -130,9 +132,9 @@ func (r *tour) awaitMetrics(t *testing.T, release *build) {
 
 // watchChange notes the metrics and the progress that are only there while the ring changes.
 func (r *tour) watchChange(t *testing.T) {
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		r.scrape(t)
-		if p := decode[progress](t, r.read(t, "/changes")); p.Changing {
+		if p := rig.Decode[progress](t, r.read(t, "/changes")); p.Changing {
 			return fmt.Errorf("the ring is changing: %s", p.Summary)
 		}
 		return nil
@@ -171,28 +173,25 @@ func (r *tour) changeShards(t *testing.T) {
 	}
 	r.post(t, "/shards/add", third)
 	r.post(t, "/shards/weight", `{"name":"s3","weight":0}`)
-	// A sidecar of the first release crashes if the shard goes while it is fetching an earlier topology.
-	settle(t, r.cluster.Sidecars...)
 	r.post(t, "/shards/remove", `{"name":"s3"}`)
 }
 
-// startAndCancelMove tries again when the move has ended before the cancellation arrived.
+// startAndCancelMove keeps the move from ending before its cancellation arrives.
 func (r *tour) startAndCancelMove(t *testing.T) {
-	eventually(t, func() error {
-		vnode := decode[struct {
-			Vnode int `json:"shard_vnode"`
-		}](t, get(t, r.sidecar, "/ring/lookup?key=order:tenant2:1")).Vnode
-		to := otherShard(t, r.sidecar, "tenant2")
-		started := r.post(t, "/moves/start", fmt.Sprintf(`{"vnodes":"%d","to":%q}`, vnode, to))
-		_, err := r.tryPost(t, "/moves/cancel", fmt.Sprintf(`{"id":%d}`, decode[struct{ ID int }](t, started).ID))
-		r.awaitMoves(t)
-		return err
+	vnode := rig.Decode[struct {
+		Vnode int `json:"shard_vnode"`
+	}](t, r.sidecar.Page("/ring/lookup?key=order:tenant2:1")).Vnode
+	to := otherShard(t, r.sidecar, "tenant2")
+	r.whileLocked(t, "public.orders", func() {
+		started := r.postNow(t, "/moves/start", fmt.Sprintf(`{"vnodes":"%d","to":%q}`, vnode, to))
+		r.postNow(t, "/moves/cancel", fmt.Sprintf(`{"id":%d}`, rig.Decode[struct{ ID int }](t, started).ID))
 	})
+	r.awaitMoves(t)
 }
 
 func (r *tour) awaitMoves(t *testing.T) {
-	eventually(t, func() error {
-		for _, part := range decode[struct{ Moves []struct{ State, Why string } }](t, r.read(t, "/moves")).Moves {
+	rig.Eventually(t, func() error {
+		for _, part := range rig.Decode[struct{ Moves []struct{ State, Why string } }](t, r.read(t, "/moves")).Moves {
 			if part.State == "waiting" || part.State == "running" {
 				return fmt.Errorf("a move is %s: %s", part.State, part.Why)
 			}
@@ -214,7 +213,7 @@ func (r *tour) emptyShard(t *testing.T) string {
 // fillLists makes requests until the lists that come from samples have elements, whose fields can then be seen.
 func (r *tour) fillLists(t *testing.T) {
 	traffic := r.cluster.data(1, "tour", 10)
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		traffic.write(t, r.sidecar)
 		traffic.check(t, r.sidecar)
 		for path, lists := range map[string][]string{
@@ -232,26 +231,10 @@ func (r *tour) fillLists(t *testing.T) {
 	})
 }
 
-// keepBusy sends a command that fails until it is stopped, so that top has commands and errors to list.
-func (r *tour) keepBusy(t *testing.T) (stop func()) {
-	c, ended := dial(t, r.sidecar.Redis), make(chan struct{})
-	go func() {
-		defer close(ended)
-		for range time.Tick(10 * time.Millisecond) {
-			if _, err := c.try("GET", "user:042"); err != nil {
-				return
-			}
-		}
-	}()
-	return func() {
-		c.close()
-		<-ended
-	}
-}
-
 // runCommands notes the fields of the commands whose JSON is not just a sidecar's answer.
 func (r *tour) runCommands(t *testing.T) {
-	defer r.keepBusy(t)()
+	// A command that fails gives top commands and errors to list.
+	defer rig.Background(t, 10*time.Millisecond, func() { r.sidecar.Try("GET", "user:042") })()
 	admin := " --admin " + r.sidecar.Admin
 	for name, args := range map[string]string{
 		"version":  "",
@@ -261,8 +244,8 @@ func (r *tour) runCommands(t *testing.T) {
 		"nodes":    admin,
 		"top":      "--once --every 100ms" + admin,
 	} {
-		printed := []byte(r.build.mustRun(t, nil, strings.Fields(name+" --json "+args)...))
-		if !json.Valid(printed) {
+		printed := r.build.run(t, nil, strings.Fields(name+" --json "+args)...).Succeeds().Stdout
+		if !json.Valid([]byte(printed)) {
 			t.Errorf("%s --json prints %.300s", name, printed)
 		}
 		addPaths(t, r.fields, name+" --json ", printed)

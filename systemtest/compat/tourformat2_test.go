@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // useFormat2 is the part of the tour that a release of format 1 does not offer.
@@ -29,24 +31,21 @@ func (r *tour) claimAndAdopt(t *testing.T) {
 	r.post(t, "/caches/set", `{"name":"c1","plain_keys":"keep"}`)
 	r.post(t, "/caches/claim", `{"name":"c1"}`)
 	r.post(t, "/caches/adopt", `{"flush":false}`)
-	eventually(t, func() error {
-		if !decode[struct{ Adoption struct{ Done bool } }](t, r.read(t, "/changes")).Adoption.Done {
+	rig.Eventually(t, func() error {
+		if !rig.Decode[struct{ Adoption struct{ Done bool } }](t, r.read(t, "/changes")).Adoption.Done {
 			return errors.New("the adoption has not ended")
 		}
 		return nil
 	})
 }
 
-// startAndCancelChange tries again when the change has ended before the cancellation arrived.
+// startAndCancelChange keeps the change from ending before its cancellation arrives.
 func (r *tour) startAndCancelChange(t *testing.T) {
-	weight := 1
-	eventually(t, func() error {
-		weight++
-		r.post(t, "/caches/weight", fmt.Sprintf(`{"name":"c2","weight":%d}`, weight))
-		_, err := r.tryPost(t, "/caches/cancel", `{}`)
-		r.watchChange(t)
-		return err
+	r.whileLocked(t, "ringside.view", func() {
+		r.postNow(t, "/caches/weight", `{"name":"c2","weight":2}`)
+		r.postNow(t, "/caches/cancel", `{}`)
 	})
+	r.watchChange(t)
 }
 
 func (r *tour) moveDatabases(t *testing.T) {
@@ -83,7 +82,7 @@ func (r *tour) changeTables(t *testing.T) {
 // runBalancer loads the shards until the balancer has measured them.
 func (r *tour) runBalancer(t *testing.T) {
 	r.post(t, "/balancer/on", `{}`)
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		rows(2000, "balancer", 10).write(t, r.sidecar)
 		if r.scrape(t); !r.metrics["ringside_balancer_load_ratio"] {
 			return errors.New("the balancer has not measured the shards")
@@ -102,8 +101,8 @@ func (r *tour) runDiagnoses(t *testing.T) {
 		{"doctor", "--json", "--config", r.sidecar.ConfigFile},
 	} {
 		got, prefix := r.build.run(t, nil, args...), args[0]+" --json "
-		if addPaths(t, r.fields, prefix, []byte(got.stdout)); !r.fields[prefix+".summary"] {
-			t.Errorf("%q: exit %d\n%s%s", args, got.code, got.stdout, got.stderr)
+		if addPaths(t, r.fields, prefix, got.Stdout); !r.fields[prefix+".summary"] {
+			t.Errorf("%q: exit %d\n%s%s", args, got.Code, got.Stdout, got.Stderr)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package compat
 
 import (
 	"fmt"
-	"net/http"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
@@ -10,12 +10,13 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Guards the one way out of format 1: it is refused while a sidecar of the release is alive, loses nothing, and leaves
 // a sidecar of the release that comes back unable to do harm.
 func TestClusterUpgrade(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
 		release, present := builds(t, releases[0])
@@ -34,9 +35,9 @@ func TestClusterUpgrade(t *testing.T) {
 		stop(t, absent, old)
 		awaitDeparture(t, []string{old.Name, absent.Name}, asked, other)
 		settle(t, asked, other)
-		c.upgrade(t, present, asked)
+		asked.MustRun("cluster", "upgrade")
 		id := awaitFormat2(t, asked, other)
-		c.upgrade(t, present, other)
+		other.MustRun("cluster", "upgrade")
 		if again := awaitFormat2(t, asked, other); again != id {
 			t.Fatalf("the second upgrade has changed the id from %s to %s", id, again)
 		}
@@ -66,24 +67,17 @@ func TestClusterUpgrade(t *testing.T) {
 }
 
 // wantRefusal wants exit code 1, and an error that has these words.
-func wantRefusal(t *testing.T, r result, words string) {
+func wantRefusal(t *testing.T, r rig.Result, words string) {
 	t.Helper()
-	if r.code != 1 || !regexp.MustCompile(`\b`+regexp.QuoteMeta(words)+`\b`).MatchString(r.stderr) {
-		t.Fatalf("got exit %d and %q, want exit 1 and an error that names %q", r.code, r.stderr, words)
-	}
-}
-
-func (c *cluster) upgrade(t *testing.T, b *build, s *localcluster.Sidecar) {
-	t.Helper()
-	if r := c.ask(t, b, s, "cluster", "upgrade"); r.code != 0 {
-		t.Fatalf("cluster upgrade through %s: exit %d\n%s", s.Name, r.code, r.stderr)
+	if r.Code != 1 || !regexp.MustCompile(`\b`+regexp.QuoteMeta(words)+`\b`).MatchString(r.Stderr) {
+		t.Fatalf("got exit %d and %q, want exit 1 and an error that names %q", r.Code, r.Stderr, words)
 	}
 }
 
 // awaitDeparture waits until no sidecar takes those that were stopped for alive.
-func awaitDeparture(t *testing.T, stopped []string, sidecars ...*localcluster.Sidecar) {
+func awaitDeparture(t *testing.T, stopped []string, sidecars ...*rig.Sidecar) {
 	t.Helper()
-	eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		for _, s := range sidecars {
 			for _, name := range stopped {
 				if state := memberOf(t, s, name).State; state == "alive" || state == "suspect" {
@@ -102,12 +96,12 @@ type identity struct {
 }
 
 // awaitFormat2 waits until the sidecars have one topology, of format 2, and returns the cluster's id.
-func awaitFormat2(t *testing.T, sidecars ...*localcluster.Sidecar) (id string) {
+func awaitFormat2(t *testing.T, sidecars ...*rig.Sidecar) (id string) {
 	t.Helper()
-	eventually(t, func() error {
-		id = decode[identity](t, get(t, sidecars[0], "/topology")).ID
+	rig.Eventually(t, func() error {
+		id = rig.Decode[identity](t, sidecars[0].Page("/topology")).ID
 		for _, s := range sidecars {
-			if got := decode[identity](t, get(t, s, "/topology")); got.ID == "" || got != (identity{2, id}) {
+			if got := rig.Decode[identity](t, s.Page("/topology")); got.ID == "" || got != (identity{2, id}) {
 				return fmt.Errorf("%s has %+v, want format 2 and one id on all sidecars", s.Name, got)
 			}
 		}
@@ -120,14 +114,14 @@ func awaitFormat2(t *testing.T, sidecars ...*localcluster.Sidecar) (id string) {
 // wantReleaseHarmless starts a sidecar of the release with its old data_dir in an upgraded cluster. It may end. If it
 // runs, it must answer each read with an error or the right value, and change neither data nor the cluster's state.
 func (c *cluster) wantReleaseHarmless(
-	t *testing.T, release *build, old *localcluster.Sidecar, data dataset, serving ...*localcluster.Sidecar,
+	t *testing.T, release *build, old *rig.Sidecar, data dataset, serving ...*rig.Sidecar,
 ) {
 	t.Helper()
 	settle(t, serving...)
 	data.check(t, serving...)
 	state, slots := c.sharedState(t, serving), c.foreignSlots(t, serving[0])
 
-	c.prepare(release, old)
+	old.Binary = release.binary
 	if err := old.Launch(); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +131,7 @@ func (c *cluster) wantReleaseHarmless(
 			c.askRelease(t, old, data)
 		}
 	}
-	t.Logf("the release has ended by itself: %v", hasEnded(old))
+	t.Logf("the release has ended by itself: %v", !old.Running())
 	stop(t, old)
 
 	awaitDeparture(t, []string{old.Name}, serving...)
@@ -159,21 +153,21 @@ const probesToAct = 35
 var probeCount = regexp.MustCompile(`(?m)^ringside_cache_probe_seconds_count\{server="c2"\} (\d+)$`)
 
 // awaitProbes waits until a sidecar takes clients and has probed c2 so often. It returns false if the sidecar ends.
-func awaitProbes(t *testing.T, s *localcluster.Sidecar, want int) (running bool) {
+func awaitProbes(t *testing.T, s *rig.Sidecar, want int) (running bool) {
 	t.Helper()
-	eventually(t, func() error {
-		if running = !hasEnded(s); !running {
+	rig.Eventually(t, func() error {
+		if running = s.Running(); !running {
 			return nil
 		}
-		c, err := connect(s.Redis)
+		c, err := net.Dial("tcp", s.Redis)
 		if err != nil {
 			return err
 		}
-		c.close()
-		_, metrics, err := request(s, http.MethodGet, "/metrics", "", "")
+		_ = c.Close() // nothing was sent
+		metrics, err := s.TryPage("/metrics")
 		probes := 0
-		if found := probeCount.FindSubmatch(metrics); found != nil {
-			probes, err = strconv.Atoi(string(found[1]))
+		if found := probeCount.FindStringSubmatch(metrics); found != nil {
+			probes, err = strconv.Atoi(found[1])
 		}
 		if probes < want {
 			return fmt.Errorf("%s has made %d probes of %d", s.Name, probes, want)
@@ -183,28 +177,14 @@ func awaitProbes(t *testing.T, s *localcluster.Sidecar, want int) (running bool)
 	return running
 }
 
-func hasEnded(s *localcluster.Sidecar) bool {
-	select {
-	case <-s.Done():
-		return true
-	default:
-		return false
-	}
-}
-
 // askRelease reads all of data and tries to overwrite it. Each command has a connection of its own, since the sidecar
 // may hold a command for seconds before it refuses it. A connection that ends is no wrong answer.
-func (c *cluster) askRelease(t *testing.T, old *localcluster.Sidecar, data dataset) {
+func (c *cluster) askRelease(t *testing.T, old *rig.Sidecar, data dataset) {
 	t.Helper()
 	var asking sync.WaitGroup
-	ask := func(command []string, allowed func(reply string) bool) {
+	ask := func(command string, allowed func(reply string) bool) {
 		asking.Go(func() {
-			conn, err := connect(old.Redis)
-			if err != nil {
-				return
-			}
-			defer conn.close()
-			if reply, err := conn.try(command...); err == nil && !allowed(reply) {
+			if reply := send(old.RedisClient, command); !allowed(reply) {
 				t.Errorf("the release answers %q with %s", command, reply)
 			}
 		})
@@ -227,21 +207,19 @@ func (c *cluster) askRelease(t *testing.T, old *localcluster.Sidecar, data datas
 
 // awaitAgreement waits until the shards are at a sidecar's epoch and the cache servers carry its cluster's id. They are
 // not compared with an earlier look, since the serving sidecars may still have been bringing them up to date then.
-func (c *cluster) awaitAgreement(t *testing.T, s *localcluster.Sidecar) {
+func (c *cluster) awaitAgreement(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
-	eventually(t, func() error {
-		topology := get(t, s, "/topology")
-		epoch := strconv.FormatUint(decode[struct{ Epoch uint64 }](t, topology).Epoch, 10)
+	rig.Eventually(t, func() error {
+		topology := s.Page("/topology")
+		epoch := strconv.FormatUint(rig.Decode[struct{ Epoch uint64 }](t, topology).Epoch, 10)
 		for _, shard := range c.Shards {
 			if got := query(t, shard.DSN(), "select epoch::text from ringside.view")[0]; got != epoch {
 				return fmt.Errorf("shard %s is at epoch %s, %s at %s", shard.Name, got, s.Name, epoch)
 			}
 		}
 		for _, server := range c.Caches {
-			conn := dial(t, server.Addr())
-			marker := conn.do(t, "GET", "rs:ring")
-			conn.close()
-			if id := decode[identity](t, topology).ID; !strings.Contains(marker, id) {
+			marker := rig.DialRedis(t, server.Addr(), 0).Try("GET", "rs:ring")
+			if id := rig.Decode[identity](t, topology).ID; !strings.Contains(marker, id) {
 				return fmt.Errorf("the marker of %s is %q, without the id %s", server.Name, marker, id)
 			}
 		}
@@ -250,7 +228,7 @@ func (c *cluster) awaitAgreement(t *testing.T, s *localcluster.Sidecar) {
 }
 
 // sharedState has the sidecars' topology, the catalog's epoch and the version of each shard's schema.
-func (c *cluster) sharedState(t *testing.T, sidecars []*localcluster.Sidecar) set {
+func (c *cluster) sharedState(t *testing.T, sidecars []*rig.Sidecar) set {
 	t.Helper()
 	state := set{}
 	for _, s := range sidecars {
@@ -267,7 +245,7 @@ func (c *cluster) sharedState(t *testing.T, sidecars []*localcluster.Sidecar) se
 }
 
 // foreignSlots lists the replication slots other than those that a sidecar names as its cluster's.
-func (c *cluster) foreignSlots(t *testing.T, s *localcluster.Sidecar) set {
+func (c *cluster) foreignSlots(t *testing.T, s *rig.Sidecar) set {
 	t.Helper()
 	slots := set{}
 	for _, shard := range c.Shards {
@@ -275,7 +253,7 @@ func (c *cluster) foreignSlots(t *testing.T, s *localcluster.Sidecar) set {
 			slots[name] = true
 		}
 	}
-	for _, shard := range decode[struct{ Shards []struct{ Slot string } }](t, get(t, s, "/invalidation")).Shards {
+	for _, shard := range rig.Decode[struct{ Shards []struct{ Slot string } }](t, s.Page("/invalidation")).Shards {
 		delete(slots, shard.Slot)
 	}
 	return slots
