@@ -1,5 +1,3 @@
-//go:build !race
-
 package systemtest
 
 import (
@@ -11,14 +9,15 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // badPath is a cluster of five sidecars, of which the last one loses its path to one cache server: what it connects to there is a link of its own.
 type badPath struct {
 	*cluster
 	server string
-	hurt   *localcluster.Sidecar
-	link   *link
+	hurt   *rig.Sidecar
+	link   *rig.Relay
 	epoch  uint64
 	rows   []string // whose entries are on that server
 	plain  []string // keys on it
@@ -30,9 +29,10 @@ const downAfter = 2 * time.Second
 
 func newBadPath(t *testing.T) *badPath {
 	t.Helper()
-	r := newRig(t)
+	r := newNetwork(t)
+	limits := unhurried.With(rig.Limits{"cache_down_after": downAfter.String()})
 	b := &badPath{cluster: own(t, func(o *localcluster.Options) {
-		o.Binary, o.Env, o.Sidecars, o.Config = failing(t), r.env, 5, fmt.Sprintf("limits: { cache_down_after: %v, %s }\n", downAfter, hold)
+		o.Binary, o.Env, o.Sidecars, o.Config = rig.FailingProgram(t), r.env, 5, limits.YAML()
 	})}
 	b.server, b.hurt = b.Caches[1].Name, b.Sidecars[4]
 	b.link = r.link(b.hurt.Name, b.server)
@@ -56,7 +56,7 @@ func newBadPath(t *testing.T) *badPath {
 	return b
 }
 
-func (b *badPath) ring(t *testing.T, s *localcluster.Sidecar) ringState {
+func (b *badPath) ring(t *testing.T, s *rig.Sidecar) ringState {
 	t.Helper()
 	r, err := ringOf(s)
 	if err != nil {
@@ -66,7 +66,7 @@ func (b *badPath) ring(t *testing.T, s *localcluster.Sidecar) ringState {
 }
 
 // votes is how many sidecars vote against the server, as one of them sees it.
-func (b *badPath) votes(t *testing.T, s *localcluster.Sidecar) int {
+func (b *badPath) votes(t *testing.T, s *rig.Sidecar) int {
 	t.Helper()
 	var p struct {
 		Servers []struct {
@@ -74,7 +74,7 @@ func (b *badPath) votes(t *testing.T, s *localcluster.Sidecar) int {
 			Votes []string
 		}
 	}
-	if err := json.Unmarshal(get(t, s, "/changes"), &p); err != nil {
+	if err := json.Unmarshal([]byte(s.Page("/changes")), &p); err != nil {
 		t.Fatal(err)
 	}
 	for _, server := range p.Servers {
@@ -102,7 +102,7 @@ func (b *badPath) stays(t *testing.T) {
 
 // serves reads everything on the server again and again until stop, through a sidecar with a good path. No answer is wrong or refused, but that a machine
 // with too much to do may shed one row in a hundred.
-func (b *badPath) serves(t *testing.T, s *localcluster.Sidecar, stop <-chan struct{}) (commands int, slowest time.Duration) {
+func (b *badPath) serves(t *testing.T, s *rig.Sidecar, stop <-chan struct{}) (commands int, slowest time.Duration) {
 	shed := 0
 	defer func() {
 		if shed > 1+commands/300 {
@@ -144,15 +144,17 @@ func (b *badPath) serves(t *testing.T, s *localcluster.Sidecar, stop <-chan stru
 // because of it, the other four serve all that is on that server, and the one that cannot reach it serves rows from their shards, says so where it cannot
 // serve plain keys, and is well again by itself when the path is.
 func TestMotionStaysWhenOneSidecarLosesItsPath(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
 	b := newBadPath(t)
 	for _, fault := range []struct {
 		what string
 		hurt func()
 		last time.Duration
 	}{
-		{"nothing passes", func() { b.link.shut(toServer, toClient) }, 6 * downAfter},
-		{"nothing comes back", func() { b.link.shut(toClient) }, downAfter},
-		{"connections are refused", b.link.refuse, downAfter},
+		{"nothing passes", func() { b.link.Hold(rig.ToServer, rig.ToClient) }, 6 * downAfter},
+		{"nothing comes back", func() { b.link.Hold(rig.ToClient) }, downAfter},
+		{"connections are refused", b.link.Refuse, downAfter},
 	} {
 		if !t.Run(fault.what, func(t *testing.T) { b.lose(t, fault.hurt, fault.last) }) {
 			return
@@ -196,7 +198,7 @@ func (b *badPath) lose(t *testing.T, hurt func(), last time.Duration) {
 	}
 	first := read(1)
 	refused(reader.do(t, "GET", b.plain[0]), "the first plain key")
-	eventually(t, time.Minute, "its vote is known to the others", func() bool { return b.votes(t, b.Sidecars[0]) == 1 && b.votes(t, b.hurt) == 1 })
+	rig.Await(t, "its vote is known to the others", func() bool { return b.votes(t, b.Sidecars[0]) == 1 && b.votes(t, b.hurt) == 1 })
 	voted := time.Since(begun)
 	var slowest time.Duration
 	for n := 0; time.Since(begun) < last+voted; n++ {
@@ -216,16 +218,16 @@ func (b *badPath) lose(t *testing.T, hurt func(), last time.Duration) {
 	t.Logf("the first row took %v, later ones at most %v; it voted after %v, and nothing moved for %v", first.Round(time.Millisecond), slowest.Round(time.Millisecond),
 		voted.Round(time.Millisecond), time.Since(begun).Round(time.Millisecond))
 
-	b.link.heal()
+	b.link.Heal()
 	healed := time.Now()
-	eventually(t, time.Minute, "plain keys again", func() bool { return reader.do(t, "GET", b.plain[0]) == b.plain[0] })
-	eventually(t, time.Minute, "rows written again", func() bool { return !strings.HasPrefix(reader.do(t, "HSET", b.rows[1], "visits", "1"), "-") })
-	eventually(t, time.Minute, "no vote any more", func() bool { return b.votes(t, b.Sidecars[0]) == 0 && b.votes(t, b.hurt) == 0 })
+	rig.Await(t, "plain keys again", func() bool { return reader.do(t, "GET", b.plain[0]) == b.plain[0] })
+	rig.Await(t, "no vote any more", func() bool { return b.votes(t, b.Sidecars[0]) == 0 && b.votes(t, b.hurt) == 0 })
+	reader.want(t, ":0", "HSET", b.rows[1], "visits", "1")
 	for i, key := range b.plain {
 		reader.want(t, key, "GET", key)
 		read(i)
 	}
-	eventually(t, time.Minute, "rows are read from the server again", func() bool {
+	rig.Await(t, "rows are read from the server again", func() bool {
 		before := b.hits(t)
 		read(2)
 		return b.hits(t) > before
@@ -237,5 +239,5 @@ func (b *badPath) lose(t *testing.T, hurt func(), last time.Duration) {
 // hits is how many rows the hurt sidecar has answered from the cache.
 func (b *badPath) hits(t *testing.T) int {
 	t.Helper()
-	return counterOf(t, b.hurt, "ringside_row_hits_total")
+	return int(b.hurt.Metric("ringside_row_hits_total"))
 }

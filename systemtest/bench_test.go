@@ -31,7 +31,7 @@ func within(b *testing.B, name string, got, bound time.Duration) {
 func BenchmarkColdReaders(b *testing.B) {
 	c := own(b, logStatements)
 	c.awaitFollowers(b, c.Sidecars...)
-	atMost(b, "rows-loaded-twice", float64(fiftyColdReaders(b, c, 1)+fiftyColdReaders(b, c, 2)), 0)
+	atMost(b, "rows-loaded-twice", float64(fiftyColdReaders(b, c, 1, 40)+fiftyColdReaders(b, c, 2, 40)), 0)
 	atMost(b, "herd-loads/row", herd(b, c), 1.05)
 }
 
@@ -54,7 +54,7 @@ func BenchmarkInvalidation(b *testing.B) {
 		lagLimit = 2 * time.Second       // from which on a shard counts as degraded
 	)
 	other := newBystander(b, followedCluster(b, ""))
-	p50, p99 := other.oneAtATime(b)
+	p50, p99 := other.oneAtATime(b, 200)
 	within(b, "update-p50", p50, usual)
 	within(b, "update-p99", p99, lagLimit)
 	within(b, "insert-p50", other.insertsAndDeletes(b), usual)
@@ -80,7 +80,7 @@ func BenchmarkCacheServerDies(b *testing.B) {
 
 // Guards P7: a death concerns only the keys of the dead server, and only until shortly after its return.
 func BenchmarkServersDie(b *testing.B) {
-	seen := underLoad(b, own(b, func(o *localcluster.Options) { o.Config = patient }))
+	seen := underLoad(b, own(b, func(o *localcluster.Options) { o.Config = patient }), think)
 	atMost(b, "shed-%", 100*seen.shed, 0.2)
 	atMost(b, "other-refusals", float64(seen.refused), 0)
 	within(b, "recovery", seen.recovery, 10*time.Second)

@@ -4,16 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Guards P3 and P4 of a bounded write through a sidecar that dies right after its commit: the cache server that holds the old copy stands still
 // then, so nothing has been done about that. Another sidecar reads the new row all the same, and deletes the copy when it can.
 func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
+	t.Parallel()
 	c := own(t, func(o *localcluster.Options) {
 		o.Config = patient + "view_ttl: 5s\ninvalidation: off\nverify_rate: 0\n"
 	})
@@ -30,7 +31,7 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 	db := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer db.Close()
 	name := ""
-	eventually(t, time.Minute, key+" is cached", func() bool {
+	rig.Await(t, key+" is cached", func() bool {
 		other.want(t, old, "GET", key)
 		names, err := db.Keys(t.Context(), "rs:*:"+key).Result()
 		if len(names) == 1 {
@@ -38,7 +39,7 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 		}
 		return err == nil && name != "" && strings.HasSuffix(db.Get(t.Context(), name).Val(), old)
 	})
-	conn := sql(t, c.shard(t, l.Shard).DSN())
+	conn := rig.Connect(t, c.shard(t, l.Shard).DSN())
 	remembered := func() string {
 		return query(t, conn, "select count(*)::text from ringside.outbox where key = $1::text::bytea", key)
 	}
@@ -57,7 +58,7 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 		v, err := w.ask([]string{"SET", key, `{"name":"written"}`})
 		ended <- fmt.Sprint(v, err)
 	}()
-	eventually(t, time.Minute, "the write is committed and remembered", func() bool { return remembered() == "1" })
+	rig.Await(t, "the write is committed and remembered", func() bool { return remembered() == "1" })
 	if err := writer.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,7 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 	if got := db.Get(t.Context(), name).Val(); !strings.HasSuffix(got, old) {
 		t.Logf("the old copy is gone already: %q", got)
 	}
-	eventually(t, time.Minute, "nothing is remembered any more", func() bool { return remembered() == "0" })
+	rig.Await(t, "nothing is remembered any more", func() bool { return remembered() == "0" })
 	for range 3 {
 		other.want(t, "written", "HGET", key, "name")
 	}

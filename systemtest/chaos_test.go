@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // incident is a server that died under load, and what the clients saw of it.
@@ -45,21 +46,17 @@ type collateral struct {
 // is another's, none is nil for what could not be asked, none is older than what was acknowledged, no acknowledged write of a row is lost; keys on other
 // servers go on; and when the server is back all is well without a restart of anything else.
 func TestServersDie(t *testing.T) {
+	t.Parallel()
 	// Whoever is killed refuses connections, which is seen at once. One that only waits for its share of a busy machine must not look dead.
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
-	t.Run("under load", func(t *testing.T) { underLoad(t, c) })
-	t.Run("and the catalog with them", func(t *testing.T) { withoutTheCatalog(t, c) })
+	t.Run("under load", func(t *testing.T) { underLoad(t, c.of(t), rig.Size(8*think, think)) })
+	t.Run("and the catalog with them", func(t *testing.T) { withoutTheCatalog(t, c.of(t)) })
 }
 
-func underLoad(t testing.TB, c *cluster) (seen collateral) {
-	w := newWorkload(t, c)
+func underLoad(t testing.TB, c *cluster, think time.Duration) (seen collateral) {
+	w := newWorkload(t, c, think)
 	w.run()
-	ended := false
-	defer func() {
-		if !ended {
-			w.end()
-		}
-	}()
+	defer w.end()
 	time.Sleep(calm)
 
 	var all []*incident
@@ -74,18 +71,18 @@ func underLoad(t testing.TB, c *cluster) (seen collateral) {
 			w.forget(i.server)
 		}
 		time.Sleep(downFor)
-		eventually(t, time.Minute, i.what+": its clients are refused while others are served", func() bool {
+		rig.Await(t, i.what+": its clients are refused while others are served", func() bool {
 			return w.isolates(&i)
 		})
 		if err := restart(); err != nil {
 			t.Fatal(err)
 		}
 		i.back = time.Now()
-		w.settle(i.back)
-		c.awaitWhole(t)
+		w.settle(t, i.back)
+		c.awaitSettled(t)
 		i.end = time.Now()
 		t.Logf("%s: settled %v after its return; clients think for %v", i.what, i.end.Sub(i.back).Round(time.Millisecond), time.Duration(w.pace.Load()))
-		w.await(i.end) // what began before the end of this incident is over when the next one begins
+		w.await(t, i.end) // what began before the end of this incident is over when the next one begins
 	}
 	cacheCodes := []string{"CACHEDOWN", "TRYAGAIN", "OVERLOADED"}
 
@@ -94,7 +91,7 @@ func underLoad(t testing.TB, c *cluster) (seen collateral) {
 
 	// c2 keeps what it holds now, and comes back with it after many of the rows have changed.
 	c2 := c.Caches[1]
-	eventually(t, time.Minute, "c2 holds entries of rows", func() bool { return entriesOfRows(t, c2) >= 20 })
+	rig.Await(t, "c2 holds entries of rows", func() bool { return entriesOfRows(t, c2) >= 20 })
 	dial(t, c2.Addr()).want(t, "OK", "SAVE")
 	t.Logf("c2 has saved about %d entries of rows", entriesOfRows(t, c2))
 	time.Sleep(calm)
@@ -107,7 +104,6 @@ func underLoad(t testing.TB, c *cluster) (seen collateral) {
 	happen(incident{what: "a sidecar", side: 1, codes: []string{codeClosed}}, a2.Kill, func() error { return a2.Start(t.Context()) })
 
 	w.end()
-	ended = true
 	for _, i := range all {
 		w.judge(t, i, &seen)
 	}
@@ -125,22 +121,10 @@ func entriesOfRows(t testing.TB, s *localcluster.Cache) int {
 	return strings.Count(dial(t, s.Addr()).do(t, "KEYS", "rs:*:user:*"), "rs:")
 }
 
-// awaitWhole waits until every cache server is active for every sidecar.
-func (c *cluster) awaitWhole(t testing.TB) {
-	t.Helper()
-	for _, s := range c.Sidecars {
-		eventually(t, 2*time.Minute, "all cache servers active on "+s.Name, func() bool {
-			r, err := ringOf(s)
-			return err == nil && !slices.ContainsFunc(r.Caches, func(x cacheOf) bool { return x.State != "active" })
-		})
-	}
-}
-
 // settle waits until what was asked before is answered, and no error was seen for a while.
-func (w *workload) settle(since time.Time) {
-	w.await(since)
-	for time.Since(since) < recoveryLimit+calm {
-		time.Sleep(100 * time.Millisecond)
+func (w *workload) settle(t testing.TB, since time.Time) {
+	w.await(t, since)
+	rig.Within(t, recoveryLimit+calm, "no client is refused any more", func() bool {
 		last := since
 		w.mu.Lock()
 		for i := len(w.events) - 1; i >= 0 && i >= len(w.events)-5000; i-- {
@@ -149,21 +133,18 @@ func (w *workload) settle(since time.Time) {
 			}
 		}
 		w.mu.Unlock()
-		if time.Since(last) > calm {
-			return
-		}
-	}
+		return time.Since(last) > calm
+	})
 }
 
-// await waits until all that was asked before a moment is answered. Every wait for a reply has its limit.
-func (w *workload) await(moment time.Time) {
+// await waits until all that was asked before a moment is answered.
+func (w *workload) await(t testing.TB, moment time.Time) {
+	t.Helper()
 	for i := range w.busy {
-		for {
-			if began := w.busy[i].Load(); began == 0 || began > moment.UnixNano() {
-				break
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+		rig.Await(t, "each client has its reply", func() bool {
+			began := w.busy[i].Load()
+			return began == 0 || began > moment.UnixNano()
+		})
 	}
 }
 
@@ -310,9 +291,10 @@ func (w *workload) judgeQuiet(t testing.TB, all []*incident, seen *collateral) {
 // readBack compares the end with what was acknowledged: on the shards, and through every sidecar.
 func (w *workload) readBack(t testing.TB, c *cluster) {
 	t.Helper()
+	c.awaitSettled(t)
 	shards := map[string]*pgx.Conn{}
 	for _, s := range c.Shards {
-		shards[s.Name] = sql(t, s.DSN())
+		shards[s.Name] = rig.Connect(t, s.DSN())
 	}
 	var sides []*wire
 	for _, s := range c.Sidecars {
@@ -328,7 +310,7 @@ func (w *workload) readBack(t testing.TB, c *cluster) {
 				unknown++
 			}
 			for _, s := range sides {
-				if got := s.patiently(t, "HGET", it.key, "name"); got != name {
+				if got := s.do(t, "HGET", it.key, "name"); got != name {
 					t.Errorf("%s is %s through %s, and %s on %s", it.key, got, s.conn.RemoteAddr(), name, it.shard)
 				}
 			}
@@ -336,7 +318,7 @@ func (w *workload) readBack(t testing.TB, c *cluster) {
 		}
 		values := map[string]bool{}
 		for _, s := range sides {
-			values[s.patiently(t, "GET", it.key)] = true
+			values[s.do(t, "GET", it.key)] = true
 		}
 		if len(values) != 1 {
 			t.Errorf("%s differs: %v", it.key, slices.Collect(maps.Keys(values)))

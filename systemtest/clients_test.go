@@ -1,26 +1,18 @@
 package systemtest
 
 import (
-	"context"
 	"net"
-	"os/exec"
 	"strings"
 	"testing"
-	"time"
+
+	"ringside/internal/rig"
 )
 
 // run runs a program against a sidecar and returns what it printed.
-func run(t *testing.T, stdin, name string, args ...string) string {
+func run(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Stdin = strings.NewReader(stdin)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Errorf("%s %q: %v\n%s", name, args, err, out)
-	}
-	return string(out)
+	r := rig.Command{Input: stdin}.Run(t, args...).Succeeds()
+	return r.Stdout + r.Stderr
 }
 
 func TestRedisCli(t *testing.T) {
@@ -48,7 +40,7 @@ func TestRedisBenchmark(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := run(t, "", "redis-benchmark", "-h", host, "-p", port, "-t", "set,get,incr,lpush,mset", "-n", "20000", "-q")
+	got := run(t, "", "redis-benchmark", "-h", host, "-p", port, "-t", "set,get,incr,lpush,mset", "-n", rig.Size("1000", "20000"), "-q")
 	var lines []string
 	for l := range strings.Lines(strings.ReplaceAll(got, "\r", "\n")) {
 		if strings.Contains(l, "requests per second") {

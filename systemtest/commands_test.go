@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // MGET of rows, missing rows and plain keys keeps the order of its keys.
@@ -18,7 +20,7 @@ func TestMgetKeepsOrder(t *testing.T) {
 		switch i % 5 {
 		case 0, 1:
 			key = fmt.Sprintf("user:%d", 3000+i)
-			value = query(t, sql(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN()), "select row_to_json(u)::text from users u where id = $1", 3000+i)
+			value = query(t, rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN()), "select row_to_json(u)::text from users u where id = $1", 3000+i)
 		case 2:
 			key, value = fmt.Sprintf("user:%d", 910000+i), "(nil)"
 		case 3:
@@ -52,7 +54,7 @@ func TestWhatIsWrongChangesNothing(t *testing.T) {
 	c := shared(t)
 	a1 := dial(t, c.Sidecars[0].Redis)
 	const key, id = "user:3300", 3300
-	conn := sql(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
+	conn := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
 	execute(t, conn, "alter table users add constraint at_least_0 check (visits >= 0) not valid")
 	defer execute(t, conn, "alter table users drop constraint at_least_0")
 	read := func() string {

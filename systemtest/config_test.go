@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A configuration that cannot work is one line for each wrong place, file:line first, that says what is wrong, and exit 1.
@@ -48,34 +47,22 @@ func TestBadConfigurationIsOneLine(t *testing.T) {
 			text := append([]string(nil), lines...)
 			text[x.line-1] = x.text
 			file := configFile(t, strings.Join(text, "\n")+"\n")
-			p := start(t, "serve", "-c", file)
-			if code := exit(t, p, time.Minute); code != 1 {
-				t.Errorf("exit %d", code)
-			}
-			wantLine(t, p.Output(), file, x.at, x.want)
+			wantLine(t, refusalOf(t, file), file, x.at, x.want)
 		})
 	}
 	t.Run("swapped shards", func(t *testing.T) {
 		text := append([]string(nil), lines...)
 		text[9], text[10] = fmt.Sprintf("  - { name: s1, dsn: %q }", c.Shards[1].DSN()), fmt.Sprintf("  - { name: s2, dsn: %q }", c.Shards[0].DSN())
 		file := configFile(t, strings.Join(text, "\n")+"\n")
-		p := start(t, "serve", "-c", file)
-		if code := exit(t, p, time.Minute); code != 1 {
-			t.Errorf("exit %d", code)
-		}
 		want := file + ":10:22: shard s1: its dsn leads to the database of shard s2 (are two dsns swapped?)\n" +
 			file + ":11:22: shard s2: its dsn leads to the database of shard s1 (are two dsns swapped?)\n"
-		if got := said(p.Output()); got != want {
+		if got := said(refusalOf(t, file)); got != want {
 			t.Errorf("printed\n%swant\n%s", got, want)
 		}
 	})
 	t.Run("missing file", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "nosuch.yaml")
-		p := start(t, "serve", "-c", file)
-		if code := exit(t, p, time.Minute); code != 1 {
-			t.Errorf("exit %d", code)
-		}
-		if out := p.Output(); strings.Count(out, "\n") != 1 || !strings.Contains(out, file) {
+		if out := refusalOf(t, file); strings.Count(out, "\n") != 1 || !strings.Contains(out, file) {
 			t.Errorf("printed %q", out)
 		}
 	})

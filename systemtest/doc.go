@@ -1,8 +1,7 @@
 // Package systemtest runs the real program on real servers and asks what an application and an operator would ask.
 //
-// It holds tests only. They build cmd/ringside once, with the race detector when they run with it themselves, start clusters of it
-// through internal/localcluster, and speak to them over the wire. Nothing of the program is linked in: what is tested is what is shipped.
-// make test runs them without the detector.
+// It holds tests only. They start clusters of cmd/ringside through internal/rig, and speak to them over the wire.
+// Nothing of the program is linked in: what is tested is what is shipped.
 //
 // No test bounds a latency or a failover time, since a busy machine can break any such bound. A scenario that yields
 // one is a function of testing.TB: it checks correctness itself and returns its figures, which the benchmarks in
@@ -16,6 +15,7 @@
 //	chaos_test.go     servers die under load: no wrong, stale, crossed or lost value (P3, P4, P7), and everything else goes on
 //	motion_test.go    the ring in motion: what was cached stays so, nobody waits for long; and plainmotion_test.go, flap_test.go (P2, P3, P5, P7)
 //	badpath_test.go   one sidecar of five loses its path to one cache server: nothing moves (P3, P7)
+//	starved_test.go   a sidecar gets only short slices of time: nothing moves, nothing is lost (P3, P7, P9)
 //	proof_test.go     everything fails at once, on a schedule that a seed repeats, and all that clients saw is checked (P3, P4, P9); the checker is in history/
 //	failpoint_test.go the product holds nothing of what makes it fail in tests
 //	invalidation_test.go  what others change on the shards is seen

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // everyFlap is a seed whose first eight steps pause, kill, add and drain a server, and add it while another is away.
@@ -24,23 +26,20 @@ func TestMotionOfFlappingServers(t *testing.T) {
 			t.Fatal(err)
 		}
 		seed = rand.Uint64()
+	} else {
+		rig.Soak(t)
 	}
+	t.Parallel()
 	if given, ok := givenSeed(t); ok {
 		seed = given
 	}
 	t.Logf("RINGSIDE_SEED=%d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	c := own(t, nil)
-	w := newWorkload(t, c)
+	w := newWorkload(t, c, think)
 	w.mayBeGone()
 	w.run()
-	defer func() {
-		select {
-		case <-w.stop:
-		default:
-			w.end()
-		}
-	}()
+	defer w.end()
 	hurt := "" // the server that is paused or dead; one at a time, as more than half may never be down
 	paused := false
 	heal := func() {
@@ -88,17 +87,17 @@ func TestMotionOfFlappingServers(t *testing.T) {
 			}
 		case !added:
 			what = "c4 is added"
-			out, err := c.tryCommand("cache", "add", "c4", c.Spares[0].Addr(), "--flush")
-			added = err == nil
-			what += " " + strings.TrimSpace(out)
+			r := c.First().Run("cache", "add", "c4", c.Spares[0].Addr(), "--flush")
+			added = r.Code == 0
+			what += " " + strings.TrimSpace(r.Stdout+r.Stderr)
 		default:
 			what = "c4 is drained and removed"
-			out, err := c.tryCommand("cache", "drain", "c4", "--wait")
-			if err == nil {
-				out, err = c.tryCommand("cache", "remove", "c4")
-				added = err != nil
+			r := c.First().Run("cache", "drain", "c4", "--wait")
+			if r.Code == 0 {
+				r = c.First().Run("cache", "remove", "c4")
+				added = r.Code != 0
 			}
-			what += " " + strings.TrimSpace(out)
+			what += " " + strings.TrimSpace(r.Stdout+r.Stderr)
 		}
 		t.Logf("%s %s", time.Now().Format("05.000"), what)
 		time.Sleep(time.Duration(rnd.Int64N(int64(3500 * time.Millisecond))))
@@ -107,22 +106,9 @@ func TestMotionOfFlappingServers(t *testing.T) {
 		heal()
 	}
 	healed := time.Now()
-	for _, s := range c.Sidecars {
-		eventually(t, 2*time.Minute, "all servers active on "+s.Name, func() bool {
-			r, err := ringOf(s)
-			if err != nil {
-				return false
-			}
-			for _, each := range r.Caches {
-				if each.State != "active" && each.State != "draining" {
-					return false
-				}
-			}
-			return true
-		})
-	}
+	c.awaitSettled(t)
 	t.Logf("all servers are back in their places %v after the last came back", time.Since(healed).Round(time.Millisecond))
-	w.settle(time.Now())
+	w.settle(t, time.Now())
 	w.end()
 	refused, last := 0, time.Time{}
 	for n := range w.events {

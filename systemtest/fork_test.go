@@ -4,18 +4,19 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/failpoint"
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Guards P7 and P9 without a catalog: a sidecar that gossip does not reach must not count its own epoch up to that of
 // the others, and so come to use a server that has handed its keys over.
 func TestASidecarThatIsCutOffCannotForkTheRing(t *testing.T) {
+	t.Parallel()
 	c, r := proofCluster(t, patient, keepPlainKeys, func(o *localcluster.Options) { o.CachesOnly = true })
 	alone, other := c.Sidecars[0], c.Sidecars[1]
-	s := &schedule{p: &proof{t: t, c: c}}
+	c.AwaitMembers()
 	key := "k"
 	for n := 0; lookup(t, other, key).Cache != "c2"; n++ {
 		key = fmt.Sprint("k", n)
@@ -31,21 +32,12 @@ func TestASidecarThatIsCutOffCannotForkTheRing(t *testing.T) {
 	if err := alone.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	wantRefused := func(when string) {
-		t.Helper()
-		err := s.command(alone, []string{"cache", "set", "c1", "--plain-keys", "auto"})
-		if err == nil || !strings.Contains(err.Error(), "fix its gossip") {
-			t.Fatalf("a change %s: %v, want a refusal that names gossip", when, err)
-		}
-	}
-
-	wantRefused("before the drain")
-	if err := s.command(other, []string{"cache", "drain", "c2"}); err != nil {
-		t.Fatal(err)
-	}
+	change := []string{"cache", "set", "c1", "--plain-keys", "auto"}
+	alone.Run(change...).Fails("fix its gossip")
+	other.MustRun("cache", "drain", "c2")
 	source := dial(t, c.Caches[1].Addr())
-	eventually(t, time.Minute, "the key has left c2", func() bool { return source.do(t, "EXISTS", key) == ":0" })
-	wantRefused("after the drain")
+	rig.Await(t, "the key has left c2", func() bool { return source.do(t, "EXISTS", key) == ":0" })
+	alone.Run(change...).Fails("fix its gossip")
 
 	if got := dial(t, alone.Redis).do(t, "GET", key); !strings.HasPrefix(got, "-") {
 		t.Errorf("the sidecar that is cut off reads %q, want an error", got)

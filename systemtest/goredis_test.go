@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // goRedis returns a client with default options and a context for its commands.
@@ -205,23 +205,8 @@ func TestGoRedisWaits(t *testing.T) {
 	}
 }
 
-// sixth starts a sidecar that a test may restart.
-func sixth(t *testing.T, c *cluster) *localcluster.Sidecar {
-	t.Helper()
-	s := c.NewSidecar("a6", 6)
-	if err := s.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return s
-}
-
 // restart ends a sidecar in the way that is asked for, and starts it again.
-func restart(ctx context.Context, s *localcluster.Sidecar, how string) error {
+func restart(ctx context.Context, s *rig.Sidecar, how string) error {
 	end := map[string]func() error{"stop": s.Stop, "kill": s.Kill}[how]
 	if end == nil {
 		return fmt.Errorf("a sidecar is to be ended by %q; allowed are stop and kill", how)
@@ -234,7 +219,7 @@ func restart(ctx context.Context, s *localcluster.Sidecar, how string) error {
 
 func TestGoRedisComesBack(t *testing.T) {
 	c := shared(t)
-	s := sixth(t, c)
+	s := c.extra(t).MustStart()
 	client, ctx := goRedis(t, s.Redis)
 	listener := client.Subscribe(ctx, "go:after")
 	defer listener.Close()
@@ -250,7 +235,7 @@ func TestGoRedisComesBack(t *testing.T) {
 		is(t, "GET after "+how, how, got, err)
 		name, err := client.HGet(ctx, "user:3722", "name").Result()
 		is(t, "HGET after "+how, "user 3722", name, err)
-		eventually(t, time.Minute, "go-redis has subscribed again after "+how, func() bool { return client.Publish(ctx, "go:after", how).Val() == 1 })
+		rig.Await(t, "go-redis has subscribed again after "+how, func() bool { return client.Publish(ctx, "go:after", how).Val() == 1 })
 		select {
 		case m := <-messages:
 			is(t, "message after "+how, how, m.Payload, nil)

@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // followed is one shard in /invalidation.
@@ -23,13 +25,13 @@ type followed struct {
 	Slot                          string
 }
 
-func following(s *localcluster.Sidecar) map[string]followed {
-	body, err := tryGet(s, "/invalidation")
+func following(s *rig.Sidecar) map[string]followed {
+	body, err := s.TryPage("/invalidation")
 	if err != nil {
 		return nil
 	}
 	var answer struct{ Shards []followed }
-	if err := json.Unmarshal(body, &answer); err != nil {
+	if err := json.Unmarshal([]byte(body), &answer); err != nil {
 		return nil
 	}
 	out := map[string]followed{}
@@ -40,9 +42,9 @@ func following(s *localcluster.Sidecar) map[string]followed {
 }
 
 // awaitFollowers waits until these sidecars know that each shard is followed.
-func (c *cluster) awaitFollowers(t testing.TB, sidecars ...*localcluster.Sidecar) time.Duration {
+func (c *cluster) awaitFollowers(t testing.TB, sidecars ...*rig.Sidecar) time.Duration {
 	t.Helper()
-	return eventually(t, time.Minute, "every shard is followed", func() bool {
+	return rig.Within(t, rig.Limit, "every shard is followed", func() bool {
 		for _, s := range sidecars {
 			all := following(s)
 			for _, sh := range c.Shards {
@@ -69,7 +71,7 @@ func newBystander(t testing.TB, c *cluster) *bystander {
 		b.readers = append(b.readers, dial(t, s.Redis))
 	}
 	for _, s := range c.Shards {
-		b.conns[s.Name] = sql(t, s.DSN())
+		b.conns[s.Name] = rig.Connect(t, s.DSN())
 	}
 	return b
 }
@@ -105,11 +107,15 @@ func followedCluster(t testing.TB, config string) *cluster {
 
 // What others change on the shards is seen through all sidecars, whatever they change and whatever happens to those who follow.
 func TestChangesOfOthersAreSeen(t *testing.T) {
+	t.Parallel()
 	c := followedCluster(t, quickPhases)
 	b := newBystander(t, c)
-	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t) })
+	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t, rig.Size(20, 200)) })
 	t.Run("insert and delete", func(t *testing.T) { b.insertsAndDeletes(t) })
-	t.Run("one large transaction", func(t *testing.T) { b.largeTransaction(t) })
+	t.Run("one large transaction", func(t *testing.T) {
+		rig.Soak(t)
+		b.largeTransaction(t)
+	})
 	t.Run("nothing stale was found meanwhile", func(t *testing.T) {
 		for _, s := range c.Sidecars {
 			if n := metric(t, s, "ringside_stale_reads_total"); n != 0 {
@@ -124,8 +130,7 @@ func TestChangesOfOthersAreSeen(t *testing.T) {
 }
 
 // oneAtATime returns how long an updated row is read as it was: the median and the 99th percentile.
-func (b *bystander) oneAtATime(t testing.TB) (p50, p99 time.Duration) {
-	const updates = 200
+func (b *bystander) oneAtATime(t testing.TB, updates int) (p50, p99 time.Duration) {
 	var took []time.Duration
 	before := b.c.counted(t, "ringside_cdc_invalidations_total")
 	for i := range updates {
@@ -144,7 +149,7 @@ func (b *bystander) oneAtATime(t testing.TB) (p50, p99 time.Duration) {
 	slices.Sort(took)
 	p50, p99 = took[len(took)/2], took[len(took)*99/100]
 	t.Logf("from commit to the first fresh read: p50 %v, p99 %v, longest %v", p50, p99, took[len(took)-1])
-	eventually(t, time.Minute, "the followers have invalidated each row", func() bool {
+	rig.Await(t, "the followers have invalidated each row", func() bool {
 		return b.c.counted(t, "ringside_cdc_invalidations_total")-before >= updates
 	})
 	return p50, p99
@@ -223,7 +228,7 @@ func (b *bystander) allFresh(t testing.TB) time.Duration {
 	slices.Sort(keys)
 	for _, r := range b.readers {
 		for part := range slices.Chunk(keys, 500) {
-			eventually(t, time.Minute, "all users are read as they are on the shards", func() bool {
+			rig.Await(t, "all users are read as they are on the shards", func() bool {
 				got, err := r.ask(append([]string{"MGET"}, part...))
 				if err != nil {
 					t.Fatal(err)
@@ -256,14 +261,21 @@ func (b *bystander) truncate(t testing.TB) {
 // dropSlot: what is changed while nobody follows is seen too, since what was cached does not count any more.
 func (b *bystander) dropSlot(t testing.TB) {
 	b.readAll(t)
+	b.c.awaitFollowers(t, b.c.Sidecars...)
+	signalAll := func(signal syscall.Signal) {
+		for _, s := range b.c.Sidecars {
+			rig.Must(t, s.Signal(signal))
+		}
+	}
 	for name, conn := range b.conns {
-		eventually(t, time.Minute, "the slot of "+name+" is dropped", func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			_, err := conn.Exec(ctx, `select pg_terminate_backend(active_pid) from pg_replication_slots where active_pid is not null and database = current_database();
-select pg_drop_replication_slot(slot_name) from pg_replication_slots where database = current_database() and not active;`)
-			return err == nil && query(t, conn, "select count(*)::text from pg_replication_slots where database = current_database()") == "0"
+		const slots = " from pg_replication_slots where database = current_database()"
+		signalAll(syscall.SIGSTOP) // or a sidecar could take the slot again before it is dropped
+		execute(t, conn, "select pg_terminate_backend(active_pid)"+slots)
+		rig.Await(t, "the slot of "+name+" is free", func() bool {
+			return query(t, conn, "select bool_or(active)::text"+slots) == "false"
 		})
+		execute(t, conn, "select pg_drop_replication_slot(slot_name)"+slots)
+		signalAll(syscall.SIGCONT)
 		execute(t, conn, "update users set visits = visits + 1000")
 	}
 	t.Logf("all is fresh after %v", b.allFresh(t))
@@ -278,9 +290,9 @@ select pg_drop_replication_slot(slot_name) from pg_replication_slots where datab
 func (b *bystander) killFollower(t testing.TB) (fresh, followed time.Duration) {
 	const key = "user:78"
 	shard := lookup(t, b.c.Sidecars[0], key).Shard
-	var dead, heir *localcluster.Sidecar
+	var dead, heir *rig.Sidecar
 	reader := -1
-	eventually(t, time.Minute, "one of the sidecars follows "+shard, func() bool {
+	rig.Await(t, "one of the sidecars follows "+shard, func() bool {
 		for i, s := range b.c.Sidecars {
 			if following(s)[shard].State == "active" {
 				dead, heir, reader = s, b.c.Sidecars[1-i], 1-i
@@ -298,7 +310,7 @@ func (b *bystander) killFollower(t testing.TB) (fresh, followed time.Duration) {
 	want := query(t, conn, userJSON, 78)
 	b.readers[reader].awaitReply(t, want, "GET", key)
 	fresh = time.Since(killed)
-	eventually(t, time.Minute, "the other sidecar follows", func() bool {
+	rig.Await(t, "the other sidecar follows", func() bool {
 		f := following(heir)[shard]
 		return f.State == "active" && f.LagMS != nil && !f.Degraded
 	})
@@ -307,18 +319,11 @@ func (b *bystander) killFollower(t testing.TB) (fresh, followed time.Duration) {
 	return fresh, followed
 }
 
-// metric is the value of a counter or gauge without labels.
-func metric(t testing.TB, s *localcluster.Sidecar, name string) float64 {
+// metric is the value of a counter or gauge without labels. Unlike Sidecar.Metric, it tells 0 from a missing metric.
+func metric(t testing.TB, s *rig.Sidecar, name string) float64 {
 	t.Helper()
-	for line := range strings.Lines(string(get(t, s, "/metrics"))) {
-		if value, ok := strings.CutPrefix(line, name+" "); ok {
-			n, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return n
-		}
+	if !strings.Contains(s.Page("/metrics"), "\n"+name+" ") {
+		t.Fatalf("%s has no metric %s", s.Name, name)
 	}
-	t.Fatalf("%s has no metric %s", s.Name, name)
-	return 0
+	return s.Metric(name)
 }

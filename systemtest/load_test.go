@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // askTogether lets all connections send their command at the same moment and returns the replies.
@@ -50,17 +51,16 @@ func (c *cluster) fallbacks(t testing.TB) int {
 // for one that is not.
 func TestFiftyColdReadersCostOneQuery(t *testing.T) {
 	for _, through := range []int{1, 2} {
-		fiftyColdReaders(t, counting(t), through)
+		fiftyColdReaders(t, counting(t), through, rig.Size(12, 40))
 	}
 }
 
 // fiftyColdReaders reads cold rows through so many sidecars, and returns how many of the rows cost more than one query.
-func fiftyColdReaders(t testing.TB, c *cluster, through int) (costly int) {
+func fiftyColdReaders(t testing.TB, c *cluster, through, rounds int) (costly int) {
 	conns := make([]*wire, 50)
 	for i := range conns {
 		conns[i] = dial(t, c.Sidecars[i%through].Redis)
 	}
-	const rounds = 40
 	start, fallbacks := c.loads(t), c.fallbacks(t)
 	before := start
 	for round := range rounds {
@@ -116,7 +116,7 @@ func herd(t testing.TB, c *cluster) (loadsPerRow float64) {
 			readers, cold, rows, statements, fallbacks)
 	}
 	for id := 3000; id < 3000+cold; id++ { // a write leaves the row cold for the next run
-		conns[0].patiently(t, "HSET", fmt.Sprintf("user:%d", id), "visits", "1")
+		conns[0].want(t, ":0", "HSET", fmt.Sprintf("user:%d", id), "visits", "1")
 	}
 	return float64(max(statements, rows)) / cold
 }
@@ -128,21 +128,8 @@ func TestSessionsStayWithinTheBudget(t *testing.T) { sessionsUnderPressure(t, sh
 // sessionsUnderPressure has writers pile up behind a table lock. It returns how many replies said that a server was
 // down, and the longest time for which a shard listed more sessions than its budget.
 func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.Duration) {
-	third := c.NewSidecar("a3", 3)
-	if err := third.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := third.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	for _, s := range append(c.Sidecars, third) {
-		eventually(t, time.Minute, "three sidecars known to "+s.Name, func() bool {
-			all, err := members(s)
-			return err == nil && all["a1"].State == "alive" && all["a2"].State == "alive" && all["a3"].State == "alive"
-		})
-	}
+	third := c.extra(t).MustStart()
+	c.AwaitMembers()
 	conns := make([]*wire, 200)
 	for i := range conns {
 		conns[i] = dial(t, append(c.Sidecars, third)[i%3].Redis)
@@ -151,7 +138,7 @@ func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.
 	var locks []*pgx.Conn
 	for _, s := range c.Shards {
 		counts = append(counts, watchSessions(t, s))
-		conn := sql(t, s.DSN())
+		conn := rig.Connect(t, s.DSN())
 		defer func() { _, _ = conn.Exec(context.Background(), "rollback") }() // after a failure; the shards are shared
 		execute(t, conn, "begin")
 		execute(t, conn, "lock table users in access exclusive mode")
@@ -169,7 +156,7 @@ func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.
 		writers.Go(func() { downs.Add(writeUntilDone(ctx, t, w, 2500+i)) })
 	}
 	for i, n := range counts {
-		eventually(t, time.Minute, "the pressure uses much of the budget of "+c.Shards[i].Name, func() bool {
+		rig.Await(t, "the pressure uses much of the budget of "+c.Shards[i].Name, func() bool {
 			return n.most.Load() >= manySessions
 		})
 	}
@@ -181,7 +168,7 @@ func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.
 
 	for i, n := range counts {
 		name := c.Shards[i].Name
-		eventually(t, time.Minute, name+" lists no more sessions than its budget", func() bool {
+		rig.Await(t, name+" lists no more sessions than its budget", func() bool {
 			return n.last.Load() <= budget
 		})
 		n.stop()
@@ -242,22 +229,14 @@ func watchSessions(t testing.TB, shard *localcluster.Shard) *sessions {
 	t.Helper()
 	const count = `select count(*), count(*) filter (where wait_event_type = 'Lock')
 		from pg_stat_activity where application_name = 'ringside'`
-	conn := sql(t, shard.DSN())
-	ctx, cancel := context.WithCancel(t.Context())
-	var watch sync.WaitGroup
-	s := &sessions{stop: func() {
-		cancel()
-		watch.Wait()
-	}}
-	t.Cleanup(s.stop)
-	watch.Go(func() {
-		for ctx.Err() == nil {
-			var listed, waiting int64
-			if err := conn.QueryRow(context.Background(), count).Scan(&listed, &waiting); err != nil {
-				t.Error(err)
-				return
-			}
+	conn := rig.Connect(t, shard.DSN())
+	s := &sessions{}
+	s.stop = rig.Background(t, 2*time.Millisecond, func() {
+		var listed, waiting int64
+		if err := conn.QueryRow(context.Background(), count).Scan(&listed, &waiting); err == nil {
 			s.note(listed, waiting, time.Now())
+		} else if !t.Failed() {
+			t.Error(err)
 		}
 	})
 	return s

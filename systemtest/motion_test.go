@@ -1,10 +1,8 @@
 package systemtest
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -12,28 +10,11 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
-// command runs the program against the cluster's first sidecar and returns what it printed.
-func (c *cluster) command(t testing.TB, args ...string) string {
-	t.Helper()
-	out, err := c.tryCommand(args...)
-	if err != nil {
-		t.Fatalf("ringside %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return out
-}
-
-func (c *cluster) tryCommand(args ...string) (string, error) {
-	cmd := exec.Command(suite.program, append(args, "--admin", c.Sidecars[0].Admin, "--token", c.Token)...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	err := cmd.Run()
-	return out.String(), err
-}
-
 // cacheState is what s says of a cache server: "" when it does not know it.
-func cacheState(s *localcluster.Sidecar, name string) (state string, vnodes int) {
+func cacheState(s *rig.Sidecar, name string) (state string, vnodes int) {
 	r, err := ringOf(s)
 	if err != nil {
 		return "", 0
@@ -116,20 +97,16 @@ func (r *steadyReads) lap() (reads int, p99 time.Duration) {
 func (c *cluster) warm(t testing.TB, rows int) {
 	t.Helper()
 	w := dial(t, c.Sidecars[0].Redis)
-	eventually(t, 2*time.Minute, "rows stay cached", func() bool {
+	rig.Await(t, "rows stay cached", func() bool {
 		before := c.rowsRead(t)
 		for from := 1; from <= rows; from += 500 {
 			args := []string{"MGET"}
 			for id := from; id < from+500 && id <= rows; id++ {
 				args = append(args, fmt.Sprintf("user:%d", id))
 			}
-			eventually(t, time.Minute, "rows are read", func() bool { // a busy machine may shed some
-				v, err := w.ask(args)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return len(v[0].Elems) == len(args)-1
-			})
+			if reply := w.do(t, args...); !strings.HasPrefix(reply, "[") {
+				t.Fatalf("MGET: %s", reply)
+			}
 		}
 		loaded := c.rowsRead(t) - before
 		t.Logf("warming: %d of %d rows were read from the shards", loaded, rows)
@@ -145,7 +122,12 @@ func (c *cluster) warm(t testing.TB, rows int) {
 // at most two in a hundred of the rows that move, where a router by modulo would read three quarters of all rows anew, and a plain ring all that move. Readers hardly
 // notice: nearly every row is where it is looked for at first, so that the 99th percentile is at most twice what it was.
 // BenchmarkRingChange holds these figures; the test shows that entries are migrated, and that every read is right.
-func TestMotionKeepsCachedRows(t *testing.T) { ringChanges(t) }
+func TestMotionKeepsCachedRows(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	rig.Busy(t)
+	ringChanges(t)
+}
 
 // ringChangeCost is what a change of the ring costs a steady load of reads.
 type ringChangeCost struct {
@@ -181,7 +163,7 @@ func ringChanges(t testing.TB) (worst ringChangeCost) {
 		before, missed := c.rowsRead(t), c.counted(t, "ringside_row_misses_total")
 		load.lap()
 		begun := time.Now()
-		c.command(t, change.args...)
+		c.First().MustRun(change.args...)
 		took := time.Since(begun)
 		reads, p99 := load.lap()
 		loaded := c.rowsRead(t) - before
@@ -205,21 +187,25 @@ func ringChanges(t testing.TB) (worst ringChangeCost) {
 	for _, wrong := range load.wrong {
 		t.Error(wrong)
 	}
-	c.command(t, "cache", "remove", "c4")
+	c.First().MustRun("cache", "remove", "c4")
 	for _, s := range c.Sidecars {
-		eventually(t, time.Minute, "c4 gone on "+s.Name, func() bool { state, _ := cacheState(s, "c4"); return state == "" })
+		rig.Await(t, "c4 gone on "+s.Name, func() bool { state, _ := cacheState(s, "c4"); return state == "" })
 	}
 	return worst
 }
 
 // Guards P3 and P7: kill -9 of a Redis. Its rows are served by their shards at once, most sidecars agree that it is down, the others take its part over in
 // equal shares, and when it comes back it is emptied before anybody reads it.
-func TestMotionWhenAServerDies(t *testing.T) { cacheServerDies(t, quickPhases) }
+func TestMotionWhenAServerDies(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	cacheServerDies(t, quickPhases)
+}
 
 // cacheServerDies returns the longest read of a row of the dead server, and how long after the death the new
 // placement was in use for writes.
 func cacheServerDies(t testing.TB, config string) (slowest, failover time.Duration) {
-	c := own(t, func(o *localcluster.Options) { o.Caches, o.Sidecars, o.Config = 6, 3, unhurried+config })
+	c := own(t, func(o *localcluster.Options) { o.Caches, o.Sidecars, o.Config = 6, 3, unhurried.YAML()+config })
 	victim := c.Caches[1]
 	var lost []string
 	for id := 1; len(lost) < 40; id++ {
@@ -255,7 +241,7 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 		slowest = max(slowest, time.Since(begun))
 	}
 	t.Logf("%d rows of the dead server were served within %v of its death, each within %v", len(lost), time.Since(killed).Round(time.Millisecond), slowest)
-	live := eventually(t, time.Minute, "the new placement on all sidecars", func() bool {
+	live := rig.Within(t, rig.Limit, "the new placement on all sidecars", func() bool {
 		for _, s := range c.Sidecars {
 			if state, vnodes := cacheState(s, victim.Name); state != "down" || vnodes != 0 {
 				return false
@@ -263,16 +249,11 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 		}
 		return true
 	})
-	served := eventually(t, time.Minute, "writes of its rows", func() bool {
-		for n, key := range lost[:6] {
-			if reply := conns[n%len(conns)].do(t, "HSET", key, "name", "after"); reply != ":0" {
-				return false
-			}
-		}
-		return true
-	})
+	for n, key := range lost[:6] {
+		conns[n%len(conns)].want(t, ":0", "HSET", key, "name", "after")
+	}
 	failover = time.Since(killed)
-	t.Logf("live everywhere %v after the death, rows written %v later", live.Round(time.Millisecond), served.Round(time.Millisecond))
+	t.Logf("live everywhere after %v, rows written %v after the death", live, failover)
 	if r, err = ringOf(c.Sidecars[1]); err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +275,7 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 	// As if it had come back with old data, among which is the marker that shows whose they are.
 	marker := strings.Replace(dial(t, witness.Addr()).do(t, "GET", "rs:ring"), "as="+witness.Name, "as="+victim.Name, 1)
 	dial(t, victim.Addr()).want(t, "OK", "MSET", "plain:stale", "from before", "rs:ring", marker)
-	eventually(t, time.Minute, "the server back in its place", func() bool {
+	rig.Await(t, "the server back in its place", func() bool {
 		for _, s := range c.Sidecars {
 			if state, vnodes := cacheState(s, victim.Name); state != "active" || vnodes != share[victim.Name] {
 				return false
@@ -304,7 +285,7 @@ func cacheServerDies(t testing.TB, config string) (slowest, failover time.Durati
 	})
 	dial(t, victim.Addr()).want(t, "(nil)", "GET", "plain:stale")
 	for n, key := range lost[:6] {
-		eventually(t, time.Minute, key+" as written", func() bool { return conns[n%len(conns)].do(t, "HGET", key, "name") == "after" })
+		conns[n%len(conns)].want(t, "after", "HGET", key, "name")
 	}
 	return slowest, failover
 }

@@ -163,6 +163,7 @@ func (x *increments) sum(t testing.TB) (sum, n int64) {
 func (x *increments) check(t testing.TB) {
 	t.Helper()
 	x.end()
+	x.c.awaitSettled(t)
 	var acked int64
 	for i := range x.acked {
 		acked += x.acked[i].Load()
@@ -175,7 +176,7 @@ func (x *increments) check(t testing.TB) {
 		t.Error(w)
 	}
 	for _, s := range x.c.Sidecars {
-		reply := dial(t, s.Redis).patiently(t, "HINCRBY", "user:"+strconv.Itoa(x.from+1), "visits", "0")
+		reply := dial(t, s.Redis).do(t, "HINCRBY", "user:"+strconv.Itoa(x.from+1), "visits", "0")
 		if !strings.HasPrefix(reply, ":") {
 			t.Errorf("a write through %s at the end: %s", s.Name, reply)
 		}
@@ -187,9 +188,9 @@ func (x *increments) check(t testing.TB) {
 }
 
 // drivers are the sidecars that say that they drive moves.
-func (c *cluster) drivers(t testing.TB) (out []*localcluster.Sidecar) {
+func (c *cluster) drivers(t testing.TB) (out []*rig.Sidecar) {
 	for _, s := range c.Sidecars {
-		if body, err := tryGet(s, "/metrics"); err == nil && strings.Contains(string(body), "\nringside_move_driving 1") {
+		if body, err := s.TryPage("/metrics"); err == nil && strings.Contains(body, "\nringside_move_driving 1") {
 			out = append(out, s)
 		}
 	}
@@ -197,33 +198,37 @@ func (c *cluster) drivers(t testing.TB) (out []*localcluster.Sidecar) {
 }
 
 // moving asks a sidecar whether a move is under way.
-func moving(s *localcluster.Sidecar) (bool, error) {
-	body, err := tryGet(s, "/moves")
-	return err == nil && (strings.Contains(string(body), `"running"`) || strings.Contains(string(body), `"waiting"`)), err
+func moving(s *rig.Sidecar) (bool, error) {
+	body, err := s.TryPage("/moves")
+	return err == nil && (strings.Contains(body, `"running"`) || strings.Contains(body, `"waiting"`)), err
 }
 
 // Promises P3 and P4, on the whole: while 8 writers raise counters through 3 sidecars, half of one shard's vnodes go to the other one and come back, and the
 // sidecar that drives is killed. A sidecar that was stopped meanwhile is sent on by the shard.
-func TestVnodesMoveUnderWriters(t *testing.T) { vnodesMove(t, quickPhases) }
+func TestVnodesMoveUnderWriters(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	vnodesMove(t, quickPhases)
+}
 
 // vnodesMove returns how many requests got another error than TRYAGAIN.
 func vnodesMove(t testing.TB, config string) (failed int64) {
-	c := own(t, func(o *localcluster.Options) { o.Sidecars, o.Config = 3, unhurried+config })
+	c := own(t, func(o *localcluster.Options) { o.Sidecars, o.Config = 3, unhurried.YAML()+config })
 	x := increment(t, c, 0, 2000)
 
-	plan := c.command(t, "move", "plan", "--vnodes", "0-32767", "--to", "s2")
+	plan := c.First().MustRun("move", "plan", "--vnodes", "0-32767", "--to", "s2")
 	if !strings.Contains(plan, "s1") || !strings.Contains(plan, "s2") {
 		t.Fatalf("plan:\n%s", plan)
 	}
-	t.Log(c.command(t, "move", "start", "--vnodes", "0-32767", "--to", "s2", "--wait"))
-	t.Log(c.command(t, "move", "verify"))
-	t.Log(c.command(t, "move", "status"))
+	t.Log(c.First().MustRun("move", "start", "--vnodes", "0-32767", "--to", "s2", "--wait"))
+	t.Log(c.First().MustRun("move", "verify"))
+	t.Log(c.First().MustRun("move", "status"))
 
 	// Back, by the weights; whoever drives is killed in the middle of it, and the ring of cache servers changes meanwhile.
-	c.command(t, "move", "start")
-	c.command(t, "cache", "add", "c4", c.Spares[0].Addr())
-	var dead *localcluster.Sidecar
-	eventually(t, time.Minute, "somebody drives", func() bool {
+	c.First().MustRun("move", "start")
+	c.First().MustRun("cache", "add", "c4", c.Spares[0].Addr())
+	var dead *rig.Sidecar
+	rig.Await(t, "somebody drives", func() bool {
 		for _, s := range c.drivers(t) {
 			dead = s
 		}
@@ -236,22 +241,22 @@ func vnodesMove(t testing.TB, config string) (failed int64) {
 	if err := dead.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 4*time.Minute, "the move is done", func() bool {
+	rig.Within(t, 4*time.Minute, "the move is done", func() bool {
 		under, err := moving(c.Sidecars[0])
 		return err == nil && !under
 	})
-	t.Log(c.command(t, "move", "status"))
-	eventually(t, time.Minute, "the ring has changed", func() bool {
+	t.Log(c.First().MustRun("move", "status"))
+	rig.Await(t, "the ring has changed", func() bool {
 		state, vnodes := cacheState(c.Sidecars[1], "c4")
-		body, err := tryGet(c.Sidecars[1], "/changes")
-		return state == "active" && vnodes > 0 && err == nil && strings.Contains(string(body), `"changing":false`)
+		body, err := c.Sidecars[1].TryPage("/changes")
+		return state == "active" && vnodes > 0 && err == nil && strings.Contains(body, `"changing":false`)
 	})
-	t.Log(c.command(t, "move", "verify"))
-	if plan := c.command(t, "move", "plan"); !strings.Contains(plan, "nothing to move") {
+	t.Log(c.First().MustRun("move", "verify"))
+	if plan := c.First().MustRun("move", "plan"); !strings.Contains(plan, "nothing to move") {
 		t.Errorf("after it moved back: %s", plan)
 	}
 	x.check(t)
-	if out := c.command(t, "verify", "cache", "--sample", "10000"); strings.Contains(out, "STALE KEY") {
+	if out := c.First().MustRun("verify", "cache", "--sample", "10000"); strings.Contains(out, "STALE KEY") {
 		t.Errorf("stale copies: %s", out)
 	}
 	c.stoppedSidecarIsSentOn(t)
@@ -279,10 +284,10 @@ func (c *cluster) stoppedSidecarIsSentOn(t testing.TB) {
 		t.Fatal(err)
 	}
 	defer func() { _ = old.Signal(syscall.SIGCONT) }() // it goes on already, if all is well
-	c.command(t, "move", "start", "--vnodes", strconv.Itoa(vnodes[0]), "--to", all[0].to, "--wait")
-	c.command(t, "override", "set", strconv.Itoa(all[1].id), all[1].to, "--wait")
+	c.First().MustRun("move", "start", "--vnodes", strconv.Itoa(vnodes[0]), "--to", all[0].to, "--wait")
+	c.First().MustRun("override", "set", strconv.Itoa(all[1].id), all[1].to, "--wait")
 	for _, x := range all {
-		former := sql(t, c.shard(t, x.from).DSN())
+		former := rig.Connect(t, c.shard(t, x.from).DSN())
 		if _, err := former.Exec(t.Context(), "update users set visits = -1 where id = $1", x.id); err != nil {
 			t.Errorf("an update of no row at the former owner: %v", err) // the row is gone there
 		}
@@ -303,7 +308,7 @@ func (c *cluster) stoppedSidecarIsSentOn(t testing.TB) {
 		if got := show(replies[i]); got != ":"+now {
 			t.Errorf("user:%d is %s, want %s", x.id, got, now)
 		}
-		if got := query(t, sql(t, c.shard(t, x.to).DSN()), "select visits::text from users where id = "+strconv.Itoa(x.id)); got != now {
+		if got := query(t, rig.Connect(t, c.shard(t, x.to).DSN()), "select visits::text from users where id = "+strconv.Itoa(x.id)); got != now {
 			t.Errorf("user:%d on %s is %s", x.id, x.to, got)
 		}
 		for _, s := range c.Sidecars {
@@ -313,51 +318,51 @@ func (c *cluster) stoppedSidecarIsSentOn(t testing.TB) {
 }
 
 // A shard joins, is given its share, is drained, and is empty then.
-func TestAShardJoinsAndIsDrained(t *testing.T) { shardJoinsAndIsDrained(t, quickPhases) }
+func TestAShardJoinsAndIsDrained(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	shardJoinsAndIsDrained(t, quickPhases)
+}
 
 // shardJoinsAndIsDrained returns how many requests got another error than TRYAGAIN.
 func shardJoinsAndIsDrained(t testing.TB, config string) (failed int64) {
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + config })
 	server := rig.OwnPostgres(t, map[string]string{"wal_level": "logical"})
-	third := sql(t, server.DSN())
+	third := rig.Connect(t, server.DSN())
 	execute(t, third, "create table public.users (id bigint primary key, name text, email text, visits bigint, updated_at timestamptz)")
-	if out, err := c.tryCommand("shard", "add", "s3", server.DSN()); err == nil || !strings.Contains(out, "no table orders") {
-		t.Errorf("without a table: %v, %s", err, out)
-	}
+	c.First().Run("shard", "add", "s3", server.DSN()).Fails("no table orders")
 	execute(t, third, "create table public.orders (tenant text, id bigint, item text, cents bigint, primary key (tenant, id))")
-	c.command(t, "shard", "add", "s3", server.DSN(), "--wait")
+	c.First().MustRun("shard", "add", "s3", server.DSN(), "--wait")
 	c.sharesAlike(t, "s3")
-	if out, err := c.tryCommand("move", "start"); err == nil || !strings.Contains(out, "ringside shard attach users") {
-		t.Errorf("before the tables are attached: %v, %s", err, out)
-	}
-	c.command(t, "shard", "attach", "users")
-	c.command(t, "shard", "attach", "orders")
+	c.First().Run("move", "start").Fails("ringside shard attach users")
+	c.First().MustRun("shard", "attach", "users")
+	c.First().MustRun("shard", "attach", "orders")
 	x := increment(t, c, 0, 1000)
 	c.Shards = append(c.Shards, &localcluster.Shard{Name: "s3", Server: server})
 	defer func() { c.Shards = c.Shards[:2] }() // the other one is not the cluster's to stop
 
-	t.Log(c.command(t, "move", "plan"))
-	c.command(t, "move", "start", "--wait")
+	t.Log(c.First().MustRun("move", "plan"))
+	c.First().MustRun("move", "start", "--wait")
 	if got := query(t, third, "select count(*)::text from ringside.ownership where state = 'owned'"); got != "21845" && got != "21846" {
 		t.Errorf("s3 owns %s vnodes", got)
 	}
 	if got, _ := strconv.Atoi(query(t, third, "select count(*)::text from users")); got < rows/4 || got > rows/2 {
 		t.Errorf("s3 holds %d of %d users", got, rows)
 	}
-	c.command(t, "move", "verify")
-	c.command(t, "shard", "weight", "s3", "0")
-	c.command(t, "move", "start", "--wait")
+	c.First().MustRun("move", "verify")
+	c.First().MustRun("shard", "weight", "s3", "0")
+	c.First().MustRun("move", "start", "--wait")
 	if got := query(t, third, "select (select count(*) from users) + (select count(*) from orders) || ' ' || (select count(*) from ringside.ownership where state = 'owned')"); got != "0 0" {
 		t.Errorf("s3 was drained and holds %s (rows, vnodes)", got)
 	}
 	c.keyHasItsOwnShard(t, third)
-	t.Log(c.command(t, "move", "verify"))
+	t.Log(c.First().MustRun("move", "verify"))
 	x.check(t)
-	c.command(t, "shard", "remove", "s3")
-	if out := c.command(t, "ring"); strings.Contains(out, "s3") {
+	c.First().MustRun("shard", "remove", "s3")
+	if out := c.First().MustRun("ring"); strings.Contains(out, "s3") {
 		t.Errorf("s3 was removed: %s", out)
 	}
-	eventually(t, time.Minute, "its slot is gone", func() bool { return query(t, third, "select count(*)::text from pg_replication_slots") == "0" })
+	rig.Await(t, "its slot is gone", func() bool { return query(t, third, "select count(*)::text from pg_replication_slots") == "0" })
 	return x.failed.Load()
 }
 
@@ -372,8 +377,8 @@ func (c *cluster) sharesAlike(t testing.TB, name string) {
 			}
 		}
 		limit, budget := 0, 0
-		eventually(t, time.Minute, s.Name+" knows "+name, func() bool {
-			if err := json.Unmarshal(get(t, s, "/pools"), &pools); err != nil {
+		rig.Await(t, s.Name+" knows "+name, func() bool {
+			if err := json.Unmarshal([]byte(s.Page("/pools")), &pools); err != nil {
 				t.Fatal(err)
 			}
 			for _, p := range pools.Shards {
@@ -392,21 +397,21 @@ func (c *cluster) sharesAlike(t testing.TB, name string) {
 // keyHasItsOwnShard gives one tenant to a shard of weight 0, and takes it back.
 func (c *cluster) keyHasItsOwnShard(t testing.TB, third *pgx.Conn) {
 	l := lookup(t, c.Sidecars[0], "order:tenant7:7")
-	home := sql(t, c.shard(t, l.Shard).DSN())
+	home := rig.Connect(t, c.shard(t, l.Shard).DSN())
 	const count = "select count(*)::text from orders where tenant = 'tenant7'"
 	all := query(t, home, count)
-	t.Log(c.command(t, "move", "plan", "--by", "load"))
-	if hot := string(get(t, c.Sidecars[0], "/hotkeys?n=3")); !strings.Contains(hot, `"shard_keys":[{"shard_key":"`) || !strings.Contains(hot, `"keys":[{"key":"`) {
+	t.Log(c.First().MustRun("move", "plan", "--by", "load"))
+	if hot := c.First().Page("/hotkeys?n=3"); !strings.Contains(hot, `"shard_keys":[{"shard_key":"`) || !strings.Contains(hot, `"keys":[{"key":"`) {
 		t.Errorf("what is hot is not known: %s", hot)
 	}
-	t.Log(c.command(t, "override", "set", "tenant7", "s3", "--dry-run"))
-	t.Log(c.command(t, "override", "set", "tenant7", "s3", "--wait"))
+	t.Log(c.First().MustRun("override", "set", "tenant7", "s3", "--dry-run"))
+	t.Log(c.First().MustRun("override", "set", "tenant7", "s3", "--wait"))
 	if there, here := query(t, third, count), query(t, home, count); there != all || here != "0" || all == "0" {
 		t.Errorf("of %s rows %s are on s3, %s where they were", all, there, here)
 	}
 	for _, s := range c.Sidecars {
 		if l := lookup(t, s, "order:tenant7:7"); l.Shard != "s3" {
-			eventually(t, time.Minute, "all sidecars know", func() bool { return lookup(t, s, "order:tenant7:7").Shard == "s3" })
+			rig.Await(t, "all sidecars know", func() bool { return lookup(t, s, "order:tenant7:7").Shard == "s3" })
 		}
 		if got := dial(t, s.Redis).do(t, "HGET", "order:tenant7:7", "item"); got == "" {
 			t.Errorf("%s does not read it", s.Name)
@@ -423,11 +428,9 @@ func (c *cluster) keyHasItsOwnShard(t testing.TB, third *pgx.Conn) {
 		"has weight 1: give it weight 0":             {"shard", "remove", "s2"},
 		"there is no shard s8: ringside ring lists":  {"shard", "remove", "s8"},
 	} {
-		if out, err := c.tryCommand(args...); err == nil || !strings.Contains(out, want) {
-			t.Errorf("%v: %v, %s; want %s", args, err, out, want)
-		}
+		c.First().Run(args...).Fails(want)
 	}
-	c.command(t, "override", "clear", "tenant7", "--wait")
+	c.First().MustRun("override", "clear", "tenant7", "--wait")
 	if here := query(t, home, count); here != all {
 		t.Errorf("%s of %s rows came back", here, all)
 	}

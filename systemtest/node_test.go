@@ -1,24 +1,23 @@
 package systemtest
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // The clients of Node.js, in the versions that systemtest/node/package-lock.json names, with their default options.
 func TestNodeClients(t *testing.T) {
+	rig.Soak(t)
 	c := shared(t)
 	dir := installNode(t)
-	own := sixth(t, c)
+	own := c.extra(t).MustStart()
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := restart(r.Context(), own, r.URL.Query().Get("how")); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -52,19 +51,7 @@ func installNode(t *testing.T) string {
 }
 
 // node runs a program in dir and returns what it printed.
-func node(t *testing.T, dir string, environment []string, name string, args ...string) string {
+func node(t *testing.T, dir string, environment []string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), environment...)
-	cmd.WaitDelay = 5 * time.Second // npm's own children may hold its output
-	out, err := cmd.CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
-		t.Fatalf("%v: scripts/setup clients installs it", err)
-	}
-	if err != nil {
-		t.Fatalf("%s in %s: %v\n%s", strings.Join(cmd.Args, " "), filepath.Base(dir), err, out)
-	}
-	return string(out)
+	return rig.Command{Dir: dir, Env: environment}.Run(t, args...).Succeeds().Stdout
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // A reply that has come while the sidecar was stopped is no silence of the server.
@@ -25,7 +26,7 @@ func TestAStoppedSidecarReadsItsRepliesBeforeItsTimeouts(t *testing.T) {
 		}
 		popped <- show(replies[0])
 	}()
-	eventually(t, time.Minute, "BRPOP has reached the server", func() bool {
+	rig.Await(t, "BRPOP has reached the server", func() bool {
 		return len(popped) > 0 || strings.Contains(direct.do(t, "CLIENT", "LIST"), "cmd=brpop")
 	})
 	if err := s.Signal(syscall.SIGSTOP); err != nil {

@@ -1,54 +1,28 @@
 package systemtest
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"ringside/internal/childproc"
+	"ringside/internal/rig"
 )
 
-// start runs the program until the end of the test.
-func start(t testing.TB, args ...string) *childproc.Process {
+// exit waits for the end of a sidecar, and returns nil for exit 0.
+func exit(t testing.TB, s *rig.Sidecar, limit time.Duration) error {
 	t.Helper()
-	p, err := childproc.Start(childproc.Options{Path: program(t), Args: args})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := p.Kill(); err != nil {
-			t.Error(err)
-		}
-		for _, never := range []string{"DATA RACE", "panic:", "fatal error:"} {
-			if strings.Contains(p.Output(), never) {
-				t.Errorf("%q printed: %s", args, p.Output())
-			}
-		}
-	})
-	return p
+	rig.Within(t, limit, s.Name+" has ended", func() bool { return !s.Running() })
+	return s.Err()
 }
 
-// exit waits for the end of a process and returns its exit code; -1 when a signal ended it.
-func exit(t testing.TB, p *childproc.Process, limit time.Duration) int {
+// refusalOf returns what serve prints when it refuses a configuration file.
+func refusalOf(t testing.TB, file string) string {
 	t.Helper()
-	select {
-	case <-p.Done():
-	case <-time.After(limit):
-		t.Fatalf("still running after %v; it printed: %s", limit, p.Output())
-	}
-	err := p.Err()
-	if ended, ok := errors.AsType[*exec.ExitError](err); ok {
-		return ended.ExitCode()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return 0
+	r := rig.Command{}.Run(t, rig.Program(t), "serve", "-c", file).Fails()
+	return r.Stdout + r.Stderr
 }
 
 // configFile writes a configuration and returns its path.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
@@ -72,16 +73,32 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 //
 // The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others.
 func TestProof(t *testing.T) {
-	for _, seed := range proofSeeds(t) {
-		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { prove(t, seed, false) })
+	asked := os.Getenv("RINGSIDE_PROOF") != ""
+	if !asked { // the long run sets variables of the process, for its clocks
+		t.Parallel()
 	}
-	t.Run("near", func(t *testing.T) { prove(t, nearSeed(t), true) })
+	for i, seed := range proofSeeds(t) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			if i > 0 {
+				rig.Soak(t)
+			}
+			prove(t, seed, false, rig.Size(8*time.Second, 15*time.Second))
+		})
+	}
+	t.Run("near", func(t *testing.T) {
+		if !asked {
+			rig.Soak(t)
+		}
+		prove(t, nearSeed(t), true, 10*time.Second)
+	})
 }
 
-func prove(t *testing.T, seed uint64, near bool) {
+// prove runs one proof, for the time short unless RINGSIDE_PROOF asks for another.
+func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
+	rig.Busy(t)
 	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v, attached: %v)",
 		seed, seed%2 == 0, seed%4 < 2, !shardedByCommand(seed))
-	wanted := proofGoal(t, near)
+	wanted := proofGoal(t, near, short)
 	length := wanted.length
 	var c *cluster
 	var r *network
@@ -100,10 +117,10 @@ func prove(t *testing.T, seed uint64, near bool) {
 		c, r = proofCluster(t, config, keepPlainKeys, withEndpoint, tables)
 	}
 	if shardedByCommand(seed) {
-		c.command(t, "table", "shard", "users", "--by", "id", "--wait")
-		c.command(t, "table", "shard", "orders", "--by", "tenant", "--wait")
+		c.First().MustRun("table", "shard", "users", "--by", "id", "--wait")
+		c.First().MustRun("table", "shard", "orders", "--by", "tenant", "--wait")
 	}
-	c.command(t, "cache", "set", disposableCache, "--plain-keys", "disposable")
+	c.First().MustRun("cache", "set", disposableCache, "--plain-keys", "disposable")
 	if seed%2 != 0 { // strict has no replicas
 		replicate(t, c)
 		lanes = append(slices.Clip(lanes), lane{"replica", 4 * time.Second, (*schedule).hurtReplica})
@@ -140,7 +157,7 @@ func prove(t *testing.T, seed uint64, near bool) {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
 		past := time.Since(begun)
-		if past > 3*length || past > length && wanted.reached(p) {
+		if past > max(3*length, rig.Limit) || past > length && wanted.reached(p) {
 			break
 		}
 		clients.keep(whileFailing, past)
@@ -149,12 +166,16 @@ func prove(t *testing.T, seed uint64, near bool) {
 	s.end()
 	dismiss()
 	missing := wanted.missing(p)
-	p.settle(long)
+	if !long { // the long run shows that the cluster recovers under load
+		p.end()
+	}
+	p.settle()
 	if long && !t.Failed() {
 		s.lastChange()
 	}
 	p.end()
 	if !t.Failed() {
+		c.awaitSettled(t)
 		p.finalReads()
 		p.report(p.checkAllPlain())
 		p.report(p.check())
@@ -196,10 +217,9 @@ func chosen(t *testing.T, all []lane) (some []lane) {
 // proofCluster starts a cluster whose sidecars can be made to fail from within.
 func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *network) {
 	t.Helper()
-	program(t) // its commands are used
-	r := newRig(t)
+	r := newNetwork(t)
 	c := own(t, func(o *localcluster.Options) {
-		o.Binary, o.Env, o.Sidecars, o.Config = failing(t), r.env, 3, config
+		o.Binary, o.Env, o.Sidecars, o.Config = rig.FailingProgram(t), r.env, 3, config
 		o.Pprof = true // for keepState
 		o.Settings["track_commit_timestamp"] = "on"
 		for _, change := range changes {
@@ -231,7 +251,7 @@ func (p *proof) report(found []history.Violation) {
 // locate says where the key of a violation is, and when it happened.
 func (p *proof) locate(v history.Violation) {
 	for _, s := range p.c.Sidecars {
-		where, err := tryGet(s, "/ring/lookup?key="+url.QueryEscape(v.Register))
+		where, err := s.TryPage("/ring/lookup?key=" + url.QueryEscape(v.Register))
 		p.t.Logf("by %s it is now at %s (%v)", s.Name, where, err)
 	}
 	p.t.Logf("it was at %s", p.begun.Add(v.Op.End).UTC().Format(time.RFC3339Nano))
@@ -242,8 +262,8 @@ func (p *proof) keepOutput() {
 	if !p.t.Failed() {
 		return
 	}
-	kept := p.c.dir + ".log"
-	if err := os.Link(p.c.output, kept); err != nil {
+	kept := p.c.Dir + ".log"
+	if err := os.WriteFile(kept, []byte(p.c.Log.String()), 0o600); err != nil {
 		p.t.Log(err)
 	}
 	p.t.Logf("the run began at %s; what the processes printed is in %s", p.begun.UTC().Format(time.RFC3339Nano), kept)

@@ -62,7 +62,7 @@ func newAside(t *testing.T, p *proof) (*aside, []*localcluster.Cache) {
 			t.Error(err)
 		}
 	})
-	eventually(t, time.Minute, "twemproxy answers", func() bool {
+	rig.Await(t, "twemproxy answers", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		if err == nil {
 			_ = conn.Close() // only looked whether it can be had

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // clockStep is by how much a clock is wrong: more than anything lives, and so much that the machine's time can be told from a wrong one.
@@ -52,9 +53,7 @@ func newClocks(t *testing.T) *clocks {
 		{"cc", "-O2", "-shared", "-fPIC", "-o", preload, "testdata/clock/preload.c", "-ldl"},
 		{"go", "build", "-tags", "failpoint", "-overlay", overlay, "-o", k.program, "ringside/cmd/ringside"},
 	} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", args, err, out)
-		}
+		rig.Command{Timeout: 30 * time.Minute}.Run(t, args...).Succeeds()
 	}
 	t.Setenv("LD_PRELOAD", preload)
 	t.Setenv("RINGSIDE_CLOCKS", dir)
@@ -110,7 +109,7 @@ func (k *clocks) mustStep(t *testing.T, c *cluster) {
 		c.Sidecars[0].Name: func() (time.Time, error) { return byTIME(c.Sidecars[0].Redis) },
 		c.Caches[0].Name:   func() (time.Time, error) { return byTIME(c.Caches[0].Addr()) },
 		c.Shards[0].Name: func() (now time.Time, err error) {
-			err = sql(t, c.Shards[0].DSN()).QueryRow(t.Context(), "select clock_timestamp()").Scan(&now)
+			err = rig.Connect(t, c.Shards[0].DSN()).QueryRow(t.Context(), "select clock_timestamp()").Scan(&now)
 			return now, err
 		},
 	} {

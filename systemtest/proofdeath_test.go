@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/rig"
 )
 
 // poisonLife is how long poison lasts (cache.Config.PoisonTTL).
@@ -17,6 +18,7 @@ const poisonLife = 15 * time.Second
 func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *testing.T)) {
 	t.Helper()
 	const key = "user:4001"
+	c.awaitFollowers(t, c.Sidecars...) // until then rows are cached for a second only
 	victim := c.Sidecars[1]
 	readers := []*wire{dial(t, c.Sidecars[0].Redis), dial(t, c.Sidecars[2].Redis)}
 	for _, w := range readers {
@@ -54,11 +56,7 @@ func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *
 		t.Fatalf("the write was answered with %s", show(v[0]))
 	}
 	killed := time.Now()
-	select {
-	case <-victim.Done():
-	case <-time.After(30 * time.Second):
-		t.Fatal("the sidecar lives on")
-	}
+	rig.Await(t, "the sidecar has died", func() bool { return !victim.Running() })
 	if err := r.heal(); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +77,7 @@ func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *
 	}
 	return func(t *testing.T) {
 		w := dial(t, c.Sidecars[0].Redis)
-		eventually(t, poisonLife+30*time.Second, fmt.Sprintf("%s is cached again", key), func() bool {
+		rig.Within(t, poisonLife+30*time.Second, fmt.Sprintf("%s is cached again", key), func() bool {
 			w.want(t, "after", "HGET", key, "name")
 			return entries(redis) == "V"
 		})

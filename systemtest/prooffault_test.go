@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -16,6 +17,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // journal is what happened when.
@@ -217,47 +219,29 @@ func (s *schedule) hurtSidecar(rnd *rand.Rand) (string, error) {
 	return "a sidecar is killed: " + a.Name, s.startSidecar(a)
 }
 
-// startSidecar starts a sidecar again. While a shard is paused it may not become ready in time.
-func (s *schedule) startSidecar(a *localcluster.Sidecar) error {
-	var err error
-	for range 3 {
-		if err = a.Start(context.Background()); err == nil {
-			return nil
-		}
-		_ = a.Kill() // it is started again anyway
+// startSidecar starts a sidecar again, which must succeed whatever else fails meanwhile.
+func (s *schedule) startSidecar(a *rig.Sidecar) error {
+	err := a.Start(context.Background())
+	if err != nil {
+		s.p.t.Error(err)
 	}
 	return err
 }
 
-// command changes something through one sidecar.
-func (s *schedule) command(at *localcluster.Sidecar, args []string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, suite.program, append(args, "--admin", at.Admin, "--token", s.p.c.Token)...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s", strings.TrimSpace(string(out)))
+// command changes something through one sidecar. It gives up early, so that a lane does not wait out other failures.
+func (s *schedule) command(at *rig.Sidecar, args []string) error {
+	args = slices.Concat([]string{at.Binary}, args, []string{"--admin", at.Admin, "--token", s.p.c.Token})
+	if r := (rig.Command{Timeout: 20 * time.Second}).Run(s.p.t, args...); r.Code != 0 {
+		return errors.New(strings.TrimSpace(r.Stdout + r.Stderr))
 	}
 	return nil
 }
 
-// settle waits until the sidecars are ready again; wholly: and all servers are in their places.
-func (p *proof) settle(wholly bool) {
+// settle waits until the sidecars are ready again, and all servers are in their places.
+func (p *proof) settle() {
 	p.t.Helper()
 	for _, s := range p.c.Sidecars {
-		eventually(p.t, 2*time.Minute, s.Name+" and all servers in their places", func() bool {
-			if _, err := tryGet(s, "/readyz"); err != nil || !wholly {
-				return err == nil
-			}
-			r, err := ringOf(s)
-			if err != nil {
-				return false
-			}
-			for _, each := range r.Caches {
-				if each.State != "active" && each.State != "draining" {
-					return false
-				}
-			}
-			return true
-		})
+		rig.Must(p.t, s.AwaitReady(p.t.Context()))
 	}
+	p.c.awaitSettled(p.t)
 }

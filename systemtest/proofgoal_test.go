@@ -10,7 +10,7 @@ import (
 )
 
 // A goal is how long TestProof runs, and what it must have checked by then. A run that is short of it goes on for up to
-// three times as long.
+// three times as long, or up to rig.Limit.
 type goal struct {
 	length                time.Duration
 	reads, writes         int64 // of rows; but see counted
@@ -21,14 +21,14 @@ type goal struct {
 }
 
 // proofGoal is the goal of the short run, unless RINGSIDE_PROOF asks for more. The lanes decide on the rest.
-func proofGoal(t *testing.T, near bool) goal {
+func proofGoal(t *testing.T, near bool, short time.Duration) goal {
 	t.Helper()
 	text := os.Getenv("RINGSIDE_PROOF")
 	switch {
 	case text == "" && near: // in so short a time, one failure or a busy machine can decide the share
-		return goal{length: 10 * time.Second, reads: 5000, writes: 200, nearHits: 0.02}
+		return goal{length: short, reads: 5000, writes: 200, nearHits: 0.02}
 	case text == "":
-		return goal{length: 15 * time.Second, reads: 5000, writes: 200}
+		return goal{length: short, reads: 5000, writes: 200}
 	}
 	length, err := time.ParseDuration(text)
 	if err != nil {

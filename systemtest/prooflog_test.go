@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/localcluster"
-	"ringside/resp"
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
@@ -57,7 +57,7 @@ func markOfSum(sum int64) string { return fmt.Sprintf("sum %d", sum) }
 func noteWrites(t *testing.T, c *cluster) {
 	t.Helper()
 	for i, s := range c.Shards {
-		conn := sql(t, s.DSN())
+		conn := rig.Connect(t, s.DSN())
 		// A write that fires a trigger of the application takes the path for cascades. So that the proof has the short
 		// path too, the triggers of every other shard are named as ringside's are.
 		prefix := []string{"ringside_guard_", ""}[i%2]
@@ -94,18 +94,16 @@ func (p *proof) states() map[int][]history.State {
 
 // statesOf waits for a shard that is down or paused.
 func (p *proof) statesOf(dsn string, into map[int][]noted) error {
-	var err error
-	for range 20 {
-		var got map[int][]noted
-		if got, err = readStates(dsn); err == nil {
-			for id, notes := range got {
-				into[id] = append(into[id], notes...)
-			}
-			return nil
+	return rig.Poll(rig.Limit, func() error {
+		got, err := readStates(dsn)
+		if err != nil {
+			return err
 		}
-		time.Sleep(time.Second)
-	}
-	return err
+		for id, notes := range got {
+			into[id] = append(into[id], notes...)
+		}
+		return nil
+	})
 }
 
 func readStates(dsn string) (map[int][]noted, error) {
@@ -228,16 +226,12 @@ func (p *proof) finalReads() {
 	for at, addr := range p.addrs {
 		w := dial(p.t, addr)
 		for _, r := range p.rows {
-			var begin time.Duration
-			var v []resp.Value
-			eventually(p.t, 30*time.Second, fmt.Sprintf("%s is read through sidecar %d", r.key, at+1), func() bool {
-				begin = p.elapsed()
-				var err error
-				if v, err = w.ask([]string{"GET", r.key}); err != nil {
-					p.t.Fatal(err)
-				}
-				return !p.failed("last read", v[0])
-			})
+			begin := p.elapsed()
+			v, err := w.ask([]string{"GET", r.key})
+			rig.Must(p.t, err)
+			if p.failed("last read", v[0]) {
+				p.t.Fatalf("%s through sidecar %d: %s", r.key, at+1, show(v[0]))
+			}
 			p.noteRead(r, history.Op{Begin: begin, End: p.elapsed(), Outcome: history.Acknowledged, By: int16(at + 1)}, p.valueOf(r, v[0]))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // The near cache in a proof: the rows and some of the plain keys are near, and more clients read one of them again and
@@ -62,9 +62,10 @@ func nearSeed(t *testing.T) uint64 {
 // turnNearOn makes the rows and the prefix near while clients write them.
 func (s *schedule) turnNearOn(lease time.Duration) {
 	s.p.t.Helper()
+	s.p.c.awaitSettled(s.p.t)
 	for _, wait := range []string{"--wait=false", "--wait"} {
-		s.insist("near", "set", nearKeyspace, lease.String(), wait)
-		s.insist("near", "set", nearPrefix, lease.String(), wait)
+		s.p.c.First().MustRun("near", "set", nearKeyspace, lease.String(), wait)
+		s.p.c.First().MustRun("near", "set", nearPrefix, lease.String(), wait)
 	}
 }
 
@@ -79,17 +80,17 @@ func (p *proof) runNear() {
 }
 
 // countHits adds up a sidecar's hits. Those since the last look are lost when it is killed, so the sum is too low.
-func (p *proof) countHits(s *localcluster.Sidecar) {
+func (p *proof) countHits(s *rig.Sidecar) {
 	sums := map[string]*atomic.Int64{"row": &p.near.rowHits, "plain": &p.near.plainHits}
 	last := map[string]int64{}
 	for more := true; more; {
 		more = p.pause(second / 2)
-		metrics, err := tryGet(s, "/metrics")
+		metrics, err := s.TryPage("/metrics")
 		if err != nil {
 			continue
 		}
 		for kind, sum := range sums {
-			_, rest, _ := strings.Cut(string(metrics), fmt.Sprintf("\nringside_near_hits_total{kind=%q} ", kind))
+			_, rest, _ := strings.Cut(metrics, fmt.Sprintf("\nringside_near_hits_total{kind=%q} ", kind))
 			text, _, _ := strings.Cut(rest, "\n")
 			hits, _ := strconv.ParseFloat(text, 64) // without the metric the run has too few hits
 			if int64(hits) < last[kind] {           // it was started again

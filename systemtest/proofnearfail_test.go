@@ -5,18 +5,20 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
 // Guards the proof of the near cache: where writers do not wait for the lease and pushes are late, the same load and
 // the same checks find stale reads of rows and of near plain keys, and of no other key.
 func TestProofOfTheNearCacheCanFail(t *testing.T) {
+	t.Parallel()
 	c, r := proofCluster(t, proofConfig(true)+"near_writes: nowait\n")
 	p := newProof(t, c, r, 0)
 	p.near = &nearRun{}
 	(&schedule{p: p}).turnNearOn(second / 2) // a busy machine must renew it in time, over the slow paths
 	for _, cache := range c.Caches {
-		r.link(c.Sidecars[0].Name, cache.Name).slow(nearLease / 5)
+		r.link(c.Sidecars[0].Name, cache.Name).Delay(nearLease / 5)
 	}
 	defer p.end()
 	p.run()
@@ -24,7 +26,7 @@ func TestProofOfTheNearCacheCanFail(t *testing.T) {
 	p.runNear()
 
 	stale := map[string]history.Violation{} // an example, by the start of the key
-	eventually(t, searchLimit, "stale reads of rows and of plain keys are found", func() bool {
+	rig.Within(t, searchLimit, "stale reads of rows and of plain keys are found", func() bool {
 		time.Sleep(second) // a check is costly
 		for _, v := range append(p.check(), p.checkReachablePlain()...) {
 			start, _, _ := strings.Cut(v.Register, ":")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/systemtest/history"
 )
@@ -145,7 +146,7 @@ func (p *proof) runPlain(usable func(key string) bool) {
 func (p *proof) awaitPlainWrites() {
 	p.t.Helper()
 	enough := func() bool { return p.countedPlain.acknowledged.Load() > 100 }
-	eventually(p.t, recoverWithin, "plain keys are written", enough)
+	rig.Await(p.t, "plain keys are written", enough)
 }
 
 // plainClient reads and writes through any sidecar, and reads what was acknowledged through another one at once. Hot

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/localcluster"
 	"ringside/systemtest/history"
@@ -13,6 +12,7 @@ import (
 // Guards the proof of plain keys: its load and its check find nothing on a sound cluster, and find each kind of damage
 // that is done to a key behind the sidecars' back.
 func TestProofOfPlainKeysCanFail(t *testing.T) {
+	t.Parallel()
 	c := own(t, func(o *localcluster.Options) { o.CachesOnly, o.Caches, o.Config = true, 1, patient })
 	server := dial(t, c.Caches[0].Addr())
 	for _, test := range []struct {
@@ -71,15 +71,13 @@ func TestProofOfPlainKeysCanFail(t *testing.T) {
 func (p *proof) setTwice(r *plainRegister) {
 	p.t.Helper()
 	w, inARow := dial(p.t, p.addrs[0]), 0
-	eventually(p.t, time.Minute, r.key+" is set twice in a row", func() bool {
+	for inARow < 2 {
 		q := r.write(p.writes.Add(1))
-		done, err := p.askPlain(w, 0, []plainRequest{q})
-		if err != nil {
-			p.t.Fatal(err)
+		if done, err := p.askPlain(w, 0, []plainRequest{q}); len(done) == 0 {
+			p.t.Fatalf("%q: %s (%v)", q.command, p.answers[q.mark], err)
 		}
-		if inARow++; len(done) == 0 || valueOfMark(q.mark) == history.Absent {
+		if inARow++; valueOfMark(q.mark) == history.Absent {
 			inARow = 0
 		}
-		return inARow == 2
-	})
+	}
 }

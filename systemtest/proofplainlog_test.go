@@ -1,7 +1,6 @@
 package systemtest
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -22,39 +21,25 @@ func (p *proof) checkReachablePlain() []history.Violation {
 	return found
 }
 
-// checkAllPlain reads every register in every way through every sidecar, and checks it each time.
+// checkAllPlain reads every register in every way through every sidecar, and checks it each time. The clients
+// must have ended, and the cluster must have recovered.
 func (p *proof) checkAllPlain() (found []history.Violation) {
 	p.t.Helper()
+	p.patience = longPatience
 	for at := 0; at < len(p.addrs) && len(found) == 0; at++ {
 		var reads []plainRequest
 		for _, r := range p.plain {
 			reads = append(reads, r.reads()...)
 		}
-		unchecked := p.plain
-		eventually(p.t, recoverWithin, fmt.Sprintf("all plain keys are read through sidecar %d", at+1), func() bool {
-			if reads = p.readPlain(at, reads); len(reads) > 0 {
-				return false
-			}
-			var more []history.Violation
-			more, unchecked = p.checkPlain(at, unchecked)
-			found = append(found, more...)
-			return len(unchecked) == 0
-		})
+		done, err := p.askPlain(dial(p.t, p.addrs[at]), at, reads)
+		more, unchecked := p.checkPlain(at, p.plain)
+		if err != nil || len(done) < len(reads) || len(unchecked) > 0 {
+			p.t.Errorf("sidecar %d has refused %d reads and %d logs of plain keys (%v)",
+				at+1, len(reads)-len(done), len(unchecked), err)
+		}
+		found = append(found, more...)
 	}
 	return found
-}
-
-// readPlain sends reads to the sidecar with that index, and returns those that are to be tried again.
-func (p *proof) readPlain(at int, reads []plainRequest) []plainRequest {
-	w, err := open(p.addrs[at])
-	if err != nil {
-		return reads
-	}
-	defer w.close()
-	done, _ := p.askPlain(w, at, reads) // the caller tries the rest again
-	return slices.DeleteFunc(reads, func(q plainRequest) bool {
-		return slices.ContainsFunc(done, func(d plainRequest) bool { return slices.Equal(d.command, q.command) })
-	})
 }
 
 // checkPlain checks registers through the sidecar with that index, and returns those whose log it did not give.

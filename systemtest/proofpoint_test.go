@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Failures from within: sidecars that die or wait at a named point, lose the way to a server, or gossip.
@@ -27,7 +27,7 @@ const (
 	changePatience = 12 * time.Second
 )
 
-func (s *schedule) any(rnd *rand.Rand) *localcluster.Sidecar {
+func (s *schedule) any(rnd *rand.Rand) *rig.Sidecar {
 	return s.p.c.Sidecars[rnd.IntN(len(s.p.c.Sidecars))]
 }
 
@@ -47,7 +47,7 @@ func (s *schedule) dieAtPoint(rnd *rand.Rand) (string, error) {
 	return s.dieAt(s.any(rnd), p, failpoint.Order{After: rnd.IntN(4)}, rnd)
 }
 
-func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint.Order, rnd *rand.Rand) (string, error) {
+func (s *schedule) dieAt(a *rig.Sidecar, p failpoint.Point, o failpoint.Order, rnd *rand.Rand) (string, error) {
 	busy := s.p.network.alone(a.Name)
 	defer busy.Unlock()
 	what := fmt.Sprintf("a sidecar dies at %q: ", p)
@@ -64,8 +64,8 @@ func (s *schedule) dieAt(a *localcluster.Sidecar, p failpoint.Point, o failpoint
 		}
 		for _, c := range s.p.c.Caches[:2] {
 			l := s.p.network.link(from.Name, c.Name)
-			l.refuse()
-			defer l.heal()
+			l.Refuse()
+			defer l.Heal()
 		}
 	}
 	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { all.At[p] = o }); err != nil {
@@ -106,7 +106,7 @@ func (s *schedule) waitAtPoint(rnd *rand.Rand) (string, error) {
 	return s.waitAt(s.any(rnd), p, d, between(rnd, time.Second, 3*time.Second))
 }
 
-func (s *schedule) waitAt(a *localcluster.Sidecar, p failpoint.Point, d, during time.Duration) (string, error) {
+func (s *schedule) waitAt(a *rig.Sidecar, p failpoint.Point, d, during time.Duration) (string, error) {
 	what := fmt.Sprintf("a sidecar waits at %q: %s for %v", p, a.Name, d)
 	order := failpoint.Order{Sleep: max(int(d.Milliseconds()), 1)}
 	if err := s.p.network.order(a.Name, func(all *failpoint.Orders) { all.At[p] = order }); err != nil {
@@ -141,25 +141,25 @@ func (s *schedule) hurtLink(rnd *rand.Rand, servers []string, longest time.Durat
 	switch rnd.IntN(6) {
 	case 0, 1:
 		how = "cut"
-		l.refuse()
+		l.Refuse()
 	case 2:
 		how = "silent"
-		l.shut(toServer, toClient)
+		l.Hold(rig.ToServer, rig.ToClient)
 	case 3:
 		how = "silent to the server"
-		l.shut(toServer)
+		l.Hold(rig.ToServer)
 	case 4:
 		how = "silent from the server"
-		l.shut(toClient)
+		l.Hold(rig.ToClient)
 	case 5:
 		how = "slow"
-		l.slow(between(rnd, 5*time.Millisecond, 200*time.Millisecond))
+		l.Delay(between(rnd, 5*time.Millisecond, 200*time.Millisecond))
 	}
 	s.pause(d)
 	if rnd.IntN(2) == 0 { // else what was held up arrives late
-		l.refuse()
+		l.Refuse()
 	}
-	l.heal()
+	l.Heal()
 	return fmt.Sprintf("a path is %s: %s to %s for %v", how, a.Name, server, d), nil
 }
 

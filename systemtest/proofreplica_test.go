@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // replicate gives the last shard a standby, and starts the sidecars anew to read from it.
@@ -14,7 +15,7 @@ func replicate(t *testing.T, c *cluster) {
 	t.Helper()
 	sh := c.Shards[len(c.Shards)-1]
 	// Else the primary forgets, when it starts after a crash, what the standby has not fetched yet.
-	admin := sql(t, sh.AdminDSN())
+	admin := rig.Connect(t, sh.AdminDSN())
 	execute(t, admin, "alter system set wal_keep_size = '256MB'")
 	execute(t, admin, "alter system set wal_retrieve_retry_interval = '200ms'")
 	execute(t, admin, "select pg_reload_conf()")

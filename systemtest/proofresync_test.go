@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/localcluster"
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // resyncWithin bounds a resync. A server whose clock steps may drop its replica, and would wait for it for ever.
@@ -43,7 +43,8 @@ func (s *schedule) resync(c *localcluster.Cache, rnd *rand.Rand) (err error) {
 		defer cancel()
 		_ = server.Do(ctx, "FAILOVER", "ABORT").Err() // refused when none is under way
 		err = errors.Join(err,
-			poll(ctx, func() bool { return server.Do(ctx, "REPLICAOF", "NO", "ONE").Err() == nil }),
+			// Redis refuses while it loads, and a load can begin at any moment until it has accepted.
+			rig.Poll(recoverWithin, func() error { return server.Do(ctx, "REPLICAOF", "NO", "ONE").Err() }),
 			awaitInfo(ctx, server, "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"),
 			replica.Close(), standby.Stop())
 	}()
@@ -90,31 +91,13 @@ return found`
 	return server.Eval(ctx, script, nil, entriesOfUsers).StringSlice()
 }
 
-// awaitInfo waits until one answer to INFO has all these texts.
+// awaitInfo waits until one answer to INFO has all these texts, or until the deadline of ctx.
 func awaitInfo(ctx context.Context, server *redis.Client, texts ...string) error {
-	err := poll(ctx, func() bool {
-		info := server.Info(ctx).Val()
-		for _, text := range texts {
-			if !strings.Contains(info, text) {
-				return false
-			}
+	deadline, _ := ctx.Deadline()
+	return rig.Poll(time.Until(deadline), func() error {
+		if !rig.ContainsAll(server.Info(ctx).Val(), texts...) {
+			return fmt.Errorf("INFO of %s does not say %q", server.Options().Addr, texts)
 		}
-		return true
+		return nil
 	})
-	if err != nil {
-		return fmt.Errorf("INFO of %s does not say %q: %w", server.Options().Addr, texts, err)
-	}
-	return nil
-}
-
-// poll is eventually for goroutines that may not end the test.
-func poll(ctx context.Context, holds func() bool) error {
-	for !holds() {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	return nil
 }

@@ -3,13 +3,12 @@ package systemtest
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // Changes of the ring in a proof. Many are refused, since a keep server is away or another change is under way, and
@@ -37,11 +36,7 @@ func handoversWanted(length time.Duration, lanes []lane) int {
 
 // logged counts the lines that the processes have printed of one kind.
 func (p *proof) logged(line *regexp.Regexp) int {
-	printed, err := os.ReadFile(p.c.output)
-	if err != nil {
-		p.t.Error(err)
-	}
-	return len(line.FindAllIndex(printed, -1))
+	return len(line.FindAllStringIndex(p.c.Log.String(), -1))
 }
 
 // handovers counts those that have carried plain keys.
@@ -73,7 +68,7 @@ func (s *schedule) changeRing(rnd *rand.Rand) (string, error) {
 }
 
 // beginChange asks for a change of one server until a sidecar accepts it: failures leave only short gaps for that.
-func (s *schedule) beginChange(rnd *rand.Rand, patience time.Duration) (*localcluster.Sidecar, []string, error) {
+func (s *schedule) beginChange(rnd *rand.Rand, patience time.Duration) (*rig.Sidecar, []string, error) {
 	name := []string{steadyCache, steadyCache, "c2", "c2", disposableCache, addedCache, addedCache}[rnd.IntN(7)]
 	for end := time.Now().Add(patience); ; {
 		admin := s.any(rnd)
@@ -122,28 +117,21 @@ func (s *schedule) firstHandover() {
 	p := s.p
 	p.t.Helper()
 	p.awaitPlainWrites()
-	s.insist("cache", "weight", "c2", fmt.Sprint(heaviest))
-	eventually(p.t, recoverWithin, "plain keys are handed over", func() bool { return p.handovers() > 0 })
+	s.change("cache", "weight", "c2", fmt.Sprint(heaviest))
+	rig.Await(p.t, "plain keys are handed over", func() bool { return p.handovers() > 0 })
 }
 
 // lastChange shows that the cluster has recovered: it carries out changes, and leaves an operator nothing to see to.
 func (s *schedule) lastChange() {
 	s.p.t.Helper()
-	s.insist("cache", "weight", "c2", "1", "--wait")
-	s.insist("cache", "drain", "c2", "--wait")
-	s.insist("status")
+	s.change("cache", "weight", "c2", "1", "--wait")
+	s.change("cache", "drain", "c2", "--wait")
+	rig.Eventually(s.p.t, func() error { return s.p.c.First().Run("status").Err() })
 }
 
-// insist repeats a command until it succeeds.
-func (s *schedule) insist(args ...string) {
+// change makes a change while nothing fails, once the cluster is ready for it.
+func (s *schedule) change(args ...string) {
 	s.p.t.Helper()
-	for begun := time.Now(); ; time.Sleep(askAgain) {
-		err := s.command(s.p.c.Sidecars[0], args)
-		if err == nil {
-			return
-		}
-		if time.Since(begun) > recoverWithin {
-			s.p.t.Fatalf("not within %v: ringside %s: %v", recoverWithin, strings.Join(args, " "), err)
-		}
-	}
+	s.p.c.awaitSettled(s.p.t)
+	s.p.c.First().MustRun(args...)
 }

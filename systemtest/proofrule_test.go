@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
@@ -25,6 +26,8 @@ const searchLimit = 4 * time.Minute
 // Guards the proof itself: as soon as one rule of the protocol is left out, the same load and the same checks find a read that is too old. For each
 // rule the failures are those from which it guards.
 func TestProofCanFail(t *testing.T) {
+	t.Parallel()
+	rig.Busy(t)
 	c, r := proofCluster(t, proofConfig(true)+quickPhases, withEndpoint)
 	afterwards := deathAfterCommit(t, c, r)
 	for number, rule := range []struct {
@@ -46,8 +49,11 @@ func TestProofCanFail(t *testing.T) {
 		{failpoint.SQLCommit, nil, nil},
 	} {
 		t.Run(string(rule.rule), func(t *testing.T) {
+			if rule.rule != failpoint.Lease && rule.rule != failpoint.SQLCommit { // the others take longer to find
+				rig.Soak(t)
+			}
 			p := newProof(t, c, r, 1+number)
-			p.settle(true)
+			p.settle()
 			if err := r.without(rule.rule); err != nil {
 				t.Fatal(err)
 			}
@@ -68,12 +74,16 @@ func TestProofCanFail(t *testing.T) {
 			findsOldReads(t, p, rule.points, rule.lanes)
 		})
 	}
-	t.Run("cache-aside through twemproxy", func(t *testing.T) { findsCacheAside(t, newProof(t, c, r, 9)) })
+	t.Run("cache-aside through twemproxy", func(t *testing.T) {
+		rig.Soak(t)
+		findsCacheAside(t, newProof(t, c, r, 9))
+	})
 	t.Run("the poison of the dead has ended", afterwards)
 }
 
 // Guards the proof likewise where rows are read from a replica, and so shows that they are.
 func TestProofCanFailByAReplica(t *testing.T) {
+	t.Parallel()
 	c, r := proofCluster(t, proofConfig(false))
 	replicate(t, c)
 	p := newProof(t, c, r, 0)
@@ -137,8 +147,8 @@ func (s *schedule) cutFromCaches(rnd *rand.Rand) (string, error) {
 	a := s.any(rnd)
 	for _, c := range s.p.c.Caches {
 		l := s.p.network.link(a.Name, c.Name)
-		l.refuse()
-		defer l.heal()
+		l.Refuse()
+		defer l.Heal()
 	}
 	s.pause(between(rnd, second/4, second))
 	return "a sidecar reaches no cache server: " + a.Name, nil

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
 
@@ -35,8 +35,8 @@ func withEndpoint(o *localcluster.Options) {
 func (p *proof) runSQL() *sqlWriter {
 	p.t.Helper()
 	for _, s := range p.c.Shards {
-		conn := sql(p.t, s.DSN())
-		eventually(p.t, time.Minute, "the table has its report triggers on "+s.Name, func() bool {
+		conn := rig.Connect(p.t, s.DSN())
+		rig.Await(p.t, "the table has its report triggers on "+s.Name, func() bool {
 			var n int
 			const triggers = `select count(*) from pg_trigger
 where tgrelid = 'public.users'::regclass and tgname like 'ringside_report_%'`

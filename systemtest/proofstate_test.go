@@ -25,7 +25,7 @@ func (p *proof) keepState() {
 	if !p.t.Failed() {
 		return
 	}
-	kept := p.c.dir + ".state"
+	kept := p.c.Dir + ".state"
 	if err := os.WriteFile(kept, p.state(), 0o600); err != nil {
 		p.t.Log(err)
 	}
@@ -42,7 +42,7 @@ func (p *proof) state() []byte {
 	}
 	for _, s := range p.c.Sidecars {
 		for _, path := range []string{"/pools", "/changes", "/debug/pprof/goroutine?debug=1"} {
-			page, err := tryGet(s, path)
+			page, err := s.TryPage(path)
 			fmt.Fprintf(&out, "\n== sidecar %s, %s\n%s", s.Name, path, page)
 			if err != nil {
 				fmt.Fprintln(&out, err)

@@ -6,22 +6,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"ringside/internal/rig"
 )
 
 // TestAReloadDropsNoConnection: a sidecar reads its configuration again on SIGHUP, takes over what can be changed, for clients that are connected too, and
 // refuses the rest as a whole.
 func TestAReloadDropsNoConnection(t *testing.T) {
 	c := shared(t)
-	s := c.NewSidecar("a5", 5)
-	if err := s.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	s := c.extra(t).MustStart()
 	original, err := os.ReadFile(s.ConfigFile)
 	if err != nil {
 		t.Fatal(err)
@@ -36,11 +29,11 @@ func TestAReloadDropsNoConnection(t *testing.T) {
 		if err := os.WriteFile(s.ConfigFile, []byte(strings.NewReplacer(pairs...).Replace(string(original))), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		had := strings.Count(s.Output(), want)
+		had := strings.Count(s.Printed(), want)
 		if err := s.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Minute, "the log says "+want, func() bool { return strings.Count(s.Output(), want) > had })
+		rig.Await(t, "the log says "+want, func() bool { return strings.Count(s.Printed(), want) > had })
 	}
 
 	started := metric(t, s, "ringside_config_last_reload_success_timestamp_seconds")
@@ -86,12 +79,12 @@ func TestAReloadDropsNoConnection(t *testing.T) {
 	client.do(t, "GET", "user:1235")
 	// A write takes longer than 1 ms; which of them is logged is a matter of luck, as a line that is being written holds others back.
 	logged := regexp.MustCompile(`msg="slow request" command=HSET took_ms=[0-9.]+ client=127\.0\.0\.1:\d+ key=#[0-9a-f]{16} keyspace=user cache_vnode=\d+ cache=c\d shard_vnode=\d+ shard=s\d cache_ms=[0-9.]+ row_ms=[0-9.]+ reply_ms=`)
-	eventually(t, time.Minute, "a slow write is logged", func() bool {
+	rig.Await(t, "a slow write is logged", func() bool {
 		client.want(t, ":0", "HSET", "user:1235", "visits", "9")
-		return logged.MatchString(s.Output())
+		return logged.MatchString(s.Printed())
 	})
-	if strings.Contains(s.Output(), "key=user") {
-		t.Errorf("a key is shown:\n%s", s.Output())
+	if strings.Contains(s.Printed(), "key=user") {
+		t.Errorf("a key is shown:\n%s", s.Printed())
 	}
 	// Whoever follows the shard's changes does not know the new keyspace, so until it does its rows are cached for a moment only.
 	if got := client.do(t, "TTL", "user:1235"); got != ":1" && got != ":0" && got != ":-1" {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Guards P4: a row is on the shard that the ring names and on no other, and reading it gives that row, byte for byte.
@@ -19,7 +21,7 @@ func TestARowIsTheShardsRow(t *testing.T) {
 		onShard[l.Shard]++
 		var want string
 		for _, s := range c.Shards {
-			conn := sql(t, s.DSN())
+			conn := rig.Connect(t, s.DSN())
 			got := query(t, conn, "select row_to_json(u)::text from users u where id = $1", id)
 			if s.Name == l.Shard {
 				want = got
@@ -63,7 +65,7 @@ func TestTheRowsOfATenantAreTogether(t *testing.T) {
 			t.Errorf("20 orders of %s are cached on %v only", tenant, caches)
 		}
 		for _, s := range c.Shards {
-			n, want := query(t, sql(t, s.DSN()), "select count(*)::text from orders where tenant = $1", tenant), "0"
+			n, want := query(t, rig.Connect(t, s.DSN()), "select count(*)::text from orders where tenant = $1", tenant), "0"
 			if s.Name == first.Shard {
 				want = "100"
 			}
@@ -71,7 +73,7 @@ func TestTheRowsOfATenantAreTogether(t *testing.T) {
 				t.Errorf("%s has %s orders of %s, want %s", s.Name, n, tenant, want)
 			}
 		}
-		want := query(t, sql(t, c.shard(t, first.Shard).DSN()), "select row_to_json(o)::text from orders o where tenant = $1 and id = 7", tenant)
+		want := query(t, rig.Connect(t, c.shard(t, first.Shard).DSN()), "select row_to_json(o)::text from orders o where tenant = $1 and id = 7", tenant)
 		a2.want(t, want, "GET", "order:"+tenant+":7")
 		a2.want(t, want, "GET", "order:"+tenant+":7")
 	}
@@ -82,7 +84,7 @@ func TestTheRowsOfATenantAreTogether(t *testing.T) {
 
 // A hit touches no shard: the shards' own logs show every statement.
 func TestASecondReadTouchesNoShard(t *testing.T) {
-	c := shared(t)
+	c := counting(t)
 	a1, a2 := dial(t, c.Sidecars[0].Redis), dial(t, c.Sidecars[1].Redis)
 	keys := make([]string, 30)
 	for i := range keys {
@@ -125,7 +127,7 @@ func TestAWriteIsSeenEverywhereAtOnce(t *testing.T) {
 	for i := range 50 {
 		id := 200 + i%5
 		key := fmt.Sprintf("user:%d", id)
-		conn := sql(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
+		conn := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
 		writer, reader := a1, a2
 		if i%2 == 1 {
 			writer, reader = a2, a1
@@ -167,7 +169,7 @@ func TestAdditionsSumExactly(t *testing.T) {
 	}
 	group.Wait()
 	const sum = additions * connections * (connections + 1) / 2
-	conn := sql(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
+	conn := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
 	if got := query(t, conn, "select visits::text from users where id = 300"); got != strconv.Itoa(sum) {
 		t.Errorf("the shard has %s, want %d", got, sum)
 	}
@@ -182,7 +184,7 @@ func TestDelRemovesTheRow(t *testing.T) {
 	count := func() string {
 		sum := 0
 		for _, s := range c.Shards {
-			n, err := strconv.Atoi(query(t, sql(t, s.DSN()), "select count(*)::text from users where id between 400 and 409"))
+			n, err := strconv.Atoi(query(t, rig.Connect(t, s.DSN()), "select count(*)::text from users where id between 400 and 409"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -3,8 +3,8 @@ package systemtest
 import (
 	"strconv"
 	"testing"
-	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -55,10 +55,10 @@ func (c *cachingClient) keeps(t testing.TB, key string) bool {
 // keep reads a field of a row until the client may keep the value.
 func (c *cachingClient) keep(t testing.TB, key, field, want string) {
 	t.Helper()
-	eventually(t, time.Minute, key+" is kept", func() bool {
+	rig.Await(t, key+" is kept", func() bool {
 		if !c.keeps(t, key) {
-			if value := c.call(t, "HGET", key, field); !retryable(value) {
-				c.kept[key] = value
+			if c.kept[key] = c.call(t, "HGET", key, field); retryable(c.kept[key]) {
+				t.Fatalf("HGET %s: %s", key, c.kept[key])
 			}
 		}
 		return c.keeps(t, key) && c.kept[key] == want
@@ -67,7 +67,7 @@ func (c *cachingClient) keep(t testing.TB, key, field, want string) {
 
 func (c *cachingClient) awaitDropped(t testing.TB, key string) {
 	t.Helper()
-	eventually(t, time.Minute, key+" is invalidated", func() bool { return !c.keeps(t, key) })
+	rig.Await(t, key+" is invalidated", func() bool { return !c.keeps(t, key) })
 }
 
 // trackedRows changes rows in every way while clients of one sidecar keep them.
@@ -87,7 +87,7 @@ func (b *bystander) trackedRows(t testing.TB) {
 			c.keep(t, key, "visits", strconv.Itoa(visits-1))
 		}
 		if through := visits % (len(b.readers) + 1); through < len(b.readers) {
-			b.readers[through].patiently(t, "HSET", key, "visits", strconv.Itoa(visits))
+			b.readers[through].want(t, ":0", "HSET", key, "visits", strconv.Itoa(visits))
 		} else {
 			execute(t, conn, "update users set visits = $2 where id = $1", id, visits)
 		}

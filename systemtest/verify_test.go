@@ -1,15 +1,13 @@
 package systemtest
 
 import (
-	"encoding/json"
 	"strconv"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
 // verified is what `ringside verify cache --json` prints.
@@ -23,27 +21,18 @@ type verified struct {
 	} `json:"stale_entries"`
 }
 
-func verify(t *testing.T, s *localcluster.Sidecar, wantCode int) verified {
+func verify(t *testing.T, s *rig.Sidecar, wantCode int) verified {
 	t.Helper()
-	p := start(t, "verify", "cache", "--admin", s.Admin, "--json", "--sample", "10000")
-	if code := exit(t, p, time.Minute); code != wantCode {
-		t.Fatalf("exit %d, want %d; it printed: %s", code, wantCode, p.Output())
+	r := s.Run("verify", "cache", "--json", "--sample", "10000")
+	if r.Code != wantCode {
+		t.Fatalf("want exit %d of %v", wantCode, r)
 	}
-	var v verified
-	for line := range strings.Lines(p.Output()) {
-		if strings.HasPrefix(line, "{") {
-			if err := json.Unmarshal([]byte(line), &v); err != nil {
-				t.Fatalf("%v in %s", err, line)
-			}
-			return v
-		}
-	}
-	t.Fatalf("no JSON in %s", p.Output())
-	return v
+	return rig.Decode[verified](t, r.Stdout)
 }
 
 // A stale copy can only be planted: by hand, under the name that counts. The command finds it, and so does each sidecar by itself.
 func TestAStaleCopyIsFound(t *testing.T) {
+	t.Parallel()
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + "verify_rate: 100\n" })
 	c.awaitFollowers(t, c.Sidecars...) // until then rows are cached for a second only
 	a1 := dial(t, c.Sidecars[0].Redis)
@@ -54,7 +43,7 @@ func TestAStaleCopyIsFound(t *testing.T) {
 
 	// It is not put off by a write that has the only session for a while.
 	const busy = "user:300"
-	owner := sql(t, c.shard(t, lookup(t, c.Sidecars[0], busy).Shard).DSN())
+	owner := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], busy).Shard).DSN())
 	execute(t, owner, "create function slowly() returns bool language plpgsql as 'begin perform pg_sleep(0.5); return true; end';"+
 		"alter table users add check (slowly()) not valid") // a trigger would be a migration, and flush the cached rows
 	writer := redis.NewClient(&redis.Options{Addr: c.Sidecars[0].Redis, ReadTimeout: askLimit})
@@ -97,7 +86,7 @@ func TestAStaleCopyIsFound(t *testing.T) {
 		v.Entries[0].What != "differs" || v.Entries[0].AgeMS < 1 {
 		t.Errorf("%+v", v)
 	}
-	found := eventually(t, time.Minute, "the other sidecar has found it by itself", func() bool {
+	found := rig.Within(t, rig.Limit, "the other sidecar has found it by itself", func() bool {
 		return metric(t, c.Sidecars[1], "ringside_stale_reads_total") > 0
 	})
 	t.Logf("found by the sampler within %v", found)

@@ -8,16 +8,19 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
 // replyLimit bounds the wait for a reply: longer than any bound of a sidecar.
 const replyLimit = 20 * time.Second
 
-// wire is one client connection. Its methods are for one goroutine.
+// wire is one client connection. Unlike rig.RedisClient it shows the kind of each reply, pushes, and how far a
+// pipeline got. Its methods are for one goroutine.
 type wire struct {
 	conn net.Conn
 	in   []byte
+	buf  [16 << 10]byte
 }
 
 func open(addr string) (*wire, error) {
@@ -73,9 +76,8 @@ func (w *wire) reply() (resp.Value, error) {
 			w.in = w.in[n:]
 			return v, nil
 		}
-		buf := make([]byte, 16<<10)
-		n, err = w.conn.Read(buf)
-		w.in = append(w.in, buf[:n]...)
+		n, err = w.conn.Read(w.buf[:])
+		w.in = append(w.in, w.buf[:n]...)
 		if n == 0 && err != nil {
 			return v, err
 		}
@@ -92,29 +94,15 @@ func (w *wire) do(t testing.TB, args ...string) string {
 	return show(v[0])
 }
 
-// patiently is do for when nothing is down: what is refused for want of time is asked again.
-func (w *wire) patiently(t testing.TB, args ...string) (reply string) {
-	t.Helper()
-	eventually(t, time.Minute, fmt.Sprintf("%q is not shed", args), func() bool {
-		reply = w.do(t, args...)
-		return !retryable(reply)
-	})
-	return reply
-}
-
-// awaitReply repeats a command until it is answered with exactly that. Its pauses grow with the time that has passed,
-// so that they add at most a tenth to a wait that is measured.
+// awaitReply polls a read until it is answered with exactly that.
 func (w *wire) awaitReply(t testing.TB, reply string, args ...string) {
 	t.Helper()
-	for begun := time.Now(); ; time.Sleep(time.Since(begun) / 10) {
-		got := w.do(t, args...)
-		if got == reply {
-			return
+	rig.Must(t, rig.Poll(time.Minute, func() error {
+		if got := w.do(t, args...); got != reply {
+			return fmt.Errorf("%q: got %s, want %s", args, got, reply)
 		}
-		if time.Since(begun) > time.Minute {
-			t.Fatalf("%q: still %s after a minute, want %s", args, got, reply)
-		}
-	}
+		return nil
+	}))
 }
 
 // retryable reports whether a reply, as show writes it, is an error after which a client is told to try again.

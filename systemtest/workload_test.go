@@ -59,6 +59,7 @@ type workload struct {
 	addrs  []string // of the sidecars
 	items  []*item
 	busy   [clients]atomic.Int64 // since when (Unix nanoseconds) each client waits for a reply; 0: it does not
+	think  time.Duration         // the least of pace
 	pace   atomic.Int64          // nanoseconds that a client thinks, on average: govern sets it
 	stop   chan struct{}
 	group  sync.WaitGroup
@@ -71,15 +72,15 @@ const (
 	clients   = 100
 	firstUser = 1000 // the rows of client i are firstUser + 2i and the one after it
 	// think is the shortest time, on average, from a reply to the client's next command; longest, the longest.
-	think   = (80 + 80*raceSlack) * time.Millisecond
+	think   = 80 * time.Millisecond
 	longest = 2 * time.Second
 	// prompt: replies that take longer than this, in the middle, come from a machine that has too much to do.
 	prompt = 10 * time.Millisecond
 )
 
-func newWorkload(t testing.TB, c *cluster) *workload {
+func newWorkload(t testing.TB, c *cluster, think time.Duration) *workload {
 	t.Helper()
-	w := &workload{stop: make(chan struct{})}
+	w := &workload{think: think, stop: make(chan struct{})}
 	w.pace.Store(int64(think))
 	for _, s := range c.Sidecars {
 		w.addrs = append(w.addrs, s.Redis)
@@ -156,14 +157,19 @@ func (w *workload) govern() {
 		case len(took) == 0 || took[len(took)/2] > prompt:
 			pace = min(pace*3/2, longest)
 		case took[len(took)/2] < prompt/2:
-			pace = max(pace*9/10, think)
+			pace = max(pace*9/10, w.think)
 		}
 		w.pace.Store(int64(pace))
 	}
 }
 
+// end stops the clients. The test's goroutine may call it again.
 func (w *workload) end() {
-	close(w.stop)
+	select {
+	case <-w.stop:
+	default:
+		close(w.stop)
+	}
 	w.group.Wait()
 }
 

@@ -12,34 +12,29 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"ringside/internal/failpoint"
 	"ringside/internal/localcluster"
+	"ringside/internal/rig"
 )
 
-// rig is what makes the sidecars of a cluster fail from within: for each one the file of its orders, and a link to each server.
+// network is what makes the sidecars of a cluster fail from within: for each one the file of its orders, and a link to each server.
 type network struct {
 	t   *testing.T
 	dir string
 
 	mu     sync.Mutex // guards the following
 	orders map[string]*failpoint.Orders
-	links  map[string]map[string]*link // by sidecar and server
-	busy   map[string]*sync.Mutex      // by sidecar: held by who kills it, and starts it again
+	links  map[string]map[string]*rig.Relay // by sidecar and server
+	busy   map[string]*sync.Mutex           // by sidecar: held by who kills it, and starts it again
 }
 
-func newRig(t *testing.T) *network {
+func newNetwork(t *testing.T) *network {
 	t.Helper()
-	r := &network{t: t, dir: t.TempDir(), orders: map[string]*failpoint.Orders{}, links: map[string]map[string]*link{}, busy: map[string]*sync.Mutex{}}
-	t.Cleanup(func() {
-		for _, links := range r.links {
-			for _, l := range links {
-				l.close()
-			}
-		}
-	})
-	return r
+	return &network{
+		t: t, dir: t.TempDir(), orders: map[string]*failpoint.Orders{},
+		links: map[string]map[string]*rig.Relay{}, busy: map[string]*sync.Mutex{},
+	}
 }
 
 func (r *network) file(sidecar string) string { return filepath.Join(r.dir, sidecar+".json") }
@@ -48,7 +43,7 @@ func (r *network) file(sidecar string) string { return filepath.Join(r.dir, side
 func (r *network) env(c *localcluster.Cluster, sidecar string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.orders[sidecar] == nil || !r.reaches(sidecar, c) { // else it is started again
+	if r.orders[sidecar] == nil { // else it is started again
 		if err := r.prepare(c, sidecar); err != nil {
 			r.t.Error(err)
 		}
@@ -56,19 +51,10 @@ func (r *network) env(c *localcluster.Cluster, sidecar string) []string {
 	return []string{failpoint.Environment + "=" + r.file(sidecar)}
 }
 
-// reaches reports whether the links are those to the servers of c: a cluster whose ports were taken is started once more on others.
-func (r *network) reaches(sidecar string, c *localcluster.Cluster) bool {
-	l := r.links[sidecar][c.Caches[0].Name]
-	return l != nil && l.target == c.Caches[0].Addr()
-}
-
 func (r *network) prepare(c *localcluster.Cluster, sidecar string) error {
 	r.busy[sidecar] = &sync.Mutex{}
 	r.orders[sidecar] = &failpoint.Orders{At: map[failpoint.Point]failpoint.Order{}, Routes: map[string]string{}}
-	for _, l := range r.links[sidecar] {
-		l.close()
-	}
-	r.links[sidecar] = map[string]*link{}
+	r.links[sidecar] = map[string]*rig.Relay{}
 	targets := map[string]string{"c4": c.Spares[0].Addr()}
 	for _, s := range c.Caches {
 		targets[s.Name] = s.Addr()
@@ -81,12 +67,9 @@ func (r *network) prepare(c *localcluster.Cluster, sidecar string) error {
 		targets[s.Name] = dsn.Host
 	}
 	for name, target := range targets {
-		l, err := newLink(target)
-		if err != nil {
-			return err
-		}
+		l := rig.NewRelay(r.t, target, nil)
 		r.links[sidecar][name] = l
-		r.orders[sidecar].Routes[target] = l.addr
+		r.orders[sidecar].Routes[target] = l.Addr()
 	}
 	return r.write(sidecar)
 }
@@ -114,8 +97,8 @@ func (r *network) order(sidecar string, change func(o *failpoint.Orders)) error 
 }
 
 // seen waits until a sidecar goes by its present orders, or has died. It does not die by earlier ones from then on.
-func (r *network) seen(a *localcluster.Sidecar) error {
-	for limit := time.After(time.Minute); ; {
+func (r *network) seen(a *rig.Sidecar) error {
+	return rig.Poll(rig.Limit, func() error {
 		text, err := os.ReadFile(r.file(a.Name) + failpoint.Seen)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -123,17 +106,11 @@ func (r *network) seen(a *localcluster.Sidecar) error {
 		r.mu.Lock()
 		number := r.orders[a.Name].Number
 		r.mu.Unlock()
-		if string(text) == strconv.Itoa(number) {
-			return nil
-		}
-		select {
-		case <-a.Done():
-			return nil
-		case <-limit:
+		if string(text) != strconv.Itoa(number) && a.Running() {
 			return fmt.Errorf("sidecar %s has not seen its orders", a.Name)
-		case <-time.After(5 * time.Millisecond):
 		}
-	}
+		return nil
+	})
 }
 
 // without has all sidecars leave out these rules, and no others.
@@ -158,7 +135,7 @@ func (r *network) alone(sidecar string) *sync.Mutex {
 }
 
 // link is the one from a sidecar to a server.
-func (r *network) link(sidecar, server string) *link {
+func (r *network) link(sidecar, server string) *rig.Relay {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.links[sidecar][server]
@@ -174,7 +151,7 @@ func (r *network) heal() error {
 		clear(o.At)
 		errs = append(errs, r.write(name))
 		for l := range maps.Values(r.links[name]) {
-			l.heal()
+			l.Heal()
 		}
 	}
 	return errors.Join(errs...)

@@ -1,0 +1,49 @@
+package systemtest
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"ringside/internal/localcluster"
+	"ringside/internal/rig"
+)
+
+// Guards P3, P7 and P9 at default limits: a sidecar that gets only short slices of time must not take its own pauses
+// for the servers' silence. It is the only sidecar, so its vote alone would remove a server. Requests may fail.
+func TestAStarvedSidecarLosesNothing(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	const (
+		slice = 10 * time.Millisecond
+		round = 12 * time.Second // longer than a server may be silent, and shorter than a client waits
+	)
+	c := own(t, func(o *localcluster.Options) { o.Sidecars, o.Config = 1, "" })
+	s := c.First()
+	untouched, w := newPlainKeys(t, c, 1000), newWorkload(t, c, 2*think)
+	c.awaitFollowers(t, s)
+	c.awaitSettled(t)
+	epoch := lookup(t, s, "user:1").Epoch
+	w.run()
+	defer w.end()
+
+	for _, pause := range []time.Duration{300 * time.Millisecond, 1500 * time.Millisecond, round / 3, round} {
+		for range round / pause {
+			rig.Must(t, s.Signal(syscall.SIGSTOP))
+			time.Sleep(pause)
+			rig.Must(t, s.Signal(syscall.SIGCONT))
+			time.Sleep(slice)
+		}
+		w.settle(t, time.Now())
+		if now := lookup(t, s, "user:1").Epoch; now != epoch {
+			t.Fatalf("with pauses of %v epoch %d became %d: %s", pause, epoch, now, s.Page("/changes"))
+		}
+	}
+
+	w.end()
+	for _, wrong := range w.wrong {
+		t.Error(wrong)
+	}
+	w.readBack(t, c)
+	untouched.check(t, "after the pauses")
+}
