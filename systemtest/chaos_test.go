@@ -77,6 +77,9 @@ func underLoad(t testing.TB, c *cluster, think time.Duration) (seen collateral) 
 		if err := restart(); err != nil {
 			t.Fatal(err)
 		}
+		if i.server == "" {
+			w.restarts.Add(1)
+		}
 		i.back = time.Now()
 		w.settle(t, i.back)
 		c.awaitSettled(t)

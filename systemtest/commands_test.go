@@ -14,13 +14,14 @@ import (
 func TestMgetKeepsOrder(t *testing.T) {
 	c := shared(t)
 	a1 := dial(t, c.Sidecars[0].Redis)
+	shards := newBystander(t, c)
 	var keys, want []string
 	for i := range 200 {
 		var key, value string
 		switch i % 5 {
 		case 0, 1:
 			key = fmt.Sprintf("user:%d", 3000+i)
-			value = query(t, rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN()), "select row_to_json(u)::text from users u where id = $1", 3000+i)
+			value = query(t, shards.of(t, key), "select row_to_json(u)::text from users u where id = $1", 3000+i)
 		case 2:
 			key, value = fmt.Sprintf("user:%d", 910000+i), "(nil)"
 		case 3:
@@ -110,16 +111,21 @@ func TestWhatIsWrongChangesNothing(t *testing.T) {
 func TestPlainKeysAreAsOnRedis(t *testing.T) {
 	c := shared(t)
 	a1, a2 := dial(t, c.Sidecars[0].Redis), dial(t, c.Sidecars[1].Redis)
-	a1.want(t, "OK", "SET", "plain:1", "x", "EX", "5")
+	begun := time.Now()
+	a1.want(t, "OK", "SET", "plain:1", "x", "EX", "500")
 	ttl, err := strconv.Atoi(strings.TrimPrefix(a2.do(t, "PTTL", "plain:1"), ":"))
-	if err != nil || ttl <= 3000 || ttl > 5000 {
+	if err != nil || ttl < 499_998-int(time.Since(begun).Milliseconds()) || ttl > 500_000 {
 		t.Errorf("PTTL %d, %v", ttl, err)
 	}
 	a2.want(t, "OK", "SET", "plain:2", "x", "PX", "50")
 	time.Sleep(80 * time.Millisecond)
 	a1.want(t, "(nil)", "GET", "plain:2")
+	begun = time.Now()
 	a1.want(t, ":1", "EXPIRE", "plain:1", "100")
-	a2.want(t, ":100", "TTL", "plain:1")
+	ttl, err = strconv.Atoi(strings.TrimPrefix(a2.do(t, "TTL", "plain:1"), ":"))
+	if err != nil || ttl < 99-int(time.Since(begun).Seconds()) || ttl > 100 {
+		t.Errorf("TTL %d, %v", ttl, err)
+	}
 	a1.want(t, ":1", "DEL", "plain:1")
 	for i := 1; i <= 100; i++ { // over all cache servers
 		a1.want(t, ":1", "INCR", fmt.Sprintf("count:%d", i))

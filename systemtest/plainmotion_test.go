@@ -104,7 +104,7 @@ func mustAsk(t *testing.T, w *wire, commands ...[]string) []string {
 }
 
 // run raises counters, reads them back, and sets and deletes keys of its own, through all sidecars.
-func (p *plainKeys) run(t *testing.T, longestPause time.Duration) {
+func (p *plainKeys) run(t *testing.T) {
 	for i := range 8 {
 		w := dial(t, p.c.Sidecars[i%len(p.c.Sidecars)].Redis)
 		other := dial(t, p.c.Sidecars[(i+1)%len(p.c.Sidecars)].Redis)
@@ -113,7 +113,7 @@ func (p *plainKeys) run(t *testing.T, longestPause time.Duration) {
 				select {
 				case <-p.stop:
 					return
-				case <-time.After(rand.N(longestPause)):
+				case <-time.After(time.Duration(rand.IntN(2000)) * time.Microsecond):
 				}
 				at := 50*i + rand.IntN(50)
 				key := fmt.Sprintf("counter:%d", at)
@@ -235,11 +235,12 @@ func (p *plainKeys) check(t *testing.T, when string) {
 // Guards P2, for plain keys: what was set before a planned change is there after it, with type and life; while three servers become four and four become three, nobody
 // reads an older value than the last acknowledged one, no counter loses a step, and nothing that was deleted comes back.
 func TestMotionKeepsPlainKeys(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
-	n, pause := rig.Size(2000, 100_000), rig.Size(40*time.Millisecond, 2*time.Millisecond)
+	const n = 100_000
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
 	p := newPlainKeys(t, c, n)
-	p.run(t, pause)
+	p.run(t)
 	time.Sleep(time.Second)
 	for _, args := range [][]string{
 		{"cache", "add", "c4", c.Spares[0].Addr(), "--wait"},

@@ -124,10 +124,11 @@ func TestASecondReadTouchesNoShard(t *testing.T) {
 func TestAWriteIsSeenEverywhereAtOnce(t *testing.T) {
 	c := shared(t)
 	a1, a2 := dial(t, c.Sidecars[0].Redis), dial(t, c.Sidecars[1].Redis)
+	shards := newBystander(t, c)
 	for i := range 50 {
 		id := 200 + i%5
 		key := fmt.Sprintf("user:%d", id)
-		conn := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], key).Shard).DSN())
+		conn := shards.of(t, key)
 		writer, reader := a1, a2
 		if i%2 == 1 {
 			writer, reader = a2, a1

@@ -56,13 +56,17 @@ func (e *event) touches(server string) bool {
 const codeClosed = "closed"
 
 type workload struct {
-	addrs  []string // of the sidecars
-	items  []*item
-	busy   [clients]atomic.Int64 // since when (Unix nanoseconds) each client waits for a reply; 0: it does not
-	think  time.Duration         // the least of pace
-	pace   atomic.Int64          // nanoseconds that a client thinks, on average: govern sets it
-	stop   chan struct{}
-	group  sync.WaitGroup
+	addrs []string // of the sidecars
+	items []*item
+	busy  [clients]atomic.Int64 // since when (Unix nanoseconds) each client waits for a reply; 0: it does not
+	think time.Duration         // the least of pace
+	pace  atomic.Int64          // nanoseconds that a client thinks, on average: govern sets it
+	stop  chan struct{}
+	group sync.WaitGroup
+	// restarts counts those of sidecars. After one the clients connect anew, since a client that was idle meanwhile
+	// would meet its dead connection at any later time.
+	restarts atomic.Int64
+
 	mu     sync.Mutex // guards the following
 	events []event
 	wrong  []string // what may never happen
@@ -192,19 +196,26 @@ func (w *workload) fault(format string, args ...any) {
 // client is one client, with a connection of its own to each sidecar.
 func (w *workload) client(i int) {
 	conns := make([]*wire, len(w.addrs))
-	defer func() {
+	disconnect := func() {
 		for _, c := range conns {
 			if c != nil {
 				c.close()
 			}
 		}
-	}()
+		clear(conns)
+	}
+	defer disconnect()
+	var restarts int64
 	mine := w.items[4*i : 4*i+4]
 	for n := 0; ; n++ {
 		select {
 		case <-w.stop:
 			return
 		case <-time.After(time.Duration(rand.Int64N(2 * w.pace.Load()))):
+		}
+		if now := w.restarts.Load(); now != restarts {
+			restarts = now
+			disconnect()
 		}
 		at := rand.IntN(len(conns))
 		e := event{begun: time.Now(), sidecar: at}
