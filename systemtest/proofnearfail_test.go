@@ -13,7 +13,8 @@ import (
 // the same checks find stale reads of rows and of near plain keys, and of no other key.
 func TestProofOfTheNearCacheCanFail(t *testing.T) {
 	t.Parallel()
-	c, r := proofCluster(t, proofConfig(true)+"near_writes: nowait\n")
+	rig.Busy(t)
+	c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+"near_writes: nowait\n")
 	p := newProof(t, c, r, 0)
 	p.near = &nearRun{}
 	(&schedule{p: p}).turnNearOn(second / 2) // a busy machine must renew it in time, over the slow paths

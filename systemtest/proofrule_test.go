@@ -28,7 +28,7 @@ const searchLimit = 4 * time.Minute
 func TestProofCanFail(t *testing.T) {
 	t.Parallel()
 	rig.Busy(t)
-	c, r := proofCluster(t, proofConfig(true)+quickPhases, withEndpoint)
+	c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+quickPhases, withEndpoint)
 	afterwards := deathAfterCommit(t, c, r)
 	for number, rule := range []struct {
 		rule   failpoint.Rule
@@ -84,7 +84,7 @@ func TestProofCanFail(t *testing.T) {
 // Guards the proof likewise where rows are read from a replica, and so shows that they are.
 func TestProofCanFailByAReplica(t *testing.T) {
 	t.Parallel()
-	c, r := proofCluster(t, proofConfig(false))
+	c, r := proofCluster(t, proofConfig(false)+unhurried.YAML())
 	replicate(t, c)
 	p := newProof(t, c, r, 0)
 	p.weak = true
