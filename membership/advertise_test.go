@@ -2,53 +2,52 @@ package membership
 
 import (
 	"errors"
-	"io"
+	"fmt"
 	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/rig"
 )
 
 // forwarder stands for a NAT: what comes to its address, by UDP or TCP, goes to another one.
 type forwarder struct {
-	udp      *net.UDPConn
-	tcp      net.Listener
-	to       atomic.Pointer[string]
-	packets  atomic.Int64
-	streams  atomic.Int64
-	sessions sync.WaitGroup
+	udp     *net.UDPConn
+	tcp     *rig.Relay
+	to      atomic.Pointer[string]
+	packets atomic.Int64
+	streams atomic.Int64
 }
 
 func forward(t *testing.T) *forwarder {
 	t.Helper()
 	f := &forwarder{}
+	count := func() (_, _ rig.Copier) {
+		f.streams.Add(1)
+		return nil, nil
+	}
 	var err error
-	for range 10 { // until the port is free for both
-		if f.tcp, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			continue
-		}
-		f.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.MustParseAddrPort(f.tcp.Addr().String())))
-		if err == nil {
+	for range 10 { // the kernel chooses a port that is free for TCP, but may not be for UDP
+		f.tcp = rig.NewRelay(t, "", count)
+		if f.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.MustParseAddrPort(f.addr()))); err == nil {
 			break
 		}
-		_ = f.tcp.Close()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.sessions.Go(f.passPackets)
-	f.sessions.Go(f.passStreams)
+	rig.Must(t, err)
+	var passing sync.WaitGroup
+	passing.Go(f.passPackets)
 	t.Cleanup(func() {
-		_ = f.tcp.Close()
 		_ = f.udp.Close()
-		f.sessions.Wait()
+		passing.Wait()
 	})
 	return f
 }
 
-func (f *forwarder) addr() string { return f.tcp.Addr().String() }
+func (f *forwarder) addr() string { return f.tcp.Addr() }
 
 func (f *forwarder) passPackets() {
 	b := make([]byte, 1<<16)
@@ -66,57 +65,30 @@ func (f *forwarder) passPackets() {
 	}
 }
 
-func (f *forwarder) passStreams() {
-	for {
-		in, err := f.tcp.Accept()
-		if err != nil {
-			return
-		}
-		to := f.to.Load()
-		if to == nil {
-			_ = in.Close()
-			continue
-		}
-		out, err := net.DialTimeout("tcp", *to, time.Second)
-		if err != nil {
-			_ = in.Close()
-			continue
-		}
-		f.streams.Add(1)
-		_ = in.SetDeadline(time.Now().Add(5 * time.Second))
-		_ = out.SetDeadline(time.Now().Add(5 * time.Second))
-		f.sessions.Go(func() {
-			_, _ = io.Copy(out, in)
-			_ = out.(*net.TCPConn).CloseWrite()
-		})
-		f.sessions.Go(func() {
-			_, _ = io.Copy(in, out)
-			_, _ = in.Close(), out.Close()
-		})
-	}
-}
-
 // A sidecar that its peers reach at another address than it listens on.
 func TestAdvertise(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	nat := forward(t)
-	a := start(t, "a", func(_ *node, c *Config) { c.Advertise = nat.addr() })
-	inner := a.net.NodeAwareTransport.(*transport)
-	listening := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(inner.port())).String()
+	a := prepare(t, "a", realSockets, func(_ *node, c *Config) { c.Advertise = nat.addr() })
+	var listening string
+	a.tune = func(c *memberlist.Config) { listening = fmt.Sprint("127.0.0.1:", c.BindPort) }
+	<-a.run().Ready()
+	nat.tcp.MoveTo(listening)
 	nat.to.Store(&listening)
 	if a.Addr() != nat.addr() || listening == nat.addr() {
 		t.Fatalf("a gives peers %s and listens on %s; the advertised address is %s", a.Addr(), listening, nat.addr())
 	}
-	b := start(t, "b", seeds(a.Addr()))
-	c := start(t, "c", seeds(b.Addr())) // knows a's address from b alone
+	b := start(t, "b", realSockets, seeds(a.Addr()))
+	c := start(t, "c", realSockets, seeds(b.Addr())) // knows a's address from b alone
 	b.has([]byte("topology"), Hint{Epoch: 3, Digest: "d"})
-	eventually(t, time.Minute, "a is known by its advertised address, and has the topology", func() bool {
+	rig.Await(t, "a is known by its advertised address, and has the topology", func() bool {
 		atB, _ := b.member("a")
 		atC, _ := c.member("a")
 		return atB.State == Alive && atC.State == Alive && atB.Addr == nat.addr() && atC.Addr == nat.addr() && string(a.got("b")) == "topology"
 	})
 	packets := nat.packets.Load()
-	eventually(t, time.Minute, "probes go there too", func() bool { return nat.packets.Load() > packets+20 })
+	rig.Await(t, "probes go there too", func() bool { return nat.packets.Load() > packets+20 })
 	if !b.sees("a", Alive) || !c.sees("a", Alive) || nat.streams.Load() == 0 {
 		t.Errorf("%d streams; b knows %v, c %v", nat.streams.Load(), b.Members(), c.Members())
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 const ourID, otherID = "0123456789abcdef", "fedcba9876543210"
@@ -50,39 +52,41 @@ func TestMetaExtendsTheReleasedLayout(t *testing.T) {
 }
 
 func TestSetClusterReachesPeers(t *testing.T) {
-	t.Parallel()
-	a := prepare(t, "a1", func(_ *node, c *Config) { c.Meta.NewestFormat = 3 })
-	shows := func(n *node, id string, format uint8) bool {
-		m, _ := n.member("a1")
-		return m.State == Alive && m.Meta.Cluster == id && m.Meta.Format == format && m.Meta.NewestFormat == 3
-	}
-	a.SetCluster("", 1)
-	if !shows(a, "", 1) {
-		t.Fatalf("before Run: %+v", a.Members())
-	}
-	<-a.run().Ready()
-	b := start(t, "a2", seeds(a.Addr()))
-	eventually(t, time.Minute, "the meta set before Run is seen", func() bool { return shows(b, "", 1) })
-	for format := range uint8(200) {
-		a.SetCluster(ourID, format)
-		if !shows(a, ourID, format) {
-			t.Fatalf("after format %d: %+v", format, a.Members())
+	inVirtualTime(t, func(t *testing.T) {
+		a := prepare(t, "a1", func(_ *node, c *Config) { c.Meta.NewestFormat = 3 })
+		shows := func(n *node, id string, format uint8) bool {
+			m, _ := n.member("a1")
+			return m.State == Alive && m.Meta.Cluster == id && m.Meta.Format == format && m.Meta.NewestFormat == 3
 		}
-	}
-	eventually(t, time.Minute, "the last meta is seen", func() bool { return shows(b, ourID, 199) })
+		a.SetCluster("", 1)
+		if !shows(a, "", 1) {
+			t.Fatalf("before Run: %+v", a.Members())
+		}
+		<-a.run().Ready()
+		b := start(t, "a2", seeds(a.Addr()))
+		rig.Await(t, "the meta set before Run is seen", func() bool { return shows(b, "", 1) })
+		for format := range uint8(200) {
+			a.SetCluster(ourID, format)
+			if !shows(a, ourID, format) {
+				t.Fatalf("after format %d: %+v", format, a.Members())
+			}
+		}
+		rig.Await(t, "the last meta is seen", func() bool { return shows(b, ourID, 199) })
+	})
 }
 
 func TestTheDigestOfTheKeyspacesReachesPeers(t *testing.T) {
-	t.Parallel()
-	a := start(t, "a1", func(_ *node, c *Config) { c.Meta.Keyspaces = ourID })
-	b := start(t, "a2", seeds(a.Addr()))
-	shows := func(digest string) func() bool {
-		return func() bool {
-			m, _ := b.member("a1")
-			return m.State == Alive && m.Meta.Keyspaces == digest
+	inVirtualTime(t, func(t *testing.T) {
+		a := start(t, "a1", func(_ *node, c *Config) { c.Meta.Keyspaces = ourID })
+		b := start(t, "a2", seeds(a.Addr()))
+		shows := func(digest string) func() bool {
+			return func() bool {
+				m, _ := b.member("a1")
+				return m.State == Alive && m.Meta.Keyspaces == digest
+			}
 		}
-	}
-	eventually(t, time.Minute, "the first digest is seen", shows(ourID))
-	a.SetKeyspacesDigest(otherID)
-	eventually(t, time.Minute, "the changed digest is seen", shows(otherID))
+		rig.Await(t, "the first digest is seen", shows(ourID))
+		a.SetKeyspacesDigest(otherID)
+		rig.Await(t, "the changed digest is seen", shows(otherID))
+	})
 }

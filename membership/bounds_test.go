@@ -69,34 +69,24 @@ func TestDelegatesNeverBlock(t *testing.T) {
 
 // A partition that outlasts our own memory of the other side heals through the seeds.
 func TestPartitionThatOutlastsAllMemoryHeals(t *testing.T) {
-	rig.Slow(t)
-	t.Parallel()
-	forgetful := func(name string, opts ...option) *node {
-		n := prepare(t, name, append(opts, rejoinEvery(time.Second))...)
-		n.keep = retention{gone: time.Second, sweepEvery: 200 * time.Millisecond}
-		n.run()
-		<-n.Ready()
-		return n
-	}
-	a := forgetful("a1")
-	nodes := []*node{a, forgetful("a2", seeds(a.Addr())), forgetful("a3", seeds(a.Addr())), forgetful("a4", seeds(a.Addr()))}
-	stopTogether(t, nodes)
-	whole(t, nodes, "at first")
-	split(nodes[:2], nodes[2:])
-	knowsOnly := func(n *node, names ...string) bool {
-		return slices.EqualFunc(n.Members(), names, func(m Member, name string) bool { return m.Name == name })
-	}
-	eventually(t, 60*time.Second, "each side has forgotten the other", func() bool {
-		return knowsOnly(nodes[0], "a1", "a2") && knowsOnly(nodes[1], "a1", "a2") && knowsOnly(nodes[2], "a3", "a4") && knowsOnly(nodes[3], "a3", "a4")
+	inVirtualTime(t, func(t *testing.T) {
+		nodes := startCluster(t, 4)
+		split(nodes[:2], nodes[2:])
+		knowsOnly := func(n *node, names ...string) bool {
+			return slices.EqualFunc(n.Members(), names, func(m Member, name string) bool { return m.Name == name })
+		}
+		rig.Within(t, goneFor+rig.Limit, "each side has forgotten the other", func() bool {
+			return knowsOnly(nodes[0], "a1", "a2") && knowsOnly(nodes[1], "a1", "a2") && knowsOnly(nodes[2], "a3", "a4") && knowsOnly(nodes[3], "a3", "a4")
+		})
+		// memberlist forgets at the end of a round of probes after it has stopped talking to the dead.
+		time.Sleep(forgetDead)
+		nodes[1].SetVotes([]string{"cache-1"})
+		mend(nodes)
+		took := whole(t, nodes, "again")
+		rig.Await(t, "votes of the other side are known", func() bool {
+			m, _ := nodes[3].member("a2")
+			return slices.Equal(m.Votes, []string{"cache-1"})
+		})
+		t.Logf("healed through a seed after %v", took.Round(time.Millisecond))
 	})
-	// memberlist forgets at the end of a round of probes after it has stopped talking to the dead.
-	time.Sleep(2 * time.Second)
-	nodes[1].SetVotes([]string{"cache-1"})
-	mend(nodes)
-	took := whole(t, nodes, "again")
-	eventually(t, time.Minute, "votes of the other side are known", func() bool {
-		m, _ := nodes[3].member("a2")
-		return slices.Equal(m.Votes, []string{"cache-1"})
-	})
-	t.Logf("healed through a seed after %v (re-join every second)", took.Round(time.Millisecond))
 }

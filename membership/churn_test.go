@@ -4,13 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"runtime"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 
 	"ringside/internal/rig"
 )
@@ -35,26 +32,17 @@ func (g *Gossip) remembered() map[string]int {
 // passer is a sidecar that comes, has a topology, votes, and goes again; nothing of it is kept by the test.
 type passer struct {
 	*Gossip
-	cable *cuttable
+	net   memorySockets
 	stop  context.CancelFunc
 	ended chan error
 }
 
-func pass(t *testing.T, name string, retained time.Duration, seeds ...string) *passer {
+func pass(t *testing.T, name string, seeds ...string) *passer {
 	t.Helper()
 	p := &passer{ended: make(chan error, 1)}
 	body := []byte("topology of " + name)
-	p.Gossip = New(Config{Name: name, BindAddr: "127.0.0.1", Join: seeds, RejoinInterval: time.Second}, Callbacks{Topology: func() []byte { return body }}, nil, slog.New(slog.DiscardHandler))
-	p.keep = retention{gone: retained, sweepEvery: retained / 4}
-	p.tune = func(c *memberlist.Config) {
-		c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 400*time.Millisecond, 350*time.Millisecond, 3
-		c.AwarenessMaxMultiplier = 1 // the dead are found soon, also by who finds many
-		c.GossipToTheDeadTime = 4 * time.Second
-	}
-	p.network = func(inner memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
-		p.cable = &cuttable{NodeAwareTransport: inner}
-		return p.cable
-	}
+	p.Gossip = New(Config{Name: name, BindAddr: "127.0.0.1", Join: seeds}, Callbacks{Topology: func() []byte { return body }}, nil, slog.New(slog.DiscardHandler))
+	p.network = p.net.open
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	go func() { p.ended <- p.Run(ctx) }()
@@ -76,95 +64,92 @@ func heap() uint64 {
 
 // A thousand sidecars come and go, one in forty without a word. Those who stay forget them all: no goroutine and less than 2 MiB are
 // left of them (2 KiB for each), and no table has any of them a short time after it may forget.
-// It takes RINGSIDE_LONG for the whole thousand; without it ten batches come and go.
 func TestThousandJoinsAndLeaves(t *testing.T) {
 	rig.Slow(t)
-	const batch, retained = 40 / crowded, 8 * time.Second
-	const allowance = 2 << 20
-	total := 10 * batch
-	if os.Getenv("RINGSIDE_LONG") != "" {
-		total = 1000
-	}
-	a := pass(t, "stays-1", retained)
-	stay := []*passer{a, pass(t, "stays-2", retained, a.Addr())}
-	defer func() {
-		for _, p := range stay {
-			p.stop()
-		}
-		for _, p := range stay {
-			if err := <-p.ended; err != nil {
-				t.Error(err)
+	inVirtualTime(t, func(t *testing.T) {
+		const allowance = 2 << 20
+		batch, total := rig.Size(13, 40), rig.Size(39, 1000)
+		a := pass(t, "stays-1")
+		stay := []*passer{a, pass(t, "stays-2", a.Addr())}
+		defer func() {
+			for _, p := range stay {
+				p.stop()
 			}
-		}
-	}()
-	for i, p := range stay {
-		p.SetHint(Hint{Epoch: uint64(i + 1), Digest: "stays"})
-	}
-	forgotten := func() bool {
-		for _, p := range stay {
-			if sizes := p.remembered(); len(sizes) != 1 || sizes["members"] != 1 {
-				return false
-			}
-		}
-		return true
-	}
-	round := func(first int) {
-		var crowd []*passer
-		names := map[string]bool{}
-		for i := range batch {
-			names[fmt.Sprintf("pod-%d", first+i)] = true
-			crowd = append(crowd, pass(t, fmt.Sprintf("pod-%d", first+i), retained, a.Addr()))
-		}
-		crowd[0].SetHint(Hint{Epoch: uint64(first), Digest: "passes"}) // the others will ask for it
-		for i, p := range crowd {
-			p.SetVotes([]string{fmt.Sprintf("cache-%d", first+i)})
-		}
-		eventually(t, time.Minute, "all of a batch have come and voted", func() bool {
-			voters := 0
-			for _, m := range a.Members() {
-				if names[m.Name] && len(m.Votes) == 1 {
-					voters++
-				}
-			}
-			return voters == batch
-		})
-		var wg sync.WaitGroup
-		for i, p := range crowd {
-			if i == 0 {
-				p.cable.cut.Store(true) // a crash
-			}
-			p.stop()
-			wg.Go(func() {
+			for _, p := range stay {
 				if err := <-p.ended; err != nil {
 					t.Error(err)
 				}
-			})
+			}
+		}()
+		for i, p := range stay {
+			p.SetHint(Hint{Epoch: uint64(i + 1), Digest: "stays"})
 		}
-		wg.Wait()
-	}
-	eventually(t, time.Minute, "those who stay have met", forgotten)
-	var goroutines int
-	var before uint64
-	eventually(t, time.Minute, "the number of goroutines stands still", func() bool {
-		was := goroutines
-		time.Sleep(300 * time.Millisecond)
-		goroutines, before = runtime.NumGoroutine(), heap()
-		return goroutines == was
-	})
+		forgotten := func() bool {
+			for _, p := range stay {
+				if sizes := p.remembered(); len(sizes) != 1 || sizes["members"] != 1 {
+					return false
+				}
+			}
+			return true
+		}
+		round := func(first int) {
+			var crowd []*passer
+			names := map[string]bool{}
+			for i := range batch {
+				names[fmt.Sprintf("pod-%d", first+i)] = true
+				crowd = append(crowd, pass(t, fmt.Sprintf("pod-%d", first+i), a.Addr()))
+			}
+			crowd[0].SetHint(Hint{Epoch: uint64(first), Digest: "passes"}) // the others will ask for it
+			for i, p := range crowd {
+				p.SetVotes([]string{fmt.Sprintf("cache-%d", first+i)})
+			}
+			rig.Await(t, "all of a batch have come and voted", func() bool {
+				voters := 0
+				for _, m := range a.Members() {
+					if names[m.Name] && len(m.Votes) == 1 {
+						voters++
+					}
+				}
+				return voters == batch
+			})
+			var wg sync.WaitGroup
+			for i, p := range crowd {
+				if i == 0 {
+					p.net.cut.Store(true) // a crash
+				}
+				p.stop()
+				wg.Go(func() {
+					if err := <-p.ended; err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			wg.Wait()
+		}
+		rig.Await(t, "those who stay have met", forgotten)
+		var goroutines int
+		var before uint64
+		rig.Await(t, "the number of goroutines stands still", func() bool {
+			was := goroutines
+			time.Sleep(300 * time.Millisecond)
+			goroutines, before = runtime.NumGoroutine(), heap()
+			return goroutines == was
+		})
 
-	begun := time.Now()
-	passed := 0
-	for passed+batch <= total {
-		round(passed)
-		passed += batch
-	}
-	churned := time.Since(begun)
-	took := eventually(t, 2*time.Minute, "all are forgotten", forgotten)
-	eventually(t, time.Minute, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= goroutines })
-	now := heap()
-	t.Logf("%d joins and leaves in %v, forgotten %v later; %d goroutines before and %d after; heap %d KiB before and %d KiB after",
-		passed, churned.Round(time.Millisecond), took.Round(time.Millisecond), goroutines, runtime.NumGoroutine(), before>>10, now>>10)
-	if now > before+allowance {
-		t.Errorf("the heap has grown by %d KiB", (now-before)>>10)
-	}
+		begun := time.Now()
+		passed := 0
+		for passed+batch <= total {
+			round(passed)
+			passed += batch
+		}
+		churned := time.Since(begun)
+		took := rig.Within(t, goneFor+10*time.Minute, "all are forgotten", forgotten)
+		rig.Await(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= goroutines })
+		now := heap()
+		t.Logf("%d joins and leaves in %v, forgotten %v later; %d goroutines before and %d after; heap %d KiB before and %d KiB after",
+			passed, churned.Round(time.Millisecond), took.Round(time.Millisecond), goroutines, runtime.NumGoroutine(), before>>10, now>>10)
+		if now > before+allowance {
+			t.Errorf("the heap has grown by %d KiB", (now-before)>>10)
+		}
+	})
 }

@@ -3,46 +3,18 @@ package membership
 import (
 	"bytes"
 	"context"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
-	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-	"go.uber.org/goleak"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) {
-	// The tests wait far more than they compute.
-	flag.Parse()
-	if err := flag.Set("test.parallel", "6"); err != nil {
-		panic(err)
-	}
-	code := m.Run()
-	if code == 0 {
-		// A probe of memberlist's that is under way when it is shut down runs to its end, which takes a few seconds.
-		var err error
-		for range 100 {
-			if err = goleak.Find(); err == nil {
-				break
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
-		}
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // node is a sidecar's gossip under test and all that it was told.
 type node struct {
@@ -51,10 +23,8 @@ type node struct {
 	name  string
 	stop  context.CancelFunc
 	ended chan struct{}
-	err   error // once ended is closed
-	net   *cuttable
-
-	slowDetection bool // see productionTimes
+	err   error          // once ended is closed
+	net   *memorySockets // nil: real ones
 
 	mu         sync.Mutex
 	topology   []byte
@@ -76,15 +46,14 @@ func keys(k ...string) option {
 		}
 	}
 }
-func rejoinEvery(d time.Duration) option { return func(_ *node, c *Config) { c.RejoinInterval = d } }
 
-// productionTimes is for a test in which no member may die: on a busy machine the sped-up failure detection takes a
-// stall of a second for a death.
-func productionTimes(n *node, _ *Config) { n.slowDetection = true }
+// realSockets is for a test that does not run inVirtualTime.
+func realSockets(n *node, _ *Config) { n.net = nil }
 
-// prepare makes a node with memberlist's failure detection sped up sevenfold; the rest is as in production.
+// prepare makes a node with the timers of production.
 func prepare(t *testing.T, name string, opts ...option) *node {
 	n := &node{t: t, name: name, hints: map[string]Hint{}, topologies: map[string][]byte{}, ended: make(chan struct{})}
+	n.net = &memorySockets{}
 	cfg := Config{Name: name, BindAddr: "127.0.0.1", Meta: Meta{Version: "v1", Redis: "127.0.0.1:1", Admin: "127.0.0.1:2"}, LeaveTimeout: time.Second}
 	for _, o := range opts {
 		o(n, &cfg)
@@ -116,17 +85,8 @@ func prepare(t *testing.T, name string, opts ...option) *node {
 			n.votes++
 		},
 	}, nil, slog.New(slog.NewTextHandler(&n.logs, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	n.tune = func(c *memberlist.Config) {
-		if n.slowDetection {
-			return
-		}
-		c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 300*time.Millisecond, 250*time.Millisecond, 3
-		c.DeadNodeReclaimTime = 500 * time.Millisecond
-		c.GossipToTheDeadTime = time.Second
-	}
-	n.network = func(inner memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
-		n.net = &cuttable{NodeAwareTransport: inner}
-		return n.net
+	if n.net != nil {
+		n.network = n.net.open
 	}
 	return n
 }
@@ -232,19 +192,6 @@ func (n *node) alive() []string {
 	return out
 }
 
-// eventually waits for cond and returns how long that took.
-func eventually(t *testing.T, within time.Duration, what string, cond func() bool) time.Duration {
-	t.Helper()
-	begun := time.Now()
-	for !cond() {
-		if time.Since(begun) > within {
-			t.Fatalf("after %v: not yet: %s", within, what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-	return time.Since(begun)
-}
-
 func startCluster(t *testing.T, n int, opts ...option) []*node {
 	t.Helper()
 	nodes := []*node{start(t, "a1", opts...)}
@@ -258,7 +205,7 @@ func startCluster(t *testing.T, n int, opts ...option) []*node {
 	}
 	slices.Sort(names)
 	for _, m := range nodes {
-		eventually(t, time.Minute, m.name+" sees all", func() bool { return slices.Equal(m.alive(), names) })
+		rig.Await(t, m.name+" sees all", func() bool { return slices.Equal(m.alive(), names) })
 	}
 	return nodes
 }
@@ -272,44 +219,8 @@ func stopTogether(t *testing.T, nodes []*node) {
 	})
 }
 
-// cuttable is a network cable: when cut, or for peers that blocked names, nothing goes out and nothing comes in.
-type cuttable struct {
-	memberlist.NodeAwareTransport
-	cut     atomic.Bool
-	blocked atomic.Pointer[map[string]bool] // addresses
-}
-
-var errCut = errors.New("cut")
-
-func (c *cuttable) severed(addr string) bool {
-	if c.cut.Load() {
-		return true
-	}
-	b := c.blocked.Load()
-	return b != nil && (*b)[addr]
-}
-
-func (c *cuttable) WriteTo(b []byte, addr string) (time.Time, error) {
-	return c.WriteToAddress(b, memberlist.Address{Addr: addr})
-}
-
-func (c *cuttable) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	if c.severed(a.Addr) {
-		return time.Now(), nil
-	}
-	return c.NodeAwareTransport.WriteToAddress(b, a)
-}
-
-func (c *cuttable) DialTimeout(addr string, d time.Duration) (net.Conn, error) {
-	return c.DialAddressTimeout(memberlist.Address{Addr: addr}, d)
-}
-
-func (c *cuttable) DialAddressTimeout(a memberlist.Address, d time.Duration) (net.Conn, error) {
-	if c.severed(a.Addr) {
-		return nil, errCut
-	}
-	return c.NodeAwareTransport.DialAddressTimeout(a, d)
-}
+// forgetDead is longer than memberlist talks to the dead, and than the round of probes after which it forgets them.
+const forgetDead = 2 * time.Minute
 
 // split cuts all connections between two groups, in both directions.
 func split(a, b []*node) {

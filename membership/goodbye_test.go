@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/rig"
 )
 
 func patient(_ *node, c *Config) { c.LeaveTimeout = 8 * time.Second }
@@ -31,7 +33,6 @@ func goodbyeTook(t *testing.T, nodes ...*node) time.Duration {
 
 // A goodbye takes as long as saying it often enough, and never waits for those who have left themselves.
 func TestGoodbyeIsQuick(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct{ nodes, leave int }{
 		"alone":               {1, 1},
 		"the last but one":    {2, 1},
@@ -41,33 +42,35 @@ func TestGoodbyeIsQuick(t *testing.T) {
 		"everybody at once":   {7, 7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			nodes := startCluster(t, c.nodes, patient)
-			took := goodbyeTook(t, nodes[:c.leave]...)
-			if took > 4*time.Second { // half of the timeout, on any machine
-				t.Errorf("took %v", took)
-			}
-			t.Logf("%d of %d left within %v", c.leave, c.nodes, took.Round(time.Millisecond))
-			for _, n := range nodes[c.leave:] {
-				for _, gone := range nodes[:c.leave] {
-					eventually(t, time.Minute, n.name+" saw "+gone.name+" leave", func() bool { return n.sees(gone.name, Left) })
+			inVirtualTime(t, func(t *testing.T) {
+				nodes := startCluster(t, c.nodes, patient)
+				took := goodbyeTook(t, nodes[:c.leave]...)
+				if took > 4*time.Second { // half of the timeout, on any machine
+					t.Errorf("took %v", took)
 				}
-				eventually(t, time.Minute, "memberlist knows", func() bool { return n.ml.Load().NumMembers() == c.nodes-c.leave })
-				if found := strings.Count(n.logs.String(), "as failed, suspect timeout reached"); found > 0 {
-					t.Logf("%s had to find out by itself of %d", n.name, found)
+				t.Logf("%d of %d left within %v", c.leave, c.nodes, took.Round(time.Millisecond))
+				for _, n := range nodes[c.leave:] {
+					for _, gone := range nodes[:c.leave] {
+						rig.Await(t, n.name+" saw "+gone.name+" leave", func() bool { return n.sees(gone.name, Left) })
+					}
+					rig.Await(t, "memberlist knows", func() bool { return n.ml.Load().NumMembers() == c.nodes-c.leave })
+					if found := strings.Count(n.logs.String(), "as failed, suspect timeout reached"); found > 0 {
+						t.Logf("%s had to find out by itself of %d", n.name, found)
+					}
 				}
-			}
+			})
 		})
 	}
 }
 
 // Whoever cannot be told does not hold up the farewell longer than it may take.
 func TestGoodbyeIsBounded(t *testing.T) {
-	t.Parallel()
-	a := prepare(t, "a", func(_ *node, c *Config) { c.LeaveTimeout = 300 * time.Millisecond }).run()
-	<-a.Ready()
-	delegate{a.Gossip}.NotifyJoin(&memberlist.Node{Name: "nowhere"})
-	if took := goodbyeTook(t, a); took < 300*time.Millisecond || !strings.Contains(a.logs.String(), "may not have been heard") {
-		t.Errorf("ended after %v without a word", took)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		a := prepare(t, "a", func(_ *node, c *Config) { c.LeaveTimeout = 300 * time.Millisecond }).run()
+		<-a.Ready()
+		delegate{a.Gossip}.NotifyJoin(&memberlist.Node{Name: "nowhere"})
+		if took := goodbyeTook(t, a); took < 300*time.Millisecond || !strings.Contains(a.logs.String(), "may not have been heard") {
+			t.Errorf("ended after %v without a word", took)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -56,7 +57,7 @@ type Gossip struct {
 	met   *metrics
 	pace  pace
 	keep  retention
-	grace time.Duration // refusalGrace; tests shorten it
+	grace time.Duration // refusalGrace; a test changes it
 	ready chan struct{}
 	begun atomic.Bool
 	state atomic.Pointer[[]byte] // push/pull state, rebuilt by the spread loop
@@ -65,8 +66,8 @@ type Gossip struct {
 	keyring *memberlist.Keyring // nil: plain text
 	keysMu  sync.Mutex          // held to change it; it locks itself for those who use it
 
-	// Seams for tests: the network between memberlist and its sockets, memberlist's settings, the resolver.
-	network func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport
+	// Seams for tests: the sockets, memberlist's settings, the resolver.
+	network func(bind string, port int, logger *log.Logger) (sockets, error)
 	tune    func(*memberlist.Config)
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
@@ -123,6 +124,7 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		ready:     make(chan struct{}),
 		spreadNow: make(chan struct{}, 1), deliverNow: make(chan struct{}, 1), guardNow: make(chan struct{}, 1),
 		announceNow: make(chan struct{}, 1),
+		network:     listenInner,
 		lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		},
@@ -197,7 +199,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 // open listens and starts memberlist.
 func (g *Gossip) open() (*transport, *memberlist.Memberlist, error) {
 	logger := newMemberlistLogger(g.log)
-	tr, err := listen(g.cfg.BindAddr, g.cfg.BindPort, g.cfg.StreamTimeout, logger, g.met)
+	tr, err := g.listen(logger)
 	if err != nil {
 		return nil, nil, err
 	}

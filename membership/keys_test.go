@@ -9,10 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"ringside/internal/rig"
 )
 
 func key(fill byte, size int) []byte { return bytes.Repeat([]byte{fill}, size) }
@@ -116,76 +117,77 @@ func TestKeysChangeUnderReaders(t *testing.T) {
 
 // The procedure of the package comment: nobody is lost, and everything is heard, at every step.
 func TestKeyRotation(t *testing.T) {
-	t.Parallel()
-	const unreadable = "no installed keys could decrypt" // memberlist's words
-	k1, k2 := key('1', 16), key('2', 32)
-	nodes := startCluster(t, 3, keys(string(k1)), productionTimes)
-	changes := make([]int, len(nodes))
-	epoch := uint64(1)
-	everyone := func(step string) {
-		t.Helper()
-		for _, from := range nodes {
-			epoch++
-			h := Hint{Epoch: epoch, Digest: step}
-			from.SetHint(h)
-			eventually(t, time.Minute, fmt.Sprintf("%s: %s is heard by all", step, from.name), func() bool {
-				for _, n := range nodes {
-					if m, _ := n.member(from.name); m.Hint != h {
-						return false
+	inVirtualTime(t, func(t *testing.T) {
+		const unreadable = "no installed keys could decrypt" // memberlist's words
+		k1, k2 := key('1', 16), key('2', 32)
+		nodes := startCluster(t, 3, keys(string(k1)))
+		changes := make([]int, len(nodes))
+		epoch := uint64(1)
+		everyone := func(step string) {
+			t.Helper()
+			for _, from := range nodes {
+				epoch++
+				h := Hint{Epoch: epoch, Digest: step}
+				from.SetHint(h)
+				rig.Await(t, fmt.Sprintf("%s: %s is heard by all", step, from.name), func() bool {
+					for _, n := range nodes {
+						if m, _ := n.member(from.name); m.Hint != h {
+							return false
+						}
 					}
+					return true
+				})
+			}
+			for i, n := range nodes {
+				n.mu.Lock()
+				now := n.changes
+				n.mu.Unlock()
+				if now != changes[i] || len(n.alive()) != len(nodes) {
+					t.Fatalf("%s: %s saw members change; alive: %v", step, n.name, n.alive())
 				}
-				return true
-			})
+			}
+		}
+		// Callbacks run in order, so a node that is told of a hint has been told of all that joined before.
+		for _, from := range nodes {
+			from.SetHint(Hint{Epoch: epoch, Digest: "joined"})
 		}
 		for i, n := range nodes {
+			for _, from := range nodes {
+				rig.Await(t, n.name+" is told of "+from.name, func() bool {
+					return from == n || n.hintOf(from.name).Digest == "joined"
+				})
+			}
 			n.mu.Lock()
-			now := n.changes
+			changes[i] = n.changes
 			n.mu.Unlock()
-			if now != changes[i] || len(n.alive()) != len(nodes) {
-				t.Fatalf("%s: %s saw members change; alive: %v", step, n.name, n.alive())
+		}
+		everyone("old key")
+		for _, step := range []struct {
+			name string
+			keys [][]byte
+		}{{"added", [][]byte{k1, k2}}, {"first", [][]byte{k2, k1}}, {"alone", [][]byte{k2}}} {
+			for _, n := range nodes {
+				if err := n.SetKeys(step.keys); err != nil {
+					t.Fatal(err)
+				}
+				everyone(fmt.Sprintf("%s at %s", step.name, n.name))
+			}
+			// Only once the old key is dropped may a late packet be unreadable.
+			for _, n := range nodes {
+				if logs := n.logs.String(); len(step.keys) == 2 && strings.Contains(logs, unreadable) {
+					t.Fatalf("%s: %s could not read a peer:\n%s", step.name, n.name, logs)
+				}
 			}
 		}
-	}
-	// Callbacks run in order, so a node that is told of a hint has been told of all that joined before.
-	for _, from := range nodes {
-		from.SetHint(Hint{Epoch: epoch, Digest: "joined"})
-	}
-	for i, n := range nodes {
-		for _, from := range nodes {
-			eventually(t, time.Minute, n.name+" is told of "+from.name, func() bool {
-				return from == n || n.hintOf(from.name).Digest == "joined"
-			})
+		// The old key is worth nothing now, the new one is.
+		old := start(t, "old", keys(string(k1)), seeds(nodes[0].Addr()))
+		late := start(t, "late", keys(string(k2)), seeds(nodes[0].Addr()))
+		rig.Await(t, "one with the new key joins", func() bool { return late.sees("a1", Alive) && nodes[0].sees("late", Alive) })
+		rig.Await(t, "a1 cannot read the old key", func() bool {
+			return strings.Contains(nodes[0].logs.String(), unreadable)
+		})
+		if got := old.alive(); len(got) != 1 {
+			t.Errorf("with the old key one sees %v", got)
 		}
-		n.mu.Lock()
-		changes[i] = n.changes
-		n.mu.Unlock()
-	}
-	everyone("old key")
-	for _, step := range []struct {
-		name string
-		keys [][]byte
-	}{{"added", [][]byte{k1, k2}}, {"first", [][]byte{k2, k1}}, {"alone", [][]byte{k2}}} {
-		for _, n := range nodes {
-			if err := n.SetKeys(step.keys); err != nil {
-				t.Fatal(err)
-			}
-			everyone(fmt.Sprintf("%s at %s", step.name, n.name))
-		}
-		// Only once the old key is dropped may a late packet be unreadable.
-		for _, n := range nodes {
-			if logs := n.logs.String(); len(step.keys) == 2 && strings.Contains(logs, unreadable) {
-				t.Fatalf("%s: %s could not read a peer:\n%s", step.name, n.name, logs)
-			}
-		}
-	}
-	// The old key is worth nothing now, the new one is.
-	old := start(t, "old", keys(string(k1)), seeds(nodes[0].Addr()))
-	late := start(t, "late", keys(string(k2)), seeds(nodes[0].Addr()))
-	eventually(t, time.Minute, "one with the new key joins", func() bool { return late.sees("a1", Alive) && nodes[0].sees("late", Alive) })
-	eventually(t, time.Minute, "a1 cannot read the old key", func() bool {
-		return strings.Contains(nodes[0].logs.String(), unreadable)
 	})
-	if got := old.alive(); len(got) != 1 {
-		t.Errorf("with the old key one sees %v", got)
-	}
 }

@@ -25,38 +25,39 @@ func answering(t *testing.T, name string, opts ...option) *node {
 }
 
 func TestQuery(t *testing.T) {
-	t.Parallel()
-	a := answering(t, "a")
-	b, c := answering(t, "b", seeds(a.Addr())), answering(t, "c", seeds(a.Addr()))
-	stopTogether(t, []*node{a, b, c})
-	ask := func(topic byte, question []byte, within time.Duration) map[string][]byte {
-		ctx, cancel := context.WithTimeout(t.Context(), within)
-		defer cancel()
-		return a.Query(ctx, []string{"a", "b", "b", "c", "unknown"}, topic, question)
-	}
-	large := bytes.Repeat([]byte("?"), MaxQueryBody-1)
-	want := map[string][]byte{"b": append([]byte("b"), large...), "c": append([]byte("c"), large...)}
-	eventually(t, time.Minute, "both peers answer", func() bool {
-		return maps.EqualFunc(ask(1, large, 5*time.Second), want, bytes.Equal)
-	})
-	if got := ask(2, nil, 100*time.Millisecond); len(got) != 0 {
-		t.Errorf("an unknown topic is answered by %v", slices.Collect(maps.Keys(got)))
-	}
-	if got := ask(1, append(large, '?'), 100*time.Millisecond); len(got) != 0 {
-		t.Errorf("an answer that is too long arrives from %v", slices.Collect(maps.Keys(got)))
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		a := answering(t, "a")
+		b, c := answering(t, "b", seeds(a.Addr())), answering(t, "c", seeds(a.Addr()))
+		stopTogether(t, []*node{a, b, c})
+		ask := func(topic byte, question []byte, within time.Duration) map[string][]byte {
+			ctx, cancel := context.WithTimeout(t.Context(), within)
+			defer cancel()
+			return a.Query(ctx, []string{"a", "b", "b", "c", "unknown"}, topic, question)
+		}
+		large := bytes.Repeat([]byte("?"), MaxQueryBody-1)
+		want := map[string][]byte{"b": append([]byte("b"), large...), "c": append([]byte("c"), large...)}
+		whole(t, []*node{a, b, c}, "at first")
+		if got := ask(1, large, 5*time.Second); !maps.EqualFunc(got, want, bytes.Equal) {
+			t.Errorf("the answers of %v are not those of both peers", slices.Collect(maps.Keys(got)))
+		}
+		if got := ask(2, nil, 100*time.Millisecond); len(got) != 0 {
+			t.Errorf("an unknown topic is answered by %v", slices.Collect(maps.Keys(got)))
+		}
+		if got := ask(1, append(large, '?'), 100*time.Millisecond); len(got) != 0 {
+			t.Errorf("an answer that is too long arrives from %v", slices.Collect(maps.Keys(got)))
+		}
 
-	// The query ends by itself, although gossip may still hold the dead peer alive.
-	c.crash()
-	eventually(t, time.Minute, "b answers alone", func() bool {
-		got := ask(1, []byte("?"), time.Hour)
-		return maps.EqualFunc(got, map[string][]byte{"b": []byte("b?")}, bytes.Equal)
+		// The query ends by itself, although gossip may still hold the dead peer alive.
+		c.crash()
+		if got := ask(1, []byte("?"), time.Hour); len(got) != 1 || string(got["b"]) != "b?" {
+			t.Errorf("b does not answer alone: %q", got)
+		}
+		a.Gossip.mu.Lock()
+		defer a.Gossip.mu.Unlock()
+		if n := len(a.queries.open); n != 0 {
+			t.Errorf("%d queries are left open", n)
+		}
 	})
-	a.Gossip.mu.Lock()
-	defer a.Gossip.mu.Unlock()
-	if n := len(a.queries.open); n != 0 {
-		t.Errorf("%d queries are left open", n)
-	}
 }
 
 func TestQueryMessages(t *testing.T) {

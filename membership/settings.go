@@ -17,14 +17,10 @@ func (g *Gossip) memberlistConfig(tr *transport, addr netip.AddrPort, logger *lo
 	conf.Logger = logger
 	conf.Delegate, conf.Events, conf.Conflict, conf.Merge = delegate{g}, delegate{g}, delegate{g}, delegate{g}
 
-	var network memberlist.NodeAwareTransport = tr
+	conf.Transport = tr
 	if g.cb.Admit != nil {
-		conf.Alive, network = delegate{g}, mutingTransport{tr, g}
+		conf.Alive, conf.Transport = delegate{g}, mutingTransport{tr, g}
 	}
-	if g.network != nil {
-		network = g.network(network)
-	}
-	conf.Transport = network
 	// Both always: with an address alone the port would stay at memberlist's default, whatever we listen on.
 	conf.AdvertiseAddr, conf.AdvertisePort = addr.Addr().String(), int(addr.Port())
 	conf.BindAddr, conf.BindPort = g.cfg.BindAddr, tr.port()

@@ -17,10 +17,27 @@ import (
 	"ringside/internal/failpoint"
 )
 
+// sockets is what a transport needs of the network. Tests have one in memory, so that gossip runs in virtual time.
+type sockets interface {
+	GetAutoBindPort() int
+	FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
+	WriteToAddress(b []byte, to memberlist.Address) (time.Time, error)
+	PacketCh() <-chan *memberlist.Packet
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+	StreamCh() <-chan net.Conn
+	Shutdown() error
+}
+
+// netSockets are the operating system's.
+type netSockets struct {
+	*memberlist.NetTransport
+	net.Dialer
+}
+
 // transport is memberlist's TCP and UDP transport with what it lacks: a deadline on streams that memberlist writes to without one, an end to
 // all streams when the sidecar stops (memberlist waits for none of them), and true counts of bytes.
 type transport struct {
-	inner   *memberlist.NetTransport
+	inner   sockets
 	timeout time.Duration // of dialling, and of all that is then done on the stream
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -42,8 +59,9 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // listen opens the sockets. The port is taken for both TCP and UDP.
-func listen(bind string, port int, timeout time.Duration, logger *log.Logger, m *metrics) (*transport, error) {
-	inner, err := listenInner(bind, port, logger)
+func (g *Gossip) listen(logger *log.Logger) (*transport, error) {
+	bind, port, m := g.cfg.BindAddr, g.cfg.BindPort, g.met
+	inner, err := g.network(bind, port, logger)
 	if err != nil {
 		where := net.JoinHostPort(bind, fmt.Sprint(port))
 		if strings.Contains(err.Error(), "address already in use") {
@@ -52,7 +70,7 @@ func listen(bind string, port int, timeout time.Duration, logger *log.Logger, m 
 		return nil, fmt.Errorf("gossip: cannot listen on %s: %w", where, err)
 	}
 	t := &transport{
-		inner: inner, timeout: timeout,
+		inner: inner, timeout: g.cfg.StreamTimeout,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		packetsOut: m.bytesSent.WithLabelValues("packet"), packetsIn: m.bytesRecv.WithLabelValues("packet"),
 		streamsOut: m.bytesSent.WithLabelValues("stream"), streamsIn: m.bytesRecv.WithLabelValues("stream"),
@@ -65,15 +83,16 @@ func listen(bind string, port int, timeout time.Duration, logger *log.Logger, m 
 }
 
 // listenInner tries again when the kernel chose a TCP port whose UDP twin is taken.
-func listenInner(bind string, port int, logger *log.Logger) (t *memberlist.NetTransport, err error) {
+func listenInner(bind string, port int, logger *log.Logger) (_ sockets, err error) {
 	tries := 1
 	if port == 0 {
 		tries = 10
 	}
 	for range tries {
+		var t *memberlist.NetTransport
 		t, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{bind}, BindPort: port, Logger: logger})
 		if err == nil {
-			return t, nil
+			return &netSockets{NetTransport: t}, nil
 		}
 	}
 	return nil, err
@@ -160,8 +179,9 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if failpoint.NoPeers() {
 		return nil, errors.New("no peers")
 	}
-	dialer := net.Dialer{Timeout: min(timeout, t.timeout)}
-	conn, err := dialer.DialContext(t.ctx, "tcp", a.Addr)
+	ctx, cancel := context.WithTimeout(t.ctx, min(timeout, t.timeout))
+	defer cancel()
+	conn, err := t.inner.DialContext(ctx, "tcp", a.Addr)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"ringside/internal/rig"
 )
 
 // longestVotes take exactly maxVoteBytes.
@@ -195,35 +197,36 @@ func TestSetVotes(t *testing.T) {
 }
 
 func TestVotesReachAll(t *testing.T) {
-	t.Parallel()
-	nodes := startCluster(t, 5)
-	all := func(voter string, want []string) func() bool {
-		return func() bool {
-			for _, n := range nodes {
-				if m, ok := n.member(voter); !ok || m.Votes == nil || !slices.Equal(m.Votes, want) || n.votesChanged() == 0 {
-					return false
+	inVirtualTime(t, func(t *testing.T) {
+		nodes := startCluster(t, 5)
+		all := func(voter string, want []string) func() bool {
+			return func() bool {
+				for _, n := range nodes {
+					if m, ok := n.member(voter); !ok || m.Votes == nil || !slices.Equal(m.Votes, want) || n.votesChanged() == 0 {
+						return false
+					}
 				}
+				return true
 			}
-			return true
 		}
-	}
-	for round := range 3 {
-		votes := numbered("cache-%d", 2-round)
-		nodes[round].SetVotes(votes)
-		took := eventually(t, time.Minute, "the votes are everywhere", all(nodes[round].name, votes))
-		t.Logf("votes reached 5 sidecars in %v", took.Round(time.Millisecond))
-	}
-	long := longestVotes()
-	nodes[3].SetVotes(long)
-	eventually(t, time.Minute, "the longest votes are everywhere", all("a4", long))
+		for round := range 3 {
+			votes := numbered("cache-%d", 2-round)
+			nodes[round].SetVotes(votes)
+			took := rig.Within(t, time.Minute, "the votes are everywhere", all(nodes[round].name, votes))
+			t.Logf("votes reached 5 sidecars in %v", took.Round(time.Millisecond))
+		}
+		long := longestVotes()
+		nodes[3].SetVotes(long)
+		rig.Await(t, "the longest votes are everywhere", all("a4", long))
 
-	// A late one hears all that was said before; a new life of a name has said nothing.
-	late := start(t, "late", seeds(nodes[0].Addr()))
-	eventually(t, time.Minute, "the late one has the longest votes", func() bool { m, _ := late.member("a4"); return slices.Equal(m.Votes, long) })
-	nodes[3].halt()
-	again := start(t, "a4", seeds(nodes[0].Addr()))
-	eventually(t, time.Minute, "the new process has not voted", func() bool {
-		m, _ := late.member("a4")
-		return m.State == Alive && m.Meta.Boot == again.cfg.Meta.Boot && m.Votes == nil
+		// A late one hears all that was said before; a new life of a name has said nothing.
+		late := start(t, "late", seeds(nodes[0].Addr()))
+		rig.Await(t, "the late one has the longest votes", func() bool { m, _ := late.member("a4"); return slices.Equal(m.Votes, long) })
+		nodes[3].halt()
+		again := start(t, "a4", seeds(nodes[0].Addr()))
+		rig.Await(t, "the new process has not voted", func() bool {
+			m, _ := late.member("a4")
+			return m.State == Alive && m.Meta.Boot == again.cfg.Meta.Boot && m.Votes == nil
+		})
 	})
 }
