@@ -65,7 +65,6 @@ func TestRowsWithoutAServerAreNotMixed(t *testing.T) {
 
 // TestBusyIsNotDown guards P6: a writer that got no connection in time is told that too much is under way here, not that the server is gone.
 func TestBusyIsNotDown(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	r := rig.Redis(t)
 	cfg := testConfig()

@@ -240,9 +240,7 @@ func TestWhoComesAfterTheWriteIsNotGivenWhatWasHandedBefore(t *testing.T) {
 		go func() {
 			late <- h.ReadMany(ctxb, []Item{h.item()}, func(context.Context, []int) ([]Loaded, error) { return []Loaded{h.row.load()}, nil })[0]
 		}()
-		for end := time.Now().Add(aMinute); testutil.ToFloat64(h.metrics.coalesced) == joined && time.Now().Before(end); {
-			time.Sleep(time.Millisecond)
-		}
+		awaitCount(t, h.metrics.coalesced, joined+1)
 	})
 	h.read(t)
 	r := <-late
@@ -352,7 +350,7 @@ func TestOneClaimsAFormerServerAtATime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	within(t, "the claim lapses", func() bool { return claim("b", time.Minute) == ClaimOurs })
+	rig.Await(t, "the claim lapses", func() bool { return claim("b", time.Minute) == ClaimOurs })
 	carriedFrom("a") // whose claim has lapsed
 	if a, b := claim("a", time.Minute), claim("b", time.Minute); a != ClaimOthers || b != ClaimOurs {
 		t.Errorf("%v, %v", a, b)
@@ -432,9 +430,5 @@ func TestAClaimLapsesAlthoughTheClockWasSetBack(t *testing.T) {
 	if a, b := claim("a", 24*time.Hour), claim("b", time.Millisecond); a != ClaimOurs || b != ClaimOthers {
 		t.Fatalf("%v, %v", a, b)
 	}
-	for limit := time.Now().Add(time.Minute); claim("b", time.Millisecond) != ClaimOurs; time.Sleep(time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatal("the claim does not lapse")
-		}
-	}
+	rig.Await(t, "the claim lapses", func() bool { return claim("b", time.Millisecond) == ClaimOurs })
 }

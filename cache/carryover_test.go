@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 // itemOf is another row that is handed over as h's.
@@ -130,7 +132,7 @@ func TestWhoWaitsForCarryOverIsWoken(t *testing.T) {
 			r := other.ReadMany(ctxb, []Item{h.item()}, func(context.Context, []int) ([]Loaded, error) { return []Loaded{h.row.load()}, nil })[0]
 			read <- r.Value
 		}()
-		within(t, "the reader waits", func() bool {
+		rig.Await(t, "the reader waits", func() bool {
 			entry, err := h.to.Get(ctxb, h.is.Name).Bytes()
 			return err == nil && Kind(entry) == KindLease && bytes.Equal(entry, awaited(entry))
 		})

@@ -29,11 +29,12 @@ type storm struct {
 
 func newStorm(t *testing.T, r *realredis.Server, off func(s *sidecar)) *storm {
 	cfg := testConfig()
-	cfg.StepTimeout, cfg.LoadTimeout, cfg.LeaseTTL = 20*time.Millisecond, 10*time.Millisecond, 30*time.Millisecond
 	cfg.LeaseWait = 6 * time.Millisecond
 	cfg.SoftTTL = 1e-4 // what has been cached for a few milliseconds is refreshed at each hit
 	st := new(storm)
-	for range 3 {
+	// The limits differ, so that at any speed of the machine one sidecar meets them, and one gets its work done.
+	for _, unit := range []time.Duration{time.Second, 50 * time.Millisecond, 10 * time.Millisecond} {
+		cfg.StepTimeout, cfg.LoadTimeout, cfg.LeaseTTL = 2*unit, unit, 3*unit
 		s := newSidecar(t, cfg, r)
 		s.hook("c1", tap{
 			before: func(redis.Cmder) bool { st.pause(); return false },

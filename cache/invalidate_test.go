@@ -13,11 +13,10 @@ import (
 
 // TestCleanKeepsToTheProcessThatIsNamed: an entry is said to be gone only when that process has been asked, not the one that was named before.
 func TestCleanKeepsToTheProcessThatIsNamed(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	r := rig.Redis(t)
 	cfg := testConfig()
-	cfg.CleanTimeout = cfg.StepTimeout
+	cfg.StepTimeout, cfg.CleanTimeout = 4*time.Second, 4*time.Second // the first Clean tries for that long
 	s := newSidecar(t, cfg, r)
 	var ie *IncarnationError
 	if err := s.Clean(ctxb, []Ref{{Server: "c1", Name: "rs:1.0:k", RunID: "the next one"}}); !errors.As(err, &ie) || ie.Want != "the next one" {

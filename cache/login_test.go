@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // Rows are read, filled and written by TLS and as whatever user the configuration names. What is refused says why, and the row is read from
 // its shard.
 func TestTLSAndLogin(t *testing.T) {
+	rig.Permit(t)
 	trust := func(a *realredis.Authority) *tls.Config {
 		pem, err := os.ReadFile(a.CA)
 		if err != nil {

@@ -38,6 +38,7 @@ func somethingAt(t *testing.T, do func(c net.Conn)) (addr string) {
 }
 
 func TestMeetTellsWhatIsNoRedisServer(t *testing.T) {
+	rig.Slow(t)
 	s := watch(t).servers
 	meet := func(addr string, within time.Duration) error {
 		ctx, cancel := context.WithTimeout(ctxb, within)
@@ -63,14 +64,8 @@ func TestMeetTellsWhatIsNoRedisServer(t *testing.T) {
 	}
 	over := make(chan struct{})
 	silent := somethingAt(t, func(net.Conn) { <-over })
-	for within := 100 * time.Millisecond; ; within *= 4 { // it must be connected by then
-		err := meet(silent, within)
-		if err != nil && err.Error() == "it takes the connection and does not answer" {
-			break
-		}
-		if err == nil || within > 10*time.Second {
-			t.Fatalf("silence: %v", err)
-		}
+	if err := meet(silent, 2*time.Second); err == nil || err.Error() != "it takes the connection and does not answer" {
+		t.Errorf("silence: %v", err)
 	}
 	close(over)
 }

@@ -4,6 +4,7 @@ package cache
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"ringside/internal/rig"
@@ -157,6 +158,9 @@ func TestSearchOfTheNearCache(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range nearSpaces(t) {
 		t.Run(name, func(t *testing.T) {
+			if name != "at rest" && !strings.HasPrefix(name, "down") && !strings.HasPrefix(name, "turned") {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

@@ -95,7 +95,6 @@ func TestOverlappingWritesOfOneRow(t *testing.T) {
 
 // TestEachWriterEndsByItself by the server's clock: the entry lives as long as its last writer, and those whose time is over are dropped.
 func TestEachWriterEndsByItself(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	r := rig.Redis(t)
 	db := admin(t, r)
@@ -137,7 +136,7 @@ func TestEachWriterEndsByItself(t *testing.T) {
 		}
 	}
 	lives(short.PoisonTTL)
-	within(t, "the last one ends by itself", func() bool { return db.Exists(ctxb, ref.Name).Val() == 0 })
+	rig.Await(t, "the last one ends by itself", func() bool { return db.Exists(ctxb, ref.Name).Val() == 0 })
 }
 
 // TestACrowdOfWritersIsBounded: of more writers than an entry has room for those that came first share a place, which ends by itself

@@ -64,7 +64,7 @@ func TestFirstCallersCancelFailsNobodyElse(t *testing.T) {
 		}
 		second <- v
 	}()
-	within(t, "the second joins", func() bool { return testutil.ToFloat64(s.metrics.coalesced) == 1 })
+	rig.Await(t, "the second joins", func() bool { return testutil.ToFloat64(s.metrics.coalesced) == 1 })
 	cancel()
 	if err := <-first; !errors.Is(err, context.Canceled) {
 		t.Errorf("first: %v", err)
@@ -316,12 +316,7 @@ func TestWaitingForOthersGoesOnBesideALoad(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		for end := now.Add(aMinute); testutil.ToFloat64(s.metrics.hits) == 0; time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Error("the other item is not there while this one is loaded")
-				break
-			}
-		}
+		awaitCount(t, s.metrics.hits, 1) // the other item is there while this one is loaded
 		return []Loaded{new(row).load()}, nil
 	})
 	if results[0].Source != Filled || results[1].Source != Hit || string(results[1].Body) != "theirs" {

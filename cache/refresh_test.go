@@ -99,12 +99,12 @@ func TestOneReaderRefreshesAndTheOthersKeepTheValue(t *testing.T) {
 	}
 	group.Wait() // though the refresh has not ended
 	close(goOn)
-	within(t, "the new value is there", func() bool {
+	rig.Await(t, "the new value is there", func() bool {
 		v, err := b.Read(ctxb, ref, aMinute, 0, load)
 		return err == nil && v.Source == Hit && string(v.Body) == "1"
 	})
 	// Others may see the new value before the one who has put it hears that it is there.
-	within(t, "the refresh is counted", func() bool { return testutil.ToFloat64(a.metrics.refreshes) == 1 })
+	rig.Await(t, "the refresh is counted", func() bool { return testutil.ToFloat64(a.metrics.refreshes) == 1 })
 	if loads.Load() != 1 {
 		t.Errorf("%d loads", loads.Load())
 	}
@@ -151,7 +151,7 @@ func TestARefreshIsVoidedByWhatCameBetween(t *testing.T) {
 		})
 		wantVersion(t, v, err, 0)
 		<-done
-		within(t, what+": the refresh has ended", func() bool { return testutil.ToFloat64(s.metrics.refreshesRefused) == 1 })
+		rig.Await(t, what+": the refresh has ended", func() bool { return testutil.ToFloat64(s.metrics.refreshesRefused) == 1 })
 		if b, _ := db.Get(ctxb, ref.Name).Bytes(); Kind(b) == KindValue && string(Body(b)) == "0" {
 			t.Errorf("%s: the refresh has put what it loaded before", what)
 		}
@@ -173,7 +173,7 @@ func TestAFailedRefreshKeepsTheValue(t *testing.T) {
 		v, err := s.Read(ctxb, ref, aMinute, 0, func(context.Context) (Loaded, error) { return l, nil })
 		wantVersion(t, v, err, 0)
 		var e Entry
-		within(t, what+": the claim is given back", func() bool {
+		rig.Await(t, what+": the claim is given back", func() bool {
 			b, err := db.Get(ctxb, ref.Name).Bytes()
 			if err == nil {
 				e, err = Decode(b)
@@ -236,9 +236,9 @@ func TestRefreshesAreBounded(t *testing.T) {
 			})
 		}
 	}
-	within(t, "as many as may are under way", func() bool { return loads.Load() == mostRefreshes })
+	rig.Await(t, "as many as may are under way", func() bool { return loads.Load() == mostRefreshes })
 	close(goOn)
-	within(t, "all have ended", func() bool { return testutil.ToFloat64(s.metrics.refreshes) == mostRefreshes })
+	rig.Await(t, "all have ended", func() bool { return testutil.ToFloat64(s.metrics.refreshes) == mostRefreshes })
 	if loads.Load() != mostRefreshes {
 		t.Errorf("%d loads", loads.Load())
 	}

@@ -3,6 +3,7 @@
 package cache
 
 import (
+	"slices"
 	"testing"
 
 	"ringside/internal/rig"
@@ -63,6 +64,9 @@ func TestSearchOfAChangeOfTheRing(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range spaces(t) {
 		t.Run(name, func(t *testing.T) {
+			if !slices.Contains([]string{"carried", "refreshed, down", "down, a writer loses touch"}, name) {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

@@ -32,26 +32,10 @@ func newGuarded(t *testing.T, c ServerConfig, server *realredis.Server) guarded 
 		t.Fatal(err)
 	}
 	g := guarded{t, s, s.Open(ServerConfig{Addr: server.Addr()}, time.Minute)}
-	t.Cleanup(func() { g.must(g.direct.Close()); g.must(s.Close()) })
+	t.Cleanup(func() { rig.Must(t, g.direct.Close()); rig.Must(t, s.Close()) })
 	c.Name = "c1"
-	g.must(s.Apply([]ServerConfig{c}))
+	rig.Must(t, s.Apply([]ServerConfig{c}))
 	return g
-}
-
-func (g guarded) must(err error) {
-	g.Helper()
-	if err != nil {
-		g.Fatal(err)
-	}
-}
-
-func (g guarded) await(what string, ok func() bool) {
-	g.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			g.Fatalf("%s: not within a minute", what)
-		}
-	}
 }
 
 func (g guarded) allows() bool { return g.Trust("c1").Allows(1, time.Now()) }
@@ -62,8 +46,8 @@ func (g guarded) blocked() bool {
 
 func (g guarded) changeRoleAndBack() {
 	g.Helper()
-	g.must(g.direct.Do(g.Context(), "REPLICAOF", "127.0.0.1", "1").Err())
-	g.must(g.direct.Do(g.Context(), "REPLICAOF", "NO", "ONE").Err())
+	rig.Must(g, g.direct.Do(g.Context(), "REPLICAOF", "127.0.0.1", "1").Err())
+	rig.Must(g, g.direct.Do(g.Context(), "REPLICAOF", "NO", "ONE").Err())
 }
 
 // Guards P3 in a sidecar that stands still: no goroutine waits on this guard.
@@ -71,20 +55,21 @@ func TestAChangeOfRoleEndsTheTrustByItself(t *testing.T) {
 	server := rig.Redis(t)
 	g := newGuarded(t, ServerConfig{Addr: server.Addr()}, server)
 	guard, err := g.openGuard(t.Context(), "c1")
-	g.must(err)
+	rig.Must(t, err)
 	defer guard.close()
 	g.Trust("c1").guard.Store(guard)
-	if g.await("it is blocked", g.blocked); !g.allows() {
+	if rig.Await(t, "it is blocked", g.blocked); !g.allows() {
 		t.Fatal("a primary is not trusted")
 	}
 	g.changeRoleAndBack()
-	g.await("the trust ends", func() bool { return !g.allows() })
+	rig.Await(t, "the trust ends", func() bool { return !g.allows() })
 	if err := guard.answer(time.Minute); g.allows() {
 		t.Errorf("the trust is back once the answer is read: %v", err)
 	}
 }
 
 func TestTheTrustOutlastsRenewalsOfTheGuard(t *testing.T) {
+	rig.Permit(t)
 	authority, err := realredis.NewAuthority(t.TempDir(), "ca")
 	if err != nil {
 		t.Fatal(err)
@@ -104,11 +89,11 @@ func TestTheTrustOutlastsRenewalsOfTheGuard(t *testing.T) {
 		}
 		time.Sleep(100 * time.Microsecond)
 	}
-	g.must(g.direct.Do(t.Context(), "REPLICAOF", "127.0.0.1", "1").Err())
+	rig.Must(t, g.direct.Do(t.Context(), "REPLICAOF", "127.0.0.1", "1").Err())
 	if mayWait := <-ended; !mayWait {
 		t.Error("the server is said to refuse the guard")
 	}
-	g.await("the trust ends", func() bool { return !g.allows() })
+	rig.Await(t, "the trust ends", func() bool { return !g.allows() })
 }
 
 func TestAServerIsTrustedWithoutAGuard(t *testing.T) {
@@ -117,12 +102,12 @@ func TestAServerIsTrustedWithoutAGuard(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan bool, 1)
 	go func() { ended <- g.AwaitRoleChange(ctx, "c1") }()
-	g.await("it is blocked", g.blocked)
+	rig.Await(t, "it is blocked", g.blocked)
 	cancel()
 	if <-ended; g.Trust("c1").guard.Load() != nil {
 		t.Error("a guard that was stopped still counts")
 	}
-	g.must(g.direct.Do(t.Context(), "ACL", "SETUSER", "default", "-blpop").Err())
+	rig.Must(t, g.direct.Do(t.Context(), "ACL", "SETUSER", "default", "-blpop").Err())
 	if mayWait := g.AwaitRoleChange(t.Context(), "c1"); mayWait || g.Trust("c1").guard.Load() != nil {
 		t.Errorf("a server that refuses BLPOP lets it wait: %v; it is trusted: %v", mayWait, g.allows())
 	}

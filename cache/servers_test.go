@@ -104,7 +104,6 @@ func TestAReturnedServerIsNotUsedUntilItIsNamed(t *testing.T) {
 
 // TestCleanStaysWithTheProcessThatWasPoisoned: another process named meanwhile says nothing about what the poisoned one holds.
 func TestCleanStaysWithTheProcessThatWasPoisoned(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	r := rig.Redis(t)
 	cfg := testConfig()
@@ -189,7 +188,7 @@ func TestAServerThatDoesNotAnswerIsDoneWithout(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.cfg.StepTimeout = patient().StepTimeout
-	within(t, "the server is used again", func() bool {
+	rig.Await(t, "the server is used again", func() bool {
 		v, err := s.Read(ctxb, Ref{Server: "c1", Name: "rs:1.0:other"}, aMinute, 0, reg.loader)
 		return err == nil && v.Source == Hit
 	})
@@ -248,11 +247,11 @@ func TestALateCommandChangesNothing(t *testing.T) {
 	reg.commit()
 	r.Resume()
 	s.cfg.StepTimeout = patient().StepTimeout
-	within(t, "the late lease is there", func() bool {
+	rig.Await(t, "the late lease is there", func() bool {
 		b, _ := db.Get(ctxb, ref.Name).Bytes()
 		return Kind(b) == KindLease
 	})
-	within(t, "readers go on past it", func() bool {
+	rig.Await(t, "readers go on past it", func() bool {
 		v, err := s.Read(ctxb, ref, aMinute, 0, reg.loader)
 		wantVersion(t, v, err, 1)
 		return true

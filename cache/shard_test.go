@@ -11,16 +11,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
 	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) {
-	LogRedis(slog.New(slog.DiscardHandler)) // else it prints each refused connection
-	rig.Main(m)
-}
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // row is a shard made of memory: one register whose value is its version. A load sees what is committed when it runs.
 type row struct {
@@ -229,14 +227,17 @@ func stepOf(c *Cache, cmd redis.Cmder) string {
 
 var ctxb = context.Background()
 
-func within(t testing.TB, what string, ok func() bool) {
+// awaitCount waits until a counter has reached n. Any goroutine may call it.
+func awaitCount(t testing.TB, counter prometheus.Collector, n float64) {
 	t.Helper()
-	for end := time.Now().Add(aMinute); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if ok() {
-			return
+	if err := rig.Poll(aMinute, func() error {
+		if got := testutil.ToFloat64(counter); got < n {
+			return fmt.Errorf("the count is %v, want %v", got, n)
 		}
+		return nil
+	}); err != nil {
+		t.Error(err)
 	}
-	t.Fatalf("not within %v: %s", aMinute, what)
 }
 
 func wantVersion(t testing.TB, v Value, err error, version int) {

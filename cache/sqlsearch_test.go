@@ -178,6 +178,9 @@ func TestSearchOfASQLCommit(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range sqlSpaces(t) {
 		t.Run(name, func(t *testing.T) {
+			if name == "beside a SET" {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

@@ -70,7 +70,7 @@ func (m *meeting) read(s *sidecar, got chan<- Value, load func(context.Context) 
 // awaited waits until b's reader has said so in the lease.
 func (m *meeting) awaited() {
 	m.t.Helper()
-	within(m.t, "the second reader waits", func() bool {
+	rig.Await(m.t, "the second reader waits", func() bool {
 		lease, _ := m.db.Get(ctxb, m.ref.Name).Bytes()
 		return Kind(lease) == KindLease && lease[awaitedByte]&0x80 != 0
 	})
@@ -154,7 +154,7 @@ func TestAWaitingReaderIsWokenByWhateverEndsTheLease(t *testing.T) {
 		if n, err := m.db.ClientKillByFilter(ctxb, "TYPE", "pubsub").Result(); err != nil || n != 1 {
 			t.Fatal(n, err)
 		}
-		within(t, "the second reader asks again and again", func() bool { return m.asks.Load() > 5 })
+		rig.Await(t, "the second reader asks again and again", func() bool { return m.asks.Load() > 5 })
 		close(m.goOn)
 		m.want(Hit, 0)
 		<-m.first
@@ -200,7 +200,7 @@ func TestAServerThatMayNotBeListenedToIsAsked(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	within(t, "it asks again and again", func() bool { return m.asks.Load() > 5 })
+	rig.Await(t, "it asks again and again", func() bool { return m.asks.Load() > 5 })
 	close(m.goOn)
 	m.want(Hit, 0)
 	<-m.first
@@ -242,7 +242,7 @@ func TestOneConnectionIsListenedTo(t *testing.T) {
 	}
 	var group sync.WaitGroup
 	group.Go(func() { a.ReadMany(ctxb, items, load) })
-	within(t, "all have leases", func() bool { return db.DBSize(ctxb).Val() == rows })
+	rig.Await(t, "all have leases", func() bool { return db.DBSize(ctxb).Val() == rows })
 	if n := pubsub(); n != 0 {
 		t.Errorf("%d connections listen before anybody waits", n)
 	}
@@ -255,17 +255,17 @@ func TestOneConnectionIsListenedTo(t *testing.T) {
 			}
 		})
 	}
-	within(t, "all are waited for", func() bool { return testutil.ToFloat64(b.metrics.waiting) == rows })
-	within(t, "each lease has a channel", func() bool { return channels() == (rows+mostAtOnce-1)/mostAtOnce })
+	rig.Await(t, "all are waited for", func() bool { return testutil.ToFloat64(b.metrics.waiting) == rows })
+	rig.Await(t, "each lease has a channel", func() bool { return channels() == (rows+mostAtOnce-1)/mostAtOnce })
 	if n := pubsub(); n != 1 {
 		t.Errorf("%d connections listen, want 1", n)
 	}
 	close(goOn)
 	group.Wait()
-	within(t, "no channel is left", func() bool { return channels() == 0 })
+	rig.Await(t, "no channel is left", func() bool { return channels() == 0 })
 	srv := b.servers.acquire("c1")
 	defer b.servers.release(srv)
-	within(t, "nothing is kept of it", func() bool {
+	rig.Await(t, "nothing is kept of it", func() bool {
 		srv.listener.mu.Lock()
 		defer srv.listener.mu.Unlock()
 		return len(srv.listener.topics) == 0
@@ -290,7 +290,7 @@ func TestWhoListensDoesNotWaitForOthers(t *testing.T) {
 	first, second := &flight{channel: "1", signal: make(chan struct{}, 1)}, &flight{channel: "2", signal: make(chan struct{}, 1)}
 	joined := make(chan error, 1)
 	go func() { joined <- l.join(ctxb, []*flight{first}) }()
-	within(t, "the first one waits", func() bool {
+	rig.Await(t, "the first one waits", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.topics["1"] != nil

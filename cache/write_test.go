@@ -143,7 +143,7 @@ func TestNothingIsCommittedWithoutPoison(t *testing.T) {
 		if se := (*ServerError)(nil); !errors.As(err, &se) || se.Server != server {
 			t.Errorf("%s: %v", server, err)
 		}
-		within(t, "the other server's poison is lifted", func() bool { return db.Exists(ctxb, "rs:1.0:k").Val() == 0 })
+		rig.Await(t, "the other server's poison is lifted", func() bool { return db.Exists(ctxb, "rs:1.0:k").Val() == 0 })
 	}
 	if v := version(reg.load().Body); v != 0 {
 		t.Errorf("%d writes were committed", v)

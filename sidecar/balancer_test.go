@@ -3,6 +3,7 @@ package sidecar
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -33,8 +34,7 @@ type balancedCluster struct {
 
 func newBalancedCluster(t *testing.T) *balancedCluster {
 	c := &balancedCluster{}
-	text := fmt.Sprintf(`view_ttl: 300ms
-limits: { cache_down_after: 20s, connect_timeout: 10s }
+	text := rig.Patient().YAML() + fmt.Sprintf(`view_ttl: 300ms
 redis: { listen: "127.0.0.1:0" }
 admin: { listen: "127.0.0.1:0" }
 caches: [{ name: c1, addr: %q }]
@@ -44,11 +44,7 @@ shards:
 	var dsn string
 	for i := range 3 {
 		dsn = rig.Postgres(t).Database(t)
-		conn, err := pgx.Connect(t.Context(), dsn)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close(context.Background()) })
+		conn := rig.Connect(t, dsn)
 		if _, err := conn.Exec(t.Context(), `create table public.counters (id bigint primary key, n bigint)`); err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +73,7 @@ shards:
 		for _, ready := range []<-chan struct{}{s.Ready(), s.peers.Ready()} {
 			select {
 			case <-ready:
-			case <-time.After(patience):
+			case <-time.After(rig.Limit):
 				t.Fatalf("%s is not ready", cfg.Name)
 			}
 		}
@@ -97,10 +93,14 @@ func ownerOf(t *topology.Topology, id int64) uint16 {
 // await is eventually for conditions that are costly to check, and that may take several moves.
 func (c *balancedCluster) await(t *testing.T, what string, is func(s *Sidecar) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(4 * patience); !is(c.sidecars[0]); time.Sleep(300 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never %s: %+v", what, balancerOf(t, c.sidecars[0]))
+	if err := rig.Poll(2*rig.Limit, func() error {
+		if is(c.sidecars[0]) {
+			return nil
 		}
+		time.Sleep(200 * time.Millisecond)
+		return errors.New(what)
+	}); err != nil {
+		t.Fatalf("%v: %+v", err, balancerOf(t, c.sidecars[0]))
 	}
 }
 
@@ -158,12 +158,11 @@ func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
 }
 
 func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := newBalancedCluster(t)
 	var clients []*redis.Client
 	for _, s := range c.sidecars {
-		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), ReadTimeout: patience, MaxRetries: -1})
+		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), ReadTimeout: rig.Limit, MaxRetries: -1})
 		defer client.Close()
 		clients = append(clients, client)
 	}
@@ -181,7 +180,7 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.await(t, "all rows are read", func(*Sidecar) bool { return clients[1].MGet(t.Context(), keys...).Err() == nil })
+	rig.Must(t, clients[1].MGet(t.Context(), keys...).Err())
 
 	// The idle sidecar plans by the other's load.
 	var flows []string

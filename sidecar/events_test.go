@@ -3,8 +3,6 @@ package sidecar
 import (
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/internal/realredis"
 	"ringside/internal/rig"
 )
@@ -16,8 +14,7 @@ func TestConfigSetCausesNoNotificationOfItsOwn(t *testing.T) {
 			t.Parallel()
 			ctx, c := t.Context(), &cluster{redis: []*realredis.Server{rig.Redis(t)}}
 			c.start(t, 1, more)
-			client := redis.NewClient(&redis.Options{Addr: c.sidecars[0].proxy.Addr().String()})
-			defer client.Close()
+			client := rig.DialRedis(t, c.sidecars[0].proxy.Addr().String(), 0).Client
 			sub := client.PSubscribe(ctx, "*")
 			defer sub.Close()
 			if _, err := sub.Receive(ctx); err != nil {

@@ -26,9 +26,6 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// patience bounds every wait of these tests.
-const patience = 60 * time.Second
-
 // testTiming shortens the fixed waits of a ring change.
 var testTiming = reconcile.Timing{MinChange: 200 * time.Millisecond, LostAfter: 500 * time.Millisecond}
 
@@ -54,7 +51,7 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 	t.Helper()
 	c.cut = make([]atomic.Pointer[string], sidecars)
 	// A server that only waits for its share of a busy machine must not look dead; one that is dead refuses connections.
-	text := more + "limits: { cache_down_after: 20s, connect_timeout: 10s }\ncaches:\n"
+	text := more + "limits: { cache_down_after: 20s, connect_timeout: 10s, reply_timeout: 20s }\ncaches:\n"
 	for i := range c.redis {
 		text += fmt.Sprintf("  - { name: c%d, addr: %q }\n", i+1, c.redis[i].Addr())
 	}
@@ -63,7 +60,7 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 		if i > 0 {
 			select {
 			case <-c.sidecars[0].peers.Ready(): // clients are served before that
-			case <-time.After(patience):
+			case <-time.After(rig.Limit):
 				t.Fatal("a1 does not gossip")
 			}
 			join = c.sidecars[0].peers.Addr()
@@ -122,7 +119,7 @@ func runUntilEnd(t *testing.T, s *Sidecar) {
 	case err := <-ended:
 		ended <- nil
 		t.Fatalf("Run: %v", err)
-	case <-time.After(patience):
+	case <-time.After(rig.Limit):
 		t.Fatal("not ready")
 	}
 }
@@ -144,14 +141,14 @@ func (c *cutOff) Look(ctx context.Context) (cache.Health, error) {
 // eventually waits until all sidecars say so.
 func (c *cluster) eventually(t *testing.T, what string, is func(s *Sidecar) bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
 	for _, s := range c.sidecars {
-		for !is(s) {
-			if time.Now().After(deadline) {
-				p := s.reporter.Progress()
-				t.Fatalf("%s: never %s: %+v", s.cfg.Name, what, p)
+		if err := rig.Poll(rig.Limit, func() error {
+			if !is(s) {
+				return errors.New(what)
 			}
-			time.Sleep(10 * time.Millisecond)
+			return nil
+		}); err != nil {
+			t.Fatalf("%s: %v: %+v", s.cfg.Name, err, s.reporter.Progress())
 		}
 	}
 }
@@ -204,7 +201,6 @@ func keysOn(t *testing.T, r *realredis.Server) []string {
 
 // TestAServerThatDiesIsTakenOutAndComesBackEmpty guards P3: what a server brings back from its disk is never read.
 func TestAServerThatDiesIsTakenOutAndComesBackEmpty(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	before := server(c.sidecars[0], "c2")
@@ -326,43 +322,26 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.eventually(t, "c1 is used", func(s *Sidecar) bool { return server(s, "c1").RunID != "" })
-	client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String()})
-	defer client.Close()
-	deadline := time.Now().Add(patience)
-	for client.Get(t.Context(), "kept").Val() != "x" {
-		if time.Now().After(deadline) {
-			t.Fatalf("the key is lost: %v", client.Get(t.Context(), "kept").Err())
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	rig.DialRedis(t, s.proxy.Addr().String(), 0).AwaitReply("x", "GET", "kept")
 }
 
 // TestChangesAtTheSameTimeAreBothMade: without a catalog two topologies of one epoch meet, and the one that loses is made anew.
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {
 		return s.topology.Current().Digest() == c.sidecars[0].topology.Current().Digest()
 	}
 	addrs := []string{rig.Redis(t).Addr(), rig.Redis(t).Addr()}
-	// Once, but for a machine that is very busy: as the error says, look, and try again if it is not there.
-	for err := operator.ErrNotSpread; err != nil; {
-		var group errgroup.Group
-		for i, s := range c.sidecars {
-			add := admin.Change{Verb: admin.AddCache, Name: fmt.Sprintf("d%d", i+1), Addr: addrs[i], Weight: 1}
-			if s.topology.Current().CacheIndex(add.Name) < 0 {
-				group.Go(func() error {
-					_, err := s.caches.Change(t.Context(), add)
-					return err
-				})
-			}
-		}
-		if err = group.Wait(); err != nil && !errors.Is(err, operator.ErrNotSpread) {
-			t.Fatal(err)
-		}
-		c.eventually(t, "all have the same", same)
+	var group errgroup.Group
+	for i, s := range c.sidecars {
+		add := admin.Change{Verb: admin.AddCache, Name: fmt.Sprintf("d%d", i+1), Addr: addrs[i], Weight: 1}
+		group.Go(func() error {
+			_, err := s.caches.Change(t.Context(), add)
+			return err
+		})
 	}
+	rig.Must(t, group.Wait())
 	for _, name := range []string{"d1", "d2"} {
 		c.eventually(t, name+" has joined", in(name, topology.Active))
 	}
@@ -414,7 +393,6 @@ func TestAStoppingSidecarWithdrawsItsVotes(t *testing.T) {
 
 // TestTheRightsThatAreAskedForAreEnough: those of docs/reference/requirements.md, for every change of cache servers.
 func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := &cluster{}
 	for range 3 {
@@ -430,8 +408,7 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 	c.redis = c.redis[:2]
 	c.start(t, 1, "default_cache: { username: side, password: pw }\n")
 	s := c.sidecars[0]
-	client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String()})
-	defer client.Close()
+	client := rig.DialRedis(t, s.proxy.Addr().String(), 0).Client
 	const keys = 100
 	for i := range keys {
 		if err := client.Set(t.Context(), fmt.Sprint("k", i), i, time.Hour).Err(); err != nil {
@@ -457,7 +434,6 @@ func TestTheRightsThatAreAskedForAreEnough(t *testing.T) {
 
 // TestASidecarWaitsForABusyCatalog: it is there, but does not answer in time as the sidecar starts.
 func TestASidecarWaitsForABusyCatalog(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	pg := rig.OwnPostgres(t, nil)
 	if err := pg.Pause(); err != nil {

@@ -58,13 +58,14 @@ func TestAPrefixTurnsOnAndOffUnderBlockedClients(t *testing.T) {
 		}
 	}
 	set := func(lease time.Duration) {
-		c.eventually(t, "the lease is set", func(*Sidecar) bool {
-			writeAndRead()
-			s := c.sidecars[0]
-			now := s.topology.Current()
-			next, err := topology.SetNear(now, nearcache.Setting{Keys: flags, Lease: lease})
-			return err == nil && (next == now || s.feed.Commit(ctx, now, next) == nil)
-		})
+		writeAndRead()
+		s := c.sidecars[0]
+		now := s.topology.Current()
+		next, err := topology.SetNear(now, nearcache.Setting{Keys: flags, Lease: lease})
+		rig.Must(t, err)
+		if next != now {
+			rig.Must(t, s.feed.Commit(ctx, now, next))
+		}
 		settled(lease)
 	}
 	for _, next := range []time.Duration{0, lease, 0} { // the file does not turn it on again

@@ -1,26 +1,24 @@
 package sidecar
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
-	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
-	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/topology"
 )
 
 // put writes keys through a sidecar.
 func put(t *testing.T, s *Sidecar, keys int) {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String()})
-	defer client.Close()
+	client := rig.DialRedis(t, s.proxy.Addr().String(), 0).Client
 	for i := range keys {
 		if err := client.Set(t.Context(), fmt.Sprint("k", i), i, 0).Err(); err != nil {
 			t.Fatal(err)
@@ -31,18 +29,12 @@ func put(t *testing.T, s *Sidecar, keys int) {
 // missing is how many of the keys that put wrote cannot be read any more.
 func missing(t *testing.T, s *Sidecar, keys int) int {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String()})
-	defer client.Close()
+	client := rig.DialRedis(t, s.proxy.Addr().String(), 0).Client
 	lost := 0
-	deadline := time.Now().Add(patience)
 	for i := range keys {
 		got, err := client.Get(t.Context(), fmt.Sprint("k", i)).Result()
-		for err != nil && err != redis.Nil {
-			if time.Now().After(deadline) {
-				t.Fatal(err)
-			}
-			time.Sleep(10 * time.Millisecond)
-			got, err = client.Get(t.Context(), fmt.Sprint("k", i)).Result()
+		if err != nil && err != redis.Nil {
+			t.Fatal(err)
 		}
 		if got != fmt.Sprint(i) {
 			lost++
@@ -53,26 +45,28 @@ func missing(t *testing.T, s *Sidecar, keys int) int {
 
 // TestChangesAtTheSameTimeLoseNoKeys: of two topologies of one epoch one is displaced, and nothing may have been carried by it before that is known.
 func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const keys = 500
 	c := newCluster(t, 2, 3)
 	put(t, c.sidecars[0], keys)
-	var group errgroup.Group
-	for i, s := range c.sidecars {
+	weigh := func(i int) error {
 		want := admin.Change{Verb: admin.WeighCache, Name: fmt.Sprintf("c%d", i+2), Weight: 3}
-		group.Go(func() error {
-			for {
-				_, err := s.caches.Change(t.Context(), want)
-				if _, refused := err.(*topology.Refusal); !refused { // the other change is being carried out
-					return err
-				}
-				time.Sleep(100 * time.Millisecond)
-			}
-		})
+		_, err := c.sidecars[i].caches.Change(t.Context(), want)
+		return err
 	}
-	if err := group.Wait(); err != nil && err != operator.ErrNotSpread {
-		t.Fatal(err)
+	var both sync.WaitGroup
+	var outcomes [2]error
+	for i := range outcomes {
+		both.Go(func() { outcomes[i] = weigh(i) })
+	}
+	both.Wait()
+	for i, err := range outcomes {
+		// The displaced change is refused while the other one is carried out.
+		if _, refused := errors.AsType[*topology.Refusal](err); refused && outcomes[1-i] == nil {
+			c.eventually(t, "the other change is done", settled)
+			err = weigh(i)
+		}
+		rig.Must(t, err)
 	}
 	c.eventually(t, "the changes are done", settled)
 	if lost := missing(t, c.sidecars[0], keys); lost > 0 {
@@ -139,13 +133,7 @@ func TestATopologyThatIsLostWithItsMakerIsOvertaken(t *testing.T) {
 	if err := db.Set(t.Context(), stray, "by the lost topology", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	client := redis.NewClient(&redis.Options{Addr: c.sidecars[1].proxy.Addr().String(), MaxRetries: -1})
-	defer client.Close()
-	for deadline := time.Now().Add(patience); client.Get(t.Context(), "k1").Val() != "1"; time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the keys cannot be used: %v", client.Get(t.Context(), "k1").Err())
-		}
-	}
+	rig.DialRedis(t, c.sidecars[1].proxy.Addr().String(), 0).AwaitReply("1", "GET", "k1")
 	c.eventually(t, "the topology is later than the lost one", func(s *Sidecar) bool { return s.topology.Current().Epoch > 50 })
 	c.eventually(t, "all servers were searched", settled)
 	if lost := missing(t, c.sidecars[0], 10); lost > 0 {

@@ -104,7 +104,6 @@ func TestASidecarWithOtherDatabasesTakesTheClustersOwn(t *testing.T) {
 }
 
 func TestSidecarsWithoutACatalogPlaceADatabaseAlike(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	got := make([][3]string, len(c.sidecars))
@@ -113,11 +112,10 @@ func TestSidecarsWithoutACatalogPlaceADatabaseAlike(t *testing.T) {
 		wg.Go(func() {
 			for step := range 3 {
 				n := (i + step) % 3 // each begins with another one, so that their topologies are rivals
-				(&cluster{sidecars: []*Sidecar{s}}).eventually(t, "it is placed", func(s *Sidecar) bool {
-					err := s.placer.Place(t.Context(), n+1)
-					got[i][n] = placedOn(s, n+1)
-					return err == nil && got[i][n] != ""
-				})
+				err := s.placer.Place(t.Context(), n+1)
+				if got[i][n] = placedOn(s, n+1); err != nil || got[i][n] == "" {
+					t.Errorf("%s has placed database %d on %q: %v", s.cfg.Name, n+1, got[i][n], err)
+				}
 			}
 		})
 	}
@@ -128,7 +126,6 @@ func TestSidecarsWithoutACatalogPlaceADatabaseAlike(t *testing.T) {
 
 // Guards P9. The share of c2 fails over and is emptied at its return; its whole database is neither.
 func TestADisposableServerComesBackWithItsDatabase(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	c := &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t, "--dir", t.TempDir()), rig.Redis(t)}}
 	c.start(t, 1, "databases: [{ number: 1, server: c2 }]\n")

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/pgpool"
 	"ringside/internal/realpg"
@@ -31,12 +30,11 @@ type sqlCluster struct {
 
 func newSQLCluster(t *testing.T) *sqlCluster {
 	c := &sqlCluster{shard: rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})}
-	c.admin = connectSQL(t, c.shard.SuperuserDSN)
-	runSQL(t, connectSQL(t, c.shard.DSN), `create table items (id bigint primary key, n bigint);
+	c.admin = rig.Connect(t, c.shard.SuperuserDSN)
+	runSQL(t, rig.Connect(t, c.shard.DSN), `create table items (id bigint primary key, n bigint);
 insert into items values (1, 7)`).Close(t.Context())
-	text := fmt.Sprintf(`redis: { listen: "127.0.0.1:0" }
+	text := rig.Patient().YAML() + fmt.Sprintf(`redis: { listen: "127.0.0.1:0" }
 admin: { listen: "127.0.0.1:0" }
-limits: { cache_down_after: 20s, connect_timeout: 10s, shard_connect_timeout: 10s }
 caches: [{ name: c1, addr: %q }]
 catalog: { dsn: %q }
 shards: [{ name: s1, dsn: %q, max_connections: %d }]
@@ -47,7 +45,7 @@ postgres:
   database: app
   users: [{ name: %s, password: secret }]
   query_wait: %v
-`, rig.Redis(t).Addr(), rig.Postgres(t).Database(t), c.shard.DSN, sqlBudget, c.shard.Owner, patience)
+`, rig.Redis(t).Addr(), rig.Postgres(t).Database(t), c.shard.DSN, sqlBudget, c.shard.Owner, rig.Limit)
 	for i, join := 0, ""; i < sqlSidecars; i++ {
 		cfg := load(t, t.TempDir(), text+fmt.Sprintf("gossip: { listen: \"127.0.0.1:0\", join: [%s] }\n", join))
 		cfg.Name = fmt.Sprint("a", i+1)
@@ -64,16 +62,6 @@ postgres:
 	return c
 }
 
-func connectSQL(t *testing.T, dsn string) *pgx.Conn {
-	t.Helper()
-	conn, err := pgx.Connect(t.Context(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close(context.Background()) })
-	return conn
-}
-
 func runSQL(t *testing.T, conn *pgx.Conn, sql string) *pgx.Conn {
 	t.Helper()
 	if _, err := conn.Exec(t.Context(), sql); err != nil {
@@ -84,25 +72,23 @@ func runSQL(t *testing.T, conn *pgx.Conn, sql string) *pgx.Conn {
 
 func (c *sqlCluster) client(t *testing.T, s *Sidecar) *pgx.Conn {
 	t.Helper()
-	return connectSQL(t, fmt.Sprintf("postgres://%s:secret@%s/app?sslmode=disable&application_name=mine",
+	return rig.Connect(t, fmt.Sprintf("postgres://%s:secret@%s/app?sslmode=disable&application_name=mine",
 		c.shard.Owner, s.postgres.Addr()))
 }
 
 // wantMiss fails unless every sidecar serves a row that is not cached.
 func (c *sqlCluster) wantMiss(t *testing.T) {
 	t.Helper()
-	c.eventually(t, "a miss is served", func(s *Sidecar) bool {
-		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), Protocol: 2, DisableIdentity: true})
-		defer client.Close()
-		return client.Get(t.Context(), "item:1").Val() == "7"
-	})
+	for _, s := range c.sidecars {
+		rig.DialRedis(t, s.proxy.Addr().String(), 0).Want("7", "GET", "item:1")
+	}
 }
 
 // watchSessions returns the most sessions that the sidecars have at a time until stop is called. pg_stat_activity is
 // not of one moment, so it counts the sessions that two looks in a row have listed.
 func (c *sqlCluster) watchSessions(t *testing.T) (stop func() int) {
 	const sql = `select array(select pid from pg_stat_activity where usename = $1 and datname = current_database())`
-	conn := connectSQL(t, c.shard.SuperuserDSN)
+	conn := rig.Connect(t, c.shard.SuperuserDSN)
 	var stopped atomic.Bool
 	var watching sync.WaitGroup
 	var most int
@@ -123,7 +109,6 @@ func (c *sqlCluster) watchSessions(t *testing.T) (stop func() int) {
 }
 
 func TestSQLClientsStayWithinTheBudget(t *testing.T) {
-	rig.Slow(t)
 	c := newSQLCluster(t)
 	most := c.watchSessions(t)
 	t.Run("every sidecar serves its clients, and misses", c.testBusyClients)

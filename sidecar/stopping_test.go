@@ -29,7 +29,7 @@ func TestAStoppingSidecarIsNotReady(t *testing.T) {
 	go func() { ended <- s.Run(ctx) }()
 	select {
 	case <-s.Ready():
-	case <-time.After(patience):
+	case <-time.After(rig.Limit):
 		t.Fatal("not ready")
 	}
 	once := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -67,23 +67,17 @@ func TestAStoppingSidecarIsNotReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	send()
-	deadline := time.Now().Add(patience)
-	for !strings.Contains(get("/metrics"), "\nringside_upstream_waiting_requests 1\n") {
-		if time.Now().After(deadline) {
-			t.Fatal("the request is not under way")
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	rig.Await(t, "the request is under way", func() bool {
+		return strings.Contains(get("/metrics"), "\nringside_upstream_waiting_requests 1\n")
+	})
 	cancel()
-	for ; ; time.Sleep(5 * time.Millisecond) {
-		got := get("/readyz")
-		if strings.HasPrefix(got, "503 ") && strings.Contains(got, "stopping") {
-			break
-		}
-		if !strings.HasPrefix(got, "200 ") || time.Now().After(deadline) {
-			t.Errorf("while it stops: %s", got)
-			break
-		}
+	var got string
+	rig.Await(t, "it is no longer ready", func() bool {
+		got = get("/readyz")
+		return !strings.HasPrefix(got, "200 ")
+	})
+	if !strings.HasPrefix(got, "503 ") || !strings.Contains(got, "stopping") {
+		t.Errorf("while it stops: %s", got)
 	}
 	if err := r.Resume(); err != nil {
 		t.Fatal(err)
@@ -94,7 +88,7 @@ func TestAStoppingSidecarIsNotReady(t *testing.T) {
 		if err != nil {
 			t.Errorf("Run: %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(rig.Limit):
 		t.Error("Run does not end")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 // run runs a sidecar until the test ends and returns it once it is ready.
@@ -33,6 +34,7 @@ gossip: { listen: "127.0.0.1:0" }
 
 // A sidecar whose file asks for TLS and a login speaks them with every part of it, and plain text with the application.
 func TestSidecarSpeaksTLS(t *testing.T) {
+	rig.Permit(t)
 	ca, err := realredis.NewAuthority(t.TempDir(), "ca")
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +50,7 @@ default_cache: { password: %s, tls: { ca: %q, cert: %q, key: %q, server_name: ca
 caches: [{ name: c1, addr: %q }]
 `, password, ca.CA, me.Cert, me.Key, addr))
 		for _, protocol := range []int{2, 3} {
-			client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), Protocol: protocol})
+			client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), Protocol: protocol, MaxRetries: -1})
 			err := client.Set(t.Context(), "k", "v", 0).Err()
 			if want == "" && (err != nil || client.Get(t.Context(), "k").Val() != "v") || want != "" && (err == nil || !strings.HasPrefix(err.Error(), want)) {
 				t.Errorf("password %s, RESP%d: %v, want %q", password, protocol, err, want)

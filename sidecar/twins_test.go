@@ -16,7 +16,6 @@ import (
 
 // TestAServerIsUsedUnderOneName: what is carried from one of two names to the other would be taken from both.
 func TestAServerIsUsedUnderOneName(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	const keys = 200
 	c := newCluster(t, 1, 2)
@@ -82,7 +81,7 @@ func TestAFirstRingOfOneServerWithTwoNamesIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("%s/ringside.yaml:8:23: caches[1].addr localhost:%s leads to the same server as caches[0].addr %s: a cache server has one name", dir, port, addr)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), rig.Limit)
 		defer cancel()
 		if err := s.Run(ctx); err == nil || err.Error() != want {
 			t.Errorf("%v, want %s", err, want)

@@ -221,7 +221,7 @@ const (
 
 // TestPageInABrowser looks at the page as people do.
 func TestPageInABrowser(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	top := overridden(t)
 	s := newSetup(t, top)
@@ -363,7 +363,7 @@ func TestPageInABrowser(t *testing.T) {
 
 // TestPageThatLostItsSidecar: what is shown is old, and says so; the sidecar is asked again, and found.
 func TestPageThatLostItsSidecar(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := newSetup(t, small(t))
 	first := s.server(t)

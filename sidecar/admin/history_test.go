@@ -3,7 +3,6 @@ package admin
 import (
 	"encoding/json"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -118,11 +117,7 @@ func TestRecords(t *testing.T) {
 			t.Fatal("no sample within 30 s")
 		}
 	}
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		if body := get(server, "/history").Body.String(); strings.Contains(body, `"requests":[0]`) && strings.Contains(body, `"epoch":[1]`) {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatalf("the sample is not shown: %s", body)
-		}
-	}
+	rig.Await(t, "the sample is shown", func() bool {
+		return rig.ContainsAll(get(server, "/history").Body.String(), `"requests":[0]`, `"epoch":[1]`)
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
 // patience bounds every wait of these tests; what they wait for takes milliseconds.
@@ -103,6 +105,7 @@ func TestStopFinishesWhatIsUnderWay(t *testing.T) {
 }
 
 func TestStopIsBounded(t *testing.T) {
+	rig.Slow(t)
 	server := newSetup(t, small(t)).server(t)
 	stop := start(t, server)
 	c, err := net.Dial("tcp", server.Addr())

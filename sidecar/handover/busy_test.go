@@ -39,7 +39,7 @@ var queues = map[string]func(pipe redis.Pipeliner, n, length int, job string){
 // times a second. It calls inHold before the last changes are copied, and returns how long commands wait after that.
 func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.Duration) {
 	cfg := testConfig()
-	cfg.HoldPatience = patience
+	cfg.HoldPatience = rig.Limit
 	c := f.concluder(cfg)
 	source := f.in("c1", 1)
 	n := 0
@@ -53,7 +53,7 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 			}
 		}
 		_, err := pipe.Exec(ctxb)
-		f.must(err)
+		rig.Must(f.t, err)
 	}
 	for n < length {
 		add(1000)
@@ -61,12 +61,12 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 	name := topology.Caller{Sidecar: "busy", Epoch: f.current().Epoch + 1}
 	sidecar := f.caller("c1", name)
 	h := f.publish(f.current().MoveDatabase(1, "c2")).Handovers[0]
-	within(f.t, "commands are held", func() bool { add(20); return f.step(h) == topology.Held })
+	rig.Await(f.t, "commands are held", func() bool { add(20); return f.step(h) == topology.Held })
 	inHold()
 	began := time.Now()
 	name.Held = []uint64{h.Since}
 	sidecar.is(name)
-	within(f.t, "the switch", func() bool { return f.step(h) >= topology.Handed })
+	rig.Await(f.t, "the switch", func() bool { return f.step(h) >= topology.Handed })
 	held = time.Since(began)
 	if outcomes := f.ended(c); outcomes[0].Cancelled {
 		f.t.Errorf("outcomes %+v", outcomes)
@@ -76,7 +76,6 @@ func moveBusyQueue(f *fleet, kind string, length int, inHold func()) (held time.
 
 // H5: a large key that never stands still does not keep its database from moving.
 func TestABusyQueueMoves(t *testing.T) {
-	rig.Slow(t)
 	for kind, read := range map[string][]any{
 		"list": {"LRANGE", "queue", 0, -1}, "zset": {"ZRANGE", "queue", 0, -1, "WITHSCORES"},
 		"stream": {"XRANGE", "queue", "-", "+"},

@@ -80,7 +80,7 @@ func TestKeysOfAllTypesAreCarriedAsTheyAre(t *testing.T) {
 				for i := range 4 {
 					key := fmt.Sprintf("%s \x00\xff\r\n%d", kind, i)
 					_, at := f.where(key)
-					f.must(v.set(f.db[at], key))
+					rig.Must(t, v.set(f.db[at], key))
 					old[key], commands[key], owner[key] = look(f.db[at], key, v.get), v.get, at
 				}
 			}
@@ -89,7 +89,7 @@ func TestKeysOfAllTypesAreCarriedAsTheyAre(t *testing.T) {
 			moved := 0
 			if how == "driver" {
 				f.run(c)
-				within(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
+				rig.Await(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
 			} else {
 				f.handed(c)
 			}
@@ -133,9 +133,9 @@ func TestLivesAreKept(t *testing.T) {
 		if i == 1 {
 			life = time.Millisecond
 		}
-		f.must(f.db[h.From].Set(ctxb, key, "v", life).Err())
+		rig.Must(t, f.db[h.From].Set(ctxb, key, "v", life).Err())
 		before := f.db[h.From].PExpireTime(ctxb, key).Val().Milliseconds()
-		f.must(c.Carry(ctxb, *h, to, []byte(key)))
+		rig.Must(t, c.Carry(ctxb, *h, to, []byte(key)))
 		after := f.db[to].PExpireTime(ctxb, key).Val().Milliseconds()
 		switch {
 		case i == 0 && after > 0:
@@ -160,10 +160,10 @@ func TestACarrierMayStopAnywhere(t *testing.T) {
 	// settle is what an event loop does before a command.
 	settle := func(h topology.Handover, to, key string) {
 		if f.db[h.From].Exists(ctxb, key).Val() == 0 {
-			f.must(f.db[to].Unlink(ctxb, topology.CarryPrefix+key).Err())
+			rig.Must(t, f.db[to].Unlink(ctxb, topology.CarryPrefix+key).Err())
 			return
 		}
-		f.must(other.Carry(ctxb, h, to, []byte(key)))
+		rig.Must(t, other.Carry(ctxb, h, to, []byte(key)))
 	}
 	meanwhile := map[string]struct {
 		do   func(h topology.Handover, to, key string)
@@ -172,32 +172,32 @@ func TestACarrierMayStopAnywhere(t *testing.T) {
 		"nothing": {func(topology.Handover, string, string) {}, "41"},
 		"deleted": {func(h topology.Handover, to, key string) {
 			settle(h, to, key)
-			f.must(f.db[to].Del(ctxb, key).Err())
+			rig.Must(t, f.db[to].Del(ctxb, key).Err())
 		}, ""},
 		"set": {func(h topology.Handover, to, key string) {
 			settle(h, to, key)
-			f.must(f.db[to].Set(ctxb, key, "new", 0).Err())
+			rig.Must(t, f.db[to].Set(ctxb, key, "new", 0).Err())
 		}, "new"},
 		"incremented": {func(h topology.Handover, to, key string) {
 			settle(h, to, key)
-			f.must(f.db[to].Incr(ctxb, key).Err())
+			rig.Must(t, f.db[to].Incr(ctxb, key).Err())
 		}, "42"},
 		"set and deleted": {func(h topology.Handover, to, key string) {
 			settle(h, to, key)
-			f.must(f.db[to].Set(ctxb, key, "new", 0).Err())
+			rig.Must(t, f.db[to].Set(ctxb, key, "new", 0).Err())
 			settle(h, to, key)
-			f.must(f.db[to].Del(ctxb, key).Err())
+			rig.Must(t, f.db[to].Del(ctxb, key).Err())
 		}, ""},
 		"evicted": {func(h topology.Handover, to, key string) {
-			f.must(f.db[h.From].Del(ctxb, key).Err())
+			rig.Must(t, f.db[h.From].Del(ctxb, key).Err())
 			settle(h, to, key)
-			f.must(f.db[to].Del(ctxb, key).Err())
+			rig.Must(t, f.db[to].Del(ctxb, key).Err())
 		}, ""},
 		"expired": {func(h topology.Handover, to, key string) {
-			f.must(f.db[h.From].PExpire(ctxb, key, time.Millisecond).Err())
-			within(t, "it expires", func() bool { return f.db[h.From].Exists(ctxb, key).Val() == 0 })
+			rig.Must(t, f.db[h.From].PExpire(ctxb, key, time.Millisecond).Err())
+			rig.Await(t, "it expires", func() bool { return f.db[h.From].Exists(ctxb, key).Val() == 0 })
 			settle(h, to, key)
-			f.must(f.db[to].Del(ctxb, key).Err())
+			rig.Must(t, f.db[to].Del(ctxb, key).Err())
 		}, ""},
 	}
 	for name, m := range meanwhile {
@@ -207,7 +207,7 @@ func TestACarrierMayStopAnywhere(t *testing.T) {
 					slow := f.carrier(cfg, nil)
 					key := f.moving(t.Name(), 1)[0]
 					h, to := f.where(key)
-					f.must(f.db[h.From].Set(ctxb, key, "41", 0).Err())
+					rig.Must(t, f.db[h.From].Set(ctxb, key, "41", 0).Err())
 					stands, goOn := make(chan struct{}), make(chan bool)
 					var once sync.Once
 					slow.hook = func(o op) bool {
@@ -243,7 +243,6 @@ func TestACarrierMayStopAnywhere(t *testing.T) {
 
 // TestALateTopologyChangesNothing guards H3.
 func TestALateTopologyChangesNothing(t *testing.T) {
-	rig.Slow(t)
 	f := newFleet(t, 2, 3)
 	f.join("c3")
 	cfg := testConfig()
@@ -251,24 +250,24 @@ func TestALateTopologyChangesNothing(t *testing.T) {
 	c := f.carrier(cfg, nil)
 	key := f.moving("late:", 1)[0]
 	h, to := f.where(key)
-	f.must(f.db[h.From].Set(ctxb, key, "v", 0).Err())
+	rig.Must(t, f.db[h.From].Set(ctxb, key, "v", 0).Err())
 	for step, prepare := range map[string]func(){
 		"not marked": func() {},
 		"the source is of a later epoch": func() {
 			f.handed(c)
-			f.must(f.db[h.From].Set(ctxb, topology.MarkerName, fmt.Sprintf("%d %d:handed", h.Since+1, h.Since), 0).Err())
+			rig.Must(t, f.db[h.From].Set(ctxb, topology.MarkerName, fmt.Sprintf("%d %d:handed", h.Since+1, h.Since), 0).Err())
 		},
 		"the new owner is of a later epoch": func() {
 			f.handed(c)
-			f.must(f.db[to].Set(ctxb, topology.MarkerName, h.Since+1, 0).Err())
+			rig.Must(t, f.db[to].Set(ctxb, topology.MarkerName, h.Since+1, 0).Err())
 		},
 		"only held": func() {
 			f.handed(c)
-			f.must(f.db[h.From].Set(ctxb, topology.MarkerName, fmt.Sprintf("%d %d:held", h.Since, h.Since), 0).Err())
+			rig.Must(t, f.db[h.From].Set(ctxb, topology.MarkerName, fmt.Sprintf("%d %d:held", h.Since, h.Since), 0).Err())
 		},
 	} {
 		for _, db := range f.db {
-			f.must(db.Del(ctxb, topology.MarkerName).Err())
+			rig.Must(t, db.Del(ctxb, topology.MarkerName).Err())
 		}
 		prepare()
 		if err := c.Carry(ctxb, *h, to, []byte(key)); !errors.Is(err, errStale) {
@@ -284,7 +283,7 @@ func TestALateTopologyChangesNothing(t *testing.T) {
 	go func() { result <- slow.Carry(ctxb, *h, to, []byte(key)) }()
 	time.Sleep(20 * time.Millisecond)
 	for _, db := range f.db {
-		f.must(db.Del(ctxb, topology.MarkerName).Err())
+		rig.Must(t, db.Del(ctxb, topology.MarkerName).Err())
 	}
 	f.handed(c)
 	if err := <-result; err != nil {
@@ -304,8 +303,8 @@ func TestWhatCannotBeCarried(t *testing.T) {
 	keys := f.moving("x:", 4)
 	h, to := f.where(keys[0])
 
-	f.must(f.db[h.From].Set(ctxb, keys[0], strings.Repeat("x", 20_000), 0).Err())
-	f.must(c.Carry(ctxb, *h, to, []byte(keys[0])))
+	rig.Must(t, f.db[h.From].Set(ctxb, keys[0], strings.Repeat("x", 20_000), 0).Err())
+	rig.Must(t, c.Carry(ctxb, *h, to, []byte(keys[0])))
 	if f.db[h.From].Exists(ctxb, keys[0]).Val() != 0 || f.db[to].Get(ctxb, keys[0]).Val() != strings.Repeat("x", 20_000) {
 		t.Error("a key that is too big for DUMP was not carried by value")
 	}
@@ -321,8 +320,8 @@ func TestWhatCannotBeCarried(t *testing.T) {
 
 	// somebody else's lease for too long
 	h1, to1 := f.where(keys[1])
-	f.must(f.db[h1.From].Set(ctxb, keys[1], "v", 0).Err())
-	f.must(f.db[to1].Set(ctxb, topology.CarryPrefix+keys[1], "another", 0).Err())
+	rig.Must(t, f.db[h1.From].Set(ctxb, keys[1], "v", 0).Err())
+	rig.Must(t, f.db[to1].Set(ctxb, topology.CarryPrefix+keys[1], "another", 0).Err())
 	if err := hasty.Carry(ctxb, *h1, to1, []byte(keys[1])); !errors.Is(err, cache.ErrBusy) {
 		t.Errorf("another's lease: %v", err)
 	}
@@ -333,8 +332,8 @@ func TestWhatCannotBeCarried(t *testing.T) {
 	}
 
 	// A new owner that is full. It is so before the lease ends, since c still tries to carry the key.
-	f.must(f.db[to1].ConfigSet(ctxb, "maxmemory", "1").Err())
-	f.must(f.db[to1].Del(ctxb, topology.CarryPrefix+keys[1]).Err())
+	rig.Must(t, f.db[to1].ConfigSet(ctxb, "maxmemory", "1").Err())
+	rig.Must(t, f.db[to1].Del(ctxb, topology.CarryPrefix+keys[1]).Err())
 	var down *cache.ServerError
 	if err := hasty.Carry(ctxb, *h1, to1, []byte(keys[1])); !errors.As(err, &down) || down.Server != to1 || !strings.Contains(err.Error(), "OOM") {
 		t.Errorf("a full server: %v", err)
@@ -342,22 +341,22 @@ func TestWhatCannotBeCarried(t *testing.T) {
 	if f.db[h1.From].Exists(ctxb, keys[1]).Val() != 1 {
 		t.Error("the key is lost")
 	}
-	f.must(f.db[to1].ConfigSet(ctxb, "maxmemory", "0").Err())
+	rig.Must(t, f.db[to1].ConfigSet(ctxb, "maxmemory", "0").Err())
 
 	// scripts are forgotten
 	for _, db := range f.db {
-		f.must(db.ScriptFlush(ctxb).Err())
+		rig.Must(t, db.ScriptFlush(ctxb).Err())
 	}
-	f.must(c.Carry(ctxb, *h1, to1, []byte(keys[1])))
+	rig.Must(t, c.Carry(ctxb, *h1, to1, []byte(keys[1])))
 	if f.db[to1].Get(ctxb, keys[1]).Val() != "v" {
 		t.Error("not carried")
 	}
 
-	f.must(f.servers[h.From].Kill())
+	rig.Must(t, f.servers[h.From].Kill())
 	if err := c.Carry(ctxb, *h, to, []byte(keys[0])); !errors.As(err, &down) || down.Server != h.From {
 		t.Errorf("a dead source: %v", err)
 	}
-	f.must(f.servers[h.From].Restart(ctxb))
+	rig.Must(t, f.servers[h.From].Restart(ctxb))
 	var other *cache.IncarnationError
 	if err := c.Carry(ctxb, *h, to, []byte(keys[0])); !errors.As(err, &other) {
 		t.Errorf("a source that was started anew: %v", err)
@@ -377,7 +376,7 @@ func TestManyCallersAreCarriedTogether(t *testing.T) {
 	keys := f.moving("many:", 2000)
 	for _, key := range keys {
 		h, _ := f.where(key)
-		f.must(f.db[h.From].Set(ctxb, key, key, 0).Err())
+		rig.Must(t, f.db[h.From].Set(ctxb, key, key, 0).Err())
 	}
 	var wg sync.WaitGroup
 	for _, c := range []*Carrier{a, b, a} {

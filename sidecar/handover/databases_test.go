@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -27,7 +28,7 @@ func TestADatabaseMoves(t *testing.T) {
 			f.do(f.in("c2", 3), "SET list other")
 			f.do(f.db["c1"], "SET string zero")
 			f.do(f.db["c2"], "SET string null")
-			f.must(f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
+			rig.Must(t, f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
 			want, stays, foreign := f.contents(f.in("c1", 1)), f.contents(f.in("c1", 2)), f.contents(f.in("c2", 3))
 			cfg := testConfig()
 			cfg.MaxValue = maxValue
@@ -35,8 +36,8 @@ func TestADatabaseMoves(t *testing.T) {
 
 			for _, way := range [][2]string{{"c1", "c2"}, {"c2", "c1"}} {
 				next, err := f.current().MoveDatabase(1, way[1])
-				f.must(err)
-				f.must(c.Try(ctxb, next, nil))
+				rig.Must(t, err)
+				rig.Must(t, c.Try(ctxb, next, nil))
 				f.publish(next, nil)
 				f.ended(c)
 				f.wantContents("the new server", f.in(way[1], 1), want)
@@ -104,10 +105,10 @@ func TestTheSourceExpiresKeysBeforeTheSwitch(t *testing.T) {
 	// One subscription gets the messages of both kinds in their order.
 	messages := source.Subscribe(ctxb, expired)
 	defer messages.Close()
-	f.must(messages.SSubscribe(ctxb, topology.SwitchChannel))
+	rig.Must(t, messages.SSubscribe(ctxb, topology.SwitchChannel))
 	for range 2 {
 		_, err := messages.Receive(ctxb)
-		f.must(err)
+		rig.Must(t, err)
 	}
 	f.do(source, "SET timer 1 PX 1000")
 	c, goOn := f.pausedMove(1, testConfig())
@@ -124,10 +125,10 @@ func TestTheTrialOfADatabase(t *testing.T) {
 	t.Parallel()
 	f := newWholeFleet(t, []int{1})
 	f.fillEveryType(f.in("c1", 1))
-	f.must(f.in("c1", 1).Set(ctxb, "large", strings.Repeat("x", 8<<20), 0).Err())
-	f.must(f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
+	rig.Must(t, f.in("c1", 1).Set(ctxb, "large", strings.Repeat("x", 8<<20), 0).Err())
+	rig.Must(t, f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
 	next, err := f.current().MoveDatabase(1, "c2")
-	f.must(err)
+	rig.Must(t, err)
 	c := f.carrier(testConfig(), nil)
 	const deny, allow = "ACL SETUSER default -", "ACL SETUSER default +@all"
 	for _, test := range []struct {
@@ -145,13 +146,13 @@ func TestTheTrialOfADatabase(t *testing.T) {
 	} {
 		client := f.in(test.server, test.db)
 		if test.library != "" {
-			f.must(client.FunctionLoad(ctxb, test.library).Err())
+			rig.Must(t, client.FunctionLoad(ctxb, test.library).Err())
 		} else {
 			f.do(client, test.spoil)
 		}
 		wantStop(t, c.Try(ctxb, next, nil), test.words)
 		f.do(client, strings.Split(test.mend, "|")...) // which fails if the trial has deleted what it met
-		f.must(c.Try(ctxb, next, nil))
+		rig.Must(t, c.Try(ctxb, next, nil))
 	}
 	if n := f.db["c2"].DBSize(ctxb).Val() + f.in("c2", 1).DBSize(ctxb).Val(); n > 0 {
 		t.Errorf("the trials have left %d keys", n)
@@ -166,7 +167,7 @@ func TestAServerWithoutTheDatabaseIsRefused(t *testing.T) {
 	f.publish(topology.AddCache(f.current(), topology.Cache{Name: "c3", Addr: f.servers["c3"].Addr()}))
 	f.publish(topology.Activate(f.current(), map[string]string{"c3": f.runID("c3")}))
 	next, err := f.current().MoveDatabase(1, "c3")
-	f.must(err)
+	rig.Must(t, err)
 	wantStop(t, f.carrier(testConfig(), nil).Try(ctxb, next, nil), "c3 has no database 1")
 }
 
@@ -180,7 +181,7 @@ func TestAForeignKeyStopsAMove(t *testing.T) {
 	c, goOn := f.pausedMove(1, testConfig())
 	f.do(destination, "SET theirs 1")
 	goOn()
-	within(t, "it stops", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Stopped })
+	rig.Await(t, "it stops", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Stopped })
 	wantStop(t, c.Progress()[0].Err, `"theirs"`)
 	f.publish(topology.Cancel(f.current()))
 	f.ended(c)
@@ -207,14 +208,14 @@ func TestADatabaseOutlivesItsCopies(t *testing.T) {
 			h := f.publish(topology.DrainCache(f.current(), "c1")).Handovers[0]
 			d := newDriver(f.carrier(testConfig(), nil), h)
 			all, err := d.c.destinations(f.current(), h)
-			f.must(err)
+			rig.Must(t, err)
 			// c2 is back from a snapshot of the time when the first seal was set, with an old copy in database 1.
 			f.do(f.db["c2"], "SET "+all[0].claim+" sealed", "SET "+all[1].claim+" token")
 			f.do(f.db["c2"], "SADD "+all[1].ledger+" string")
 			f.do(f.in("c2", 1), "SET string old")
 			f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": {RunID: f.runID("c2")}}))
 			_, err = d.mark(ctxb, f.db["c1"], test.at)
-			f.must(err)
+			rig.Must(t, err)
 
 			first := f.ended(f.concluder(testConfig()))[0]
 			if test.at == topology.Held {
@@ -254,9 +255,9 @@ func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 	var keys []string
 	for i := range 600 {
 		keys = append(keys, fmt.Sprint("key:", i))
-		f.must(f.db[owner(keys[i])].Set(ctxb, keys[i], i, 0).Err())
+		rig.Must(t, f.db[owner(keys[i])].Set(ctxb, keys[i], i, 0).Err())
 	}
-	f.must(f.db["c2"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
+	rig.Must(t, f.db["c2"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
 	f.do(f.db["c1"], "SET rs:1.1:user:1 row")
 	c := f.concluder(testConfig())
 	for _, to := range []string{"c1", "c2", ""} {
@@ -264,8 +265,8 @@ func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 		if to != "" {
 			next, err = f.current().MoveDatabase(0, to)
 		}
-		f.must(err)
-		f.must(c.Try(ctxb, next, nil))
+		rig.Must(t, err)
+		rig.Must(t, c.Try(ctxb, next, nil))
 		f.publish(next, nil)
 		for _, o := range f.ended(c) {
 			if o.Cancelled || o.Strays.Count > 0 {
@@ -292,15 +293,15 @@ func TestAdmissionLeavesWholeDatabasesAlone(t *testing.T) {
 	f := newWholeFleet(t, []int{1})
 	f.publish(topology.SetPlainKeys(f.current(), "c1", topology.Disposable))
 	c := f.carrier(testConfig(), nil)
-	f.must(c.Mark(ctxb, "c1"))
+	rig.Must(t, c.Mark(ctxb, "c1"))
 	f.fillEveryType(f.in("c1", 1))
-	f.must(f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
+	rig.Must(t, f.db["c1"].FunctionLoad(ctxb, library("jobs", "next", "1")).Err())
 	want := f.contents(f.in("c1", 1))
 	admit := func(order Order, before ...string) error {
 		f.do(f.db["c1"], append(before, "SAVE")...)
-		f.must(f.servers["c1"].Kill())
-		f.must(f.servers["c1"].Restart(ctxb))
-		within(t, "c1 answers", func() bool { return f.db["c1"].DBSize(ctxb).Err() == nil })
+		rig.Must(t, f.servers["c1"].Kill())
+		rig.Must(t, f.servers["c1"].Restart(ctxb))
+		rig.Await(t, "c1 answers", func() bool { return f.db["c1"].DBSize(ctxb).Err() == nil })
 		_, err := c.Admit(ctxb, "c1", f.current().Epoch, order)
 		f.wantContents("database 1", f.in("c1", 1), want)
 		if got := f.db["c1"].FCall(ctxb, "next", nil).Val(); got != "1" || len(f.plain("c1")) > 0 {
@@ -308,13 +309,13 @@ func TestAdmissionLeavesWholeDatabasesAlone(t *testing.T) {
 		}
 		return err
 	}
-	f.must(admit(NoOrder, "SET outdated 1"))
-	f.must(admit(OrderFlush, "SET unwanted 1"))
+	rig.Must(t, admit(NoOrder, "SET outdated 1"))
+	rig.Must(t, admit(OrderFlush, "SET unwanted 1"))
 	// Without a marker the keys of database 1 may be a stranger's.
 	if err := admit(NoOrder, "FLUSHDB"); !IsLasting(err) || !strings.Contains(err.Error(), "cache claim c1") {
 		t.Errorf("without a marker: %v", err)
 	}
-	f.must(admit(OrderClaim))
+	rig.Must(t, admit(OrderClaim))
 	if m, _, err := readMarker(ctxb, f.db["c1"]); err != nil || m.Server != "c1" {
 		t.Errorf("the marker is %v, %v", m, err)
 	}

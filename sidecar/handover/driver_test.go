@@ -35,14 +35,14 @@ func (f *fleet) caller(server string, c topology.Caller) *caller {
 
 func (c *caller) is(name topology.Caller) {
 	c.f.t.Helper()
-	c.f.must(c.conn.ClientSetName(ctxb, name.Name()).Err())
+	rig.Must(c.f.t, c.conn.ClientSetName(ctxb, name.Name()).Err())
 }
 
 func (c *caller) alive() bool { return c.conn.Ping(ctxb).Err() == nil }
 
 func (f *fleet) step(h topology.Handover) topology.Step {
 	m, _, err := readMarker(ctxb, f.db[h.From])
-	f.must(err)
+	rig.Must(f.t, err)
 	return m.Steps[h.Since]
 }
 
@@ -56,7 +56,7 @@ func TestTheStepsWaitForEverybody(t *testing.T) {
 	f.caller("c1", topology.Caller{Sidecar: "stranger", Epoch: 99, Held: []uint64{3}})
 	h := f.join("c2").Handovers[0]
 	f.run(c)
-	within(t, "the epoch is marked", func() bool {
+	rig.Await(t, "the epoch is marked", func() bool {
 		m, _, err := readMarker(ctxb, f.db["c1"])
 		return err == nil && m.Epoch == h.Since
 	})
@@ -67,7 +67,7 @@ func TestTheStepsWaitForEverybody(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	late.is(topology.Caller{Sidecar: "late", Epoch: h.Since})
-	within(t, "held", func() bool { return f.step(h) == topology.Held })
+	rig.Await(t, "held", func() bool { return f.step(h) == topology.Held })
 	if m, _, err := readMarker(ctxb, f.db["c2"]); err != nil || m.Epoch != h.Since {
 		t.Errorf("the new owner's marker is %v, %v", m, err)
 	}
@@ -78,7 +78,7 @@ func TestTheStepsWaitForEverybody(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	late.is(topology.Caller{Sidecar: "late", Epoch: h.Since, Held: []uint64{h.Since}})
-	within(t, "handed, carried and dropped", func() bool { return f.step(h) == topology.Handed && len(f.current().Handovers) == 0 })
+	rig.Await(t, "handed, carried and dropped", func() bool { return f.step(h) == topology.Handed && len(f.current().Handovers) == 0 })
 	if !late.alive() || testutil.ToFloat64(c.metrics.killed) != 0 {
 		t.Error("a connection was ended that did what it should")
 	}
@@ -95,7 +95,7 @@ func TestWhoHoldsAHandoverUpIsSentAway(t *testing.T) {
 	busy := f.caller("c1", topology.Caller{Sidecar: "busy", Epoch: 3})
 	f.join("c2")
 	f.run(c)
-	within(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
 	if deaf.alive() || busy.alive() || !good.alive() {
 		t.Errorf("deaf %v, busy %v, good %v", deaf.alive(), busy.alive(), good.alive())
 	}
@@ -106,7 +106,6 @@ func TestWhoHoldsAHandoverUpIsSentAway(t *testing.T) {
 
 // TestADriverCarriesAndCountsStrays guards H1, and that keys which a server does not own stay there.
 func TestADriverCarriesAndCountsStrays(t *testing.T) {
-	rig.Slow(t)
 	f := newFleet(t, 2, 3)
 	f.join("c3") // so that c3 owns something: what lies about of its vnodes has no business on c1
 	for _, h := range slices.Clone(f.current().Handovers) {
@@ -116,17 +115,17 @@ func TestADriverCarriesAndCountsStrays(t *testing.T) {
 	key := func(i int) string { return fmt.Sprintf("k:%d", i) }
 	for i := range n {
 		_, at := f.where(key(i))
-		f.must(f.db[at].Set(ctxb, key(i), i, 0).Err())
+		rig.Must(t, f.db[at].Set(ctxb, key(i), i, 0).Err())
 	}
 	strays := 0
 	for i := 0; strays < 300; i++ {
 		if _, at := f.where(fmt.Sprint("stray:", i)); at == "c3" {
-			f.must(f.db["c1"].Set(ctxb, fmt.Sprint("stray:", i), "old", 0).Err())
+			rig.Must(t, f.db["c1"].Set(ctxb, fmt.Sprint("stray:", i), "old", 0).Err())
 			strays++
 		}
 	}
 	for _, own := range []string{"rs:1.1:user:1", "rs:closed:s1", "rs:carry:k:1"} {
-		f.must(f.db["c1"].Set(ctxb, own, "x", 0).Err())
+		rig.Must(t, f.db["c1"].Set(ctxb, own, "x", 0).Err())
 	}
 	// c1 loses all that it has.
 	f.publish(topology.WeighCache(topologyWithoutFormer(t, f.current()), "c1", 0))
@@ -140,7 +139,7 @@ func TestADriverCarriesAndCountsStrays(t *testing.T) {
 		f.finish(h)
 	})
 	f.run(c)
-	within(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
 	for i := range n {
 		if _, at := f.where(key(i)); f.db[at].Get(ctxb, key(i)).Val() != fmt.Sprint(i) {
 			t.Fatalf("%s is lost", key(i))
@@ -177,7 +176,7 @@ func TestAnotherDriverTakesOver(t *testing.T) {
 	f := newFleet(t, 1, 2)
 	keys := 2000
 	for i := range keys {
-		f.must(f.db["c1"].Set(ctxb, fmt.Sprint(i), i, 0).Err())
+		rig.Must(t, f.db["c1"].Set(ctxb, fmt.Sprint(i), i, 0).Err())
 	}
 	h := f.join("c2").Handovers[0]
 	cfg := testConfig()
@@ -195,17 +194,17 @@ func TestAnotherDriverTakesOver(t *testing.T) {
 	stop := f.run(dying)
 	<-stands
 	lease := fmt.Sprintf("%s:%d", driverName, h.Since)
-	f.must(f.db["c1"].Set(ctxb, lease, "somebody 1 2 3 4 5 0", 0).Err())
+	rig.Must(t, f.db["c1"].Set(ctxb, lease, "somebody 1 2 3 4 5 0", 0).Err())
 	other := f.carrier(cfg, f.finish)
 	f.run(other)
-	within(t, "it waits, and tells what the other one says", func() bool {
+	rig.Await(t, "it waits, and tells what the other one says", func() bool {
 		p := other.Progress()
 		return len(p) == 1 && p[0].Elsewhere && p[0].Scanned == 1 && p[0].Carried == 2 && p[0].Step == topology.Handed && !p[0].Done
 	})
 	close(goOn)
 	stop()
-	f.must(f.db["c1"].Del(ctxb, lease).Err())
-	within(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Must(t, f.db["c1"].Del(ctxb, lease).Err())
+	rig.Await(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
 	for i := range keys {
 		if _, at := f.where(fmt.Sprint(i)); f.db[at].Get(ctxb, fmt.Sprint(i)).Val() != fmt.Sprint(i) {
 			t.Fatalf("%d is lost", i)
@@ -218,21 +217,21 @@ func TestADriverWaitsForServers(t *testing.T) {
 	f := newFleet(t, 1, 2)
 	keys := 500
 	for i := range keys {
-		f.must(f.db["c1"].Set(ctxb, fmt.Sprint(i), i, 0).Err())
+		rig.Must(t, f.db["c1"].Set(ctxb, fmt.Sprint(i), i, 0).Err())
 	}
 	f.join("c2")
 	cfg := testConfig()
 	cfg.StepTimeout = time.Second
 	c := f.carrier(cfg, f.finish)
 	failing := func() bool { p := c.Progress(); return len(p) == 1 && p[0].Err != nil }
-	f.must(f.servers["c1"].Pause())
+	rig.Must(t, f.servers["c1"].Pause())
 	f.run(c)
-	within(t, "it says why", failing)
-	f.must(f.servers["c2"].Pause())
-	f.must(f.servers["c1"].Resume())
-	within(t, "it says that it is the new owner", func() bool { return failing() && strings.Contains(c.Progress()[0].Err.Error(), "c2") })
-	f.must(f.servers["c2"].Resume())
-	within(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "it says why", failing)
+	rig.Must(t, f.servers["c2"].Pause())
+	rig.Must(t, f.servers["c1"].Resume())
+	rig.Await(t, "it says that it is the new owner", func() bool { return failing() && strings.Contains(c.Progress()[0].Err.Error(), "c2") })
+	rig.Must(t, f.servers["c2"].Resume())
+	rig.Await(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
 	for i := range keys {
 		if _, at := f.where(fmt.Sprint(i)); f.db[at].Get(ctxb, fmt.Sprint(i)).Val() != fmt.Sprint(i) {
 			t.Fatalf("%d is lost", i)
@@ -244,17 +243,17 @@ func TestADriverWaitsForServers(t *testing.T) {
 func TestASourceThatWasStartedAnewHasNothingToHandOver(t *testing.T) {
 	f := newFleet(t, 1, 2)
 	f.join("c2")
-	f.must(f.servers["c1"].Kill())
-	f.must(f.servers["c1"].Restart(ctxb))
-	f.must(f.db["c1"].Set(ctxb, "k", "v", 0).Err())
+	rig.Must(t, f.servers["c1"].Kill())
+	rig.Must(t, f.servers["c1"].Restart(ctxb))
+	rig.Must(t, f.db["c1"].Set(ctxb, "k", "v", 0).Err())
 	c := f.carrier(testConfig(), f.finish)
 	f.run(c)
-	within(t, "it says why", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Err != nil })
+	rig.Await(t, "it says why", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Err != nil })
 	if n := f.db["c1"].Exists(ctxb, topology.MarkerName).Val(); n != 0 {
 		t.Error("it was marked")
 	}
 	f.publish(topology.MarkDown(f.current(), []string{"c1"}))
-	within(t, "nothing is driven any more", func() bool { return len(c.Progress()) == 0 })
+	rig.Await(t, "nothing is driven any more", func() bool { return len(c.Progress()) == 0 })
 }
 
 // TestALostMarkerIsPutBack: a server that has forgotten its marker stops nothing for long.
@@ -263,17 +262,17 @@ func TestALostMarkerIsPutBack(t *testing.T) {
 	h := f.join("c2").Handovers[0]
 	c := f.carrier(testConfig(), nil)
 	f.run(c)
-	within(t, "carried", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Done })
+	rig.Await(t, "carried", func() bool { p := c.Progress(); return len(p) == 1 && p[0].Done })
 	for _, name := range []string{"c1", "c2"} {
-		f.must(f.db[name].Del(ctxb, topology.MarkerName).Err())
+		rig.Must(t, f.db[name].Del(ctxb, topology.MarkerName).Err())
 	}
-	within(t, "the markers are back", func() bool {
+	rig.Await(t, "the markers are back", func() bool {
 		m, _, err := readMarker(ctxb, f.db["c2"])
 		return err == nil && m.Epoch == h.Since && f.step(h) == topology.Handed
 	})
 	// A later topology is made known to all, also where nothing is carried any more.
 	f.publish(topology.AddCache(f.current(), topology.Cache{Name: "c9", Addr: "127.0.0.1:1", Weight: 1}))
-	within(t, "all servers know of it", func() bool {
+	rig.Await(t, "all servers know of it", func() bool {
 		for _, name := range []string{"c1", "c2"} {
 			if m, _, err := readMarker(ctxb, f.db[name]); err != nil || m.Epoch != h.Since+1 {
 				return false
@@ -285,9 +284,8 @@ func TestALostMarkerIsPutBack(t *testing.T) {
 
 // TestThroughput: what is small is carried in seconds. The time is logged; only a gross failure is one.
 func TestThroughput(t *testing.T) {
-	rig.Slow(t)
 	f := newFleet(t, 3, 4)
-	const n = 100_000
+	n := rig.Size[int64](5_000, 100_000)
 	for _, name := range []string{"c1", "c2", "c3"} {
 		pipe := f.db[name].Pipeline()
 		for i := range n {
@@ -296,13 +294,13 @@ func TestThroughput(t *testing.T) {
 			}
 		}
 		_, err := pipe.Exec(ctxb)
-		f.must(err)
+		rig.Must(t, err)
 	}
 	f.join("c4")
 	c := f.carrier(DefaultConfig(), f.finish)
 	begun := time.Now()
 	f.run(c)
-	within(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
 	took := time.Since(begun)
 	moved := f.db["c4"].DBSize(context.Background()).Val()
 	t.Logf("%d of %d keys were carried in %v", moved, n, took)
@@ -321,9 +319,9 @@ func TestAHandoverOfAnotherTopologyIsNotDone(t *testing.T) {
 	f := newFleet(t, 3, 3)
 	base := f.current()
 	loser, err := topology.WeighCache(base, "c3", 3)
-	f.must(err)
+	rig.Must(t, err)
 	winner, err := topology.WeighCache(base, "c2", 3)
-	f.must(err)
+	rig.Must(t, err)
 	if h := (topology.Handover{From: "c1", RunID: base.Caches[0].RunID, Since: base.Epoch + 1}); !slices.Contains(loser.Handovers, h) || !slices.Contains(winner.Handovers, h) {
 		t.Fatalf("%+v and %+v", loser.Handovers, winner.Handovers)
 	}
@@ -334,7 +332,7 @@ func TestAHandoverOfAnotherTopologyIsNotDone(t *testing.T) {
 		h, to := placeOf(winner, key)
 		if mine == nil && h != nil && h.From == "c1" && to == "c2" {
 			keys = append(keys, key)
-			f.must(f.db["c1"].Set(ctxb, key, i, 0).Err())
+			rig.Must(t, f.db["c1"].Set(ctxb, key, i, 0).Err())
 		}
 	}
 	f.publish(loser, nil)
@@ -343,12 +341,12 @@ func TestAHandoverOfAnotherTopologyIsNotDone(t *testing.T) {
 		return slices.ContainsFunc(c.Progress(), func(p Progress) bool { return p.From == "c1" && p.Done })
 	}
 	f.run(c)
-	within(t, "the hand-over of the one is done", done)
+	rig.Await(t, "the hand-over of the one is done", done)
 	if n := f.db["c1"].Exists(ctxb, keys...).Val(); n != 20 {
 		t.Fatalf("%d of 20 keys are left where they belong", n)
 	}
 	f.publish(winner, nil)
-	within(t, "that of the other is done too", func() bool {
+	rig.Await(t, "that of the other is done too", func() bool {
 		return f.db["c2"].Exists(ctxb, keys...).Val() == 20 && f.db["c1"].Exists(ctxb, keys...).Val() == 0 && done()
 	})
 }
@@ -356,7 +354,7 @@ func TestAHandoverOfAnotherTopologyIsNotDone(t *testing.T) {
 // TestNothingIsCarriedUntilItIsDecided: by another topology, which may displace this one, the keys are looked for where they are.
 func TestNothingIsCarriedUntilItIsDecided(t *testing.T) {
 	f := newFleet(t, 1, 2)
-	f.must(f.db["c1"].Set(ctxb, "k", "v", 0).Err())
+	rig.Must(t, f.db["c1"].Set(ctxb, "k", "v", 0).Err())
 	c := f.carrier(testConfig(), f.finish)
 	var decided atomic.Bool
 	var asked atomic.Int32
@@ -367,13 +365,13 @@ func TestNothingIsCarriedUntilItIsDecided(t *testing.T) {
 	other := f.caller("c1", topology.Caller{Sidecar: "other", Epoch: 3})
 	h := f.join("c2").Handovers[0]
 	f.run(c)
-	within(t, "it is asked whether it is decided", func() bool { return asked.Load() >= 3 })
+	rig.Await(t, "it is asked whether it is decided", func() bool { return asked.Load() >= 3 })
 	if s := f.step(h); s != topology.Open || !other.alive() || f.db["c1"].Exists(ctxb, "k").Val() != 1 {
 		t.Errorf("%v, connection alive %v", s, other.alive())
 	}
 	decided.Store(true)
 	other.is(topology.Caller{Sidecar: "other", Epoch: 3, Held: []uint64{3}})
-	within(t, "it is carried out", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "it is carried out", func() bool { return len(f.current().Handovers) == 0 })
 }
 
 // TestADriverOfAnEarlierTopologyWaits guards H3: others use the source by a later topology, and know nothing of this hand-over.
@@ -384,11 +382,11 @@ func TestADriverOfAnEarlierTopologyWaits(t *testing.T) {
 	c := f.carrier(cfg, f.finish)
 	var heard atomic.Uint64
 	c.deps.Newer = func(epoch uint64) { heard.Store(epoch) }
-	f.must(f.db["c1"].Set(ctxb, topology.MarkerName, "9", 0).Err())
+	rig.Must(t, f.db["c1"].Set(ctxb, topology.MarkerName, "9", 0).Err())
 	user := f.caller("c1", topology.Caller{Sidecar: "user", Epoch: 9})
 	h := f.join("c2").Handovers[0]
 	f.run(c)
-	within(t, "it says what it waits for", func() bool {
+	rig.Await(t, "it says what it waits for", func() bool {
 		p := c.Progress()
 		return len(p) == 1 && errors.Is(p[0].Err, errStale) && heard.Load() == 9
 	})
@@ -397,14 +395,14 @@ func TestADriverOfAnEarlierTopologyWaits(t *testing.T) {
 	}
 	user.is(topology.Caller{Sidecar: "user", Epoch: 10, Held: []uint64{h.Since, 10}}) // first, as it is not waited for
 	f.publish(topology.Overtake(f.current(), 9))
-	within(t, "it goes on", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "it goes on", func() bool { return len(f.current().Handovers) == 0 })
 }
 
 // A day's life is what a dead driver's lease has once the server's clock was set back by a day.
 func TestAHandOverEndsAlthoughTheClockWasSetBack(t *testing.T) {
 	f := newFleet(t, 1, 2)
 	h := f.join("c2").Handovers[0]
-	f.must(f.db["c1"].Set(ctxb, fmt.Sprintf("%s:%d", driverName, h.Since), "dead 0 0 0 0 0 0", 24*time.Hour).Err())
+	rig.Must(t, f.db["c1"].Set(ctxb, fmt.Sprintf("%s:%d", driverName, h.Since), "dead 0 0 0 0 0 0", 24*time.Hour).Err())
 	f.run(f.carrier(testConfig(), f.finish))
-	within(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(t, "the hand-over ends", func() bool { return len(f.current().Handovers) == 0 })
 }

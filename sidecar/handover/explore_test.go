@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // The explorer goes through every order of steps of a small world: one key, two servers X and Y, two clients on sidecars of their own that carry the
@@ -273,6 +275,9 @@ func TestNoOrderOfStepsLosesAKeyOrBringsItBack(t *testing.T) {
 		"back, and expired": {turns: true, expires: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if e.turns {
+				rig.Soak(t)
+			}
 			t.Parallel()
 			e.rules = allRules()
 			if way := e.explore(); way != "" {

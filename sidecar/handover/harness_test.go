@@ -20,10 +20,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-func TestMain(m *testing.M) {
-	cache.LogRedis(slog.New(slog.DiscardHandler))
-	rig.Main(m)
-}
+func TestMain(m *testing.M) { rig.Main(m) }
 
 var ctxb = context.Background()
 
@@ -56,16 +53,9 @@ func newFleet(t testing.TB, active, all int, args ...string) *fleet {
 		}
 	}
 	top, err := topology.Bootstrap(caches, nil)
-	f.must(err)
+	rig.Must(t, err)
 	f.now = top
 	return f
-}
-
-func (f *fleet) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
 }
 
 func (f *fleet) runID(name string) string {
@@ -87,7 +77,7 @@ func (f *fleet) change() <-chan struct{} {
 // publish is told what a function of the life cycle returned.
 func (f *fleet) publish(next *topology.Topology, err error) *topology.Topology {
 	f.t.Helper()
-	f.must(err)
+	rig.Must(f.t, err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, apply := range f.apply {
@@ -117,7 +107,7 @@ func (f *fleet) finish(h topology.Handover) {
 func testConfig() Config {
 	c := DefaultConfig()
 	c.LeaseTTL = 300 * time.Millisecond
-	c.CarryTimeout, c.StepTimeout = patience, patience/4
+	c.CarryTimeout, c.StepTimeout = rig.Limit, rig.Limit/4
 	c.DriverTTL = 900 * time.Millisecond
 	c.Asserting = 100 * time.Millisecond
 	return c
@@ -128,22 +118,22 @@ func (f *fleet) carrier(cfg Config, carried func(h topology.Handover)) *Carrier 
 	f.t.Helper()
 	reg, log := prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	sc := cache.DefaultServersConfig()
-	sc.ConnectTimeout, sc.PoolTimeout = patience/4, patience/4
+	sc.ConnectTimeout, sc.PoolTimeout = rig.Limit/4, rig.Limit/4
 	servers, err := cache.NewServers(sc, reg, log)
-	f.must(err)
+	rig.Must(f.t, err)
 	apply := func(t *topology.Topology) {
 		var configs []cache.ServerConfig
 		for _, s := range t.Caches {
 			configs = append(configs, cache.ServerConfig{Name: s.Name, Addr: s.Addr, RunID: s.RunID})
 		}
-		f.must(servers.Apply(configs))
+		rig.Must(f.t, servers.Apply(configs))
 	}
 	apply(f.current())
 	f.mu.Lock()
 	f.apply = append(f.apply, apply)
 	f.mu.Unlock()
 	c, err := New(Deps{Servers: servers, Current: f.current, Changed: f.change, Carried: carried}, cfg, reg, log)
-	f.must(err)
+	rig.Must(f.t, err)
 	f.t.Cleanup(func() {
 		c.Close()
 		servers.Close()
@@ -176,10 +166,10 @@ func (f *fleet) handed(c *Carrier) {
 	for _, h := range t.Handovers {
 		d := newDriver(c, h)
 		client, err := c.client(t, h.From, h.RunID)
-		f.must(err)
-		f.must(d.markOwners(ctxb, t))
+		rig.Must(f.t, err)
+		rig.Must(f.t, d.markOwners(ctxb, t))
 		_, err = d.mark(ctxb, client, topology.Handed)
-		f.must(err)
+		rig.Must(f.t, err)
 	}
 }
 
@@ -200,19 +190,6 @@ func (f *fleet) moving(prefix string, n int) []string {
 	return out
 }
 
-// patience is what a busy machine is given.
-const patience = 2 * time.Minute
-
-func within(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not within %v: %s", patience, what)
-}
-
 // plain lists the keys of applications on a server.
 func (f *fleet) plain(name string) []string {
 	var out []string
@@ -222,7 +199,7 @@ func (f *fleet) plain(name string) []string {
 			out = append(out, it.Val())
 		}
 	}
-	f.must(it.Err())
+	rig.Must(f.t, it.Err())
 	return out
 }
 

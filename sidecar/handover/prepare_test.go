@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -25,12 +26,12 @@ func TestAPreparedServerHoldsNothingOld(t *testing.T) {
 	if n, err := c.Empty(ctxb, "c2"); n != 0 || err != nil {
 		t.Errorf("an empty server has %d keys: %v", n, err)
 	}
-	f.must(db.MSet(ctxb, "k", "old", "rs:1.1:user:1", "old", topology.MarkerName, "1 1:handed").Err())
-	f.must(db.Do(ctxb, "FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end)").Err())
+	rig.Must(t, db.MSet(ctxb, "k", "old", "rs:1.1:user:1", "old", topology.MarkerName, "1 1:handed").Err())
+	rig.Must(t, db.Do(ctxb, "FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end)").Err())
 	other := f.db["c2"].Conn()
 	defer other.Close()
-	f.must(other.Select(ctxb, 1).Err())
-	f.must(other.Set(ctxb, "elsewhere", "stays", 0).Err())
+	rig.Must(t, other.Select(ctxb, 1).Err())
+	rig.Must(t, other.Set(ctxb, "elsewhere", "stays", 0).Err())
 	if n, err := c.Empty(ctxb, "c2"); n != 2 || err != nil {
 		t.Errorf("a server with two keys has %d: %v", n, err)
 	}
@@ -77,11 +78,11 @@ func TestALatePrepareEmptiesNothing(t *testing.T) {
 	}
 	wg.Wait()
 	db := f.db["c2"]
-	f.must(db.Set(ctxb, "k", "in use", 0).Err())
+	rig.Must(t, db.Set(ctxb, "k", "in use", 0).Err())
 	if _, err := c.Prepare(ctxb, "c2", epoch); err != nil {
 		t.Errorf("the same again: %v", err)
 	}
-	f.must(db.Set(ctxb, topology.MarkerName, epoch+5, 0).Err())
+	rig.Must(t, db.Set(ctxb, topology.MarkerName, epoch+5, 0).Err())
 	var newer *NewerError
 	if _, err := c.Prepare(ctxb, "c2", epoch+1); !errors.Is(err, errStale) || !errors.As(err, &newer) || newer.Epoch != epoch+5 {
 		t.Errorf("of an earlier topology: %v", err)
@@ -94,13 +95,13 @@ func TestALatePrepareEmptiesNothing(t *testing.T) {
 	}
 	// A new process is emptied whatever it says of itself, as it may have come back with it from its disk.
 	ready := db.Get(ctxb, readyName).Val()
-	f.must(f.servers["c2"].Restart(ctxb))
-	f.must(db.MSet(ctxb, "k", "old", readyName, ready, topology.MarkerName, epoch+6).Err())
+	rig.Must(t, f.servers["c2"].Restart(ctxb))
+	rig.Must(t, db.MSet(ctxb, "k", "old", readyName, ready, topology.MarkerName, epoch+6).Err())
 	if runID, err := c.Prepare(ctxb, "c2", epoch+6); err != nil || runID != f.runID("c2") || db.Exists(ctxb, "k").Val() != 0 {
 		t.Errorf("another process: %q, %v", runID, err)
 	}
 	var unreachable *cache.ServerError
-	f.must(f.servers["c2"].Kill())
+	rig.Must(t, f.servers["c2"].Kill())
 	if _, err := c.Prepare(ctxb, "c2", epoch+7); !errors.As(err, &unreachable) || unreachable.Server != "c2" {
 		t.Errorf("a dead server: %v", err)
 	}
@@ -118,7 +119,7 @@ func TestAServerInUseByALaterTopologyIsNotEmptied(t *testing.T) {
 	c := f.carrier(testConfig(), nil)
 	f.returning()
 	epoch := f.current().Epoch
-	f.must(f.db["c2"].MSet(ctxb, "k", "in use", readyName, readyText(1, f.runID("c2"))).Err())
+	rig.Must(t, f.db["c2"].MSet(ctxb, "k", "in use", readyName, readyText(1, f.runID("c2"))).Err())
 	user := f.caller("c2", topology.Caller{Sidecar: "user", Epoch: epoch + 1})
 	if _, err := c.Prepare(ctxb, "c2", epoch); !errors.Is(err, errStale) {
 		t.Errorf("it was made ready: %v", err)
@@ -131,9 +132,9 @@ func TestAServerInUseByALaterTopologyIsNotEmptied(t *testing.T) {
 // restartWithData restarts a server from a snapshot of all that it has.
 func (f *fleet) restartWithData(name string) {
 	f.t.Helper()
-	f.must(f.db[name].Save(ctxb).Err())
-	f.must(f.servers[name].Restart(ctxb))
-	within(f.t, "it has loaded its data", func() bool { return f.db[name].DBSize(ctxb).Val() > 0 })
+	rig.Must(f.t, f.db[name].Save(ctxb).Err())
+	rig.Must(f.t, f.servers[name].Restart(ctxb))
+	rig.Await(f.t, "it has loaded its data", func() bool { return f.db[name].DBSize(ctxb).Val() > 0 })
 }
 
 // keeping returns a carrier for which all servers keep their plain keys.
@@ -147,14 +148,14 @@ func (f *fleet) keeping() *Carrier {
 func TestAServerThatRestartsTwiceInOneEpochIsAdmitted(t *testing.T) {
 	f := newFleet(t, 2, 2)
 	c, db, epoch := f.keeping(), f.db["c2"], f.current().Epoch
-	f.must(c.Mark(ctxb, "c2"))
-	f.must(db.Set(ctxb, "k", "kept", 0).Err())
+	rig.Must(t, c.Mark(ctxb, "c2"))
+	rig.Must(t, db.Set(ctxb, "k", "kept", 0).Err())
 	f.restartWithData("c2")
 	first, err := c.Admit(ctxb, "c2", epoch, NoOrder)
-	f.must(err)
+	rig.Must(t, err)
 	f.restartWithData("c2")
 	second, err := c.Admit(ctxb, "c2", epoch, NoOrder)
-	f.must(err)
+	rig.Must(t, err)
 
 	next := f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": first}))
 	if p, err := c.Admit(ctxb, "c2", next.Epoch, NoOrder); err != nil || p.RunID != second.RunID {
@@ -169,8 +170,8 @@ func TestAServerThatRestartsTwiceInOneEpochIsAdmitted(t *testing.T) {
 func TestAProcessThatWasReplacedAtOnceIsRejected(t *testing.T) {
 	f := newFleet(t, 2, 2)
 	c := f.keeping()
-	f.must(c.Mark(ctxb, "c2"))
-	f.must(f.db["c2"].Set(ctxb, "k", "old", 0).Err())
+	rig.Must(t, c.Mark(ctxb, "c2"))
+	rig.Must(t, f.db["c2"].Set(ctxb, "k", "old", 0).Err())
 	next := f.publish(topology.Readmit(f.current(), map[string]topology.Process{"c2": {RunID: "another"}}))
 	_, err := c.Admit(ctxb, "c2", next.Epoch, NoOrder)
 	if !IsLasting(err) || !strings.Contains(err.Error(), "was replaced") {

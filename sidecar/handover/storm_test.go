@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -36,7 +37,7 @@ func (l *loop) say(server string) {
 	for since := range l.held[server] {
 		caller.Held = append(caller.Held, since)
 	}
-	l.f.must(l.conns[server].ClientSetName(ctxb, caller.Name()).Err())
+	rig.Must(l.f.t, l.conns[server].ClientSetName(ctxb, caller.Name()).Err())
 }
 
 // adopt takes over a newer topology, and notes what is held.
@@ -93,7 +94,7 @@ func (l *loop) send(key string) *redis.Conn {
 		return nil
 	}
 	m, _, err := readMarker(ctxb, from)
-	l.f.must(err)
+	rig.Must(l.f.t, err)
 	switch m.Steps[h.Since] {
 	case topology.Open:
 		return from
@@ -105,7 +106,7 @@ func (l *loop) send(key string) *redis.Conn {
 		return nil
 	}
 	if from.Exists(ctxb, key).Val() == 0 {
-		l.f.must(to.Unlink(ctxb, topology.CarryPrefix+key).Err())
+		rig.Must(l.f.t, to.Unlink(ctxb, topology.CarryPrefix+key).Err())
 		return to
 	}
 	if err := l.carrier.Carry(ctxb, *h, owner, []byte(key)); err != nil {
@@ -190,7 +191,7 @@ func TestNoWriteIsLostInAStorm(t *testing.T) {
 		func() { f.publish(topology.WeighCache(f.current(), "c3", 1)) },
 	} {
 		change()
-		within(t, "all is carried", func() bool {
+		rig.Await(t, "all is carried", func() bool {
 			for _, p := range carriers[0].Progress() {
 				if !p.Done || p.Since != f.current().Epoch {
 					return false
@@ -200,6 +201,7 @@ func TestNoWriteIsLostInAStorm(t *testing.T) {
 		})
 		f.publish(topology.Finish(f.current(), f.current().Handovers, true))
 	}
+	rig.Await(t, "enough commands were sent", func() bool { return commands.Load() >= 500 || t.Failed() })
 	stop()
 	wg.Wait()
 	var carried float64
@@ -217,7 +219,7 @@ func TestNoWriteIsLostInAStorm(t *testing.T) {
 		carried += counted(c.metrics.carried)
 	}
 	t.Logf("%d rounds of commands, %v keys carried", commands.Load(), carried)
-	if commands.Load() < 500 || carried < 200 {
+	if carried < 200 {
 		t.Error("too little happened")
 	}
 }

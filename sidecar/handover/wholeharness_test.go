@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -30,7 +31,7 @@ func newWholeFleet(t testing.TB, databases []int, args ...string) *fleet {
 func (f *fleet) in(server string, db int) *redis.Client {
 	client := redis.NewClient(&redis.Options{
 		Addr: f.servers[server].Addr(), DB: db, Protocol: 2, MaxRetries: -1, DisableIdentity: true,
-		ReadTimeout: patience,
+		ReadTimeout: rig.Limit,
 	})
 	f.t.Cleanup(func() { client.Close() })
 	return client
@@ -68,7 +69,7 @@ func (f *fleet) contents(client *redis.Client) map[string]string {
 		value := client.Dump(ctxb, key).Val()
 		if client.Type(ctxb, key).Val() == "stream" { // whose payload has the consumers' times
 			s, err := client.XInfoStreamFull(ctxb, key, 0).Result()
-			f.must(err)
+			rig.Must(f.t, err)
 			value = fmt.Sprint(s.LastGeneratedID, s.Entries)
 			for _, g := range s.Groups {
 				value += fmt.Sprint(g.Name, g.LastDeliveredID, g.Pending)
@@ -120,7 +121,7 @@ func (f *fleet) concluder(cfg Config) *concluder {
 // ended returns the outcomes so far, once the topology has no hand-over.
 func (f *fleet) ended(c *concluder) []topology.Outcome {
 	f.t.Helper()
-	within(f.t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
+	rig.Await(f.t, "the hand-overs end", func() bool { return len(f.current().Handovers) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.outcomes)
@@ -130,12 +131,12 @@ func (f *fleet) ended(c *concluder) []topology.Outcome {
 // driver takes the last changes when the test calls goOn.
 func (f *fleet) pausedMove(db int, cfg Config) (c *concluder, goOn func()) {
 	f.t.Helper()
-	cfg.HearPatience, cfg.HoldPatience = patience, patience
+	cfg.HearPatience, cfg.HoldPatience = rig.Limit, rig.Limit
 	slow := f.caller("c1", topology.Caller{Sidecar: "slow", Epoch: f.current().Epoch + 1})
 	h := f.publish(f.current().MoveDatabase(db, "c2")).Handovers[0]
 	c = f.concluder(cfg)
-	within(f.t, "commands are held", func() bool { return f.step(h) == topology.Held })
-	return c, func() { f.must(slow.conn.ClientSetName(ctxb, "gone").Err()) }
+	rig.Await(f.t, "commands are held", func() bool { return f.step(h) == topology.Held })
+	return c, func() { rig.Must(f.t, slow.conn.ClientSetName(ctxb, "gone").Err()) }
 }
 
 func wantStop(t testing.TB, err error, words string) {

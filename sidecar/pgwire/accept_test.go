@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -104,11 +105,9 @@ func TestAdmission(t *testing.T) {
 	<-s.Ready()
 	awaitClients := func(n int64) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); s.clients.Load() != n || s.surplus.Load() != 0; time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("%d clients and %d surplus connections, want %d and 0", s.clients.Load(), s.surplus.Load(), n)
-			}
-		}
+		rig.Await(t, fmt.Sprint(n, " clients and no surplus connection"), func() bool {
+			return s.clients.Load() == n && s.surplus.Load() == 0
+		})
 	}
 	refused := func(password, database, code string) {
 		t.Helper()

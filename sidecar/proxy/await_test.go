@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -125,8 +126,8 @@ func TestConnectionsWaitForTheNewerTopology(t *testing.T) {
 			}
 			waits := m.dial()
 			waits.send("BRPOP "+tag+"q 30", "PING")
-			eventually(t, "all wait", func() bool { return m.waitsForConnections() == len(all)+1 })
-			eventually(t, "the newer epoch is told", func() bool { return m.epochs.Load() == next.Epoch })
+			rig.Await(t, "all wait", func() bool { return m.waitsForConnections() == len(all)+1 })
+			rig.Await(t, "the newer epoch is told", func() bool { return m.epochs.Load() == next.Epoch })
 			m.direct[0].want("EXISTS "+tag+"a "+tag+"e "+tag+"t "+tag+"m", ":0\r\n")
 			m.follow(next, nil)
 			if len(next.Handovers) > 0 {
@@ -168,7 +169,7 @@ func TestWhatWaitsForAConnectionGoesWhereItsKeysAre(t *testing.T) {
 	gets.send("GET "+tag+"s", "SET "+tag+"s new")
 	// A handshake still under way could read the marker before the next step and be answered after the new topology.
 	// A driver rules that out by its roll call, which this test leaves out.
-	eventually(t, "all wait for the newer topology", func() bool { return m.waitsForTopology() == 3 })
+	rig.Await(t, "all wait for the newer topology", func() bool { return m.waitsForTopology() == 3 })
 	// By the time that the sidecar hears of the change, all has been handed over.
 	m.h = next.Handovers[0]
 	marker := topology.Marker{Epoch: next.Epoch, Steps: map[uint64]topology.Step{m.h.Since: topology.Handed}}
@@ -196,14 +197,14 @@ func TestAClientLeavesWhileItWaitsForAConnection(t *testing.T) {
 		wires[i] = m.dial()
 		wires[i].send(command)
 	}
-	eventually(t, "all wait", func() bool { return m.waitsForConnections() == len(commands) })
+	rig.Await(t, "all wait", func() bool { return m.waitsForConnections() == len(commands) })
 	for _, w := range wires {
 		_ = w.conn.Close() // what a client does that has crashed
 	}
-	eventually(t, "they are forgotten", func() bool { return m.waitsForConnections() == 0 })
+	rig.Await(t, "they are forgotten", func() bool { return m.waitsForConnections() == 0 })
 	m.follow(next, nil)
 	m.dial().want("EXISTS "+key, ":0\r\n")
-	eventually(t, "no connection for single clients is left", func() bool { return m.server.privates.Load() == 0 })
+	rig.Await(t, "no connection for single clients is left", func() bool { return m.server.privates.Load() == 0 })
 }
 
 // A connection that is in use goes on when its server says, in reply to a question, that there is a newer ring.
@@ -223,7 +224,7 @@ func TestAConnectionInUseOutlivesANewerEpoch(t *testing.T) {
 		content.Epoch = 9
 		return topology.New(content)
 	})
-	eventually(t, "it is heard of", func() bool { return m.epochs.Load() == next.Epoch })
+	rig.Await(t, "it is heard of", func() bool { return m.epochs.Load() == next.Epoch })
 	w.want("RPUSH "+key+" b", ":2\r\n")
 	for line := range strings.Lines(id) {
 		if was, _, _ := strings.Cut(line, " "); strings.Contains(line, "name=ringside:") && !strings.Contains(m.direct[0].do("CLIENT LIST"), was+" ") {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -150,21 +151,15 @@ func BenchmarkRequest(b *testing.B) {
 // The promise that the benchmark shows, as a test: in the steady state a request on these paths allocates nothing. Nor does a slow one, as all are
 // when the machine is overloaded: here each counts as slow, so that the result does not depend on what else runs.
 func TestNoAllocationPerRequest(t *testing.T) {
+	rig.Slow(t)
 	eachPath(t, time.Nanosecond, func(p benchPath, addr string) {
 		for _, depth := range []int{1, 64} {
 			round := p.client(t, addr, depth)
-			for range 200 / depth {
+			for range max(200/depth, 20) {
 				round()
 			}
 			// A garbage collection or a timer may cost a few in all, and more of them the longer a busy machine takes; one per request would be far more, always.
-			per := 1.0
-			for chance := range 20 {
-				if per <= 0.05 {
-					break
-				}
-				time.Sleep(time.Duration(chance) * 20 * time.Millisecond) // others may have the machine just now
-				per = testing.AllocsPerRun(max(64/depth, 20), round) / float64(depth)
-			}
+			per := testing.AllocsPerRun(64, round) / float64(depth)
 			if per > 0.05 {
 				t.Errorf("%s, %d at a time: %.2f allocations per request", p.name, depth, per)
 			}

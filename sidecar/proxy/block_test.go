@@ -44,14 +44,13 @@ func TestBlockingCommandsAnswerAsOneRedis(t *testing.T) {
 func (b *bench) waits(server, n int) {
 	b.t.Helper()
 	w := dial(b.t, b.caches[server].Addr())
-	b.eventually(fmt.Sprintf("%d wait at server %d", n, server), func() bool {
+	rig.Await(b.t, fmt.Sprintf("%d wait at server %d", n, server), func() bool {
 		return strings.Contains(w.do("INFO clients"), fmt.Sprintf("blocked_clients:%d\r\n", n))
 	})
 }
 
 // TestBlockedClientKeepsItsOrder: what comes before is over, what comes behind has not begun, others go on.
 func TestBlockedClientKeepsItsOrder(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ReplyTimeout = 5 * time.Second })
 	w, other := b.dial(), b.dial()
@@ -93,7 +92,7 @@ func TestClientLeavesWhileBlocked(t *testing.T) {
 			b.waits(0, 0)
 			other.want("RPUSH l x", ":1\r\n")
 			other.want("LPOP l", bulk("x"))
-			eventually(t, "its own connection is closed", func() bool { return b.server.privates.Load() == 0 })
+			rig.Await(t, "its own connection is closed", func() bool { return b.server.privates.Load() == 0 })
 		})
 	}
 }

@@ -224,15 +224,10 @@ func TestClientUnblock(t *testing.T) {
 		for range 2 { // on both loops
 			waiting := b.dial()
 			id := idOf(t, waiting)
-			waiting.send("BLPOP nothing 0")
-			for try := 0; ; try++ {
-				if got := w.do("CLIENT UNBLOCK " + id + mode); got == ":1\r\n" {
-					break
-				} else if got != ":0\r\n" || try > 500 {
-					t.Fatalf("CLIENT UNBLOCK%s: %q", mode, got)
-				}
-				time.Sleep(5 * time.Millisecond)
-			}
+			b.waits(0, 0)
+			waiting.send("BLPOP " + b.keyOn("c1", 0) + " 0")
+			b.waits(0, 1)
+			w.want("CLIENT UNBLOCK "+id+mode, ":1\r\n")
 			if got := waiting.reply(); got != want {
 				t.Errorf("unblocked%s: %q, want %q", mode, got, want)
 			}
@@ -247,33 +242,30 @@ func TestClientUnblock(t *testing.T) {
 func TestSlowlogAndLatency(t *testing.T) {
 	b := start(t, 1, func(c *Config) { c.SlowFrom = 100 * time.Millisecond })
 	w := b.dial()
+	// On a busy machine any command may be slow, so the threshold holds only for those that the test times.
+	swapThreshold := func(next time.Duration) time.Duration {
+		return onLoops(b.server, func(w *worker) (was time.Duration) {
+			was, w.stats.slowFrom = w.stats.slowFrom, next
+			return was
+		})[0]
+	}
+	configured := swapThreshold(time.Hour)
+	if configured != 100*time.Millisecond {
+		t.Fatalf("the loops' threshold is %v", configured)
+	}
+	timed := func(command string) {
+		swapThreshold(configured)
+		w.do(command)
+		swapThreshold(time.Hour)
+	}
 	w.do("HELLO 2 SETNAME slow")
 	w.do("GET a")
-	// On a machine that is very busy other commands are slow too: then it is looked at again.
-	for try := 1; !slowlogAndLatency(t, b, w); try++ {
-		if try == 20 {
-			t.Fatalf("%d times commands were slow that should not be: %s", try, w.do("SLOWLOG GET -1"))
-		}
-	}
-	w.want("SLOWLOG RESET", "+OK\r\n")
-	w.want("SLOWLOG GET", "*0\r\n")
-	w.want("SLOWLOG GET -2", "-ERR count should be greater than or equal to -1\r\n")
-	w.want("SLOWLOG GET x", "-ERR count should be greater than or equal to -1\r\n")
-}
-
-// slowlogAndLatency is done unless other commands than those that it makes slow were slow.
-func slowlogAndLatency(t *testing.T, b *bench, w *wire) (done bool) {
-	t.Helper()
-	w.want("SLOWLOG RESET", "+OK\r\n")
-	w.want("LATENCY RESET", w.do("LATENCY RESET"))
+	w.want("LATENCY RESET", ":0\r\n")
 	for range 3 {
-		w.do("EVAL 'local t=redis.call(\"TIME\") local from=t[1]*1000000+t[2] repeat t=redis.call(\"TIME\") until t[1]*1000000+t[2]-from>120000 return 1' 1 a")
+		timed("EVAL 'local t=redis.call(\"TIME\") local from=t[1]*1000000+t[2] repeat t=redis.call(\"TIME\") until t[1]*1000000+t[2]-from>120000 return 1' 1 a")
 	}
 	all := w.do("SLOWLOG GET -1")
 	v, _, err := resp.Decode([]byte(all))
-	if err == nil && len(v.Elems) > strings.Count(all, bulk("EVAL")) {
-		return false
-	}
 	if err != nil || len(v.Elems) != 3 || len(v.Elems[0].Elems) != 6 {
 		t.Fatalf("SLOWLOG GET -1: %+v, %v", v, err)
 	}
@@ -303,16 +295,18 @@ func slowlogAndLatency(t *testing.T, b *bench, w *wire) (done bool) {
 	b.rows.mu.Lock()
 	b.rows.read = func(string) *Row { time.Sleep(120 * time.Millisecond); return nil }
 	b.rows.mu.Unlock()
-	w.do("GET user:77")
+	timed("GET user:77")
 	if got := w.do("SLOWLOG GET 1"); !strings.Contains(got, bulk("GET")+bulk("user:77")) {
 		t.Errorf("a slow row: %q", got)
 	}
-	w.send("BLPOP nothing 0.2") // waiting for data is not slow
-	w.reply()
+	timed("BLPOP nothing 0.2") // waiting for data is not slow
 	if all = w.do("SLOWLOG GET -1"); strings.Contains(all, bulk("BLPOP")) {
 		t.Errorf("waiting for data counts as slow: %q", all)
 	}
-	return true
+	w.want("SLOWLOG RESET", "+OK\r\n")
+	w.want("SLOWLOG GET", "*0\r\n")
+	w.want("SLOWLOG GET -2", "-ERR count should be greater than or equal to -1\r\n")
+	w.want("SLOWLOG GET x", "-ERR count should be greater than or equal to -1\r\n")
 }
 
 func TestWhatIsNotOffered(t *testing.T) {

@@ -3,6 +3,8 @@ package proxy
 import (
 	"slices"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 func TestSubscriptionsTakeEffectBeforeEarlierOnesAreConfirmed(t *testing.T) {
@@ -17,7 +19,7 @@ func TestSubscriptionsTakeEffectBeforeEarlierOnesAreConfirmed(t *testing.T) {
 	}
 
 	w.send("SUBSCRIBE a", "SUBSCRIBE b", "UNSUBSCRIBE a", "SUBSCRIBE c", "UNSUBSCRIBE c", "SUBSCRIBE c d", "PING")
-	m.eventually("counted", func() bool { return publisher.do("PUBLISH d 0") == ":1\r\n" })
+	rig.Await(t, "counted", func() bool { return publisher.do("PUBLISH d 0") == ":1\r\n" })
 	publisher.wantAll("PUBLISH c 1", ":1\r\n", "PUBLISH a 2", ":0\r\n", "PUBLISH b 3", ":1\r\n",
 		"PUBLISH old 4", ":1\r\n")
 	leaver.send("UNSUBSCRIBE gone", "GET key") // GET is no command for a subscriber

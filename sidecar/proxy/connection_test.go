@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -310,12 +311,8 @@ func TestClientsGoneWhileOthersAnswer(t *testing.T) {
 	other.want("PING", "+PONG\r\n")
 	close(release)
 	other.want("GET user:5", bulk(`{"a":1}`))
-	deadline := time.Now().Add(time.Minute)
-	for b.server.clients.Load() > 1 || b.server.rowOps.Load() > 0 {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d clients and %d operations are left", b.server.clients.Load(), b.server.rowOps.Load())
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	rig.Await(t, "nothing is left of those clients", func() bool {
+		return b.server.clients.Load() <= 1 && b.server.rowOps.Load() == 0
+	})
 	other.want("GET user:6", bulk(`{"a":1}`))
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -238,7 +239,7 @@ func TestDatabase0IsWholeOnceAllKeysAreHandedOver(t *testing.T) {
 	m.follow(m.holder.Current().MoveDatabase(0, "c1"))
 	w.want("MSETNX a 1 b 2", refusalOf(errCrossSlot))
 	m.handOver()
-	eventually(t, "the database is whole", func() bool { return w.do("MSETNX a 1 b 2") == ":1\r\n" })
+	rig.Await(t, "the database is whole", func() bool { return w.do("MSETNX a 1 b 2") == ":1\r\n" })
 }
 
 // While a database's hand-over is held, no command of any kind reaches it. Then all go to the new server.
@@ -269,7 +270,7 @@ func TestAMovingDatabaseIsHeld(t *testing.T) {
 				}
 				held = append(held, w)
 			}
-			eventually(t, "all commands wait", func() bool {
+			rig.Await(t, "all commands wait", func() bool {
 				waiting := 0
 				for _, n := range onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }) {
 					waiting += n
@@ -375,7 +376,7 @@ func TestABlockingCommandFindsItsConnectionOpen(t *testing.T) {
 	m := withDatabases(t, map[int]string{1: "c1"})
 	direct := m.direct[0]
 	w := m.in(1)
-	eventually(t, "the spare connection is open", func() bool {
+	rig.Await(t, "the spare connection is open", func() bool {
 		return slices.Contains(onLoops(m.server, func(w *worker) bool {
 			to, _ := w.wholeRoute(1)
 			u := w.upstreams[w.spareKey(to, 2)]
@@ -384,7 +385,7 @@ func TestABlockingCommandFindsItsConnectionOpen(t *testing.T) {
 	})
 	direct.want("CONFIG SET maxclients 1", replyOK) // no other can be opened
 	w.send("BLPOP q 0")
-	eventually(t, "it waits", func() bool { return strings.Contains(direct.do("INFO clients"), "blocked_clients:1") })
+	rig.Await(t, "it waits", func() bool { return strings.Contains(direct.do("INFO clients"), "blocked_clients:1") })
 	direct.wantAll("SELECT 1", replyOK, "RPUSH q job", ":1\r\n")
 	if got, want := w.reply(), "*2\r\n"+bulk("q")+bulk("job"); got != want {
 		t.Errorf("%q, want %q", got, want)

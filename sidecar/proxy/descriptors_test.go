@@ -3,6 +3,8 @@ package proxy
 import (
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 func TestClientsThatFit(t *testing.T) {
@@ -50,7 +52,7 @@ func TestPrivateConnectionsShareTheBudget(t *testing.T) {
 		t.Errorf("a ninth descriptor for a client: %q", got)
 	}
 	clients[0].want("RESET", "+RESET\r\n")
-	eventually(t, "a private connection is closed", func() bool { return b.server.privates.Load() == 2 })
+	rig.Await(t, "a private connection is closed", func() bool { return b.server.privates.Load() == 2 })
 	b.dial().want("PING", "+PONG\r\n")
 }
 

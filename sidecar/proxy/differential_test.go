@@ -49,6 +49,9 @@ func TestRandomCommandsAnswerAsOneRedis(t *testing.T) {
 			for _, proto := range []int{2, 3} {
 				for _, seed := range database.seeds {
 					t.Run(fmt.Sprintf("RESP%d seed %d", proto, seed), func(t *testing.T) {
+						if seed > 1 || database.whole && (proto == 3) != (database.number == 0) {
+							rig.Soak(t)
+						}
 						rng := rand.New(rand.NewPCG(seed, uint64(proto+database.number)))
 						g := &generator{rng: rng, space: fmt.Sprintf("%d.%d", proto, seed), whole: database.whole}
 						ours, theirs := connect(t, proto)

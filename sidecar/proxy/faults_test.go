@@ -20,7 +20,7 @@ func (b *bench) keyOn(server string, n int) string {
 	b.t.Helper()
 	for i := range 100000 {
 		key := fmt.Sprintf("key:%d", i)
-		l, err := b.holder.Current().Locate(testKeyspaces(b.t), []byte(key))
+		l, err := b.holder.Current().Locate(b.server.deps.Keyspaces, []byte(key))
 		if err != nil {
 			b.t.Fatal(err)
 		}
@@ -97,17 +97,8 @@ func TestPausedServerDelaysNobodyElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, each := range []*wire{w, behind} { // on different loops, whose pauses end at different times
-		deadline := time.Now().Add(time.Minute)
-		for {
-			got := each.do("SET " + stuck + " again")
-			if got == "+OK\r\n" {
-				break
-			}
-			if !strings.HasPrefix(got, "-CACHEDOWN c1 ") || time.Now().After(deadline) {
-				t.Fatalf("%q", got)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+		each.awaitServer(stuck)
+		each.want("SET "+stuck+" again", replyOK)
 	}
 	for range 20 {
 		w.want("GET "+stuck, bulk("again"))
@@ -126,6 +117,7 @@ func before(t *testing.T, change func(*Config), addrs ...string) *bench {
 
 // A server that closes every connection is asked again after pauses that grow, and used again when it behaves.
 func TestReconnectBacksOff(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	var bad atomic.Bool
 	var attempts atomic.Int64
@@ -153,13 +145,8 @@ func TestReconnectBacksOff(t *testing.T) {
 		t.Errorf("%d attempts to connect within %v, want some that become fewer", n, took)
 	}
 	bad.Store(false)
-	deadline := time.Now().Add(time.Minute)
-	for w.do("SET k v") != "+OK\r\n" {
-		if time.Now().After(deadline) {
-			t.Fatal("the server is not used again")
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	w.awaitServer("k")
+	w.want("SET k v", replyOK)
 }
 
 // A server that closes connections because they are idle is not down.
@@ -170,17 +157,12 @@ func TestLostIdleConnectionCostsNoError(t *testing.T) {
 	for i := range 10 {
 		w.want(fmt.Sprintf("SET k %d", i), "+OK\r\n")
 		s.cut()
-		deadline := time.Now().Add(time.Minute)
-		for b.server.gather().upstreams > 0 {
-			if time.Now().After(deadline) {
-				t.Fatal("the loss was not noticed")
-			}
-			time.Sleep(time.Millisecond)
-		}
+		rig.Await(t, "the loss is noticed", func() bool { return b.server.gather().upstreams == 0 })
 	}
 }
 
 func TestUpstreamsThatMisbehave(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel() // it waits
 	var answer atomic.Value
 	answer.Store("")
@@ -230,14 +212,19 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 			t.Errorf("%q: PING %q", c.answer, got)
 		}
 		answer.Store("+fine\r\n")
-		deadline := time.Now().Add(time.Minute)
-		for w.do("GET "+good) != "+fine\r\n" {
-			if time.Now().After(deadline) {
-				t.Fatalf("%q: the server is not used again", c.answer)
-			}
-			time.Sleep(5 * time.Millisecond)
-		}
+		w.await("GET "+good, "+fine\r\n")
 	}
+}
+
+// getByName reads a key from a server at localhost. That name may also have an IPv6 address, where the test has started
+// no server: the proxy then reports the failed dial, and takes the next address after a pause.
+func getByName(w *wire) (reply string) {
+	w.t.Helper()
+	rig.Await(w.t, "the IPv4 address is used", func() bool {
+		reply = w.do("GET k")
+		return !strings.Contains(reply, "[::1]")
+	})
+	return reply
 }
 
 func TestUpstreamByNameAndPassword(t *testing.T) {
@@ -263,12 +250,7 @@ func TestUpstreamByNameAndPassword(t *testing.T) {
 			if proto == "3" && want[0] == '$' {
 				want = "_\r\n"
 			}
-			// A name may have an address that is tried in vain first.
-			got := w.do("GET k")
-			for deadline := time.Now().Add(time.Minute); strings.Contains(got, "refused:") == false && got[0] == '-' && time.Now().Before(deadline); {
-				time.Sleep(5 * time.Millisecond)
-				got = w.do("GET k")
-			}
+			got := getByName(w)
 			if !strings.HasPrefix(got, want) {
 				t.Errorf("%+v, RESP%s: %q, want %q", c.credentials, proto, got, want)
 			}
@@ -315,7 +297,7 @@ func TestGarbageDisturbsNobodyElse(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				default:
+				case <-time.After(rig.Size(5*time.Millisecond, 0)):
 				}
 				c, err := net.Dial("tcp", b.addr)
 				if err != nil {
@@ -336,7 +318,8 @@ func TestGarbageDisturbsNobodyElse(t *testing.T) {
 		})
 	}
 	w := b.dial()
-	for i := range 300 {
+	for i := range rig.Size(30, 300) {
+		time.Sleep(time.Millisecond)
 		w.want(fmt.Sprintf("SET own:%d v%d", i%50, i), "+OK\r\n")
 		w.want(fmt.Sprintf("GET own:%d", i%50), bulk(fmt.Sprintf("v%d", i)))
 	}
@@ -378,19 +361,11 @@ func TestTopologyChangesUnderAJoin(t *testing.T) {
 	if got := w.reply(); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	deadline := time.Now().Add(time.Minute)
-	for {
+	rig.Await(t, "the server that has left has no connection", func() bool {
 		s1.mu.Lock()
-		n := len(s1.conns)
-		s1.mu.Unlock()
-		if n == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d connections to the server that has left", n)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+		defer s1.mu.Unlock()
+		return len(s1.conns) == 0
+	})
 	w.want("MGET "+k1+" x", "*2\r\n"+bulk("value of "+k1)+bulk("value of x"))
 }
 

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"ringside/resp"
 )
@@ -113,11 +112,7 @@ func TestPartsOfAnMGETThatFail(t *testing.T) {
 		}
 		m.answer.Store(whole)
 		m.rest.Store("+up\r\n")
-		for until := time.Now().Add(30 * time.Second); other.do("GET "+m.first[0]) != "+up\r\n"; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(until) {
-				t.Fatalf("%q: the server is not used again", c.answer)
-			}
-		}
+		other.await("GET "+m.first[0], "+up\r\n")
 		w.want(m.command(), "*5\r\n"+bulk("x")+bulk("x")+bulk("two")+bulk("x")+bulk("x"))
 		<-m.asked
 	}

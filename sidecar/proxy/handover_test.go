@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -78,7 +79,7 @@ func TestTheFormerOwnerIsReachedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := m.dial()
-	eventually(t, "it is gone", func() bool { return strings.HasPrefix(w.do("GET "+moving), "-CACHEDOWN c1 ") })
+	rig.Await(t, "it is gone", func() bool { return strings.HasPrefix(w.do("GET "+moving), "-CACHEDOWN c1 ") })
 	w.want("EXISTS "+staying, ":0\r\n")
 }
 
@@ -133,11 +134,11 @@ func TestAClientLeavesWhileItsCommandWaits(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "it waits", func() bool { return waiting() == 1 })
+	rig.Await(t, "it waits", func() bool { return waiting() == 1 })
 	_ = w.conn.Close() // what a client does that has crashed
 	// A client whose command waits is not read, so its end is noticed when the wait is over.
 	m.limitWaits(func(w *waits) { w.hold = 200 * time.Millisecond })
-	eventually(t, "it is forgotten", func() bool { return waiting() == 0 })
+	rig.Await(t, "it is forgotten", func() bool { return waiting() == 0 })
 	m.liftWaits()
 	m.step(topology.Handed)
 	m.dial().want("GET "+moving, "$-1\r\n")
@@ -170,9 +171,9 @@ func TestConnectionsSayTheirEpoch(t *testing.T) {
 		t.Errorf("%d connections have names, want at least 4", n)
 	}
 	m.drain("c1")
-	eventually(t, "all say that they have heard", func() bool { return slices.Equal(names(), []string{"ringside:2::app_1"}) })
+	rig.Await(t, "all say that they have heard", func() bool { return slices.Equal(names(), []string{"ringside:2::app_1"}) })
 	m.step(topology.Held)
-	eventually(t, "all say that they hold", func() bool { return slices.Equal(names(), []string{"ringside:2:2:app_1"}) })
+	rig.Await(t, "all say that they hold", func() bool { return slices.Equal(names(), []string{"ringside:2:2:app_1"}) })
 }
 
 // A server whose marker cannot be read is not used.
@@ -183,12 +184,12 @@ func TestABrokenMarkerIsRefused(t *testing.T) {
 	w.want("SET a 1", "+OK\r\n")
 	m.direct[0].want("SET "+topology.MarkerName+" nonsense", "+OK\r\n")
 	m.direct[0].do("CLIENT KILL TYPE normal SKIPME yes")
-	eventually(t, "the marker is looked at", func() bool {
+	rig.Await(t, "the marker is looked at", func() bool {
 		return strings.HasPrefix(w.do("GET a"), "-CACHEDOWN c1 the marker on the cache server is broken")
 	})
 	m.direct[0].want("DEL "+topology.MarkerName, ":1\r\n")
 	m.direct[0].want("LPUSH "+topology.MarkerName+" 9", ":1\r\n")
-	eventually(t, "the marker is looked at", func() bool { return strings.HasPrefix(w.do("GET a"), "-CACHEDOWN c1 GET rs:ring refused: WRONGTYPE") })
+	rig.Await(t, "the marker is looked at", func() bool { return strings.HasPrefix(w.do("GET a"), "-CACHEDOWN c1 GET rs:ring refused: WRONGTYPE") })
 }
 
 // A process that the topology does not name is asked for no plain key, whatever it has kept.
@@ -251,12 +252,12 @@ func TestLostKeysBeginAnew(t *testing.T) {
 	next, err := topology.MarkDown(m.holder.Current(), []string{"c1"})
 	m.follow(next, err)
 	w.want("GET "+other, bulk("2"))
-	eventually(t, "it begins anew", func() bool { return w.do("GET "+lost) == "$-1\r\n" })
+	rig.Await(t, "it begins anew", func() bool { return w.do("GET "+lost) == "$-1\r\n" })
 	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
 	w.want("SET "+lost+" 3", "+OK\r\n")
-	eventually(t, "there is no gate any more", func() bool {
+	rig.Await(t, "there is no gate any more", func() bool {
 		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate != nil }), true)
 	})
 }
@@ -270,10 +271,10 @@ func TestKeysLostByAnotherChangeOfTheSameEpochAreRefusedToo(t *testing.T) {
 	w := m.dial()
 	w.want("SET "+second+" 1", "+OK\r\n")
 	m.follow(topology.MarkDown(base, []string{"c4"}))
-	eventually(t, "the keys of c4 begin anew", func() bool { return w.do("GET "+first) == "$-1\r\n" })
+	rig.Await(t, "the keys of c4 begin anew", func() bool { return w.do("GET "+first) == "$-1\r\n" })
 	begun := time.Now()
 	m.follow(topology.MarkDown(base, []string{"c1", "c4"}))
-	eventually(t, "those of c1 do", func() bool { return w.do("GET "+second) == "$-1\r\n" })
+	rig.Await(t, "those of c1 do", func() bool { return w.do("GET "+second) == "$-1\r\n" })
 	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
@@ -289,7 +290,7 @@ func TestKeysLostInAHandOverAreRefusedToo(t *testing.T) {
 	m.drain("c1")
 	begun := time.Now()
 	m.follow(topology.MarkDown(m.holder.Current(), []string{"c1"}))
-	eventually(t, "it begins anew", func() bool { return w.do("GET "+key) == "$-1\r\n" })
+	rig.Await(t, "it begins anew", func() bool { return w.do("GET "+key) == "$-1\r\n" })
 	if took := time.Since(begun); took < defaultWaits().lose {
 		t.Errorf("after %v", took)
 	}
@@ -298,7 +299,8 @@ func TestKeysLostInAHandOverAreRefusedToo(t *testing.T) {
 // Clients count while all keys are handed over: nothing is lost, counted twice or refused.
 func TestNothingIsLostInAHandOver(t *testing.T) {
 	m := inMotion(t, 3, nil)
-	const clients, keys = 16, 20
+	const keys = 20
+	clients := rig.Size(4, 16)
 	stop := make(chan struct{})
 	var all sync.WaitGroup
 	counts := make([][keys]int, clients)
@@ -353,9 +355,7 @@ func TestNothingIsLostInAHandOver(t *testing.T) {
 		m.follow(next, err)
 	}
 	time.Sleep(50 * time.Millisecond)
-	for begun := time.Now(); made.Load() < 1000 && time.Since(begun) < time.Minute; {
-		time.Sleep(10 * time.Millisecond)
-	}
+	rig.Await(t, "enough requests were made", func() bool { return made.Load() >= 1000 || t.Failed() })
 	close(stop)
 	all.Wait()
 	w := m.dial()

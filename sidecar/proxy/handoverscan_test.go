@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -167,7 +168,7 @@ func TestMessagesFollowTheirChannel(t *testing.T) {
 	m.rollCall(topology.Handed)
 	publish(0)
 	m.step(topology.Handed)
-	eventually(t, "publishers go to the new owner", func() bool {
+	rig.Await(t, "publishers go to the new owner", func() bool {
 		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate.handovers[0].step != topology.Handed }), true)
 	})
 	publish(1)

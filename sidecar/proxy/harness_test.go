@@ -246,6 +246,14 @@ func onLoops[T any](s *Server, ask func(w *worker) T) []T {
 	return all
 }
 
+// setReplyTimeout changes the limit of a running proxy.
+func (b *bench) setReplyTimeout(d time.Duration) {
+	b.t.Helper()
+	cfg := *b.server.live()
+	cfg.ReplyTimeout = d
+	rig.Must(b.t, b.server.SetLimits(cfg))
+}
+
 // limitWaits changes the waits of all loops.
 func (b *bench) limitWaits(change func(*waits)) {
 	onLoops(b.server, func(w *worker) struct{} { change(&w.waits); return struct{}{} })

@@ -40,7 +40,6 @@ func (b *bench) count(name, label string) float64 {
 
 // Of all that a server allows an unused sidecar takes nothing.
 func TestUnusedUpstreamsAreClosed(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.Loops, c.UpstreamIdle = 1, 3*time.Second })
 	direct := dial(t, b.caches[0].Addr())
@@ -54,12 +53,12 @@ func TestUnusedUpstreamsAreClosed(t *testing.T) {
 		if n := b.count("upstreams", ""); n != 2 {
 			t.Errorf("round %d: %v connections, want 2", round, n)
 		}
-		eventually(t, "they are closed", func() bool { return b.count("upstreams", "") == 0 })
+		rig.Await(t, "they are closed", func() bool { return b.count("upstreams", "") == 0 })
 		if n := b.count("upstreams_idle_closed_total", ""); n != float64(2*(round+1)) {
 			t.Errorf("round %d: %v were closed", round, n)
 		}
 	}
-	eventually(t, "the server has no client of ours", func() bool { return clients() == before })
+	rig.Await(t, "the server has no client of ours", func() bool { return clients() == before })
 	if down := b.count("error_replies_total", ""); down != 0 {
 		t.Errorf("%v errors", down)
 	}
@@ -67,7 +66,6 @@ func TestUnusedUpstreamsAreClosed(t *testing.T) {
 
 // A connection that is used is kept, and so is one on which something waits.
 func TestUsedUpstreamsAreKept(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.Loops, c.UpstreamIdle = 1, 3*time.Second })
 	w, waiting, listening := b.dial(), b.dial(), b.dial()
@@ -117,7 +115,7 @@ func TestRowHitAfterIdleness(t *testing.T) {
 	for range 3 {
 		b.put("user:1", `{"id":1}`, cache.KindValue)
 		w.want("GET user:1", bulk(`{"id":1}`))
-		eventually(t, "it is closed", func() bool { return b.count("upstreams", "") == 0 })
+		rig.Await(t, "it is closed", func() bool { return b.count("upstreams", "") == 0 })
 	}
 	if n := b.rows.asked(); n != 0 {
 		t.Errorf("%d rows were asked of the shard", n)
@@ -125,7 +123,6 @@ func TestRowHitAfterIdleness(t *testing.T) {
 }
 
 func TestIdleClientsAreClosed(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 1, func(c *Config) { c.ClientIdle = 3500 * time.Millisecond })
 	silent, spoke, busy, waiting, listening := b.dial(), b.dial(), b.dial(), b.dial(), b.dial()
@@ -179,7 +176,7 @@ func TestIdleClientGetsWhatItIsOwed(t *testing.T) {
 	}
 	const n = 10
 	w.write(strings.Repeat(string(resp.AppendCommandString(nil, "GET", "big")), n))
-	eventually(t, "it counts as idle", func() bool { return b.count("clients_idle_closed_total", "") == 1 })
+	rig.Await(t, "it counts as idle", func() bool { return b.count("clients_idle_closed_total", "") == 1 })
 	for i := range n {
 		if got := w.reply(); got != bulk(value) {
 			t.Fatalf("reply %d: %d bytes", i, len(got))

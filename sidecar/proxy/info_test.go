@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/fleetinfo"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -57,15 +58,12 @@ func numberIn(t testing.TB, fields fleetinfo.Fields, name string) int {
 // awaitField waits until a field of INFO has the value.
 func awaitField(w *wire, name, value string) {
 	w.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		got := infoOf(w, "")[name]
-		if got == value {
-			return
+	rig.Eventually(w.t, func() error {
+		if got := infoOf(w, "")[name]; got != value {
+			return fmt.Errorf("%s is %q, want %q", name, got, value)
 		}
-		if time.Now().After(deadline) {
-			w.t.Fatalf("%s stays %q, want %q", name, got, value)
-		}
-	}
+		return nil
+	})
 }
 
 func TestInfoSelectsSections(t *testing.T) {
@@ -234,12 +232,9 @@ func TestRatesAreOfTheLastSeconds(t *testing.T) {
 	if got.commandRate != 150 {
 		t.Errorf("%v commands a second, want 150", got.commandRate)
 	}
-	for deadline := time.Now().Add(time.Minute); b.server.gatherActivity().commandRate > 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("an idle sidecar's rate does not go back to 0")
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	rig.Await(t, "an idle sidecar's rate is 0", func() bool {
+		return b.server.gatherActivity().commandRate == 0
+	})
 }
 
 func TestErrorCodesAreBounded(t *testing.T) {
@@ -287,18 +282,14 @@ var withoutFleet = map[string]string{
 func TestInfoWithoutOneServer(t *testing.T) {
 	t.Parallel()
 	// With this ReplyTimeout a reply that waited for the silent server would never come.
-	b := start(t, 2, func(c *Config) { c.ConnectTimeout, c.ReplyTimeout = 250*time.Millisecond, time.Hour })
+	b := start(t, 2, func(c *Config) { c.ConnectTimeout, c.ReplyTimeout = 1500*time.Millisecond, time.Hour })
 	first, second, w := dial(t, b.caches[0].Addr()), dial(t, b.caches[1].Addr()), b.dial()
 	first.want("SET k v", "+OK\r\n")
 	const line = "keys=1,expires=0,avg_ttl=0"
 	check := func() {
 		t.Helper()
 		awaitField(w, "cache_servers_answered", "1")
-		info := infoOf(w, "")
-		for info["cache_servers_answered"] == "0" { // on a busy machine the other one is late too
-			info = infoOf(w, "")
-		}
-		wantFields(t, info, withoutFleet)
+		wantFields(t, infoOf(w, ""), withoutFleet)
 		w.want("CONFIG GET maxmemory* port", "*2\r\n"+bulk("port")+bulk(strconv.Itoa(b.server.port())))
 	}
 	awaitField(w, "db0", line)

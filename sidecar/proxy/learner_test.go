@@ -137,7 +137,7 @@ func TestLearnedCommandsInASpreadDatabase(t *testing.T) {
 	t.Run("a blocking command holds up no other client", func(t *testing.T) {
 		id := strings.Trim(w.do("CLIENT ID"), ":\r\n")
 		w.send("TOY.BLOCK " + one + " 0")
-		eventually(t, "blocked", func() bool {
+		rig.Await(t, "blocked", func() bool {
 			return strings.Contains(direct.do("INFO clients"), "blocked_clients:1")
 		})
 		for range f.server.workers {
@@ -189,7 +189,7 @@ func TestLearnedCommandsInASpreadDatabase(t *testing.T) {
 		f.follow(topology.New(content))
 		f.drain("c1")
 		f.handOver()
-		eventually(t, "the loops have heard", func() bool {
+		rig.Await(t, "the loops have heard", func() bool {
 			heard := onLoops(f.server, func(w *worker) bool { return w.route([]byte(one)).server == 1 })
 			return !slices.Contains(heard, false)
 		})
@@ -255,7 +255,7 @@ func TestLearnedCommandsFollowTheFleet(t *testing.T) {
 	f.direct[1].want("MODULE LOAD "+f.module, replyOK)
 	f.adopt("c2", runIDAt(t, f.caches[1].Addr()))
 	w.wantPrefix("COMMAND INFO toy.get", "*1\r\n*10\r\n"+bulk("toy.get"))
-	eventually(t, "the key is served", func() bool {
+	rig.Await(t, "the key is served", func() bool {
 		got := w.do("TOY.GET " + key)
 		if strings.Contains(got, "TOY.GET") {
 			t.Fatal(got)
@@ -280,7 +280,7 @@ func TestAModuleThatIsLoadedLaterIsLearned(t *testing.T) {
 	f.direct[0].want("MODULE LOAD "+f.module, replyOK)
 	f.ageReplies()
 	w := f.dial()
-	eventually(t, "it is learned", func() bool { return w.do("TOY.GET k") == "$-1\r\n" })
+	rig.Await(t, "it is learned", func() bool { return w.do("TOY.GET k") == "$-1\r\n" })
 }
 
 func TestServersThatDisagreeOnKeys(t *testing.T) {
@@ -306,7 +306,7 @@ func TestLearnedCommandsInWholeDatabases(t *testing.T) {
 		for i, call := range []string{"TOY.BLOCK a 0", "TOY.IDLE a 0"} {
 			f.in(db).send(call)
 			blocked := fmt.Sprint("blocked_clients:", 2*db+i+1)
-			eventually(t, call, func() bool { return strings.Contains(f.direct[0].do("INFO clients"), blocked) })
+			rig.Await(t, call, func() bool { return strings.Contains(f.direct[0].do("INFO clients"), blocked) })
 			for range f.server.workers {
 				f.in(db).want("GET a", bulk("1"))
 			}
@@ -321,7 +321,7 @@ func TestLearnedCommandsInWholeDatabases(t *testing.T) {
 	f.follow(f.holder.Current().MoveDatabase(2, "c1"))
 	without.want("TOY.GET a", missingOn("TOY.GET", "c2"))
 	f.handOver()
-	eventually(t, "it has arrived", func() bool { return without.do("TOY.GET a") == "$-1\r\n" })
+	rig.Await(t, "it has arrived", func() bool { return without.do("TOY.GET a") == "$-1\r\n" })
 }
 
 func TestAMovingDatabaseOffersWhatItsDestinationHasToo(t *testing.T) {
@@ -383,7 +383,7 @@ func TestAChangedArityIsLearned(t *testing.T) {
 	busy.Store(false)
 	b.ageReplies()
 	const call = "ZRANK z a WITHSCORE"
-	eventually(t, "it is learned", func() bool { return w.do(call) == bulk(call) })
+	rig.Await(t, "it is learned", func() bool { return w.do(call) == bulk(call) })
 	w.want("ZRANK z", refusalOf(resp.WrongArity("zrank")))
 	w.wantPrefix("ZRANK user:1 a WITHSCORE", "-ERR ZRANK does not apply to user:1")
 	if c := b.server.commands.ofCall([][]byte{[]byte("zrank"), nil, nil, nil}); c == nil || c.info.Arity != -3 {

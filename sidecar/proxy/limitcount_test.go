@@ -146,7 +146,7 @@ func TestClientsHeldBack(t *testing.T) {
 	for range 10 {
 		w.send("GET k")
 	}
-	eventually(t, "it is held back", func() bool { return b.count("clients_held_back", "") == 1 })
+	rig.Await(t, "it is held back", func() bool { return b.count("clients_held_back", "") == 1 })
 	if n := b.count("upstream_waiting_requests", ""); n > 7 {
 		t.Errorf("%v requests wait for the server, want 4 and three of the handshake at most", n)
 	}
@@ -156,7 +156,7 @@ func TestClientsHeldBack(t *testing.T) {
 			t.Fatalf("%q", got)
 		}
 	}
-	eventually(t, "it is read again", func() bool { return b.count("clients_held_back", "") == 0 })
+	rig.Await(t, "it is read again", func() bool { return b.count("clients_held_back", "") == 0 })
 }
 
 func TestRowOperationsRefusedAreCounted(t *testing.T) {
@@ -168,7 +168,7 @@ func TestRowOperationsRefusedAreCounted(t *testing.T) {
 	b.rows.mu.Unlock()
 	first, second := b.dial(), b.dial()
 	first.send("GET user:1")
-	eventually(t, "it is under way", func() bool { return b.count("row_operations", "") == 1 })
+	rig.Await(t, "it is under way", func() bool { return b.count("row_operations", "") == 1 })
 	second.want("GET user:2", "-OVERLOADED too many misses and writes are under way in this sidecar\r\n")
 	second.want("EXISTS user:2 user:3", "-OVERLOADED too many misses and writes are under way in this sidecar\r\n")
 	close(release)

@@ -19,16 +19,6 @@ import (
 	"ringside/shard"
 )
 
-// eventually fails unless ok holds within ten seconds.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within a minute", what)
-		}
-	}
-}
-
 // held sums what the loops hold for their connections.
 func (b *bench) held() (sum evloop.Stats) {
 	for _, w := range b.server.workers {
@@ -59,7 +49,7 @@ func TestMaxClients(t *testing.T) {
 		w.want("PING", "+PONG\r\n")
 	}
 	_ = in[0].conn.Close() // makes room
-	eventually(t, "the slot comes back", func() bool { return b.server.clients.Load() == 2 })
+	rig.Await(t, "the slot comes back", func() bool { return b.server.clients.Load() == 2 })
 	b.dial().want("PING", "+PONG\r\n")
 	if n := b.server.refusedClients.Load(); n != 5 {
 		t.Errorf("%d clients refused, want 5", n)
@@ -96,8 +86,8 @@ func TestPipelineWithoutReading(t *testing.T) {
 	b := start(t, 2, nil)
 	w := b.dial()
 	w.want("SET big "+strings.Repeat("b", 8<<10), "+OK\r\n")
-	const n = 100_000
-	const every = 20 // each so often a large reply
+	n := rig.Size(10_000, 100_000)
+	every := rig.Size(4, 20) // each so often a large reply
 	var out []byte
 	for i := range n {
 		if i%every == 0 {
@@ -145,17 +135,18 @@ func TestOutputLimitCuts(t *testing.T) {
 	other := b.dial()
 	// At once, so that all are asked for before the first reply is there: 50 MiB, more than the kernel's buffers take.
 	w.write(strings.Repeat(string(resp.AppendCommandString(nil, "GET", "big")), 200))
-	eventually(t, "the client is cut", func() bool { return b.server.gather().cutOutput == 1 })
+	rig.Await(t, "the client is cut", func() bool { return b.server.gather().cutOutput == 1 })
 	other.want("PING", "+PONG\r\n")
-	eventually(t, "nothing is held", func() bool { return b.held().OutputBytes == 0 && b.server.clients.Load() == 1 })
+	rig.Await(t, "nothing is held", func() bool { return b.held().OutputBytes == 0 && b.server.clients.Load() == 1 })
 }
 
 func TestLargeValuesAndMemoryAfterThem(t *testing.T) {
 	b := start(t, 2, func(c *Config) { c.ReplyTimeout = 20 * time.Second }) // what counts is memory, also on a machine that takes its time
 	w := b.dial()
+	largest := rig.Size(4<<20, 32<<20)
 	w.want("SET warm up", "+OK\r\n")
 	before := heap()
-	for _, size := range []int{16306, 16<<10 - 1, 16 << 10, 16<<10 + 1, 32642, 64 << 10, 1 << 20, 32 << 20} {
+	for _, size := range []int{16306, 16<<10 - 1, 16 << 10, 16<<10 + 1, 32642, 64 << 10, 1 << 20, largest} {
 		value := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 		w.write(string(resp.AppendCommandString(nil, "SET", "v", value)))
 		w.send("GET v", "STRLEN v", "MGET v other")
@@ -169,9 +160,9 @@ func TestLargeValuesAndMemoryAfterThem(t *testing.T) {
 	}
 	w.in = nil
 	var after uint64
-	eventually(t, "memory comes back", func() bool {
+	rig.Await(t, "memory comes back", func() bool {
 		after = heap()
-		return after < before+(8<<20)
+		return after < before+rig.Size[uint64](3<<20, 8<<20)
 	})
 	if s := b.held(); s.InputBytes+s.OutputBytes != 0 {
 		t.Errorf("%d bytes of input and %d of output are still held", s.InputBytes, s.OutputBytes)
@@ -196,12 +187,14 @@ func TestMGETIsLinear(t *testing.T) {
 		}
 		return string(resp.AppendCommandString(nil, args...))
 	}
+	var sets [][]string
 	for i := range 10_000 {
-		w.send(fmt.Sprintf("SET key:%d value:%d", i, i))
-		if i%500 == 499 {
-			for range 500 {
-				w.reply()
-			}
+		sets = append(sets, []string{"SET", fmt.Sprint("key:", i), fmt.Sprint("value:", i)})
+	}
+	for batch := range slices.Chunk(sets, 500) {
+		w.write(pipelined(batch))
+		for range batch {
+			w.reply()
 		}
 	}
 	var want []byte
@@ -210,22 +203,25 @@ func TestMGETIsLinear(t *testing.T) {
 		want = resp.AppendBulk(want, fmt.Sprintf("value:%d", i))
 	}
 	thousand, ten := command(1000), command(10_000)
-	ask := func(out string) (string, time.Duration) {
-		at := time.Now()
-		w.write(out)
-		got := w.reply()
-		return got, time.Since(at)
+	// Unlike the clock, the processor time of this process does not count what else the machine does.
+	spent := func() time.Duration {
+		var usage unix.Rusage
+		rig.Must(t, unix.Getrusage(unix.RUSAGE_SELF, &usage))
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
-	// The least of several, as something else may run meanwhile; of more, if it does so all the time.
-	small, large := time.Hour, time.Hour
-	for n := 0; n < 8 || large > 30*small && n < 100; n++ {
-		_, took := ask(thousand)
-		small = min(small, took)
-		got, took := ask(ten)
-		large = min(large, took)
-		if got != string(want) {
-			t.Fatal("MGET of 10,000 keys: wrong values")
+	ask := func(out string, times int) (reply string, took time.Duration) {
+		before := spent()
+		for range times {
+			w.write(out)
+			reply = w.reply()
 		}
+		return reply, (spent() - before) / time.Duration(times)
+	}
+	ask(ten, 1) // the buffers grow
+	_, small := ask(thousand, 30)
+	got, large := ask(ten, 3)
+	if got != string(want) {
+		t.Fatal("MGET of 10,000 keys: wrong values")
 	}
 	t.Logf("1,000 keys %v, 10,000 keys %v", small, large)
 	if large > 30*small {
@@ -305,7 +301,7 @@ func TestFullQueuesShed(t *testing.T) {
 	b.rows.read = func(string) *Row { <-release; return &Row{Found: true, Body: []byte("{}")} }
 	b.rows.mu.Unlock()
 	w.send("EXISTS user:1 user:2", "EXISTS user:3 user:4", "EXISTS user:5 user:6", "HSET user:7 a b", "PING")
-	eventually(t, "two are under way", func() bool { return b.server.rowOps.Load() == 2 })
+	rig.Await(t, "two are under way", func() bool { return b.server.rowOps.Load() == 2 })
 	time.Sleep(20 * time.Millisecond)
 	close(release)
 	over := "-OVERLOADED too many misses and writes are under way in this sidecar\r\n"

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -41,7 +42,7 @@ func TestMissesOfATurnAreReadTogether(t *testing.T) {
 	if b.rows.reads != n || b.rows.calls > n/3 {
 		t.Errorf("%d rows were read by %d calls", b.rows.reads, b.rows.calls)
 	}
-	eventually(t, "none is under way", func() bool { return b.server.rowOps.Load() == 0 })
+	rig.Await(t, "none is under way", func() bool { return b.server.rowOps.Load() == 0 })
 }
 
 // Reads that do not end keep no later miss of their server and shard waiting.

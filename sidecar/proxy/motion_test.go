@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -73,20 +74,14 @@ func (m *motion) step(s topology.Step) {
 func (m *motion) rollCall(s topology.Step) {
 	m.t.Helper()
 	w := m.serverOf(m.h.From)
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(2 * time.Millisecond) {
-		hindered := ""
+	rig.Eventually(m.t, func() error {
 		for _, c := range callersAt(w) {
 			if c.Hinders(m.h, s) {
-				hindered = c.Name()
+				return fmt.Errorf("%s does not hear that keys are handed over (%v)", c.Name(), s)
 			}
 		}
-		if hindered == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			m.t.Fatalf("%s does not hear that keys are handed over (%v)", hindered, s)
-		}
-	}
+		return nil
+	})
 }
 
 // handOver takes all steps.

@@ -11,6 +11,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/nearcache"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -54,7 +55,7 @@ func (b *bench) isNear(w *wire, command, reply string) bool {
 
 func (b *bench) awaitNear(w *wire, command, reply string) {
 	b.t.Helper()
-	b.eventually(command+" is a near hit", func() bool { return b.isNear(w, command, reply) })
+	rig.Await(b.t, command+" is a near hit", func() bool { return b.isNear(w, command, reply) })
 }
 
 func (b *bench) wantNotNear(w *wire, command, reply string) {
@@ -148,7 +149,7 @@ func TestARowsCopyEndsWithItsEntry(t *testing.T) {
 	}
 	m.rows.set("user:7", `{"v":3}`)
 	m.put("user:7", "", cache.KindPoison)
-	m.eventually("the row is loaded", func() bool { return w.do("GET user:7") == bulk(`{"v":3}`) })
+	rig.Await(t, "the row is loaded", func() bool { return w.do("GET user:7") == bulk(`{"v":3}`) })
 	m.wantNotNear(w, "GET user:7", bulk(`{"v":3}`))
 }
 
@@ -172,7 +173,7 @@ func TestANearCopyEndsWithItsKey(t *testing.T) {
 		direct.want("SET flags:a on", replyOK)
 		m.awaitNear(w, "GET flags:a", bulk("on"))
 		end()
-		m.eventually("the copy is gone after "+what, func() bool { return w.do("GET flags:a") == "$-1\r\n" })
+		rig.Await(t, "the copy is gone after "+what, func() bool { return w.do("GET flags:a") == "$-1\r\n" })
 	}
 }
 
@@ -190,7 +191,7 @@ func TestANearCopyExpiresWithoutItsServer(t *testing.T) {
 			t.Parallel()
 			m := withNear(t, 1, c.lease, nil)
 			w := m.dial()
-			m.eventually("a near hit", func() bool {
+			rig.Await(t, "a near hit", func() bool {
 				m.direct[0].want(c.set, replyOK)
 				return slices.ContainsFunc(make([]int, 5), func(int) bool { return m.isNear(w, "GET flags:a", bulk("on")) })
 			})
@@ -200,7 +201,7 @@ func TestANearCopyExpiresWithoutItsServer(t *testing.T) {
 			time.Sleep(200 * time.Millisecond) // the time itself is the condition
 			hits := m.nearHits()
 			w.send("GET flags:a")
-			m.eventually("GET is a miss", func() bool { return m.count("upstream_waiting_requests", "") > 0 })
+			rig.Await(t, "GET is a miss", func() bool { return m.count("upstream_waiting_requests", "") > 0 })
 			if err := m.caches[0].Resume(); err != nil || m.nearHits() != hits {
 				t.Errorf("the copy was served: %v", err)
 			}
@@ -216,7 +217,7 @@ func TestReadsOfRowsWaitForOneRenewal(t *testing.T) {
 	m.put("user:7", "{}", cache.KindValue)
 	w := m.dial()
 	m.awaitNear(w, "GET user:7", bulk("{}"))
-	m.eventually("a pipeline after a pause is served from memory", func() bool {
+	rig.Await(t, "a pipeline after a pause is served from memory", func() bool {
 		renewals, hits := m.count("near_renewals_total", ""), m.nearHits()
 		time.Sleep(2 * lease)
 		if m.count("near_renewals_total", "") != renewals {
@@ -234,7 +235,7 @@ func TestReadsOfRowsWaitForOneRenewal(t *testing.T) {
 	time.Sleep(lease)
 	hits := m.nearHits()
 	w.send("GET user:7")
-	m.eventually("PING and GET are sent", func() bool { return m.count("upstream_waiting_requests", "") >= 2 })
+	rig.Await(t, "PING and GET are sent", func() bool { return m.count("upstream_waiting_requests", "") >= 2 })
 	if err := m.caches[0].Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +251,7 @@ func TestReadsGoOnWhereAServerRefusesTheNearCache(t *testing.T) {
 		m.direct[0].want("SET flags:a on", replyOK)
 		m.direct[0].want("ACL SETUSER default -"+command, replyOK)
 		w := m.dial()
-		m.eventually("the refusal is known", func() bool {
+		rig.Await(t, "the refusal is known", func() bool {
 			w.want("GET flags:a", bulk("on"))
 			return m.server.NearRefusal("c1") != ""
 		})
@@ -258,13 +259,13 @@ func TestReadsGoOnWhereAServerRefusesTheNearCache(t *testing.T) {
 			t.Errorf("the refusal of %s is %q", command, got)
 		}
 		m.direct[0].want("SET flags:a off", replyOK)
-		m.eventually("the new value is read", func() bool { return w.do("GET flags:a") == bulk("off") })
+		rig.Await(t, "the new value is read", func() bool { return w.do("GET flags:a") == bulk("off") })
 		m.wantNotNear(w, "GET flags:a", bulk("off"))
 
 		m.direct[0].want("ACL SETUSER default +@all", replyOK)
 		onLoops(m.server, func(w *worker) bool { w.nearLink(0).retryAt = 0; return true })
 		m.awaitNear(w, "GET flags:a", bulk("off"))
-		m.eventually("the refusal is forgotten", func() bool { return m.server.NearRefusal("c1") == "" })
+		rig.Await(t, "the refusal is forgotten", func() bool { return m.server.NearRefusal("c1") == "" })
 	}
 }
 
@@ -289,7 +290,7 @@ func TestNearOffFreesMemoryAndConnections(t *testing.T) {
 	m.setNear(0)
 	m.wantNotNear(w, "GET flags:a", "$-1\r\n")
 	w.want("SET flags:a on", replyOK)
-	m.eventually("all is given back", func() bool {
+	rig.Await(t, "all is given back", func() bool {
 		return m.count("near_bytes", "") == 0 && !strings.Contains(m.direct[0].do("CLIENT LIST"), "flags=t ")
 	})
 }
@@ -304,7 +305,7 @@ func TestANearHitAllocatesNothing(t *testing.T) {
 		path := benchPath{request: resp.AppendCommandString(nil, "GET", key), answered: []byte(bulk("{}"))}
 		round, hits := path.client(t, m.addr, depth), m.nearHits()
 		// Timers cost a few in all; one for each hit would be far more, always.
-		m.eventually("a hit of "+key+" allocates nothing", func() bool { return testing.AllocsPerRun(20, round) < 3 })
+		rig.Await(t, "a hit of "+key+" allocates nothing", func() bool { return testing.AllocsPerRun(20, round) < 3 })
 		if m.nearHits() < hits+20*depth {
 			t.Errorf("the reads of %s were no near hits", key)
 		}
@@ -323,7 +324,7 @@ func TestAValueThatAFetchHasCutOffIsNotServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	reads := 0
-	m.eventually("the fetch has begun", func() bool {
+	rig.Await(t, "the fetch has begun", func() bool {
 		w.send("GET flags:a")
 		reads++
 		return m.count("near_fetches_total", "") == 2
@@ -334,7 +335,7 @@ func TestAValueThatAFetchHasCutOffIsNotServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.wantNext(slices.Repeat([]string{bulk(value)}, reads)...)
-	m.eventually("the fetch has ended", func() bool { return m.count("upstream_waiting_requests", "") == 0 })
+	rig.Await(t, "the fetch has ended", func() bool { return m.count("upstream_waiting_requests", "") == 0 })
 	if got := w.do("GET flags:a"); got != bulk(value) {
 		t.Errorf("a reply of %d bytes", len(got))
 	}
@@ -362,7 +363,8 @@ func TestNearKeysFollowRandomCommands(t *testing.T) {
 	m.follow(topology.New(content))
 
 	writer, reader := m.dial(), m.dial()
-	for n := 0; n < 1000 || m.nearHits() < 100; n++ {
+	keyspaces := testKeyspaces(t)
+	for n := 0; n < rig.Size(200, 1000) || m.nearHits() < 100; n++ {
 		commands := g.commands()
 		if slices.ContainsFunc(commands, mayBlock) {
 			continue
@@ -375,7 +377,7 @@ func TestNearKeysFollowRandomCommands(t *testing.T) {
 			if !strings.HasPrefix(key, g.space) {
 				continue
 			}
-			at, err := m.holder.Current().Locate(testKeyspaces(t), []byte(key))
+			at, err := m.holder.Current().Locate(keyspaces, []byte(key))
 			if err != nil {
 				t.Fatal(err)
 			}

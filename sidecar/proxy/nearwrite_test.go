@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -123,7 +124,7 @@ func TestAPipelineKeepsItsOrderAroundANearKey(t *testing.T) {
 	m := withNear(t, 1, 100*time.Millisecond, nil)
 	w, rounds := m.dial(), 0
 	// Only a round that begins within the lease could go wrong, so a busy machine may need several.
-	m.eventually("a pipeline begins with a near hit", func() bool {
+	rig.Await(t, "a pipeline begins with a near hit", func() bool {
 		rounds++
 		w.want("SET flags:a old", replyOK)
 		m.awaitNear(w, "GET flags:a", bulk("old"))
@@ -173,7 +174,7 @@ func TestAWriteIsDoneBeforeItsWaitAndItsClientMayLeave(t *testing.T) {
 	m := withNear(t, 1, endless, nil)
 	w := m.dial()
 	w.send("SET flags:a 1", "SET flags:b 1", "MSET flags:c 1")
-	m.eventually("all have run", func() bool { return m.direct[0].do("EXISTS flags:a flags:b flags:c") == ":3\r\n" })
+	rig.Await(t, "all have run", func() bool { return m.direct[0].do("EXISTS flags:a flags:b flags:c") == ":3\r\n" })
 	m.dial().want("CLIENT KILL TYPE normal", ":1\r\n")
 	w.closed()
 	m.dial().want("SET other 2", replyOK)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -131,7 +132,7 @@ func TestWithoutAnAnnouncementNotificationsFollowTheMarker(t *testing.T) {
 
 // allHanded waits until all loops have heard that the keys are handed.
 func (m *motion) allHanded() {
-	m.eventually("handed", func() bool {
+	rig.Await(m.t, "handed", func() bool {
 		for _, step := range onLoops(m.server, func(w *worker) topology.Step { return w.gate.handovers[0].step }) {
 			if step != topology.Handed {
 				return false

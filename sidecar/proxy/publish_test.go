@@ -98,7 +98,7 @@ func TestAMessageWaitsForTheWritesBeforeIt(t *testing.T) {
 	w.do("GET " + key)
 	direct.want("CLIENT PAUSE 600000 WRITE", replyOK)
 	w.send("SET "+key+" v", "PUBLISH news x")
-	m.eventually("the write waits", func() bool {
+	rig.Await(t, "the write waits", func() bool {
 		return strings.Contains(direct.do("INFO clients"), "blocked_clients:1")
 	})
 	listener.expectOnly()
@@ -207,7 +207,7 @@ func TestSubscribingAmidMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.send("SUBSCRIBE early")
-	m.eventually("counted", func() bool { return publisher.do("PUBLISH early x") == ":1\r\n" })
+	rig.Await(t, "counted", func() bool { return publisher.do("PUBLISH early x") == ":1\r\n" })
 	if err := slow.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +289,7 @@ func TestPublishersWaitForTheSwitch(t *testing.T) {
 	m.step(topology.Held)
 	m.rollCall(topology.Handed)
 	w.send("PUBLISH news held")
-	m.eventually("it waits", func() bool {
+	rig.Await(t, "it waits", func() bool {
 		return slices.Contains(onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }), 1)
 	})
 	listener.expectOnly(event(2, "message", "news", "open"))
@@ -315,7 +315,7 @@ func TestANewOwnersMessagesWaitForThoseOfTheSource(t *testing.T) {
 	m.direct[0].send("PUBLISH news first")
 	m.announce("c2", topology.Handed)
 	m.direct[1].want("PUBLISH news second", ":1\r\n")
-	m.eventually("the message waits", func() bool {
+	rig.Await(t, "the message waits", func() bool {
 		return slices.Contains(onLoops(m.server, func(w *worker) (n int) {
 			for _, f := range w.hub.feeds {
 				n += len(f.backlog)

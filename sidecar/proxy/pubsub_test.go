@@ -116,7 +116,7 @@ func TestMessages(t *testing.T) {
 		w.expect(event(proto, "pmessage", "[ab]*", "a", "again"))
 		w.conn.Close()
 		second.conn.Close()
-		b.eventually("nobody is subscribed any more", func() bool {
+		rig.Await(t, "nobody is subscribed any more", func() bool {
 			return other.do("PUBSUB CHANNELS") == "*0\r\n" && other.do("PUBSUB SHARDCHANNELS") == "*0\r\n" && other.do("PUBSUB NUMPAT") == ":0\r\n"
 		})
 	}
@@ -227,7 +227,7 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 	if err := b.caches[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("refused", func() bool { return strings.HasPrefix(other.do("PUBLISH "+here+" x"), "-CACHEDOWN c1 ") })
+	rig.Await(t, "refused", func() bool { return strings.HasPrefix(other.do("PUBLISH "+here+" x"), "-CACHEDOWN c1 ") })
 	other.do("PUBLISH " + there + " y")
 	w.expectAnyOrder(event(2, "message", there, "y"), event(2, "pmessage", "key:*", there, "y"))
 	waiting.send("SUBSCRIBE " + there + " " + here)
@@ -236,7 +236,7 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	direct := dial(t, b.caches[0].Addr())
-	b.eventually("subscribed again", func() bool {
+	rig.Await(t, "subscribed again", func() bool {
 		return direct.do("PUBSUB NUMSUB "+here) == numSub(here, 2) && direct.do("PUBSUB NUMPAT") == ":1\r\n"
 	})
 	direct.do("PUBLISH " + here + " z")
@@ -245,7 +245,6 @@ func TestServerIsLostAndMessagesComeAgain(t *testing.T) {
 }
 
 func TestSubscriptionsFollowTheRing(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel() // it waits
 	b := start(t, 2, nil)
 	w, other := b.dial(), b.dial()
@@ -259,7 +258,7 @@ func TestSubscriptionsFollowTheRing(t *testing.T) {
 	content.Caches[0].State = topology.Draining
 	b.publish(content)
 	old, now := dial(t, b.caches[0].Addr()), dial(t, b.caches[1].Addr())
-	b.eventually("the new owner is asked", func() bool {
+	rig.Await(t, "the new owner is asked", func() bool {
 		return strings.Contains(now.do("PUBSUB CHANNELS"), channel) && strings.Contains(now.do("PUBSUB SHARDCHANNELS"), channel)
 	})
 	other.do("PUBLISH " + channel + " x")
@@ -268,13 +267,8 @@ func TestSubscriptionsFollowTheRing(t *testing.T) {
 	w.expectAnyOrder(event(2, "message", channel, "late"), event(2, "pmessage", "*", channel, "late"))
 	other.do("SPUBLISH " + channel + " x")
 	w.expect(event(2, "smessage", channel, "x"))
-	deadline := time.Now().Add(leaveAfter + time.Minute)
-	for old.do("PUBSUB CHANNELS") != "*0\r\n" || old.do("PUBSUB NUMPAT") != ":0\r\n" {
-		if time.Now().After(deadline) {
-			t.Fatal("the old owner is still listened to")
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	old.await("PUBSUB CHANNELS", "*0\r\n")
+	old.await("PUBSUB NUMPAT", ":0\r\n")
 	old.do("PUBLISH " + channel + " nobody")
 	other.do("PUBLISH " + channel + " y")
 	w.expectAnyOrder(event(2, "message", channel, "y"), event(2, "pmessage", "*", channel, "y"))
@@ -315,7 +309,7 @@ func TestServerRefusesASubscription(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 	}
-	b.eventually("it listens again", func() bool { return b.dial().do("PUBLISH ok1 x") == ":1\r\n" })
+	rig.Await(t, "it listens again", func() bool { return b.dial().do("PUBLISH ok1 x") == ":1\r\n" })
 	may.expect(event(2, "message", "ok1", "x"))
 }
 
@@ -337,7 +331,7 @@ func TestSlowSubscriberIsCut(t *testing.T) {
 	slow, other := b.dial(), b.dial()
 	slow.want("SUBSCRIBE news", event(2, "subscribe", "news", ":1"))
 	text := strings.Repeat("x", 100<<10)
-	b.eventually("cut", func() bool { return other.do("PUBLISH news "+text) == ":0\r\n" })
+	rig.Await(t, "cut", func() bool { return other.do("PUBLISH news "+text) == ":0\r\n" })
 	if sum := b.server.gather(); sum.cutOutput != 1 || sum.messages == 0 {
 		t.Errorf("%d cut, %d messages", sum.cutOutput, sum.messages)
 	}

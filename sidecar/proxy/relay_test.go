@@ -106,14 +106,14 @@ func TestServerFailsInTheMiddleOfAValue(t *testing.T) {
 	}
 
 	odd := b.dial()
-	waitUntilUp(t, odd)
+	odd.awaitServer("key")
 	odd.send("GET odd")
 	if rest, err := io.ReadAll(odd.conn); err != nil || len(rest) > size {
 		t.Errorf("a value without its end came with %d bytes, %v", len(rest), err)
 	}
 
 	leaves, stays := b.dial(), b.dial()
-	waitUntilUp(t, stays)
+	stays.awaitServer("key")
 	leaves.send("GET whole")
 	if _, err := io.ReadFull(leaves.conn, got); err != nil {
 		t.Fatal(err)
@@ -124,20 +124,5 @@ func TestServerFailsInTheMiddleOfAValue(t *testing.T) {
 	stays.send("GET whole")
 	if reply := stays.reply(); reply != bulk(value) {
 		t.Errorf("after a client has left in the middle the next one got %d bytes", len(reply))
-	}
-}
-
-// waitUntilUp returns when the server is asked again after a failure.
-func waitUntilUp(t *testing.T, w *wire) {
-	t.Helper()
-	for until := time.Now().Add(time.Minute); ; {
-		w.send("SET key value")
-		if w.reply() == "+OK\r\n" {
-			return
-		}
-		if time.Now().After(until) {
-			t.Fatal("the server is not asked again")
-		}
-		time.Sleep(10 * time.Millisecond)
 	}
 }

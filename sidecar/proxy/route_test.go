@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -34,7 +35,7 @@ func TestRouteFollowsAHandOver(t *testing.T) {
 	}
 	becomes := func(when string, want seen) {
 		t.Helper()
-		eventually(t, when, func() bool {
+		rig.Await(t, when, func() bool {
 			for _, got := range onLoops(m.server, func(w *worker) seen {
 				w.turn()
 				to, caches := w.route([]byte(key)), w.routes.topology.Caches

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard/keyspace"
 )
@@ -86,7 +87,7 @@ func TestARowsCommandsKeepTheirOrder(t *testing.T) {
 	b.rows.mu.Unlock()
 	reader := b.dial()
 	reader.write(string(resp.AppendCommandString(nil, "GET", "user:1")))
-	eventually(t, "the read is under way", func() bool { return b.server.rowOps.Load() == 1 })
+	rig.Await(t, "the read is under way", func() bool { return b.server.rowOps.Load() == 1 })
 	w.want("DEL user:1", ":0\r\n")
 	close(released)
 	if got := reader.reply(); got != "$-1\r\n" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -25,7 +26,7 @@ func (b *bench) put(key, body string, kind cache.EntryKind) {
 func (b *bench) putOf(key, body string, kind cache.EntryKind, written, soft time.Time) {
 	b.t.Helper()
 	t := b.holder.Current()
-	l, err := t.Locate(testKeyspaces(b.t), []byte(key))
+	l, err := t.Locate(b.server.deps.Keyspaces, []byte(key))
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -114,7 +115,7 @@ func TestHitsOfOldEntriesHaveThemRefreshed(t *testing.T) {
 	w.want("GET user:2", "$-1\r\n")
 	w.want("GET user:3", bulk(`{"id":3}`))
 	w.want("MGET user:3 user:2 user:1", "*3\r\n"+bulk(`{"id":3}`)+"$-1\r\n"+bulk(`{"id":1}`))
-	b.eventually("four refreshes were asked for", func() bool {
+	rig.Await(t, "four refreshes were asked for", func() bool {
 		b.rows.mu.Lock()
 		defer b.rows.mu.Unlock()
 		slices.Sort(b.rows.refreshed)

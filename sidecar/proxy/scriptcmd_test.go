@@ -148,15 +148,11 @@ func TestScriptsRunOnEveryServer(t *testing.T) {
 		dial(t, s.Addr()).want("SCRIPT FLUSH", "+OK\r\n")
 	}
 	everyServer(t, b, func(key string) {
-		for try := 0; ; try++ {
-			got := w.do(fmt.Sprintf("EVALSHA %s 1 %s x", sha, key))
-			if got == "*2\r\n"+bulk(key)+bulk("x") {
-				break
-			}
-			if try > 0 || !strings.HasPrefix(got, "-NOSCRIPT") {
-				t.Fatalf("EVALSHA of %s, try %d: %q", key, try, got)
-			}
+		call, want := fmt.Sprintf("EVALSHA %s 1 %s x", sha, key), "*2\r\n"+bulk(key)+bulk("x")
+		if got := w.do(call); got != want && !strings.HasPrefix(got, "-NOSCRIPT") {
+			t.Fatalf("%s: %q", call, got)
 		}
+		w.want(call, want)
 	})
 	w.want("SCRIPT LOAD 'not lua'", w.do("SCRIPT LOAD 'not lua'"))
 	if got := w.do("SCRIPT LOAD 'not lua'"); !strings.HasPrefix(got, "-ERR Error compiling script") {
@@ -184,12 +180,9 @@ func restart(t testing.TB, s *realredis.Server) {
 func awaitServers(t testing.TB, b *bench, w *wire) {
 	t.Helper()
 	everyServer(t, b, func(key string) {
-		for try := 0; strings.HasPrefix(w.do("GET "+key), "-"); try++ {
-			if try > 1000 {
-				t.Fatal("a restarted server is never reached again")
-			}
-			time.Sleep(5 * time.Millisecond)
-		}
+		rig.Await(t, "a restarted server is reached", func() bool {
+			return !strings.HasPrefix(w.do("GET "+key), "-")
+		})
 	})
 }
 
@@ -267,18 +260,10 @@ func TestScriptKillReachesAServerThatRunsOne(t *testing.T) {
 	for _, s := range b.caches {
 		dial(t, s.Addr()).want("CONFIG SET busy-reply-threshold 50", "+OK\r\n")
 	}
-	w, killer := b.dial(), b.dial()
-	w.send("EVAL 'while true do end' 1 k")
-	for try := 0; ; try++ {
-		got := killer.do("SCRIPT KILL")
-		if got == "+OK\r\n" {
-			break
-		}
-		if try > 200 {
-			t.Fatalf("SCRIPT KILL: %q", got)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	w, killer, direct := b.dial(), b.dial(), dial(t, b.caches[0].Addr())
+	w.send("EVAL 'while true do end' 1 " + b.keyOn("c1", 0))
+	rig.Await(t, "the script runs", func() bool { return strings.HasPrefix(direct.do("PING"), "-BUSY") })
+	killer.want("SCRIPT KILL", replyOK)
 	if got := w.reply(); !strings.HasPrefix(got, "-ERR Error running script") && !strings.Contains(got, "killed") {
 		t.Errorf("the script's reply: %q", got)
 	}
@@ -299,6 +284,7 @@ func TestScriptsOfAServerThatIsDown(t *testing.T) {
 }
 
 func TestLibraryIsBounded(t *testing.T) {
+	rig.Soak(t)
 	l := newLibrary()
 	big := strings.Repeat("x", maxScript-8)
 	for i := range 100 {

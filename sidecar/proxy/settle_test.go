@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -142,7 +143,7 @@ func TestBlockedCommandsFollowTheirKeys(t *testing.T) {
 		blocked[c] = w
 	}
 	waiting := func(w *wire) int { return strings.Count(w.do("CLIENT LIST"), "flags=b ") }
-	eventually(t, "all wait", func() bool { return waiting(m.direct[0]) == len(blocked) })
+	rig.Await(t, "all wait", func() bool { return waiting(m.direct[0]) == len(blocked) })
 	m.drain("c1")
 	m.handOver() // nobody is ended, and all say so by their names
 	w := m.dial()
@@ -203,7 +204,7 @@ func TestKeysThatCannotBeCarried(t *testing.T) {
 	if err := m.caches[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is gone", func() bool { return strings.HasPrefix(w.do("GET {"+key+"}new"), "-CACHEDOWN c1 ") })
+	rig.Await(t, "it is gone", func() bool { return strings.HasPrefix(w.do("GET {"+key+"}new"), "-CACHEDOWN c1 ") })
 	w.want("STRLEN "+key, ":21\r\n")
 }
 
@@ -284,7 +285,7 @@ func overtaken(t *testing.T, command string) string {
 		m.handOver()
 	}
 	handed := func(want int) {
-		eventually(t, "the loops have heard of what is handed", func() bool {
+		rig.Await(t, "the loops have heard of what is handed", func() bool {
 			return !slices.ContainsFunc(onLoops(m.server, func(w *worker) int {
 				n := 0
 				for _, h := range w.gate.handovers {
@@ -299,7 +300,7 @@ func overtaken(t *testing.T, command string) string {
 	handOver("c1")
 	handed(1)
 	w.send(fmt.Sprintf(command, a, b))
-	eventually(t, "a key is being carried", func() bool {
+	rig.Await(t, "a key is being carried", func() bool {
 		return slices.Contains(onLoops(m.server, func(w *worker) int { return w.settler.carrying }), 1)
 	})
 	handOver("c2")
@@ -346,7 +347,7 @@ func TestManyKeysAreSettledAtOnce(t *testing.T) {
 	// The test's carrier takes four round trips for each key, so the wait is for progress and not for the end.
 	for left := m.direct[0].do("DBSIZE"); left != ":1\r\n"; {
 		before := left
-		eventually(t, "another key is carried", func() bool { left = m.direct[0].do("DBSIZE"); return left != before })
+		rig.Await(t, "another key is carried", func() bool { left = m.direct[0].do("DBSIZE"); return left != before })
 	}
 	if got := w.reply(); got != want {
 		t.Fatalf("%.200q", got)

@@ -114,22 +114,22 @@ func (c *caller) check(n int, frame string) {
 	}
 }
 
-// 300 clients with values of their own, connections cut at random, one server paused, killed and restarted: nobody ever gets another's
+// Many clients with values of their own, connections cut at random, one server paused, killed and restarted: nobody ever gets another's
 // reply, nor nil for a key that exists, and no INCR is run twice.
 func TestStorm(t *testing.T) {
-	rig.Slow(t)
-	b := persistent(t, 3, func(c *Config) { c.ReplyTimeout = time.Second })
+	b := persistent(t, 3, nil)
 	b.adopts.Store(true)
-	const clients = 300
+	clients := rig.Size(60, 300)
 	callers := make([]*caller, clients)
 	setup := b.dial()
 	for i := range callers {
 		c := &caller{t: t, addr: b.addr, id: i, rng: rand.New(rand.NewPCG(7, uint64(i)))}
 		callers[i] = c
 		for k := range callerKeys {
-			eventually(t, "a key is set", func() bool { return setup.do(fmt.Sprintf("SET %s '%s'", c.key(k), c.value(k))) == "+OK\r\n" })
+			setup.want(fmt.Sprintf("SET %s '%s'", c.key(k), c.value(k)), replyOK)
 		}
 	}
+	b.setReplyTimeout(time.Second)
 	until := time.Now().Add(4 * time.Second)
 	var all sync.WaitGroup
 	for _, c := range callers {
@@ -154,11 +154,12 @@ func TestStorm(t *testing.T) {
 	time.Sleep(500 * time.Millisecond)
 	must(b.caches[1].Restart(context.Background()))
 	all.Wait()
+	b.setReplyTimeout(rig.Limit)
 	counted, down := 0, 0
 	for _, c := range callers {
 		counted, down = counted+c.counted, down+c.down
 		got := 0
-		eventually(t, "the counter can be read", func() bool {
+		rig.Await(t, "the counter can be read", func() bool {
 			reply := setup.do("GET " + c.counter())
 			if n, ok := resp.BulkOf([]byte(reply)); ok {
 				got, _ = strconv.Atoi(string(n))

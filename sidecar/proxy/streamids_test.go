@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
 
@@ -45,7 +46,7 @@ func TestXREADFromNowMissesNothingOnAFreshConnection(t *testing.T) {
 		writer.do(fmt.Sprint("HELLO ", proto))
 		writer.want("EXISTS none", ":0\r\n")
 		reader.send("XREAD BLOCK 0 STREAMS s $")
-		eventually(t, "the proxy has the command", func() bool { return onLoops(b.server, anyBlocked)[0] })
+		rig.Await(t, "the proxy has the command", func() bool { return onLoops(b.server, anyBlocked)[0] })
 		id := fmt.Sprint(i, "-0")
 		writer.want("XADD s "+id+" f v", bulk(id))
 		if got, want := reader.reply(), streamEntry(proto, "s", id); got != want {
@@ -73,7 +74,7 @@ func TestXREADFromNowGoesOnAfterAMove(t *testing.T) {
 	from.want("XADD s 1-0 f v", bulk("1-0"))
 	reader := m.in(1)
 	reader.send("XREAD BLOCK 0 STREAMS s $")
-	eventually(t, "it waits", func() bool { return strings.Contains(from.do("INFO clients"), "blocked_clients:1") })
+	rig.Await(t, "it waits", func() bool { return strings.Contains(from.do("INFO clients"), "blocked_clients:1") })
 	m.follow(m.holder.Current().MoveDatabase(1, "c2"))
 	m.step(topology.Held)
 	m.rollCall(topology.Handed)

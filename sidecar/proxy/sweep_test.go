@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -145,7 +146,7 @@ func TestSweepOfAServerThatHangs(t *testing.T) {
 			t.Errorf("KEYS beside others: %q", got)
 		}
 	}
-	eventually(t, "all sweeps end", func() bool { return b.server.sweeps.Load() == 0 })
+	rig.Await(t, "all sweeps end", func() bool { return b.server.sweeps.Load() == 0 })
 }
 
 func TestSweepsAreBounded(t *testing.T) {

@@ -116,10 +116,10 @@ func TestClientsThatHaveGoneAreNotCounted(t *testing.T) {
 	asker.want("PUBLISH news x", intReply(len(all)))
 	for i, w := range all {
 		w.conn.Close()
-		m.eventually("the sidecar has seen it", func() bool { return m.server.clients.Load() == int64(len(all)-i) })
+		rig.Await(t, "the sidecar has seen it", func() bool { return m.server.clients.Load() == int64(len(all)-i) })
 		asker.want("PUBLISH news x", intReply(len(all)-i-1))
 	}
-	m.eventually("nothing is left", func() bool {
+	rig.Await(t, "nothing is left", func() bool {
 		return m.direct[0].do("PUBSUB SHARDCHANNELS "+tallyPrefix+"*") == "*0\r\n"
 	})
 }
@@ -149,7 +149,7 @@ func TestSubscribersAreServedWithoutTheirLane(t *testing.T) {
 	first.expect(event(2, "message", "news", "x"))
 	second.expect(event(2, "message", "news", "x"))
 	direct.want("CONFIG SET maxclients 100", replyOK)
-	b.eventually("both count", func() bool { return publisher.do("PUBSUB NUMSUB news") == numSub("news", 2) })
+	rig.Await(t, "both count", func() bool { return publisher.do("PUBSUB NUMSUB news") == numSub("news", 2) })
 }
 
 func TestGlobsMatchAsInRedis(t *testing.T) {

@@ -64,6 +64,7 @@ func beforeTLS(t *testing.T, s *realredis.Server, addr string, cred Credentials,
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
+	rig.Permit(t)
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--requirepass", "pw")
 	b := beforeTLSBehind(t, s, addr, "pw", Credentials{Password: "pw", TLS: trusting(t, a, a)})
@@ -81,7 +82,7 @@ func TestTLS(t *testing.T) {
 			t.Fatalf("RESP%s: a large value came back otherwise (%d bytes)", proto, len(got))
 		}
 		var out []byte
-		const n = 20_000
+		n := rig.Size(2000, 20_000)
 		for i := range n {
 			out = resp.AppendCommandString(out, "ECHO", fmt.Sprint(i))
 			out = resp.AppendCommandString(out, "GET", "k")
@@ -109,6 +110,7 @@ func beforeTLSBehind(t *testing.T, s *realredis.Server, addr, password string, c
 // A row's entry is read by TLS too, and only once the server has said which process it is.
 func TestTLSRowHit(t *testing.T) {
 	t.Parallel()
+	rig.Permit(t)
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--tls-auth-clients", "no")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, nil)}, nil)
@@ -126,6 +128,7 @@ func TestTLSRowHit(t *testing.T) {
 // The cache server sees another address than we do of a connection that is encrypted, as of one behind a translation of addresses.
 func TestTLSClientUnblock(t *testing.T) {
 	t.Parallel()
+	rig.Permit(t)
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--tls-auth-clients", "no")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, nil)}, nil)
@@ -142,6 +145,7 @@ func TestTLSClientUnblock(t *testing.T) {
 // Whatever is wrong with a certificate, every request gets CACHEDOWN with the reason, at once and each time.
 func TestTLSRefused(t *testing.T) {
 	t.Parallel()
+	rig.Permit(t)
 	a, other := authority(t, "ca"), authority(t, "other")
 	open, openAddr := realredis.TLS(t, a, []string{"127.0.0.1", "localhost"}, "--tls-auth-clients", "no")
 	strict, strictAddr := realredis.TLS(t, a.In(t.TempDir()), []string{"127.0.0.1"})
@@ -180,16 +184,9 @@ func TestTLSRefused(t *testing.T) {
 				}
 			})
 			w := b.dial()
-			for deadline := time.Now().Add(time.Minute); ; {
-				got := w.do("GET k")
-				if strings.Contains(got, c.want) && (got[0] == '$' || strings.HasPrefix(got, "-CACHEDOWN c1 ")) {
-					break
-				}
-				// "localhost" may have an address that is tried in vain first.
-				if !strings.HasPrefix(c.addr, "localhost") || time.Now().After(deadline) {
-					t.Fatalf("%q, want %q", got, c.want)
-				}
-				time.Sleep(5 * time.Millisecond)
+			got := getByName(w)
+			if !strings.Contains(got, c.want) || got[0] != '$' && !strings.HasPrefix(got, "-CACHEDOWN c1 ") {
+				t.Fatalf("%q, want %q", got, c.want)
 			}
 			if c.want[0] != '$' { // in the pause before the next attempt the reason is still told
 				if got := w.do("GET k"); !strings.Contains(got, c.want) {
@@ -220,7 +217,7 @@ func TestTLSSilentServer(t *testing.T) {
 
 // A server that dies, returns, stands still and goes on: errors meanwhile, then replies, each to its request, and nothing is left over.
 func TestTLSServerFails(t *testing.T) {
-	rig.Slow(t)
+	rig.Permit(t)
 	a := authority(t, "ca")
 	s, addr := realredis.TLS(t, a, []string{"127.0.0.1"}, "--appendonly", "yes")
 	b := beforeTLS(t, s, addr, Credentials{TLS: trusting(t, a, a)}, func(c *Config) {
@@ -232,7 +229,7 @@ func TestTLSServerFails(t *testing.T) {
 	goroutines, descriptors := runtime.NumGoroutine(), openDescriptors()
 	returns := func() {
 		t.Helper()
-		eventually(t, "the server is used again", func() bool { return w.do("GET k") == "$1\r\nv\r\n" })
+		rig.Await(t, "the server is used again", func() bool { return w.do("GET k") == "$1\r\nv\r\n" })
 	}
 	for range 3 {
 		for range 50 {
@@ -266,8 +263,8 @@ func TestTLSServerFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	returns()
-	eventually(t, "no goroutine is left over", func() bool { return runtime.NumGoroutine() <= goroutines })
-	eventually(t, "no descriptor is left over", func() bool { return openDescriptors() <= descriptors })
+	rig.Await(t, "no goroutine is left over", func() bool { return runtime.NumGoroutine() <= goroutines })
+	rig.Await(t, "no descriptor is left over", func() bool { return openDescriptors() <= descriptors })
 }
 
 func openDescriptors() int {

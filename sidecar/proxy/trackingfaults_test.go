@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -22,7 +23,7 @@ func (b *bench) trackingCounts() (sum trackingCounts) {
 // awaitLinks waits until no link of any loop is down.
 func (b *bench) awaitLinks() {
 	b.t.Helper()
-	eventually(b.t, "all links are ready", func() bool {
+	rig.Await(b.t, "all links are ready", func() bool {
 		return !slices.Contains(onLoops(b.server, func(w *worker) bool {
 			for _, l := range w.tracker.links {
 				if !l.ready {
@@ -66,7 +67,7 @@ func TestAnInvalidationWaitsForTheReplyThatItIsAbout(t *testing.T) {
 		w := m.tracked(options)
 		m.direct[0].want("SET k old", replyOK)
 		w.send("GET user:1", "CLIENT CACHING YES", "GET k")
-		eventually(t, "the server has answered", func() bool {
+		rig.Await(t, "the server has answered", func() bool {
 			return slices.ContainsFunc(onLoops(m.server, func(w *worker) bool {
 				for t := range w.tracker.clients {
 					if t.client.owed == 3 && t.client.tail.done {
@@ -77,7 +78,7 @@ func TestAnInvalidationWaitsForTheReplyThatItIsAbout(t *testing.T) {
 			}), func(done bool) bool { return done })
 		})
 		m.direct[0].want("SET k new", replyOK)
-		eventually(t, "the link has reported the write", func() bool { return m.trackingCounts().items == 0 })
+		rig.Await(t, "the link has reported the write", func() bool { return m.trackingCounts().items == 0 })
 		listener.wantPushes()
 		close(load)
 		w.wantNext("_\r\n", replyOK, bulk("old"))
@@ -206,7 +207,7 @@ func TestAFullTableInvalidates(t *testing.T) {
 		t.Errorf("invalidations %q, want one", dropped)
 	}
 	_ = w.conn.Close() // the test's end closes it again
-	eventually(t, "nothing is left of the client", func() bool { return b.trackingCounts() == trackingCounts{} })
+	rig.Await(t, "nothing is left of the client", func() bool { return b.trackingCounts() == trackingCounts{} })
 }
 
 func TestConnectionsThatCarryTrackingAreNotIdle(t *testing.T) {
@@ -215,7 +216,7 @@ func TestConnectionsThatCarryTrackingAreNotIdle(t *testing.T) {
 	tracked, untracked := m.keyOn("c1", 0), m.keyOn("c2", 0)
 	w := m.tracked("OPTIN")
 	w.wantAll("CLIENT CACHING YES", replyOK, "GET "+tracked, "_\r\n", "GET "+untracked, "_\r\n")
-	eventually(t, "the later connection is closed as idle", func() bool { return len(callersAt(m.direct[1])) == 0 })
+	rig.Await(t, "the later connection is closed as idle", func() bool { return len(callersAt(m.direct[1])) == 0 })
 	w.wantPushes()
 	m.direct[0].want("SET "+tracked+" 1", replyOK)
 	w.wantPushes(invalidation(tracked))
@@ -338,12 +339,15 @@ func TestNoClientKeepsAnOldValue(t *testing.T) {
 		}
 		if round%100 == 50 {
 			m.direct[round/100%2].do("CLIENT KILL TYPE normal")
+			for k := range keys {
+				writer.awaitServer(fmt.Sprint("k", k))
+			}
 		}
 		key := fmt.Sprint("k", round%keys)
-		eventually(t, "the write succeeds", func() bool { return writer.do("SET "+key+" "+strconv.Itoa(round)) == replyOK })
+		writer.want("SET "+key+" "+strconv.Itoa(round), replyOK)
 		wg.Wait()
 		for i, w := range readers {
-			eventually(t, "the old value is dropped", func() bool {
+			rig.Await(t, "the old value is dropped", func() bool {
 				for _, push := range w.pushes() {
 					drop(kept[i], push)
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -17,7 +18,7 @@ import (
 func (m *motion) entryOf(key string) (*wire, string) {
 	m.t.Helper()
 	t := m.holder.Current()
-	l, err := t.Locate(testKeyspaces(m.t), []byte(key))
+	l, err := t.Locate(m.server.deps.Keyspaces, []byte(key))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func (m *motion) loadBy(read func(), load func() Row) {
 
 // awaitChecks waits until the loaded rows have been compared with their entries.
 func (m *motion) awaitChecks() {
-	eventually(m.t, "no connection owes a reply", func() bool {
+	rig.Await(m.t, "no connection owes a reply", func() bool {
 		return slices.Max(onLoops(m.server, func(w *worker) (owed int) {
 			for _, u := range w.upstreams {
 				owed += u.owes()

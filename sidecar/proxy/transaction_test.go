@@ -247,7 +247,7 @@ func TestServerLostAroundATransaction(t *testing.T) {
 		other.want("SET a 1", "+OK\r\n")
 		w.want("WATCH a", "+OK\r\n")
 		dial(t, b.caches[0].Addr()).do("CLIENT KILL TYPE normal")
-		b.eventually("the loss is noticed", func() bool { return b.server.privates.Load() == 0 })
+		rig.Await(t, "the loss is noticed", func() bool { return b.server.privates.Load() == 0 })
 		w.want("MULTI", "+OK\r\n")
 		w.want("SET a 2", "+QUEUED\r\n")
 		if got := w.do("EXEC"); !strings.HasPrefix(got, "-CACHEDOWN c1 the connection that watched the keys is lost; nothing has run") {
@@ -359,21 +359,21 @@ func TestOwnConnectionsAreBoundedAndClosed(t *testing.T) {
 		t.Errorf("%d own connections", n)
 	}
 	first.conn.Close()
-	b.eventually("the connection of a client that left is closed", func() bool { return b.server.privates.Load() == 1 })
+	rig.Await(t, "the connection of a client that left is closed", func() bool { return b.server.privates.Load() == 1 })
 	third.want("WATCH a", "+OK\r\n")
 	third.want("RESET", "+RESET\r\n")
-	b.eventually("RESET closes it", func() bool { return b.server.privates.Load() == 1 })
+	rig.Await(t, "RESET closes it", func() bool { return b.server.privates.Load() == 1 })
 	time.Sleep(100 * time.Millisecond)
 	if n := b.server.privates.Load(); n != 1 {
 		t.Errorf("%d own connections: one that watches is not idle", n)
 	}
 	second.want("MULTI", "+OK\r\n")
 	second.want("EXEC", "*0\r\n")
-	b.eventually("an idle one is closed", func() bool { return b.server.privates.Load() == 0 })
+	rig.Await(t, "an idle one is closed", func() bool { return b.server.privates.Load() == 0 })
 	second.want("WATCH a", "+OK\r\n")
 	second.want("BLPOP a 0.01", "*-1\r\n")
 	second.want("UNWATCH", "+OK\r\n")
-	b.eventually("an idle one is closed", func() bool { return b.server.privates.Load() == 0 })
+	rig.Await(t, "an idle one is closed", func() bool { return b.server.privates.Load() == 0 })
 }
 
 // publish makes a changed topology the current one, on both loops when it returns.
@@ -386,15 +386,5 @@ func (b *bench) publish(content topology.Content) {
 	b.holder.Publish(next)
 	for range 2 {
 		b.dial().want("PING", "+PONG\r\n")
-	}
-}
-
-// eventually waits for a condition, for a minute.
-func (b *bench) eventually(what string, is func() bool) {
-	b.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !is(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			b.t.Fatal(what + ": not so")
-		}
 	}
 }

@@ -1,11 +1,13 @@
 package proxy
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/resp"
 )
 
@@ -52,6 +54,25 @@ func (w *wire) send(commands ...string) {
 		out = resp.AppendCommandString(out, words(c)...)
 	}
 	w.write(string(out))
+}
+
+// await polls a read until it gets this reply. After a fault, that shows when the client's loop uses the server again.
+func (w *wire) await(read, want string) {
+	w.t.Helper()
+	rig.Eventually(w.t, func() error {
+		if got := w.do(read); got != want {
+			return fmt.Errorf("%s: %.200q, want %.200q", read, got, want)
+		}
+		return nil
+	})
+}
+
+// awaitServer waits, after a fault, until the client's loop uses the server of a key again.
+func (w *wire) awaitServer(key string) {
+	w.t.Helper()
+	rig.Await(w.t, "the server of "+key+" is used again", func() bool {
+		return !strings.HasPrefix(w.do("GET "+key), "-CACHEDOWN ")
+	})
 }
 
 // words splits at spaces outside of single quotes.

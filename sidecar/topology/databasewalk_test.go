@@ -154,7 +154,7 @@ func (w *walk) check(was *Topology, n int) {
 // Guards P9: a whole database changes its server only by a completed hand-over, or by an operator's --lose-keys.
 func TestNoOrderOfChangesStrandsADatabase(t *testing.T) {
 	rig.Slow(t)
-	for seed := range uint64(6) {
+	for seed := range rig.Size[uint64](2, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			w := &walk{t: t, rnd: rand.New(rand.NewPCG(seed, 0)), top: withDatabases(t, map[int]string{1: "c2", 2: "q"})}

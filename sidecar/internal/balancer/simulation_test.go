@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
@@ -213,6 +214,7 @@ func TestSkewedLoadIsBalancedAndThenLeftAlone(t *testing.T) {
 }
 
 func TestAHotKeyIsNamedAndStaysWhileTheRestIsBalanced(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	s := newSimulation(t, 2500, 1, 1, 1)
 	hot := s.keysOn(0, 1)
@@ -235,6 +237,7 @@ func TestAShardIsNotEmptiedForASmallGain(t *testing.T) {
 }
 
 func TestHotKeysAreSeparatedOnce(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	s := newSimulation(t, 2500, 1, 1, 1)
 	w := s.skewed(2000, 0, 0, .05, .05).with(s.keysOn(0, 2), .9, 0)
@@ -244,6 +247,7 @@ func TestHotKeysAreSeparatedOnce(t *testing.T) {
 }
 
 func TestLoadInTooFewVnodesIsNotPassedAround(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	s := newSimulation(t, 1000, 1, 1, 1)
 	w := s.skewed(1, 0, 0, .25, .25).with(s.keysOn(0, 2), .5, 0)
@@ -253,6 +257,7 @@ func TestLoadInTooFewVnodesIsNotPassedAround(t *testing.T) {
 }
 
 func TestLoadThatShiftsIsFollowed(t *testing.T) {
+	rig.Slow(t)
 	t.Parallel()
 	s := newSimulation(t, 2500, 1, 1, 1)
 	s.run(24, s.skewed(3000, 0, .8, .1, .1))

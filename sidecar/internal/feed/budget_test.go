@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -47,7 +48,7 @@ func newBudgetCluster(t *testing.T, budget int) *budgetCluster {
 	t.Helper()
 	c := &budgetCluster{t: t, catalog: rig.Postgres(t).Database(t), sides: map[*budgetSide]bool{}}
 	c.shard = origin.ShardConfig{Name: "s1", DSN: rig.Postgres(t).Database(t), MaxConnections: budget}
-	conn := c.connect()
+	conn := rig.Connect(t, c.shard.DSN+"&application_name=watcher")
 	const schema = `create table users (id bigint primary key, name text);
 		insert into users select n, 'u' from generate_series(1, 64) n`
 	if _, err := conn.Exec(t.Context(), schema); err != nil {
@@ -84,30 +85,17 @@ func newBudgetCluster(t *testing.T, budget int) *budgetCluster {
 	return c
 }
 
-func (c *budgetCluster) connect() *pgx.Conn {
-	c.t.Helper()
-	conn, err := pgx.Connect(c.t.Context(), c.shard.DSN+"&application_name=watcher")
-	if err != nil {
-		c.t.Fatal(err)
+// newSide makes a sidecar that has connected to the catalog, as a real one does first.
+func (c *budgetCluster) newSide() *budgetSide {
+	s := &budgetSide{catalog: &Catalog{dsn: c.catalog, log: slog.New(slog.DiscardHandler)}, ended: make(chan error, 1)}
+	if _, err := s.catalog.Get(c.t.Context()); err != nil {
+		c.t.Error(err)
 	}
-	c.t.Cleanup(func() { _ = conn.Close(context.Background()) })
-	return conn
+	return s
 }
 
 // start starts a sidecar, which assumes that it is alone until it hears of the others.
-func (c *budgetCluster) start() *budgetSide {
-	s := &budgetSide{catalog: &Catalog{dsn: c.catalog, log: slog.New(slog.DiscardHandler)}, ended: make(chan error, 1)}
-	// Like a sidecar, connect to the catalog first. On a busy machine that may take several tries.
-	for begun := time.Now(); ; {
-		_, err := s.catalog.Get(context.Background())
-		if err == nil {
-			break
-		}
-		if time.Since(begun) > time.Minute {
-			c.t.Errorf("the catalog is not to be had: %v", err)
-			break
-		}
-	}
+func (c *budgetCluster) start(s *budgetSide) {
 	s.fleet = origin.New(origin.Config{ConnectTimeout: 20 * time.Second}, nil, nil) // allow for a busy machine
 	s.fleet.GuardDoors(s.catalog.Admit)
 	s.fleet.SetLimit("s1", origin.Share(c.shard.MaxConnections, 1))
@@ -120,7 +108,6 @@ func (c *budgetCluster) start() *budgetSide {
 	c.mu.Lock()
 	c.sides[s] = true
 	c.mu.Unlock()
-	return s
 }
 
 func (c *budgetCluster) end(s *budgetSide) {
@@ -197,10 +184,10 @@ func (c *budgetCluster) watch(ctx context.Context, conn *pgx.Conn) (most, listed
 // Guards P6: the sessions of all sidecars together never exceed the budget, and every sidecar is served. That holds
 // when all start at once and each assumes it is alone, when some restart, and with more sidecars than sessions.
 func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
-	rig.Slow(t)
-	const budget, sidecars = 40, 40
+	budget := rig.Size(10, 40)
+	sidecars := budget
 	c := newBudgetCluster(t, budget)
-	watcher := c.connect()
+	watcher := rig.Connect(t, c.shard.DSN+"&application_name=watcher")
 	watching, stopWatching := context.WithCancel(context.Background())
 	var most, listed, polls int
 	var watch sync.WaitGroup
@@ -209,13 +196,6 @@ func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var background sync.WaitGroup
 	background.Go(func() { c.gossip(ctx) })
-	begin := func() (*budgetSide, context.CancelFunc, *sync.WaitGroup) {
-		s := c.start()
-		working, stop := context.WithCancel(ctx)
-		var callers sync.WaitGroup
-		callers.Go(func() { c.work(working, s, 100*time.Millisecond) })
-		return s, stop, &callers
-	}
 	type running struct {
 		side    *budgetSide
 		stop    context.CancelFunc
@@ -229,7 +209,18 @@ func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 		}
 		wg.Wait()
 	}
-	start := func(r *running) { r.side, r.stop, r.callers = begin() }
+	start := func(which []running) {
+		for i := range which {
+			which[i].side = c.newSide()
+		}
+		each(which, func(r *running) {
+			s := r.side
+			c.start(s)
+			working, stop := context.WithCancel(ctx)
+			r.stop, r.callers = stop, &sync.WaitGroup{}
+			r.callers.Go(func() { c.work(working, s, 100*time.Millisecond) })
+		})
+	}
 	end := func(r *running) {
 		r.stop()
 		r.callers.Wait()
@@ -243,22 +234,25 @@ func TestTheBudgetOfTheClusterIsNeverExceeded(t *testing.T) {
 		}
 		began := time.Now()
 		for i := range all {
-			for waiting := time.Now(); all[i].side.served.Load() < since[i]+3; {
-				if time.Since(waiting) > 2*time.Minute {
-					t.Errorf("%s: sidecar %d is not served: %+v", what, i, all[i].side.fleet.Pools()[0])
-					return
+			if err := rig.Poll(rig.Limit, func() error {
+				if s := all[i].side; s.served.Load() < since[i]+3 {
+					return fmt.Errorf("%s: sidecar %d is not served: %+v", what, i, s.fleet.Pools()[0])
 				}
-				time.Sleep(5 * time.Millisecond)
+				return nil
+			}); err != nil {
+				t.Error(err)
+				return
 			}
 		}
 		t.Logf("%s: all were served within %v", what, time.Since(began))
 	}
-	each(all, start)
+	start(all)
 	served("all started at once")
-	each(all[:12], func(r *running) { end(r); start(r) })
+	each(all[:sidecars*3/10], end)
+	start(all[:sidecars*3/10])
 	served("some started again")
-	all = append(all, make([]running, 8)...)
-	each(all[sidecars:], start)
+	all = append(all, make([]running, sidecars/5)...)
+	start(all[sidecars:])
 	served("more sidecars than sessions")
 	each(all[sidecars:], end)
 	all = all[:sidecars]

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"time"
 
+	"ringside/internal/rig"
 	"ringside/membership"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -39,11 +39,7 @@ func TestAShardThatJoinsIsSharedAtOnce(t *testing.T) {
 	t.Cleanup(fleet.Close)
 	holder := &topology.Holder{}
 	m := &Peers{Gossip: gossips[0], fleet: fleet, topology: holder}
-	for begun := time.Now(); m.Sidecars() < 2; time.Sleep(10 * time.Millisecond) {
-		if time.Since(begun) > time.Minute {
-			t.Fatal("the sidecars do not see each other")
-		}
-	}
+	rig.Await(t, "the sidecars see each other", func() bool { return m.Sidecars() >= 2 })
 	one := &topology.Topology{Shards: []topology.Shard{{Name: "s1", MaxConnections: 64}}}
 	two := &topology.Topology{Shards: append(slices.Clone(one.Shards), topology.Shard{Name: "s2", MaxConnections: 40})}
 	for _, next := range []*topology.Topology{one, two} { // in the order of publication

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -82,7 +83,7 @@ func (c *warmCluster) newWarmer(s *warmSide, name, token string) *warmer {
 // view is checked because on a busy machine it may expire before it is confirmed again.
 func (c *warmCluster) warm(w *warmer, view shard.View, viewAge time.Duration) bool {
 	c.t.Helper()
-	c.Await("the warmer is done or idle", func() bool {
+	rig.Await(c.t, "the warmer is done or idle", func() bool {
 		more, err := w.step(c.t.Context(), c.Now, view, viewAge, rowroute.PhaseHold(c.ViewTTL))
 		if err != nil {
 			c.t.Fatal(err)
@@ -188,7 +189,7 @@ func TestPreparingDoesNotWaitForAServerThatFails(t *testing.T) {
 	// takes several steps if the view has expired, because the warmer then contacts no server.
 	fail := func(already time.Duration) {
 		t.Helper()
-		c.Await("a server that is dead is asked", func() bool {
+		rig.Await(t, "a server that is dead is asked", func() bool {
 			for i := range w.sources {
 				w.sources[i].failingSince = time.Now().Add(-already)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 )
@@ -65,7 +66,7 @@ func TestAWriteInvalidatesTheRowInEveryKeyspace(t *testing.T) {
 	}
 	awaitCached := func(version int64) {
 		t.Helper()
-		c.Await("the other keyspace has a copy", func() bool {
+		rig.Await(t, "the other keyspace has a copy", func() bool {
 			if got := b.version(t, other); got != version {
 				t.Fatalf("version %d, %d was acknowledged", got, version)
 			}
@@ -84,7 +85,7 @@ func TestAWriteInvalidatesTheRowInEveryKeyspace(t *testing.T) {
 		_, err := a.increment(t, written)
 		result <- err
 	}()
-	c.Await("poison on the other copy", func() bool { return cache.Kind(c.EntryAt(loc.ref)) == cache.KindPoison })
+	rig.Await(t, "poison on the other copy", func() bool { return cache.Kind(c.EntryAt(loc.ref)) == cache.KindPoison })
 	if _, err := holder.Exec(t.Context(), "commit"); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +113,7 @@ func TestAKeyspaceThatWritersCannotInvalidateIsNotCached(t *testing.T) {
 	c.Fill(10)
 	k := c.Key(1)
 	c.onShardOf(k, "alter table users add unique (id, version)")
-	c.Await("rows are cached", func() bool { return s.version(t, k) == 0 && c.isCached(k) })
+	rig.Await(t, "rows are cached", func() bool { return s.version(t, k) == 0 && c.isCached(k) })
 	keys := []keyspace.Key{byVersion("at:1:0"), byVersion("at:1:1")}
 	for version := range 2 {
 		for i, row := range s.read(t.Context(), keys) {

@@ -13,7 +13,7 @@ import (
 	"ringside/sidecar/internal/testrig"
 )
 
-// rowCluster is the rig with a row service on each sidecar.
+// rowCluster is a testrig.Cluster with a row service on each sidecar.
 type rowCluster struct {
 	*testrig.Cluster
 	t     *testing.T

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -52,7 +51,6 @@ func TestFlushCovers(t *testing.T) {
 // Guards P3: rows are changed repeatedly on their shards, bypassing the sidecars, during ring changes and a flush. In
 // every phase, no reader sees an old row once the follower has deleted the entries.
 func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	reconciling, following := c.newSide(true), c.newSide(false)
 	const n = 16
@@ -66,11 +64,7 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 	}
 	var conns []*pgx.Conn
 	for _, sh := range c.Shards {
-		conn, err := pgx.Connect(t.Context(), sh.DSN)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = conn.Close(context.Background()) }() // the test is over
+		conn := rig.Connect(t, sh.DSN)
 		conns = append(conns, conn)
 	}
 	version := int64(0)
@@ -82,7 +76,7 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 			}
 		}
 		// Like package cdc, deliver the rows again until the invalidation succeeds.
-		c.Await("the entries are deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
+		rig.Await(t, "the entries are deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
 		for side, s := range []*rowSide{reconciling, following, reconciling} {
 			for i, row := range s.read(t.Context(), keys) {
 				if got, err := testrig.VersionOf(row.Body); row.Err != nil || err != nil || got != version {
@@ -106,12 +100,11 @@ func TestChangedRowsAreDeletedWhereverTheyAre(t *testing.T) {
 			}
 			return true
 		}
-		for deadline := time.Now().Add(60 * time.Second); !done(); rounds++ {
-			if time.Now().After(deadline) {
-				t.Fatal("the change is not carried out within a minute")
-			}
+		rig.Await(t, "the change is carried out", func() bool {
 			changeAndRead()
-		}
+			rounds++
+			return done()
+		})
 		c.Settle()
 		changeAndRead()
 		return rounds
@@ -135,7 +128,7 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 		k := c.Key(id)
 		changed = append(changed, cdc.Key{Keyspace: k.Keyspace, Text: k.Text, ShardKey: k.ShardKey})
 	}
-	c.Await("the shards have been heard", func() bool { return v.invalidate(t.Context(), changed) == nil })
+	rig.Await(t, "the shards have been heard", func() bool { return v.invalidate(t.Context(), changed) == nil })
 	if err := c.Caches["c2"].Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +136,7 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 		t.Error("rows on a server that is gone count as deleted")
 	}
 	c.Change(topology.MarkDown(c.Now, []string{"c2"}))
-	c.Await("the rest is deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
+	rig.Await(t, "the rest is deleted", func() bool { return v.invalidate(t.Context(), changed) == nil })
 	if err := v.invalidate(t.Context(), []cdc.Key{{Text: []byte("nobody's")}}); err != nil {
 		t.Errorf("a row that no key names: %v", err)
 	}
@@ -178,7 +171,7 @@ func TestChangedRowsAreDeletedWhileTheyAreFrozen(t *testing.T) {
 			}
 
 			var gone []bool
-			c.Await("the row is invalidated", func() bool {
+			rig.Await(t, "the row is invalidated", func() bool {
 				var err error
 				gone, err = s.Invalidate(t.Context(), name, []keyspace.Key{k})
 				return err == nil

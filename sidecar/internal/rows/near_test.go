@@ -69,7 +69,7 @@ func TestAWriteWaitsForTheLeaseWithoutItsSessionOrLock(t *testing.T) {
 	const lease = 300 * time.Millisecond
 	c.beginNear(lease)
 	c.Settle()
-	c.Await("a second write of the row commits while the first waits", func() bool {
+	rig.Await(t, "a second write of the row commits while the first waits", func() bool {
 		before, done := s.version(t, c.Key(1)), make(chan time.Duration, 2)
 		for range 2 {
 			go func() {
@@ -80,7 +80,7 @@ func TestAWriteWaitsForTheLeaseWithoutItsSessionOrLock(t *testing.T) {
 				done <- took
 			}()
 		}
-		c.Await("both have committed", func() bool { return s.version(t, c.Key(1)) == before+2 })
+		rig.Await(t, "both have committed", func() bool { return s.version(t, c.Key(1)) == before+2 })
 		overlap := len(done) == 0
 		if took := min(<-done, <-done); took < lease {
 			t.Fatalf("a write is acknowledged after %v", took)
@@ -97,7 +97,6 @@ func TestAWriteWaitsForTheLeaseWithoutItsSessionOrLock(t *testing.T) {
 
 // Guards P3: see the interleaving in Outbox.batch.
 func TestTheOutboxKeepsARowForTheLeaseAfterItsEntryIsDeleted(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	writer, other := c.newSide(true), c.newSide(true)
 	c.enableOutbox(writer, 0)

@@ -134,7 +134,6 @@ func (c *rowCluster) isCached(k keyspace.Key) bool {
 // Guards P3 for bounded writes. The writer's sidecar cannot reach the server with the old copy, and another sidecar
 // can. Once the write is acknowledged, that sidecar never serves the copy, before or after its deletion.
 func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	a, b := c.newSide(true), c.newSide(true)
 	c.enableOutbox(a, 0)()
@@ -165,8 +164,8 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	}
 
 	startOutbox()
-	c.Await("the other sidecar deletes the copy", func() bool { return !c.isCached(k) })
-	c.Await("the row is cached again", func() bool {
+	rig.Await(t, "the other sidecar deletes the copy", func() bool { return !c.isCached(k) })
+	rig.Await(t, "the row is cached again", func() bool {
 		if got := b.version(t, k); got != 1 {
 			t.Fatalf("version %d, 1 was acknowledged", got)
 		}
@@ -185,7 +184,7 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 			t.Fatalf("version %d, %d was acknowledged", got, v)
 		}
 		t.Logf("acknowledged after %v", took)
-		c.Await("the row is cached again", func() bool { return b.version(t, k) == v && c.isCached(k) })
+		rig.Await(t, "the row is cached again", func() bool { return b.version(t, k) == v && c.isCached(k) })
 	}
 }
 

@@ -1,14 +1,15 @@
 package rows
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -70,11 +71,7 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	to := map[string]string{"s1": "s2", "s2": "s1"}[from]
 	conns := map[string]*pgx.Conn{}
 	for _, sh := range c.Shards {
-		conn, err := pgx.Connect(t.Context(), sh.DSN)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close(context.Background()) }) // the test is over
+		conn := rig.Connect(t, sh.DSN)
 		conns[sh.Name] = conn
 	}
 	exec := func(name, sql string, args ...any) {
@@ -85,10 +82,12 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	}
 	c.Fill(50)
 	increment := keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1}
+	var cutOver sync.WaitGroup
 	write := func(want int64) {
 		t.Helper()
 		out, err := s.Write(t.Context(), increment)
-		for errors.Is(err, shard.ErrFrozen) { // the machine may be slow
+		if errors.Is(err, shard.ErrFrozen) { // the test's own cut-over has outlasted the wait
+			cutOver.Wait()
 			out, err = s.Write(t.Context(), increment)
 		}
 		if err != nil || out.Value != want || out.Inserted {
@@ -104,9 +103,11 @@ func TestRowsAreFollowedToTheirNewShard(t *testing.T) {
 	// duringWrite runs do while a write waits for the cut-over.
 	duringWrite := func(do func()) {
 		t.Helper()
-		done := make(chan struct{})
-		time.AfterFunc(50*time.Millisecond, func() { do(); close(done) })
-		defer func() { <-done }()
+		cutOver.Go(func() {
+			time.Sleep(50 * time.Millisecond)
+			do()
+		})
+		defer cutOver.Wait()
 		n++
 		write(n)
 	}

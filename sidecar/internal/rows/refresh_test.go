@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 )
 
 // Refresh reloads the entry that the shard's view names, and does nothing while the shard withholds the row.
@@ -14,7 +15,7 @@ func TestRefreshReloadsOnlyAServableCopy(t *testing.T) {
 	a := c.newSide(false)
 	c.Fill(50)
 	k := c.Key(7)
-	c.Await("the row is cached", func() bool { return a.version(t, k) == 0 && c.isCached(k) })
+	rig.Await(t, "the row is cached", func() bool { return a.version(t, k) == 0 && c.isCached(k) })
 	name := string(cache.AppendName(nil, c.Now.Generation(k.CacheVnode), c.Now.Flush(k.ShardVnode), k.Text))
 	db, long := c.Client("c1"), time.Now().Add(-time.Hour)
 	age := func() {
@@ -40,7 +41,7 @@ func TestRefreshReloadsOnlyAServableCopy(t *testing.T) {
 		c.execute(sh.DSN, "update users set version = 5 where id = 7")
 	}
 	a.Refresh(k)
-	c.Await("the entry is a new one", isFresh)
+	rig.Await(t, "the entry is a new one", isFresh)
 	if v := a.version(t, k); v != 5 {
 		t.Errorf("version %d", v)
 	}
@@ -49,7 +50,7 @@ func TestRefreshReloadsOnlyAServableCopy(t *testing.T) {
 	if err := a.Fleet.Remember(context.Background(), shardName, &k); err != nil {
 		t.Fatal(err)
 	}
-	c.Await("the row is withheld", func() bool {
+	rig.Await(t, "the row is withheld", func() bool {
 		a.Fleet.Poke(shardName)
 		withheld, _ := a.Fleet.Confirmation(shardName).Withheld()
 		return withheld.Has(k.CacheVnode)

@@ -47,12 +47,11 @@ func (c *rowCluster) readAll(s *rowSide, n int) {
 // read. Hardly any row that changes servers is loaded from its shard, during the change or when all rows are read
 // afterwards.
 func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 3)
 	for range 2 {
 		c.newSide(true)
 	}
-	const rows, busy = 4000, 400
+	rows, busy, pause := rig.Size(1000, 4000), rig.Size(100, 400), rig.Size(10*time.Millisecond, time.Millisecond)
 	c.Fill(rows)
 	c.readAll(c.sides[0], rows)
 
@@ -66,7 +65,7 @@ func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				case <-time.After(time.Millisecond):
+				case <-time.After(pause):
 				}
 				id := 1 + rand.IntN(busy)
 				if row := c.sides[i%2].read(context.Background(), []keyspace.Key{c.Key(id)})[0]; row.Err != nil || !row.Found {
@@ -103,7 +102,6 @@ func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
 // Guards P3 and P4: while servers join, are drained and change weight, no write is refused, and no sidecar returns an
 // older version than one acknowledged before the read.
 func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 3)
 	for range 2 {
 		c.newSide(true)
@@ -111,6 +109,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 	const rows = 40
 	c.Fill(rows)
 	var acked [rows + 1]atomic.Int64
+	pause := rig.Size(20*time.Millisecond, time.Millisecond)
 	var reads, writes atomic.Int64
 	stop := make(chan struct{})
 	var load sync.WaitGroup
@@ -141,7 +140,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 					return false
 				}
 				reads.Add(1)
-				time.Sleep(rand.N(time.Millisecond))
+				time.Sleep(rand.N(pause))
 				return true
 			})
 		}
@@ -156,7 +155,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 			for old := acked[id].Load(); old < out.Value && !acked[id].CompareAndSwap(old, out.Value); old = acked[id].Load() {
 			}
 			writes.Add(1)
-			time.Sleep(rand.N(4 * time.Millisecond))
+			time.Sleep(rand.N(4 * pause))
 			return true
 		})
 	}
@@ -175,7 +174,7 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 	close(stop)
 	load.Wait()
 	t.Logf("%d reads, %d writes, %d carried", reads.Load(), writes.Load(), c.Count("ringside_cache_carried_total"))
-	if reads.Load() < 500 || writes.Load() < 100 {
+	if reads.Load() < rig.Size[int64](200, 500) || writes.Load() < rig.Size[int64](20, 100) {
 		t.Error("too little happened")
 	}
 }
@@ -183,7 +182,6 @@ func TestWritesGoOnThroughPlannedChanges(t *testing.T) {
 // If a server stops while it hands over rows, the shards stay in their phase until a topology drops it, and then
 // finish.
 func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
-	rig.Slow(t)
 	c := newRowCluster(t, 2)
 	c.StepTimeout = 2 * time.Second // shorter than the server's pause
 	s := c.newSide(true)
@@ -196,7 +194,7 @@ func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
 	c.Settle()
 	next, err = topology.Activate(c.Now, map[string]string{"c3": c3.RunID})
 	c.Change(next, err)
-	c.Await("a shard is active", func() bool {
+	rig.Await(t, "a shard is active", func() bool {
 		v, _ := s.Fleet.Confirmation("s1").View()
 		return v.Epoch == c.Now.Epoch && v.Phase == shard.Active
 	})
@@ -210,12 +208,14 @@ func TestTheFormerOwnerDiesWhileItsRowsAreHandedOver(t *testing.T) {
 	c.readAll(s, rows)
 	next, err = topology.MarkDown(c.Now, []string{"c1"})
 	c.Change(next, err)
-	for id := 1; id <= 20; id++ {
-		var err error
-		c.Await("a write is not told to try again", func() bool {
-			_, err = s.Write(t.Context(), keyspace.Op{Kind: keyspace.Increment, Key: c.Key(id), Column: "version", Delta: 1})
-			return !isStale(err)
+	for _, sh := range c.Shards {
+		rig.Await(t, sh.Name+" does without c1", func() bool {
+			v, _ := s.Fleet.Confirmation(sh.Name).View()
+			return v.Epoch == c.Now.Epoch && (v.Phase == shard.Active || v.Phase == shard.Done)
 		})
+	}
+	for id := 1; id <= 20; id++ {
+		_, err := s.Write(t.Context(), keyspace.Op{Kind: keyspace.Increment, Key: c.Key(id), Column: "version", Delta: 1})
 		if err != nil {
 			t.Errorf("writing user:%d: %v", id, err)
 		}
@@ -244,10 +244,10 @@ func TestAnEarlierTopologyComesFromTheShard(t *testing.T) {
 	was := c.Now
 	c.Now = next
 	second := c.newSide(false) // has only the later topology; no reconciler advances the shards
-	c.Await("the sidecar knows the topology that the shards are at", func() bool {
+	rig.Await(t, "the sidecar knows the topology that the shards are at", func() bool {
 		return second.Rule.Topologies.At(was.Epoch) != nil
 	})
-	c.Await("it has heard of both shards", func() bool {
+	rig.Await(t, "it has heard of both shards", func() bool {
 		for _, sh := range c.Shards {
 			if v, _ := second.Fleet.Confirmation(sh.Name).View(); v.Epoch != was.Epoch {
 				return false

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -150,7 +151,7 @@ func (c *rowCluster) wantVersion(s *rowSide, keys []keyspace.Key, version int64)
 // wantCached requires the version in each read, and reads until all rows are cached.
 func (c *rowCluster) wantCached(s *rowSide, keys []keyspace.Key, version int64) {
 	c.t.Helper()
-	c.Await("the rows are cached", func() bool {
+	rig.Await(c.t, "the rows are cached", func() bool {
 		c.wantVersion(s, keys, version)
 		for _, k := range keys {
 			if kind, found := c.entryKind(s, k); !found || kind != cache.KindValue {
@@ -163,7 +164,7 @@ func (c *rowCluster) wantCached(s *rowSide, keys []keyspace.Key, version int64) 
 
 func (c *rowCluster) wantPoison(s *rowSide, keys []keyspace.Key) {
 	c.t.Helper()
-	c.Await("the sidecar may use the cache", func() bool { _, found := c.entryKind(s, keys[0]); return found })
+	rig.Await(c.t, "the sidecar may use the cache", func() bool { _, found := c.entryKind(s, keys[0]); return found })
 	for _, k := range keys {
 		if kind, found := c.entryKind(s, k); found && kind != cache.KindPoison {
 			c.t.Fatalf("the entry of %s is not poisoned", k.Text)
@@ -330,7 +331,7 @@ func TestAFlushReplacesAnOutboxThatOverflows(t *testing.T) {
 	c.wantVersion(reader, keys, 1)
 
 	client.must("update ringside.outbox set at = at - interval '1 hour'")
-	c.Await("the outbox is empty", func() bool {
+	rig.Await(t, "the outbox is empty", func() bool {
 		client.side.Fleet.Poke("s1")
 		outbox.work(t.Context(), "s1")
 		return string(client.must("select count(*) from ringside.outbox")[0]) == "0"

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -31,7 +32,7 @@ func TestACopyThatMayHaveBeenLeftBehindIsNotServed(t *testing.T) {
 	}
 	b.Fleet, b.Rule.ServeUnconfirmed = unpolled, true
 	keys := []keyspace.Key{moving, staying}
-	c.Await("both rows are cached, and the shards' words have expired", func() bool {
+	rig.Await(t, "both rows are cached, and the shards' words have expired", func() bool {
 		for i := range keys {
 			b.version(t, keys[i])
 			shardName := c.Now.Shards[c.Now.ShardOf(keys[i].ShardKey, keys[i].ShardVnode)].Name
@@ -44,7 +45,7 @@ func TestACopyThatMayHaveBeenLeftBehindIsNotServed(t *testing.T) {
 	})
 
 	c.Change(topology.WeighCache(c.Now, "c1", 0))
-	c.Await("the change is carried out", func() bool {
+	rig.Await(t, "the change is carried out", func() bool {
 		for _, sh := range c.Shards {
 			if v, _ := a.Fleet.Confirmation(sh.Name).View(); v.Epoch != c.Now.Epoch || v.Phase != shard.Done {
 				return false

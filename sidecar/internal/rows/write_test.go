@@ -5,9 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/cache"
+	"ringside/internal/rig"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -34,11 +33,7 @@ func TestACommittedWriteIsNotTriedAgain(t *testing.T) {
 	if p.shard != c.Shards[0].Name {
 		dsn = c.Shards[1].DSN
 	}
-	conn, err := pgx.Connect(t.Context(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close(t.Context()) }() // the test is over
+	conn := rig.Connect(t, dsn)
 	if _, err := conn.Exec(t.Context(), "begin; select from users where id = 7 for update"); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +42,7 @@ func TestACommittedWriteIsNotTriedAgain(t *testing.T) {
 		_, err := s.Write(t.Context(), increment)
 		written <- err
 	}()
-	c.Await("poison on the entry", func() bool {
+	rig.Await(t, "poison on the entry", func() bool {
 		entry, _ := c.Client(p.ref.Server).Get(t.Context(), p.ref.Name).Result()
 		return len(entry) > 0 && entry[0] == 'P'
 	})

@@ -2,6 +2,7 @@ package testrig
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -50,8 +51,27 @@ type Side struct {
 	reg      *prometheus.Registry
 }
 
-// timeout bounds each wait.
-const timeout = 2 * time.Minute
+// The shards of every cluster, and the functions that make their databases.
+var (
+	shards    = []topology.Shard{{Name: "s1", Weight: 1, MaxConnections: 16}, {Name: "s2", Weight: 1, MaxConnections: 16}}
+	databases = []func(testing.TB) string{template("s1"), template("s2")}
+)
+
+// template has ringside's schema and the vnodes of a shard. It lacks what differs between clusters, which NewSide adds.
+func template(name string) func(testing.TB) string {
+	return rig.Template(func(t testing.TB, dsn string) {
+		first, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: "127.0.0.1:1", Weight: 1}}, shards)
+		rig.Must(t, err)
+		fleet := origin.New(origin.Config{ConnectTimeout: rig.Limit, AdminTimeout: rig.Limit}, nil, nil)
+		defer fleet.Close()
+		rig.Must(t, fleet.Apply([]origin.ShardConfig{{Name: name, DSN: dsn, MaxConnections: 2}}))
+		view := shard.View{Epoch: first.Epoch, Phase: shard.Done}
+		rig.Must(t, fleet.Install(t.Context(), name, view, nil, first.Owned(name)))
+		conn := rig.Connect(t, dsn)
+		_, err = conn.Exec(t.Context(), "truncate ringside.view, ringside.incarnation")
+		rig.Must(t, errors.Join(err, conn.Close(t.Context())))
+	})
+}
 
 // New starts n cache servers, c1 to cn, and two shards, s1 and s2. NewSide adds sidecars.
 func New(t *testing.T, n int) *Cluster {
@@ -71,11 +91,8 @@ func New(t *testing.T, n int) *Cluster {
 		caches = append(caches, c.StartCache(fmt.Sprintf("c%d", i+1)))
 		caches[i].Gen = 1
 	}
-	var shards []topology.Shard
-	for _, name := range []string{"s1", "s2"} {
-		s := origin.ShardConfig{Name: name, DSN: rig.Postgres(t).Database(t), MaxConnections: 16}
-		c.Shards = append(c.Shards, s)
-		shards = append(shards, topology.Shard{Name: name, Weight: 1, MaxConnections: 16})
+	for i, s := range shards {
+		c.Shards = append(c.Shards, origin.ShardConfig{Name: s.Name, DSN: databases[i](t), MaxConnections: 16})
 	}
 	if c.Now, err = topology.Bootstrap(caches, shards); err != nil {
 		t.Fatal(err)
@@ -146,7 +163,7 @@ func (c *Cluster) NewSide() *Side {
 	c.mu.Unlock()
 	for _, sh := range c.Shards {
 		view := shard.View{Epoch: c.Now.Epoch, Phase: shard.Done}
-		if err := fleet.Install(t.Context(), sh.Name, view, c.Now.Encode(), c.Now.Owned(sh.Name)); err != nil {
+		if err := fleet.Install(t.Context(), sh.Name, view, c.Now.Encode(), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -228,7 +245,7 @@ func (c *Cluster) Change(next *topology.Topology, err error) {
 // hand-overs.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	c.Await("all shards are done", func() bool {
+	rig.Await(c.t, "all shards are done", func() bool {
 		for _, s := range c.Sides {
 			for _, sh := range c.Shards {
 				if v, _ := s.Fleet.Confirmation(sh.Name).View(); v.Epoch != c.Now.Epoch || v.Phase != shard.Done {
@@ -242,16 +259,6 @@ func (c *Cluster) Settle() {
 	if next != c.Now {
 		c.Change(next, err)
 		c.Settle()
-	}
-}
-
-// Await polls ok until it holds. On timeout it fails the test, which names the condition by what.
-func (c *Cluster) Await(what string, ok func() bool) {
-	c.t.Helper()
-	for deadline := time.Now().Add(timeout); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("not within %v: %s", timeout, what)
-		}
 	}
 }
 
@@ -331,7 +338,7 @@ func (c *Cluster) Advance(name string, phase shard.Phase, from uint64) shard.Vie
 	if _, err := c.Sides[0].Fleet.Advance(c.t.Context(), name, target, c.Now.Encode()); err != nil {
 		c.t.Fatal(err)
 	}
-	c.Await("the sidecars hear of "+view.String(), func() bool {
+	rig.Await(c.t, "the sidecars hear of "+view.String(), func() bool {
 		for _, s := range c.Sides {
 			if v, _ := s.Fleet.Confirmation(name).View(); !v.Same(view) {
 				return false

@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/xdg-go/scram"
+
+	"ringside/internal/rig"
 )
 
 func TestPgxLogsIn(t *testing.T) {
@@ -63,9 +65,9 @@ func TestPasswordsAreNormalized(t *testing.T) {
 	} {
 		got := derive("app", configured)
 		client, err := scram.SHA256.NewClientUnprepped("", sent, "")
-		must(t, err)
+		rig.Must(t, err)
 		want, err := client.GetStoredCredentialsWithError(got.KeyFactors)
-		must(t, err)
+		rig.Must(t, err)
 		if !bytes.Equal(got.StoredKey, want.StoredKey) {
 			t.Errorf("%q is not taken as %q", configured, sent)
 		}
@@ -124,7 +126,7 @@ func TestBadInputIsAnswered(t *testing.T) {
 			if !strings.Contains(string(got), test.want) || err != nil {
 				t.Errorf("got %q and %v, want %q", got, err, test.want)
 			}
-			must(t, conn.Close())
+			rig.Must(t, conn.Close())
 			if r := <-ended; r.err == nil {
 				t.Errorf("accepted: %+v", r.Request)
 			}
@@ -218,22 +220,22 @@ func TestOnlyCancelRequestsNeedNoAdmission(t *testing.T) {
 func TestNothingIsReadAhead(t *testing.T) {
 	conn, ended := dial(t, NewAcceptor(Config{Passwords: passwords}), admitAll)
 	client, err := scram.SHA256.NewClient("", "sesame", "")
-	must(t, err)
+	rig.Must(t, err)
 	exchange, frontend := client.NewConversation(), pgproto3.NewFrontend(conn, conn)
 	first, err := exchange.Step("")
-	must(t, err)
+	rig.Must(t, err)
 	send(t, conn, startup("app")+initialResponse(mechanismPlain, first))
 	_, err = frontend.Receive()
-	must(t, err)
+	rig.Must(t, err)
 	challenge, err := frontend.Receive()
-	must(t, err)
+	rig.Must(t, err)
 	final, err := exchange.Step(string(challenge.(*pgproto3.AuthenticationSASLContinue).Data))
-	must(t, err)
+	rig.Must(t, err)
 	query := bytesOf(&pgproto3.Query{String: "select 1"})
 	send(t, conn, bytesOf(&pgproto3.SASLResponse{Data: []byte(final)})+query)
-	must(t, conn.(*net.TCPConn).CloseWrite())
+	rig.Must(t, conn.(*net.TCPConn).CloseWrite())
 	r := <-ended
-	must(t, r.err)
+	rig.Must(t, r.err)
 	if rest, err := io.ReadAll(r.Conn); string(rest) != query {
 		t.Errorf("left are %q: %v", rest, err)
 	}

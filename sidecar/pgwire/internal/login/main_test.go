@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -22,24 +23,17 @@ const patience = 30 * time.Second
 
 var passwords = map[string]string{"app": "sesame"}
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func admitAll() *Error { return nil }
 
 // certificate returns one for 127.0.0.1, and the file of its authority.
 func certificate(t testing.TB) (_ *tls.Certificate, ca string) {
 	t.Helper()
 	authority, err := realredis.NewAuthority(t.TempDir(), "ca")
-	must(t, err)
+	rig.Must(t, err)
 	files, err := authority.Issue("server", "127.0.0.1")
-	must(t, err)
+	rig.Must(t, err)
 	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	must(t, err)
+	rig.Must(t, err)
 	return &pair, authority.CA
 }
 
@@ -53,7 +47,7 @@ type result struct {
 func serveOne(t *testing.T, a *Acceptor, admit func() *Error) (addr string, ended <-chan result) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	rig.Must(t, err)
 	results, done := make(chan result, 1), make(chan struct{})
 	t.Cleanup(func() { _ = listener.Close(); <-done })
 	go func() {
@@ -103,9 +97,9 @@ func dial(t *testing.T, a *Acceptor, admit func() *Error) (net.Conn, <-chan resu
 	t.Helper()
 	addr, ended := serveOne(t, a, admit)
 	conn, err := net.Dial("tcp", addr)
-	must(t, err)
+	rig.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	rig.Must(t, conn.SetDeadline(time.Now().Add(patience)))
 	return conn, ended
 }
 
@@ -120,7 +114,7 @@ func bytesOf(messages ...pgproto3.FrontendMessage) string {
 func send(t *testing.T, conn net.Conn, text string) {
 	t.Helper()
 	_, err := conn.Write([]byte(text))
-	must(t, err)
+	rig.Must(t, err)
 }
 
 func startup(user string) string {

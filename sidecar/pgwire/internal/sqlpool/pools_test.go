@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/rig"
 	"ringside/shard"
 )
 
@@ -33,10 +34,10 @@ func TestPools(t *testing.T) {
 		{"sidecars take turns", testSidecarsTakeTurns},
 		{"a late sidecar gets a slot", testLateSidecar},
 	} {
-		eventually(t, "the sessions of the last test are gone", func() bool {
+		rig.Await(t, "the sessions of the last test are gone", func() bool {
 			var n int
 			const sql = `select count(*) from pg_stat_activity where datname = current_database() and usename <> user`
-			must(t, db.conn.QueryRow(t.Context(), sql).Scan(&n))
+			rig.Must(t, db.conn.QueryRow(t.Context(), sql).Scan(&n))
 			return n == 0
 		})
 		t.Run(c.name, func(t *testing.T) { c.test(t, db) })
@@ -67,7 +68,7 @@ func testReuse(t *testing.T, db *database) {
 	})
 
 	_, err := db.conn.Exec(t.Context(), `select pg_terminate_backend($1)`, b.PID)
-	must(t, err)
+	rig.Must(t, err)
 	<-b.gone
 	if first, second := s.acquire(db.Other), s.acquire(db.Other); first != a || second == b {
 		t.Errorf("after the end of %p: got %p and %p, want %p and a new one", b, first, second, a)
@@ -78,12 +79,12 @@ func testLostSlot(t *testing.T, db *database) {
 	s := newSidecar(t, db, twoSessions, Config{})
 	lost, kept := s.acquire(db.Other), s.acquire(db.Other)
 	query, err := (&pgproto3.Query{String: "select pg_advisory_unlock_all()"}).Encode(nil)
-	must(t, err)
+	rig.Must(t, err)
 	_, err = lost.Conn.Write(query)
-	must(t, err)
+	rig.Must(t, err)
 	s.release(lost)
 	s.release(kept)
-	eventually(t, "the session without a slot is closed", lost.isGone)
+	rig.Await(t, "the session without a slot is closed", lost.isGone)
 	if s.acquire(db.Other) != kept {
 		t.Error("the session with a slot was closed too")
 	}
@@ -104,7 +105,7 @@ func testQueue(t *testing.T, db *database) {
 		}
 	})
 	c, err := first.wait()
-	must(t, err)
+	rig.Must(t, err)
 	s.do(first.cancel)
 	want := Stats{InUse: 1, Waiting: 1, Totals: Totals{Served: 2, Refused: 1, Opened: 1}}
 	if got := s.stats(); got != want {
@@ -112,7 +113,7 @@ func testQueue(t *testing.T, db *database) {
 	}
 	s.release(c)
 	c, err = last.wait()
-	must(t, err)
+	rig.Must(t, err)
 
 	waiting := s.ask(db.Other)
 	s.do(s.pools.Close)
@@ -127,9 +128,11 @@ func testQueue(t *testing.T, db *database) {
 }
 
 func testDeadline(t *testing.T, db *database) {
-	s := newSidecar(t, db, oneSession, Config{QueryWait: 50 * time.Millisecond})
-	eventually(t, "a session", func() bool { _, err := s.ask(db.Other).wait(); return err == nil })
+	s := newSidecar(t, db, oneSession, Config{})
 	_, err := s.ask(db.Other).wait()
+	rig.Must(t, err)
+	s.do(func() { s.pools.cfg.QueryWait = 50 * time.Millisecond })
+	_, err = s.ask(db.Other).wait()
 	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), "query_wait (50ms)") {
 		t.Errorf("got %v", err)
 	}
@@ -166,7 +169,7 @@ func testUsersTakeTurns(t *testing.T, db *database) {
 	counters := []*int{s.keepBusy(db.Owner, 5), s.keepBusy(db.Other, 5)}
 	for i := range 3 {
 		before := s.read(counters[i%2])
-		eventually(t, "the other user is served", func() bool { return s.read(counters[i%2]) > before })
+		rig.Await(t, "the other user is served", func() bool { return s.read(counters[i%2]) > before })
 	}
 }
 
@@ -183,7 +186,7 @@ func testChangesOfTheShard(t *testing.T, db *database) {
 	s.release(held)
 	<-held.gone
 
-	must(t, s.fleet.Apply(nil))
+	rig.Must(t, s.fleet.Apply(nil))
 	<-fresh.gone
 	_, err := s.ask(db.Other).wait()
 	if _, ok := errors.AsType[*shard.DownError](err); !ok {
@@ -199,9 +202,9 @@ func testBusySidecar(t *testing.T, db *database) {
 	a, b := newSidecar(t, db, budget, Config{}), newSidecar(t, db, budget, Config{})
 	has := func(s *sidecar, n int) bool { of := s.stats(); return of.InUse+of.Idle == n }
 	a.keepBusy(db.Other, 20)
-	eventually(t, "the busy sidecar has all client slots", func() bool { return has(a, clientSlots) })
+	rig.Await(t, "the busy sidecar has all client slots", func() bool { return has(a, clientSlots) })
 	b.keepBusy(db.Other, 20)
-	eventually(t, "each has half", func() bool { return has(a, clientSlots/2) && has(b, clientSlots/2) })
+	rig.Await(t, "each has half", func() bool { return has(a, clientSlots/2) && has(b, clientSlots/2) })
 }
 
 func testSidecarsTakeTurns(t *testing.T, db *database) {
@@ -214,7 +217,7 @@ func testSidecarsTakeTurns(t *testing.T, db *database) {
 		all = append(all, s)
 	}
 	for _, s := range all {
-		eventually(t, "each sidecar gets a turn", func() bool { return s.stats().Served > 0 })
+		rig.Await(t, "each sidecar gets a turn", func() bool { return s.stats().Served > 0 })
 	}
 }
 
@@ -224,7 +227,7 @@ func testLateSidecar(t *testing.T, db *database) {
 	kept, evicted := s.acquire(db.Other), s.acquire(db.Other)
 	late := newSidecar(t, db, twoSessions, Config{})
 	<-evicted.gone
-	eventually(t, "both sidecars have a session", func() bool {
+	rig.Await(t, "both sidecars have a session", func() bool {
 		return s.fleet.Pools()[0].Idle > 0 && late.fleet.Pools()[0].Idle > 0
 	})
 	if kept.isGone() {

@@ -2,7 +2,6 @@ package sqlpool
 
 import (
 	"cmp"
-	"context"
 	"io"
 	"log/slog"
 	"net"
@@ -22,25 +21,6 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m) }
 
-// plenty is the time that a busy machine is given.
-const plenty = time.Minute
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(plenty); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", plenty, what)
-		}
-	}
-}
-
 // database is an installed shard s1, with two roles.
 type database struct {
 	realpg.Owned
@@ -50,14 +30,11 @@ type database struct {
 func newDatabase(t *testing.T) *database {
 	t.Helper()
 	db := &database{Owned: rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})}
-	fleet := origin.New(origin.Config{ConnectTimeout: plenty, AdminTimeout: plenty}, nil, nil)
+	fleet := origin.New(origin.Config{ConnectTimeout: rig.Limit, AdminTimeout: rig.Limit}, nil, nil)
 	defer fleet.Close()
-	must(t, fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: db.DSN, MaxConnections: 2}}))
-	must(t, fleet.Install(t.Context(), "s1", shard.View{Epoch: 1, Phase: shard.Done}, nil, nil))
-	var err error
-	db.conn, err = pgx.Connect(t.Context(), db.SuperuserDSN)
-	must(t, err)
-	t.Cleanup(func() { _ = db.conn.Close(context.Background()) })
+	rig.Must(t, fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: db.DSN, MaxConnections: 2}}))
+	rig.Must(t, fleet.Install(t.Context(), "s1", shard.View{Epoch: 1, Phase: shard.Done}, nil, nil))
+	db.conn = rig.Connect(t, db.SuperuserDSN)
 	return db
 }
 
@@ -93,13 +70,13 @@ func newSidecar(t *testing.T, db *database, budget int, cfg Config) *sidecar {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	loop, err := evloop.New(evloop.Config{})
-	must(t, err)
-	fleet := origin.New(origin.Config{ConnectTimeout: plenty, LoadTimeout: plenty}, nil, log)
+	rig.Must(t, err)
+	fleet := origin.New(origin.Config{ConnectTimeout: rig.Limit, LoadTimeout: rig.Limit}, nil, log)
 	s := &sidecar{t: t, loop: loop, fleet: fleet}
 	s.apply(db.DSN, budget)
 	var running sync.WaitGroup
 	var attached []*conn
-	cfg.QueryWait, cfg.QueueLimit = cmp.Or(cfg.QueryWait, plenty), cmp.Or(cfg.QueueLimit, 100)
+	cfg.QueryWait, cfg.QueueLimit = cmp.Or(cfg.QueryWait, rig.Limit), cmp.Or(cfg.QueueLimit, 100)
 	s.pools = New(cfg, Deps[*conn]{
 		Loop: loop, Shards: s.fleet, Log: log, Password: func(string) string { return "" },
 		Attach: func(_, user string, server *pgpool.ClientSession) *conn {
@@ -131,7 +108,7 @@ func newSidecar(t *testing.T, db *database, budget int, cfg Config) *sidecar {
 }
 
 func (s *sidecar) apply(dsn string, budget int) {
-	must(s.t, s.fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: dsn, MaxConnections: budget}}))
+	rig.Must(s.t, s.fleet.Apply([]origin.ShardConfig{{Name: "s1", DSN: dsn, MaxConnections: budget}}))
 }
 
 // do runs fn on the loop, and waits for it.
@@ -165,7 +142,7 @@ func (r *request) wait() (*conn, error) {
 func (s *sidecar) acquire(user string) *conn {
 	s.t.Helper()
 	c, err := s.ask(user).wait()
-	must(s.t, err)
+	rig.Must(s.t, err)
 	return c
 }
 
