@@ -90,7 +90,8 @@ func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 
 		s.change("remove", "c1", "--lose-keys")
 		c.awaitWell()
-		onVictim.wantGone(other.endpoint)
+		onVictim.wantGoneAfterOutage(other.endpoint) // each sidecar refuses lost keys for a moment
+		onVictim.wantGoneAfterOutage(s.endpoint)
 		keys.without(onVictim).want(other.endpoint)
 		sessions("v2").write(other.endpoint).want(s.endpoint)
 		if rows {

@@ -38,7 +38,7 @@ func (r *fixture) withRowsNamed(name string, p rig.Plan) rig.Plan {
 
 // withShard gives a plan a catalog, one shard and the keyspace of the table users.
 func withShard(p rig.Plan, catalog, shard string) rig.Plan {
-	p.Catalog, p.Shards = catalog, []rig.Shard{{DSN: shard, MaxConnections: 8}}
+	p.Catalog, p.Shards = catalog, []rig.Shard{{DSN: shard}}
 	p.Keyspaces = []string{`{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }`}
 	p.Config += "\nview_ttl: 200ms"
 	return p

@@ -87,6 +87,7 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 		s.awaitMetric(`ringside_cache_server_up{server="c1"} 0`)
 		s.cluster.awaitState("c1", "down")
 		s.change("remove", "c1", "--lose-keys")
+		s.awaitEndOfOutage()
 		sessions("v1").write(s.endpoint).want(s.endpoint)
 		bad.want("0", "DBSIZE")
 	})
@@ -160,7 +161,7 @@ func TestAServerThatLacksCommandsReturnsAfterARestart(t *testing.T) {
 		c.awaitState("c1", "active")
 		if l.problem == "" {
 			r.awaitDeletion("c1", len(onVictim.names))
-			onVictim.wantGone(s.endpoint)
+			onVictim.wantGoneAfterOutage(s.endpoint)
 		} else {
 			// Servers that cannot hand keys over keep them: a share that they took over could never go back.
 			keys.wantAfterOutage(s.endpoint)

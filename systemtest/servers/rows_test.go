@@ -92,23 +92,23 @@ func (l *rowLoad) read(s *sidecar, conn *client) error {
 	return err
 }
 
-// writeCold writes each cold row once, and fails unless that is acknowledged. The sidecars take turns. The writes run
-// side by side, since one whose cache server is away waits for twice view_ttl.
+// writeCold writes each cold row once, and fails unless that is acknowledged. The sidecars take turns. A write whose
+// cache server is away waits for twice view_ttl, so several run side by side, but too few to overload the shard's pool.
 func (l *rowLoad) writeCold() {
 	l.c.r.Helper()
-	for i, s := range l.c.sidecars {
-		var writing sync.WaitGroup
-		errs := make([]error, coldRows)
-		for id := i; id < coldRows; id += len(l.c.sidecars) {
-			writing.Go(func() {
-				conn := &client{addr: s.addr}
-				defer conn.close()
-				errs[id] = l.write(conn, id)
-			})
-		}
-		writing.Wait()
-		rig.Must(l.c.r, errors.Join(errs...))
+	var errs [6]error
+	var writing sync.WaitGroup
+	for writer := range errs {
+		writing.Go(func() {
+			conn := &client{addr: l.c.sidecars[writer%len(l.c.sidecars)].addr}
+			defer conn.close()
+			for id := writer; id < coldRows && errs[writer] == nil; id += len(errs) {
+				errs[writer] = l.write(conn, id)
+			}
+		})
 	}
+	writing.Wait()
+	rig.Must(l.c.r, errors.Join(errs[:]...))
 }
 
 // readAll fails unless each sidecar serves all rows.

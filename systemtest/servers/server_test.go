@@ -78,9 +78,15 @@ func (s *server) info(section, field string) string {
 	return ""
 }
 
+// awaitInfo outlasts the end of its connection, since Sentinel disconnects all clients when it changes a role.
 func (s *server) awaitInfo(section, field, want string) {
 	s.r.Helper()
-	rig.Await(s.r, field+" of "+s.addr+" is "+want, func() bool { return s.info(section, field) == want })
+	conn := &client{addr: s.addr}
+	defer conn.close()
+	rig.Await(s.r, field+" of "+s.addr+" is "+want, func() bool {
+		replies, err := conn.send(command{"INFO", section})
+		return err == nil && strings.Contains(replies[0], "\n"+field+":"+want+"\r")
+	})
 }
 
 // follow makes the server a replica, and returns when it has the primary's data.
