@@ -47,7 +47,7 @@ func changeDone(p *admin.Progress, change admin.Change, epoch uint64) (bool, err
 	if !done {
 		return false, nil
 	}
-	return change.Verb != admin.ClaimCache || s.Well, lostSince(p, epoch)
+	return change.Verb != admin.ClaimCache || s.Well && !s.Pending, lostSince(p, epoch)
 }
 
 // outcome decides from the server's state whether a change is carried out, or how a later change has superseded it.

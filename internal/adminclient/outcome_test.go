@@ -82,3 +82,12 @@ func TestAShardThatIsGoneIsNotWaitedFor(t *testing.T) {
 		}
 	}
 }
+
+func TestAClaimIsDoneWhenTheRingNamesTheProcess(t *testing.T) {
+	for _, pending := range []bool{true, false} {
+		p := admin.Progress{Servers: []admin.ServerProgress{{Name: "c1", State: "active", Well: true, Pending: pending}}}
+		if done, err := changeDone(&p, admin.Change{Verb: admin.ClaimCache, Name: "c1"}, 0); done == pending || err != nil {
+			t.Errorf("pending %v: done %v, %v", pending, done, err)
+		}
+	}
+}

@@ -153,6 +153,7 @@ type ServerProgress struct {
 	Because    string        `json:"because,omitempty"`    // why it is keep, unless an operator said so
 	Lacks      string        `json:"lacks,omitempty"`      // commands, rights or version
 	Refused    bool          `json:"refused,omitempty"`    // it answers and is not used; Fault says why
+	Pending    bool          `json:"pending,omitempty"`    // it answers as a process that the ring does not name yet
 	Strays     int64         `json:"keys_stray,omitempty"` // that it holds and does not own, as last counted
 	StrayNames string        `json:"stray_names,omitempty"`
 }

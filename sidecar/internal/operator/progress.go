@@ -56,7 +56,8 @@ func (r *Reporter) progress(t *topology.Topology) admin.Progress {
 			Weight: c.Weight, PlainKeys: mode, Because: string(why), Lacks: status.Lacks,
 			Refused: status.Rejection != "" || status.Objected, Strays: c.Strays.Count, StrayNames: c.Strays.Names,
 			Name: c.Name, State: c.State, Well: status.HealthyFor > 0, Fault: status.Fault,
-			Votes: slices.Clone(tally.Against[c.Name]), Needed: tally.Needed(),
+			Pending: status.HealthyFor > 0 && t.InUse(c) && status.RunID != c.RunID,
+			Votes:   slices.Clone(tally.Against[c.Name]), Needed: tally.Needed(),
 		})
 	}
 	p.Lost, p.Databases = r.Losses.list(), admin.WholeDatabases(t)
