@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -13,9 +15,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/childproc"
 	"ringside/internal/realredis"
@@ -71,7 +70,7 @@ func serveWith(t *testing.T, n int, token, more string) *served {
 	dir := t.TempDir()
 	var text strings.Builder
 	// A server that only waits for its share of a busy machine must not look dead.
-	text.WriteString("limits: { cache_down_after: 20s }\n")
+	text.WriteString(rig.Patient().YAML())
 	fmt.Fprintf(&text, "name: a1\ndata_dir: %q\nredis: { listen: %q }\nadmin: { listen: %q, token: %q }\n%scaches:\n",
 		dir, s.redis, s.admin, token, more)
 	for i := range n {
@@ -89,24 +88,32 @@ func serveWith(t *testing.T, n int, token, more string) *served {
 // start runs the sidecar of a configuration file until the test ends, and returns when it is ready.
 func (s *served) start(t *testing.T, path string) {
 	t.Helper()
+	s.launch(t, []string{"serve", "-c", path})
+}
+
+// launch runs a command line of serve in the test's process until stop is called, and returns when it is ready. The
+// command is under test here, so rig.Cluster cannot start it.
+func (s *served) launch(t *testing.T, args []string) (stop func()) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan result, 1)
-	go func() {
-		var stdout bytes.Buffer
-		code := run(ctx, []string{"serve", "-c", path}, func(name string) string { return s.env[name] }, &stdout, &s.log)
-		ended <- result{code, stdout.String(), s.log.String()}
-	}()
-	t.Cleanup(func() {
+	ended := make(chan int, 1)
+	go func() { ended <- run(ctx, args, func(name string) string { return s.env[name] }, io.Discard, &s.log) }()
+	stop = sync.OnceFunc(func() {
 		cancel()
-		if got := <-ended; got.code != 0 || t.Failed() {
-			t.Errorf("serve: %v", got)
+		if code := <-ended; code != 0 || t.Failed() {
+			t.Errorf("serve: exit %d\n%s", code, s.log.String())
 		}
 	})
-	for deadline := time.Now().Add(time.Minute); ringside(t, s.env, "health", "--ready", "--admin", s.admin).code != 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the sidecar is not ready")
-		}
-	}
+	t.Cleanup(stop)
+	rig.Await(t, "the sidecar is ready", func() bool { return len(ended) > 0 || isReady(s.admin) })
+	return stop
+}
+
+// isReady asks the page, since parsing a command line at each poll would cost more than the sidecar's start.
+func isReady(adminAddr string) bool {
+	client := http.Client{Timeout: rig.Limit, Transport: &http.Transport{DisableKeepAlives: true}}
+	answer, err := client.Get("http://" + adminAddr + "/readyz")
+	return err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
 }
 
 func (s *served) cache(t *testing.T, args ...string) result {
@@ -121,10 +128,9 @@ func (s *served) refused(t *testing.T, want string, args ...string) {
 }
 
 func TestCacheServersComeAndGo(t *testing.T) {
-	rig.Slow(t)
+	t.Parallel()
 	s := serve(t, 2, "secret")
-	client := redis.NewClient(&redis.Options{Addr: s.redis})
-	defer client.Close()
+	client := rig.DialRedis(t, s.redis, 0).Client
 	const keys = 500
 	for i := range keys {
 		if err := client.Set(t.Context(), "k"+strconv.Itoa(i), i, 0).Err(); err != nil {
@@ -174,7 +180,21 @@ func TestCacheServersComeAndGo(t *testing.T) {
 	all("after c2 was given another weight")
 }
 
+func TestWaitWaitsForItsTurn(t *testing.T) {
+	t.Parallel()
+	s := serve(t, 2, "secret")
+	commandIn(t, s.servers[1].Addr(), 0, "SET", "rs:driver:2", "the test") // holds the first change up
+	s.expect(t, "cache weight c2 0", exitDone, "…", "…")
+	s.expect(t, "cache weight c2 1", exitFailed, "", "ringside: another change is still being carried out…")
+	s.cache(t, "weight", "c2", "1", "--wait", "--wait-limit=1ms").match(t, "a short wait", exitFailed, "",
+		"waiting for another change: …nothing was changed within 1ms…")
+
+	commandIn(t, s.servers[1].Addr(), 0, "DEL", "rs:driver:2")
+	s.expect(t, "cache weight c2 1 --wait", exitDone, "c2 is active, epoch …\n", "…")
+}
+
 func TestCacheChangesThatAreRefused(t *testing.T) {
+	t.Parallel()
 	s := serve(t, 1, "secret")
 	c1, spare := s.servers[0], rig.Redis(t)
 	_, port, _ := net.SplitHostPort(c1.Addr())
@@ -199,8 +219,7 @@ func TestCacheChangesThatAreRefused(t *testing.T) {
 	gone := nobody
 	s.refused(t, "the server at "+gone+" cannot be used by this sidecar: dial tcp "+gone+": connect: connection refused", "add", "c2", gone)
 
-	db := redis.NewClient(&redis.Options{Addr: spare.Addr()})
-	defer db.Close()
+	db := rig.DialRedis(t, spare.Addr(), 0).Client
 	if err := db.MSet(t.Context(), "a", 1, "b", 2).Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -272,11 +291,7 @@ func TestHangupReadsTheGossipKeysAgain(t *testing.T) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(time.Minute); !strings.Contains(s.log.String(), want); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("the log never says %q:\n%s", want, s.log.String())
-			}
-		}
+		rig.Await(t, "the log says "+want, func() bool { return strings.Contains(s.log.String(), want) })
 	}
 	write("hunter2")
 	hangup("reload failed; keeping the previous configuration")

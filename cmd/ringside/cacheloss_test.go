@@ -3,20 +3,16 @@ package main
 import (
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/rig"
 )
 
 // TestWaitSaysWhatIsLost: a server that dies while it is drained takes what was not carried with it, and the command that waits for it fails.
 func TestWaitSaysWhatIsLost(t *testing.T) {
-	rig.Slow(t)
+	t.Parallel()
 	s := serve(t, 2, "secret")
 	c2 := s.servers[1]
-	db := redis.NewClient(&redis.Options{Addr: c2.Addr()})
-	defer db.Close()
+	db := rig.DialRedis(t, c2.Addr(), 0).Client
 	if err := db.Set(t.Context(), "rs:driver:2", "a driver that stands still", 0).Err(); err != nil { // nothing is carried from it
 		t.Fatal(err)
 	}
@@ -24,13 +20,9 @@ func TestWaitSaysWhatIsLost(t *testing.T) {
 	go func() {
 		waited <- ringside(t, s.env, "cache", "drain", "c2", "--wait", "--wait-limit=2m", "--admin", s.admin)
 	}()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		if ring := ringside(t, s.env, "ring", "--admin", s.admin); strings.Contains(ring.stdout, "draining") {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("c2 is not drained: %v", ring)
-		}
-	}
+	rig.Await(t, "c2 is draining", func() bool {
+		return strings.Contains(ringside(t, s.env, "ring", "--admin", s.admin).stdout, "draining")
+	})
 	if err := c2.Kill(); err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/internal/localcluster"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
@@ -60,7 +58,7 @@ func (s *served) wantKeys(t *testing.T, n int, want map[string]int64) {
 // commandIn sends one command to a database of a sidecar or a cache server.
 func commandIn(t *testing.T, addr string, db int, args ...any) string {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: addr, DB: db, ReadTimeout: -1})
+	client := rig.DialRedis(t, addr, db).Client
 	defer client.Close()
 	reply, err := client.Do(t.Context(), args...).Result()
 	if err != nil {
@@ -70,7 +68,6 @@ func commandIn(t *testing.T, addr string, db int, args ...any) string {
 }
 
 func TestDatabaseMove(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 3, "token")
 	commandIn(t, s.servers[0].Addr(), 1, "MSET", "a", "1", "b", "2")
@@ -115,7 +112,7 @@ func TestDatabaseMove(t *testing.T) {
 }
 
 func TestDatabase0WholeAndSpread(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serve(t, 3, "token")
 	var keys []any
@@ -148,7 +145,7 @@ func TestDatabase0WholeAndSpread(t *testing.T) {
 }
 
 func TestServersWithDatabasesLeave(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serveWith(t, 4, "token", "gossip: { listen: \"127.0.0.1:0\" }\n"+
 		"databases: [{ number: 1, server: c1 }, { number: 2, server: c2 }]\n")
@@ -175,7 +172,7 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 	if err := s.servers[3].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "c4 fails", func() bool { return ringside(t, s.env, "status", "--admin", s.admin).code == 1 })
+	rig.Await(t, "c4 fails", func() bool { return ringside(t, s.env, "status", "--admin", s.admin).code == 1 })
 	s.expect(t, "database list", 0, "…", "…warning: the keys on c4 are not counted…")
 	s.expect(t, "cache remove c4", 1, "", "…c4 is unreachable and holds database 1, database 2, database 7: …--lose-keys`\n")
 	s.expect(t, "cache remove c4 --lose-keys --wait", 0,
@@ -183,26 +180,25 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 }
 
 func TestCancelTakesAMoveBack(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", "gossip: { listen: \"127.0.0.1:0\" }\ndatabases: [{ number: 1, server: c1 }]\n")
 	commandIn(t, s.redis, 1, "EVAL", "for i = 1, 5000 do redis.call('SET', 'job:' .. i, i) end "+
 		"return redis.call('SET', 'secret', 1)", 0)
-	// The move cannot end, because the destination refuses one key. That key is renamed until the dry run's sample
-	// misses it.
+	// The move cannot end, because the destination refuses one key. The checks before the commit would notice that, so
+	// the refusal begins afterwards, while the test holds the driver's lease.
+	ring := rig.Decode[struct{ Epoch int }](t, ringside(t, s.env, "ring", "--json", "--admin", s.admin).stdout)
+	lease := fmt.Sprint("rs:driver:", ring.Epoch+1)
+	commandIn(t, s.servers[0].Addr(), 0, "SET", lease, "the test")
+	s.expect(t, "database move 1 --to c2", exitDone, "…", "…")
 	commandIn(t, s.servers[1].Addr(), 0, "ACL", "SETUSER", "default", "resetkeys", "~rs:*", "~job:*")
-	name := "secret"
-	until(t, "the move is committed", func() bool {
-		commandIn(t, s.redis, 1, "RENAME", name, name+"x")
-		name += "x"
-		return ringside(t, s.env, "database", "move", "1", "--to", "c2", "--admin", s.admin).code == exitDone
-	})
+	commandIn(t, s.servers[0].Addr(), 0, "DEL", lease)
 	s.expect(t, "database list", 0, "…\n1         moving  from c1 to c2  …", "")
-	until(t, "the refusal stops the move", func() bool {
+	rig.Await(t, "the refusal stops the move", func() bool {
 		got := ringside(t, s.env, "status", "--admin", s.admin)
 		return got.code == 1 && strings.HasPrefix(got.stdout, "the hand-over from c1 is stopped\n") &&
 			strings.Contains(got.stdout, "NOPERM")
 	})
+	s.expect(t, "cache weight c1 2 --wait", exitFailed, "", "…another change is still being carried out…")
 	s.expect(t, "cache cancel --wait", 0, "the change is taken back, epoch …\n", "…")
 	s.expect(t, "database list", 0, "…\n1         whole   c1        5001 on c1\n", "")
 }

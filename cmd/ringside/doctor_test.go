@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/redis/go-redis/v9"
@@ -23,14 +22,9 @@ import (
 
 const doctorPassword = "s3cr3t-pw"
 
-func redisOf(t *testing.T, addr string) *redis.Client {
-	client := redis.NewClient(&redis.Options{Addr: addr})
-	t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
 func TestDoctorWithPostgreSQL(t *testing.T) {
-	rig.Slow(t)
+	t.Parallel()
+	rig.Permit(t)
 	dir, err := os.MkdirTemp("", "doctor") // the server's account could not enter a t.TempDir
 	if err == nil {
 		err = os.Chmod(dir, 0o755)
@@ -68,9 +62,18 @@ where sourcefile like '%.auto.conf'`
 		func(t *testing.T) { doctorCures(t, pg, restart) }) {
 		return // the others need the cured settings
 	}
-	t.Run("several shards", func(t *testing.T) { doctorShards(t, pg) })
-	t.Run("the SQL endpoint", func(t *testing.T) { doctorEndpoint(t, pg) })
-	t.Run("a pooler", func(t *testing.T) { doctorPooler(t, pg) })
+	t.Run("several shards", func(t *testing.T) {
+		rig.Soak(t)
+		doctorShards(t, pg)
+	})
+	t.Run("the SQL endpoint", func(t *testing.T) {
+		rig.Soak(t)
+		doctorEndpoint(t, pg)
+	})
+	t.Run("a pooler", func(t *testing.T) {
+		rig.Soak(t)
+		doctorPooler(t, pg)
+	})
 	t.Run("unusable databases", func(t *testing.T) { doctorUnusable(t, pg) })
 }
 
@@ -89,7 +92,7 @@ create table secrets (id int primary key); alter table secrets owner to app;
 alter table secrets enable row level security, force row level security;
 create table locked (id serial primary key); insert into "Sales"."Order" values (1, 'first')`)
 	server := rig.Redis(t, "--maxmemory", "50mb", "--maxmemory-policy", "allkeys-lru")
-	direct := redisOf(t, server.Addr())
+	direct := rig.DialRedis(t, server.Addr(), 0).Client
 	direct.MSet(t.Context(), "session:1", "a", "order:7", "b")
 	direct.Do(t.Context(), "acl", "setuser", "side", "on", ">"+doctorPassword, "~*", "&*", "+@all", "-unlink",
 		"-client|kill")
@@ -160,11 +163,9 @@ from pg_replication_slots`) +
 	defer client.Close()
 	for _, note := range []string{"first", "second", "third"} { // with a ttl of an hour, only the WAL brings these
 		runSQL(t, super, `update "Sales"."Order" set note = '`+note+`'`)
-		for deadline := time.Now().Add(time.Minute); client.HGet(t.Context(), "row:order:1", "note").Val() != note; {
-			if time.Sleep(20 * time.Millisecond); time.Now().After(deadline) {
-				t.Fatalf("the row never gets the note %q", note)
-			}
-		}
+		rig.Await(t, "the row has the note "+note, func() bool {
+			return client.HGet(t.Context(), "row:order:1", "note").Val() == note
+		})
 	}
 	e.awaitStatus(exitDone, "")
 	if report = e.finds(); !strings.Contains(report.Summary, "ringside status") {
@@ -299,13 +300,13 @@ alter database `+readOnly.Name+` set default_transaction_read_only = on`)
 
 func TestDoctorWithUnusableCacheServers(t *testing.T) {
 	good, full := rig.Redis(t), rig.Redis(t)
-	redisOf(t, full.Addr()).ConfigSet(t.Context(), "maxmemory", "1")
-	redisOf(t, good.Addr()).Do(t.Context(), "acl", "setuser", "reader", "on", "nopass", "~app:*", "+@read",
+	rig.DialRedis(t, full.Addr(), 0).Client.ConfigSet(t.Context(), "maxmemory", "1")
+	rig.DialRedis(t, good.Addr(), 0).Client.Do(t.Context(), "acl", "setuser", "reader", "on", "nopass", "~app:*", "+@read",
 		"+@connection")
 	_, port, _ := net.SplitHostPort(good.Addr())
 	replica := rig.Redis(t)
 	_, nowhere, _ := net.SplitHostPort(freeAddr(t))
-	redisOf(t, replica.Addr()).ReplicaOf(t.Context(), "127.0.0.1", nowhere)
+	rig.DialRedis(t, replica.Addr(), 0).Client.ReplicaOf(t.Context(), "127.0.0.1", nowhere)
 	_, bus, _ := net.SplitHostPort(freeAddr(t))
 	clustered := rig.Redis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 
@@ -331,11 +332,11 @@ func TestDoctorWithUnusableCacheServers(t *testing.T) {
 }
 
 func TestDoctorWithKeysOfAnotherRing(t *testing.T) {
-	rig.Slow(t)
+	t.Parallel()
 	e, other := newExaminee(t, nil), newExaminee(t, nil)
 	for i := range 2 {
 		server := rig.Redis(t)
-		client := redisOf(t, server.Addr())
+		client := rig.DialRedis(t, server.Addr(), 0).Client
 		for n := range 20 {
 			client.Set(t.Context(), fmt.Sprintf("k%d-%d", i, n), n, 0)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -16,8 +15,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/childproc"
 	"ringside/internal/realpg"
@@ -54,56 +51,27 @@ func wantSaid(t *testing.T, text string, phrases ...string) {
 	}
 }
 
-// queryText runs statements in a session of their own, and returns the first value that the last one gives, if any.
-func queryText(t *testing.T, dsn, sql string) string {
-	t.Helper()
-	conn, err := pgx.Connect(t.Context(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(t.Context())
-	results, err := conn.PgConn().Exec(t.Context(), sql).ReadAll()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if rows := results[len(results)-1].Rows; len(rows) > 0 {
-		return string(rows[0][0])
-	}
-	return ""
-}
-
 // tap passes connections on to a server. sent waits for their end, and returns what the client of each has sent.
 func tap(t *testing.T, server string) (addr string, sent func() []string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	var open sync.WaitGroup
+	var mu sync.Mutex
+	var streams []string
+	record := func(dst io.Writer, src io.Reader) error {
+		open.Add(1)
+		defer open.Done()
+		var stream strings.Builder
+		_, err := io.Copy(io.MultiWriter(&stream, dst), src)
+		mu.Lock()
+		defer mu.Unlock()
+		streams = append(streams, stream.String())
+		return err
 	}
-	var wg sync.WaitGroup
-	var streams []*bytes.Buffer
-	wg.Go(func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			upstream, err := net.Dial("tcp", server)
-			if err != nil {
-				t.Error(err, client.Close())
-				return
-			}
-			stream := &bytes.Buffer{}
-			streams = append(streams, stream)
-			wg.Go(func() { _, _ = io.Copy(io.MultiWriter(stream, upstream), client); _ = upstream.Close() })
-			wg.Go(func() { _, _ = io.Copy(client, upstream); _ = client.Close() })
-		}
-	})
-	sent = func() (texts []string) {
-		_ = l.Close()
-		wg.Wait()
-		for _, stream := range streams {
-			texts = append(texts, stream.String())
-		}
-		return texts
+	relay := rig.NewRelay(t, server, func() (toServer, toClient rig.Copier) { return record, nil })
+	return relay.Addr(), func() []string {
+		open.Wait()
+		return streams
 	}
-	t.Cleanup(func() { sent() })
-	return l.Addr().String(), sent
 }
 
 const applicationSchema = `
@@ -142,19 +110,18 @@ create table lent (id int primary key);
 grant select on lent to %s`
 
 func TestInitForADatabase(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	pg := rig.OwnPostgres(t, map[string]string{"autovacuum": "off", "max_slot_wal_keep_size": "1GB"})
 	db := pg.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
-	queryText(t, db.DSN, applicationSchema)
-	queryText(t, db.SuperuserDSN, fmt.Sprintf(othersSchema, db.Owner))
+	runSQL(t, db.DSN, applicationSchema)
+	runSQL(t, db.SuperuserDSN, fmt.Sprintf(othersSchema, db.Owner))
 	existing := rig.Redis(t).Addr()
 	commandIn(t, existing, 0, "MSET", "customer:42", "cached by the application", "a", "1", "b", "2")
 	commandIn(t, existing, 3, "SET", "c", "3")
 
 	t.Run("changes nothing", func(t *testing.T) {
 		const nextTransaction = `select pg_snapshot_xmax(pg_current_snapshot())`
-		before := queryText(t, db.DSN, nextTransaction)
+		before := runSQL(t, db.DSN, nextTransaction)
 		commandIn(t, existing, 0, "CONFIG", "RESETSTAT")
 		server := fmt.Sprintf("127.0.0.1:%d", pg.Port())
 		addr, sent := tap(t, server)
@@ -166,7 +133,7 @@ func TestInitForADatabase(t *testing.T) {
 				t.Errorf("a session may write: %q", session)
 			}
 		}
-		if after := queryText(t, db.DSN, nextTransaction); after != before || len(sessions) != 2 {
+		if after := runSQL(t, db.DSN, nextTransaction); after != before || len(sessions) != 2 {
 			t.Errorf("%d sessions; the next transaction was %s and is %s", len(sessions), before, after)
 		}
 		stats := commandIn(t, existing, 0, "INFO", "commandstats")
@@ -178,14 +145,14 @@ func TestInitForADatabase(t *testing.T) {
 	})
 
 	t.Run("without the right to replicate", func(t *testing.T) {
-		queryText(t, db.SuperuserDSN, "grant "+db.Owner+" to "+db.Other)
+		runSQL(t, db.SuperuserDSN, "grant "+db.Owner+" to "+db.Other)
 		_, path, got := proposed(t, nil, "--redis", existing, "--postgres", db.OtherDSN)
 		cure := `alter role "` + db.Other + `" replication`
 		wantSaid(t, got.stdout, cure, "invalidation: off", "raise each ttl", `- { name: tag, pattern: "tag:{name}"`)
 		wantSaid(t, got.stderr, cure)
 		wantAccepted(t, nil, path)
 
-		queryText(t, db.SuperuserDSN, "alter role "+db.Other+" set default_transaction_read_only = on")
+		runSQL(t, db.SuperuserDSN, "alter role "+db.Other+" set default_transaction_read_only = on")
 		wantSaid(t, ringside(t, nil, "init", "--redis", existing, "--postgres", db.OtherDSN).stderr, "give the DSN of the primary")
 	})
 
@@ -225,15 +192,15 @@ func TestInitForADatabase(t *testing.T) {
 		t.Errorf("the existing keys and a row: %s", got)
 	}
 	commandIn(t, s.redis, 0, "DEL", "customer:42")
-	if rows := queryText(t, db.DSN, "select count(*) from customer"); rows != "1" {
+	if rows := runSQL(t, db.DSN, "select count(*) from customer"); rows != "1" {
 		t.Error("the application's DEL has deleted a row")
 	}
 	if title := commandIn(t, s.redis, 0, "HGET", "film:1", "title"); title != "Alien" {
 		t.Errorf("the title is %s", title)
 	}
-	queryText(t, db.DSN, "update film set title = 'Aliens'")
-	until(t, "the change is seen", func() bool { return commandIn(t, s.redis, 0, "HGET", "film:1", "title") == "Aliens" })
-	until(t, "all is well", func() bool { return ringside(t, nil, "status", "--admin", s.admin).code == 0 })
+	runSQL(t, db.DSN, "update film set title = 'Aliens'")
+	rig.Await(t, "the change is seen", func() bool { return commandIn(t, s.redis, 0, "HGET", "film:1", "title") == "Aliens" })
+	rig.Await(t, "all is well", func() bool { return ringside(t, nil, "status", "--admin", s.admin).code == 0 })
 
 	_, _, again := proposed(t, nil, "--redis", existing, "--postgres", db.DSN)
 	wantSaid(t, again.stderr, "holds the catalog of a ringside cluster already", "16 tables, 7 of them")
@@ -266,7 +233,7 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = p.Kill() })
-	until(t, "the sentinel listens", func() bool { return strings.Contains(p.Output(), "Sentinel ID") })
+	rig.Await(t, "the sentinel listens", func() bool { return strings.Contains(p.Output(), "Sentinel ID") })
 
 	right := "redis://:zq7right@" + guarded.Addr()
 	for flags, want := range map[string]string{
@@ -310,7 +277,7 @@ func TestInitRefusesServersThatDoNotFit(t *testing.T) {
 }
 
 func TestInitFromTwemproxy(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
 	servers := []string{rig.Redis(t).Addr(), rig.Redis(t).Addr(), rig.Redis(t).Addr()}

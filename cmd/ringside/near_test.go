@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"ringside/internal/localcluster"
 	"ringside/internal/nearcache"
 	"ringside/internal/rig"
@@ -25,7 +23,6 @@ const nearHeader = "KEYS … STATE … LEASE  WRITES WAIT  IN THE FILE\n"
 
 // The cluster has no catalog.
 func TestNearPrefixesAreSetAndTurnedOff(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 2, "token")
 	s.expect(t, "near list", 0, "nothing is near\n", "")
@@ -122,8 +119,7 @@ func (s *served) warning(t *testing.T, kind admin.ProblemKind) string {
 
 // pipelining returns a function that sends each of some commands to the sidecar 500 times.
 func (s *served) pipelining(t *testing.T) func(commands ...string) {
-	client := redis.NewClient(&redis.Options{Addr: s.redis, ReadTimeout: time.Minute})
-	t.Cleanup(func() { _ = client.Close() })
+	client := rig.DialRedis(t, s.redis, 0).Client
 	return func(commands ...string) {
 		t.Helper()
 		pipe := client.Pipeline()
@@ -156,10 +152,9 @@ func (s *served) topShows(t *testing.T, texts ...string) bool {
 }
 
 func TestNearRowsFromTheAdviceToTheHits(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	dsn := rig.OwnPostgres(t, nil).Database(t)
-	queryText(t, dsn, "create table users (id bigint primary key, name text); insert into users values (1, 'Ada')")
+	runSQL(t, dsn, "create table users (id bigint primary key, name text); insert into users values (1, 'Ada')")
 	s := serveWith(t, 1, "token", fmt.Sprintf(`gossip: { listen: "127.0.0.1:0" }
 loops: 1
 invalidation: off
@@ -169,7 +164,7 @@ keyspaces: [{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }]
 `, dsn))
 	commandIn(t, s.redis, 0, "GET", "user:1")
 	send := s.pipelining(t)
-	until(t, "top proposes the near cache", func() bool {
+	rig.Await(t, "top proposes the near cache", func() bool {
 		send("HGET user:1 name", "INCR counter")
 		return s.topShows(t, "would gain: ringside near set user 5ms", "counter")
 	})
@@ -181,7 +176,7 @@ keyspaces: [{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }]
 	s.expect(t, "near set user 5ms", 0, "the near cache is starting for keyspace user with a lease of 5ms, epoch …\n"+
 		"each write of its rows takes 5ms longer\n", "")
 	s.expect(t, "near list --wait", 0, nearHeader+"keyspace user  on     5ms    5ms          -\n", "…")
-	until(t, "top shows near hits", func() bool {
+	rig.Await(t, "top shows near hits", func() bool {
 		send("GET user:1")
 		return s.topShows(t, "NEAR HITS/S", "NEAR CACHE user:1 c1")
 	})
@@ -205,14 +200,13 @@ func (s *served) expectStatusWithout(t *testing.T, command, stdout string) {
 }
 
 func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := serve(t, 1, "token")
 	commandIn(t, s.servers[0].Addr(), 0, "ACL", "SETUSER", "default", "-client|tracking")
 	commandIn(t, s.redis, 0, "SET", "flags:a", "1")
 	s.expect(t, "near set flags: 5ms --wait", 0, "…", "…")
 	send := s.pipelining(t)
-	until(t, "status warns", func() bool {
+	rig.Await(t, "status warns", func() bool {
 		send("GET flags:a") // fails the test unless reads go on
 		return s.warning(t, admin.CacheRefusesNear) != ""
 	})
@@ -226,13 +220,13 @@ func TestStatusWarnsOfAServerThatRefusesTheNearCache(t *testing.T) {
 }
 
 func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serve(t, 1, "token")
 	commandIn(t, s.redis, 0, "SET", "flags:a", "1")
 	commandIn(t, s.servers[0].Addr(), 0, "ACL", "SETUSER", "default", "-client|list") // which the fence needs
 	s.expect(t, "near set flags: 5ms", 0, "the near cache is starting …", "")
-	until(t, "status warns", func() bool { return s.warning(t, admin.NearStalled) != "" })
+	rig.Await(t, "status warns", func() bool { return s.warning(t, admin.NearStalled) != "" })
 	s.expectStatusWithout(t, "CLIENT LIST",
 		`…warning: a change of the near cache for prefix "flags:" is stalled: …NOPERM…fix: …`)
 	s.expect(t, "near list", 0, "…starting…", `ringside: warning: the change of prefix "flags:" is held up: …NOPERM…`)
@@ -249,7 +243,6 @@ func TestAStalledNearChangeSaysWhatHoldsItUp(t *testing.T) {
 }
 
 func TestStatusComparesTheFileWithTheNearRecords(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	cache, seed, kept := rig.Redis(t), freeAddr(t), t.TempDir()
 	format1, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: cache.Addr(), Weight: 1}}, nil)
@@ -274,15 +267,13 @@ func TestStatusComparesTheFileWithTheNearRecords(t *testing.T) {
 	s := start("a1", kept, fmt.Sprintf("gossip: { listen: %q }\n", seed))
 	warns := func(kind admin.ProblemKind, text string) {
 		t.Helper()
-		until(t, "status warns: "+text, func() bool { return strings.Contains(s.warning(t, kind), text) })
+		rig.Await(t, "status warns: "+text, func() bool { return strings.Contains(s.warning(t, kind), text) })
 	}
 	warns(admin.NearFileDiffers, "run `ringside cluster upgrade`")
 	s.expect(t, "near set flags: 5ms", exitFailed, "", "ringside: …format 1: run `ringside cluster upgrade` first\n")
 
-	until(t, "the cluster is upgraded", func() bool { // which is refused while the server is being admitted
-		return ringside(t, s.env, "cluster", "upgrade", "--admin", s.admin).code == exitDone
-	})
-	until(t, "the file's setting is recorded", func() bool {
+	s.expect(t, "cluster upgrade --wait", exitDone, "…", "…")
+	rig.Await(t, "the file's setting is recorded", func() bool {
 		return strings.Contains(ringside(t, s.env, "near", "list", "--admin", s.admin).stdout, "flags:")
 	})
 	s.expect(t, "near set flags: 80ms --wait", 0, "…", "…")
@@ -294,7 +285,7 @@ func TestStatusComparesTheFileWithTheNearRecords(t *testing.T) {
 	s.expect(t, "near list", 0, nearHeader+`prefix "flags:"  off    -      -            5ms`+"\n", "")
 	warns(admin.NearFileDiffers, "run `ringside near set flags: 5ms`")
 	s.expect(t, "near set flags: 5ms", 0, "…", "")
-	until(t, "no warning is left", func() bool {
+	rig.Await(t, "no warning is left", func() bool {
 		return s.warning(t, admin.NearFileDiffers)+s.warning(t, admin.NearLeaseLong) == ""
 	})
 }

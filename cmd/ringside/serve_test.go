@@ -46,17 +46,8 @@ func serveProcess(t *testing.T, redis, prelude string) (*childproc.Process, stri
 			t.Errorf("serve: %v\n%s", err, p.Output())
 		}
 	})
-	until(t, "the sidecar is ready", func() bool { return ringside(t, nil, "health", "--ready", "--admin", adminAddr).code == 0 })
+	rig.Await(t, "the sidecar is ready", func() bool { return isReady(adminAddr) })
 	return p, adminAddr
-}
-
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
 }
 
 // lineClient sends inline commands whose replies have one line.
@@ -90,7 +81,7 @@ func TestMoreClientsThanDescriptors(t *testing.T) {
 	addr := freeAddr(t)
 	p, adminAddr := serveProcess(t, fmt.Sprintf("listen: %q", addr), "ulimit -n 256")
 	warning := regexp.MustCompile(`raise it to \d+ \(ulimit -n.* limit=256 max_clients=10000 admitted=(\d+)`)
-	until(t, "the log warns of the limit", func() bool { return warning.MatchString(p.Output()) })
+	rig.Await(t, "the log warns of the limit", func() bool { return warning.MatchString(p.Output()) })
 	promised, _ := strconv.Atoi(warning.FindStringSubmatch(p.Output())[1])
 
 	var all, admitted []lineClient
@@ -131,7 +122,7 @@ func TestMoreClientsThanDescriptors(t *testing.T) {
 		t.Error("the sidecar has run out of descriptors")
 	}
 	_ = admitted[0].Close()
-	until(t, "a new client is admitted", func() bool { return dialLines(t, "tcp", addr).do("PING") == "+PONG" })
+	rig.Await(t, "a new client is admitted", func() bool { return dialLines(t, "tcp", addr).do("PING") == "+PONG" })
 }
 
 func TestModeOfTheUnixSocket(t *testing.T) {

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
-	"io"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -15,33 +12,11 @@ import (
 	"ringside/internal/rig"
 )
 
-func (s *served) serveArgs(servers []string) []string {
+func (s *served) serveArgs(servers ...string) []string {
 	return append([]string{"serve", "--redis", strings.Join(servers, ",")}, s.listenFlags()...)
 }
 
-// proxy runs the sidecar without a file, until stop is called.
-func (s *served) proxy(t *testing.T, servers ...string) (stop func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan int, 1)
-	go func() {
-		ended <- run(ctx, s.serveArgs(servers), func(name string) string { return s.env[name] }, io.Discard, &s.log)
-	}()
-	stop = sync.OnceFunc(func() {
-		cancel()
-		if code := <-ended; code != 0 || t.Failed() {
-			t.Errorf("serve: exit %d\n%s", code, s.log.String())
-		}
-	})
-	t.Cleanup(stop)
-	until(t, "the proxy is ready", func() bool {
-		return len(ended) > 0 || ringside(t, nil, "health", "--ready", "--admin", s.admin).code == 0
-	})
-	return stop
-}
-
 func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	first, second := rig.Redis(t), rig.Redis(t)
 	a, b := first.Addr(), second.Addr()
@@ -59,19 +34,19 @@ func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
 	}
 	wantRefused := func(s *served, want string, servers ...string) {
 		t.Helper()
-		if got := ringside(t, env, s.serveArgs(servers)...); got.code != 1 || !strings.Contains(got.stderr, want) {
+		if got := ringside(t, env, s.serveArgs(servers...)...); got.code != 1 || !strings.Contains(got.stderr, want) {
 			t.Fatalf("%v: %v\nwant %s", servers, got, want)
 		}
 	}
 
-	stop, stopOther := s.proxy(t, a), other.proxy(t, b)
+	stop, stopOther := s.launch(t, s.serveArgs(a)), other.launch(t, other.serveArgs(b))
 	wantServed(s, "a")
 	wantServed(other, "b")
 	wantSaid(t, s.log.String(), "redis="+s.redis+" admin="+s.admin)
 	stop()
 	stopOther()
 
-	stop = s.proxy(t, b)
+	stop = s.launch(t, s.serveArgs(b))
 	wantServed(s, "b")
 	stop()
 	wantRefused(other, "has other servers, which own its keys: start with --redis "+b+" and", a, b)
@@ -84,12 +59,12 @@ func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
 	}
 	commandIn(t, a, 0, "MSET", "who", "new", "x", "1")
 	commandIn(t, b, 0, "FLUSHALL")
-	stop = s.proxy(t, a)
+	stop = s.launch(t, s.serveArgs(a))
 	wantServed(s, "new")
 	s.expect(t, "cache add c2 "+b+" --wait", 0, "…", "…")
 	stop()
 
-	stop = s.proxy(t, a)
+	stop = s.launch(t, s.serveArgs(a))
 	wantServed(s, "new")
 	wantSaid(t, s.log.String(), "the cluster's servers were changed since its first start")
 	stop()
@@ -98,7 +73,7 @@ func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
 	if err := second.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	s.proxy(t, b, a)
+	s.launch(t, s.serveArgs(b, a))
 	wantServed(s, "new")
 }
 
@@ -106,7 +81,7 @@ func TestServeWithoutAFileOutlivesSIGHUP(t *testing.T) {
 	t.Parallel()
 	s := &served{admin: freeAddr(t), redis: freeAddr(t)}
 	p, err := childproc.Start(childproc.Options{
-		Path: os.Args[0], Args: append(s.serveArgs([]string{rig.Redis(t).Addr()}), "--data-dir", t.TempDir()),
+		Path: os.Args[0], Args: append(s.serveArgs(rig.Redis(t).Addr()), "--data-dir", t.TempDir()),
 		Env: []string{asProgram + "=1", "RINGSIDE_PASSWORD=secret"},
 	})
 	if err != nil {
@@ -117,11 +92,11 @@ func TestServeWithoutAFileOutlivesSIGHUP(t *testing.T) {
 			t.Errorf("serve: %v\n%s", err, p.Output())
 		}
 	})
-	until(t, "the proxy is ready", func() bool { return strings.Contains(p.Output(), "msg=ready") })
+	rig.Await(t, "the proxy is ready", func() bool { return strings.Contains(p.Output(), "msg=ready") })
 	if err := syscall.Kill(p.PID(), syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the signal is logged", func() bool { return strings.Contains(p.Output(), "SIGHUP changes nothing") })
+	rig.Await(t, "the signal is logged", func() bool { return strings.Contains(p.Output(), "SIGHUP changes nothing") })
 	c := dialLines(t, "tcp", s.redis)
 	if got := []string{c.do("SET a 1")[:7], c.do("AUTH secret"), c.do("SET a 1")}; !slices.Equal(got, []string{"-NOAUTH", "+OK", "+OK"}) {
 		t.Errorf("the replies: %q", got)

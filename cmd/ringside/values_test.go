@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/alecthomas/kong"
-	"github.com/redis/go-redis/v9"
 
 	"ringside/internal/rig"
 )
@@ -113,8 +112,7 @@ caches: [{ name: C1, addr: "redis://default:${PW}@${C1}/0" }]
 		t.Fatal(err)
 	}
 	s.start(t, path)
-	client := redis.NewClient(&redis.Options{Addr: s.redis, ReadTimeout: time.Minute})
-	defer client.Close()
+	client := rig.DialRedis(t, s.redis, 0).Client
 	if err := client.Set(t.Context(), "k", "v", 0).Err(); err != nil {
 		t.Fatal(err)
 	}

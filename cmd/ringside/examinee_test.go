@@ -5,17 +5,16 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/doctor"
 	"ringside/internal/realpg"
+	"ringside/internal/rig"
 )
 
 // examinee is a configuration that a test lets doctor examine, and changes by the cures that it prints.
@@ -152,11 +151,8 @@ func (e *examinee) shell(command string) string {
 	if e.pg != nil {
 		command = "PATH=" + e.pg.Programs() + ":$PATH; " + command
 	}
-	out, err := exec.CommandContext(e.t.Context(), "sh", "-c", command).CombinedOutput()
-	if err != nil {
-		e.t.Fatalf("%s: %v: %s", command, err, out)
-	}
-	return string(out)
+	got := rig.Command{}.Run(e.t, "sh", "-c", command).Succeeds()
+	return got.Stdout + got.Stderr
 }
 
 // serve starts the sidecar, which runs until the test ends.
@@ -169,15 +165,13 @@ func (e *examinee) serve() {
 // awaitStatus waits until `ringside status` exits with a code and says something.
 func (e *examinee) awaitStatus(code int, says string) {
 	e.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	rig.Eventually(e.t, func() error {
 		got := ringside(e.t, e.env, "status", "--admin", e.admin)
-		if got.code == code && strings.Contains(got.stdout+got.stderr, says) {
-			return
+		if got.code != code || !strings.Contains(got.stdout+got.stderr, says) {
+			return fmt.Errorf("status: %v\nwant exit %d and %q", got, code, says)
 		}
-		if time.Now().After(deadline) {
-			e.t.Fatalf("status: %v\nwant exit %d and %q", got, code, says)
-		}
-	}
+		return nil
+	})
 }
 
 // runSQL runs statements in a session of their own, and returns the first value of the last one's result.
