@@ -53,7 +53,8 @@ func (d *database) query(statement string, args ...any) (text string) {
 	d.c.t.Helper()
 	conn := rig.Connect(d.c.t, d.DSN)
 	defer conn.Close(d.c.t.Context())
-	rig.Must(d.c.t, conn.QueryRow(d.c.t.Context(), statement, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&text))
+	args = append([]any{pgx.QueryExecModeExec}, args...)
+	rig.Must(d.c.t, conn.QueryRow(d.c.t.Context(), statement, args...).Scan(&text))
 	return text
 }
 

@@ -5,6 +5,6 @@
 // application, an operator and the database's owner do. Each test has a cluster of its own. Its shards are databases
 // of one PostgreSQL server.
 //
-// cluster_test.go, database_test.go and sidecar_test.go are fixtures; each other file asks one kind of question. No test
-// bounds a time: the benchmarks do that, with the same scenarios (make bench).
+// cluster_test.go, database_test.go and sidecar_test.go are fixtures; each other file asks one kind of question. No
+// test bounds a time: the benchmarks do that, with the same scenarios (make bench).
 package guest

@@ -99,6 +99,7 @@ func TestAKeyspaceThatIsNotFollowedShowsOnEverySidecar(t *testing.T) {
 }
 
 func TestInvalidationThatIsOffForLackOfARightShows(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		schema: usersAndRentals, keyspaces: []string{userNames}, withoutReplication: true,

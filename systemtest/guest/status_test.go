@@ -53,7 +53,8 @@ func failures(t testing.TB) (*cluster, []failure) {
 		},
 		{
 			name: "killed-shard", headline: down,
-			cause: func() { rig.Must(c.t, c.server.Kill()) }, cure: func() { rig.Must(c.t, c.server.Restart(c.t.Context())) },
+			cause: func() { rig.Must(c.t, c.server.Kill()) },
+			cure:  func() { rig.Must(c.t, c.server.Restart(c.t.Context())) },
 		},
 	}
 }

@@ -241,6 +241,7 @@ func TestADistributionOutlivesItsSidecars(t *testing.T) {
 }
 
 func TestWhatCannotBeShardedIsRefusedBeforeAnyChange(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{shards: 2, schema: counters + `;
 		create table notes (id bigint primary key, counter bigint not null references counters);

@@ -10,6 +10,7 @@ import (
 
 // Guards P3: a write through one keyspace is seen at once through another one on the same table, without the log.
 func TestTwoKeyspacesOnOneTableAgree(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		schema: usersAndItems, keyspaces: []string{keyspace("whole", "whole:{id:int}", "users"), userNames},

@@ -162,12 +162,10 @@ func TestDisposableSourceDiesAfterTheSeal(t *testing.T) {
 
 // H1: until the switch the sources have every key, so a new server that dies takes none with it.
 func TestDisposableDestinationDiesBeforeTheSwitch(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	for _, at := range []step{copying, held} {
 		t.Run(at.name, func(t *testing.T) {
-			if at.name != held.name {
-				rig.Soak(t)
-			}
 			t.Parallel()
 			c := startCluster(t, layout{servers: 2, spares: 1, sidecars: 2, plainKeys: "disposable"})
 			data := fill(t, c.asked.Client, manyKeys, 0)

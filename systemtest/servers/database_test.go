@@ -109,7 +109,8 @@ func (r *fixture) swapDatabases(a, b string) {
 func (s *sidecar) awaitSlot() (names string) {
 	s.r.Helper()
 	rig.Eventually(s.r, func() error {
-		names = s.r.query(s.cluster.Plan.Shards[0].DSN, `select coalesce(string_agg(slot_name, ' '), '') from pg_replication_slots
+		names = s.r.query(s.cluster.Plan.Shards[0].DSN, `select coalesce(string_agg(slot_name, ' '), '')
+			from pg_replication_slots
 			where database = current_database() and active and confirmed_flush_lsn is not null`)
 		if names == "" {
 			return errors.New("no replication slot is followed")

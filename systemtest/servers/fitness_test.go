@@ -124,6 +124,7 @@ func TestRedis62AtTheFirstStartIsNamed(t *testing.T) {
 	old.do("SAVE")
 	old.restart()
 	r.awaitDeletion("c1", len(onOld.names))
+	s.awaitEndOfOutage()
 	s.cluster.awaitState("c1", "active")
 	s.cluster.awaitNoChange()
 	sessions("v2").write(s.endpoint).on(old).want(s.endpoint)

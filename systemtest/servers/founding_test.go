@@ -110,6 +110,7 @@ func TestASidecarWaitsForTheIDOfAPeerThatSeesFewerServers(t *testing.T) {
 }
 
 func TestTheIDOutlivesAllDataDirs(t *testing.T) {
+	rig.Soak(t)
 	r := newFixture(t)
 	servers := r.newServers(2)
 	c := r.start(planOf(servers...), 1)

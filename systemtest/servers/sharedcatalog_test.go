@@ -13,7 +13,9 @@ func TestASecondClusterOnOneCatalogDoesNotStart(t *testing.T) {
 	production, _ := r.startProduction(true)
 	id, theirs := production.clusterID(), *production.cluster.Plan
 	own, shard := planOf(r.newServer()).Caches, r.newDatabase("user")
-	for _, p := range []rig.Plan{{Label: "staging", Caches: own}, {Caches: own}, {Label: "staging", Caches: theirs.Caches}} {
+	for _, p := range []rig.Plan{
+		{Label: "staging", Caches: own}, {Caches: own}, {Label: "staging", Caches: theirs.Caches},
+	} {
 		p = atDefaults(withShard(p, theirs.Catalog, shard))
 		r.newCluster("staging", p).add().wantNoStart(id, "a catalog of its own")
 	}

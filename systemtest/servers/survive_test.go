@@ -138,15 +138,13 @@ func TestAFailedSaveLosesNothing(t *testing.T) {
 }
 
 func TestARestartWithAOFLosesNothing(t *testing.T) {
+	rig.Soak(t)
 	type restart struct {
 		others int
 		slow   bool
 	}
 	cases := map[string]restart{"at once": {2, false}, "after it went down": {2, true}, "the only server": {0, false}}
 	eachCase(t, cases, func(r *fixture, c restart) {
-		if c.others > 0 {
-			rig.Soak(r)
-		}
 		servers := append([]*server{r.newServer(withAOF...)}, r.newServers(c.others)...)
 		o := r.startOutage(impatientPlan(servers...), servers...)
 
