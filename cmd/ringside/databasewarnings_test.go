@@ -13,7 +13,7 @@ import (
 const anyGossipPort = "gossip: { listen: \"127.0.0.1:0\" }\n"
 
 func TestKeysThatStayBehindAreNamed(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serveWith(t, 1, "token", anyGossipPort+"databases: [{ number: 0, server: c1 }, { number: 1, server: c1 }]\n")
 	old := rig.Redis(t, "--databases", "32").Addr()
@@ -36,7 +36,7 @@ func TestKeysThatStayBehindAreNamed(t *testing.T) {
 }
 
 func TestMovesAwayFromAOFWarn(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 0, server: c1 }, { number: 1, server: c1 }]\n")
 	s.expect(t, "database move 1 --to c2 --dry-run", 0, "…", "")
@@ -54,7 +54,6 @@ func TestMovesAwayFromAOFWarn(t *testing.T) {
 }
 
 func TestAWholeDatabase0IsListedAloneAndSpreadWithAWarning(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 0, server: c2 }]\n")
 	commandIn(t, s.redis, 0, "SET", "job", "1")
@@ -71,7 +70,7 @@ func TestAWholeDatabase0IsListedAloneAndSpreadWithAWarning(t *testing.T) {
 }
 
 func TestAStoppedDrainOfADatabaseNamesTheWayOut(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	s := serveWith(t, 2, "token", anyGossipPort+"databases: [{ number: 1, server: c1 }]\n")
 	s.expect(t, "cache weight c1 0 --wait", 0, "…", "…")
@@ -98,7 +97,6 @@ func TestAStoppedDrainOfADatabaseNamesTheWayOut(t *testing.T) {
 }
 
 func TestTheRecipeForOneExistingRedis(t *testing.T) {
-	rig.Slow(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/guides/cache-servers.md")
 	if err != nil {

@@ -13,31 +13,13 @@ import (
 	"ringside/loadtest"
 )
 
-// startDemo starts a small cluster, of which this test program is the sidecar, and returns it with the file that the demo would have printed.
+// startDemo starts a small cluster, and returns it with the file that the demo would have printed.
 func startDemo(t *testing.T, rows int) (*localcluster.Cluster, string) {
 	t.Helper()
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := localcluster.DefaultOptions()
-	o.Binary, o.Caches, o.Shards, o.Rows, o.Config = self, 2, 1, rows, "limits: { cache_down_after: 20s }\nview_ttl: 400ms\ninvalidation: off\n"
-	o.Env = func(*localcluster.Cluster, string) []string { return []string{asProgram + "=1"} }
-	base, reservation, err := localcluster.ReserveBase(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = reservation.Close() }) // it has accepted nothing
-	o.BasePort = base
-	c, err := localcluster.Start(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
+	c := rig.StartDemo(t, func(o *localcluster.Options) {
+		o.Caches, o.Shards, o.Rows = 2, 1, rows
+		o.Config += "view_ttl: 400ms\ninvalidation: off\n"
+	}).Cluster
 	text, err := json.Marshal(readyOf(c))
 	if err != nil {
 		t.Fatal(err)
@@ -55,9 +37,12 @@ func writeFile(t *testing.T, name, text string) string {
 }
 
 func TestLoadtestOfACluster(t *testing.T) {
-	rig.Slow(t)
+	t.Parallel()
 	cluster, demo := startDemo(t, 400)
-	t.Run("exercise", func(t *testing.T) { loadtestExercise(t, cluster, demo) })
+	t.Run("exercise", func(t *testing.T) {
+		rig.Soak(t)
+		loadtestExercise(t, cluster, demo)
+	})
 	t.Run("scenario", func(t *testing.T) { loadtestScenario(t, cluster, demo) })
 }
 
