@@ -46,16 +46,8 @@ func TestExamples(t *testing.T) {
 	})
 	t.Run("python", func(t *testing.T) {
 		rig.Soak(t)
-		if _, err := exec.LookPath("python3"); err != nil {
-			t.Log("there is no python3 here: the example was not looked at")
-			return
-		}
-		if exec.CommandContext(t.Context(), "python3", "-c", "import redis").Run() != nil {
-			t.Log("redis-py is not installed here: only the syntax is checked")
-			run(t, copied(t, "python"), nil, "python3", "-m", "py_compile", "main.py")
-			return
-		}
-		said(t, run(t, ".", environment, "python3", "python/main.py"),
+		python := rig.Interpreter(t, "python3", "-c", "import redis")
+		said(t, run(t, ".", environment, python, "python/main.py"),
 			"user:1003 is user 1003, id 1003\n", "now she is Margaret, with 42 visits\n", "MGET: session 1003, and None for a row",
 			"an error: BADROW column \"shoe_size\": the table has no such column\n")
 	})

@@ -41,8 +41,7 @@ type readmeUser struct {
 
 func newReadmeUser(t *testing.T) *readmeUser {
 	t.Helper()
-	base, err := localcluster.FreeBase(localcluster.DefaultOptions())
-	rig.Must(t, err)
+	base := rig.BasePort(t)
 	// The demo must quote its folder in the commands that it prints.
 	prefix, temp := t.TempDir(), filepath.Join(t.TempDir(), "it's here")
 	if err := os.Mkdir(temp, 0o755); err != nil {

@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/rig"
 )
@@ -16,7 +14,7 @@ import (
 func TestNodeClients(t *testing.T) {
 	rig.Soak(t)
 	c := shared(t)
-	dir := installNode(t)
+	dir := rig.NodeProject(t, "node")
 	own := c.extra(t).MustStart()
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := restart(r.Context(), own, r.URL.Query().Get("how")); err != nil {
@@ -35,19 +33,6 @@ func TestNodeClients(t *testing.T) {
 			}
 		})
 	}
-}
-
-// installNode copies the suites into a folder of their own, has npm install there what they need, and returns the folder.
-func installNode(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("node")); err != nil {
-		t.Fatal(err)
-	}
-	begun := time.Now()
-	node(t, dir, nil, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier")
-	t.Logf("npm ci took %v", time.Since(begun))
-	return dir
 }
 
 // node runs a program in dir and returns what it printed.

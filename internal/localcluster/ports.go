@@ -41,20 +41,8 @@ func (m *portMap) failure() error {
 	return m.err
 }
 
-// FreeBase finds a base from which every port of a cluster is free, and those of four more sidecars, for tests. The range is below the one of outgoing
-// connections and away from the demo's ports. Until the cluster has them somebody else may take them.
-func FreeBase(o Options) (int, error) {
-	for range 50 {
-		base := 9000 + 500*rand.IntN(12)
-		if blockIsFree(base, o) {
-			return base, nil
-		}
-	}
-	return 0, errors.New("no free block of ports between 9000 and 15000")
-}
-
-// ReserveBase is FreeBase for tests that start clusters in parallel, or leave a cluster's ports unused between two
-// starts. Until the caller closes the reservation, no other caller in any process gets that base. The reservation is a
+// ReserveBase finds a base from which every port of a cluster is free, below the ports of outgoing connections and of the
+// demo. Until the caller closes the reservation, no other caller in any process gets that base. The reservation is a
 // listener on the base port itself, which a cluster does not use. There is room for 5 sidecars and 9 servers of a kind.
 func ReserveBase(o Options) (base int, reservation io.Closer, err error) {
 	// Four small clusters fit into the gaps of one block of 500 ports.

@@ -67,6 +67,16 @@ func StartDemo(t testing.TB, change func(*localcluster.Options)) *Cluster {
 	return c
 }
 
+// BasePort reserves a --base-port for a `ringside demo` that the test runs itself.
+func BasePort(t testing.TB) int {
+	t.Helper()
+	Permit(t)
+	base, reservation, err := localcluster.ReserveBase(localcluster.DefaultOptions())
+	Must(t, err)
+	t.Cleanup(func() { Must(t, reservation.Close()) })
+	return base
+}
+
 func (c *Cluster) own(started *localcluster.Cluster, err error) {
 	c.t.Helper()
 	c.Log.checkAtEnd(c.t)

@@ -36,9 +36,7 @@ func testDemo(t *testing.T, r release) {
 	// The cluster stays empty. The demo uses its log and its directory, which PostgreSQL can enter as another user.
 	c := &cluster{Cluster: rig.NewCluster(t, rig.Plan{}), catalog: true, format: release.format}
 	o.Dir, o.Caches, o.Sidecars, o.Rows = filepath.Join(c.Dir, "demo"), 2, 1, loadedUsers
-	var err error
-	o.BasePort, err = localcluster.FreeBase(o)
-	rig.Must(t, err)
+	o.BasePort = rig.BasePort(t)
 
 	first := c.startDemo(t, release, o)
 	awaitServers(t, first.sidecar)

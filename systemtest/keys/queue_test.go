@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -13,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"ringside/internal/rig"
 )
@@ -147,10 +145,7 @@ func runJobsThroughTwoHandOvers(t *testing.T, tag string, command ...string) {
 func TestBullMQRunsEachJobOnce(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	dir := t.TempDir()
-	rig.Must(t, os.CopyFS(dir, os.DirFS("testdata/bullmq")))
-	rig.Command{Dir: dir, Timeout: 10 * time.Minute}.Run(t, "npm", "ci", "--prefer-offline", "--ignore-scripts",
-		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier").Succeeds()
+	dir := rig.NodeProject(t, "testdata/bullmq")
 	runJobsThroughTwoHandOvers(t, "bull", "node", filepath.Join(dir, "worker.mjs"))
 }
 

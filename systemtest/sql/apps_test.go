@@ -1,12 +1,9 @@
 package sql
 
 import (
-	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/rig"
 )
@@ -21,29 +18,9 @@ func runApp(t *testing.T, c *cluster, command ...string) {
 	}
 }
 
-// interpreter returns the interpreter that can load a library: the one in PATH, or else the system's, for which the
-// system's packages are installed. scripts/setup tries the same two.
-func interpreter(t *testing.T, name string, probe ...string) string {
-	t.Helper()
-	var errs []error
-	for _, path := range []string{name, "/usr/bin/" + name} {
-		err := rig.Command{}.Run(t, append([]string{path}, probe...)...).Err()
-		if err == nil {
-			return path
-		}
-		errs = append(errs, err)
-	}
-	t.Fatalf("`scripts/setup sql drivers` installs the library: %v", errors.Join(errs...))
-	return ""
-}
-
 func TestNodePostgres(t *testing.T) {
 	rig.Soak(t)
-	dir := t.TempDir()
-	rig.Must(t, os.CopyFS(dir, os.DirFS("testdata/node")))
-	npm := rig.Command{Timeout: 10 * time.Minute} // it may have to fetch
-	npm.Run(t, "npm", "ci", "--prefix", dir, "--prefer-offline", "--ignore-scripts",
-		"--omit=optional", "--no-audit", "--no-fund", "--no-update-notifier").Succeeds()
+	dir := rig.NodeProject(t, "testdata/node")
 	runApp(t, oneShard(t), "node", filepath.Join(dir, "pg.mjs"))
 }
 
@@ -51,7 +28,7 @@ func TestNodePostgres(t *testing.T) {
 func TestDjango(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	python := interpreter(t, "python3", "-c", "import django, psycopg2")
+	python := rig.Interpreter(t, "python3", "-c", "import django, psycopg2")
 	runApp(t, start(t, plan{}), python, "testdata/django/main.py")
 }
 
@@ -66,7 +43,7 @@ create trigger see_book after insert on shop_book for each row execute function 
 func TestDjangoOnTwoShards(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	python := interpreter(t, "python3", "-c", "import django, psycopg2")
+	python := rig.Interpreter(t, "python3", "-c", "import django, psycopg2")
 	c := start(t, plan{shards: 2, settings: map[string]string{"max_prepared_transactions": "20"}})
 	runApp(t, c, python, "testdata/django/migrate.py")
 	var shards []*client

@@ -10,19 +10,19 @@ import (
 
 func TestDriverPsycopg2(t *testing.T) {
 	rig.Soak(t)
-	python := interpreter(t, "python3", "-c", "import psycopg2")
+	python := rig.Interpreter(t, "python3", "-c", "import psycopg2")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_psycopg2.py")
 }
 
 func TestDriverPsycopg3(t *testing.T) {
 	rig.Soak(t)
-	python := interpreter(t, "python3", "-c", "import psycopg")
+	python := rig.Interpreter(t, "python3", "-c", "import psycopg")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_psycopg3.py")
 }
 
 func TestDriverAsyncpg(t *testing.T) {
 	rig.Soak(t)
-	python := interpreter(t, "python3", "-c", "import asyncpg")
+	python := rig.Interpreter(t, "python3", "-c", "import asyncpg")
 	runApp(t, oneShard(t), python, "testdata/drivers/with_asyncpg.py")
 }
 
@@ -34,6 +34,6 @@ func TestDriverJDBC(t *testing.T) {
 
 func TestDriverActiveRecord(t *testing.T) {
 	rig.Soak(t)
-	ruby := interpreter(t, "ruby", "-e", `gem "activerecord"; gem "pg"`)
+	ruby := rig.Interpreter(t, "ruby", "-e", `gem "activerecord"; gem "pg"`)
 	runApp(t, oneShard(t), ruby, "testdata/drivers/with_activerecord.rb")
 }
