@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 
 	"ringside/internal/rig"
 	"ringside/ring"
+	"ringside/shard"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -158,6 +160,7 @@ func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
 }
 
 func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := newBalancedCluster(t)
 	var clients []*redis.Client
@@ -180,6 +183,13 @@ func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	c.eventually(t, "all shards are done with the topology", func(s *Sidecar) bool {
+		now := s.topology.Current()
+		return !slices.ContainsFunc(now.Shards, func(sh topology.Shard) bool {
+			view, _ := s.fleet.Confirmation(sh.Name).View()
+			return view.Epoch != now.Epoch || view.Phase != shard.Done
+		})
+	})
 	rig.Must(t, clients[1].MGet(t.Context(), keys...).Err())
 
 	// The idle sidecar plans by the other's load.
