@@ -40,7 +40,7 @@ func (r *fixture) withRowsNamed(name string, p rig.Plan) rig.Plan {
 func withShard(p rig.Plan, catalog, shard string) rig.Plan {
 	p.Catalog, p.Shards = catalog, []rig.Shard{{DSN: shard}}
 	p.Keyspaces = []string{`{ name: user, pattern: "user:{id:int}", table: users, ttl: 10m }`}
-	p.Config += "\nview_ttl: 200ms"
+	p.Config += "\nview_ttl: 500ms" // a write fails if three polls of its shard each take longer
 	return p
 }
 
