@@ -164,12 +164,17 @@ func TestTheDriverDiesWhileItCallsOff(t *testing.T) {
 }
 
 // A PostgreSQL server is killed after each step; then, while a shard key moves, after the commit and each that is another one for keys on that server.
-func TestTheSourceDiesAfterEachStep(t *testing.T) { serverDies(t, "s1") }
+func TestTheSourceDiesAfterEachStep(t *testing.T) {
+	rig.Soak(t)
+	serverDies(t, "s1")
+}
 
-func TestTheDestinationDiesAfterEachStep(t *testing.T) { serverDies(t, "s2") }
+func TestTheDestinationDiesAfterEachStep(t *testing.T) {
+	rig.Soak(t)
+	serverDies(t, "s2")
+}
 
 func serverDies(t *testing.T, name string) {
-	rig.Soak(t)
 	t.Parallel()
 	const rows = 500
 	shared := rig.Postgres(t)
