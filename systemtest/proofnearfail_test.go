@@ -12,6 +12,7 @@ import (
 // Guards the proof of the near cache: where writers do not wait for the lease and pushes are late, the same load and
 // the same checks find stale reads of rows and of near plain keys, and of no other key.
 func TestProofOfTheNearCacheCanFail(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	rig.Busy(t)
 	c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+"near_writes: nowait\n")

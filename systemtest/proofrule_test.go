@@ -83,6 +83,7 @@ func TestProofCanFail(t *testing.T) {
 
 // Guards the proof likewise where rows are read from a replica, and so shows that they are.
 func TestProofCanFailByAReplica(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c, r := proofCluster(t, proofConfig(false)+unhurried.YAML())
 	replicate(t, c)
