@@ -144,6 +144,9 @@ func (r *tour) watchChange(t *testing.T) {
 func (r *tour) changeCaches(t *testing.T) {
 	spare := r.cluster.Spares[0].Addr()
 	r.post(t, "/caches/add", fmt.Sprintf(`{"name":"spare","addr":%q,"weight":1,"flush":false}`, spare))
+	rig.Await(t, "the spare server has joined", func() bool { // no change is reported until then
+		return strings.Contains(progressOf(t, r.sidecar).ring(), "spare=active")
+	})
 	r.watchChange(t)
 	// On a busy machine a hand-over may pass between two looks, so there are further ones until one was seen.
 	for weight := 2; weight == 2 || weight < 8 && !r.metrics["ringside_handover_step"]; weight++ {
