@@ -37,8 +37,7 @@ func releaseBuilders() map[string]func(testing.TB) *build {
 		builders[r.commit] = rig.Shared(func(t testing.TB) *build {
 			b := &build{release: r, version: r.name(), source: t.TempDir()}
 			rig.Must(t, extract(t, r.commit, b.source))
-			linker := "-ldflags=-w -X main.released=" + b.version + " -X main.revision=" + b.version
-			b.binary = rig.Build(t, "ringside-"+b.version, filepath.Join(b.source, "cmd/ringside"), "-pgo=off", linker)
+			b.compile(t)
 			b.public = b.load(t)
 			return b
 		})
@@ -64,6 +63,13 @@ func extract(t testing.TB, commit, dir string) error {
 		return err
 	}
 	return os.CopyFS(dir, files)
+}
+
+// compile builds the program with a version and a revision, as a release has them.
+func (b *build) compile(t testing.TB) {
+	t.Helper()
+	linker := "-ldflags=-w -X main.released=" + b.version + " -X main.revision=" + b.version
+	b.binary = rig.Build(t, "ringside-"+b.version, filepath.Join(b.source, "cmd/ringside"), "-pgo=off", linker)
 }
 
 // run runs the program to its end, with env added to its environment.

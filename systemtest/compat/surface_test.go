@@ -19,6 +19,8 @@ func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
 }
 
 func testSurface(t *testing.T, release, present *build) {
+	stamped := *present
+	stamped.compile(t) // rig.Program has no revision for `version --json` to print
 	paths := adminPaths(t, release)
 	var before, after *tour
 	var tours sync.WaitGroup // not t.Parallel: they mostly wait, and would queue behind the other tests
@@ -26,7 +28,7 @@ func testSurface(t *testing.T, release, present *build) {
 		t.Run("tour of the release", func(t *testing.T) { before = makeTour(t, release, release, paths) })
 	})
 	tours.Go(func() {
-		t.Run("tour of the present", func(t *testing.T) { after = makeTour(t, release, present, paths) })
+		t.Run("tour of the present", func(t *testing.T) { after = makeTour(t, release, &stamped, paths) })
 	})
 	tours.Wait()
 	if before == nil || after == nil {
