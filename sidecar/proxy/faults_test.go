@@ -216,17 +216,6 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 	}
 }
 
-// getByName reads a key from a server at localhost. That name may also have an IPv6 address, where the test has started
-// no server: the proxy then reports the failed dial, and takes the next address after a pause.
-func getByName(w *wire) (reply string) {
-	w.t.Helper()
-	rig.Await(w.t, "the IPv4 address is used", func() bool {
-		reply = w.do("GET k")
-		return !strings.Contains(reply, "[::1]")
-	})
-	return reply
-}
-
 func TestUpstreamByNameAndPassword(t *testing.T) {
 	s := rig.Redis(t, "--requirepass", "pw")
 	direct := dial(t, s.Addr())
@@ -250,7 +239,7 @@ func TestUpstreamByNameAndPassword(t *testing.T) {
 			if proto == "3" && want[0] == '$' {
 				want = "_\r\n"
 			}
-			got := getByName(w)
+			got := w.do("GET k")
 			if !strings.HasPrefix(got, want) {
 				t.Errorf("%+v, RESP%s: %q, want %q", c.credentials, proto, got, want)
 			}

@@ -53,11 +53,10 @@ func (u *upstream) dial() {
 			return
 		}
 	}
-	attempt := u.refusals
 	w.server.goroutines.Add(1)
 	go func() {
 		defer w.server.goroutines.Done()
-		addr, err := resolve(w.server.ctx, u.addr, w.server.live().ConnectTimeout, attempt)
+		addr, err := resolve(w.server.ctx, net.DefaultResolver, u.addr, w.server.live().ConnectTimeout)
 		w.loop.Submit(func() {
 			switch {
 			case !u.dialing || u.conn != nil: // timed out meanwhile

@@ -184,7 +184,7 @@ func TestTLSRefused(t *testing.T) {
 				}
 			})
 			w := b.dial()
-			got := getByName(w)
+			got := w.do("GET k")
 			if !strings.Contains(got, c.want) || got[0] != '$' && !strings.HasPrefix(got, "-CACHEDOWN c1 ") {
 				t.Fatalf("%q, want %q", got, c.want)
 			}

@@ -71,8 +71,6 @@ type upstream struct {
 	link, redirect *link
 	// near is set if this is a tracking connection of the near cache.
 	near *nearLink
-
-	refusals int // attempts to connect that failed: a name's next address is tried after each
 }
 
 const (
@@ -329,7 +327,6 @@ func (u *upstream) lost(err error) {
 		u.timer = nil
 	}
 	if !wasOpen {
-		u.refusals++
 		u.worker.stats.atLimit.connects++
 	}
 	if isTimeout(err) {
