@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -143,7 +144,11 @@ func TestThousandJoinsAndLeaves(t *testing.T) {
 			passed += batch
 		}
 		churned := time.Since(begun)
-		took := rig.Within(t, goneFor+10*time.Minute, "all are forgotten", forgotten)
+		// Two members find out about 25 crashes one by one, and memberlist slows down when most of its probes fail.
+		rig.Within(t, 30*time.Minute, "all are given up", func() bool {
+			return !slices.ContainsFunc(stay, func(p *passer) bool { return p.countMembers(Alive) > len(stay) })
+		})
+		took := rig.Within(t, goneFor+2*sweepEvery, "all are forgotten", forgotten)
 		rig.Await(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= goroutines })
 		now := heap()
 		t.Logf("%d joins and leaves in %v, forgotten %v later; %d goroutines before and %d after; heap %d KiB before and %d KiB after",

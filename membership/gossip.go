@@ -56,7 +56,6 @@ type Gossip struct {
 	log   *slog.Logger
 	met   *metrics
 	pace  pace
-	keep  retention
 	grace time.Duration // refusalGrace; a test changes it
 	ready chan struct{}
 	begun atomic.Bool
@@ -120,7 +119,6 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 	}
 	g := &Gossip{
 		cfg: cfg, cb: cb, log: log.With("component", "gossip"), pace: defaultPace(cfg.RequestAfter),
-		keep:      retention{gone: goneFor, sweepEvery: sweepEvery},
 		ready:     make(chan struct{}),
 		spreadNow: make(chan struct{}, 1), deliverNow: make(chan struct{}, 1), guardNow: make(chan struct{}, 1),
 		announceNow: make(chan struct{}, 1),

@@ -24,9 +24,6 @@ const (
 	maxAskedEarly = 256
 )
 
-// retention says how long it is remembered who is gone.
-type retention struct{ gone, sweepEvery time.Duration }
-
 // target is a peer to send to, copied out of the table.
 type target struct{ node memberlist.Node }
 
@@ -48,7 +45,7 @@ func (g *Gossip) spread(ctx context.Context, ml *memberlist.Memberlist) error {
 	for {
 		now := time.Now()
 		g.mu.Lock()
-		if now.Sub(swept) >= g.keep.sweepEvery {
+		if now.Sub(swept) >= sweepEvery {
 			swept = now
 			g.sweep(now)
 		}
@@ -181,7 +178,7 @@ func (g *Gossip) sendOurs(name string, now time.Time) {
 // sweep forgets what is old. Called with mu held.
 func (g *Gossip) sweep(now time.Time) {
 	clear(g.askedEarly)
-	forgotten := g.tab.sweep(now, g.keep.gone)
+	forgotten := g.tab.sweep(now, goneFor)
 	for _, name := range forgotten {
 		g.queue.drop(name)
 		delete(g.fresh, name)
