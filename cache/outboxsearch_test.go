@@ -269,7 +269,7 @@ func TestSearchOfBoundedWritesOfNearRows(t *testing.T) {
 }
 
 func TestSearchOfBoundedWrites(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	all := outboxRules{true, true, true, true, true, true}
 	found, states := (&outboxModel{all, newModel(t, true), nil}).search()
 	if found != "" {

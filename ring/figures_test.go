@@ -136,7 +136,7 @@ func TestFiguresOfBalance(t *testing.T) {
 }
 
 func TestFiguresOfMovement(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	t.Parallel()
 	for _, f := range figures {
 		sum := make(map[string]change)

@@ -11,7 +11,7 @@ import (
 
 // Promise P4, and P3 as far as the shards answer: in no order of steps is anything lost, are there two owners, is an old row read, or is anything left behind.
 func TestSearchOfAMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	e := moveExplorer{moveRules: allMoveRules(), faulty: true}
 	if wrong, way := e.explore(); wrong != "" {
 		t.Errorf("%s after\n\t%s", wrong, way)
@@ -25,7 +25,7 @@ func TestSearchOfAMove(t *testing.T) {
 // Each rule is needed: without it the search finds what goes wrong. Those about changes that are missed are looked at without the comparison, which would
 // find that something is missing and call the move off.
 func TestSearchNeedsEachRuleOfAMove(t *testing.T) {
-	rig.Slow(t)
+	rig.Soak(t)
 	for _, c := range []struct {
 		name, want string
 		off        func(r *moveRules)

@@ -327,6 +327,7 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 
 // TestChangesAtTheSameTimeAreBothMade: without a catalog two topologies of one epoch meet, and the one that loses is made anew.
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {

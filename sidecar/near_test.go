@@ -16,6 +16,7 @@ import (
 // Guards P3 and P9, without a catalog. A change of a prefix waits for every connection to name the new topology,
 // which a blocked one cannot do by itself.
 func TestAPrefixTurnsOnAndOffUnderBlockedClients(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	const lease = 20 * time.Millisecond
 	ctx, c := t.Context(), &cluster{redis: []*realredis.Server{rig.Redis(t), rig.Redis(t)}}

@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -55,15 +54,8 @@ var (
 // sends reads to the shards, so this is not for tests that count such reads.
 const quickPhases = "view_ttl: 400ms\n"
 
-// own starts a cluster for one test. Such tests run in parallel, and so after all that share a cluster.
+// own starts three cache servers, two shards and two sidecars. change may be nil.
 func own(t testing.TB, change func(*localcluster.Options)) *cluster {
-	t.Helper()
-	sharedSidecars.stop(t)
-	return startCluster(t, change)
-}
-
-// startCluster starts three cache servers, two shards and two sidecars. change may be nil.
-func startCluster(t testing.TB, change func(*localcluster.Options)) *cluster {
 	t.Helper()
 	c := rig.StartDemo(t, func(o *localcluster.Options) {
 		o.Rows, o.Config = rows, unhurried.YAML()
@@ -92,40 +84,10 @@ var (
 
 // share gives one cluster to tests that do not run in parallel.
 func share(change func(*localcluster.Options)) func(testing.TB) *cluster {
-	once := rig.Shared(func(t testing.TB) *cluster { return startCluster(t, change) })
+	once := rig.Shared(func(t testing.TB) *cluster { return own(t, change) })
 	return func(t testing.TB) *cluster {
-		c := once(t).of(t)
-		sharedSidecars.use(c.Sidecars)
-		return c
+		return once(t).of(t)
 	}
-}
-
-// sharedSidecars would probe and poll their servers for minutes after their last test, unless they were stopped.
-var sharedSidecars sidecarsInUse
-
-type sidecarsInUse struct {
-	mu  sync.Mutex
-	all []*rig.Sidecar
-}
-
-func (u *sidecarsInUse) use(sidecars []*rig.Sidecar) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.all = append(u.all, sidecars...)
-	for _, s := range sidecars {
-		if !s.Running() { // as in a second round of -count
-			s.MustStart()
-		}
-	}
-}
-
-func (u *sidecarsInUse) stop(t testing.TB) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for _, s := range u.all {
-		rig.Must(t, s.Stop())
-	}
-	u.all = nil
 }
 
 // of returns another test's handle of the cluster.

@@ -107,13 +107,13 @@ func followedCluster(t testing.TB, config string) *cluster {
 
 // What others change on the shards is seen through all sidecars, whatever they change and whatever happens to those who follow.
 func TestChangesOfOthersAreSeen(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := followedCluster(t, quickPhases)
 	b := newBystander(t, c)
-	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t, rig.Size(20, 200)) })
+	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t, 200) })
 	t.Run("insert and delete", func(t *testing.T) { b.insertsAndDeletes(t) })
 	t.Run("one large transaction", func(t *testing.T) {
-		rig.Soak(t)
 		b.largeTransaction(t)
 	})
 	t.Run("nothing stale was found meanwhile", func(t *testing.T) {

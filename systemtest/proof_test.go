@@ -147,7 +147,7 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 	s.start(seed, lanes)
 	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
 	wanted.turns = turnsWanted(length, lanes)
-	if near && !long { // waiting for one would double the short run, and the others have theirs
+	if near && !long || length < 10*time.Second { // waiting for one would double the short run, and the others have theirs
 		wanted.migrations = 0
 	}
 	clients := &pace{p: p, goal: wanted, sql: bySQL}

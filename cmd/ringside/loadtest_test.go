@@ -37,12 +37,10 @@ func writeFile(t *testing.T, name, text string) string {
 }
 
 func TestLoadtestOfACluster(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	cluster, demo := startDemo(t, 400)
-	t.Run("exercise", func(t *testing.T) {
-		rig.Soak(t)
-		loadtestExercise(t, cluster, demo)
-	})
+	t.Run("exercise", func(t *testing.T) { loadtestExercise(t, cluster, demo) })
 	t.Run("scenario", func(t *testing.T) { loadtestScenario(t, cluster, demo) })
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/rig"
 )
 
 const (
@@ -107,6 +109,7 @@ func TestPiecesOfOneByte(t *testing.T) {
 
 // K7.
 func TestPiecesAreBounded(t *testing.T) {
+	rig.Soak(t)
 	const piece = 64 << 10
 	p := newPair(t)
 	small, large := strings.Repeat("s", 1<<10), strings.Repeat("L", piece)

@@ -83,12 +83,18 @@ func (c *Cluster) own(started *localcluster.Cluster, err error) {
 	Must(c.t, err)
 	c.Cluster = started
 	c.t.Cleanup(func() { Must(c.t, started.Stop()) })
+	if !isShared(c.t) {
+		current.shared.stopIdle(c.t)
+	}
 }
 
 // For returns another test's handle of the same processes, for a subtest or a Shared cluster.
 func (c *Cluster) For(t testing.TB) *Cluster {
 	other := &Cluster{Cluster: c.Cluster, Plan: c.Plan, Log: c.Log, t: t}
 	c.Log.checkAtEnd(t)
+	if isShared(c.t) {
+		current.shared.use(t, c)
+	}
 	other.wrapSidecars()
 	return other
 }

@@ -20,6 +20,7 @@ type run struct {
 	dir     slots.Dir
 	permits *permits
 	servers serverPool
+	shared  sharedClusters
 	exit    cleanups
 }
 

@@ -15,7 +15,7 @@ import (
 // databases and roles there, which are dropped at its end. To stop or configure a server, use OwnPostgres.
 func Postgres(t testing.TB) *realpg.Server {
 	t.Helper()
-	if _, shared := t.(*sharedTB); shared {
+	if isShared(t) {
 		t.Fatal("a shared fixture outlives its permit: use rig.OwnPostgres")
 	}
 	r := runOf(t)

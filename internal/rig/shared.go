@@ -41,6 +41,11 @@ type sharedTB struct {
 	detached atomic.Bool
 }
 
+func isShared(t testing.TB) bool {
+	_, shared := t.(*sharedTB)
+	return shared
+}
+
 func (s *sharedTB) Cleanup(f func())         { current.exit.add(f) }
 func (s *sharedTB) Context() context.Context { return context.Background() }
 func (s *sharedTB) Failed() bool             { return false }

@@ -3,11 +3,13 @@ package mover
 import (
 	"testing"
 
+	"ringside/internal/rig"
 	"ringside/shard/catalog"
 )
 
 // Shards need not sort texts alike: their databases, or the systems that they run on, may have other collations. Pages of rows are the same rows on both all the same.
 func TestShardsThatSortTextsDifferently(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	r := newFixture(t, 0)
 	r.exec("s1", `create table names (tenant text, name text, n int, primary key (tenant, name))`)

@@ -61,6 +61,7 @@ func short(c *Config) { c.Lease = 400 * time.Millisecond }
 
 // Promise P4: the driver dies after each step, and another one takes over; then the same for a move that is called off.
 func TestTheDriverDiesAfterEachStep(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	const rows = 1000
 	r := newFixture(t, rows)

@@ -238,6 +238,7 @@ func TestPlanRefusesWhatWouldBeOutOfReach(t *testing.T) {
 }
 
 func TestPlanRefusesAnotherEncoding(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	server := rig.Postgres(t)
 	latin := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})

@@ -128,6 +128,7 @@ func TestHarmlessChangesPutTheCutOverOff(t *testing.T) {
 // A table that is attached during a move keeps all its rows: the part has not copied them, so it deletes none, on
 // either shard and by whichever driver.
 func TestATableAttachedDuringAMoveLosesNoRow(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	r := newPlainFixture(t, 100)
 	for _, c := range []struct {

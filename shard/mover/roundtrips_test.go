@@ -53,6 +53,7 @@ func (d *distance) tap(trips *atomic.Int64) rig.Tap {
 // Promise P6: the round trips of a cut-over are few, however many tables have changed, so that a move between shards
 // 25 ms away ends within the default bound.
 func TestRoundTripsOfACutOver(t *testing.T) {
+	rig.Soak(t)
 	r := newFixture(t, 6, `create table notes (id bigint primary key, body text)`)
 	r.shardTable("notes", "id")
 	r.exec("s1", `insert into notes select generate_series(1, 6)`)

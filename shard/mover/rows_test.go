@@ -77,6 +77,7 @@ func TestAnyColumnsAndLargeVnodes(t *testing.T) {
 
 // Guards P4: what is changed after the comparison is known by its noted key alone, whatever its type is and however its writer has values shown.
 func TestLateChangesByKeysOfAnyType(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	r := newFixture(t, 0, `create type pair as (a int, b text)`)
 	keys := map[string]string{

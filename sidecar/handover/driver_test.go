@@ -284,8 +284,9 @@ func TestALostMarkerIsPutBack(t *testing.T) {
 
 // TestThroughput: what is small is carried in seconds. The time is logged; only a gross failure is one.
 func TestThroughput(t *testing.T) {
+	rig.Soak(t)
 	f := newFleet(t, 3, 4)
-	n := rig.Size[int64](5_000, 100_000)
+	n := int64(100_000)
 	for _, name := range []string{"c1", "c2", "c3"} {
 		pipe := f.db[name].Pipeline()
 		for i := range n {

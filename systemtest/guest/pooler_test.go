@@ -34,6 +34,7 @@ func startBehindPgBouncer(t *testing.T, withDirectDSN bool) *cluster {
 }
 
 func TestRowsFollowingAndMovesWorkBehindPgBouncer(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startBehindPgBouncer(t, true)
 	c.awaitFollowing()

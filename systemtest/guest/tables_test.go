@@ -120,8 +120,9 @@ func (c *cluster) countUp(n int, pause time.Duration) (stop func()) {
 
 // Guards P3 and P4 while a home table becomes a sharded one.
 func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
-	rows := rig.Size(500, 5000)
+	rows := 5000
 	home := keyspace("counter", "counter:{id:int}", "counters", "sharded: false")
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{home}, sidecars: 2}, rows)
 	a := c.first()
@@ -140,7 +141,7 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 
 	a.MustRun("table", "shard", "counters", "--by", "id", "--dry-run")
 	a.wantTable("public.counters", "home", "ready")
-	stop := c.countUp(8, rig.Size(50*time.Millisecond, 0))
+	stop := c.countUp(8, 0)
 	c.sidecars[1].MustRun("table", "shard", "counters", "--by", "id", "--wait")
 	stop()
 	a.wantTable("public.counters", "sharded", "ready")

@@ -83,6 +83,7 @@ func (c *cluster) same(what, got, want string) {
 
 // Guards P9: afterwards the database and the cache server are as they were.
 func TestUninstallLeavesNoTrace(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := prepare(t, plan{schema: rentals, keyspaces: []string{
 		keyspace("customer", "customer:{id:int}", "customer", "value: name"),

@@ -75,6 +75,7 @@ func (c *cluster) deleteSome(data dataset) dataset {
 
 // Listings show each key once, and neither the copy nor the original of a key that a client has deleted.
 func TestListingsDuringAHandOver(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, sidecars: 2})
 	data := fill(t, c.asked.Client, manyKeys, 0)

@@ -112,6 +112,7 @@ func TestFullSourceHandsOver(t *testing.T) {
 
 // P9: adoption fills no server either.
 func TestAdoptionStopsAtAFullServer(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := newCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", "allkeys-lru"}})
 	data := fill(t, c.server("c1").direct, largeKeys, largeSize)

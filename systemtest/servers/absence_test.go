@@ -134,6 +134,7 @@ func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 
 // TestLoseKeysIsRefusedForABusyServer has a server that fails every probe, and is not dead.
 func TestLoseKeysIsRefusedForABusyServer(t *testing.T) {
+	rig.Soak(t)
 	r := newFixture(t)
 	busy := r.newServer(append([]string{"--busy-reply-threshold", "10"}, withAOF...)...)
 	c := r.start(impatientPlan(busy, r.newServer(), r.newServer()), 1)

@@ -75,12 +75,6 @@ func (c *cluster) handle(t testing.TB) *cluster {
 // start returns a cluster for one test, which may move its rows, and stop or kill its parts.
 func start(t testing.TB, p plan) *cluster {
 	t.Helper()
-	stopIdleSidecars(t)
-	return startCluster(t, p)
-}
-
-func startCluster(t testing.TB, p plan) *cluster {
-	t.Helper()
 	c := startServers(t, p, 2)
 	c.Add().MustStart()
 	byColumn := map[string][]string{"id": {"users"}, "tenant": {"orders"}}

@@ -81,6 +81,7 @@ func TestConsolePairsAClientWithItsSession(t *testing.T) {
 }
 
 func TestAWantOfSessionsShowsEverywhere(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	const budget = 6
 	c := start(t, plan{maxConnections: budget, queryWait: "3s"})

@@ -38,6 +38,7 @@ type copyTest struct {
 }
 
 func TestCopyAcrossShards(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, schema: copySchema, settings: map[string]string{"max_prepared_transactions": "10"},
@@ -54,9 +55,6 @@ func TestCopyAcrossShards(t *testing.T) {
 		{"ids", copyTest.ids}, {"a bulk load", copyTest.bulk}, {"a move", copyTest.move}, {"pg_dump", copyTest.pgDump},
 	} {
 		t.Run(part.name, func(t *testing.T) {
-			if part.name == "a move" {
-				rig.Soak(t)
-			}
 			ct := copyTest{c.handle(t), t, plain}
 			for _, dsn := range []string{c.endpoint(), plain} {
 				connect(t, dsn).exec("truncate cp.items, cp.tickets, cp.events")

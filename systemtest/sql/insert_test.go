@@ -32,6 +32,7 @@ create table tickets (id serial primary key, seat int unique)`
 
 // Promise P10 for INSERT, and ids that are unique in the cluster.
 func TestInsertsAcrossShards(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, schema: insertSchema, config: "invalidation: off",
@@ -54,7 +55,6 @@ func TestInsertsAcrossShards(t *testing.T) {
 		t.Run(step.name, func(t *testing.T) { step.run(t, c.handle(t)) })
 	}
 	t.Run("weight 0, and two sidecars during a move", func(t *testing.T) {
-		rig.Soak(t)
 		insertDuringMove(t, c.handle(t))
 	})
 }

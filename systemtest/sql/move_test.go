@@ -20,6 +20,7 @@ const moveAccounts = 500
 
 // Promise P4 for SQL clients. The second shard joins a running cluster, so it gets its triggers and grants late.
 func TestMovesUnderSQLClients(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, spares: 1, endpoint: []string{"idle_transaction: 0s"},
@@ -34,7 +35,6 @@ create table history (aid int, id uuid default gen_random_uuid(), delta int, pri
 		c.First().MustRun("table", "shard", table, "--by", column, "--wait")
 	}
 	t.Run("pgbench", func(t *testing.T) {
-		rig.Soak(t)
 		movePgbench(t, c.handle(t))
 	})
 	t.Run("a cut-over", func(t *testing.T) { moveCutOver(t, c.handle(t)) })

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // blocked is a home table. The others are sharded.
@@ -25,6 +27,7 @@ grant all on all tables in schema public to other`
 
 // P10: a policy that reads rows of another shard never shows a row that one server would hide.
 func TestPoliciesAreRightOrRefused(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true,

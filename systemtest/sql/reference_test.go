@@ -71,6 +71,7 @@ func (r referenceTest) alike() {
 }
 
 func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
+	rig.Soak(t)
 	c := sharedReferences(t)
 	c.First().MustRun("table", "reference", "kinds", "films", "samples", "--wait")
 	connect(t, c.endpoint()).exec(`alter table rentals add foreign key (film) references films,

@@ -12,6 +12,7 @@ import (
 )
 
 func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
+	rig.Soak(t)
 	c := sharedReferences(t)
 	for shard := range c.shards { // each then gives the same names to other OIDs
 		direct := connect(t, c.direct(shard, "app"))

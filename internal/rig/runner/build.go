@@ -13,10 +13,11 @@ import (
 
 const module = "ringside"
 
-// detector leaves out the packages that compute the tables of a topology, which never change, and compress it.
+// detector leaves out the packages that compute the tables of a topology, which never change, and compress it. Their
+// loops over all vnodes would be most of its work. Without intrinsics it still sees the atomic that publishes them.
 var detector = []string{
 	"-race", "-gcflags=ringside/ring=-race=false", "-gcflags=ringside/internal/vnodetable=-race=false",
-	"-gcflags=compress/flate=-race=false",
+	"-gcflags=compress/flate=-race=false", "-gcflags=ringside/sidecar/topology=-race=false -d=ssa/intrinsics/off",
 }
 
 // binary is the path of a suite's test binary. It outlasts the run, since go links only what has changed.

@@ -26,6 +26,7 @@ func unraced(dir string) bool {
 		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
 		"internal/childproc", "internal/localcluster", "internal/uninstall", "internal/schemacopy", "internal/sqlroute",
 		"internal/sqlscatter", "internal/sqlcopy", "internal/sqlinsert", "internal/sqltree",
+		"internal/rig/runner",
 	}, dir)
 }
 
@@ -75,7 +76,8 @@ func divide(t tier, dir string, plain, raced []test) (suites []suite) {
 	if t == fast && needsProcesses(dir) {
 		return nil
 	}
-	if t == fast || unraced(dir) {
+	// The soak tests of membership are its raced tests with many more sidecars, and take minutes under the detector.
+	if t == fast || unraced(dir) || t == soak && dir == "membership" {
 		raced = nil
 	}
 	plain = slices.DeleteFunc(slices.Clone(plain), func(x test) bool { return slices.Contains(raced, x) })

@@ -47,11 +47,12 @@ func (c *rowCluster) readAll(s *rowSide, n int) {
 // read. Hardly any row that changes servers is loaded from its shard, during the change or when all rows are read
 // afterwards.
 func TestAPlannedChangeCostsTheShardsNothing(t *testing.T) {
+	rig.Soak(t)
 	c := newRowCluster(t, 3)
 	for range 2 {
 		c.newSide(true)
 	}
-	rows, busy, pause := rig.Size(1000, 4000), rig.Size(100, 400), rig.Size(10*time.Millisecond, time.Millisecond)
+	rows, busy, pause := 4000, 400, time.Millisecond
 	c.Fill(rows)
 	c.readAll(c.sides[0], rows)
 

@@ -19,7 +19,7 @@ const (
 
 // Count is the limit on running clusters. A cluster mostly waits for timers, so a processor carries several. The upper
 // bound keeps a run within the ports that childproc.FreePort hands out.
-func Count() int { return min(3*runtime.NumCPU(), 12) }
+func Count() int { return min(2*runtime.NumCPU()+1, 12) }
 
 // Dir is the directory of a run.
 type Dir string
