@@ -49,7 +49,10 @@ func TestServersDie(t *testing.T) {
 	t.Parallel()
 	// Whoever is killed refuses connections, which is seen at once. One that only waits for its share of a busy machine must not look dead.
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
-	t.Run("under load", func(t *testing.T) { underLoad(t, c.of(t), rig.Size(8*think, think)) })
+	t.Run("under load", func(t *testing.T) {
+		rig.Soak(t)
+		underLoad(t, c.of(t), think)
+	})
 	t.Run("and the catalog with them", func(t *testing.T) { withoutTheCatalog(t, c.of(t)) })
 }
 

@@ -104,6 +104,9 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 	var r *network
 	long := length > time.Minute
 	lanes, config := slices.Concat(everyLane, migrationLanes(length)), proofConfig(seed%2 == 0)
+	if length < 10*time.Second { // a migration, and ring changes at the default view_ttl, would outlast the run
+		lanes, config = everyLane, config+quickPhases
+	}
 	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
 	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
 		config += "invalidation: \"off\"\n"
@@ -147,7 +150,7 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 	s.start(seed, lanes)
 	wanted.handovers, wanted.migrations = handoversWanted(length, lanes), migrationsWanted(length, lanes)
 	wanted.turns = turnsWanted(length, lanes)
-	if near && !long || length < 10*time.Second { // waiting for one would double the short run, and the others have theirs
+	if near && !long { // waiting for one would double the short run, and the others have theirs
 		wanted.migrations = 0
 	}
 	clients := &pace{p: p, goal: wanted, sql: bySQL}

@@ -131,8 +131,8 @@ func (c Cure) heading() string {
 }
 
 // sharding prints what would keep each table from being sharded, and then one cure of each cause. None of it is due,
-// so all SQL is commented out. After a proposal it leaves out the tables without an obstacle: to shard one of them alone,
-// or by another column, would break the foreign keys that the proposal keeps.
+// so all SQL is commented out. After a proposal it leaves out the tables without an obstacle: to shard one of them
+// alone, or by another column, would break the foreign keys that the proposal keeps.
 func (p *page) sharding(tables []Table, notes []Finding, proposed bool) error {
 	if proposed {
 		tables = slices.DeleteFunc(slices.Clone(tables), func(t Table) bool { return len(t.Obstacles) == 0 })

@@ -41,7 +41,7 @@ func (m *portMap) failure() error {
 	return m.err
 }
 
-// ReserveBase finds a base from which every port of a cluster is free, below the ports of outgoing connections and of the
+// ReserveBase finds a base from which every port of a cluster is free, below those of outgoing connections and of the
 // demo. Until the caller closes the reservation, no other caller in any process gets that base. The reservation is a
 // listener on the base port itself, which a cluster does not use. There is room for 5 sidecars and 9 servers of a kind.
 func ReserveBase(o Options) (base int, reservation io.Closer, err error) {

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 	"ringside/loadtest/gauge"
 )
 
 func TestTheCheckerRefusesAWrongReply(t *testing.T) {
-	addr := realredis.T(t).Addr()
+	addr := rig.Redis(t).Addr()
 	value := padded("k", 100<<10) // more than one read takes
 	if err := sendAll(t.Context(), addr, []exchange{setOf("k", value)}); err != nil {
 		t.Fatal(err)

@@ -55,7 +55,15 @@ func (b *bench) isNear(w *wire, command, reply string) bool {
 
 func (b *bench) awaitNear(w *wire, command, reply string) {
 	b.t.Helper()
-	rig.Await(b.t, command+" is a near hit", func() bool { return b.isNear(w, command, reply) })
+	rig.Await(b.t, command+" is a near hit", func() bool {
+		// A short lease ends between two polls, and only a read renews it.
+		for range 3 {
+			if b.isNear(w, command, reply) {
+				return true
+			}
+		}
+		return false
+	})
 }
 
 func (b *bench) wantNotNear(w *wire, command, reply string) {

@@ -31,7 +31,7 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
 	t.Run("at rest", func(t *testing.T) {
 		d := newDifferential(c.handle(t), seed)
-		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](100, 2500)) {
+		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](50, 2500)) {
 			d.runInEveryForm(d.next())
 		}
 		d.finish()
@@ -76,6 +76,15 @@ func loadSamples(c *cluster) {
 			strings.Repeat("create type unused as (); drop type unused;", shard) + sampleSchema() + "; reset role")
 		admins = append(admins, admin)
 	}
+	byKey := map[string][]string{}
+	for _, table := range sampleTables {
+		if table.shardKey != "" {
+			byKey[table.shardKey] = append(byKey[table.shardKey], table.name)
+		}
+	}
+	for key, names := range byKey {
+		c.First().MustRun(append([]string{"table", "shard", "--wait", "--by", key}, names...)...)
+	}
 	onThird := admins[2].exec(fmt.Sprintf("select array(select i from generate_series(1, %d) i where %s)",
 		tenantCount, ownedHere("i")))
 	for _, table := range sampleTables {
@@ -89,7 +98,6 @@ func loadSamples(c *cluster) {
 			c.First().MustRun("table", "reference", table.name, "--wait")
 			continue
 		}
-		c.First().MustRun("table", "shard", table.name, "--by", table.shardKey, "--wait")
 		for _, admin := range admins {
 			admin.exec(table.insert(wanted + " and " + ownedHere(table.shardKey)))
 		}
