@@ -329,6 +329,7 @@ func TestAServerThatWasNeverMetKeepsItsKeys(t *testing.T) {
 func TestChangesAtTheSameTimeAreBothMade(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
+	rig.Busy(t) // both sidecars compute several topologies within the 8 s that a change has to spread
 	c := newCluster(t, 2, 2)
 	same := func(s *Sidecar) bool {
 		return s.topology.Current().Digest() == c.sidecars[0].topology.Current().Digest()

@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/topology"
 )
 
@@ -52,6 +53,9 @@ func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
 	weigh := func(i int) error {
 		want := admin.Change{Verb: admin.WeighCache, Name: fmt.Sprintf("c%d", i+2), Weight: 3}
 		_, err := c.sidecars[i].caches.Change(t.Context(), want)
+		if errors.Is(err, operator.ErrNotSpread) { // the change is made, and must lose no key whether it stays or not
+			return nil
+		}
 		return err
 	}
 	var both sync.WaitGroup
