@@ -144,7 +144,9 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 				c.awaitCached(old.Addr(), "v1")
 			} else {
 				s.MustRun("cache", "remove", "c1", "--lose-keys")
-				s.Want(rig.NilReply, "GET", "session:1")
+				for i := range 20 { // the command has only begun the change that ends the outage
+					s.AwaitReply(rig.NilReply, "GET", fmt.Sprint("session:", i))
+				}
 				wantKept = c.setPlainKeys()
 			}
 			server := rig.DialRedis(t, fresh.Addr(), 0)
