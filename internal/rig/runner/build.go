@@ -13,11 +13,17 @@ import (
 
 const module = "ringside"
 
-// detector leaves out the packages that compute the tables of a topology, which never change, and compress it. Their
-// loops over all vnodes would be most of its work. Without intrinsics it still sees the atomic that publishes them.
-var detector = []string{
-	"-race", "-gcflags=ringside/ring=-race=false", "-gcflags=ringside/internal/vnodetable=-race=false",
-	"-gcflags=compress/flate=-race=false", "-gcflags=ringside/sidecar/topology=-race=false -d=ssa/intrinsics/off",
+// detectorFlags leave out the packages that compute and encode the tables of a topology, which never change, and the
+// SQL parser. Their loops would be most of the detector's work. Without intrinsics it still sees their atomics.
+func detectorFlags() []string {
+	flags := []string{"-race"}
+	for _, pattern := range []string{
+		"ringside/ring", "ringside/internal/vnodetable", "ringside/sidecar/topology",
+		"compress/flate", "encoding/json", "encoding/base64", "github.com/sqlc-dev/oliphant/...",
+	} {
+		flags = append(flags, "-gcflags="+pattern+"=-race=false -dwarf=false -d=ssa/intrinsics/off")
+	}
+	return flags
 }
 
 // binary is the path of a suite's test binary. It outlasts the run, since go links only what has changed.
@@ -42,7 +48,7 @@ func build(ctx context.Context, suites []suite) error {
 	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
 		args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-o", folder + "/"}
 		if byFolder[folder][0].race {
-			args = append(args, detector...)
+			args = append(args, detectorFlags()...)
 		}
 		for _, s := range byFolder[folder] {
 			args = append(args, "./"+s.dir)

@@ -50,6 +50,14 @@ func (s suite) String() string {
 	return s.dir
 }
 
+// size estimates how long a suite takes. A test of the real binary takes about as long as ten others.
+func (s suite) size() int {
+	if strings.HasPrefix(s.dir, "systemtest") || s.dir == "examples" {
+		return 10 * len(s.tests)
+	}
+	return len(s.tests)
+}
+
 // findSuites returns the suites of a tier. The largest come first, so that no long one starts last.
 func findSuites(t tier, patterns []string) ([]suite, error) {
 	plain, err := listTests(patterns)
@@ -65,7 +73,7 @@ func findSuites(t tier, patterns []string) ([]suite, error) {
 		suites = append(suites, divide(t, dir, plain[dir], raced[dir])...)
 	}
 	slices.SortFunc(suites, func(a, b suite) int {
-		return cmp.Or(cmp.Compare(len(b.tests), len(a.tests)), cmp.Compare(a.String(), b.String()))
+		return cmp.Or(cmp.Compare(b.size(), a.size()), cmp.Compare(a.String(), b.String()))
 	})
 	return suites, nil
 }
