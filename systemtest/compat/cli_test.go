@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Guards that a script which calls the release can call the present build.
 func TestCommandsAndFlagsAreStillThere(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
 		before, after := set{}, set{}
 		for command, help := range commandsOf(t, release, "") {
 			args := append(strings.Fields(command), "--help")

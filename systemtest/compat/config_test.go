@@ -5,11 +5,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 // Guards that every key of the release's file is still one. The decoder takes its keys from the tags of config.Config.
 func TestConfigurationKeysAreStillThere(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
 		keysOf := func(b *build) set {
 			keys := set{}
 			for _, key := range taggedKeys(b.typeOf(t, "ringside/sidecar/config", "Config"), "yaml", taggedKey{}) {
@@ -23,7 +25,7 @@ func TestConfigurationKeysAreStillThere(t *testing.T) {
 
 // Guards that the values of those keys are still allowed. check-config contacts none of the hosts in the file.
 func TestTheReferenceConfigurationOfTheReleaseIsAccepted(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
 		const reference = "docs/ringside.yaml"
 		secret := base64.StdEncoding.EncodeToString(make([]byte, 32)) // a gossip key, which does for a password too
 		var env []string

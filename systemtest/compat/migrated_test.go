@@ -10,7 +10,7 @@ import (
 // A release has kept no record of the keyspaces that it served.
 func TestANewPodStartsAfterAMigrationUnderTheRelease(t *testing.T) {
 	rig.Soak(t)
-	forEachRelease(t, startAfterMigration)
+	forEachRelease(t, releases, startAfterMigration)
 }
 
 func startAfterMigration(t *testing.T, release, present *build) {

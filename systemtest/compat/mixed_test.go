@@ -12,7 +12,7 @@ import (
 // with an empty data_dir makes a first topology of its own, which must not displace the cluster's.
 func TestBothBuildsServeOneCluster(t *testing.T) {
 	rig.Soak(t)
-	forEachRelease(t, testMixedCluster)
+	forEachRelease(t, releases, testMixedCluster)
 }
 
 func testMixedCluster(t *testing.T, release, present *build) {

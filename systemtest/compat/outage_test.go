@@ -19,7 +19,7 @@ const probesOfOutage = 40
 // had before. Meanwhile any request may fail, but the release accepts every topology and no read is stale.
 func TestBothBuildsOutlastTheLossOfAllCacheServers(t *testing.T) {
 	rig.Soak(t)
-	forEachRelease(t, testOutage)
+	forEachRelease(t, releases, testOutage)
 }
 
 func testOutage(t *testing.T, release, present *build) {

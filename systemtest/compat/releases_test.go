@@ -58,7 +58,7 @@ var releases = []release{
 func (r release) name() string { return r.commit[:7] }
 
 // forEachRelease runs a test for each release, in parallel.
-func forEachRelease(t *testing.T, test func(t *testing.T, release, present *build)) {
+func forEachRelease(t *testing.T, releases []release, test func(t *testing.T, release, present *build)) {
 	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.name(), func(t *testing.T) {
@@ -68,3 +68,6 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release, present *buil
 		})
 	}
 }
+
+// newest is what `make test` compares with, since each release takes a minute to compile.
+var newest = releases[len(releases)-1:]

@@ -13,7 +13,9 @@ import (
 // cache servers and data_dir stay in the release's format, also when the present build changes the ring.
 func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
 	andBack := rig.Size(false, true)
-	forEachRelease(t, func(t *testing.T, release, present *build) { testStored(t, release, present, andBack) })
+	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
+		testStored(t, release, present, andBack)
+	})
 }
 
 func testStored(t *testing.T, release, present *build, andBack bool) {

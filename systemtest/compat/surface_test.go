@@ -15,7 +15,7 @@ import (
 // made of both, and all that it meets in the release must be met in the present build.
 func TestRoutesFieldsMetricsAndFunctionsAreStillThere(t *testing.T) {
 	rig.Soak(t)
-	forEachRelease(t, testSurface)
+	forEachRelease(t, releases, testSurface)
 }
 
 func testSurface(t *testing.T, release, present *build) {

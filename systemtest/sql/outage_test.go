@@ -144,7 +144,7 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 				c.awaitCached(old.Addr(), "v1")
 			} else {
 				s.MustRun("cache", "remove", "c1", "--lose-keys")
-				for i := range 20 { // the command has only begun the change that ends the outage
+				for i := range 50 { // the command has only begun the change that ends the outage
 					s.AwaitReply(rig.NilReply, "GET", fmt.Sprint("session:", i))
 				}
 				wantKept = c.setPlainKeys()
