@@ -64,7 +64,8 @@ func (h *holding) sink(i int) {
 func (b *bidders) assign(table []uint16, capacity []int) {
 	holdings := make([]holding, len(b.list))
 	for i := range holdings {
-		holdings[i].capacity = capacity[i]
+		expected := min(max(capacity[i], 0), 2*len(table)/len(holdings)) // a loose cap is far above the share
+		holdings[i] = holding{capacity: capacity[i], seats: make([]seat, 0, expected)}
 	}
 	var first [blockSize]choice
 	for v, owner := range table {
