@@ -109,17 +109,22 @@ end $$;
 -- undeferred() lists the sharded tables whose guard is yet to become the pair, with its arguments. It takes no lock on
 -- them. A table on which ringside_guard was disabled is left to its owner, and to `ringside table shard`.
 create or replace function ringside.undeferred() returns table (tbl regclass, arguments text[])
-language sql stable set search_path = pg_catalog, pg_temp as $$
-	with lacking as materialized (
-		select t.tgrelid as tbl from pg_trigger t
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+declare
+	lacking oid[] := array(
+		select t.tgrelid from pg_trigger t
 		where t.tgname = 'ringside_guard' and t.tgparentid = 0 and (
 			select bool_and(r.func is not null) and not bool_and(r.split and r.paired)
-			from ringside.table_tree(t.tgrelid) p(rel) left join ringside.row_guard(p.rel) r on true))
+			from ringside.table_tree(t.tgrelid) p(rel) left join ringside.row_guard(p.rel) r on true));
+begin
+	if lacking = '{}' then
+		return; -- each sidecar polls, and even to plan a query of sharded_table takes milliseconds
+	end if;
+	return query
 	select s.tbl, case when s.stored then ringside.key_columns(s.tbl) else array['', s.shard_by::text] end
 	from ringside.sharded_table s
-	where exists (select from lacking) and s.tbl in (select l.tbl from lacking l)
-		and s.shard_by is not null and exists (select from ringside.primary_key(s.tbl))
-$$;
+	where s.tbl::oid = any(lacking) and s.shard_by is not null and exists (select from ringside.primary_key(s.tbl));
+end $$;
 
 -- defer_guard(table) makes the pair of a table that is listed there. The caller has locked the table.
 create or replace function ringside.defer_guard(tbl regclass) returns void
