@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -14,11 +15,11 @@ import (
 
 // patterned is a value in which every piece differs from every other.
 func patterned(size, seed int) string {
-	var b strings.Builder
-	for i := 0; b.Len() < size; i++ {
-		fmt.Fprintf(&b, "%d/%d ", seed, i)
+	text, prefix := make([]byte, 0, size+64), strconv.Itoa(seed)+"/"
+	for i := int64(0); len(text) < size; i++ {
+		text = append(strconv.AppendInt(append(text, prefix...), i, 10), ' ')
 	}
-	return b.String()[:size]
+	return string(text[:size])
 }
 
 // Values on both sides of the limit from which they are passed on in pieces come whole and in order among others, also several of them in

@@ -18,6 +18,10 @@ import (
 	"ringside/internal/rig/internal/slots"
 )
 
+// By default the race detector sleeps for a second at exit, and maps its shadow memory anew for each allocation above a
+// few kilobytes, which then costs page faults.
+const detectorOptions = "GORACE=atexit_sleep_ms=0 clear_shadow_mmap_threshold=16777216"
+
 // A run owns a directory with the slots, their servers and the programs under test.
 type run struct {
 	tier  tier
@@ -117,7 +121,7 @@ func (r *run) one(ctx context.Context, s suite, slot int) result {
 	}
 	cmd.Env = append(cmd.Environ(),
 		slots.DirVar+"="+string(r.dir), slots.SlotVar+"="+strconv.Itoa(slot), slots.SoakVar+"="+soaking,
-		"GORACE=atexit_sleep_ms=0")
+		detectorOptions)
 	// Linux may share the processors among sessions first (autogroup), and each PostgreSQL backend starts a session. In
 	// one session, all tests together would get as much as one busy backend.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
