@@ -41,6 +41,7 @@ func TestNoTwoTestsHaveOneSlotAndAllEnd(t *testing.T) {
 }
 
 func TestATestLeavesNothingOnTheSharedServer(t *testing.T) {
+	Permit(t) // so that both subtests get one server
 	fills := 0
 	database := Template(func(t testing.TB, dsn string) {
 		fills++
