@@ -5,8 +5,8 @@ import "time"
 // freezesInARow is how many flushes one promotion can cause: for the timeline, the lost slot and the incarnation.
 const freezesInARow = 3
 
-// freezeWait bounds a SQL commit's wait for frozen copies. A shard that has reached a later epoch is not stuck, so the
-// limit begins anew; but not for ever, since the transaction keeps its row locks.
+// freezeWait bounds a writer's wait for frozen copies. A shard that has reached a later epoch is not stuck, so the
+// limit begins anew; but not for ever, since a SQL transaction keeps its row locks.
 type freezeWait struct {
 	limit time.Duration
 
@@ -15,7 +15,7 @@ type freezeWait struct {
 	deadline time.Time
 }
 
-// left returns how much longer the commit may wait, after it has found copies frozen in an epoch.
+// left returns how much longer the writer may wait, after it has found copies frozen in an epoch.
 func (f *freezeWait) left(epoch uint64, now time.Time) time.Duration {
 	if f.freezes == 0 || epoch > f.epoch && f.freezes < freezesInARow {
 		f.epoch, f.deadline = epoch, now.Add(f.limit)

@@ -120,3 +120,35 @@ func TestAWriteThatCannotPoisonAReplacedProcessDoesNotHoldTheView(t *testing.T) 
 		t.Errorf("after the view has changed: %v", err)
 	}
 }
+
+// Cache servers that fail together can be voted out in separate epochs. Each freeze is short enough, but not their sum.
+func TestAWriteWaitsOutFreezesInARow(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := newRowCluster(t, 2)
+	s := c.newSide(false)
+	s.cfg.PhaseTimeout = 10 * time.Second
+	c.Fill(100)
+	k, from := c.Key(1), c.Now.Epoch
+	name := c.Now.Shards[c.Now.ShardOf(k.ShardKey, k.ShardVnode)].Name
+	written := make(chan error, 1)
+	for freeze := range freezesInARow {
+		c.Change(topology.RaiseFlush(c.Now, name))
+		c.Advance(name, shard.Preparing, from)
+		if freeze == 0 {
+			go func() {
+				_, err := s.increment(t, k)
+				written <- err
+			}()
+		}
+		select {
+		case err := <-written:
+			t.Fatalf("the write has ended in freeze %d: %v", freeze+1, err)
+		case <-time.After(s.cfg.PhaseTimeout * 7 / 10):
+		}
+	}
+	c.Advance(name, shard.Done, from)
+	if err := <-written; err != nil || s.version(t, k) != 1 {
+		t.Errorf("after the freezes: %v", err)
+	}
+}

@@ -20,7 +20,8 @@ const writeTries = 4
 // attempts that committed nothing. A *rowroute.WrittenError means that the write may be committed nonetheless.
 func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, error) {
 	w := &write{Service: s, op: op}
-	var waits context.Context // bounds all waits together
+	var waits context.Context // bounds all waits for a map together
+	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
 	for sent := 1; ; {
 		changed, t := s.Inbox.Changed(), s.current()
 		err := w.attempt(ctx)
@@ -35,12 +36,13 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 		if !isStale(err) || sent == writeTries {
 			return w.out, publicError(err)
 		}
-		if waits == nil {
-			var cancel context.CancelFunc
-			waits, cancel = context.WithTimeout(ctx, 2*s.cfg.PhaseTimeout)
-			defer cancel()
-		}
-		if errors.Is(err, shard.ErrNotOwner) { // the vnode is moving or has moved, and a later map will say where
+		stale, byView := errors.AsType[*shard.StaleViewError](err)
+		if !byView { // the vnode is moving or has moved, and a later map will say where
+			if waits == nil {
+				var cancel context.CancelFunc
+				waits, cancel = context.WithTimeout(ctx, frozen.limit)
+				defer cancel()
+			}
 			if waits.Err() != nil {
 				return w.out, publicError(err)
 			}
@@ -53,7 +55,8 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 		}
 		s.Inbox.Wake()
 		// A refusal by the fence reports the shard's view, which closes changed, so that case does not wait.
-		if !feed.Await(waits, changed, s.cfg.PhaseTimeout) {
+		left := frozen.left(stale.View.Epoch, time.Now())
+		if left <= 0 || !feed.Await(ctx, changed, min(left, s.cfg.PhaseTimeout)) {
 			return w.out, publicError(err)
 		}
 	}
