@@ -3,6 +3,7 @@ package pgwire
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -90,6 +91,12 @@ func isConflict(err error) bool {
 	_, moved := errors.AsType[*conflictError](err)
 	_, stale := errors.AsType[*shard.StaleViewError](err)
 	return (moved || stale) && !errors.Is(err, shard.ErrOutcomeUnknown)
+}
+
+// waitedForCluster reports whether a lock timeout has struck in the guard or the fence. Those wait only for the locks of
+// moves and ring changes, which the application knows nothing of. In every language the context names the functions.
+func waitedForCluster(timeout *pgconn.PgError) bool {
+	return strings.Contains(timeout.Where, "ringside.admit(") || strings.Contains(timeout.Where, "ringside.hold_view(")
 }
 
 // stateOf returns the SQLSTATE of err, or "" if it has none.

@@ -177,6 +177,10 @@ func (be *backend) receiveError(m message) {
 			be.fail(&conflictError{shard: be.shard, cause: pg, byCheck: r.use == verify}, r.version)
 		}
 	case stateLockNotAvailable:
+		if waitedForCluster(pg) {
+			be.fail(conflict(be.shard, "a move or a change of the ring has held its locks for too long"), r.version)
+			break
+		}
 		if be.limited && pg.Routine == "ProcessInterrupts" { // and not NOWAIT
 			pg = suspectedDeadlock(be, pg)
 		}

@@ -90,6 +90,25 @@ from accounts a, lateral (select count(*) as n, coalesce(sum(delta), 0) as sum f
 	c.First().MustRun("move", "verify")
 }
 
+// A slow mover keeps its locks for longer than a commit waits. Applications repeat after 40001, but not after 55P03.
+func TestACommitBehindASlowMoverCanBeRepeated(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := start(t, plan{})
+	app, mover := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))
+	app.exec(`insert into users values (1)`)
+	for isolation, lock := range map[string]string{
+		"repeatable read": `select from ringside.owner where vnode = ringside.vnode('1') for update`,
+		"read committed":  `select pg_advisory_xact_lock(x'52530002'::int, ringside.vnode('1') % 64)`,
+	} {
+		app.exec(`begin isolation level ` + isolation + `; update users set visits = 7 where id = 1`)
+		mover.exec(`begin; ` + lock)
+		app.wantError("40001", `commit`)
+		mover.exec(`rollback`)
+		app.want("0", `select visits from users where id = 1`)
+	}
+}
+
 // moveSpareAccount returns an account that pgbench leaves alone, in the first half of the vnodes or in the second.
 func moveSpareAccount(first bool) int {
 	for aid := moveAccounts + 1; ; aid++ {
