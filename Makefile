@@ -60,10 +60,10 @@ test-fast: ## the tests that need no server, in a minute; PACKAGES=./ring/... an
 test-setup:
 	@scripts/setup race pooler
 
-test: test-setup ## what CI runs, in ten minutes: real servers, the race detector, a short form of each fault
+test: test-setup ## what CI runs: real servers, the race detector, a short form of each fault
 	@$(RUNNER) test $(PACKAGES) $(TESTFLAGS)
 
-soak: ## the rest, in forty minutes: all kill points, large tables, other languages' libraries, the browser, packages
+soak: ## the rest: all kill points, large tables, other languages' libraries, the browser, packages
 	@scripts/setup race pooler clients queues sql drivers bench metrics page dist
 	@$(GO) -C examples/lint test -count=1 ./...
 	@$(RUNNER) soak $(PACKAGES) $(TESTFLAGS)
