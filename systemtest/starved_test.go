@@ -27,7 +27,9 @@ func TestAStarvedSidecarLosesNothing(t *testing.T) {
 	w.run()
 	defer w.end()
 
-	for _, pause := range []time.Duration{300 * time.Millisecond, 1500 * time.Millisecond, round / 3, round} {
+	// 400 ms is the timeout of a probe, so one that such a pause interrupts still fails on time.
+	const ms = time.Millisecond
+	for _, pause := range []time.Duration{400 * ms, 300 * ms, 1500 * ms, round / 3, round} {
 		for range round / pause {
 			rig.Must(t, s.Signal(syscall.SIGSTOP))
 			time.Sleep(pause)

@@ -12,12 +12,14 @@ type Probe struct {
 	Due          time.Time
 	Began, Ended time.Time
 	Timeout      time.Duration
+	Stalled      time.Duration // between Began and Ended, by a StallMeter
 }
 
-// Punctual reports whether the probe began when it was due and ended within its timeout. The failure of any other
-// probe may be the fault of this process.
+// Punctual reports whether the probe began when it was due, ended within its timeout, and had this process running for
+// at least half of its time. The failure of any other probe may be the fault of this process.
 func (p Probe) Punctual() bool {
-	return p.Began.Sub(p.Due) <= Tolerance && p.Ended.Sub(p.Began) <= p.Timeout+Tolerance
+	took := p.Ended.Sub(p.Began)
+	return p.Began.Sub(p.Due) <= Tolerance && took <= p.Timeout+Tolerance && p.Stalled <= took/2
 }
 
 // Silence sums the time in which punctual probes of one peer went unanswered. The time since the last answer is no
@@ -36,13 +38,14 @@ type Silence struct {
 // Reset starts again from zero at the given time, usually the end of a probe that the peer has answered.
 func (s *Silence) Reset(at time.Time) { *s = Silence{lastEnd: at} }
 
-// Unanswered records a probe without an answer. A punctual one adds the time since the end of the previous probe.
+// Unanswered records a probe without an answer. A punctual one adds the time that this process has run since the end of
+// the previous probe.
 func (s *Silence) Unanswered(p Probe) {
 	if s.lastEnd.IsZero() {
 		s.lastEnd = p.Began
 	}
 	if p.Punctual() {
-		s.total += p.Ended.Sub(s.lastEnd)
+		s.total += p.Ended.Sub(s.lastEnd) - p.Stalled
 	}
 	s.lastEnd = p.Ended
 }

@@ -154,7 +154,9 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 			w.Close()
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, timeout)
+		stalls := wait.StartStallMeter(result.began)
 		result.health, result.err = w.Look(probeCtx)
+		result.stalled = stalls.Stop()
 		cancel()
 		if ctx.Err() != nil {
 			return
@@ -189,8 +191,9 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 			w := p.Watch(name)
 			defer w.Close()
 			began := time.Now()
+			stalls := wait.StartStallMeter(began)
 			health, err := w.Look(ctx)
-			timing := wait.Probe{Due: due, Began: began, Ended: time.Now(), Timeout: timeout}
+			timing := wait.Probe{Due: due, Began: began, Stalled: stalls.Stop(), Ended: time.Now(), Timeout: timeout}
 			if outOfDescriptors(err) {
 				return
 			}

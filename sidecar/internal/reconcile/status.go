@@ -41,6 +41,7 @@ const (
 // probe is one health check of a cache server, and its result.
 type probe struct {
 	due, began, ended time.Time
+	stalled           time.Duration // see wait.Probe
 	health            cache.Health
 	err               error
 
@@ -110,7 +111,7 @@ func (r *record) update(p probe, rows bool) {
 		return
 	}
 	fault := faultOf(p.health, p.err, rows && !p.foundFullNewcomer())
-	timing := wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: r.probeTimeout()}
+	timing := wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: r.probeTimeout(), Stalled: p.stalled}
 	r.updateLiveness(p, timing)
 	r.unhealthy.Unanswered(timing)
 	switch {

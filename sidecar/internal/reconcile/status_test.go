@@ -19,6 +19,7 @@ import (
 //	f  fails at once
 //	h  hangs until its timeout
 //	l  like h, but this machine was late
+//	s  like h, and on time, but this process did not run meanwhile
 //	o  the server refuses writes because it is out of memory
 //	O  like o, with a process that the topology does not name
 func replayProbes(r *record, history string, rows bool) (now time.Time) {
@@ -38,6 +39,9 @@ func replayProbes(r *record, history string, rows bool) (now time.Time) {
 			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout())
 		case 'l':
 			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout()+wait.Tolerance+1)
+		case 's':
+			p.health, p.err, p.ended = cache.Health{}, errors.New("timeout"), now.Add(r.probeTimeout())
+			p.stalled = r.probeTimeout()
 		case 'o':
 			p.health.Refuses = "OOM"
 		}
@@ -67,6 +71,7 @@ func TestVotesFollowFromProbes(t *testing.T) {
 		{"wlllllf", true, false, false}, // one failure is not enough, however long ago the last success was
 		{"whh", true, true, false},      // silent for too long
 		{"wlll", true, false, false},    // this machine is slow, which says nothing about the server
+		{"wsss", true, false, false},
 		{"wffl", true, false, false},
 		{"wfffl", true, true, false},
 		{"wooo", true, false, false}, // full for a moment

@@ -115,7 +115,7 @@ func deadHolders(t *topology.Topology, tally *Tally, statuses map[string]Status)
 	})
 }
 
-// withoutRevived removes the servers that were gone when a pass began, and are not any more. Otherwise:
+// withoutRevived removes the servers that were gone or failing when a pass began, and are not any more. Otherwise:
 //
 //  1. The reconciler confirms that a server is dead, and asks the other servers for their sidecars. That takes long.
 //  2. The server answers again.
@@ -123,7 +123,8 @@ func deadHolders(t *topology.Topology, tally *Tally, statuses map[string]Status)
 func withoutRevived(t *topology.Topology, names []string, before, now map[string]Status) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
 		c := &t.Caches[t.CacheIndex(name)]
-		return before[name].gone(t, c) && !now[name].gone(t, c)
+		recovered := before[name].against && now[name].HealthyFor > 0
+		return (recovered || before[name].gone(t, c)) && !now[name].gone(t, c)
 	})
 }
 

@@ -194,6 +194,7 @@ func TestAServerThatAnswersAgainIsNotGivenUp(t *testing.T) {
 	}{
 		"still dead":    {dead, dead, true},
 		"still busy":    {busy, busy, true},
+		"was only busy": {busy, Status{HealthyFor: 1, RunID: "r1"}, false},
 		"answers BUSY":  {dead, busy, false},
 		"is well again": {dead, Status{HealthyFor: 1, RunID: "r1"}, false},
 	} {
