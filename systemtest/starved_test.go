@@ -27,7 +27,7 @@ func TestAStarvedSidecarLosesNothing(t *testing.T) {
 	w.run()
 	defer w.end()
 
-	// 400 ms is the timeout of a probe, so one that such a pause interrupts still fails on time.
+	// Two pauses of 400 ms end just after a probe's timeout of 750 ms, so that the probe fails on time.
 	const ms = time.Millisecond
 	for _, pause := range []time.Duration{400 * ms, 300 * ms, 1500 * ms, round / 3, round} {
 		for range round / pause {
