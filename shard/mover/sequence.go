@@ -79,11 +79,15 @@ func sequencesOf(ctx context.Context, conn *pgx.Conn, t *table) ([]sequence, err
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
 	for i := range all {
 		if s := &all[i]; s.Plain && err == nil {
-			const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint, is_called from `
-			err = conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next, &s.Called)
+			err = s.readPosition(ctx, conn)
 		}
 	}
 	return all, err
+}
+
+func (s *sequence) readPosition(ctx context.Context, conn *pgx.Conn) error {
+	const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint, is_called from `
+	return conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next, &s.Called)
 }
 
 func sequenceFor(all []sequence, column string) (sequence, bool) {
@@ -190,7 +194,12 @@ func noteCure(from, to sequence, source, destination string) string {
 		"and different starts above the highest value in use", source, destination)
 }
 
-// taken returns a value that a sequence of the destination is about to give, and that a row of the source has.
+// taken returns a value that a sequence of the destination is about to give, and that a row of the source has. It reads
+// the sequence again after the rows, because a move to the home shard would otherwise be refused like this:
+//
+//  1. The mover reads that the home shard's sequence gives 7 next.
+//  2. A client draws 7 there, for a row on the source.
+//  3. The mover finds that row.
 func (r route) taken(ctx context.Context, t *table, s sequence) (string, error) {
 	if !s.Plain || !s.Unique {
 		return "", nil
@@ -204,7 +213,22 @@ func (r route) taken(ctx context.Context, t *table, s sequence) (string, error) 
 	if !s.Global { // only rows with the same shard key can clash
 		where += " and " + r.scope.all(t)
 	}
-	return probe(ctx, r.from, s.Column, t.Name, where)
+	found, err := probe(ctx, r.from, s.Column, t.Name, where)
+	if found == "" || err != nil {
+		return "", err
+	}
+	text, err := probe(ctx, r.from, "max("+s.Column+")::bigint", t.Name, where)
+	if text == "" || err != nil {
+		return found, err // without the highest value, a clash cannot be ruled out
+	}
+	highest, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return "", err
+	}
+	if err := s.readPosition(ctx, r.to); err != nil || highest < s.Next {
+		return "", err
+	}
+	return text, nil
 }
 
 // numbering is how one shard numbers a column.

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"testing"
 
+	"ringside/internal/realpg"
 	"ringside/internal/rig"
 )
 
@@ -84,6 +85,28 @@ func TestSequencesAreFollowed(t *testing.T) {
 				r.exec(step[1], step[2])
 			}
 			r.wantPlan(m, ask, "")
+		}
+	}
+}
+
+// See route.taken for the interleaving.
+func TestIDsDrawnDuringTheCheckAreNoClash(t *testing.T) {
+	t.Parallel()
+	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
+	conn := rig.Connect(t, db.DSN)
+	r := route{from: conn, to: conn}
+	before := sequence{
+		Name: "x_id_seq", Column: "id", Plain: true, Unique: true, Global: true, Next: 1, Increment: 1, Max: math.MaxInt32,
+	}
+	for _, step := range []struct{ sql, want string }{
+		{`create table x (id serial primary key)`, ""},
+		{`insert into x values (default), (default)`, ""},
+		{`insert into x values (3)`, "3"},
+	} {
+		_, err := conn.Exec(t.Context(), step.sql)
+		rig.Must(t, err)
+		if got, err := r.taken(t.Context(), &table{Name: "x"}, before); got != step.want || err != nil {
+			t.Errorf("after %s: %q is taken (%v), want %q", step.sql, got, err, step.want)
 		}
 	}
 }
