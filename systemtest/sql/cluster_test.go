@@ -50,6 +50,7 @@ type plan struct {
 	queryWait      string            // default 60s, so that a busy machine does not look like overload
 	viewTTL        string            // default 500ms
 	defaultLimits  bool              // leaves view_ttl, limits and query_wait at the program's defaults
+	limits         rig.Limits        // exceptions to defaultLimits
 	endpoint       []string          // more pairs of `postgres:`, such as "max_clients: 3"
 	config         string            // more lines of the configuration, such as "invalidation: off"
 }
@@ -123,6 +124,7 @@ func (p plan) withoutServers() rig.Plan {
 		Keyspaces: slices.Concat(keyspaces, p.keyspaces),
 		SQL:       append([]string{users, "database: app"}, p.endpoint...),
 		Config:    p.config,
+		Limits:    p.limits,
 	}
 	if !p.defaultLimits {
 		config.Limits = rig.Patient()

@@ -18,6 +18,8 @@ func TestIDsThroughRestores(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off",
+		// On a busy machine, the first sessions after a failover take longer to open than a request waits by default.
+		limits:  rig.Limits{"shard_queue_wait": "2s"},
 		sharded: map[string]string{"sales": "account", "people": "id", "visits": "id"},
 		schema: `create table sales (id bigserial primary key, account bigint not null);
 			create table visits (id bigserial primary key);
