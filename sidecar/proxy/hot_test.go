@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"ringside/resp"
 )
@@ -32,7 +33,9 @@ func TestSamplesTellReadsFromWrites(t *testing.T) {
 }
 
 // One key among many is found, and its share is right; what is not sampled costs nothing, and what is does not allocate for a key that is known.
-func TestHotKeysAreSampled(t *testing.T) {
+func TestHotKeysAreSampled(t *testing.T) { synctest.Test(t, hotKeysAreSampled) }
+
+func hotKeysAreSampled(t *testing.T) {
 	w := samplingWorker()
 	keys := make([][]byte, 5000)
 	for i := range keys {
@@ -51,7 +54,7 @@ func TestHotKeysAreSampled(t *testing.T) {
 	if len(top) != 3 || top[0].Key != "hot" {
 		t.Fatalf("%+v", top)
 	}
-	// All of it was within a moment, so the rates are as if of one second.
+	// Virtual time has not moved, so the rates are as if of one second.
 	if got := top[0].AtLeast / n; got < 0.2 || got > 0.3 {
 		t.Errorf("its share is %.3f, want 0.25", got)
 	}
