@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -90,17 +92,20 @@ func (c *probedConn) check() {
 }
 
 // unanswered reports whether neither a probe nor the connection has got an answer within timeout. A refusal is an
-// answer. A probe that ends much too late does not count, because this process was paused.
+// answer. A probe does not count if it ends much too late, or if this process was paused for most of it.
 func (c *probedConn) unanswered(probe func(context.Context, net.Addr) error, timeout time.Duration) bool {
-	deadline := time.Now().Add(timeout)
-	ctx, cancel := context.WithDeadline(c.ctx, deadline)
+	began := time.Now()
+	ctx, cancel := context.WithDeadline(c.ctx, began.Add(timeout))
 	defer cancel()
+	stalls := wait.StartStallMeter(began)
 	err := probe(ctx, c.RemoteAddr())
-	if !os.IsTimeout(err) && !errors.Is(err, syscall.EHOSTUNREACH) && !errors.Is(err, syscall.ENETUNREACH) {
-		return false
+	silent := os.IsTimeout(err) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
+	if silent {
+		<-ctx.Done()
 	}
-	<-ctx.Done()
-	return !c.advanced.Load() && time.Since(deadline) < probeEvery
+	stalled := stalls.Stop()
+	timing := wait.Probe{Due: began, Began: began, Ended: time.Now(), Timeout: timeout + probeEvery, Stalled: stalled}
+	return silent && !c.advanced.Load() && timing.Punctual()
 }
 
 func (c *probedConn) Read(p []byte) (int, error) {

@@ -12,8 +12,6 @@ const (
 	// pingAfter is the silence from which a shard is pinged, and silentAfter that at which its sessions are given up.
 	pingAfter   = 1500 * time.Millisecond
 	silentAfter = 6500 * time.Millisecond
-	// maxTickGap is the longest time between two balances that counts as silence. A longer one is our own pause.
-	maxTickGap = time.Second
 )
 
 // ErrSilent is what Conn.Abort is given for the sessions of a silent shard.
@@ -28,10 +26,12 @@ type liveness struct {
 	pinged  time.Time // when the last ping began
 }
 
-// advance returns the silence up to now, given the time of the last census.
+// advance returns the silence up to now, given the time of the last census. The pool calls it every calmTick, so the
+// rest of a longer gap is a pause of this process.
 func (l *liveness) advance(now, census time.Time) time.Duration {
 	if census.Equal(l.census) {
-		l.silence.Unanswered(wait.Probe{Due: l.tick, Began: l.tick, Ended: now, Timeout: maxTickGap})
+		late := max(0, now.Sub(l.tick)-calmTick)
+		l.silence.Unanswered(wait.Probe{Due: l.tick, Began: l.tick, Ended: now, Timeout: 2 * calmTick, Stalled: late})
 	} else {
 		l.silence.Reset(now)
 	}
