@@ -13,12 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
-	"ringside/internal/realredis"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // textPlan is a short load of plain keys.
 func textPlan() Plan {
@@ -30,15 +28,7 @@ func textPlan() Plan {
 // A server that stands still for a while delays all requests that were due meanwhile, each by what was left of it.
 func TestLatencyCountsFromWhenRequestsWereDue(t *testing.T) {
 	t.Parallel()
-	s, err := realredis.Start(t.Context(), realredis.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	s := rig.Redis(t)
 	plan := textPlan()
 	plan.Warm = true
 	var lines []Second
@@ -73,15 +63,7 @@ func TestLatencyCountsFromWhenRequestsWereDue(t *testing.T) {
 // Requests that a lost connection takes with it, and those that are due while there is none, fail; the rest is answered.
 func TestALostServerIsAccountedFor(t *testing.T) {
 	t.Parallel()
-	s, err := realredis.Start(t.Context(), realredis.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	s := rig.Redis(t)
 	plan := textPlan()
 	plan.Poisson, plan.Batch, plan.Pipeline, plan.Duration = true, 5*time.Millisecond, 3, 4*time.Second
 	events := []Event{

@@ -125,9 +125,9 @@ func herd(t testing.TB, c *cluster) (loadsPerRow float64) {
 // a while; all writers are answered.
 func TestSessionsStayWithinTheBudget(t *testing.T) { sessionsUnderPressure(t, shared(t)) }
 
-// sessionsUnderPressure has writers pile up behind a table lock. It returns how many replies said that a server was
-// down, and the longest time for which a shard listed more sessions than its budget.
-func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.Duration) {
+// sessionsUnderPressure has writers pile up behind a table lock. It returns the longest time for which a shard listed
+// more sessions than its budget.
+func sessionsUnderPressure(t testing.TB, c *cluster) (overBudget time.Duration) {
 	third := c.extra(t).MustStart()
 	c.AwaitMembers()
 	conns := make([]*wire, 200)
@@ -151,9 +151,8 @@ func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	defer cancel()
-	var downs atomic.Int64
 	for i, w := range conns {
-		writers.Go(func() { downs.Add(writeUntilDone(ctx, t, w, 2500+i)) })
+		writers.Go(func() { writeUntilDone(ctx, t, w, 2500+i) })
 	}
 	for i, n := range counts {
 		rig.Await(t, "the pressure uses much of the budget of "+c.Shards[i].Name, func() bool {
@@ -179,27 +178,25 @@ func sessionsUnderPressure(t testing.TB, c *cluster) (down int, overBudget time.
 		}
 		overBudget = max(overBudget, n.over)
 	}
-	return int(downs.Load()), overBudget
+	return overBudget
 }
 
-// writeUntilDone repeats a write of a user while it is refused with a retryable error. It returns how many of the
-// refusals said that a server was down.
-func writeUntilDone(ctx context.Context, t testing.TB, w *wire, id int) (down int64) {
+// writeUntilDone repeats a write of a user while the test's lock makes the sidecar refuse or shed it. Pressure must make
+// no server look down.
+func writeUntilDone(ctx context.Context, t testing.TB, w *wire, id int) {
 	for {
 		v, err := w.ask([]string{"HSET", fmt.Sprintf("user:%d", id), "name", fmt.Sprintf("user %d", id)})
 		if err != nil {
 			t.Errorf("user:%d: %v", id, err)
-			return down
+			return
 		}
 		reply := show(v[0])
-		switch {
-		case reply == ":0":
-			return down
-		case !retryable(reply), ctx.Err() != nil:
+		if reply == ":0" {
+			return
+		}
+		if word, _, _ := strings.Cut(reply, " "); word != "-TRYAGAIN" && word != "-OVERLOADED" || ctx.Err() != nil {
 			t.Errorf("user:%d: %s", id, reply)
-			return down
-		case strings.HasPrefix(reply, "-SHARDDOWN"), strings.HasPrefix(reply, "-CACHEDOWN"):
-			down++
+			return
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

@@ -46,7 +46,7 @@ func TestAStaleCopyIsFound(t *testing.T) {
 	owner := rig.Connect(t, c.shard(t, lookup(t, c.Sidecars[0], busy).Shard).DSN())
 	execute(t, owner, "create function slowly() returns bool language plpgsql as 'begin perform pg_sleep(0.5); return true; end';"+
 		"alter table users add check (slowly()) not valid") // a trigger would be a migration, and flush the cached rows
-	writer := redis.NewClient(&redis.Options{Addr: c.Sidecars[0].Redis, ReadTimeout: askLimit})
+	writer := redis.NewClient(&redis.Options{Addr: c.Sidecars[0].Redis, ReadTimeout: askLimit, MaxRetries: -1})
 	defer writer.Close()
 	written := make(chan error, 1)
 	go func() { written <- writer.HIncrBy(t.Context(), busy, "visits", 1).Err() }()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -46,9 +45,9 @@ func TestOnlyWhatIsDurableSurvivesAFailover(t *testing.T) {
 		rows(conn, `insert into facts default values`)
 		answer := make(chan error, 1)
 		go func() { answer <- AwaitDurable(ctx, conn) }()
-		for rows(admin, `select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'`) == 0 {
-			time.Sleep(10 * time.Millisecond)
-		}
+		rig.Await(t, "the wait for the standby is cancelled", func() bool {
+			return rows(admin, `select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'`) > 0
+		})
 		if err := <-answer; !errors.Is(err, ErrNotDurable) {
 			t.Fatalf("after a cancelled wait: %v", err)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -37,9 +36,7 @@ func TestALostRaceIsAConflictUnderASerializableDefault(t *testing.T) {
 		go func() { lost <- c.CompareAndSwap(ctx, now.Epoch, rec(now.Epoch+1, "b")) }()
 		const waiting = `select count(*)::text from pg_stat_activity
 where datname = current_database() and wait_event_type = 'Lock'`
-		for len(lost) == 0 && sql(t, db.DSN, waiting) == "0" {
-			time.Sleep(10 * time.Millisecond)
-		}
+		rig.Await(t, "the loser waits", func() bool { return len(lost) > 0 || sql(t, db.DSN, waiting) != "0" })
 		if _, err := winner.Exec(ctx, `commit`); err != nil {
 			t.Fatal(err)
 		}

@@ -150,16 +150,7 @@ func TestPublicationDropped(t *testing.T) {
 	rig.Await(t, "everything is flushed", func() bool {
 		return slices.Contains(s.flushes(), "") || includes(s.flushes(), []string{"doc", "order", "order2", "user"})
 	})
-	rig.Await(t, "changes are followed again", func() bool {
-		n := time.Now().UnixNano()
-		b.exec("insert into users (id) values ($1)", n)
-		for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-			if _, ok := s.has(fmt.Sprintf("user:%d", n)); ok {
-				return true
-			}
-		}
-		return false
-	})
+	b.probe(&s)
 }
 
 // A server that crashed comes back with its slot: nothing was missed.

@@ -3,7 +3,6 @@ package mover
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -53,9 +52,9 @@ func TestForwardingTakesTurns(t *testing.T) {
 	}
 	pid, ended := int32(second.Conn().PgConn().PID()), make(chan error, 1)
 	go func() { ended <- errors.Join(forward(t.Context(), second), second.Commit(t.Context())) }()
-	for len(ended) == 0 && r.text("s1", `select (pg_blocking_pids($1) = '{}')::text`, pid) == "true" {
-		time.Sleep(10 * time.Millisecond)
-	}
+	rig.Await(t, "the second transaction waits", func() bool {
+		return len(ended) > 0 || r.text("s1", `select (pg_blocking_pids($1) = '{}')::text`, pid) != "true"
+	})
 	if err := errors.Join(first.Commit(t.Context()), <-ended); err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func TestAnAdmittedWriteMayBeLate(t *testing.T) {
 		_, err = pass.Write(t.Context(), view, upsert(t, k, `{"name":"late"}`), nil)
 		return err
 	}
-	rig.Await(t, "there is a session", func() bool { return write(at, 0) == nil })
+	rig.Must(t, write(at, 0)) // opens a session
 	if err := write(at, 3*wait); err != nil {
 		t.Error(err)
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	Keyspaces *keyspace.Set
 	// ShardKeys decides between keyspaces that give one table different shard keys. May be nil.
 	ShardKeys ShardKeys
+
+	grace time.Duration // Grace, unless a test needs the server's answer however busy the machine is
 }
 
 // Grace is how much longer than the server's own time limit a caller waits, so that the server ends the statement and the
@@ -57,6 +59,7 @@ func (c Config) WithDefaults() Config {
 	duration(&c.LockTimeout, time.Second)
 	duration(&c.QueueWait, 500*time.Millisecond)
 	duration(&c.AdminTimeout, 15*time.Second)
+	duration(&c.grace, Grace)
 	if c.QueueLimit == 0 {
 		c.QueueLimit = 1024
 	}
@@ -93,12 +96,12 @@ func (c Config) Validate() error {
 // A poison must outlive it (promise P3).
 func (c Config) WriteBound() time.Duration {
 	c = c.WithDefaults()
-	return c.QueueWait + c.WriteTimeout + Grace + c.LoadTimeout + 2*c.WriteTimeout
+	return c.QueueWait + c.WriteTimeout + c.grace + c.LoadTimeout + 2*c.WriteTimeout
 }
 
 // loadLimit and writeLimit are how long this side waits for a load and for a write, connecting included.
-func (c Config) loadLimit() time.Duration  { return c.LoadTimeout + Grace }
-func (c Config) writeLimit() time.Duration { return c.WriteTimeout + Grace }
+func (c Config) loadLimit() time.Duration  { return c.LoadTimeout + c.grace }
+func (c Config) writeLimit() time.Duration { return c.WriteTimeout + c.grace }
 
 // ShardConfig names one shard and says how to reach it.
 type ShardConfig struct {

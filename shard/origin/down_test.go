@@ -130,7 +130,9 @@ func TestAShardThatHangs(t *testing.T) {
 	f.run()
 	ks := users(t)
 	keys := []keyspace.Key{key(t, ks, "user:1")}
-	rig.Await(t, "the shard is heard", func() bool { _, _, err := f.Load(t.Context(), "s1", ks, keys); return err == nil })
+	if _, _, err := f.Load(t.Context(), "s1", ks, keys); err != nil {
+		t.Fatal(err)
+	}
 	if err := server.Pause(); err != nil {
 		t.Fatal(err)
 	}
@@ -320,27 +322,28 @@ func TestAPausedWriterCannotCommitLate(t *testing.T) {
 func TestASlowStatementKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	// Long enough for the tables to be attached within it on a busy machine.
-	f := newFixture(t, Config{LoadTimeout: 700 * time.Millisecond, WriteTimeout: 700 * time.Millisecond}, usersTable, `insert into users values (1, 'a')`)
+	const limit = 700 * time.Millisecond
+	f := newFixture(t, Config{LoadTimeout: limit, WriteTimeout: limit, grace: plenty / 4},
+		usersTable, `insert into users values (1, 'a')`)
 	ks := users(t)
 	k := key(t, ks, "user:1")
-	// A machine that is too busy for the server to answer within Grace is given another chance.
-	for chance := 1; ; chance++ {
-		f.exec(`begin`)
-		f.exec(`lock table users in access exclusive mode`)
-		for range 2 {
-			if _, _, err := f.Load(t.Context(), "s1", ks, []keyspace.Key{k}); !isDown(err) {
-				t.Errorf("load: %v", err)
-			}
-			if _, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{}`), nil); !isDown(err) || errors.Is(err, shard.ErrOutcomeUnknown) {
-				t.Errorf("write: %v", err)
-			}
+	f.exec(`begin`)
+	f.exec(`lock table users in access exclusive mode`)
+	for range 2 {
+		if _, _, err := f.Load(t.Context(), "s1", ks, []keyspace.Key{k}); !isDown(err) {
+			t.Errorf("load: %v", err)
 		}
-		f.exec(`rollback`)
-		if s := f.Pools()[0]; s.Idle == 1 && s.InUse == 0 && s.DownSince.IsZero() && s.Locked == 0 {
-			break
-		} else if chance == 8 {
-			t.Fatalf("%+v", s)
+		_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{}`), nil)
+		if !isDown(err) || errors.Is(err, shard.ErrOutcomeUnknown) {
+			t.Errorf("write: %v", err)
 		}
+	}
+	f.exec(`rollback`)
+	if s := f.Pools()[0]; s.Idle != 1 || s.InUse != 0 || !s.DownSince.IsZero() || s.Locked != 0 {
+		t.Fatalf("%+v", s)
+	}
+	if c := (Config{}).WithDefaults(); c.loadLimit() != c.LoadTimeout+Grace || c.writeLimit() != c.WriteTimeout+Grace {
+		t.Errorf("by default a caller waits %v for a load and %v for a write", c.loadLimit(), c.writeLimit())
 	}
 
 	// A wait for a lock has a limit of its own, which says what it was.
@@ -382,7 +385,7 @@ func TestAStandbyOrReadOnlyShardIsDown(t *testing.T) {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, k, `{"name":"x"}`), nil)
 		return err
 	}
-	rig.Await(t, "a write passes", func() bool { return write() == nil })
+	rig.Must(t, write())
 	database := f.text(`select current_database()::text`)
 	f.exec(`alter database ` + database + ` set default_transaction_read_only = on`)
 	// A session that was just being opened is not in the list yet, and keeps what the setting was.

@@ -63,7 +63,7 @@ func TestOverloadIsShedAndEnds(t *testing.T) {
 		_, err := f.Write(t.Context(), "s1", at, upsert(t, keys[0], `{"name":"v"}`), nil)
 		return err
 	}
-	rig.Await(t, "the shard is used", func() bool { return write() == nil })
+	rig.Must(t, write())
 	for _, times := range []int{2, 5} {
 		served, shed := f.storm(keys, times*capacity, times*capacity*3/2)
 		if served == 0 || shed == 0 {

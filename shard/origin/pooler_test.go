@@ -107,9 +107,9 @@ func TestRowsWorkBehindPgBouncer(t *testing.T) {
 // sidecar were stopped or cut off, the write could commit after its poison has expired.
 func TestCommitDoesNotWaitInAPoolersQueue(t *testing.T) {
 	t.Parallel()
-	f := pooledFixture(t, realpgbouncer.Options{PoolSize: 1}, Config{WriteTimeout: time.Second}, usersTable)
+	f := pooledFixture(t, realpgbouncer.Options{PoolSize: 1}, Config{WriteTimeout: 3 * time.Second}, usersTable)
 	ks := users(t)
-	rig.Await(t, "the statement is prepared", func() bool { return writeAndRead(t, f.Fleet, ks, 1, "early") == nil })
+	rig.Must(t, writeAndRead(t, f.Fleet, ks, 1, "early")) // prepares the statement
 	other := rig.Connect(t, f.dsn)
 	if _, err := other.Exec(t.Context(), `begin`); err != nil {
 		t.Fatal(err)

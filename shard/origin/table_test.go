@@ -309,8 +309,11 @@ func TestAWriteThatAPoolerHoldsBackIsNotCommittedLater(t *testing.T) {
 	direct := newRowFixture(t, Config{}, "", []string{"r:{id:int} r"}, `create table r (id int primary key, n int)`)
 	pooler := realpgbouncer.Start(t, direct.dsn, realpgbouncer.Options{Mode: realpgbouncer.Transaction, PoolSize: 1})
 	f := rowFixture{&fixture{t: t, sql: rig.Connect(t, pooler.DSN())}, direct.set}
-	f.Fleet = newFleet(t, Config{WriteTimeout: time.Second}, ShardConfig{Name: "s1", DSN: pooler.DSN(), MaxConnections: 9})
-	rig.Await(t, "the statements are prepared", func() bool { return f.do(`SET r:1 {"n":1}`) == "changed" })
+	s1 := ShardConfig{Name: "s1", DSN: pooler.DSN(), MaxConnections: 9}
+	f.Fleet = newFleet(t, Config{WriteTimeout: 3 * time.Second}, s1)
+	f.want(`SET r:1 {"n":0}`, "inserted") // these two prepare the statements
+	f.want(`SET r:1 {"n":1}`, "changed")
+
 	f.exec(`begin`) // takes the pooler's only server connection
 	if got := f.do(`SET r:1 {"n":2}`); !strings.Contains(got, "no answer") || strings.Contains(got, "unknown") {
 		t.Errorf("got %s, want it known to have failed", got)

@@ -337,9 +337,9 @@ func TestInfoOfManyClientsSharesSurveys(t *testing.T) {
 		w.send("INFO memory")
 		clients = append(clients, w)
 	}
-	for onLoops(b.server, func(w *worker) int { return len(w.surveyor.queued) })[0] < 50 {
-		time.Sleep(time.Millisecond)
-	}
+	rig.Await(t, "all clients wait", func() bool {
+		return onLoops(b.server, func(w *worker) int { return len(w.surveyor.queued) })[0] >= 50
+	})
 	_ = clients[50].conn.Close() // a client may leave while it waits
 	close(release)
 	for _, w := range clients[:50] {

@@ -128,7 +128,7 @@ func TestInvalidationFailsWhileAServerIsUnreachable(t *testing.T) {
 		k := c.Key(id)
 		changed = append(changed, cdc.Key{Keyspace: k.Keyspace, Text: k.Text, ShardKey: k.ShardKey})
 	}
-	rig.Await(t, "the shards have been heard", func() bool { return v.invalidate(t.Context(), changed) == nil })
+	rig.Must(t, v.invalidate(t.Context(), changed))
 	if err := c.Caches["c2"].Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -170,12 +170,8 @@ func TestChangedRowsAreDeletedWhileTheyAreFrozen(t *testing.T) {
 				entries = append(entries, ref)
 			}
 
-			var gone []bool
-			rig.Await(t, "the row is invalidated", func() bool {
-				var err error
-				gone, err = s.Invalidate(t.Context(), name, []keyspace.Key{k})
-				return err == nil
-			})
+			gone, err := s.Invalidate(t.Context(), name, []keyspace.Key{k})
+			rig.Must(t, err)
 			for _, ref := range entries {
 				if left := c.EntryAt(ref); left != nil {
 					t.Errorf("%s on %s is still %q", ref.Name, ref.Server, left)

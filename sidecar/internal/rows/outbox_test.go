@@ -140,8 +140,7 @@ func TestABoundedWriteIsNotHiddenByACopyThatIsLeft(t *testing.T) {
 	startOutbox := c.enableOutbox(b, 1)
 	c.Fill(1000)
 	k := c.rowOn("c1")
-	for b.version(t, k) != 0 || !c.isCached(k) {
-	}
+	rig.Await(t, "the row is cached", func() bool { return b.version(t, k) == 0 && c.isCached(k) })
 	c.partition(a, "c1")
 
 	took, err := a.increment(t, k)
