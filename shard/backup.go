@@ -2,8 +2,8 @@ package shard
 
 // GrantBackupsSQL lets the roles that could dump a database before ringside came go on doing so: pg_dump fails on any
 // table, sequence or large object that it cannot read. Those are the database's owner, and each role that may read all
-// of the application's tables. It grants only what is missing, and only on ringside's own objects, which hold no secret:
-// the application may have tables in that schema too.
+// of the application's tables. It grants only what is missing, and only on ringside's own objects, which hold no
+// secret: the application may have tables in that schema too.
 const GrantBackupsSQL = `do $$
 declare
 	reader record;

@@ -44,7 +44,7 @@ func missing(t *testing.T, s *Sidecar, keys int) int {
 	return lost
 }
 
-// TestChangesAtTheSameTimeLoseNoKeys: of two topologies of one epoch one is displaced, and nothing may have been carried by it before that is known.
+// Of two topologies of one epoch one is displaced. No key may have moved by it before that is known.
 func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
 	t.Parallel()
 	const keys = 500
@@ -78,7 +78,7 @@ func TestChangesAtTheSameTimeLoseNoKeys(t *testing.T) {
 	}
 }
 
-// TestAStartingSidecarEmptiesNoServerThatOthersUse: the topology that it has kept names an earlier process, and the server has evicted its marker.
+// The topology that the starting sidecar has kept names an earlier process, and the server has evicted its marker.
 func TestAStartingSidecarEmptiesNoServerThatOthersUse(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1)
@@ -113,7 +113,7 @@ func startAlone(t *testing.T, kept *topology.Topology, join, more string) *Sidec
 	return s
 }
 
-// TestATopologyThatIsLostWithItsMakerIsOvertaken: cache servers have heard of it, so nobody else may use them for plain keys.
+// Cache servers have heard of the lost topology, so no sidecar with an older one may use them for plain keys.
 func TestATopologyThatIsLostWithItsMakerIsOvertaken(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, 2)

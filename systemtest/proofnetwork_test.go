@@ -18,7 +18,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// network is what makes the sidecars of a cluster fail from within: for each one the file of its orders, and a link to each server.
+// network is what makes the sidecars of a cluster fail from within: for each one the file of its orders, and a
+// link to each server.
 type network struct {
 	t   *testing.T
 	dir string

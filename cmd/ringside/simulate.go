@@ -120,7 +120,7 @@ func (s *simulation) print(env *environment) error {
 	e, l := s.Exercise, s.Large
 	share := func(n int) string { return display.Percent(float64(n) / float64(e.IDs)) }
 	_, err := fmt.Fprintf(env.stdout, `
-The known exercise: %d ids by crc32, 2 servers become 3.
+A small example: %d ids by crc32, 2 servers become 3.
   modulo moves %d (%s); 16 buckets, of which 6 move: %d (%s); the least possible is %s.
 
 %d cache servers are placed in %.0f ms (%.1f MiB allocated); the fullest has %.3f of its fair share.

@@ -7,7 +7,7 @@ x-cache: &cache
 
 x-shard: &shard
   image: postgres:17
-  # Changes made by others than the sidecars are read from the write-ahead log. A sidecar that stays away must not fill the disk.
+  # The sidecars read direct writes from the WAL. A stopped WAL reader must not fill the disk.
   command: ["postgres", "-c", "wal_level=logical", "-c", "max_slot_wal_keep_size=1GB"]
   environment: { POSTGRES_USER: ringside, POSTGRES_PASSWORD: change-me, POSTGRES_DB: app }
   healthcheck: { test: ["CMD", "pg_isready", "-U", "ringside", "-d", "app", "-h", "127.0.0.1"], interval: 2s, timeout: 2s, retries: 30 }

@@ -58,7 +58,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations: { summary: Sidecars act by different topologies., runbook: docs/operate/runbook.md#ringsideepochsdiffer }
-  - name: a configuration that is mended at once is not worth a word
+  - name: a configuration that is fixed at once raises no alert
     interval: 15s
     input_series:
       - { series: 'ringside_config_last_reload_successful{instance="a"}', values: "1x3 0x2 1x60" }

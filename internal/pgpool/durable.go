@@ -10,8 +10,8 @@ import (
 )
 
 // A session can see a commit that a synchronous standby lacks: after the wait for the standby was cancelled, after a
-// restart, or if the commit did not ask to wait. So neither a successful COMMIT nor a read proves that a fact survives a
-// failover. A later commit whose wait has ended does, because a standby receives the WAL in order.
+// restart, or if the commit did not ask to wait. So neither a successful COMMIT nor a read proves that a fact survives
+// a failover. A later commit whose wait has ended does, because a standby receives the WAL in order.
 
 const (
 	// LockDurable is the class of the advisory lock, key 0, of AwaitDurable. No timeout ends a commit's wait for a

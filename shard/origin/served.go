@@ -46,7 +46,7 @@ select * from unnest($1::text[], $2::text[]) order by 1 on conflict do nothing`,
 	})
 }
 
-// servedSQL gives a Served. Sidecars that keep no records have left a fingerprint under the keyspace's name, or nothing.
+// servedSQL gives a Served. Sidecars that keep no records have left a fingerprint under the keyspace's name, or none.
 const servedSQL = `select case
 	when exists (select from ringside.served_keyspace where name = $1 and definition = $2) then 2
 	when exists (select from ringside.served_keyspace where name = $1) then 0

@@ -174,7 +174,7 @@ func (w *worker) deferAcknowledgement(be *backend) {
 	w.waits = append(w.waits, be.report.Waits()...)
 }
 
-// awaitOutbox returns when no sidecar serves a copy that the commit could not delete. The sessions are released by then.
+// awaitOutbox returns when no sidecar serves a copy that the commit could not delete. It holds no session meanwhile.
 func (w *worker) awaitOutbox() {
 	for _, wait := range w.waits {
 		w.offload(func(context.Context) { wait() })

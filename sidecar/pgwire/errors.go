@@ -93,8 +93,8 @@ func isConflict(err error) bool {
 	return (moved || stale) && !errors.Is(err, shard.ErrOutcomeUnknown)
 }
 
-// waitedForCluster reports whether a lock timeout has struck in the guard or the fence. Those wait only for the locks of
-// moves and ring changes, which the application knows nothing of. In every language the context names the functions.
+// waitedForCluster reports whether a lock timeout has struck in the guard or the fence. Those wait only for the locks
+// of moves and ring changes, which the application knows nothing of. In every language the context names the functions.
 func waitedForCluster(timeout *pgconn.PgError) bool {
 	return strings.Contains(timeout.Where, "ringside.admit(") || strings.Contains(timeout.Where, "ringside.hold_view(")
 }

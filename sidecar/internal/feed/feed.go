@@ -51,7 +51,7 @@ type Feed struct {
 	*Inbox
 	deps Deps
 
-	publishing  sync.Mutex                // held while a topology takes effect, so that none is published after a newer one
+	publishing  sync.Mutex                // held while a topology takes effect, so that none follows a newer one
 	polled      time.Time                 // only Run uses it
 	warnedAt    atomic.Pointer[time.Time] // of a failure of the catalog
 	publishedAt atomic.Pointer[time.Time]

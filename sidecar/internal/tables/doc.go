@@ -8,7 +8,7 @@
 // # Invariants
 //
 //	T1  Requests are routed by the record, never by a sidecar's file, so all sidecars look for a row on one shard.
-//	T2  A table and vnodes never move at the same time. Each side records its intent first and then looks for the other's.
+//	T2  A table and vnodes never move at the same time. Each side records its intent first, then looks for the other's.
 //	T3  The guard on the home shard refuses writes of the rows that are being copied, so the copies stay exact.
 //	T4  No shard commits copied rows until all have taken theirs and the record says topology.TableCommitting. Until then
 //	    the change can be cancelled, and afterwards it only goes forward.
