@@ -272,15 +272,18 @@ func scanPart(row pgx.CollectableRow) (Part, error) {
 	return p, err
 }
 
-// CancelMove asks for a move to be called off: of its parts, those that are not committed. found is false when there is none of that id, open when
-// nothing of it is left to be called off.
+// CancelMove asks for the cancellation of a move's parts that are not committed. found says whether there is a move of
+// that id, and open whether a part of it had not ended yet.
 func (c *Catalog) CancelMove(ctx context.Context, id int64) (found, open bool, err error) {
+	// A second statement could find the parts ended by this very cancellation.
+	const cancel = `update ringside.move set cancel = true where id = $1
+returning exists (select from ringside.move_part where move = $1 and state in ('waiting', 'running'))`
 	err = c.call(ctx, "cancel a move", true, func(ctx context.Context) error {
-		tag, err := c.db.Exec(ctx, `update ringside.move set cancel = true where id = $1`, id)
-		if found = err == nil && tag.RowsAffected() == 1; !found {
-			return err
+		err := c.db.QueryRow(ctx, cancel, id).Scan(&open)
+		if found = err == nil; errors.Is(err, pgx.ErrNoRows) {
+			return nil
 		}
-		return c.db.QueryRow(ctx, `select exists (select from ringside.move_part where move = $1 and state in ('waiting', 'running'))`, id).Scan(&open)
+		return err
 	})
 	return found, open, err
 }

@@ -107,6 +107,23 @@ func TestMovesDoNotOverlap(t *testing.T) {
 	}
 }
 
+// A driver may carry a cancellation out the moment that it commits. Here a trigger is that driver.
+func TestACancellationThatIsCarriedOutAtOnceHasSucceeded(t *testing.T) {
+	t.Parallel()
+	dsn := rig.Postgres(t).Database(t)
+	c := open(t, dsn)
+	id, err := c.CreateMove(t.Context(), []NewPart{{From: "s1", To: "s2", Vnodes: vnodes(0, 1)}})
+	rig.Must(t, err)
+	sql(t, dsn, `create function drive() returns trigger language plpgsql
+as $$ begin update ringside.move_part set state = 'cancelled'; return null; end $$`,
+		`create trigger drive after update on ringside.move execute function drive()`)
+	for _, want := range []bool{true, false} {
+		if found, open, err := c.CancelMove(t.Context(), id); err != nil || !found || open != want {
+			t.Errorf("found %v, open %v, %v; want open %v", found, open, err, want)
+		}
+	}
+}
+
 // One drives at a time; whoever takes over has a higher token, and what the one before reports does not count any more.
 func TestOneDrives(t *testing.T) {
 	t.Parallel()

@@ -187,6 +187,11 @@ func (r *tour) startAndCancelMove(t *testing.T) {
 	to := otherShard(t, r.sidecar, "tenant2")
 	r.whileLocked(t, "public.orders", func() {
 		started := r.postNow(t, "/moves/start", fmt.Sprintf(`{"vnodes":"%d","to":%q}`, vnode, to))
+		// The releases refuse a cancellation that the driver carries out before they answer, so the driver must wait.
+		catalog := rig.Connect(t, r.cluster.Catalog())
+		defer catalog.Close(t.Context())
+		_, err := catalog.Exec(t.Context(), "begin; lock table ringside.move_part in share mode")
+		rig.Must(t, err)
 		r.postNow(t, "/moves/cancel", fmt.Sprintf(`{"id":%d}`, rig.Decode[struct{ ID int }](t, started).ID))
 	})
 	r.awaitMoves(t)
