@@ -37,6 +37,8 @@ var (
 	foreignKeys = cause{"foreign_keys", Fault, "references",
 		"a foreign key holds between sharded tables, or to a reference table; shard both tables by one key, run " +
 			"ringside table reference for the one that is referred to, keep both whole, or drop the key"}
+	referred = cause{"referred_to", Note, "referred to by",
+		"a table that stays whole cannot refer to rows that move; shard both tables by one key, or drop the foreign key"}
 	links = cause{"links", Warning, "other key to",
 		"a foreign key without the shard key holds only if each row has its parent's shard key"}
 	triggers = cause{"triggers", Fault, "trigger",
@@ -57,7 +59,7 @@ var (
 func causes() []cause {
 	return []cause{
 		noKey, badColumn, inheritance, notOwned, noCreate, secured, foreignKeys, triggers, stubborn, largeObjects,
-		links, uniques, sequences, partitions,
+		referred, links, uniques, sequences, partitions,
 	}
 }
 
@@ -69,6 +71,13 @@ type candidate struct {
 	keyspace  *keyspace.Keyspace // the first of its own; nil if it has none
 	reference bool               // the cluster has it on every shard
 	told      bool               // a finding of a keyspace asks the role to own it
+	referrers []referrer         // the foreign keys of other tables that would keep its rows from moving
+}
+
+// referrer is a foreign key, seen from the table that it refers to.
+type referrer struct {
+	table string
+	key   foreignKey
 }
 
 // obstacle is one thing in the way of sharding a table.
@@ -90,6 +99,7 @@ func (f *facts) judgeSharding(all *findings, db *database, proposed *layout) (li
 			candidates[t.OID] = f.candidate(db, t, proposed)
 		}
 	}
+	addReferrers(db, candidates, proposed)
 	var found []Finding
 	for i := range db.tables {
 		c, ok := candidates[db.tables[i].OID]
@@ -128,6 +138,23 @@ func (f *facts) judgeSharding(all *findings, db *database, proposed *layout) (li
 		}
 	}
 	return list
+}
+
+// addReferrers notes at each table the foreign keys to it that would break, unless it is to be a reference table.
+func addReferrers(db *database, candidates map[uint32]candidate, proposed *layout) {
+	for i := range db.tables {
+		from, ok := candidates[db.tables[i].OID]
+		if !ok {
+			continue
+		}
+		for _, k := range from.Foreign {
+			to, ok := candidates[k.To]
+			if ok && k.To != from.OID && k.breaks(from, to, proposed) && (proposed == nil || !proposed.reference[k.To]) {
+				to.referrers = append(to.referrers, referrer{from.Name, k})
+				candidates[k.To] = to
+			}
+		}
+	}
 }
 
 func (t *Table) add(kind, name string) {
@@ -215,18 +242,17 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 	joined := false // by a foreign key that can stay
 	for _, k := range c.Foreign {
 		to := others[k.To]
-		switch {
-		case to.reference, k.joins(c.by, to.by) && c.asked == to.asked:
-			joined = true
-		case c.asked && to.asked:
-			joined = true
-			add(links, k.ToName, ask("to look for rows that do not", "move", "plan"))
-		case !c.asked && !to.asked && proposed.keeps(c.OID, k.To):
-			joined = true
-		default: // rows of a home table stay behind, whatever column joins them
-			drop := destructive(fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name))
-			list = append(list, obstacle{foreignKeys, k.ToName, drop, c.asked || to.asked})
+		if k.breaks(c, to, proposed) {
+			list = append(list, obstacle{foreignKeys, k.ToName, destructive(k.drop()), c.asked || to.asked})
+			continue
 		}
+		joined = true
+		if c.asked && !to.reference && !k.joins(c.by, to.by) {
+			add(links, k.ToName, ask("to look for rows that do not", "move", "plan"))
+		}
+	}
+	for _, r := range c.referrers { // the other table has the fault, if it is one
+		add(referred, r.table, destructive(r.key.drop()))
 	}
 	if joined && !db.mayMute && len(c.Triggers) == 0 {
 		add(triggers, "of a foreign key", mute)
@@ -273,6 +299,21 @@ func (f *facts) obstacles(db *database, c candidate, others map[uint32]candidate
 			ask("to give them to a new shard", "shard", "add", "NAME", "DSN", "--copy-schema"))
 	}
 	return list
+}
+
+// breaks reports whether the foreign key cannot stay once rows move.
+func (k foreignKey) breaks(from, to candidate, proposed *layout) bool {
+	switch {
+	case to.reference:
+		return false
+	case from.asked || to.asked: // rows of a home table stay behind, whatever column joins them
+		return from.asked != to.asked
+	}
+	return !k.joins(from.by, to.by) && !proposed.keeps(from.OID, k.To)
+}
+
+func (k foreignKey) drop() string {
+	return fmt.Sprintf("alter table %s drop constraint %s;", k.Table, k.Name)
 }
 
 // joins reports whether the foreign key makes two columns equal.

@@ -175,3 +175,17 @@ func TestNoOtherWayToShardIsOfferedBesideAProposal(t *testing.T) {
 		}
 	}
 }
+
+func TestATableThatOthersReferToIsNotFreeToShard(t *testing.T) {
+	report := oneShard(t, sketch("city: id\ncountry: code capital?>city\nlog: id")).judge()
+	var text strings.Builder
+	if err := report.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(text.String()), " ")
+	for _, want := range []string{"Nothing is in the way of log (by id).", "city id referred to by country"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing:\n%s", want, &text)
+		}
+	}
+}
