@@ -276,7 +276,8 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 			table.Name, table.Column, s.Elsewhere[0], t.Home())
 	case s.Astray && len(s.ForeignKeys) > 0:
 		return tablePlan{}, refuse("the rows of table %s must go to several shards, and foreign key %s would not hold meanwhile: "+
-			"drop it, shard both tables, and add it again if it joins rows of one shard key", table.Name, strings.Join(s.ForeignKeys, ", "))
+			"drop it, repeat this command, and add it again if it refers to a reference table, "+
+			"or joins sharded tables by their shard keys", table.Name, strings.Join(s.ForeignKeys, ", "))
 	}
 	table.Column, table.Step, table.Begun = column, topology.TablePreparing, t.Epoch+1
 	table.Guarded, table.Failure = s.GuardedBy != "", ""
