@@ -127,13 +127,18 @@ func lookup(t testing.TB, s *rig.Sidecar, key string) location {
 	return rig.Decode[location](t, s.Page("/ring/lookup?key="+url.QueryEscape(key)))
 }
 
-// awaitSettled waits until no sidecar carries out a change of the ring, and each reaches and uses all servers.
+// awaitSettled waits until no sidecar carries out a ring change or a flush, and each reaches and uses all servers.
 func (c *cluster) awaitSettled(t testing.TB) {
 	t.Helper()
 	type progress struct {
+		Epoch    uint64
 		Changing bool
-		Shards   []struct{ Down int }
-		Servers  []struct {
+		Shards   []struct {
+			Epoch uint64
+			Down  int
+			Done  bool
+		}
+		Servers []struct {
 			Well  bool
 			State string
 		}
@@ -144,7 +149,7 @@ func (c *cluster) awaitSettled(t testing.TB) {
 			p := rig.Decode[progress](t, page)
 			settled := !p.Changing
 			for _, shard := range p.Shards {
-				settled = settled && shard.Down == 0
+				settled = settled && shard.Down == 0 && shard.Done && shard.Epoch == p.Epoch
 			}
 			for _, server := range p.Servers {
 				settled = settled && server.Well && (server.State == "active" || server.State == "draining")

@@ -77,10 +77,13 @@ func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *
 	}
 	return func(t *testing.T) {
 		w := dial(t, c.Sidecars[0].Redis)
-		rig.Within(t, poisonLife+30*time.Second, fmt.Sprintf("%s is cached again", key), func() bool {
+		rig.Must(t, rig.Poll(poisonLife+30*time.Second, func() error {
 			w.want(t, "after", "HGET", key, "name")
-			return entries(redis) == "V"
-		})
+			if kinds := entries(redis); kinds != "V" {
+				return fmt.Errorf("the row is cached as %q: %s", kinds, redis.do(t, "KEYS", "rs:*:"+key))
+			}
+			return nil
+		}))
 		if took := time.Since(killed); took < poisonLife/2 {
 			t.Errorf("the entry was filled %v after the death: its poison did not last", took)
 		}

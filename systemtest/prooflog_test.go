@@ -53,11 +53,21 @@ const markDeleted = "deleted"
 
 func markOfSum(sum int64) string { return fmt.Sprintf("sum %d", sum) }
 
-// noteWrites makes the shards note the writes from now on.
+// noteWrites makes the shards note the writes from now on. Its triggers are a migration, for which the sidecars flush
+// the cached users a little later. It returns after that flush, which would surprise a test that looks at entries.
 func noteWrites(t *testing.T, c *cluster) {
 	t.Helper()
+	var flushed []func() bool
 	for i, s := range c.Shards {
 		conn := rig.Connect(t, s.DSN())
+		fingerprint := func() (value string) { // a sidecar stores a new one after its flush
+			const sql = `select coalesce(max(value), '') from ringside.fingerprint where keyspace = 'user'`
+			rig.Must(t, conn.QueryRow(t.Context(), sql).Scan(&value))
+			return value
+		}
+		rig.Await(t, "the sidecars know the table on "+s.Name, func() bool { return fingerprint() != "" })
+		before := fingerprint()
+		flushed = append(flushed, func() bool { return fingerprint() != before })
 		// A write that fires a trigger of the application takes the path for cascades. So that the proof has the short
 		// path too, the triggers of every other shard are named as ringside's are.
 		prefix := []string{"ringside_guard_", ""}[i%2]
@@ -65,6 +75,10 @@ func noteWrites(t *testing.T, c *cluster) {
 			t.Fatal(err)
 		}
 	}
+	for i, done := range flushed {
+		rig.Await(t, "the users of "+c.Shards[i].Name+" are flushed", done)
+	}
+	c.awaitSettled(t)
 }
 
 // noted is a state, and when it was noted.
