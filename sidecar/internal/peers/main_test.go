@@ -3,7 +3,7 @@ package peers
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"ringside/internal/rig"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { rig.Main(m) }
