@@ -71,9 +71,14 @@ const (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// After the first signal, which asks for an orderly end, the second one ends the program at once.
-	context.AfterFunc(ctx, stop)
+	// The first signal asks for an orderly end, and the second ends the program at once. The handler goes before the
+	// orderly end begins, or it would swallow a second signal that follows the first sign of that end.
+	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	context.AfterFunc(signalled, func() {
+		stop()
+		cancel(context.Cause(signalled))
+	})
 	os.Exit(run(ctx, os.Args[1:], os.Getenv, os.Stdout, os.Stderr))
 }
 
