@@ -30,8 +30,10 @@ type tablePlan struct {
 	Steps, Notes []string
 }
 
-// planEach joins the plans of several tables, or returns the first refusal.
+// planEach joins the plans of several tables, or returns the first refusal. A step that only some of the tables take
+// names them, since it may delete rows.
 func planEach(surveys []Survey, plan func(Survey) (tablePlan, error)) (all Plan, err error) {
+	tablesOf := map[string][]string{} // by step
 	for _, s := range surveys {
 		p, err := plan(s)
 		if err != nil {
@@ -39,15 +41,21 @@ func planEach(surveys []Survey, plan func(Survey) (tablePlan, error)) (all Plan,
 		}
 		all.Tables = append(all.Tables, p.Table)
 		for _, step := range p.Steps {
-			if !slices.Contains(all.Steps, step) {
+			if tablesOf[step] == nil {
 				all.Steps = append(all.Steps, step)
 			}
+			tablesOf[step] = append(tablesOf[step], s.Name)
 		}
 		for _, note := range p.Notes {
 			if len(surveys) > 1 {
 				note = "table " + s.Name + ": " + note
 			}
 			all.Notes = append(all.Notes, note)
+		}
+	}
+	for i, step := range all.Steps {
+		if tables := tablesOf[step]; len(tables) < len(surveys) {
+			all.Steps[i] = "for " + strings.Join(tables, ", ") + ": " + step
 		}
 	}
 	return all, nil
@@ -325,7 +333,7 @@ func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) 
 		return tablePlan{}, refuse("%s", reason)
 	}
 	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableDetaching, t.Epoch+1, false, ""
-	p := tablePlan{Table: table, Steps: []string{remove, fmt.Sprintf("keep all its rows on shard %s", t.Home())}}
+	p := tablePlan{Table: table, Steps: []string{remove, fmt.Sprintf("keep all rows on shard %s", t.Home())}}
 	if slices.Contains(s.Columns, "ringside_vnode") {
 		p.Steps[0] += ", and the column ringside_vnode"
 	}
