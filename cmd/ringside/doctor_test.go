@@ -198,6 +198,7 @@ alter table users enable always trigger touch`)
 	runSQL(t, doctorDSN(pg, "shop", "s1"), `create table carts (id int primary key);
 create table films (id int primary key); insert into films select generate_series(1, 100);
 create table log (line text); create table days (day date primary key);
+create table codes (code char(3) primary key);
 create table parent (id int primary key); create table child (primary key (id)) inherits (parent);
 create table pay (at date, id serial, mail text, primary key (at, id), unique (at, mail)) partition by range (at);
 create table pay1 partition of pay default; alter table pay1 add foreign key (id) references country`)
@@ -229,7 +230,8 @@ exception when others then perform set_config('x.y', 'true', false); end $$; sho
 		}
 	}
 	want := []string{
-		"{carts id []}", "{child id [{sharding/inheritance []}]}", "{country id []}",
+		"{carts id []}", "{child id [{sharding/inheritance []}]}",
+		"{codes code [{sharding/column [code is character(3)]}]}", "{country id []}",
 		"{days day [{sharding/column [day is date]}]}", "{films id []}", "{log  [{sharding/primary_key []}]}",
 		"{orders user_id []}", "{parent id [{sharding/inheritance []}]}",
 		"{pay id [{sharding/unique [pay_at_mail_key]} {sharding/sequences [id]} {sharding/partitions [1]}]}",

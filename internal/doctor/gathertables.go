@@ -102,7 +102,7 @@ select json_agg(json_build_object(
 	'plain', s.nspname || '.' || c.relname, 'relation', c.relname,
 	'partitioned', c.relkind = 'p', 'partitions', cardinality(tree.oids) - 1,
 	'columns', (select json_agg(json_build_object('name', a.attname, 'quoted', quote_ident(a.attname),
-			'type', format_type(a.atttypid, null), 'notNull', a.attnotnull,
+			'type', format_type(a.atttypid, a.atttypmod), 'notNull', a.attnotnull,
 			'placeable', b.oid = any ('{int2,int4,int8,uuid,text,varchar}'::regtype[]) and a.attgenerated <> 'v'
 				and not exists (select from pg_collation l where l.oid = a.attcollation and not l.collisdeterministic),
 			'oid', b.oid = 'oid'::regtype,
