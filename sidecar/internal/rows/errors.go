@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"context"
 	"errors"
 
 	"ringside/cache"
@@ -12,6 +13,22 @@ import (
 func isStale(err error) bool {
 	_, stale := errors.AsType[*shard.StaleViewError](err)
 	return stale || errors.Is(err, shard.ErrNotOwner)
+}
+
+// keepRefusal returns err, the result of a request's latest attempt, unless the request's deadline has cut that attempt
+// short after a refusal. The request has then spent its time waiting for a change, and the refusal tells its client to
+// try again, where a timeout would report an overload. An error that names a server or a possible commit always stays.
+func keepRefusal(ctx context.Context, before, err error) error {
+	if ctx.Err() == nil || !isStale(before) || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	_, committed := errors.AsType[*cache.CleanError](err)
+	_, cacheDown := errors.AsType[*cache.ServerError](err)
+	_, shardDown := errors.AsType[*shard.DownError](err)
+	if committed || cacheDown || shardDown || errors.Is(err, shard.ErrOutcomeUnknown) {
+		return err
+	}
+	return before
 }
 
 // isUnpoisoned reports whether a write was rolled back because a cache server failed. A *cache.CleanError names a

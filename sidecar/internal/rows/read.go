@@ -122,8 +122,9 @@ func (s *Service) readOnce(
 		ready = ready[:0]
 		for _, n := range at {
 			i := index[n]
-			out[i] = rowroute.Row{Found: results[n].Found, Body: results[n].Body, Err: publicError(results[n].Err)}
-			if isStale(results[n].Err) {
+			err := keepRefusal(ctx, out[i].Err, results[n].Err)
+			out[i] = rowroute.Row{Found: results[n].Found, Body: results[n].Body, Err: publicError(err)}
+			if isStale(err) {
 				moved = append(moved, i)
 			} else {
 				ready = append(ready, i)

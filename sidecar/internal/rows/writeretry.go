@@ -22,9 +22,10 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 	w := &write{Service: s, op: op}
 	var waits context.Context // bounds all waits for a map together
 	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
+	var err error // of the last attempt
 	for sent := 1; ; {
 		changed, t := s.Inbox.Changed(), s.current()
-		err := w.attempt(ctx)
+		err = keepRefusal(ctx, err, w.attempt(ctx))
 		if cutOver, again := w.next(err, time.Now()); again && ctx.Err() == nil {
 			s.beforeRedirect(ctx, &w.redirect, cutOver)
 			continue
