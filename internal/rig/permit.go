@@ -80,6 +80,11 @@ func (p *permits) acquire(t testing.TB) int {
 		delete(p.holders, t.Name())
 		release()
 	})
+	if name == "" && soaking() { // a subtest of a holder must not wait for a lock that its ancestor has
+		release, err := p.dir.Throttle(slots.Overloaded)
+		Must(t, err)
+		t.Cleanup(release)
+	}
 	return slot
 }
 
