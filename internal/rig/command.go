@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -19,7 +21,7 @@ type Command struct {
 	Dir     string
 	Env     []string // beyond the test's own
 	Input   string
-	Timeout time.Duration // 0: Limit
+	Timeout time.Duration // 0: Limit without any output, and five times Limit in all
 }
 
 // Run runs a program to its end. Any goroutine may call it.
@@ -28,18 +30,19 @@ func (c Command) Run(t testing.TB, args ...string) Result { return c.Begin(t, ar
 // Begin starts a program, and returns the function that waits for its end. The program inherits none of libpq's
 // variables, which could lead it to another server.
 func (c Command) Begin(t testing.TB, args ...string) (wait func() Result) {
-	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(c.Timeout, Limit))
+	ctx, progress, stop := watch(t.Context(), cmp.Or(c.Timeout, Limit), cmp.Or(c.Timeout, 5*Limit))
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") })
 	cmd.Dir, cmd.Env = c.Dir, slices.Concat(inherited, []string{"LC_ALL=C.UTF-8"}, c.Env)
 	var stdout, stderr strings.Builder
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(c.Input), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(c.Input)
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(&stdout, progress), io.MultiWriter(&stderr, progress)
 	cmd.WaitDelay = 5 * time.Second // the program's own children may hold its output
 	started := cmd.Start()
 	wait = sync.OnceValue(func() Result {
-		defer cancel()
+		defer stop()
 		if err := cmp.Or(started, cmd.Wait()); cmd.ProcessState.ExitCode() < 0 {
-			fmt.Fprint(&stderr, err)
+			fmt.Fprint(&stderr, errors.Join(err, context.Cause(ctx)))
 		}
 		return Result{t, args, cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 	})
