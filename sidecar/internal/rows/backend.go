@@ -40,6 +40,21 @@ type source struct {
 	ref     cache.Ref // the entry to read; it has no server while the cache must not be used
 }
 
+// lost reports whether the current topology has taken out or replaced a server process of the shard's topology. A write
+// of a copy there waits for the shard's next view, without the shard's lock. Its poison would fail anyway:
+//
+//  1. The server stops answering, and a topology takes it out. The reconciler needs the lock to advance the view.
+//  2. Writers by the old view hold the lock until their poison times out, and try again at each signal of a change.
+//  3. The reconciler finds no moment without writers, and the writers use up their deadlines waiting for it.
+func (loc *source) lost(was *topology.Cache) bool {
+	i := loc.current.CacheIndex(was.Name)
+	if i < 0 {
+		return false
+	}
+	is := &loc.current.Caches[i]
+	return is.RunID != "" && is.RunID != was.RunID || is.State == topology.Down && was.State != topology.Down
+}
+
 // locate finds a row on its shard by the map, or on the shard named to if that is not empty, and sets k.Home. The error
 // is shard.ErrNotOwner or a *shard.BadRowError.
 func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {

@@ -45,6 +45,20 @@ func (c *commit) add(intent cache.Intent, keys []keyspace.Key) error {
 	return nil
 }
 
+// checkServers returns a *shard.StaleViewError if one of the entries is on a lost server.
+func (c *commit) checkServers() error {
+	loc := &c.loc
+	if loc.By == loc.current {
+		return nil
+	}
+	for _, entry := range c.entries {
+		if loc.lost(&loc.By.Caches[loc.By.CacheIndex(entry.Server)]) {
+			return c.stale()
+		}
+	}
+	return nil
+}
+
 func (c *commit) stale() error { return &shard.StaleViewError{Shard: c.loc.shard, View: c.loc.View} }
 
 // mayEnqueue reports whether a write whose poison failed may commit with a pending invalidation. A redirected write may

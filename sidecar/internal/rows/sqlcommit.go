@@ -138,7 +138,10 @@ func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, e
 		return nil, intent, err
 	}
 	intent = w.Cache.BeginWrite(ctx, nil)
-	if err := c.add(intent, w.changes.keys); err != nil {
+	if err = c.add(intent, w.changes.keys); err == nil {
+		err = c.checkServers()
+	}
+	if err != nil {
 		return nil, intent, intent.Finish(err)
 	}
 	return c, intent, nil

@@ -66,6 +66,9 @@ func (w *write) attempt(ctx context.Context) error {
 		return intent.Finish(err)
 	}
 	cascaded, err := c.addCascade(intent, report)
+	if err == nil {
+		err = c.checkServers()
+	}
 	if err != nil {
 		w.reachedShard = false // the wait for frozen copies uses up no try, as in admit
 		return intent.Finish(tx.Rollback(err))
@@ -146,21 +149,17 @@ func (w *write) locateOn(name string) (location, error) {
 		loc.View, loc.By = shard.View{Epoch: loc.current.Epoch, Phase: shard.Done}, loc.current
 		loc.copies = loc.By.RowCopies(loc.View, topology.RowOf(k))
 	}
-	if loc.By == nil || loc.copies.Frozen || loc.current.Switching(k.Keyspace) || loc.replaced() {
+	if loc.By == nil || loc.copies.Frozen || loc.current.Switching(k.Keyspace) || loc.hasLostCopy() {
 		return loc, &shard.StaleViewError{Shard: name, View: loc.View}
 	}
 	return loc, nil
 }
 
-// replaced reports whether a copy is on a server process that the current topology has replaced by another. Its poison
-// would fail, so the write waits for the next view without going to the shard. There it would only delay that view.
-func (loc *location) replaced() bool {
+// hasLostCopy reports whether one of the row's copies is on a lost server.
+func (loc *location) hasLostCopy() bool {
 	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
-		was := &loc.By.Caches[c.Server]
-		if i := loc.current.CacheIndex(was.Name); i >= 0 {
-			if is := loc.current.Caches[i].RunID; is != "" && is != was.RunID {
-				return true
-			}
+		if loc.lost(&loc.By.Caches[c.Server]) {
+			return true
 		}
 	}
 	return false

@@ -2,6 +2,7 @@ package rows
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -95,29 +96,62 @@ func TestALateWriteCleansACopyThatIsNotReadYet(t *testing.T) {
 	}
 }
 
-func TestAWriteThatCannotPoisonAReplacedProcessDoesNotHoldTheView(t *testing.T) {
-	c := newRowCluster(t, 2)
-	s := c.newSide(false)
-	c.Fill(100)
-	c.Settle()
-	k := c.rowOn("c1")
-	if err := errors.Join(c.Caches["c1"].Kill(), c.Caches["c1"].Restart(t.Context())); err != nil {
-		t.Fatal(err)
-	}
-	runID := c.Client("c1").InfoMap(t.Context(), "server").Item("Server", "run_id")
-	c.Change(topology.AdoptRuns(c.Now, map[string]string{"c1": runID}))
+// waysToLoseC1 make cache server c1 unusable, and publish a topology that says so.
+var waysToLoseC1 = map[string]func(*rowCluster){
+	"replaced": func(c *rowCluster) {
+		rig.Must(c.t, errors.Join(c.Caches["c1"].Kill(), c.Caches["c1"].Restart(c.t.Context())))
+		runID := c.Client("c1").InfoMap(c.t.Context(), "server").Item("Server", "run_id")
+		c.Change(topology.AdoptRuns(c.Now, map[string]string{"c1": runID}))
+	},
+	"taken out": func(c *rowCluster) {
+		rig.Must(c.t, c.Caches["c1"].Kill())
+		c.Change(topology.MarkDown(c.Now, []string{"c1"}))
+	},
+}
 
-	w := &write{Service: s.Service, op: keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1}}
-	if err := w.attempt(t.Context()); !isStale(err) || w.reachedShard {
-		t.Errorf("reached the shard: %v; error: %v", w.reachedShard, err)
+func TestAWriteThatCannotPoisonALostServerDoesNotHoldTheView(t *testing.T) {
+	for name, lose := range waysToLoseC1 {
+		t.Run(name, func(t *testing.T) {
+			c := newRowCluster(t, 2)
+			s := c.newSide(false)
+			c.Fill(100)
+			c.Settle()
+			k, other := c.rowOn("c1"), c.rowOn("c2")
+			lose(c)
+
+			w := &write{Service: s.Service, op: keyspace.Op{Kind: keyspace.Increment, Key: k, Column: "version", Delta: 1}}
+			if err := w.attempt(t.Context()); !isStale(err) || w.reachedShard {
+				t.Errorf("reached the shard: %v; error: %v", w.reachedShard, err)
+			}
+			if _, err := s.increment(t, other); err != nil {
+				t.Errorf("a row on another server: %v", err)
+			}
+			c.newSide(true)
+			c.Settle()
+			if _, err := s.increment(t, k); err != nil || s.version(t, k) != 1 {
+				t.Errorf("after the view has changed: %v", err)
+			}
+		})
 	}
-	if _, err := s.increment(t, c.rowOn("c2")); err != nil {
-		t.Errorf("a row on another server: %v", err)
-	}
-	c.newSide(true)
-	c.Settle()
-	if _, err := s.increment(t, k); err != nil || s.version(t, k) != 1 {
-		t.Errorf("after the view has changed: %v", err)
+}
+
+func TestACommitThatCannotPoisonALostServerDoesNotHoldTheView(t *testing.T) {
+	for name, lose := range waysToLoseC1 {
+		t.Run(name, func(t *testing.T) {
+			c, client, reader, keys := newSQLCluster(t, false)
+			lose(c)
+			cached := c.Client("c2").DBSize(t.Context()).Val()
+			client.must("begin; update users set version = version + 1")
+			client.onExec = sync.OnceFunc(func() { // the commit has released the view, to wait for the next
+				if left := c.Client("c2").DBSize(t.Context()).Val(); left != cached {
+					t.Errorf("the commit has tried to poison: the other server has %d of its %d keys", left, cached)
+				}
+				c.newSide(true)
+			})
+			rig.Must(t, client.commit(false))
+			c.Settle()
+			c.wantCached(reader, keys, 1)
+		})
 	}
 }
 
