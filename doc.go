@@ -46,15 +46,16 @@
 //	   shard/origin                the shards: row statements, views, fence, schema
 //	   shard/cdc                   changes read from the write-ahead log
 //	   sidecar/pgwire/internal/console  PgBouncer's SHOW commands
-//	   internal/sqlscatter         a query, split into parts for the shards and a last step
-//	   internal/sqlinsert          an INSERT, split by the keys of its rows
-//	   internal/sqlpoint           a SELECT by key, answered from a cached row
-//	   internal/sqlcopy            the data of COPY, split into rows
+//	   internal/sql/plan           a statement in, its effects and its route out
+//	   internal/sql/plan/scatter    a query, split into parts for the shards and a last step
+//	   internal/sql/plan/insert     an INSERT, split by the keys of its rows
+//	   internal/sql/plan/point      a SELECT by key, answered from a cached row
+//	   internal/sql/plan/copying   the data of COPY, split into rows
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	   internal/standby            whether all standbys of a server have its WAL
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
 //	   internal/ownership          what the shards serve, compared with the shard map
-//	   internal/sqlroute           a statement in, its effects and shard keys out
+//	   internal/sql/bind           what the names and values of a statement stand for
 //	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
@@ -67,7 +68,7 @@
 //	   internal/panics             recovers, logs and counts the panics that clients meet
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
-//	   internal/sqltree            SQL parsed, walked and printed
+//	   internal/sql/syntax         SQL scanned, parsed, walked and printed
 //	   internal/wait               pauses, backoff, and a peer's silence
 //	   internal/redisinfo          the replies of INFO and CLIENT LIST
 //	   internal/nearcache          settings, store and lease of the near cache

@@ -18,6 +18,7 @@ type place struct {
 func together() map[string][]string {
 	return map[string][]string{
 		"cache":                      {"sidecar/topology"},
+		"internal/sql/plan/point":    {"internal/sql/plan"},
 		"sidecar/internal/rows":      {"sidecar/internal/reconcile"},
 		"sidecar/internal/reconcile": {"sidecar/internal/rows"},
 	}
@@ -43,6 +44,7 @@ func floors() map[string]place {
 		splits  = "it is pure: the endpoint runs what it plans"
 		offline = "it judges servers by the sidecar's own rules, and needs no running sidecar"
 	)
+	bound := []string{"internal/sql/syntax", "internal/sql/bind"}
 	serving := []string{
 		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "sidecar/topology", "sidecar/config", "cache", "membership",
 		"shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "sidecar/proxy", "sidecar/handover", "sidecar/admin",
@@ -66,7 +68,7 @@ func floors() map[string]place {
 		"cache":               {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":          {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
-		"shard/origin":        {2, []string{"internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sqlroute"}, single},
+		"shard/origin":        {2, []string{"internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":           {2, []string{"internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":         {3, []string{"internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
@@ -79,15 +81,16 @@ func floors() map[string]place {
 		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
-		"internal/sqlroute":   {1, []string{"ring", "internal/sqltree"}, "it is pure: a statement in, its keys out"},
-		"internal/sqltree":    {0, nil, "it parses and prints, and knows no schema"},
-		"internal/wait":       {0, nil, pure},
-		"internal/sqlscatter": {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
-		"internal/sqlinsert":  {2, []string{"internal/sqlroute"}, splits},
-		"internal/sqlpoint": {2, []string{"internal/sqlroute", "internal/sqltree", "shard/keyspace"},
+		"internal/sql/syntax":       {0, nil, "it scans, parses and prints, and knows no schema"},
+		"internal/sql/bind":         {1, []string{"ring", "internal/sql/syntax"}, "it is pure: names and values in, what they stand for out"},
+		"internal/sql/plan":         {2, bound, "it is pure: a statement in, its effects and its route out"},
+		"internal/sql/plan/scatter": {2, bound, splits},
+		"internal/sql/plan/insert":  {2, bound, splits},
+		"internal/sql/plan/copying": {2, bound, splits},
+		"internal/sql/plan/point": {2, append([]string{"shard/keyspace"}, bound...),
 			"it is pure: a statement and a cached row in, the answer out"},
-		"internal/sqlcopy": {2, []string{"internal/sqlroute", "internal/sqltree"}, splits},
-		"internal/ids":     {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
+		"internal/wait": {0, nil, pure},
+		"internal/ids":  {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
 		"internal/failover": {3, []string{"shard", "shard/keyspace", "shard/origin", "sidecar/topology"},
 			"it works on the shards, and knows no client"},
 		"internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
@@ -97,14 +100,14 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/console": {2, []string{"sidecar/internal/sqlstats"}, single},
 		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
 			"it hands out sessions and knows no statement"},
-		"sidecar/pgwire/internal/schemas": {3, []string{"internal/panics", "internal/sqlroute", "sidecar/topology"}, narrow},
+		"sidecar/pgwire/internal/schemas": {3, []string{"internal/panics", "internal/sql/bind", "sidecar/topology"}, narrow},
 		"sidecar/pgwire": {4, []string{
 			"internal/panics",
-			"ring", "shard", "shard/origin", "internal/evloop", "internal/pgpool", "internal/sqlroute", "sidecar/topology",
+			"ring", "shard", "shard/origin", "internal/evloop", "internal/pgpool", "internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "sidecar/topology",
 			"sidecar/internal/sqlstats", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login",
 			"sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool",
-			"internal/failpoint", "internal/ids", "internal/sqlcopy", "internal/sqlinsert", "internal/sqlscatter",
-			"internal/sqlpoint", "internal/rowroute", "shard/keyspace",
+			"internal/failpoint", "internal/ids", "internal/sql/plan/copying", "internal/sql/plan/insert", "internal/sql/plan/scatter",
+			"internal/sql/plan/point", "internal/rowroute", "shard/keyspace",
 		}, narrow},
 		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
@@ -220,7 +223,7 @@ func outsides() []outside {
 	return []outside{
 		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
-		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sqltree", "internal/sqlroute", "internal/sqlscatter", "internal/sqlcopy", "systemtest/sql"}, false,
+		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // layoutSQL tells whether other shards have rows, and names the reference tables.
@@ -23,8 +23,8 @@ type policyCheck struct {
 
 	// The next check reuses these, since the catalogs are dear to read.
 	stamp   string
-	catalog sqlroute.Catalog
-	schema  *sqlroute.Schema
+	catalog bind.Catalog
+	schema  *bind.Schema
 }
 
 // renewed returns the check of a table as it is now.
@@ -43,7 +43,7 @@ func (c policyCheck) renewed(ctx context.Context, p *pool, conn *pgx.Conn, table
 		return c, nil
 	}
 	var first int
-	err := conn.QueryRow(ctx, sqlroute.FirstApplyingSQL, pgx.QueryExecModeExec, sqlroute.EncodePolicies(policies)).
+	err := conn.QueryRow(ctx, bind.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
 		Scan(&first)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return c, nil
@@ -62,23 +62,23 @@ func (c *policyCheck) readSchema(ctx context.Context, p *pool, conn *pgx.Conn, r
 	if err := p.queryCatalogs(ctx, conn, systemCatalogSQL, &c.stamp, &encoded); err != nil {
 		return err
 	}
-	var catalog sqlroute.Catalog
+	var catalog bind.Catalog
 	if err := json.Unmarshal(encoded, &catalog); err != nil {
 		return err
 	}
 	if !catalog.KeepConditions(c.catalog) {
 		c.stamp = ""
 	}
-	var sharded []sqlroute.ShardedTable
+	var sharded []bind.ShardedTable
 	for _, r := range catalog.Relations {
 		if r.GuardedBy != "" {
-			sharded = append(sharded, sqlroute.ShardedTable{Name: r.Schema + "." + r.Name, Column: r.GuardedBy})
+			sharded = append(sharded, bind.ShardedTable{Name: r.Schema + "." + r.Name, Column: r.GuardedBy})
 		}
 	}
-	copied := make([]sqlroute.ReferenceTable, len(references))
+	copied := make([]bind.ReferenceTable, len(references))
 	for i, name := range references {
-		copied[i] = sqlroute.ReferenceTable{Name: name, Complete: true}
+		copied[i] = bind.ReferenceTable{Name: name, Complete: true}
 	}
-	c.catalog, c.schema = catalog, sqlroute.NewSchema(catalog, sharded, copied...)
+	c.catalog, c.schema = catalog, bind.NewSchema(catalog, sharded, copied...)
 	return nil
 }

@@ -160,7 +160,7 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 ) functions (described)))`
 
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
-// sqlroute.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
+// bind.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
 func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
 	err = f.readCatalogs(ctx, name, systemCatalogSQL, &stamp, &catalog)
 	return stamp, catalog, err

@@ -8,7 +8,7 @@ import (
 
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 func TestSystemCatalogDescribesWhatRoutingNeeds(t *testing.T) {
@@ -34,14 +34,14 @@ create temporary table scratch (id int)`)
 	f.exec(`begin; lock users, notes, active`)
 	stamp, encoded, err := f.SystemCatalog(t.Context(), "s1")
 	f.exec(`rollback`)
-	var c sqlroute.Catalog
+	var c bind.Catalog
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	relations, functions := map[string]sqlroute.CatalogRelation{}, map[string]sqlroute.CatalogFunction{}
+	relations, functions := map[string]bind.CatalogRelation{}, map[string]bind.CatalogFunction{}
 	for _, r := range c.Relations {
 		relations[r.Name] = r
 	}
@@ -49,11 +49,11 @@ create temporary table scratch (id int)`)
 		functions[fn.Name] = fn
 	}
 	users, partition, index := relations["users"], relations["users_1"], relations["by_id"]
-	columns := []sqlroute.CatalogColumn{
+	columns := []bind.CatalogColumn{
 		{Name: "tenant", Type: 1043, Modifier: 3 + 4, NotNull: true}, {Name: "id", Type: 23, Modifier: -1, NotNull: true},
 	}
 	a, b := relations["orders_a_seq"].OID, relations["orders_b_seq"].OID
-	defaults := []sqlroute.CatalogColumn{
+	defaults := []bind.CatalogColumn{
 		{Name: "a", Type: 23, Modifier: -1, NotNull: true, Default: true, Sequence: a, UsesSequence: true},
 		{Name: "b", Type: 20, Modifier: -1, NotNull: true, Identity: "a", Sequence: b, UsesSequence: true},
 		{Name: "c", Type: 20, Modifier: -1, Default: true, UsesSequence: true},

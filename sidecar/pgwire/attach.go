@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 )
 
 // This file gives a transaction its sessions, and takes them back.
@@ -142,7 +143,7 @@ func (w *worker) attachAnywhere() (*backend, error) {
 		return be, nil
 	}
 	t := w.e.deps.Topology.Current()
-	p, err := place(t, &sqlroute.Route{Target: sqlroute.Anywhere}, override{}, w.standingOverride())
+	p, err := place(t, &plan.Route{Target: plan.Anywhere}, override{}, w.standingOverride())
 	if err != nil {
 		return nil, err
 	}
@@ -216,8 +217,8 @@ func (w *worker) giveBack(be *backend) {
 	if effects.Has(maySet) && !(be == c.tx.backend && c.tx.settingsRead) {
 		be.settings = unknownSettings
 	}
-	mayDropTemporary := be.kept && effects.Has(sqlroute.Alters)
-	if (effects.Has(sqlroute.Opaque|sqlroute.SessionState|sqlroute.Unlocks) || mayDropTemporary) && be.lost == nil {
+	mayDropTemporary := be.kept && effects.Has(bind.Alters)
+	if (effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || mayDropTemporary) && be.lost == nil {
 		w.inspect(be)
 	}
 	if be.kept = be.lost == nil && (be.kept || c.sessionMode); !be.kept {
@@ -237,7 +238,7 @@ func (w *worker) abort() {
 			return
 		}
 	}
-	if tx.effects.Has(sqlroute.ChangesSettings | sqlroute.LocalSettings) {
+	if tx.effects.Has(bind.ChangesSettings | bind.LocalSettings) {
 		tx.pinned = true // the prelude may have the failed step
 	}
 }
@@ -254,7 +255,7 @@ func (w *worker) abandon(why error) {
 func (w *worker) endTransaction() (err error) {
 	c, tx := w.c, w.c.tx
 	w.batch.mark.valid = false
-	if i := slices.IndexFunc(tx.others, func(be *backend) bool { return be.effects.Has(sqlroute.Opaque) }); i >= 0 {
+	if i := slices.IndexFunc(tx.others, func(be *backend) bool { return be.effects.Has(bind.Opaque) }); i >= 0 {
 		tx.backend, tx.others[i] = tx.others[i], tx.backend // it alone has what a function has set for the session
 	}
 	if be := tx.backend; be != nil {
@@ -276,7 +277,7 @@ func (w *worker) endTransaction() (err error) {
 	if tx.migration != nil {
 		err = cmp.Or(err, w.finishMigration())
 	}
-	if tx.changedSchema || tx.effects.Has(sqlroute.Alters) {
+	if tx.changedSchema || tx.effects.Has(bind.Alters) {
 		clear(w.e.descriptions) // it may have revoked a right
 	}
 	if !c.holds() {

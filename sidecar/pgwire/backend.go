@@ -8,7 +8,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -42,8 +42,8 @@ type backend struct {
 	replayed int  // steps of the transaction's prelude that the session has run
 	report   origin.Report
 	claims   claims
-	effects  sqlroute.Effects // of the statements that it was sent
-	limited  bool             // the engine has limited its waits for locks
+	effects  bind.Effects // of the statements that it was sent
+	limited  bool         // the engine has limited its waits for locks
 
 	unconfirmed      bool // the server has warned that a wait for its standby was cancelled
 	sequencesChecked bool // see worker.checkSequences

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"ringside/internal/rowroute"
-	"ringside/internal/sqlpoint"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/point"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 )
@@ -18,7 +18,7 @@ import (
 
 // cachedRead is the memory of one such statement.
 type cachedRead struct {
-	call    sqlpoint.Call
+	call    point.Call
 	binding binding
 	keyText []byte
 	key     keyspace.Key
@@ -49,7 +49,7 @@ func (w *worker) cachedRead() *cachedRead {
 // optedIn reports whether a statement may be a SELECT by the key of a keyspace with sql_reads: cached.
 func (w *worker) optedIn(st *statement) bool {
 	return st.plan != nil && st.plan.Point != nil && slices.ContainsFunc(w.e.deps.Keyspaces.Keyspaces(),
-		func(ks *keyspace.Keyspace) bool { return sqlpoint.Candidate(ks, st.plan.Point) })
+		func(ks *keyspace.Keyspace) bool { return point.Candidate(ks, st.plan.Point) })
 }
 
 // mayBeCached reports whether a statement is worth a look by queryCached or executeCached.
@@ -129,8 +129,8 @@ func (w *worker) peekExecution(offset int) (end batchEnd, ok bool, err error) {
 // decideCached returns how to answer a statement from the row of w.cached.key, or why it has to go to the shard. sql is
 // the text of the SELECT. It may ask the shard, and fails as the statement would if that cannot be done.
 func (w *worker) decideCached(
-	st *statement, sql []byte, params *sqlroute.Params, formats []int16,
-) (d *sqlpoint.Description, why string, err error) {
+	st *statement, sql []byte, params *bind.Params, formats []int16,
+) (d *point.Description, why string, err error) {
 	c, r, t := w.c, w.cachedRead(), w.e.deps.Topology.Current()
 	switch hint := st.scanned.Hint; {
 	case c.inTransaction():
@@ -142,7 +142,7 @@ func (w *worker) decideCached(
 	case !c.dialect.session.UTF8 || !utf8.Valid(sql):
 		return nil, "the encoding is not UTF8", nil
 	}
-	ks := sqlpoint.Choose(w.e.deps.Keyspaces.Keyspaces(), st.plan.Point, c.dialect.session.SearchPath,
+	ks := point.Choose(w.e.deps.Keyspaces.Keyspaces(), st.plan.Point, c.dialect.session.SearchPath,
 		func(ks *keyspace.Keyspace) string { return tableOf(t, ks) })
 	if ks == nil {
 		return nil, "the name does not stand for the keyspace's table", nil
@@ -169,7 +169,7 @@ func (w *worker) decideCached(
 }
 
 // readCached fills w.cached.dataRow. It returns nil if the statement has to go to the shard.
-func (w *worker) readCached(st *statement, params *sqlroute.Params, formats []int16) (*sqlpoint.Description, error) {
+func (w *worker) readCached(st *statement, params *bind.Params, formats []int16) (*point.Description, error) {
 	d, _, err := w.decideCached(st, st.sql, params, formats)
 	if d == nil {
 		return nil, err
@@ -194,7 +194,7 @@ func (w *worker) readCached(st *statement, params *sqlroute.Params, formats []in
 	return d, nil
 }
 
-func (w *worker) writeColumns(d *sqlpoint.Description) {
+func (w *worker) writeColumns(d *point.Description) {
 	w.scratch = w.cached.call.Columns(w.scratch[:0], d)
 	w.out.write(w.scratch)
 }
@@ -217,7 +217,7 @@ func (w *worker) writeCachedRow(limit uint32) {
 }
 
 // explainCached adds to the reason of EXPLAIN (ROUTE) whether the cache would answer.
-func (w *worker) explainCached(st *statement, params *sqlroute.Params, reason string) (string, error) {
+func (w *worker) explainCached(st *statement, params *bind.Params, reason string) (string, error) {
 	if !w.optedIn(st) {
 		return reason, nil
 	}

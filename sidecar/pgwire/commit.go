@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -17,7 +17,7 @@ import (
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
 func (w *worker) commit(sql string) error {
 	tx, be := w.c.tx, w.c.tx.backend
-	if tx.committing = true; tx.effects.Has(sqlroute.Alters) {
+	if tx.committing = true; tx.effects.Has(bind.Alters) {
 		if err := w.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
 			return err
 		}
@@ -28,7 +28,7 @@ func (w *worker) commit(sql string) error {
 	if len(tx.others) > 0 {
 		return w.commitAcross(sql != "commit")
 	}
-	mayHaveWritten := tx.effects.Has(sqlroute.Writes|sqlroute.Alters) || !be.report.Empty()
+	mayHaveWritten := tx.effects.Has(bind.Writes|bind.Alters) || !be.report.Empty()
 	if mayHaveWritten {
 		w.sendPrepare(be) // behind the client's last statement, which saves a round trip
 		if tx.explicit && len(be.claims.keys) > 1 {
@@ -52,7 +52,7 @@ func (w *worker) commit(sql string) error {
 // sendPrepare has the deferred guard fence the transaction, and asks for the shard's view.
 func (w *worker) sendPrepare(be *backend) {
 	be.rows = nil
-	sendQuery(be, w.e.deps.Rows.PrepareSQL(be.shard, w.c.tx.effects.Has(sqlroute.Alters)), collect)
+	sendQuery(be, w.e.deps.Rows.PrepareSQL(be.shard, w.c.tx.effects.Has(bind.Alters)), collect)
 }
 
 func (be *backend) takePrepared() error { return be.report.Prepared(be.takeLastRow()) }

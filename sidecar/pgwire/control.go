@@ -7,7 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/shard"
 )
 
@@ -21,30 +22,30 @@ func (w *worker) control(st *statement) error {
 		w.out.writeEmpty(msgEmptyQuery)
 		return nil
 	}
-	if st.plan.Kind != sqlroute.DDL { // which admit counts
+	if st.plan.Kind != plan.DDL { // which admit counts
 		w.e.counts.queries++
 	}
 	switch st.plan.Kind {
-	case sqlroute.Commit, sqlroute.Rollback:
+	case plan.Commit, plan.Rollback:
 		return w.end(st)
-	case sqlroute.RollbackTo:
+	case plan.RollbackTo:
 		return w.rollbackTo(st)
 	}
 	if err := w.transaction().usable(); err != nil {
 		return err
 	}
 	switch st.plan.Kind {
-	case sqlroute.Begin:
+	case plan.Begin:
 		return w.begin(st)
-	case sqlroute.Savepoint, sqlroute.Release:
+	case plan.Savepoint, plan.Release:
 		return w.savepoint(st)
-	case sqlroute.Set:
+	case plan.Set:
 		return w.set(st)
-	case sqlroute.Deallocate, sqlroute.DeallocateAll:
+	case plan.Deallocate, plan.DeallocateAll:
 		return w.deallocate(st)
-	case sqlroute.DiscardAll:
+	case plan.DiscardAll:
 		return w.discardAll(st)
-	case sqlroute.DDL:
+	case plan.DDL:
 		return w.define(st)
 	}
 	return st.plan.Refusal
@@ -98,7 +99,7 @@ func needsBlock(command string) error {
 
 func (w *worker) savepoint(st *statement) error {
 	switch {
-	case w.c.tx.explicit && st.plan.Kind == sqlroute.Savepoint:
+	case w.c.tx.explicit && st.plan.Kind == plan.Savepoint:
 		if err := w.carrySettings(); err != nil { // a rollback to it must keep them
 			return err
 		}
@@ -108,7 +109,7 @@ func (w *worker) savepoint(st *statement) error {
 			return err
 		}
 		return w.forgetSavepoint(st.plan.Name)
-	case st.plan.Kind == sqlroute.Release:
+	case st.plan.Kind == plan.Release:
 		return needsBlock("RELEASE SAVEPOINT")
 	}
 	return needsBlock("SAVEPOINT")
@@ -148,11 +149,11 @@ func (w *worker) set(st *statement) error {
 	if err := w.noteEffects(st); err != nil {
 		return err
 	}
-	if w.batch.block || !w.batch.synced && st.plan.Effects.Has(sqlroute.ChangesSettings) {
+	if w.batch.block || !w.batch.synced && st.plan.Effects.Has(bind.ChangesSettings) {
 		tx.wrap() // an error later in the batch takes it back
 	}
 	step := w.step
-	if !tx.open() && !st.plan.Effects.Has(sqlroute.ChangesSettings) {
+	if !tx.open() && !st.plan.Effects.Has(bind.ChangesSettings) {
 		// The server warns that it has no effect. In a batch it has one nonetheless, until Sync.
 		if err := w.pass(st); err != nil || w.batch.synced {
 			return err
@@ -167,9 +168,9 @@ func (w *worker) set(st *statement) error {
 		return err
 	}
 	// The session has gone back to the role's default, but the client means its start-up value.
-	sql := setSQL(c.startup.values, !st.plan.Effects.Has(sqlroute.ChangesSettings), func(name string) bool {
+	sql := setSQL(c.startup.values, !st.plan.Effects.Has(bind.ChangesSettings), func(name string) bool {
 		return slices.Contains(names, name) ||
-			slices.Contains(names, sqlroute.AnySetting) && name != role && name != sessionAuthorization
+			slices.Contains(names, plan.AnySetting) && name != role && name != sessionAuthorization
 	})
 	if sql == "" {
 		return nil
@@ -184,7 +185,7 @@ func (w *worker) set(st *statement) error {
 // end serves COMMIT and ROLLBACK.
 func (w *worker) end(st *statement) error {
 	tx := w.transaction()
-	commits, chains := st.plan.Kind == sqlroute.Commit && !tx.failed, st.plan.Effects.Has(sqlroute.Chain)
+	commits, chains := st.plan.Kind == plan.Commit && !tx.failed, st.plan.Effects.Has(bind.Chain)
 	if !tx.explicit && chains {
 		return needsBlock(st.plan.Tag + " AND CHAIN")
 	}
@@ -258,12 +259,12 @@ func (w *worker) chain() error {
 func (w *worker) deallocate(st *statement) error {
 	c, name := w.c, st.plan.Name
 	switch {
-	case st.plan.Kind == sqlroute.DeallocateAll:
+	case st.plan.Kind == plan.DeallocateAll:
 		c.statements.freeNamed()
 		if !c.hasPreparedInSQL {
 			break
 		}
-		c.tx.effects |= sqlroute.SessionState
+		c.tx.effects |= bind.SessionState
 		if err := w.pass(st); err != nil {
 			return err
 		}
@@ -275,7 +276,7 @@ func (w *worker) deallocate(st *statement) error {
 	case !c.hasPreparedInSQL || strings.HasPrefix(name, preparedPrefix):
 		return refuse(stateNoStatement, "", "prepared statement %q does not exist", name)
 	default:
-		c.tx.effects |= sqlroute.SessionState
+		c.tx.effects |= bind.SessionState
 		return w.pass(st)
 	}
 	w.out.writeComplete(st.plan.Tag)

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"slices"
 
-	"ringside/internal/sqlcopy"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/copying"
 	"ringside/shard/origin"
 )
 
@@ -28,23 +28,23 @@ var beginLoadStatement = ownStatement(origin.BeginLoadSQL)
 type loader struct {
 	x     *execution
 	w     *worker
-	st    *sqlcopy.Statement
-	table sqlroute.Relation
-	plan  *sqlcopy.Load
+	st    *copying.Statement
+	table bind.Relation
+	plan  *copying.Load
 
 	targets []*target          // in the order of shardsWith
 	byShard map[string]*target // the same
 	copied  int64              // rows of the shards' COPYs that have ended
 
-	splitter *sqlcopy.Splitter
+	splitter *copying.Splitter
 	unsplit  int  // bytes that it was fed since the last batch
 	begun    bool // the first batch has been dealt out
 	pauses   bool // a COPY has to be begun again for each batch, so batches stay large
-	header   *sqlcopy.Row
-	keys     sqlroute.KeyReader
+	header   *copying.Row
+	keys     bind.KeyReader
 
 	// Memory that is reused from batch to batch.
-	rows    []sqlcopy.Row
+	rows    []copying.Row
 	ids     []int64 // for each row, one for each of plan.Drawn
 	scratch []byte
 }
@@ -53,11 +53,11 @@ type loader struct {
 type target struct {
 	be     *backend
 	cursor *cursor
-	stream *sqlcopy.Stream
+	stream *copying.Stream
 	open   bool // the session was sent COPY, and not the end of its data
 }
 
-func (x *execution) copyFrom(st *sqlcopy.Statement, table sqlroute.Relation, columns []string) error {
+func (x *execution) copyFrom(st *copying.Statement, table bind.Relation, columns []string) error {
 	l := &loader{x: x, w: x.worker(), st: st, table: table, byShard: map[string]*target{}}
 	sessions, err := x.enlist(shardsWith(x.topology, nil)...)
 	if err != nil {
@@ -78,7 +78,7 @@ func (l *loader) run(columns []string) error {
 	plan, refusal := l.st.Load(l.table, columns)
 	refusal = cmp.Or(refusal, l.st.CheckFilter(l.x.schema, l.x.path))
 	if l.plan = plan; refusal != nil {
-		l.plan = &sqlcopy.Load{}
+		l.plan = &copying.Load{}
 	}
 	// One shard goes first. Its server judges the statement before the sidecar does, and takes the table's lock where
 	// DDL takes it first.
@@ -88,7 +88,7 @@ func (l *loader) run(columns []string) error {
 	if err := l.start(l.targets[1:]); err != nil {
 		return err
 	}
-	l.splitter = sqlcopy.NewSplitter(plan.Format, l.w.e.cfg.MaxMessage)
+	l.splitter = copying.NewSplitter(plan.Format, l.w.e.cfg.MaxMessage)
 	l.w.out.write(copyResponse(msgCopyIn, plan.Format))
 	l.w.out.release()
 	if err := l.receive(); err != nil {
@@ -105,7 +105,7 @@ func (l *loader) run(columns []string) error {
 func (l *loader) start(targets []*target) error {
 	for _, t := range targets {
 		t.cursor = l.x.startCopy(t.be, cmp.Or(l.plan.SQL, string(l.x.statement.sql)))
-		t.stream, t.open = sqlcopy.NewStream(l.plan), true
+		t.stream, t.open = copying.NewStream(l.plan), true
 		if l.header != nil {
 			_ = t.stream.Add(l.header, nil) // only an id can fail
 		}
@@ -249,14 +249,14 @@ func (l *loader) deal(last bool) error {
 // split fills l.rows. A header goes to every shard. The error is about the line after the rows.
 func (l *loader) split() error {
 	l.rows, l.unsplit = l.rows[:0], 0
-	var row sqlcopy.Row
+	var row copying.Row
 	for {
 		switch found, err := l.splitter.Next(&row); {
 		case err != nil:
 			return l.at(l.splitter.Line(), err)
 		case !found:
 			return nil
-		case row.Kind == sqlcopy.Header:
+		case row.Kind == copying.Header:
 			l.header = new(row)
 			l.header.Bytes = bytes.Clone(row.Bytes)
 			for _, t := range l.targets {
@@ -284,14 +284,14 @@ func (l *loader) beginBulk() error {
 }
 
 // route adds a row to the stream of its shard.
-func (l *loader) route(row *sqlcopy.Row, ids []int64) error {
+func (l *loader) route(row *copying.Row, ids []int64) error {
 	value, binary := l.keyOf(row, ids)
 	key, ok := l.keys.Stored(l.table, value, 0, binary, l.plan.Format.UTF8)
 	t := l.targets[0]
 	if ok {
 		t = l.byShard[ownerOf(l.x.topology, key)]
 		if !t.be.claims.many {
-			t.be.claims.add([]sqlroute.Key{key})
+			t.be.claims.add([]bind.Key{key})
 		}
 	}
 	if err := t.stream.Add(row, ids); err != nil {

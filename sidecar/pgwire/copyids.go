@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"ringside/internal/ids"
-	"ringside/internal/sqlcopy"
+	"ringside/internal/sql/plan/copying"
 )
 
 // drawIDs fills l.ids for the batch. If only the client's session on the home shard can draw them, its COPY is ended
@@ -44,7 +44,7 @@ func (l *loader) draw() error {
 }
 
 // keyOf returns the value of a row's shard column, which is valid until the next call; nil if it has none.
-func (l *loader) keyOf(row *sqlcopy.Row, drawn []int64) (value []byte, binary bool) {
+func (l *loader) keyOf(row *copying.Row, drawn []int64) (value []byte, binary bool) {
 	if !l.plan.KeyDrawn {
 		return l.splitter.Field(row, l.plan.Key), l.plan.Format.Binary
 	}

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"ringside/internal/sqlcopy"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/copying"
 )
 
 // msgCopyOut is the type of CopyOutResponse.
@@ -19,7 +19,7 @@ func (w *worker) copy(x *execution) error {
 		return err
 	}
 	reported := x.home.session.Parameters
-	st, err := sqlcopy.Parse(string(x.statement.sql), sqlcopy.Session{
+	st, err := copying.Parse(string(x.statement.sql), copying.Session{
 		Version: majorVersion(reported["server_version"]), Encoding: reported[clientEncoding],
 		Backslashes: w.c.dialect.backslashes,
 	})
@@ -30,7 +30,7 @@ func (w *worker) copy(x *execution) error {
 		return x.copyTo(st, nil)
 	}
 	table, _ := x.schema.Lookup(x.path, st.Schema, st.Table)
-	if table.Placement != sqlroute.PlacedSharded || st.Schema == "" && slices.Contains(x.home.temporary, st.Table) {
+	if table.Placement != bind.PlacedSharded || st.Schema == "" && slices.Contains(x.home.temporary, st.Table) {
 		return refuse(stateNotSupported, "Name a sharded table, with its schema.",
 			"COPY cannot be spread over several shards: %s is not a sharded table", st.Name())
 	}
@@ -64,7 +64,7 @@ order by a.attnum`)
 
 // copiedColumns returns the columns of a COPY that lists none. The sidecar's schema would lack one that this
 // transaction, or a migration a moment ago, has added.
-func (x *execution) copiedColumns(st *sqlcopy.Statement) ([]string, error) {
+func (x *execution) copiedColumns(st *copying.Statement) ([]string, error) {
 	rows, err := x.worker().fetch(x.home, copiedColumnsStatement, []byte(st.Name()))
 	columns := make([]string, len(rows))
 	for i, row := range rows {
@@ -87,7 +87,7 @@ func (x *execution) startCopy(be *backend, sql string) *cursor {
 }
 
 // copyResponse returns a CopyInResponse or a CopyOutResponse.
-func copyResponse(kind byte, f sqlcopy.Format) message {
+func copyResponse(kind byte, f copying.Format) message {
 	var format byte = textFormat
 	if f.Binary {
 		format = binaryFormat
@@ -96,7 +96,7 @@ func copyResponse(kind byte, f sqlcopy.Format) message {
 }
 
 // formatsOf returns the format code of each field.
-func formatsOf(f sqlcopy.Format) []int16 {
+func formatsOf(f copying.Format) []int16 {
 	if f.Binary {
 		return slices.Repeat([]int16{binaryFormat}, f.Fields)
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlcopy"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/copying"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 
 // copyTo runs COPY TO STDOUT as a scatter, and writes its rows in the format of COPY. columns are those of a table
 // that it copies.
-func (x *execution) copyTo(st *sqlcopy.Statement, columns []string) error {
+func (x *execution) copyTo(st *copying.Statement, columns []string) error {
 	query, err := st.Query(columns)
 	if err != nil {
 		return err
@@ -55,21 +55,21 @@ func (x *execution) copyTo(st *sqlcopy.Statement, columns []string) error {
 }
 
 // copyHeader has the home shard check the options, and returns what it sends before the rows.
-func (x *execution) copyHeader(out *sqlcopy.Output) (header []byte, err error) {
+func (x *execution) copyHeader(out *copying.Output) (header []byte, err error) {
 	c := x.startCopy(x.home, out.Empty)
 	err = x.worker().settle(x.home)
 	if m := c.pop(); m != nil {
 		header = m[headerSize:]
 	}
 	if out.Format.Binary {
-		header = bytes.TrimSuffix(header, []byte(sqlcopy.Trailer))
+		header = bytes.TrimSuffix(header, []byte(copying.Trailer))
 	}
 	return header, err
 }
 
 // sendCopy cuts the data into messages as a server does, since clients rely on that: each row has its own, and the
 // binary header is part of the first.
-func (s *scatter) sendCopy(out *sqlcopy.Output, header []byte) error {
+func (s *scattered) sendCopy(out *copying.Output, header []byte) error {
 	w := s.worker()
 	w.out.write(copyResponse(msgCopyOut, out.Format))
 	m := append(appendHeader(nil, msgCopyData, 0), header...)
@@ -99,7 +99,7 @@ func (s *scatter) sendCopy(out *sqlcopy.Output, header []byte) error {
 		err = send()
 	}
 	if err == nil && out.Format.Binary {
-		m = append(m, sqlcopy.Trailer...)
+		m = append(m, copying.Trailer...)
 		err = send()
 	}
 	if err != nil {
@@ -112,9 +112,9 @@ func (s *scatter) sendCopy(out *sqlcopy.Output, header []byte) error {
 }
 
 // checkCopyTo returns the errors that a server has for COPY table TO, and would not have for the query in its place.
-func checkCopyTo(table *sqlroute.CatalogRelation, columns []string) error {
+func checkCopyTo(table *bind.CatalogRelation, columns []string) error {
 	for i, name := range columns {
-		if slices.ContainsFunc(table.Columns, func(c sqlroute.CatalogColumn) bool { return c.Name == name && c.Generated }) {
+		if slices.ContainsFunc(table.Columns, func(c bind.CatalogColumn) bool { return c.Name == name && c.Generated }) {
 			return refuse(stateInvalidColumnUse, "", "column %q is a generated column", name)
 		}
 		if slices.Contains(columns[:i], name) {

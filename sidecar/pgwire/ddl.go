@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // define runs DDL on the home shard, whose answer the client gets, and then on the others. In a transaction all of
@@ -84,7 +84,7 @@ var temporaryStatement = ownStatement(`
 // other shards then, where the same names would stand for permanent tables.
 func (w *worker) namesTemporary(home *backend, st *statement) (bool, error) {
 	names, others := st.plan.Relations()
-	mayHave := home.kept || w.c.tx.effects.Has(sqlroute.SessionState|sqlroute.Opaque)
+	mayHave := home.kept || w.c.tx.effects.Has(bind.SessionState|bind.Opaque)
 	if len(names) == 0 || !mayHave {
 		return false, nil
 	}
@@ -107,7 +107,7 @@ func (w *worker) defineOn(name string, st *statement, required bool) error {
 	if err != nil {
 		return err
 	}
-	be.quiet, be.effects = true, be.effects|st.plan.Effects&^sqlroute.Writes // commit tells DDL from DML by Writes
+	be.quiet, be.effects = true, be.effects|st.plan.Effects&^bind.Writes // commit tells DDL from DML by Writes
 	defer func() { be.quiet = false }()
 	if tx.open() {
 		be.run(guardNowStatement, noArguments, discard)

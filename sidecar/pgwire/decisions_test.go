@@ -11,7 +11,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -42,49 +44,49 @@ func shardMap(t *testing.T, onSecond ...string) *topology.Topology {
 	return next
 }
 
-func keysOf(texts ...string) (keys []sqlroute.Key) {
+func keysOf(texts ...string) (keys []bind.Key) {
 	for _, text := range texts {
-		keys = append(keys, sqlroute.Key{Text: []byte(text), Vnode: ring.Vnode([]byte(text))})
+		keys = append(keys, bind.Key{Text: []byte(text), Vnode: ring.Vnode([]byte(text))})
 	}
 	return keys
 }
 
 func TestPlace(t *testing.T) {
 	whole, split := shardMap(t), shardMap(t, "b", "c")
-	to := func(target sqlroute.Target, keys ...string) sqlroute.Route {
-		return sqlroute.Route{Target: target, Keys: keysOf(keys...)}
+	to := func(target plan.Target, keys ...string) plan.Route {
+		return plan.Route{Target: target, Keys: keysOf(keys...)}
 	}
 	second, keyB := override{shard: "s2"}, override{key: []byte("b")}
 	for _, c := range []struct {
 		name          string
 		topology      *topology.Topology
-		route         sqlroute.Route
+		route         plan.Route
 		own, standing override
 		shard         string
 		check         check
 		every         bool
 		state         string
 	}{
-		{name: "catalogs", topology: split, route: to(sqlroute.Anywhere)},
-		{name: "home table", topology: split, route: to(sqlroute.Home), shard: "s1", check: checkHome},
-		{name: "keys of one shard", topology: split, route: to(sqlroute.ByKey, "b", "c"), shard: "s2", check: checkKeys},
-		{name: "keys of two shards", topology: split, route: to(sqlroute.ByKey, "a", "b"), state: stateNotSupported},
-		{name: "no key can match", topology: split, route: to(sqlroute.ByKey)},
-		{name: "all rows on one shard", topology: whole, route: to(sqlroute.AllRows), shard: "s1", check: checkAll},
-		{name: "all rows on two", topology: split, route: to(sqlroute.AllRows), state: stateNotSupported},
+		{name: "catalogs", topology: split, route: to(plan.Anywhere)},
+		{name: "home table", topology: split, route: to(plan.Home), shard: "s1", check: checkHome},
+		{name: "keys of one shard", topology: split, route: to(plan.ByKey, "b", "c"), shard: "s2", check: checkKeys},
+		{name: "keys of two shards", topology: split, route: to(plan.ByKey, "a", "b"), state: stateNotSupported},
+		{name: "no key can match", topology: split, route: to(plan.ByKey)},
+		{name: "all rows on one shard", topology: whole, route: to(plan.AllRows), shard: "s1", check: checkAll},
+		{name: "all rows on two", topology: split, route: to(plan.AllRows), state: stateNotSupported},
 		{name: "an unknown name may be a new view", topology: whole, shard: "s1", check: checkAll,
-			route: sqlroute.Route{Target: sqlroute.Home, Unknown: true}},
-		{name: "DDL", topology: whole, route: to(sqlroute.EveryShard), shard: "s1", every: true},
-		{name: "DDL on a named shard", topology: split, route: to(sqlroute.EveryShard), own: second, shard: "s2"},
-		{name: "DDL ignores a key", topology: split, route: to(sqlroute.EveryShard), own: keyB, shard: "s1", every: true},
-		{name: "a named key", topology: split, route: to(sqlroute.AllRows), own: keyB, shard: "s2", check: checkKeys},
-		{name: "a named key beats the connection's shard", topology: split, route: to(sqlroute.AllRows), own: keyB,
+			route: plan.Route{Target: plan.Home, Unknown: true}},
+		{name: "DDL", topology: whole, route: to(plan.EveryShard), shard: "s1", every: true},
+		{name: "DDL on a named shard", topology: split, route: to(plan.EveryShard), own: second, shard: "s2"},
+		{name: "DDL ignores a key", topology: split, route: to(plan.EveryShard), own: keyB, shard: "s1", every: true},
+		{name: "a named key", topology: split, route: to(plan.AllRows), own: keyB, shard: "s2", check: checkKeys},
+		{name: "a named key beats the connection's shard", topology: split, route: to(plan.AllRows), own: keyB,
 			standing: override{shard: "s1"}, shard: "s2", check: checkKeys},
-		{name: "the transaction's key", topology: split, route: to(sqlroute.AllRows), standing: keyB, shard: "s2",
+		{name: "the transaction's key", topology: split, route: to(plan.AllRows), standing: keyB, shard: "s2",
 			check: checkKeys},
-		{name: "a statement's key beats it", topology: split, route: to(sqlroute.ByKey, "a"), standing: keyB, shard: "s1",
+		{name: "a statement's key beats it", topology: split, route: to(plan.ByKey, "a"), standing: keyB, shard: "s1",
 			check: checkKeys},
-		{name: "a home table beats it", topology: split, route: to(sqlroute.Home), standing: keyB, shard: "s1",
+		{name: "a home table beats it", topology: split, route: to(plan.Home), standing: keyB, shard: "s1",
 			check: checkHome},
 		{name: "no such shard", topology: split, own: override{shard: "s9"}, state: stateUndefinedObject},
 	} {
@@ -165,7 +167,7 @@ func TestForClient(t *testing.T) {
 		{fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, down), stateOutcomeUnknown},
 		{down, stateConnectionFailure},
 		{shard.ErrOverloaded, stateNoSession},
-		{&sqlroute.Error{Code: "54001"}, "54001"},
+		{&syntax.Error{Code: "54001"}, "54001"},
 		{errors.New("cache server c1 is down"), stateSystemError},
 	} {
 		if got := forClient(c.err).Code; got != c.want {

@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // declare runs DECLARE for a query that needs several shards. The cursor is the home shard's, over gathered rows, so a
 // server does all that can be asked of it later: FETCH in any direction, MOVE, and holding it beyond the transaction.
 func (w *worker) declare(x *execution) error {
-	if x.statement.plan.Effects.Has(sqlroute.Locks | sqlroute.Writes) {
+	if x.statement.plan.Effects.Has(bind.Locks | bind.Writes) {
 		return refuse(stateNotSupported, "Send the query itself, or confine it to one shard key.",
 			"a cursor over several shards cannot lock rows, or call a function that may write")
 	}
-	if !w.c.tx.explicit && !w.batch.block && !x.statement.plan.Effects.Has(sqlroute.SessionState) {
+	if !w.c.tx.explicit && !w.batch.block && !x.statement.plan.Effects.Has(bind.SessionState) {
 		return needsBlock("DECLARE CURSOR")
 	}
 	x.home.effects |= x.statement.plan.Effects
@@ -29,7 +29,7 @@ func (w *worker) declare(x *execution) error {
 }
 
 // finishInCursor makes the plan end with the client's DECLARE.
-func (s *scatter) finishInCursor() error {
+func (s *scattered) finishInCursor() error {
 	head, query := s.statement.scanned.CutCursor()
 	columns, err := s.describeSelect(query, s.arguments)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlpoint"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/point"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -27,11 +27,11 @@ const (
 	maxDeclared     = 8
 )
 
-var factsStatement = ownStatement(sqlpoint.FactsSQL)
+var factsStatement = ownStatement(point.FactsSQL)
 
 // descriptionKey is all that a shard's answer depends on, besides its catalogs.
 type descriptionKey struct {
-	plan                  *sqlroute.Statement
+	plan                  *plan.Statement
 	keyspace              *keyspace.Keyspace
 	shard, user, settings string
 	declared              int
@@ -40,7 +40,7 @@ type descriptionKey struct {
 
 // description is a shard's answer.
 type description struct {
-	*sqlpoint.Description
+	*point.Description
 	signature signature
 	asked     time.Time
 	epoch     uint64 // of the shard's view by then
@@ -65,7 +65,7 @@ func (d *description) standing(epoch uint64, now time.Time) (valid, due bool) {
 func isUserType(oid uint32) bool { return oid >= firstUserOID }
 
 func refused(why string) description {
-	return description{Description: &sqlpoint.Description{Refusal: why}}
+	return description{Description: &point.Description{Refusal: why}}
 }
 
 // tableOf returns a keyspace's table with its schema, if the cluster has recorded that.
@@ -125,7 +125,7 @@ func (w *worker) askDescription(st *statement, ks *keyspace.Keyspace, shard stri
 	be.parseUnnamed(st, discard)
 	be.conn.SetOut(appendReference(be.conn.Out(32), msgDescribe, ofStatement, ""))
 	be.expect(reply{to: msgDescribe, use: collect})
-	rows, err := w.fetch(be, factsStatement, sqlpoint.FactsArgument(st.plan.Point))
+	rows, err := w.fetch(be, factsStatement, point.FactsArgument(st.plan.Point))
 	be.quiet, be.unnamed = false, nil
 	w.release(be)
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
@@ -142,7 +142,7 @@ func (w *worker) askDescription(st *statement, ks *keyspace.Keyspace, shard stri
 	p.describe(params)
 	p.describe(fields)
 	types := params.body()
-	answers := sqlpoint.Answers{Params: types.types(nil), Fields: fields[headerSize:], Facts: rows[2][0]}
-	d := sqlpoint.Describe(st.plan.Point, ks, tableOf(w.e.deps.Topology.Current(), ks), answers)
+	answers := point.Answers{Params: types.types(nil), Fields: fields[headerSize:], Facts: rows[2][0]}
+	d := point.Describe(st.plan.Point, ks, tableOf(w.e.deps.Topology.Current(), ks), answers)
 	return description{Description: d, signature: p.signature}, nil
 }

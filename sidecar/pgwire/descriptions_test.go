@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/sqlpoint"
+	"ringside/internal/sql/plan/point"
 )
 
 func TestADescriptionLastsOneSecondAndOneView(t *testing.T) {
 	asked := time.Unix(1000, 0)
-	known := description{Description: &sqlpoint.Description{}, asked: asked, epoch: 7}
+	known := description{Description: &point.Description{}, asked: asked, epoch: 7}
 	for name, c := range map[string]struct {
 		description
 		epoch      uint64

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/syntax"
 	"ringside/shard"
 )
 
@@ -110,7 +110,7 @@ func stateOf(err error) string {
 // forClient decides what a client is told of err. The result may be shared.
 func forClient(err error) *pgconn.PgError {
 	pg, fromServer := errors.AsType[*pgconn.PgError](err)
-	routing, fromRouting := errors.AsType[*sqlroute.Error](err)
+	routing, fromRouting := errors.AsType[*syntax.Error](err)
 	_, down := errors.AsType[*shard.DownError](err)
 	switch {
 	case errors.Is(err, shard.ErrOutcomeUnknown):

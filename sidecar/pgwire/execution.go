@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/sidecar/topology"
 )
 
@@ -24,15 +25,15 @@ type execution struct {
 	client    *client
 	home      *backend
 	statement *statement
-	method    sqlroute.Method
-	keys      []sqlroute.Key // that the statement is confined to; none: it is not
-	path      []string       // the search path at Bind
+	method    plan.Method
+	keys      []bind.Key // that the statement is confined to; none: it is not
+	path      []string   // the search path at Bind
 	bound     *binding
 	described *cursor
 
 	// These are set when it begins to run.
 	topology  *topology.Topology
-	schema    *sqlroute.Schema
+	schema    *bind.Schema
 	arguments arguments // the client's
 	columns   []column  // of the client's result
 	formats   []int16   // one for each of them
@@ -50,16 +51,16 @@ type execution struct {
 func (x *execution) worker() *worker { return x.client.worker }
 
 // newExecution follows the Bind of st, which has the given name in the home shard's session.
-func (w *worker) newExecution(home *backend, st *statement, name string, bind message, p placement) *execution {
+func (w *worker) newExecution(home *backend, st *statement, name string, bound message, p placement) *execution {
 	x := &execution{
 		client: w.c, home: home, statement: st, method: p.method, path: w.c.dialect.session.SearchPath,
 		bound: &binding{}, described: home.describe(name),
 	}
-	if bind != nil {
-		x.bound.decode(bytes.Clone(bind))
+	if bound != nil {
+		x.bound.decode(bytes.Clone(bound))
 	}
 	for _, key := range p.keys {
-		x.keys = append(x.keys, sqlroute.Key{Text: bytes.Clone(key.Text), Vnode: key.Vnode})
+		x.keys = append(x.keys, bind.Key{Text: bytes.Clone(key.Text), Vnode: key.Vnode})
 	}
 	return x
 }
@@ -138,15 +139,15 @@ func (x *execution) begin() error {
 		return err
 	}
 	switch x.method {
-	case sqlroute.Insert:
+	case plan.Insert:
 		return w.insert(x)
-	case sqlroute.Copy:
+	case plan.Copy:
 		return w.copy(x)
-	case sqlroute.Cursor:
+	case plan.Cursor:
 		return w.declare(x)
-	case sqlroute.Lock:
+	case plan.Lock:
 		return w.lock(x)
-	case sqlroute.Reference:
+	case plan.Reference:
 		return w.writeReference(x)
 	}
 	return w.scatter(x)

@@ -6,7 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/sidecar/topology"
 )
 
@@ -60,10 +61,10 @@ func (w *worker) explain(st *statement, b *binding) error {
 }
 
 func listShards(t *topology.Topology, p placement) string {
-	if p.method != sqlroute.NoMethod && p.method != sqlroute.Reference {
+	if p.method != plan.NoMethod && p.method != plan.Reference {
 		return strings.Join(shardsWith(t, p.keys), ", ")
 	}
-	if !p.every && p.method == sqlroute.NoMethod {
+	if !p.every && p.method == plan.NoMethod {
 		return cmp.Or(p.shard, t.Home())
 	}
 	var names []string
@@ -74,7 +75,7 @@ func listShards(t *topology.Topology, p placement) string {
 }
 
 // listKeys returns nil for no keys.
-func listKeys(keys []sqlroute.Key) (list []byte) {
+func listKeys(keys []bind.Key) (list []byte) {
 	for i, key := range keys {
 		if i > 0 {
 			list = append(list, ", "...)

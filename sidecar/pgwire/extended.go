@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"slices"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
 )
 
 // This file serves the messages of the extended protocol. Those of a query are passed on without waiting for the
@@ -226,7 +226,7 @@ func (w *worker) bind(m message) error {
 	be.conn.SetOut(appendBind(be.conn.Out(len(m)+len(name)), b.portal, name, b.arguments))
 	be.expect(reply{to: msgBind, use: relay})
 	bound := portal{statement: st, shard: be.shard, plain: be.plainRows(st, b.resultFormats)}
-	if p.method != sqlroute.NoMethod {
+	if p.method != plan.NoMethod {
 		// The client's message lacks the parameters that withIDs has added.
 		bound.execution = w.newExecution(be, st, name, appendBind(nil, b.portal, name, b.arguments), p)
 	}
@@ -315,7 +315,7 @@ func (w *worker) describeControl(st *statement, b *binding) error {
 	if err := w.drain(); err != nil {
 		return err
 	}
-	explains := st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute
+	explains := st.plan != nil && st.plan.Kind == plan.ExplainRoute
 	if b == nil {
 		types := make([]uint32, st.parameters()) // for 0, drivers send any value as text
 		copy(types, st.types)
@@ -374,7 +374,7 @@ func (w *worker) execute(m message) error {
 			return err
 		}
 		return w.afterStatement(be, st)
-	case st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute:
+	case st.plan != nil && st.plan.Kind == plan.ExplainRoute:
 		return w.explain(st, p.binding)
 	case p.done:
 		return refuse(stateWrongState, "", "portal %q cannot be run", name)

@@ -83,7 +83,7 @@ func (a *columnArrays) take(into *arguments) string {
 }
 
 // gather runs the parts one after the other, and then has the home shard finish the statement.
-func (s *scatter) gather(fetch int) error {
+func (s *scattered) gather(fetch int) error {
 	args := s.share(s.home).addTo(s.arguments)
 	relations, size := make([]string, len(s.plan.Parts)), 0
 	for i, part := range s.plan.Parts {
@@ -108,7 +108,7 @@ func (s *scatter) gather(fetch int) error {
 }
 
 // gatherPart returns all rows of a part, and adds their bytes to size.
-func (s *scatter) gatherPart(sql string, size *int) (*columnArrays, error) {
+func (s *scattered) gatherPart(sql string, size *int) (*columnArrays, error) {
 	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
 	if err != nil {
 		return nil, err

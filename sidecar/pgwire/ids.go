@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"ringside/internal/ids"
-	"ringside/internal/sqlinsert"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/insert"
 	"ringside/shard"
 )
 
@@ -54,7 +54,7 @@ func (w *worker) drawAside(r ids.Request) ([]int64, error) {
 // drawsInSession reports whether the transaction may have changed a sequence. Blocks are then out of date, and another
 // session would wait for the transaction's lock.
 func (w *worker) drawsInSession() bool {
-	return w.c.tx.setsSequence || w.c.tx.effects.Has(sqlroute.Alters)
+	return w.c.tx.setsSequence || w.c.tx.effects.Has(bind.Alters)
 }
 
 // drawInSession appends the values that are missing, from the transaction's session on the home shard.
@@ -71,7 +71,7 @@ func (w *worker) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 	if err := w.checkSequences(home); err != nil {
 		return nil, err
 	}
-	home.effects |= sqlroute.Traces
+	home.effects |= bind.Traces
 	w.limitLockWaits(home)
 	return w.e.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
 		rows, err := w.fetch(home, nextValuesStatement,
@@ -112,7 +112,7 @@ func (w *worker) noteDrawn(sequence uint32) {
 // watchSequences notes a statement that sets a sequence. It refuses one that asks for a value which the sidecar has
 // drawn for the client: the session would answer with an older one.
 func (w *worker) watchSequences(be *backend, st *statement) error {
-	if !be.sequencesChecked && w.c.tx.schema.MayCallNextval(st.plan) {
+	if !be.sequencesChecked && st.plan.MayCallNextval(w.c.tx.schema) {
 		if err := w.checkSequences(be); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (w *worker) watchSequences(be *backend, st *statement) error {
 	}
 	schema := w.e.schemas.Current(w.e.deps.Topology.Current())
 	if schema != nil &&
-		!sqlinsert.ReadsDrawn(st.scanned.Text, c.dialect.backslashes, schema, c.dialect.session.SearchPath, c.drawn) {
+		!insert.ReadsDrawn(st.scanned.Text, c.dialect.backslashes, schema, c.dialect.session.SearchPath, c.drawn) {
 		return nil
 	}
 	return refuse(stateNotSupported, "Read the id with INSERT ... RETURNING.",

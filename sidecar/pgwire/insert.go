@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strconv"
 
-	"ringside/internal/sqlinsert"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/insert"
 )
 
 // insert runs an INSERT whose rows are for several shards, or lack their ids or keys.
@@ -55,21 +56,21 @@ func (x *execution) splitInsert() error {
 }
 
 // planInsert works off the loop where that may take long.
-func (x *execution) planInsert() (plan *sqlinsert.Plan, err error) {
+func (x *execution) planInsert() (plan *insert.Plan, err error) {
 	w := x.worker()
 	params := x.bound.params
 	params.Types = x.arguments.types
-	in := sqlinsert.Input{
+	in := insert.Input{
 		Text: x.statement.scanned.Text, Backslashes: w.c.dialect.backslashes, Params: &params, Schema: x.schema,
-		Session: sqlroute.Session{SearchPath: x.path, UTF8: w.c.dialect.session.UTF8},
-		Owner:   func(key sqlroute.Key) string { return ownerOf(x.topology, key) }, Home: x.home.shard,
+		Session: bind.Session{SearchPath: x.path, UTF8: w.c.dialect.session.UTF8},
+		Owner:   func(key bind.Key) string { return ownerOf(x.topology, key) }, Home: x.home.shard,
 		Draw: w.draw, Evaluate: x.evaluate,
 	}
-	if len(in.Text) < longText && !sqlinsert.HasQuery(in.Text, in.Backslashes) {
-		return sqlinsert.New(in)
+	if len(in.Text) < longText && !insert.HasQuery(in.Text, in.Backslashes) {
+		return insert.New(in)
 	}
 	in.Draw, in.Evaluate = fromOffLoop(w, in.Draw), fromOffLoop(w, in.Evaluate)
-	w.offload(func(context.Context) { plan, err = sqlinsert.New(in) })
+	w.offload(func(context.Context) { plan, err = insert.New(in) })
 	return plan, cmp.Or(err, w.interrupted())
 }
 
@@ -86,12 +87,12 @@ func fromOffLoop[A, R any](w *worker, method func(A) (R, error)) func(A) (R, err
 }
 
 // checkOf proves that a part needs no other shard than its own, and returns what that shard must confirm.
-func (x *execution) checkOf(part sqlinsert.Part) (placement, error) {
+func (x *execution) checkOf(part insert.Part) (placement, error) {
 	_, r, err := x.routeOwn(part.Sample)
 	switch {
 	case err != nil:
 		return placement{}, err
-	case r.Target != sqlroute.ByKey && r.Target != sqlroute.Anywhere:
+	case r.Target != plan.ByKey && r.Target != plan.Anywhere:
 		return placement{}, needsSeveral(r)
 	}
 	keys := part.Keys
@@ -119,7 +120,7 @@ type insertedPart struct {
 
 // answerInsert gives the client the rows of RETURNING, and one tag. A server sends no row before its statement has
 // ended, so the client gets either rows or an error.
-func (x *execution) answerInsert(plan *sqlinsert.Plan, parts []insertedPart) error {
+func (x *execution) answerInsert(plan *insert.Plan, parts []insertedPart) error {
 	for _, part := range parts {
 		if err := x.waitFor(part.ready); err != nil {
 			return err

@@ -8,8 +8,9 @@ import (
 	"strconv"
 
 	"ringside/internal/ids"
-	"ringside/internal/sqlinsert"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/insert"
+	"ringside/internal/sql/syntax"
 )
 
 // withIDs is the short way for an INSERT of one row that lacks only its ids. It returns a statement that has them, and
@@ -35,14 +36,14 @@ func (w *worker) withIDs(st *statement, b *binding) (*statement, error) {
 			expressions[i] = []byte("$" + strconv.Itoa(len(b.params.Values)+i+1) + "::int8")
 		}
 	}
-	hint := sqlroute.Hint{Shard: bytes.Clone(st.scanned.Hint.Shard), Key: bytes.Clone(st.scanned.Hint.Key)}
+	hint := syntax.Hint{Shard: bytes.Clone(st.scanned.Hint.Shard), Key: bytes.Clone(st.scanned.Hint.Key)}
 	var planned statement
 	if _, err := w.plan(one.SQL(expressions), &planned); err != nil {
 		return st, err
 	}
 	filled := *st
 	filled.sql, filled.plan, filled.scanned = planned.sql, planned.plan, planned.scanned.Clone()
-	if !slices.ContainsFunc(one.Draws, func(d sqlinsert.Draw) bool { return d.ShardKey }) {
+	if !slices.ContainsFunc(one.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
 		filled.scanned.Hint = hint
 	}
 	if w.batch.rewritten = true; b != nil {
@@ -56,7 +57,7 @@ func (w *worker) withIDs(st *statement, b *binding) (*statement, error) {
 }
 
 // oneRow returns nil unless withIDs applies.
-func (w *worker) oneRow(st *statement, b *binding) (*sqlinsert.OneRow, error) {
+func (w *worker) oneRow(st *statement, b *binding) (*insert.OneRow, error) {
 	c, t := w.c, w.e.deps.Topology.Current()
 	if !st.plan.Inserts() || len(t.Shards) == 1 || len(st.sql) >= longText || w.transaction().usable() != nil ||
 		w.drawsInSession() || st.named && st.signature == 0 {
@@ -74,10 +75,10 @@ func (w *worker) oneRow(st *statement, b *binding) (*sqlinsert.OneRow, error) {
 		return nil, w.invalidOr(st, err)
 	}
 	schema := w.e.schemas.Current(t)
-	if p.method != sqlroute.Insert || w.route.Switching || schema == nil {
+	if p.method != plan.Insert || w.route.Switching || schema == nil {
 		return nil, nil
 	}
-	return sqlinsert.NewOneRow(sqlinsert.Input{
+	return insert.NewOneRow(insert.Input{
 		Text: st.scanned.Text, Backslashes: c.dialect.backslashes, Params: params, Schema: schema,
 		Session: c.dialect.session,
 	}), nil

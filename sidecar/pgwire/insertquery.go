@@ -6,13 +6,14 @@ import (
 	"errors"
 
 	"ringside/internal/ids"
-	"ringside/internal/sqlinsert"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/insert"
 )
 
-// This file answers what package sqlinsert asks of a server while it plans.
+// This file answers what package insert asks of a server while it plans.
 
-func (w *worker) draw(d sqlinsert.Draw) ([]int64, error) {
+func (w *worker) draw(d insert.Draw) ([]int64, error) {
 	r := ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey}
 	if d.Foreign {
 		return w.drawInSession(r, nil)
@@ -21,7 +22,7 @@ func (w *worker) draw(d sqlinsert.Draw) ([]int64, error) {
 }
 
 // argumentsOf takes the parameters of a query from the client's.
-func argumentsOf(q sqlinsert.Query, client arguments) arguments {
+func argumentsOf(q insert.Query, client arguments) arguments {
 	n := len(q.Arguments)
 	a := arguments{types: make([]uint32, n), formats: make([]int16, n), values: make([][]byte, n)}
 	for i, argument := range q.Arguments {
@@ -34,24 +35,24 @@ func argumentsOf(q sqlinsert.Query, client arguments) arguments {
 	return a
 }
 
-func (x *execution) requestOf(q sqlinsert.Query, formats []int16) request {
+func (x *execution) requestOf(q insert.Query, formats []int16) request {
 	return argumentsOf(q, x.arguments).request(string(q.SQL), formats)
 }
 
 // routeOwn routes a query that was made from the client's statement. The statement is valid until the worker's next.
-func (x *execution) routeOwn(q sqlinsert.Query) (*statement, *sqlroute.Route, error) {
-	w, st, r := x.worker(), &statement{}, &sqlroute.Route{}
+func (x *execution) routeOwn(q insert.Query) (*statement, *plan.Route, error) {
+	w, st, r := x.worker(), &statement{}, &plan.Route{}
 	if _, err := w.plan(q.SQL, st); err != nil {
 		return nil, nil, err
 	}
 	a := argumentsOf(q, x.arguments)
-	session := sqlroute.Session{SearchPath: x.path, UTF8: w.c.dialect.session.UTF8}
-	params := sqlroute.Params{Types: a.types, Formats: a.formats, Values: a.values}
+	session := bind.Session{SearchPath: x.path, UTF8: w.c.dialect.session.UTF8}
+	params := bind.Params{Types: a.types, Formats: a.formats, Values: a.values}
 	return st, r, st.plan.Route(x.schema, &session, &st.scanned, &params, r)
 }
 
 // evaluate runs a query where the client's own would run, and gathers its rows.
-func (x *execution) evaluate(q sqlinsert.Query) (result sqlinsert.Result, err error) {
+func (x *execution) evaluate(q insert.Query) (result insert.Result, err error) {
 	st, r, err := x.routeOwn(q)
 	if err != nil {
 		return result, err
@@ -63,9 +64,9 @@ func (x *execution) evaluate(q sqlinsert.Query) (result sqlinsert.Result, err er
 	var columns []column
 	var rows []message
 	switch p.method {
-	case sqlroute.NoMethod:
+	case plan.NoMethod:
 		columns, rows, err = x.selectOn(p, st.plan.Effects, x.requestOf(q, nil))
-	case sqlroute.Scatter:
+	case plan.Scatter:
 		arguments, keys := x.arguments, x.keys
 		x.arguments, x.keys = argumentsOf(q, arguments), p.keys
 		columns, rows, err = x.selectAll(string(q.SQL), nil)
@@ -88,7 +89,7 @@ func (x *execution) evaluate(q sqlinsert.Query) (result sqlinsert.Result, err er
 }
 
 // selectOn is selectAll for a query that needs one shard.
-func (x *execution) selectOn(p placement, effects sqlroute.Effects, r request) ([]column, []message, error) {
+func (x *execution) selectOn(p placement, effects bind.Effects, r request) ([]column, []message, error) {
 	w := x.worker()
 	be, err := w.include(cmp.Or(p.shard, x.home.shard))
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/sqlscatter"
+	"ringside/internal/sql/plan/scatter"
 )
 
 // This file merges the sorted rows of several shards. The last columns of each row are its sort keys.
@@ -20,7 +20,7 @@ const (
 
 // merger takes rows apart, and cuts their sort keys off.
 type merger struct {
-	*scatter
+	*scattered
 	visible int // columns before the sort keys
 	out     []byte
 
@@ -31,13 +31,13 @@ type merger struct {
 }
 
 // startMerge runs a part whose rows are sorted. few says that each shard returns at most mergeWindow rows.
-func (s *scatter) startMerge(fetch int, few bool) error {
+func (s *scattered) startMerge(fetch int, few bool) error {
 	sql := s.plan.Parts[0].SQL
 	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
 	if err != nil {
 		return err
 	}
-	m := &merger{scatter: s, visible: len(columns) - len(s.plan.Order)}
+	m := &merger{scattered: s, visible: len(columns) - len(s.plan.Order)}
 	keys, err := s.newColumnArrays(columns[m.visible:])
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func columnNames(n int) []string {
 }
 
 // orderBy returns the list of an ORDER BY for keys that are the named columns of the relation r.
-func orderBy(keys []sqlscatter.SortKey, names []string) string {
+func orderBy(keys []scatter.SortKey, names []string) string {
 	list := make([]string, len(keys))
 	for i, key := range keys {
 		direction, nulls := "asc", "last"

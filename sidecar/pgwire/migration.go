@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -31,7 +31,7 @@ type shardMigration struct {
 // nothing unless the transaction is known to have run DDL, and may be repeated.
 func (w *worker) watchMigration(sessions ...*backend) (err error) {
 	tx, deps := w.c.tx, &w.e.deps
-	if !tx.effects.Has(sqlroute.Alters) || deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
+	if !tx.effects.Has(bind.Alters) || deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
 		return nil
 	}
 	for _, be := range sessions {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
@@ -32,7 +32,7 @@ var (
 
 // claims are the keys that a transaction relies on one shard to own.
 type claims struct {
-	keys  []sqlroute.Key
+	keys  []bind.Key
 	texts []byte // of the keys
 	many  bool   // there are more keys than these
 	all   bool
@@ -43,16 +43,16 @@ func (c *claims) reset(since *topology.Topology) {
 	*c = claims{keys: c.keys[:0], texts: spare(c.texts), since: since}
 }
 
-func (c *claims) add(keys []sqlroute.Key) {
+func (c *claims) add(keys []bind.Key) {
 	for _, key := range keys {
 		switch {
-		case slices.ContainsFunc(c.keys, func(k sqlroute.Key) bool { return bytes.Equal(k.Text, key.Text) }):
+		case slices.ContainsFunc(c.keys, func(k bind.Key) bool { return bytes.Equal(k.Text, key.Text) }):
 		case len(c.keys) == maxClaims:
 			c.many = true
 			return
 		default:
 			c.texts = append(c.texts, key.Text...)
-			c.keys = append(c.keys, sqlroute.Key{Text: c.texts[len(c.texts)-len(key.Text):], Vnode: key.Vnode})
+			c.keys = append(c.keys, bind.Key{Text: c.texts[len(c.texts)-len(key.Text):], Vnode: key.Vnode})
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (c *claims) lost(t *topology.Topology, shard string) bool {
 	case c.many:
 		return mayHaveGiven(shard, c.since, t)
 	}
-	return slices.ContainsFunc(c.keys, func(key sqlroute.Key) bool {
+	return slices.ContainsFunc(c.keys, func(key bind.Key) bool {
 		owner := ownerOf(t, key)
 		return owner != shard && owner != ownerOf(c.since, key)
 	})
@@ -108,7 +108,7 @@ func (w *worker) sendCheck(be *backend, p placement) {
 	}
 }
 
-func (w *worker) checkKeys(be *backend, keys []sqlroute.Key) {
+func (w *worker) checkKeys(be *backend, keys []bind.Key) {
 	if len(keys) == 1 {
 		vnode := [4]byte{2: byte(keys[0].Vnode >> 8), 3: byte(keys[0].Vnode)}
 		w.scratch = appendArguments(w.scratch[:0], vnode[:], keys[0].Text)
@@ -183,7 +183,7 @@ func (w *worker) confirmChanges() error {
 	for _, be := range tx.sessions() {
 		moved := be.lostClaims(t)
 		// Sharding a table takes rows from the home shard, which keeps its vnodes.
-		if !moved && be.effects.Has(sqlroute.Writes) && tx.open() &&
+		if !moved && be.effects.Has(bind.Writes) && tx.open() &&
 			(mayHaveGiven(be.shard, before, t) || !slices.Equal(before.Tables(), t.Tables())) {
 			passes, err := w.fetch(be, guardPassesStatement)
 			if err != nil {
@@ -201,7 +201,7 @@ func (w *worker) confirmChanges() error {
 
 // lostClaims reports whether the transaction has changed or locked rows in be, and t takes claims from its shard.
 func (be *backend) lostClaims(t *topology.Topology) bool {
-	return be.effects.Has(sqlroute.Writes|sqlroute.Locks) && be.claims.lost(t, be.shard)
+	return be.effects.Has(bind.Writes|bind.Locks) && be.claims.lost(t, be.shard)
 }
 
 func rowsMoved(be *backend) error { return conflict(be.shard, "rows of the transaction have moved") }

@@ -3,7 +3,8 @@ package pgwire
 import (
 	"cmp"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 )
 
 // This file gives a statement the same outcome whether or not the client prepares it before it has the parameters.
@@ -16,7 +17,7 @@ func (w *worker) attachToParse(st *statement) (*backend, error) {
 	away := standing.key != nil || tx.backend != nil && tx.backend.shard != t.Home()
 	switch {
 	case tx.portals.unnamed.statement != nil && !tx.pinned: // attach would end the session that has the portal
-	case st.plan.Effects.Has(sqlroute.UsesCursor):
+	case st.plan.Effects.Has(bind.UsesCursor):
 	case own.shard != "" && t.ShardIndex(own.shard) >= 0:
 		return w.attach(own.shard)
 	case away && own.key == nil && standing.shard == "":
@@ -25,7 +26,7 @@ func (w *worker) attachToParse(st *statement) (*backend, error) {
 			break
 		}
 		target := st.plan.Target(schema, &w.c.dialect.session)
-		if target == sqlroute.Home || target == sqlroute.AllRows && standing.key == nil {
+		if target == plan.Home || target == plan.AllRows && standing.key == nil {
 			return w.attach(t.Home())
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"runtime"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
 )
 
 const (
@@ -18,20 +19,20 @@ const (
 
 // planner is what all workers share to turn texts into plans.
 type planner struct {
-	cache *sqlroute.Cache
+	cache *plan.Cache
 	// Semaphores, which bound the memory of parsing.
 	short, long chan struct{}
 }
 
 func newPlanner() *planner {
 	return &planner{
-		cache: sqlroute.NewCache(planCacheSize), short: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
+		cache: plan.NewCache(planCacheSize), short: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
 		long: make(chan struct{}, 1),
 	}
 }
 
 // analyze runs on a goroutine. It returns nil if ctx ends first, when no worker runs any more.
-func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlroute.Statement {
+func (p *planner) analyze(ctx context.Context, scanned *syntax.Scanned) *plan.Statement {
 	turns := p.short
 	if len(scanned.Text) >= longText {
 		turns = p.long
@@ -40,7 +41,7 @@ func (p *planner) analyze(ctx context.Context, scanned *sqlroute.Scanned) *sqlro
 	case turns <- struct{}{}:
 		defer func() { <-turns }()
 		failpoint.At(failpoint.SQLParsing)
-		return sqlroute.Analyze(scanned)
+		return plan.Analyze(scanned)
 	case <-ctx.Done():
 		return nil
 	}
@@ -77,7 +78,7 @@ func (w *worker) plan(sql []byte, st *statement) (rest []byte, err error) {
 	return rest, nil
 }
 
-func (w *worker) scanOffLoop(sql []byte, into *sqlroute.Scanned) (rest []byte, err error) {
+func (w *worker) scanOffLoop(sql []byte, into *syntax.Scanned) (rest []byte, err error) {
 	w.offload(func(context.Context) { rest, err = w.scanner.Next(sql, into) })
 	return rest, err
 }

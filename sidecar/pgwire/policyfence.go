@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
 )
 
-// A migration that adds a sqlroute.Policy fences the affected tables on all sidecars before it commits, and lifts the
+// A migration that adds a bind.Policy fences the affected tables on all sidecars before it commits, and lifts the
 // fence afterwards. Telling them after the commit would be too late:
 //
 //  1. The migration alters a policy, and holds the table's lock.
@@ -27,7 +27,7 @@ const (
 // catalogs again, and then lifts the fence, if there is one.
 type fenceMessage struct {
 	ID    string   `json:"id"`
-	Words []string `json:"words"` // see sqlroute.Schema.GainedPolicies
+	Words []string `json:"words"` // see bind.Schema.GainedPolicies
 }
 
 // policyFences has the fences that stand on this sidecar.
@@ -38,7 +38,7 @@ type policyFences struct {
 
 // routed is what a fence has to know of a transaction.
 type routed struct {
-	statements []*sqlroute.Statement
+	statements []*plan.Statement
 	outdated   bool // a fence has been set since the last one was routed
 }
 
@@ -85,7 +85,7 @@ func (f *policyFences) apply(m fenceMessage) {
 			delete(f.words, m.ID)
 		}
 	})
-	fenced := func(st *sqlroute.Statement) bool { return st.NamesAny(m.Words) }
+	fenced := func(st *plan.Statement) bool { return st.NamesAny(m.Words) }
 	for _, c := range e.clients {
 		tx := c.tx
 		if tx == nil || tx.ddl.fence == m.ID || c.worker != nil && c.worker.ending {
@@ -101,8 +101,8 @@ func (f *policyFences) apply(m fenceMessage) {
 }
 
 // route records a statement that is being routed, and reports whether the fences let it pass.
-func (f *policyFences) route(r *routed, st *sqlroute.Statement) bool {
-	if r.outdated = false; st.Kind == sqlroute.DDL {
+func (f *policyFences) route(r *routed, st *plan.Statement) bool {
+	if r.outdated = false; st.Kind == plan.DDL {
 		return true
 	}
 	if len(r.statements) < maxRouted && !slices.Contains(r.statements, st) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
@@ -68,7 +68,7 @@ func (x *execution) emitAtHome() (string, error) {
 func (x *execution) relayAtHome() (string, error) {
 	w := x.worker()
 	sendQuery(x.home, x.statement.sql, relay)
-	if x.statement.plan.Effects.Has(sqlroute.CopyIn) {
+	if x.statement.plan.Effects.Has(bind.CopyIn) {
 		if err := w.copyIn(x.home); err != nil {
 			return "", err
 		}

@@ -9,7 +9,7 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // relayFrom is the size from which a row is passed on as it arrives, instead of being buffered.
@@ -208,7 +208,7 @@ func (be *backend) receiveAsynchronous(m message) {
 	c := be.client
 	switch {
 	case m.kind() == msgNotification:
-		if be.kept || c.tx != nil && c.tx.effects.Has(sqlroute.SessionState|sqlroute.Opaque) {
+		if be.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
 			c.notify(be, m)
 		}
 	case m.kind() == msgNotice && be.hidesNotice(m):
@@ -219,8 +219,8 @@ func (be *backend) receiveAsynchronous(m message) {
 		body := m.body()
 		c.dialect.follow(string(body.text()), string(body.text()))
 		c.mayBeOutdated = true
-		if c.tx != nil && c.tx.effects.Has(sqlroute.Writes) {
-			c.tx.effects |= sqlroute.ChangesSettings // a trigger may have
+		if c.tx != nil && c.tx.effects.Has(bind.Writes) {
+			c.tx.effects |= bind.ChangesSettings // a trigger may have
 		}
 	}
 }
@@ -243,7 +243,7 @@ func (be *backend) hidesNotice(m message) bool {
 	}
 	tx := be.client.tx
 	if tx != nil && tx.committing && string(text) == alteredNotice {
-		tx.effects, tx.ddl.possible = tx.effects|sqlroute.Alters, true
+		tx.effects, tx.ddl.possible = tx.effects|bind.Alters, true
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || be.busy() && be.replies.first().use != relay)
 	return be.report.Note(state, text, detail) || second && string(state) == stateInTransaction

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/sidecar/topology"
 )
 
@@ -20,11 +21,11 @@ const (
 	// maxSetNames bounds the custom settings of a client.
 	maxSetNames = 256
 	// pinning are the effects that a transaction cannot take along to another shard.
-	pinning = sqlroute.Writes | sqlroute.Locks | sqlroute.SessionState | sqlroute.Unlocks | sqlroute.Alters |
-		sqlroute.DeclaresCursor | sqlroute.CopyIn
+	pinning = bind.Writes | bind.Locks | bind.SessionState | bind.Unlocks | bind.Alters |
+		bind.DeclaresCursor | bind.CopyIn
 )
 
-var noParams sqlroute.Params
+var noParams bind.Params
 
 func (w *worker) standingOverride() override {
 	if tx := w.c.tx; tx != nil && (tx.override.shard != "" || tx.override.key != nil) {
@@ -34,9 +35,9 @@ func (w *worker) standingOverride() override {
 }
 
 // locate routes a statement into w.route, and places it under the present topology.
-func (w *worker) locate(st *statement, params *sqlroute.Params) (placement, error) {
+func (w *worker) locate(st *statement, params *bind.Params) (placement, error) {
 	c, tx, r := w.c, w.transaction(), &w.route
-	if tx.pathStale && tx.backend != nil && st.plan.Kind != sqlroute.Set && needsSchema(w.e.deps.Topology.Current()) {
+	if tx.pathStale && tx.backend != nil && st.plan.Kind != plan.Set && needsSchema(w.e.deps.Topology.Current()) {
 		if err := w.readSearchPath(tx.backend); err != nil {
 			return placement{}, err
 		}
@@ -81,15 +82,15 @@ func (w *worker) reloadSchema() (err error) {
 func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, error) {
 	c, r, effects := w.c, &w.route, st.plan.Effects
 	switch {
-	case effects.Has(sqlroute.UsesCursor) && c.cursors[st.plan.Name] != "":
+	case effects.Has(bind.UsesCursor) && c.cursors[st.plan.Name] != "":
 		return placement{shard: c.cursors[st.plan.Name], reason: "the cursor is there"}, nil
-	case effects.Has(sqlroute.UsesCursor) && !effects.Has(sqlroute.Writes):
+	case effects.Has(bind.UsesCursor) && !effects.Has(bind.Writes):
 		return placement{}, nil // a function has opened it, in the transaction's session
-	case effects.Has(sqlroute.Executes) && c.preparedOnAll:
-		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
-	case r.Unknown && c.tx.alteredSharded && r.Target != sqlroute.EveryShard:
-		r.Target, r.Reason, r.Hint = sqlroute.AllRows, "it names what this transaction has created", "Commit first."
-		r.Method = sqlroute.NoMethod
+	case effects.Has(bind.Executes) && c.preparedOnAll:
+		r.Target, r.Reason, r.Hint = plan.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
+	case r.Unknown && c.tx.alteredSharded && r.Target != plan.EveryShard:
+		r.Target, r.Reason, r.Hint = plan.AllRows, "it names what this transaction has created", "Commit first."
+		r.Method = plan.NoMethod
 	}
 	for _, be := range c.backends {
 		st.plan.Hide(be.temporary, r)
@@ -102,7 +103,7 @@ func (w *worker) placeRoute(t *topology.Topology, st *statement) (placement, err
 }
 
 // choose attaches the transaction to the session in which a statement runs.
-func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, placement, error) {
+func (w *worker) choose(st *statement, params *bind.Params) (*backend, placement, error) {
 	tx := w.transaction()
 	if err := tx.usable(); err != nil {
 		return nil, placement{}, err
@@ -120,10 +121,10 @@ func (w *worker) choose(st *statement, params *sqlroute.Params) (*backend, place
 	var be *backend
 	switch home := w.e.deps.Topology.Current().Home(); {
 	case err != nil:
-	case w.route.Switching && st.plan.Effects.Has(sqlroute.Writes):
+	case w.route.Switching && st.plan.Effects.Has(bind.Writes):
 		err = conflict(p.shard, "the table's rows are being distributed")
 	case p.shard == "" && (w.route.Catalog || onShard(tx.others, home) != nil) &&
-		!st.plan.Effects.Has(sqlroute.UsesCursor):
+		!st.plan.Effects.Has(bind.UsesCursor):
 		be, err = w.attach(home) // whose OIDs and clock the client has seen
 	case p.shard == "":
 		be, err = w.attachAnywhere()
@@ -164,37 +165,37 @@ func (w *worker) admit(be *backend, st *statement, p placement, arguments []byte
 	if err := cmp.Or(w.watchSequences(be, st), w.noteEffects(st)); err != nil {
 		return err
 	}
-	mayWrite := effects.Has(sqlroute.Writes | sqlroute.Alters | sqlroute.Unlocks)
-	spreads := p.method != sqlroute.NoMethod
-	if w.batch.block || spreads || mayWrite && !effects.Has(sqlroute.NoTransaction) {
+	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
+	spreads := p.method != plan.NoMethod
+	if w.batch.block || spreads || mayWrite && !effects.Has(bind.NoTransaction) {
 		tx.wrap()
 	}
-	setsOnly := w.route.Target == sqlroute.Anywhere && effects.Has(sqlroute.ChangesSettings|sqlroute.LocalSettings)
+	setsOnly := w.route.Target == plan.Anywhere && effects.Has(bind.ChangesSettings|bind.LocalSettings)
 	if spreads || effects.Has(pinning) || tx.explicit && p.shard != "" {
 		tx.pinned = true
 	}
 	if setsOnly {
 		tx.record(st, arguments)
-	} else if effects.Has(maySet | sqlroute.LocalSettings) {
+	} else if effects.Has(maySet | bind.LocalSettings) {
 		tx.noteUnrecorded(w.route.Settings)
 	}
 	if !spreads {
 		be.effects |= effects
 	}
 	w.limitLockWaits(be)
-	if effects.Has(sqlroute.SessionState) {
+	if effects.Has(bind.SessionState) {
 		w.batch.mark.valid = false // a rollback does not release a session lock
 	}
-	if effects.Has(sqlroute.DeclaresCursor) {
+	if effects.Has(bind.DeclaresCursor) {
 		c.noteCursor(st.plan.Name, be.shard)
 	}
-	if effects.Has(sqlroute.Prepares) {
+	if effects.Has(bind.Prepares) {
 		c.hasPreparedInSQL, c.preparedOnAll = true, c.preparedOnAll || p.check == checkAll
 	}
-	if effects.Has(sqlroute.Alters) && tx.open() {
+	if effects.Has(bind.Alters) && tx.open() {
 		be.run(guardNowStatement, noArguments, discard)
 	}
-	if effects.Has(sqlroute.Unlocks) {
+	if effects.Has(bind.Unlocks) {
 		be.run(holdSlotStatement, slotArguments(be), discard)
 	}
 	p, err := tx.ddl.addPolicies(w, be, st, p)
@@ -221,7 +222,7 @@ func (w *worker) noteEffects(st *statement) error {
 			tx.pathChanged, tx.pathStale = true, true
 		}
 		tx.ownLockTimeout = tx.ownLockTimeout || name == lockTimeout
-		if !effects.Has(sqlroute.ChangesSettings) || !isCustom(name) || slices.Contains(tx.settings, name) {
+		if !effects.Has(bind.ChangesSettings) || !isCustom(name) || slices.Contains(tx.settings, name) {
 			continue
 		}
 		if _, has := w.c.settings.values[name]; !has && len(tx.settings)+len(w.c.settings.values) >= maxSetNames {
@@ -242,12 +243,12 @@ func (c *client) noteCursor(name, shard string) {
 
 // afterStatement sends what must follow a statement in its session, and runs a COPY FROM STDIN that it has begun.
 func (w *worker) afterStatement(be *backend, st *statement) error {
-	if st.plan.Effects.Has(sqlroute.CopyIn) {
+	if st.plan.Effects.Has(bind.CopyIn) {
 		if err := w.copyIn(be); err != nil {
 			return err
 		}
 	}
-	if st.plan.Effects.Has(sqlroute.Unlocks) {
+	if st.plan.Effects.Has(bind.Unlocks) {
 		be.run(retakeSlotStatement, appendArguments(nil, slotOf(be), markOf(be)), discard)
 	}
 	return nil

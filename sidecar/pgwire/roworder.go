@@ -6,19 +6,19 @@ import (
 	"encoding/binary"
 	"math"
 
-	"ringside/internal/sqlscatter"
+	"ringside/internal/sql/plan/scatter"
 )
 
 // rowOrder compares rows by their sort keys, which are in binary.
 type rowOrder []keyOrder
 
 type keyOrder struct {
-	sqlscatter.SortKey
+	scatter.SortKey
 	compare func(a, b []byte) int
 }
 
 // newRowOrder reports false if a key has a type whose order only a server knows.
-func newRowOrder(columns []column, keys []sqlscatter.SortKey) (rowOrder, bool) {
+func newRowOrder(columns []column, keys []scatter.SortKey) (rowOrder, bool) {
 	order := make(rowOrder, len(keys))
 	for i, key := range keys {
 		order[i].SortKey = key

@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"ringside/internal/sqlscatter"
+	"ringside/internal/sql/plan/scatter"
 )
 
 func TestRowOrder(t *testing.T) {
@@ -15,18 +15,18 @@ func TestRowOrder(t *testing.T) {
 	float4 := func(f float64) []byte { return binary.BigEndian.AppendUint32(nil, math.Float32bits(float32(f))) }
 	for name, c := range map[string]struct {
 		oid    uint32
-		key    sqlscatter.SortKey
+		key    scatter.SortKey
 		sorted [][]byte
 	}{
-		"int4":        {23, sqlscatter.SortKey{}, [][]byte{int4(math.MinInt32), int4(-1), int4(0), int4(256), nil}},
-		"descending":  {23, sqlscatter.SortKey{Descending: true}, [][]byte{int4(1), int4(-1), nil}},
-		"nulls first": {23, sqlscatter.SortKey{NullsFirst: true}, [][]byte{nil, int4(-1), int4(1)}},
-		"bytea":       {17, sqlscatter.SortKey{}, [][]byte{{}, {0}, {0, 1}, {0xff}, nil}},
-		"float4":      {700, sqlscatter.SortKey{}, [][]byte{float4(-1), float4(2), float4(math.NaN())}},
-		"float8": {701, sqlscatter.SortKey{},
+		"int4":        {23, scatter.SortKey{}, [][]byte{int4(math.MinInt32), int4(-1), int4(0), int4(256), nil}},
+		"descending":  {23, scatter.SortKey{Descending: true}, [][]byte{int4(1), int4(-1), nil}},
+		"nulls first": {23, scatter.SortKey{NullsFirst: true}, [][]byte{nil, int4(-1), int4(1)}},
+		"bytea":       {17, scatter.SortKey{}, [][]byte{{}, {0}, {0, 1}, {0xff}, nil}},
+		"float4":      {700, scatter.SortKey{}, [][]byte{float4(-1), float4(2), float4(math.NaN())}},
+		"float8": {701, scatter.SortKey{},
 			[][]byte{float8(math.Inf(-1)), float8(-1), float8(0), float8(math.Inf(1)), float8(math.NaN()), nil}},
 	} {
-		order, known := newRowOrder([]column{{oid: c.oid}}, []sqlscatter.SortKey{c.key})
+		order, known := newRowOrder([]column{{oid: c.oid}}, []scatter.SortKey{c.key})
 		if !known {
 			t.Fatalf("%s has no order", name)
 		}
@@ -39,7 +39,7 @@ func TestRowOrder(t *testing.T) {
 		}
 	}
 	const text = 25
-	if _, known := newRowOrder([]column{{oid: text}}, []sqlscatter.SortKey{{}}); known {
+	if _, known := newRowOrder([]column{{oid: text}}, []scatter.SortKey{{}}); known {
 		t.Error("the sidecar would order texts without their collation")
 	}
 }

@@ -11,8 +11,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
-	"ringside/internal/sqlscatter"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/scatter"
 )
 
 const (
@@ -26,10 +27,10 @@ var (
 	releaseStatement   = ownStatement("release ringside_scatter")
 )
 
-// scatter is one attempt to run the plan of a statement on the shards that can have its rows.
-type scatter struct {
+// scattered is one attempt to run the plan of a statement on the shards that can have its rows.
+type scattered struct {
 	*execution
-	plan     *sqlscatter.Plan
+	plan     *scatter.Plan
 	formats  []int16    // of the result's columns
 	sessions []*backend // that run the parts
 	saved    []*backend // that have a savepoint from before the attempt
@@ -77,7 +78,7 @@ func (x *execution) selectAll(sql string, formats []int16) (columns []column, ro
 }
 
 // send gives the client rows, until it has all or as many as it has asked for.
-func (s *scatter) send() error {
+func (s *scattered) send() error {
 	for !s.full() {
 		row, err := s.rows()
 		if err != nil {
@@ -95,7 +96,7 @@ func (s *scatter) send() error {
 	return nil
 }
 
-func (s *scatter) tag() string {
+func (s *scattered) tag() string {
 	if len(s.parts) == 0 || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
 		return "SELECT 0" // portionTag has the number
 	}
@@ -110,11 +111,11 @@ func (s *scatter) tag() string {
 // startScatter returns once every shard has passed its check, so that no row has to be taken back. It repeats a
 // statement that meets a move, from a savepoint if the batch cannot be repeated. fetch is how many rows the client
 // takes at a time; 0: all.
-func (x *execution) startScatter(sql string, formats []int16, fetch int) (*scatter, error) {
+func (x *execution) startScatter(sql string, formats []int16, fetch int) (*scattered, error) {
 	w := x.worker()
 	var attempts retry
 	for {
-		s := &scatter{execution: x, formats: formats}
+		s := &scattered{execution: x, formats: formats}
 		var err error
 		if s.plan, err = x.planScatter(sql, x.confinement().condition); err != nil {
 			return nil, err
@@ -141,14 +142,14 @@ func (x *execution) startScatter(sql string, formats []int16, fetch int) (*scatt
 	}
 }
 
-func (s *scatter) enlistShards() (err error) {
+func (s *scattered) enlistShards() (err error) {
 	w := s.worker()
 	if s.sessions, err = s.enlist(shardsWith(s.topology, s.keys)...); err != nil {
 		return err
 	}
 	for _, be := range s.sessions {
 		// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
-		be.claims.many = be.claims.many || s.statement.plan.Effects.Has(sqlroute.Locks)
+		be.claims.many = be.claims.many || s.statement.plan.Effects.Has(bind.Locks)
 	}
 	if w.repeatable() {
 		return nil
@@ -163,14 +164,14 @@ func (s *scatter) enlistShards() (err error) {
 }
 
 // keep makes the attempt a part of the transaction.
-func (s *scatter) keep() {
+func (s *scattered) keep() {
 	for _, be := range s.saved {
 		be.run(releaseStatement, noArguments, discard)
 	}
 }
 
 // undo takes the sessions back to before the attempt.
-func (s *scatter) undo() error {
+func (s *scattered) undo() error {
 	s.abandon()
 	for _, be := range s.saved {
 		sendQuery(be, "rollback to ringside_scatter; release ringside_scatter", discard)
@@ -198,8 +199,8 @@ func ofRewritten(err error, views bool) error {
 	return &restated
 }
 
-func (s *scatter) start(fetch int) error {
-	if s.method == sqlroute.Cursor {
+func (s *scattered) start(fetch int) error {
+	if s.method == plan.Cursor {
 		if err := s.finishInCursor(); err != nil {
 			return err
 		}
@@ -223,7 +224,7 @@ func (s *scatter) start(fetch int) error {
 }
 
 // openPart sends a part to the shards, and waits for the beginning of each answer.
-func (s *scatter) openPart(sql string, formats []int16, fetch int) ([]*cursor, error) {
+func (s *scattered) openPart(sql string, formats []int16, fetch int) ([]*cursor, error) {
 	cursors := make([]*cursor, len(s.sessions))
 	for i, be := range s.sessions {
 		r := s.share(be).addTo(s.arguments).request(sql, formats)
@@ -279,7 +280,7 @@ func (x *execution) anyRow(cursors []*cursor) func() (message, error) {
 }
 
 // bounds has the home shard compute LIMIT and OFFSET.
-func (s *scatter) bounds() (limit, offset int64, err error) {
+func (s *scattered) bounds() (limit, offset int64, err error) {
 	if limit = math.MaxInt64; s.plan.Bounds == "" {
 		return limit, 0, nil
 	}

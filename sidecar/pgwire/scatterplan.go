@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/sqlscatter"
+	"ringside/internal/sql/plan/scatter"
 )
 
 var (
@@ -18,13 +18,13 @@ var (
 
 // planScatter has a statement planned off the loop. The planner's questions go to the client's session on the home
 // shard, which knows what the transaction has defined, and prints names for the client's search path.
-func (x *execution) planScatter(sql string, confine func(key, vnode string) string) (plan *sqlscatter.Plan, err error) {
+func (x *execution) planScatter(sql string, confine func(key, vnode string) string) (plan *scatter.Plan, err error) {
 	w := x.worker()
 	if w.c.dialect.backslashes && strings.Contains(sql, `\`) {
 		return nil, refuse(stateNotSupported, "Set standard_conforming_strings to on, or pass the text as a parameter.",
 			"the statement needs several shards, and has backslashes while standard_conforming_strings is off")
 	}
-	in := sqlscatter.Input{
+	in := scatter.Input{
 		SQL: sql, Schema: x.schema, Path: x.path, Confine: confine,
 		View: func(schema, name string) (string, error) {
 			value, err := x.ask(viewStatement, []byte(schema), []byte(name))
@@ -43,7 +43,7 @@ func (x *execution) planScatter(sql string, confine func(key, vnode string) stri
 			return types, err
 		},
 	}
-	w.offload(func(context.Context) { plan, err = sqlscatter.New(in) })
+	w.offload(func(context.Context) { plan, err = scatter.New(in) })
 	if err != nil {
 		return nil, ofRewritten(err, false)
 	}

@@ -5,7 +5,8 @@ import (
 	"crypto/rand"
 	"slices"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/shard/origin"
 )
 
@@ -16,7 +17,7 @@ type schemaChange struct {
 	possible bool   // the transaction has run DDL that may change how statements are routed
 	fence    string // the ID of the one that it has set; empty: none
 	// own has the schemas that its sessions have shown since its last DDL, by shard. Nil stands for one without policies.
-	own map[string]*sqlroute.Schema
+	own map[string]*bind.Schema
 }
 
 var (
@@ -34,13 +35,13 @@ var (
 
 // addPolicies gives a statement that is about to run in be the policies as the transaction has them. It notes DDL.
 func (c *schemaChange) addPolicies(w *worker, be *backend, st *statement, p placement) (placement, error) {
-	if effects := st.plan.Effects; effects.Has(sqlroute.Alters) {
+	if effects := st.plan.Effects; effects.Has(bind.Alters) {
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
-		if effects.Has(sqlroute.Opaque) || !effects.Has(sqlroute.Writes|sqlroute.SessionState) {
+		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
 			defer func() { c.possible, c.own = true, nil }()
 		}
 	}
-	if !c.possible || !w.c.tx.open() || st.plan.Kind == sqlroute.DDL || p.shard == "" {
+	if !c.possible || !w.c.tx.open() || st.plan.Kind == plan.DDL || p.shard == "" {
 		return p, nil
 	}
 	t := w.e.deps.Topology.Current()
@@ -50,7 +51,7 @@ func (c *schemaChange) addPolicies(w *worker, be *backend, st *statement, p plac
 	schema, err := c.schemaOf(w, be)
 	if schema != nil {
 		p.policies = nil
-		p = p.withPolicies(t, schema.PoliciesFor(st.plan, w.c.dialect.session.SearchPath))
+		p = p.withPolicies(t, st.plan.Policies(schema, w.c.dialect.session.SearchPath))
 	}
 	return p, err
 }
@@ -58,7 +59,7 @@ func (c *schemaChange) addPolicies(w *worker, be *backend, st *statement, p plac
 // forget follows a rollback to a savepoint, which may have brought a policy back.
 func (c *schemaChange) forget() { c.own = nil }
 
-func (c *schemaChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema, err error) {
+func (c *schemaChange) schemaOf(w *worker, be *backend) (schema *bind.Schema, err error) {
 	schema, known := c.own[be.shard]
 	if known {
 		return schema, nil
@@ -81,13 +82,13 @@ func (c *schemaChange) schemaOf(w *worker, be *backend) (schema *sqlroute.Schema
 		}
 	}
 	if c.own == nil {
-		c.own = map[string]*sqlroute.Schema{}
+		c.own = map[string]*bind.Schema{}
 	}
 	c.own[be.shard] = schema
 	return schema, nil
 }
 
-// beforeCommit sets a fence if the transaction has added a sqlroute.Policy.
+// beforeCommit sets a fence if the transaction has added a bind.Policy.
 func (c *schemaChange) beforeCommit(w *worker) error {
 	tx := w.c.tx
 	if !c.possible || w.e.deps.Topology.Current().HomeOwnsAll() {
@@ -105,7 +106,7 @@ func (c *schemaChange) beforeCommit(w *worker) error {
 	return nil
 }
 
-// afterEnd follows the transaction's end and a reload of the schema. It warns the client of each new sqlroute.Policy,
+// afterEnd follows the transaction's end and a reload of the schema. It warns the client of each new bind.Policy,
 // and returns when the other sidecars have the new schema too, and have lifted the fence.
 func (c *schemaChange) afterEnd(w *worker) {
 	t := w.e.deps.Topology.Current()
@@ -114,7 +115,7 @@ func (c *schemaChange) afterEnd(w *worker) {
 	if changed && before != nil && after != nil {
 		for _, p := range after.Policies() {
 			if !slices.Contains(before.Policies(), p) {
-				warning := refuse("01000", sqlroute.PolicyCure, "statements may be refused, because %s", p)
+				warning := refuse("01000", bind.PolicyCure, "statements may be refused, because %s", p)
 				w.out.held = appendReport(w.out.held, "WARNING", warning) // the CommandComplete stays pending
 			}
 		}

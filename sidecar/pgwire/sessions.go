@@ -10,7 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 )
 
 // This file extends a transaction to further shards, and keeps its sessions alike. A session runs the steps of the
@@ -53,7 +54,7 @@ func (x *execution) enlist(shards ...string) ([]*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		sessions[i], be.effects = be, be.effects|x.statement.plan.Effects&(sqlroute.Writes|sqlroute.Locks)
+		sessions[i], be.effects = be, be.effects|x.statement.plan.Effects&(bind.Writes|bind.Locks)
 	}
 	for _, be := range sessions {
 		w.limitLockWaits(be)
@@ -140,12 +141,12 @@ func (w *worker) forgetSavepoint(name string) error {
 // releasedFrom returns the index from which a prelude has only one savepoint, rollbacks to it and its release; or -1.
 func releasedFrom(prelude []step, name string) int {
 	for i := len(prelude) - 2; i >= 0; i-- {
-		switch plan := prelude[i].plan; {
-		case plan == nil || plan.Name != name:
+		switch st := prelude[i].plan; {
+		case st == nil || st.Name != name:
 			return -1
-		case plan.Kind == sqlroute.Savepoint:
+		case st.Kind == plan.Savepoint:
 			return i
-		case plan.Kind != sqlroute.RollbackTo:
+		case st.Kind != plan.RollbackTo:
 			return -1
 		}
 	}
@@ -205,8 +206,8 @@ where pg_catalog.current_setting('lock_timeout') operator(pg_catalog.=) '0'`)
 //  2. A waits on s2 for B, and B on s1 for A.
 func (w *worker) limitLockWaits(be *backend) {
 	tx := w.c.tx
-	if len(tx.others) == 0 || be.limited || !tx.effects.Has(sqlroute.Writes|sqlroute.Locks) ||
-		tx.effects.Has(sqlroute.Alters) || tx.ownLockTimeout || w.c.settings.values[lockTimeout] != "" {
+	if len(tx.others) == 0 || be.limited || !tx.effects.Has(bind.Writes|bind.Locks) ||
+		tx.effects.Has(bind.Alters) || tx.ownLockTimeout || w.c.settings.values[lockTimeout] != "" {
 		return
 	}
 	// Each session has its own limit, so that one of the two transactions goes on.

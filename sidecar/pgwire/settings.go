@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
 )
 
 // The run-time parameters that the engine knows.
@@ -24,7 +26,7 @@ const (
 )
 
 func changesSearchPath(name string) bool { // $user follows the role
-	return name == searchPath || name == role || name == sessionAuthorization || name == sqlroute.AnySetting
+	return name == searchPath || name == role || name == sessionAuthorization || name == plan.AnySetting
 }
 
 // isCustom reports whether a setting is an application's own, which pg_settings does not list.
@@ -106,7 +108,7 @@ func afterReset(inSession, startup map[string]string) map[string]string {
 
 // dialect is what the scanner and the router must know of a client's settings.
 type dialect struct {
-	session     sqlroute.Session
+	session     bind.Session
 	backslashes bool      // they escape in every string
 	asciiOnly   bool      // the encoding cannot be scanned beyond ASCII
 	asOf        time.Time // the start of the session that it was read from, which has the role's defaults of then
@@ -116,7 +118,7 @@ type dialect struct {
 func (d *dialect) follow(name, value string) {
 	switch name {
 	case clientEncoding:
-		d.session.UTF8, d.asciiOnly = value == "UTF8", !sqlroute.SafeEncoding(value)
+		d.session.UTF8, d.asciiOnly = value == "UTF8", !syntax.SafeEncoding(value)
 	case conformingStrings:
 		d.backslashes = value == "off"
 	}

@@ -6,7 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 )
 
 // query serves a Query. Its statements run one at a time, since each may go to another shard or end the transaction.
@@ -84,7 +85,7 @@ func (w *worker) runSimple(st *statement) error {
 		tx.portals.dropUnnamed() // a server runs the statement in it
 	}
 	if !st.isQuery() {
-		if st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute {
+		if st.plan != nil && st.plan.Kind == plan.ExplainRoute {
 			return w.explain(st, nil)
 		}
 		return w.control(st)
@@ -100,7 +101,7 @@ func (w *worker) runSimple(st *statement) error {
 	if err := w.admit(be, st, p, noArguments); err != nil {
 		return err
 	}
-	if p.method != sqlroute.NoMethod {
+	if p.method != plan.NoMethod {
 		return w.spreadQuery(be, st, p)
 	}
 	sendQuery(be, st.sql, relay)
@@ -116,7 +117,7 @@ func positionAfter(before []byte, err error) error {
 }
 
 // functionCall stands for any FunctionCall message, by which libpq reads and writes large objects.
-var functionCall = &statement{plan: &sqlroute.Statement{Kind: sqlroute.Query, Effects: sqlroute.Writes | sqlroute.Opaque}}
+var functionCall = &statement{plan: &plan.Statement{Kind: plan.Query, Effects: bind.Writes | bind.Opaque}}
 
 func (w *worker) callFunction(m message) error {
 	if err := w.drain(); err != nil {
@@ -127,7 +128,7 @@ func (w *worker) callFunction(m message) error {
 	if err := tx.usable(); err != nil {
 		return err
 	}
-	w.route = sqlroute.Route{Target: sqlroute.Home}
+	w.route = plan.Route{Target: plan.Home}
 	p, err := place(w.e.deps.Topology.Current(), &w.route, override{}, w.standingOverride())
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"ringside/internal/pgpool"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // This file keeps what a client has put into a session with that client, and from all others. The engine does not
@@ -28,7 +28,7 @@ var resetRestFormat = strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(
 		"select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; ")
 
 // maySet are the effects after which a session's settings are read.
-const maySet = sqlroute.ChangesSettings | sqlroute.Opaque
+const maySet = bind.ChangesSettings | bind.Opaque
 
 // A session's slot of the budget is an advisory lock, which pg_advisory_unlock_all() would release. So the session
 // holds it for the transaction too before such a statement, and takes it again afterwards, with its sidecar's mark.
@@ -101,7 +101,7 @@ func (w *worker) configure(be *backend, s *settings) error {
 // inspect finds out whether the client must keep a session. One that cannot tell, or has lost its slot, is closed.
 func (w *worker) inspect(be *backend) {
 	defer w.shield()()
-	be.kept = be.kept || w.c.tx.effects.Has(sqlroute.SessionState) // so that losing it disconnects the client
+	be.kept = be.kept || w.c.tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
 	rows, err := w.fetch(be, inspectStatement, slotOf(be), markOf(be))
 	switch {
 	case err != nil:
@@ -193,7 +193,7 @@ func (w *worker) fetchDialect(be *backend) (d dialect, err error) {
 }
 
 func searchPathOf(row [][]byte) []string {
-	return sqlroute.ParseSearchPath(string(row[0]), string(row[1]))
+	return bind.ParseSearchPath(string(row[0]), string(row[1]))
 }
 
 // readSearchPath follows a change of the search path within a transaction. It sends no Sync, which would end an

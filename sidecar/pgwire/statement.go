@@ -5,15 +5,16 @@ import (
 	"math"
 	"slices"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
 )
 
 // statement is one SQL statement, of a Query or of a Parse, or one of the engine's own.
 type statement struct {
 	sql     []byte
 	types   []uint32 // of its parameters, as declared
-	scanned sqlroute.Scanned
-	plan    *sqlroute.Statement // nil: the text is empty, or the engine's own
+	scanned syntax.Scanned
+	plan    *plan.Statement // nil: the text is empty, or the engine's own
 
 	named     bool
 	key       statementKey // of a named statement
@@ -40,7 +41,7 @@ func ownStatement(sql string) *statement {
 
 // parameters counts the values that a statement which is no query is bound to.
 func (st *statement) parameters() int {
-	if st.plan != nil && st.plan.Kind == sqlroute.ExplainRoute {
+	if st.plan != nil && st.plan.Kind == plan.ExplainRoute {
 		return max(len(st.types), min(st.plan.Parameters, math.MaxUint16))
 	}
 	return len(st.types)
@@ -57,12 +58,12 @@ func (st *statement) parameterTypes() []uint32 {
 // endsTransaction reports whether a failed transaction accepts the statement.
 func (st *statement) endsTransaction() bool {
 	return st.plan != nil &&
-		(st.plan.Kind == sqlroute.Commit || st.plan.Kind == sqlroute.Rollback || st.plan.Kind == sqlroute.RollbackTo)
+		(st.plan.Kind == plan.Commit || st.plan.Kind == plan.Rollback || st.plan.Kind == plan.RollbackTo)
 }
 
 // isQuery reports whether the statement's messages are passed on to a session. For all others the engine answers
 // Parse, Bind and Describe itself, and acts at Execute.
-func (st *statement) isQuery() bool { return st.plan != nil && st.plan.Kind == sqlroute.Query }
+func (st *statement) isQuery() bool { return st.plan != nil && st.plan.Kind == plan.Query }
 
 // statements are the prepared statements of one client, by the names that it gave them.
 //

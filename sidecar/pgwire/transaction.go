@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/sidecar/topology"
 )
 
@@ -28,14 +29,14 @@ type transaction struct {
 	pinned  bool
 
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
-	schema    *sqlroute.Schema   // by which its first statement was routed
+	schema    *bind.Schema       // by which its first statement was routed
 
 	prelude     []step
 	preludeSize int
 	overflowed  bool     // the prelude lacks steps
 	override    override // by a comment on BEGIN
 
-	effects        sqlroute.Effects  // of all statements so far
+	effects        bind.Effects      // of all statements so far
 	settings       []string          // names that they may have set for the session
 	unrecorded     bool              // they may have changed settings in a way that the prelude lacks
 	carried        []string          // custom settings that such statements have named
@@ -60,7 +61,7 @@ type transaction struct {
 type step struct {
 	statement *statement
 	arguments []byte
-	plan      *sqlroute.Statement // nil: it is the engine's own
+	plan      *plan.Statement // nil: it is the engine's own
 }
 
 var noArguments = appendArguments(nil)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/origin"
 )
@@ -82,11 +82,11 @@ func (w *worker) fenceBranches(beat *heartbeat) (writers []*backend, oneByOne bo
 	for _, be := range tx.others {
 		tx.replay(be)
 	}
-	if !tx.effects.Has(sqlroute.Writes|sqlroute.Alters) && !slices.ContainsFunc(sessions, (*backend).hasReported) {
+	if !tx.effects.Has(bind.Writes|bind.Alters) && !slices.ContainsFunc(sessions, (*backend).hasReported) {
 		return nil, false, nil
 	}
 	for _, be := range sessions {
-		byID := be.effects.Has(sqlroute.Opaque|sqlroute.Alters) || be.hasReported()
+		byID := be.effects.Has(bind.Opaque|bind.Alters) || be.hasReported()
 		be.rows = nil
 		sendQuery(be, origin.FenceBranchSQL(w.e.cfg.QueryWait, byID), collect)
 		w.sendRecheck(be) // the guard knows nothing of a row that was only read or locked
@@ -109,7 +109,7 @@ func (w *worker) fenceBranches(beat *heartbeat) (writers []*backend, oneByOne bo
 		be := sessions[i]
 		beat.exclude(be)
 		writers = append(writers, be)
-		sendQuery(be, origin.AfterFenceSQL(w.e.deps.Rows.PrepareSQL(be.shard, tx.effects.Has(sqlroute.Alters))), collect)
+		sendQuery(be, origin.AfterFenceSQL(w.e.deps.Rows.PrepareSQL(be.shard, tx.effects.Has(bind.Alters))), collect)
 	}
 	err = w.settleBranches(writers)
 	for _, be := range writers {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard/origin"
 )
 
@@ -16,19 +16,19 @@ type branchFacts struct {
 	origin.BranchState
 	shard   string
 	home    bool
-	effects sqlroute.Effects
+	effects bind.Effects
 }
 
 // onlyDefines reports whether the client has sent the shard DDL, and no other statement that may write.
 func (f branchFacts) onlyDefines() bool {
-	return f.effects.Has(sqlroute.Alters) && !f.effects.Has(sqlroute.Writes)
+	return f.effects.Has(bind.Alters) && !f.effects.Has(bind.Writes)
 }
 
 // claimToDecide is highest for the branch that most likely cannot be prepared. PostgreSQL prepares no transaction that
 // has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table, all of which are on the home shard.
 func (f branchFacts) claimToDecide() int {
 	switch {
-	case f.effects.Has(sqlroute.DeclaresCursor) && f.effects.Has(sqlroute.SessionState):
+	case f.effects.Has(bind.DeclaresCursor) && f.effects.Has(bind.SessionState):
 		return 2
 	case f.home:
 		return 1
@@ -49,7 +49,7 @@ func planCommit(branches []branchFacts) (commitPlan, error) {
 		serializable = serializable || f.Serializable
 		if f.Wrote {
 			plan.writers = append(plan.writers, i)
-			defines = defines || f.effects.Has(sqlroute.Alters)
+			defines = defines || f.effects.Has(bind.Alters)
 			isDDL = isDDL && (f.home || f.onlyDefines()) // a migration records itself in a home table
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/shard/origin"
 )
 
@@ -17,8 +17,8 @@ func TestPlanCommit(t *testing.T) {
 		f := branchFacts{home: has("h"), BranchState: origin.BranchState{
 			Wrote: has("w") || has("d"), Serializable: has("s"), HasRoom: !has("0"),
 		}}
-		for letter, effects := range map[string]sqlroute.Effects{
-			"w": sqlroute.Writes, "d": sqlroute.Alters, "c": sqlroute.DeclaresCursor | sqlroute.SessionState,
+		for letter, effects := range map[string]bind.Effects{
+			"w": bind.Writes, "d": bind.Alters, "c": bind.DeclaresCursor | bind.SessionState,
 		} {
 			if has(letter) {
 				f.effects |= effects

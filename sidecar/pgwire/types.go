@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // This file shows clients the home shard's OIDs for the types that are not built in, of which every shard has its own.
@@ -128,7 +128,7 @@ func (be *backend) plainRows(st *statement, formats []int16) bool {
 	if !slices.Contains(formats, binaryFormat) {
 		return true
 	}
-	if !st.named || st.plan.Effects.Has(sqlroute.UsesCursor|sqlroute.Executes) {
+	if !st.named || st.plan.Effects.Has(bind.UsesCursor|bind.Executes) {
 		return false
 	}
 	p := be.prepared.get(st.key)

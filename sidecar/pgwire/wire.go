@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 )
 
 // The types of the messages that clients send.
@@ -137,7 +137,7 @@ func (f *fields) types(dst []uint32) []uint32 {
 type binding struct {
 	portal, statement []byte
 	arguments         []byte // all that follows the two names
-	params            sqlroute.Params
+	params            bind.Params
 	resultFormats     []int16
 }
 

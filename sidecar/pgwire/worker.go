@@ -7,7 +7,8 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/panics"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
 )
 
 // maxPipelined is how many answers a session may owe before the worker waits for them.
@@ -33,10 +34,10 @@ type worker struct {
 	waits       []func()      // must also return before that acknowledgement
 
 	// Memory that is reused from statement to statement.
-	scanner sqlroute.Scanner
+	scanner syntax.Scanner
 	current statement
 	binding binding
-	route   sqlroute.Route
+	route   plan.Route
 	scratch []byte
 	cached  *cachedRead // nil until it is needed
 }
@@ -61,7 +62,7 @@ func (w *worker) assign(c *client) {
 // reset prepares an idle worker for any client.
 func (w *worker) reset() {
 	if cap(w.in.buf) > maxSpareBuffer { // these alias it, and have grown with it
-		w.scanner, w.current, w.binding, w.route = sqlroute.Scanner{}, statement{}, binding{}, sqlroute.Route{}
+		w.scanner, w.current, w.binding, w.route = syntax.Scanner{}, statement{}, binding{}, plan.Route{}
 		w.cached = nil
 	}
 	if r := w.cached; r != nil && max(cap(r.row.Body), cap(r.dataRow)) > maxSpareBuffer {

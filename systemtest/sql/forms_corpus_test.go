@@ -14,7 +14,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// routerSchema has the tables that the tests of package sqlroute imagine.
+// routerSchema has the tables that the tests of package plan imagine.
 const routerSchema = `
 create table users (id bigserial primary key, name text, boss bigint);
 create table orders (id bigserial, tenant bigint, total bigint, primary key (tenant, id));
@@ -38,7 +38,7 @@ func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off", settings: map[string]string{"jit": "off"},
 	})
-	fixture := stringsInSource(t, "internal/sqlscatter/fixture_test.go")
+	fixture := stringsInSource(t, "internal/sql/plan/scatter/fixture_test.go")
 	plannerSchema := fixture[slices.IndexFunc(fixture, func(s string) bool { return strings.Contains(s, "create table") })]
 	plannerSchema, _, _ = strings.Cut(plannerSchema, "create schema ringside")
 	for name, sql := range map[string]string{
@@ -61,10 +61,10 @@ func TestEveryFormOfAStatementHasTheSameVerdict(t *testing.T) {
 		c.First().MustRun(strings.Fields("table " + command + " --wait")...)
 	}
 	t.Run("the router's tests", func(t *testing.T) {
-		trySourceFile(c.handle(t), "router", "internal/sqlroute/route_test.go")
+		trySourceFile(c.handle(t), "router", "internal/sql/plan/route_test.go")
 	})
 	t.Run("the planner's tests", func(t *testing.T) {
-		trySourceFile(c.handle(t), "planner", "internal/sqlscatter/queries_test.go")
+		trySourceFile(c.handle(t), "planner", "internal/sql/plan/scatter/queries_test.go")
 	})
 	t.Run("generated writes", func(t *testing.T) { tryGeneratedWrites(c.handle(t)) })
 }

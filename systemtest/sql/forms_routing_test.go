@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/syntax"
 )
 
 var (
@@ -59,9 +59,9 @@ func withLiterals(sql string, args []any) string {
 
 // splitStatements leaves the rest of a text whole from the statement on that the scanner refuses.
 func splitStatements(sql string) (statements []string) {
-	var scanner sqlroute.Scanner
+	var scanner syntax.Scanner
 	for text := []byte(sql); len(text) > 0; {
-		rest, err := scanner.Next(text, &sqlroute.Scanned{})
+		rest, err := scanner.Next(text, &syntax.Scanned{})
 		if err != nil {
 			rest = nil
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/sqlc-dev/oliphant/ast"
 
 	"ringside/internal/rig"
-	"ringside/internal/sqltree"
+	"ringside/internal/sql/syntax"
 )
 
 // This file makes the other forms in which drivers send a statement. All must get the same verdict.
@@ -52,7 +52,7 @@ func (l literal) argument() argument {
 
 // parametrizable returns the tree of a text, or nil unless that is one statement which can have parameters.
 func parametrizable(sql string) *ast.Node {
-	tree, _ := sqltree.Parse(sql) // nil after an error
+	tree, _ := syntax.Parse(sql) // nil after an error
 	switch tree.GetNode().(type) {
 	case *ast.Node_SelectStmt, *ast.Node_InsertStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt, *ast.Node_MergeStmt,
 		*ast.Node_ExplainStmt, *ast.Node_DeclareCursorStmt, *ast.Node_CreateTableAsStmt, *ast.Node_CallStmt:
@@ -64,7 +64,7 @@ func parametrizable(sql string) *ast.Node {
 // valueLiterals leaves out the modifiers of types and the positions of columns.
 func valueLiterals(sql string, tree *ast.Node) (found []literal) {
 	var positions []*ast.Node
-	sqltree.Walk(tree, func(m sqltree.Message) bool {
+	syntax.Walk(tree, func(m syntax.Message) bool {
 		switch n := m.(type) {
 		case *ast.TypeName:
 			return false
@@ -137,7 +137,7 @@ func (s sample) withParameters(server *client) sample {
 // withoutIDs has each INSERT of VALUES leave its column id to the default. Without a list that is the first column.
 func withoutIDs(sql string, tree *ast.Node) string {
 	var ids []literal
-	sqltree.Walk(tree, func(m sqltree.Message) bool {
+	syntax.Walk(tree, func(m syntax.Message) bool {
 		insert, _ := m.(*ast.InsertStmt)
 		for _, row := range insert.GetSelectStmt().GetSelectStmt().GetValuesLists() {
 			for i, value := range row.GetList().GetItems() {

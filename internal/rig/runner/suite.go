@@ -24,8 +24,9 @@ func unraced(dir string) bool {
 	}
 	return slices.Contains([]string{
 		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
-		"internal/childproc", "internal/localcluster", "internal/uninstall", "internal/schemacopy", "internal/sqlroute",
-		"internal/sqlscatter", "internal/sqlcopy", "internal/sqlinsert", "internal/sqltree",
+		"internal/childproc", "internal/localcluster", "internal/uninstall", "internal/schemacopy", "internal/sql/syntax",
+		"internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying",
+		"internal/sql/plan/insert",
 		"internal/rig/runner",
 	}, dir)
 }

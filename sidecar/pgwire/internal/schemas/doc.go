@@ -1,4 +1,4 @@
-// Package schemas keeps the sqlroute.Schema by which the SQL endpoint routes: the home shard's system catalogs, joined
+// Package schemas keeps the bind.Schema by which the SQL endpoint routes: the home shard's system catalogs, joined
 // with the topology's records of tables.
 //
 // # Invariants
@@ -11,5 +11,5 @@
 //     attached by SQL, or renamed.
 //   - A cluster with one shard and no sharded table costs no query.
 //
-// It may import internal/sqlroute and sidecar/topology.
+// It may import internal/sql/bind and sidecar/topology.
 package schemas

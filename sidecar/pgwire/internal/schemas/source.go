@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
@@ -37,7 +37,7 @@ type Source struct {
 	panics     *panics.Reporter
 	log        *slog.Logger
 
-	unsharded *sqlroute.Schema
+	unsharded *bind.Schema
 	loaded    atomic.Pointer[loaded]
 
 	outdated atomic.Uint64 // the loads that had begun at the last Expire
@@ -51,9 +51,9 @@ type Source struct {
 
 // loaded is a schema with what it was built from.
 type loaded struct {
-	schema   *sqlroute.Schema
+	schema   *bind.Schema
 	stamp    string
-	catalog  sqlroute.Catalog
+	catalog  bind.Catalog
 	topology atomic.Pointer[topology.Topology] // the last one found to have its records
 }
 
@@ -64,14 +64,14 @@ func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, 
 		shards:     shards,
 		panics:     reporter,
 		log:        log,
-		unsharded:  sqlroute.NewSchema(sqlroute.Catalog{}, nil),
+		unsharded:  bind.NewSchema(bind.Catalog{}, nil),
 		turn:       make(chan struct{}, 1),
 	}
 }
 
 // Current returns the schema for a topology, or nil if none is loaded for its tables or since Expire: then call
 // Reload, and ask again with the topology that is current by then. It neither blocks nor allocates.
-func (s *Source) Current(t *topology.Topology) *sqlroute.Schema {
+func (s *Source) Current(t *topology.Topology) *bind.Schema {
 	fresh := s.verified.Load() > s.outdated.Load() // first, since a load stores its schema before its number
 	if l := s.loaded.Load(); fresh && l != nil && l.fits(t) {
 		return l.schema
@@ -104,8 +104,8 @@ func (s *Source) Renew(ctx context.Context) {
 }
 
 // Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL.
-func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*sqlroute.Schema, error) {
-	var own, committed sqlroute.Catalog
+func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*bind.Schema, error) {
+	var own, committed bind.Catalog
 	if err := json.Unmarshal(encoded, &own); err != nil {
 		return nil, fmt.Errorf("reading the transaction's system catalogs: %w", err)
 	}
@@ -113,7 +113,7 @@ func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*sqlroute.Sc
 		committed = l.catalog
 	}
 	own.KeepConditions(committed)
-	return sqlroute.NewSchema(own, shardedTables(t, committed), referenceTables(t)...), nil
+	return bind.NewSchema(own, shardedTables(t, committed), referenceTables(t)...), nil
 }
 
 func (l *loaded) fits(t *topology.Topology) bool {
@@ -139,8 +139,8 @@ func isPlaced(t topology.Table) bool { return isSharded(t) || t.MayHaveCopies() 
 
 func isSharded(t topology.Table) bool { return t.Kind == topology.ShardedTable }
 
-func shardedTable(t topology.Table) sqlroute.ShardedTable {
-	return sqlroute.ShardedTable{Name: t.Name, Column: t.Column, Switching: t.Step == topology.TableSwitching}
+func shardedTable(t topology.Table) bind.ShardedTable {
+	return bind.ShardedTable{Name: t.Name, Column: t.Column, Switching: t.Step == topology.TableSwitching}
 }
 
 // Reload returns once a load that began after the call has ended. Concurrent calls share one. If the catalogs have not
@@ -184,7 +184,7 @@ func (s *Source) load(ctx context.Context) error {
 	if last != nil && last.stamp == stamp && last.fits(t) {
 		return nil
 	}
-	schema := sqlroute.NewSchema(catalog, shardedTables(t, catalog), referenceTables(t)...)
+	schema := bind.NewSchema(catalog, shardedTables(t, catalog), referenceTables(t)...)
 	next := &loaded{schema: schema, stamp: stamp, catalog: catalog}
 	next.topology.Store(t)
 	s.loaded.Store(next)
@@ -192,7 +192,7 @@ func (s *Source) load(ctx context.Context) error {
 }
 
 // read returns the catalog of a shard, which is that of last if it has not changed.
-func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c sqlroute.Catalog, err error) {
+func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c bind.Catalog, err error) {
 	if last != nil {
 		if stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || stamp == last.stamp {
 			return stamp, last.catalog, err
@@ -202,7 +202,7 @@ func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp st
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}
-	var earlier sqlroute.Catalog
+	var earlier bind.Catalog
 	if last != nil {
 		earlier = last.catalog
 	}
@@ -214,8 +214,8 @@ func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp st
 
 // shardedTables lists the tables that are recorded as sharded, and those that have the guard and no record. The guard
 // names the column, since it follows a renaming.
-func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedTable {
-	var tables []sqlroute.ShardedTable
+func shardedTables(t *topology.Topology, c bind.Catalog) []bind.ShardedTable {
+	var tables []bind.ShardedTable
 	guardedBy := map[string]string{}
 	for _, r := range c.Relations {
 		if r.GuardedBy == "" {
@@ -223,7 +223,7 @@ func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedT
 		}
 		name := r.Schema + "." + r.Name
 		if guardedBy[name] = r.GuardedBy; t.Table(name) == nil {
-			tables = append(tables, sqlroute.ShardedTable{Name: name, Column: r.GuardedBy})
+			tables = append(tables, bind.ShardedTable{Name: name, Column: r.GuardedBy})
 		}
 	}
 	for _, record := range t.Tables() {
@@ -235,10 +235,10 @@ func shardedTables(t *topology.Topology, c sqlroute.Catalog) []sqlroute.ShardedT
 	return tables
 }
 
-func referenceTables(t *topology.Topology) (tables []sqlroute.ReferenceTable) {
+func referenceTables(t *topology.Topology) (tables []bind.ReferenceTable) {
 	for _, record := range t.Tables() {
 		if record.MayHaveCopies() {
-			tables = append(tables, sqlroute.ReferenceTable{Name: record.Name, Complete: record.Kind == topology.ReferenceTable})
+			tables = append(tables, bind.ReferenceTable{Name: record.Name, Complete: record.Kind == topology.ReferenceTable})
 		}
 	}
 	return tables

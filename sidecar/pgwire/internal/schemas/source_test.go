@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
-	"ringside/internal/sqlroute"
+	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
 )
 
@@ -67,7 +67,7 @@ func newSource(t *testing.T, top *topology.Topology, shards Shards) *Source {
 	return New(holder, shards, panics.NewReporter(nil, log), log)
 }
 
-func reload(t *testing.T, s *Source) *sqlroute.Schema {
+func reload(t *testing.T, s *Source) *bind.Schema {
 	t.Helper()
 	if err := s.Reload(t.Context()); err != nil {
 		t.Error(err)
@@ -157,13 +157,13 @@ func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 
 func TestWhichTablesAreSharded(t *testing.T) {
 	preparing := topology.Table{Name: "public.films", Kind: topology.HomeTable, Step: topology.TablePreparing}
-	got := shardedTables(oneShard(t, users, preparing), sqlroute.Catalog{Relations: []sqlroute.CatalogRelation{
+	got := shardedTables(oneShard(t, users, preparing), bind.Catalog{Relations: []bind.CatalogRelation{
 		{Schema: "public", Name: "attached", GuardedBy: "a"},
 		{Schema: "public", Name: "films", GuardedBy: "id"},
 		{Schema: "public", Name: "notes"},
 		{Schema: "public", Name: "users", GuardedBy: "renamed"},
 	}})
-	want := []sqlroute.ShardedTable{{Name: "public.attached", Column: "a"}, {Name: "public.users", Column: "renamed"}}
+	want := []bind.ShardedTable{{Name: "public.attached", Column: "a"}, {Name: "public.users", Column: "renamed"}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -1,0 +1,124 @@
+package bind
+
+// Catalog is what the system catalogs of the home shard say, without temporary objects.
+type Catalog struct {
+	Relations []CatalogRelation `json:"relations"`
+	Functions []CatalogFunction `json:"functions"`
+}
+
+// CatalogRelation is a row of pg_class.
+type CatalogRelation struct {
+	OID    uint32 `json:"oid"`
+	Schema string `json:"schema"`
+	Name   string `json:"name"`
+	Kind   string `json:"kind"` // relkind
+	// Parents are the table that it is a partition of, or those that it inherits from.
+	Parents  []uint32        `json:"parents"`
+	Columns  []CatalogColumn `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
+	Uses     Uses            `json:"uses"`     // by its policies and rules, which include the definition of a view
+	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
+	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
+	GuardedBy string `json:"guarded_by"`
+	// PrimaryKey has the columns of its primary key, unless that is deferrable.
+	PrimaryKey []string `json:"primary_key"`
+	// RowSecurity says that row-level security is enabled.
+	RowSecurity bool `json:"row_security"`
+	// Policies are listed only while it is.
+	Policies []CatalogPolicy `json:"policies"`
+	// RunsAs is the owner of a view, unless that has the option security_invoker.
+	RunsAs string `json:"runs_as"`
+	// SecurityBarrier is the option of a view.
+	SecurityBarrier bool `json:"security_barrier"`
+
+	Table uint32 `json:"table"` // of an index
+	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
+	Unique bool `json:"unique"`
+	// Distinguishes are the columns in which rows may differ to be no conflict for a unique index.
+	Distinguishes []string `json:"distinguishes"`
+}
+
+// CatalogColumn is a column that is not dropped. For a domain it has the type at the bottom.
+type CatalogColumn struct {
+	Name     string `json:"name"`
+	Type     uint32 `json:"type"`
+	Modifier int32  `json:"modifier"` // atttypmod
+	// Loose says that its collation is nondeterministic, so that different texts may be equal.
+	Loose   bool `json:"loose"`
+	NotNull bool `json:"not_null"`
+
+	// Default says that it or its domain has a default expression. An identity or a generated column has none.
+	Default bool `json:"default"`
+	// Sequence is that of an identity column, or the one whose nextval is the whole default. Otherwise it is 0.
+	Sequence uint32 `json:"sequence"`
+	// UsesSequence says that it is an identity column, or that its default calls nextval anywhere.
+	UsesSequence bool   `json:"uses_sequence"`
+	Identity     string `json:"identity"` // attidentity: a (always), d (by default) or empty
+	Generated    bool   `json:"generated"`
+}
+
+// CatalogFunction is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an
+// aggregate if any of them is, returns a set if any does, and is as volatile as the most volatile.
+type CatalogFunction struct {
+	OID       uint32 `json:"oid"`
+	Schema    string `json:"schema"`
+	Name      string `json:"name"`
+	Source    string `json:"source"` // empty for compiled code
+	Uses      Uses   `json:"uses"`
+	Immutable bool   `json:"immutable"`
+
+	Kind       string `json:"kind"`       // prokind: f, p, a (aggregate) or w (window function)
+	Volatility string `json:"volatility"` // provolatile: i, s or v
+	ReturnsSet bool   `json:"returns_set"`
+	// Extreme says that a user's aggregate declares, by a sort operator, that it gives the least or greatest input.
+	Extreme bool `json:"extreme"`
+
+	RunsAs string `json:"runs_as"` // its owner, if it is SECURITY DEFINER
+	Local  bool   `json:"local"`   // its comment vouches that it reads no rows of other shards
+
+	Operators []string `json:"operators"` // the names of those that call it
+}
+
+// CatalogPolicy is a row of pg_policy.
+type CatalogPolicy struct {
+	Name       string `json:"name"`
+	Version    string `json:"version"`     // of the row
+	WritesOnly bool   `json:"writes_only"` // it is for INSERT, UPDATE or DELETE
+	Local      bool   `json:"local"`       // as of a function
+	// Uses has the relations in its subqueries, and its functions with those of operators and casts.
+	Uses Uses `json:"uses"`
+	// Conditions are USING and WITH CHECK, if they name relations. They cannot be read while one of these is locked.
+	Conditions []string `json:"conditions"`
+}
+
+// KeepConditions takes the conditions of policies that could not be read from an earlier catalog, if they are
+// unchanged. It reports whether c was complete.
+func (c Catalog) KeepConditions(earlier Catalog) (complete bool) {
+	known := map[string][]string{}
+	for _, r := range earlier.Relations {
+		for _, p := range r.Policies {
+			known[p.Version] = p.Conditions
+		}
+	}
+	complete = true
+	for _, r := range c.Relations {
+		for i, p := range r.Policies {
+			if len(p.Uses.Relations) > 0 && len(p.Conditions) == 0 {
+				r.Policies[i].Conditions, complete = known[p.Version], false
+			}
+		}
+	}
+	return complete
+}
+
+// Uses are the objects that pg_depend records as used by another.
+type Uses struct {
+	Relations []uint32 `json:"relations"`
+	Functions []uint32 `json:"functions"`
+}
+
+// ShardedTable is a table whose rows are placed by one column.
+type ShardedTable struct {
+	Name      string // schema.table, unquoted
+	Column    string
+	Switching bool // its rows change hands: writes must wait
+}

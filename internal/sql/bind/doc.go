@@ -1,0 +1,12 @@
+// Package bind tells what the names and the values in a statement stand for. It is pure: no socket, no clock, no file.
+//
+//	Schema     is built from a Catalog and the records of tables. Lookup and Function resolve names on a search path.
+//	Outliner   reduces a parse tree to its tables, its equalities, and how columns pass from level to level
+//	Prove      resolves the columns of an Outline, and proves which operands are shard keys; proof.go has the argument
+//	KeyReader  reads those operands, literals or parameters, as the text of the stored values
+//
+// The proof is here, and not in package plan, because a Schema needs it to tell which policies are local. Package plan
+// states the invariants that both keep.
+//
+// It may import ring and internal/sql/syntax.
+package bind

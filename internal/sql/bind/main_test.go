@@ -1,0 +1,9 @@
+package bind
+
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }

@@ -1,0 +1,126 @@
+package bind
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// reads names something of each sort that code may read, and that not every shard has.
+type reads struct {
+	home    string // a home table
+	sharded string // rows that may be on any shard, as a message names them
+}
+
+// readSearch follows views and functions to the tables that a policy reads. It errs towards finding too much.
+type readSearch struct {
+	*schemaBuilder
+	named     map[string][]*object // by the first word of their names
+	operators []*object            // the functions that operators call
+	visited   map[*object]bool
+	found     reads
+}
+
+func newReadSearch(b *schemaBuilder) *readSearch {
+	s := &readSearch{schemaBuilder: b, named: map[string][]*object{}}
+	for _, o := range b.objects {
+		if o.relation == nil && len(o.function.overloads[0].Operators) > 0 {
+			s.operators = append(s.operators, o)
+		}
+		for word := range wordsOf(o.name.Name) {
+			s.named[word] = append(s.named[word], o)
+			break
+		}
+	}
+	return s
+}
+
+func (s *readSearch) ofPolicy(table *object, p CatalogPolicy) reads {
+	if p.Local {
+		return reads{}
+	}
+	s.visited, s.found = map[*object]bool{}, reads{}
+	if s.schema.confinedToOwnKey(table.relation, p.Conditions) {
+		p.Uses.Relations = slices.DeleteFunc(slices.Clone(p.Uses.Relations), func(oid uint32) bool {
+			return s.relations[oid] != nil && s.relations[oid].relation.kind == shardedRelation
+		})
+	}
+	s.visitAll(p.Uses)
+	return s.found
+}
+
+func (s *readSearch) visitAll(uses Uses) {
+	for _, oid := range uses.Relations {
+		s.visit(s.relations[oid])
+	}
+	for _, oid := range uses.Functions {
+		s.visit(s.functions[oid])
+	}
+}
+
+func (s *readSearch) visit(o *object) {
+	if o == nil || s.visited[o] || o.name.Schema == "ringside" {
+		return
+	}
+	s.visited[o] = true
+	switch r := o.relation; {
+	case r == nil:
+		s.visitFunction(o)
+	case r.kind == catalogRelation, r.kind == indexRelation, r.kind == referenceRelation:
+	case o.row.Kind == "v":
+		s.visitAll(o.row.Uses)
+	case r.kind == shardedRelation, r.kind == dependentRelation:
+		s.found.sharded = cmp.Or(s.found.sharded, "rows of "+r.table.Name+" that have another shard key")
+	default:
+		s.found.home = cmp.Or(s.found.home, o.name.String())
+	}
+}
+
+var (
+	// dynamicSQL finds the ways in which procedural languages run a text.
+	dynamicSQL = regexp.MustCompile(`\b(execute|spi_\w+|plpy)\b`)
+	// relationKeywords finds the words without which SQL names no relation.
+	relationKeywords = regexp.MustCompile(`\b(from|table|insert|update|merge)\b`)
+	// sourceTokens finds words and punctuation. It passes over the quotes of names.
+	sourceTokens = regexp.MustCompile(`(?:\w|[^\x00-\x7f])+|[^\s"]`)
+	// beforeRelation are the tokens that the name of a relation can follow.
+	beforeRelation = []string{"from", "join", "table", "update", "into", "using", "only", ",", "("}
+)
+
+func (s *readSearch) visitFunction(o *object) {
+	f := o.function.overloads[0]
+	if f.Local {
+		return
+	}
+	source := strings.ToLower(f.Source)
+	if dynamicSQL.MatchString(source) || BuiltinOf(o.name).Queries {
+		s.found.sharded = cmp.Or(s.found.sharded, "any table, by the dynamic SQL of "+o.name.String())
+	}
+	s.visitAll(f.Uses)
+	inSource := func(name string) bool { return strings.Contains(source, name) }
+	for _, called := range s.operators {
+		if slices.ContainsFunc(called.function.overloads[0].Operators, inSource) {
+			s.visit(called)
+		}
+	}
+	// A comment can stand between a keyword and a name, and what looks like a comment can begin inside a string.
+	s.visitNames(source)
+	s.visitNames(comments.ReplaceAllString(source, " "))
+}
+
+// visitNames visits what the source of a function may name. A word counts as a relation only where one can stand, or
+// current_setting('app.tenant') would read the table tenant.
+func (s *readSearch) visitNames(source string) {
+	namesRelations := relationKeywords.MatchString(source)
+	var beforeLast, last string
+	for _, token := range sourceTokens.FindAllString(source, -1) {
+		for _, o := range s.named[token] {
+			qualified := last == "." && slices.Contains(slices.Collect(wordsOf(o.name.Schema)), beforeLast)
+			if o.relation == nil || namesRelations && (qualified || slices.Contains(beforeRelation, last)) {
+				s.visit(o)
+			}
+		}
+		beforeLast, last = last, token
+	}
+}

@@ -1,0 +1,259 @@
+package plan
+
+import (
+	"strings"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// Analyze parses a statement. It is slow, may run on any goroutine, and never fails: a text that does not parse is a
+// Query that may do anything.
+func Analyze(text *syntax.Scanned) *Statement {
+	tree, err := text.Tree()
+	if err != nil {
+		s := &Statement{Effects: bind.Writes | bind.Opaque | bind.CopyIn | bind.Alters, home: "the statement does not parse"}
+		s.Unparsed, s.unconfined = true, unparsable(err)
+		s.search(string(text.Text))
+		return s
+	}
+	a := analyzer{Statement: &Statement{Cacheable: true, unconfined: bind.NoKey}, text: text}
+	a.statement(tree)
+	return a.Statement
+}
+
+// analyzer fills a Statement from a parse tree.
+type analyzer struct {
+	*Statement
+	text *syntax.Scanned
+}
+
+const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
+
+func (a *analyzer) statement(tree *ast.Node) {
+	switch n := tree.Node.(type) {
+	case *ast.Node_SelectStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt:
+		a.method, a.Point = Scatter, syntax.PointOf(tree.GetSelectStmt(), a.text)
+		a.query(tree)
+	case *ast.Node_InsertStmt:
+		a.method = Insert
+		a.query(tree)
+	case *ast.Node_MergeStmt:
+		a.query(tree)
+	case *ast.Node_TransactionStmt:
+		a.transaction(n.TransactionStmt)
+	case *ast.Node_VariableSetStmt:
+		a.set(n.VariableSetStmt)
+	case *ast.Node_ConstraintsSetStmt:
+		a.Kind, a.Tag, a.Effects = Set, "SET CONSTRAINTS", bind.LocalSettings
+	case *ast.Node_VariableShowStmt:
+	case *ast.Node_DiscardStmt:
+		a.discard(n.DiscardStmt.Target)
+	case *ast.Node_DeallocateStmt:
+		a.Kind, a.Tag, a.Name = Deallocate, "DEALLOCATE", n.DeallocateStmt.Name
+		if n.DeallocateStmt.Isall {
+			a.Kind, a.Tag = DeallocateAll, "DEALLOCATE ALL"
+		}
+	case *ast.Node_ExplainStmt:
+		a.explain(n.ExplainStmt)
+	case *ast.Node_CopyStmt:
+		a.copy(n.CopyStmt)
+	case *ast.Node_DeclareCursorStmt:
+		a.method = Cursor
+		a.query(n.DeclareCursorStmt.Query)
+		a.Name = n.DeclareCursorStmt.Portalname
+		a.Effects |= bind.DeclaresCursor
+		if n.DeclareCursorStmt.Options&cursorWithHold != 0 {
+			a.Effects |= bind.SessionState
+		}
+	case *ast.Node_FetchStmt:
+		a.Name, a.Effects = n.FetchStmt.Portalname, bind.UsesCursor
+	case *ast.Node_ClosePortalStmt:
+		a.Name, a.Effects = n.ClosePortalStmt.Portalname, bind.SessionState
+		if a.Name != "" {
+			a.Effects |= bind.UsesCursor
+		}
+	case *ast.Node_PrepareStmt:
+		a.query(n.PrepareStmt.Query)
+		a.outline, a.unconfined, a.home = nil, prepared, "PREPARE is kept in a session"
+		a.Name, a.Effects = n.PrepareStmt.Name, a.Effects&bind.Unlocks|bind.Prepares|bind.SessionState
+		a.names.Written = nil
+		a.Parameters = 0 // they are those of EXECUTE
+	case *ast.Node_ExecuteStmt:
+		a.collect(tree, nil)
+	case *ast.Node_CallStmt:
+		a.collect(tree, nil)
+		a.Effects |= bind.Writes | bind.Opaque
+	case *ast.Node_DoStmt:
+		a.Effects, a.unconfined, a.home = bind.Writes|bind.Opaque|bind.Alters, inBlock, "DO may use home tables"
+		a.search(syntax.Option(n.DoStmt.Args, "as").GetArg().GetString_().GetSval())
+	case *ast.Node_CreateTableAsStmt:
+		a.query(n.CreateTableAsStmt.Query)
+		a.into(n.CreateTableAsStmt.Into)
+	case *ast.Node_RefreshMatViewStmt:
+		a.collect(tree, nil)
+		a.Effects, a.refreshes, a.home = bind.Writes, true, bind.HomeMaterializedViews
+	case *ast.Node_LockStmt:
+		a.collect(tree, nil)
+		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
+	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
+		a.Effects, a.home = bind.SessionState, bind.HomeNotifications
+	case *ast.Node_NotifyStmt:
+		a.home = bind.HomeNotifications
+	case *ast.Node_LoadStmt:
+		a.Effects, a.home = bind.Writes|bind.Opaque, "LOAD acts on a session"
+	default:
+		a.definition(tree)
+	}
+}
+
+// query analyzes SELECT, INSERT, UPDATE, DELETE or MERGE, or the EXECUTE that stands in the place of one.
+func (a *analyzer) query(tree *ast.Node) {
+	o := bind.NewOutliner(a.text)
+	a.outline = o.Outline(tree)
+	a.collect(tree, o)
+}
+
+// into notes that the statement stores its result in a new relation.
+func (a *analyzer) into(into *ast.IntoClause) {
+	a.Effects, a.method = a.Effects|bind.Writes, NoMethod
+	a.outline, a.unconfined, a.home = nil, storedResult, "it creates a relation on the home shard"
+	if isTemporary(into.Rel) {
+		a.Effects |= bind.SessionState
+		a.temporary = into.Rel.Relname
+	}
+}
+
+func (a *analyzer) transaction(t *ast.TransactionStmt) {
+	a.Name = t.SavepointName
+	if t.Chain {
+		a.Effects = bind.Chain
+	}
+	switch t.Kind {
+	case ast.TransactionStmtKind_TRANS_STMT_BEGIN:
+		a.Kind, a.Tag = Begin, "BEGIN"
+	case ast.TransactionStmtKind_TRANS_STMT_START:
+		a.Kind, a.Tag = Begin, "START TRANSACTION"
+	case ast.TransactionStmtKind_TRANS_STMT_COMMIT:
+		a.Kind, a.Tag = Commit, "COMMIT"
+	case ast.TransactionStmtKind_TRANS_STMT_ROLLBACK:
+		a.Kind, a.Tag = Rollback, "ROLLBACK"
+	case ast.TransactionStmtKind_TRANS_STMT_SAVEPOINT:
+		a.Kind, a.Tag = Savepoint, "SAVEPOINT"
+	case ast.TransactionStmtKind_TRANS_STMT_RELEASE:
+		a.Kind, a.Tag = Release, "RELEASE"
+	case ast.TransactionStmtKind_TRANS_STMT_ROLLBACK_TO:
+		a.Kind, a.Tag = RollbackTo, "ROLLBACK"
+	default:
+		a.Kind, a.Refusal = Refused, errTwoPhase
+	}
+}
+
+func (a *analyzer) set(set *ast.VariableSetStmt) {
+	if a.refuseReserved(set) {
+		return
+	}
+	a.Kind, a.Tag, a.Effects = Set, "SET", bind.ChangesSettings
+	if set.IsLocal {
+		a.Effects = bind.LocalSettings
+	}
+	a.Resets = set.Kind == ast.VariableSetKind_VAR_RESET_ALL || set.Kind == ast.VariableSetKind_VAR_RESET ||
+		set.Kind == ast.VariableSetKind_VAR_SET_DEFAULT
+	switch set.Kind {
+	case ast.VariableSetKind_VAR_RESET_ALL:
+		a.Tag, a.settings = "RESET", []string{AnySetting}
+	case ast.VariableSetKind_VAR_RESET:
+		a.Tag, a.settings = "RESET", []string{syntax.LowerASCII(set.Name)}
+	case ast.VariableSetKind_VAR_SET_MULTI:
+		prefix := "default_"
+		if set.Name != "SESSION CHARACTERISTICS" {
+			prefix, a.Effects = "", bind.LocalSettings
+		}
+		for _, arg := range set.Args {
+			if mode := arg.GetDefElem(); mode != nil {
+				a.settings = append(a.settings, prefix+mode.Defname)
+			}
+		}
+	default:
+		a.settings = []string{syntax.LowerASCII(set.Name)}
+	}
+}
+
+// refuseReserved refuses the statement, and returns true, if set names one of ringside's own settings.
+func (a *analyzer) refuseReserved(set *ast.VariableSetStmt) bool {
+	refusal := bind.ReservedSetting(syntax.LowerASCII(set.Name))
+	if refusal != nil {
+		a.Kind, a.Refusal = Refused, refusal
+	}
+	return refusal != nil
+}
+
+func (a *analyzer) discard(what ast.DiscardMode) {
+	switch what {
+	case ast.DiscardMode_DISCARD_ALL:
+		a.Kind, a.Tag, a.Effects = DiscardAll, "DISCARD ALL", bind.NoTransaction
+	case ast.DiscardMode_DISCARD_TEMP:
+		a.Effects, a.home = bind.SessionState, bind.HomeTemporaryObjects
+	case ast.DiscardMode_DISCARD_SEQUENCES:
+		a.home = bind.HomeSequences
+	}
+}
+
+func (a *analyzer) explain(e *ast.ExplainStmt) {
+	a.statement(e.Query)
+	a.Effects &^= bind.DeclaresCursor
+	switch {
+	case syntax.Option(e.Options, "route") != nil:
+		a.Kind, a.Effects = ExplainRoute, 0
+		return
+	case syntax.Option(e.Options, "analyze") == nil:
+		// The server only plans the statement. EXECUTE still computes its arguments.
+		if !a.Effects.Has(bind.Executes) {
+			a.Effects &= bind.UsesCursor
+		}
+		a.names.Written = nil
+	}
+	a.method, a.explains, a.Point = NoMethod, true, nil
+}
+
+func (a *analyzer) copy(c *ast.CopyStmt) {
+	if c.Query != nil {
+		a.query(c.Query)
+	} else {
+		a.collect(c, nil)
+		a.unconfined = copiedOut
+	}
+	if c.IsFrom {
+		a.write(c.Relation)
+		a.unconfined = copiedIn
+	}
+	if c.Filename != "" || c.IsProgram {
+		a.home = "it uses a file or a program of the server"
+		return
+	}
+	if a.method = Copy; c.IsFrom {
+		a.Effects |= bind.CopyIn
+	}
+}
+
+// search keeps code that is not parsed, and infers from its words what it may do to the session.
+func (s *Statement) search(code string) {
+	s.names.Body = code
+	isSeparator := func(r rune) bool { return r != '_' && (r < 'a' || r > 'z') }
+	for word := range strings.FieldsFuncSeq(syntax.LowerASCII(code), isSeparator) {
+		switch word {
+		case "set", "reset", "set_config":
+			s.Effects |= bind.ChangesSettings | bind.LocalSettings
+			s.settings = []string{AnySetting}
+		case "listen", "unlisten", "temp", "temporary", "pg_temp", "prepare", "hold":
+			s.Effects |= bind.SessionState
+		default:
+			if strings.Contains(word, "_advisory_") {
+				s.Effects |= bind.BuiltinOf(bind.Name{Name: word}).Effects & (bind.SessionState | bind.Unlocks)
+			}
+		}
+	}
+	s.settings = bind.AppendCustomSettings(s.settings, code)
+}

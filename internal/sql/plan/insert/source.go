@@ -1,0 +1,157 @@
+package insert
+
+import (
+	"slices"
+	"strconv"
+)
+
+// OIDs of built-in types.
+const (
+	oidName    = 19
+	oidInt8    = 20
+	oidInt2    = 21
+	oidInt4    = 23
+	oidText    = 25
+	oidUnknown = 705
+	oidBpchar  = 1042
+	oidVarchar = 1043
+	oidNumeric = 1700
+	oidRecord  = 2249
+	oidRecords = 2287
+	oidUUID    = 2950
+	// firstUserOID is the lowest OID of a type that is not built in. Those differ from shard to shard.
+	firstUserOID = 16384
+)
+
+// fact is what only a server can write of a column, since it depends on the session's search path.
+type fact struct {
+	typeName   string // without modifiers, since an explicit cast would cut a value that is too long
+	defaultSQL []byte
+}
+
+const factsSQL = `select a.attname, pg_catalog.format_type(a.atttypid, -1),
+coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.pg_get_expr(t.typdefaultbin, 0))
+from pg_catalog.pg_attribute a join pg_catalog.pg_type t on t.oid = a.atttypid
+left join pg_catalog.pg_attrdef d on d.adrelid = a.attrelid and d.adnum = a.attnum
+where a.attrelid = $1::pg_catalog.text::pg_catalog.regclass and a.attnum > 0`
+
+// typesSQL names types, and says whether the session writes every value in a form that reads back the same.
+const typesSQL = `select pg_catalog.format_type(t, -1), pg_catalog.current_setting('DateStyle') like 'ISO%'
+and pg_catalog.current_setting('extra_float_digits')::pg_catalog.int4 > 0
+from pg_catalog.unnest($1::pg_catalog.oid[]) t`
+
+func (s *insert) factOf(c *column) (fact, error) {
+	if s.facts == nil {
+		name := appendName(append(appendName(nil, s.relation.Schema), '.'), s.relation.Name)
+		result, err := s.Evaluate(Query{SQL: []byte(factsSQL), Arguments: []Argument{{Text: name}}})
+		if err != nil {
+			return fact{}, err
+		}
+		s.facts = map[string]fact{}
+		for _, row := range result.Rows {
+			s.facts[string(row[0])] = fact{typeName: string(row[1]), defaultSQL: row[2]}
+		}
+	}
+	return s.facts[c.Name], nil
+}
+
+// takeQuery evaluates the query that gives the rows.
+func (s *insert) takeQuery() error {
+	if slices.ContainsFunc(s.list, func(l listed) bool { return l.part }) {
+		return refuse("Give whole columns.", "INSERT ... SELECT on several shards cannot set a field or an element")
+	}
+	if len(s.with) > 0 && mentions(s.tail, s.Backslashes, "select", "table") {
+		return refuse("Move the WITH clause to the query that gives the rows.",
+			"INSERT ... SELECT on several shards cannot have both WITH and a subquery in ON CONFLICT or RETURNING")
+	}
+	w := s.writer()
+	switch {
+	case len(s.with) == 0:
+		w.client(s.query)
+	case newReader(s.query, s.Backslashes).Is("select"):
+		w.client(s.with).own(" ").client(s.query)
+	default:
+		w.client(s.with).own(" select * from (").client(s.query).own(") source")
+	}
+	result, err := s.Evaluate(w.Query)
+	if err != nil {
+		return err
+	}
+	s.with, s.count = nil, len(result.Rows)
+	if err := s.resolve(len(result.Types)); err != nil {
+		return err
+	}
+	for i, row := range result.Rows {
+		for j, value := range row {
+			s.columns[j].cells[i] = cell{kind: valueCell, text: value}
+		}
+	}
+	return s.chooseCasts(result.Types)
+}
+
+// chooseCasts lets the shards assign values of the query's own types, as a single server would.
+func (s *insert) chooseCasts(types []uint32) error {
+	var oids arrayText
+	for _, oid := range types {
+		oids.add(strconv.AppendUint(nil, uint64(oid), 10))
+	}
+	names, err := s.Evaluate(Query{SQL: []byte(typesSQL), Arguments: []Argument{{Text: oids.text()}}})
+	if err != nil {
+		return err
+	}
+	for i, oid := range types {
+		if string(names.Rows[i][1]) != "t" {
+			return refuse("Set DateStyle to ISO, and extra_float_digits to 1.",
+				"INSERT ... SELECT on several shards passes values as text, which this session would not read back exactly")
+		}
+		// A literal without a type has become text, and takes the type of its column.
+		untyped := oid == oidText || oid == oidUnknown || oid == oidRecord || oid == oidRecords || oid >= firstUserOID
+		if c := &s.columns[i]; !untyped {
+			c.source, c.cast = oid, string(names.Rows[i][0])
+		}
+	}
+	return nil
+}
+
+// castOf returns the type that the texts of a column's values are to be read as; empty: text.
+func (s *insert) castOf(c *column) (string, error) {
+	switch {
+	case c.cast != "":
+		return c.cast, nil
+	case c.Type == oidText, c.Type == oidVarchar, c.Type == oidBpchar, c.Type == oidName:
+		return "", nil
+	}
+	f, err := s.factOf(c)
+	return f.typeName, err
+}
+
+// plainType returns the type in which a value for a column is evaluated.
+func plainType(c *column) string {
+	switch c.Type {
+	case oidInt2, oidInt4, oidInt8:
+		return "pg_catalog.int8"
+	case oidNumeric:
+		return "pg_catalog.numeric"
+	case oidUUID:
+		return "pg_catalog.uuid"
+	}
+	return "pg_catalog.text"
+}
+
+// convert has a server turn the values of a column into values of the column's own type.
+func (s *insert) convert(c *column) error {
+	var values arrayText
+	for _, cell := range c.cells {
+		values.add(cell.text)
+	}
+	w := s.writer().own("select v::", c.cast, "::", plainType(c), " from pg_catalog.unnest(")
+	result, err := s.Evaluate(w.argument(values.text(), "pg_catalog.text[]").own(") v").Query)
+	if err != nil {
+		return err
+	}
+	for i, row := range result.Rows {
+		c.cells[i].text = row[0]
+	}
+	c.source, c.cast = 0, ""
+	return nil
+}

@@ -1,0 +1,9 @@
+package plan
+
+import (
+	"testing"
+
+	"ringside/internal/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m) }

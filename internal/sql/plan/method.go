@@ -1,0 +1,62 @@
+package plan
+
+import (
+	"slices"
+
+	"ringside/internal/sql/bind"
+)
+
+// Method says how a statement can be run if no single shard will do.
+type Method uint8
+
+// The methods of running a statement on several shards.
+const (
+	NoMethod  Method = iota // it is refused
+	Scatter                 // SELECT, UPDATE or DELETE, on each shard that can have rows
+	Insert                  // INSERT into a sharded table, split by the keys of its rows
+	Copy                    // COPY from or to the client
+	Lock                    // LOCK, on each shard
+	Cursor                  // DECLARE, on the home shard over the rows of a scatter
+	Reference               // it writes a reference table, on the home shard and then on the others
+)
+
+// String describes the method, as EXPLAIN (ROUTE) shows it.
+func (m Method) String() string {
+	return [...]string{
+		"refused", "scattered and merged", "split by the keys of its rows", "copied to or from each shard",
+		"locked on each shard", "gathered into a cursor on the home shard", "written on each shard that has the reference table",
+	}[m]
+}
+
+// chooseMethod completes a plan whose target is decided.
+func (p *planner) chooseMethod(s *Statement) {
+	var written []bind.Relation
+	for _, name := range s.names.Written {
+		if r, known := p.schema.Lookup(p.path, name.Schema, name.Name); known {
+			written = append(written, r)
+		}
+	}
+	triggered := slices.IndexFunc(written, func(r bind.Relation) bool {
+		return r.Placement == bind.PlacedSharded && r.TriggerUses != ""
+	})
+	reaching := slices.IndexFunc(written, func(r bind.Relation) bool { return r.TriggerReaches != "" })
+	if slices.ContainsFunc(written, func(r bind.Relation) bool { return r.Copied }) {
+		p.method = Reference
+	}
+	switch {
+	case reaching >= 0:
+		r := written[reaching]
+		table := &bind.Table{ShardedTable: bind.ShardedTable{Name: r.TriggerReaches}}
+		p.target, p.Verdict = AllRows, triggerOnHome.About(table, r.Name)
+	case p.method == Reference && p.sharded:
+		p.target, p.Verdict = AllRows, referenceFromSharded
+	case p.method == Reference:
+	case triggered >= 0:
+		r := written[triggered]
+		p.target, p.Verdict = AllRows, throughTrigger.About(r.Table, r.TriggerUses)
+	case !p.sharded, s.Effects.Has(bind.UsesCursor), s.Effects.Has(bind.SessionState) && s.method != Cursor:
+	case s.method == Insert && (len(written) == 0 || written[0].Placement != bind.PlacedSharded):
+	default:
+		p.method = s.method
+	}
+}

@@ -1,0 +1,222 @@
+package point
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/internal/sql/syntax"
+	"ringside/shard/keyspace"
+)
+
+// FactsSQL tells what Describe needs to know of a session, and of the relation that FactsArgument names in it. It gives
+// one row with one bytea, or no row.
+const FactsSQL = `select pg_catalog.convert_to(pg_catalog.json_build_object(
+	'oid', c.oid::pg_catalog.int8, 'table', pg_catalog.concat(n.nspname, '.', c.relname), 'secured', c.relrowsecurity,
+	'plain', c.relkind = 'p'
+		or c.relkind = 'r' and not exists (select from pg_catalog.pg_inherits where inhparent = c.oid),
+	'ownEquality', exists (select from pg_catalog.pg_operator o where o.oprname = '=' and o.oid >= 16384
+		and o.oprleft < 16384 and o.oprright < 16384 and pg_catalog.pg_operator_is_visible(o.oid)),
+	'uniques', (select pg_catalog.json_agg((x.indkey::pg_catalog.int2[])[0:x.indnkeyatts - 1])
+		from pg_catalog.pg_index x where x.indrelid = c.oid and x.indisunique and x.indisvalid and x.indpred is null),
+	'schemas', pg_catalog.current_schemas(false),
+	'serverEncoding', pg_catalog.current_setting('server_encoding'),
+	'clientEncoding', pg_catalog.current_setting('client_encoding'),
+	'dateStyle', pg_catalog.current_setting('DateStyle'), 'timeZone', pg_catalog.current_setting('TimeZone'),
+	'isolation', pg_catalog.current_setting('default_transaction_isolation'),
+	'messages', pg_catalog.current_setting('client_min_messages'),
+	'columns', (select pg_catalog.json_agg(pg_catalog.json_build_object(
+			'name', a.attname, 'number', a.attnum, 'type', a.atttypid::pg_catalog.int8,
+			'readable', pg_catalog.has_column_privilege(c.oid, a.attnum, 'select'),
+			'loose', (select not l.collisdeterministic from pg_catalog.pg_collation l where l.oid = a.attcollation))
+			order by a.attnum)
+		from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped)
+)::pg_catalog.text, 'UTF8')
+from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+where c.oid = pg_catalog.to_regclass($1::pg_catalog.text)`
+
+// FactsArgument returns the parameter of FactsSQL.
+func FactsArgument(p *syntax.Point) []byte {
+	if p.Schema == "" {
+		return []byte(syntax.Quote(p.Table))
+	}
+	return []byte(syntax.Quote(p.Schema, p.Table))
+}
+
+// facts are the answer to FactsSQL.
+type facts struct {
+	OID                            uint32
+	Table                          string
+	Plain, Secured, OwnEquality    bool
+	Schemas                        []string
+	ServerEncoding, ClientEncoding string
+	DateStyle, TimeZone            string
+	Isolation, Messages            string
+	Columns                        []column
+	Uniques                        [][]int16 // the column numbers of each unique index
+}
+
+type column struct {
+	Name            string
+	Number          int16
+	Type            uint32
+	Readable, Loose bool
+}
+
+// Answers are what a shard has said of a statement, in one transaction of a session with the client's role and
+// settings.
+type Answers struct {
+	Params []uint32 // of the ParameterDescription
+	Fields []byte   // the body of the RowDescription
+	Facts  []byte   // of FactsSQL
+}
+
+// Description says how to answer a statement from a cached row. It is immutable.
+type Description struct {
+	// Refusal says why the statement has to go to the shard; empty: it need not.
+	Refusal string
+
+	params   []uint32
+	keyTypes []uint32 // by Point.Columns
+	columns  []string // all of the table
+	fields   []byte
+	results  []result
+}
+
+// result is one column of the answer.
+type result struct {
+	column   int // index in Description.columns
+	oid      uint32
+	encode   encoder
+	formatAt int    // offset of its format code in Description.fields
+	noText   string // why it can be sent in binary only
+}
+
+// Describe decides on a statement of which ks is a Candidate. table is that of ks, with its schema.
+func Describe(p *syntax.Point, ks *keyspace.Keyspace, table string, a Answers) *Description {
+	var f facts
+	if json.Unmarshal(a.Facts, &f) != nil || f.Table != table {
+		return &Description{Refusal: "the name does not stand for the table " + table}
+	}
+	d := &Description{params: a.Params, fields: a.Fields}
+	for _, c := range f.Columns {
+		d.columns = append(d.columns, c.Name)
+	}
+	if d.Refusal = f.refusal(); d.Refusal == "" {
+		d.Refusal = d.takeKey(p, ks, &f)
+	}
+	if d.Refusal == "" {
+		d.Refusal = d.takeResults(&f)
+	}
+	if d.Refusal == "" && !usesAll(p, len(a.Params)) {
+		d.Refusal = "a parameter is not used"
+	}
+	return d
+}
+
+// refusal returns what keeps every statement on the table in this session from the cache, or "".
+func (f *facts) refusal() string {
+	switch {
+	case !f.Plain:
+		return "the relation is no table, or other tables inherit from it"
+	case f.Secured:
+		return "the table has row security"
+	case f.ServerEncoding != "UTF8" || f.ClientEncoding != "UTF8":
+		return "the encoding is not UTF8"
+	case f.OwnEquality || slices.Index(f.Schemas, "pg_catalog") > 0:
+		return "the search path may hide a built-in operator or type"
+	case f.Isolation == "serializable":
+		return "the isolation level is SERIALIZABLE"
+	case !slices.Contains([]string{"notice", "warning", "error"}, f.Messages):
+		return "client_min_messages asks for the server's log"
+	}
+	return ""
+}
+
+func (d *Description) takeKey(p *syntax.Point, ks *keyspace.Keyspace, f *facts) (refusal string) {
+	d.keyTypes = make([]uint32, len(p.Columns))
+	var key []int16
+	for _, field := range ks.Fields {
+		at := slices.Index(d.columns, field.Name)
+		switch {
+		case at < 0 || familyOf(f.Columns[at].Type) != widest[field.Type] || f.Columns[at].Loose:
+			return fmt.Sprintf("the type or collation of the key column %s is not supported", field.Name)
+		case !f.Columns[at].Readable:
+			return unreadable(field.Name)
+		}
+		d.keyTypes[slices.Index(p.Columns, field.Name)] = f.Columns[at].Type
+		key = append(key, f.Columns[at].Number)
+	}
+	slices.Sort(key)
+	isKey := func(unique []int16) bool { return slices.Equal(slices.Sorted(slices.Values(unique)), key) }
+	if !slices.ContainsFunc(f.Uniques, isKey) {
+		return "the key has no unique index"
+	}
+	for _, name := range p.Order {
+		if !slices.Contains(p.Columns, name) {
+			return "ORDER BY names a column outside the key"
+		}
+	}
+	return ""
+}
+
+func unreadable(column string) string { return "the role may not read the column " + column }
+
+// takeResults reads the RowDescription, in which a domain has the OID of its base type, as it has that type's JSON.
+func (d *Description) takeResults(f *facts) (refusal string) {
+	const countSize, fieldSize = 2, 18 // after the name: table, column, type, size, modifier, format
+	for at := countSize; at < len(d.fields); at += fieldSize {
+		name, field, _ := bytes.Cut(d.fields[at:], []byte{0})
+		if at += len(name) + 1; len(field) < fieldSize {
+			return "the shard's description is malformed"
+		}
+		number := int16(binary.BigEndian.Uint16(field[4:]))
+		r := result{
+			column: slices.IndexFunc(f.Columns, func(c column) bool { return c.Number == number }),
+			oid:    binary.BigEndian.Uint32(field[6:]), formatAt: at + fieldSize - 2,
+		}
+		switch r.encode, r.noText = encoderOf(r.oid), f.noText(r.oid); {
+		case binary.BigEndian.Uint32(field) != f.OID || r.column < 0:
+			return fmt.Sprintf("%s is no ordinary column", name)
+		case !f.Columns[r.column].Readable:
+			return unreadable(d.columns[r.column])
+		case r.encode == nil:
+			return fmt.Sprintf("the type of the column %s is not supported", d.columns[r.column])
+		}
+		d.results = append(d.results, r)
+	}
+	return ""
+}
+
+// noText returns why the session prints a type in another way than the encoders do, or "".
+func (f *facts) noText(oid uint32) string {
+	switch isUTC := slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, f.TimeZone); {
+	case (oid == oidDate || oid == oidTimestamp || oid == oidTimestamptz) && !strings.HasPrefix(f.DateStyle, "ISO"):
+		return "DateStyle is not ISO"
+	case oid == oidTimestamptz && !isUTC:
+		return "TimeZone is not UTC"
+	}
+	return ""
+}
+
+// usesAll reports whether Check reads each of so many parameters. A server would reject a bad value in any.
+func usesAll(p *syntax.Point, params int) bool {
+	values := slices.Clone(p.Values)
+	for _, pair := range p.Constants {
+		values = append(values, pair[:]...)
+	}
+	for _, v := range []*syntax.Value{p.Limit, p.Offset} {
+		if v != nil {
+			values = append(values, *v)
+		}
+	}
+	for n := 1; n <= params; n++ {
+		if !slices.ContainsFunc(values, func(v syntax.Value) bool { return v.Param == n }) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,159 @@
+package scatter
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// OIDs of built-in types.
+const (
+	oidBool        = 16
+	oidInt8        = 20
+	oidInt2        = 21
+	oidInt4        = 23
+	oidText        = 25
+	oidFloat4      = 700
+	oidFloat8      = 701
+	oidMoney       = 790
+	oidVarchar     = 1043
+	oidDate        = 1082
+	oidTimestamp   = 1114
+	oidTimestamptz = 1184
+	oidInterval    = 1186
+	oidNumeric     = 1700
+	oidUUID        = 2950
+)
+
+// hasAverage reports whether the built-in sum and avg take a type.
+func hasAverage(oid uint32) bool {
+	return slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval}, oid)
+}
+
+// ignoresRepeats reports whether an aggregate gives the same if a row is repeated. It then combines its own results.
+func ignoresRepeats(name string) bool {
+	return slices.Contains([]string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or"}, name)
+}
+
+// combinable returns the name of an aggregate that can be computed from its results for parts of the rows, or nothing.
+func (p *planner) combinable(n *ast.Node) string {
+	call := n.GetFuncCall()
+	if call == nil || len(call.AggOrder) > 0 || len(call.Args) > 1 || call.FuncVariadic {
+		return ""
+	}
+	name, overloads := lastName(call.Funcname), p.function(call).Overloads
+	users := slices.DeleteFunc(slices.Clone(overloads), func(f *bind.CatalogFunction) bool { return !isUsers(f) })
+	ok := len(users) < len(overloads)
+	switch name {
+	case "min", "max":
+		ok = ok && !slices.ContainsFunc(users, func(f *bind.CatalogFunction) bool { return !f.Extreme })
+	case "sum", "avg":
+		// combine takes only the types for which the built-in one is chosen, if it comes first on the path.
+		ok = ok && (len(users) == 0 || slices.Index(p.in.Path, "pg_catalog") <= 0 && !call.AggDistinct)
+	default:
+		ok = ok && len(users) == 0 && (name == "count" || ignoresRepeats(name))
+	}
+	if !ok {
+		return ""
+	}
+	return name
+}
+
+// isDistinct reports whether a call is a combinable aggregate for which DISTINCT makes a difference.
+func (p *planner) isDistinct(n *ast.Node) bool {
+	name := p.combinable(n)
+	return name != "" && n.GetFuncCall().AggDistinct && !ignoresRepeats(name)
+}
+
+// needsValues reports whether the DISTINCT aggregates of a query need the values from the shards. Their results can be
+// added only if no value is in two of the groups that the home shard puts together: each argument must be a key, and a
+// shard's groups must be those of the query.
+func (p *planner) needsValues(q *ast.SelectStmt, f *fragment) bool {
+	return slices.ContainsFunc(q.GroupClause, isGroupingSet) ||
+		slices.ContainsFunc(p.aggregatesOf(q), func(n *ast.Node) bool {
+			if !p.isDistinct(n) {
+				return false
+			}
+			k := f.keys.of(n.GetFuncCall().Args[0])
+			k.nullable = false // these aggregates pass over NULL
+			return !f.free.keepTogether([]key{k})
+		})
+}
+
+// combineValues returns the expression for the home shard that computes a DISTINCT aggregate from the shards' values.
+func (p *planner) combineValues(n *ast.Node, out *partial) *ast.Node {
+	n = syntax.Clone(n)
+	call := n.GetFuncCall()
+	value := call.Args[0]
+	if p.isRecord(value) || p.traitsOf(n)&volatile != 0 {
+		return nil
+	}
+	if call.AggFilter != nil {
+		value = expr("case when $1 then $2 end", call.AggFilter, value)
+	}
+	call.Args[0], call.AggFilter = out.distinctValue(value), nil
+	return n
+}
+
+// combine returns the expression for the home shard that computes an aggregate from those of the shards, with the type
+// and the digits that the server's own gives. It returns nil for an argument of another type than the built-in ones.
+func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
+	call, name := n.GetFuncCall(), p.combinable(n)
+	switch {
+	case name == "count":
+		return expr("coalesce(pg_catalog.sum($1), 0)::pg_catalog.int8", out.column(n))
+	case ignoresRepeats(name):
+		again := syntax.Clone(n)
+		again.GetFuncCall().Args, again.GetFuncCall().AggFilter = []*ast.Node{out.column(n)}, nil
+		return again
+	}
+	oid := p.describe(call.Args[0], f)
+	if !hasAverage(oid) && (oid != oidMoney || name != "sum") {
+		return nil
+	}
+	sum, count := syntax.Clone(n), syntax.Clone(n)
+	sum.GetFuncCall().Funcname = syntax.NameList("pg_catalog", "sum")
+	count.GetFuncCall().Funcname = syntax.NameList("pg_catalog", "count")
+	switch {
+	case name == "sum" && (oid == oidInt2 || oid == oidInt4):
+		return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(sum))
+	case name == "sum":
+		return expr("pg_catalog.sum($1)", out.column(sum))
+	case p.traitsOf(n)&volatile != 0:
+		return nil // the sum and the count would see different values
+	}
+	// The sum of no values is NULL, so nothing is divided by zero.
+	quotient := "pg_catalog.sum($1) / pg_catalog.sum($2)"
+	switch oid {
+	case oidFloat4:
+		sum.GetFuncCall().Args[0] = expr("$1::pg_catalog.float8", call.Args[0])
+		fallthrough
+	case oidFloat8, oidInterval:
+		quotient += "::pg_catalog.float8"
+	}
+	return expr(quotient, out.column(sum), out.column(count))
+}
+
+// describe returns the type of an expression over a fragment. It asks the server unless the catalog tells.
+func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
+	if oid := p.typeOf(value); oid != 0 {
+		return oid
+	}
+	text := p.deparse(selectNode(newSelect([]*ast.Node{value}, f.items, nil)))
+	if p.err != nil {
+		return 0
+	}
+	types, err := p.in.Describe(text)
+	if err == nil && len(types) != 1 {
+		err = fmt.Errorf("the server described %d columns instead of one", len(types))
+	}
+	if err != nil {
+		p.fail(err)
+		return 0
+	}
+	return types[0]
+}

@@ -1,0 +1,302 @@
+package scatter
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// maxRelations bounds the growth of a statement whose views and WITH queries use each other several times.
+const maxRelations = 2000
+
+// bindFrom binds the items of a FROM clause, and returns their sources after those that are before them.
+func (p *planner) bindFrom(items []*ast.Node, before []*source, outer *scope) []*source {
+	for _, n := range items {
+		before = slices.Concat(before, p.bindItem(n, before, outer))
+	}
+	return before
+}
+
+// bindItem returns the sources of one item, of which the last has all its columns. LATERAL sees those before it.
+func (p *planner) bindItem(n *ast.Node, before []*source, outer *scope) []*source {
+	if len(p.aliases) > maxRelations {
+		p.unsupported("such a number of tables and subqueries")
+	}
+	if p.err != nil {
+		return []*source{{}}
+	}
+	lateral := &scope{outer: outer, sources: before}
+	switch item := n.Node.(type) {
+	case *ast.Node_RangeVar:
+		return []*source{p.bindRelation(n, outer)}
+	case *ast.Node_RangeSubselect:
+		if item.RangeSubselect.Lateral {
+			outer = lateral
+		}
+		return []*source{p.bindSubquery(item.RangeSubselect, outer)}
+	case *ast.Node_RangeFunction:
+		return []*source{p.bindFunction(item.RangeFunction, lateral)}
+	case *ast.Node_JoinExpr:
+		return p.bindJoin(item.JoinExpr, before, outer)
+	case *ast.Node_RangeTableSample:
+		p.refuse("TABLESAMPLE is not supported in a statement that needs several shards", "Filter by random() instead.")
+	default:
+		p.unsupported("XMLTABLE or JSON_TABLE")
+	}
+	return []*source{{}}
+}
+
+func (p *planner) bindRelation(n *ast.Node, outer *scope) *source {
+	r := n.GetRangeVar()
+	if w := outer.withQuery(r); w != nil {
+		return p.bindWithMention(n, w)
+	}
+	table, _ := p.in.Schema.Lookup(p.in.Path, r.Schemaname, r.Relname)
+	// Even a view of reference tables may differ between shards, as by now() or LIMIT.
+	switch viewsCopies := table.Placement == bind.PlacedReference && table.Kind == "v"; {
+	case viewsCopies && table.SecurityBarrier:
+		table.Placement = bind.PlacedHome
+	case viewsCopies || table.Placement == bind.PlacedDependent:
+		return p.bindView(n, table)
+	}
+	return p.bindTable(r, table)
+}
+
+func (p *planner) bindTable(r *ast.RangeVar, table bind.Relation) *source {
+	if table.RowSecurity {
+		p.checkUses(table)
+	}
+	s := &source{name: cmp.Or(r.Alias.GetAliasname(), r.Relname), schema: cmp.Or(table.Schema, r.Schemaname)}
+	s.alias = p.newAlias(s.name)
+	p.tables[s.alias] = table
+	visible := syntax.Names(r.Alias.GetColnames())
+	r.Alias = &ast.Alias{Aliasname: s.alias}
+	if len(table.Columns) == 0 {
+		s.open, s.columns, r.Alias.Colnames = []string{s.alias}, columnsOf(s.alias, visible), syntax.NameList(visible...)
+	}
+	for i, c := range table.Columns {
+		s.columns = append(s.columns, column{c.Name, columnRef(s.alias, c.Name)})
+		if i < len(visible) {
+			s.columns[i].name = visible[i]
+		}
+		if !c.Loose {
+			p.types[columnID{s.alias, c.Name}] = c.Type
+		}
+	}
+	return s
+}
+
+func columnsOf(alias string, names []string) (columns []column) {
+	for _, name := range names {
+		if name != "" {
+			columns = append(columns, column{name, columnRef(alias, name)})
+		}
+	}
+	return columns
+}
+
+// checkUses refuses a table on several shards whose policies or rules read tables that a shard has only in part.
+func (p *planner) checkUses(table bind.Relation) {
+	if table.Placement != bind.PlacedSharded && table.Placement != bind.PlacedReference {
+		return
+	}
+	for _, oid := range table.Uses.Relations {
+		row := p.in.Schema.ByOID(oid)
+		if row == nil || oid == table.OID {
+			continue
+		}
+		other, _ := p.in.Schema.Lookup(nil, row.Schema, row.Name)
+		if other.Placement != bind.PlacedReference && (other.Root == "" || other.Root != table.Root) {
+			p.refuse("the statement needs several shards, and a policy or rule of "+table.Name+" uses "+row.Name, giveKey)
+		}
+	}
+}
+
+// bindView puts the definition of a view in its place.
+func (p *planner) bindView(n *ast.Node, view bind.Relation) *source {
+	const cure = "Name the tables themselves."
+	switch {
+	case view.Kind != "v":
+		p.refuse("the table "+view.Name+" reaches a sharded table by its rules, policies or children", cure)
+	case view.SecurityBarrier:
+		p.refuse("the view "+view.Name+" needs several shards, and is a security barrier", cure)
+	}
+	if p.err != nil {
+		return &source{}
+	}
+	definition, err := p.in.View(view.Schema, view.Name)
+	if err != nil {
+		p.fail(err)
+		return &source{}
+	}
+	q := p.parse(definition).GetSelectStmt()
+	if q == nil {
+		p.unsupported("the view " + view.Name)
+		return &source{}
+	}
+	p.plan.Views = true
+	names := make([]string, len(view.Columns))
+	for i, c := range view.Columns {
+		names[i] = c.Name
+	}
+	aliased := n.GetRangeVar().Alias != nil
+	p.countMentions(q)
+	s := p.inline(n, q, names, nil)
+	if !aliased {
+		s.schema = view.Schema
+	}
+	for alias := range definedIn(q) {
+		// The view's owner may see other rows than the client does.
+		if table := p.tables[alias]; table.CatalogRelation != nil && table.RowSecurity {
+			p.refuse("the view "+view.Name+" needs several shards, and its table "+table.Name+" has row security", cure)
+		}
+	}
+	return s
+}
+
+// inline replaces the name of a view or a WITH query by its query, whose first columns have given names.
+func (p *planner) inline(n *ast.Node, q *ast.SelectStmt, names []string, sc *scope) *source {
+	r := n.GetRangeVar()
+	alias := &ast.Alias{Aliasname: cmp.Or(r.Alias.GetAliasname(), r.Relname)}
+	alias.Colnames = syntax.NameList(overlay(names, r.Alias.GetColnames())...)
+	take(n, subselect(q, alias))
+	return p.bindSubquery(n.GetRangeSubselect(), sc)
+}
+
+// overlay returns names of which the first are replaced by those of an alias.
+func overlay(names []string, aliases []*ast.Node) []string {
+	return append(syntax.Names(aliases), names[min(len(aliases), len(names)):]...)
+}
+
+func (p *planner) bindSubquery(r *ast.RangeSubselect, sc *scope) *source {
+	q := r.Subquery.GetSelectStmt()
+	s := &source{name: r.Alias.GetAliasname()}
+	s.alias = p.newAlias(s.name)
+	r.Alias = &ast.Alias{Aliasname: s.alias, Colnames: r.Alias.GetColnames()}
+	p.nameColumns(s, r.Alias, p.bindSelect(q, sc))
+	if values := outputs(q); !isSetOperation(q) && len(s.open) == 0 && len(values) == len(s.columns) {
+		for i, c := range s.columns {
+			id, _ := columnIDOf(c.value)
+			p.types[id] = p.typeOf(values[i])
+		}
+	}
+	return s
+}
+
+// nameColumns gives a source its columns, and lists them in its alias, each with a name of its own.
+func (p *planner) nameColumns(s *source, alias *ast.Alias, names []string) {
+	if slices.Contains(names, "") {
+		// The alias may rename any of the columns after the unknown ones.
+		if len(alias.Colnames) > slices.Index(names, "") {
+			names = nil
+		}
+		s.open, s.columns = []string{s.alias}, columnsOf(s.alias, overlay(names, alias.Colnames))
+		return
+	}
+	names = overlay(names, alias.Colnames)
+	for i, name := range names {
+		if slices.Index(names, name) < i {
+			names[i] = "ringside_" + numbered(i)
+		}
+		s.columns = append(s.columns, column{name, columnRef(s.alias, names[i])})
+	}
+	alias.Colnames = syntax.NameList(names...)
+}
+
+// bindFunction binds a function in FROM. Its columns are known only if it lists them, and for a few built-in ones.
+func (p *planner) bindFunction(r *ast.RangeFunction, sc *scope) *source {
+	call := r.Functions[0].GetList().Items[0]
+	s := &source{name: cmp.Or(r.Alias.GetAliasname(), columnName(call))}
+	s.alias = p.newAlias(s.name)
+	r.Alias = &ast.Alias{Aliasname: s.alias, Colnames: r.Alias.GetColnames()}
+	p.bindExprs(list(r.Functions...), sc)
+
+	var names []string
+	switch name := p.builtInName(call.GetFuncCall()); {
+	case len(r.Coldeflist) > 0:
+		for _, d := range r.Coldeflist {
+			names = append(names, d.GetColumnDef().Colname)
+		}
+		s.columns = columnsOf(s.alias, names)
+		return s
+	case r.IsRowsfrom:
+		names = []string{""}
+	case slices.Contains([]string{"json_each", "jsonb_each", "json_each_text", "jsonb_each_text"}, name):
+		names = []string{"key", "value"}
+	case name == "generate_series", name == "generate_subscripts", name == "regexp_split_to_table":
+		names = []string{s.name}
+	default:
+		names, s.scalar = []string{""}, len(r.Alias.Colnames) == 0
+	}
+	if r.Ordinality {
+		names = append(names, "ordinality")
+	}
+	p.nameColumns(s, r.Alias, names)
+	return s
+}
+
+// bindJoin turns USING and NATURAL into ON, and drops the join's alias.
+func (p *planner) bindJoin(j *ast.JoinExpr, before []*source, outer *scope) []*source {
+	lefts := p.bindItem(j.Larg, before, outer)
+	rights := p.bindItem(j.Rarg, slices.Concat(before, lefts), outer)
+	left, right, sources := lefts[len(lefts)-1], rights[len(rights)-1], slices.Concat(lefts, rights)
+	p.bindExprs(j.Quals, &scope{outer: outer, sources: sources})
+
+	join := &source{open: slices.Concat(left.open, right.open)}
+	if len(join.open) > 0 && (j.IsNatural || len(j.Alias.GetColnames()) > 0) {
+		p.unknownColumns()
+	}
+	shared := syntax.Names(j.UsingClause)
+	for _, c := range left.columns {
+		if j.IsNatural && right.column(c.name) != nil {
+			shared = append(shared, c.name)
+		}
+	}
+	for _, name := range shared {
+		l, r := p.columnOf(left, name), p.columnOf(right, name)
+		j.Quals = and(j.Quals, expr("$1 = $2", l, r))
+		join.columns = append(join.columns, column{name, p.merged(j.Jointype, l, r)})
+	}
+	if j.Quals == nil && j.Jointype != ast.JoinType_JOIN_INNER {
+		j.Quals = truth()
+	}
+	if j.JoinUsingAlias != nil {
+		sources = append(sources, &source{name: j.JoinUsingAlias.Aliasname, columns: slices.Clone(join.columns)})
+	}
+	for _, c := range slices.Concat(left.columns, right.columns) {
+		if !slices.Contains(shared, c.name) {
+			join.columns = append(join.columns, c)
+		}
+	}
+	for _, s := range sources {
+		s.joined, join.with = true, join.with || s.with
+	}
+	if j.Alias != nil {
+		sources, join.name = nil, j.Alias.Aliasname
+		for i, name := range syntax.Names(j.Alias.Colnames) {
+			if i < len(join.columns) {
+				join.columns[i].name = name
+			}
+		}
+	}
+	j.IsNatural, j.UsingClause, j.JoinUsingAlias, j.Alias = false, nil, nil, nil
+	return append(sources, join)
+}
+
+// merged returns the column that USING makes of two. It has their common type, as coalesce does.
+func (p *planner) merged(kind ast.JoinType, left, right *ast.Node) *ast.Node {
+	same := p.typeOf(left) != 0 && p.typeOf(left) == p.typeOf(right)
+	switch {
+	case !same && kind == ast.JoinType_JOIN_RIGHT:
+		return coalesce(right, left)
+	case !same || kind == ast.JoinType_JOIN_FULL:
+		return coalesce(left, right)
+	case kind == ast.JoinType_JOIN_RIGHT:
+		return right
+	}
+	return left
+}

@@ -1,0 +1,99 @@
+package scatter
+
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+const vnodeColumn = "ringside_vnode"
+
+// addPart confines the sharded tables of a statement, and adds it to the plan.
+func (p *planner) addPart(statement *ast.Node) {
+	p.confineQueries(statement)
+	p.plan.Parts = append(p.plan.Parts, Part{SQL: p.deparse(statement)})
+}
+
+// confineQueries confines the tables of each SELECT in a tree.
+func (p *planner) confineQueries(root syntax.Message) {
+	var queries []*ast.SelectStmt
+	syntax.Walk(root, func(m syntax.Message) bool {
+		if q, ok := m.(*ast.SelectStmt); ok {
+			queries = append(queries, q)
+		}
+		return true
+	})
+	for _, q := range queries {
+		if hasFullJoin(q) {
+			p.regroup(q)
+		}
+		q.WhereClause = p.confineFrom(q.FromClause, q.WhereClause)
+	}
+}
+
+func hasFullJoin(q *ast.SelectStmt) (found bool) {
+	walkLevel(list(q.FromClause...), func(n *ast.Node) bool {
+		found = found || n.GetJoinExpr().GetJointype() == ast.JoinType_JOIN_FULL
+		return !found
+	})
+	return found
+}
+
+// confineFrom confines the tables of a FROM clause, and returns its WHERE clause with the conditions that belong there.
+func (p *planner) confineFrom(items []*ast.Node, where *ast.Node) *ast.Node {
+	for _, item := range items {
+		where = p.confined(where, p.confineJoins(item))
+	}
+	return where
+}
+
+// confineJoins confines the tables for which an outer join may put NULLs, and returns the others.
+func (p *planner) confineJoins(item *ast.Node) (tables []*ast.Node) {
+	if r := item.GetRangeVar(); r != nil && p.relationTraits(r) == sharded {
+		return []*ast.Node{item}
+	}
+	j := item.GetJoinExpr()
+	if j == nil {
+		return nil
+	}
+	left, right := p.confineJoins(j.Larg), p.confineJoins(j.Rarg)
+	switch j.Jointype {
+	case ast.JoinType_JOIN_LEFT:
+		j.Quals, right = p.confined(j.Quals, right), nil
+	case ast.JoinType_JOIN_RIGHT:
+		j.Quals, left = p.confined(j.Quals, left), nil
+	case ast.JoinType_JOIN_FULL:
+		// Neither ON nor WHERE drops a row before this join. Elsewhere a subquery is avoided, as it is no table: it
+		// has no primary key and no row type.
+		for _, table := range slices.Concat(left, right) {
+			alias, inner := table.GetRangeVar().Alias.Aliasname, &ast.Node{Node: table.Node}
+			condition := p.confined(nil, []*ast.Node{inner})
+			q := newSelect([]*ast.Node{star(alias)}, []*ast.Node{inner}, []*ast.Node{condition})
+			take(table, subselect(q, &ast.Alias{Aliasname: alias}))
+		}
+		return nil
+	}
+	return slices.Concat(left, right)
+}
+
+// confined returns a condition, which may be nil, together with those that confine tables.
+func (p *planner) confined(condition *ast.Node, tables []*ast.Node) *ast.Node {
+	for _, n := range tables {
+		if p.err != nil {
+			break
+		}
+		alias := n.GetRangeVar().Alias.Aliasname
+		table, vnode := p.tables[alias], ""
+		if slices.ContainsFunc(table.Columns, func(c bind.CatalogColumn) bool { return c.Name == vnodeColumn }) {
+			vnode = syntax.Quote(alias, vnodeColumn)
+		}
+		owned := p.parseExpr(p.in.Confine(syntax.Quote(alias, table.Column), vnode))
+		if condition = and(condition, owned); condition == nil {
+			condition = truth()
+		}
+	}
+	return condition
+}

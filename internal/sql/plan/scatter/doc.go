@@ -1,0 +1,51 @@
+// Package scatter plans a SELECT, UPDATE or DELETE whose rows are on several shards. The plan gives what one
+// PostgreSQL with all rows would give, or New refuses with 0A000. The package does no I/O, and it computes no value: it
+// rewrites SQL, and servers evaluate it. It imports bind for the schema, and syntax.
+//
+// # The normal form
+//
+// The server has found the statement valid, so binding (bind*.go, scope.go) only resolves names. Afterwards:
+//
+//   - Every relation has an alias that no other has, and every column is written alias.column. So a piece of the tree
+//     means the same wherever it is put, and a reference shows which pieces depend on each other.
+//   - A * is a list of columns, USING and NATURAL are ON, and an item of ORDER BY, GROUP BY or DISTINCT ON that means
+//     a column of the result is its position.
+//   - Views and WITH queries are subqueries, except for WITH queries that must be evaluated once.
+//   - now() and its kin are constants.
+//
+// # What a shard can compute
+//
+// Input.Confine makes each row of a sharded table count on exactly one shard, and rows with equal shard keys on the
+// same one. Each mention of such a table has an anchor: the shard of the row that it gives to a row of the result.
+// locality.go accepts a relation only if this holds:
+//
+//	A shard computes exactly those of the relation's true rows whose free anchors are all that shard, provided that
+//	it is also the shard of the outer rows for which the relation is evaluated.
+//
+// With no free anchor, each shard computes the whole relation. With one, the results of the shards are disjoint, and
+// their union is the true one. The argument is an induction:
+//
+//   - A sharded table has one free anchor, and a reference table has none. An inner join has those of both sides.
+//   - A row that passes an equality of two keys has both anchors on one shard, so one of them is no longer free. The
+//     other may be that of an outer row. A key is a shard key, or a primary key that is compared with itself.
+//   - A condition or an expression of one row is computed where the row is. Its subqueries must have no free anchor.
+//     key IN (select key ...) may have one, as the rows of other shards are unequal.
+//   - An outer join must see all partners of a row, so ON must leave its nullable side no free anchor. A full join
+//     needs one on each side, and ON must tie them.
+//   - Grouping, a window, DISTINCT, UNION, INTERSECT and EXCEPT must see all rows that they put together, so these
+//     must be equal in a key that is never NULL. UNION ALL needs no key.
+//   - LIMIT and OFFSET must see all rows, so they allow no free anchor.
+//   - A relation without a free anchor must come out the same on each shard, so it may not be volatile, nor pick any
+//     of several equal rows.
+//
+// # The plans
+//
+// A write must have one free anchor (write.go). A query that has one, but for its own ORDER BY, LIMIT and OFFSET, is
+// streamed (stream.go): each of the first limit + offset rows of all is among the first limit + offset of its shard.
+//
+// In any other query, gather.go replaces the largest pieces that have one free anchor and depend on no outer row. Each
+// becomes a Part, whose gathered rows are the true rows of that piece. What is left has no sharded table, and the home
+// shard has all other tables, so it gives the true result whatever it contains. The rest only makes the Parts smaller:
+// they take the conditions on them and the columns in use, and begin the aggregates that can be combined (groups.go,
+// aggregates.go, early.go).
+package scatter

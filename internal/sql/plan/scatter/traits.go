@@ -1,0 +1,162 @@
+package scatter
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// traits say what a tree in normal form contains.
+type traits uint8
+
+const (
+	sharded    traits = 1 << iota // a sharded table
+	needsHome                     // a relation or a function for which no other shard will do
+	volatile                      // a function that may give another value each time
+	returnsSet                    // a function that may give several rows
+	picks                         // a clause that may pick any of several equal rows: LIMIT, DISTINCT ON, a window
+	locks                         // FOR UPDATE or the like
+	subquery
+)
+
+// traitsOf looks at a whole tree, with its subqueries.
+func (p *planner) traitsOf(root syntax.Message) (t traits) {
+	syntax.Walk(root, func(m syntax.Message) bool {
+		switch n := m.(type) {
+		case *ast.Node:
+			t |= p.callTraits(n)
+		case *ast.RangeVar:
+			t |= p.relationTraits(n)
+		case *ast.SubLink:
+			t |= subquery
+		case *ast.WindowDef:
+			t |= picks
+		case *ast.SelectStmt:
+			if hasBounds(n) || len(distinctOn(n)) > 0 {
+				t |= picks
+			}
+		case *ast.LockingClause:
+			t |= locks | picks
+			return false
+		}
+		return true
+	})
+	return t
+}
+
+func (p *planner) relationTraits(r *ast.RangeVar) traits {
+	switch p.tables[r.Alias.GetAliasname()].Placement {
+	case bind.PlacedSharded:
+		return sharded
+	case bind.PlacedReference:
+		return 0
+	}
+	return needsHome
+}
+
+// callTraits looks at one node, without its arguments.
+func (p *planner) callTraits(n *ast.Node) (t traits) {
+	if n.GetSqlvalueFunction().GetOp() == ast.SQLValueFunctionOp_SVFOP_CURRENT_CATALOG {
+		return needsHome
+	}
+	call := n.GetFuncCall()
+	if call == nil {
+		return 0
+	}
+	f := p.function(call)
+	if f.Home != "" || describesServer(p.builtInName(call)) {
+		t |= needsHome
+	}
+	if len(f.Overloads) == 0 {
+		return t | volatile | returnsSet // it is newer than the catalog, or the name of a type
+	}
+	for _, o := range f.Overloads {
+		if o.Volatility == "v" {
+			t |= volatile
+		}
+		if o.ReturnsSet {
+			t |= returnsSet
+		}
+	}
+	return t
+}
+
+// describesServer reports whether a built-in function tells of the server or the session, or changes the session.
+func describesServer(name string) bool {
+	switch name {
+	case "pg_typeof", "pg_column_size", "pg_collation_for", "pg_size_pretty", "pg_size_bytes", "pg_sleep", "pg_sleep_for",
+		"pg_input_is_valid":
+		return false
+	case "current_database", "current_query", "version", "set_config", "setseed":
+		return true
+	}
+	prefixes := []string{"pg_", "txid_", "inet_server_", "inet_client_", "to_reg"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+func (p *planner) function(call *ast.FuncCall) bind.Function {
+	schema, name := syntax.QualifiedName(call.Funcname)
+	f, _ := p.in.Schema.Function(p.in.Path, schema, name)
+	return f
+}
+
+func isUsers(f *bind.CatalogFunction) bool { return f.Schema != "pg_catalog" }
+
+// builtInName returns the name of the function that is called, if only built-in ones have it.
+func (p *planner) builtInName(call *ast.FuncCall) string {
+	if call == nil {
+		return ""
+	}
+	if overloads := p.function(call).Overloads; len(overloads) == 0 || slices.ContainsFunc(overloads, isUsers) {
+		return ""
+	}
+	return lastName(call.Funcname)
+}
+
+// checkCall refuses a function that would see the rows of one shard alone, wherever it ran.
+func (p *planner) checkCall(call *ast.FuncCall) {
+	const cure = "Write the function's query into the statement."
+	switch f, name := p.function(call), lastName(call.Funcname); {
+	case f.Table != nil:
+		p.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
+	case f.Queries:
+		p.refuse("the function "+name+" runs queries, which may use sharded tables", cure)
+	}
+}
+
+// isAggregate reports whether a node may be a call of an aggregate, other than as a window function.
+func (p *planner) isAggregate(n *ast.Node) bool {
+	call := n.GetFuncCall()
+	if call == nil || call.Over != nil {
+		return jsonAggregate(n) != nil && windowOf(n) == nil
+	}
+	overloads := p.function(call).Overloads
+	return call.AggStar || call.AggDistinct || call.AggFilter != nil || len(call.AggOrder) > 0 ||
+		slices.ContainsFunc(overloads, func(f *bind.CatalogFunction) bool { return f.Kind == "a" })
+}
+
+// aggregatesOf returns the calls of aggregates that belong to a query.
+func (p *planner) aggregatesOf(q *ast.SelectStmt) (calls []*ast.Node) {
+	walkLevel(afterWhere(q), func(n *ast.Node) bool {
+		if p.isAggregate(n) {
+			calls = append(calls, n)
+			return false
+		}
+		return true
+	})
+	return calls
+}
+
+func (p *planner) isGrouped(q *ast.SelectStmt) bool {
+	return len(q.GroupClause) > 0 || q.HavingClause != nil || len(p.aggregatesOf(q)) > 0
+}
+
+// isRecord reports whether an expression is plainly a row without a named type, which a server cannot read back.
+func (p *planner) isRecord(n *ast.Node) bool {
+	_, isTable := p.tables[aliasOf(n)]
+	return n.GetRowExpr() != nil || isWholeRow(n) && !isTable
+}

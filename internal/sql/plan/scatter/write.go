@@ -1,0 +1,109 @@
+package scatter
+
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// write is what UPDATE and DELETE have in common. Its pointers lead into the statement.
+type write struct {
+	table       *ast.RangeVar
+	with        **ast.WithClause
+	assignments *[]*ast.Node
+	from        []*ast.Node
+	where       **ast.Node
+	returning   *ast.ReturningClause
+}
+
+// planWrite plans an UPDATE or a DELETE that each shard can run on its own rows, and refuses any other statement.
+func (p *planner) planWrite(statement *ast.Node) {
+	var w write
+	if u := statement.GetUpdateStmt(); u != nil {
+		w = write{u.Relation, &u.WithClause, &u.TargetList, u.FromClause, &u.WhereClause, u.ReturningClause}
+	} else if d := statement.GetDeleteStmt(); d != nil {
+		w = write{d.Relation, &d.WithClause, new([]*ast.Node), d.UsingClause, &d.WhereClause, d.ReturningClause}
+	} else {
+		p.refuse("only SELECT, UPDATE and DELETE can read several shards", giveKey)
+		return
+	}
+	table, _ := p.in.Schema.Lookup(p.in.Path, w.table.Schemaname, w.table.Relname)
+	p.checkTarget(w.table.Relname, table)
+	if p.bindWrite(w, table); p.err != nil {
+		return
+	}
+	items := append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
+	s, ok := p.fromSpread(items, conjuncts(*w.where), nil)
+	computed := list(slices.Concat(*w.assignments, w.returning.GetExprs())...)
+	switch {
+	case p.traitsOf(statement)&needsHome != 0:
+		p.refuse("a write on several shards cannot use what only the home shard computes: home tables, sequences, "+
+			"advisory locks, or a WITH query that is recursive or must be evaluated once",
+			"Read the values first, and pass them as parameters.")
+	case !ok || len(s.free) != 1 || !p.local(computed, s.keys):
+		p.refuse("a write on several shards can use other rows only if they have the same shard key, or are the same on "+
+			"every shard", "Join on the shard key, or select the rows first and write them by their keys.")
+	}
+	for _, n := range *w.assignments {
+		p.checkAssignment(n.GetResTarget(), w.table.Alias.Aliasname, table)
+	}
+	p.confineQueries(statement)
+	*w.where = p.confineFrom(items, *w.where)
+	p.plan.Parts = []Part{{SQL: p.deparse(statement)}}
+}
+
+func (p *planner) checkTarget(name string, table bind.Relation) {
+	switch {
+	case table.Placement == bind.PlacedDependent:
+		p.refuse("a write of "+name+" reaches a sharded table", "Name the table itself.")
+	case table.Placement != bind.PlacedSharded:
+		p.refuse("a write of "+name+", which is not sharded, cannot read several shards",
+			"Read the values first, and pass them as parameters.")
+	case table.TriggerUses != "":
+		p.refuse("a trigger of "+name+" uses the home table "+table.TriggerUses,
+			"Shard that table by the same key, or make it a reference table.")
+	}
+	p.checkUses(table)
+}
+
+func (p *planner) bindWrite(w write, table bind.Relation) {
+	// The table comes first, so that it keeps its name.
+	own := p.bindTable(w.table, table)
+	sc := &scope{outer: p.bindWith(w.with, nil)}
+	sc.sources = append([]*source{own}, p.bindFrom(w.from, nil, sc.outer)...)
+	p.bindExprs(list(slices.Concat(*w.assignments, []*ast.Node{*w.where})...), sc)
+	if w.returning != nil {
+		w.returning.Exprs, _, _ = p.bindTargets(w.returning.Exprs, sc)
+	}
+	for _, n := range *w.assignments {
+		t := n.GetResTarget()
+		several := t.Val.GetMultiAssignRef()
+		if values := several.GetSource().GetRowExpr().GetArgs(); several != nil && len(values) == int(several.Ncolumns) {
+			t.Val = values[several.Colno-1]
+		}
+	}
+}
+
+// checkAssignment refuses a default that a shard cannot compute, and makes an assignment of the shard key fail for each
+// row whose key it would change. ORMs assign all columns, changed or not.
+func (p *planner) checkAssignment(t *ast.ResTarget, alias string, table bind.Relation) {
+	isDefault := t.Val.GetSetToDefault() != nil
+	drawsID := func(c bind.CatalogColumn) bool { return c.Name == t.Name && c.UsesSequence }
+	old := columnRef(alias, table.Column)
+	switch {
+	case isDefault && slices.ContainsFunc(table.Columns, drawsID):
+		p.refuse("the default of "+t.Name+" uses a sequence, which only the home shard has", "Call nextval first.")
+	case t.Name != table.Column || syntax.Equal(old, t.Val):
+	case isDefault || t.Val.GetMultiAssignRef() != nil || len(t.Indirection) > 0:
+		p.refuse("the statement may change the shard key "+t.Name, "Delete the old row and insert the new one.")
+	case table.SameKey(table) && !table.TextKey():
+		t.Val = expr("ringside.same_key($1, $1 is not distinct from $2)", old, t.Val)
+	default:
+		// A value of any type can be assigned to text, but not compared with it.
+		t.Val = expr(`ringside.same_key($1, $1::pg_catalog.text collate pg_catalog."C" is not distinct from
+			$2::pg_catalog.text)`, old, t.Val)
+	}
+}

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"slices"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// Kind says how the endpoint must handle a statement.
+type Kind uint8
+
+// The kinds of statements.
+const (
+	// Query is all that is passed on as it is: DML, COPY, SHOW, DO, CALL, cursors, LISTEN, temporary objects,
+	// CREATE TABLE AS, PREPARE, EXECUTE, and text that does not parse.
+	Query Kind = iota
+	Begin
+	Commit
+	Rollback
+	Savepoint
+	Release
+	RollbackTo
+	Set // SET, RESET, SET LOCAL, SET TRANSACTION, SET CONSTRAINTS
+	DiscardAll
+	Deallocate
+	DeallocateAll
+	DDL // returns no rows; TRUNCATE, VACUUM and GRANT too
+	ExplainRoute
+	Refused // Statement.Refusal says why
+)
+
+// Statement is what Analyze found in a statement. It holds no parse tree and depends on no schema.
+type Statement struct {
+	Kind       Kind
+	Effects    bind.Effects
+	Name       string        // of the savepoint, cursor or prepared statement
+	Tag        string        // the CommandComplete of the kinds Begin to DeallocateAll
+	Refusal    *syntax.Error // for the kind Refused
+	Parameters int           // the highest n of $n
+	Unparsed   bool          // the parser has refused the text
+	Resets     bool          // RESET, or SET ... TO DEFAULT
+	Cacheable  bool          // the Statement is valid for every text of the same Shape
+	Point      *syntax.Point // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
+
+	names        bind.Names
+	method       Method         // that fits its syntax
+	created      bind.Name      // the relation that DDL creates, which is among relations too
+	outline      *bind.Outline  // nil if no key can confine the statement
+	unconfined   bind.Verdict   // why none can, with %s for the table
+	home         string         // what needs the home shard, whatever the names stand for
+	temporary    string         // the name of the temporary relation that it creates
+	usesOIDs     bool           // it casts to a type such as regclass, or calls a function that takes or gives one
+	explains     bool           // EXPLAIN without ROUTE
+	refreshes    bool           // REFRESH MATERIALIZED VIEW
+	settings     []string       // those that it changes, as far as no operand names them
+	settingNames []bind.Operand // the first arguments of set_config
+
+	plan *routing // for the schema and the search path of the last call of Route
+}
+
+// Calls reports whether the statement itself calls a built-in function.
+func (s *Statement) Calls(name string) bool {
+	return slices.ContainsFunc(s.names.Functions, func(f bind.Name) bool {
+		return f.Name == name && (f.Schema == "" || bind.IsSystemSchema(f.Schema))
+	})
+}
+
+// Inserts reports whether the statement is an INSERT.
+func (s *Statement) Inserts() bool { return s.method == Insert }
+
+// MayCallNextval reports whether the statement calls nextval, or runs a function or DO block that may. schema may be nil.
+func (s *Statement) MayCallNextval(schema *bind.Schema) bool {
+	return s.Calls("nextval") || schema != nil && s.Effects.Has(bind.Opaque) && schema.LeadsToNextval(&s.names)
+}
+
+// NamesAny reports whether the statement may use an object that has one of the words as the longest in its name.
+func (s *Statement) NamesAny(words []string) bool { return s.names.Any(words) }
+
+// Policies returns those that the statement may evaluate.
+func (s *Statement) Policies(schema *bind.Schema, path []string) []bind.Policy {
+	if s.method == Lock {
+		return nil
+	}
+	return schema.PoliciesFor(&s.names, s.Effects.Has(bind.Locks), path)
+}

@@ -1,9 +1,0 @@
-package sqlcopy
-
-import (
-	"testing"
-
-	"ringside/internal/rig"
-)
-
-func TestMain(m *testing.M) { rig.Main(m) }
