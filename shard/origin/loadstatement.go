@@ -10,8 +10,6 @@ import (
 
 // loadStatement builds the statement for one key, or for many: the same for every batch of that keyspace, since the
 // keys travel as arrays. What an override says of a key counts before what is said of its vnode: keyed asks for both.
-// row_to_json of the whole row, and not a list of columns, so that a prepared statement survives a changed table and
-// shows its new columns at once; t.*, since t alone would be a column of that name if there is one.
 func (p *pool) loadStatement(t *table, ks *keyspace.Keyspace, keys []keyspace.Key, keyed bool) (string, []any, error) {
 	if reason := t.unfit[ks.Name]; reason != "" {
 		return "", nil, p.refusal(t, reason)
@@ -50,9 +48,9 @@ func loadOne(name string, t *table, ks *keyspace.Keyspace, key keyspace.Key, key
 	if err != nil {
 		return "", nil, err
 	}
-	return before + `, ` + t.mayHideSQL() + `, false, 1::bigint, row_to_json(t.*)::text, ` + owned + ` from (values (1)) as one
-left join ringside.view v on v.shard = $1` + home + `
-left join ` + t.quoted + ` t on ` + match, args, nil
+	rows, body := t.joinRows(ks, match)
+	return before + `, ` + t.mayHideSQL() + `, false, 1::bigint, ` + body + `, ` + owned + ` from (values (1)) as one
+left join ringside.view v on v.shard = $1` + home + rows, args, nil
 }
 
 func loadMany(name string, t *table, ks *keyspace.Keyspace, keys []keyspace.Key, keyed, hasSummary bool) (string, []any, error) {
@@ -89,10 +87,10 @@ func loadMany(name string, t *table, ks *keyspace.Keyspace, keys []keyspace.Key,
 		}
 		fmt.Fprintf(&match, "t.%s = k.f%d%s", quote(field.Name), i, cast)
 	}
-	return before + `, ` + t.mayHideSQL() + `, ` + wanted + `, k.place, row_to_json(t.*)::text, ` + owned + `
+	rows, body := t.joinRows(ks, match.String())
+	return before + `, ` + t.mayHideSQL() + `, ` + wanted + `, k.place, ` + body + `, ` + owned + `
 from unnest($2::int[]` + arrays.String() + `) with ordinality as k(vnode` + names.String() + `, place)
-left join ringside.view v on v.shard = $1` + home + `
-left join ` + t.quoted + ` t on ` + match.String(), args, nil
+left join ringside.view v on v.shard = $1` + home + rows, args, nil
 }
 
 // intArray is an array of numbers as PostgreSQL reads it. pgx would put each number of a slice on the heap, twice.

@@ -33,6 +33,7 @@ type table struct {
 	kind     string // pg_class.relkind
 	columns  map[string]column
 	uniques  [][]int16 // the column numbers of each unique key, the primary key first
+	lookups  [][]int16 // those of them in which a load can look up a key: see lookupSQL
 	rules    bool      // it has rewrite rules
 
 	// For the role of the dsn.
@@ -85,7 +86,7 @@ select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigin
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
 	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
 	'columns', (` + columnsSQL + `), 'reach', (` + reachSQL + `),
-	'uniques', (` + uniqueSQL + `),
+	'uniques', (` + uniqueSQL + `), 'lookups', (` + lookupSQL + `),
 	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
 		join pg_catalog.pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
 		where k.conrelid = root.id and k.contype = 'p'),
@@ -104,7 +105,7 @@ type description struct {
 	Kind, Quoted, Literal, Stamp               string
 	Rules, Readable, Updatable, Secured, Hides bool
 	Columns                                    map[string]column
-	Uniques                                    [][]int16
+	Uniques, Lookups                           [][]int16
 	PrimaryKey, Related                        []string
 	Reach                                      reach
 }
@@ -129,7 +130,7 @@ func (p *pool) fetchTable(
 	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
 	t.reach, t.watched = d.Reach, newWatchList(d.Reach, among)
 	t.noCascade = t.noCascadeSQL()
-	t.uniques = d.Uniques
+	t.uniques, t.lookups = d.Uniques, d.Lookups
 	t.unfit = t.unfitKeys()
 	t.family, err = p.fetchFamily(ctx, conn, &d, among)
 	return t, err
