@@ -72,6 +72,7 @@ case "$*" in
 		npm) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "npm")+` ;;
 		prometheus) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "promtool")+` ;;
 		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
+		sysbench) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "sysbench")+` ;;
 		ruby-sidekiq | ruby-activerecord) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
 		default-jdk-headless) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "javac")+` ;;
 		libpostgresql-jdbc-java) mkdir -p "$SETUP_ROOT"/usr/share/java
@@ -143,7 +144,7 @@ func TestSetupInstallsOnceAndIsThenQuiet(t *testing.T) {
 	if out, status := m.setup("metrics"); status != 0 || !strings.Contains(out, "install prometheus\n") {
 		t.Errorf("metrics: status %d, %q", status, out)
 	}
-	if out, status := m.setup("bench"); status != 0 || !strings.Contains(out, "install nutcracker\n") {
+	if out, status := m.setup("bench"); status != 0 || !strings.Contains(out, "install nutcracker sysbench\n") {
 		t.Errorf("bench: status %d, %q", status, out)
 	}
 }

@@ -60,7 +60,7 @@ func (r *rig) cachedSelects(name, mode, keys string) gauge.Measure {
 				ours.Median(percent(nearHitsMetric)), ours.Median(percent(loadsMetric))),
 			gauge.Judge("us of the sidecar's processor time", gauge.Limit{}, ours.Each(turn.proxyTime),
 				"for each transaction"),
-		}, r.profileSelects(ctx, name, mode)
+		}, r.sidecar.profileTurn(ctx, r.o.Profiles, name, pgbench(mode).Run)
 	}}
 }
 

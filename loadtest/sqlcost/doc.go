@@ -1,9 +1,13 @@
 // Command sqlcost measures what the SQL endpoint costs beside PgBouncer, and says which of its bounds are met.
 // docs/design/benchmarks.md has the results. `make bench` runs it.
 //
-// Both proxies stand in front of the same server and take turns, round by round. A figure is the median of the rounds'
-// ratios. The table that pgbench reads is sharded, so ringside routes each statement by its key and has the shard check
-// its ownership.
+// The proxies take turns, round by round. A figure is the median of the rounds' ratios.
+//
+// A cell (cells.go) compares the throughput of one workload in one layout of its tables. It has servers of its own, and
+// PgBouncer's has nothing of ringside.
+//
+// In the other measures both proxies stand in front of the same server (rig.go). The table that pgbench reads is
+// sharded, so ringside routes each statement by its key and has the shard check its ownership.
 //
 // The measures of cached rows give that table a keyspace with sql_reads: cached, and read all its rows first. There the
 // endpoint takes turns with PostgreSQL itself. The measures named near add near: 5ms.

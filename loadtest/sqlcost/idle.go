@@ -51,7 +51,7 @@ func (r *rig) idleClients(ctx context.Context) ([]gauge.Figure, error) {
 		return nil, err
 	}
 	theirs := gauge.Judge("KiB per idle client of PgBouncer", gauge.Limit{}, []float64{kib}, "resident")
-	return append(figures, theirs.Against(r.peer)), nil
+	return append(figures, theirs.Against(describe(r.pooler))), nil
 }
 
 const selectBalance = "SELECT abalance FROM pgbench_accounts WHERE aid = "
@@ -113,14 +113,14 @@ func (r *rig) liveKiB(ctx context.Context, profile string) (float64, error) {
 	var text string
 	var err error
 	for range 2 {
-		if text, err = r.pprof(ctx, "heap?gc=1&debug=1"); err != nil {
+		if text, err = r.sidecar.pprof(ctx, "heap?gc=1&debug=1"); err != nil {
 			return 0, err
 		}
 	}
 	heap, heapErr := bench.NumberAfter("# HeapAlloc = ", text)
 	stacks, stackErr := bench.NumberAfter("# Stack = ", text)
 	if err = errors.Join(heapErr, stackErr); err == nil && r.o.Profiles != "" {
-		err = r.saveProfile(ctx, profile, "heap")
+		err = r.sidecar.saveProfile(ctx, r.o.Profiles, profile, "heap")
 	}
 	return (heap + stacks) / 1024, err
 }

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/childproc"
 	"ringside/loadtest/gauge"
@@ -19,7 +17,7 @@ const (
 	profileSeconds = 10
 )
 
-// turn is the result of one run of pgbench.
+// turn is the result of one run of a load.
 type turn struct {
 	transactions, rate float64                     // the rate is per second
 	processor, shard   float64                     // us per transaction, of the proxy and of the server's sessions
@@ -60,11 +58,11 @@ func (r *rig) selects(mode string) gauge.Measure {
 		if err != nil {
 			return nil, err
 		}
-		return bench.Against(r.peer,
+		return bench.Against(describe(r.pooler),
 			compareProxy("processor time", gauge.Limit{Most: 1.25}, got[0], got[1]),
 			compareRate("throughput", gauge.Limit{}, got[0], got[1]),
 			compareShard("the shard's processor time", gauge.Limit{}, got[0], got[1]),
-		), r.profileSelects(ctx, mode, mode)
+		), r.sidecar.profileTurn(ctx, r.o.Profiles, mode, pgbench(mode).Run)
 	}}
 }
 
@@ -98,18 +96,4 @@ func (r *rig) processorTimes(ctx context.Context, p proxy) (map[int]time.Duratio
 	}
 	times[p.pid], err = childproc.ProcessorTime(p.pid)
 	return times, err
-}
-
-// profileSelects takes the profile in a turn of its own, because profiling costs processor time.
-func (r *rig) profileSelects(ctx context.Context, name, mode string) error {
-	if r.o.Profiles == "" {
-		return nil
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return r.saveProfile(ctx, name, fmt.Sprint("profile?seconds=", profileSeconds)) })
-	group.Go(func() error {
-		_, _, err := pgbench(mode).Run(ctx, r.ringside().dsn, profileSeconds)
-		return err
-	})
-	return group.Wait()
 }

@@ -173,6 +173,19 @@ func TestParsePgbench(t *testing.T) {
 	}
 }
 
+func TestParseSysbench(t *testing.T) {
+	const queries = "    queries:                             39680  (19778.44 per sec.)\n"
+	n, rate, err := parseSysbench("    transactions:                        1984   (988.92 per sec.)\n" + queries)
+	if n != 1984 || rate != 988.92 || err != nil {
+		t.Errorf("%v, %v, %v", n, rate, err)
+	}
+	for _, bad := range []string{"", queries, "transactions: 0 (0.00 per sec.)", "transactions: 1 (. per sec.)"} {
+		if n, rate, err := parseSysbench(bad); err == nil {
+			t.Errorf("%q gave %v, %v", bad, n, rate)
+		}
+	}
+}
+
 func TestMetricSum(t *testing.T) {
 	const page = "# HELP hits_total Hits.\nhits_total{kind=\"a b\"} 2\nhits_total{kind=\"c\"} 1e+06\nhits 5\n"
 	for name, want := range map[string]float64{"hits_total": 1_000_002, "hits": 5, "misses": 0} {

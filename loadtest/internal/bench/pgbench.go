@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// pgbenchSlack is how much longer than planned a run may take: pgbench waits for ever for a server that hangs.
-const pgbenchSlack = time.Minute
+// runSlack is how much longer than planned a run may take: its clients wait for ever for a server that hangs.
+const runSlack = time.Minute
 
 // Pgbench is a load of pgbench.
 type Pgbench struct {
@@ -31,7 +31,7 @@ func (p Pgbench) Tuning() []string {
 // Any error of a client fails it.
 func (p Pgbench) Run(ctx context.Context, dsn string, seconds float64) (transactions, rate float64, err error) {
 	whole := max(1, int(seconds))
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(whole)*time.Second+pgbenchSlack)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(whole)*time.Second+runSlack)
 	defer cancel()
 	args := slices.Concat(p.Script, p.Tuning(), []string{"--no-vacuum", "-T", strconv.Itoa(whole), dsn})
 	out, err := Output(exec.CommandContext(ctx, "pgbench", args...))
