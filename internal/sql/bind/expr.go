@@ -123,6 +123,9 @@ func (o *Outliner) exprs(list []*ast.Node) []expr {
 
 func (o *Outliner) expr(tree *ast.Node) expr {
 	if value, ok := OperandOf(o.text, tree); ok {
+		if value.param == 0 {
+			value.repeats = o.repeats.Of(value.literal)
+		}
 		return expr{kind: operandExpr, operand: &value}
 	}
 	switch n := tree.GetNode().(type) {

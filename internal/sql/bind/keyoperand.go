@@ -8,6 +8,8 @@ type Operand struct {
 	literal  int32 // index in Scanned.Literals
 	negative bool
 	casts    []cast // innermost first
+	// repeats, added to literal, give the other literals that it stands for in a long list.
+	repeats []int32
 }
 
 type cast struct {

@@ -13,9 +13,15 @@ import (
 func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 	keys = keys[:0]
 	for _, k := range p.keys {
-		var result keyResult
-		if keys, result = r.appendKeys(keys, k.operand, k.as, k.use); result == keyNotUnderstood {
-			return keys[:0], unreadableKey.About(k.table, "")
+		for o, i := *k.operand, 0; ; i++ {
+			var result keyResult
+			if keys, result = r.appendKeys(keys, &o, k.as, k.use); result == keyNotUnderstood {
+				return keys[:0], unreadableKey.About(k.table, "")
+			}
+			if i == len(o.repeats) {
+				break
+			}
+			o.literal = k.operand.literal + o.repeats[i]
 		}
 	}
 	if len(keys) < 2 {

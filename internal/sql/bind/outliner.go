@@ -11,15 +11,16 @@ import (
 // Outliner builds the outline of a parse tree.
 type Outliner struct {
 	text     *syntax.Scanned
+	repeats  syntax.Repeats
 	visible  map[string][]*withQuery // innermost last
 	mentions map[*ast.RangeVar]*item
 	sublinks map[*ast.SubLink]*query
 }
 
-// NewOutliner returns an Outliner for one statement.
-func NewOutliner(text *syntax.Scanned) *Outliner {
+// NewOutliner returns an Outliner for one statement. repeats are those of its tree.
+func NewOutliner(text *syntax.Scanned, repeats syntax.Repeats) *Outliner {
 	return &Outliner{
-		text: text, visible: map[string][]*withQuery{},
+		text: text, repeats: repeats, visible: map[string][]*withQuery{},
 		mentions: map[*ast.RangeVar]*item{}, sublinks: map[*ast.SubLink]*query{},
 	}
 }

@@ -14,6 +14,14 @@ type Params struct {
 	Values  [][]byte // nil is NULL
 }
 
+// IsBinary reports whether the parameter at an index has the binary format.
+func (p *Params) IsBinary(index int) bool {
+	if len(p.Formats) == 1 {
+		index = 0
+	}
+	return index < len(p.Formats) && p.Formats[index] != 0
+}
+
 // input is a value, or an array of values, as the client has sent it.
 type input struct {
 	class  valueClass
@@ -26,12 +34,7 @@ func (p *Params) input(index int, context valueClass, array bool) (input, keyRes
 	if p == nil || index < 0 || index >= len(p.Values) || p.Values[index] == nil {
 		return input{}, keyMatchesNone
 	}
-	in := input{class: context, data: p.Values[index]}
-	if len(p.Formats) == 1 {
-		in.binary = p.Formats[0] != 0
-	} else if index < len(p.Formats) {
-		in.binary = p.Formats[index] != 0
-	}
+	in := input{class: context, binary: p.IsBinary(index), data: p.Values[index]}
 	if index < len(p.Types) && p.Types[index] != 0 && p.Types[index] != oidUnknown {
 		oid := p.Types[index]
 		if array {

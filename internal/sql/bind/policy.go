@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sqlc-dev/oliphant/ast"
-
 	"ringside/internal/sql/syntax"
 )
 
@@ -166,26 +164,13 @@ func (s *Schema) confinedToOwnKey(table *relation, conditions []string) bool {
 		if _, err := new(syntax.Scanner).Next([]byte(sql), &text); err != nil {
 			return false
 		}
-		tree, err := text.Tree()
+		tree, err := syntax.Parse(sql)
 		if err != nil {
 			return false
 		}
-		o := NewOutliner(&text)
-		outline := o.Outline(tree)
-		var relations []Name
-		syntax.Walk(tree, func(node syntax.Message) bool {
-			if r, ok := node.(*ast.RangeVar); ok {
-				relations = o.Mention(relations, r)
-			}
-			_, aliases := node.(*ast.LockingClause)
-			return !aliases
-		})
-		if slices.ContainsFunc(relations, func(n Name) bool { return s.relation(nil, n.Schema, n.Name) == nil }) {
-			return false
-		}
-		proof := outline.Prove(s, nil, relations)
+		proof, ok := ProveQuery(s, nil, &text, tree)
 		otherKey := func(k keyOperand) bool { return k.operand.param != 1 }
-		if proof.Failure.Reason != "" || slices.ContainsFunc(proof.keys, otherKey) {
+		if !ok || slices.ContainsFunc(proof.keys, otherKey) {
 			return false
 		}
 	}

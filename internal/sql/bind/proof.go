@@ -1,6 +1,12 @@
 package bind
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/syntax"
+)
 
 // A statement may run on the shard of a set K of keys if every access to a sharded table is confined: putting the
 // filter "the key is in K" on it leaves the result unchanged, whatever the tables hold. The shard's other rows then do
@@ -28,6 +34,15 @@ type Proof struct {
 
 // HasOperands reports whether K has any operand.
 func (p *Proof) HasOperands() bool { return len(p.keys) > 0 }
+
+// Size returns an estimate of the proof's memory, in bytes. p may be nil.
+func (p *Proof) Size() int {
+	const overhead, perOperand = 80, 128
+	if p == nil {
+		return 0
+	}
+	return overhead + perOperand*len(p.keys)
+}
 
 // keyOperand is an operand whose values are shard keys.
 type keyOperand struct {
@@ -149,6 +164,26 @@ func (o *Outline) Prove(schema *Schema, path []string, relations []Name) Proof {
 	return p.Proof
 }
 
+// ProveQuery seeks the keys of a SELECT whose constants have their locations in text, or else none. It fails if there is
+// no set of keys, or if the schema lacks a relation. It does not judge views and functions.
+func ProveQuery(schema *Schema, path []string, text *syntax.Scanned, query *ast.Node) (Proof, bool) {
+	o := NewOutliner(text, nil)
+	outline := o.Outline(query)
+	var relations []Name
+	syntax.Walk(query, func(node syntax.Message) bool {
+		if r, ok := node.(*ast.RangeVar); ok {
+			relations = o.Mention(relations, r)
+		}
+		_, aliases := node.(*ast.LockingClause)
+		return !aliases
+	})
+	if slices.ContainsFunc(relations, func(n Name) bool { return schema.relation(path, n.Schema, n.Name) == nil }) {
+		return Proof{}, false
+	}
+	proof := outline.Prove(schema, path, relations)
+	return proof, proof.Failure.Reason == ""
+}
+
 func (p *prover) fail(v Verdict, t *Table) {
 	if p.Failure.Reason == "" {
 		p.Failure = v.About(t, "")
@@ -225,13 +260,18 @@ func (p *prover) confineMore() (progress bool) {
 
 // choice is the shortest of several lists of operands.
 type choice struct {
-	keys  []keyOperand
-	found bool
+	keys   []keyOperand
+	values int // that they stand for
+	found  bool
 }
 
 func (c *choice) consider(keys []keyOperand, ok bool) {
-	if ok && (!c.found || len(keys) < len(c.keys)) {
-		c.keys, c.found = keys, true
+	values := len(keys)
+	for _, k := range keys {
+		values += len(k.operand.repeats)
+	}
+	if ok && (!c.found || values < c.values) {
+		*c = choice{keys, values, true}
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // Analyze parses a statement. It is slow, may run on any goroutine, and never fails: a text that does not parse is a
 // Query that may do anything.
 func Analyze(text *syntax.Scanned) *Statement {
-	tree, err := text.Tree()
+	tree, repeats, err := text.Tree()
 	if err != nil {
 		s := &Statement{Effects: bind.Writes | bind.Opaque | bind.CopyIn | bind.Alters, home: "the statement does not parse"}
 		s.Unparsed, s.unconfined = true, unparsable(err)
@@ -20,6 +20,7 @@ func Analyze(text *syntax.Scanned) *Statement {
 		return s
 	}
 	a := analyzer{Statement: &Statement{Cacheable: true, unconfined: bind.NoKey}, text: text}
+	a.repeats = repeats
 	a.statement(tree)
 	return a.Statement
 }
@@ -27,7 +28,8 @@ func Analyze(text *syntax.Scanned) *Statement {
 // analyzer fills a Statement from a parse tree.
 type analyzer struct {
 	*Statement
-	text *syntax.Scanned
+	text    *syntax.Scanned
+	repeats syntax.Repeats
 }
 
 const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
@@ -111,7 +113,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 
 // query analyzes SELECT, INSERT, UPDATE, DELETE or MERGE, or the EXECUTE that stands in the place of one.
 func (a *analyzer) query(tree *ast.Node) {
-	o := bind.NewOutliner(a.text)
+	o := bind.NewOutliner(a.text, a.repeats)
 	a.outline = o.Outline(tree)
 	a.collect(tree, o)
 }

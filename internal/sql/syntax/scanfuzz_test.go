@@ -170,7 +170,7 @@ func FuzzNesting(f *testing.F) {
 		}
 		var start, end runtime.MemStats
 		runtime.ReadMemStats(&start)
-		_, _ = s.Tree()
+		_, _, _ = s.Tree()
 		runtime.ReadMemStats(&end)
 		if used := end.TotalAlloc - start.TotalAlloc; used > uint64(1024*(freeWork+len(text))) {
 			t.Fatalf("%d times %q: %d bytes for a text of %d", times, n, used, len(text))

@@ -51,19 +51,26 @@ func (s *Scanned) Explained() []byte {
 	return s.Text[l.end:]
 }
 
-// Tree parses the statement for analysis. Its names and constants may have lost characters, as with AsUTF8.
-func (s *Scanned) Tree() (*ast.Node, error) { return Parse(AsUTF8(s.parserText())) }
+// Tree parses the statement for analysis. Its names and constants may have lost characters, as with AsUTF8. Of the
+// elements of a long List it has only the first of each shape.
+func (s *Scanned) Tree() (*ast.Node, Repeats, error) {
+	text := s.parserText()
+	repeats := s.repeats(func(from int32, e Element) {
+		for i := from; i < e.End; i++ {
+			text[i] = ' '
+		}
+	})
+	tree, err := Parse(AsUTF8(string(text)))
+	return tree, repeats, err
+}
 
 // parserText returns the text to give to the parser, which reads only UTF-8 and standard conforming strings. Tokens
 // keep their positions, but the values of strings in another form are lost.
-func (s *Scanned) parserText() string {
-	escaped := func(l Literal) bool { return l.Kind == BackslashStringLiteral }
-	valid, backslashes := utf8.Valid(s.Text), slices.ContainsFunc(s.Literals, escaped)
-	if valid && !backslashes {
-		return string(s.Text)
+func (s *Scanned) parserText() []byte {
+	l, text, valid := s.lexer(), bytes.Clone(s.Text), utf8.Valid(s.Text)
+	if l.text = text; valid && !l.backslashes {
+		return text
 	}
-	text := bytes.Clone(s.Text)
-	l := lexer{text: text, backslashes: backslashes}
 	for kind := l.next(); kind != endToken; kind = l.next() {
 		if kind != literalToken && kind != commentToken {
 			continue
@@ -78,7 +85,7 @@ func (s *Scanned) parserText() string {
 			}
 		}
 	}
-	return string(text)
+	return text
 }
 
 // Literal is a number or a string in a statement. A number has no sign, and a string includes its prefix and quotes.

@@ -107,13 +107,13 @@ func TestScannerFollowsTheSessionsSettings(t *testing.T) {
 	if err != nil || len(all) != 2 {
 		t.Fatalf("%d statements, %v", len(all), err)
 	}
-	if got, want := all[0].parserText(), `select 'a__;b', n'__', 'c', U&'\'`; got != want {
+	if got, want := string(all[0].parserText()), `select 'a__;b', n'__', 'c', U&'\'`; got != want {
 		t.Errorf("the parser is given %s, want %s", got, want)
 	}
 	if got, _ := AppendString(nil, all[0].LiteralText(0), all[0].Literals[0].Kind); string(got) != "a';b" {
 		t.Errorf("the first string is %q", got)
 	}
-	if got, want := scanOne(t, "select '\xe4' /* \xe4 */").parserText(), "select '_' /* _ */"; got != want {
+	if got, want := string(scanOne(t, "select '\xe4' /* \xe4 */").parserText()), "select '_' /* _ */"; got != want {
 		t.Errorf("the parser is given %q, want %q", got, want)
 	}
 	// In SJIS the two bytes are one character, and the string ends after them.

@@ -1,7 +1,6 @@
 package scatter
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
@@ -143,17 +142,12 @@ func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
 	if oid := p.typeOf(value); oid != 0 {
 		return oid
 	}
-	text := p.deparse(selectNode(newSelect([]*ast.Node{value}, f.items, nil)))
+	query := p.print(selectNode(newSelect([]*ast.Node{value}, f.items, nil)))
 	if p.err != nil {
 		return 0
 	}
-	types, err := p.in.Describe(text)
-	if err == nil && len(types) != 1 {
-		err = fmt.Errorf("the server described %d columns instead of one", len(types))
+	if answer, ok := p.ask(Question{Kind: TypeQuestion, Select: query}); ok {
+		return answer.Type
 	}
-	if err != nil {
-		p.fail(err)
-		return 0
-	}
-	return types[0]
+	return oidNumeric // a guess with which the other aggregates get their turn
 }

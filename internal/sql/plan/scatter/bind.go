@@ -169,6 +169,7 @@ func (p *planner) bindExprs(root syntax.Message, sc *scope) {
 
 func (p *planner) bindLocking(q *ast.SelectStmt, sc *scope) {
 	for _, n := range q.LockingClause {
+		p.plan.Volatile = true
 		locked := n.GetLockingClause().LockedRels
 		// The clause spares a WITH query, but not the subquery that has taken its place.
 		if len(locked) == 0 && slices.ContainsFunc(sc.sources, func(s *source) bool { return s.with }) {

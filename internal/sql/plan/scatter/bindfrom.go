@@ -73,6 +73,8 @@ func (p *planner) bindTable(r *ast.RangeVar, table bind.Relation) *source {
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), r.Relname), schema: cmp.Or(table.Schema, r.Schemaname)}
 	s.alias = p.newAlias(s.name)
 	p.tables[s.alias] = table
+	p.plan.Tables = append(p.plan.Tables, bind.Name{Schema: s.schema, Name: r.Relname}.String())
+	p.plan.Volatile = p.plan.Volatile || table.RunsCode
 	visible := syntax.Names(r.Alias.GetColnames())
 	r.Alias = &ast.Alias{Aliasname: s.alias}
 	if len(table.Columns) == 0 {
@@ -128,12 +130,12 @@ func (p *planner) bindView(n *ast.Node, view bind.Relation) *source {
 	if p.err != nil {
 		return &source{}
 	}
-	definition, err := p.in.View(view.Schema, view.Name)
-	if err != nil {
-		p.fail(err)
-		return &source{}
+	answer, ok := p.ask(Question{Kind: ViewQuestion, Schema: view.Schema, Name: view.Name})
+	if !ok {
+		return p.bindTable(n.GetRangeVar(), view)
 	}
-	q := p.parse(definition).GetSelectStmt()
+	p.plan.Tables = append(p.plan.Tables, view.Schema+"."+view.Name)
+	q := p.parse(answer.Definition).GetSelectStmt()
 	if q == nil {
 		p.unsupported("the view " + view.Name)
 		return &source{}

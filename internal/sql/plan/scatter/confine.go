@@ -13,8 +13,27 @@ const vnodeColumn = "ringside_vnode"
 
 // addPart confines the sharded tables of a statement, and adds it to the plan.
 func (p *planner) addPart(statement *ast.Node) {
+	proof := p.proveKeys(statement)
 	p.confineQueries(statement)
-	p.plan.Parts = append(p.plan.Parts, Part{SQL: p.deparse(statement)})
+	p.plan.Parts = append(p.plan.Parts, Part{SQL: p.print(statement), proof: proof})
+}
+
+// proveKeys returns the proof that a query needs only the rows of given shard keys, or nil.
+func (p *planner) proveKeys(query *ast.Node) *bind.Proof {
+	if p.err != nil {
+		return nil
+	}
+	// The proof finds a literal by its location. Those of views and of the planner's own constants are in other texts.
+	walk(query, func(n *ast.Node) bool {
+		if c := n.GetAConst(); c != nil && !p.markers.isMarker(c) {
+			c.Location = -1
+		}
+		return true
+	})
+	if proof, ok := bind.ProveQuery(p.in.Schema, p.in.Path, p.in.Text, query); ok && proof.HasOperands() {
+		return &proof
+	}
+	return nil
 }
 
 // confineQueries confines the tables of each SELECT in a tree.
@@ -82,18 +101,13 @@ func (p *planner) confineJoins(item *ast.Node) (tables []*ast.Node) {
 // confined returns a condition, which may be nil, together with those that confine tables.
 func (p *planner) confined(condition *ast.Node, tables []*ast.Node) *ast.Node {
 	for _, n := range tables {
-		if p.err != nil {
-			break
-		}
 		alias := n.GetRangeVar().Alias.Aliasname
 		table, vnode := p.tables[alias], ""
 		if slices.ContainsFunc(table.Columns, func(c bind.CatalogColumn) bool { return c.Name == vnodeColumn }) {
 			vnode = syntax.Quote(alias, vnodeColumn)
 		}
-		owned := p.parseExpr(p.in.Confine(syntax.Quote(alias, table.Column), vnode))
-		if condition = and(condition, owned); condition == nil {
-			condition = truth()
-		}
+		owned := hole{kind: confineHole, key: syntax.Quote(alias, table.Column), vnode: vnode}
+		condition = and(condition, p.markers.constant(owned))
 	}
 	return condition
 }

@@ -1,6 +1,17 @@
 // Package scatter plans a SELECT, UPDATE or DELETE whose rows are on several shards. The plan gives what one
-// PostgreSQL with all rows would give, or New refuses with 0A000. The package does no I/O, and it computes no value: it
-// rewrites SQL, and servers evaluate it. It imports bind for the schema, and syntax.
+// PostgreSQL with all rows would give, or Build refuses with 0A000. The package does no I/O, and it computes no value:
+// it rewrites SQL, and servers evaluate it. It imports bind and syntax.
+//
+// # Use
+//
+//  1. Build returns a GenericPlan, or the Questions that only a server can answer. The caller asks them, and calls Build
+//     again with all Answers so far.
+//  2. The caller may keep the plan for its schema, search path and parameter types. It serves each text that it Fits,
+//     while a server still gives its Answers.
+//  3. All SQL of a plan is a Template. An execution appends it with a Fill, which has the client's literals, the
+//     confinement of each table, the times, and the gathered rows. Equal executions give equal texts.
+//
+// The planner cannot see the values of the literals that a Template leaves open: literals.go takes them out first.
 //
 // # The normal form
 //
@@ -15,7 +26,7 @@
 //
 // # What a shard can compute
 //
-// Input.Confine makes each row of a sharded table count on exactly one shard, and rows with equal shard keys on the
+// Fill.Confine makes each row of a sharded table count on exactly one shard, and rows with equal shard keys on the
 // same one. Each mention of such a table has an anchor: the shard of the row that it gives to a row of the result.
 // locality.go accepts a relation only if this holds:
 //
@@ -42,6 +53,8 @@
 //
 // A write must have one free anchor (write.go). A query that has one, but for its own ORDER BY, LIMIT and OFFSET, is
 // streamed (stream.go): each of the first limit + offset rows of all is among the first limit + offset of its shard.
+//
+// A query of nothing but counts is left to the shards whole, and the caller adds their rows.
 //
 // In any other query, gather.go replaces the largest pieces that have one free anchor and depend on no outer row. Each
 // becomes a Part, whose gathered rows are the true rows of that piece. What is left has no sharded table, and the home

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
 )
 
 // users, orders, items, events and secrets are sharded by a number, and labels by a text. regions is a reference table.
@@ -91,16 +93,20 @@ func newFixture(t *testing.T) fixture {
 	t.Cleanup(func() { conn.Conn().Close() })
 	f := fixture{T: t, conn: conn}
 	f.run("set jit = off;" + fixtureSQL + "; analyze orders, users, items")
+	f.schema = fixtureSchema(t, []byte(f.run(catalogSQL).rows[0]))
+	return f
+}
+
+func fixtureSchema(t testing.TB, encoded []byte) *bind.Schema {
 	var catalog bind.Catalog
-	if err := json.Unmarshal([]byte(f.run(catalogSQL).rows[0]), &catalog); err != nil {
+	if err := json.Unmarshal(encoded, &catalog); err != nil {
 		t.Fatal(err)
 	}
 	tables := []bind.ShardedTable{{Name: "public.users", Column: "id"}, {Name: "public.labels", Column: "code"}}
 	for _, name := range []string{"orders", "items", "events", "secrets", "shared"} {
 		tables = append(tables, bind.ShardedTable{Name: "public." + name, Column: "tenant"})
 	}
-	f.schema = bind.NewSchema(catalog, tables, bind.ReferenceTable{Name: "public.regions", Complete: true})
-	return f
+	return bind.NewSchema(catalog, tables, bind.ReferenceTable{Name: "public.regions", Complete: true})
 }
 
 // each runs a check for each statement, in a transaction that is rolled back.
@@ -159,58 +165,112 @@ func (f fixture) run(sql string) answer {
 	return a
 }
 
-func (f fixture) input(sql string) Input {
-	return Input{
-		SQL: sql, Schema: f.schema, Path: []string{"public"},
-		Confine: func(key, _ string) string {
-			return fmt.Sprintf("%s::int %% %d = current_setting('test.shard')::int", key, shardCount)
-		},
-		View: func(_, name string) (string, error) {
-			return f.run("select pg_get_viewdef('" + name + "')").rows[0], nil
-		},
-		Now:           func() (string, error) { return "'" + f.run("select now()").rows[0] + "'", nil },
-		StatementTime: func() (string, error) { return "'2001-02-03 04:05:06+00'", nil },
-		Describe:      func(sql string) ([]uint32, error) { return f.run(sql + " limit 0").types, nil },
+func scan(t testing.TB, sql string) *syntax.Scanned {
+	t.Helper()
+	var text syntax.Scanned
+	if _, err := new(syntax.Scanner).Next([]byte(sql), &text); err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+	return &text
+}
+
+// build calls Build until it has no more questions.
+func build(schema *bind.Schema, text *syntax.Scanned, answer func(Question) Answer) (*GenericPlan, error) {
+	in := Request{Text: text, Schema: schema, Path: []string{"public"}}
+	for {
+		plan, questions, err := Build(in)
+		if len(questions) == 0 {
+			return plan, err
+		}
+		for _, q := range questions {
+			in.Answers = append(in.Answers, answer(q))
+		}
 	}
 }
 
-func (f fixture) plan(sql string) *Plan {
+// execution is a plan with what fills it.
+type execution struct {
+	*GenericPlan
+	Fill
+}
+
+func (x *execution) sql(t Template) string { return string(t.Append(nil, &x.Fill)) }
+
+func (f fixture) tryPlan(sql string) (x *execution, err error) {
+	x = &execution{Fill: Fill{
+		Text: scan(f, sql), Now: "'" + f.run("select now()").rows[0] + "'", StatementTime: "'2001-02-03 04:05:06+00'",
+		Confine: func(key, _ string) string {
+			return fmt.Sprintf("%s::int %% %d = current_setting('test.shard')::int", key, shardCount)
+		},
+	}}
+	x.GenericPlan, err = build(f.schema, x.Text, func(q Question) Answer {
+		if q.Kind == ViewQuestion {
+			return Answer{Question: q, Definition: f.run("select pg_get_viewdef('" + q.Name + "')").rows[0]}
+		}
+		return Answer{Question: q, Type: f.run(x.sql(q.Select) + " limit 0").types[0]}
+	})
+	return x, err
+}
+
+func (f fixture) plan(sql string) *execution {
 	f.Helper()
-	plan, err := New(f.input(sql))
+	x, err := f.tryPlan(sql)
 	if err != nil {
 		f.Fatal(err)
 	}
-	return plan
+	return x
+}
+
+// shardsOf returns the shards that must run a Part.
+func (x *execution) shardsOf(part *Part) (shards []int) {
+	var reader bind.KeyReader
+	reader.Reset(x.Text, nil, true)
+	keys, confined := part.Keys(&reader, nil)
+	for shard := range shardCount {
+		has := func(k bind.Key) bool {
+			n, _ := strconv.Atoi(string(k.Text))
+			return n%shardCount == shard
+		}
+		if !confined || slices.ContainsFunc(keys, has) || len(keys) == 0 && shard == 0 {
+			shards = append(shards, shard)
+		}
+	}
+	return shards
 }
 
 func onShard(shard int, sql string) string { return fmt.Sprintf("set test.shard = %d; %s", shard, sql) }
 
 // query does with a plan what the engine does. It also returns how many rows the shards have given.
-func (f fixture) query(plan *Plan) (a answer, gathered int64) {
-	var relations []string
-	for i, part := range plan.Parts {
-		table, columns := fmt.Sprint("part", i), ""
+func (f fixture) query(plan *execution) (a answer, gathered int64) {
+	for i, part := range plan.GenericPlan.Parts {
+		table, columns, sql := fmt.Sprint("part", i), "", plan.sql(part.SQL)
 		if plan.Final == nil {
-			columns = "(" + numberedList(len(f.run(onShard(0, part.SQL)).types)) + ")"
+			columns = "(" + numberedList(len(f.run(onShard(0, sql)).types)) + ")"
 		}
-		f.run(fmt.Sprintf("create temporary table %s %s as %s with no data", table, columns, part.SQL))
-		for shard := range shardCount {
-			gathered += f.run(onShard(shard, fmt.Sprintf("insert into %s (%s)", table, part.SQL))).count
+		f.run(fmt.Sprintf("create temporary table %s %s as %s with no data", table, columns, sql))
+		for _, shard := range plan.shardsOf(&part) {
+			gathered += f.run(onShard(shard, fmt.Sprintf("insert into %s (%s)", table, sql))).count
 		}
-		relations = append(relations, "table "+table)
+		plan.Fill.Parts = append(plan.Fill.Parts, "table "+table)
 	}
 	if plan.Final != nil {
-		return f.run(onShard(-1, plan.Final(relations))), gathered
+		return f.run(onShard(-1, plan.sql(*plan.Final))), gathered
 	}
 	visible := len(f.run("table part0").types) - len(plan.Order)
+	if plan.SumsCounts {
+		sums := "sum(" + strings.ReplaceAll(numberedList(visible), ", ", ")::int8, sum(") + ")::int8"
+		return f.run("select " + sums + " from part0"), gathered
+	}
 	merge, separator := "select "+numberedList(visible)+" from part0", " order by "
 	for i, key := range plan.Order {
 		merge += separator + numbered(visible+i) + map[bool]string{true: " desc"}[key.Descending] +
 			map[bool]string{true: " nulls first", false: " nulls last"}[key.NullsFirst]
 		separator = ", "
 	}
-	if plan.Bounds != "" {
-		limit, offset, _ := strings.Cut(f.run(plan.Bounds).rows[0], "|")
+	if limit, offset, ok := plan.Bounds(plan.Text, nil); ok {
+		merge += fmt.Sprintf(" limit %d offset %d", limit, offset)
+	} else {
+		limit, offset, _ := strings.Cut(f.run(plan.sql(*plan.BoundsSQL)).rows[0], "|")
 		merge += " limit " + limit + " offset " + offset
 	}
 	return f.run(merge), gathered

@@ -63,7 +63,7 @@ func (p *planner) gathered(part *ast.SelectStmt, alias string) *ast.Node {
 	}
 	numberColumns(part)
 	r := &ast.RangeVar{
-		Relname: p.placeholder(len(p.plan.Parts)), Inh: true, Relpersistence: "p", Alias: &ast.Alias{Aliasname: alias},
+		Relname: p.markers.part(len(p.plan.Parts)), Inh: true, Relpersistence: "p", Alias: &ast.Alias{Aliasname: alias},
 	}
 	p.addPart(selectNode(part))
 	return &ast.Node{Node: &ast.Node_RangeVar{RangeVar: r}}
@@ -99,7 +99,7 @@ func (p *planner) gatherRows(q *ast.SelectStmt) bool {
 			take(key, columnRef(alias, numbered(at)))
 		}
 	}
-	if limitToSum(part); !p.boundsAreFixed(q) {
+	if p.limitToSum(part); !p.boundsAreFixed(q) {
 		part.LimitCount, part.LimitOption = nil, ast.LimitOption_LIMIT_OPTION_DEFAULT
 	}
 	if part.LimitCount == nil && len(distinctOn(part)) == 0 {

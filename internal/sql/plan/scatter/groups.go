@@ -104,3 +104,22 @@ func (p *planner) regroup(q *ast.SelectStmt) {
 		intern(&q.GroupClause, key)
 	}
 }
+
+// sumCounts plans a query whose result is one row of counts that the shards can compute, or returns false.
+func (p *planner) sumCounts(q *ast.SelectStmt) bool {
+	isOther := func(n *ast.Node) bool {
+		return p.combinable(n) != "count" || n.GetFuncCall().AggDistinct || n.GetFuncCall().Over != nil
+	}
+	if p.in.OnServer || isSetOperation(q) || q.WithClause != nil || q.HavingClause != nil || hasBounds(q) ||
+		len(q.GroupClause)+len(q.DistinctClause)+len(q.SortClause)+len(q.WindowClause)+len(q.LockingClause) > 0 ||
+		len(outputs(q)) == 0 || slices.ContainsFunc(outputs(q), isOther) {
+		return false
+	}
+	s, ok := p.fromSpread(q.FromClause, conjuncts(q.WhereClause), nil)
+	if !ok || len(s.free) != 1 || !p.local(afterWhere(q), s.keys) {
+		return false
+	}
+	p.plan.SumsCounts = true
+	p.addPart(selectNode(q))
+	return true
+}

@@ -1,48 +1,167 @@
 package scatter
 
-import "ringside/internal/sql/bind"
+import (
+	"fmt"
+	"slices"
+	"strings"
 
-// Input is a SELECT, UPDATE or DELETE that the server has found valid, and what New needs to know of its session.
-type Input struct {
-	SQL    string
-	Schema *bind.Schema
-	Path   []string // the schemas of the search path
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
 
-	// Confine returns the condition under which a row of a sharded table counts on the shard that has it. key is the
-	// qualified shard column, and vnode the qualified column ringside_vnode, or empty if the table has none.
-	Confine func(key, vnode string) string
-	// View returns the definition of a view, as pg_get_viewdef gives it in the client's session.
-	View func(schema, name string) (string, error)
-	// Now returns an SQL constant of type timestamptz for now(), which is then the same on every shard.
-	Now func() (string, error)
-	// StatementTime does the same for statement_timestamp().
-	StatementTime func() (string, error)
-	// Describe returns the OIDs of the types of a SELECT's columns, without running it. The SELECT may have the
-	// client's parameters, and has none of Confine.
-	Describe func(sql string) ([]uint32, error)
+// Request is a SELECT, UPDATE or DELETE that the server has found valid, and what Build needs to know of its session.
+type Request struct {
+	Text    *syntax.Scanned
+	Schema  *bind.Schema
+	Path    []string // the schemas of the search path
+	Answers []Answer // to the questions of earlier calls of Build with this Text
+	// OnServer says that the result must be that of a query, as for a cursor. The plan then never SumsCounts.
+	OnServer bool
 }
 
-// Plan tells how to answer a statement from several shards.
-type Plan struct {
+// QuestionKind says what a Question asks for.
+type QuestionKind uint8
+
+// The kinds of questions.
+const (
+	ViewQuestion QuestionKind = iota // the definition of a view, as pg_get_viewdef gives it
+	TypeQuestion                     // the type of the only column of a SELECT, which need not be run
+)
+
+// Question is what only a server can tell, in the client's session.
+type Question struct {
+	Kind         QuestionKind
+	Schema, Name string // of the view
+	// Select may have the client's parameters and literals, and the times. It has no confinement.
+	Select Template
+}
+
+func (q Question) equal(other Question) bool {
+	return q.Kind == other.Kind && q.Schema == other.Schema && q.Name == other.Name &&
+		q.Select.text == other.Select.text && slices.Equal(q.Select.holes, other.Select.holes)
+}
+
+// Answer is a Question with what a server has said.
+type Answer struct {
+	Question
+	Definition string // for a ViewQuestion
+	Type       uint32 // for a TypeQuestion
+}
+
+// GenericPlan tells how to answer from several shards every statement that it Fits. It is immutable, and so safe for
+// concurrent use. It holds for the schema and search path of its Request, and while its Answers are true.
+type GenericPlan struct {
 	// Parts each run on all shards that can have rows, with the client's parameters, which keep their numbers and
 	// types. There are none if the statement names a sharded table only in a WITH query that it does not use.
 	Parts []Part
-	// Final is nil if there is one Part whose rows, merged by Order and cut by Bounds, or whose summed tags are the
-	// answer. Otherwise the engine gathers all rows of each Part, and the home shard runs the result of Final with the
-	// client's parameters. relations[i] is a SELECT that has the rows of Part i with its column names, types and
-	// collations.
-	Final func(relations []string) string
+	// Final is nil if there is one Part whose rows, merged by Order and cut by Bounds, or whose summed tags or counts
+	// are the answer. Otherwise the engine gathers all rows of each Part, and the home shard runs Final with the
+	// client's parameters.
+	Final *Template
+	// SumsCounts says that the Part gives one row of int8 columns on each shard, whose sums are the answer.
+	SumsCounts bool
 	// Order describes the last columns of the Part, which are hidden sort keys. Each shard sorts its rows by them.
 	Order []SortKey
-	// Bounds is a SELECT of the limit and the offset as int8, either of which may be NULL. It is empty if there are
-	// none. The Part limits itself to their sum.
-	Bounds string
-	// Views says that a view was replaced by its definition.
-	Views bool
+	// BoundsSQL is a SELECT of the limit and the offset as int8, either of which may be NULL. It is nil if there are
+	// none, or if Final has them. The Part limits itself to their sum.
+	BoundsSQL *Template
+
+	Tables  []string // schema.name of the tables and views that it reads or writes, sorted
+	Answers []Answer // that it rests on
+	Views   bool     // a view was replaced by its definition
+	// Volatile says that it writes or locks rows, or may call a function that writes or changes the session.
+	Volatile bool
+	// UsesNow and UsesStatementTime say which of the times a Fill needs.
+	UsesNow, UsesStatementTime bool
+
+	limit, offset bound
+	pattern       pattern
 }
 
 // Part is a statement for the shards. A SELECT has at least one column.
-type Part struct{ SQL string }
+type Part struct {
+	SQL   Template
+	proof *bind.Proof // nil unless it is confined to given shard keys
+}
+
+// Keys returns the shard keys to which the Part is confined, in the memory of keys, or false if it is not. Only their
+// shards need to run it; if there are no keys, any one shard does. The caller has Reset r for this execution.
+func (p *Part) Keys(r *bind.KeyReader, keys []bind.Key) ([]bind.Key, bool) {
+	if p.proof == nil {
+		return keys[:0], false
+	}
+	keys, failure := r.Keys(keys, p.proof)
+	return keys, failure.Reason == ""
+}
 
 // SortKey is the direction of a column by which rows are merged. Its type and collation give the order.
 type SortKey struct{ Descending, NullsFirst bool }
+
+func (k SortKey) String() string {
+	direction, nulls := "asc", "last"
+	if k.Descending {
+		direction = "desc"
+	}
+	if k.NullsFirst {
+		nulls = "first"
+	}
+	return direction + " nulls " + nulls
+}
+
+// Fits reports whether the plan is the one that Build would return for a text. Its templates then also have the same
+// column types for both texts. Fits allocates nothing for plain numbers and strings.
+func (p *GenericPlan) Fits(text *syntax.Scanned) bool { return p.pattern.fits(text) }
+
+// Size returns an estimate of the plan's memory, in bytes.
+func (p *GenericPlan) Size() int {
+	const overhead, perName = 512, 64
+	size := overhead + p.Final.size() + p.BoundsSQL.size() + p.pattern.size() + perName*len(p.Tables)
+	for i := range p.Parts {
+		size += p.Parts[i].SQL.size() + p.Parts[i].proof.Size()
+	}
+	for i := range p.Answers {
+		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
+	}
+	return size
+}
+
+// String describes the plan in several lines, of which none is indented. Holes are in braces.
+func (p *GenericPlan) String() string {
+	lines := []string{"tables: " + strings.Join(p.Tables, ", ")}
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	for _, a := range p.Answers {
+		if a.Kind == ViewQuestion {
+			add("assumes: the definition of %s.%s", a.Schema, a.Name)
+		} else {
+			add("assumes: the type %d of %s", a.Type, a.Select)
+		}
+	}
+	for i, part := range p.Parts {
+		where := "each shard"
+		if part.proof != nil {
+			where = "the shards of its keys"
+		}
+		add("part %d on %s: %s", i+1, where, part.SQL)
+	}
+	if len(p.Order) > 0 {
+		keys := make([]string, len(p.Order))
+		for i, k := range p.Order {
+			keys[i] = k.String()
+		}
+		add("merge by the last columns: %s", strings.Join(keys, ", "))
+	}
+	switch {
+	case p.SumsCounts:
+		add("add the counts")
+	case p.Final != nil:
+		add("final on the home shard: %s", p.Final)
+	case p.limit.kind == computedBound || p.offset.kind == computedBound:
+		add("limit and offset from the home shard: %s", p.BoundsSQL)
+	case p.BoundsSQL != nil:
+		add("limit %s offset %s", p.limit, p.offset)
+	}
+	if p.Volatile {
+		add("may write or lock")
+	}
+	return strings.Join(lines, "\n")
+}

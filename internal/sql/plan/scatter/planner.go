@@ -1,10 +1,8 @@
 package scatter
 
 import (
-	"fmt"
-	"math/rand/v2"
+	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -14,40 +12,67 @@ import (
 
 // planner holds what is known of one statement, whose tree it rewrites in place.
 type planner struct {
-	in   Input
-	plan Plan
-	// err is the first failure. The steps go on after one, without callbacks, and New discards their result.
+	in   Request
+	plan GenericPlan
+	// err is the first failure. The steps go on after one, and Build discards their result.
 	err error
+	// questions are those that in.Answers lacks. The steps go on with a guess, so that the caller can ask all at once.
+	questions []Question
 
+	markers  markers
 	aliases  map[string]bool          // all that are taken
 	tables   map[string]bind.Relation // by alias
 	types    map[columnID]uint32      // of the columns of tables, and of those that subqueries pass on
-	clocks   map[clock]*ast.Node
-	mentions map[string]int // see countMentions
-	nonce    uint64         // keeps the placeholders apart from every name and string of the statement
+	mentions map[string]int           // see countMentions
 }
 
-// New returns the plan for a statement. The error is a *syntax.Error with the code 0A000, or one of a callback.
-func New(in Input) (*Plan, error) {
+// Build returns the plan for a statement, or else the questions that the caller must answer before it calls again. The
+// error is a *syntax.Error with the code 0A000. Build is slow, and may run on any goroutine.
+func Build(in Request) (*GenericPlan, []Question, error) {
 	p := &planner{
-		in: in, aliases: map[string]bool{}, tables: map[string]bind.Relation{}, types: map[columnID]uint32{},
-		clocks: map[clock]*ast.Node{}, mentions: map[string]int{}, nonce: rand.Uint64(),
+		in: in, markers: newMarkers(), aliases: map[string]bool{}, tables: map[string]bind.Relation{},
+		types: map[columnID]uint32{}, mentions: map[string]int{},
 	}
-	statement := p.parse(in.SQL)
+	statement := p.parseStatement()
+	if p.err != nil {
+		return nil, nil, p.err
+	}
 	p.countMentions(statement)
 	if q := statement.GetSelectStmt(); q != nil {
 		p.planSelect(q)
 	} else {
 		p.planWrite(statement)
 	}
-	if p.err != nil {
-		return nil, p.err
+	switch {
+	case len(p.questions) > 0: // a failure may come from a guess
+		return nil, p.questions, nil
+	case p.err != nil:
+		return nil, nil, p.err
 	}
-	return &p.plan, nil
+	slices.Sort(p.plan.Tables)
+	p.plan.Tables = slices.Compact(p.plan.Tables)
+	return new(p.plan), nil, nil
+}
+
+// parseStatement returns the tree of the client's statement, with markers in the place of its literals.
+func (p *planner) parseStatement() *ast.Node {
+	text := p.in.Text
+	if slices.ContainsFunc(text.Literals, func(l syntax.Literal) bool { return l.Kind == syntax.BackslashStringLiteral }) {
+		p.refuse("the statement needs several shards, and has backslashes while standard_conforming_strings is off",
+			"Set standard_conforming_strings to on, or pass the text as a parameter.")
+		return nil
+	}
+	l := newLifter(text, &p.markers)
+	statement := p.parse(l.shortText())
+	p.plan.pattern = l.lift(statement)
+	if len(l.lists) > 0 { // the tree has the constant of a list in a place that lift has missed
+		p.unsupported("such a list")
+	}
+	return statement
 }
 
 func (p *planner) planSelect(q *ast.SelectStmt) {
-	if p.bindSelect(q, nil); p.err != nil || p.stream(q) {
+	if p.bindSelect(q, nil); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
 		return
 	}
 	if p.traitsOf(q)&locks != 0 {
@@ -55,24 +80,32 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 			"Select the keys first, then lock those rows with a plain SELECT.")
 	}
 	p.gather(q)
-	text := p.deparse(selectNode(q))
-	for i := range p.plan.Parts {
-		if strings.Count(text, p.placeholder(i)) != 1 {
-			p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
+	p.plan.Final = new(p.print(selectNode(q)))
+	uses := make([]int, len(p.plan.Parts))
+	for _, h := range p.plan.Final.holes {
+		if h.kind == partHole {
+			uses[h.first]++
 		}
 	}
-	p.plan.Final = func(relations []string) string {
-		var pairs []string
-		for i, relation := range relations {
-			pairs = append(pairs, p.placeholder(i), "("+relation+")")
-		}
-		return strings.NewReplacer(pairs...).Replace(text)
+	if slices.ContainsFunc(uses, func(n int) bool { return n != 1 }) {
+		p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
 	}
 }
 
-// placeholder is the name of a table that stands for the rows of a Part until Final replaces it.
-func (p *planner) placeholder(part int) string {
-	return fmt.Sprintf("ringside_rows_%x_%d_", p.nonce, part)
+// ask returns the answer to a question. If the Request has none, it notes the question.
+func (p *planner) ask(q Question) (Answer, bool) {
+	answers := func(a Answer) bool { return a.equal(q) }
+	at := slices.IndexFunc(p.in.Answers, answers)
+	if at < 0 {
+		if !slices.ContainsFunc(p.questions, q.equal) {
+			p.questions = append(p.questions, q)
+		}
+		return Answer{}, false
+	}
+	if !slices.ContainsFunc(p.plan.Answers, answers) {
+		p.plan.Answers = append(p.plan.Answers, p.in.Answers[at])
+	}
+	return p.in.Answers[at], true
 }
 
 func (p *planner) parse(text string) *ast.Node {
@@ -84,25 +117,15 @@ func (p *planner) parse(text string) *ast.Node {
 	return statement
 }
 
-func (p *planner) deparse(statement *ast.Node) string {
+func (p *planner) print(statement *ast.Node) Template {
 	if p.err != nil {
-		return ""
+		return Template{}
 	}
 	text, err := syntax.Deparse(statement)
 	if err != nil {
 		p.refuse("the statement needs several shards, but cannot be rewritten for them: "+err.Error(), giveKey)
 	}
-	return text
-}
-
-// parseExpr reads an expression that a callback has returned.
-func (p *planner) parseExpr(text string) *ast.Node {
-	e, err := syntax.ParseExpr(text)
-	if err != nil {
-		p.fail(fmt.Errorf("cannot parse %q: %w", text, err))
-		return integer(0)
-	}
-	return e
+	return p.markers.template(text)
 }
 
 // newAlias returns a name that no other relation of the statement has: the wanted one if it is free.
@@ -117,16 +140,12 @@ func (p *planner) newAlias(wanted string) string {
 const giveKey = "Add a condition on the shard key, so that one shard can answer."
 
 func (p *planner) refuse(reason, cure string) {
-	p.fail(&syntax.Error{Code: "0A000", Message: reason, Hint: cure})
+	if p.err == nil {
+		p.err = &syntax.Error{Code: "0A000", Message: reason, Hint: cure}
+	}
 }
 
 // unsupported refuses a feature that only statements for one shard may use.
 func (p *planner) unsupported(feature string) {
 	p.refuse(feature+" is not supported in a statement that needs several shards", giveKey)
-}
-
-func (p *planner) fail(err error) {
-	if p.err == nil {
-		p.err = err
-	}
 }

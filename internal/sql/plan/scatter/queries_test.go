@@ -16,6 +16,11 @@ var streamedQueries = []string{
 	`select now(), current_date, current_timestamp(1), localtime(0), 'now'::timestamp, xmin from users`,
 	`select id, rate_of(region) from users`,
 	`select * from early union all select * from late ORDER BY 2, 1 limit 11`,
+	`select id, -1::int, (-2)::text, - -3, 2147483648, -2147483648, 1.50, 1e2, E'a\'b', $x$c'd$x$, 'e'
+		'f', N'g', U&'!0068' uescape '!', b'01', char 'i', interval '1.25' second(1), 't'::bool from users`,
+	`select id, tags[1:2], extract(day from took), substring(note for 1), price::numeric(5, 1) from orders where id < 9`,
+	`select id, 'NOW'::date, E'n\x6fw'::timestamp, 'now' from users ORDER BY 1 limit '3' offset 2`,
+	`select name from paid where tenant = 4`,
 	// Groups, windows and DISTINCT that keep to one shard key.
 	`select tenant, avg(price), array_agg(id order by id) from orders group by 1 having count(*) > 1 ORDER BY 2, 1`,
 	`select u.*, count(o.id) from users u left join orders o on o.tenant = u.id group by u.id`,
@@ -90,6 +95,16 @@ var reducedQueries = []string{
 	`select * from totals ORDER BY region`,
 	`select from users`,
 	`with unused as (select * from orders) select 1`,
+	`select count(*), count(*), count(small) filter (where o.id > 7) from orders o join regions r on r.id = o.region`,
+	`select count(*) from orders where id < 0`,
+	`select small + 1, small + 2, count(*) from orders group by small + 2, small + 1 having small + 1 > 2`,
+	`select distinct small + 1, 1 from orders ORDER BY small + 1`,
+	`select sum(small + 3000000000), avg(small + 1) from orders`,
+	// Parts that need only the shards of their keys.
+	`select o.id, n.body from orders o join notes n on n.id = o.small where o.tenant = 4`,
+	`select count(*), max(o.id) from orders o, notes n where o.tenant in (4, 7, 8) and n.id = o.small`,
+	`select count(*), max(o.id) from orders o, notes n where o.tenant = null`,
+	`select (select sum(qty) from items where tenant = 5), (select max(id) from orders where tenant = -1 or tenant = 6)`,
 	// Shards aggregate before a join that they cannot compute.
 	`select r.id, r.name, count(*), count(o.id), sum(small), avg(price), max(rate)
 		from regions r left join orders o on o.region = r.id group by r.id`,

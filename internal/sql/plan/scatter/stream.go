@@ -2,7 +2,6 @@ package scatter
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
@@ -22,8 +21,9 @@ func (p *planner) stream(q *ast.SelectStmt) bool {
 	if hasBounds(q) {
 		limit, offset := cmp.Or(q.LimitCount, expr("null")), cmp.Or(q.LimitOffset, expr("null"))
 		values := []*ast.Node{expr("$1::pg_catalog.int8", limit), expr("$1::pg_catalog.int8", offset)}
-		p.plan.Bounds = p.deparse(selectNode(newSelect(values, nil, nil)))
-		limitToSum(q)
+		p.plan.BoundsSQL = new(p.print(selectNode(newSelect(values, nil, nil))))
+		p.plan.limit, p.plan.offset = p.boundOf(q.LimitCount), p.boundOf(q.LimitOffset)
+		p.limitToSum(q)
 	}
 	for _, n := range q.SortClause {
 		s := n.GetSortBy()
@@ -36,26 +36,6 @@ func (p *planner) stream(q *ast.SelectStmt) bool {
 	}
 	p.addPart(selectNode(p.withSortKeys(q)))
 	return true
-}
-
-// boundsAreFixed reports whether LIMIT and OFFSET have the same values wherever they are computed.
-func (p *planner) boundsAreFixed(q *ast.SelectStmt) bool { return p.traitsOf(bounds(q)) == 0 }
-
-// limitToSum makes a query return the rows that its OFFSET would skip, too.
-func limitToSum(q *ast.SelectStmt) {
-	limit, offset := q.LimitCount.GetAConst().GetIval(), q.LimitOffset.GetAConst().GetIval()
-	switch sum := int(limit.GetIval()) + int(offset.GetIval()); {
-	case q.LimitCount == nil:
-		q.LimitOption = ast.LimitOption_LIMIT_OPTION_DEFAULT
-	case q.LimitOffset == nil:
-	case limit != nil && offset != nil && limit.Ival >= 0 && offset.Ival >= 0 && sum <= math.MaxInt32:
-		q.LimitCount = integer(sum)
-	default:
-		// The sum may exceed int8, and least and greatest pass over NULL.
-		q.LimitCount = expr(`least($1::pg_catalog.int8::pg_catalog.numeric + greatest($2::pg_catalog.int8, 0),
-			9223372036854775807)::pg_catalog.int8`, q.LimitCount, q.LimitOffset)
-	}
-	q.LimitOffset = nil
 }
 
 // withSortKeys returns a query that has each key of ORDER BY as one more column.

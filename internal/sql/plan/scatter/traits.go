@@ -117,10 +117,13 @@ func (p *planner) builtInName(call *ast.FuncCall) string {
 	return lastName(call.Funcname)
 }
 
-// checkCall refuses a function that would see the rows of one shard alone, wherever it ran.
+// checkCall refuses a function that would see the rows of one shard alone, wherever it ran. It notes one that may
+// write.
 func (p *planner) checkCall(call *ast.FuncCall) {
 	const cure = "Write the function's query into the statement."
-	switch f, name := p.function(call), lastName(call.Funcname); {
+	f, name := p.function(call), lastName(call.Funcname)
+	p.plan.Volatile = p.plan.Volatile || f.Effects != 0
+	switch {
 	case f.Table != nil:
 		p.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
 	case f.Queries:

@@ -32,7 +32,7 @@ func (p *planner) planWrite(statement *ast.Node) {
 	}
 	table, _ := p.in.Schema.Lookup(p.in.Path, w.table.Schemaname, w.table.Relname)
 	p.checkTarget(w.table.Relname, table)
-	if p.bindWrite(w, table); p.err != nil {
+	if p.bindWrite(w, table); p.err != nil || len(p.questions) > 0 {
 		return
 	}
 	items := append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
@@ -50,9 +50,10 @@ func (p *planner) planWrite(statement *ast.Node) {
 	for _, n := range *w.assignments {
 		p.checkAssignment(n.GetResTarget(), w.table.Alias.Aliasname, table)
 	}
+	p.plan.Volatile = true
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(items, *w.where)
-	p.plan.Parts = []Part{{SQL: p.deparse(statement)}}
+	p.plan.Parts = []Part{{SQL: p.print(statement)}}
 }
 
 func (p *planner) checkTarget(name string, table bind.Relation) {
