@@ -7,11 +7,13 @@
 //
 // The packages stand on floors, and imports lead only downward:
 //
-//	8  cmd/ringside                flags and output, one file per subcommand
+//	10 cmd/ringside                flags and output, one file per subcommand
 //	   loadtest, examples          load over the wire, checked and reported; programs to read and run
-//	7  sidecar                     wiring: it builds, starts and stops everything below
-//	6  sidecar/internal/bootstrap  the first topology and the set-up of the shards
+//	9  sidecar                     wiring: it builds, starts and stops everything below
+//	8  sidecar/internal/bootstrap  the first topology and the set-up of the shards
 //	   sidecar/internal/operator   what operators ask for
+//	7  sidecar/pgwire              the PostgreSQL front end: messages, portals, prepared statements
+//	6  sidecar/pgwire/internal/txn transactions of SQL clients: sessions, checks, commits that invalidate
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
 //	   sidecar/internal/restorepoint one consistent restore point on all servers
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change
@@ -20,8 +22,9 @@
 //	   sidecar/internal/balancer   moves that even out the load of the shards
 //	   internal/doctor             what would go wrong with a configuration's servers, and the cures
 //	   internal/top                the terminal view
+//	   sidecar/pgwire/internal/backend  one session on a shard, and the replies that it owes
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
-//	   sidecar/pgwire              the PostgreSQL front end: pooling, routing, commits that invalidate
+//	   internal/sql/exec           a statement, run on several shards
 //	   sidecar/internal/feed       where topologies come from
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
 //	   internal/propose            a configuration for the servers that a user has
@@ -51,11 +54,14 @@
 //	   internal/sql/plan/insert     an INSERT, split by the keys of its rows
 //	   internal/sql/plan/point      a SELECT by key, answered from a cached row
 //	   internal/sql/plan/copying   the data of COPY, split into rows
+//	   internal/sql/wire           the messages of PostgreSQL's protocol
+//	   sidecar/pgwire/internal/task     coroutines on the event loop
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	   internal/standby            whether all standbys of a server have its WAL
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
 //	   internal/ownership          what the shards serve, compared with the shard map
 //	   internal/sql/bind           what the names and values of a statement stand for
+//	   internal/sql/sqlerr         the errors of the SQL port
 //	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined

@@ -32,8 +32,8 @@ const beside = -1
 
 // The top floors.
 const (
-	wiring   = 7
-	programs = 8
+	wiring   = 9
+	programs = 10
 )
 
 func floors() map[string]place {
@@ -101,14 +101,30 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
 			"it hands out sessions and knows no statement"},
 		"sidecar/pgwire/internal/schemas": {3, []string{"internal/panics", "internal/sql/bind", "sidecar/topology"}, narrow},
-		"sidecar/pgwire": {4, []string{
-			"internal/panics",
-			"ring", "shard", "shard/origin", "internal/evloop", "internal/pgpool", "internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "sidecar/topology",
-			"sidecar/internal/sqlstats", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login",
-			"sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool",
-			"internal/failpoint", "internal/ids", "internal/sql/plan/copying", "internal/sql/plan/insert", "internal/sql/plan/scatter",
-			"internal/sql/plan/point", "internal/rowroute", "shard/keyspace",
-		}, narrow},
+		"internal/sql/sqlerr":             {1, []string{"shard", "internal/sql/syntax"}, "it is pure: an error in, a SQLSTATE out"},
+		"internal/sql/wire":               {2, []string{"internal/sql/bind", "internal/sql/sqlerr"}, "it knows messages, and no socket"},
+		"sidecar/pgwire/internal/task":    {2, []string{"internal/evloop", "internal/failpoint", "internal/panics", "internal/sql/sqlerr"}, "it waits, and knows no message"},
+		"internal/sql/exec": {4, append([]string{
+			"ring", "shard/origin", "sidecar/topology", "internal/ids", "internal/sql/sqlerr", "internal/sql/wire", "internal/sql/plan",
+			"internal/sql/plan/copying", "internal/sql/plan/insert", "internal/sql/plan/scatter",
+		}, bound...), "operators know no socket, so that a fake can count their round trips"},
+		"sidecar/pgwire/internal/backend": {5, []string{
+			"shard", "shard/origin", "sidecar/topology", "internal/evloop", "internal/failpoint", "internal/panics", "internal/pgpool",
+			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
+		}, "it knows the protocol of one session, and no transaction"},
+		"sidecar/pgwire/internal/txn": {6, append([]string{
+			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
+			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
+			"internal/sql/exec", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
+			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task",
+		}, bound...), "it knows statements and sessions, and no message of a client"},
+		"sidecar/pgwire": {7, append([]string{
+			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
+			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/rowroute",
+			"internal/sql/exec", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",
+			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login", "sidecar/pgwire/internal/schemas",
+			"sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task", "sidecar/pgwire/internal/txn",
+		}, bound...), narrow},
 		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
@@ -153,8 +169,8 @@ func floors() map[string]place {
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
 		}, offline},
-		"sidecar/internal/bootstrap": {6, slices.Concat(serving, services), "it runs before the front ends"},
-		"sidecar/internal/operator":  {6, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
+		"sidecar/internal/bootstrap": {8, slices.Concat(serving, services), "it runs before the front ends"},
+		"sidecar/internal/operator":  {8, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/feed",
 			"internal/rig", "internal/realredis",
@@ -222,7 +238,7 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/..."}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},

@@ -7,8 +7,12 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/point"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
+	"ringside/internal/sql/wire"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -27,7 +31,7 @@ const (
 	maxDeclared     = 8
 )
 
-var factsStatement = ownStatement(point.FactsSQL)
+var factsStatement = wire.Own(point.FactsSQL)
 
 // descriptionKey is all that a shard's answer depends on, besides its catalogs.
 type descriptionKey struct {
@@ -41,7 +45,7 @@ type descriptionKey struct {
 // description is a shard's answer.
 type description struct {
 	*point.Description
-	signature signature
+	signature wire.Signature
 	asked     time.Time
 	epoch     uint64 // of the shard's view by then
 }
@@ -62,8 +66,6 @@ func (d *description) standing(epoch uint64, now time.Time) (valid, due bool) {
 	return valid, !valid || age >= renewAfter
 }
 
-func isUserType(oid uint32) bool { return oid >= firstUserOID }
-
 func refused(why string) description {
 	return description{Description: &point.Description{Refusal: why}}
 }
@@ -76,20 +78,20 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 	return ks.Table
 }
 
-// description returns what a shard says of a statement for this client. sql is as for decideCached.
-func (w *worker) description(st *statement, sql []byte, ks *keyspace.Keyspace, shard string) (description, error) {
-	e, now := w.e, time.Now() // the loop's clock stands still during a long turn
+// description returns what a shard says of a statement for this client. sql is as for decide.
+func (r *cachedRead) description(st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string) (description, error) {
+	e, c, now := r.w.e, r.w.c, time.Now() // the loop's clock stands still during a long turn
 	view, confirmed := e.deps.Shards.Confirmation(shard).View()
 	switch {
 	case now.Sub(confirmed) >= e.cfg.ViewTTL:
 		return refused("the shard has not confirmed its view"), nil
-	case len(st.types) > maxDeclared || slices.ContainsFunc(st.types, isUserType):
+	case len(st.Types) > maxDeclared || slices.ContainsFunc(st.Types, wire.IsUserType):
 		return refused("the types of the parameters are not supported"), nil
 	}
 	key := descriptionKey{
-		plan: st.plan, keyspace: ks, shard: shard, user: w.c.user, settings: w.c.settings.parsing,
+		plan: st.Plan, keyspace: ks, shard: shard, user: c.User, settings: c.Parsing(),
 	}
-	key.declared = copy(key.types[:], st.types)
+	key.declared = copy(key.types[:], st.Types)
 	entry := e.descriptions[key]
 	if entry == nil {
 		if len(e.descriptions) >= maxDescriptions {
@@ -105,7 +107,7 @@ func (w *worker) description(st *statement, sql []byte, ks *keyspace.Keyspace, s
 		return refused("the shard is being asked for its description"), nil
 	}
 	entry.renewing = true
-	d, err := w.askDescription(&statement{sql: sql, types: st.types, plan: st.plan}, ks, shard)
+	d, err := c.askDescription(&wire.Statement{SQL: sql, Types: st.Types}, st.Plan.Point, ks, shard)
 	if entry.renewing = false; err != nil {
 		return description{}, err
 	}
@@ -116,33 +118,22 @@ func (w *worker) description(st *statement, sql []byte, ks *keyspace.Keyspace, s
 }
 
 // askDescription has a session with the client's role and settings describe a statement, without running it.
-func (w *worker) askDescription(st *statement, ks *keyspace.Keyspace, shard string) (description, error) {
-	be, err := w.acquireConfigured(shard, w.c.settings)
-	if err != nil {
-		return description{}, err
-	}
-	be.quiet = true
-	be.parseUnnamed(st, discard)
-	be.conn.SetOut(appendReference(be.conn.Out(32), msgDescribe, ofStatement, ""))
-	be.expect(reply{to: msgDescribe, use: collect})
-	rows, err := w.fetch(be, factsStatement, point.FactsArgument(st.plan.Point))
-	be.quiet, be.unnamed = false, nil
-	w.release(be)
+func (c *client) askDescription(
+	st *wire.Statement, by *syntax.Point, ks *keyspace.Keyspace, shard string,
+) (description, error) {
+	rows, err := c.Ask(shard, st, factsStatement, point.FactsArgument(by))
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case w.interrupted() != nil:
-		return description{}, w.interrupted()
-	case err != nil && (!rejected || pg.Code == stateCancelled || pg.Code == stateLockNotAvailable):
+	case c.Task().Interrupted() != nil:
+		return description{}, c.Task().Interrupted()
+	case err != nil && (!rejected || pg.Code == sqlerr.Cancelled || pg.Code == sqlerr.LockNotAvailable):
 		return description{}, err // the statement would wait as long again
 	case err != nil || len(rows) != 3:
 		return refused("the shard rejects it"), nil
 	}
-	var p prepared
-	params, fields := message(rows[0][0]), message(rows[1][0])
-	p.describe(params)
-	p.describe(fields)
-	types := params.body()
-	answers := point.Answers{Params: types.types(nil), Fields: fields[headerSize:], Facts: rows[2][0]}
-	d := point.Describe(st.plan.Point, ks, tableOf(w.e.deps.Topology.Current(), ks), answers)
-	return description{Description: d, signature: p.signature}, nil
+	params, fields := wire.Message(rows[0][0]), wire.Message(rows[1][0])
+	types := params.Body()
+	answers := point.Answers{Params: types.Types(nil), Fields: fields[wire.HeaderSize:], Facts: rows[2][0]}
+	d := point.Describe(by, ks, tableOf(c.engine.deps.Topology.Current(), ks), answers)
+	return description{Description: d, signature: wire.Signature(0).With(params, 0).With(fields, 0)}, nil
 }

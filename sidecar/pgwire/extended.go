@@ -5,26 +5,32 @@ import (
 	"cmp"
 	"slices"
 
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/txn"
 )
 
 // This file serves the messages of the extended protocol. Those of a query are passed on without waiting for the
-// answer, under the name that the statement has in the session.
+// answer, under the name that the statement has in the session. For any other statement the worker answers Parse, Bind
+// and Describe itself, and acts at Execute.
 
-func (w *worker) parse(m message) error {
-	c, body := w.c, m.body()
-	name, sql, types := body.text(), body.text(), body.types(nil)
-	if !body.whole() {
+func (w *worker) parse(m wire.Message) error {
+	c, body := w.c, m.Body()
+	name, sql, types := body.Text(), body.Text(), body.Types(nil)
+	if !body.Whole() {
 		return errMalformed
 	}
 	last := c.statements.unnamed
 	if len(name) == 0 {
 		c.statements.set("", nil) // also if this Parse fails
-	} else if err := w.mayName(name, len(sql)); err != nil {
+	} else if err := c.statements.mayName(name, len(sql), &w.e.cfg); err != nil {
 		return err
 	}
 	st := last
-	if len(name) > 0 || last == nil || !bytes.Equal(last.sql, sql) || !slices.Equal(last.types, types) {
+	if len(name) > 0 || last == nil || !bytes.Equal(last.SQL, sql) || !slices.Equal(last.Types, types) {
 		var err error
 		if st, err = w.newStatement(sql, types, len(name) > 0); err != nil {
 			return err
@@ -32,8 +38,8 @@ func (w *worker) parse(m message) error {
 	}
 	var served bool
 	var err error
-	if len(name) == 0 && w.mayBeCached(st) {
-		served, err = w.executeCached(st, m, true)
+	if r := w.cachedReadFor(st); r != nil && len(name) == 0 {
+		served, err = r.execute(st, m, true)
 	}
 	if !served && err == nil {
 		err = w.parseInSession(name, st)
@@ -44,242 +50,136 @@ func (w *worker) parse(m message) error {
 	return err
 }
 
-// mayName checks a new named statement against those that the client has.
-func (w *worker) mayName(name []byte, size int) error {
-	s, cfg := &w.c.statements, &w.e.cfg
-	switch {
-	case s.get(name) != nil:
-		return refuse(stateDuplicateStatement, "", "prepared statement %q already exists", name)
-	case len(s.named) >= cfg.MaxStatements:
-		return refuse(stateLimitExceeded, cureOfStatements+"max_statements.",
-			"a client can have at most %d prepared statements", cfg.MaxStatements)
-	case s.size+len(name)+size > cfg.MaxMessage:
-		return refuse(stateLimitExceeded, cureOfStatements+"max_message.",
-			"the prepared statements of a client can have at most %d bytes", cfg.MaxMessage)
-	}
-	return nil
-}
-
 const cureOfStatements = "Close those that are not needed, or raise postgres."
 
-func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*statement, error) {
-	rest, err := w.plan(sql, &w.current)
+func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Statement, error) {
+	rest, err := w.Router().Analyze(sql, &w.current)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(rest) > 0:
-		return nil, refuse(stateSyntax, "", "cannot insert multiple commands into a prepared statement")
+		return nil, sqlerr.Refuse(sqlerr.Syntax, "", "cannot insert multiple commands into a prepared statement")
 	}
-	st := &statement{
-		sql: bytes.Clone(sql), types: types, scanned: w.current.scanned.Clone(), plan: w.current.plan, named: named,
+	st := &exec.Statement{
+		Statement: wire.Statement{SQL: bytes.Clone(sql), Types: types, Named: named},
+		Scanned:   w.current.Scanned.Clone(), Plan: w.current.Plan,
 	}
 	if named {
-		st.key = keyOf(sql, types, w.c.settings.parsing)
+		st.Key = wire.KeyOf(sql, types, w.c.Parsing())
 	}
 	return st, nil
 }
 
-// parseInSession has a server parse a new statement, even if it has done so for another client: this client is owed
-// the errors and the columns of today's schema.
-func (w *worker) parseInSession(name []byte, st *statement) error {
-	if err := w.transaction().usable(); err != nil && st.plan != nil && !st.endsTransaction() {
+// parseInSession has a server parse a new statement.
+func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
+	if err := w.c.Transaction().Usable(); err != nil && st.Plan != nil && !endsTransaction(st) {
 		return err
 	}
-	if !st.isQuery() {
-		return w.answer(msgParseComplete)
+	if !st.Is(plan.Query) {
+		return w.answer(wire.ParseComplete)
 	}
-	bound, err := w.peekBind(name)
+	bound, err := w.in.peekBind(name, &w.binding)
 	if err != nil {
 		return err
 	}
-	var be *backend
-	if bound && !st.plan.Unparsed {
-		w.binding.params.Types = st.types
-		be, _, err = w.choose(st, &w.binding.params)
+	var s *txn.Session
+	if bound && !st.Plan.Unparsed {
+		w.binding.Params.Types = st.Types
+		s, _, err = w.Router().Choose(st, &w.binding.Params)
 	} else {
-		be, err = w.attachToParse(st)
+		s, err = w.chooseToParse(st)
 	}
 	if err != nil {
 		return err
 	}
-	p, err := w.parseOn(be, st, relay)
-	if p != nil {
-		p.parsedFor = st
-	}
-	return err
+	return s.Parse(&st.Statement, backend.Relay)
 }
 
-// parseOn has a session parse a client's statement. It returns nil for an unnamed one.
-func (w *worker) parseOn(be *backend, st *statement, use disposition) (*prepared, error) {
-	types, err := w.typesOn(be, st.types)
-	switch {
-	case err != nil:
-		return nil, err
-	case st.named:
-		return be.parseNamed(st, types, use), nil
-	}
-	be.parseUnnamedAs(st, types, use)
-	return nil, nil
+func (w *worker) chooseToParse(st *exec.Statement) (*txn.Session, error) {
+	return w.Router().ChooseToParse(st, w.c.portals.unnamed.statement != nil)
 }
 
-// peekBind decodes into w.binding the Bind that follows a Parse, if there is one, so that the Parse goes to the right
-// shard at once. Waiting for the next message is safe: a client gets no answer before its Flush or Sync.
-func (w *worker) peekBind(name []byte) (found bool, err error) {
-	m, err := w.peek(0)
-	if err == nil && m.kind() == msgDescribe {
-		m, err = w.peek(len(m))
-	}
-	return err == nil && m.kind() == msgBind && w.binding.decode(m) && bytes.Equal(w.binding.statement, name), err
-}
-
-// answer gives the client a message without a body, behind the answers that its session owes.
-func (w *worker) answer(kind byte) error {
-	err := w.drain()
-	if err == nil {
-		w.out.writeEmpty(kind)
-	}
-	return err
-}
-
-func (w *worker) lookUp(name []byte) (*statement, error) {
-	st := w.c.statements.get(name)
-	switch {
-	case st != nil:
-		return st, nil
-	case len(name) == 0:
-		return nil, refuse(stateNoStatement, "", "unnamed prepared statement does not exist")
-	}
-	return nil, refuse(stateNoStatement, "", "prepared statement %q does not exist", name)
-}
-
-// nameIn returns the name that a client's statement has in a session, and prepares it there if need be.
-//
-// A server refuses to run a statement whose columns have changed since its Parse. A session that parses it later cannot
-// know, and the client would read new rows by the old description. So the signatures are compared here.
-func (w *worker) nameIn(be *backend, st *statement) (string, error) {
-	if !st.named {
-		var err error
-		if be.unnamed != st {
-			_, err = w.parseOn(be, st, discard)
-		}
-		return "", err
-	}
-	p := be.prepared.get(st.key)
-	if p != nil && (p.parsedFor == st || p.signature == st.signature && p.signature != 0) {
-		return p.name, nil
-	}
-	p, err := w.parseOn(be, st, discard)
-	if err != nil {
-		return "", err
-	}
-	if err := w.await(be); err != nil {
-		return "", err
-	}
-	if p.signature != st.signature {
-		err := refuse(stateNotSupported, "", "cached plan must not change result type")
-		err.Routine = "RevalidateCachedQuery" // by which drivers know that they should prepare it again
-		return "", err
-	}
-	return p.name, nil
-}
-
-func (w *worker) bind(m message) error {
+func (w *worker) bind(m wire.Message) error {
 	b := &w.binding
-	if !b.decode(m) {
+	if !b.Decode(m) {
 		return errMalformed
 	}
-	st, err := w.lookUp(b.statement)
+	st, err := w.c.statements.lookUp(b.Statement)
 	if err != nil {
 		return err
 	}
-	if w.mayBeCached(st) {
-		if served, err := w.executeCached(st, m, false); served || err != nil {
+	if r := w.cachedReadFor(st); r != nil {
+		if served, err := r.execute(st, m, false); served || err != nil {
 			return err
 		}
 	}
-	tx := w.transaction()
-	if len(b.portal) > 0 && len(tx.portals.named) >= w.e.cfg.MaxStatements {
-		return refuse(stateLimitExceeded, cureOfStatements+"max_statements.",
+	tx := w.c.Transaction()
+	if len(b.Portal) > 0 && len(w.c.portals.named) >= w.e.cfg.MaxStatements {
+		return sqlerr.Refuse(sqlerr.LimitExceeded, cureOfStatements+"max_statements.",
 			"a transaction can have at most %d portals", w.e.cfg.MaxStatements)
 	}
-	if len(b.portal) > 0 && tx.portals.get(b.portal).binding != nil {
-		return duplicatePortal(b.portal)
+	if len(b.Portal) > 0 && w.c.portals.get(b.Portal).binding != nil {
+		return duplicatePortal(b.Portal)
 	}
-	if !st.isQuery() {
+	if !st.Is(plan.Query) {
 		return w.bindControl(m, st)
 	}
-	b.params.Types = st.parameterTypes()
-	if st, err = w.withIDs(st, b); err != nil {
-		return err
-	}
-	be, p, err := w.choose(st, &b.params)
+	b.Params.Types = st.ParameterTypes()
+	bound, err := w.start(st, b)
 	if err != nil {
 		return err
 	}
-	if err := w.admit(be, st, p, b.arguments); err != nil {
-		return err
+	if w.c.portals.set(b.Portal, bound); len(b.Portal) > 0 {
+		tx.Pin()
 	}
-	name, err := w.nameIn(be, st)
-	if err != nil {
-		return err
-	}
-	be.conn.SetOut(appendBind(be.conn.Out(len(m)+len(name)), b.portal, name, b.arguments))
-	be.expect(reply{to: msgBind, use: relay})
-	bound := portal{statement: st, shard: be.shard, plain: be.plainRows(st, b.resultFormats)}
-	if p.method != plan.NoMethod {
-		// The client's message lacks the parameters that withIDs has added.
-		bound.execution = w.newExecution(be, st, name, appendBind(nil, b.portal, name, b.arguments), p)
-	}
-	tx.portals.set(b.portal, bound)
-	tx.pinned = tx.pinned || len(b.portal) > 0
 	return nil
 }
 
 func duplicatePortal(name []byte) error {
-	return refuse(stateDuplicatePortal, "", "cursor %q already exists", name)
+	return sqlerr.Refuse(sqlerr.DuplicatePortal, "", "cursor %q already exists", name)
 }
 
 // bindControl makes the portal of a statement that is no query.
-func (w *worker) bindControl(m message, st *statement) error {
-	tx, b := w.c.tx, &binding{}
-	b.decode(bytes.Clone(m))
-	b.params.Types = st.types
-	if got, want := len(b.params.Values), st.parameters(); got != want {
-		return refuse(stateProtocolViolation, "",
-			"bind message supplies %d parameters, but prepared statement %q requires %d", got, b.statement, want)
+func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
+	tx, b := w.c.Current(), &wire.Binding{}
+	b.Decode(bytes.Clone(m))
+	b.Params.Types = st.Types
+	if got, want := len(b.Params.Values), parametersOf(st); got != want {
+		return sqlerr.Refuse(sqlerr.ProtocolViolation, "",
+			"bind message supplies %d parameters, but prepared statement %q requires %d", got, b.Statement, want)
 	}
-	if err := tx.usable(); err != nil && !st.endsTransaction() {
+	if err := tx.Usable(); err != nil && !endsTransaction(st) {
 		return err
 	}
-	if len(b.portal) > 0 && tx.portals.get(b.portal).statement != nil {
-		return duplicatePortal(b.portal)
+	if len(b.Portal) > 0 && w.c.portals.get(b.Portal).statement != nil {
+		return duplicatePortal(b.Portal)
 	}
-	err := w.answer(msgBindComplete)
+	err := w.answer(wire.BindComplete)
 	if err == nil {
-		tx.portals.set(b.portal, portal{statement: st, binding: b})
+		w.c.portals.set(b.Portal, portal{statement: st, binding: b})
 	}
 	return err
 }
 
 // reference decodes a Describe or a Close.
-func reference(m message) (of byte, name []byte, err error) {
-	body := m.body()
-	of, name = body.byte(), body.text()
-	if !body.whole() || of != ofStatement && of != ofPortal {
+func reference(m wire.Message) (of byte, name []byte, err error) {
+	body := m.Body()
+	of, name = body.Byte(), body.Text()
+	if !body.Whole() || of != wire.OfStatement && of != wire.OfPortal {
 		return 0, nil, errMalformed
 	}
 	return of, name, nil
 }
 
-func (w *worker) describe(m message) error {
+func (w *worker) describe(m wire.Message) error {
 	of, name, err := reference(m)
 	switch {
 	case err != nil:
 		return err
-	case of == ofStatement:
+	case of == wire.OfStatement:
 		return w.describeStatement(name)
 	}
-	if p := w.transaction().portals.get(name); p.statement != nil && !p.statement.isQuery() {
+	if p := w.c.portals.get(name); p.statement != nil && !p.statement.Is(plan.Query) {
 		return w.describeControl(p.statement, p.binding)
 	}
 	_, err = w.forwardToPortal(m, name)
@@ -287,132 +187,132 @@ func (w *worker) describe(m message) error {
 }
 
 func (w *worker) describeStatement(name []byte) error {
-	st, err := w.lookUp(name)
+	st, err := w.c.statements.lookUp(name)
 	if err != nil {
 		return err
 	}
-	if !st.isQuery() {
+	if !st.Is(plan.Query) {
 		return w.describeControl(st, nil)
 	}
-	if err := w.transaction().usable(); err != nil {
+	if err := w.c.Transaction().Usable(); err != nil {
 		return err
 	}
-	be, err := w.attachToParse(st)
+	s, err := w.chooseToParse(st)
 	if err != nil {
 		return err
 	}
-	there, err := w.nameIn(be, st)
+	there, err := s.NameOfClients(&st.Statement)
 	if err != nil {
 		return err
 	}
-	be.conn.SetOut(appendReference(be.conn.Out(32), msgDescribe, ofStatement, there))
-	be.expect(reply{to: msgDescribe, use: relay})
+	s.DescribeStatement(there, backend.Relay)
 	return nil
 }
 
 // describeControl describes a statement that is no query, or with a binding its portal.
-func (w *worker) describeControl(st *statement, b *binding) error {
+func (w *worker) describeControl(st *exec.Statement, b *wire.Binding) error {
 	if err := w.drain(); err != nil {
 		return err
 	}
-	explains := st.plan != nil && st.plan.Kind == plan.ExplainRoute
+	explains := st.Is(plan.ExplainRoute)
 	if b == nil {
-		types := make([]uint32, st.parameters()) // for 0, drivers send any value as text
-		copy(types, st.types)
-		w.out.write(appendTypes(appendHeader(nil, msgParameterDescription, 2+4*len(types)), types))
+		types := make([]uint32, parametersOf(st)) // for 0, drivers send any value as text
+		copy(types, st.Types)
+		w.Out.Write(wire.AppendTypes(wire.AppendHeader(nil, wire.ParameterDescription, 2+4*len(types)), types))
 	}
 	if explains {
-		w.out.write(explainColumns(b))
+		w.Out.Write(explainColumns(b))
 	} else {
-		w.out.writeEmpty(msgNoData)
+		w.Out.WriteEmpty(wire.NoData)
 	}
 	return nil
 }
 
 // forwardToPortal sends a message to the session that has a portal. That may be a cursor of DECLARE.
-func (w *worker) forwardToPortal(m message, name []byte) (be *backend, err error) {
-	tx := w.transaction()
-	if err := tx.usable(); err != nil {
+func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, err error) {
+	tx := w.c.Transaction()
+	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
-	if len(name) == 0 && tx.portals.unnamed.statement == nil { // the session may have it still
-		return nil, refuse(stateNoPortal, "", `portal "" does not exist`)
+	if len(name) == 0 && w.c.portals.unnamed.statement == nil { // the session may have it still
+		return nil, sqlerr.Refuse(sqlerr.NoPortal, "", `portal "" does not exist`)
 	}
-	if shard := cmp.Or(tx.portals.get(name).shard, w.c.cursors[string(name)]); shard != "" {
-		be, err = w.attach(shard)
+	if shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name)); shard != "" {
+		s, err = tx.Attach(shard)
 	} else {
-		be, err = w.attachAnywhere()
+		s, err = tx.AttachAnywhere()
 	}
 	switch {
 	case err != nil:
-	case m.kind() == msgExecute && !tx.portals.get(name).plain && be.translates():
-		be.executeDescribed(m, name)
+	case m.Kind() == wire.Execute && !w.c.portals.get(name).plain:
+		s.ForwardExecute(m, name)
 	default:
-		be.forward(m)
+		s.Forward(m)
 	}
-	return be, err
+	return s, err
 }
 
-func (w *worker) execute(m message) error {
-	body := m.body()
-	name := body.text()
-	limit := max(int(int32(body.uint32())), 0)
-	if !body.whole() {
+func (w *worker) execute(m wire.Message) error {
+	body := m.Body()
+	name := body.Text()
+	limit := max(int(int32(body.Uint32())), 0)
+	if !body.Whole() {
 		return errMalformed
 	}
-	p := w.transaction().portals.get(name)
+	w.c.Transaction() // whose end frees the portal
+	p := w.c.portals.get(name)
 	switch st := p.statement; {
 	case p.execution != nil:
-		err := p.execution.run(limit)
+		err := p.execution.Run(limit)
 		if err == nil {
-			w.out.confirm()
+			w.Out.Confirm()
 		}
 		return err
-	case st == nil || st.isQuery():
-		be, err := w.forwardToPortal(m, name)
+	case st == nil || st.Is(plan.Query):
+		s, err := w.forwardToPortal(m, name)
 		if err != nil || st == nil {
 			return err
 		}
-		return w.afterStatement(be, st)
-	case st.plan != nil && st.plan.Kind == plan.ExplainRoute:
-		return w.explain(st, p.binding)
+		return w.afterStatement(s, st)
+	case st.Is(plan.ExplainRoute):
+		return w.control(st, p.binding)
 	case p.done:
-		return refuse(stateWrongState, "", "portal %q cannot be run", name)
+		return sqlerr.Refuse(sqlerr.WrongState, "", "portal %q cannot be run", name)
 	default:
-		p.done = st.plan != nil
-		w.c.tx.portals.set(name, p)
-		err := w.control(st)
+		p.done = st.Plan != nil
+		w.c.portals.set(name, p)
+		err := w.control(st, p.binding)
 		if err == nil {
-			w.out.confirm()
+			w.Out.Confirm()
 		}
 		return err
 	}
 }
 
-func (w *worker) close(m message) error {
+func (w *worker) close(m wire.Message) error {
 	of, name, err := reference(m)
 	if err != nil {
 		return err
 	}
-	if of == ofStatement {
-		if err = w.answer(msgCloseComplete); err == nil {
+	if of == wire.OfStatement {
+		if err = w.answer(wire.CloseComplete); err == nil {
 			w.c.statements.set(string(name), nil)
 		}
 		return err
 	}
-	tx := w.transaction()
-	shard := cmp.Or(tx.portals.get(name).shard, w.c.cursors[string(name)])
-	tx.portals.set(name, portal{})
-	if tx.backend == nil {
-		return w.answer(msgCloseComplete)
+	tx := w.c.Transaction()
+	shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name))
+	w.c.portals.set(name, portal{})
+	if w.c.Session() == nil {
+		return w.answer(wire.CloseComplete)
 	}
-	if be := onShard(tx.others, shard); be != nil {
+	if s := tx.Other(shard); s != nil {
 		if err := w.drain(); err != nil {
 			return err
 		}
-		be.forward(m)
-		return w.settle(be)
+		s.Forward(m)
+		return s.Settle()
 	}
-	tx.backend.forward(m)
+	w.c.Session().Forward(m)
 	return nil
 }

@@ -83,10 +83,10 @@ func (s *Server) Reload(cfg Config) {
 }
 
 // RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
-func (s *Server) RenewSessions() { s.loop.Submit(s.engine.pools.Renew) }
+func (s *Server) RenewSessions() { s.loop.Submit(s.engine.txns.Pools.Renew) }
 
 // Receive takes a message of Deps.Broadcast, and returns when it is in force.
-func (s *Server) Receive(message []byte) { s.engine.fences.receive(message) }
+func (s *Server) Receive(message []byte) { s.engine.txns.Fences.Receive(message) }
 
 func (s *Server) user(name string) (User, bool) {
 	u, ok := s.access.Load().users[name]
@@ -102,7 +102,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.engine.wait()
 		return err
 	}
-	s.engine.start()
+	s.engine.txns.Start()
 	close(s.ready)
 	defer context.AfterFunc(ctx, func() { s.loop.Submit(s.stop) })()
 	err := s.loop.Run()
@@ -152,7 +152,7 @@ func (s *Server) isReady() bool {
 // Wake tells the server that the topology has changed. Any goroutine.
 func (s *Server) Wake() {
 	if s.isReady() { // before that there is no client to tell, and tasks would pile up
-		s.loop.Submit(s.engine.topologyChanged)
+		s.loop.Submit(s.engine.txns.TopologyChanged)
 	}
 }
 

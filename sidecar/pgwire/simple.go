@@ -6,26 +6,28 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
 )
 
 // query serves a Query. Its statements run one at a time, since each may go to another shard or end the transaction.
-func (w *worker) query(m message) error {
+func (w *worker) query(m wire.Message) error {
 	// Only with ReadyForQuery does a server report the settings by which the text has to be scanned.
-	if be := w.primary(); be != nil {
-		if err := w.settle(be); err != nil {
+	if s := w.c.Session(); s != nil {
+		if err := s.Settle(); err != nil {
 			return err // so the Query is skipped
 		}
 	}
-	w.batch.synced = true
-	body := m.body()
-	sql := body.text()
-	if !body.whole() {
+	w.Synced = true
+	body := m.Body()
+	sql := body.Text()
+	if !body.Whole() {
 		return errMalformed
 	}
 	w.c.statements.set("", nil)
-	rest, err := w.plan(sql, &w.current)
+	rest, err := w.Router().Analyze(sql, &w.current)
 	if err != nil {
 		return err
 	}
@@ -33,19 +35,19 @@ func (w *worker) query(m message) error {
 		if err := w.checkSyntax(&w.current); err != nil {
 			return err
 		}
-		if w.mayBeCached(&w.current) {
-			if served, err := w.queryCached(&w.current); served || err != nil {
+		if r := w.cachedReadFor(&w.current); r != nil {
+			if served, err := r.query(&w.current); served || err != nil {
 				return err
 			}
 		}
 		return w.runSimple(&w.current)
 	}
-	w.batch.block = true
+	w.Block = true
 	if err := w.eachStatement(sql, w.checkSyntax); err != nil { // a server runs none of them then
 		return err
 	}
-	return w.eachStatement(sql, func(st *statement) error {
-		w.out.confirm()
+	return w.eachStatement(sql, func(st *exec.Statement) error {
+		w.Out.Confirm()
 		if err := w.runSimple(st); err != nil {
 			return err
 		}
@@ -53,11 +55,11 @@ func (w *worker) query(m message) error {
 	})
 }
 
-func (w *worker) eachStatement(sql []byte, do func(*statement) error) error {
+func (w *worker) eachStatement(sql []byte, do func(*exec.Statement) error) error {
 	for rest := sql; len(rest) > 0; {
 		before := sql[:len(sql)-len(rest)]
 		var err error
-		if rest, err = w.plan(rest, &w.current); err == nil {
+		if rest, err = w.Router().Analyze(rest, &w.current); err == nil {
 			err = do(&w.current)
 		}
 		if err != nil {
@@ -68,44 +70,35 @@ func (w *worker) eachStatement(sql []byte, do func(*statement) error) error {
 }
 
 // checkSyntax asks a server about a text that the sidecar cannot parse, so that the client gets the server's error.
-func (w *worker) checkSyntax(st *statement) error {
-	if st.plan == nil || !st.plan.Unparsed {
+func (w *worker) checkSyntax(st *exec.Statement) error {
+	if st.Plan == nil || !st.Plan.Unparsed {
 		return nil
 	}
-	be, err := w.attachAnywhere()
+	s, err := w.c.Transaction().AttachAnywhere()
+	if err == nil {
+		err = s.Parse(&wire.Statement{SQL: st.SQL}, backend.Discard)
+	}
 	if err != nil {
 		return err
 	}
-	be.parseUnnamed(&statement{sql: st.sql}, discard)
-	return w.await(be)
+	return s.Await()
 }
 
-func (w *worker) runSimple(st *statement) error {
-	if tx := w.c.tx; tx != nil && st.plan != nil {
-		tx.portals.dropUnnamed() // a server runs the statement in it
+func (w *worker) runSimple(st *exec.Statement) error {
+	if st.Plan != nil {
+		w.c.portals.dropUnnamed() // a server runs the statement in it
 	}
-	if !st.isQuery() {
-		if st.plan != nil && st.plan.Kind == plan.ExplainRoute {
-			return w.explain(st, nil)
-		}
-		return w.control(st)
+	if !st.Is(plan.Query) {
+		return w.control(st, nil)
 	}
-	st, err := w.withIDs(st, nil)
-	if err != nil {
+	p, err := w.start(st, nil)
+	switch {
+	case err != nil:
 		return err
+	case p.execution != nil:
+		return p.execution.Run(0)
 	}
-	be, p, err := w.choose(st, &noParams)
-	if err != nil {
-		return err
-	}
-	if err := w.admit(be, st, p, noArguments); err != nil {
-		return err
-	}
-	if p.method != plan.NoMethod {
-		return w.spreadQuery(be, st, p)
-	}
-	sendQuery(be, st.sql, relay)
-	return w.afterStatement(be, st)
+	return w.afterStatement(w.c.Session(), p.statement)
 }
 
 // positionAfter makes the position in a statement's error count from the beginning of the Query.
@@ -116,30 +109,14 @@ func positionAfter(before []byte, err error) error {
 	return err
 }
 
-// functionCall stands for any FunctionCall message, by which libpq reads and writes large objects.
-var functionCall = &statement{plan: &plan.Statement{Kind: plan.Query, Effects: bind.Writes | bind.Opaque}}
-
-func (w *worker) callFunction(m message) error {
+func (w *worker) callFunction(m wire.Message) error {
 	if err := w.drain(); err != nil {
 		return err
 	}
-	w.batch.synced = true
-	tx := w.transaction()
-	if err := tx.usable(); err != nil {
-		return err
+	w.Synced = true
+	s, err := w.Router().ChooseForFunctionCall()
+	if err == nil {
+		s.Forward(m)
 	}
-	w.route = plan.Route{Target: plan.Home}
-	p, err := place(w.e.deps.Topology.Current(), &w.route, override{}, w.standingOverride())
-	if err != nil {
-		return err
-	}
-	be, err := w.attach(p.shard)
-	if err != nil {
-		return err
-	}
-	if err := w.admit(be, functionCall, placement{}, nil); err != nil {
-		return err
-	}
-	be.forward(m)
-	return nil
+	return err
 }

@@ -37,7 +37,7 @@ func (s *Server) sampleCounts() {
 
 // totals runs on the loop.
 func (s *Server) totals() sqlstats.Counts {
-	c := s.engine.totals()
+	c := s.engine.counts
 	c.RefusedClients, c.FailedLogins = s.refusedClients.Load(), s.failedLogins.Load()
 	return c
 }

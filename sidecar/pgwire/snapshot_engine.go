@@ -5,32 +5,21 @@ import (
 	"net"
 
 	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/topology"
 )
 
 // This file copies the engine's state for a snapshot. All of it runs on the loop.
-
-func (e *engine) totals() sqlstats.Counts {
-	c := &e.counts
-	return sqlstats.Counts{
-		Transactions: c.transactions, Queries: c.queries, Received: c.received, Sent: c.sent,
-		TransactionTime: c.transactionTime, QueryTime: c.queryTime, WaitTime: c.waitTime,
-		Retries: c.retries, Conflicts: c.conflicts, Unsupported: c.refused, Overloaded: c.overloaded,
-		UnknownOutcomes: c.unknownOutcomes, IdleTimeouts: c.idleTimeouts, Cancels: c.cancels,
-		PlanHits: c.planHits, PlanMisses: c.planMisses, InvalidatingCommits: c.invalidatingCommits,
-		CachedReads: c.cachedReads,
-	}
-}
 
 // poolStats also returns how many sessions the endpoint may have on all shards together.
 func (e *engine) poolStats() (pools []sqlstats.Pool, limit int) {
 	type poolKey struct{ shard, user string }
 	kept := map[poolKey]int{}
-	for be := range e.backends {
-		if be.kept && be.lost == nil {
-			kept[poolKey{be.shard, be.user}]++
+	for session := range e.txns.Sessions {
+		if session.Kept() && session.Lost() == nil {
+			kept[poolKey{session.Shard(), session.User}]++
 		}
 	}
-	for i, p := range e.pools.Stats() {
+	for i, p := range e.txns.Pools.Stats() {
 		if i == 0 || p.Shard != pools[i-1].Shard { // the users of a shard share its limit
 			limit += p.Limit
 		}
@@ -46,13 +35,13 @@ func (e *engine) poolStats() (pools []sqlstats.Pool, limit int) {
 func (e *engine) userStats() map[string]sqlstats.User {
 	users := map[string]sqlstats.User{}
 	for _, c := range e.clients {
-		u := users[c.user]
-		u.Name, u.SessionMode = c.user, c.sessionMode
+		u := users[c.User]
+		u.Name, u.SessionMode = c.User, c.SessionMode
 		u.Clients++
-		if !c.waitingSince.IsZero() {
+		if !c.WaitingSince.IsZero() {
 			u.Waiting++
 		}
-		users[c.user] = u
+		users[c.User] = u
 	}
 	return users
 }
@@ -63,24 +52,34 @@ func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Co
 	clients = make([]sqlstats.Connection, 0, len(e.clients))
 	for _, c := range e.clients {
 		clients = append(clients, sqlstats.Connection{
-			ID: c.id, User: c.user, Remote: c.conn.RemoteAddr(), Local: listener, TLS: c.tls,
-			Connected: c.connected, Used: c.requested, WaitingSince: c.waitingSince, Application: c.applicationName(),
+			ID: c.ID, User: c.User, Remote: c.conn.RemoteAddr(), Local: listener, TLS: c.tls,
+			Connected: c.connected, Used: c.requested, WaitingSince: c.WaitingSince, Application: c.ApplicationName(),
 		})
 	}
-	for be := range e.backends {
-		if be.lost != nil {
+	for session := range e.txns.Sessions {
+		if session.Lost() != nil {
 			continue
 		}
-		conn := be.session.Conn
+		conn := session.Server.Conn
 		s := sqlstats.Connection{
-			ID: be.session.PID, User: be.user, Shard: be.shard, Remote: conn.RemoteAddr(), Local: conn.LocalAddr(),
-			Connected: be.connected, Used: be.used,
+			ID: session.Server.PID, User: session.User, Shard: session.Shard(), Remote: conn.RemoteAddr(), Local: conn.LocalAddr(),
+			Connected: session.Connected, Used: session.Used,
 		}
 		_, s.TLS = conn.(*tls.Conn)
-		if c := be.client; c != nil {
-			s.Client, s.Application = new(c.id), c.applicationName()
+		if c := session.Client(); c != nil {
+			s.Client, s.Application = new(c.ID), c.ApplicationName()
 		}
 		sessions = append(sessions, s)
 	}
 	return clients, sessions
+}
+
+// nonLocalPolicies describes the policies for which statements are refused, or will be when rows have moved.
+func (e *engine) nonLocalPolicies(t *topology.Topology) (all []sqlstats.Policy) {
+	if schema := e.txns.Schemas.Current(t); schema != nil && len(t.Shards) > 1 {
+		for _, p := range schema.Policies() {
+			all = append(all, sqlstats.Policy{Name: p.Schema + "." + p.Table + "/" + p.Name, Fault: p.String()})
+		}
+	}
+	return all
 }

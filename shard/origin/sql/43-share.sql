@@ -1,4 +1,4 @@
--- What the SQL endpoint puts into a statement that runs on several shards. sidecar/pgwire/share.go says why it is
+-- What the SQL endpoint puts into a statement that runs on several shards. internal/sql/exec/share.go says why it is
 -- right.
 
 -- serves_share(vnodes, here, away, alone) is true, or raises RS002 or RS004. It is true if this shard may be read for

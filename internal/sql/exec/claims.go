@@ -1,0 +1,68 @@
+package exec
+
+import (
+	"bytes"
+	"slices"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/topology"
+)
+
+// maxClaims is how many keys a transaction remembers one by one.
+const maxClaims = 64
+
+// Claims are the keys that a transaction relies on one shard to own.
+type Claims struct {
+	Keys  []bind.Key
+	texts []byte // of the keys
+	Many  bool   // there are more keys than these
+	All   bool
+	Since *topology.Topology // when the transaction got its session
+}
+
+// Reset empties the claims for a transaction that gets its session under a topology.
+func (c *Claims) Reset(since *topology.Topology) {
+	*c = Claims{Keys: c.Keys[:0], texts: wire.Spare(c.texts), Since: since}
+}
+
+// Add claims keys, and keeps none of their memory.
+func (c *Claims) Add(keys []bind.Key) {
+	for _, key := range keys {
+		switch {
+		case slices.ContainsFunc(c.Keys, func(k bind.Key) bool { return bytes.Equal(k.Text, key.Text) }):
+		case len(c.Keys) == maxClaims:
+			c.Many = true
+			return
+		default:
+			c.texts = append(c.texts, key.Text...)
+			c.Keys = append(c.Keys, bind.Key{Text: c.texts[len(c.texts)-len(key.Text):], Vnode: key.Vnode})
+		}
+	}
+}
+
+// Lost reports whether t has taken from a shard something that the transaction claims, or may claim.
+func (c *Claims) Lost(t *topology.Topology, shard string) bool {
+	switch {
+	case t == c.Since:
+		return false
+	case c.All:
+		return !t.HomeOwnsAll()
+	case c.Many:
+		return MayHaveGiven(shard, c.Since, t)
+	}
+	return slices.ContainsFunc(c.Keys, func(key bind.Key) bool {
+		owner := OwnerOf(t, key)
+		return owner != shard && owner != OwnerOf(c.Since, key)
+	})
+}
+
+// MayHaveGiven reports whether a shard may own fewer keys under after than under before.
+func MayHaveGiven(shard string, before, after *topology.Topology) bool {
+	owned := after.Owned(shard)
+	return !slices.Equal(after.Overrides, before.Overrides) ||
+		slices.ContainsFunc(before.Owned(shard), func(vnode uint16) bool {
+			_, still := slices.BinarySearch(owned, vnode)
+			return !still
+		})
+}

@@ -1,0 +1,17 @@
+// Package exec runs a statement on several shards. It has one operator for each kind of plan, and knows no socket: an
+// operator sends requests to the Sessions of a transaction, reads their answers through cursors, and gives rows to a
+// Client. Only the methods of Sessions and Task block, so a fake of these counts a statement's round trips.
+//
+//	Place      decides, for one execution, the shard of a routed statement or its method (place.go)
+//	Execution  is one run of a statement that has a method, from Bind to its last row (execution.go)
+//
+// The operators are scatter.go with merge.go and gather.go for SELECT, UPDATE and DELETE; insert.go; copy*.go;
+// declare.go; and reference.go for the writes of reference tables.
+//
+// # Invariants
+//
+//   - A server checks the client's own statement, its parameters and the client's rights: the home shard binds it.
+//   - A statement that is scattered has the ownership check inside, and counts each row on one shard (share.go).
+//   - The client is given no row before every shard has passed that check.
+//   - The rows that an execution holds are bounded.
+package exec

@@ -1,0 +1,255 @@
+package exec
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// maxGathered bounds the rows that are held for one statement, in bytes.
+	maxGathered = 32 << 20
+	// LongText is the size from which a text is worked on off the event loop.
+	LongText = 128 << 10
+	// cancelAfter is how long the requests of a failed statement may go on. A short one ends sooner than a request to
+	// cancel, which takes a connection of its own.
+	cancelAfter = 20 * time.Millisecond
+)
+
+// Call is a client's statement that the home shard has been sent, to bind and describe it and never to run it.
+type Call struct {
+	Statement *Statement
+	Placement Placement
+	Dialect   Dialect
+	Arguments []byte // of its Bind; nil for a Query, whose answer begins with the RowDescription
+	Home      Session
+	Described *Cursor
+}
+
+// Execution is one run of a statement on several shards. Its operator sends requests to the sessions that it enlists,
+// and answers by emit and finish.
+type Execution struct {
+	Env
+	home      Session
+	statement *Statement
+	method    plan.Method
+	keys      []bind.Key // that the statement is confined to; none: it is not
+	dialect   Dialect    // at Bind
+	bound     wire.Binding
+	described *Cursor
+
+	// These are set when it begins to run.
+	topology  *topology.Topology
+	schema    *bind.Schema
+	arguments wire.Arguments // the client's
+	columns   []wire.Column  // of the client's result
+	formats   []int16        // one for each of them
+	cursors   []*Cursor
+
+	// A client can ask for the rows in portions.
+	limit, sent int          // rows of the present Execute; a limit of 0 is none
+	held        []byte       // rows that emit was given beyond the limit
+	resume      func() error // set by an operator that has stopped at the limit, and goes on when this is called
+	begun       bool
+	tag         string // once all rows are known
+}
+
+// New returns an execution that has sent nothing. It keeps no memory of the call but its statement.
+func New(env Env, call Call) *Execution {
+	x := &Execution{
+		Env: env, home: call.Home, statement: call.Statement, method: call.Placement.Method, dialect: call.Dialect,
+		described: call.Described,
+	}
+	if call.Arguments != nil {
+		x.bound.DecodeArguments(bytes.Clone(call.Arguments))
+	}
+	for _, key := range call.Placement.Keys {
+		x.keys = append(x.keys, bind.Key{Text: bytes.Clone(key.Text), Vnode: key.Vnode})
+	}
+	return x
+}
+
+// Run serves one Execute for limit rows; 0: all. It leaves the CommandComplete pending, and every session settled.
+func (x *Execution) Run(limit int) error {
+	if err := x.Sessions.Resume(); err != nil {
+		return err
+	}
+	x.limit, x.sent = limit, 0
+	x.emitHeld()
+	var err error
+	switch resume := x.resume; {
+	case !x.begun:
+		err = x.begin()
+	case resume != nil:
+		x.resume = nil
+		err = resume()
+	}
+	if err != nil {
+		x.abandon()
+		return err
+	}
+	if x.resume == nil {
+		x.Close()
+	}
+	if err := x.Sessions.SettleAll(); err != nil {
+		return err
+	}
+	if out := x.Client.Output(); x.full() {
+		out.WriteEmpty(wire.PortalSuspended)
+	} else {
+		out.PendComplete(x.portionTag())
+	}
+	return nil
+}
+
+func (x *Execution) begin() (err error) {
+	x.begun = true
+	if x.bound.Arguments == nil && x.described.description != nil {
+		x.Client.Output().Write(x.described.description)
+	}
+	if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
+		return err
+	}
+	params := &x.bound.Params
+	x.arguments = wire.Arguments{
+		Types: x.described.types, Formats: wire.EachFormat(params.Formats, len(params.Values)), Values: params.Values,
+	}
+	x.columns = x.described.columns
+	x.formats = wire.EachFormat(x.bound.ResultFormats, len(x.columns))
+	if _, err := x.Sessions.Join(x.home.Shard()); err != nil { // the client may have used other shards since Bind
+		return err
+	}
+	switch x.method {
+	case plan.Insert:
+		return x.insert()
+	case plan.Copy:
+		return x.copy()
+	case plan.Cursor:
+		return x.declare()
+	case plan.Lock:
+		return x.lock()
+	case plan.Reference:
+		return x.writeReference()
+	}
+	return x.scatter()
+}
+
+// enlist returns the transaction's sessions on the shards. It may have sent them messages that they have not answered.
+func (x *Execution) enlist(shards ...string) ([]Session, error) {
+	return x.Sessions.Enlist(x.statement.Plan.Effects&(bind.Writes|bind.Locks), shards...)
+}
+
+// request returns sql with parameters. results are the formats of its columns: none, one for all, or one each.
+func request(sql string, a wire.Arguments, results []int16) Request {
+	return Request{Statement: &wire.Statement{SQL: []byte(sql), Types: a.Types}, Arguments: a.Encode(results)}
+}
+
+// open sends a request, whose cursor ends with the execution.
+func (x *Execution) open(s Session, r Request) (*Cursor, error) {
+	c, err := s.Send(r)
+	if err == nil {
+		x.cursors = append(x.cursors, c)
+	}
+	return c, err
+}
+
+// next waits for a cursor's next row, which is valid until the next call. It returns nil after the last.
+func (x *Execution) next(c *Cursor) (wire.Message, error) {
+	if c.buffered() == 0 {
+		if err := x.Sessions.Wait(c.ready); err != nil {
+			return nil, err
+		}
+	}
+	return c.pop(), nil
+}
+
+// full reports whether the present Execute has all the rows that it has asked for.
+func (x *Execution) full() bool { return x.limit > 0 && x.sent == x.limit }
+
+// emit gives the client a DataRow. It waits while the client does not read.
+func (x *Execution) emit(row wire.Message) error {
+	if x.full() {
+		if x.held = append(x.held, row...); len(x.held) > maxGathered {
+			return sqlerr.Refuse(sqlerr.NotSupported, "Fetch all rows at once.",
+				"a statement on several shards cannot hold more than %d MiB of rows for later", maxGathered>>20)
+		}
+		return nil
+	}
+	x.Client.Output().Write(row)
+	x.sent++
+	return x.Client.AwaitRoom()
+}
+
+func (x *Execution) emitHeld() {
+	for len(x.held) > 0 && !x.full() {
+		size := wire.Size(x.held)
+		x.Client.Output().Write(x.held[:size])
+		x.held = x.held[size:]
+		x.sent++
+	}
+}
+
+// finish ends the answer with the tag of a CommandComplete.
+func (x *Execution) finish(tag string) { x.tag = tag }
+
+// portionTag returns the tag for the present Execute. If a statement returns rows, a server counts those of that one.
+func (x *Execution) portionTag() string {
+	if x.described.description == nil || !strings.Contains(x.tag, " ") {
+		return x.tag
+	}
+	return x.tag[:strings.LastIndexByte(x.tag, ' ')+1] + strconv.Itoa(x.sent)
+}
+
+// Close drops the rows that were not read, and the portals of the requests. It waits for nothing.
+func (x *Execution) Close() {
+	for _, c := range x.cursors {
+		c.ignored, c.rows, c.read = true, nil, 0
+		c.source.Close()
+	}
+	x.cursors, x.resume = nil, nil
+}
+
+// abandon stops all requests after an error. It leaves every session settled.
+func (x *Execution) abandon() {
+	running := func(c *Cursor) bool { return !c.done && c.source.Running() }
+	for _, c := range x.cursors {
+		c.ignored = true
+		c.source.Resume()
+	}
+	x.Task.WaitAtMost(cancelAfter, func() bool { return !slices.ContainsFunc(x.cursors, running) })
+	for _, c := range x.cursors {
+		if running(c) {
+			c.source.Cancel()
+		}
+	}
+	x.Close()
+	_ = x.Sessions.SettleAll() // the caller has the first error
+}
+
+// lock runs LOCK on every shard that has rows, one after the other, so that two such statements do not deadlock.
+func (x *Execution) lock() error {
+	names := ShardsWith(x.topology, nil)
+	if !slices.Contains(names, x.home.Shard()) {
+		names = slices.Insert(names, 0, x.home.Shard())
+	}
+	if !x.Sessions.InBlock() {
+		return sqlerr.NeedsBlock("LOCK TABLE")
+	}
+	sessions, err := x.enlist(names...)
+	for _, s := range sessions {
+		if err == nil {
+			s.SendQuery(string(x.statement.SQL))
+			err = x.Sessions.Settle(s)
+		}
+	}
+	x.finish("LOCK TABLE")
+	return err
+}

@@ -1,0 +1,142 @@
+package exec
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// This file brings the rows of several shards to the home shard, as array parameters. A server then does what needs
+// its types and collations.
+
+var errTooManyRows = sqlerr.Refuse(sqlerr.NotSupported,
+	"Narrow it with conditions, or group and join by the shard key, so that the shards can do the work.",
+	"the statement needs several shards, and more than %d MiB of their rows in one place", maxGathered>>20)
+
+// arrayOfType has the array types of the common built-in types. Their values travel in binary, which no setting of the
+// client can round. All others travel as text.
+var arrayOfType = map[uint32]uint32{
+	16: 1000, 17: 1001, 19: 1003, 20: 1016, 21: 1005, 23: 1007, 25: 1009, 26: 1028, 114: 199, 700: 1021, 701: 1022,
+	790: 791, 869: 1041, 1042: 1014, 1043: 1015, 1082: 1182, 1083: 1183, 1114: 1115, 1184: 1185, 1186: 1187,
+	1266: 1270, 1700: 1231, 2950: 2951, 3802: 3807,
+}
+
+var typeNamesStatement = wire.Own(`select pg_catalog.format_type(u.oid, -1)
+from pg_catalog.unnest($1::pg_catalog.oid[]) with ordinality u(oid, n) order by u.n`)
+
+// columnArrays collects rows, column by column.
+type columnArrays struct {
+	elements []uint32 // the type in which each column travels
+	formats  []int16
+	casts    []string // the name of its own type, if that is another
+	values   [][]byte // the elements of each array
+	rows     int
+}
+
+// newColumnArrays returns empty arrays for columns of the home shard.
+func (x *Execution) newColumnArrays(columns []wire.Column) (*columnArrays, error) {
+	n := len(columns)
+	a := &columnArrays{
+		elements: make([]uint32, n), formats: make([]int16, n), casts: make([]string, n), values: make([][]byte, n),
+	}
+	var others [][]byte
+	for i, c := range columns {
+		if a.elements[i], a.formats[i] = c.OID, wire.BinaryFormat; arrayOfType[c.OID] == 0 {
+			a.elements[i], a.formats[i] = wire.OIDText, wire.TextFormat
+			others = append(others, binary.BigEndian.AppendUint32(nil, c.OID))
+		}
+	}
+	if others == nil {
+		return a, nil
+	}
+	names, err := x.Sessions.Fetch(x.home, typeNamesStatement, wire.Array(wire.OIDOID, others))
+	for i := 0; err == nil && i < n; i++ {
+		if a.formats[i] == wire.TextFormat {
+			a.casts[i], names = string(names[0][0]), names[1:]
+		}
+	}
+	return a, err
+}
+
+func (a *columnArrays) add(row [][]byte) {
+	for i, value := range row {
+		a.values[i] = wire.AppendValue(a.values[i], value)
+	}
+	a.rows++
+}
+
+// take empties the arrays into parameters, and returns the select list that turns these into rows again.
+func (a *columnArrays) take(into *wire.Arguments) string {
+	list := make([]string, len(a.values))
+	for i, element := range a.elements {
+		array := make([]byte, 0, 20+len(a.values[i]))
+		for _, n := range []uint32{1, 1, element, uint32(a.rows), 1} { // dimensions, flags, type, length, base
+			array = binary.BigEndian.AppendUint32(array, n)
+		}
+		list[i] = "pg_catalog.unnest(" + into.Add(arrayOfType[element], wire.BinaryFormat, append(array, a.values[i]...)) + ")"
+		if a.values[i] = a.values[i][:0]; a.casts[i] != "" {
+			list[i] += "::" + a.casts[i]
+		}
+	}
+	a.rows = 0
+	return strings.Join(list, ", ")
+}
+
+// gather runs the parts one after the other, and then has the home shard finish the statement.
+func (s *scattered) gather(fetch int) error {
+	args := s.share(s.home).addTo(s.arguments)
+	relations, size := make([]string, len(s.plan.Parts)), 0
+	for i, part := range s.plan.Parts {
+		arrays, err := s.gatherPart(part.SQL, &size)
+		if err != nil {
+			return err
+		}
+		// The first arm is never run. It gives the columns their names and collations.
+		relations[i] = fmt.Sprintf("select * from (%s) part where false union all select %s", part.SQL, arrays.take(&args))
+	}
+	r := request(s.plan.Final(relations), args, s.formats)
+	r.Fetch = fetch
+	c, err := s.open(s.home, r)
+	if err == nil {
+		err = s.Sessions.Wait(c.ready)
+	}
+	if err != nil {
+		return err
+	}
+	s.columns, s.rows = c.columns, func() (wire.Message, error) { return s.next(c) }
+	return nil
+}
+
+// gatherPart returns all rows of a part, and adds their bytes to size.
+func (s *scattered) gatherPart(sql string, size *int) (*columnArrays, error) {
+	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
+	if err != nil {
+		return nil, err
+	}
+	arrays, err := s.newColumnArrays(columns)
+	if err != nil {
+		return nil, err
+	}
+	cursors, err := s.openPart(sql, arrays.formats, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := sameColumns(s.home.Shard(), columns, cursors[0]); err != nil {
+		return nil, err
+	}
+	var values [][]byte
+	for rows := s.anyRow(cursors); ; {
+		row, err := rows()
+		if row == nil {
+			return arrays, err
+		}
+		if *size += len(row); *size > maxGathered {
+			return nil, errTooManyRows
+		}
+		values = row.Values(values[:0])
+		arrays.add(values)
+	}
+}

@@ -1,0 +1,110 @@
+package exec
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+
+	"ringside/internal/ids"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/insert"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// This file answers what package insert asks of a server while it plans.
+
+func (x *Execution) draw(d insert.Draw) ([]int64, error) {
+	r := ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey}
+	if d.Foreign {
+		return x.Sequences.NextInSession(r)
+	}
+	return x.Sequences.Next(r)
+}
+
+// argumentsOf takes the parameters of a query from the client's.
+func argumentsOf(q insert.Query, client wire.Arguments) wire.Arguments {
+	n := len(q.Arguments)
+	a := wire.Arguments{Types: make([]uint32, n), Formats: make([]int16, n), Values: make([][]byte, n)}
+	for i, argument := range q.Arguments {
+		if at := argument.Param - 1; at >= 0 {
+			a.Types[i], a.Formats[i], a.Values[i] = client.Types[at], client.Formats[at], client.Values[at]
+		} else {
+			a.Values[i] = argument.Text
+		}
+	}
+	return a
+}
+
+func (x *Execution) requestOf(q insert.Query, formats []int16) Request {
+	return request(string(q.SQL), argumentsOf(q, x.arguments), formats)
+}
+
+// routeOwn routes a query that was made from the client's statement. The statement is valid until the next call.
+func (x *Execution) routeOwn(q insert.Query) (*Statement, *plan.Route, error) {
+	st, r := &Statement{}, &plan.Route{}
+	if err := x.Sessions.Analyze(q.SQL, st); err != nil {
+		return nil, nil, err
+	}
+	a := argumentsOf(q, x.arguments)
+	params := bind.Params{Types: a.Types, Formats: a.Formats, Values: a.Values}
+	return st, r, st.Plan.Route(x.schema, &x.dialect.Session, &st.Scanned, &params, r)
+}
+
+// evaluate runs a query where the client's own would run, and gathers its rows.
+func (x *Execution) evaluate(q insert.Query) (result insert.Result, err error) {
+	st, r, err := x.routeOwn(q)
+	if err != nil {
+		return result, err
+	}
+	p, err := Place(x.topology, r, Override{}, Override{})
+	if err != nil {
+		return result, err
+	}
+	var columns []wire.Column
+	var rows []wire.Message
+	switch p.Method {
+	case plan.NoMethod:
+		columns, rows, err = x.selectOn(p, st.Plan.Effects, x.requestOf(q, nil))
+	case plan.Scatter:
+		arguments, keys := x.arguments, x.keys
+		x.arguments, x.keys = argumentsOf(q, arguments), p.Keys
+		columns, rows, err = x.selectAll(string(q.SQL), nil)
+		x.arguments, x.keys = arguments, keys
+	default:
+		err = needsSeveral(r)
+	}
+	if errors.Is(err, errTooManyRows) {
+		err = sqlerr.Refuse(sqlerr.NotSupported, "Insert fewer rows at a time, or use COPY.",
+			"an INSERT on several shards cannot take more than %d MiB of rows from a query", maxGathered>>20)
+	}
+	for _, c := range columns {
+		result.Types = append(result.Types, c.OID)
+	}
+	for _, row := range rows {
+		result.Rows = append(result.Rows, row.Values(make([][]byte, 0, len(columns))))
+	}
+	return result, err
+}
+
+// selectOn is selectAll for a query that needs one shard.
+func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wire.Column, []wire.Message, error) {
+	sessions, err := x.Sessions.Enlist(effects, cmp.Or(p.Shard, x.home.Shard()))
+	if err != nil {
+		return nil, nil, err
+	}
+	sessions[0].Check(p)
+	c, err := x.open(sessions[0], r)
+	var rows []wire.Message
+	for size := 0; err == nil; {
+		var row wire.Message
+		if row, err = x.next(c); err == nil && row == nil {
+			return c.columns, rows, nil
+		}
+		if rows, size = append(rows, bytes.Clone(row)), size+len(row); size > maxGathered {
+			err = errTooManyRows
+		}
+	}
+	return nil, nil, err
+}

@@ -1,0 +1,230 @@
+package exec
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"ringside/internal/sql/plan/scatter"
+	"ringside/internal/sql/wire"
+)
+
+// This file merges the sorted rows of several shards. The last columns of each row are its sort keys.
+
+// A shard that compares rows is given a window of each other's: mergeWindow rows at first, and then as many as fill
+// mergeWindowBytes, up to maxMergeWindow. The sidecar holds the keys of all windows several times over.
+const (
+	mergeWindow      = 256
+	maxMergeWindow   = 2048
+	mergeWindowBytes = 64 << 10
+)
+
+// merger takes rows apart, and cuts their sort keys off.
+type merger struct {
+	*scattered
+	visible int // columns before the sort keys
+	out     []byte
+
+	// byServer reuses these from round to round: its garbage would decide the sidecar's peak of memory.
+	owners  []int  // the window of each row, window by window
+	turns   []int  // the same, in the statement's order
+	numbers []byte // the home shard's answer
+}
+
+// startMerge runs a part whose rows are sorted. few says that each shard returns at most mergeWindow rows.
+func (s *scattered) startMerge(fetch int, few bool) error {
+	sql := s.plan.Parts[0].SQL
+	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
+	if err != nil {
+		return err
+	}
+	m := &merger{scattered: s, visible: len(columns) - len(s.plan.Order)}
+	keys, err := s.newColumnArrays(columns[m.visible:])
+	if err != nil {
+		return err
+	}
+	order, known := newRowOrder(columns[m.visible:], s.plan.Order)
+	switch {
+	case few:
+		fetch = 0 // a server uses no parallel workers for a portal that is fetched in portions
+	case !known:
+		fetch = mergeWindow // the home shard's session must be free in between
+	}
+	if s.parts, err = s.openPart(sql, append(wire.EachFormat(s.formats, m.visible), keys.formats...), fetch); err != nil {
+		return err
+	}
+	if s.columns, s.rows = columns[:m.visible], m.byServer(keys); known {
+		s.rows = m.byOrder(order)
+	}
+	return sameColumns(s.home.Shard(), columns, s.parts[0])
+}
+
+// keysOf appends the sort keys of a row to dst.
+func (m *merger) keysOf(dst [][]byte, row wire.Message) [][]byte {
+	dst = row.Values(dst)
+	return dst[:copy(dst, dst[m.visible:])]
+}
+
+// withoutKeys returns a row as the client gets it. It is valid until the next call.
+func (m *merger) withoutKeys(row wire.Message) wire.Message {
+	body := row.Body()
+	body.Count()
+	values := body.Rest
+	for range m.visible {
+		body.Bytes(max(int(int32(body.Uint32())), 0))
+	}
+	values = values[:len(values)-len(body.Rest)]
+	m.out = wire.AppendHeader(m.out[:0], wire.DataRow, 2+len(values))
+	m.out = append(binary.BigEndian.AppendUint16(m.out, uint16(m.visible)), values...)
+	return m.out
+}
+
+// byOrder merges rows whose keys the sidecar can compare.
+func (m *merger) byOrder(order rowOrder) func() (wire.Message, error) {
+	type head struct {
+		from *Cursor
+		row  wire.Message // nil: it has to be read
+		keys [][]byte
+	}
+	var heads []*head
+	for _, c := range m.parts {
+		heads = append(heads, &head{from: c})
+	}
+	return func() (wire.Message, error) {
+		var least *head
+		for _, h := range heads {
+			if h.row == nil {
+				var err error
+				if h.row, err = m.next(h.from); err != nil {
+					return nil, err
+				}
+				if h.row == nil {
+					continue
+				}
+				h.keys = m.keysOf(h.keys[:0], h.row)
+			}
+			if least == nil || order.compare(h.keys, least.keys) < 0 {
+				least = h
+			}
+		}
+		if least == nil {
+			return nil, nil
+		}
+		row := m.withoutKeys(least.row)
+		least.row = nil
+		return row, nil
+	}
+}
+
+// byServer merges rows whose order only a server knows. The home shard sorts the keys of a window of each shard's rows,
+// which is what its cursor holds. That order is final until a window runs out whose shard has more.
+func (m *merger) byServer(keys *columnArrays) func() (wire.Message, error) {
+	next := 0 // of m.turns
+	return func() (wire.Message, error) {
+		if next == len(m.turns) {
+			next, m.turns = 0, m.turns[:0]
+			err := m.fill()
+			if err == nil {
+				err = m.sort(keys)
+			}
+			if len(m.turns) == 0 {
+				return nil, err
+			}
+		}
+		c := m.parts[m.turns[next]]
+		row := c.pop()
+		if next++; c.buffered() == 0 && !c.done {
+			next = len(m.turns)
+		}
+		return m.withoutKeys(row), nil
+	}
+}
+
+// fill tops up the windows that are at most half full, and leaves the sessions settled.
+func (m *merger) fill() error {
+	for _, c := range m.parts {
+		if c.suspended && c.bufferedRows() <= c.fetch/2 {
+			c.execute()
+		}
+	}
+	if err := m.Sessions.Settle(m.sessions...); err != nil {
+		return err
+	}
+	for _, c := range m.parts {
+		if n := c.bufferedRows(); n > 0 && c.fetch > 0 {
+			c.fetch = min(max(mergeWindowBytes*n/c.buffered(), 1), 4*n, maxMergeWindow)
+		}
+	}
+	return m.Task.Interrupted()
+}
+
+// sort appends to m.turns the window of each row, in the statement's order. After an error it has appended nothing.
+func (m *merger) sort(keys *columnArrays) error {
+	m.owners = m.owners[:0]
+	for i, c := range m.parts {
+		for range c.unread {
+			m.owners = append(m.owners, i)
+		}
+	}
+	if len(m.owners) == 0 || m.owners[0] == m.owners[len(m.owners)-1] {
+		m.turns = append(m.turns, m.owners...)
+		return nil
+	}
+	var values [][]byte
+	for _, c := range m.parts {
+		for row := range c.unread {
+			values = m.keysOf(values[:0], row)
+			keys.add(values)
+		}
+	}
+	args := m.share(m.home).addTo(m.arguments)
+	sql := m.sortSQL(keys.take(&args), len(m.owners))
+	c, err := m.open(m.home, request(sql, args, []int16{wire.BinaryFormat}))
+	if err == nil {
+		c.rows = m.numbers[:0]
+		err = m.Sessions.Settle(m.home)
+	}
+	if err != nil {
+		return err
+	}
+	m.cursors, m.numbers = m.cursors[:len(m.cursors)-1], c.rows // it has ended, and there may be very many
+	for row := range c.unread {
+		m.turns = append(m.turns, m.owners[binary.BigEndian.Uint32(row[len(row)-4:])])
+	}
+	return nil
+}
+
+// sortSQL numbers the n rows of a select list of keys from 0, and returns the numbers in the order of the keys. The
+// first arm is never run. It gives the keys their collations.
+func (m *merger) sortSQL(list string, n int) string {
+	names := columnNames(m.visible + len(m.plan.Order))
+	keys := names[m.visible:]
+	return fmt.Sprintf("select n from (select %s, 0 as n from (%s) part (%s) where false "+
+		"union all select %s, pg_catalog.generate_series(0, %d)) r order by %s, n",
+		strings.Join(keys, ", "), m.plan.Parts[0].SQL, strings.Join(names, ", "), list, n-1,
+		orderBy(m.plan.Order, keys))
+}
+
+func columnNames(n int) []string {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = fmt.Sprintf("c%d", i)
+	}
+	return names
+}
+
+// orderBy returns the list of an ORDER BY for keys that are the named columns of the relation r.
+func orderBy(keys []scatter.SortKey, names []string) string {
+	list := make([]string, len(keys))
+	for i, key := range keys {
+		direction, nulls := "asc", "last"
+		if key.Descending {
+			direction = "desc"
+		}
+		if key.NullsFirst {
+			nulls = "first"
+		}
+		list[i] = "r." + names[i] + " " + direction + " nulls " + nulls
+	}
+	return strings.Join(list, ", ")
+}

@@ -1,0 +1,115 @@
+package wire
+
+import "github.com/jackc/pgx/v5/pgconn"
+
+const (
+	// maxHeld is how much output is held back before the client gets it.
+	maxHeld = 32 << 10
+	// MaxSpare is the largest buffer that is kept for another client.
+	MaxSpare = 64 << 10
+)
+
+// Writer is a client's connection. Write copies p, and never blocks.
+type Writer interface{ Write(p []byte) }
+
+// Output holds a client's replies back, as a server's send buffer does. What the client has not seen can be dropped
+// when a batch is repeated. The last message is always held, so that CommandComplete waits for the commit.
+type Output struct {
+	to   Writer
+	sent *uint64
+	held []byte
+	// pending is the CommandComplete of a statement, which a failed commit takes back.
+	pending []byte
+	seen    bool // output was released since Mark
+}
+
+// Reset empties out, and gives it a client. It adds the bytes that it writes to sent.
+func (out *Output) Reset(to Writer, sent *uint64) {
+	*out = Output{to: to, sent: sent, held: Spare(out.held), pending: out.pending[:0]}
+}
+
+// Write adds a message.
+func (out *Output) Write(m Message) {
+	out.Confirm()
+	if len(out.held)+len(m) > maxHeld {
+		out.Release()
+	}
+	out.held = append(out.held, m...)
+}
+
+// WriteEmpty adds a message that has no body.
+func (out *Output) WriteEmpty(kind byte) {
+	var header [HeaderSize]byte
+	out.Write(AppendHeader(header[:0], kind, 0))
+}
+
+// WriteComplete adds a CommandComplete.
+func (out *Output) WriteComplete(tag string) {
+	var space [32]byte
+	out.Write(AppendTextMessage(space[:0], CommandComplete, tag))
+}
+
+// WriteReport adds an error or a notice. A CommandComplete stays pending behind it.
+func (out *Output) WriteReport(severity string, report *pgconn.PgError) {
+	out.held = AppendReport(out.held, severity, report)
+}
+
+// Pend adds a CommandComplete that stands only once Confirm or a further message follows.
+func (out *Output) Pend(complete Message) {
+	out.Confirm()
+	out.pending = append(out.pending, complete...)
+}
+
+// PendComplete is Pend for a tag.
+func (out *Output) PendComplete(tag string) {
+	out.Confirm()
+	out.pending = AppendTextMessage(out.pending, CommandComplete, tag)
+}
+
+// Confirm makes the pending message part of the output.
+func (out *Output) Confirm() {
+	out.held, out.pending = append(out.held, out.pending...), out.pending[:0]
+}
+
+// TakePending drops the pending message, and returns it. It is valid until the next one.
+func (out *Output) TakePending() (complete Message) {
+	complete, out.pending = out.pending, out.pending[:0]
+	return complete
+}
+
+// Pass gives the client what is held and then p, which may be a part of a message.
+func (out *Output) Pass(p []byte) {
+	out.Release()
+	out.to.Write(p)
+	*out.sent += uint64(len(p))
+	out.seen = true
+}
+
+// Release gives the client what is held.
+func (out *Output) Release() {
+	if len(out.held) > 0 {
+		out.to.Write(out.held)
+		*out.sent += uint64(len(out.held))
+		out.held, out.seen = out.held[:0], true
+	}
+}
+
+// Holds reports whether Release would write something.
+func (out *Output) Holds() bool { return len(out.held) > 0 }
+
+// Mark begins a stretch of output that Retract can drop, unless Seen is true by then.
+func (out *Output) Mark() { out.seen = false }
+
+// Seen reports whether the client was given anything since Mark.
+func (out *Output) Seen() bool { return out.seen }
+
+// Retract drops what the client has not been given.
+func (out *Output) Retract() { out.held, out.pending = out.held[:0], out.pending[:0] }
+
+// Spare empties a buffer for its next use, unless it is too large to keep.
+func Spare(buf []byte) []byte {
+	if cap(buf) > MaxSpare {
+		return nil
+	}
+	return buf[:0]
+}

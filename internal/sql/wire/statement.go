@@ -1,0 +1,73 @@
+package wire
+
+import (
+	"crypto/sha256"
+	"hash/maphash"
+)
+
+// Statement is what a server is given to parse.
+type Statement struct {
+	SQL   []byte
+	Types []uint32 // of its parameters, as declared
+
+	Named     bool      // sessions keep it prepared
+	Key       Key       // of a named statement
+	Inferred  []uint32  // the types of its parameters, as a server has described them
+	Signature Signature // that the client was told at its Parse; 0 until the server has answered
+	Added     int       // parameters at the end that are the sidecar's own, and no part of the signature
+}
+
+// Own returns one of the sidecar's own statements, which sessions keep prepared.
+func Own(sql string) *Statement {
+	return &Statement{SQL: []byte(sql), Named: true, Key: KeyOf([]byte(sql), nil, "own")}
+}
+
+// ParameterTypes returns the best knowledge of the types in which the client sends its parameters.
+func (st *Statement) ParameterTypes() []uint32 {
+	if st.Inferred != nil {
+		return st.Inferred
+	}
+	return st.Types
+}
+
+// Key is equal for statements that may share one prepared statement.
+type Key [16]byte
+
+// KeyOf includes the client's settings, because a server reads literals by them when it parses.
+func KeyOf(sql []byte, types []uint32, settings string) (key Key) {
+	h := sha256.New()
+	h.Write(appendText(AppendTypes(nil, types), settings))
+	h.Write(sql)
+	copy(key[:], h.Sum(nil))
+	return key
+}
+
+// Signature stands for the types of a statement's parameters and results. It is equal on all shards.
+type Signature uint64
+
+var signatureSeed = maphash.MakeSeed()
+
+func (s Signature) with(n uint32) Signature {
+	return Signature(maphash.Comparable(signatureSeed, [2]uint64{uint64(s), uint64(n)}) | 1)
+}
+
+// With adds one of the server's two answers to Describe. It leaves out the last added parameters.
+func (s Signature) With(m Message, added int) Signature {
+	body := m.Body()
+	s = s.with(uint32(m.Kind()))
+	count := body.Count()
+	if m.Kind() == ParameterDescription {
+		count -= added
+	}
+	for range count {
+		if m.Kind() == RowDescription {
+			s = s.with(uint32(maphash.Bytes(signatureSeed, body.Text())))
+			body.Bytes(6) // the table and its column, whose numbers differ from shard to shard
+		}
+		s = s.with(min(body.Uint32(), FirstUserOID))
+		if m.Kind() == RowDescription {
+			body.Bytes(8) // size, modifier and format
+		}
+	}
+	return s
+}

@@ -1,0 +1,140 @@
+package pgwire
+
+import (
+	"bytes"
+
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/txn"
+)
+
+const (
+	// maxUnread is how much input may wait for a busy worker before the client's socket is paused.
+	maxUnread = 256 << 10
+	// maxRepeatable is how much input is kept so that a batch can be repeated, unless it is one message.
+	maxRepeatable = 1 << 20
+)
+
+var errMalformed = sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message format")
+
+// input is what a client has sent. Messages that were read stay in it until discardRead, so that a batch can be
+// repeated.
+type input struct {
+	c       *client
+	buf     []byte
+	read    int
+	awaited bool // the worker waits for more
+}
+
+func (in *input) unread() []byte { return in.buf[in.read:] }
+
+// discardRead frees the space of the messages that were read, which become invalid. It moves each byte at most once
+// on average.
+func (in *input) discardRead() {
+	if unread := in.unread(); len(unread) <= in.read {
+		in.buf, in.read = in.buf[:copy(in.buf, unread)], 0
+	}
+}
+
+// trim frees the input that the batch will not read again.
+func (in *input) trim(b *txn.Batch) {
+	if in.read > maxRepeatable {
+		b.Unmark()
+	}
+	if !b.Repeatable() {
+		in.discardRead()
+	}
+}
+
+// peek waits for the message that begins offset bytes into the unread input. It returns early with an error of the
+// transaction's session, since the client may be waiting to be told.
+func (in *input) peek(offset int) (wire.Message, error) {
+	for c := in.c; ; {
+		s := c.Session()
+		switch {
+		case c.gone():
+			return nil, sqlerr.ErrGone
+		case s != nil && s.Failed():
+			return nil, s.TakeError()
+		case c.Backlogged(), s != nil && s.Full():
+			c.Task().Suspend()
+			continue
+		}
+		if m := in.frame(offset); m != nil {
+			return m, nil
+		}
+		in.await()
+	}
+}
+
+// frame returns the message at an offset of the unread input, or nil if it is incomplete. After a bad length no later
+// message can be found, so the client is disconnected.
+func (in *input) frame(offset int) wire.Message {
+	rest := in.unread()[offset:]
+	if len(rest) < wire.HeaderSize {
+		return nil
+	}
+	switch size, limit := wire.Size(rest), in.c.engine.cfg.MaxMessage; {
+	case size < wire.HeaderSize:
+		in.c.Disconnect(sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message length"))
+	case size > limit:
+		in.c.Disconnect(sqlerr.Refuse(sqlerr.LimitExceeded, "Send less at a time, or raise postgres.max_message.",
+			"a message of %d bytes exceeds the limit of %d", size, limit))
+	case size <= len(rest):
+		return wire.Message(rest[:size:size])
+	}
+	return nil
+}
+
+// await waits for more input. It disconnects a client that will send none.
+func (in *input) await() {
+	c := in.c
+	if c.eof {
+		c.Disconnect(nil)
+	}
+	if c.gone() {
+		return
+	}
+	c.limitIdleness()
+	c.conn.ResumeRead()
+	in.awaited = true
+	c.Task().Suspend()
+	in.awaited = false
+}
+
+// peekBind decodes into b the Bind that follows a Parse, if there is one, so that the Parse goes to the right shard at
+// once. Waiting for the next message is safe: a client gets no answer before its Flush or Sync.
+func (in *input) peekBind(name []byte, b *wire.Binding) (found bool, err error) {
+	m, err := in.peek(0)
+	if err == nil && m.Kind() == wire.Describe {
+		m, err = in.peek(len(m))
+	}
+	return err == nil && m.Kind() == wire.Bind && b.Decode(m) && bytes.Equal(b.Statement, name), err
+}
+
+// batchEnd is the messages between a Bind and Sync.
+type batchEnd struct {
+	describes bool
+	limit     uint32 // of Execute
+	offset    int    // of the Sync in the unread input
+}
+
+// peekExecution reports whether the unread input from offset on runs the unnamed portal once, and ends the batch. It
+// may wait, for the reason that peekBind gives.
+func (in *input) peekExecution(offset int) (end batchEnd, ok bool, err error) {
+	m, err := in.peek(offset)
+	if err == nil && m.Kind() == wire.Describe && bytes.Equal(m[wire.HeaderSize:], []byte{wire.OfPortal, 0}) {
+		end.describes, offset = true, offset+len(m)
+		m, err = in.peek(offset)
+	}
+	if err != nil || m.Kind() != wire.Execute {
+		return end, false, err
+	}
+	body := m.Body()
+	portal := body.Text()
+	if end.limit, end.offset = body.Uint32(), offset+len(m); !body.Whole() || len(portal) > 0 {
+		return end, false, nil
+	}
+	m, err = in.peek(end.offset)
+	return end, err == nil && m.Kind() == wire.Sync, err
+}

@@ -1,0 +1,95 @@
+package backend
+
+import (
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// Parse has the server parse a client's new statement, even if it has done so for another client: this client is owed
+// the errors and the columns of today's schema. A named statement gets its signature when the answer arrives. Parse
+// waits only if it has to read the shard's types.
+func (be *Backend) Parse(st *wire.Statement, use Use) error {
+	p, err := be.parseTranslated(st, use)
+	if p != nil {
+		p.parsedFor = st
+	}
+	return err
+}
+
+// NameOfClients returns the name that a client's statement has in the session, and prepares it there if need be.
+//
+// A server refuses to run a statement whose columns have changed since its Parse. A session that parses it later cannot
+// know, and the client would read new rows by the old description. So the signatures are compared here.
+func (be *Backend) NameOfClients(st *wire.Statement) (string, error) {
+	if !st.Named {
+		var err error
+		if be.unnamed != st {
+			_, err = be.parseTranslated(st, Discard)
+		}
+		return "", err
+	}
+	p := be.prepared.get(st.Key)
+	if p != nil && (p.parsedFor == st || p.signature == st.Signature && p.signature != 0) {
+		return p.name, nil
+	}
+	p, err := be.parseTranslated(st, Discard)
+	if err == nil {
+		err = be.Await()
+	}
+	if err != nil {
+		return "", err
+	}
+	if p.signature != st.Signature {
+		err := sqlerr.Refuse(sqlerr.NotSupported, "", "cached plan must not change result type")
+		err.Routine = "RevalidateCachedQuery" // by which drivers know that they should prepare it again
+		return "", err
+	}
+	return p.name, nil
+}
+
+// ForgetPrepared follows DEALLOCATE ALL.
+func (be *Backend) ForgetPrepared() { be.prepared.dropAll() }
+
+// parseTranslated is parse for a statement whose types are the home shard's.
+func (be *Backend) parseTranslated(st *wire.Statement, use Use) (*prepared, error) {
+	types, err := be.types.on(be, st.Types)
+	if err != nil {
+		return nil, err
+	}
+	return be.parse(st, types, use), nil
+}
+
+// nameOf returns the name of a statement of the sidecar's own, and has it parsed unless the session has it. types are
+// as for parse.
+func (be *Backend) nameOf(st *wire.Statement, types []uint32) string {
+	if !st.Named {
+		be.parse(st, types, Discard)
+		return ""
+	}
+	if p := be.prepared.get(st.Key); p != nil {
+		return p.name
+	}
+	return be.parse(st, types, Discard).name
+}
+
+// parse makes st the session's unnamed statement and returns nil, or prepares it under a new name and asks for its
+// signature. types are those of its parameters, as the session knows them.
+func (be *Backend) parse(st *wire.Statement, types []uint32, use Use) *prepared {
+	if !st.Named {
+		be.conn.SetOut(wire.AppendParse(be.conn.Out(32+len(st.SQL)), "", st.SQL, types))
+		be.unnamed = st
+		be.expect(reply{to: wire.Parse, use: use})
+		return nil
+	}
+	p := be.prepared.add(st.Key, len(st.SQL))
+	p.added = st.Added
+	unwanted := be.prepared.unwanted
+	be.prepared.unwanted = nil
+	for _, old := range unwanted {
+		be.sendReference(wire.OfStatement, old.name, reply{to: wire.Close, use: Discard, prepared: old})
+	}
+	be.conn.SetOut(wire.AppendParse(be.conn.Out(64+len(st.SQL)), p.name, st.SQL, types))
+	be.expect(reply{to: wire.Parse, use: use, prepared: p})
+	be.sendReference(wire.OfStatement, p.name, reply{to: wire.Describe, use: Discard, prepared: p})
+	return p
+}

@@ -1,0 +1,129 @@
+package backend
+
+import "ringside/internal/sql/wire"
+
+// ownPortal is where the sidecar runs its own statements, so that the client's unnamed portal survives them.
+const ownPortal = "ringside"
+
+// expect notes that a message was sent, which the server will answer unless it is skipping.
+func (be *Backend) expect(r reply) {
+	r.version = be.client.StatementVersion()
+	switch {
+	case be.lost != nil:
+		be.failAt(be.lost, r.version)
+	case be.skipping && r.to != wire.Sync:
+		be.unanswered(r)
+	default:
+		be.unsynced = !endsWithReady(r.to)
+		be.replies.push(r)
+	}
+}
+
+// unanswered takes back what was assumed of a message that has failed or was skipped.
+func (be *Backend) unanswered(r reply) {
+	switch {
+	case r.to == wire.Parse && r.prepared == nil:
+		be.unnamed = nil
+	case r.to == wire.Parse:
+		be.prepared.remove(r.prepared)
+	case r.to == wire.Close && r.prepared != nil:
+		be.prepared.unwanted = append(be.prepared.unwanted, r.prepared)
+	}
+}
+
+// Forward sends a client's message as it is, and relays the answer.
+func (be *Backend) Forward(m wire.Message) {
+	be.conn.Write(m)
+	be.expect(reply{to: m.Kind(), use: Relay})
+}
+
+// Query sends statements by the simple protocol.
+func Query[T wire.Text](be *Backend, sql T, use Use) {
+	sendQuery(be, sql, reply{to: wire.Query, use: use})
+}
+
+func sendQuery[T wire.Text](be *Backend, sql T, r reply) {
+	be.conn.SetOut(wire.AppendTextMessage(be.conn.Out(wire.HeaderSize+len(sql)+1), wire.Query, sql))
+	be.expect(r)
+	be.unnamed = nil // a Query drops it
+}
+
+func (be *Backend) sendEmpty(kind byte) {
+	be.conn.SetOut(wire.AppendHeader(be.conn.Out(wire.HeaderSize), kind, 0))
+}
+
+// sendReference sends a Describe or a Close.
+func (be *Backend) sendReference(of byte, name string, r reply) {
+	be.conn.SetOut(wire.AppendReference(be.conn.Out(32+len(name)), r.to, of, name))
+	be.expect(r)
+}
+
+// Sync sends a Sync.
+func (be *Backend) Sync() {
+	be.sendEmpty(wire.Sync)
+	be.expect(reply{to: wire.Sync, use: Discard})
+}
+
+// Submit sends Sync if extended messages lack one, so that the server answers them.
+func (be *Backend) Submit() {
+	if be.unsynced && !be.copying {
+		be.Sync()
+	}
+}
+
+// Bind binds a statement that the session has under this name. arguments are all that follows the names in a Bind.
+func (be *Backend) Bind(portal []byte, name string, arguments []byte, use Use) {
+	be.conn.SetOut(wire.AppendBind(be.conn.Out(16+len(portal)+len(name)+len(arguments)), portal, name, arguments))
+	be.expect(reply{to: wire.Bind, use: use})
+}
+
+// Validate has the server check the unnamed statement and the client's rights, without running it.
+func (be *Backend) Validate() {
+	be.Bind([]byte(ownPortal), "", wire.NoArguments, Discard)
+	be.CloseOwnPortal()
+}
+
+// DescribeStatement asks for the parameters and the columns of a statement that the session has under this name.
+func (be *Backend) DescribeStatement(name string, use Use) {
+	be.sendReference(wire.OfStatement, name, reply{to: wire.Describe, use: use})
+}
+
+// CloseOwnPortal closes the portal of Run, which a statement that has failed leaves open.
+func (be *Backend) CloseOwnPortal() {
+	be.sendReference(wire.OfPortal, ownPortal, reply{to: wire.Close, use: Discard})
+}
+
+// Run sends one of the sidecar's own statements, without Sync: if it fails, the server skips what follows.
+func (be *Backend) Run(st *wire.Statement, arguments []byte, use Use) {
+	name := be.nameOf(st, st.Types)
+	out := wire.AppendBind(be.conn.Out(128+len(arguments)), ownPortal, name, arguments)
+	be.conn.SetOut(wire.AppendExecute(out, ownPortal, 0))
+	be.expect(reply{to: wire.Bind, use: Discard})
+	be.expect(reply{to: wire.Execute, use: use})
+	be.CloseOwnPortal()
+}
+
+// SendCopyData sends the body of a CopyData.
+func (be *Backend) SendCopyData(data []byte) {
+	be.conn.SetOut(wire.AppendHeader(be.conn.Out(wire.HeaderSize), wire.CopyData, len(data)))
+	be.conn.Write(data)
+}
+
+// ForwardCopy sends a client's CopyData, CopyDone or CopyFail.
+func (be *Backend) ForwardCopy(m wire.Message) {
+	if m.Kind() == wire.CopyData {
+		be.conn.WriteThrough(m)
+		return
+	}
+	be.conn.Write(m)
+	be.copying = false
+}
+
+// EndCopy sends CopyDone, or CopyFail if the data is not complete. A server whose COPY has failed ignores both.
+func (be *Backend) EndCopy(complete bool) {
+	if be.copying = false; complete {
+		be.sendEmpty(wire.CopyDone)
+	} else {
+		be.conn.SetOut(wire.AppendTextMessage(be.conn.Out(64), wire.CopyFail, "the sidecar has ended the copy"))
+	}
+}

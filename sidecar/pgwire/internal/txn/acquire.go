@@ -1,0 +1,112 @@
+package txn
+
+import (
+	"slices"
+	"time"
+
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// This file takes sessions from the pool for a client, and gives them back.
+
+// configureTries is how many pooled sessions may turn out unusable before a client is given the error.
+const configureTries = 3
+
+// Acquire waits for a session that has the client's settings, and nothing of another client.
+func (c *Client) Acquire(shard string) (*Session, error) { return c.acquireWith(shard, c.settings) }
+
+func (c *Client) acquireWith(shard string, wanted *settings) (*Session, error) {
+	for tries := 1; ; tries++ {
+		s, err := c.acquireAny(shard)
+		if err != nil {
+			return nil, err
+		}
+		used := s.settings != nil
+		if err = s.configure(wanted); err == nil || s.kept {
+			return s, err
+		}
+		// The session may have died in the pool, or its last client's statement_timeout may have struck.
+		s.Close()
+		c.Release(s)
+		if !used || tries == configureTries || c.task.Interrupted() != nil {
+			return nil, err
+		}
+	}
+}
+
+// acquireAny waits for the session that the client has kept, or one of the pool.
+func (c *Client) acquireAny(shard string) (*Session, error) {
+	if s := onShard(c.held, shard); s != nil {
+		s.ResumeRead()
+		return s, nil
+	}
+	s, ok := c.m.Pools.TryAcquire(shard, c.User, onShard(c.recent, shard))
+	if !ok {
+		var err error
+		if s, err = c.queue(shard); err != nil {
+			return nil, err
+		}
+	}
+	c.hold(s)
+	return s, nil
+}
+
+func (c *Client) hold(s *Session) {
+	// A client's own traces mislead it too, once it has worked in another session: lastval would be an older one.
+	s.foreign = s.foreign || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
+	s.client, s.owner, s.Used = c, c.ID, c.m.now()
+	s.Lend((*borrower)(c))
+	c.held = append(c.held, s)
+}
+
+// queue waits for the pool, at most for query_wait.
+func (c *Client) queue(shard string) (s *Session, err error) {
+	done := false
+	c.WaitingSince = c.m.now()
+	withdraw := c.m.Pools.Acquire(shard, c.User, func(got *Session, failed error) {
+		s, err, done = got, failed, true
+		c.task.Wake()
+	})
+	for !done && c.task.Interrupted() == nil {
+		c.task.Suspend()
+	}
+	c.m.deps.Counts.WaitTime += c.m.now().Sub(c.WaitingSince)
+	c.WaitingSince = time.Time{}
+	if !done {
+		withdraw()
+		return nil, c.task.Interrupted()
+	}
+	return s, err
+}
+
+// Release gives a session back to the pool, or closes it if its state is in doubt.
+func (c *Client) Release(s *Session) {
+	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
+	s.client, s.kept, s.temporary = nil, false, nil
+	if !s.TakeBack() {
+		s.Close()
+		return
+	}
+	c.recent = append(slices.DeleteFunc(c.recent, func(old *Session) bool { return old.Shard() == s.Shard() }), s)
+	s.Used = c.m.now()
+	s.ResumeRead()
+	c.m.Pools.Release(s)
+}
+
+// Ask has a session describe a statement without running it, and then run a question of the sidecar's own. It returns
+// the two answers to Describe as rows of one value, and then the question's rows. The client must hold no session.
+func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
+	s, err := c.Acquire(shard)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Release(s)
+	s.quiet = true
+	defer func() { s.quiet = false }()
+	if err := s.Parse(described, backend.Discard); err != nil {
+		return nil, err
+	}
+	s.DescribeStatement("", backend.Collect)
+	return s.Fetch(question, argument)
+}

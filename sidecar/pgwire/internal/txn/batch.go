@@ -1,0 +1,127 @@
+package txn
+
+import (
+	"errors"
+	"time"
+
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/shard"
+)
+
+// Batch is the state of the messages that one ReadyForQuery answers: a Query, or extended messages up to Sync. A client
+// has one while it has something to do, and its memory is reused.
+type Batch struct {
+	Out       wire.Output
+	Synced    bool // its last message has been read
+	Block     bool // it is a Query with several statements, which form one transaction
+	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
+
+	c       *Client
+	mark    mark
+	retry   sqlerr.Retry
+	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
+	router  Router
+}
+
+// mark is the point from which a batch can be repeated, on another shard if need be. It is valid while the client has
+// seen nothing since, and nothing has happened that a rollback would not undo.
+type mark struct {
+	valid    bool
+	prelude  int // steps of the transaction
+	explicit bool
+}
+
+// Begin starts the next batch.
+func (b *Batch) Begin() {
+	b.Synced, b.Block, b.Rewritten, b.retry, b.checked = false, false, false, sqlerr.Retry{}, time.Time{}
+	b.c.task.Cancelled = false
+}
+
+// Recycle prepares b for any client. large says that it has worked on a large message, whose memory it must not keep.
+func (b *Batch) Recycle(large bool) {
+	if large {
+		b.router = Router{}
+	}
+	b.c, b.router.c, b.router.scratch = nil, nil, wire.Spare(b.router.scratch)
+	b.Out.Reset(nil, nil)
+}
+
+// Router returns the router of the batch's statements.
+func (b *Batch) Router() *Router { return &b.router }
+
+// Mark marks the present point, if the transaction is still free to go to any shard. hasPortals says that the client
+// has used portals in it.
+func (b *Batch) Mark(hasPortals bool) {
+	b.mark = mark{valid: true}
+	b.Out.Mark()
+	if tx := b.c.tx; tx != nil {
+		b.mark.valid = !tx.pinned && !tx.failed && tx.abandoned == nil && (tx.explicit || !hasPortals)
+		b.mark.prelude, b.mark.explicit = len(tx.prelude.steps), tx.explicit
+	}
+}
+
+// Unmark says that the batch has done something which cannot be repeated.
+func (b *Batch) Unmark() { b.mark.valid = false }
+
+// Repeatable reports whether the batch can be taken back to its mark.
+func (b *Batch) Repeatable() bool { return b.mark.valid && !b.Out.Seen() }
+
+// Rewind takes the transaction and the output back to the mark, if err allows that, and returns how long to wait before
+// the messages are repeated. Otherwise it returns the error for the client.
+func (b *Batch) Rewind(err error) (time.Duration, error) {
+	c := b.c
+	if s := c.Session(); s != nil && !c.task.Gone {
+		// An error of the sidecar may be ahead of one of the server, which then would have kept it from coming so far.
+		if earlier := s.Settle(); earlier != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
+			err = earlier
+		}
+		if !c.tx.open() && s.hasReported() {
+			b.Unmark() // a read has written, and committed
+		}
+	}
+	if !sqlerr.IsConflict(err) {
+		return 0, err
+	}
+	c.m.deps.Suspect()
+	pause, again := b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)
+	if !again || !b.Repeatable() {
+		return 0, err
+	}
+	if tx := c.tx; tx != nil {
+		tx.rollback()
+		tx.detach()
+		tx.explicit, tx.wrapped, tx.committing, tx.pinned = b.mark.explicit, false, false, false
+		tx.prelude.truncate(b.mark.prelude)
+		c.front.TransactionEnded()
+	}
+	if !b.Repeatable() {
+		return 0, err
+	}
+	c.m.deps.Counts.Retries++
+	b.Out.Retract()
+	b.Synced, b.Block = false, false
+	return pause, nil
+}
+
+// Fail tells the client of err, and aborts the transaction as a server does.
+func (b *Batch) Fail(err error) {
+	tx, report := b.c.tx, sqlerr.ForClient(err)
+	if b.Rewritten && report.Position > 0 {
+		report.Position = 0
+	}
+	if report.Code == sqlerr.CommitInside && tx != nil && tx.wrapped && !tx.explicit {
+		report.Hint = "The sidecar commits every write itself, to invalidate the cache. Commit from the client instead."
+	}
+	b.Out.TakePending()
+	b.Out.Write(wire.AppendReport(nil, sqlerr.SeverityError, report))
+	b.Unmark()
+	switch {
+	case tx == nil:
+	case tx.explicit && !tx.committing:
+		tx.Abort()
+	default:
+		tx.rollback()
+		_ = tx.end() // the client has its error
+	}
+}

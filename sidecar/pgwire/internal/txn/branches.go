@@ -1,0 +1,190 @@
+package txn
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// This file gives a transaction its sessions, and keeps them alike.
+
+// Attach makes the transaction's next statement run on a shard.
+func (tx *Transaction) Attach(shard string) (*Session, error) {
+	if s := tx.current; s != nil {
+		if s.Shard() == shard {
+			return s, nil
+		}
+		if tx.pinned {
+			return tx.switchTo(shard)
+		}
+		if err := tx.recheck(s); err != nil {
+			return nil, err
+		}
+		if err := (committer{tx}).invalidateUnwrapped(s); err != nil {
+			return nil, err
+		}
+		tx.rollback()
+		tx.detach()
+	}
+	s, err := tx.c.Acquire(shard)
+	if err != nil {
+		return nil, err
+	}
+	tx.current = s
+	tx.join(s)
+	return s, nil
+}
+
+// AttachAnywhere returns the transaction's session, or one on the shard that statements go to by default.
+func (tx *Transaction) AttachAnywhere() (*Session, error) {
+	if tx.current != nil {
+		return tx.current, nil
+	}
+	return tx.attachFor(plan.Anywhere)
+}
+
+// attachFor is Attach for a statement that names no table.
+func (tx *Transaction) attachFor(target plan.Target) (*Session, error) {
+	t := tx.m.topology()
+	p, err := exec.Place(t, &plan.Route{Target: target}, exec.Override{}, tx.standingOverride())
+	if err != nil {
+		return nil, err
+	}
+	return tx.Attach(cmp.Or(p.Shard, t.Home()))
+}
+
+// Other returns the transaction's session on a shard, unless it has none or that is the current one.
+func (tx *Transaction) Other(shard string) *Session { return onShard(tx.others, shard) }
+
+func (tx *Transaction) standingOverride() exec.Override {
+	if tx.override.Shard != "" || tx.override.Key != nil {
+		return tx.override
+	}
+	return exec.Override{Shard: tx.c.Shard}
+}
+
+// join begins the transaction in a session.
+func (tx *Transaction) join(s *Session) {
+	s.replayed, s.effects, s.limited = 0, 0, false
+	s.claims.Reset(tx.m.topology())
+	s.report.Reset()
+	if tx.wrapped {
+		s.Post(beginStatement, wire.NoArguments)
+	}
+	tx.prelude.replay(s)
+}
+
+// switchTo makes the session on a shard the current one of a pinned transaction.
+func (tx *Transaction) switchTo(shard string) (*Session, error) {
+	tx.wrap() // or Sync would commit
+	if err := tx.leaveCurrent(); err != nil {
+		return nil, err
+	}
+	s, err := tx.include(shard)
+	if err != nil {
+		return nil, err
+	}
+	tx.others[slices.Index(tx.others, s)], tx.current = tx.current, s
+	return s, nil
+}
+
+// leaveCurrent waits for all that the current session owes, before another one answers the client.
+func (tx *Transaction) leaveCurrent() error {
+	if err := tx.recheck(tx.current); err != nil {
+		return err
+	}
+	tx.c.batch.checked = time.Time{}
+	return tx.carrySettings()
+}
+
+// include returns the transaction's session on a shard, and sends it the steps that it lacks.
+func (tx *Transaction) include(shard string) (*Session, error) {
+	if tx.current.Shard() == shard {
+		return tx.current, nil
+	}
+	if tx.prelude.overflowed {
+		return nil, errPreludeOverflow
+	}
+	if s := tx.Other(shard); s != nil {
+		if tx.wrapped && s.isIdle() && !s.Busy() { // it joined for a statement that cannot be wrapped
+			s.Post(beginStatement, wire.NoArguments)
+		}
+		tx.prelude.replay(s)
+		return s, nil
+	}
+	s, err := tx.c.Acquire(shard)
+	if err != nil {
+		return nil, err
+	}
+	tx.others = append(tx.others, s)
+	tx.join(s)
+	return s, nil
+}
+
+// catchUpOthers has every session run the prelude now, as it must to give up the locks of after a savepoint.
+func (tx *Transaction) catchUpOthers() error {
+	if len(tx.others) > 0 && tx.prelude.overflowed {
+		return errPreludeOverflow
+	}
+	for _, s := range tx.others {
+		tx.prelude.replay(s)
+	}
+	return settleAll(tx.others)
+}
+
+// forgetSavepoint follows a RELEASE. It takes the savepoint out of the prelude if nothing else was recorded since, so
+// that a transaction may set and release any number of them.
+func (tx *Transaction) forgetSavepoint(name string) error {
+	first := tx.prelude.releasedFrom(name)
+	if first < 0 || tx.prelude.overflowed || tx.c.batch.Repeatable() {
+		return nil
+	}
+	for _, s := range tx.others {
+		if s.replayed > first {
+			tx.prelude.replay(s)
+		}
+	}
+	if err := settleAll(tx.others); err != nil {
+		return err
+	}
+	for _, s := range tx.sessions() {
+		s.replayed = min(s.replayed, first)
+	}
+	tx.prelude.truncate(first)
+	return nil
+}
+
+var limitLockWaitsStatement = wire.Own(`select pg_catalog.set_config('lock_timeout', $1::pg_catalog.text, true)
+where pg_catalog.current_setting('lock_timeout') operator(pg_catalog.=) '0'`)
+
+// limitLockWaits ends a deadlock that no server can see, unless the client has a limit of its own:
+//
+//  1. A locks a row on s1, and B one on s2.
+//  2. A waits on s2 for B, and B on s1 for A.
+func (tx *Transaction) limitLockWaits(s *Session) {
+	if len(tx.others) == 0 || s.limited || !tx.effects.Has(bind.Writes|bind.Locks) ||
+		tx.effects.Has(bind.Alters) || tx.settings.lockTimeout || tx.c.settings.values[lockTimeout] != "" {
+		return
+	}
+	// Each session has its own limit, so that one of the two transactions goes on.
+	limit := tx.m.cfg.QueryWait + rand.N(tx.m.cfg.QueryWait/4+1)
+	s.limited = true
+	s.Post(limitLockWaitsStatement, wire.BinaryArguments(strconv.AppendInt(nil, limit.Milliseconds(), 10)))
+}
+
+func suspectedDeadlock(shard string, timeout *pgconn.PgError) *pgconn.PgError {
+	err := sqlerr.Refuse(sqlerr.Deadlock, "Repeat the transaction. To wait longer, set lock_timeout.",
+		"deadlock suspected: the transaction uses several shards, and has waited too long for a lock on %s", shard)
+	err.Where = timeout.Where
+	return err
+}

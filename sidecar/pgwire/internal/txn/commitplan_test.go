@@ -1,0 +1,63 @@
+package txn
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
+	"ringside/shard/origin"
+)
+
+// Guards P10: several writers commit atomically, or the transaction is refused.
+func TestPlanCommit(t *testing.T) {
+	// A branch is described by letters.
+	describe := func(letters string) branchFacts {
+		has := func(letter string) bool { return strings.Contains(letters, letter) }
+		f := branchFacts{home: has("h"), BranchState: origin.BranchState{
+			Wrote: has("w") || has("d"), Serializable: has("s"), HasRoom: !has("0"),
+		}}
+		for letter, effects := range map[string]bind.Effects{
+			"w": bind.Writes, "d": bind.Alters, "c": bind.DeclaresCursor | bind.SessionState,
+		} {
+			if has(letter) {
+				f.effects |= effects
+			}
+		}
+		if has("g") {
+			f.LackingGrant = "grant app to ringside"
+		}
+		return f
+	}
+	for _, c := range []struct{ name, branches, want string }{
+		{"readers", "h0 0 0", "[] false"},
+		{"one writer needs no room", "h0 w0g 0", "[1] false"},
+		{"the home shard decides", "w wh w", "[1 0 2] false"},
+		{"unless it has not written", "h w w", "[1 2] false"},
+		{"or another has a held cursor", "wh wc", "[1 0] false"},
+		{"the deciding shard needs no room", "wh0g w", "[0 1] false"},
+		{"no room", "wh w w0", "0A000"},
+		{"no right to finish", "wh wg", "0A000"},
+		{"DDL in two phases", "d dh", "[1 0] false"},
+		{"DDL without room", "d0 d dh", "[2 0 1] true"},
+		{"a migration that records itself", "dwh dg", "[0 1] true"},
+		{"a migration that changes sharded rows", "dh dw0", "0A000"},
+		{"serializable readers", "hs s", "[] false"},
+		{"a serializable writer that has read elsewhere", "whs s", "0A000"},
+		{"serializable DDL", "dhs ds", "[0 1] false"},
+	} {
+		var branches []branchFacts
+		for letters := range strings.FieldsSeq(c.branches) {
+			branches = append(branches, describe(letters))
+		}
+		plan, err := planCommit(branches)
+		got := fmt.Sprint(plan.writers, plan.oneByOne)
+		if err != nil {
+			got = sqlerr.StateOf(err)
+		}
+		if got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}

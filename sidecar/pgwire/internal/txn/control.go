@@ -1,0 +1,283 @@
+package txn
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/shard"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// This file runs the statements that shape a transaction or a session. The caller has waited for all that the session
+// owes, and these wait for their own answers, since the sidecar's state depends on the outcome.
+
+// controller runs one such statement.
+type controller struct {
+	*Transaction
+	st  *exec.Statement
+	out *wire.Output
+}
+
+// Control runs a statement that is no query, and neither DEALLOCATE nor EXPLAIN (ROUTE).
+func (c *Client) Control(st *exec.Statement) error {
+	x := controller{Transaction: c.Transaction(), st: st, out: &c.batch.Out}
+	switch st.Plan.Kind {
+	case plan.Commit, plan.Rollback:
+		return x.finish()
+	case plan.RollbackTo:
+		return x.rollbackTo()
+	}
+	if err := x.Usable(); err != nil {
+		return err
+	}
+	switch st.Plan.Kind {
+	case plan.Begin:
+		return x.begin()
+	case plan.Savepoint, plan.Release:
+		return x.savepoint()
+	case plan.Set:
+		return x.set()
+	case plan.DiscardAll:
+		return x.discardAll()
+	case plan.DDL:
+		return x.define(st)
+	}
+	return st.Plan.Refusal
+}
+
+// pass runs the statement in the transaction's session, and gives the client its answer.
+func (x controller) pass() error {
+	s, err := x.AttachAnywhere()
+	if err != nil {
+		return err
+	}
+	backend.Query(s.Backend, x.st.SQL, backend.Relay)
+	return s.Settle()
+}
+
+// step runs a statement of the prelude. If mayWait is set and the transaction has no session yet, it is held back and
+// answered at once.
+func (x controller) step(mayWait bool) error {
+	if mayWait && x.current == nil && x.prelude.size+len(x.st.SQL) < maxPrelude/2 {
+		x.out.WriteComplete(x.st.Plan.Tag)
+	} else if err := x.pass(); err != nil {
+		return err
+	}
+	x.record(x.st, wire.NoArguments)
+	return nil
+}
+
+// repeatStep is step for a statement that the client has had its answer to.
+func (x controller) repeatStep(bool) error {
+	x.record(x.st, wire.NoArguments)
+	return x.current.Exec(string(x.st.SQL))
+}
+
+func (x controller) begin() error {
+	if x.explicit {
+		return x.step(false) // the server warns, but takes the isolation level
+	}
+	if err := x.step(true); err != nil {
+		return err
+	}
+	x.explicit, x.override = true, exec.OverrideOf(x.st.Scanned.Hint)
+	x.override.Key = bytes.Clone(x.override.Key)
+	return nil
+}
+
+func (x controller) savepoint() error {
+	switch {
+	case x.explicit && x.st.Is(plan.Savepoint):
+		if err := x.carrySettings(); err != nil { // a rollback to it must keep them
+			return err
+		}
+		return x.step(true)
+	case x.explicit:
+		if err := x.step(false); err != nil {
+			return err
+		}
+		return x.forgetSavepoint(x.st.Plan.Name)
+	case x.st.Is(plan.Release):
+		return sqlerr.NeedsBlock("RELEASE SAVEPOINT")
+	}
+	return sqlerr.NeedsBlock("SAVEPOINT")
+}
+
+func (x controller) rollbackTo() error {
+	switch {
+	case !x.explicit:
+		return sqlerr.NeedsBlock("ROLLBACK TO SAVEPOINT")
+	case x.abandoned != nil:
+		return x.abandoned
+	}
+	if err := x.step(false); err != nil {
+		return err
+	}
+	if err := x.catchUpOthers(); err != nil {
+		return err
+	}
+	for _, s := range x.sessions() {
+		s.limited = false // the limit may be of after the savepoint
+	}
+	x.failed, x.settings.pathStale = false, x.settings.pathChanged
+	x.ddl.forget()
+	return nil
+}
+
+// set holds a SET back only in a transaction that has shards to choose from, and only if neither the client nor the
+// router must know its effect at once.
+func (x controller) set() error {
+	c, st, batch := x.c, x.st, x.c.batch
+	if _, err := batch.router.Locate(st, &NoParams); err != nil {
+		return err
+	}
+	if err := batch.router.noteEffects(st); err != nil {
+		return err
+	}
+	lasts := st.Plan.Effects.Has(bind.ChangesSettings)
+	if batch.Block || !batch.Synced && lasts {
+		x.wrap() // an error later in the batch takes it back
+	}
+	step := x.step
+	if !x.open() && !lasts {
+		// The server warns that it has no effect. In a batch it has one nonetheless, until Sync.
+		if err := x.pass(); err != nil || batch.Synced {
+			return err
+		}
+		x.wrap()
+		step = x.repeatStep
+	}
+	names := batch.router.route.Settings
+	mayWait := x.explicit && len(x.m.topology().Shards) > 1 &&
+		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
+	if err := step(mayWait); err != nil || !st.Plan.Resets {
+		return err
+	}
+	// The session has gone back to the role's default, but the client means its start-up value.
+	sql := setSQL(c.startup.values, !lasts, func(name string) bool {
+		return slices.Contains(names, name) ||
+			slices.Contains(names, plan.AnySetting) && name != role && name != sessionAuthorization
+	})
+	if sql == "" {
+		return nil
+	}
+	if x.record(ownStep(sql), wire.NoArguments); x.current == nil {
+		return nil
+	}
+	return x.current.Exec(sql)
+}
+
+// finish serves COMMIT and ROLLBACK.
+func (x controller) finish() error {
+	commits, chains := x.st.Is(plan.Commit) && !x.failed, x.st.Plan.Effects.Has(bind.Chain)
+	if !x.explicit && chains {
+		return sqlerr.NeedsBlock(x.st.Plan.Tag + " AND CHAIN")
+	}
+	if !x.explicit {
+		warning := sqlerr.Refuse(sqlerr.NoTransaction, "", "there is no transaction in progress")
+		x.out.Write(wire.AppendReport(nil, "WARNING", warning))
+	}
+	x.committing = true
+	if commits && x.abandoned != nil {
+		return x.abandoned
+	}
+	if chains || commits && x.effects != 0 { // a SET that was held back may fail, or last
+		if _, err := x.AttachAnywhere(); err != nil {
+			return err
+		}
+	}
+	tag, err := "ROLLBACK", error(nil)
+	switch {
+	case x.current == nil:
+	case commits && !x.open():
+		err = x.recheck(x.current)
+	case commits:
+		err = committer{x.Transaction}.commit(chains)
+	case chains:
+		err = x.current.Exec("rollback and chain") // chain rolls the other sessions back
+	default:
+		x.rollback()
+	}
+	if err != nil {
+		return err
+	}
+	if commits {
+		tag = "COMMIT"
+	}
+	if chains {
+		err = x.chain()
+	} else {
+		err = x.end()
+	}
+	if err == nil {
+		x.out.WriteComplete(tag)
+	}
+	return err
+}
+
+var beginAgainStatement = wire.Own(`select 'begin isolation level ' || pg_catalog.current_setting('transaction_isolation')
+|| case pg_catalog.current_setting('transaction_read_only') when 'on' then ' read only' else ' read write' end
+|| case pg_catalog.current_setting('transaction_deferrable') when 'on' then ' deferrable' else ' not deferrable' end`)
+
+// chain exchanges the transaction that AND CHAIN has begun in the session for an equal one that is held back, and so
+// may go to any shard.
+func (x controller) chain() error {
+	rows, err := x.current.Fetch(beginAgainStatement)
+	if err != nil {
+		return fmt.Errorf("%w: the transaction has ended, but the next has not begun: %w", shard.ErrOutcomeUnknown, err)
+	}
+	c, standing := x.c, x.override
+	x.rollback()
+	if err := x.end(); err != nil {
+		return err
+	}
+	next := c.Transaction()
+	next.explicit, next.override = true, standing
+	next.record(ownStep(string(rows[0][0])), wire.NoArguments)
+	return nil
+}
+
+// discardAll never reaches a server, where it would free the session's slot of the budget.
+func (x controller) discardAll() error {
+	c := x.c
+	if x.open() || c.batch.Block {
+		return sqlerr.Refuse(sqlerr.InTransaction, "", "DISCARD ALL cannot run inside a transaction block")
+	}
+	if err := x.Conclude(); err != nil {
+		return err
+	}
+	for _, s := range slices.Clone(c.held) {
+		if c.discardState(s); c.SessionMode && s.Lost() == nil {
+			s.kept = true
+		} else {
+			c.Release(s)
+		}
+	}
+	c.forgetSessionState()
+	c.adoptStartupSettings()
+	c.recent = nil // so any session is cleaned before the client gets it again
+	x.out.WriteComplete(x.st.Plan.Tag)
+	return nil
+}
+
+// Deallocate runs DEALLOCATE in the session that has the statements of the client's PREPARE. It reports false, and does
+// nothing, if there is none that the statement could mean.
+func (c *Client) Deallocate(st *exec.Statement) (passed bool, err error) {
+	if !c.hasPreparedInSQL || st.Is(plan.Deallocate) && strings.HasPrefix(st.Plan.Name, backend.PreparedPrefix) {
+		return false, nil
+	}
+	x := controller{Transaction: c.Transaction(), st: st}
+	x.effects |= bind.SessionState
+	if err = x.pass(); err == nil && st.Is(plan.DeallocateAll) {
+		x.current.ForgetPrepared()
+		c.hasPreparedInSQL, c.preparedOnAll = false, false
+	}
+	return true, err
+}

@@ -1,0 +1,23 @@
+// Package txn runs the transactions of SQL clients on pooled sessions, and commits them so that no cached row is left
+// stale. It knows statements and sessions; package pgwire knows the client's messages.
+//
+//	Manager      what all clients share: pools, schema, plans, fences
+//	Client       what a client keeps between transactions: settings, and sessions that have state of its own
+//	Batch        what one ReadyForQuery answers, and whether that can be repeated after a conflict
+//	Router       takes a statement to its session, and sends what must come before it
+//	Transaction  the sessions of one transaction, and the prelude that keeps them alike
+//	Session      a pooled backend with what it has in it, and its part of the present transaction
+//	committer    commits on one shard or on several
+//
+// Everything belongs to the event loop, and is called by the client's task unless noted.
+//
+// # Invariants
+//
+//   - P3: a commit returns only after the changed rows' copies are deleted.
+//   - P4, P10: a statement on a sharded table runs behind a check that its shard owns its keys, unless the client has
+//     named the shard.
+//   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it.
+//   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
+//     Before another client's statement it gets that client's settings, and loses what functions may have left.
+//   - DISCARD ALL never reaches a shard, and a session that has lost its slot of the budget is closed.
+package txn

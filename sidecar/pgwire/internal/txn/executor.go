@@ -1,0 +1,122 @@
+package txn
+
+import (
+	"cmp"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/topology"
+)
+
+// executor is a Transaction as the operators of package exec know it.
+type executor struct{ tx *Transaction }
+
+// Execution returns the run of a statement on several shards. The statement has the given name in home, the session of
+// Router.Choose, which has been sent its Bind. arguments are those of that Bind, or nil for a Query.
+func (tx *Transaction) Execution(
+	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
+) *exec.Execution {
+	return exec.New(tx.env(), exec.Call{
+		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Arguments: arguments, Home: home,
+		Described: home.DescribeNamed(name),
+	})
+}
+
+func (tx *Transaction) env() exec.Env {
+	c := tx.c
+	return exec.Env{Sessions: executor{tx}, Sequences: &c.sequences, Client: c.front, Task: &c.task, Shared: &tx.m.shared}
+}
+
+func (e executor) Resume() error {
+	if err := e.tx.Usable(); err != nil {
+		return err
+	}
+	return e.tx.leaveCurrent()
+}
+
+func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
+	for tx := e.tx; ; {
+		t := tx.m.topology()
+		if schema := tx.m.Schemas.Current(t); schema != nil {
+			return t, schema, tx.confirmChanges()
+		}
+		if err := cmp.Or(tx.c.reloadSchema(), tx.c.task.Interrupted()); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+func (e executor) Topology() *topology.Topology { return e.tx.m.topology() }
+
+func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include(shard) }
+
+func (e executor) Switch(shard string) (exec.Session, error) { return e.tx.Attach(shard) }
+
+func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session, error) {
+	sessions := make([]exec.Session, len(shards))
+	for i, shard := range shards {
+		s, err := e.tx.include(shard)
+		if err != nil {
+			return nil, err
+		}
+		s.effects |= effects
+		sessions[i] = s
+	}
+	for _, s := range sessions {
+		e.tx.limitLockWaits(s.(*Session))
+	}
+	return sessions, e.tx.c.task.Interrupted()
+}
+
+func (e executor) Wait(ready func() bool) error {
+	sessions, waiter := e.tx.sessions(), &e.tx.c.task
+	for {
+		for _, s := range sessions {
+			if s.Failed() {
+				return s.TakeError()
+			}
+		}
+		if err := waiter.Interrupted(); err != nil || ready() {
+			return err
+		}
+		waiter.Suspend()
+	}
+}
+
+func (e executor) Settle(sessions ...exec.Session) (first error) {
+	for _, s := range sessions {
+		s.Submit()
+	}
+	for _, s := range sessions {
+		first = cmp.Or(first, s.(*Session).Settle())
+	}
+	return first
+}
+
+func (e executor) SettleAll() error { return settleAll(e.tx.sessions()) }
+
+func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([][][]byte, error) {
+	return s.(*Session).Fetch(st, values...)
+}
+
+func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.Block }
+
+func (e executor) Repeatable() bool { return e.tx.c.batch.Repeatable() }
+
+func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) error {
+	m := e.tx.m
+	pause, again := r.Next(conflict, m.now(), m.cfg.QueryWait)
+	if !again || undo() != nil {
+		return conflict
+	}
+	m.deps.Counts.Retries++
+	m.deps.Suspect()
+	return e.tx.c.task.Sleep(pause)
+}
+
+func (e executor) Analyze(sql []byte, st *exec.Statement) error {
+	_, err := e.tx.c.batch.router.Analyze(sql, st)
+	return err
+}

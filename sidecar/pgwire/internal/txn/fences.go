@@ -1,0 +1,119 @@
+package txn
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+)
+
+// A migration that adds a bind.Policy fences the affected tables on all sidecars before it commits, and lifts the
+// fence afterwards. Telling them after the commit would be too late:
+//
+//  1. The migration alters a policy, and holds the table's lock.
+//  2. A sidecar routes a SELECT by the old policy. The statement waits for that lock.
+//  3. The migration commits. The SELECT runs under the new policy, and shows a row that both policies hide.
+
+const (
+	// fenceLife ends the fence of a sidecar that has died during its commit.
+	fenceLife = 30 * time.Second
+	// maxRouted is how many different statements a transaction remembers. With more, every fence concerns it.
+	maxRouted = 64
+)
+
+// fenceMessage travels between sidecars as JSON. One without words follows every migration: the receiver reads the
+// catalogs again, and then lifts the fence, if there is one.
+type fenceMessage struct {
+	ID    string   `json:"id"`
+	Words []string `json:"words"` // see bind.Schema.GainedPolicies
+}
+
+// Fences has the fences that stand on this sidecar.
+type Fences struct {
+	m     *Manager
+	words map[string][]string // by ID
+}
+
+// routed is what a fence has to know of a transaction.
+type routed struct {
+	statements []*plan.Statement
+	outdated   bool // a fence has been set since the last one was routed
+}
+
+func errFenced(shard string) error {
+	return sqlerr.Conflict(shard, "a row security policy is being changed")
+}
+
+// broadcast returns when all sidecars that answer have received m. It runs on any goroutine but the loop's.
+func (f *Fences) broadcast(ctx context.Context, m fenceMessage) {
+	encoded, _ := json.Marshal(m) // strings always encode
+	if send := f.m.deps.Broadcast; send != nil {
+		send(ctx, encoded)
+	} else {
+		f.Receive(encoded)
+	}
+}
+
+// Receive returns when the loop has acted on a message. It runs on any goroutine but the loop's.
+func (f *Fences) Receive(encoded []byte) {
+	var m fenceMessage
+	if json.Unmarshal(encoded, &m) != nil {
+		return
+	}
+	if len(m.Words) == 0 {
+		f.m.Schemas.Renew(f.m.deps.Runner.Context())
+	}
+	done := make(chan struct{})
+	if f.m.deps.Runner.Submit(func() { defer close(done); f.apply(m) }) {
+		select {
+		case <-done:
+		case <-time.After(schemaWait): // the loop does not run yet, or no longer
+		}
+	}
+}
+
+func (f *Fences) apply(m fenceMessage) {
+	if len(m.Words) == 0 {
+		delete(f.words, m.ID)
+		return
+	}
+	f.words[m.ID] = m.Words
+	f.m.deps.Runner.AfterFunc(fenceLife, func() {
+		if f.words[m.ID] != nil {
+			f.m.Schemas.Expire()
+			delete(f.words, m.ID)
+		}
+	})
+	fenced := func(st *plan.Statement) bool { return st.NamesAny(m.Words) }
+	for c := range f.m.clients {
+		tx := c.tx
+		if tx == nil || tx.ddl.fence == m.ID || c.task.Shielded() {
+			continue // it runs no more statements
+		}
+		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
+			tx.routed.outdated = true
+			for _, s := range tx.sessions() {
+				s.Abort(errFenced(s.Shard()))
+			}
+		}
+	}
+}
+
+// route records a statement that is being routed, and reports whether the fences let it pass.
+func (f *Fences) route(r *routed, st *plan.Statement) bool {
+	if r.outdated = false; st.Kind == plan.DDL {
+		return true
+	}
+	if len(r.statements) < maxRouted && !slices.Contains(r.statements, st) {
+		r.statements = append(r.statements, st)
+	}
+	for _, words := range f.words {
+		if st.NamesAny(words) {
+			return false
+		}
+	}
+	return true
+}

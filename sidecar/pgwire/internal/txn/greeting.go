@@ -1,0 +1,148 @@
+package txn
+
+import (
+	"cmp"
+	"time"
+
+	"ringside/internal/sql/exec"
+)
+
+const (
+	// greetingLife is how long a role's defaults count as known.
+	greetingLife = 10 * time.Second
+	// maxGreetings bounds greetings.
+	maxGreetings = 256
+)
+
+// greetings remember what a session reports under the start-up settings of recent clients, so that a login needs no
+// session while all are busy.
+type greetings map[greetingKey]greeting
+
+type greetingKey struct{ user, shard, settings string }
+
+type greeting struct {
+	settings *settings
+	learnt   time.Time
+}
+
+// Greet ends the client's start-up, so that it has settings.
+func (c *Client) Greet() error {
+	err := c.learnStartupSettings()
+	if err == nil {
+		c.adoptStartupSettings()
+	}
+	return err
+}
+
+// Greeted reports whether Greet has succeeded.
+func (c *Client) Greeted() bool { return c.settings != nil }
+
+// ApplicationName returns the name that the client has given itself.
+func (c *Client) ApplicationName() string {
+	return cmp.Or(c.settings, c.startup).values[applicationName]
+}
+
+// Dialect returns what planners must know of the client's settings.
+func (c *Client) Dialect() *exec.Dialect { return &c.dialect.Dialect }
+
+// Parsing is equal for clients under whose settings a server parses alike.
+func (c *Client) Parsing() string { return c.settings.parsing }
+
+func (c *Client) adoptStartupSettings() {
+	c.settings, c.dialect, c.ParametersChanged = c.startup, c.startup.dialect, true
+	c.sequences.drawn = nil // DISCARD ALL forgets currval and lastval too
+}
+
+// Parameters returns what a server would have told the client by ParameterStatus. The result may be shared.
+func (c *Client) Parameters() map[string]string {
+	s := c.Session()
+	if c.ParametersChanged = s != nil; s != nil { // the end of the transaction may change them back
+		return s.parameters()
+	}
+	return c.settings.reported
+}
+
+// loginShard is the shard whose defaults the client is told.
+func (c *Client) loginShard() string { return cmp.Or(c.Shard, c.m.topology().Home()) }
+
+// validGreeting returns a greeting, unless the shard has refused its user or changed the user's defaults since.
+func (m *Manager) validGreeting(key greetingKey, shard string) (greeting, bool) {
+	g, ok := m.greetings[key]
+	return g, ok && !m.Pools.Refused(shard, key.user) && !m.Pools.Outdated(shard, key.user, g.settings.dialect.asOf)
+}
+
+func (c *Client) awaitLoginCheck(shard string) {
+	done := false
+	c.m.Pools.AwaitCheck(shard, c.User, func() {
+		done = true
+		c.task.Wake()
+	})
+	for !done && !c.task.Gone {
+		c.task.Suspend()
+	}
+}
+
+// FollowDefaults reads a client's dialect and parameters again after its role's defaults have changed. Its next
+// session has the new ones, and the router must resolve names by the same search path. After a failure the next batch
+// tries again.
+func (c *Client) FollowDefaults() {
+	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(c.loginShard(), c.User, c.settings.dialect.asOf) {
+		return
+	}
+	c.task.Cancelled = false // that was for the last batch
+	s, err := c.acquireWith(c.loginShard(), c.settings)
+	if err != nil {
+		return
+	}
+	defer c.Release(s)
+	next := *c.settings
+	if next.dialect, err = s.fetchDialect(); err != nil {
+		return
+	}
+	if next.reported = s.parameters(); c.startup == c.settings {
+		c.startup = &next
+	}
+	c.settings, c.dialect, c.ParametersChanged = &next, next.dialect, true
+}
+
+// learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so.
+func (c *Client) learnStartupSettings() error {
+	m := c.m
+	key := greetingKey{user: c.User, shard: c.Shard, settings: c.startup.sql}
+	shard := c.loginShard()
+	if _, ok := m.greetings[key]; ok {
+		c.awaitLoginCheck(shard)
+	}
+	if err := m.Pools.Admit(c.User); err != nil {
+		return err
+	}
+	known, ok := m.validGreeting(key, shard)
+	if ok && m.now().Sub(known.learnt) >= greetingLife {
+		if s, idle := m.Pools.TryAcquire(shard, c.User, nil); idle {
+			c.hold(s)
+			ok = false
+		}
+	}
+	if ok {
+		c.startup = known.settings
+		return nil
+	}
+	s, err := c.acquireWith(shard, c.startup)
+	if err != nil {
+		return err
+	}
+	defer c.Release(s)
+	if known, ok := m.validGreeting(key, shard); ok && m.now().Sub(known.learnt) < greetingLife { // during the wait
+		c.startup = known.settings
+		return nil
+	}
+	if c.startup.dialect, err = s.fetchDialect(); err != nil {
+		return err
+	}
+	c.startup.reported = s.parameters()
+	if len(m.greetings) >= maxGreetings {
+		clear(m.greetings)
+	}
+	m.greetings[key] = greeting{settings: c.startup, learnt: m.now()}
+	return nil
+}

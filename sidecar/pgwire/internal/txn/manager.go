@@ -1,0 +1,149 @@
+package txn
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"ringside/internal/ids"
+	"ringside/internal/panics"
+	"ringside/internal/pgpool"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/sqlerr"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/schemas"
+	"ringside/sidecar/pgwire/internal/sqlpool"
+	"ringside/sidecar/pgwire/internal/task"
+	"ringside/sidecar/topology"
+)
+
+// schemaWait is how long a transaction with sessions waits for the schema.
+const schemaWait = 7 * time.Second
+
+// Config has the limits of pgwire.Config that concern transactions.
+type Config struct {
+	sqlpool.Config
+	MaxMessage, MaxStatements int
+	ViewTTL                   time.Duration
+}
+
+// Deps are the components that transactions use. pgwire.Deps describes them.
+type Deps struct {
+	Runner       *task.Runner
+	Topology     *topology.Holder
+	Shards       Shards
+	Rows         Rows
+	IDs          *ids.Source
+	Keyspaces    *keyspace.Set
+	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
+	Broadcast    func(ctx context.Context, message []byte)
+	Password     func(user string) string
+	Suspect      func()
+	// Altered follows a transaction that may have committed DDL, before its client is told.
+	Altered func()
+	Counts  *sqlstats.Counts
+	Panics  *panics.Reporter
+	Log     *slog.Logger
+}
+
+// Rows is what a commit needs of the row service, to invalidate the cached rows that it changes.
+type Rows interface {
+	PrepareSQL(shard string, altered bool) string
+	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
+	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
+	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
+}
+
+// Shards is what transactions need of *origin.Fleet.
+type Shards interface {
+	sqlpool.Shards
+	schemas.Shards
+	backend.TypeReader
+	Confirmation(name string) *shard.Confirmation
+}
+
+// Manager is what the transactions of all clients share.
+type Manager struct {
+	Pools   *sqlpool.Pools[*Session]
+	Schemas *schemas.Source // any goroutine
+	Fences  *Fences
+
+	cfg  Config
+	deps Deps
+
+	planner   *planner
+	types     *backend.Types
+	shared    exec.Shared
+	greetings greetings
+	clients   map[*Client]struct{}
+	sessions  map[*Session]struct{}
+	spares    task.Spares[Transaction]
+}
+
+// NewManager returns a Manager without clients and sessions.
+func NewManager(cfg Config, deps Deps) *Manager {
+	m := &Manager{
+		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
+		Schemas: schemas.New(deps.Topology, deps.Shards, deps.Panics, deps.Log),
+		types:   backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, deps.Panics),
+		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
+		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
+	}
+	m.Fences = &Fences{m: m, words: map[string][]string{}}
+	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
+		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,
+	})
+	return m
+}
+
+// Start begins the background work.
+func (m *Manager) Start() {
+	m.deps.Runner.Go(func(ctx context.Context) { _ = m.Schemas.Run(ctx) }) // it logs its errors, and goes on
+}
+
+// Sessions iterates over the sessions whose connections are open.
+func (m *Manager) Sessions(yield func(*Session) bool) {
+	for s := range m.sessions {
+		if !yield(s) {
+			return
+		}
+	}
+}
+
+// TopologyChanged has each open transaction looked at, since its rows may have left its shard.
+func (m *Manager) TopologyChanged() {
+	for s := range m.sessions {
+		if c := s.client; c != nil && c.tx != nil {
+			c.task.Wake()
+		}
+	}
+}
+
+func (m *Manager) attach(shard, user string, server *pgpool.ClientSession) *Session {
+	s := &Session{m: m, User: user, Connected: m.now()}
+	s.Backend = backend.New(m.deps.Runner, m.types, shard, server, (*listener)(s))
+	m.sessions[s] = struct{}{}
+	return s
+}
+
+func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
+
+func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current() }
+
+// reloadSchemaInTime is for a transaction that may hold locks, which a silent home shard must not prolong. The load
+// goes on after the time limit, so that one which is only slow serves the next attempt. It is called off the loop.
+func (m *Manager) reloadSchemaInTime(context.Context) error {
+	done := make(chan error, 1)
+	m.deps.Runner.Go(func(ctx context.Context) { done <- m.Schemas.Reload(ctx) })
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(schemaWait):
+		return sqlerr.Refuse(sqlerr.ConnectionFailure, "Repeat the transaction.",
+			"the home shard has not described its tables within %v", schemaWait)
+	}
+}

@@ -1,0 +1,94 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"ringside/internal/sql/bind"
+	"ringside/shard"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+)
+
+// alteredNotice is the message by which ringside.prepare_commit tells of DDL that a function has run.
+const alteredNotice = "ringside_altered"
+
+// migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
+// from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
+// that takes no exclusive lock on such a table: DETACH PARTITION CONCURRENTLY, or renaming an enum's value or a schema.
+//
+// It has an entry for each shard on which the transaction may commit DDL.
+type migration map[string]*shardMigration
+
+type shardMigration struct {
+	before  map[string]string // fingerprints by table
+	flushed map[string]bool   // the keyspaces, by name, that the commit has flushed already
+}
+
+// watchMigration precedes a statement that commits in the sessions, which must not be sent after an error. It does
+// nothing unless the transaction is known to have run DDL, and may be repeated.
+func (tx *Transaction) watchMigration(sessions ...*Session) (err error) {
+	deps := &tx.m.deps
+	if !tx.effects.Has(bind.Alters) || deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
+		return nil
+	}
+	for _, s := range sessions {
+		name := s.Shard()
+		if tx.migration[name] != nil {
+			continue
+		}
+		on := &shardMigration{flushed: map[string]bool{}}
+		if tx.c.task.Offload(func(ctx context.Context) { on.before, err = deps.Fingerprints(ctx, name) }); err != nil {
+			return fmt.Errorf("reading the definitions of the cached tables: %w", err)
+		}
+		if tx.migration == nil {
+			tx.migration = migration{}
+		}
+		tx.migration[name] = on
+	}
+	return nil
+}
+
+// noteFlushed takes a session whose report the row service has invalidated.
+func (m migration) noteFlushed(s *Session, keyspaces *keyspace.Set) {
+	if on := m[s.Shard()]; on != nil {
+		for _, ks := range keyspaces.Keyspaces() {
+			if _, all := s.report.Keys(ks, origin.ReporterOf(ks)); all {
+				on.flushed[ks.Name] = true
+			}
+		}
+	}
+}
+
+// flush returns when no reader can be given a row from before the DDL. It follows a failure too, since DDL outside a
+// transaction block may have committed a part. The error wraps shard.ErrOutcomeUnknown.
+func (m migration) flush(ctx context.Context, deps *Deps) error {
+	t := deps.Topology.Current()
+	var all errgroup.Group // so that the shards share a flush
+	for name, on := range m {
+		all.Go(func() error {
+			after, err := deps.Fingerprints(ctx, name)
+			if err != nil {
+				return fmt.Errorf("%w: cached rows may be from before the DDL for some seconds: %v",
+					shard.ErrOutcomeUnknown, err)
+			}
+			var changed origin.Report
+			for _, ks := range deps.Keyspaces.Keyspaces() {
+				served := name == t.Home() || !t.OnHome(ks)
+				if served && !on.flushed[ks.Name] && after[ks.Table] != on.before[ks.Table] {
+					changed.AddAll(ks)
+				}
+			}
+			return deps.Rows.CommittedSQL(ctx, name, &changed)
+		})
+	}
+	return all.Wait()
+}
+
+// finishMigration runs flush for the transaction that has ended.
+func (tx *Transaction) finishMigration() (err error) {
+	tx.c.task.Offload(func(ctx context.Context) { err = tx.migration.flush(ctx, &tx.m.deps) })
+	return err
+}

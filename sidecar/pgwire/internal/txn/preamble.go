@@ -1,0 +1,98 @@
+package txn
+
+import (
+	"cmp"
+	"encoding/binary"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
+
+// SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
+// statement may do. arguments are those of its Bind.
+func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte) error {
+	c, tx, effects := r.c, r.c.tx, st.Plan.Effects
+	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects(st)); err != nil {
+		return err
+	}
+	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
+	spreads := p.Method != plan.NoMethod
+	if c.batch.Block || spreads || mayWrite && !effects.Has(bind.NoTransaction) {
+		tx.wrap()
+	}
+	if spreads || effects.Has(pinning) || tx.explicit && p.Shard != "" {
+		tx.pinned = true
+	}
+	if r.route.Target == plan.Anywhere && effects.Has(bind.ChangesSettings|bind.LocalSettings) {
+		tx.record(st, arguments)
+	} else if effects.Has(maySet | bind.LocalSettings) {
+		tx.settings.noteUnrecorded(r.route.Settings)
+	}
+	if !spreads {
+		s.effects |= effects
+	}
+	tx.limitLockWaits(s)
+	if effects.Has(bind.SessionState) {
+		c.batch.Unmark() // a rollback does not release a session lock
+	}
+	if effects.Has(bind.DeclaresCursor) {
+		c.noteCursor(st.Plan.Name, s.Shard())
+	}
+	if effects.Has(bind.Prepares) {
+		c.hasPreparedInSQL, c.preparedOnAll = true, c.preparedOnAll || p.Check == exec.CheckAll
+	}
+	if effects.Has(bind.Alters) && tx.open() {
+		s.Post(guardNowStatement, wire.NoArguments)
+	}
+	if effects.Has(bind.Unlocks) {
+		s.Post(holdSlotStatement, wire.BinaryArguments(s.slot()))
+	}
+	p, err := tx.ddl.addPolicies(tx, s, st, p)
+	if err == nil {
+		err = s.refusePolicies(p.Policies)
+	}
+	if err != nil {
+		return err
+	}
+	if tx.routed.outdated { // while the statement waited for its session
+		return errFenced(s.Shard())
+	}
+	s.Check(p)
+	c.m.deps.Counts.Queries++
+	return nil
+}
+
+// SendPostamble sends what must follow a statement in its session.
+func (s *Session) SendPostamble(st *exec.Statement) {
+	if st.Plan.Effects.Has(bind.Unlocks) {
+		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))
+	}
+}
+
+// noteEffects adds what a located statement may do to its transaction.
+func (r *Router) noteEffects(st *exec.Statement) error {
+	tx := r.c.tx
+	tx.effects |= st.Plan.Effects
+	return tx.settings.note(r.route.Settings, st.Plan.Effects.Has(bind.ChangesSettings), r.c.settings)
+}
+
+// refusePolicies returns 0A000 if one of the policies applies to the role that the session has at this point.
+func (s *Session) refusePolicies(policies []bind.Policy) error {
+	if len(policies) == 0 {
+		return nil
+	}
+	s.TakeRows()
+	s.Run(firstApplyingStatement, wire.BinaryArguments(bind.EncodePolicies(policies)), backend.Collect)
+	err := s.Await()
+	if row := s.TakeLastRow(); err == nil && row != nil {
+		return sqlerr.Refuse(sqlerr.NotSupported, bind.PolicyCure, "the statement needs several shards: %s",
+			policies[binary.BigEndian.Uint32(row[0])])
+	}
+	return err
+}

@@ -1,0 +1,213 @@
+package txn
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+const (
+	// topologyPoll is how often a task looks whether the sidecar has caught up with the home shard.
+	topologyPoll = 5 * time.Millisecond
+	// pinning are the effects that a transaction cannot take along to another shard.
+	pinning = bind.Writes | bind.Locks | bind.SessionState | bind.Unlocks | bind.Alters | bind.DeclaresCursor | bind.CopyIn
+)
+
+// NoParams stands for the parameters of a Query. It is never changed.
+var NoParams bind.Params
+
+// Router takes statements to their sessions: Analyze says what one is, Locate where it runs, Choose attaches the
+// transaction there, and SendPreamble sends what must come before it. Its memory is reused from statement to statement.
+type Router struct {
+	c       *Client
+	scanner syntax.Scanner
+	route   plan.Route // of the last statement that was located
+	scratch []byte
+}
+
+// Route returns the route of the last call of Locate or Choose.
+func (r *Router) Route() *plan.Route { return &r.route }
+
+// Locate routes a statement, and places it under the present topology.
+func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
+	c, m, tx := r.c, r.c.m, r.c.Transaction()
+	if tx.settings.pathStale && tx.current != nil && !st.Is(plan.Set) && needsSchema(m.topology()) {
+		if err := tx.readSearchPath(); err != nil {
+			return exec.Placement{}, err
+		}
+	}
+	for reloaded := false; ; {
+		t := m.topology()
+		if schema := m.Schemas.Current(t); schema != nil {
+			if tx.schema = cmp.Or(tx.schema, schema); !m.Fences.route(&tx.routed, st.Plan) {
+				return exec.Placement{}, errFenced(t.Home())
+			}
+			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
+				return exec.Placement{}, err
+			}
+			// The name may be of a view that another sidecar has just made.
+			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.ran {
+				return r.place(t, st)
+			}
+		}
+		if err := errors.Join(c.task.Interrupted(), c.reloadSchema()); err != nil {
+			return exec.Placement{}, err
+		}
+		reloaded = true
+	}
+}
+
+// needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
+func needsSchema(t *topology.Topology) bool {
+	return len(t.Shards) > 1 ||
+		slices.ContainsFunc(t.Tables(), func(table topology.Table) bool { return table.Column != "" || table.MayHaveCopies() })
+}
+
+// place is exec.Place with what only the client's history tells.
+func (r *Router) place(t *topology.Topology, st *exec.Statement) (exec.Placement, error) {
+	c, route, effects := r.c, &r.route, st.Plan.Effects
+	switch {
+	case effects.Has(bind.UsesCursor) && c.cursors[st.Plan.Name] != "":
+		return exec.Placement{Shard: c.cursors[st.Plan.Name], Reason: "the cursor is there"}, nil
+	case effects.Has(bind.UsesCursor) && !effects.Has(bind.Writes):
+		return exec.Placement{}, nil // a function has opened it, in the transaction's session
+	case effects.Has(bind.Executes) && c.preparedOnAll:
+		route.Target, route.Reason, route.Hint = plan.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
+	case route.Unknown && c.tx.ddl.namedSharded && route.Target != plan.EveryShard:
+		route.Target, route.Reason, route.Hint = plan.AllRows, "it names what this transaction has created", "Commit first."
+		route.Method = plan.NoMethod
+	}
+	for _, s := range c.held {
+		st.Plan.Hide(s.temporary, route)
+	}
+	p, err := exec.Place(t, route, exec.OverrideOf(st.Scanned.Hint), c.tx.standingOverride())
+	if retry := &c.batch.retry; p.Check == exec.CheckKeys && p.Shard == retry.From && t.ShardIndex(retry.To) >= 0 {
+		p.Shard = retry.To
+	}
+	return p.WithPolicies(t, route.Policies), err
+}
+
+// Choose attaches the transaction to the session in which a statement runs.
+func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec.Placement, error) {
+	tx := r.c.Transaction()
+	if err := tx.Usable(); err != nil {
+		return nil, exec.Placement{}, err
+	}
+	p, err := r.Locate(st, params)
+	if err == nil && p.Check == exec.CheckHome && r.behind(p.Shard) {
+		if err = r.catchUp(p.Shard); err == nil {
+			p, err = r.Locate(st, params)
+		}
+	}
+	if err != nil {
+		return nil, p, r.invalidOr(st, err)
+	}
+	err = tx.confirmChanges()
+	var s *Session
+	switch home := tx.m.topology().Home(); {
+	case err != nil:
+	case r.route.Switching && st.Plan.Effects.Has(bind.Writes):
+		err = sqlerr.Conflict(p.Shard, "the table's rows are being distributed")
+	case p.Shard == "" && (r.route.Catalog || tx.Other(home) != nil) && !st.Plan.Effects.Has(bind.UsesCursor):
+		s, err = tx.Attach(home) // whose OIDs and clock the client has seen
+	case p.Shard == "":
+		s, err = tx.AttachAnywhere()
+	default:
+		s, err = tx.Attach(p.Shard)
+	}
+	if err == nil {
+		err = r.c.task.Interrupted()
+	}
+	return s, p, err
+}
+
+// ChooseToParse returns a session that can parse a statement whose parameters are not known. The transaction's present
+// session may not do: temporary tables and those of CREATE TABLE AS exist on one shard only. hasPortal says that the
+// client's unnamed portal is in that session.
+func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
+	t, tx := r.c.m.topology(), r.c.Transaction()
+	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
+	away := standing.Key != nil || tx.current != nil && tx.current.Shard() != t.Home()
+	switch {
+	case hasPortal && !tx.pinned: // Attach would end the session that has the portal
+	case st.Plan.Effects.Has(bind.UsesCursor):
+	case own.Shard != "" && t.ShardIndex(own.Shard) >= 0:
+		return tx.Attach(own.Shard)
+	case away && own.Key == nil && standing.Shard == "":
+		schema := tx.m.Schemas.Current(t)
+		if schema == nil {
+			break
+		}
+		target := st.Plan.Target(schema, &r.c.dialect.Session)
+		if target == plan.Home || target == plan.AllRows && standing.Key == nil {
+			return tx.Attach(t.Home())
+		}
+	}
+	return tx.AttachAnywhere()
+}
+
+// functionCall stands for any FunctionCall message, by which libpq reads and writes large objects.
+var functionCall = &exec.Statement{Plan: &plan.Statement{Kind: plan.Query, Effects: bind.Writes | bind.Opaque}}
+
+// ChooseForFunctionCall is Choose and SendPreamble for a FunctionCall.
+func (r *Router) ChooseForFunctionCall() (*Session, error) {
+	tx := r.c.Transaction()
+	if err := tx.Usable(); err != nil {
+		return nil, err
+	}
+	r.route = plan.Route{Target: plan.Home}
+	s, err := tx.attachFor(plan.Home)
+	if err != nil {
+		return nil, err
+	}
+	return s, r.SendPreamble(s, functionCall, exec.Placement{}, nil)
+}
+
+// invalidOr returns the home shard's error if routing has refused a statement that is invalid anyway, and else err.
+// A client that prepares the statement gets that error too, before any routing.
+func (r *Router) invalidOr(st *exec.Statement, err error) error {
+	// An error with a routine is a server's, for an earlier statement of the pipeline.
+	if e := sqlerr.ForClient(err); e.Code != sqlerr.NotSupported || e.Routine != "" || !st.Is(plan.Query) {
+		return err
+	}
+	home, failed := r.c.tx.Attach(r.c.m.topology().Home())
+	if failed == nil {
+		failed = home.Parse(&wire.Statement{SQL: st.SQL, Types: st.Types}, backend.Discard)
+	}
+	if failed != nil {
+		return failed
+	}
+	return cmp.Or(home.Await(), err)
+}
+
+// behind reports whether a shard has been heard at a later epoch than the sidecar's.
+func (r *Router) behind(name string) bool {
+	view, _ := r.c.m.deps.Shards.Confirmation(name).View()
+	return view.Epoch > r.c.m.topology().Epoch
+}
+
+// catchUp waits for the topology that a shard is at, in which a home table may be sharded.
+func (r *Router) catchUp(name string) error {
+	m := r.c.m
+	m.deps.Suspect()
+	for end := m.now().Add(m.cfg.QueryWait); r.behind(name); {
+		if m.now().After(end) {
+			r.c.batch.Unmark()
+			return sqlerr.Conflict(name, "the sidecar has not learnt the topology that the shard is at")
+		}
+		if err := r.c.task.Sleep(topologyPoll); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,216 @@
+package txn
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/evloop"
+	"ringside/internal/pgpool"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+// Session is a pooled session on a shard, and what it has in it. It implements exec.Session.
+type Session struct {
+	*backend.Backend
+	User            string
+	Connected, Used time.Time
+
+	m      *Manager
+	client *Client // nil while it is in the pool
+	kept   bool    // the client has it between transactions too
+	quiet  bool    // notices and changes of parameters are not the client's business
+
+	settings         *settings // nil: those of its start; unknownSettings: any
+	owner            uint32    // the client that held it last
+	dirty            bool      // a client may have left something in it
+	foreign          bool      // which the present one must not see
+	temporary        []string  // the names of its temporary relations, as of its last transaction
+	sequencesChecked bool      // see sequences.Check
+
+	branch
+}
+
+// branch is the part of a transaction that is in one session.
+type branch struct {
+	replayed    int // steps of the transaction's prelude that the session has run
+	report      origin.Report
+	claims      exec.Claims
+	effects     bind.Effects // of the statements that it was sent
+	limited     bool         // the sidecar has limited its waits for locks
+	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
+}
+
+// SessionOf returns the session behind a handler of the loop, or nil if it is none.
+func SessionOf(h evloop.Handler) *Session {
+	l, _ := backend.ListenerOf(h).(*listener)
+	return (*Session)(l)
+}
+
+// Client returns the client that has the session, or nil.
+func (s *Session) Client() *Client { return s.client }
+
+// Kept reports whether a client has the session between transactions too.
+func (s *Session) Kept() bool { return s.kept }
+
+// Post sends one of the sidecar's own statements, of which only an error matters.
+func (s *Session) Post(st *wire.Statement, arguments []byte) { s.Run(st, arguments, backend.Discard) }
+
+// Affect notes what the next statement may do.
+func (s *Session) Affect(effects bind.Effects) { s.effects |= effects }
+
+// Parameter returns a setting that the server reports.
+func (s *Session) Parameter(name string) string { return s.Server.Parameters[name] }
+
+// HasTemporary reports whether the session had a temporary relation at the end of its last transaction.
+func (s *Session) HasTemporary(name string) bool { return slices.Contains(s.temporary, name) }
+
+// parameters returns a copy of what the session has reported, without the name that it has for want of a client's.
+func (s *Session) parameters() map[string]string {
+	reported := maps.Clone(s.Server.Parameters)
+	if reported[applicationName] == pgpool.ClientApplicationName {
+		reported[applicationName] = ""
+	}
+	return reported
+}
+
+func (s *Session) hasReported() bool { return !s.report.Empty() }
+
+func (s *Session) isIdle() bool { return s.Status() == wire.StatusIdle }
+
+// onShard returns the session of a list that is on a shard, or nil.
+func onShard(list []*Session, shard string) *Session {
+	for _, s := range list {
+		if s.Shard() == shard {
+			return s
+		}
+	}
+	return nil
+}
+
+// settleEach settles sessions in one round trip, and returns their errors.
+func settleEach(sessions []*Session) []error {
+	for _, s := range sessions {
+		s.Submit()
+	}
+	errs := make([]error, len(sessions))
+	for i, s := range sessions {
+		errs[i] = s.Settle()
+	}
+	return errs
+}
+
+// settleAll is settleEach that returns the first error.
+func settleAll(sessions []*Session) error { return cmp.Or(settleEach(sessions)...) }
+
+// listener is a Session as its backend knows it.
+type listener Session
+
+func (l *listener) Closed() {
+	delete(l.m.sessions, (*Session)(l))
+	l.m.Pools.Closed((*Session)(l))
+}
+
+func (l *listener) Lost(midMessage bool) (survives bool) {
+	if !l.kept && !midMessage {
+		return true
+	}
+	// The client would go on as if it had its locks and temporary tables.
+	l.client.front.Disconnect(
+		sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.", "the session has ended: %v", l.Backend.Lost()))
+	return false
+}
+
+func (l *listener) Receive(m wire.Message) {
+	c := l.client
+	switch {
+	case m.Kind() == wire.Notification:
+		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
+			c.front.Notify((*Session)(l), m)
+		}
+	case m.Kind() == wire.Notice && l.hidesNotice(m):
+	case c.batch == nil || l.quiet:
+	case m.Kind() == wire.Notice:
+		c.batch.Out.Pass(m)
+	default:
+		body := m.Body()
+		c.dialect.follow(string(body.Text()), string(body.Text()))
+		c.ParametersChanged = true
+		if c.tx != nil && c.tx.effects.Has(bind.Writes) {
+			c.tx.effects |= bind.ChangesSettings // a trigger may have
+		}
+	}
+}
+
+// hidesNotice takes a report of changed keys, and recognizes the warning about a second BEGIN of the sidecar's making.
+// It also notes the warning about a cancelled wait for a standby.
+func (l *listener) hidesNotice(m wire.Message) bool {
+	var state, text, detail []byte
+	for body := m.Body(); len(body.Rest) > 1; {
+		switch field, value := body.Byte(), body.Text(); field {
+		case 'C':
+			state = value
+		case 'M':
+			text = value
+		case 'D':
+			detail = value
+		case 'R':
+			l.unconfirmed = l.unconfirmed || string(value) == pgpool.CancelledWaitRoutine
+		}
+	}
+	tx := l.client.tx
+	if tx != nil && tx.committing && string(text) == alteredNotice {
+		tx.effects, tx.ddl.possible = tx.effects|bind.Alters, true
+	}
+	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
+	return l.report.Note(state, text, detail) || second && string(state) == sqlerr.InTransaction
+}
+
+func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
+	switch pg.Code {
+	case sqlerr.LaterEpoch, sqlerr.NotOwner, sqlerr.Frozen, sqlerr.Closed:
+		if refusal := unseenReferenceWrite(l.claims.Since, pg); refusal != nil {
+			return refusal
+		}
+		return &sqlerr.ConflictError{Shard: l.Shard(), Cause: pg, ByCheck: byCheck}
+	case sqlerr.LockNotAvailable:
+		if waitedForCluster(pg) {
+			return sqlerr.Conflict(l.Shard(), "a move or a change of the ring has held its locks for too long")
+		}
+		if l.limited && pg.Routine == "ProcessInterrupts" { // and not NOWAIT
+			return suspectedDeadlock(l.Shard(), pg)
+		}
+	}
+	return pg
+}
+
+// waitedForCluster reports whether a lock timeout has struck in the guard or the fence. Those wait only for the locks
+// of moves and ring changes, which the application knows nothing of. In every language the context names the functions.
+func waitedForCluster(timeout *pgconn.PgError) bool {
+	return strings.Contains(timeout.Where, "ringside.admit(") || strings.Contains(timeout.Where, "ringside.hold_view(")
+}
+
+// unseenReferenceWrite returns the error for a write that a reference table's guard has refused, if a repetition would
+// not help: the transaction's topology t has the table, so the router has not seen the write. Otherwise it returns nil.
+func unseenReferenceWrite(t *topology.Topology, refusal *pgconn.PgError) *pgconn.PgError {
+	if refusal.ConstraintName != origin.ReferenceGuard || t == nil {
+		return nil
+	}
+	if table := t.Table(refusal.SchemaName + "." + refusal.TableName); table == nil || !table.MayHaveCopies() {
+		return nil
+	}
+	err := sqlerr.Refuse(sqlerr.NotSupported, "Write it by a statement that names it and has no routing hint, "+
+		"not from a function, a DO block or another table's trigger.", "%s", refusal.Message)
+	err.Where = refusal.Where
+	return err
+}

@@ -1,0 +1,176 @@
+package txn
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// maxSetNames bounds the custom settings of a client.
+const maxSetNames = 256
+
+// settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides.
+var settingsStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.lower(name), 'UTF8'),
+pg_catalog.convert_to(setting, 'UTF8') from (
+	select name, setting from pg_catalog.pg_settings where source = 'session'
+		and name not in ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable')
+	union all
+	select name, pg_catalog.current_setting(name, true)
+	from pg_catalog.unnest($1::pg_catalog.bytea[]) as b, pg_catalog.convert_from(b, 'UTF8') as name
+) s where setting is not null`)
+
+var searchPathStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.current_setting('search_path'), 'UTF8'),
+pg_catalog.convert_to(current_user::pg_catalog.text, 'UTF8')`)
+
+// settingsChange follows what the statements of a transaction do to the client's settings.
+type settingsChange struct {
+	custom      []string // the custom settings that they may have set for the session
+	lockTimeout bool     // they have set lock_timeout
+	pathChanged bool     // they may have changed the search path
+	pathStale   bool     // since the sidecar last read it
+	read        bool     // the settings were read from the session, after the transaction's end
+
+	unrecorded    bool              // they may have changed settings in a way that the prelude lacks
+	carried       []string          // custom settings that such statements have named
+	carriedValues map[string]string // the settings as the prelude has them since
+}
+
+// note takes the settings that a statement names. lasts says that it sets them for the session.
+func (c *settingsChange) note(names []string, lasts bool, have *settings) error {
+	for _, name := range names {
+		if changesSearchPath(name) {
+			c.pathChanged, c.pathStale = true, true
+		}
+		c.lockTimeout = c.lockTimeout || name == lockTimeout
+		if !lasts || !isCustom(name) || slices.Contains(c.custom, name) {
+			continue
+		}
+		if _, has := have.values[name]; !has && len(c.custom)+len(have.values) >= maxSetNames {
+			return sqlerr.Refuse(sqlerr.LimitExceeded, "Use SET LOCAL.", "a client can have at most %d settings", maxSetNames)
+		}
+		c.custom = append(c.custom, strings.Clone(name))
+	}
+	return nil
+}
+
+// noteUnrecorded notes that a statement which the prelude cannot repeat may change settings, such as the named ones.
+func (c *settingsChange) noteUnrecorded(names []string) {
+	c.unrecorded = true
+	for _, name := range names {
+		if isCustom(name) && len(c.carried) < maxSetNames && !slices.Contains(c.carried, name) {
+			c.carried = append(c.carried, strings.Clone(name))
+		}
+	}
+}
+
+// carrySettings adds to the prelude what a function may have set in the current session. Otherwise a tenant that it
+// has set for row security would hold on one shard only.
+func (tx *Transaction) carrySettings() error {
+	change, t := &tx.settings, tx.m.topology()
+	if !change.unrecorded || tx.current == nil || !tx.open() || len(t.Shards) == 1 {
+		return nil
+	}
+	names := append([]string{role}, change.carried...)
+	if schema := cmp.Or(tx.m.Schemas.Current(t), tx.schema); schema != nil {
+		names = append(names, schema.Settings()...)
+	}
+	rows, err := tx.current.Fetch(settingsStatement, wire.Array(wire.OIDBytea, names))
+	if err != nil {
+		return err
+	}
+	values := map[string]string{}
+	for _, row := range rows {
+		values[string(row[0])] = string(row[1])
+	}
+	// A setting that is as the client has it is left out at first: a role that is set may lack the right to set it.
+	sql := setSQL(values, true, func(name string) bool {
+		was, known := change.carriedValues[name]
+		if !known {
+			was = tx.c.settings.values[name]
+		}
+		return values[name] != was && !(name == role && values[name] == "none" && was == "") &&
+			!strings.HasPrefix(name, "ringside.")
+	})
+	if change.unrecorded, change.carriedValues = false, values; sql != "" {
+		tx.record(ownStep(sql), wire.NoArguments)
+	}
+	return nil
+}
+
+// readSearchPath follows a change of the search path within a transaction. It sends no Sync, which would end an
+// implicit one.
+func (tx *Transaction) readSearchPath() error {
+	tx.current.Run(searchPathStatement, wire.NoArguments, backend.Collect)
+	if err := tx.current.Await(); err != nil {
+		return err
+	}
+	tx.c.dialect.SearchPath, tx.settings.pathStale = searchPathOf(tx.current.TakeLastRow()), false
+	return nil
+}
+
+// readSettings makes the settings of a session the client's. If that fails, the client is disconnected: it would go on
+// under settings that it has not chosen.
+func (tx *Transaction) readSettings(s *Session) {
+	c := tx.c
+	defer c.task.Restore(c.task.Shield())
+	if s.Lost() != nil && tx.open() {
+		return // the transaction is rolled back, or the client is told that it may not be
+	}
+	if err := c.adoptSettings(s); err != nil {
+		c.front.Disconnect(sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.", "the settings could not be read: %v", err))
+		return
+	}
+	tx.settings.read = true
+}
+
+func (c *Client) adoptSettings(s *Session) error {
+	hidden := append([]string{role, sessionAuthorization}, c.tx.settings.custom...)
+	hidden = append(hidden, slices.DeleteFunc(slices.Collect(maps.Keys(c.settings.values)), func(name string) bool {
+		return !isCustom(name)
+	})...)
+	rows, err := s.Fetch(settingsStatement, wire.Array(wire.OIDBytea, hidden))
+	if err != nil {
+		return err
+	}
+	inSession := map[string]string{}
+	for _, row := range rows {
+		name, value := string(row[0]), string(row[1])
+		isDefault := name == role && value == "none" || name == sessionAuthorization && value == c.User
+		if !isDefault && !strings.HasPrefix(name, "ringside.") {
+			inSession[name] = value
+		}
+	}
+	next := newSettings(afterReset(inSession, c.startup.values))
+	if !maps.Equal(next.values, inSession) {
+		if err := s.Exec(next.sql); err != nil {
+			return err
+		}
+	}
+	if next.reported = s.parameters(); next.sql == c.settings.sql {
+		next = c.settings
+	} else if next.dialect, err = s.fetchDialect(); err != nil {
+		return err
+	}
+	c.settings, s.settings = next, next
+	return nil
+}
+
+func (s *Session) fetchDialect() (d dialect, err error) {
+	rows, err := s.Fetch(searchPathStatement)
+	if err != nil {
+		return d, err
+	}
+	for name, value := range s.Server.Parameters {
+		d.follow(name, value)
+	}
+	d.SearchPath, d.asOf = searchPathOf(rows[0]), s.Connected
+	return d, nil
+}
+
+func searchPathOf(row [][]byte) []string { return bind.ParseSearchPath(string(row[0]), string(row[1])) }

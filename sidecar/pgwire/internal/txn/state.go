@@ -1,0 +1,116 @@
+package txn
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"ringside/internal/pgpool"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/wire"
+)
+
+// This file keeps what a client has put into a session with that client, and from all others. The sidecar does not
+// interpret statements for that: it asks the session after each transaction that may have changed something.
+
+const resetSettingsSQL = "set session authorization default; reset all; "
+
+// resetRestSQL removes the other things that a client may have left in a session, the values for lastval among them.
+func resetRestSQL(s *Session) string {
+	return fmt.Sprintf(resetRestFormat, s.Server.Slot, s.Server.Owner)
+}
+
+var resetRestFormat = strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(
+	"close all; unlisten *; discard temp; discard sequences; " +
+		"select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; ")
+
+// maySet are the effects after which a session's settings are read.
+const maySet = bind.ChangesSettings | bind.Opaque
+
+// A session's slot of the budget is an advisory lock, which pg_advisory_unlock_all() would release. So the session
+// holds it for the transaction too before such a statement, and takes it again afterwards, with its sidecar's mark.
+var (
+	holdSlotSQL   = fmt.Sprintf("pg_catalog.pg_try_advisory_xact_lock(%d, $1::pg_catalog.int4)", pgpool.LockSlot)
+	retakeSlotSQL = fmt.Sprintf("pg_catalog.pg_try_advisory_lock(%d, $1::pg_catalog.int4) and "+
+		"pg_catalog.pg_try_advisory_lock_shared(%d, $2::pg_catalog.int4)", pgpool.LockSlot, pgpool.LockOwner)
+
+	holdSlotStatement   = wire.Own("select " + holdSlotSQL)
+	retakeSlotStatement = wire.Own("select " + retakeSlotSQL)
+)
+
+// inspectStatement says whether the session has its slot, whether it has state of the client, and the names of its
+// temporary relations, with zero bytes between them.
+var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
+exists (select from pg_catalog.pg_listening_channels())
+or exists (select from pg_catalog.pg_cursors where is_holdable)
+or exists (select from pg_catalog.pg_prepared_statements where from_sql)
+or exists (select from pg_catalog.pg_depend where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass
+	and refobjid = pg_catalog.pg_my_temp_schema())
+or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
+	and (classid, objid::pg_catalog.int8, objsubid) not in ((%d, $1, 2), (%d, $2, 2))),
+(select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
+	from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
+	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
+		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass)`,
+	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
+
+func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
+
+func (s *Session) mark() []byte { return wire.Int4(uint32(s.Server.Owner)) }
+
+// configure gives the session settings, and removes what another client may have left in it. It waits for the result,
+// since the client's statement must not run if that fails.
+func (s *Session) configure(wanted *settings) error {
+	if s.Lost() != nil {
+		return s.Lost()
+	}
+	if !s.foreign && cmp.Or(s.settings, noSettings).sql == wanted.sql {
+		s.settings = wanted
+		return nil
+	}
+	sql := resetSettingsSQL
+	if s.foreign {
+		sql += resetRestSQL(s)
+	}
+	s.quiet, s.settings = true, unknownSettings
+	err := s.Exec(sql + wanted.sql)
+	if s.quiet = false; err == nil {
+		s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
+	}
+	return err
+}
+
+// inspect finds out whether the client must keep a session. One that cannot tell, or has lost its slot, is closed.
+func (s *Session) inspect() {
+	c := s.client
+	defer c.task.Restore(c.task.Shield())
+	s.kept = s.kept || c.tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
+	rows, err := s.Fetch(inspectStatement, s.slot(), s.mark())
+	switch {
+	case err != nil:
+		s.End(err)
+	case !wire.IsTrue(rows[0][0]):
+		s.End(errors.New("a function has released its slot of the budget"))
+	default:
+		s.kept, s.temporary = wire.IsTrue(rows[0][1]), nil
+		if names := rows[0][2]; len(names) > 0 {
+			s.temporary = strings.Split(string(names), "\x00")
+		}
+	}
+}
+
+// discardState does to a kept session what DISCARD ALL does, except that the slot and the shared statements stay.
+func (c *Client) discardState(s *Session) {
+	defer c.task.Restore(c.task.Shield())
+	s.kept, s.temporary, s.quiet = false, nil, true
+	sql := resetSettingsSQL + resetRestSQL(s)
+	if c.hasPreparedInSQL || s.dirty {
+		sql += "deallocate all"
+		s.ForgetPrepared()
+	}
+	if s.Exec(sql) != nil {
+		s.Close()
+	}
+	s.quiet, s.dirty, s.settings = false, false, noSettings
+}

@@ -1,0 +1,209 @@
+package txn
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+var beginStatement = wire.Own("begin")
+
+// Transaction is what a client does between two idle states: a transaction block, or one batch.
+//
+// It chooses its first session late. Until it is pinned, it has done nothing that its prelude would not repeat, so it
+// can be rolled back and begun again on another shard. After that it takes a further session for each further shard.
+type Transaction struct {
+	m     *Manager
+	c     *Client
+	began time.Time
+
+	explicit   bool  // the client has sent BEGIN
+	wrapped    bool  // the sidecar has, so that it decides when to commit
+	failed     bool  // explicit, and aborted by an error
+	committing bool  // an error ends it
+	abandoned  error // why the sidecar has rolled it back; the client is told at its next statement
+
+	current  *Session   // of the last statement; it has run all of the prelude
+	others   []*Session // the other shards' sessions, which owe no answer between statements
+	pinned   bool
+	prelude  prelude
+	override exec.Override // by a comment on BEGIN
+
+	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
+	schema    *bind.Schema       // by which its first statement was routed
+
+	effects      bind.Effects // of all statements so far
+	setsSequence bool
+	settings     settingsChange
+	ddl          schemaChange
+	migration    migration // nil unless DDL is about to commit, or has
+	routed       routed
+	ack          acknowledgement
+}
+
+// open reports whether the session has had a BEGIN, or will get one first.
+func (tx *Transaction) open() bool { return tx.explicit || tx.wrapped }
+
+// Inert reports whether the transaction has done nothing that its end would change.
+func (tx *Transaction) Inert() bool { return !tx.open() && tx.effects == 0 }
+
+// Usable returns the error that any statement gets unless it ends the transaction.
+func (tx *Transaction) Usable() error {
+	switch {
+	case tx.failed:
+		return sqlerr.ErrFailedTransaction
+	case tx.abandoned != nil:
+		return tx.abandoned
+	}
+	return nil
+}
+
+// Pin keeps the transaction's session, as a named portal needs.
+func (tx *Transaction) Pin() { tx.pinned = true }
+
+// record adds a step that the transaction's session, if it has one, is running.
+func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
+	if !tx.prelude.add(st, arguments) {
+		tx.pinned = true
+	} else if tx.current != nil {
+		tx.current.replayed = len(tx.prelude.steps)
+	}
+}
+
+// wrap opens a transaction block unless there is one, so that Sync or the end of a Query commits nothing.
+func (tx *Transaction) wrap() {
+	if !tx.open() {
+		if tx.wrapped = true; tx.current != nil {
+			tx.current.Post(beginStatement, wire.NoArguments)
+		}
+	}
+}
+
+// sessions returns all sessions of the transaction.
+func (tx *Transaction) sessions() []*Session {
+	if tx.current == nil {
+		return nil
+	}
+	return append([]*Session{tx.current}, tx.others...)
+}
+
+// Conclude follows a batch whose messages have all been sent. It ends the transaction too, unless the client began it.
+func (tx *Transaction) Conclude() (err error) {
+	switch {
+	case tx.current == nil:
+	case tx.wrapped && !tx.explicit:
+		err = committer{tx}.commit(false)
+	default:
+		err = tx.recheck(tx.current)
+	}
+	if err != nil || tx.explicit {
+		return err
+	}
+	return tx.end()
+}
+
+// rollback ends the transaction in its sessions. One that fails to is closed, which has the same effect.
+func (tx *Transaction) rollback() {
+	defer tx.c.task.Restore(tx.c.task.Shield())
+	sessions := tx.sessions()
+	for _, s := range sessions {
+		_ = s.Settle() // the caller has an error already, or the client wants none
+		if !s.isIdle() {
+			backend.Query(s.Backend, "rollback", backend.Discard)
+		}
+	}
+	for _, s := range sessions {
+		if s.Settle() != nil {
+			s.Close()
+		}
+		if tx.open() {
+			s.report.Reset()
+		}
+	}
+}
+
+// Abort marks a transaction block as failed. Its sessions stay, for ROLLBACK TO SAVEPOINT.
+func (tx *Transaction) Abort() {
+	if tx.failed = true; tx.current == nil {
+		return
+	}
+	if slices.ContainsFunc(tx.sessions(), (*Session).isIdle) { // as one that is lost is
+		tx.abandon(sqlerr.ErrFailedTransaction)
+	} else if tx.effects.Has(bind.ChangesSettings | bind.LocalSettings) {
+		tx.pinned = true // the prelude may have the failed step
+	}
+}
+
+// abandon rolls a transaction block back on the sidecar's own account.
+func (tx *Transaction) abandon(why error) {
+	tx.rollback()
+	tx.detach()
+	tx.abandoned = why
+}
+
+// detach takes the sessions from a transaction that has ended in them. The client keeps those that have state of its
+// own.
+func (tx *Transaction) detach() {
+	for _, s := range tx.others {
+		tx.giveBack(s)
+	}
+	if tx.current != nil {
+		tx.giveBack(tx.current)
+	}
+	tx.current, tx.others, tx.c.batch.checked = nil, nil, time.Time{}
+}
+
+func (tx *Transaction) giveBack(s *Session) {
+	s.ForgetPortals()
+	s.quiet = false
+	s.dirty = s.dirty || tx.effects != 0
+	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
+		s.settings = unknownSettings
+	}
+	mayDropTemporary := s.kept && tx.effects.Has(bind.Alters)
+	if (tx.effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || mayDropTemporary) && s.Lost() == nil {
+		s.inspect()
+	}
+	if s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode); !s.kept {
+		tx.c.Release(s)
+	}
+}
+
+// end follows the commit or rollback: it learns what the transaction has left in its session, and gives the session
+// back. The error means that the client must not take the transaction for acknowledged. tx is invalid afterwards.
+func (tx *Transaction) end() (err error) {
+	m, c := tx.m, tx.c
+	c.batch.Unmark()
+	if i := slices.IndexFunc(tx.others, func(s *Session) bool { return s.effects.Has(bind.Opaque) }); i >= 0 {
+		tx.current, tx.others[i] = tx.others[i], tx.current // it alone has what a function has set for the session
+	}
+	if s := tx.current; s != nil {
+		err = committer{tx}.invalidateUnwrapped(s)
+		if tx.effects.Has(maySet) && !c.task.Gone {
+			tx.readSettings(s)
+		}
+		m.deps.Counts.Transactions++
+		m.deps.Counts.TransactionTime += m.now().Sub(tx.began)
+	}
+	tx.detach()
+	c.sequences.dropBlocks()
+	err = cmp.Or(err, tx.ddl.afterEnd(tx))
+	if len(c.held) == 0 {
+		c.forgetSessionState()
+	}
+	c.dialect, c.tx = c.settings.dialect, nil
+	c.front.TransactionEnded()
+	ack := tx.ack
+	clear(tx.routed.statements)
+	*tx = Transaction{routed: routed{statements: tx.routed.statements[:0]}}
+	m.spares.Put(tx)
+	ack.await(c)
+	return err
+}

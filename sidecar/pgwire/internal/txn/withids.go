@@ -1,0 +1,86 @@
+package txn
+
+import (
+	"bytes"
+	"math"
+	"slices"
+	"strconv"
+
+	"ringside/internal/ids"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/plan/insert"
+	"ringside/internal/sql/syntax"
+	"ringside/internal/sql/wire"
+)
+
+// WithIDs is the short way for an INSERT of one row that lacks only its ids. It returns a statement that has them, and
+// so goes to its shard like any other: without a session on the home shard, and prepared if the client's is. It adds
+// the ids to b, which is nil for a Query. Any other statement is returned as it is.
+func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
+	one, err := r.oneRow(st, b)
+	if one == nil {
+		return st, err
+	}
+	values := make([]int64, len(one.Draws))
+	for i, d := range one.Draws {
+		drawn, err := r.c.sequences.drawAside(ids.Request{Sequence: d.Sequence, Count: 1, ShardKey: d.ShardKey})
+		if len(drawn) == 0 {
+			return st, err // without an error, the client's own session will try
+		}
+		values[i] = drawn[0]
+	}
+
+	expressions := make([][]byte, len(values))
+	for i, value := range values {
+		if expressions[i] = strconv.AppendInt(nil, value, 10); b != nil {
+			expressions[i] = []byte("$" + strconv.Itoa(len(b.Params.Values)+i+1) + "::int8")
+		}
+	}
+	hint := syntax.Hint{Shard: bytes.Clone(st.Scanned.Hint.Shard), Key: bytes.Clone(st.Scanned.Hint.Key)}
+	var planned exec.Statement
+	if _, err := r.Analyze(one.SQL(expressions), &planned); err != nil {
+		return st, err
+	}
+	filled := *st
+	filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
+	if !slices.ContainsFunc(one.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
+		filled.Scanned.Hint = hint
+	}
+	if r.c.batch.Rewritten = true; b != nil {
+		b.AddInt8s(values)
+		filled.Added = len(values)
+	}
+	if st.Named {
+		filled.Key = wire.KeyOf(filled.SQL, nil, string(st.Key[:]))
+	}
+	return &filled, nil
+}
+
+// oneRow returns nil unless WithIDs applies.
+func (r *Router) oneRow(st *exec.Statement, b *wire.Binding) (*insert.OneRow, error) {
+	c, t := r.c, r.c.m.topology()
+	if !st.Plan.Inserts() || len(t.Shards) == 1 || len(st.SQL) >= exec.LongText ||
+		c.Transaction().Usable() != nil || c.sequences.drawsInSession() || st.Named && st.Signature == 0 {
+		return nil, nil
+	}
+	params := &NoParams
+	if b != nil {
+		params = &b.Params
+	}
+	if n := len(params.Values); n != max(st.Plan.Parameters, len(st.Types)) || n > math.MaxInt16 {
+		return nil, nil
+	}
+	p, err := r.Locate(st, params)
+	if err != nil {
+		return nil, r.invalidOr(st, err)
+	}
+	schema := r.c.m.Schemas.Current(t)
+	if p.Method != plan.Insert || r.route.Switching || schema == nil {
+		return nil, nil
+	}
+	return insert.NewOneRow(insert.Input{
+		Text: st.Scanned.Text, Backslashes: c.dialect.Backslashes, Params: params, Schema: schema,
+		Session: c.dialect.Session,
+	}), nil
+}

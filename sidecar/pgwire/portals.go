@@ -1,0 +1,53 @@
+package pgwire
+
+import (
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/wire"
+)
+
+// portals are the portals that a client has bound in its transaction.
+type portals struct {
+	unnamed portal
+	named   map[string]portal
+	used    bool // by any message
+}
+
+// portal has a nil statement if it does not exist.
+type portal struct {
+	statement *exec.Statement
+	binding   *wire.Binding   // of a statement that is no query
+	execution *exec.Execution // of a query that runs on several shards
+	shard     string          // of a query
+	done      bool            // it is no query, and has run
+	plain     bool            // its rows are known to contain no OIDs
+}
+
+func (p *portals) get(name []byte) portal {
+	if p.used = true; len(name) == 0 {
+		return p.unnamed
+	}
+	return p.named[string(name)]
+}
+
+func (p *portals) set(name []byte, to portal) {
+	if old := p.get(name).execution; old != nil && old != to.execution {
+		old.Close()
+	}
+	switch {
+	case len(name) == 0:
+		p.unnamed = to
+	case to.statement == nil:
+		delete(p.named, string(name))
+	case p.named == nil:
+		p.named = map[string]portal{string(name): to}
+	default:
+		p.named[string(name)] = to
+	}
+}
+
+func (p *portals) dropUnnamed() {
+	if x := p.unnamed.execution; x != nil {
+		x.Close()
+	}
+	p.unnamed = portal{}
+}

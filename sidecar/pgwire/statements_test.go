@@ -1,0 +1,30 @@
+package pgwire
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"ringside/internal/sql/exec"
+)
+
+func TestRevertingStatements(t *testing.T) {
+	a, b := &exec.Statement{}, &exec.Statement{}
+	a.SQL, b.SQL = []byte("a"), []byte("bb")
+	var s statements
+	s.set("x", a)
+	final := s.version()
+	s.commit()
+	s.set("", a)
+	before := s.version()
+	s.set("y", b)
+	s.freeNamed()
+	s.set("", b)
+	s.revert(before)
+	if names := slices.Collect(maps.Keys(s.named)); !slices.Equal(names, []string{"x"}) || s.unnamed != a || s.size != 2 {
+		t.Errorf("after the revert: names %v, unnamed %s, size %d", names, s.unnamed.SQL, s.size)
+	}
+	if s.revert(final - 1); s.get([]byte("x")) != a || s.unnamed != nil {
+		t.Error("a revert has not stopped at the commit")
+	}
+}
