@@ -37,8 +37,14 @@ type Target struct {
 	Copy topology.Copy
 
 	confirmation *shard.Confirmation
-	row          topology.Row
-	phase        shard.Phase
+	// The fields of a topology.Row, whose padding would make a Target a word longer.
+	keyspace               *keyspace.Keyspace
+	cacheVnode, shardVnode uint16
+	phase                  shard.Phase
+}
+
+func (p *Target) row() topology.Row {
+	return topology.Row{Keyspace: p.keyspace, CacheVnode: p.cacheVnode, ShardVnode: p.shardVnode}
 }
 
 // Locate fills p for row k, whose shard has confirmation c, and reports whether p.Copy may be served at the time now.
@@ -46,21 +52,22 @@ type Target struct {
 func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
 	current := x.Topology
 	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
-	p.confirmation, p.row, p.phase = c, topology.RowOf(k), p.View.Phase
+	p.confirmation, p.phase = c, p.View.Phase
+	p.keyspace, p.cacheVnode, p.shardVnode = k.Keyspace, k.CacheVnode, k.ShardVnode
 	switch p.By = r.governing(current, p.View.Epoch, k.Keyspace); {
 	case p.By == nil:
 		p.Copy, p.Flush = topology.Copy{}, 0
 	case p.By == current && p.View.Phase == shard.Done && x.packed != nil:
 		p.Copy, p.Flush = x.packed.copies.At(k.CacheVnode), current.RowFlushFrom(k.Keyspace, x.packed.flushes.At(k.ShardVnode))
 	default:
-		p.Copy, p.Flush = p.By.RowReadCopy(p.View, p.row), p.By.RowFlush(p.row)
+		p.Copy, p.Flush = p.By.RowReadCopy(p.View, p.row()), p.By.RowFlush(p.row())
 	}
 	switch {
 	case p.Copy.IsNone():
 		return false
 	case p.Standing == shard.Expired:
 		// The shard may have reached the current topology unheard. Its writers then delete only the copies of that one.
-		return r.ServeUnconfirmed && current.KeepsRow(p.By, p.Copy, p.row)
+		return r.ServeUnconfirmed && current.KeepsRow(p.By, p.Copy, p.row())
 	}
 	return p.Standing == shard.Current
 }
@@ -76,14 +83,14 @@ func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 	view, _ := p.confirmation.View()
 	by := p.By
 	if view.Epoch != by.Epoch {
-		if by = r.governing(current, view.Epoch, p.row.Keyspace); by == nil {
+		if by = r.governing(current, view.Epoch, p.keyspace); by == nil {
 			return false
 		}
 	} else if view.Phase == p.phase {
 		return true
 	}
-	now := by.RowReadCopy(view, p.row)
-	if now.IsNone() || now.Generation != p.Copy.Generation || by.RowFlush(p.row) != p.By.RowFlush(p.row) {
+	now := by.RowReadCopy(view, p.row())
+	if now.IsNone() || now.Generation != p.Copy.Generation || by.RowFlush(p.row()) != p.By.RowFlush(p.row()) {
 		return false
 	}
 	was, is := p.Server(), &by.Caches[now.Server]

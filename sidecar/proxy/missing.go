@@ -48,7 +48,7 @@ func (m *missing) add(w *worker, r *request, key keyspace.Key) {
 		w.failRow(r, errManyRowOps)
 		return
 	}
-	r.left = w.now
+	r.left, r.back = w.now, 0
 	g := m.group(w, r, &key)
 	if g.requests == nil {
 		g.requests, g.keys = make([]*request, 0, g.last), make([]keyspace.Key, 0, g.last)

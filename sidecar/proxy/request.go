@@ -29,26 +29,36 @@ type request struct {
 	*details
 	metric  int32 // index of the command's counters
 	kind    kind
-	done    bool // reply holds the reply, which waits for its turn
-	delayed bool // its reply waits for a lease of the near cache: see nearwrite.go
+	done    bool    // reply holds the reply, which waits for its turn
+	delayed bool    // its reply waits for a lease of the near cache: see nearwrite.go
+	read    rowRead // kindRow; it is here because details has no room for it
 }
 
-// details is the rest of a request that is more than one reply passed on; nil for kindPass and kindAway. What a hit of GET needs comes first.
+// details is the rest of a request that is more than one reply passed on; nil for kindPass and kindAway.
 type details struct {
+	// A hit of GET touches only these: see detailedRequest.
 	key      []byte // kindRow, kindWrite: the row's key, canonical
 	keyspace *keyspace.Keyspace
 	at       rowroute.Target // where the entry was asked for
-	// When the request went to a goroutine for its row, and came back: worker.now; 0: it did not.
-	left, back int64
-	read       rowRead
-	fields     [][]byte // arguments of HGET, HMGET, HEXISTS
-	ttl        int64    // PTTL of the entry, for TTL
-	join       *join
-	task       task
-	claim      *claim       // kindRow: of a tracked read
-	queued     []queuedRead // of readQueued
-	notices    []notice
-	deliver    func(Row) // of readDelivered
+	claim    *claim          // kindRow: of a tracked read
+	left     int64           // when the request went to a goroutine for its row: worker.now; 0: it did not
+
+	back    int64    // when it came back; 0: not yet. It means nothing without left
+	fields  [][]byte // arguments of HGET, HMGET, HEXISTS
+	ttl     int64    // PTTL of the entry, for TTL
+	join    *join
+	task    task
+	queued  []queuedRead // of readQueued
+	notices []notice
+	deliver func(Row) // of readDelivered
+}
+
+// detailedRequest allocates a request and its details together. A pipelined hit finds them outside the processor's
+// nearest caches, so each line that it touches shows in its cost. TestAHitTouchesThreeCacheLines guards the layout.
+type detailedRequest struct {
+	request request
+	key     [32]byte // room for most
+	details details
 }
 
 // keepReply is the largest reply buffer that a free request keeps.
@@ -62,18 +72,14 @@ func (w *worker) takeRequest(k kind) *request {
 			r = &request{}
 		}
 	} else if r = w.freeDetailed.take(); r == nil {
-		var both struct { // side by side, because they are used together
-			request request
-			key     [32]byte // room for most; with it a hit touches three whole cache lines
-			details details
-		}
+		both := new(detailedRequest)
 		r = &both.request
 		r.details = &both.details
 		r.key = both.key[:0]
 	}
 	r.next, r.start, r.kind = nil, w.now, k
 	if r.details != nil {
-		r.left, r.back, r.claim = 0, 0, nil
+		r.read, r.left, r.claim = readGet, 0, nil
 	}
 	return r
 }
@@ -140,7 +146,7 @@ func (w *worker) release(r *request) {
 		w.free.put(r)
 		return
 	}
-	if r.kind == kindRow && d.read == readGet { // as nearly all are: the rest is not set
+	if r.kind == kindRow && r.read == readGet { // as nearly all are: the rest is not set
 		d.at = rowroute.Target{}
 	} else {
 		*d = details{key: d.key}

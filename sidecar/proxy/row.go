@@ -200,7 +200,7 @@ func (w *worker) write(cl *client, c *command, op keyspace.Op, render func(dst [
 	op.Key = w.key.Clone()
 	r := w.newRequest(cl, c.index, kindWrite)
 	r.key = append(r.key[:0], op.Key.Text...)
-	r.left = w.now
+	r.left, r.back = w.now, 0
 	cl.writes++
 	s := w.server
 	w.away(r, func() func() {
