@@ -28,6 +28,9 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
 	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
+	union all select k.xmin from relation r join pg_constraint k on k.conrelid = r.oid and k.contype = 'f'
+	union all select k.xmin from schema s join pg_constraint k on k.connamespace = s.oid and k.contypid >= 16384
+	union all select c.xmin from pg_cast c where c.oid >= 16384
 	union all select o.xmin from pg_operator o where o.oid >= 16384
 	union all select s.xmin from schema s
 	union all select d.xmin from (` + vouchedSQL + `) d
@@ -57,6 +60,22 @@ const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.pol
 		from regexp_matches(concat(p.polqual, p.polwithcheck) collate "C",
 			':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') m
 	) u (relations, functions) group by 1`
+
+// builtInCallsSQL names the built-in functions, but for immutable ones, that the function p calls outside of its source:
+// in a parsed body, in the defaults of its arguments, or as an aggregate. pg_depend lacks them.
+const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
+	where b.oid < 16384 and b.provolatile <> 'i' and b.oid = any (array(
+		select m[1]::oid from regexp_matches(concat(p.prosqlbody, p.proargdefaults) collate "C",
+			':(?:funcid|aggfnoid|winfnoid) ([0-9]+)', 'g') m
+		union all select unnest(array[g.aggtransfn, g.aggfinalfn, g.aggcombinefn, g.aggserialfn, g.aggdeserialfn,
+			g.aggmtransfn, g.aggminvtransfn, g.aggmfinalfn])::oid from pg_aggregate g where g.aggfnoid = p.oid))`
+
+// convertersSQL lists the functions that casts and the checks of domains call.
+const convertersSQL = `select c.castfunc from pg_cast c
+	union all select coalesce(x.oprcode::oid, d.refobjid) from pg_constraint k
+	join pg_depend d on (d.classid, d.objid) = (k.tableoid, k.oid)
+	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid)
+	where k.contypid <> 0 and d.refclassid in ('pg_proc'::regclass, x.tableoid)`
 
 // systemCatalogSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
 const systemCatalogSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
@@ -126,6 +145,12 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
 		'triggers', (select json_agg(distinct t.tgfoid::int8) from pg_trigger t
 			where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled in ('O', 'A')),
+		'reacts', nullif(exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
+				join pg_namespace s on s.oid = p.pronamespace
+				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
+			or exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
+		'cascades_from', (select json_agg(distinct k.confrelid::int8) from pg_constraint k where k.conrelid = r.oid
+			and k.contype = 'f' and (k.confupdtype not in ('a', 'r') or k.confdeltype not in ('a', 'r'))),
 		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
 		'distinguishes', (
 			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
@@ -147,6 +172,7 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
 		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
+		'language', l.lanname, 'calls', (` + builtInCallsSQL + `), 'converts', p.oid in (` + convertersSQL + `),
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid

@@ -17,6 +17,10 @@ type CatalogRelation struct {
 	Columns  []CatalogColumn `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
 	Uses     Uses            `json:"uses"`     // by its policies and rules, which include the definition of a view
 	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
+	// Reacts says that it has a rule for writes, or a trigger that is not ringside's and can fire.
+	Reacts bool `json:"reacts"`
+	// CascadesFrom are the tables whose changes its foreign keys pass on to it.
+	CascadesFrom []uint32 `json:"cascades_from"`
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
 	GuardedBy string `json:"guarded_by"`
 	// PrimaryKey has the columns of its primary key, unless that is deferrable.
@@ -76,6 +80,12 @@ type CatalogFunction struct {
 	Local  bool   `json:"local"`   // its comment vouches that it reads no rows of other shards
 
 	Operators []string `json:"operators"` // the names of those that call it
+	Converts  bool     `json:"converts"`  // a cast or the check of a domain calls it
+
+	Language string `json:"language"` // empty if it is built in
+	// Calls names the built-in functions, but for immutable ones, in a parsed body, in the defaults of its arguments,
+	// and in the definition of an aggregate.
+	Calls []string `json:"calls"`
 }
 
 // CatalogPolicy is a row of pg_policy.

@@ -27,7 +27,7 @@ type Relation struct {
 
 	// Table is the sharded table that it is, is an index of, or is the first to reach by its definition. Otherwise nil.
 	Table *Table
-	// RunsCode says that reading it may call a function that has effects, by its definition or its policies.
+	// RunsCode says that reading it may call functions, by its definition or its policies.
 	RunsCode bool
 	// Copied says that it is, or is becoming, a reference table: a write must reach every copy.
 	Copied bool
@@ -48,7 +48,7 @@ func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 		return Relation{CatalogRelation: noRow}, false
 	}
 	out := Relation{CatalogRelation: r.row, Placement: PlacedOther, Table: r.table, Copied: r.copied,
-		TriggerReaches: r.triggerUses, RunsCode: r.row != nil && len(r.row.Uses.Functions)+len(r.row.Uses.Relations) > 0}
+		TriggerReaches: r.triggerUses, RunsCode: r.row != nil && r.row.runsCode()}
 	if r.row == nil {
 		out.CatalogRelation = noRow
 	}
@@ -87,8 +87,7 @@ type Function struct {
 	Table     *Table             // a sharded table that one of them may use, or nil
 	Queries   bool               // it runs queries that it is given as text or by name
 	// Home says why it must run on the home shard; empty: any shard will do.
-	Home    string
-	Effects Effects // of a call
+	Home string
 	// MayUseHome says that one of them may use a relation, dynamic SQL or other state of the home shard.
 	MayUseHome bool
 }
@@ -98,9 +97,6 @@ func (s *Schema) Function(path []string, schema, name string) (Function, bool) {
 	f, known := s.function(path, schema, name)
 	b := BuiltinOf(Name{schema, name})
 	out := Function{Overloads: f.overloads, Queries: b.Queries, Home: b.Home, Table: f.table, MayUseHome: f.mayUseHome(b)}
-	if out.Effects = b.Effects; f.user {
-		out.Effects |= unlisted.Effects
-	}
 	if out.Home == "" && out.MayUseHome {
 		out.Home = "the function " + name + " may use home tables"
 	}

@@ -8,6 +8,7 @@ import (
 // Schema tells what the names in a statement stand for. It is immutable.
 type Schema struct {
 	sharded   bool
+	behavior  behavior
 	relations map[Name]*relation
 	rows      map[uint32]*CatalogRelation
 	functions map[Name]function
@@ -93,19 +94,9 @@ func (s *Schema) relation(path []string, schema, name string) *relation {
 		return anyCatalogRelation
 	case !s.sharded:
 		return anyHomeRelation
-	case schema != "":
-		return s.relations[Name{schema, name}]
 	}
-	// The server looks at temporary relations first, which no catalog query of another session can tell.
-	if r := s.relations[Name{"pg_catalog", name}]; r != nil && !slices.Contains(path, "pg_catalog") {
-		return r
-	}
-	for _, schema := range path {
-		if r := s.relations[Name{schema, name}]; r != nil {
-			return r
-		}
-	}
-	return nil
+	found, _ := resolve(s.relations, path, Name{schema, name})
+	return s.relations[found]
 }
 
 // function returns what a name may stand for. The arguments decide among the functions of all schemas on the path, so

@@ -7,11 +7,11 @@ import (
 	"unicode"
 )
 
-// NewSchema returns the schema of a catalog. Without sharded and reference tables it needs no catalog, and knows every
-// name.
+// NewSchema returns the schema of a catalog. Without sharded and reference tables it takes every name for that of a
+// home table or a function, and the catalog may be empty. It then proves no function harmless.
 func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) *Schema {
 	if len(sharded) == 0 && len(references) == 0 {
-		return &Schema{}
+		return &Schema{behavior: newBehavior(c)}
 	}
 	b := newSchemaBuilder(c)
 	b.markSharded(sharded)
@@ -58,6 +58,7 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 	b := &schemaBuilder{
 		schema: &Schema{
 			sharded:   true,
+			behavior:  newBehavior(c),
 			relations: map[Name]*relation{},
 			rows:      map[uint32]*CatalogRelation{},
 			functions: map[Name]function{},

@@ -22,6 +22,10 @@ func Analyze(text *syntax.Scanned) *Statement {
 	a := analyzer{Statement: &Statement{Cacheable: true, unconfined: bind.NoKey}, text: text}
 	a.repeats = repeats
 	a.statement(tree)
+	if a.Effects.Has(callsUnlisted) {
+		a.fromCalls = (bind.Writes | bind.Opaque) &^ a.Effects
+		a.Effects = a.Effects&^callsUnlisted | a.fromCalls
+	}
 	return a.Statement
 }
 
@@ -208,7 +212,7 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 	a.Effects &^= bind.DeclaresCursor
 	switch {
 	case syntax.Option(e.Options, "route") != nil:
-		a.Kind, a.Effects = ExplainRoute, 0
+		a.Kind, a.Effects, a.Verbose = ExplainRoute, 0, isOn(syntax.Option(e.Options, "verbose"))
 		return
 	case syntax.Option(e.Options, "analyze") == nil:
 		// The server only plans the statement. EXECUTE still computes its arguments.
@@ -218,6 +222,12 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 		a.names.Written = nil
 	}
 	a.method, a.explains, a.Point = NoMethod, true, nil
+}
+
+// isOn reports whether a Boolean option is given and true.
+func isOn(option *ast.DefElem) bool {
+	value := syntax.LowerASCII(option.GetArg().GetString_().GetSval())
+	return option != nil && (option.Arg == nil || value == "true" || value == "on" || option.Arg.GetInteger().GetIval() == 1)
 }
 
 func (a *analyzer) copy(c *ast.CopyStmt) {

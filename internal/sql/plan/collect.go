@@ -66,6 +66,10 @@ func (a *analyzer) write(target *ast.RangeVar) {
 
 func (a *analyzer) call(name bind.Name, args []*ast.Node) {
 	f := bind.BuiltinOf(name)
+	if f.Unlisted() {
+		a.Effects |= callsUnlisted
+		return
+	}
 	if !f.SetsConfig() || len(args) != 3 {
 		a.Effects |= f.Effects
 		return

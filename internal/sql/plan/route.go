@@ -44,6 +44,8 @@ type Route struct {
 	Settings  []string      // the settings that it changes, in lower case; AnySetting if it may change others
 	Policies  []bind.Policy // that it may evaluate, whatever the target; shared
 
+	Reach
+
 	reader bind.KeyReader
 }
 
@@ -55,7 +57,7 @@ func (s *Statement) Route(
 	schema *bind.Schema, session *bind.Session, text *syntax.Scanned, params *bind.Params, r *Route,
 ) error {
 	p := s.planFor(schema, session)
-	r.Target, r.Reason, r.Hint = p.target, p.Reason, p.Hint
+	r.Target, r.Reason, r.Hint, r.Reach = p.target, p.Reason, p.Hint, p.reach
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
@@ -99,6 +101,7 @@ func (s *Statement) planFor(schema *bind.Schema, session *bind.Session) *routing
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would
 // take such a relation for the sharded or reference table of its name, and only one shard has it.
 func (s *Statement) Hide(temporary []string, r *Route) {
+	r.RunsTriggers = r.RunsTriggers || len(temporary) > 0 && len(r.Written) > 0
 	if len(temporary) == 0 || !r.Sharded || s.Kind == DDL {
 		return
 	}

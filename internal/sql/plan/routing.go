@@ -22,6 +22,7 @@ type routing struct {
 	proof  bind.Proof    // of ByKey
 
 	policies []bind.Policy
+	reach    Reach
 }
 
 // planner gathers what the names in a statement demand.
@@ -37,6 +38,7 @@ type planner struct {
 
 func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	p := planner{routing: &routing{schema: schema, path: path, catalog: s.usesOIDs}, home: s.home}
+	p.reach = reachOf(s, schema, path)
 	if s.Kind == DDL {
 		p.definition(s)
 		return p.routing

@@ -40,10 +40,12 @@ type Statement struct {
 	Parameters int           // the highest n of $n
 	Unparsed   bool          // the parser has refused the text
 	Resets     bool          // RESET, or SET ... TO DEFAULT
+	Verbose    bool          // EXPLAIN (ROUTE, VERBOSE)
 	Cacheable  bool          // the Statement is valid for every text of the same Shape
 	Point      *syntax.Point // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
 
 	names        bind.Names
+	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing
 	method       Method         // that fits its syntax
 	created      bind.Name      // the relation that DDL creates, which is among relations too
 	outline      *bind.Outline  // nil if no key can confine the statement

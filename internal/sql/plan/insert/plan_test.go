@@ -216,23 +216,28 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-func TestOneRow(t *testing.T) {
+func TestDirect(t *testing.T) {
 	for sql, want := range map[string]string{
-		`insert into t (v) values ($2 || $1) returning id`: `insert into t (v, "id") values ($2 || $1, ID) returning id`,
-		`insert into t values (nextval('t_id_seq'))`:       `insert into t ("id") values (ID)`,
-		`insert into "O""dd" (k) values ($1)`:              `insert into "O""dd" (k, "n") overriding system value values ($1, ID)`,
-		`insert into t values (1)`:                         ``,
-		`insert into t values (nextval('other'))`:          ``,
-		`insert into t (v) values ('a'), ('b')`:            ``,
-		`insert into t (v) select 'a'`:                     ``,
-		`insert into t (v, id) values ('too few')`:         ``,
-		`insert into t (v) values ('too', 'many')`:         ``,
-		`insert into "O""dd" (k) values (lower('A'))`:      ``,
-		`insert into "O""dd" (n, k) values (1, 'always')`:  ``,
+		`insert into t (v) values ($2 || $1) returning id`:           `insert into t (v, "id") values ($2 || $1, ID) returning id`,
+		`insert into t values (nextval('t_id_seq'))`:                 `insert into t ("id") values (ID)`,
+		`insert into "O""dd" (k) values ($1)`:                        `insert into "O""dd" (k, "n") overriding system value values ($1, ID)`,
+		`insert into t values (1)`:                                   ``,
+		`insert into t values (nextval('other'))`:                    ``,
+		`insert into t (v) values ('a'), ('b')`:                      ``,
+		`insert into t values (default), (7)`:                        ``,
+		`insert into "O""dd" (k) values ($1), ('c')`:                 `insert into "O""dd" (k, "n") overriding system value values ($1, ID), ('c', ID2)`,
+		`insert into "O""dd" (k) values ($1), ($2)`:                  ``,
+		`insert into "O""dd" (k) values ('a'), (null)`:               ``,
+		`insert into "O""dd" (n, k) values (default, 'a'), (1, 'a')`: ``,
+		`insert into t (v) select 'a'`:                               ``,
+		`insert into t (v, id) values ('too few')`:                   ``,
+		`insert into t (v) values ('too', 'many')`:                   ``,
+		`insert into "O""dd" (k) values (lower('A'))`:                ``,
+		`insert into "O""dd" (n, k) values (1, 'always')`:            ``,
 	} {
 		got := ""
-		if one := NewOneRow(testInput(sql, "a", "b")); one != nil {
-			got = string(one.SQL([][]byte{[]byte("ID")}))
+		if one := NewDirect(testInput(sql, "a", "b")); one != nil {
+			got = string(one.SQL([][]byte{[]byte("ID"), []byte("ID2")}))
 		}
 		if got != want {
 			t.Errorf("%s\n got: %s\nwant: %s", sql, got, want)
@@ -256,8 +261,8 @@ func TestReadsDrawn(t *testing.T) {
 	}
 }
 
-// NewOneRow is given texts that no server has accepted.
-func FuzzOneRow(f *testing.F) {
+// NewDirect is given texts that no server has accepted.
+func FuzzDirect(f *testing.F) {
 	for _, sql := range []string{
 		`insert into t (v) values ($1) on conflict do nothing returning id`, `insert into t (`, `insert into t values (,)`,
 		`with a as (select 1) insert into "O""dd" overriding system value values (default, E'\'', nextval('`,
@@ -265,11 +270,11 @@ func FuzzOneRow(f *testing.F) {
 		f.Add(sql)
 	}
 	f.Fuzz(func(t *testing.T, sql string) {
-		one := NewOneRow(testInput(sql, "1"))
+		one := NewDirect(testInput(sql, "1"))
 		if one == nil {
 			return
 		}
-		if text := one.SQL(slices.Repeat([][]byte{[]byte("4711")}, len(one.Draws))); !strings.Contains(string(text), "4711") {
+		if text := one.SQL(slices.Repeat([][]byte{[]byte("4711")}, len(sql))); !strings.Contains(string(text), "4711") {
 			t.Errorf("%q has become %q, without its id", sql, text)
 		}
 	})

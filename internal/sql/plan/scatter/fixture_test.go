@@ -72,7 +72,7 @@ const catalogSQL = `select json_build_object('relations', (
 ), 'functions', (select json_agg(f) from (
 	select min(oid::int8) as oid, pronamespace::regnamespace as schema, proname as name, min(prokind::text) as kind,
 		max(provolatile::text) as volatility, bool_or(proretset) as returns_set,
-		min(prosrc) filter (where oid >= 16384) as source
+		min(prosrc) filter (where oid >= 16384) as source, min('sql') filter (where oid >= 16384) as language
 	from pg_proc group by 2, 3) f))`
 
 const shardCount = 3

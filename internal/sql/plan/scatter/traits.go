@@ -121,9 +121,8 @@ func (p *planner) builtInName(call *ast.FuncCall) string {
 // write.
 func (p *planner) checkCall(call *ast.FuncCall) {
 	const cure = "Write the function's query into the statement."
-	f, name := p.function(call), lastName(call.Funcname)
-	p.plan.Volatile = p.plan.Volatile || f.Effects != 0
-	switch {
+	p.plan.Volatile = p.plan.Volatile || p.in.Schema.CallEffects(p.in.Path, bind.QualifiedName(call.Funcname)) != 0
+	switch f, name := p.function(call), lastName(call.Funcname); {
 	case f.Table != nil:
 		p.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
 	case f.Queries:

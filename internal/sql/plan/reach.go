@@ -1,0 +1,47 @@
+package plan
+
+import (
+	"slices"
+
+	"ringside/internal/sql/bind"
+)
+
+// Reach is what a statement may read and change under one schema and search path. Its slices are shared: read only.
+type Reach struct {
+	// Effects are those of the Statement, without Writes and Opaque where they come only from calls of functions that
+	// the schema proves harmless.
+	Effects bind.Effects
+	// Tables are the relations that it names, as schema.name, sorted and distinct. A name that the schema lacks is as
+	// the client wrote it. What views, functions, triggers and cascades reach is not among them.
+	Tables  []string
+	Written []string // those of Tables that are the targets of INSERT, UPDATE, DELETE, MERGE or COPY
+	// RunsTriggers says that one of its writes may run a user's trigger or rule, also by a cascade. It is true if
+	// that is unknown, as for code that the router does not see.
+	RunsTriggers bool
+}
+
+// callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
+const callsUnlisted bind.Effects = 1 << 31
+
+func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
+	r := Reach{
+		Effects: s.Effects,
+		Tables:  qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
+	}
+	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
+	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {
+		r.Effects &^= s.fromCalls
+	}
+	r.RunsTriggers = r.Effects.Has(bind.Opaque) || r.Effects.Has(bind.Writes) && len(r.Written) == 0 ||
+		slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
+	return r
+}
+
+func qualified(names []bind.Name, schema *bind.Schema, path []string) (all []string) {
+	for _, name := range names {
+		name, _ = schema.Qualify(path, name)
+		all = append(all, name.String())
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}

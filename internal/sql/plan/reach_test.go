@@ -1,0 +1,61 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	"ringside/internal/sql/bind"
+)
+
+func TestWhatAStatementReaches(t *testing.T) {
+	const opaque = bind.Writes | bind.Opaque
+	catalog := bind.Catalog{
+		Relations: []bind.CatalogRelation{
+			{OID: 1, Schema: "public", Name: "t", Kind: "r"},
+			{OID: 2, Schema: "app", Name: "audited", Kind: "r", Reacts: true},
+		},
+		Functions: []bind.CatalogFunction{
+			{OID: 1, Schema: "public", Name: "twice", Source: "select 2 * $1", Language: "sql", Volatility: "i"},
+			{OID: 2, Schema: "public", Name: "bump", Source: "update t set n = 1", Language: "sql", Volatility: "v"},
+		},
+	}
+	sharded := bind.NewSchema(catalog, []bind.ShardedTable{{Name: "public.t", Column: "id"}})
+	for _, c := range []struct {
+		sql, tables, written string
+		effects              bind.Effects
+		triggers             bool
+	}{
+		{"select twice(n), lower(s) from t, t u, audited", "app.audited public.t", "", 0, false},
+		{"select twice(bump())", "", "", opaque, true},
+		{"select twice(absent())", "", "", opaque, true},
+		{"select twice(1), query_to_xml('', true, true, '')", "", "", opaque, true},
+		{"select twice(nextval('s')) from t for update", "public.t", "", bind.Traces | bind.Locks, false},
+		{"update t set n = twice(1) from audited", "app.audited public.t", "public.t", bind.Writes, false},
+		{"with w as (delete from audited) table t", "app.audited public.t", "app.audited", bind.Writes, true},
+		{"insert into absent values (1)", "absent", "absent", bind.Writes, true},
+		{"call twice(1)", "", "", opaque, true},
+		{"truncate t", "public.t", "", bind.Writes | bind.Alters, true},
+	} {
+		for _, schema := range []*bind.Schema{sharded, bind.NewSchema(catalog, nil)} {
+			r := routeText(t, schema, c.sql).Reach
+			if strings.Join(r.Tables, " ") != c.tables || strings.Join(r.Written, " ") != c.written ||
+				r.Effects != c.effects || r.RunsTriggers != c.triggers {
+				t.Errorf("%s: got %+v", c.sql, r)
+			}
+		}
+	}
+	if r := routeText(t, bind.NewSchema(bind.Catalog{}, nil), "select twice(1)"); r.Effects != opaque {
+		t.Errorf("without a catalog: %+v", r.Reach)
+	}
+}
+
+func TestExplainRouteMayBeVerbose(t *testing.T) {
+	for options, want := range map[string]bool{
+		"route": false, "route, verbose": true, "VERBOSE ON, route": true, "route, verbose true": true,
+		"route, verbose 1": true, "route, verbose false": false, "route, verbose 0": false,
+	} {
+		if s, _ := analyzeText(t, "explain ("+options+") select 1"); s.Kind != ExplainRoute || s.Verbose != want {
+			t.Errorf("%s: got %+v", options, s)
+		}
+	}
+}
