@@ -19,6 +19,7 @@ func together() map[string][]string {
 	return map[string][]string{
 		"cache":                      {"sidecar/topology"},
 		"internal/sql/plan/point":    {"internal/sql/plan"},
+		"internal/sql/plan":          {"internal/sql/plan/insert", "internal/sql/plan/scatter"},
 		"sidecar/internal/rows":      {"sidecar/internal/reconcile"},
 		"sidecar/internal/reconcile": {"sidecar/internal/rows"},
 	}

@@ -28,8 +28,9 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
 	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
 	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
-	union all select k.xmin from relation r join pg_constraint k on k.conrelid = r.oid and k.contype = 'f'
-	union all select k.xmin from schema s join pg_constraint k on k.connamespace = s.oid and k.contypid >= 16384
+	union all select k.xmin from pg_constraint k
+		where k.oid >= 16384 and (k.contype = 'f' or k.contypid <> 0)
+			and (k.connamespace in (select oid from schema)) is true
 	union all select c.xmin from pg_cast c where c.oid >= 16384
 	union all select o.xmin from pg_operator o where o.oid >= 16384
 	union all select s.xmin from schema s
@@ -172,7 +173,9 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
 		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
-		'language', l.lanname, 'calls', (` + builtInCallsSQL + `), 'converts', p.oid in (` + convertersSQL + `),
+		'language', l.lanname, 'converts', p.oid in (` + convertersSQL + `),
+		'calls', case when p.prokind = 'a' or concat(p.prosqlbody, p.proargdefaults) collate "C" ~ '(funcid|fnoid) '
+			then (` + builtInCallsSQL + `) end,
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid

@@ -11,7 +11,7 @@ import (
 // Keys returns the distinct keys of a proof for the statement of the last Reset, in the memory of keys. There are none if
 // no row can match. The verdict is empty unless the values leave the statement without a set of keys.
 func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
-	keys = keys[:0]
+	keys = slices.Grow(keys[:0], valuesOf(p.keys))
 	for _, k := range p.keys {
 		for o, i := *k.operand, 0; ; i++ {
 			var result keyResult

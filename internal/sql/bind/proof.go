@@ -266,13 +266,17 @@ type choice struct {
 }
 
 func (c *choice) consider(keys []keyOperand, ok bool) {
-	values := len(keys)
-	for _, k := range keys {
-		values += len(k.operand.repeats)
-	}
-	if ok && (!c.found || values < c.values) {
+	if values := valuesOf(keys); ok && (!c.found || values < c.values) {
 		*c = choice{keys, values, true}
 	}
+}
+
+// valuesOf returns the number of literals and parameters that operands stand for.
+func valuesOf(keys []keyOperand) (n int) {
+	for _, k := range keys {
+		n += 1 + len(k.operand.repeats)
+	}
+	return n
 }
 
 // confines reports whether a test confines an access once the returned operands have joined K.

@@ -58,6 +58,8 @@ func shopSchema() *bind.Schema {
 		{OID: 3, Schema: "public", Name: "twice", Source: "select 2 * $1", Immutable: true},
 		{OID: 4, Schema: "public", Name: "upper", Source: "select count(*) from users"},
 		{OID: 5, Schema: "pg_catalog", Name: "pg_terminate_backend"},
+		{OID: 6, Schema: "pg_catalog", Name: "abs", Volatility: "i"},
+		{OID: 7, Schema: "pg_catalog", Name: "now", Volatility: "s"},
 	}
 	return bind.NewSchema(c, []bind.ShardedTable{
 		{Name: "public.users", Column: "id"}, {Name: "public.orders", Column: "tenant"},

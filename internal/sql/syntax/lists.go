@@ -19,11 +19,17 @@ type List struct {
 	Constants int
 }
 
+func (l *List) add(e Element, constant bool) {
+	if constant && l.Constants == len(l.Elements) {
+		l.Constants++
+	}
+	l.Elements = append(l.Elements, e)
+}
+
 // Element is an element of a List.
 type Element struct {
 	Start, End          int32 // in Text
 	Literal, EndLiteral int32 // its range in Literals
-	Tokens              int32
 }
 
 // LongList is the number of elements from which a list is worth finding.
@@ -31,22 +37,17 @@ const LongList = 32
 
 // Lists returns the long lists of a query or of a statement that writes rows, in the order of the text.
 func (s *Scanned) Lists() (lists []List) {
-	if len(s.Literals) < LongList {
+	if len(s.Literals) < LongList || !s.isQuery() {
 		return nil
 	}
 	r := listReader{text: s, lexer: s.lexer()}
-	kind := r.next()
-	for kind == commentToken {
-		kind = r.next()
-	}
-	if word := keywordOf(r.token()); kind != openToken && word != queryWord && word != writeWord {
-		return nil
-	}
-	for previous := endToken; kind != endToken; kind = r.next() {
+	for previous, kind := endToken, r.next(); kind != endToken; kind = r.next() {
 		if kind == wordToken && previous != dotToken {
-			ahead := r
-			if list := ahead.list(); len(list.Elements) >= LongList {
-				lists, r = append(lists, list), ahead
+			count, ahead := 0, r
+			if ahead.list(func(Element, bool) { count++ }); count >= LongList {
+				list := List{Elements: make([]Element, 0, count), Rows: IsWord(r.token(), "values")}
+				r.list(list.add)
+				lists = append(lists, list)
 			}
 		}
 		if kind != commentToken {
@@ -78,41 +79,40 @@ func (r *listReader) next() tokenKind {
 }
 
 // list reads the list that the present word begins, if it does, up to the end of its last simple element.
-func (r *listReader) list() (list List) {
-	switch word := r.token(); {
-	case IsWord(word, "values"):
-		list.Rows = true
-	case IsWord(word, "in") && r.next() == openToken, IsWord(word, "array") && r.next() == openToken:
-	default:
-		return List{}
+func (r *listReader) list(found func(e Element, constant bool)) {
+	rows := IsWord(r.token(), "values")
+	if !rows && (!IsWord(r.token(), "in") && !IsWord(r.token(), "array") || r.next() != openToken) {
+		return
 	}
 	for ahead := *r; ; {
-		e, constant, ok := ahead.element(list.Rows)
+		e, constant, ok := ahead.element(rows)
 		if !ok {
-			return list
+			return
 		}
-		if constant && list.Constants == len(list.Elements) {
-			list.Constants++
-		}
-		if *r, list.Elements = ahead, append(list.Elements, e); ahead.next() != commaToken {
-			return list
+		found(e, constant)
+		if *r = ahead; ahead.next() != commaToken {
+			return
 		}
 	}
 }
+
+// maxElementDepth bounds how often the tokens of lists within lists are read.
+const maxElementDepth = 4
 
 // element reads an element. It fails unless that is simple.
 func (r *listReader) element(row bool) (e Element, constant, ok bool) {
 	e.Literal, constant = r.literals, true
 	var casts, now, named, inType bool // named: the last token was a word. inType: it belongs to a cast.
-	for depth := 0; ; e.Tokens++ {
-		before := *r
+	for depth, first := 0, true; ; first = false {
+		start, end, literals := r.start, r.end, r.literals
 		kind := r.next()
-		if e.Tokens == 0 {
+		if first {
 			if e.Start = int32(r.start); row && kind != openToken {
 				return e, false, false
 			}
 		} else if depth == 0 && (row || kind == commaToken || kind == closeToken) {
-			*r, e.End, e.EndLiteral = before, int32(before.end), before.literals
+			r.start, r.end, r.literals = start, end, literals
+			e.End, e.EndLiteral = int32(end), literals
 			return e, constant && !(casts && now), true
 		}
 		switch token := r.token(); kind {
@@ -142,7 +142,7 @@ func (r *listReader) element(row bool) (e Element, constant, ok bool) {
 			}
 			constant = false
 		}
-		if depth < 0 || depth == 0 && kind == commaToken {
+		if depth < 0 || depth > maxElementDepth || depth == 0 && kind == commaToken {
 			return e, false, false
 		}
 		inType = kind == symbolToken && r.start > 0 && string(r.lexer.text[r.start-1:r.end]) == "::"

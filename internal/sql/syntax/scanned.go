@@ -51,26 +51,51 @@ func (s *Scanned) Explained() []byte {
 	return s.Text[l.end:]
 }
 
-// Tree parses the statement for analysis. Its names and constants may have lost characters, as with AsUTF8. Of the
-// elements of a long List it has only the first of each shape.
+// Tree parses the statement for analysis. Its names and constants may have lost characters, as with AsUTF8. If the
+// shape has no literals, long strings are empty, and of the elements of a long List only the first of each shape is
+// there. Only the locations of constants are those in Text.
 func (s *Scanned) Tree() (*ast.Node, Repeats, error) {
-	text := s.parserText()
+	cuts, repeats := s.analysisCuts()
+	tree, err := Parse(AsUTF8(Without(s.parserText(), cuts)))
+	Relocate(tree, cuts)
+	return tree, repeats, err
+}
+
+// analysisCuts returns what Tree leaves out.
+func (s *Scanned) analysisCuts() ([]Cut, Repeats) {
+	var cuts []Cut
 	repeats := s.repeats(func(from int32, e Element) {
-		for i := from; i < e.End; i++ {
-			text[i] = ' '
+		if last := len(cuts) - 1; last >= 0 && cuts[last].End == from {
+			cuts[last].End = e.End
+		} else {
+			cuts = append(cuts, Cut{Start: from, End: e.End})
 		}
 	})
-	tree, err := Parse(AsUTF8(string(text)))
-	return tree, repeats, err
+	if len(s.Text) >= longString && s.isQuery() {
+		cuts = s.WithStrings(cuts, func(int32) bool { return true })
+	}
+	return cuts, repeats
+}
+
+// isQuery reports whether the statement is one of those whose shape has no literals.
+func (s *Scanned) isQuery() bool {
+	l := lexer{text: s.Text}
+	kind := l.next()
+	for kind == commentToken {
+		kind = l.next()
+	}
+	word := keywordOf(l.token())
+	return kind == openToken || word == queryWord || word == writeWord
 }
 
 // parserText returns the text to give to the parser, which reads only UTF-8 and standard conforming strings. Tokens
 // keep their positions, but the values of strings in another form are lost.
 func (s *Scanned) parserText() []byte {
-	l, text, valid := s.lexer(), bytes.Clone(s.Text), utf8.Valid(s.Text)
-	if l.text = text; valid && !l.backslashes {
-		return text
+	l, valid := s.lexer(), utf8.Valid(s.Text)
+	if valid && !l.backslashes {
+		return s.Text
 	}
+	l.text = bytes.Clone(s.Text)
 	for kind := l.next(); kind != endToken; kind = l.next() {
 		if kind != literalToken && kind != commentToken {
 			continue
@@ -85,7 +110,7 @@ func (s *Scanned) parserText() []byte {
 			}
 		}
 	}
-	return text
+	return l.text
 }
 
 // Literal is a number or a string in a statement. A number has no sign, and a string includes its prefix and quotes.

@@ -10,9 +10,6 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// maxRelations bounds the growth of a statement whose views and WITH queries use each other several times.
-const maxRelations = 2000
-
 // bindFrom binds the items of a FROM clause, and returns their sources after those that are before them.
 func (p *planner) bindFrom(items []*ast.Node, before []*source, outer *scope) []*source {
 	for _, n := range items {
@@ -162,6 +159,10 @@ func (p *planner) bindView(n *ast.Node, view bind.Relation) *source {
 
 // inline replaces the name of a view or a WITH query by its query, whose first columns have given names.
 func (p *planner) inline(n *ast.Node, q *ast.SelectStmt, names []string, sc *scope) *source {
+	if p.spare -= countNodes(q); p.spare < 0 {
+		p.unsupported("such a size of views and WITH queries")
+		return &source{}
+	}
 	r := n.GetRangeVar()
 	alias := &ast.Alias{Aliasname: cmp.Or(r.Alias.GetAliasname(), r.Relname)}
 	alias.Colnames = syntax.NameList(overlay(names, r.Alias.GetColnames())...)

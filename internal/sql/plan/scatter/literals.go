@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"slices"
+	"sort"
 	"unicode/utf8"
 
 	"github.com/sqlc-dev/oliphant/ast"
@@ -117,7 +118,7 @@ type lifter struct {
 	markers *markers
 	pattern pattern
 
-	lists  map[int32]hole      // by the location of the constant that stands for the elements
+	cuts   map[int32]hole      // whose fillers the walk has yet to reach, by their locations
 	places map[*ast.Node]place // of the clauses that the walk has yet to reach
 	equal  map[string]int      // the first of pattern.compared, by its text
 }
@@ -125,37 +126,50 @@ type lifter struct {
 // place says what may matter of the literals in a clause.
 type place struct{ value, equality, width bool }
 
-func newLifter(text *syntax.Scanned, m *markers) *lifter {
-	return &lifter{
+func newLifter(text *syntax.Scanned, cuts []syntax.Cut, m *markers) *lifter {
+	l := &lifter{
 		text: text, markers: m, pattern: pattern{shape: string(text.Shape), rules: make([]rule, len(text.Literals))},
-		lists: map[int32]hole{}, places: map[*ast.Node]place{}, equal: map[string]int{},
+		cuts: map[int32]hole{}, places: map[*ast.Node]place{}, equal: map[string]int{},
 	}
+	for _, cut := range cuts {
+		l.cuts[cut.Start] = holeOfCut(text, cut)
+	}
+	return l
 }
 
-// shortText returns the text to parse. In it, one constant stands for the elements of each long list but the first.
-// Tokens keep their positions.
-func (l *lifter) shortText() string {
-	text := bytes.Clone(l.text.Text)
-	for _, list := range l.text.Lists() {
-		second, last := list.Elements[1], list.Elements[max(list.Constants-1, 0)]
-		start, end := second.Start, last.End
-		if list.Constants < syntax.LongList || second.Literal >= last.EndLiteral || !utf8.Valid(text[start:end]) {
+// listFiller is the constant that stands for the elements of a list.
+const listFiller = "0"
+
+// cutsOf returns what the planner need not see of a text: the elements of each long list but the first, and long
+// strings. Each cut is filled by one constant.
+func cutsOf(text *syntax.Scanned) (cuts []syntax.Cut) {
+	for _, list := range text.Lists() {
+		if list.Constants < syntax.LongList {
 			continue
 		}
+		second, last := list.Elements[1], list.Elements[list.Constants-1]
+		cut := syntax.Cut{Start: second.Start, End: last.End, Filler: listFiller}
 		if list.Rows {
-			start, end = start+1, end-1 // the constant is in the parentheses of a row
+			cut.Start, cut.End = cut.Start+1, cut.End-1 // the constant is in the parentheses of a row
 		}
-		for i := start; i < end; i++ {
-			text[i] = ' '
+		if second.Literal < last.EndLiteral && utf8.Valid(text.Text[cut.Start:cut.End]) {
+			cuts = append(cuts, cut)
 		}
-		h := hole{kind: literalHole, first: second.Literal, last: last.EndLiteral - 1}
-		h.before, h.after = l.text.Literals[h.first].Start-start, end-l.text.Literals[h.last].End
-		text[start], l.lists[start] = '0', h
 	}
-	return string(text)
+	return text.WithStrings(cuts, func(literal int32) bool { return ruleOf(text, literal, false) != sameText })
 }
 
-// lift rewrites the tree of shortText, and returns its pattern.
+// holeOfCut returns the hole for a cut, which has at least one literal.
+func holeOfCut(text *syntax.Scanned, cut syntax.Cut) hole {
+	from := func(offset int32) int32 {
+		return int32(sort.Search(len(text.Literals), func(i int) bool { return text.Literals[i].Start >= offset }))
+	}
+	h := hole{kind: literalHole, first: from(cut.Start), last: from(cut.End) - 1}
+	h.before, h.after = text.Literals[h.first].Start-cut.Start, cut.End-text.Literals[h.last].End
+	return h
+}
+
+// lift rewrites the tree of the text without its cuts, and returns its pattern.
 func (l *lifter) lift(tree *ast.Node) pattern {
 	l.walk(tree, place{width: true})
 	p := l.pattern
@@ -218,11 +232,13 @@ func (l *lifter) walk(root syntax.Message, in place) {
 
 // replace gives a constant the value of its marker, unless it must stay. It keeps its location.
 func (l *lifter) replace(c *ast.A_Const, in place) {
-	h, isList := l.lists[c.Location]
+	h, isFiller := l.cuts[c.Location]
 	sign := ""
-	if isList {
-		delete(l.lists, c.Location)
-		c.Location = -1 // it is no one literal
+	if isFiller {
+		delete(l.cuts, c.Location)
+		if c.GetSval() == nil {
+			c.Location = -1 // it is no one literal
+		}
 	} else {
 		index, negative, ok := l.text.LiteralAt(c.Location)
 		isNumber := c.GetIval() != nil || c.GetFval() != nil

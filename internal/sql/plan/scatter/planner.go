@@ -24,6 +24,7 @@ type planner struct {
 	tables   map[string]bind.Relation // by alias
 	types    map[columnID]uint32      // of the columns of tables, and of those that subqueries pass on
 	mentions map[string]int           // see countMentions
+	spare    int                      // how many more nodes may be inlined
 }
 
 // Build returns the plan for a statement, or else the questions that the caller must answer before it calls again. The
@@ -38,6 +39,7 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 		return nil, nil, p.err
 	}
 	p.countMentions(statement)
+	p.spare = freeNodes + ownCopies*countNodes(statement)
 	if q := statement.GetSelectStmt(); q != nil {
 		p.planSelect(q)
 	} else {
@@ -62,11 +64,13 @@ func (p *planner) parseStatement() *ast.Node {
 			"Set standard_conforming_strings to on, or pass the text as a parameter.")
 		return nil
 	}
-	l := newLifter(text, &p.markers)
-	statement := p.parse(l.shortText())
+	cuts := cutsOf(text)
+	statement := p.parse(syntax.Without(text.Text, cuts))
+	syntax.Relocate(statement, cuts)
+	l := newLifter(text, cuts, &p.markers)
 	p.plan.pattern = l.lift(statement)
-	if len(l.lists) > 0 { // the tree has the constant of a list in a place that lift has missed
-		p.unsupported("such a list")
+	if len(l.cuts) > 0 { // a filler is no constant of the tree
+		p.unsupported("a long list or string in such a place")
 	}
 	return statement
 }
