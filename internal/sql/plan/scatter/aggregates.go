@@ -5,7 +5,6 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
-	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
 
@@ -36,30 +35,6 @@ func hasAverage(oid uint32) bool {
 // ignoresRepeats reports whether an aggregate gives the same if a row is repeated. It then combines its own results.
 func ignoresRepeats(name string) bool {
 	return slices.Contains([]string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or"}, name)
-}
-
-// combinable returns the name of an aggregate that can be computed from its results for parts of the rows, or nothing.
-func (p *planner) combinable(n *ast.Node) string {
-	call := n.GetFuncCall()
-	if call == nil || len(call.AggOrder) > 0 || len(call.Args) > 1 || call.FuncVariadic {
-		return ""
-	}
-	name, overloads := lastName(call.Funcname), p.function(call).Overloads
-	users := slices.DeleteFunc(slices.Clone(overloads), func(f *bind.CatalogFunction) bool { return !isUsers(f) })
-	ok := len(users) < len(overloads)
-	switch name {
-	case "min", "max":
-		ok = ok && !slices.ContainsFunc(users, func(f *bind.CatalogFunction) bool { return !f.Extreme })
-	case "sum", "avg":
-		// combine takes only the types for which the built-in one is chosen, if it comes first on the path.
-		ok = ok && (len(users) == 0 || slices.Index(p.in.Path, "pg_catalog") <= 0 && !call.AggDistinct)
-	default:
-		ok = ok && len(users) == 0 && (name == "count" || ignoresRepeats(name))
-	}
-	if !ok {
-		return ""
-	}
-	return name
 }
 
 // isDistinct reports whether a call is a combinable aggregate for which DISTINCT makes a difference.

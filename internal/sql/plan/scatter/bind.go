@@ -6,45 +6,59 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
 
+// binder resolves the names of one statement, and brings its tree into the normal form.
+type binder struct {
+	*facts
+	mentions map[string]int // see countMentions
+	spare    int            // how many more nodes may be inlined
+}
+
+func newBinder(f *facts, statement *ast.Node) *binder {
+	b := &binder{facts: f, mentions: map[string]int{}, spare: freeNodes + ownCopies*countNodes(statement)}
+	b.countMentions(statement)
+	return b
+}
+
 // bindSelect brings a query into the normal form of the package comment. It returns the names of its columns, among
 // which an empty one stands for any number of unknown columns.
-func (p *planner) bindSelect(q *ast.SelectStmt, outer *scope) (names []string) {
+func (b *binder) bindSelect(q *ast.SelectStmt, outer *scope) (names []string) {
 	if q.IntoClause != nil {
-		p.unsupported("SELECT INTO")
+		b.unsupported("SELECT INTO")
 	}
-	sc := &scope{outer: p.bindWith(&q.WithClause, outer)}
+	sc := &scope{outer: b.bindWith(&q.WithClause, outer)}
 	switch {
 	case isSetOperation(q):
-		names = p.bindSelect(q.Larg, sc)
-		p.bindSelect(q.Rarg, sc)
+		names = b.bindSelect(q.Larg, sc)
+		b.bindSelect(q.Rarg, sc)
 		for _, key := range sortKeys(q) {
 			if at := slices.Index(names, bareName(key)); at >= 0 && bareName(key) != "" {
 				take(key, integer(at+1))
 			}
 		}
-		p.bindExprs(list(q.SortClause...), sc)
+		b.bindExprs(list(q.SortClause...), sc)
 	case len(q.ValuesLists) > 0:
 		for _, row := range q.ValuesLists {
-			row.GetList().Items = p.bindRow(row.GetList().Items, sc)
+			row.GetList().Items = b.bindRow(row.GetList().Items, sc)
 		}
 		for i := range q.ValuesLists[0].GetList().Items {
 			names = append(names, "column"+strconv.Itoa(i+1))
 		}
-		p.bindExprs(list(q.SortClause...), sc)
+		b.bindExprs(list(q.SortClause...), sc)
 	default:
-		sc.sources = p.bindFrom(q.FromClause, nil, sc.outer)
-		names = p.bindOutputs(q, sc)
-		p.bindExprs(list(slices.Concat(q.WindowClause, []*ast.Node{q.WhereClause, q.HavingClause})...), sc)
-		p.bindLocking(q, sc)
-		p.checkAggregates(q)
-		p.dropUnusedOrders(q)
+		sc.sources = b.bindFrom(q.FromClause, nil, sc.outer)
+		names = b.bindOutputs(q, sc)
+		b.bindExprs(list(slices.Concat(q.WindowClause, []*ast.Node{q.WhereClause, q.HavingClause})...), sc)
+		b.bindLocking(q, sc)
+		b.checkAggregates(q)
+		b.dropUnusedOrders(q)
 	}
-	p.bindExprs(bounds(q), sc)
+	b.bindExprs(bounds(q), sc)
 	if isOpen(q) && len(q.SortClause)+len(q.GroupClause)+len(q.DistinctClause) > 0 {
-		p.unknownColumns()
+		b.unknownColumns()
 	}
 	return names
 }
@@ -58,10 +72,10 @@ func bareName(n *ast.Node) string {
 }
 
 // bindOutputs binds the select list, and the clauses that may refer to it.
-func (p *planner) bindOutputs(q *ast.SelectStmt, sc *scope) []string {
+func (b *binder) bindOutputs(q *ast.SelectStmt, sc *scope) []string {
 	var names []string
 	var written []*ast.Node
-	q.TargetList, names, written = p.bindTargets(q.TargetList, sc)
+	q.TargetList, names, written = b.bindTargets(q.TargetList, sc)
 	bindKey := func(key *ast.Node, byName bool) {
 		if position(key) >= 0 {
 			return
@@ -75,7 +89,7 @@ func (p *planner) bindOutputs(q *ast.SelectStmt, sc *scope) []string {
 			at = indexOf(written, key)
 		}
 		if at < 0 {
-			p.bindExprs(key, sc)
+			b.bindExprs(key, sc)
 			at = indexOf(outputs(q), key)
 		}
 		if at >= 0 {
@@ -90,7 +104,7 @@ func (p *planner) bindOutputs(q *ast.SelectStmt, sc *scope) []string {
 		name := bareName(key)
 		value, open := sc.column(name)
 		if at := slices.Index(names, name); name != "" && at >= 0 && len(open) > 0 && written[at].GetColumnRef() == nil {
-			p.refuse("the statement needs several shards, and "+syntax.Quote(name)+" in GROUP BY may have two meanings",
+			b.refuse("the statement needs several shards, and "+syntax.Quote(name)+" in GROUP BY may have two meanings",
 				"Write its position in the select list.")
 		}
 		bindKey(key, value == nil)
@@ -99,11 +113,11 @@ func (p *planner) bindOutputs(q *ast.SelectStmt, sc *scope) []string {
 }
 
 // bindTargets binds a select list or RETURNING. written has each expression as the client wrote it, or nil.
-func (p *planner) bindTargets(list []*ast.Node, sc *scope) (targets []*ast.Node, names []string, written []*ast.Node) {
+func (b *binder) bindTargets(list []*ast.Node, sc *scope) (targets []*ast.Node, names []string, written []*ast.Node) {
 	for _, n := range list {
 		t := n.GetResTarget()
 		if ref := t.Val.GetColumnRef(); ref != nil && isStar(t.Val) {
-			for _, c := range p.expand(ref, sc) {
+			for _, c := range b.expand(ref, sc) {
 				targets, names, written = append(targets, named(c.name, c.value)), append(names, c.name), append(written, nil)
 			}
 			continue
@@ -113,7 +127,7 @@ func (p *planner) bindTargets(list []*ast.Node, sc *scope) (targets []*ast.Node,
 			name = columnName(t.Val)
 		}
 		written = append(written, syntax.Clone(t.Val))
-		p.bindExprs(t.Val, sc)
+		b.bindExprs(t.Val, sc)
 		targets, names = append(targets, named(name, t.Val)), append(names, name)
 	}
 	return targets, names, written
@@ -128,37 +142,37 @@ func named(name string, value *ast.Node) *ast.Node {
 }
 
 // bindRow binds the values of ROW or VALUES, among which name.* stands for several.
-func (p *planner) bindRow(values []*ast.Node, sc *scope) (bound []*ast.Node) {
+func (b *binder) bindRow(values []*ast.Node, sc *scope) (bound []*ast.Node) {
 	for _, v := range values {
 		if ref := v.GetColumnRef(); ref != nil && isStar(v) {
-			for _, c := range p.expand(ref, sc) {
+			for _, c := range b.expand(ref, sc) {
 				bound = append(bound, c.value)
 			}
 			continue
 		}
-		p.bindExprs(v, sc)
+		b.bindExprs(v, sc)
 		bound = append(bound, v)
 	}
 	return bound
 }
 
-func (p *planner) bindExprs(root syntax.Message, sc *scope) {
+func (b *binder) bindExprs(root syntax.Message, sc *scope) {
 	walk(root, func(n *ast.Node) bool {
-		if constant := p.clockValue(n); constant != nil {
+		if constant := b.clockValue(n); constant != nil {
 			take(n, constant)
 			return false
 		}
 		switch e := n.Node.(type) {
 		case *ast.Node_ColumnRef:
-			take(n, p.resolve(n, sc))
+			take(n, b.resolve(n, sc))
 		case *ast.Node_SelectStmt:
-			p.bindSelect(e.SelectStmt, sc)
+			b.bindSelect(e.SelectStmt, sc)
 		case *ast.Node_RowExpr:
-			e.RowExpr.Args = p.bindRow(e.RowExpr.Args, sc)
+			e.RowExpr.Args = b.bindRow(e.RowExpr.Args, sc)
 		case *ast.Node_CurrentOfExpr:
-			p.unsupported("WHERE CURRENT OF")
+			b.unsupported("WHERE CURRENT OF")
 		case *ast.Node_FuncCall:
-			p.checkCall(e.FuncCall)
+			b.checkCall(e.FuncCall)
 			return true
 		default:
 			return true
@@ -167,13 +181,13 @@ func (p *planner) bindExprs(root syntax.Message, sc *scope) {
 	})
 }
 
-func (p *planner) bindLocking(q *ast.SelectStmt, sc *scope) {
+func (b *binder) bindLocking(q *ast.SelectStmt, sc *scope) {
 	for _, n := range q.LockingClause {
-		p.plan.Volatile = true
+		b.plan.Volatile = true
 		locked := n.GetLockingClause().LockedRels
 		// The clause spares a WITH query, but not the subquery that has taken its place.
 		if len(locked) == 0 && slices.ContainsFunc(sc.sources, func(s *source) bool { return s.with }) {
-			p.refuse("a query that locks rows on several shards and uses WITH must name the tables to lock",
+			b.refuse("a query that locks rows on several shards and uses WITH must name the tables to lock",
 				"Write FOR UPDATE OF table.")
 		}
 		for _, r := range locked {
@@ -185,11 +199,11 @@ func (p *planner) bindLocking(q *ast.SelectStmt, sc *scope) {
 }
 
 // checkAggregates refuses an aggregate that is written in a subquery but belongs to a query around it.
-func (p *planner) checkAggregates(q *ast.SelectStmt) {
+func (b *binder) checkAggregates(q *ast.SelectStmt) {
 	walkLevel(q, func(n *ast.Node) bool {
-		if p.isAggregate(n) || n.GetGroupingFunc() != nil {
+		if b.isAggregate(n) || n.GetGroupingFunc() != nil {
 			if used := usedBy(n); len(used) > 0 && used.within(definedIn(list(q.FromClause...))) == 0 {
-				p.unsupported("an aggregate in a subquery over the columns of an outer query")
+				b.unsupported("an aggregate in a subquery over the columns of an outer query")
 			}
 		}
 		return true
@@ -198,14 +212,14 @@ func (p *planner) checkAggregates(q *ast.SelectStmt) {
 
 // dropUnusedOrders takes ORDER BY from the subqueries in FROM where it cannot show in the result. Elsewhere it stays:
 // applications rely on it, as in select json_agg(s) from (select ... order by ...) s.
-func (p *planner) dropUnusedOrders(q *ast.SelectStmt) {
-	if len(q.SortClause) == 0 && !p.isGrouped(q) || len(partitions(q)) > 0 || len(distinctOn(q)) > 0 ||
-		slices.ContainsFunc(p.aggregatesOf(q), func(n *ast.Node) bool { return p.combinable(n) == "" }) {
+func (b *binder) dropUnusedOrders(q *ast.SelectStmt) {
+	if len(q.SortClause) == 0 && !b.isGrouped(q) || len(partitions(q)) > 0 || len(distinctOn(q)) > 0 ||
+		slices.ContainsFunc(b.aggregatesOf(q), func(n *ast.Node) bool { return b.combinable(n) == "" }) {
 		return
 	}
 	walkLevel(list(q.FromClause...), func(n *ast.Node) bool {
 		if sub := n.GetRangeSubselect().GetSubquery().GetSelectStmt(); sub != nil && !hasBounds(sub) &&
-			len(distinctOn(sub)) == 0 && !slices.ContainsFunc(sortKeys(sub), p.shapesRows) {
+			len(distinctOn(sub)) == 0 && !slices.ContainsFunc(sortKeys(sub), b.shapesRows) {
 			sub.SortClause = nil
 		}
 		return true
@@ -213,10 +227,28 @@ func (p *planner) dropUnusedOrders(q *ast.SelectStmt) {
 }
 
 // shapesRows reports whether an expression changes the number of rows of its query, even if it is only sorted by.
-func (p *planner) shapesRows(e *ast.Node) (found bool) {
+func (b *binder) shapesRows(e *ast.Node) (found bool) {
 	walkLevel(e, func(n *ast.Node) bool {
-		found = found || p.isAggregate(n) || p.callTraits(n)&returnsSet != 0
+		found = found || b.isAggregate(n) || b.callTraits(n)&returnsSet != 0
 		return !found
 	})
 	return found
+}
+
+func (b *binder) bindWrite(w write, table bind.Relation) {
+	// The table comes first, so that it keeps its name.
+	own := b.bindTable(w.table, table)
+	sc := &scope{outer: b.bindWith(w.with, nil)}
+	sc.sources = append([]*source{own}, b.bindFrom(w.from, nil, sc.outer)...)
+	b.bindExprs(list(slices.Concat(*w.assignments, []*ast.Node{*w.where})...), sc)
+	if w.returning != nil {
+		w.returning.Exprs, _, _ = b.bindTargets(w.returning.Exprs, sc)
+	}
+	for _, n := range *w.assignments {
+		t := n.GetResTarget()
+		several := t.Val.GetMultiAssignRef()
+		if values := several.GetSource().GetRowExpr().GetArgs(); several != nil && len(values) == int(several.Ncolumns) {
+			t.Val = values[several.Colno-1]
+		}
+	}
 }

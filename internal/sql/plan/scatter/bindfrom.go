@@ -11,67 +11,67 @@ import (
 )
 
 // bindFrom binds the items of a FROM clause, and returns their sources after those that are before them.
-func (p *planner) bindFrom(items []*ast.Node, before []*source, outer *scope) []*source {
+func (b *binder) bindFrom(items []*ast.Node, before []*source, outer *scope) []*source {
 	for _, n := range items {
-		before = slices.Concat(before, p.bindItem(n, before, outer))
+		before = slices.Concat(before, b.bindItem(n, before, outer))
 	}
 	return before
 }
 
 // bindItem returns the sources of one item, of which the last has all its columns. LATERAL sees those before it.
-func (p *planner) bindItem(n *ast.Node, before []*source, outer *scope) []*source {
-	if len(p.aliases) > maxRelations {
-		p.unsupported("such a number of tables and subqueries")
+func (b *binder) bindItem(n *ast.Node, before []*source, outer *scope) []*source {
+	if len(b.aliases) > maxRelations {
+		b.unsupported("such a number of tables and subqueries")
 	}
-	if p.err != nil {
+	if b.err != nil {
 		return []*source{{}}
 	}
 	lateral := &scope{outer: outer, sources: before}
 	switch item := n.Node.(type) {
 	case *ast.Node_RangeVar:
-		return []*source{p.bindRelation(n, outer)}
+		return []*source{b.bindRelation(n, outer)}
 	case *ast.Node_RangeSubselect:
 		if item.RangeSubselect.Lateral {
 			outer = lateral
 		}
-		return []*source{p.bindSubquery(item.RangeSubselect, outer)}
+		return []*source{b.bindSubquery(item.RangeSubselect, outer)}
 	case *ast.Node_RangeFunction:
-		return []*source{p.bindFunction(item.RangeFunction, lateral)}
+		return []*source{b.bindFunction(item.RangeFunction, lateral)}
 	case *ast.Node_JoinExpr:
-		return p.bindJoin(item.JoinExpr, before, outer)
+		return b.bindJoin(item.JoinExpr, before, outer)
 	case *ast.Node_RangeTableSample:
-		p.refuse("TABLESAMPLE is not supported in a statement that needs several shards", "Filter by random() instead.")
+		b.refuse("TABLESAMPLE is not supported in a statement that needs several shards", "Filter by random() instead.")
 	default:
-		p.unsupported("XMLTABLE or JSON_TABLE")
+		b.unsupported("XMLTABLE or JSON_TABLE")
 	}
 	return []*source{{}}
 }
 
-func (p *planner) bindRelation(n *ast.Node, outer *scope) *source {
+func (b *binder) bindRelation(n *ast.Node, outer *scope) *source {
 	r := n.GetRangeVar()
 	if w := outer.withQuery(r); w != nil {
-		return p.bindWithMention(n, w)
+		return b.bindWithMention(n, w)
 	}
-	table, _ := p.in.Schema.Lookup(p.in.Path, r.Schemaname, r.Relname)
+	table, _ := b.in.Schema.Lookup(b.in.Path, r.Schemaname, r.Relname)
 	// Even a view of reference tables may differ between shards, as by now() or LIMIT.
 	switch viewsCopies := table.Placement == bind.PlacedReference && table.Kind == "v"; {
 	case viewsCopies && table.SecurityBarrier:
 		table.Placement = bind.PlacedHome
 	case viewsCopies || table.Placement == bind.PlacedDependent:
-		return p.bindView(n, table)
+		return b.bindView(n, table)
 	}
-	return p.bindTable(r, table)
+	return b.bindTable(r, table)
 }
 
-func (p *planner) bindTable(r *ast.RangeVar, table bind.Relation) *source {
+func (b *binder) bindTable(r *ast.RangeVar, table bind.Relation) *source {
 	if table.RowSecurity {
-		p.checkUses(table)
+		b.checkUses(table)
 	}
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), r.Relname), schema: cmp.Or(table.Schema, r.Schemaname)}
-	s.alias = p.newAlias(s.name)
-	p.tables[s.alias] = table
-	p.plan.Tables = append(p.plan.Tables, bind.Name{Schema: s.schema, Name: r.Relname}.String())
-	p.plan.Volatile = p.plan.Volatile || table.RunsCode
+	s.alias = b.newAlias(s.name)
+	b.tables[s.alias] = table
+	b.plan.Tables = append(b.plan.Tables, bind.Name{Schema: s.schema, Name: r.Relname}.String())
+	b.plan.Volatile = b.plan.Volatile || table.RunsCode
 	visible := syntax.Names(r.Alias.GetColnames())
 	r.Alias = &ast.Alias{Aliasname: s.alias}
 	if len(table.Columns) == 0 {
@@ -83,7 +83,7 @@ func (p *planner) bindTable(r *ast.RangeVar, table bind.Relation) *source {
 			s.columns[i].name = visible[i]
 		}
 		if !c.Loose {
-			p.types[columnID{s.alias, c.Name}] = c.Type
+			b.types[columnID{s.alias, c.Name}] = c.Type
 		}
 	}
 	return s
@@ -99,75 +99,75 @@ func columnsOf(alias string, names []string) (columns []column) {
 }
 
 // checkUses refuses a table on several shards whose policies or rules read tables that a shard has only in part.
-func (p *planner) checkUses(table bind.Relation) {
+func (b *binder) checkUses(table bind.Relation) {
 	if table.Placement != bind.PlacedSharded && table.Placement != bind.PlacedReference {
 		return
 	}
 	for _, oid := range table.Uses.Relations {
-		row := p.in.Schema.ByOID(oid)
+		row := b.in.Schema.ByOID(oid)
 		if row == nil || oid == table.OID {
 			continue
 		}
-		other, _ := p.in.Schema.Lookup(nil, row.Schema, row.Name)
+		other, _ := b.in.Schema.Lookup(nil, row.Schema, row.Name)
 		if other.Placement != bind.PlacedReference && (other.Root == "" || other.Root != table.Root) {
-			p.refuse("the statement needs several shards, and a policy or rule of "+table.Name+" uses "+row.Name, giveKey)
+			b.refuse("the statement needs several shards, and a policy or rule of "+table.Name+" uses "+row.Name, giveKey)
 		}
 	}
 }
 
 // bindView puts the definition of a view in its place.
-func (p *planner) bindView(n *ast.Node, view bind.Relation) *source {
+func (b *binder) bindView(n *ast.Node, view bind.Relation) *source {
 	const cure = "Name the tables themselves."
 	switch {
 	case view.Kind != "v":
-		p.refuse("the table "+view.Name+" reaches a sharded table by its rules, policies or children", cure)
+		b.refuse("the table "+view.Name+" reaches a sharded table by its rules, policies or children", cure)
 	case view.SecurityBarrier:
-		p.refuse("the view "+view.Name+" needs several shards, and is a security barrier", cure)
+		b.refuse("the view "+view.Name+" needs several shards, and is a security barrier", cure)
 	}
-	if p.err != nil {
+	if b.err != nil {
 		return &source{}
 	}
-	answer, ok := p.ask(Question{Kind: ViewQuestion, Schema: view.Schema, Name: view.Name})
+	answer, ok := b.ask(Question{Kind: ViewQuestion, Schema: view.Schema, Name: view.Name})
 	if !ok {
-		return p.bindTable(n.GetRangeVar(), view)
+		return b.bindTable(n.GetRangeVar(), view)
 	}
-	p.plan.Tables = append(p.plan.Tables, view.Schema+"."+view.Name)
-	q := p.parse(answer.Definition).GetSelectStmt()
+	b.plan.Tables = append(b.plan.Tables, view.Schema+"."+view.Name)
+	q := b.parse(answer.Definition).GetSelectStmt()
 	if q == nil {
-		p.unsupported("the view " + view.Name)
+		b.unsupported("the view " + view.Name)
 		return &source{}
 	}
-	p.plan.Views = true
+	b.plan.Views = true
 	names := make([]string, len(view.Columns))
 	for i, c := range view.Columns {
 		names[i] = c.Name
 	}
 	aliased := n.GetRangeVar().Alias != nil
-	p.countMentions(q)
-	s := p.inline(n, q, names, nil)
+	b.countMentions(q)
+	s := b.inline(n, q, names, nil)
 	if !aliased {
 		s.schema = view.Schema
 	}
 	for alias := range definedIn(q) {
 		// The view's owner may see other rows than the client does.
-		if table := p.tables[alias]; table.CatalogRelation != nil && table.RowSecurity {
-			p.refuse("the view "+view.Name+" needs several shards, and its table "+table.Name+" has row security", cure)
+		if table := b.tables[alias]; table.CatalogRelation != nil && table.RowSecurity {
+			b.refuse("the view "+view.Name+" needs several shards, and its table "+table.Name+" has row security", cure)
 		}
 	}
 	return s
 }
 
 // inline replaces the name of a view or a WITH query by its query, whose first columns have given names.
-func (p *planner) inline(n *ast.Node, q *ast.SelectStmt, names []string, sc *scope) *source {
-	if p.spare -= countNodes(q); p.spare < 0 {
-		p.unsupported("such a size of views and WITH queries")
+func (b *binder) inline(n *ast.Node, q *ast.SelectStmt, names []string, sc *scope) *source {
+	if b.spare -= countNodes(q); b.spare < 0 {
+		b.unsupported("such a size of views and WITH queries")
 		return &source{}
 	}
 	r := n.GetRangeVar()
 	alias := &ast.Alias{Aliasname: cmp.Or(r.Alias.GetAliasname(), r.Relname)}
 	alias.Colnames = syntax.NameList(overlay(names, r.Alias.GetColnames())...)
 	take(n, subselect(q, alias))
-	return p.bindSubquery(n.GetRangeSubselect(), sc)
+	return b.bindSubquery(n.GetRangeSubselect(), sc)
 }
 
 // overlay returns names of which the first are replaced by those of an alias.
@@ -175,23 +175,23 @@ func overlay(names []string, aliases []*ast.Node) []string {
 	return append(syntax.Names(aliases), names[min(len(aliases), len(names)):]...)
 }
 
-func (p *planner) bindSubquery(r *ast.RangeSubselect, sc *scope) *source {
+func (b *binder) bindSubquery(r *ast.RangeSubselect, sc *scope) *source {
 	q := r.Subquery.GetSelectStmt()
 	s := &source{name: r.Alias.GetAliasname()}
-	s.alias = p.newAlias(s.name)
+	s.alias = b.newAlias(s.name)
 	r.Alias = &ast.Alias{Aliasname: s.alias, Colnames: r.Alias.GetColnames()}
-	p.nameColumns(s, r.Alias, p.bindSelect(q, sc))
+	b.nameColumns(s, r.Alias, b.bindSelect(q, sc))
 	if values := outputs(q); !isSetOperation(q) && len(s.open) == 0 && len(values) == len(s.columns) {
 		for i, c := range s.columns {
 			id, _ := columnIDOf(c.value)
-			p.types[id] = p.typeOf(values[i])
+			b.types[id] = b.typeOf(values[i])
 		}
 	}
 	return s
 }
 
 // nameColumns gives a source its columns, and lists them in its alias, each with a name of its own.
-func (p *planner) nameColumns(s *source, alias *ast.Alias, names []string) {
+func (b *binder) nameColumns(s *source, alias *ast.Alias, names []string) {
 	if slices.Contains(names, "") {
 		// The alias may rename any of the columns after the unknown ones.
 		if len(alias.Colnames) > slices.Index(names, "") {
@@ -211,15 +211,15 @@ func (p *planner) nameColumns(s *source, alias *ast.Alias, names []string) {
 }
 
 // bindFunction binds a function in FROM. Its columns are known only if it lists them, and for a few built-in ones.
-func (p *planner) bindFunction(r *ast.RangeFunction, sc *scope) *source {
+func (b *binder) bindFunction(r *ast.RangeFunction, sc *scope) *source {
 	call := r.Functions[0].GetList().Items[0]
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), columnName(call))}
-	s.alias = p.newAlias(s.name)
+	s.alias = b.newAlias(s.name)
 	r.Alias = &ast.Alias{Aliasname: s.alias, Colnames: r.Alias.GetColnames()}
-	p.bindExprs(list(r.Functions...), sc)
+	b.bindExprs(list(r.Functions...), sc)
 
 	var names []string
-	switch name := p.builtInName(call.GetFuncCall()); {
+	switch name := b.builtInName(call.GetFuncCall()); {
 	case len(r.Coldeflist) > 0:
 		for _, d := range r.Coldeflist {
 			names = append(names, d.GetColumnDef().Colname)
@@ -238,20 +238,20 @@ func (p *planner) bindFunction(r *ast.RangeFunction, sc *scope) *source {
 	if r.Ordinality {
 		names = append(names, "ordinality")
 	}
-	p.nameColumns(s, r.Alias, names)
+	b.nameColumns(s, r.Alias, names)
 	return s
 }
 
 // bindJoin turns USING and NATURAL into ON, and drops the join's alias.
-func (p *planner) bindJoin(j *ast.JoinExpr, before []*source, outer *scope) []*source {
-	lefts := p.bindItem(j.Larg, before, outer)
-	rights := p.bindItem(j.Rarg, slices.Concat(before, lefts), outer)
+func (b *binder) bindJoin(j *ast.JoinExpr, before []*source, outer *scope) []*source {
+	lefts := b.bindItem(j.Larg, before, outer)
+	rights := b.bindItem(j.Rarg, slices.Concat(before, lefts), outer)
 	left, right, sources := lefts[len(lefts)-1], rights[len(rights)-1], slices.Concat(lefts, rights)
-	p.bindExprs(j.Quals, &scope{outer: outer, sources: sources})
+	b.bindExprs(j.Quals, &scope{outer: outer, sources: sources})
 
 	join := &source{open: slices.Concat(left.open, right.open)}
 	if len(join.open) > 0 && (j.IsNatural || len(j.Alias.GetColnames()) > 0) {
-		p.unknownColumns()
+		b.unknownColumns()
 	}
 	shared := syntax.Names(j.UsingClause)
 	for _, c := range left.columns {
@@ -260,9 +260,9 @@ func (p *planner) bindJoin(j *ast.JoinExpr, before []*source, outer *scope) []*s
 		}
 	}
 	for _, name := range shared {
-		l, r := p.columnOf(left, name), p.columnOf(right, name)
+		l, r := b.columnOf(left, name), b.columnOf(right, name)
 		j.Quals = and(j.Quals, expr("$1 = $2", l, r))
-		join.columns = append(join.columns, column{name, p.merged(j.Jointype, l, r)})
+		join.columns = append(join.columns, column{name, b.merged(j.Jointype, l, r)})
 	}
 	if j.Quals == nil && j.Jointype != ast.JoinType_JOIN_INNER {
 		j.Quals = truth()
@@ -291,8 +291,8 @@ func (p *planner) bindJoin(j *ast.JoinExpr, before []*source, outer *scope) []*s
 }
 
 // merged returns the column that USING makes of two. It has their common type, as coalesce does.
-func (p *planner) merged(kind ast.JoinType, left, right *ast.Node) *ast.Node {
-	same := p.typeOf(left) != 0 && p.typeOf(left) == p.typeOf(right)
+func (b *binder) merged(kind ast.JoinType, left, right *ast.Node) *ast.Node {
+	same := b.typeOf(left) != 0 && b.typeOf(left) == b.typeOf(right)
 	switch {
 	case !same && kind == ast.JoinType_JOIN_RIGHT:
 		return coalesce(right, left)

@@ -29,17 +29,17 @@ func (sc *scope) withQuery(r *ast.RangeVar) *withQuery {
 }
 
 // countMentions notes how often a text that is not yet bound names each relation without a schema.
-func (p *planner) countMentions(root syntax.Message) {
+func (b *binder) countMentions(root syntax.Message) {
 	walk(root, func(n *ast.Node) bool {
 		if r := n.GetRangeVar(); r != nil && r.Schemaname == "" {
-			p.mentions[r.Relname]++
+			b.mentions[r.Relname]++
 		}
 		return true
 	})
 }
 
 // bindWith returns the scope after a WITH clause, and leaves only the queries that are kept in the clause.
-func (p *planner) bindWith(clause **ast.WithClause, sc *scope) *scope {
+func (b *binder) bindWith(clause **ast.WithClause, sc *scope) *scope {
 	with := *clause
 	if with == nil {
 		return sc
@@ -47,26 +47,26 @@ func (p *planner) bindWith(clause **ast.WithClause, sc *scope) *scope {
 	for _, n := range with.Ctes {
 		switch c := n.GetCommonTableExpr(); {
 		case c.Ctequery.GetSelectStmt() == nil:
-			p.refuse("a WITH query that writes is not supported in a statement that needs several shards",
+			b.refuse("a WITH query that writes is not supported in a statement that needs several shards",
 				"Use several statements in a transaction.")
 			return sc
 		case c.SearchClause != nil || c.CycleClause != nil:
-			p.unsupported("SEARCH or CYCLE")
+			b.unsupported("SEARCH or CYCLE")
 		}
 	}
 	if with.Recursive {
-		return p.bindRecursive(with, sc)
+		return b.bindRecursive(with, sc)
 	}
 	var kept []*ast.Node
 	for _, n := range with.Ctes {
 		c := n.GetCommonTableExpr()
 		name, q := c.Ctename, c.Ctequery.GetSelectStmt()
 		w := &withQuery{query: syntax.Clone(q), scope: sc}
-		taken := len(p.aliases)
-		w.columns = withColumns(c, p.bindSelect(q, sc))
+		taken := len(b.aliases)
+		w.columns = withColumns(c, b.bindSelect(q, sc))
 		// Two copies of a query that picks among equal rows, or any copy of a volatile one, could give other rows.
-		if t := p.traitsOf(q); t&volatile != 0 || t&picks != 0 && p.mentions[name] > 1 {
-			w.query, w.name = nil, p.newAlias("ringside_with_"+strconv.Itoa(taken))
+		if t := b.traitsOf(q); t&volatile != 0 || t&picks != 0 && b.mentions[name] > 1 {
+			w.query, w.name = nil, b.newAlias("ringside_with_"+strconv.Itoa(taken))
 			c.Ctename, kept = w.name, append(kept, n)
 		} else {
 			w.columns = syntax.Names(c.Aliascolnames)
@@ -90,12 +90,12 @@ func withColumns(c *ast.CommonTableExpr, names []string) []string {
 }
 
 // bindRecursive keeps all queries of a clause in which they may use themselves and each other.
-func (p *planner) bindRecursive(with *ast.WithClause, outer *scope) *scope {
+func (b *binder) bindRecursive(with *ast.WithClause, outer *scope) *scope {
 	sc := &scope{outer: outer, with: map[string]*withQuery{}}
 	var queries []*withQuery
 	for _, n := range with.Ctes {
 		c := n.GetCommonTableExpr()
-		w := &withQuery{name: p.newAlias("ringside_with_" + strconv.Itoa(len(p.aliases)))}
+		w := &withQuery{name: b.newAlias("ringside_with_" + strconv.Itoa(len(b.aliases)))}
 		w.columns = withColumns(c, []string{""})
 		sc.with[c.Ctename], c.Ctename, queries = w, w.name, append(queries, w)
 	}
@@ -103,23 +103,23 @@ func (p *planner) bindRecursive(with *ast.WithClause, outer *scope) *scope {
 		c := n.GetCommonTableExpr()
 		q := c.Ctequery.GetSelectStmt()
 		if isSetOperation(q) && q.WithClause == nil {
-			queries[i].columns = withColumns(c, p.bindSelect(syntax.Clone(q.Larg), sc))
+			queries[i].columns = withColumns(c, b.bindSelect(syntax.Clone(q.Larg), sc))
 		}
-		queries[i].columns = withColumns(c, p.bindSelect(q, sc))
+		queries[i].columns = withColumns(c, b.bindSelect(q, sc))
 	}
 	return sc
 }
 
-func (p *planner) bindWithMention(n *ast.Node, w *withQuery) *source {
+func (b *binder) bindWithMention(n *ast.Node, w *withQuery) *source {
 	if w.query != nil {
-		s := p.inline(n, syntax.Clone(w.query), w.columns, w.scope)
+		s := b.inline(n, syntax.Clone(w.query), w.columns, w.scope)
 		s.with = true
 		return s
 	}
 	r := n.GetRangeVar()
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), r.Relname), with: true}
-	s.alias = p.newAlias(s.name)
+	s.alias = b.newAlias(s.name)
 	r.Relname, r.Alias = w.name, &ast.Alias{Aliasname: s.alias, Colnames: r.Alias.GetColnames()}
-	p.nameColumns(s, r.Alias, w.columns)
+	b.nameColumns(s, r.Alias, w.columns)
 	return s
 }

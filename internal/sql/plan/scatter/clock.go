@@ -10,19 +10,19 @@ import (
 
 // clockValue returns the constant that takes the place of an expression such as now(), or nil for any other. Each
 // shard would take that time from its own clock.
-func (p *planner) clockValue(n *ast.Node) *ast.Node {
+func (b *binder) clockValue(n *ast.Node) *ast.Node {
 	if call := n.GetFuncCall(); call != nil && len(call.Args) == 0 {
-		switch p.builtInName(call) {
+		switch b.builtInName(call) {
 		case "now", "transaction_timestamp":
-			return p.timeOf(nowHole)
+			return b.timeOf(nowHole)
 		case "statement_timestamp":
-			return p.timeOf(statementTimeHole)
+			return b.timeOf(statementTimeHole)
 		}
 	}
 	if cast := n.GetTypeCast(); strings.EqualFold(cast.GetArg().GetAConst().GetSval().GetSval(), "now") {
 		isType := func(name string) bool { return isBuiltIn(cast.TypeName.Names, name) }
 		if slices.ContainsFunc([]string{"timestamptz", "timestamp", "date", "timetz", "time"}, isType) {
-			cast.Arg = p.timeOf(nowHole)
+			cast.Arg = b.timeOf(nowHole)
 			return n
 		}
 	}
@@ -41,14 +41,14 @@ func (p *planner) clockValue(n *ast.Node) *ast.Node {
 	if hasPrecision {
 		as += fmt.Sprintf("(%d)", f.Typmod)
 	}
-	return expr("$1::pg_catalog."+as, p.timeOf(nowHole))
+	return expr("$1::pg_catalog."+as, b.timeOf(nowHole))
 }
 
-func (p *planner) timeOf(kind holeKind) *ast.Node {
+func (b *binder) timeOf(kind holeKind) *ast.Node {
 	if kind == nowHole {
-		p.plan.UsesNow = true
+		b.plan.UsesNow = true
 	} else {
-		p.plan.UsesStatementTime = true
+		b.plan.UsesStatementTime = true
 	}
-	return expr("$1::pg_catalog.timestamptz", p.markers.constant(hole{kind: kind}))
+	return expr("$1::pg_catalog.timestamptz", b.markers.constant(hole{kind: kind}))
 }

@@ -75,7 +75,7 @@ func (p *planner) gatherRows(q *ast.SelectStmt) bool {
 		slices.ContainsFunc(slices.Concat(outputs(q), sortKeys(q), distinctOn(q)), p.isRecord) {
 		return false
 	}
-	r, ok := p.unboundedResult(q, nil)
+	r, ok := p.locality.unboundedResult(q, nil)
 	if !ok || len(r.free) != 1 {
 		return false
 	}
@@ -133,13 +133,13 @@ func (p *planner) fragmentOf(q *ast.SelectStmt, items, conditions []*ast.Node, w
 		return nil
 	}
 	var ok bool
-	if f.spread, ok = p.fromSpread(items, nil, nil); !ok {
+	if f.spread, ok = p.locality.fromSpread(items, nil, nil); !ok {
 		return nil
 	}
 	// A volatile condition is evaluated for each row of the whole FROM clause, each time that the query is.
 	once := whole && !isCorrelated(q)
 	for _, c := range conditions {
-		if f.aliases.cover(c) && (once || p.traitsOf(c)&volatile == 0) && p.localConditions([]*ast.Node{c}, f.keys) {
+		if f.aliases.cover(c) && (once || p.traitsOf(c)&volatile == 0) && p.locality.localConditions([]*ast.Node{c}, f.keys) {
 			f.conditions = append(f.conditions, c)
 		}
 	}
@@ -204,7 +204,7 @@ func (p *planner) gatherFragment(q *ast.SelectStmt, f *fragment, place *ast.Node
 	refs := f.refsOutside(q, early)
 	for _, ref := range refs {
 		if isStar(ref) {
-			p.unknownColumns()
+			p.binder.unknownColumns()
 		}
 		take(ref, out.key(ref))
 	}

@@ -16,7 +16,7 @@ func (p *planner) gatherGroups(q *ast.SelectStmt, f *fragment) bool {
 	}
 	keys, calls := meanings(q, groupKeys(q.GroupClause)), p.aggregatesOf(q)
 	onShards := list(slices.Concat(keys, calls)...)
-	if !f.aliases.cover(onShards) || !p.local(onShards, f.keys) || slices.ContainsFunc(keys, p.isRecord) {
+	if !f.aliases.cover(onShards) || !p.locality.local(onShards, f.keys) || slices.ContainsFunc(keys, p.isRecord) {
 		return false
 	}
 	uses := usesOfKeys(q, keys, calls)
@@ -115,8 +115,8 @@ func (p *planner) sumCounts(q *ast.SelectStmt) bool {
 		len(outputs(q)) == 0 || slices.ContainsFunc(outputs(q), isOther) {
 		return false
 	}
-	s, ok := p.fromSpread(q.FromClause, conjuncts(q.WhereClause), nil)
-	if !ok || len(s.free) != 1 || !p.local(afterWhere(q), s.keys) {
+	s, ok := p.locality.fromSpread(q.FromClause, conjuncts(q.WhereClause), nil)
+	if !ok || len(s.free) != 1 || !p.locality.local(afterWhere(q), s.keys) {
 		return false
 	}
 	p.plan.SumsCounts = true

@@ -10,8 +10,9 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// This file decides what a shard can compute from its own rows; the package comment has the argument. Each function
-// takes the keys of the rows for which its tree is evaluated, and returns false if shards cannot compute the tree.
+// locality decides what a shard can compute from its own rows; the package comment has the argument. Each method takes
+// the keys of the rows for which its tree is evaluated, and returns false if shards cannot compute the tree.
+type locality struct{ *facts }
 
 // spread describes the rows of items of FROM.
 type spread struct {
@@ -28,10 +29,10 @@ type result struct {
 }
 
 // fromSpread describes the items of a FROM clause that are filtered by conditions.
-func (p *planner) fromSpread(items, conditions []*ast.Node, outer keys) (spread, bool) {
+func (l locality) fromSpread(items, conditions []*ast.Node, outer keys) (spread, bool) {
 	var all spread
 	for _, item := range items {
-		s, ok := p.itemSpread(item, outer.with(all.keys))
+		s, ok := l.itemSpread(item, outer.with(all.keys))
 		if !ok {
 			return spread{}, false
 		}
@@ -39,14 +40,14 @@ func (p *planner) fromSpread(items, conditions []*ast.Node, outer keys) (spread,
 	}
 	inScope := outer.with(all.keys)
 	all.free = all.free.tie(conditions, inScope)
-	return all, p.localConditions(conditions, inScope)
+	return all, l.localConditions(conditions, inScope)
 }
 
-func (p *planner) itemSpread(n *ast.Node, outer keys) (spread, bool) {
+func (l locality) itemSpread(n *ast.Node, outer keys) (spread, bool) {
 	switch item := n.Node.(type) {
 	case *ast.Node_RangeVar:
 		alias := item.RangeVar.Alias.Aliasname
-		table := p.tables[alias]
+		table := l.tables[alias]
 		if table.Placement != bind.PlacedSharded {
 			return spread{}, table.Placement == bind.PlacedReference
 		}
@@ -54,7 +55,7 @@ func (p *planner) itemSpread(n *ast.Node, outer keys) (spread, bool) {
 		return spread{anchors{a}, keysOf(alias, table, a)}, true
 	case *ast.Node_RangeSubselect:
 		q, alias := item.RangeSubselect.Subquery.GetSelectStmt(), item.RangeSubselect.Alias
-		r, ok := p.subqueryResult(q, outer)
+		r, ok := l.subqueryResult(q, outer)
 		s := spread{r.free, keys{}}
 		if names := syntax.Names(alias.Colnames); len(names) == len(r.columns) {
 			for i, k := range r.columns {
@@ -64,30 +65,30 @@ func (p *planner) itemSpread(n *ast.Node, outer keys) (spread, bool) {
 		// The order of a subquery is lost if shards compute the query around it.
 		return s, ok && (len(r.free) == 0 || len(q.SortClause) == 0)
 	case *ast.Node_JoinExpr:
-		return p.joinSpread(item.JoinExpr, outer)
+		return l.joinSpread(item.JoinExpr, outer)
 	}
-	return spread{}, p.traitsOf(n)&volatile == 0 && p.local(n, outer)
+	return spread{}, l.traitsOf(n)&volatile == 0 && l.local(n, outer)
 }
 
-func (p *planner) joinSpread(j *ast.JoinExpr, outer keys) (spread, bool) {
+func (l locality) joinSpread(j *ast.JoinExpr, outer keys) (spread, bool) {
 	on := conjuncts(j.Quals)
 	if j.Jointype == ast.JoinType_JOIN_INNER {
-		return p.fromSpread([]*ast.Node{j.Larg, j.Rarg}, on, outer)
+		return l.fromSpread([]*ast.Node{j.Larg, j.Rarg}, on, outer)
 	}
 	kept, other := j.Larg, j.Rarg
 	if j.Jointype == ast.JoinType_JOIN_RIGHT {
 		kept, other = other, kept
 	}
-	k, ok := p.itemSpread(kept, outer)
+	k, ok := l.itemSpread(kept, outer)
 	if !ok {
 		return spread{}, false
 	}
 	if j.Jointype != ast.JoinType_JOIN_FULL {
 		// Only a shard that has all partners of a row can tell that it has none.
-		o, ok := p.fromSpread([]*ast.Node{other}, on, outer.with(k.keys))
+		o, ok := l.fromSpread([]*ast.Node{other}, on, outer.with(k.keys))
 		return spread{k.free, k.keys.with(o.keys.nullable())}, ok && len(o.free) == 0
 	}
-	o, ok := p.itemSpread(other, outer)
+	o, ok := l.itemSpread(other, outer)
 	if !ok || len(k.free) != len(o.free) || len(k.free) > 1 {
 		return spread{}, false
 	}
@@ -95,12 +96,12 @@ func (p *planner) joinSpread(j *ast.JoinExpr, outer keys) (spread, bool) {
 	own := maps.Clone(both)
 	maps.DeleteFunc(own, func(_ columnID, k key) bool { return !slices.Contains(free, k.anchor.root()) })
 	free = free.tie(on, own)
-	return spread{free, both.nullable()}, len(free) == len(k.free) && p.localConditions(on, outer.with(both))
+	return spread{free, both.nullable()}, len(free) == len(k.free) && l.localConditions(on, outer.with(both))
 }
 
 // subqueryResult describes a query of which no step is left for later.
-func (p *planner) subqueryResult(q *ast.SelectStmt, outer keys) (result, bool) {
-	r, ok := p.unboundedResult(q, outer)
+func (l locality) subqueryResult(q *ast.SelectStmt, outer keys) (result, bool) {
+	r, ok := l.unboundedResult(q, outer)
 	switch {
 	case !ok:
 		return result{}, false
@@ -108,46 +109,38 @@ func (p *planner) subqueryResult(q *ast.SelectStmt, outer keys) (result, bool) {
 		return r, !r.repeats && !hasBounds(q)
 	}
 	// Each shard computes all of it, so all must get the same rows.
-	return r, p.local(bounds(q), outer) && p.traitsOf(q)&volatile == 0 && (!p.picksFreely(q) || isCorrelated(q))
+	return r, l.local(bounds(q), outer) && l.traitsOf(q)&volatile == 0 && (!l.picksFreely(q) || isCorrelated(q))
 }
 
 // picksFreely reports whether the rows of a query may depend on the order in which a shard stores rows.
-func (p *planner) picksFreely(q *ast.SelectStmt) bool {
+func (l locality) picksFreely(q *ast.SelectStmt) bool {
 	if len(partitions(q)) > 0 {
 		return true
 	}
-	if !hasBounds(q) && len(distinctOn(q)) == 0 || len(q.GroupClause) == 0 && p.isGrouped(q) {
+	if !hasBounds(q) && len(distinctOn(q)) == 0 || len(q.GroupClause) == 0 && l.isGrouped(q) {
 		return false
 	}
 	order := meanings(q, sortKeys(q))
 	unsorted := func(n *ast.Node) bool { return n.GetAConst() == nil && indexOf(order, n) < 0 }
-	if len(q.FromClause) == 1 && p.hasPrimaryKey(q.FromClause[0].GetRangeVar().GetAlias().GetAliasname(), order) {
+	if len(q.FromClause) == 1 && l.hasPrimaryKey(q.FromClause[0].GetRangeVar().GetAlias().GetAliasname(), order) {
 		return false
 	}
 	return slices.ContainsFunc(outputs(q), unsorted)
 }
 
-// hasPrimaryKey reports whether all columns of a table's primary key are among some expressions.
-func (p *planner) hasPrimaryKey(alias string, among []*ast.Node) bool {
-	table, isTable := p.tables[alias]
-	return isTable && len(table.PrimaryKey) > 0 && !slices.ContainsFunc(table.PrimaryKey, func(name string) bool {
-		return indexOf(among, columnRef(alias, name)) < 0
-	})
-}
-
 // unboundedResult describes a query without its LIMIT and OFFSET.
-func (p *planner) unboundedResult(q *ast.SelectStmt, outer keys) (result, bool) {
+func (l locality) unboundedResult(q *ast.SelectStmt, outer keys) (result, bool) {
 	if q.WithClause != nil {
 		return result{}, false
 	}
 	if isSetOperation(q) {
-		return p.setResult(q, outer)
+		return l.setResult(q, outer)
 	}
-	s, ok := p.fromSpread(q.FromClause, conjuncts(q.WhereClause), outer)
+	s, ok := l.fromSpread(q.FromClause, conjuncts(q.WhereClause), outer)
 	if !ok {
 		return result{}, false
 	}
-	if p.isGrouped(q) {
+	if l.isGrouped(q) {
 		common := commonGroupKeys(q)
 		if !s.free.keepTogether(s.keys.ofAll(common)) {
 			return result{}, false
@@ -171,18 +164,18 @@ func (p *planner) unboundedResult(q *ast.SelectStmt, outer keys) (result, bool) 
 	if on := distinctOn(q); len(on) > 0 {
 		r.repeats = !s.free.keepTogether(s.keys.ofAll(meanings(q, on)))
 		// The server expands sets after DISTINCT ON, so a second one would drop rows.
-		if r.repeats && p.traitsOf(afterWhere(q))&returnsSet != 0 {
+		if r.repeats && l.traitsOf(afterWhere(q))&returnsSet != 0 {
 			return result{}, false
 		}
 	} else if len(q.DistinctClause) > 0 {
 		r.repeats = !s.free.keepTogether(r.columns)
 	}
-	return r, p.local(afterWhere(q), outer.with(s.keys))
+	return r, l.local(afterWhere(q), outer.with(s.keys))
 }
 
-func (p *planner) setResult(q *ast.SelectStmt, outer keys) (result, bool) {
-	left, leftOK := p.subqueryResult(q.Larg, outer)
-	right, rightOK := p.subqueryResult(q.Rarg, outer)
+func (l locality) setResult(q *ast.SelectStmt, outer keys) (result, bool) {
+	left, leftOK := l.subqueryResult(q.Larg, outer)
+	right, rightOK := l.subqueryResult(q.Rarg, outer)
 	if !leftOK || !rightOK || len(left.free) != len(right.free) || len(left.free) > 1 {
 		return result{}, false
 	}
@@ -204,18 +197,18 @@ func (p *planner) setResult(q *ast.SelectStmt, outer keys) (result, bool) {
 }
 
 // local reports whether the shard of a row can evaluate expressions for it.
-func (p *planner) local(root syntax.Message, inScope keys) bool {
+func (l locality) local(root syntax.Message, inScope keys) bool {
 	ok := true
 	walk(root, func(n *ast.Node) bool {
 		switch link := n.GetSubLink(); {
 		case !ok:
 		case link != nil:
-			ok = p.localSubquery(link, inScope, false)
+			ok = l.localSubquery(link, inScope, false)
 		case n.GetSelectStmt() != nil:
-			r, computed := p.subqueryResult(n.GetSelectStmt(), inScope)
+			r, computed := l.subqueryResult(n.GetSelectStmt(), inScope)
 			ok = computed && len(r.free) == 0
 		default:
-			ok = p.callTraits(n)&needsHome == 0
+			ok = l.callTraits(n)&needsHome == 0
 			return true
 		}
 		return false
@@ -224,19 +217,19 @@ func (p *planner) local(root syntax.Message, inScope keys) bool {
 }
 
 // localConditions is local for conditions of which NULL and false have the same effect.
-func (p *planner) localConditions(conditions []*ast.Node, inScope keys) bool {
+func (l locality) localConditions(conditions []*ast.Node, inScope keys) bool {
 	return !slices.ContainsFunc(conditions, func(c *ast.Node) bool {
 		if link := c.GetSubLink(); link != nil {
-			return !p.localSubquery(link, inScope, true)
+			return !l.localSubquery(link, inScope, true)
 		}
-		return !p.local(c, inScope)
+		return !l.local(c, inScope)
 	})
 }
 
-func (p *planner) localSubquery(link *ast.SubLink, inScope keys, nullIsFalse bool) bool {
-	r, ok := p.subqueryResult(link.Subselect.GetSelectStmt(), inScope)
+func (l locality) localSubquery(link *ast.SubLink, inScope keys, nullIsFalse bool) bool {
+	r, ok := l.subqueryResult(link.Subselect.GetSelectStmt(), inScope)
 	switch {
-	case !ok || !p.local(link.Testexpr, inScope):
+	case !ok || !l.local(link.Testexpr, inScope):
 		return false
 	case len(r.free) == 0:
 		return true

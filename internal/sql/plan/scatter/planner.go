@@ -2,7 +2,6 @@ package scatter
 
 import (
 	"slices"
-	"strconv"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -10,36 +9,26 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// planner holds what is known of one statement, whose tree it rewrites in place.
+// planner rewrites the tree of one statement in place, until it is a plan.
 type planner struct {
-	in   Request
-	plan GenericPlan
-	// err is the first failure. The steps go on after one, and Build discards their result.
-	err error
-	// questions are those that in.Answers lacks. The steps go on with a guess, so that the caller can ask all at once.
-	questions []Question
-
-	markers  markers
-	aliases  map[string]bool          // all that are taken
-	tables   map[string]bind.Relation // by alias
-	types    map[columnID]uint32      // of the columns of tables, and of those that subqueries pass on
-	mentions map[string]int           // see countMentions
-	spare    int                      // how many more nodes may be inlined
+	*facts
+	binder   *binder
+	locality locality
 }
 
 // Build returns the plan for a statement, or else the questions that the caller must answer before it calls again. The
 // error is a *syntax.Error with the code 0A000. Build is slow, and may run on any goroutine.
 func Build(in Request) (*GenericPlan, []Question, error) {
-	p := &planner{
+	f := &facts{
 		in: in, markers: newMarkers(), aliases: map[string]bool{}, tables: map[string]bind.Relation{},
-		types: map[columnID]uint32{}, mentions: map[string]int{},
+		types: map[columnID]uint32{},
 	}
+	p := &planner{facts: f, locality: locality{f}}
 	statement := p.parseStatement()
 	if p.err != nil {
 		return nil, nil, p.err
 	}
-	p.countMentions(statement)
-	p.spare = freeNodes + ownCopies*countNodes(statement)
+	p.binder = newBinder(f, statement)
 	if q := statement.GetSelectStmt(); q != nil {
 		p.planSelect(q)
 	} else {
@@ -76,7 +65,7 @@ func (p *planner) parseStatement() *ast.Node {
 }
 
 func (p *planner) planSelect(q *ast.SelectStmt) {
-	if p.bindSelect(q, nil); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
+	if p.binder.bindSelect(q, nil); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
 		return
 	}
 	if p.traitsOf(q)&locks != 0 {
@@ -94,62 +83,4 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 	if slices.ContainsFunc(uses, func(n int) bool { return n != 1 }) {
 		p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
 	}
-}
-
-// ask returns the answer to a question. If the Request has none, it notes the question.
-func (p *planner) ask(q Question) (Answer, bool) {
-	answers := func(a Answer) bool { return a.equal(q) }
-	at := slices.IndexFunc(p.in.Answers, answers)
-	if at < 0 {
-		if !slices.ContainsFunc(p.questions, q.equal) {
-			p.questions = append(p.questions, q)
-		}
-		return Answer{}, false
-	}
-	if !slices.ContainsFunc(p.plan.Answers, answers) {
-		p.plan.Answers = append(p.plan.Answers, p.in.Answers[at])
-	}
-	return p.in.Answers[at], true
-}
-
-func (p *planner) parse(text string) *ast.Node {
-	statement, err := syntax.Parse(text)
-	if err != nil {
-		p.refuse("the statement needs several shards, but cannot be rewritten for them: "+err.Error(),
-			"Pass texts beyond ASCII as parameters, or use the client encoding UTF8.")
-	}
-	return statement
-}
-
-func (p *planner) print(statement *ast.Node) Template {
-	if p.err != nil {
-		return Template{}
-	}
-	text, err := syntax.Deparse(statement)
-	if err != nil {
-		p.refuse("the statement needs several shards, but cannot be rewritten for them: "+err.Error(), giveKey)
-	}
-	return p.markers.template(text)
-}
-
-// newAlias returns a name that no other relation of the statement has: the wanted one if it is free.
-func (p *planner) newAlias(wanted string) string {
-	for n := len(p.aliases); wanted == "" || p.aliases[wanted]; n++ {
-		wanted = "ringside_" + strconv.Itoa(n)
-	}
-	p.aliases[wanted] = true
-	return wanted
-}
-
-const giveKey = "Add a condition on the shard key, so that one shard can answer."
-
-func (p *planner) refuse(reason, cure string) {
-	if p.err == nil {
-		p.err = &syntax.Error{Code: "0A000", Message: reason, Hint: cure}
-	}
-}
-
-// unsupported refuses a feature that only statements for one shard may use.
-func (p *planner) unsupported(feature string) {
-	p.refuse(feature+" is not supported in a statement that needs several shards", giveKey)
 }

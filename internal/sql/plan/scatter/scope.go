@@ -79,64 +79,64 @@ func (sc *scope) column(name string) (value *ast.Node, open []string) {
 }
 
 // resolve returns the normal form of a reference to a column or to a whole row.
-func (p *planner) resolve(ref *ast.Node, sc *scope) *ast.Node {
+func (b *binder) resolve(ref *ast.Node, sc *scope) *ast.Node {
 	fields := ref.GetColumnRef().Fields
 	qualifier, name := fields[:len(fields)-1], fields[len(fields)-1].GetString_().GetSval()
 	if len(qualifier) == 0 {
-		return p.resolveName(name, sc)
+		return b.resolveName(name, sc)
 	}
 	s := sc.source(qualifier)
 	switch {
 	case s == nil:
-		return p.unresolved(name)
+		return b.unresolved(name)
 	case isStar(ref):
-		return p.wholeRow(s)
+		return b.wholeRow(s)
 	}
-	return p.columnOf(s, name)
+	return b.columnOf(s, name)
 }
 
-func (p *planner) resolveName(name string, sc *scope) *ast.Node {
+func (b *binder) resolveName(name string, sc *scope) *ast.Node {
 	var open []string
 	var tables []*source
 	for level := sc; level != nil; level = level.outer {
 		value, more := level.column(name)
 		if value != nil && len(open) > 0 {
-			return p.unresolved(name)
+			return b.unresolved(name)
 		} else if value != nil {
 			return value
 		}
 		open = append(open, more...)
 		for _, s := range level.sources {
-			if _, isTable := p.tables[s.alias]; isTable {
+			if _, isTable := b.tables[s.alias]; isTable {
 				tables = append(tables, s)
 			}
 		}
 	}
 	switch s := sc.source(syntax.NameList(name)); {
 	case s != nil:
-		return p.wholeRow(s)
+		return b.wholeRow(s)
 	case len(open) == 1 && !isSystemColumn(name):
 		return columnRef(open[0], name)
 	case len(open) == 0 && len(tables) == 1:
-		return p.columnOf(tables[0], name)
+		return b.columnOf(tables[0], name)
 	}
-	return p.unresolved(name)
+	return b.unresolved(name)
 }
 
 // columnOf returns a column that the server has found in a source, although the catalog may not have told of it.
-func (p *planner) columnOf(s *source, name string) *ast.Node {
+func (b *binder) columnOf(s *source, name string) *ast.Node {
 	if value := s.column(name); value != nil {
 		return value
 	}
-	table, isTable := p.tables[s.alias]
-	f, _ := p.in.Schema.Function(p.in.Path, "", name)
+	table, isTable := b.tables[s.alias]
+	f, _ := b.in.Schema.Function(b.in.Path, "", name)
 	switch {
 	case slices.ContainsFunc(f.Overloads, isUsers):
-		p.refuse("cannot tell whether "+syntax.Quote(s.name, name)+" is a column or a call of a function",
+		b.refuse("cannot tell whether "+syntax.Quote(s.name, name)+" is a column or a call of a function",
 			"Write a call as function(row), and list the columns of a function in its alias.")
 	case isTable && isSystemColumn(name) && table.Placement != bind.PlacedHome &&
 		(name != "xmin" || table.Placement != bind.PlacedSharded):
-		p.unsupported("the system column " + name)
+		b.unsupported("the system column " + name)
 	case scalarColumn(s, name):
 		return columnRef(s.alias)
 	case isTable:
@@ -144,7 +144,7 @@ func (p *planner) columnOf(s *source, name string) *ast.Node {
 	case len(s.open) == 1:
 		return columnRef(s.open[0], name)
 	}
-	return p.unresolved(name)
+	return b.unresolved(name)
 }
 
 // scalarColumn reports whether a name is that which a function's column had before the function got another alias.
@@ -156,25 +156,25 @@ func isSystemColumn(name string) bool {
 
 // wholeRow returns the row of a source as one value. In coalesce, alias.* is not expanded even in a select list, and
 // unlike the bare alias it cannot be taken for a column.
-func (p *planner) wholeRow(s *source) *ast.Node {
+func (b *binder) wholeRow(s *source) *ast.Node {
 	renamed := slices.ContainsFunc(s.columns, func(c column) bool {
 		id, _ := columnIDOf(c.value)
 		return id.name != c.name
 	})
 	if s.alias == "" || renamed {
-		p.unsupported("the whole row of " + syntax.Quote(s.name) + ", which is a join or has renamed or repeated columns,")
+		b.unsupported("the whole row of " + syntax.Quote(s.name) + ", which is a join or has renamed or repeated columns,")
 	}
 	return coalesce(star(s.alias))
 }
 
-func (p *planner) unresolved(name string) *ast.Node {
-	p.refuse("the statement needs several shards, and the relation of the column "+syntax.Quote(name)+" is not known",
+func (b *binder) unresolved(name string) *ast.Node {
+	b.refuse("the statement needs several shards, and the relation of the column "+syntax.Quote(name)+" is not known",
 		"Qualify the column with the name of its table.")
 	return integer(0)
 }
 
 // expand returns the columns that * or name.* stands for. One without a name is alias.* of an open relation.
-func (p *planner) expand(ref *ast.ColumnRef, sc *scope) []column {
+func (b *binder) expand(ref *ast.ColumnRef, sc *scope) []column {
 	sources := slices.DeleteFunc(slices.Clone(sc.sources), func(s *source) bool { return s.joined })
 	if len(ref.Fields) > 1 {
 		sources = []*source{sc.source(ref.Fields[:len(ref.Fields)-1])}
@@ -183,7 +183,7 @@ func (p *planner) expand(ref *ast.ColumnRef, sc *scope) []column {
 	for _, s := range sources {
 		switch {
 		case s == nil || len(s.open) > 0 && s.alias == "":
-			p.unknownColumns()
+			b.unknownColumns()
 		case len(s.open) > 0:
 			columns = append(columns, column{value: star(s.alias)})
 		default:
@@ -195,8 +195,8 @@ func (p *planner) expand(ref *ast.ColumnRef, sc *scope) []column {
 	return columns
 }
 
-func (p *planner) unknownColumns() {
-	p.refuse("the statement needs several shards, and the columns that * stands for are not known", "List the columns.")
+func (b *binder) unknownColumns() {
+	b.refuse("the statement needs several shards, and the columns that * stands for are not known", "List the columns.")
 }
 
 // columnID names a column of a statement in normal form.
@@ -208,12 +208,6 @@ func columnIDOf(n *ast.Node) (columnID, bool) {
 		return columnID{}, false
 	}
 	return columnID{fields[0], fields[1]}, true
-}
-
-// typeOf returns the type of an expression that is a column of a table, or 0.
-func (p *planner) typeOf(n *ast.Node) uint32 {
-	id, _ := columnIDOf(n)
-	return p.types[id]
 }
 
 // aliasOf returns the relation of a reference to a column or a whole row in normal form, or nothing for other nodes.

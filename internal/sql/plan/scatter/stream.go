@@ -11,7 +11,7 @@ import (
 
 // stream plans a query whose rows need no more than to be merged and cut, or returns false.
 func (p *planner) stream(q *ast.SelectStmt) bool {
-	r, ok := p.unboundedResult(q, nil)
+	r, ok := p.locality.unboundedResult(q, nil)
 	byOperator := func(s *ast.Node) bool { return s.GetSortBy().SortbyDir == ast.SortByDir_SORTBY_USING }
 	if !ok || len(r.free) != 1 || r.repeats || len(outputs(q)) == 0 || !p.boundsAreFixed(q) ||
 		q.LimitOption == ast.LimitOption_LIMIT_OPTION_WITH_TIES || slices.ContainsFunc(q.SortClause, byOperator) ||

@@ -24,13 +24,13 @@ const (
 )
 
 // traitsOf looks at a whole tree, with its subqueries.
-func (p *planner) traitsOf(root syntax.Message) (t traits) {
+func (fs *facts) traitsOf(root syntax.Message) (t traits) {
 	syntax.Walk(root, func(m syntax.Message) bool {
 		switch n := m.(type) {
 		case *ast.Node:
-			t |= p.callTraits(n)
+			t |= fs.callTraits(n)
 		case *ast.RangeVar:
-			t |= p.relationTraits(n)
+			t |= fs.relationTraits(n)
 		case *ast.SubLink:
 			t |= subquery
 		case *ast.WindowDef:
@@ -48,8 +48,8 @@ func (p *planner) traitsOf(root syntax.Message) (t traits) {
 	return t
 }
 
-func (p *planner) relationTraits(r *ast.RangeVar) traits {
-	switch p.tables[r.Alias.GetAliasname()].Placement {
+func (fs *facts) relationTraits(r *ast.RangeVar) traits {
+	switch fs.tables[r.Alias.GetAliasname()].Placement {
 	case bind.PlacedSharded:
 		return sharded
 	case bind.PlacedReference:
@@ -59,7 +59,7 @@ func (p *planner) relationTraits(r *ast.RangeVar) traits {
 }
 
 // callTraits looks at one node, without its arguments.
-func (p *planner) callTraits(n *ast.Node) (t traits) {
+func (fs *facts) callTraits(n *ast.Node) (t traits) {
 	if n.GetSqlvalueFunction().GetOp() == ast.SQLValueFunctionOp_SVFOP_CURRENT_CATALOG {
 		return needsHome
 	}
@@ -67,8 +67,8 @@ func (p *planner) callTraits(n *ast.Node) (t traits) {
 	if call == nil {
 		return 0
 	}
-	f := p.function(call)
-	if f.Home != "" || describesServer(p.builtInName(call)) {
+	f := fs.function(call)
+	if f.Home != "" || describesServer(fs.builtInName(call)) {
 		t |= needsHome
 	}
 	if len(f.Overloads) == 0 {
@@ -98,20 +98,20 @@ func describesServer(name string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-func (p *planner) function(call *ast.FuncCall) bind.Function {
+func (fs *facts) function(call *ast.FuncCall) bind.Function {
 	schema, name := syntax.QualifiedName(call.Funcname)
-	f, _ := p.in.Schema.Function(p.in.Path, schema, name)
+	f, _ := fs.in.Schema.Function(fs.in.Path, schema, name)
 	return f
 }
 
 func isUsers(f *bind.CatalogFunction) bool { return f.Schema != "pg_catalog" }
 
 // builtInName returns the name of the function that is called, if only built-in ones have it.
-func (p *planner) builtInName(call *ast.FuncCall) string {
+func (fs *facts) builtInName(call *ast.FuncCall) string {
 	if call == nil {
 		return ""
 	}
-	if overloads := p.function(call).Overloads; len(overloads) == 0 || slices.ContainsFunc(overloads, isUsers) {
+	if overloads := fs.function(call).Overloads; len(overloads) == 0 || slices.ContainsFunc(overloads, isUsers) {
 		return ""
 	}
 	return lastName(call.Funcname)
@@ -119,32 +119,32 @@ func (p *planner) builtInName(call *ast.FuncCall) string {
 
 // checkCall refuses a function that would see the rows of one shard alone, wherever it ran. It notes one that may
 // write.
-func (p *planner) checkCall(call *ast.FuncCall) {
+func (fs *facts) checkCall(call *ast.FuncCall) {
 	const cure = "Write the function's query into the statement."
-	p.plan.Volatile = p.plan.Volatile || p.in.Schema.CallEffects(p.in.Path, bind.QualifiedName(call.Funcname)) != 0
-	switch f, name := p.function(call), lastName(call.Funcname); {
+	fs.plan.Volatile = fs.plan.Volatile || fs.in.Schema.CallEffects(fs.in.Path, bind.QualifiedName(call.Funcname)) != 0
+	switch f, name := fs.function(call), lastName(call.Funcname); {
 	case f.Table != nil:
-		p.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
+		fs.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
 	case f.Queries:
-		p.refuse("the function "+name+" runs queries, which may use sharded tables", cure)
+		fs.refuse("the function "+name+" runs queries, which may use sharded tables", cure)
 	}
 }
 
 // isAggregate reports whether a node may be a call of an aggregate, other than as a window function.
-func (p *planner) isAggregate(n *ast.Node) bool {
+func (fs *facts) isAggregate(n *ast.Node) bool {
 	call := n.GetFuncCall()
 	if call == nil || call.Over != nil {
 		return jsonAggregate(n) != nil && windowOf(n) == nil
 	}
-	overloads := p.function(call).Overloads
+	overloads := fs.function(call).Overloads
 	return call.AggStar || call.AggDistinct || call.AggFilter != nil || len(call.AggOrder) > 0 ||
 		slices.ContainsFunc(overloads, func(f *bind.CatalogFunction) bool { return f.Kind == "a" })
 }
 
 // aggregatesOf returns the calls of aggregates that belong to a query.
-func (p *planner) aggregatesOf(q *ast.SelectStmt) (calls []*ast.Node) {
+func (fs *facts) aggregatesOf(q *ast.SelectStmt) (calls []*ast.Node) {
 	walkLevel(afterWhere(q), func(n *ast.Node) bool {
-		if p.isAggregate(n) {
+		if fs.isAggregate(n) {
 			calls = append(calls, n)
 			return false
 		}
@@ -153,12 +153,44 @@ func (p *planner) aggregatesOf(q *ast.SelectStmt) (calls []*ast.Node) {
 	return calls
 }
 
-func (p *planner) isGrouped(q *ast.SelectStmt) bool {
-	return len(q.GroupClause) > 0 || q.HavingClause != nil || len(p.aggregatesOf(q)) > 0
+func (fs *facts) isGrouped(q *ast.SelectStmt) bool {
+	return len(q.GroupClause) > 0 || q.HavingClause != nil || len(fs.aggregatesOf(q)) > 0
 }
 
 // isRecord reports whether an expression is plainly a row without a named type, which a server cannot read back.
-func (p *planner) isRecord(n *ast.Node) bool {
-	_, isTable := p.tables[aliasOf(n)]
+func (fs *facts) isRecord(n *ast.Node) bool {
+	_, isTable := fs.tables[aliasOf(n)]
 	return n.GetRowExpr() != nil || isWholeRow(n) && !isTable
+}
+
+// combinable returns the name of an aggregate that can be computed from its results for parts of the rows, or nothing.
+func (fs *facts) combinable(n *ast.Node) string {
+	call := n.GetFuncCall()
+	if call == nil || len(call.AggOrder) > 0 || len(call.Args) > 1 || call.FuncVariadic {
+		return ""
+	}
+	name, overloads := lastName(call.Funcname), fs.function(call).Overloads
+	users := slices.DeleteFunc(slices.Clone(overloads), func(f *bind.CatalogFunction) bool { return !isUsers(f) })
+	ok := len(users) < len(overloads)
+	switch name {
+	case "min", "max":
+		ok = ok && !slices.ContainsFunc(users, func(f *bind.CatalogFunction) bool { return !f.Extreme })
+	case "sum", "avg":
+		// combine takes only the types for which the built-in one is chosen, if it comes first on the path.
+		ok = ok && (len(users) == 0 || slices.Index(fs.in.Path, "pg_catalog") <= 0 && !call.AggDistinct)
+	default:
+		ok = ok && len(users) == 0 && (name == "count" || ignoresRepeats(name))
+	}
+	if !ok {
+		return ""
+	}
+	return name
+}
+
+// hasPrimaryKey reports whether all columns of a table's primary key are among some expressions.
+func (fs *facts) hasPrimaryKey(alias string, among []*ast.Node) bool {
+	table, isTable := fs.tables[alias]
+	return isTable && len(table.PrimaryKey) > 0 && !slices.ContainsFunc(table.PrimaryKey, func(name string) bool {
+		return indexOf(among, columnRef(alias, name)) < 0
+	})
 }

@@ -32,18 +32,18 @@ func (p *planner) planWrite(statement *ast.Node) {
 	}
 	table, _ := p.in.Schema.Lookup(p.in.Path, w.table.Schemaname, w.table.Relname)
 	p.checkTarget(w.table.Relname, table)
-	if p.bindWrite(w, table); p.err != nil || len(p.questions) > 0 {
+	if p.binder.bindWrite(w, table); p.err != nil || len(p.questions) > 0 {
 		return
 	}
 	items := append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
-	s, ok := p.fromSpread(items, conjuncts(*w.where), nil)
+	s, ok := p.locality.fromSpread(items, conjuncts(*w.where), nil)
 	computed := list(slices.Concat(*w.assignments, w.returning.GetExprs())...)
 	switch {
 	case p.traitsOf(statement)&needsHome != 0:
 		p.refuse("a write on several shards cannot use what only the home shard computes: home tables, sequences, "+
 			"advisory locks, or a WITH query that is recursive or must be evaluated once",
 			"Read the values first, and pass them as parameters.")
-	case !ok || len(s.free) != 1 || !p.local(computed, s.keys):
+	case !ok || len(s.free) != 1 || !p.locality.local(computed, s.keys):
 		p.refuse("a write on several shards can use other rows only if they have the same shard key, or are the same on "+
 			"every shard", "Join on the shard key, or select the rows first and write them by their keys.")
 	}
@@ -67,25 +67,7 @@ func (p *planner) checkTarget(name string, table bind.Relation) {
 		p.refuse("a trigger of "+name+" uses the home table "+table.TriggerUses,
 			"Shard that table by the same key, or make it a reference table.")
 	}
-	p.checkUses(table)
-}
-
-func (p *planner) bindWrite(w write, table bind.Relation) {
-	// The table comes first, so that it keeps its name.
-	own := p.bindTable(w.table, table)
-	sc := &scope{outer: p.bindWith(w.with, nil)}
-	sc.sources = append([]*source{own}, p.bindFrom(w.from, nil, sc.outer)...)
-	p.bindExprs(list(slices.Concat(*w.assignments, []*ast.Node{*w.where})...), sc)
-	if w.returning != nil {
-		w.returning.Exprs, _, _ = p.bindTargets(w.returning.Exprs, sc)
-	}
-	for _, n := range *w.assignments {
-		t := n.GetResTarget()
-		several := t.Val.GetMultiAssignRef()
-		if values := several.GetSource().GetRowExpr().GetArgs(); several != nil && len(values) == int(several.Ncolumns) {
-			t.Val = values[several.Colno-1]
-		}
-	}
+	p.binder.checkUses(table)
 }
 
 // checkAssignment refuses a default that a shard cannot compute, and makes an assignment of the shard key fail for each
