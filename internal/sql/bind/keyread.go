@@ -8,8 +8,8 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// Keys returns the distinct keys of a proof for the statement of the last Reset, in the memory of keys. There are none if
-// no row can match. The verdict is empty unless the values leave the statement without a set of keys.
+// Keys returns the distinct keys of a proof for the statement of the last Reset, in the memory of keys. There are none
+// if no row can match. The verdict is empty unless the values leave the statement without a set of keys.
 func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 	keys = slices.Grow(keys[:0], valuesOf(p.keys))
 	for _, k := range p.keys {
@@ -37,9 +37,9 @@ func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 	return keys, Verdict{}
 }
 
-// Stored returns the key of a row of table whose shard column is given a value, in text or in binary. oid is the value's
-// type; 0 stands for that of the column. utf8 says that the client's encoding is UTF8. The key is valid until the next
-// call. Stored fails for a value that it does not understand, or that a server would reject.
+// Stored returns the key of a row of table whose shard column is given a value, in text or in binary. oid is the
+// value's type; 0 stands for that of the column. utf8 says that the client's encoding is UTF8. The key is valid until
+// the next call. Stored fails for a value that it does not understand, or that a server would reject.
 func (r *KeyReader) Stored(table Relation, value []byte, oid uint32, binary, utf8 bool) (Key, bool) {
 	in := input{class: table.key.class, binary: binary, data: value}
 	if oid != 0 && oid != oidUnknown {

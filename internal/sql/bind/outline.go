@@ -33,7 +33,7 @@ type withQuery struct {
 // item is an element of FROM: a relation, a WITH query, a subquery, a join, or something whose columns are unknown.
 type item struct {
 	relation Name
-	mention  int // of relation, in Statement.relations
+	mention  int // of relation, in Names.Relations
 	with     *withQuery
 	subquery *query
 	lateral  bool

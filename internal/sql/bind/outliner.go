@@ -31,8 +31,8 @@ func (o *Outliner) Outline(tree *ast.Node) *Outline {
 	return &Outline{root: o.query(tree), size: len(o.text.Shape)}
 }
 
-// Mention appends the name in r to the relations of a statement, unless it is that of a WITH query. It tells the outline
-// the index. o may be nil.
+// Mention appends the name in r to the relations of a statement, unless it is that of a WITH query. It tells the
+// outline the index. o may be nil.
 func (o *Outliner) Mention(relations []Name, r *ast.RangeVar) []Name {
 	if o != nil && o.mentions[r] != nil {
 		if o.mentions[r].with != nil {

@@ -120,7 +120,7 @@ type prover struct {
 	path   []string
 	tables []*relation
 
-	accesses   []*access // by index in Statement.relations
+	accesses   []*access // by index in Names.Relations
 	outerJoins []*outerJoin
 	stored     []storedKey
 	results    map[*query][]column // of the WITH queries and subqueries that are resolved
@@ -164,8 +164,8 @@ func (o *Outline) Prove(schema *Schema, path []string, relations []Name) Proof {
 	return p.Proof
 }
 
-// ProveQuery seeks the keys of a SELECT whose constants have their locations in text, or else none. It fails if there is
-// no set of keys, or if the schema lacks a relation. It does not judge views and functions.
+// ProveQuery seeks the keys of a SELECT whose constants have their locations in text, or else none. It fails if there
+// is no set of keys, or if the schema lacks a relation. It does not judge views and functions.
 func ProveQuery(schema *Schema, path []string, text *syntax.Scanned, query *ast.Node) (Proof, bool) {
 	o := NewOutliner(text, nil)
 	outline := o.Outline(query)

@@ -40,7 +40,7 @@ var (
 		"Name a conflict target that includes {column}. It needs a unique index on those columns."}
 )
 
-// Why a statement needs the home shard.
+// These say why a statement needs the home shard.
 const (
 	HomeSequences         = "sequences are on the home shard"
 	HomeAdvisoryLocks     = "advisory locks are on the home shard"

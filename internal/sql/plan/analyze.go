@@ -14,8 +14,8 @@ import (
 func Analyze(text *syntax.Scanned) *Statement {
 	tree, repeats, err := text.Tree()
 	if err != nil {
-		s := &Statement{Effects: bind.Writes | bind.Opaque | bind.CopyIn | bind.Alters, home: "the statement does not parse"}
-		s.Unparsed, s.unconfined = true, unparsable(err)
+		s := &Statement{Effects: bind.Writes | bind.Opaque | bind.CopyIn | bind.Alters, Unparsed: true}
+		s.home, s.unconfined = "the statement does not parse", unparsable(err)
 		s.search(string(text.Text))
 		return s
 	}
@@ -227,7 +227,8 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 // isOn reports whether a Boolean option is given and true.
 func isOn(option *ast.DefElem) bool {
 	value := syntax.LowerASCII(option.GetArg().GetString_().GetSval())
-	return option != nil && (option.Arg == nil || value == "true" || value == "on" || option.Arg.GetInteger().GetIval() == 1)
+	return option != nil &&
+		(option.Arg == nil || value == "true" || value == "on" || option.Arg.GetInteger().GetIval() == 1)
 }
 
 func (a *analyzer) copy(c *ast.CopyStmt) {

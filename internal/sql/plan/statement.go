@@ -71,7 +71,8 @@ func (s *Statement) Calls(name string) bool {
 // Inserts reports whether the statement is an INSERT.
 func (s *Statement) Inserts() bool { return s.method == Insert }
 
-// MayCallNextval reports whether the statement calls nextval, or runs a function or DO block that may. schema may be nil.
+// MayCallNextval reports whether the statement calls nextval, or runs a function or DO block that may. schema may be
+// nil.
 func (s *Statement) MayCallNextval(schema *bind.Schema) bool {
 	return s.Calls("nextval") || schema != nil && s.Effects.Has(bind.Opaque) && schema.LeadsToNextval(&s.names)
 }

@@ -129,7 +129,7 @@ func (r *listReader) element(row bool) (e Element, constant, ok bool) {
 			if keywordOf(token) == queryWord {
 				return e, false, false
 			}
-			constant = constant && (inType && !named || IsWord(token, "null") || IsWord(token, "true") || IsWord(token, "false"))
+			constant = constant && (inType || IsWord(token, "null") || IsWord(token, "true") || IsWord(token, "false"))
 		case symbolToken:
 			casts = casts || token[0] == ':'
 			constant = constant && (token[0] == ':' || token[0] == '-')

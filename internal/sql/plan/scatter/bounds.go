@@ -26,9 +26,9 @@ const (
 	computedBound // only a server can tell
 )
 
-// Bounds returns the limit and the offset of the merged rows. No limit is math.MaxInt64. It fails unless each is absent,
-// NULL, or a literal or parameter of an integer type that is not negative; the caller must then run BoundsSQL. params
-// may be nil.
+// Bounds returns the limit and the offset of the merged rows. No limit is math.MaxInt64. It fails unless each is
+// absent, NULL, or a literal or parameter of an integer type that is not negative; the caller must then run BoundsSQL.
+// params may be nil.
 func (p *GenericPlan) Bounds(text *syntax.Scanned, params *bind.Params) (limit, offset int64, ok bool) {
 	limit, limitOK := p.limit.value(text, params, math.MaxInt64)
 	offset, offsetOK := p.offset.value(text, params, 0)

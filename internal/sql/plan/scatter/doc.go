@@ -4,8 +4,8 @@
 //
 // # Use
 //
-//  1. Build returns a GenericPlan, or the Questions that only a server can answer. The caller asks them, and calls Build
-//     again with all Answers so far.
+//  1. Build returns a GenericPlan, or the Questions that only a server can answer. The caller asks them, and calls
+//     Build again with all Answers so far.
 //  2. The caller may keep the plan for its schema, search path and parameter types. It serves each text that it Fits,
 //     while a server still gives its Answers.
 //  3. All SQL of a plan is a Template. An execution appends it with a Fill, which has the client's literals, the

@@ -139,7 +139,8 @@ func (p *planner) fragmentOf(q *ast.SelectStmt, items, conditions []*ast.Node, w
 	// A volatile condition is evaluated for each row of the whole FROM clause, each time that the query is.
 	once := whole && !isCorrelated(q)
 	for _, c := range conditions {
-		if f.aliases.cover(c) && (once || p.traitsOf(c)&volatile == 0) && p.locality.localConditions([]*ast.Node{c}, f.keys) {
+		if f.aliases.cover(c) && (once || p.traitsOf(c)&volatile == 0) &&
+			p.locality.localConditions([]*ast.Node{c}, f.keys) {
 			f.conditions = append(f.conditions, c)
 		}
 	}

@@ -48,7 +48,8 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 // parseStatement returns the tree of the client's statement, with markers in the place of its literals.
 func (p *planner) parseStatement() *ast.Node {
 	text := p.in.Text
-	if slices.ContainsFunc(text.Literals, func(l syntax.Literal) bool { return l.Kind == syntax.BackslashStringLiteral }) {
+	escaped := func(l syntax.Literal) bool { return l.Kind == syntax.BackslashStringLiteral }
+	if slices.ContainsFunc(text.Literals, escaped) {
 		p.refuse("the statement needs several shards, and has backslashes while standard_conforming_strings is off",
 			"Set standard_conforming_strings to on, or pass the text as a parameter.")
 		return nil
