@@ -50,6 +50,8 @@ type Deps struct {
 	// which does not run yet.
 	Keyspaces *keyspace.Set
 	NewReader func(*evloop.Loop) Reader
+	// GateSQL is origin.Fleet.GateSQL for the tables of a shard. Nil: a commit takes a round trip of its own.
+	GateSQL func(shard string) string
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.

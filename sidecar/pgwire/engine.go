@@ -52,12 +52,15 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		e.reader = deps.NewReader(loop)
 	}
 	e.txns = txn.NewManager(txn.Config{
-		Config:     sqlpool.Config{QueryWait: cfg.QueryWait, QueueLimit: cfg.QueueLimit, IdleTransaction: cfg.IdleTransaction},
+		Config: sqlpool.Config{
+			QueryWait: cfg.QueryWait, QueueLimit: cfg.QueueLimit, IdleTransaction: cfg.IdleTransaction,
+		},
 		MaxMessage: cfg.MaxMessage, MaxStatements: cfg.MaxStatements, ViewTTL: cfg.ViewTTL,
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
-		Password: e.password, Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+		GateSQL: deps.GateSQL, Password: e.password, Altered: func() { clear(e.descriptions) },
+		Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 	})
 	return e
 }
@@ -87,7 +90,9 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	var secret [4]byte
 	_, _ = rand.Read(secret[:]) // never fails
 	user, _ := e.deps.User(r.User)
-	c := &client{engine: e, secret: binary.BigEndian.Uint32(secret[:]), tls: r.TLS, connected: e.runner.Now(), closed: closed}
+	c := &client{
+		engine: e, secret: binary.BigEndian.Uint32(secret[:]), tls: r.TLS, connected: e.runner.Now(), closed: closed,
+	}
 	c.Client = e.txns.NewClient(
 		txn.Login{ID: e.newID(), User: r.User, Shard: shard, SessionMode: user.SessionMode, Settings: r.Settings}, c)
 	c.conn = e.runner.Attach(r.Conn, c)

@@ -281,6 +281,13 @@ func (w *worker) execute(m wire.Message) error {
 	default:
 		p.done = st.Plan != nil
 		w.c.portals.set(name, p)
+		if st.Is(plan.Set) {
+			next, err := w.in.peek(0)
+			if err != nil {
+				return err
+			}
+			w.Last = next.Kind() == wire.Sync
+		}
 		err := w.control(st, p.binding)
 		if err == nil {
 			w.Out.Confirm()

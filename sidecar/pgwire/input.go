@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"io"
 
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -119,13 +120,32 @@ type batchEnd struct {
 	offset    int    // of the Sync in the unread input
 }
 
+// endsWith reports whether a statement of a Query, or else that of the Bind b, is fetched at once and ends its batch.
+// It does not wait, and reports false unless that is certain from what has arrived.
+func (in *input) endsWith(b *wire.Binding) bool {
+	if b == nil {
+		return true
+	}
+	end, ok, _ := executionIn(func(offset int) (wire.Message, error) { // the only error is that below
+		if m := in.frame(offset); m != nil {
+			return m, nil
+		}
+		return nil, io.ErrUnexpectedEOF
+	}, 0)
+	return ok && end.limit == 0 && len(b.Portal) == 0
+}
+
 // peekExecution reports whether the unread input from offset on runs the unnamed portal once, and ends the batch. It
 // may wait, for the reason that peekBind gives.
 func (in *input) peekExecution(offset int) (end batchEnd, ok bool, err error) {
-	m, err := in.peek(offset)
+	return executionIn(in.peek, offset)
+}
+
+func executionIn(peek func(offset int) (wire.Message, error), offset int) (end batchEnd, ok bool, err error) {
+	m, err := peek(offset)
 	if err == nil && m.Kind() == wire.Describe && bytes.Equal(m[wire.HeaderSize:], []byte{wire.OfPortal, 0}) {
 		end.describes, offset = true, offset+len(m)
-		m, err = in.peek(offset)
+		m, err = peek(offset)
 	}
 	if err != nil || m.Kind() != wire.Execute {
 		return end, false, err
@@ -135,6 +155,6 @@ func (in *input) peekExecution(offset int) (end batchEnd, ok bool, err error) {
 	if end.limit, end.offset = body.Uint32(), offset+len(m); !body.Whole() || len(portal) > 0 {
 		return end, false, nil
 	}
-	m, err = in.peek(end.offset)
+	m, err = peek(end.offset)
 	return end, err == nil && m.Kind() == wire.Sync, err
 }

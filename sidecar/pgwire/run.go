@@ -32,10 +32,10 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	if err != nil {
 		return portal{}, err
 	}
-	if err := router.SendPreamble(s, st, p, arguments); err != nil {
+	started, spreads := portal{statement: st, shard: s.Shard()}, p.Method != plan.NoMethod
+	if err := router.SendPreamble(s, st, p, arguments, spreads && w.in.endsWith(b)); err != nil {
 		return portal{}, err
 	}
-	started, spreads := portal{statement: st, shard: s.Shard()}, p.Method != plan.NoMethod
 	switch {
 	case b == nil && spreads:
 		started.execution, err = w.validate(s, st, p)

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -150,6 +151,10 @@ func (f formatter) formatBinary(oid uint32, value []byte) string {
 		return "NULL"
 	case oid == pgtype.VarbitOID:
 		return fmt.Sprintf("<%d bits>", binary.BigEndian.Uint32(value))
+	case oid == pgtype.ByteaOID && len(value) == sha256.Size:
+		return "<digest>"
+	case oid == pgtype.TimestamptzOID:
+		return "<time>"
 	case oid == pgtype.OIDOID && binary.BigEndian.Uint32(value) >= firstUserOID:
 		return "<oid>"
 	case !ok && bytes.HasPrefix(value, byteaArrayHeader):

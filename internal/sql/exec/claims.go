@@ -41,6 +41,9 @@ func (c *Claims) Add(keys []bind.Key) {
 	}
 }
 
+// Any reports whether there is a claim.
+func (c *Claims) Any() bool { return len(c.Keys) > 0 || c.Many || c.All }
+
 // Lost reports whether t has taken from a shard something that the transaction claims, or may claim.
 func (c *Claims) Lost(t *topology.Topology, shard string) bool {
 	switch {

@@ -20,7 +20,7 @@ func (x *Execution) copyTo(st *copying.Statement, columns []string) error {
 	if err != nil {
 		return err
 	}
-	described, err := x.describeSelect(query, x.arguments)
+	described, err := x.describeSelect(query)
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		pg.Position = 0 // in a text that the client has not written
 	}
@@ -39,13 +39,9 @@ func (x *Execution) copyTo(st *copying.Statement, columns []string) error {
 	if err != nil {
 		return err
 	}
-	s, err := x.startScatter(query, formatsOf(out.Format), 0)
+	s, err := x.scatterSelect(query, formatsOf(out.Format), described)
 	if err != nil {
 		return err
-	}
-	if !slices.EqualFunc(s.columns, described, sameType) {
-		return sqlerr.Refuse(sqlerr.NotSupported, "Cast the columns of the result to the types that you want.",
-			"COPY cannot be spread over several shards: its result would have other types")
 	}
 	return s.sendCopy(out, header)
 }
@@ -98,7 +94,7 @@ func (s *scattered) sendCopy(out *copying.Output, header []byte) error {
 		err = send()
 	}
 	if err != nil {
-		return ofRewritten(err, s.plan.Views)
+		return ofRewritten(err, s.prepared.Views)
 	}
 	s.keep()
 	s.Client.Output().WriteEmpty(wire.CopyDone)

@@ -20,7 +20,11 @@ func (x *Execution) declare() error {
 	}
 	x.home.Affect(x.statement.Plan.Effects)
 	_, query := x.statement.Scanned.CutCursor()
-	s, err := x.startScatter(query, nil, 0)
+	var err error
+	if x.columns, err = x.describeSelect(query); err != nil { // the cursor's
+		return err
+	}
+	s, err := x.scatterSelect(query, nil, nil)
 	if err != nil {
 		return err
 	}
@@ -29,32 +33,20 @@ func (x *Execution) declare() error {
 	return nil
 }
 
-// finishInCursor makes the plan end with the client's DECLARE.
-func (s *scattered) finishInCursor() error {
-	head, query := s.statement.Scanned.CutCursor()
-	columns, err := s.describeSelect(query, s.arguments)
-	if err != nil {
-		return err
-	}
-	limit, offset, err := s.bounds()
-	if err != nil {
-		return err
-	}
-	names, outputs := columnNames(len(columns)+len(s.plan.Order)), make([]string, len(columns))
+// declaration returns the client's DECLARE for the last step of a plan, or for its gathered part if it has none.
+func (s *scattered) declaration(final string) string {
+	head, _ := s.statement.Scanned.CutCursor()
+	columns, order, rest := s.Execution.columns, s.prepared.Order, ""
+	names, outputs := columnNames(len(columns)+len(order)), make([]string, len(columns))
 	for i, c := range columns {
 		outputs[i] = names[i] + ` as "` + strings.ReplaceAll(string(c.Name), `"`, `""`) + `"`
 	}
-	final, rest := s.plan.Final, ""
-	if final == nil {
-		final = func(relations []string) string { return relations[0] }
-		if len(s.plan.Order) > 0 {
-			rest = "order by " + orderBy(s.plan.Order, names[len(columns):])
+	if final == "" {
+		if final = s.fill.Parts[0]; len(order) > 0 {
+			rest = "order by " + orderBy(order, names[len(columns):])
 		}
-		rest += fmt.Sprintf(" limit %d offset %d", limit, offset)
+		rest += fmt.Sprintf(" limit %d offset %d", s.limit.rows, s.limit.offset)
 	}
-	s.plan.Final = func(relations []string) string {
-		return fmt.Sprintf("%s select %s from (%s) r (%s) %s",
-			head, strings.Join(outputs, ", "), final(relations), strings.Join(names, ", "), rest)
-	}
-	return nil
+	return fmt.Sprintf("%s select %s from (%s) r (%s) %s",
+		head, strings.Join(outputs, ", "), final, strings.Join(names, ", "), rest)
 }

@@ -39,7 +39,7 @@ type Request struct {
 // Session is a transaction's session on one shard. Its methods send, and do not wait for the answer.
 type Session interface {
 	Shard() string
-	// Send sends a request and Sync.
+	// Send sends a request. The server answers once Submit or Flush has followed.
 	Send(Request) (*Cursor, error)
 	// SendQuery sends statements by the simple protocol.
 	SendQuery(sql string) *Cursor
@@ -47,8 +47,15 @@ type Session interface {
 	Describe(*wire.Statement) *Cursor
 	// Post sends a statement of which only an error matters, without Sync.
 	Post(st *wire.Statement, arguments []byte)
-	// Submit sends Sync behind what Post and Describe have sent.
+	// PostLater is Post for a statement without parameters that can wait until the session is next used.
+	PostLater(*wire.Statement)
+	// Submit has the server answer, and ends an implicit transaction. Flush only does the former.
 	Submit()
+	Flush()
+	// AskWrote is Submit behind the part of a write. It asks what the commit will have to know.
+	AskWrote()
+	// OwesClient reports whether an answer is missing that the client gets directly.
+	OwesClient() bool
 	// Check sends the ownership check of the next statement.
 	Check(Placement)
 	// Affect notes what the next statement may do.
@@ -77,10 +84,18 @@ type CopyTarget interface {
 
 // Sessions is the transaction in which a statement runs.
 type Sessions interface {
-	// Resume precedes each Execute. It waits for all that the transaction has sent before.
+	// Usable returns the error of a transaction that can run no statement.
+	Usable() error
+	// Resume waits for all that the transaction has sent before an Execute. MustResume reports false if requests may
+	// go to other shards meanwhile, provided that no row goes to the client before home has answered.
 	Resume() error
+	MustResume(home Session) bool
+	// Begin opens a transaction block unless there is one. Without one, Submit commits.
+	Begin()
 	// Layout returns the present topology and the schema for it.
 	Layout() (*topology.Topology, *bind.Schema, error)
+	// RenewSchema reads the catalogs again, and reports whether the schema is another one than old by then.
+	RenewSchema(old *bind.Schema) bool
 	// Topology returns the present topology.
 	Topology() *topology.Topology
 	// Join returns the session on a shard, which the transaction takes if it has none.
@@ -92,6 +107,8 @@ type Sessions interface {
 
 	// Wait lets the sessions answer until ready holds. It returns early with the error of any of them.
 	Wait(ready func() bool) error
+	// WaitFor is Wait for one session. It returns an error of that one, unless ready holds before.
+	WaitFor(s Session, ready func() bool) error
 	// Settle waits for all that the given sessions owe, in one round trip, and returns the first error.
 	Settle(...Session) error
 	// SettleAll is Settle for all sessions of the transaction.
@@ -147,6 +164,7 @@ type Shared struct {
 	MaxMessage int // bytes of a row of COPY
 
 	shares shares
+	plans  plans
 }
 
 // Env is what an execution works with.

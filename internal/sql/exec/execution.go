@@ -29,6 +29,7 @@ type Call struct {
 	Statement *Statement
 	Placement Placement
 	Dialect   Dialect
+	Parsing   string // equal for clients under whose settings a server parses alike
 	Arguments []byte // of its Bind; nil for a Query, whose answer begins with the RowDescription
 	Home      Session
 	Described *Cursor
@@ -43,6 +44,7 @@ type Execution struct {
 	method    plan.Method
 	keys      []bind.Key // that the statement is confined to; none: it is not
 	dialect   Dialect    // at Bind
+	parsing   string
 	bound     wire.Binding
 	described *Cursor
 
@@ -53,6 +55,8 @@ type Execution struct {
 	columns   []wire.Column  // of the client's result
 	formats   []int16        // one for each of them
 	cursors   []*Cursor
+	kept      *prepared // the plan for the first attempt to scatter, if an earlier execution has left one
+	announced bool      // the client has the description that it is owed
 
 	// A client can ask for the rows in portions.
 	limit, sent int          // rows of the present Execute; a limit of 0 is none
@@ -66,7 +70,7 @@ type Execution struct {
 func New(env Env, call Call) *Execution {
 	x := &Execution{
 		Env: env, home: call.Home, statement: call.Statement, method: call.Placement.Method, dialect: call.Dialect,
-		described: call.Described,
+		parsing: call.Parsing, described: call.Described,
 	}
 	if call.Arguments != nil {
 		x.bound.DecodeArguments(bytes.Clone(call.Arguments))
@@ -79,7 +83,10 @@ func New(env Env, call Call) *Execution {
 
 // Run serves one Execute for limit rows; 0: all. It leaves the CommandComplete pending, and every session settled.
 func (x *Execution) Run(limit int) error {
-	if err := x.Sessions.Resume(); err != nil {
+	if err := x.Sessions.Usable(); err != nil {
+		return err
+	}
+	if err := x.awaitTurn(); err != nil {
 		return err
 	}
 	x.limit, x.sent = limit, 0
@@ -110,20 +117,68 @@ func (x *Execution) Run(limit int) error {
 	return nil
 }
 
-func (x *Execution) begin() (err error) {
-	x.begun = true
-	if x.bound.Arguments == nil && x.described.description != nil {
-		x.Client.Output().Write(x.described.description)
+// awaitTurn waits for the home shard's description and all before it, unless a kept plan can be sent meanwhile.
+func (x *Execution) awaitTurn() (err error) {
+	if !x.begun && x.method == plan.Scatter && !x.Sessions.MustResume(x.home) {
+		if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
+			return err
+		}
+		if x.kept = x.plans.find(x.statement, x.planSource()); x.kept != nil {
+			return nil
+		}
 	}
-	if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
+	x.Sessions.Begin()
+	if err := x.Sessions.Resume(); err != nil || x.begun {
 		return err
 	}
+	x.announce()
+	if x.topology, x.schema, err = x.Sessions.Layout(); err == nil && x.method == plan.Scatter {
+		x.kept = x.plans.find(x.statement, x.planSource())
+	}
+	return err
+}
+
+func (x *Execution) planSource() planSource {
+	return planSource{schema: x.schema, path: x.dialect.SearchPath, parsing: x.parsing, declared: x.statement.Types}
+}
+
+// awaitHome waits until the home shard has described the client's statement, and ready holds. It ignores the errors of
+// other shards, since a client whose statement is invalid must be told so.
+func (x *Execution) awaitHome(ready func() bool) error {
+	x.home.Flush()
+	err := x.Sessions.WaitFor(x.home, func() bool { return x.described.described && !x.home.OwesClient() && ready() })
+	if x.described.described {
+		x.announce()
+	}
+	return err
+}
+
+// announce begins the answer to a Query.
+func (x *Execution) announce() {
+	if !x.announced && x.bound.Arguments == nil && x.described.description != nil {
+		x.Client.Output().Write(x.described.description)
+	}
+	x.announced = true
+}
+
+// takeDescription gives the client's parameters and results their types.
+func (x *Execution) takeDescription(types []uint32, columns []wire.Column) {
 	params := &x.bound.Params
 	x.arguments = wire.Arguments{
-		Types: x.described.types, Formats: wire.EachFormat(params.Formats, len(params.Values)), Values: params.Values,
+		Types: types, Formats: wire.EachFormat(params.Formats, len(params.Values)), Values: params.Values,
 	}
-	x.columns = x.described.columns
-	x.formats = wire.EachFormat(x.bound.ResultFormats, len(x.columns))
+	x.columns, x.formats = columns, wire.EachFormat(x.bound.ResultFormats, len(columns))
+}
+
+func (x *Execution) begin() error {
+	switch x.begun = true; {
+	case x.kept == nil:
+		x.takeDescription(x.described.types, x.described.columns)
+	case x.kept.result == nil:
+		x.takeDescription(x.kept.types, nil)
+	default:
+		x.takeDescription(x.kept.types, wire.ColumnsOf(x.kept.result))
+	}
 	if _, err := x.Sessions.Join(x.home.Shard()); err != nil { // the client may have used other shards since Bind
 		return err
 	}
@@ -150,6 +205,13 @@ func (x *Execution) enlist(shards ...string) ([]Session, error) {
 // request returns sql with parameters. results are the formats of its columns: none, one for all, or one each.
 func request(sql string, a wire.Arguments, results []int16) Request {
 	return Request{Statement: &wire.Statement{SQL: []byte(sql), Types: a.Types}, Arguments: a.Encode(results)}
+}
+
+// submit is open that has the server answer.
+func (x *Execution) submit(s Session, r Request) (*Cursor, error) {
+	c, err := x.open(s, r)
+	s.Submit()
+	return c, err
 }
 
 // open sends a request, whose cursor ends with the execution.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 )
@@ -27,26 +28,33 @@ var arrayOfType = map[uint32]uint32{
 var typeNamesStatement = wire.Own(`select pg_catalog.format_type(u.oid, -1)
 from pg_catalog.unnest($1::pg_catalog.oid[]) with ordinality u(oid, n) order by u.n`)
 
-// columnArrays collects rows, column by column.
-type columnArrays struct {
+// travel says how the values of some columns get to the home shard.
+type travel struct {
 	elements []uint32 // the type in which each column travels
 	formats  []int16
 	casts    []string // the name of its own type, if that is another
-	values   [][]byte // the elements of each array
-	rows     int
 }
 
-// newColumnArrays returns empty arrays for columns of the home shard.
-func (x *Execution) newColumnArrays(columns []wire.Column) (*columnArrays, error) {
+// columnArrays collects rows, column by column.
+type columnArrays struct {
+	travel
+	values [][]byte // the elements of each array
+	rows   int
+}
+
+func (t travel) newArrays() *columnArrays {
+	return &columnArrays{travel: t, values: make([][]byte, len(t.elements))}
+}
+
+// travelOf takes columns of the home shard.
+func (x *Execution) travelOf(columns []wire.Column) (travel, error) {
 	n := len(columns)
-	a := &columnArrays{
-		elements: make([]uint32, n), formats: make([]int16, n), casts: make([]string, n), values: make([][]byte, n),
-	}
+	a := travel{elements: make([]uint32, n), formats: make([]int16, n), casts: make([]string, n)}
 	var others [][]byte
 	for i, c := range columns {
 		if a.elements[i], a.formats[i] = c.OID, wire.BinaryFormat; arrayOfType[c.OID] == 0 {
 			a.elements[i], a.formats[i] = wire.OIDText, wire.TextFormat
-			others = append(others, binary.BigEndian.AppendUint32(nil, c.OID))
+			others = append(others, wire.Int4(c.OID))
 		}
 	}
 	if others == nil {
@@ -76,7 +84,8 @@ func (a *columnArrays) take(into *wire.Arguments) string {
 		for _, n := range []uint32{1, 1, element, uint32(a.rows), 1} { // dimensions, flags, type, length, base
 			array = binary.BigEndian.AppendUint32(array, n)
 		}
-		list[i] = "pg_catalog.unnest(" + into.Add(arrayOfType[element], wire.BinaryFormat, append(array, a.values[i]...)) + ")"
+		parameter := into.Add(arrayOfType[element], wire.BinaryFormat, append(array, a.values[i]...))
+		list[i] = "pg_catalog.unnest(" + parameter + ")"
 		if a.values[i] = a.values[i][:0]; a.casts[i] != "" {
 			list[i] += "::" + a.casts[i]
 		}
@@ -85,21 +94,29 @@ func (a *columnArrays) take(into *wire.Arguments) string {
 	return strings.Join(list, ", ")
 }
 
-// gather runs the parts one after the other, and then has the home shard finish the statement.
-func (s *scattered) gather(fetch int) error {
-	args := s.share(s.home).addTo(s.arguments)
-	relations, size := make([]string, len(s.plan.Parts)), 0
-	for i, part := range s.plan.Parts {
-		arrays, err := s.gatherPart(part.SQL, &size)
+// gather reads all rows of the parts, and then has the home shard finish the statement.
+func (s *scattered) gather() error {
+	args, size := s.argumentsOn(s.home), 0
+	s.fill.Parts = make([]string, len(s.parts))
+	for i := range s.parts {
+		arrays, err := s.gatherPart(i, &size)
 		if err != nil {
 			return err
 		}
 		// The first arm is never run. It gives the columns their names and collations.
-		relations[i] = fmt.Sprintf("select * from (%s) part where false union all select %s", part.SQL, arrays.take(&args))
+		s.fill.Parts[i] = fmt.Sprintf("select * from (%s) part where false union all select %s",
+			s.partSQL(i), arrays.take(&args))
 	}
-	r := request(s.plan.Final(relations), args, s.formats)
-	r.Fetch = fetch
-	c, err := s.open(s.home, r)
+	var final string
+	if s.prepared.Final != nil {
+		final = string(s.prepared.Final.Append(nil, &s.fill))
+	}
+	if s.method == plan.Cursor {
+		final = s.declaration(final)
+	}
+	r := request(final, args, s.query.formats)
+	r.Fetch = s.fetch
+	c, err := s.submit(s.home, r)
 	if err == nil {
 		err = s.Sessions.Wait(c.ready)
 	}
@@ -111,24 +128,13 @@ func (s *scattered) gather(fetch int) error {
 }
 
 // gatherPart returns all rows of a part, and adds their bytes to size.
-func (s *scattered) gatherPart(sql string, size *int) (*columnArrays, error) {
-	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
-	if err != nil {
+func (s *scattered) gatherPart(i int, size *int) (*columnArrays, error) {
+	if err := s.confirmPart(i, true); err != nil {
 		return nil, err
 	}
-	arrays, err := s.newColumnArrays(columns)
-	if err != nil {
-		return nil, err
-	}
-	cursors, err := s.openPart(sql, arrays.formats, 0)
-	if err != nil {
-		return nil, err
-	}
-	if err := sameColumns(s.home.Shard(), columns, cursors[0]); err != nil {
-		return nil, err
-	}
+	arrays := s.prepared.parts[i].travel.newArrays()
 	var values [][]byte
-	for rows := s.anyRow(cursors); ; {
+	for rows := s.anyRow(s.parts[i]); ; {
 		row, err := rows()
 		if row == nil {
 			return arrays, err

@@ -40,7 +40,7 @@ func (x *Execution) splitInsert() error {
 	parts := make([]insertedPart, len(split.Parts))
 	for i, part := range split.Parts {
 		sessions[i].Check(checks[i])
-		if parts[i].Cursor, err = x.open(sessions[i], x.requestOf(part.Query, formats)); err != nil {
+		if parts[i].Cursor, err = x.submit(sessions[i], x.requestOf(part.Query, formats)); err != nil {
 			return err
 		}
 		// Two upserts of the same rows in the same order do not deadlock on one server. In parallel they would:

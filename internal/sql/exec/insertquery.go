@@ -70,7 +70,7 @@ func (x *Execution) evaluate(q insert.Query) (result insert.Result, err error) {
 	case plan.Scatter:
 		arguments, keys := x.arguments, x.keys
 		x.arguments, x.keys = argumentsOf(q, arguments), p.Keys
-		columns, rows, err = x.selectAll(string(q.SQL), nil)
+		columns, rows, err = x.selectAll(string(q.SQL))
 		x.arguments, x.keys = arguments, keys
 	default:
 		err = needsSeveral(r)
@@ -88,6 +88,31 @@ func (x *Execution) evaluate(q insert.Query) (result insert.Result, err error) {
 	return result, err
 }
 
+// selectAll runs a valid SELECT with the client's parameters across the shards, and returns all its rows.
+func (x *Execution) selectAll(sql string) ([]wire.Column, []wire.Message, error) {
+	s, err := x.scatterSelect(sql, nil, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows, err := allRows(s.rows)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.keep()
+	return s.columns, rows, nil
+}
+
+func allRows(next func() (wire.Message, error)) (rows []wire.Message, _ error) {
+	for size := 0; size <= maxGathered; {
+		row, err := next()
+		if row == nil {
+			return rows, err
+		}
+		rows, size = append(rows, bytes.Clone(row)), size+len(row)
+	}
+	return nil, errTooManyRows
+}
+
 // selectOn is selectAll for a query that needs one shard.
 func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wire.Column, []wire.Message, error) {
 	sessions, err := x.Sessions.Enlist(effects, cmp.Or(p.Shard, x.home.Shard()))
@@ -95,16 +120,13 @@ func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wi
 		return nil, nil, err
 	}
 	sessions[0].Check(p)
-	c, err := x.open(sessions[0], r)
-	var rows []wire.Message
-	for size := 0; err == nil; {
-		var row wire.Message
-		if row, err = x.next(c); err == nil && row == nil {
-			return c.columns, rows, nil
-		}
-		if rows, size = append(rows, bytes.Clone(row)), size+len(row); size > maxGathered {
-			err = errTooManyRows
-		}
+	c, err := x.submit(sessions[0], r)
+	if err != nil {
+		return nil, nil, err
 	}
-	return nil, nil, err
+	rows, err := allRows(func() (wire.Message, error) { return x.next(c) })
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.columns, rows, nil
 }

@@ -22,6 +22,7 @@ const (
 // merger takes rows apart, and cuts their sort keys off.
 type merger struct {
 	*scattered
+	sorted  []*Cursor
 	visible int // columns before the sort keys
 	out     []byte
 
@@ -31,32 +32,14 @@ type merger struct {
 	numbers []byte // the home shard's answer
 }
 
-// startMerge runs a part whose rows are sorted. few says that each shard returns at most mergeWindow rows.
-func (s *scattered) startMerge(fetch int, few bool) error {
-	sql := s.plan.Parts[0].SQL
-	columns, err := s.describeSelect(sql, s.share(s.home).addTo(s.arguments))
-	if err != nil {
-		return err
+// merge returns the columns and the rows of a part whose rows are sorted.
+func (s *scattered) merge() ([]wire.Column, func() (wire.Message, error)) {
+	p, part := s.prepared, s.prepared.parts[0]
+	m := &merger{scattered: s, sorted: s.parts[0], visible: len(part.columns) - len(p.Order)}
+	if p.order != nil {
+		return part.columns[:m.visible], m.byOrder(p.order)
 	}
-	m := &merger{scattered: s, visible: len(columns) - len(s.plan.Order)}
-	keys, err := s.newColumnArrays(columns[m.visible:])
-	if err != nil {
-		return err
-	}
-	order, known := newRowOrder(columns[m.visible:], s.plan.Order)
-	switch {
-	case few:
-		fetch = 0 // a server uses no parallel workers for a portal that is fetched in portions
-	case !known:
-		fetch = mergeWindow // the home shard's session must be free in between
-	}
-	if s.parts, err = s.openPart(sql, append(wire.EachFormat(s.formats, m.visible), keys.formats...), fetch); err != nil {
-		return err
-	}
-	if s.columns, s.rows = columns[:m.visible], m.byServer(keys); known {
-		s.rows = m.byOrder(order)
-	}
-	return sameColumns(s.home.Shard(), columns, s.parts[0])
+	return part.columns[:m.visible], m.byServer(part.travel.newArrays())
 }
 
 // keysOf appends the sort keys of a row to dst.
@@ -87,7 +70,7 @@ func (m *merger) byOrder(order rowOrder) func() (wire.Message, error) {
 		keys [][]byte
 	}
 	var heads []*head
-	for _, c := range m.parts {
+	for _, c := range m.sorted {
 		heads = append(heads, &head{from: c})
 	}
 	return func() (wire.Message, error) {
@@ -131,7 +114,7 @@ func (m *merger) byServer(keys *columnArrays) func() (wire.Message, error) {
 				return nil, err
 			}
 		}
-		c := m.parts[m.turns[next]]
+		c := m.sorted[m.turns[next]]
 		row := c.pop()
 		if next++; c.buffered() == 0 && !c.done {
 			next = len(m.turns)
@@ -142,7 +125,7 @@ func (m *merger) byServer(keys *columnArrays) func() (wire.Message, error) {
 
 // fill tops up the windows that are at most half full, and leaves the sessions settled.
 func (m *merger) fill() error {
-	for _, c := range m.parts {
+	for _, c := range m.sorted {
 		if c.suspended && c.bufferedRows() <= c.fetch/2 {
 			c.execute()
 		}
@@ -150,7 +133,7 @@ func (m *merger) fill() error {
 	if err := m.Sessions.Settle(m.sessions...); err != nil {
 		return err
 	}
-	for _, c := range m.parts {
+	for _, c := range m.sorted {
 		if n := c.bufferedRows(); n > 0 && c.fetch > 0 {
 			c.fetch = min(max(mergeWindowBytes*n/c.buffered(), 1), 4*n, maxMergeWindow)
 		}
@@ -161,7 +144,7 @@ func (m *merger) fill() error {
 // sort appends to m.turns the window of each row, in the statement's order. After an error it has appended nothing.
 func (m *merger) sort(keys *columnArrays) error {
 	m.owners = m.owners[:0]
-	for i, c := range m.parts {
+	for i, c := range m.sorted {
 		for range c.unread {
 			m.owners = append(m.owners, i)
 		}
@@ -171,15 +154,15 @@ func (m *merger) sort(keys *columnArrays) error {
 		return nil
 	}
 	var values [][]byte
-	for _, c := range m.parts {
+	for _, c := range m.sorted {
 		for row := range c.unread {
 			values = m.keysOf(values[:0], row)
 			keys.add(values)
 		}
 	}
-	args := m.share(m.home).addTo(m.arguments)
+	args := m.argumentsOn(m.home)
 	sql := m.sortSQL(keys.take(&args), len(m.owners))
-	c, err := m.open(m.home, request(sql, args, []int16{wire.BinaryFormat}))
+	c, err := m.submit(m.home, request(sql, args, []int16{wire.BinaryFormat}))
 	if err == nil {
 		c.rows = m.numbers[:0]
 		err = m.Sessions.Settle(m.home)
@@ -197,12 +180,12 @@ func (m *merger) sort(keys *columnArrays) error {
 // sortSQL numbers the n rows of a select list of keys from 0, and returns the numbers in the order of the keys. The
 // first arm is never run. It gives the keys their collations.
 func (m *merger) sortSQL(list string, n int) string {
-	names := columnNames(m.visible + len(m.plan.Order))
+	names := columnNames(m.visible + len(m.prepared.Order))
 	keys := names[m.visible:]
 	return fmt.Sprintf("select n from (select %s, 0 as n from (%s) part (%s) where false "+
 		"union all select %s, pg_catalog.generate_series(0, %d)) r order by %s, n",
-		strings.Join(keys, ", "), m.plan.Parts[0].SQL, strings.Join(names, ", "), list, n-1,
-		orderBy(m.plan.Order, keys))
+		strings.Join(keys, ", "), m.partSQL(0), strings.Join(names, ", "), list, n-1,
+		orderBy(m.prepared.Order, keys))
 }
 
 func columnNames(n int) []string {
@@ -217,14 +200,7 @@ func columnNames(n int) []string {
 func orderBy(keys []scatter.SortKey, names []string) string {
 	list := make([]string, len(keys))
 	for i, key := range keys {
-		direction, nulls := "asc", "last"
-		if key.Descending {
-			direction = "desc"
-		}
-		if key.NullsFirst {
-			nulls = "first"
-		}
-		list[i] = "r." + names[i] + " " + direction + " nulls " + nulls
+		list[i] = "r." + names[i] + " " + key.String()
 	}
 	return strings.Join(list, ", ")
 }

@@ -158,6 +158,18 @@ func ShardsWith(t *topology.Topology, keys []bind.Key) (names []string) {
 	return names
 }
 
+// inOrder returns each of some shards once, in the order of ShardsWith.
+func inOrder(t *topology.Topology, shards []string) []string {
+	rank := func(name string) int {
+		if name == t.Home() {
+			return -1
+		}
+		return t.ShardIndex(name)
+	}
+	slices.SortFunc(shards, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
+	return slices.Compact(shards)
+}
+
 func ownsRows(t *topology.Topology, shard int) bool {
 	return slices.Contains(t.ShardTable(), uint16(shard)) ||
 		slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.Shard == t.Shards[shard].Name })

@@ -50,7 +50,7 @@ func (x *Execution) writeReference() error {
 
 // emitAtHome runs the client's statement on the home shard, emits its rows, and returns its tag.
 func (x *Execution) emitAtHome() (string, error) {
-	c, err := x.open(x.home, request(string(x.statement.SQL), x.arguments, x.formats))
+	c, err := x.submit(x.home, request(string(x.statement.SQL), x.arguments, x.formats))
 	for err == nil {
 		var row wire.Message
 		if row, err = x.next(c); err == nil && row == nil {
@@ -93,7 +93,7 @@ func (x *Execution) replicate() error {
 	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, referenceTables(x.topology)))
 	owners := slices.DeleteFunc(ShardsWith(x.topology, nil), func(name string) bool { return name == x.home.Shard() })
 	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, owners))
-	chunks, err := x.open(x.home, request(origin.TakeReferencesSQL, take, []int16{wire.BinaryFormat}))
+	chunks, err := x.submit(x.home, request(origin.TakeReferencesSQL, take, []int16{wire.BinaryFormat}))
 	if err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ type keyOrder struct {
 	compare func(a, b []byte) int
 }
 
-// newRowOrder reports false if a key has a type whose order only a server knows.
-func newRowOrder(columns []wire.Column, keys []scatter.SortKey) (rowOrder, bool) {
+// newRowOrder returns nil if a key has a type whose order only a server knows.
+func newRowOrder(columns []wire.Column, keys []scatter.SortKey) rowOrder {
 	order := make(rowOrder, len(keys))
 	for i, key := range keys {
 		order[i].SortKey = key
@@ -31,10 +31,10 @@ func newRowOrder(columns []wire.Column, keys []scatter.SortKey) (rowOrder, bool)
 		case 700, 701: // float4, float8
 			order[i].compare = compareFloats
 		default:
-			return nil, false
+			return nil
 		}
 	}
-	return order, true
+	return order
 }
 
 func (order rowOrder) compare(a, b [][]byte) int {

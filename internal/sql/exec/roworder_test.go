@@ -27,7 +27,8 @@ func TestRowOrder(t *testing.T) {
 		"float8": {701, scatter.SortKey{},
 			[][]byte{float8(math.Inf(-1)), float8(-1), float8(0), float8(math.Inf(1)), float8(math.NaN()), nil}},
 	} {
-		order, known := newRowOrder([]wire.Column{{OID: c.oid}}, []scatter.SortKey{c.key})
+		order := newRowOrder([]wire.Column{{OID: c.oid}}, []scatter.SortKey{c.key})
+		known := order != nil
 		if !known {
 			t.Fatalf("%s has no order", name)
 		}

@@ -2,77 +2,392 @@ package exec
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 )
+
+// This file runs a SELECT, UPDATE or DELETE on the shards that can have its rows. With a kept plan that takes one round
+// trip: the parts are sent while the home shard binds the client's statement, and their rows wait for its answer.
 
 var (
 	savepointStatement = wire.Own("savepoint ringside_scatter")
 	releaseStatement   = wire.Own("release ringside_scatter")
+	timesStatement     = wire.Own("select pg_catalog.now(), pg_catalog.statement_timestamp()")
 )
 
-// scattered is one attempt to run the plan of a statement on the shards that can have its rows.
+// query is what is scattered: the client's statement, or a SELECT inside it.
+type query struct {
+	text    *syntax.Scanned
+	formats []int16 // of the result's columns
+	fetch   int     // how many rows the client takes at a time; 0: all
+	// result has the columns that the result must have the types of; nil: any.
+	result []wire.Column
+}
+
+// scattered is one attempt to run a query.
 type scattered struct {
 	*Execution
-	plan     *scatter.Plan
-	formats  []int16   // of the result's columns
-	sessions []Session // that run the parts
-	saved    []Session // that have a savepoint from before the attempt
+	query
+	prepared *prepared
+	kept     bool // the plan is from an earlier execution
+
+	confinement confinement
+	fill        scatter.Fill
+	times       wire.Arguments // the client's parameters, and then now() and statement_timestamp() if the plan uses them
+	limit       bounds
+
+	sessions []Session   // that run any part
+	targets  [][]Session // that run each part
+	saved    []Session   // that have a savepoint from before the attempt
+	asked    []*Cursor   // for each answer that a kept plan rests on
 
 	// These are set by start.
 	columns []wire.Column
-	parts   []*Cursor                    // whose rows are streamed
+	parts   [][]*Cursor
 	rows    func() (wire.Message, error) // nil after the last; a row is valid until the next call
 }
 
-// scatter runs SELECT, UPDATE or DELETE.
+// scatter runs the client's statement.
 func (x *Execution) scatter() error {
-	s, err := x.startScatter(string(x.statement.Scanned.Text), x.formats, x.limit)
+	s, err := x.startScatter(query{text: &x.statement.Scanned, formats: x.formats, fetch: x.limit, result: x.columns})
+	if err == nil {
+		err = s.send()
+	}
+	if err == nil {
+		s.keep()
+	}
+	return err
+}
+
+// scatterSelect is startScatter for a valid SELECT with the client's parameters.
+func (x *Execution) scatterSelect(sql string, formats []int16, result []wire.Column) (*scattered, error) {
+	text, err := x.scan(sql)
 	if err != nil {
+		return nil, err
+	}
+	return x.startScatter(query{text: text, formats: formats, result: result})
+}
+
+// startScatter returns once every shard has passed its check, so that no row has to be taken back. It repeats a query
+// that meets a move or a migration, from a savepoint if the batch cannot be repeated.
+func (x *Execution) startScatter(q query) (*scattered, error) {
+	var attempts sqlerr.Retry
+	for {
+		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
+		x.kept = nil
+		err := s.start()
+		switch {
+		case err == nil:
+			return s, nil
+		case !x.described.described: // the client's own statement has failed
+			return nil, err
+		case sqlerr.IsConflict(err):
+			x.shares.failed(s.confinement, x.Now())
+		default:
+			err = s.replanAfter(ofRewritten(err, s.prepared != nil && s.prepared.Views))
+		}
+		if !sqlerr.IsConflict(err) || s.saved == nil {
+			return nil, err
+		}
+		if err := x.Sessions.Backoff(&attempts, err, s.undo); err != nil {
+			return nil, err
+		}
+		if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
+			return nil, err
+		}
+		if q.text == &x.statement.Scanned {
+			x.takeDescription(x.described.types, x.described.columns)
+			q.formats, q.result, x.kept = x.formats, x.columns, x.plans.find(x.statement, x.planSource())
+		}
+	}
+}
+
+// replanAfter turns an error into a conflict if the plan does not fit the tables, and another one may.
+func (s *scattered) replanAfter(err error) error {
+	if _, misfit := errors.AsType[misfitError](err); !misfit {
 		return err
 	}
-	if !slices.EqualFunc(s.columns, x.columns, sameType) {
-		return sqlerr.Refuse(sqlerr.NotSupported, "Cast the columns of the result to the types that you want.",
+	s.plans.forget(s.statement, s.prepared)
+	if renewed := s.Sessions.RenewSchema(s.schema); !renewed && !s.kept {
+		return err
+	}
+	return sqlerr.Conflict(s.home.Shard(), "a migration has changed what the statement names")
+}
+
+func (s *scattered) start() error {
+	if !s.kept {
+		built, err := s.build(s.text)
+		if err != nil {
+			return err
+		}
+		s.prepared = &prepared{GenericPlan: built}
+	}
+	steps := []func() error{s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.sendParts, s.confirm}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	if err := s.combine(); err != nil {
+		return err
+	}
+	if s.result != nil && !slices.EqualFunc(s.columns, s.result, sameType) {
+		return misfit("Cast the columns of the result to the types that you want.",
 			"the statement needs several shards, and its result would have other types")
 	}
-	if err := s.send(); err != nil {
-		return err
-	}
-	s.keep()
 	return nil
 }
 
-// sameType compares columns of different shards, on which the types of users have different OIDs.
-func sameType(a, b wire.Column) bool {
-	return min(a.OID, wire.FirstUserOID) == min(b.OID, wire.FirstUserOID)
-}
-
-// selectAll runs a valid SELECT with the client's parameters across the shards, and returns all its rows.
-func (x *Execution) selectAll(sql string, formats []int16) (columns []wire.Column, rows []wire.Message, err error) {
-	s, err := x.startScatter(sql, formats, 0)
-	for size := 0; err == nil; {
-		var row wire.Message
-		if row, err = s.rows(); err == nil && row == nil {
-			s.keep()
-			return s.columns, rows, nil
-		}
-		if rows, size = append(rows, bytes.Clone(row)), size+len(row); size > maxGathered {
-			err = errTooManyRows
+// enlistShards takes the sessions, inside a transaction block unless the statement can do without.
+func (s *scattered) enlistShards() error {
+	p, params := s.prepared, s.params()
+	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
+	saves := !s.Sessions.Repeatable()
+	if saves || !s.kept || p.Volatile || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() {
+		s.Sessions.Begin()
+	}
+	ofParts, all := s.shardsOfParts(&params)
+	var err error
+	if s.sessions, err = s.enlist(all...); err != nil {
+		return err
+	}
+	s.targets = make([][]Session, len(ofParts))
+	for i, shards := range ofParts {
+		for _, shard := range shards {
+			s.targets[i] = append(s.targets[i], s.sessions[slices.Index(all, shard)])
 		}
 	}
-	return nil, nil, err
+	// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
+	if s.statement.Plan.Effects.Has(bind.Locks) {
+		for _, session := range s.sessions {
+			session.ClaimUnknown()
+		}
+	}
+	if saves {
+		s.saved = s.withHome()
+	}
+	for _, session := range s.saved {
+		session.Post(savepointStatement, wire.NoArguments)
+	}
+	return nil
+}
+
+func (s *scattered) params() bind.Params {
+	return bind.Params{Types: s.arguments.Types, Formats: s.arguments.Formats, Values: s.arguments.Values}
+}
+
+// shardsOfParts returns the shards that can have rows of each part, and all of these in the order of ShardsWith.
+func (s *scattered) shardsOfParts(params *bind.Params) (ofParts [][]string, all []string) {
+	whole := ShardsWith(s.topology, s.keys)
+	var reader bind.KeyReader
+	for i := range s.prepared.Parts {
+		reader.Reset(s.text, params, s.dialect.UTF8)
+		keys, confined := s.prepared.Parts[i].Keys(&reader, nil)
+		switch {
+		case !confined:
+			ofParts = append(ofParts, whole)
+		case len(keys) == 0:
+			ofParts = append(ofParts, whole[:1])
+		default:
+			ofParts = append(ofParts, ShardsWith(s.topology, keys))
+		}
+	}
+	return ofParts, inOrder(s.topology, slices.Concat(ofParts...))
+}
+
+func (s *scattered) withHome() []Session {
+	if slices.Contains(s.sessions, s.home) {
+		return s.sessions
+	}
+	return append(slices.Clip(s.sessions), s.home)
+}
+
+// completeFill gives the plan's templates what this execution puts into them. The times are the home shard's, so that
+// they are the same on all shards.
+func (s *scattered) completeFill() error {
+	s.times, s.fill.Text = s.arguments, s.text
+	if s.prepared.UsesNow || s.prepared.UsesStatementTime {
+		row, err := s.rowAtHome(Request{Statement: timesStatement, Arguments: wire.NoArguments})
+		if err != nil {
+			return err
+		}
+		s.fill.Now = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[0])
+		s.fill.StatementTime = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[1])
+	}
+	s.fill.Confine = s.confinement.after(len(s.times.Values))
+	return nil
+}
+
+// rowAtHome returns the one row of a request. It sends no Sync, which would end an implicit transaction.
+func (s *scattered) rowAtHome(r Request) ([][]byte, error) {
+	c, err := s.open(s.home, r)
+	if err == nil {
+		err = s.awaitHome(func() bool { return c.done })
+	}
+	if err != nil {
+		return nil, err
+	}
+	return wire.Message(bytes.Clone(c.pop())).Values(nil), nil
+}
+
+// completePlan describes the parts of a plan that is new, and keeps it if it is of the client's own statement.
+func (s *scattered) completePlan() error {
+	if s.kept {
+		return nil
+	}
+	err := s.describeParts()
+	if err == nil && s.text == &s.statement.Scanned {
+		s.plans.keep(s.statement, s.planSource(), s.described, s.prepared)
+	}
+	return err
+}
+
+func (s *scattered) partSQL(i int) []byte { return s.prepared.Parts[i].SQL.Append(nil, &s.fill) }
+
+// argumentsOn returns the parameters of the plan's statements in a session.
+func (s *scattered) argumentsOn(session Session) wire.Arguments {
+	return s.confinement.addTo(s.times, s.shares.of(s.topology, session.Shard()))
+}
+
+// sendParts sends each session all that it runs before the rows are combined, as one implicit transaction.
+func (s *scattered) sendParts() error {
+	p := s.prepared
+	if s.kept {
+		for _, a := range p.Answers {
+			c, err := s.ask(a.Question, s.text)
+			if err != nil {
+				return err
+			}
+			s.asked = append(s.asked, c)
+		}
+	}
+	// ends says that the shards will have run all of the client's statement when they have answered.
+	ends := s.text == &s.statement.Scanned && !s.gathers()
+	s.parts = make([][]*Cursor, len(p.Parts))
+	for i, targets := range s.targets {
+		st := &wire.Statement{SQL: s.partSQL(i), Types: s.argumentsOn(s.home).Types}
+		if p.text != nil && bytes.Equal(p.text, s.text.Text) {
+			st.Named, st.Key = true, wire.KeyOf(st.SQL, st.Types, p.id)
+		}
+		formats, fetch := s.formOfPart(i)
+		ends = ends && fetch == 0
+		for _, session := range targets {
+			c, err := s.open(session, Request{Statement: st, Arguments: s.argumentsOn(session).Encode(formats), Fetch: fetch})
+			if err != nil {
+				return err
+			}
+			s.parts[i] = append(s.parts[i], c)
+		}
+	}
+	for _, session := range s.withHome() {
+		switch {
+		case session == s.home && s.gathers():
+			session.Flush() // the last step must see the same snapshot
+		case ends && s.statement.Plan.Effects.Has(bind.Writes):
+			session.AskWrote()
+		default:
+			session.Submit()
+		}
+	}
+	return nil
+}
+
+func (s *scattered) gathers() bool { return s.prepared.Final != nil || s.method == plan.Cursor }
+
+// formOfPart returns the formats of a part's columns, and how many of its rows are fetched at a time.
+func (s *scattered) formOfPart(i int) (formats []int16, fetch int) {
+	switch p := s.prepared; {
+	case s.gathers():
+		return p.parts[i].travel.formats, 0
+	case p.SumsCounts:
+		return []int16{wire.BinaryFormat}, 0
+	case len(p.Order) == 0:
+		return s.query.formats, s.fetch
+	case s.limit.few():
+		fetch = 0 // a server uses no parallel workers for a portal that is fetched in portions
+	case p.order == nil:
+		fetch = mergeWindow // the home shard's session must be free in between
+	default:
+		fetch = s.fetch
+	}
+	part := s.prepared.parts[0]
+	return append(wire.EachFormat(s.query.formats, len(part.columns)-len(s.prepared.Order)), part.travel.formats...), fetch
+}
+
+// confirm waits for the beginning of each answer, and checks that the plan fits what the shards have now.
+func (s *scattered) confirm() error {
+	p := s.prepared
+	if s.kept {
+		if err := s.confirmKept(); err != nil {
+			return err
+		}
+	}
+	if len(s.parts) == 0 {
+		return nil
+	}
+	return s.confirmPart(0, p.parts != nil)
+}
+
+func (s *scattered) confirmKept() error {
+	p, outdated := s.prepared, misfit("", "the statement's plan is out of date")
+	if err := s.awaitHome(func() bool { return true }); err != nil {
+		return err
+	}
+	if !slices.Equal(s.described.types, p.types) || !bytes.Equal(s.described.description, p.result) {
+		return outdated
+	}
+	for i, c := range s.asked {
+		was := p.Answers[i]
+		if err := s.awaitHome(func() bool { return c.done || was.Kind == scatter.TypeQuestion && c.described }); err != nil {
+			return err
+		}
+		if now := answerOf(was.Question, c); now.Definition != was.Definition || now.Type != was.Type {
+			return outdated
+		}
+	}
+	return nil
+}
+
+// confirmPart waits until every shard has passed its check for a part. described says that the plan has its columns.
+func (s *scattered) confirmPart(i int, described bool) error {
+	first := s.parts[i][0]
+	for _, c := range s.parts[i] {
+		if err := s.Sessions.Wait(c.ready); err != nil {
+			return err
+		}
+		if err := sameColumns(first.shard, first.columns, c); err != nil {
+			return err
+		}
+	}
+	if described {
+		return sameColumns(s.home.Shard(), s.prepared.parts[i].columns, first)
+	}
+	return nil
+}
+
+// combine sets the columns and the rows of the result.
+func (s *scattered) combine() error {
+	switch p := s.prepared; {
+	case s.gathers():
+		return s.gather()
+	case p.SumsCounts:
+		s.columns, s.rows = s.parts[0][0].columns, s.sumCounts()
+	case len(p.Order) > 0:
+		s.columns, s.rows = s.merge()
+	default:
+		s.columns, s.rows = s.parts[0][0].columns, s.anyRow(s.parts[0])
+	}
+	s.rows = s.limit.page(s.rows)
+	return nil
 }
 
 // send gives the client rows, until it has all or as many as it has asked for.
@@ -80,7 +395,7 @@ func (s *scattered) send() error {
 	for !s.full() {
 		row, err := s.rows()
 		if err != nil {
-			return ofRewritten(err, s.plan.Views)
+			return ofRewritten(err, s.prepared.Views)
 		}
 		if row == nil {
 			s.finish(s.tag())
@@ -95,72 +410,21 @@ func (s *scattered) send() error {
 }
 
 func (s *scattered) tag() string {
-	if len(s.parts) == 0 || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
+	if s.gathers() || !s.parts[0][0].done || strings.HasPrefix(s.parts[0][0].tag, "SELECT") {
 		return "SELECT 0" // portionTag has the number
 	}
 	var sum int64
-	for _, c := range s.parts {
+	for _, c := range s.parts[0] {
 		sum += c.count()
 	}
-	verb, _, _ := strings.Cut(s.parts[0].tag, " ")
+	verb, _, _ := strings.Cut(s.parts[0][0].tag, " ")
 	return verb + " " + strconv.FormatInt(sum, 10)
-}
-
-// startScatter returns once every shard has passed its check, so that no row has to be taken back. It repeats a
-// statement that meets a move, from a savepoint if the batch cannot be repeated. fetch is how many rows the client
-// takes at a time; 0: all.
-func (x *Execution) startScatter(sql string, formats []int16, fetch int) (*scattered, error) {
-	var attempts sqlerr.Retry
-	for {
-		s := &scattered{Execution: x, formats: formats}
-		var err error
-		if s.plan, err = x.planScatter(sql, x.confinement().condition); err != nil {
-			return nil, err
-		}
-		if err = s.enlistShards(); err != nil {
-			return nil, err
-		}
-		if err = s.start(fetch); !sqlerr.IsConflict(err) {
-			return s, ofRewritten(err, s.plan.Views)
-		}
-		if x.expectMove(); s.saved == nil {
-			return nil, err
-		}
-		if err := x.Sessions.Backoff(&attempts, err, s.undo); err != nil {
-			return nil, err
-		}
-		if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
-			return nil, err
-		}
-	}
-}
-
-func (s *scattered) enlistShards() (err error) {
-	if s.sessions, err = s.enlist(ShardsWith(s.topology, s.keys)...); err != nil {
-		return err
-	}
-	// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
-	if s.statement.Plan.Effects.Has(bind.Locks) {
-		for _, session := range s.sessions {
-			session.ClaimUnknown()
-		}
-	}
-	if s.Sessions.Repeatable() {
-		return nil
-	}
-	if s.saved = s.sessions; !slices.Contains(s.saved, s.home) {
-		s.saved = append(slices.Clip(s.saved), s.home)
-	}
-	for _, session := range s.saved {
-		session.Post(savepointStatement, wire.NoArguments)
-	}
-	return nil
 }
 
 // keep makes the attempt a part of the transaction.
 func (s *scattered) keep() {
 	for _, session := range s.saved {
-		session.Post(releaseStatement, wire.NoArguments)
+		session.PostLater(releaseStatement)
 	}
 }
 
@@ -171,148 +435,4 @@ func (s *scattered) undo() error {
 		session.SendQuery("rollback to ringside_scatter; release ringside_scatter")
 	}
 	return s.Sessions.Settle(s.saved...)
-}
-
-// ofRewritten restates an error for the client, which has never seen the text that it is about. The client's own
-// statement is valid, so a server's complaint about the text means that the plan does not fit it. views says
-// that the text has the definitions of views.
-func ofRewritten(err error, views bool) error {
-	pg, ok := errors.AsType[*pgconn.PgError](err)
-	switch {
-	case !ok || sqlerr.IsConflict(err) || pg.Position == 0 && !strings.HasPrefix(pg.Code, "42"):
-		return err
-	case pg.Code == sqlerr.NoPrivilege && views:
-		return sqlerr.Refuse(sqlerr.NotSupported, "Grant the role SELECT on the tables of the view.",
-			"a view over several shards is read with the client's own rights: %s", pg.Message)
-	case strings.HasPrefix(pg.Code, "42") && pg.Code != sqlerr.NoPrivilege && pg.Where == "":
-		return sqlerr.Refuse(sqlerr.NotSupported, "Add a condition on the shard key, or simplify the statement.",
-			"the statement needs several shards, and cannot be split: %s", pg.Message)
-	}
-	restated := *pg
-	restated.Position = 0
-	return &restated
-}
-
-func (s *scattered) start(fetch int) error {
-	if s.method == plan.Cursor {
-		if err := s.finishInCursor(); err != nil {
-			return err
-		}
-	}
-	if s.plan.Final != nil {
-		return s.gather(fetch)
-	}
-	limit, offset, err := s.bounds()
-	if err != nil {
-		return err
-	}
-	if len(s.plan.Order) > 0 {
-		err = s.startMerge(fetch, limit <= mergeWindow && offset <= mergeWindow-limit)
-	} else if s.parts, err = s.openPart(s.plan.Parts[0].SQL, s.formats, fetch); err == nil {
-		s.columns, s.rows = s.parts[0].columns, s.anyRow(s.parts)
-	}
-	if limit < math.MaxInt64 || offset > 0 {
-		s.rows = page(s.rows, limit, offset)
-	}
-	return err
-}
-
-// openPart sends a part to the shards, and waits for the beginning of each answer.
-func (s *scattered) openPart(sql string, formats []int16, fetch int) ([]*Cursor, error) {
-	cursors := make([]*Cursor, len(s.sessions))
-	for i, session := range s.sessions {
-		r := request(sql, s.share(session).addTo(s.arguments), formats)
-		r.Fetch = fetch
-		var err error
-		if cursors[i], err = s.open(session, r); err != nil {
-			return nil, err
-		}
-	}
-	for _, c := range cursors {
-		if err := s.Sessions.Wait(c.ready); err != nil {
-			return nil, err
-		}
-		if err := sameColumns(cursors[0].shard, cursors[0].columns, c); err != nil {
-			return nil, err
-		}
-	}
-	return cursors, nil
-}
-
-// sameColumns checks that a cursor has the columns that its statement has in another session.
-func sameColumns(other string, columns []wire.Column, c *Cursor) error {
-	if slices.EqualFunc(c.columns, columns, sameType) {
-		return nil
-	}
-	return sqlerr.Refuse(sqlerr.NotSupported, "Run the same migrations on every shard.",
-		"the statement's columns have other types on shard %s than on %s", c.shard, other)
-}
-
-// anyRow returns the rows of all cursors as they arrive, so that the shards work at the same time.
-func (x *Execution) anyRow(cursors []*Cursor) func() (wire.Message, error) {
-	current := 0
-	advance := func() bool {
-		done := true
-		for range cursors {
-			current = (current + 1) % len(cursors)
-			ready := cursors[current].ready()
-			if ready && cursors[current].buffered() > 0 {
-				return true
-			}
-			done = done && ready
-		}
-		return done
-	}
-	return func() (wire.Message, error) {
-		if cursors[current].buffered() == 0 {
-			if err := x.Sessions.Wait(advance); err != nil {
-				return nil, err
-			}
-		}
-		return cursors[current].pop(), nil
-	}
-}
-
-// bounds has the home shard compute LIMIT and OFFSET.
-func (s *scattered) bounds() (limit, offset int64, err error) {
-	if limit = math.MaxInt64; s.plan.Bounds == "" {
-		return limit, 0, nil
-	}
-	c, err := s.open(s.home, request(s.plan.Bounds, s.arguments, []int16{wire.BinaryFormat}))
-	if err == nil {
-		err = s.Sessions.Settle(s.home)
-	}
-	if err != nil {
-		return 0, 0, err
-	}
-	values := c.pop().Values(nil)
-	if values[0] != nil {
-		limit = int64(binary.BigEndian.Uint64(values[0]))
-	}
-	if values[1] != nil {
-		offset = int64(binary.BigEndian.Uint64(values[1]))
-	}
-	switch {
-	case offset < 0:
-		err = sqlerr.Refuse(sqlerr.BadOffset, "", "OFFSET must not be negative")
-	case limit < 0:
-		err = sqlerr.Refuse(sqlerr.BadLimit, "", "LIMIT must not be negative")
-	}
-	return limit, offset, err
-}
-
-// page returns at most limit of the rows that follow the first offset ones.
-func page(rows func() (wire.Message, error), limit, offset int64) func() (wire.Message, error) {
-	return func() (wire.Message, error) {
-		if limit == 0 {
-			return nil, nil
-		}
-		for ; offset > 0; offset-- {
-			if row, err := rows(); row == nil {
-				return nil, err
-			}
-		}
-		limit--
-		return rows()
-	}
 }

@@ -1,8 +1,10 @@
 package exec
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"strconv"
 	"time"
 
 	"ringside/internal/sql/wire"
@@ -15,25 +17,38 @@ import (
 //
 // The condition also checks, in the statement's own snapshot, that the shard serves the whole share. The shares are
 // disjoint and complete because they come from one map, whenever each shard takes its snapshot. A map that is out of
-// date fails the check, and the statement is repeated.
+// date fails the check, and the statement is repeated with the next of three conditions, each of which costs more:
 //
-// Computing a row's vnode costs many times as much as reading it. So the filter is left out at first, and the check
-// then also demands that the shard has no other rows than its share.
+//	byDigest  the shard has exactly the vnodes of the share, by a digest of their bitmap, and nothing is moving
+//	byBitmap  it serves the share, which may have overrides, and has no other rows
+//	byFilter  it serves the share, and each row is tested. Computing a row's vnode costs many times as much as reading it
 
-// filterFor is how long statements have the filter after a shard has failed the check.
-const filterFor = 2 * time.Second
+type shareCheck uint8
 
-// share is the part of the rows that one shard counts.
+const (
+	byDigest shareCheck = iota
+	byBitmap
+	byFilter
+)
+
+// How long statements go without a condition that a shard has failed.
+const (
+	bitmapFor = 10 * time.Second
+	filterFor = 2 * time.Second
+)
+
+// share is the part of the rows that one shard counts, as binary parameters.
 type share struct {
-	vnodes     []byte   // a bit for each, as the binary form of a bit string
-	here, away [][]byte // keys whose override names this shard, or another one
+	vnodes     []byte // a bit string
+	digest     []byte // of vnodes
+	here, away []byte // arrays of the keys whose override names this shard, or another one
 }
 
 // shares keeps the shares of one topology.
 type shares struct {
-	topology    *topology.Topology
-	byShard     map[string]*share
-	filterUntil time.Time
+	topology                 *topology.Topology
+	byShard                  map[string]*share
+	bitmapUntil, filterUntil time.Time
 }
 
 func (s *shares) of(t *topology.Topology, shard string) *share {
@@ -47,66 +62,87 @@ func (s *shares) of(t *topology.Topology, shard string) *share {
 }
 
 func newShare(t *topology.Topology, shard string) *share {
-	s := &share{vnodes: make([]byte, 4+ring.Vnodes/8)}
-	binary.BigEndian.PutUint32(s.vnodes, ring.Vnodes)
+	vnodes := make([]byte, 4+ring.Vnodes/8)
+	binary.BigEndian.PutUint32(vnodes, ring.Vnodes)
 	for _, vnode := range t.Owned(shard) {
-		s.vnodes[4+vnode/8] |= 0x80 >> (vnode % 8)
+		vnodes[4+vnode/8] |= 0x80 >> (vnode % 8)
 	}
+	var here, away []string
 	for _, o := range t.Overrides {
 		if o.Shard == shard {
-			s.here = append(s.here, []byte(o.ShardKey))
+			here = append(here, o.ShardKey)
 		} else {
-			s.away = append(s.away, []byte(o.ShardKey))
+			away = append(away, o.ShardKey)
 		}
 	}
-	return s
-}
-
-// confinement writes the conditions of one statement. vnodes, here and away are SQL for the fields of a share.
-type confinement struct {
-	vnodes, here, away string
-	filters, overrides bool
-}
-
-// confinement returns the conditions for a statement that has the parameters of addTo after the client's.
-func (x *Execution) confinement() confinement {
-	n := len(x.arguments.Values)
-	return confinement{
-		vnodes: fmt.Sprintf("$%d", n+1), here: fmt.Sprintf("$%d", n+2), away: fmt.Sprintf("$%d", n+3),
-		// While a table is distributed, the home shard has rows of it that no part of a move tells of.
-		filters:   x.Now().Before(x.shares.filterUntil) || x.topology.ChangingTable() != nil,
-		overrides: len(x.topology.Overrides) > 0,
+	digest := sha256.Sum256(vnodes)
+	return &share{
+		vnodes: vnodes, digest: digest[:], here: wire.Array(wire.OIDBytea, here), away: wire.Array(wire.OIDBytea, away),
 	}
 }
 
-func (x *Execution) share(session Session) *share { return x.shares.of(x.topology, session.Shard()) }
+// check returns the cheapest condition that may pass.
+func (s *shares) check(t *topology.Topology, now time.Time) shareCheck {
+	switch {
+	// While a table is distributed, the home shard has rows of it that no part of a move tells of.
+	case now.Before(s.filterUntil) || t.ChangingTable() != nil:
+		return byFilter
+	case now.Before(s.bitmapUntil) || len(t.Overrides) > 0:
+		return byBitmap
+	}
+	return byDigest
+}
 
-// expectMove makes the next statements filter their rows. An operator calls it when a request has met a conflict.
-func (x *Execution) expectMove() { x.shares.filterUntil = x.Now().Add(filterFor) }
+// failed follows a conflict of a statement that had this confinement.
+func (s *shares) failed(c confinement, now time.Time) {
+	if s.bitmapUntil = now.Add(bitmapFor); c.check != byDigest {
+		s.filterUntil = now.Add(filterFor)
+	}
+}
 
-// addTo returns a with the share as three more parameters.
-func (s *share) addTo(a wire.Arguments) wire.Arguments {
+// confinement writes the conditions of one attempt to run a statement.
+type confinement struct {
+	check     shareCheck
+	overrides bool
+}
+
+func (x *Execution) confinement() confinement {
+	return confinement{check: x.shares.check(x.topology, x.Now()), overrides: len(x.topology.Overrides) > 0}
+}
+
+// addTo returns a with a share as further parameters.
+func (c confinement) addTo(a wire.Arguments, s *share) wire.Arguments {
+	if c.check == byDigest {
+		a.Add(wire.OIDBytea, wire.BinaryFormat, s.digest)
+		return a
+	}
 	a.Add(wire.OIDVarbit, wire.BinaryFormat, s.vnodes)
-	a.Add(wire.OIDByteaArray, wire.BinaryFormat, wire.Array(wire.OIDBytea, s.here))
-	a.Add(wire.OIDByteaArray, wire.BinaryFormat, wire.Array(wire.OIDBytea, s.away))
+	a.Add(wire.OIDByteaArray, wire.BinaryFormat, s.here)
+	a.Add(wire.OIDByteaArray, wire.BinaryFormat, s.away)
 	return a
 }
 
-// condition confines one mention of a sharded table. key is its shard column, and vnode the column that stores the
-// key's vnode, or empty.
-func (c confinement) condition(key, vnode string) string {
-	check := fmt.Sprintf("(select ringside.serves_share(%s, %s, %s, %t))", c.vnodes, c.here, c.away, !c.filters)
-	if !c.filters {
-		return check
+// after returns scatter.Fill.Confine for a statement that has n parameters before those of addTo.
+func (c confinement) after(n int) func(key, vnode string) string {
+	parameter := func(i int) string { return "$" + strconv.Itoa(n+i) }
+	return func(key, vnode string) string {
+		if c.check == byDigest {
+			return "(select ringside.serves_digest(" + parameter(1) + "))"
+		}
+		vnodes, here, away := parameter(1), parameter(2), parameter(3)
+		check := fmt.Sprintf("(select ringside.serves_share(%s, %s, %s, %t))", vnodes, here, away, c.check == byBitmap)
+		if c.check == byBitmap {
+			return check
+		}
+		if vnode == "" {
+			vnode = "ringside.vnode(" + key + "::pg_catalog.text)"
+		}
+		// The server expects "= 1" to keep few rows, and would choose its joins for that.
+		filter := fmt.Sprintf("pg_catalog.get_bit(%s, %s) operator(pg_catalog.<>) 0", vnodes, vnode)
+		if c.overrides {
+			among := "pg_catalog.convert_to(" + key + "::pg_catalog.text, 'UTF8') operator(pg_catalog.=) any"
+			filter = fmt.Sprintf("(%s (%s) or not %[1]s (%[3]s) and %s)", among, here, away, filter)
+		}
+		return check + " and " + filter
 	}
-	if vnode == "" {
-		vnode = "ringside.vnode(" + key + "::pg_catalog.text)"
-	}
-	// The server expects "= 1" to keep few rows, and would choose its joins for that.
-	filter := fmt.Sprintf("pg_catalog.get_bit(%s, %s) operator(pg_catalog.<>) 0", c.vnodes, vnode)
-	if c.overrides {
-		among := "pg_catalog.convert_to(" + key + "::pg_catalog.text, 'UTF8') operator(pg_catalog.=) any"
-		filter = fmt.Sprintf("(%s (%s) or not %[1]s (%[3]s) and %s)", among, c.here, c.away, filter)
-	}
-	return check + " and " + filter
 }

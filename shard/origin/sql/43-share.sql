@@ -1,6 +1,45 @@
 -- What the SQL endpoint puts into a statement that runs on several shards. internal/sql/exec/share.go says why it is
 -- right.
 
+-- owner_digest follows owner_summary. A column there would need a lock that clients' open transactions hold up.
+create table if not exists ringside.owner_digest (
+	one    boolean primary key default true check (one),
+	digest bytea not null
+);
+
+create or replace function ringside.digest_summary() returns trigger
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	insert into ringside.owner_digest (digest) select sha256(bit_send(s.plain)) from ringside.owner_summary s
+	on conflict (one) do update set digest = excluded.digest;
+	return null;
+end $$;
+revoke execute on function ringside.digest_summary() from public;
+
+do $$
+begin
+	if not exists (select from pg_trigger where tgrelid = 'ringside.owner_summary'::regclass and tgname = 'digest') then
+		create trigger digest after insert or update on ringside.owner_summary
+			for each statement execute function ringside.digest_summary();
+		alter table ringside.owner_summary enable always trigger digest;
+		update ringside.owner_summary set one = true;
+	end if;
+end $$;
+
+-- serves_digest(digest) is serves_share with alone, for a share without overrides whose bitmap has this SHA-256. It may
+-- raise RS002 where that would pass. To set the search path would cost as much as the query, so it names every schema.
+create or replace function ringside.serves_digest(digest pg_catalog.bytea) returns pg_catalog.bool
+language plpgsql stable parallel restricted security definer as $$
+begin
+	if exists (select from ringside.owner_digest d where d.digest operator(pg_catalog.=) serves_digest.digest)
+		and not exists (select from ringside.owner_changed) and not exists (select from ringside.override)
+		and not exists (select from ringside.part p
+			where p.state operator(pg_catalog.<>) all ('{"",gone}'::pg_catalog.text[])) then
+		return true;
+	end if;
+	raise exception 'the shard may have rows that are counted on another one' using errcode = 'RS002', detail = '';
+end $$;
+
 -- serves_share(vnodes, here, away, alone) is true, or raises RS002 or RS004. It is true if this shard may be read for
 -- each shard key of a share: those in here, and those of the vnodes whose bit is set that are not in away. Keys are in
 -- UTF-8. With alone, the shard must also have no rows of other keys.
@@ -67,4 +106,4 @@ begin
 end $$;
 
 grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean),
-	ringside.same_key(anyelement, boolean) to public;
+	ringside.serves_digest(bytea), ringside.same_key(anyelement, boolean) to public;

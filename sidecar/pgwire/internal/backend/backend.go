@@ -73,6 +73,9 @@ type Backend struct {
 	rows     [][][]byte // collected for the task
 	tag      string     // of the last Query that was not relayed
 	failure  failure    // the first one that the task has not taken
+	fault    Fault      // where that was; it stays after TakeError
+	flushed  Position   // follows the last message before a Flush
+	relayed  Position   // follows the last message whose answer the client gets
 	awaited  bool       // the task waits for all its answers, so no cursor may pause it
 	paused   bool       // by a cursor that has enough rows
 	cancels  int        // CancelRequests on their way
@@ -83,6 +86,14 @@ type Backend struct {
 type failure struct {
 	err     error
 	version int
+}
+
+// Fault says how far the server had got when a session failed. It has run no later message before the next Sync, if it
+// has told of the failure itself.
+type Fault struct {
+	Happened bool
+	At       Position
+	Told     bool // by an ErrorResponse
 }
 
 // New takes over a session that has logged in.
@@ -105,7 +116,7 @@ func (be *Backend) Lend(c Client) { be.client = c }
 
 // TakeBack ends a loan, and reports whether another client can have the session.
 func (be *Backend) TakeBack() (reusable bool) {
-	be.client, be.failure, be.relaying, be.rows = nil, failure{}, 0, nil
+	be.client, be.failure, be.fault, be.relaying, be.rows = nil, failure{}, Fault{}, 0, nil
 	return be.lost == nil && be.Quiet() && !be.skipping && be.cancels == 0 && be.status == wire.StatusIdle
 }
 
@@ -117,6 +128,18 @@ func (be *Backend) Status() byte { return be.status }
 
 // Lost returns why the session has ended, or nil.
 func (be *Backend) Lost() error { return be.lost }
+
+// Next returns the position that the next message will have.
+func (be *Backend) Next() Position { return be.replies.added }
+
+// Answering returns the position of the oldest message that lacks its answer, or Next if none does.
+func (be *Backend) Answering() Position { return be.replies.added - Position(be.replies.len()) }
+
+// OwesClient reports whether an answer is missing that the client gets.
+func (be *Backend) OwesClient() bool { return be.Answering() < be.relayed }
+
+// Fault describes the failure that TakeError has, or has last had.
+func (be *Backend) Fault() Fault { return be.fault }
 
 // Owed counts the answers that the server owes.
 func (be *Backend) Owed() int { return be.replies.len() }
@@ -153,7 +176,7 @@ func (be *Backend) Fail(err error) { be.failAt(err, be.client.StatementVersion()
 
 func (be *Backend) failAt(err error, version int) {
 	if be.failure.err == nil {
-		be.failure = failure{err: err, version: version}
+		be.failure, be.fault = failure{err: err, version: version}, Fault{Happened: true, At: be.Answering()}
 	}
 }
 
@@ -218,7 +241,7 @@ func (be *Backend) End(why error) {
 	if be.Busy() {
 		be.failAt(be.lost, be.replies.first().version)
 	}
-	be.replies, be.status = replyQueue{}, wire.StatusIdle
+	be.replies, be.status = replyQueue{added: be.replies.added}, wire.StatusIdle
 	be.unsynced, be.skipping, be.copying = false, false, false
 	if be.client != nil && be.listener.Lost(be.relaying > 0) {
 		be.Fail(be.lost)

@@ -22,7 +22,7 @@ func (be *Backend) newPortal(name string, fetch int) *portal {
 	return p
 }
 
-// Send sends a request and Sync. It waits only if it has to read the shard's types.
+// Send sends a request, without Sync. It waits only if it has to read the shard's types.
 func (be *Backend) Send(r exec.Request) (*exec.Cursor, error) {
 	types, err := be.types.on(be, r.Statement.Types)
 	if err != nil {
@@ -32,7 +32,7 @@ func (be *Backend) Send(r exec.Request) (*exec.Cursor, error) {
 	p := be.newPortal(ownPortal+"_"+strconv.FormatUint(be.portals, 10), r.Fetch)
 	be.Bind([]byte(p.name), be.nameOf(r.Statement, types), r.Arguments, Discard)
 	be.sendReference(wire.OfPortal, p.name, reply{to: wire.Describe, use: stream, portal: p})
-	p.Execute(r.Fetch)
+	p.sendExecute(r.Fetch)
 	return p.cursor, nil
 }
 
@@ -61,13 +61,17 @@ func (be *Backend) DescribeNamed(name string) *exec.Cursor {
 func (be *Backend) ForgetPortals() { be.closed = be.portals }
 
 func (p *portal) Execute(rows int) {
+	p.sendExecute(rows)
+	p.be.Sync()
+}
+
+func (p *portal) sendExecute(rows int) {
 	be := p.be
 	be.conn.SetOut(wire.AppendExecute(be.conn.Out(64), p.name, rows))
 	be.expect(reply{to: wire.Execute, use: stream, portal: p})
 	if rows == 0 {
 		p.sendClose()
 	}
-	be.Sync()
 }
 
 func (p *portal) Close() {

@@ -14,12 +14,22 @@ const (
 	stream             // a cursor takes it
 )
 
+// Position numbers the messages of a session that the server answers, in the order in which they were sent.
+type Position uint64
+
+// Answer is the rows of a statement that Ask has sent.
+type Answer struct {
+	Rows [][][]byte
+	Done bool // it has succeeded, and Rows is complete
+}
+
 // reply is an answer that the server owes.
 type reply struct {
 	to       byte // the type of the message that was sent
 	use      Use
 	version  int       // of the client's statements at that time
 	prepared *prepared // that the message creates, describes or closes
+	answer   *Answer   // for Collect, in place of TakeRows
 	portal   *portal   // for stream, and for rows whose OIDs may have to be changed
 }
 
@@ -27,6 +37,7 @@ type reply struct {
 type replyQueue struct {
 	items []reply
 	head  int
+	added Position // all so far
 }
 
 func (q *replyQueue) len() int      { return len(q.items) - q.head }
@@ -37,6 +48,7 @@ func (q *replyQueue) push(r reply) {
 		q.items, q.head = slices.Delete(q.items, 0, q.head), 0
 	}
 	q.items = append(q.items, r)
+	q.added++
 }
 
 func (q *replyQueue) pop() reply {

@@ -118,6 +118,10 @@ func (r *receiver) receiveAnswer(m wire.Message) {
 		r.copying = r.copying || kind == wire.CopyIn
 	case owed.use == stream:
 		owed.portal.take(m)
+	case owed.answer != nil && kind == wire.DataRow:
+		owed.answer.Rows = append(owed.answer.Rows, wire.Message(bytes.Clone(m)).Values(nil))
+	case owed.answer != nil:
+		owed.answer.Done = kind == wire.CommandComplete
 	case owed.use == Collect && kind == wire.DataRow:
 		r.rows = append(r.rows, wire.Message(bytes.Clone(m)).Values(nil))
 	case owed.use == Collect && owed.to == wire.Describe:
@@ -163,6 +167,9 @@ func (r *receiver) receiveReady(m wire.Message) {
 
 func (r *receiver) receiveError(m wire.Message) {
 	be, pg := r.backend(), wire.DecodeError(m)
+	if !be.Failed() && be.Busy() {
+		defer func() { be.fault.Told = true }()
+	}
 	if pg.SeverityUnlocalized != sqlerr.SeverityError || !be.Busy() {
 		be.End(fmt.Errorf("%s (SQLSTATE %s)", pg.Message, pg.Code))
 		return

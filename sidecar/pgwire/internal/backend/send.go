@@ -15,7 +15,9 @@ func (be *Backend) expect(r reply) {
 		be.unanswered(r)
 	default:
 		be.unsynced = !endsWithReady(r.to)
-		be.replies.push(r)
+		if be.replies.push(r); r.use == Relay {
+			be.relayed = be.Next()
+		}
 	}
 }
 
@@ -71,6 +73,14 @@ func (be *Backend) Submit() {
 	}
 }
 
+// Flush has the server answer extended messages without ending an implicit transaction.
+func (be *Backend) Flush() {
+	if be.Busy() && be.unsynced && be.flushed != be.Next() {
+		be.sendEmpty(wire.Flush)
+		be.flushed = be.Next()
+	}
+}
+
 // Bind binds a statement that the session has under this name. arguments are all that follows the names in a Bind.
 func (be *Backend) Bind(portal []byte, name string, arguments []byte, use Use) {
 	be.conn.SetOut(wire.AppendBind(be.conn.Out(16+len(portal)+len(name)+len(arguments)), portal, name, arguments))
@@ -95,11 +105,22 @@ func (be *Backend) CloseOwnPortal() {
 
 // Run sends one of the sidecar's own statements, without Sync: if it fails, the server skips what follows.
 func (be *Backend) Run(st *wire.Statement, arguments []byte, use Use) {
+	be.run(st, arguments, reply{to: wire.Execute, use: use})
+}
+
+// Ask is Run for a statement whose rows are wanted later. Parameters and results are binary.
+func (be *Backend) Ask(st *wire.Statement, values ...[]byte) *Answer {
+	a := &Answer{}
+	be.run(st, wire.BinaryArguments(values...), reply{to: wire.Execute, use: Collect, answer: a})
+	return a
+}
+
+func (be *Backend) run(st *wire.Statement, arguments []byte, execute reply) {
 	name := be.nameOf(st, st.Types)
 	out := wire.AppendBind(be.conn.Out(128+len(arguments)), ownPortal, name, arguments)
 	be.conn.SetOut(wire.AppendExecute(out, ownPortal, 0))
 	be.expect(reply{to: wire.Bind, use: Discard})
-	be.expect(reply{to: wire.Execute, use: use})
+	be.expect(execute)
 	be.CloseOwnPortal()
 }
 

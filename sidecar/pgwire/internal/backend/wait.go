@@ -6,9 +6,7 @@ import "ringside/internal/sql/wire"
 
 // Await waits for all answers that the server owes, and returns the first error among them.
 func (be *Backend) Await() error {
-	if be.Busy() && be.unsynced {
-		be.sendEmpty(wire.Flush)
-	}
+	be.Flush()
 	be.awaited = true
 	be.unpause()
 	for be.Busy() || be.cancels > 0 && be.lost == nil { // a late cancel cannot harm a session that has ended
@@ -38,9 +36,7 @@ func (be *Backend) Settle() (first error) {
 
 // AwaitCopy waits until the server asks for CopyData, or has answered everything without doing so.
 func (be *Backend) AwaitCopy() (copying bool, err error) {
-	if be.unsynced {
-		be.sendEmpty(wire.Flush)
-	}
+	be.Flush()
 	for be.Busy() && !be.copying {
 		be.client.Task().Suspend()
 	}

@@ -76,14 +76,14 @@ func New[C Conn](cfg Config, deps Deps[C]) *Pools[C] {
 	return p
 }
 
-// TryAcquire returns an idle session, unless other clients wait for one. It returns prefer if that is among the user's
-// idle sessions on the shard. It does not allocate.
-func (p *Pools[C]) TryAcquire(shard, user string, prefer C) (c C, ok bool) {
+// TryAcquire returns an idle session, unless other clients wait for one. Of the user's idle sessions on the shard
+// it takes one that fits, if there is one and fits is not nil, and among equals prefer. It does not allocate.
+func (p *Pools[C]) TryAcquire(shard, user string, prefer C, fits func(C) bool) (c C, ok bool) {
 	u := p.find(shard, user)
 	if u == nil || u.queue.Len() > 0 {
 		return c, false
 	}
-	s := u.take(p.sessions[prefer])
+	s := u.take(u.best(p.sessions[prefer], fits))
 	if s == nil {
 		return c, false
 	}

@@ -50,12 +50,12 @@ func testReuse(t *testing.T, db *database) {
 	s.release(a)
 	s.release(b)
 	s.do(func() {
-		if c, ok := s.pools.TryAcquire("s1", db.Owner, a); ok {
+		if c, ok := s.pools.TryAcquire("s1", db.Owner, a, nil); ok {
 			t.Errorf("got the session of %s", c.user)
 		}
 		for _, c := range [][2]*conn{{nil, b}, {a, a}, {b, b}} {
 			allocations := testing.AllocsPerRun(1000, func() {
-				got, _ := s.pools.TryAcquire("s1", db.Other, c[0])
+				got, _ := s.pools.TryAcquire("s1", db.Other, c[0], nil)
 				if got != c[1] {
 					t.Errorf("preferring %p gives %p, want %p", c[0], got, c[1])
 				}
@@ -100,7 +100,7 @@ func testQueue(t *testing.T, db *database) {
 	s.do(func() {
 		cancelled.cancel()
 		s.pools.Release(held)
-		if _, ok := s.pools.TryAcquire("s1", db.Other, held); ok {
+		if _, ok := s.pools.TryAcquire("s1", db.Other, held, nil); ok {
 			t.Error("TryAcquire has passed the queue")
 		}
 	})

@@ -75,6 +75,19 @@ func (u *userPool[C]) take(prefer *session[C]) *session[C] {
 	return nil
 }
 
+// best returns prefer, unless another idle session fits and that one does not.
+func (u *userPool[C]) best(prefer *session[C], fits func(C) bool) *session[C] {
+	if fits == nil || prefer != nil && prefer.user == u && prefer.state == idle && fits(prefer.conn) {
+		return prefer
+	}
+	for _, s := range slices.Backward(u.idle) {
+		if fits(s.conn) {
+			return s
+		}
+	}
+	return prefer
+}
+
 func (u *userPool[C]) leaveIdle(s *session[C]) {
 	i := slices.Index(u.idle, s)
 	u.idle = slices.Delete(u.idle, i, i+1)

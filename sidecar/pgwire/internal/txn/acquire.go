@@ -13,14 +13,16 @@ import (
 // configureTries is how many pooled sessions may turn out unusable before a client is given the error.
 const configureTries = 3
 
-// Acquire waits for a session that has the client's settings, and nothing of another client.
-func (c *Client) Acquire(shard string) (*Session, error) { return c.acquireWith(shard, c.settings) }
-
-func (c *Client) acquireWith(shard string, wanted *settings) (*Session, error) {
+// acquireWith waits for a session, and gives it settings and nothing of another client. With pipelined, it may return
+// before the session has answered that.
+func (c *Client) acquireWith(shard string, wanted *settings, pipelined bool) (*Session, error) {
 	for tries := 1; ; tries++ {
-		s, err := c.acquireAny(shard)
+		s, err := c.acquireAny(shard, wanted)
 		if err != nil {
 			return nil, err
+		}
+		if pipelined && s.sendReset(wanted) {
+			return s, nil
 		}
 		used := s.settings != nil
 		if err = s.configure(wanted); err == nil || s.kept {
@@ -35,13 +37,16 @@ func (c *Client) acquireWith(shard string, wanted *settings) (*Session, error) {
 	}
 }
 
-// acquireAny waits for the session that the client has kept, or one of the pool.
-func (c *Client) acquireAny(shard string) (*Session, error) {
+// acquireAny waits for the session that the client has kept, or one of the pool, if possible one that needs no reset.
+func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 	if s := onShard(c.held, shard); s != nil {
 		s.ResumeRead()
 		return s, nil
 	}
-	s, ok := c.m.Pools.TryAcquire(shard, c.User, onShard(c.recent, shard))
+	recent := onShard(c.recent, shard)
+	s, ok := c.m.Pools.TryAcquire(shard, c.User, recent, func(s *Session) bool {
+		return s.has(wanted) && !s.foreign && (!s.dirty || s == recent && s.owner == c.ID)
+	})
 	if !ok {
 		var err error
 		if s, err = c.queue(shard); err != nil {
@@ -84,7 +89,7 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 func (c *Client) Release(s *Session) {
 	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
 	s.client, s.kept, s.temporary = nil, false, nil
-	if !s.TakeBack() {
+	if failed := s.resetFailed(); !s.TakeBack() || failed {
 		s.Close()
 		return
 	}
@@ -97,7 +102,7 @@ func (c *Client) Release(s *Session) {
 // Ask has a session describe a statement without running it, and then run a question of the sidecar's own. It returns
 // the two answers to Describe as rows of one value, and then the question's rows. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
-	s, err := c.Acquire(shard)
+	s, err := c.acquireWith(shard, c.settings, false)
 	if err != nil {
 		return nil, err
 	}

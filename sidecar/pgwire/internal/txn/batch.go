@@ -14,6 +14,7 @@ import (
 type Batch struct {
 	Out       wire.Output
 	Synced    bool // its last message has been read
+	Last      bool // that is a Sync, and follows the present message
 	Block     bool // it is a Query with several statements, which form one transaction
 	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
 
@@ -22,6 +23,8 @@ type Batch struct {
 	retry   sqlerr.Retry
 	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
 	router  Router
+	// resetFailed says that a session has failed a reset that was not waited for, so the next attempt waits.
+	resetFailed bool
 }
 
 // mark is the point from which a batch can be repeated, on another shard if need be. It is valid while the client has
@@ -35,7 +38,7 @@ type mark struct {
 // Begin starts the next batch.
 func (b *Batch) Begin() {
 	b.Synced, b.Block, b.Rewritten, b.retry, b.checked = false, false, false, sqlerr.Retry{}, time.Time{}
-	b.c.task.Cancelled = false
+	b.Last, b.resetFailed, b.c.task.Cancelled = false, false, false
 }
 
 // Recycle prepares b for any client. large says that it has worked on a large message, whose memory it must not keep.
@@ -76,8 +79,16 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 		if earlier := s.Settle(); earlier != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
 			err = earlier
 		}
-		if !c.tx.open() && s.hasReported() {
-			b.Unmark() // a read has written, and committed
+		if c.tx.wroteUnwrapped() {
+			b.Unmark()
+		}
+		for _, s := range c.tx.sessions() {
+			if s.resetFailed() && c.task.Interrupted() == nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
+				b.resetFailed, err = true, sqlerr.Conflict(s.Shard(), "a session could not be reset: %v", err)
+			}
+			if s.resetFailed() {
+				s.Close()
+			}
 		}
 	}
 	if !sqlerr.IsConflict(err) {
@@ -100,7 +111,7 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 	}
 	c.m.deps.Counts.Retries++
 	b.Out.Retract()
-	b.Synced, b.Block = false, false
+	b.Synced, b.Last, b.Block = false, false, false
 	return pause, nil
 }
 

@@ -22,6 +22,7 @@ import (
 func (tx *Transaction) Attach(shard string) (*Session, error) {
 	if s := tx.current; s != nil {
 		if s.Shard() == shard {
+			s.use()
 			return s, nil
 		}
 		if tx.pinned {
@@ -30,13 +31,13 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 		if err := tx.recheck(s); err != nil {
 			return nil, err
 		}
-		if err := (committer{tx}).invalidateUnwrapped(s); err != nil {
+		if err := (committer{tx}).invalidateUnwrapped(); err != nil {
 			return nil, err
 		}
 		tx.rollback()
 		tx.detach()
 	}
-	s, err := tx.c.Acquire(shard)
+	s, err := tx.acquire(shard)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,7 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 // AttachAnywhere returns the transaction's session, or one on the shard that statements go to by default.
 func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	if tx.current != nil {
-		return tx.current, nil
+		return tx.Attach(tx.current.Shard())
 	}
 	return tx.attachFor(plan.Anywhere)
 }
@@ -73,11 +74,18 @@ func (tx *Transaction) standingOverride() exec.Override {
 	return exec.Override{Shard: tx.c.Shard}
 }
 
+// acquire takes a session for the transaction. It does not wait for a reset if the batch can be repeated after one that
+// fails. COPY and DDL send a session more behind a Sync, which the server would not skip.
+func (tx *Transaction) acquire(shard string) (*Session, error) {
+	c := tx.c
+	return c.acquireWith(shard, c.settings,
+		c.batch.Repeatable() && !c.batch.resetFailed && !tx.effects.Has(bind.CopyIn|bind.Alters))
+}
+
 // join begins the transaction in a session.
 func (tx *Transaction) join(s *Session) {
-	s.replayed, s.effects, s.limited = 0, 0, false
+	s.branch = branch{claims: s.claims}
 	s.claims.Reset(tx.m.topology())
-	s.report.Reset()
 	if tx.wrapped {
 		s.Post(beginStatement, wire.NoArguments)
 	}
@@ -110,6 +118,7 @@ func (tx *Transaction) leaveCurrent() error {
 // include returns the transaction's session on a shard, and sends it the steps that it lacks.
 func (tx *Transaction) include(shard string) (*Session, error) {
 	if tx.current.Shard() == shard {
+		tx.current.use()
 		return tx.current, nil
 	}
 	if tx.prelude.overflowed {
@@ -120,9 +129,10 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 			s.Post(beginStatement, wire.NoArguments)
 		}
 		tx.prelude.replay(s)
+		s.use()
 		return s, nil
 	}
-	s, err := tx.c.Acquire(shard)
+	s, err := tx.acquire(shard)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ringside/internal/panics"
@@ -17,7 +18,7 @@ import (
 	"ringside/sidecar/pgwire/internal/task"
 )
 
-// committer commits a transaction. This file has what one shard needs; twophase.go has the rest.
+// committer commits a transaction. This file and gate.go have what one shard needs; twophase.go has the rest.
 type committer struct{ *Transaction }
 
 // commit ends the transaction in its sessions, and with chain begins the next in the current one. A nil result may be
@@ -35,12 +36,29 @@ func (x committer) commit(chain bool) error {
 	if len(x.others) > 0 {
 		return x.commitAcross(chain)
 	}
+	return x.commitIn(s, chain)
+}
+
+// commitIn is commit for the one session that may have changed rows.
+func (x committer) commitIn(s *Session, chain bool) error {
+	if !s.Busy() && x.checkIsOld() {
+		if err := x.recheck(s); err != nil {
+			return x.explainRefusal(s, err)
+		}
+	}
+	undo := ""
+	if way := x.wayOf(s); way != afterPreparing && !chain {
+		if stopped, err := x.commitAtOnce(s, way); !stopped {
+			return err
+		}
+		undo = undoGateSQL
+	}
 	mayHaveWritten := x.effects.Has(bind.Writes|bind.Alters) || s.hasReported()
 	if mayHaveWritten {
 		s.TakeRows()
-		backend.Query(s.Backend, x.prepareSQL(s), backend.Collect) // behind the client's last statement
-		if x.explicit && len(s.claims.Keys) > 1 {
-			s.sendRecheck() // the guard knows nothing of a row that was only read or locked
+		backend.Query(s.Backend, undo+x.prepareSQL(s), backend.Collect) // behind the client's last statement
+		if x.reliesOnReads(s) {
+			s.sendRecheck()
 		}
 	}
 	err := x.recheck(s)
@@ -53,11 +71,20 @@ func (x committer) commit(chain bool) error {
 	if err := cmp.Or(x.watchMigration(s), x.c.task.Interrupted()); err != nil {
 		return err
 	}
+	if s.hasReported() && !x.explicit {
+		x.m.gates.avoid(x.last, x.m.now())
+	}
 	defer x.c.task.Restore(x.c.task.Shield())
 	if chain {
 		return x.commitPrepared(s, "commit and chain")
 	}
 	return x.commitPrepared(s, "commit")
+}
+
+// reliesOnReads reports whether the claims of s must be checked again once the guard holds its locks. The guard knows
+// nothing of a row that was only read or locked.
+func (x committer) reliesOnReads(s *Session) bool {
+	return x.explicit && len(s.claims.Keys) > 1 || len(x.others) > 0 && s.claims.Any()
 }
 
 // prepareSQL has the deferred guard fence the transaction, and asks for the shard's view.
@@ -131,12 +158,16 @@ func (t clientTx) Commit(before string) error {
 
 // invalidateUnwrapped handles keys that a statement has reported although it looked like a read, as one of a view that
 // calls a function. The change is committed, and has not been acknowledged.
-func (x committer) invalidateUnwrapped(s *Session) error {
-	if x.open() || !s.hasReported() {
+func (x committer) invalidateUnwrapped() error {
+	if !x.wroteUnwrapped() {
 		return nil
 	}
 	x.c.batch.Unmark()
-	return x.invalidateCommitted(s)
+	return x.invalidateCommitted(x.sessions()...)
+}
+
+func (tx *Transaction) wroteUnwrapped() bool {
+	return !tx.open() && (tx.current.hasReported() || slices.ContainsFunc(tx.others, (*Session).hasReported))
 }
 
 // invalidateCommitted invalidates what sessions have reported. It does so for all at once, so that they share a flush.

@@ -134,7 +134,7 @@ func (x controller) rollbackTo() error {
 // set holds a SET back only in a transaction that has shards to choose from, and only if neither the client nor the
 // router must know its effect at once.
 func (x controller) set() error {
-	c, st, batch := x.c, x.st, x.c.batch
+	c, st, batch, first := x.c, x.st, x.c.batch, x.effects == 0
 	if _, err := batch.router.Locate(st, &NoParams); err != nil {
 		return err
 	}
@@ -142,8 +142,20 @@ func (x controller) set() error {
 		return err
 	}
 	lasts := st.Plan.Effects.Has(bind.ChangesSettings)
-	if batch.Block || !batch.Synced && lasts {
+	if batch.Block || lasts && !batch.Synced && !batch.Last {
 		x.wrap() // an error later in the batch takes it back
+	}
+	names := batch.router.route.Settings
+	// RESET takes the session back to the role's default, but the client means its start-up value.
+	restore := ""
+	if st.Plan.Resets {
+		restore = setSQL(c.startup.values, !lasts, func(name string) bool {
+			return slices.Contains(names, name) ||
+				slices.Contains(names, plan.AnySetting) && name != role && name != sessionAuthorization
+		})
+	}
+	if lasts && !x.open() && restore == "" {
+		return x.setAndSurvey(first && !st.Plan.Resets && len(names) == 1 && standsAlone(names[0]))
 	}
 	step := x.step
 	if !x.open() && !lasts {
@@ -154,24 +166,36 @@ func (x controller) set() error {
 		x.wrap()
 		step = x.repeatStep
 	}
-	names := batch.router.route.Settings
 	mayWait := x.explicit && len(x.m.topology().Shards) > 1 &&
 		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
-	if err := step(mayWait); err != nil || !st.Plan.Resets {
+	if err := step(mayWait); err != nil || restore == "" {
 		return err
 	}
-	// The session has gone back to the role's default, but the client means its start-up value.
-	sql := setSQL(c.startup.values, !lasts, func(name string) bool {
-		return slices.Contains(names, name) ||
-			slices.Contains(names, plan.AnySetting) && name != role && name != sessionAuthorization
-	})
-	if sql == "" {
+	if x.record(ownStep(restore), wire.NoArguments); x.current == nil {
 		return nil
 	}
-	if x.record(ownStep(sql), wire.NoArguments); x.current == nil {
-		return nil
+	return x.current.Exec(restore)
+}
+
+// setAndSurvey runs a SET that ends its transaction, and in the same round trip learns what it has done. alone says
+// that this is only the value of the setting that it names.
+func (x controller) setAndSurvey(alone bool) error {
+	s, err := x.AttachAnywhere()
+	if err != nil {
+		return err
 	}
-	return x.current.Exec(sql)
+	backend.Query(s.Backend, x.st.SQL, backend.Relay)
+	questions := s.Next()
+	if alone {
+		x.sendSurveyOf(s, x.c.batch.router.route.Settings[0])
+	} else {
+		x.sendSurvey(s)
+	}
+	if err := s.Settle(); err != nil && (s.Fault().At < questions || s.Lost() != nil) {
+		x.survey = survey{}
+		return err
+	}
+	return nil
 }
 
 // finish serves COMMIT and ROLLBACK.
@@ -188,7 +212,7 @@ func (x controller) finish() error {
 	if commits && x.abandoned != nil {
 		return x.abandoned
 	}
-	if chains || commits && x.effects != 0 { // a SET that was held back may fail, or last
+	if x.current == nil && (chains || commits && x.effects != 0) { // a SET that was held back may fail, or last
 		if _, err := x.AttachAnywhere(); err != nil {
 			return err
 		}

@@ -45,7 +45,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if p.Every && tx.prelude.overflowed {
 		return errPreludeOverflow
 	}
-	if err := router.SendPreamble(home, st, p, wire.NoArguments); err != nil {
+	if err := router.SendPreamble(home, st, p, wire.NoArguments, false); err != nil {
 		return err
 	}
 	required := router.route.Sharded || router.route.Copied

@@ -19,8 +19,8 @@ func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
 	return exec.New(tx.env(), exec.Call{
-		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Arguments: arguments, Home: home,
-		Described: home.DescribeNamed(name),
+		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: tx.c.Parsing(), Arguments: arguments,
+		Home: home, Described: home.DescribeNamed(name),
 	})
 }
 
@@ -29,11 +29,25 @@ func (tx *Transaction) env() exec.Env {
 	return exec.Env{Sessions: executor{tx}, Sequences: &c.sequences, Client: c.front, Task: &c.task, Shared: &tx.m.shared}
 }
 
+func (e executor) Usable() error { return e.tx.Usable() }
+
+func (e executor) Begin() { e.tx.wrap() }
+
 func (e executor) Resume() error {
-	if err := e.tx.Usable(); err != nil {
-		return err
+	for _, s := range e.tx.others {
+		s.wrote = nil // a suspended part may go on there
 	}
+	e.tx.current.wrote = nil
 	return e.tx.leaveCurrent()
+}
+
+func (e executor) MustResume(home exec.Session) bool {
+	tx := e.tx
+	return home != tx.current || !tx.c.batch.checked.IsZero() || tx.settings.unrecorded || tx.current.Failed()
+}
+
+func (e executor) RenewSchema(old *bind.Schema) bool {
+	return e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
@@ -61,7 +75,7 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 		if err != nil {
 			return nil, err
 		}
-		s.effects |= effects
+		s.Affect(effects)
 		sessions[i] = s
 	}
 	for _, s := range sessions {
@@ -83,6 +97,15 @@ func (e executor) Wait(ready func() bool) error {
 		}
 		waiter.Suspend()
 	}
+}
+
+func (e executor) WaitFor(s exec.Session, ready func() bool) error {
+	for waiter := &e.tx.c.task; !ready(); waiter.Suspend() {
+		if err := cmp.Or(s.TakeError(), waiter.Interrupted()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e executor) Settle(sessions ...exec.Session) (first error) {

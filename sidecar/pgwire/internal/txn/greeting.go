@@ -90,7 +90,7 @@ func (c *Client) FollowDefaults() {
 		return
 	}
 	c.task.Cancelled = false // that was for the last batch
-	s, err := c.acquireWith(c.loginShard(), c.settings)
+	s, err := c.acquireWith(c.loginShard(), c.settings, false)
 	if err != nil {
 		return
 	}
@@ -118,7 +118,7 @@ func (c *Client) learnStartupSettings() error {
 	}
 	known, ok := m.validGreeting(key, shard)
 	if ok && m.now().Sub(known.learnt) >= greetingLife {
-		if s, idle := m.Pools.TryAcquire(shard, c.User, nil); idle {
+		if s, idle := m.Pools.TryAcquire(shard, c.User, nil, nil); idle {
 			c.hold(s)
 			ok = false
 		}
@@ -127,7 +127,7 @@ func (c *Client) learnStartupSettings() error {
 		c.startup = known.settings
 		return nil
 	}
-	s, err := c.acquireWith(shard, c.startup)
+	s, err := c.acquireWith(shard, c.startup, false)
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type Deps struct {
 	Keyspaces    *keyspace.Set
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	Broadcast    func(ctx context.Context, message []byte)
+	GateSQL      func(shard string) string
 	Password     func(user string) string
 	Suspect      func()
 	// Altered follows a transaction that may have committed DDL, before its client is told.
@@ -79,6 +80,7 @@ type Manager struct {
 	types     *backend.Types
 	shared    exec.Shared
 	greetings greetings
+	gates     gates
 	clients   map[*Client]struct{}
 	sessions  map[*Session]struct{}
 	spares    task.Spares[Transaction]

@@ -102,12 +102,17 @@ func (tx *Transaction) recheck(s *Session) error {
 	if err := s.Settle(); err != nil {
 		return err
 	}
-	checked := tx.c.batch.checked
-	if checked.IsZero() || tx.m.now().Sub(checked) <= recheckAfter {
+	if !tx.checkIsOld() {
 		return nil
 	}
+	checked := tx.c.batch.checked
 	tx.c.batch.checked = time.Time{}
 	return s.checkSince(servedSinceStatement, checked)
+}
+
+func (tx *Transaction) checkIsOld() bool {
+	checked := tx.c.batch.checked
+	return !checked.IsZero() && tx.m.now().Sub(checked) > recheckAfter
 }
 
 // checkSince checks the transaction's claims again, and then has st check the milliseconds that have passed since then.

@@ -15,15 +15,17 @@ import (
 var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
 
 // SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
-// statement may do. arguments are those of its Bind.
-func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte) error {
+// statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.
+func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
 	c, tx, effects := r.c, r.c.tx, st.Plan.Effects
 	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects(st)); err != nil {
 		return err
 	}
 	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
 	spreads := p.Method != plan.NoMethod
-	if c.batch.Block || spreads || mayWrite && !effects.Has(bind.NoTransaction) {
+	// The operator of a read that is a whole transaction opens a block only if it needs one.
+	alone := last && p.Method == plan.Scatter && tx.effects == 0
+	if c.batch.Block || spreads && !alone || mayWrite && !effects.Has(bind.NoTransaction) {
 		tx.wrap()
 	}
 	if spreads || effects.Has(pinning) || tx.explicit && p.Shard != "" {
@@ -34,8 +36,9 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	} else if effects.Has(maySet | bind.LocalSettings) {
 		tx.settings.noteUnrecorded(r.route.Settings)
 	}
-	if !spreads {
-		s.effects |= effects
+	if tx.last = st.Plan; !spreads {
+		s.ran = true
+		s.Affect(effects)
 	}
 	tx.limitLockWaits(s)
 	if effects.Has(bind.SessionState) {
@@ -79,6 +82,7 @@ func (s *Session) SendPostamble(st *exec.Statement) {
 func (r *Router) noteEffects(st *exec.Statement) error {
 	tx := r.c.tx
 	tx.effects |= st.Plan.Effects
+	tx.runsTriggers = tx.runsTriggers || st.Plan.Effects.Has(bind.Writes)
 	return tx.settings.note(r.route.Settings, st.Plan.Effects.Has(bind.ChangesSettings), r.c.settings)
 }
 

@@ -57,6 +57,7 @@ func (p *prelude) replay(s *Session) {
 	if s.Status() == wire.StatusFailed { // a statement that has failed in this portal keeps it until ROLLBACK TO has run
 		s.CloseOwnPortal()
 	}
+	s.postDeferred()
 	for _, step := range p.steps[s.replayed:] {
 		s.Post(step.statement, step.arguments)
 	}

@@ -170,7 +170,7 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s, r.SendPreamble(s, functionCall, exec.Placement{}, nil)
+	return s, r.SendPreamble(s, functionCall, exec.Placement{}, nil, false)
 }
 
 // invalidOr returns the home shard's error if routing has refused a statement that is invalid anyway, and else err.

@@ -36,7 +36,8 @@ type Session struct {
 	dirty            bool      // a client may have left something in it
 	foreign          bool      // which the present one must not see
 	temporary        []string  // the names of its temporary relations, as of its last transaction
-	sequencesChecked bool      // see sequences.Check
+	reset            resetRun
+	sequencesChecked bool // see sequences.Check
 
 	branch
 }
@@ -49,6 +50,12 @@ type branch struct {
 	effects     bind.Effects // of the statements that it was sent
 	limited     bool         // the sidecar has limited its waits for locks
 	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
+	gate        gateRun
+	later       *wire.Statement // see PostLater
+	// ran says that it has run a statement of the client as it is, and not only the parts of one.
+	ran bool
+	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
+	wrote *backend.Answer
 }
 
 // SessionOf returns the session behind a handler of the loop, or nil if it is none.
@@ -66,6 +73,22 @@ func (s *Session) Kept() bool { return s.kept }
 // Post sends one of the sidecar's own statements, of which only an error matters.
 func (s *Session) Post(st *wire.Statement, arguments []byte) { s.Run(st, arguments, backend.Discard) }
 
+// PostLater has Post send a statement when the transaction next uses the session, if it does.
+func (s *Session) PostLater(st *wire.Statement) { s.later = st }
+
+// use precedes whatever a session of the transaction is sent for the client.
+func (s *Session) use() {
+	s.postDeferred()
+	s.wrote = nil
+}
+
+func (s *Session) postDeferred() {
+	if s.later != nil && s.Status() != wire.StatusFailed {
+		s.Post(s.later, wire.NoArguments)
+	}
+	s.later = nil
+}
+
 // Affect notes what the next statement may do.
 func (s *Session) Affect(effects bind.Effects) { s.effects |= effects }
 
@@ -75,13 +98,19 @@ func (s *Session) Parameter(name string) string { return s.Server.Parameters[nam
 // HasTemporary reports whether the session had a temporary relation at the end of its last transaction.
 func (s *Session) HasTemporary(name string) bool { return slices.Contains(s.temporary, name) }
 
-// parameters returns a copy of what the session has reported, without the name that it has for want of a client's.
+// parameters returns a copy of what the session has reported, as a client is shown it.
 func (s *Session) parameters() map[string]string {
 	reported := maps.Clone(s.Server.Parameters)
-	if reported[applicationName] == pgpool.ClientApplicationName {
-		reported[applicationName] = ""
-	}
+	reported[applicationName] = shownValue(applicationName, reported[applicationName])
 	return reported
+}
+
+// shownValue hides the name that a session has for want of a client's.
+func shownValue(name, value string) string {
+	if name == applicationName && value == pgpool.ClientApplicationName {
+		return ""
+	}
+	return value
 }
 
 func (s *Session) hasReported() bool { return !s.report.Empty() }
@@ -139,14 +168,17 @@ func (l *listener) Receive(m wire.Message) {
 			c.front.Notify((*Session)(l), m)
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
-	case c.batch == nil || l.quiet:
+	case c.batch == nil || l.quiet || (*Session)(l).resetting():
+	case m.Kind() == wire.Notice && l.gate.open && l.Answering() >= l.gate.from && len(l.gate.notices) < wire.MaxSpare:
+		l.gate.notices = append(l.gate.notices, m...)
 	case m.Kind() == wire.Notice:
 		c.batch.Out.Pass(m)
 	default:
 		body := m.Body()
-		c.dialect.follow(string(body.Text()), string(body.Text()))
+		name, value := string(body.Text()), string(body.Text())
+		c.dialect.follow(name, value)
 		c.ParametersChanged = true
-		if c.tx != nil && c.tx.effects.Has(bind.Writes) {
+		if c.tx != nil && c.tx.effects.Has(bind.Writes) && shownValue(name, value) != c.settings.reported[name] {
 			c.tx.effects |= bind.ChangesSettings // a trigger may have
 		}
 	}

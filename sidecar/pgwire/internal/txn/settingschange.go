@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
@@ -119,24 +120,64 @@ func (tx *Transaction) readSearchPath() error {
 func (tx *Transaction) readSettings(s *Session) {
 	c := tx.c
 	defer c.task.Restore(c.task.Shield())
-	if s.Lost() != nil && tx.open() {
+	if s.Lost() != nil && tx.open() && !tx.survey.due {
 		return // the transaction is rolled back, or the client is told that it may not be
 	}
 	if err := c.adoptSettings(s); err != nil {
-		c.front.Disconnect(sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.", "the settings could not be read: %v", err))
+		c.front.Disconnect(
+			sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.", "the settings could not be read: %v", err))
 		return
 	}
 	tx.settings.read = true
 }
 
+// hiddenSettings returns the argument of settingsStatement for all that the client may have.
+func (tx *Transaction) hiddenSettings() []byte {
+	hidden := append([]string{role, sessionAuthorization}, tx.settings.custom...)
+	for name := range tx.c.settings.values {
+		if isCustom(name) {
+			hidden = append(hidden, name)
+		}
+	}
+	return wire.Array(wire.OIDBytea, hidden)
+}
+
 func (c *Client) adoptSettings(s *Session) error {
-	hidden := append([]string{role, sessionAuthorization}, c.tx.settings.custom...)
-	hidden = append(hidden, slices.DeleteFunc(slices.Collect(maps.Keys(c.settings.values)), func(name string) bool {
-		return !isCustom(name)
-	})...)
-	rows, err := s.Fetch(settingsStatement, wire.Array(wire.OIDBytea, hidden))
+	values, err := c.settingsIn(s)
 	if err != nil {
 		return err
+	}
+	old, next, survey := c.settings, newSettings(values), &c.tx.survey
+	next.reported = s.parameters()
+	changed := func(name string) bool { return next.values[name] != old.values[name] }
+	switch {
+	case next.sql == old.sql:
+		next = old
+	case changed(searchPath) || changed(role) || changed(sessionAuthorization):
+		rows, err := survey.rows(s, survey.dialect, searchPathStatement)
+		if err != nil {
+			return err
+		}
+		next.dialect = s.dialectWith(searchPathOf(rows[0]), s.Connected)
+	default:
+		next.dialect = s.dialectWith(old.dialect.SearchPath, old.dialect.asOf)
+	}
+	c.settings, s.settings = next, next
+	return nil
+}
+
+// settingsIn returns the client's settings after its transaction in s. It gives s those that RESET has taken too far.
+func (c *Client) settingsIn(s *Session) (map[string]string, error) {
+	survey := &c.tx.survey
+	if survey.only != "" && survey.answers(s, survey.settings) {
+		values := map[string]string{}
+		maps.Copy(values, c.settings.values)
+		values[survey.only] = string(survey.settings.Rows[0][1])
+		return values, nil
+	}
+	rows, err := survey.rows(s, survey.settings, settingsStatement, c.tx.hiddenSettings())
+	if err != nil {
+		return nil, err
 	}
 	inSession := map[string]string{}
 	for _, row := range rows {
@@ -146,31 +187,29 @@ func (c *Client) adoptSettings(s *Session) error {
 			inSession[name] = value
 		}
 	}
-	next := newSettings(afterReset(inSession, c.startup.values))
-	if !maps.Equal(next.values, inSession) {
-		if err := s.Exec(next.sql); err != nil {
-			return err
-		}
+	values := afterReset(inSession, c.startup.values)
+	if maps.Equal(values, inSession) {
+		return values, nil
 	}
-	if next.reported = s.parameters(); next.sql == c.settings.sql {
-		next = c.settings
-	} else if next.dialect, err = s.fetchDialect(); err != nil {
-		return err
-	}
-	c.settings, s.settings = next, next
-	return nil
+	survey.dialect = nil
+	return values, s.Exec(newSettings(values).sql)
 }
 
-func (s *Session) fetchDialect() (d dialect, err error) {
+func (s *Session) fetchDialect() (dialect, error) {
 	rows, err := s.Fetch(searchPathStatement)
 	if err != nil {
-		return d, err
+		return dialect{}, err
 	}
+	return s.dialectWith(searchPathOf(rows[0]), s.Connected), nil
+}
+
+// dialectWith completes a search path with what the session has reported.
+func (s *Session) dialectWith(path []string, asOf time.Time) (d dialect) {
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)
 	}
-	d.SearchPath, d.asOf = searchPathOf(rows[0]), s.Connected
-	return d, nil
+	d.SearchPath, d.asOf = path, asOf
+	return d
 }
 
 func searchPathOf(row [][]byte) []string { return bind.ParseSearchPath(string(row[0]), string(row[1])) }

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,17 +12,6 @@ import (
 
 // This file keeps what a client has put into a session with that client, and from all others. The sidecar does not
 // interpret statements for that: it asks the session after each transaction that may have changed something.
-
-const resetSettingsSQL = "set session authorization default; reset all; "
-
-// resetRestSQL removes the other things that a client may have left in a session, the values for lastval among them.
-func resetRestSQL(s *Session) string {
-	return fmt.Sprintf(resetRestFormat, s.Server.Slot, s.Server.Owner)
-}
-
-var resetRestFormat = strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(
-	"close all; unlisten *; discard temp; discard sequences; " +
-		"select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL + "; ")
 
 // maySet are the effects after which a session's settings are read.
 const maySet = bind.ChangesSettings | bind.Opaque
@@ -59,34 +47,12 @@ func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
 
 func (s *Session) mark() []byte { return wire.Int4(uint32(s.Server.Owner)) }
 
-// configure gives the session settings, and removes what another client may have left in it. It waits for the result,
-// since the client's statement must not run if that fails.
-func (s *Session) configure(wanted *settings) error {
-	if s.Lost() != nil {
-		return s.Lost()
-	}
-	if !s.foreign && cmp.Or(s.settings, noSettings).sql == wanted.sql {
-		s.settings = wanted
-		return nil
-	}
-	sql := resetSettingsSQL
-	if s.foreign {
-		sql += resetRestSQL(s)
-	}
-	s.quiet, s.settings = true, unknownSettings
-	err := s.Exec(sql + wanted.sql)
-	if s.quiet = false; err == nil {
-		s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
-	}
-	return err
-}
-
 // inspect finds out whether the client must keep a session. One that cannot tell, or has lost its slot, is closed.
 func (s *Session) inspect() {
 	c := s.client
 	defer c.task.Restore(c.task.Shield())
 	s.kept = s.kept || c.tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
-	rows, err := s.Fetch(inspectStatement, s.slot(), s.mark())
+	rows, err := c.tx.survey.rows(s, c.tx.survey.state, inspectStatement, s.slot(), s.mark())
 	switch {
 	case err != nil:
 		s.End(err)

@@ -7,6 +7,7 @@ import (
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -39,8 +40,11 @@ type Transaction struct {
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
 	schema    *bind.Schema       // by which its first statement was routed
 
-	effects      bind.Effects // of all statements so far
+	effects      bind.Effects    // of all statements so far
+	last         *plan.Statement // the last query
+	runsTriggers bool            // a statement may have fired a trigger of the application
 	setsSequence bool
+	survey       survey
 	settings     settingsChange
 	ddl          schemaChange
 	migration    migration // nil unless DDL is about to commit, or has
@@ -157,7 +161,7 @@ func (tx *Transaction) detach() {
 	if tx.current != nil {
 		tx.giveBack(tx.current)
 	}
-	tx.current, tx.others, tx.c.batch.checked = nil, nil, time.Time{}
+	tx.current, tx.others, tx.survey, tx.c.batch.checked = nil, nil, survey{}, time.Time{}
 }
 
 func (tx *Transaction) giveBack(s *Session) {
@@ -167,8 +171,7 @@ func (tx *Transaction) giveBack(s *Session) {
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
 		s.settings = unknownSettings
 	}
-	mayDropTemporary := s.kept && tx.effects.Has(bind.Alters)
-	if (tx.effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || mayDropTemporary) && s.Lost() == nil {
+	if tx.mayLeaveState(s) && s.Lost() == nil {
 		s.inspect()
 	}
 	if s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode); !s.kept {
@@ -185,7 +188,8 @@ func (tx *Transaction) end() (err error) {
 		tx.current, tx.others[i] = tx.others[i], tx.current // it alone has what a function has set for the session
 	}
 	if s := tx.current; s != nil {
-		err = committer{tx}.invalidateUnwrapped(s)
+		err = committer{tx}.invalidateUnwrapped()
+		tx.completeSurvey(s)
 		if tx.effects.Has(maySet) && !c.task.Gone {
 			tx.readSettings(s)
 		}

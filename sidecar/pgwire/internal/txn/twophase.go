@@ -27,6 +27,11 @@ func (x committer) commitAcross(chain bool) error {
 	if err := x.recheck(x.current); err != nil { // the others must not hold their views while its statement runs
 		return x.explainRefusal(x.current, err)
 	}
+	if !chain {
+		if done, err := x.commitOneWriter(); done {
+			return err
+		}
+	}
 	var next [][][]byte
 	if chain {
 		var err error
@@ -70,6 +75,11 @@ func (x committer) commitAcross(chain bool) error {
 	if err == nil && chain {
 		err = x.current.Exec(string(next[0][0]))
 	}
+	return afterChanges(err)
+}
+
+// afterChanges restates an error that has followed the commit of a transaction's changes.
+func afterChanges(err error) error {
 	if err != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: its changes are committed, but: %v", shard.ErrOutcomeUnknown, err)
 	}

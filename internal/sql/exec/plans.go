@@ -1,0 +1,93 @@
+package exec
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/syntax"
+)
+
+const (
+	// planMemory bounds the kept plans of all clients, and maxPlan each of them, in bytes.
+	planMemory = 16 << 20
+	maxPlan    = 256 << 10
+	// maxVariants bounds the plans of one shape.
+	maxVariants = 8
+)
+
+// planSource is what a plan was made for, besides the shape of its statement.
+type planSource struct {
+	schema   *bind.Schema
+	path     []string
+	parsing  string   // see Call
+	declared []uint32 // the types of the parameters
+}
+
+func (a planSource) equal(b planSource) bool {
+	return a.schema == b.schema && a.parsing == b.parsing && slices.Equal(a.path, b.path) &&
+		slices.Equal(a.declared, b.declared)
+}
+
+// plans keeps the scatter plans of statements. It knows nothing of DDL that the schema lacks, so an execution has the
+// home shard confirm what its plan rests on, in the round trip that runs the plan (scattered.confirm).
+type plans struct {
+	byShape map[*plan.Statement][]*prepared // the oldest first
+	size    int
+	kept    uint64 // so far
+}
+
+func (p *prepared) size() int { return p.Size() + len(p.text) + 4*len(p.result) + 512*len(p.parts) }
+
+// find returns nil if no plan is kept for the statement.
+func (c *plans) find(st *Statement, source planSource) *prepared {
+	for _, p := range c.byShape[st.Plan] {
+		if p.source.equal(source) && p.Fits(&st.Scanned) {
+			return p
+		}
+	}
+	return nil
+}
+
+// keep enters a plan that has not been used yet. described is the home shard's description of the statement.
+func (c *plans) keep(st *Statement, source planSource, described *Cursor, p *prepared) {
+	if !st.Plan.Cacheable || p.Size()+len(st.Scanned.Text) > maxPlan {
+		return
+	}
+	c.kept++
+	p.source, p.types, p.result = source, described.types, described.description
+	if mayBeNamed(st, len(p.types)) {
+		p.text, p.id = bytes.Clone(st.Scanned.Text), "part "+strconv.FormatUint(c.kept, 10)
+	}
+	variants := c.byShape[st.Plan]
+	for _, old := range slices.Clone(variants) {
+		if old.source.schema != source.schema || len(c.byShape[st.Plan]) == maxVariants {
+			c.forget(st, old)
+		}
+	}
+	if c.byShape == nil || c.size+p.size() > planMemory {
+		c.byShape, c.size = map[*plan.Statement][]*prepared{}, 0
+	}
+	c.byShape[st.Plan], c.size = append(c.byShape[st.Plan], p), c.size+p.size()
+}
+
+// mayBeNamed reports whether a server runs the parts of a statement alike if it keeps them prepared. It would read a
+// string such as 'today' only once. And it may go over to a generic plan for parameters, which only a client that
+// prepares its statement has asked for.
+func mayBeNamed(st *Statement, parameters int) bool {
+	return (st.Named || parameters == 0) && !slices.ContainsFunc(st.Scanned.Literals, func(l syntax.Literal) bool {
+		return l.Kind != syntax.IntegerLiteral && l.Kind != syntax.DecimalLiteral
+	})
+}
+
+// forget drops a plan, if it is kept.
+func (c *plans) forget(st *Statement, p *prepared) {
+	variants := c.byShape[st.Plan]
+	if i := slices.Index(variants, p); i >= 0 {
+		if c.byShape[st.Plan], c.size = slices.Delete(variants, i, i+1), c.size-p.size(); len(variants) == 1 {
+			delete(c.byShape, st.Plan)
+		}
+	}
+}
