@@ -54,6 +54,7 @@
 //	   internal/sql/plan/insert     an INSERT, split by the keys of its rows
 //	   internal/sql/plan/point      a SELECT by key, answered from a cached row
 //	   internal/sql/plan/copying   the data of COPY, split into rows
+//	   internal/sql/memory         the SQL port's budget of memory
 //	   internal/sql/wire           the messages of PostgreSQL's protocol
 //	   sidecar/pgwire/internal/task     coroutines on the event loop
 //	   internal/keycopy            one key copied by value between two Redis servers

@@ -103,10 +103,11 @@ func floors() map[string]place {
 			"it hands out sessions and knows no statement"},
 		"sidecar/pgwire/internal/schemas": {3, []string{"internal/panics", "internal/sql/bind", "sidecar/topology"}, narrow},
 		"internal/sql/sqlerr":             {1, []string{"shard", "internal/sql/syntax"}, "it is pure: an error in, a SQLSTATE out"},
+		"internal/sql/memory":             {2, []string{"internal/sql/sqlerr"}, "it counts bytes, and knows no statement"},
 		"internal/sql/wire":               {2, []string{"internal/sql/bind", "internal/sql/sqlerr"}, "it knows messages, and no socket"},
 		"sidecar/pgwire/internal/task":    {2, []string{"internal/evloop", "internal/failpoint", "internal/panics", "internal/sql/sqlerr"}, "it waits, and knows no message"},
 		"internal/sql/exec": {4, append([]string{
-			"ring", "shard/origin", "sidecar/topology", "internal/ids", "internal/sql/sqlerr", "internal/sql/wire", "internal/sql/plan",
+			"ring", "shard/origin", "sidecar/topology", "internal/ids", "internal/sql/memory", "internal/sql/sqlerr", "internal/sql/wire", "internal/sql/plan",
 			"internal/sql/plan/copying", "internal/sql/plan/insert", "internal/sql/plan/scatter",
 		}, bound...), "operators know no socket, so that a fake can count their round trips"},
 		"sidecar/pgwire/internal/backend": {5, []string{
@@ -116,13 +117,13 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/txn": {6, append([]string{
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
-			"internal/sql/exec", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
+			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task",
 		}, bound...), "it knows statements and sessions, and no message of a client"},
 		"sidecar/pgwire": {7, append([]string{
 			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/rowroute",
-			"internal/sql/exec", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",
+			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login", "sidecar/pgwire/internal/schemas",
 			"sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task", "sidecar/pgwire/internal/txn",
 		}, bound...), narrow},

@@ -32,6 +32,8 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   query_wait: 3s                  # how long one of them waits; then 53300
   idle_transaction: 5m            # a client that idles in a transaction for so long is closed; 0s is unlimited
   max_message: 64MiB              # one message of a client, such as a statement or its parameters
+  max_memory: 256MiB              # all large statements together; then 53200, or 54000 for one alone. Default: this,
+                                  # or 4 times max_message if that is more
   max_statements: 10000           # prepared statements of one client
 
 admin:

@@ -216,11 +216,13 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	f.exec(`update ringside.owner set overrides = true where vnode = $1`, vnodeOf("7"))
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
-	const want = "at_rest true, begin_definition true, decide true, describe_branch true, fence_load true, " +
+	const want = "at_rest true, begin_definition true, decide true, describe_branch true, " +
+		"digest_summary false, fence_load true, " +
 		"forget_references true, guard true, guard_reference true, guard_truncate true, " +
 		"hold_references true, hold_view true, kept_since true, mute_copies true, note_owner_changed false, " +
 		"note_reference_row true, prepare_commit true, refuse_copy true, remember_keys true, report true, " +
-		"served_since true, serves_all true, serves_epoch true, serves_key true, serves_keys true, " +
+		"served_since true, serves_all true, serves_digest true, " +
+		"serves_epoch true, serves_key true, serves_keys true, " +
 		"serves_share true, stage_references true, staged_rows true, staged_statement true, " +
 		"take_references true, write_references true"
 	if got := f.text(definers, f.Other); got != want {

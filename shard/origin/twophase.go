@@ -85,8 +85,7 @@ type ChangedKey struct {
 
 // Decide makes tx the deciding branch, and returns the id of the decision. It must precede the preparing of any other.
 func Decide(tx ClientTx, epoch uint64, branches []BranchChanges) (id string, err error) {
-	encoded, _ := json.Marshal(branches) // strings and numbers always encode
-	row, err := tx.Exec(fmt.Sprintf("select ringside.decide(%d, '%s')", epoch, hex.EncodeToString(encoded)))
+	row, err := tx.Exec(DecideSQL(epoch, branches))
 	if err != nil {
 		return "", err
 	}
@@ -94,6 +93,12 @@ func Decide(tx ClientTx, epoch uint64, branches []BranchChanges) (id string, err
 		return "", fmt.Errorf("ringside.decide returned %d columns instead of one", len(row))
 	}
 	return string(row[0]), nil
+}
+
+// DecideSQL returns the statement of Decide.
+func DecideSQL(epoch uint64, branches []BranchChanges) string {
+	encoded, _ := json.Marshal(branches) // strings and numbers always encode
+	return fmt.Sprintf("select ringside.decide(%d, '%s')", epoch, hex.EncodeToString(encoded))
 }
 
 // BranchState is what a branch has done, and whether it can be prepared.

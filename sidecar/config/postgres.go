@@ -27,6 +27,7 @@ type Postgres struct {
 	QueryWait       time.Duration `yaml:"query_wait"`       // how long one of them waits
 	IdleTransaction time.Duration `yaml:"idle_transaction"` // 0: no limit
 	MaxMessage      Size          `yaml:"max_message"`
+	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
 	MaxStatements   int           `yaml:"max_statements"` // prepared, per client
 }
 
@@ -48,7 +49,7 @@ type ServerTLS struct {
 func (p *Postgres) setDefaults() {
 	p.Listen, p.SocketMode = "127.0.0.1:"+postgresPort, ownerOnly
 	p.MaxClients, p.MaxWaiting, p.MaxMessage, p.MaxStatements = 10000, 10000, 64*mib, 10000
-	p.QueryWait, p.IdleTransaction = 3*time.Second, 5*time.Minute
+	p.QueryWait, p.IdleTransaction, p.MaxMemory = 3*time.Second, 5*time.Minute, 256*mib
 }
 
 func (u *PostgresUser) setDefaults() { u.PoolMode = "transaction" }
@@ -145,6 +146,10 @@ func (c *Config) checkPostgres(d *decoder) {
 	checkRange(d, "postgres.max_waiting", p.MaxWaiting, 1, maxClients)
 	checkRange(d, "postgres.query_wait", p.QueryWait, time.Millisecond, time.Hour)
 	checkRange(d, "postgres.max_message", p.MaxMessage, kib, gib)
+	if !d.has("postgres.max_memory") { // any message that is allowed must fit
+		p.MaxMemory = max(p.MaxMemory, 4*min(p.MaxMessage, gib))
+	}
+	checkRange(d, "postgres.max_memory", p.MaxMemory, mib, 1024*gib)
 	checkRange(d, "postgres.max_statements", p.MaxStatements, 1, 1_000_000)
 	if idle := p.IdleTransaction; idle != 0 && (idle < minIdleTransaction || idle > maxIdleTransaction) {
 		const path = "postgres.idle_transaction"

@@ -66,6 +66,7 @@ postgres:
   query_wait: 3s
   idle_transaction: 5m
   max_message: 64MiB
+  max_memory: 256MiB
   max_statements: 10000
 `
 	f := newEndpointFolder(t)
@@ -125,6 +126,7 @@ func TestBrokenPostgres(t *testing.T) {
 		user + "max_clients: 0":                                                "from 1 to 1000000",
 		user + "max_waiting: 0":                                                "from 1 to 1000000",
 		user + "max_statements: 0":                                             "from 1 to 1000000",
+		user + "max_memory: 1KiB":                                              "from 1MiB to",
 		user + "max_message: 2GiB":                                             "from 1KiB to 1GiB",
 		user + "query_wait: 3":                                                 "needs a unit",
 		user + "idle_transaction: 1ms":                                         "must be 0s, which is no limit",
@@ -183,5 +185,16 @@ func TestChangedPostgres(t *testing.T) {
 	}
 	if changed, err := before.Changed(f.mustParse(oneUser + tls)); !slices.Equal(changed, []string{"postgres.tls.cert"}) {
 		t.Errorf("another certificate in the same files: got %q and %v", changed, err)
+	}
+}
+
+func TestTheDefaultMemoryHoldsTheLargestMessage(t *testing.T) {
+	f := newEndpointFolder(t)
+	for lines, want := range map[string]Size{
+		"": 256 * mib, "max_message: 1GiB": 4 * gib, "max_message: 1GiB, max_memory: 256MiB": 256 * mib,
+	} {
+		if got := f.mustParse("users: [{ name: app, password: a }], " + lines).Postgres.MaxMemory; got != want {
+			t.Errorf("%q: max_memory is %v, want %v", lines, got, want)
+		}
 	}
 }

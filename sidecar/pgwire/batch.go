@@ -1,6 +1,8 @@
 package pgwire
 
 import (
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 )
@@ -27,11 +29,27 @@ func (w *worker) runBatch() {
 		err = w.attempt()
 	}
 	c.statements.commit()
+	w.releaseMemory()
 	if w.Synced {
 		w.e.counts.QueryTime += w.e.runner.Now().Sub(c.requested)
 		w.Out.Confirm()
 		w.deliverNotifications()
 		w.ready()
+	}
+}
+
+// releaseMemory follows a batch. What the client keeps was reserved as its input, or as rows.
+func (w *worker) releaseMemory() {
+	c := w.c
+	if w.in.shrink() {
+		w.current, w.binding = exec.Statement{}, wire.Binding{}
+		w.Router().Shrink()
+	}
+	c.Memory.Set(memory.Input, 0)
+	c.Memory.Set(memory.Trees, 0)
+	c.Memory.Set(memory.Statements, c.statements.bytes())
+	if c.Memory.Has(memory.Rows) {
+		c.Memory.Set(memory.Rows, c.portals.holds())
 	}
 }
 

@@ -140,7 +140,8 @@ func (r *cachedRead) decide(
 	if err != nil {
 		return nil, "", err
 	}
-	if why = r.call.Check(known.Description); why == "" && st.Named && st.Is(plan.Query) && st.Signature != known.signature {
+	why = r.call.Check(known.Description)
+	if why == "" && st.Named && st.Is(plan.Query) && st.Signature != known.signature {
 		why = "its columns have changed since it was prepared"
 	}
 	if why != "" {

@@ -16,6 +16,8 @@ const (
 	linger = 5 * time.Second
 	// eofGrace is how long the statements of a client that has closed its connection may go on.
 	eofGrace = time.Second
+	// skipGrace is how long a client may pause in a message that is refused, before its connection is closed.
+	skipGrace = time.Second
 	// maxNotifications bounds the bytes of the notifications that wait for the end of a client's transaction.
 	maxNotifications = 8 << 20
 )
@@ -39,6 +41,7 @@ type client struct {
 	timer                *evloop.Timer // of the idle limit; after EOF, of the grace
 	connected, requested time.Time
 
+	skip   int  // bytes of a refused message that are still to come
 	timing bool // the idle limit is running
 	eof    bool // the client sends no more
 	hungUp bool // OnClose has come
@@ -82,7 +85,14 @@ func (c *client) employ() *worker {
 func (c *client) OnOpen(*evloop.Conn) {}
 
 func (c *client) OnData(_ *evloop.Conn, in []byte) int {
-	if c.engine.runner.Abandoned() || c.gone() {
+	if c.engine.runner.Abandoned() {
+		return len(in)
+	}
+	if c.gone() {
+		if c.skip > 0 {
+			c.skip -= len(in)
+			c.closeAfterMessage()
+		}
 		return len(in)
 	}
 	c.engine.counts.Received += uint64(len(in))
@@ -106,7 +116,10 @@ func (c *client) OnDrain(*evloop.Conn) {
 // OnEOF lets the worker finish what the client has sent, for a moment: a server runs such statements too.
 func (c *client) OnEOF(*evloop.Conn) {
 	c.stopTimer()
-	c.eof = true
+	if c.eof = true; c.gone() {
+		c.closeAfterMessage()
+		return
+	}
 	c.timer = c.engine.runner.AfterFunc(eofGrace, func() { c.Disconnect(nil) })
 	c.Wake()
 }
@@ -124,9 +137,6 @@ func (c *client) Disconnect(reason *pgconn.PgError) {
 		return
 	}
 	c.Task().Gone = true
-	if c.timer != nil {
-		c.timer.Stop()
-	}
 	for _, s := range c.Held() {
 		if s.MidMessage() {
 			reason = nil
@@ -138,8 +148,32 @@ func (c *client) Disconnect(reason *pgconn.PgError) {
 	if reason != nil {
 		c.conn.Write(wire.AppendReport(nil, sqlerr.SeverityFatal, reason))
 	}
-	c.conn.CloseAfterFlush(linger)
+	c.closeAfterMessage()
 	c.Wake()
+}
+
+// refuseMessage disconnects a client for a message of which rest bytes are still to come.
+func (c *client) refuseMessage(rest int, reason *pgconn.PgError) {
+	if !c.gone() {
+		c.engine.deps.Log.Warn("a SQL client is disconnected for a large message", "user", c.User, "reason", reason.Message)
+		c.skip = rest
+		c.Disconnect(reason)
+	}
+}
+
+// closeAfterMessage closes the connection, unless the client is in the middle of a refused message: libpq would report
+// only that the connection is closed, and not the error that it has been sent.
+func (c *client) closeAfterMessage() {
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	if c.skip <= 0 || c.eof || c.hungUp {
+		c.skip = 0
+		c.conn.CloseAfterFlush(linger)
+		return
+	}
+	c.conn.ResumeRead()
+	c.timer = c.engine.runner.AfterFunc(skipGrace, func() { c.conn.CloseAfterFlush(linger) })
 }
 
 // Backlogged reports whether the client does not read. The idle limit runs from then on.

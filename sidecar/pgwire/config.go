@@ -20,7 +20,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Config holds the endpoint's settings. It has no defaults: package config supplies and checks every value.
+// Config holds the endpoint's settings. Package config supplies and checks every value.
 type Config struct {
 	Listen     string      // IP:port, or unix:/path of the socket file
 	SocketMode fs.FileMode // of a Unix socket
@@ -33,11 +33,13 @@ type Config struct {
 	MaxClients    int // including those that are logging in
 	MaxMessage    int // bytes
 	MaxStatements int // prepared, per client
+	MaxMemory     int // bytes of all large statements together; 0: no limit
 
 	QueueLimit      int           // clients that wait for a session of one shard
 	QueryWait       time.Duration // how long one of them waits
 	IdleTransaction time.Duration // 0: no limit
 	ViewTTL         time.Duration
+	WriteTimeout    time.Duration // for which a shard lets a transaction idle that is ready to commit; 0: some seconds
 }
 
 // Deps are the components that the endpoint uses.

@@ -71,6 +71,6 @@ func (c *client) AwaitInput() {
 	if c.Backlogged() {
 		c.Task().Suspend()
 	} else if c.worker.in.frame(0) == nil {
-		c.worker.in.await()
+		c.worker.in.await(0)
 	}
 }

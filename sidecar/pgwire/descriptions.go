@@ -79,7 +79,9 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 }
 
 // description returns what a shard says of a statement for this client. sql is as for decide.
-func (r *cachedRead) description(st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string) (description, error) {
+func (r *cachedRead) description(
+	st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string,
+) (description, error) {
 	e, c, now := r.w.e, r.w.c, time.Now() // the loop's clock stands still during a long turn
 	view, confirmed := e.deps.Shards.Confirmation(shard).View()
 	switch {

@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"math"
@@ -55,7 +56,8 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Config: sqlpool.Config{
 			QueryWait: cfg.QueryWait, QueueLimit: cfg.QueueLimit, IdleTransaction: cfg.IdleTransaction,
 		},
-		MaxMessage: cfg.MaxMessage, MaxStatements: cfg.MaxStatements, ViewTTL: cfg.ViewTTL,
+		MaxMessage: cfg.MaxMessage, MaxStatements: cfg.MaxStatements, MaxMemory: cmp.Or(cfg.MaxMemory, math.MaxInt),
+		ViewTTL: cfg.ViewTTL, WriteTimeout: cfg.WriteTimeout,
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -10,6 +11,7 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/txn"
 	"ringside/sidecar/topology"
@@ -32,7 +34,8 @@ func explainColumns(b *wire.Binding) wire.Message {
 	return wire.AppendMessage(nil, &pgproto3.RowDescription{Fields: columns})
 }
 
-// explain answers EXPLAIN (ROUTE) with one row, and runs nothing. b is the binding of its portal, or nil for a Query.
+// explain answers EXPLAIN (ROUTE) with one row, and runs nothing. VERBOSE adds a row for each line of the plan. b is
+// the binding of its portal, or nil for a Query.
 func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	if err := w.c.Transaction().Usable(); err != nil {
 		return err
@@ -42,26 +45,58 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 		params = &b.Params
 	}
 	var row [][]byte
+	var lines []string
+	route := w.Router().Route()
 	switch p, err := w.Router().Locate(st, params); {
 	case sqlerr.StateOf(err) == sqlerr.NotSupported:
-		refusal := sqlerr.ForClient(err)
-		row = [][]byte{nil, listKeys(w.Router().Route().Keys), []byte(strings.TrimSpace(refusal.Message + ". " + refusal.Hint))}
+		row = [][]byte{nil, listKeys(route.Keys), []byte(refusalText(err))}
 	case err != nil:
 		return err
 	default:
-		shards := listShards(w.e.deps.Topology.Current(), p)
-		reason, err := w.explainCached(st, params, cmp.Or(p.Reason, w.Router().Route().Reason))
+		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
+		reason, err := w.explainCached(st, params, cmp.Or(p.Reason, route.Reason))
+		if row[2] = []byte(reason); err == nil && st.Plan.Verbose {
+			lines, err = planLines(w.c.Transaction(), st, route, p)
+		}
 		if err != nil {
 			return err
 		}
-		row = [][]byte{[]byte(shards), listKeys(p.Keys), []byte(reason)}
 	}
 	if b == nil {
 		w.Out.Write(explainColumns(nil))
 	}
-	w.Out.Write(wire.AppendMessage(nil, &pgproto3.DataRow{Values: row}))
+	w.Out.Write(wire.AppendRow(nil, row))
+	for _, line := range lines {
+		w.Out.Write(wire.AppendRow(nil, [][]byte{nil, nil, []byte(line)}))
+	}
 	w.Out.WriteComplete("EXPLAIN")
 	return nil
+}
+
+func refusalText(err error) string {
+	refusal := sqlerr.ForClient(err)
+	return strings.TrimSpace(refusal.Message + ". " + refusal.Hint)
+}
+
+// planLines describes what a placed statement touches, and how it is split if it is scattered.
+func planLines(tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement) (lines []string, _ error) {
+	if len(route.Written) > 0 {
+		lines = append(lines, "writes: "+strings.Join(route.Written, ", "))
+	}
+	if p.Method != plan.Scatter {
+		if len(route.Tables) > 0 {
+			lines = append(lines, "tables: "+strings.Join(route.Tables, ", "))
+		}
+		if p.Method == plan.NoMethod {
+			lines = append(lines, "sent as it is")
+		}
+		return lines, nil
+	}
+	text, err := tx.ExplainScatter(st)
+	if _, refused := errors.AsType[*syntax.Error](err); refused {
+		return append(lines, "refused: "+refusalText(err)), nil
+	}
+	return append(lines, strings.Split(text, "\n")...), err
 }
 
 func listShards(t *topology.Topology, p exec.Placement) string {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/txn"
@@ -14,6 +15,9 @@ const (
 	maxUnread = 256 << 10
 	// maxRepeatable is how much input is kept so that a batch can be repeated, unless it is one message.
 	maxRepeatable = 1 << 20
+	// copiesOfInput is how often a message may be in memory at once: as it has arrived, as a statement or the
+	// arguments of an execution, and on its way to a shard.
+	copiesOfInput = 3
 )
 
 var errMalformed = sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message format")
@@ -64,7 +68,7 @@ func (in *input) peek(offset int) (wire.Message, error) {
 		if m := in.frame(offset); m != nil {
 			return m, nil
 		}
-		in.await()
+		in.await(offset)
 	}
 }
 
@@ -79,7 +83,8 @@ func (in *input) frame(offset int) wire.Message {
 	case size < wire.HeaderSize:
 		in.c.Disconnect(sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message length"))
 	case size > limit:
-		in.c.Disconnect(sqlerr.Refuse(sqlerr.LimitExceeded, "Send less at a time, or raise postgres.max_message.",
+		in.c.refuseMessage(size-len(rest), sqlerr.Refuse(sqlerr.LimitExceeded,
+			"Send less at a time, or raise postgres.max_message.",
 			"a message of %d bytes exceeds the limit of %d", size, limit))
 	case size <= len(rest):
 		return wire.Message(rest[:size:size])
@@ -87,9 +92,38 @@ func (in *input) frame(offset int) wire.Message {
 	return nil
 }
 
-// await waits for more input. It disconnects a client that will send none.
-func (in *input) await() {
+// makeRoom reserves the memory for a large message that has begun to arrive, and reports whether that has taken time,
+// in which more may have come.
+func (in *input) makeRoom(offset int) (waited bool) {
+	rest := in.unread()[offset:]
+	if len(rest) < wire.HeaderSize || wire.Size(rest) < memory.Free/copiesOfInput {
+		return false
+	}
+	size, had := wire.Size(rest), len(in.buf)
+	end := in.read + offset + size
+	if err := in.c.Memory.Reserve(memory.Input, copiesOfInput*size); err != nil {
+		in.c.refuseMessage(end-len(in.buf), sqlerr.ForClient(err))
+	} else if end > cap(in.buf) { // growing by steps would leave several times its size as garbage
+		in.buf = append(make([]byte, 0, end+maxUnread), in.buf...)
+	}
+	return len(in.buf) != had
+}
+
+// shrink frees a large buffer after its batch, and reports whether it has.
+func (in *input) shrink() bool {
+	if cap(in.buf) < 2*maxRepeatable || len(in.unread()) > maxRepeatable {
+		return false
+	}
+	in.buf, in.read = bytes.Clone(in.unread()), 0
+	return true
+}
+
+// await waits for more of the message at an offset of the unread input. It disconnects a client that will send none.
+func (in *input) await(offset int) {
 	c := in.c
+	if !c.gone() && in.makeRoom(offset) {
+		return
+	}
 	if c.eof {
 		c.Disconnect(nil)
 	}

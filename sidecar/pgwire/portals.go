@@ -51,3 +51,16 @@ func (p *portals) dropUnnamed() {
 	}
 	p.unnamed = portal{}
 }
+
+// holds returns the memory of the rows that executions keep for a later Execute.
+func (p *portals) holds() (bytes int) {
+	if x := p.unnamed.execution; x != nil {
+		bytes = x.Holds()
+	}
+	for _, named := range p.named {
+		if x := named.execution; x != nil {
+			bytes += x.Holds()
+		}
+	}
+	return bytes
+}

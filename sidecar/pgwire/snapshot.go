@@ -77,6 +77,7 @@ func (s *Server) snapshot(connections bool) sqlstats.Snapshot {
 		out.Policies = s.engine.nonLocalPolicies(t)
 	}
 	out.Pools, out.SessionLimit = s.engine.poolStats()
+	out.Memory = s.engine.txns.Memory.Used()
 	users := s.engine.userStats()
 	for name, u := range s.access.Load().users {
 		counted := users[name]

@@ -62,8 +62,8 @@ func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Co
 		}
 		conn := session.Server.Conn
 		s := sqlstats.Connection{
-			ID: session.Server.PID, User: session.User, Shard: session.Shard(), Remote: conn.RemoteAddr(), Local: conn.LocalAddr(),
-			Connected: session.Connected, Used: session.Used,
+			ID: session.Server.PID, User: session.User, Shard: session.Shard(),
+			Remote: conn.RemoteAddr(), Local: conn.LocalAddr(), Connected: session.Connected, Used: session.Used,
 		}
 		_, s.TLS = conn.(*tls.Conn)
 		if c := session.Client(); c != nil {

@@ -41,6 +41,14 @@ type change struct {
 	was  *exec.Statement
 }
 
+// bytes returns the memory of the statements: a text and its shape each.
+func (s *statements) bytes() int {
+	if s.unnamed == nil {
+		return 2 * s.size
+	}
+	return 2 * (s.size + len(s.unnamed.SQL))
+}
+
 func (s *statements) get(name []byte) *exec.Statement {
 	if len(name) == 0 {
 		return s.unnamed

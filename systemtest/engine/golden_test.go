@@ -20,12 +20,15 @@ func TestGoldenOnThreeShards(t *testing.T) {
 	p := newPlayer(t, 3,
 		"shard users profiles tickets --by id", "shard orders items events --by tenant", "reference countries")
 	p.checkFiles(t, "sharded")
+	t.Run("floors", func(t *testing.T) { p.checkFloors(t, slices.Concat(floorsOnAnyCluster, floorsOnSeveralShards)) })
 	t.Run("a slow run gives the same results", p.checkSlowRun)
 }
 
 func TestGoldenOnOneShard(t *testing.T) {
 	t.Parallel()
-	newPlayer(t, 1).checkFiles(t, "single")
+	p := newPlayer(t, 1)
+	p.checkFiles(t, "single")
+	t.Run("floors", func(t *testing.T) { p.checkFloors(t, floorsOnAnyCluster) })
 }
 
 var keyspaces = []string{
@@ -51,6 +54,9 @@ func newPlayer(t *testing.T, shards int, placements ...string) *player {
 	p.client, p.other = dial(t, dsn), dial(t, dsn)
 	p.ping = p.other.ping
 	rig.Must(t, succeeded(p.client.run(readFile(t, "testdata/rows.sql"))))
+	// With one shard, the first call of a function has the sidecar read the catalogs. DDL waits until it has.
+	rig.Must(t, succeeded(p.client.run("select twice(1)")))
+	rig.Must(t, succeeded(p.client.run("comment on table notes is 'a home table'")))
 	return p
 }
 

@@ -47,7 +47,8 @@ func (l *loader) stop(cause error) error {
 		return cause
 	}
 	l.x.Task.WaitAtMost(errorWait, func() bool {
-		return l.x.Task.Interrupted() != nil || !slices.ContainsFunc(l.targets, func(t *target) bool { return t.session.Busy() })
+		return l.x.Task.Interrupted() != nil ||
+			!slices.ContainsFunc(l.targets, func(t *target) bool { return t.session.Busy() })
 	})
 	for _, t := range l.targets {
 		if e := l.errorOf(t); e.error != nil && (first.error == nil || e.line <= first.line && e.line != noLine) {

@@ -295,7 +295,8 @@ func (l *loader) route(row *copying.Row, ids []int64) error {
 		return l.at(row.Line, sqlerr.Refuse(sqlerr.NotNull, "", "null value in the shard key %q of relation %q",
 			l.table.Column, l.st.Table))
 	}
-	return l.at(row.Line, sqlerr.Refuse(sqlerr.NotSupported, "Give each row a plain value for it, in UTF8 unless it is ASCII.",
+	return l.at(row.Line, sqlerr.Refuse(sqlerr.NotSupported,
+		"Give each row a plain value for it, in UTF8 unless it is ASCII.",
 		"COPY cannot be spread over several shards: the shard key %s of a row cannot be read", l.table.Column))
 }
 

@@ -33,7 +33,8 @@ func (l *loader) draw() error {
 	columns := len(l.plan.Drawn)
 	l.ids = slices.Grow(l.ids[:0], columns*len(l.rows))[:columns*len(l.rows)]
 	for i, c := range l.plan.Drawn {
-		drawn, err := l.x.Sequences.Next(ids.Request{Sequence: c.Sequence, Count: len(l.rows), ShardKey: c.Name == l.table.Column})
+		r := ids.Request{Sequence: c.Sequence, Count: len(l.rows), ShardKey: c.Name == l.table.Column}
+		drawn, err := l.x.Sequences.Next(r)
 		if err != nil {
 			return err
 		}

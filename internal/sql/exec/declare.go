@@ -11,14 +11,14 @@ import (
 // declare runs DECLARE for a query that needs several shards. The cursor is the home shard's, over gathered rows, so a
 // server does all that can be asked of it later: FETCH in any direction, MOVE, and holding it beyond the transaction.
 func (x *Execution) declare() error {
-	if x.statement.Plan.Effects.Has(bind.Locks | bind.Writes) {
+	if x.effects.Has(bind.Locks | bind.Writes) {
 		return sqlerr.Refuse(sqlerr.NotSupported, "Send the query itself, or confine it to one shard key.",
 			"a cursor over several shards cannot lock rows, or call a function that may write")
 	}
-	if !x.Sessions.InBlock() && !x.statement.Plan.Effects.Has(bind.SessionState) {
+	if !x.Sessions.InBlock() && !x.effects.Has(bind.SessionState) {
 		return sqlerr.NeedsBlock("DECLARE CURSOR")
 	}
-	x.home.Affect(x.statement.Plan.Effects)
+	x.home.Affect(x.effects)
 	_, query := x.statement.Scanned.CutCursor()
 	var err error
 	if x.columns, err = x.describeSelect(query); err != nil { // the cursor's

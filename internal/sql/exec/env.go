@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
@@ -173,5 +174,6 @@ type Env struct {
 	Sequences Sequences
 	Client    Client
 	Task      Task
+	Memory    *memory.Account // the client releases its Rows when no execution is left
 	*Shared
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -17,6 +18,9 @@ import (
 const (
 	// maxGathered bounds the rows that are held for one statement, in bytes.
 	maxGathered = 32 << 20
+	// copiesOfRows is how often gathered rows are in memory at once: as they are collected, in parameters, in Bind, and
+	// on their way to the shard.
+	copiesOfRows = 4
 	// LongText is the size from which a text is worked on off the event loop.
 	LongText = 128 << 10
 	// cancelAfter is how long the requests of a failed statement may go on. A short one ends sooner than a request to
@@ -28,6 +32,7 @@ const (
 type Call struct {
 	Statement *Statement
 	Placement Placement
+	Effects   bind.Effects // of the statement, under the schema that it was routed by
 	Dialect   Dialect
 	Parsing   string // equal for clients under whose settings a server parses alike
 	Arguments []byte // of its Bind; nil for a Query, whose answer begins with the RowDescription
@@ -42,6 +47,7 @@ type Execution struct {
 	home      Session
 	statement *Statement
 	method    plan.Method
+	effects   bind.Effects
 	keys      []bind.Key // that the statement is confined to; none: it is not
 	dialect   Dialect    // at Bind
 	parsing   string
@@ -62,6 +68,7 @@ type Execution struct {
 	limit, sent int          // rows of the present Execute; a limit of 0 is none
 	held        []byte       // rows that emit was given beyond the limit
 	resume      func() error // set by an operator that has stopped at the limit, and goes on when this is called
+	holds       int          // bytes of all rows that it has had to keep
 	begun       bool
 	tag         string // once all rows are known
 }
@@ -70,7 +77,7 @@ type Execution struct {
 func New(env Env, call Call) *Execution {
 	x := &Execution{
 		Env: env, home: call.Home, statement: call.Statement, method: call.Placement.Method, dialect: call.Dialect,
-		parsing: call.Parsing, described: call.Described,
+		effects: call.Effects, parsing: call.Parsing, described: call.Described,
 	}
 	if call.Arguments != nil {
 		x.bound.DecodeArguments(bytes.Clone(call.Arguments))
@@ -199,7 +206,7 @@ func (x *Execution) begin() error {
 
 // enlist returns the transaction's sessions on the shards. It may have sent them messages that they have not answered.
 func (x *Execution) enlist(shards ...string) ([]Session, error) {
-	return x.Sessions.Enlist(x.statement.Plan.Effects&(bind.Writes|bind.Locks), shards...)
+	return x.Sessions.Enlist(x.effects&(bind.Writes|bind.Locks), shards...)
 }
 
 // request returns sql with parameters. results are the formats of its columns: none, one for all, or one each.
@@ -243,11 +250,25 @@ func (x *Execution) emit(row wire.Message) error {
 			return sqlerr.Refuse(sqlerr.NotSupported, "Fetch all rows at once.",
 				"a statement on several shards cannot hold more than %d MiB of rows for later", maxGathered>>20)
 		}
-		return nil
+		return x.holdRows(len(row))
 	}
 	x.Client.Output().Write(row)
 	x.sent++
 	return x.Client.AwaitRoom()
+}
+
+// holdRows reserves memory for more rows that are kept.
+func (x *Execution) holdRows(bytes int) error {
+	x.holds += bytes
+	return x.Memory.Reserve(memory.Rows, copiesOfRows*x.holds)
+}
+
+// Holds returns the memory that the execution has reserved for rows which a later Execute may need.
+func (x *Execution) Holds() int {
+	if len(x.held) == 0 {
+		return 0
+	}
+	return copiesOfRows * x.holds
 }
 
 func (x *Execution) emitHeld() {

@@ -142,6 +142,9 @@ func (s *scattered) gatherPart(i int, size *int) (*columnArrays, error) {
 		if *size += len(row); *size > maxGathered {
 			return nil, errTooManyRows
 		}
+		if err := s.holdRows(len(row)); err != nil {
+			return nil, err
+		}
 		values = row.Values(values[:0])
 		arrays.add(values)
 	}

@@ -94,7 +94,7 @@ func (x *Execution) selectAll(sql string) ([]wire.Column, []wire.Message, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	rows, err := allRows(s.rows)
+	rows, err := x.allRows(s.rows)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -102,11 +102,15 @@ func (x *Execution) selectAll(sql string) ([]wire.Column, []wire.Message, error)
 	return s.columns, rows, nil
 }
 
-func allRows(next func() (wire.Message, error)) (rows []wire.Message, _ error) {
+func (x *Execution) allRows(next func() (wire.Message, error)) (rows []wire.Message, _ error) {
+	const perRow = 128 // the planner has slices for each row and value
 	for size := 0; size <= maxGathered; {
 		row, err := next()
 		if row == nil {
 			return rows, err
+		}
+		if err := x.holdRows(len(row) + perRow); err != nil {
+			return nil, err
 		}
 		rows, size = append(rows, bytes.Clone(row)), size+len(row)
 	}
@@ -124,7 +128,7 @@ func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wi
 	if err != nil {
 		return nil, nil, err
 	}
-	rows, err := allRows(func() (wire.Message, error) { return x.next(c) })
+	rows, err := x.allRows(func() (wire.Message, error) { return x.next(c) })
 	if err != nil {
 		return nil, nil, err
 	}

@@ -71,7 +71,8 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 	}
 	switch {
 	case named != "" && t.ShardIndex(named) < 0:
-		return Placement{}, sqlerr.Refuse(sqlerr.UndefinedObject, "ringside nodes lists the shards.", "there is no shard %q", named)
+		return Placement{}, sqlerr.Refuse(sqlerr.UndefinedObject, "ringside nodes lists the shards.",
+			"there is no shard %q", named)
 	case named != "":
 		return Placement{Shard: named, Reason: "the client names the shard"}, nil
 	case r.Target == plan.EveryShard:

@@ -3,7 +3,11 @@ package exec
 import (
 	"cmp"
 	"context"
+	"errors"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/syntax"
@@ -48,6 +52,15 @@ func (x *Execution) scan(sql string) (*syntax.Scanned, error) {
 // build plans a statement off the loop.
 func (x *Execution) build(text *syntax.Scanned) (*scatter.GenericPlan, error) {
 	in := scatter.Request{Text: text, Schema: x.schema, Path: x.dialect.SearchPath, OnServer: x.method == plan.Cursor}
+	var cost int
+	if len(text.Text) < LongText {
+		cost = scatter.Cost(text)
+	} else {
+		x.Task.Offload(func(context.Context) { cost = scatter.Cost(text) })
+	}
+	if err := x.Memory.Reserve(memory.Trees, cost); err != nil {
+		return nil, err
+	}
 	for {
 		var built *scatter.GenericPlan
 		var questions []scatter.Question
@@ -124,4 +137,31 @@ func (x *Execution) describeSelect(sql string) ([]wire.Column, error) {
 	c := x.home.Describe(&wire.Statement{SQL: []byte(sql), Types: x.arguments.Types})
 	err := x.Sessions.Settle(x.home)
 	return c.columns, err
+}
+
+// Explain returns the plan of a SELECT, UPDATE or DELETE for several shards, and runs nothing. Of call it uses the home
+// shard, the dialect, and the types of the statement's parameters.
+func Explain(env Env, call Call, sql string) (_ string, err error) {
+	x := New(env, call)
+	defer x.Close()
+	described := x.home.Describe(&wire.Statement{SQL: []byte(sql), Types: call.Statement.Types})
+	if err := x.Sessions.Settle(x.home); err != nil {
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+			pg.Position = 0 // in a text that the client has not written
+		}
+		return "", err
+	}
+	x.arguments.Types = described.types
+	if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
+		return "", err
+	}
+	text, err := x.scan(sql)
+	if err != nil {
+		return "", err
+	}
+	built, err := x.build(text)
+	if err != nil {
+		return "", err
+	}
+	return built.String(), nil
 }

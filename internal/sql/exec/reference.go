@@ -78,7 +78,7 @@ func Resend(env Env, home Session, st *Statement, t *topology.Topology, tables [
 	for _, table := range tables {
 		home.Post(resendReferenceStatement, wire.BinaryArguments(table))
 	}
-	x := &Execution{Env: env, home: home, statement: st, topology: t}
+	x := &Execution{Env: env, home: home, statement: st, effects: st.Plan.Effects, topology: t}
 	if err := x.replicate(); err != nil {
 		x.abandon()
 		return err

@@ -41,7 +41,7 @@ func TestRowOrder(t *testing.T) {
 		}
 	}
 	const text = 25
-	if _, known := newRowOrder([]wire.Column{{OID: text}}, []scatter.SortKey{{}}); known {
+	if newRowOrder([]wire.Column{{OID: text}}, []scatter.SortKey{{}}) != nil {
 		t.Error("the sidecar would order texts without their collation")
 	}
 }

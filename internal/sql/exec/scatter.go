@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/sqlerr"
@@ -81,9 +82,10 @@ func (x *Execution) scatterSelect(sql string, formats []int16, result []wire.Col
 // that meets a move or a migration, from a savepoint if the batch cannot be repeated.
 func (x *Execution) startScatter(q query) (*scattered, error) {
 	var attempts sqlerr.Retry
+	held := x.holds
 	for {
 		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
-		x.kept = nil
+		x.kept, x.holds = nil, held
 		err := s.start()
 		switch {
 		case err == nil:
@@ -160,6 +162,10 @@ func (s *scattered) enlistShards() error {
 	if s.sessions, err = s.enlist(all...); err != nil {
 		return err
 	}
+	// Each shard is sent the parts and the parameters, and the home shard the last step too.
+	if err := s.Memory.Reserve(memory.Trees, (len(all)+2)*(p.FilledSize(s.text)+len(s.bound.Arguments))); err != nil {
+		return err
+	}
 	s.targets = make([][]Session, len(ofParts))
 	for i, shards := range ofParts {
 		for _, shard := range shards {
@@ -167,7 +173,7 @@ func (s *scattered) enlistShards() error {
 		}
 	}
 	// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
-	if s.statement.Plan.Effects.Has(bind.Locks) {
+	if s.effects.Has(bind.Locks) {
 		for _, session := range s.sessions {
 			session.ClaimUnknown()
 		}
@@ -292,7 +298,7 @@ func (s *scattered) sendParts() error {
 		switch {
 		case session == s.home && s.gathers():
 			session.Flush() // the last step must see the same snapshot
-		case ends && s.statement.Plan.Effects.Has(bind.Writes):
+		case ends && s.effects.Has(bind.Writes):
 			session.AskWrote()
 		default:
 			session.Submit()

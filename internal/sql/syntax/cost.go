@@ -10,6 +10,12 @@ const (
 	cellCost       = 48  // for each token of an INSERT
 )
 
+// MostLiterals returns how many literals a statement can have whose TreeCost is within some bytes.
+func MostLiterals(bytes int) int { return bytes / literalCost }
+
+// ScanCost returns the memory, in bytes, that a Scanner takes at once for so many literals.
+func ScanCost(literals int) int { return 32 * literals }
+
 // TreeCost returns an upper estimate of the memory, in bytes, that it takes at once to analyze and route the statement,
 // and to split it if it is an INSERT. It reads the whole text.
 func (s *Scanned) TreeCost() int {

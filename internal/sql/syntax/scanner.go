@@ -12,6 +12,8 @@ type Scanner struct {
 	Backslashes bool
 	// ASCIIOnly refuses statements with other bytes. It must be set unless the client's encoding is a SafeEncoding.
 	ASCIIOnly bool
+	// MaxLiterals is the most that a statement may have before Next gives ErrManyLiterals; 0: any number.
+	MaxLiterals int
 
 	shape    []byte
 	literals []Literal
@@ -27,6 +29,13 @@ const (
 	shapeZero    = 0
 	shapeComment = 0xff
 )
+
+// ErrManyLiterals ends the scan of a statement that has more than Scanner.MaxLiterals.
+var ErrManyLiterals = &Error{
+	Code:    "54000",
+	Message: "the statement has more literals than the sidecar has memory for",
+	Hint:    "Use COPY or array parameters, or raise postgres.max_memory.",
+}
 
 var errUnsafeEncoding = &Error{
 	Code:    "0A000",
@@ -125,6 +134,9 @@ func (s *Scanner) scan(l *lexer) (length int, err error) {
 				word = keywordOf(l.token())
 			}
 		case literalToken:
+			if len(s.literals) == s.MaxLiterals && s.MaxLiterals > 0 {
+				return 0, ErrManyLiterals
+			}
 			s.literals = append(s.literals, Literal{Start: int32(l.start), End: int32(l.end), Kind: l.literal})
 		}
 		outermost := s.nesting.depth() == 0

@@ -43,6 +43,7 @@ func emit(s Snapshot, m metrics) {
 	count := func(name, help string, n uint64) { m.add(name, help, float64(n), nil) }
 
 	m.add("clients", "Connected SQL clients.", float64(clients), nil)
+	m.add("memory_bytes", "Memory that large statements have reserved, out of max_memory.", float64(s.Memory), nil)
 	count("clients_refused_total", "Connections refused because max_clients was reached.", c.RefusedClients)
 	count("login_failures_total", "Logins with a wrong password or an unknown user.", c.FailedLogins)
 	count("received_bytes_total", "Bytes received from SQL clients.", c.Received)

@@ -17,6 +17,7 @@ type Snapshot struct {
 	Pools  []Pool   // by shard and user
 
 	SessionLimit int // how many sessions the endpoint may have at present, on all shards together
+	Memory       int // bytes that statements have reserved
 
 	Policies []Policy
 

@@ -73,8 +73,4 @@ func (d *Direct) SQL(ids [][]byte) []byte {
 	return s.writeValues(rows, false).SQL
 }
 
-// OneRow is a Direct of one row.
-type OneRow = Direct
 
-// NewOneRow is NewDirect for a caller that gives no Owner, and so takes only single rows.
-func NewOneRow(in Input) *OneRow { return NewDirect(in) }

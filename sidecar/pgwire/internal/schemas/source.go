@@ -40,6 +40,7 @@ type Source struct {
 	unsharded *bind.Schema
 	loaded    atomic.Pointer[loaded]
 
+	wanted   atomic.Bool   // see Want
 	outdated atomic.Uint64 // the loads that had begun at the last Expire
 	verified atomic.Uint64 // the last load that succeeded
 
@@ -73,7 +74,7 @@ func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, 
 // Reload, and ask again with the topology that is current by then. It neither blocks nor allocates.
 func (s *Source) Current(t *topology.Topology) *bind.Schema {
 	fresh := s.verified.Load() > s.outdated.Load() // first, since a load stores its schema before its number
-	if l := s.loaded.Load(); fresh && l != nil && l.fits(t) {
+	if l := s.loaded.Load(); fresh && l != nil && (needsCatalog(t) || s.Wanted()) && l.fits(t) {
 		return l.schema
 	}
 	if !needsCatalog(t) {
@@ -81,6 +82,13 @@ func (s *Source) Current(t *topology.Topology) *bind.Schema {
 	}
 	return nil
 }
+
+// Want has the catalogs read from now on, even if no name decides where a statement runs. They also tell which
+// functions are harmless. Until the next load, and whenever one fails to fit, Current gives a schema without names.
+func (s *Source) Want() { s.wanted.Store(true) }
+
+// Wanted reports whether Want was called.
+func (s *Source) Wanted() bool { return s.wanted.Load() }
 
 // Expire withholds the schema until a load that begins after the call has succeeded. It does not block.
 func (s *Source) Expire() {
@@ -124,7 +132,7 @@ func (l *loaded) fits(t *topology.Topology) bool {
 	same := func(a, b topology.Table) bool {
 		return a.Kind == b.Kind && a.MayHaveCopies() == b.MayHaveCopies() && shardedTable(a) == shardedTable(b)
 	}
-	if known.Home() != t.Home() || !slices.EqualFunc(known.Tables(), t.Tables(), same) || !needsCatalog(t) {
+	if known.Home() != t.Home() || !slices.EqualFunc(known.Tables(), t.Tables(), same) {
 		return false
 	}
 	l.topology.Store(t)
@@ -172,7 +180,7 @@ func (s *Source) Reload(ctx context.Context) error {
 
 func (s *Source) load(ctx context.Context) error {
 	t := s.topologies.Current()
-	if t == nil || !needsCatalog(t) {
+	if t == nil || len(t.Shards) == 0 || !needsCatalog(t) && !s.Wanted() {
 		s.loaded.Store(nil)
 		return nil
 	}

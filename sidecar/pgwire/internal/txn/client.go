@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/task"
@@ -46,6 +47,7 @@ type Client struct {
 	WaitingSince time.Time
 	// ParametersChanged says that Parameters may differ from what the client was told.
 	ParametersChanged bool
+	Memory            memory.Account
 
 	m     *Manager
 	front Frontend
@@ -68,13 +70,16 @@ type Client struct {
 // NewClient returns a client that is idle. The caller calls Remove once it has left.
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
-	c.Login.Settings, c.sequences.c = nil, c
+	c.Login.Settings, c.sequences.c, c.Memory = nil, c, m.Memory.Account(&c.task)
 	m.clients[c] = struct{}{}
 	return c
 }
 
 // Remove forgets the client.
-func (c *Client) Remove() { delete(c.m.clients, c) }
+func (c *Client) Remove() {
+	delete(c.m.clients, c)
+	c.Memory.Close()
+}
 
 // Task returns the client's task.
 func (c *Client) Task() *task.Task { return &c.task }
@@ -186,7 +191,8 @@ func (c *Client) DisconnectAfterPanic() {
 	if c.InBlock() && !c.tx.committing {
 		c.front.Disconnect(sqlerr.Refuse("XX000", "Connect again. The transaction is rolled back.", text))
 	} else {
-		c.front.Disconnect(sqlerr.Refuse(sqlerr.OutcomeUnknown, "Connect again. The last transaction may be committed.", text))
+		c.front.Disconnect(
+			sqlerr.Refuse(sqlerr.OutcomeUnknown, "Connect again. The last transaction may be committed.", text))
 	}
 }
 

@@ -134,11 +134,7 @@ type clientTx struct {
 func (t clientTx) Exec(sql string) ([][]byte, error) {
 	var row [][]byte
 	var err error
-	if !t.task.OnLoop(func() {
-		backend.Query(t.s.Backend, sql, backend.Collect)
-		err = t.s.Settle()
-		row = t.s.TakeLastRow()
-	}) {
+	if !t.task.OnLoop(func() { row, err = t.s.execForService(sql) }) {
 		return nil, sqlerr.ErrStopped
 	}
 	return row, err

@@ -138,7 +138,7 @@ func (x controller) set() error {
 	if _, err := batch.router.Locate(st, &NoParams); err != nil {
 		return err
 	}
-	if err := batch.router.noteEffects(st); err != nil {
+	if err := batch.router.noteEffects(); err != nil {
 		return err
 	}
 	lasts := st.Plan.Effects.Has(bind.ChangesSettings)

@@ -20,13 +20,26 @@ func (tx *Transaction) Execution(
 ) *exec.Execution {
 	return exec.New(tx.env(), exec.Call{
 		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: tx.c.Parsing(), Arguments: arguments,
-		Home: home, Described: home.DescribeNamed(name),
+		Effects: tx.c.batch.router.route.Effects, Home: home, Described: home.DescribeNamed(name),
 	})
+}
+
+// ExplainScatter returns the plan of the statement inside an EXPLAIN that is placed with the method Scatter.
+func (tx *Transaction) ExplainScatter(st *exec.Statement) (string, error) {
+	home, err := tx.Attach(tx.m.topology().Home())
+	if err != nil {
+		return "", err
+	}
+	call := exec.Call{Statement: st, Dialect: tx.c.dialect.Dialect, Home: home}
+	return exec.Explain(tx.env(), call, string(st.Scanned.Explained()))
 }
 
 func (tx *Transaction) env() exec.Env {
 	c := tx.c
-	return exec.Env{Sessions: executor{tx}, Sequences: &c.sequences, Client: c.front, Task: &c.task, Shared: &tx.m.shared}
+	return exec.Env{
+		Sessions: executor{tx}, Sequences: &c.sequences, Client: c.front, Task: &c.task, Memory: &c.Memory,
+		Shared: &tx.m.shared,
+	}
 }
 
 func (e executor) Usable() error { return e.tx.Usable() }

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -9,21 +10,22 @@ import (
 	"ringside/sidecar/pgwire/internal/sqlpool"
 )
 
-// heartbeatEvery is well below the idle limit that origin.FenceBranchSQL sets.
-const heartbeatEvery = time.Second
+// slowestHeartbeat is well below the idle limit that origin.FenceBranchSQL sets.
+const slowestHeartbeat = time.Second
 
 // heartbeat keeps the servers from ending the branches of a commit while they wait for another shard. So their idle
 // limit strikes only if the sidecar has stopped. Within a transaction block, Sync does nothing but restart that timer.
 type heartbeat struct {
 	sessions []*Session
 	writers  []*Session // excluded from sessions
+	every    time.Duration
 	timer    *evloop.Timer
 }
 
 // startHeartbeat takes ownership of the slice. The caller must stop the heartbeat before it releases a session.
-func startHeartbeat(loop *evloop.Loop, sessions []*Session) *heartbeat {
-	h := &heartbeat{sessions: sessions}
-	h.timer = loop.AfterFunc(heartbeatEvery, h.beat)
+func startHeartbeat(m *Manager, sessions []*Session) *heartbeat {
+	h := &heartbeat{sessions: sessions, every: min(cmp.Or(m.cfg.WriteTimeout/3, slowestHeartbeat), slowestHeartbeat)}
+	h.timer = m.deps.Runner.AfterFunc(h.every, h.beat)
 	return h
 }
 
@@ -38,7 +40,7 @@ func (h *heartbeat) beat() {
 			s.Sync()
 		}
 	}
-	h.timer.Reset(heartbeatEvery)
+	h.timer.Reset(h.every)
 }
 
 // stranded reports whether all writers have ended, one of them on a silent shard. The row service may go on trying to

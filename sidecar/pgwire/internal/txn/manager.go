@@ -9,6 +9,7 @@ import (
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -27,8 +28,8 @@ const schemaWait = 7 * time.Second
 // Config has the limits of pgwire.Config that concern transactions.
 type Config struct {
 	sqlpool.Config
-	MaxMessage, MaxStatements int
-	ViewTTL                   time.Duration
+	MaxMessage, MaxStatements, MaxMemory int
+	ViewTTL, WriteTimeout                time.Duration
 }
 
 // Deps are the components that transactions use. pgwire.Deps describes them.
@@ -72,6 +73,7 @@ type Manager struct {
 	Pools   *sqlpool.Pools[*Session]
 	Schemas *schemas.Source // any goroutine
 	Fences  *Fences
+	Memory  *memory.Budget
 
 	cfg  Config
 	deps Deps
@@ -95,6 +97,7 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
+	m.Memory = memory.NewBudget(cfg.MaxMemory, cfg.QueryWait, func(fn func()) { deps.Runner.Submit(fn) })
 	m.Fences = &Fences{m: m, words: map[string][]string{}}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,

@@ -6,12 +6,20 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/syntax"
 )
 
 // planCacheSize is the memory for the plans of all clients, in bytes.
 const planCacheSize = 16 << 20
+
+// These take no reservation of memory: a text of this size, whose parsing the semaphores bound, and the scan of so many
+// literals.
+const (
+	smallText   = 16 << 10
+	fewLiterals = exec.LongText / 2
+)
 
 // planner is what all clients share to turn texts into plans.
 type planner struct {
@@ -48,7 +56,7 @@ func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error
 	failpoint.At(failpoint.SQLPlanning)
 	*st = exec.Statement{Scanned: st.Scanned}
 	r.scanner.Backslashes, r.scanner.ASCIIOnly = r.c.dialect.Backslashes, r.c.dialect.asciiOnly
-	if len(sql) < exec.LongText {
+	if r.scanner.MaxLiterals = fewLiterals; len(sql) < exec.LongText {
 		rest, err = r.scanner.Next(sql, &st.Scanned)
 	} else {
 		rest, err = r.scanOffLoop(sql, &st.Scanned)
@@ -62,6 +70,13 @@ func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error
 	if len(st.Scanned.Text) == 0 {
 		return nil, nil
 	}
+	if len(st.Scanned.Text) >= smallText {
+		var cost int
+		r.c.task.Offload(func(context.Context) { cost = st.Scanned.TreeCost() })
+		if err := r.c.Memory.Reserve(memory.Trees, cost); err != nil {
+			return nil, err
+		}
+	}
 	if st.Plan = r.c.m.planner.cache.Get(st.Scanned.Shape); st.Plan != nil {
 		r.c.m.deps.Counts.PlanHits++
 		return rest, nil
@@ -74,7 +89,16 @@ func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error
 	return rest, nil
 }
 
+// scanOffLoop scans a text again if it has so many literals that memory has to be reserved for them.
 func (r *Router) scanOffLoop(sql []byte, into *syntax.Scanned) (rest []byte, err error) {
-	r.c.task.Offload(func(context.Context) { rest, err = r.scanner.Next(sql, into) })
+	scan := func(context.Context) { rest, err = r.scanner.Next(sql, into) }
+	if r.c.task.Offload(scan); err != syntax.ErrManyLiterals {
+		return rest, err
+	}
+	r.scanner.MaxLiterals = min(len(sql)/2, syntax.MostLiterals(r.c.m.cfg.MaxMemory))
+	if err := r.c.Memory.Reserve(memory.Trees, syntax.ScanCost(r.scanner.MaxLiterals)); err != nil {
+		return nil, err
+	}
+	r.c.task.Offload(scan)
 	return rest, err
 }

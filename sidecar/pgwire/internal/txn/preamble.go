@@ -17,8 +17,8 @@ var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
 // SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
 // statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.
 func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
-	c, tx, effects := r.c, r.c.tx, st.Plan.Effects
-	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects(st)); err != nil {
+	c, tx, effects := r.c, r.c.tx, r.route.Effects
+	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects()); err != nil {
 		return err
 	}
 	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
@@ -40,6 +40,11 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		s.ran = true
 		s.Affect(effects)
 	}
+	if effects.Has(bind.Opaque) && !effects.Has(bind.Alters) {
+		c.m.Schemas.Want()
+	}
+	// A function that the schema takes for harmless may just have been replaced. No other client must meet its traces.
+	tx.trusts = tx.trusts || effects != st.Plan.Effects
 	tx.limitLockWaits(s)
 	if effects.Has(bind.SessionState) {
 		c.batch.Unmark() // a rollback does not release a session lock
@@ -78,12 +83,12 @@ func (s *Session) SendPostamble(st *exec.Statement) {
 	}
 }
 
-// noteEffects adds what a located statement may do to its transaction.
-func (r *Router) noteEffects(st *exec.Statement) error {
+// noteEffects adds what the last located statement may do to its transaction.
+func (r *Router) noteEffects() error {
 	tx := r.c.tx
-	tx.effects |= st.Plan.Effects
-	tx.runsTriggers = tx.runsTriggers || st.Plan.Effects.Has(bind.Writes)
-	return tx.settings.note(r.route.Settings, st.Plan.Effects.Has(bind.ChangesSettings), r.c.settings)
+	tx.effects |= r.route.Effects
+	tx.runsTriggers = tx.runsTriggers || r.route.RunsTriggers
+	return tx.settings.note(r.route.Settings, r.route.Effects.Has(bind.ChangesSettings), r.c.settings)
 }
 
 // refusePolicies returns 0A000 if one of the policies applies to the role that the session has at this point.

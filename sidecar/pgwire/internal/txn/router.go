@@ -35,6 +35,9 @@ type Router struct {
 	scratch []byte
 }
 
+// Shrink frees the memory that a large statement has left.
+func (r *Router) Shrink() { *r = Router{c: r.c} }
+
 // Route returns the route of the last call of Locate or Choose.
 func (r *Router) Route() *plan.Route { return &r.route }
 
@@ -55,6 +58,10 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
 				return exec.Placement{}, err
 			}
+			// Functions and triggers are known as of the schema, and under the search path that was last read.
+			if tx.ddl.ran || tx.ddl.possible || tx.settings.pathStale {
+				r.route.Effects, r.route.RunsTriggers = st.Plan.Effects, true
+			}
 			// The name may be of a view that another sidecar has just made.
 			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.ran {
 				return r.place(t, st)
@@ -69,8 +76,8 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 
 // needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
 func needsSchema(t *topology.Topology) bool {
-	return len(t.Shards) > 1 ||
-		slices.ContainsFunc(t.Tables(), func(table topology.Table) bool { return table.Column != "" || table.MayHaveCopies() })
+	placed := func(table topology.Table) bool { return table.Column != "" || table.MayHaveCopies() }
+	return len(t.Shards) > 1 || slices.ContainsFunc(t.Tables(), placed)
 }
 
 // place is exec.Place with what only the client's history tells.
@@ -82,10 +89,11 @@ func (r *Router) place(t *topology.Topology, st *exec.Statement) (exec.Placement
 	case effects.Has(bind.UsesCursor) && !effects.Has(bind.Writes):
 		return exec.Placement{}, nil // a function has opened it, in the transaction's session
 	case effects.Has(bind.Executes) && c.preparedOnAll:
-		route.Target, route.Reason, route.Hint = plan.AllRows, "PREPARE has named a sharded table", "Let the driver prepare it."
+		route.Target = plan.AllRows
+		route.Reason, route.Hint = "PREPARE has named a sharded table", "Let the driver prepare it."
 	case route.Unknown && c.tx.ddl.namedSharded && route.Target != plan.EveryShard:
-		route.Target, route.Reason, route.Hint = plan.AllRows, "it names what this transaction has created", "Commit first."
-		route.Method = plan.NoMethod
+		route.Target, route.Method = plan.AllRows, plan.NoMethod
+		route.Reason, route.Hint = "it names what this transaction has created", "Commit first."
 	}
 	for _, s := range c.held {
 		st.Plan.Hide(s.temporary, route)
@@ -116,7 +124,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	var s *Session
 	switch home := tx.m.topology().Home(); {
 	case err != nil:
-	case r.route.Switching && st.Plan.Effects.Has(bind.Writes):
+	case r.route.Switching && r.route.Effects.Has(bind.Writes):
 		err = sqlerr.Conflict(p.Shard, "the table's rows are being distributed")
 	case p.Shard == "" && (r.route.Catalog || tx.Other(home) != nil) && !st.Plan.Effects.Has(bind.UsesCursor):
 		s, err = tx.Attach(home) // whose OIDs and clock the client has seen
@@ -165,7 +173,7 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
-	r.route = plan.Route{Target: plan.Home}
+	r.route = plan.Route{Target: plan.Home, Reach: plan.Reach{Effects: functionCall.Plan.Effects, RunsTriggers: true}}
 	s, err := tx.attachFor(plan.Home)
 	if err != nil {
 		return nil, err

@@ -41,7 +41,9 @@ var (
 )
 
 // addPolicies gives a statement that is about to run in be the policies as the transaction has them. It notes DDL.
-func (c *schemaChange) addPolicies(tx *Transaction, s *Session, st *exec.Statement, p exec.Placement) (exec.Placement, error) {
+func (c *schemaChange) addPolicies(
+	tx *Transaction, s *Session, st *exec.Statement, p exec.Placement,
+) (exec.Placement, error) {
 	if effects := st.Plan.Effects; effects.Has(bind.Alters) {
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
@@ -115,7 +117,7 @@ func (c *schemaChange) beforeCommit(tx *Transaction) error {
 // afterEnd returns when the transaction's DDL is in force: in the schemas of all sidecars, and in the cache. The error
 // wraps shard.ErrOutcomeUnknown.
 func (c *schemaChange) afterEnd(tx *Transaction) (err error) {
-	if (c.ran || c.possible) && needsSchema(tx.m.topology()) {
+	if (c.ran || c.possible) && (needsSchema(tx.m.topology()) || tx.m.Schemas.Wanted()) {
 		_ = tx.c.reloadSchema() // a later statement that finds a name unknown tries again
 		c.publish(tx)
 	}

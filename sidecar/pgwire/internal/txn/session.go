@@ -51,6 +51,7 @@ type branch struct {
 	limited     bool         // the sidecar has limited its waits for locks
 	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
 	gate        gateRun
+	decision    earlyDecision
 	later       *wire.Statement // see PostLater
 	// ran says that it has run a statement of the client as it is, and not only the parts of one.
 	ran bool

@@ -43,6 +43,7 @@ type Transaction struct {
 	effects      bind.Effects    // of all statements so far
 	last         *plan.Statement // the last query
 	runsTriggers bool            // a statement may have fired a trigger of the application
+	trusts       bool            // the schema has cleared a statement of effects
 	setsSequence bool
 	survey       survey
 	settings     settingsChange
@@ -167,7 +168,7 @@ func (tx *Transaction) detach() {
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.quiet = false
-	s.dirty = s.dirty || tx.effects != 0
+	s.dirty = s.dirty || tx.effects != 0 || tx.trusts
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
 		s.settings = unknownSettings
 	}

@@ -39,7 +39,7 @@ func (x committer) commitAcross(chain bool) error {
 			return err
 		}
 	}
-	beat := startHeartbeat(x.m.deps.Runner.Loop, x.sessions())
+	beat := startHeartbeat(x.m, x.sessions())
 	defer beat.stop()
 	writers, oneByOne, err := x.fenceBranches(beat)
 	if err == nil {
@@ -96,39 +96,62 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 	if !x.effects.Has(bind.Writes|bind.Alters) && !slices.ContainsFunc(sessions, (*Session).hasReported) {
 		return nil, false, nil
 	}
-	for _, s := range sessions {
+	prepared := make([]bool, len(sessions))
+	for i, s := range sessions {
 		byID := s.effects.Has(bind.Opaque|bind.Alters) || s.hasReported()
 		s.TakeRows()
 		backend.Query(s.Backend, origin.FenceBranchSQL(x.m.cfg.QueryWait, byID), backend.Collect)
+		// The heartbeat goes on until all have answered, so the idle limit of a prepared branch does not strike before.
+		if prepared[i] = s.likelyWriter() && !x.effects.Has(bind.Alters); prepared[i] {
+			x.sendPrepareAfterFence(s)
+		}
+	}
+	decider := x.sendEarlyDecision(sessions)
+	for _, s := range sessions {
 		s.sendRecheck() // the guard knows nothing of a row that was only read or locked
 	}
 	if err := x.settleBranches(sessions); err != nil {
 		return nil, false, err
 	}
-	facts, home := make([]branchFacts, len(sessions)), x.m.topology().Home()
+	facts, rows := make([]branchFacts, len(sessions)), make([][][][]byte, len(sessions))
 	for i, s := range sessions {
-		facts[i] = branchFacts{shard: s.Shard(), home: s.Shard() == home, effects: s.effects}
-		if facts[i].BranchState, err = origin.ParseBranchState(s.TakeLastRow()); err != nil {
+		if rows[i] = s.TakeRows(); len(rows[i]) == 0 {
+			return nil, false, fmt.Errorf("shard %s has not described its branch", s.Shard())
+		}
+		if last := len(rows[i]) - 1; s == decider {
+			s.decision.row, rows[i] = rows[i][last], rows[i][:last]
+		}
+		state, err := origin.ParseBranchState(rows[i][0])
+		if err != nil {
 			return nil, false, err
 		}
+		facts[i] = s.facts(x.m.topology(), state)
 	}
-	plan, err := planCommit(facts)
+	how, err := planCommit(facts)
 	if err != nil {
 		return nil, false, err
 	}
-	for _, i := range plan.writers {
-		s := sessions[i]
-		beat.exclude(s)
-		writers = append(writers, s)
-		backend.Query(s.Backend, origin.AfterFenceSQL(x.prepareSQL(s)), backend.Collect)
-	}
-	err = x.settleBranches(writers)
-	for _, s := range writers {
-		if err == nil {
-			err = s.report.Prepared(s.TakeLastRow())
+	for _, i := range how.writers {
+		beat.exclude(sessions[i])
+		if writers = append(writers, sessions[i]); !prepared[i] {
+			x.sendPrepareAfterFence(sessions[i])
 		}
 	}
-	return writers, plan.oneByOne, err
+	if decider != nil && (len(writers) < 2 || writers[0] != decider) {
+		decider.undoDecision()
+	}
+	err = x.settleBranches(sessions)
+	for _, i := range how.writers {
+		if s := sessions[i]; err == nil {
+			all := append(rows[i], s.TakeRows()...)
+			err = s.report.Prepared(all[len(all)-1])
+		}
+	}
+	return writers, how.oneByOne, err
+}
+
+func (x committer) sendPrepareAfterFence(s *Session) {
+	backend.Query(s.Backend, origin.AfterFenceSQL(x.prepareSQL(s)), backend.Collect)
 }
 
 // settleBranches is settleEach for checks before the commit. It returns the first error, as the client is to get it.

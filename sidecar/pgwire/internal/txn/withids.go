@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"ringside/internal/ids"
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/insert"
@@ -14,21 +15,24 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// WithIDs is the short way for an INSERT of one row that lacks only its ids. It returns a statement that has them, and
-// so goes to its shard like any other: without a session on the home shard, and prepared if the client's is. It adds
-// the ids to b, which is nil for a Query. Any other statement is returned as it is.
+// WithIDs is the short way for an INSERT of rows for one shard that lack only their ids. It returns a statement that
+// has them, and so goes to its shard like any other: without a session on the home shard, and prepared if the client's
+// is. It adds the ids to b, which is nil for a Query. Any other statement is returned as it is.
 func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
-	one, err := r.oneRow(st, b)
-	if one == nil {
+	direct, err := r.direct(st, b)
+	if direct == nil {
 		return st, err
 	}
-	values := make([]int64, len(one.Draws))
-	for i, d := range one.Draws {
-		drawn, err := r.c.sequences.drawAside(ids.Request{Sequence: d.Sequence, Count: 1, ShardKey: d.ShardKey})
-		if len(drawn) == 0 {
+	var values []int64
+	for _, d := range direct.Draws {
+		if b != nil && len(b.Params.Values)+len(values)+d.Count > math.MaxInt16 {
+			return st, nil
+		}
+		drawn, err := r.c.sequences.drawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
+		if len(drawn) < d.Count {
 			return st, err // without an error, the client's own session will try
 		}
-		values[i] = drawn[0]
+		values = append(values, drawn...)
 	}
 
 	expressions := make([][]byte, len(values))
@@ -39,12 +43,12 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	}
 	hint := syntax.Hint{Shard: bytes.Clone(st.Scanned.Hint.Shard), Key: bytes.Clone(st.Scanned.Hint.Key)}
 	var planned exec.Statement
-	if _, err := r.Analyze(one.SQL(expressions), &planned); err != nil {
+	if _, err := r.Analyze(direct.SQL(expressions), &planned); err != nil {
 		return st, err
 	}
 	filled := *st
 	filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
-	if !slices.ContainsFunc(one.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
+	if !slices.ContainsFunc(direct.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
 		filled.Scanned.Hint = hint
 	}
 	if r.c.batch.Rewritten = true; b != nil {
@@ -57,8 +61,8 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	return &filled, nil
 }
 
-// oneRow returns nil unless WithIDs applies.
-func (r *Router) oneRow(st *exec.Statement, b *wire.Binding) (*insert.OneRow, error) {
+// direct returns nil unless WithIDs applies.
+func (r *Router) direct(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
 	c, t := r.c, r.c.m.topology()
 	if !st.Plan.Inserts() || len(t.Shards) == 1 || len(st.SQL) >= exec.LongText ||
 		c.Transaction().Usable() != nil || c.sequences.drawsInSession() || st.Named && st.Signature == 0 {
@@ -79,8 +83,8 @@ func (r *Router) oneRow(st *exec.Statement, b *wire.Binding) (*insert.OneRow, er
 	if p.Method != plan.Insert || r.route.Switching || schema == nil {
 		return nil, nil
 	}
-	return insert.NewOneRow(insert.Input{
+	return insert.NewDirect(insert.Input{
 		Text: st.Scanned.Text, Backslashes: c.dialect.Backslashes, Params: params, Schema: schema,
-		Session: c.dialect.Session,
+		Session: c.dialect.Session, Owner: func(key bind.Key) string { return exec.OwnerOf(t, key) },
 	}), nil
 }
