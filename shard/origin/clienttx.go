@@ -40,7 +40,8 @@ type ReportedTable struct {
 }
 
 // PrepareSQL returns the statements that make a client's transaction ready for COMMIT; Report.Prepared takes their last
-// row. altered says that the transaction has run DDL. In this order, they
+// row. altered says that the transaction has run DDL. The shard checks tables fastest if they are sorted by Reporter.
+// In this order, the statements
 //
 //  1. set a savepoint, for ReleaseView;
 //  2. fire the deferred triggers as the client's role, so that no row changes during COMMIT. The guard is among them;
@@ -65,6 +66,13 @@ func HoldView(tx ClientTx, r *Report) error {
 		return err
 	}
 	return r.Prepared(row)
+}
+
+// ExtendCommit adds extra to the limits of step 3 of PrepareSQL. The poison must then live longer too.
+func (f *Fleet) ExtendCommit(tx ClientTx, extra time.Duration) error {
+	_, err := tx.Exec(fmt.Sprintf("set local idle_in_transaction_session_timeout = %s; "+
+		"set local statement_timeout = %[1]s", milliseconds(f.cfg.WriteTimeout+extra)))
+	return err
 }
 
 // ReleaseView undoes PrepareSQL, and lets the transaction idle for wait. It reports whether the shard's view is free to

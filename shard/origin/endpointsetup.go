@@ -27,6 +27,9 @@ type EndpointNeed struct {
 // needsReporter begins EndpointNeed.What for a report trigger.
 const needsReporter = "the trigger ringside_report_"
 
+// generateSQL renews the code of sql/18-generate.sql.
+const generateSQL = `select ringside.generate()`
+
 // endpointNeedsSQL lists EndpointNeed. $1: the endpoint's users; $2, $3, $4: the tables of keyspaces, the ids of their
 // reporters, and their columns in JSON. It takes no lock on a table of the application.
 var endpointNeedsSQL = fmt.Sprintf(`
@@ -68,7 +71,8 @@ from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_cl
 where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema)
 
 // EndpointNeeds lists what a shard lacks for an SQL endpoint with these users and keyspaces, the most urgent first. It
-// also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it.
+// also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it, and renews the
+// triggers' generated code, which a restore outdates.
 func (f *Fleet) EndpointNeeds(
 	ctx context.Context, name string, users []string, keyspaces []*keyspace.Keyspace,
 ) (needs []EndpointNeed, err error) {
@@ -88,13 +92,21 @@ func (f *Fleet) EndpointNeeds(
 			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
 			return err
 		})
-		batch.Queue(`select ` + summaryWanted).QueryRow(func(row pgx.Row) error {
-			var wanted bool
-			err := row.Scan(&wanted)
-			p.summary.heard(wanted)
+		var generates bool // the schema may be older than the sidecar
+		batch.Queue(`select pg_catalog.to_regproc('ringside.generate') is not null, ` + summaryWanted).
+			QueryRow(func(row pgx.Row) error {
+				var wanted bool
+				err := row.Scan(&generates, &wanted)
+				p.summary.heard(wanted)
+				return err
+			})
+		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates {
 			return err
-		})
-		return conn.SendBatch(ctx, &batch).Close()
+		}
+		if _, err := conn.Exec(ctx, generateSQL); err != nil { // it only saves time
+			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err

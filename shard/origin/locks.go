@@ -13,7 +13,8 @@ const (
 	// LockStripe, key vnode mod LockStripes: every writer holds it shared. Whoever changes the owner of a vnode holds it exclusively.
 	// A lock per vnode would be wrong: an UPDATE of many rows would fill the server's lock table and fail every other session.
 	LockStripe = 0x52530002
-	// LockSchema, key 0: held exclusively while the schema "ringside" is installed or upgraded.
+	// LockSchema, key 0: held exclusively while the schema "ringside" is installed or upgraded. Key 1: while its
+	// generated code is replaced (sql/18-generate.sql).
 	LockSchema = 0x52530003
 	// LockSeat, key from 1: held exclusively by a session of a sidecar for as long as it lives (see internal/pgpool);
 	// it is not taken behind a pooler. Key 0: by a session that waits for one of those. 0x52530005 is the catalog's

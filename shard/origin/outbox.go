@@ -46,20 +46,19 @@ var errArriving = fmt.Errorf("%w by every sidecar's map yet", shard.ErrNotOwner)
 // remember adds a row to the outbox under its key and its aliases, in the session's transaction, which has passed the
 // fence or done likewise. After an error the transaction must not be committed.
 func remember(ctx context.Context, conn *pgx.Conn, k *keyspace.Key, aliases []keyspace.Key) error {
-	err := rememberKey(ctx, conn, k)
-	for i := 0; err == nil && i < len(aliases); i++ {
-		err = rememberKey(ctx, conn, &aliases[i])
+	var batch pgx.Batch // a cascade may have thousands of keys
+	for _, k := range append([]keyspace.Key{*k}, aliases...) {
+		query := batch.Queue(rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), string(k.ShardKey))
+		query.QueryRow(func(row pgx.Row) error {
+			var arriving bool
+			err := row.Scan(&arriving)
+			if err == nil && arriving {
+				return errArriving
+			}
+			return err
+		})
 	}
-	return err
-}
-
-func rememberKey(ctx context.Context, conn *pgx.Conn, k *keyspace.Key) error {
-	var arriving bool
-	err := conn.QueryRow(ctx, rememberSQL, k.Text, int32(k.CacheVnode), int32(k.ShardVnode), string(k.ShardKey)).Scan(&arriving)
-	if err == nil && arriving {
-		return errArriving
-	}
-	return err
+	return conn.SendBatch(ctx, &batch).Close()
 }
 
 // ownedSQL takes the locks of a writer, and asks for the owner afterwards.
@@ -82,7 +81,7 @@ func (f *Fleet) Remember(ctx context.Context, name string, k *keyspace.Key) erro
 			if err != nil {
 				return err
 			}
-			return rememberKey(ctx, conn, k)
+			return remember(ctx, conn, k, nil)
 		})
 	})
 }

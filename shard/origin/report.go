@@ -15,14 +15,15 @@ import (
 
 // The SQLSTATEs of the notices of ringside.report (sql/41-report.sql). Their message is a Reporter's ID.
 const (
-	codeReportedRow  = "RS101" // DETAIL is the row's old key, its new key, or both
+	codeReportedRow  = "RS101" // DETAIL is the old and new keys of rows
 	codeReportedMany = "RS102" // rows have changed that are not reported
 )
 
 // The bounds of a Report. A client can raise the trigger's notices itself, so the trigger's own bound is not enough.
 const (
-	mostReportedKeys = OutboxLimit
-	mostReporters    = 256
+	mostReportedKeys  = 200_000 // the old and new keys of 100,000 rows
+	mostReportedBytes = 32 << 20
+	mostReporters     = 256
 )
 
 // Reporter is the trigger that reports the changed keys of a keyspace. Keyspaces on one table that have the same key
@@ -52,6 +53,7 @@ func ReporterOf(ks *keyspace.Keyspace) Reporter {
 type Report struct {
 	changes   map[string]*changes // by Reporter.ID
 	keys      int                 // in all of changes
+	bytes     int                 // of those keys
 	overflow  bool                // there were too many reporters, so any keyspace may have changed
 	notices   int
 	view      shard.View
@@ -61,8 +63,9 @@ type Report struct {
 
 // changes is what one Reporter has reported.
 type changes struct {
-	keys map[string]struct{} // each is the hexadecimal values of the columns, joined by commas
-	many bool                // other rows have changed too; keys is nil
+	keys  map[string]struct{} // each is the hexadecimal values of the columns, joined by commas
+	bytes int
+	many  bool // other rows have changed too; keys is nil
 }
 
 // Note takes a NoticeResponse of the client's session. It reports whether the notice is ringside's, which the client
@@ -98,11 +101,11 @@ func (r *Report) addKey(id, key []byte) {
 	}
 	switch _, known := c.keys[string(key)]; {
 	case known:
-	case r.keys == mostReportedKeys:
+	case r.keys == mostReportedKeys || r.bytes+len(key) > mostReportedBytes:
 		r.addMany(id)
 	default:
 		c.keys[string(key)] = struct{}{}
-		r.keys++
+		r.keys, r.bytes, c.bytes = r.keys+1, r.bytes+len(key), c.bytes+len(key)
 	}
 }
 
@@ -111,7 +114,7 @@ func (r *Report) AddAll(ks *keyspace.Keyspace) { r.addMany([]byte(ReporterOf(ks)
 
 func (r *Report) addMany(id []byte) {
 	if c := r.of(id); c != nil {
-		r.keys -= len(c.keys)
+		r.keys, r.bytes = r.keys-len(c.keys), r.bytes-c.bytes
 		*c = changes{many: true}
 	}
 }
@@ -133,7 +136,12 @@ func (r *Report) of(id []byte) *changes {
 	return c
 }
 
-// Prepared takes the last row of the statements of PrepareSQL.
+// onlyAltered follows the ID of a table that has no unreported changes but those of DDL.
+const onlyAltered = "?"
+
+// Prepared takes the last row of the statements of PrepareSQL. It leaves out what DDL has done to a table that still
+// has its triggers, since most DDL changes no row. So the caller must compare Fleet.Fingerprints from before and after
+// the commit of a transaction that has run DDL, or for which the shard has sent the notice ringside_altered.
 func (r *Report) Prepared(row [][]byte) error {
 	if len(row) != 1 {
 		return fmt.Errorf("ringside.prepare_commit returned %d columns instead of one", len(row))
@@ -142,8 +150,13 @@ func (r *Report) Prepared(row [][]byte) error {
 	if r.view = (shard.View{}); len(view) > 0 {
 		r.view = parseView(string(view))
 	}
-	for id := range bytes.FieldsSeq(unreported) {
-		r.addMany(id)
+	ids := bytes.Fields(unreported)
+	for i := 0; i < len(ids); i++ {
+		if i+1 < len(ids) && string(ids[i+1]) == onlyAltered {
+			i++
+		} else {
+			r.addMany(ids[i])
+		}
 	}
 	return nil
 }
@@ -173,6 +186,14 @@ func (r *Report) NotBefore() time.Time { return r.notBefore }
 
 // View returns the view that the transaction holds the shard at. It is zero if the last statement has not told it.
 func (r *Report) View() shard.View { return r.view }
+
+// Count returns at least the number of keys that Keys would, without decoding them.
+func (r *Report) Count(by Reporter) int {
+	if c := r.changes[by.ID]; c != nil {
+		return len(c.keys)
+	}
+	return 0
+}
 
 // Keys returns the reported keys of a keyspace, whose Reporter is by. If many is set, other rows of it may have changed
 // too, and keys is empty. Rows that no key names are left out, since they are not cached.

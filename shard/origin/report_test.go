@@ -108,10 +108,12 @@ func (s *reportingSession) run(sql string) (last [][]byte) {
 	return last
 }
 
-// prepare returns the keys of the report, with name* for a keyspace that is to be flushed.
+// prepare returns the keys of the report, with name* for a keyspace that is to be flushed, and name? for one that
+// older sidecars flush and others compare by its fingerprint.
 func (s *reportingSession) prepare(altered bool) string {
 	s.f.t.Helper()
-	if err := s.report.Prepared(s.run(s.f.PrepareSQL(s.f.tables, altered))); err != nil {
+	row := s.run(s.f.PrepareSQL(s.f.tables, altered))
+	if err := s.report.Prepared(row); err != nil {
 		s.f.t.Fatal(err)
 	}
 	var all []string
@@ -119,6 +121,8 @@ func (s *reportingSession) prepare(altered bool) string {
 		keys, many := s.report.Keys(ks, ReporterOf(ks))
 		if many {
 			all = append(all, ks.Name+"*")
+		} else if strings.Contains(string(row[0]), " "+ReporterOf(ks).ID+" "+onlyAltered) {
+			all = append(all, ks.Name+"?")
 		}
 		for _, k := range keys {
 			all = append(all, string(k))
@@ -180,25 +184,32 @@ func TestWhatATransactionReports(t *testing.T) {
 		{sql: "set local ringside.endpoint = off;" + update, want: one},
 		{sql: "set local session_replication_role = replica;" + update, want: one, in: super},
 		{sql: "set local role " + f.Other + ";" + update, want: one, in: super},
-		{sql: "set local " + strings.Replace(trigger, "_report_", ".reported_", 1) + " = 9999;" + update, want: both},
+		{sql: "set local ringside.unreported = ' " + f.tables[0].Reporter + "';" + update, want: both},
 
 		// Changes without keys.
-		{sql: "insert into users select generate_series(10, 1010); update events set id = id",
+		{sql: "set local ringside.reported = 399000; insert into users select generate_series(10, 1010); " +
+			"update events set id = id",
 			want: "alias* early:1 event:1 user*"},
 		{sql: `truncate "Orders"`, want: "order*"},
 		{sql: "truncate events_1", want: "early* event*"},
 		{sql: "alter table users rename id to to_json; update users set name = 'x'", want: both},
 		{sql: `alter table "Orders" drop tenant; delete from "Orders"`, want: "order*"},
 
-		// Migrations, also inside a function.
-		{sql: "alter table users add age int", want: both, altered: true},
-		{sql: "alter table users rename name to nick", want: both, altered: true},
+		// Migrations, also inside a function. With a ? they are left to the fingerprint.
+		{sql: "alter table users add age int", want: "alias? user?", altered: true},
+		{sql: "alter table users rename name to nick", want: "alias? user?", altered: true},
+		{sql: update + "alter table users alter name set default 'z'",
+			want: "alias:1 alias? user:1 user?", altered: true},
+		{sql: "alter table users rename id to x; alter table users rename name to id; update users set id = 'x'; " +
+			"alter table users rename id to name; alter table users rename x to id", want: both, altered: true},
+		{sql: "alter table users add check (run('select') is not null)", want: both, altered: true},
+		{sql: "alter table users enable row level security", want: both, altered: true},
 		{sql: "drop table base cascade", want: "base*", altered: true},
-		{sql: "alter table events detach partition events_1", want: "early* event*", altered: true},
+		{sql: "alter table events detach partition events_1", want: "early* event?", altered: true},
 		{sql: "create table child (id bigint references users); create index on users (name)", altered: true},
 		{sql: "alter table plain add age int;" + update, want: one, altered: true},
 		{sql: "savepoint a; alter table users add age int; rollback to a", altered: true},
-		{sql: "select run('alter table users add age int')", want: both},
+		{sql: "select run('alter table users add age int')", want: "alias? user?"},
 		{sql: "select run('alter table users disable trigger " + trigger + "');" + update +
 			"select run('alter table users enable always trigger " + trigger + "')", want: both},
 		{sql: "select run('alter table users rename to former; create table users (id int)'); " +
@@ -214,15 +225,15 @@ func TestWhatATransactionReports(t *testing.T) {
 		if s.holdsView() != hasKeys && !strings.Contains(c.want, "*") || hasKeys && !s.report.View().Same(at) {
 			t.Errorf("%s: holds the view: %v, %v", c.sql, s.holdsView(), s.report.View())
 		}
-		if s.report.Empty() != (c.want == "") {
+		if s.report.Empty() == strings.ContainsAny(c.want, ":*") {
 			t.Errorf("%s: the report is empty: %v", c.sql, s.report.Empty())
 		}
 		s.rollback()
 	}
 
 	s.run("begin; insert into users select generate_series(10, 5000)")
-	if n := s.report.Notices(); n != 1001 {
-		t.Errorf("%d notices of a large statement", n)
+	if keys, n := s.report.Count(ReporterOf(f.keyspaces[0])), s.report.Notices(); keys != 4991 || n > keys/20 {
+		t.Errorf("a large statement has reported %d keys in %d notices", keys, n)
 	}
 	s.rollback()
 
@@ -318,10 +329,25 @@ create cast (own as json) with function own_json;
 create domain checked as own check (public.check_role() = 7);
 create temp table pg_class (oid oid); create domain pg_temp.text as int check (public.check_role() = 0);
 create table t (id own, other checked);
+create function concat(own) returns pg_catalog.text language sql as 'select (public.check_role())::pg_catalog.text';
+create function textcat(pg_catalog.text, pg_catalog.text) returns pg_catalog.text language sql as
+	'select (public.check_role())::pg_catalog.text';
+create function odd(pg_catalog.text, pg_catalog.text) returns boolean language sql as 'select public.check_role() > 7';
+create function odd(int, int) returns boolean language sql as 'select public.check_role() operator(pg_catalog.>) 7';
+do $$ declare op name; kind regtype; begin
+	foreach op in array '{=,<>,<,>}'::name[] loop foreach kind in array '{pg_catalog.text,int}'::regtype[] loop
+		execute format('create operator public.%s (leftarg = %s, rightarg = %2$s, function = odd)', op, kind);
+	end loop; end loop; end $$;
+create table u (id own);
+create trigger a after insert or update or delete on u for each row execute function ringside.report('a', 'id');
+create trigger b after insert or update or delete on u
+	when (ringside.defer_reports('a')) execute function ringside.report('a');
 create trigger a after insert or update or delete on t for each row
 	execute function ringside.report('a', 'id', 'other');
 create trigger b after insert or update or delete on t for each row execute function ringside.report('b', 'to_json');
-insert into t values ('7', '7'); update t set id = id; delete from t`)
+set search_path = pg_temp, public, pg_catalog;
+insert into t values ('7', '7'); update t set id = id; delete from t;
+insert into u select '7' from generate_series(1, 300); update u set id = id; delete from u`)
 }
 
 func TestAReportIsBounded(t *testing.T) {
@@ -345,32 +371,18 @@ func TestAReportIsBounded(t *testing.T) {
 		t.Errorf("over the bound: %d keys, many: %v", len(keys), many)
 	}
 	r.Reset()
+	for n := range mostReportedBytes/2000 + 1 {
+		r.Note([]byte(codeReportedRow), []byte(by.ID), fmt.Appendf(nil, "%02000d", n))
+	}
+	if _, many := r.Keys(ks, by); !many || r.bytes != 0 {
+		t.Errorf("with long keys: many: %v, %d bytes are kept", many, r.bytes)
+	}
+	r.Reset()
 	for n := range mostReporters {
 		note(fmt.Sprintf("%016x", n), 1)
 	}
 	note(by.ID, 1)
 	if _, many := r.Keys(ks, by); !many || len(r.changes) != mostReporters {
 		t.Errorf("with %d reporters: many: %v", len(r.changes), many)
-	}
-}
-
-// BenchmarkReport is a transaction that is rolled back, beside five tables of keyspaces.
-func BenchmarkReport(b *testing.B) {
-	f := newReporting(b)
-	f.exec(`insert into users select generate_series(3, 1000); analyze`)
-	s, prepare := f.session(f.OtherDSN), f.PrepareSQL(f.tables, false)
-	for _, c := range []struct{ name, sql string }{
-		{"not cached", "insert into plain values (1)"},
-		{"not cached, prepared", "insert into plain values (1);" + prepare},
-		{"one row, prepared", "update users set name = 'x' where id = 1;" + prepare},
-		{"1000 rows, not cached", "insert into plain select generate_series(1, 1000)"},
-		{"1000 rows", "insert into base select gen_random_uuid() from generate_series(1, 1000)"},
-	} {
-		b.Run(c.name, func(b *testing.B) {
-			for b.Loop() {
-				s.run("begin;" + c.sql + "; rollback")
-				s.report.Reset()
-			}
-		})
 	}
 }

@@ -85,6 +85,10 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 		if err := execApart(ctx, tx, `select ringside.adopt_forwarding_object()`); err != nil {
 			p.log.Debug("the grant on the large object was not checked", "shard", p.name, "error", err)
 		}
+		// This only saves time.
+		if err := execApart(ctx, tx, generateSQL); err != nil {
+			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
+		}
 		return nil
 	}
 	if !exists { // "if not exists" would ask for the right to create even where there is nothing to create

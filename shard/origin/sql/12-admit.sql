@@ -21,12 +21,16 @@ declare
 	what text := 'vnode ' || admit.vnode;
 	snapshot boolean := pg_catalog.current_setting('transaction_isolation')
 		not in ('read committed', 'read uncommitted');
+	locked boolean;
 	overridden boolean := false;
 	more boolean := snapshot; -- than the vnode's state is needed
 begin
-	perform pg_catalog.pg_advisory_xact_lock_shared(x'52530001'::int, 0);
-	perform pg_catalog.pg_advisory_xact_lock_shared(x'52530002'::int, admit.vnode % 64);
+	locked := pg_catalog.pg_advisory_xact_lock_shared(x'52530001'::int, 0) is not null; -- cheaper than PERFORM
+	locked := pg_catalog.pg_advisory_xact_lock_shared(x'52530002'::int, admit.vnode % 64) is not null;
 	if not snapshot then
+		if exists (select from ringside.plain_vnode x where x.vnode = admit.vnode) then
+			return null; -- as nearly always, and cheaper than the join below
+		end if;
 		select x.state, x.capture, x.move_id, x.moved_to, x.overrides into o
 			from ringside.ownership x where x.vnode = admit.vnode;
 		more := o.overrides or o.state is distinct from 'owned';

@@ -3,9 +3,12 @@
 -- They run as ringside's role, so that writers need no rights in this schema. Every role may execute them, since the
 -- server asks for that right when a table's owner adds a partition. So they must be harmless on any table: they apply
 -- no cast, operator or function of a user's type, other than its output function (by concat), which only a
--- superuser can define. And they name a column only if it exists: ($1).f would otherwise call a function f.
+-- superuser can define. And they name a column only if it exists: ($1).f would otherwise call a function f. new.f
+-- is safe, since it fails instead.
 
 revoke execute on function ringside.note_owner_changed() from public;
+
+select pg_catalog.pg_advisory_xact_lock(x'52530003'::int, 1); -- ringside.generate replaces the guard too
 
 -- column_text(row, column) is column::text for a built-in type, whose cast is built in too, else the type's output.
 create or replace function ringside.column_text(r record, col text) returns text
@@ -76,11 +79,15 @@ end $$;
 -- row of the part instead. Nor has it anything to do for the vnode in ringside.fenced, for which a sidecar's
 -- transaction has passed the fence: that holds the locks, so the vnode stays here and no capture begins. The SQL
 -- endpoint's sessions do neither, so the deferred guard heeds neither setting.
+--
+-- The local setting ringside.admitted has "=" and the last shard key that was admitted without a note. Its further rows
+-- need no check: a move must wait for this transaction because of the first. A rollback to a savepoint drops the
+-- setting with the locks.
 create or replace function ringside.guard() returns trigger
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 declare
 	fenced text := case when tg_name <> 'ringside_guard_deferred' then current_setting('ringside.fenced', true) end;
-	col text;
+	col text := tg_argv[1];
 	-- Of the old and the new row. All are null where there is no such row, or it has no shard key.
 	old_text text;
 	new_text text;
@@ -93,13 +100,25 @@ declare
 	key_columns text[];
 begin
 	if tg_argv[0] = '' then
-		col := ringside.shard_column(tg_relid, tg_argv[1]);
-		if col is null then
-			perform ringside.note_unknown(tg_relid);
+		begin -- see 18-generate.sql
+			-- begin generated
+			-- end generated
+		exception when undefined_column or datatype_mismatch then
+			old_text := null; -- the column is gone, or its type has changed since the plan was made
+		end;
+		if old_text is null and new_text is null then
+			col := ringside.shard_column(tg_relid, col);
+			if col is null then
+				perform ringside.note_unknown(tg_relid);
+				return null;
+			end if;
+			execute format('select case when ($1).%1$I is not null then concat(($1).%1$I) end,
+				case when ($2).%1$I is not null then concat(($2).%1$I) end', col) into old_text, new_text using old, new;
+		end if;
+		if '=' || coalesce(new_text, old_text) = current_setting('ringside.admitted', true)
+			and (old_text = new_text) is not false then
 			return null;
 		end if;
-		execute format('select case when ($1).%1$I is not null then concat(($1).%1$I) end,
-			case when ($2).%1$I is not null then concat(($2).%1$I) end', col) into old_text, new_text using old, new;
 		old_vnode := ringside.vnode(old_text);
 		new_vnode := case when new_text = old_text then old_vnode else ringside.vnode(new_text) end;
 	elsif ringside.has_column(tg_relid, 'ringside_vnode') then
@@ -132,6 +151,7 @@ begin
 		end if;
 	end if;
 	if old_part is null and new_part is null then
+		col := set_config('ringside.admitted', '=' || coalesce(new_text, old_text), true); -- cheaper than PERFORM
 		return null;
 	end if;
 

@@ -104,6 +104,7 @@ begin
 			select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred'));
 	end if;
 	perform ringside.guard_truncation(p.rel) from ringside.table_tree(tbl) p(rel);
+	perform ringside.generate();
 end $$;
 
 -- undeferred() lists the sharded tables whose guard is yet to become the pair, with its arguments. It takes no lock on

@@ -225,9 +225,9 @@ func TestASQLCommitInvalidatesItsKeys(t *testing.T) {
 func TestASQLCommitWithoutKeysFlushes(t *testing.T) {
 	t.Parallel()
 	c, client, reader, keys := newSQLCluster(t, true)
-	client.write("update users set version = 1; insert into users select generate_series(1000, 2000)", false)
+	client.write("set local ringside.reported = 400000; update users set version = 1", false) // too many keys
 	c.wantCached(reader, keys, 1)
-	client.write("alter table users alter version type int using 2", true)
+	client.write("alter table users disable trigger user; update users set version = 2", true)
 	c.wantCached(reader, keys, 2)
 
 	client.side.cfg.Flusher.Commit = func(context.Context, *topology.Topology, *topology.Topology) error {

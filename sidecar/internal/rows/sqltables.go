@@ -39,6 +39,9 @@ func (s *Service) sqlTables() *sqlTables {
 			}
 		}
 	}
+	byReporter := func(a, b origin.ReportedTable) int { return strings.Compare(a.Reporter, b.Reporter) }
+	slices.SortFunc(all, byReporter)
+	slices.SortFunc(sharded, byReporter)
 	for _, altered := range []bool{false, true} {
 		made.prepare[prepareKind{true, altered}] = s.Fleet.PrepareSQL(all, altered)
 		made.prepare[prepareKind{false, altered}] = s.Fleet.PrepareSQL(sharded, altered)

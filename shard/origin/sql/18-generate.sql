@@ -1,0 +1,80 @@
+-- Generated code. PL/pgSQL keeps a plan only for what its text names, and plans an EXECUTE anew each time. So the
+-- names of the key columns are written into ringside.guard and ringside.report, and the OIDs of the keyspaces' tables
+-- into ringside.sound_tables. The functions keep their own names and OIDs, by which older sidecars know the triggers.
+--
+-- The code saves time and decides nothing: for a column or a table that it lacks, each function has a slower way.
+
+-- trigger_columns(function) lists the columns that its triggers name after their first argument, the most common
+-- first. Any role can make such a trigger, so only plain names get into the code.
+create or replace function ringside.trigger_columns(func regprocedure) returns setof text[]
+language sql stable set search_path = pg_catalog, pg_temp as $body$
+	select a.words[2:t.tgnargs]
+	from pg_trigger t join pg_class c on c.oid = t.tgrelid and c.relpersistence <> 't',
+		string_to_array(encode(t.tgargs, 'escape'), $zero$\000$zero$) a(words)
+	where t.tgfoid = func and t.tgparentid = 0 and t.tgnargs > 1
+		and not exists (select from unnest(a.words[2:t.tgnargs]) w where w collate "C" !~ '^[A-Za-z0-9_]{1,63}$')
+	group by 1 order by count(*) desc, 1 limit 100
+$body$;
+
+-- regenerated() lists the statements that bring the generated code in line with the triggers.
+create or replace function ringside.regenerated() returns setof text
+language plpgsql stable set search_path = pg_catalog, pg_temp as $body$
+declare
+	guard_branch constant text := $code$if col = '%1$s' then
+		old_text := case when old."%1$s" is not null then concat(old."%1$s") end;
+		new_text := case when new."%1$s" is not null then concat(new."%1$s") end;
+	$code$;
+	report_branch constant text := $code$if tg_nargs operator(pg_catalog.=) %s and %s then
+		of_row := pg_catalog.concat(%s, ' ',
+			case when %s then case when tg_op operator(pg_catalog.=) 'UPDATE' then pg_catalog.concat(%s, ' ') end end);
+	$code$;
+	comma constant text := $code$, ',', $code$;
+	is_named constant text := $code$tg_argv[%s] operator(pg_catalog.=) '%s'$code$;
+	differs constant text := $code$pg_catalog.concat(old."%1$s") collate pg_catalog."C"
+		operator(pg_catalog.<>) pg_catalog.concat(new."%1$s")$code$;
+	hex constant text := $code$pg_catalog.encode(
+		pg_catalog.convert_to(pg_catalog.left(pg_catalog.concat(%s), 1025), 'UTF8'), 'hex')$code$;
+begin
+	return query
+	select d.wanted
+	from (values
+		('ringside.guard()'::regprocedure, (
+			select string_agg(format(guard_branch, t.columns[1]), 'els' order by t.n) || 'end if;'
+			from ringside.trigger_columns('ringside.guard()') with ordinality t(columns, n))),
+		('ringside.report()', (
+			select string_agg(b.code, 'els' order by t.n) || 'end if;'
+			from ringside.trigger_columns('ringside.report()') with ordinality t(columns, n), lateral (
+				select format(report_branch, count(*) + 1,
+					string_agg(format(is_named, c.n, c.name), ' and ' order by c.n),
+					string_agg(format(hex, format('coalesce(new."%1$s", old."%1$s")', c.name)), comma order by c.n),
+					string_agg(format(differs, c.name), ' or ' order by c.n),
+					string_agg(format(hex, format('old."%s"', c.name)), comma order by c.n))
+				from unnest(t.columns) with ordinality c(name, n)) b(code))),
+		('ringside.sound_tables()', (
+			select string_agg(distinct format(', %L::oid', t.tgrelid), '')
+			from pg_trigger t join pg_class c on c.oid = t.tgrelid and c.relpersistence <> 't'
+			where t.tgfoid = 'ringside.report()'::regprocedure))
+	) f(func, code), pg_get_functiondef(f.func) present,
+		regexp_replace(present, $re$(-- begin generated\n).*(\t-- end generated)$re$,
+			concat($re$\1$re$, E'\t' || f.code || E'\n', $re$\2$re$)) d(wanted)
+	where d.wanted <> present;
+end $body$;
+
+-- generate() renews the generated code, if the caller's role may. It locks no table and waits for nobody: of two
+-- replacements at once one would fail, so it leaves the work to a later call if another transaction is at it. Sidecars
+-- call it when they start, and whenever they look for what the endpoint needs.
+create or replace function ringside.generate() returns void
+language plpgsql volatile as $$
+declare
+	statement text;
+begin
+	if (select pg_catalog.pg_has_role(p.proowner, 'usage') and pg_catalog.has_schema_privilege(p.pronamespace, 'create')
+		from pg_catalog.pg_proc p where p.oid = 'ringside.guard()'::pg_catalog.regprocedure)
+		and exists (select from ringside.regenerated()) then
+		if pg_catalog.pg_try_advisory_xact_lock(x'52530003'::int, 1) then
+			for statement in select ringside.regenerated() loop
+				execute statement;
+			end loop;
+		end if;
+	end if;
+end $$;
