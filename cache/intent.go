@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"time"
 
 	"ringside/internal/failpoint"
 )
@@ -16,9 +17,18 @@ type Intent struct {
 
 // BeginWrite pins the servers of refs, the former owner's entry first. It sends nothing. The caller must call Finish.
 func (c *Cache) BeginWrite(ctx context.Context, refs []Ref) Intent {
+	in := c.BeginBatch(ctx, 0)
+	in.Add(refs)
+	return in
+}
+
+// BeginBatch is BeginWrite for a transaction with so many entries that it needs extra time. That is added to
+// Config.WriteTimeout and Config.CleanTimeout, and the poison lives longer to match.
+func (c *Cache) BeginBatch(ctx context.Context, extra time.Duration) Intent {
 	failpoint.At(failpoint.WriteBegins)
-	in := Intent{write: c.newWrite(ctx, refs)}
-	in.ctx, in.cancel = context.WithTimeout(ctx, c.cfg.WriteTimeout)
+	in := Intent{write: c.newWrite(ctx, nil)}
+	in.write.extra = extra
+	in.ctx, in.cancel = context.WithTimeout(ctx, c.cfg.WriteTimeout+extra)
 	return in
 }
 
@@ -29,8 +39,8 @@ func (in Intent) Add(refs []Ref) { in.write.pin(refs) }
 // Context bounds the transaction by Config.WriteTimeout, so that it cannot outlive its poison.
 func (in Intent) Context() context.Context { return in.ctx }
 
-// Poison makes all entries unreadable and unfillable, within Config.StepTimeout. Call it at most once. The error is a
-// *ServerError, or that of Context.
+// Poison makes all entries unreadable and unfillable, within Config.StepTimeout for each 512 of them. Call it at most
+// once. The error is a *ServerError, or that of Context.
 func (in Intent) Poison() error {
 	err := in.write.poison()
 	failpoint.At(failpoint.Poisoned)

@@ -70,6 +70,7 @@ type write struct {
 	ours   []bool  // by ref: our poison is there
 	sent   bool    // poison was sent, and may be there though we were not told
 	token  Token
+	extra  time.Duration // see BeginBatch
 }
 
 func (c *Cache) newWrite(ctx context.Context, refs []Ref) *write {
@@ -92,6 +93,35 @@ func (w *write) step(srv *server, s *script, r Ref, more ...any) *step {
 	return &step{srv: srv, script: s, name: r.Name, args: append([]any{w.token[:]}, more...)}
 }
 
+// roundSize is how many steps of a write share one Config.StepTimeout. Others' commands pass between the rounds.
+const roundSize = 512
+
+// exec runs steps in rounds. A server that has failed one is left out of the later ones, each of which would wait for
+// it again; its steps get the same error.
+func (w *write) exec(ctx context.Context, steps []*step) {
+	if len(steps) <= roundSize {
+		w.c.exec(ctx, steps)
+		return
+	}
+	failed := map[*server]*step{}
+	for round := range slices.Chunk(steps, roundSize) {
+		var sent []*step
+		for _, s := range round {
+			if first := failed[s.srv]; first != nil {
+				s.cmd = first.cmd
+			} else {
+				sent = append(sent, s)
+			}
+		}
+		w.c.exec(ctx, sent)
+		for _, s := range sent {
+			if s.cmd.Err() != nil {
+				failed[s.srv] = s
+			}
+		}
+	}
+}
+
 func (w *write) close() {
 	for _, srv := range w.pinned {
 		if srv != nil {
@@ -107,6 +137,7 @@ func (w *write) poison() error {
 		return nil
 	}
 	w.sent = true
+	life := (w.c.cfg.PoisonTTL + 2*w.extra).Milliseconds() // see Config.Validate
 	steps := make([]*step, 0, len(w.refs))
 	of := make([]int, 0, len(w.refs))
 	var failed error
@@ -120,9 +151,9 @@ func (w *write) poison() error {
 			fail(i, w.absent[i])
 			continue
 		}
-		steps, of = append(steps, w.step(w.pinned[i], w.c.scripts.poison, r, w.c.cfg.PoisonTTL.Milliseconds(), mostWriters)), append(of, i)
+		steps, of = append(steps, w.step(w.pinned[i], w.c.scripts.poison, r, life, mostWriters)), append(of, i)
 	}
-	w.c.exec(w.ctx, steps)
+	w.exec(w.ctx, steps)
 	for n, s := range steps {
 		answer, err := s.number()
 		if err != nil {
@@ -155,7 +186,7 @@ func (w *write) tryClean() {
 // clean deletes whatever is there but other writers' poison, and tries until it is done everywhere. Each round takes
 // the next entry of every row (see Write), so a server that fails holds up only the rows that have an entry on it.
 func (w *write) clean() error {
-	ctx, cancel := context.WithTimeout(w.ctx, w.c.cfg.CleanTimeout)
+	ctx, cancel := context.WithTimeout(w.ctx, w.c.cfg.CleanTimeout+w.extra)
 	defer cancel()
 	end, _ := ctx.Deadline()
 	cleaned := make([]bool, len(w.refs))
@@ -205,7 +236,7 @@ func (w *write) cleanRound(ctx context.Context, due []int) []error {
 			steps, of = append(steps, w.step(srv, w.c.scripts.clean, w.refs[i])), append(of, n)
 		}
 	}
-	w.c.exec(ctx, steps)
+	w.exec(ctx, steps)
 	for at, s := range steps {
 		n := of[at]
 		if _, err := s.number(); err != nil {
@@ -250,7 +281,7 @@ func (w *write) lift() {
 			steps = append(steps, w.step(w.pinned[i], w.c.scripts.lift, r))
 		}
 	}
-	w.c.exec(w.ctx, steps)
+	w.exec(w.ctx, steps)
 	for _, s := range steps {
 		if _, err := s.number(); err != nil {
 			w.c.metrics.liftFailures.Inc()

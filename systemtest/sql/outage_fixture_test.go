@@ -13,7 +13,7 @@ import (
 
 const (
 	outageRows  = 20_000
-	outageBatch = 1000 // the most that one statement can change without a flush
+	outageBatch = 1000 // few enough for the outbox
 	outageStep  = 400  // every so many rows are read
 
 	outageSessions = 64 // the default of max_connections

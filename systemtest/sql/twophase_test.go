@@ -198,7 +198,7 @@ func twoPhaseStatements(b *bank) {
 	}
 	transfer(`begin; set local role other; `, `commit`)
 
-	// Too many rows to name, and DDL: both flush.
+	// A batch, and DDL that flushes.
 	absent := b.keysOn(1, 5000, 1)[0]
 	b.survivor.Want(rig.NilReply, "GET", fmt.Sprintf("account:%d", absent))
 	c.exec(`insert into accounts select i, 9 from generate_series(5000, 9000) i`)

@@ -15,7 +15,8 @@ import (
 
 // cascade is what a write has changed besides its own row. The zero value is nothing.
 type cascade struct {
-	sqlChanges
+	keys   []keyspace.Key // that are poisoned with the write's own
+	later  sqlChanges     // what is invalidated only after the commit
 	report *origin.Report
 }
 
@@ -37,24 +38,29 @@ func (c *commit) addCascade(intent cache.Intent, report *origin.Report) (cascade
 		same := func(own keyspace.Key) bool { return bytes.Equal(own.Text, k.Text) }
 		return unread(k.Keyspace) || slices.ContainsFunc(c.keys, same)
 	})
+	if isBatch(len(changes.keys)) { // the write's time limit leaves no room for so much poison
+		return cascade{later: changes, report: report}, nil
+	}
 	c.redirected = c.redirected || slices.ContainsFunc(changes.keys, func(k keyspace.Key) bool {
 		i := t.RowShard(&k)
 		return i == ring.None || t.Shards[i].Name != c.loc.shard
 	})
-	return cascade{changes, report}, c.add(intent, changes.keys)
+	return cascade{changes.keys, sqlChanges{whole: changes.whole}, report}, c.add(intent, changes.keys)
 }
 
-// needsFlush reports whether a transaction that has ended with err may have committed rows whose keys are not known.
-func (c cascade) needsFlush(err error) bool {
+// needsMore reports whether a transaction that has ended with err may have committed rows that no poison has covered.
+func (c cascade) needsMore(err error) bool {
 	mayBeCommitted := err == nil || errors.Is(err, cache.ErrRemembered) || errors.Is(err, shard.ErrOutcomeUnknown)
-	return len(c.whole) > 0 && mayBeCommitted
+	return len(c.later.whole)+len(c.later.keys) > 0 && mayBeCommitted
 }
 
-// flushCascade returns when no reader can be given an old version of those rows. The error wraps
+// finishCascade returns when no reader can be given an old version of those rows, from c.notBefore on. The error wraps
 // shard.ErrOutcomeUnknown. A flush may take longer than a write is given, so the wait has a bound of its own.
-func (c *commit) flushCascade(ctx context.Context, of cascade) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*c.cfg.PhaseTimeout)
+func (c *commit) finishCascade(ctx context.Context, of cascade) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*c.cfg.PhaseTimeout+batchTime(len(of.later.keys)))
 	defer cancel()
-	err := c.invalidateCommitted(ctx, c.loc.shard, sqlChanges{whole: of.whole}, of.report, c.loc.current)
+	err := c.invalidateCommitted(ctx, c.loc.shard, of.later, of.report, c.loc.current)
+	of.report.Defer(c.notBefore)
+	c.notBefore = of.report.NotBefore()
 	return unacknowledged(err)
 }

@@ -20,6 +20,7 @@ type commit struct {
 	*Service
 	loc        source
 	redirected bool // the current topology has a row on another shard
+	batch      bool // see batch.go
 	// client takes over the wait for the outbox, so that a SQL client can release its session first. Write has none.
 	client *origin.Report
 
@@ -62,9 +63,10 @@ func (c *commit) checkServers() error {
 func (c *commit) stale() error { return &shard.StaleViewError{Shard: c.loc.shard, View: c.loc.View} }
 
 // mayEnqueue reports whether a write whose poison failed may commit with a pending invalidation. A redirected write may
-// not: only sidecars whose map has the row on that shard would learn of the invalidation.
+// not: only sidecars whose map has the row on that shard would learn of the invalidation. A batch needs no outbox,
+// since it can flush.
 func (c *commit) mayEnqueue(poisonErr error) bool {
-	return c.cfg.Outbox != nil && !c.redirected && isUnpoisoned(poisonErr) && !c.outdated()
+	return (c.batch || c.cfg.Outbox != nil && !c.redirected) && isUnpoisoned(poisonErr) && !c.outdated()
 }
 
 // finish does what follows a transaction that has ended with err. After a nil result the write may be acknowledged,
@@ -77,6 +79,9 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  3. W commits.
 	//  4. R fills the entry. If W has cleaned by now, the lease is gone and the fill fails; if not, W deletes the fill.
 	if err = intent.Finish(err); err != nil {
+		if c.batch && leavesCopies(err) {
+			return err
+		}
 		switch wait := c.cfg.Outbox.complete(ctx, c.loc.shard, c.keys, err); {
 		case wait == nil:
 			return c.classify(err)
@@ -137,7 +142,7 @@ const guardRounds = 3
 // guard deletes the entries that later views have added to the cleaned ones. It has nothing to do within view_ttl of
 // the commit, because no entry reaches a new server sooner (rowroute.WarmAfter). It returns the last view's topology.
 func (c *commit) guard(ctx context.Context) (*topology.Topology, error) {
-	name, asOf, by := c.loc.shard, c.sentAt, c.loc.By
+	name, asOf, last, by := c.loc.shard, c.sentAt, c.loc.View, c.loc.By
 	for round := 0; time.Since(asOf) > c.Rule.ViewTTL; round++ {
 		if round == guardRounds {
 			return nil, fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
@@ -149,15 +154,23 @@ func (c *commit) guard(ctx context.Context) (*topology.Topology, error) {
 			return nil, &shard.DownError{Shard: name, Err: fmt.Errorf("%w: it took so long that its cached copies may be "+
 				"in other places by now, and the shard does not say: %w", shard.ErrOutcomeUnknown, err)}
 		}
+		if view.Same(last) {
+			break
+		}
+		cleaned := make(map[cache.Ref]bool, len(c.entries))
+		for _, entry := range c.entries {
+			cleaned[entry] = true
+		}
 		var added [][]cache.Ref
 		for i := range c.keys {
 			copies := t.RowCopies(view, topology.RowOf(&c.keys[i]))
-			added = append(added, without(rowroute.Written(t, &copies, &c.keys[i]), c.entries))
+			entries := rowroute.Written(t, &copies, &c.keys[i])
+			added = append(added, slices.DeleteFunc(entries, func(r cache.Ref) bool { return cleaned[r] }))
 		}
 		if err := c.Cache.CleanRows(ctx, added); err != nil {
 			return nil, err
 		}
-		c.entries, by = append(c.entries, slices.Concat(added...)...), t
+		c.entries, last, by = append(c.entries, slices.Concat(added...)...), view, t
 	}
 	return by, nil
 }

@@ -91,12 +91,16 @@ func (r *Resolver) commitOrphan(
 	ctx context.Context, name string, n origin.BranchName, d *origin.Decision,
 ) (finished bool, err error) {
 	b := r.backend
-	intent := b.Cache.BeginWrite(ctx, nil)
-	if view, by, _, err := b.recentView(ctx, name); err == nil && n.Number < len(d.Branches) {
+	var keys []keyspace.Key
+	if n.Number < len(d.Branches) {
+		keys = b.recordedKeys(d.Branches[n.Number])
+	}
+	intent := b.Cache.BeginBatch(ctx, batchTime(len(keys)))
+	if view, by, _, err := b.recentView(ctx, name); err == nil {
 		// The branch holds the view, if it has keys.
 		c := commit{loc: source{shard: name}}
 		c.loc.View, c.loc.By = view, by
-		if c.add(intent, b.recordedKeys(d.Branches[n.Number])) == nil {
+		if c.add(intent, keys) == nil {
 			_ = intent.Poison() // see above
 		}
 	}
@@ -204,11 +208,16 @@ func (r *Resolver) invalidate(ctx context.Context, changes []origin.BranchChange
 		}
 	}
 	for name, keys := range keys {
-		gone, err := r.backend.Invalidate(ctx, name, keys)
-		if err == nil && slices.Contains(gone, false) {
-			err = errCopyUnreachable
+		for some := range slices.Chunk(keys, invalidateSize) {
+			gone, err := r.backend.Invalidate(ctx, name, some)
+			if err == nil && slices.Contains(gone, false) {
+				err = errCopyUnreachable
+			}
+			if err != nil {
+				errs = append(errs, err)
+				break // each further part would wait for the same server
+			}
 		}
-		errs = append(errs, err)
 	}
 	return cmp.Or(errs...)
 }

@@ -53,15 +53,16 @@ type sqlWrite struct {
 	report *origin.Report
 
 	changes   sqlChanges
-	notices   int // that report had when changes was taken from it
+	notices   int  // that report had when changes was taken from it
+	unclean   bool // it is a batch that may be committed, and some of its entries are not deleted
 	sent      bool
 	committed bool
 }
 
 // unpoisoned returns the changes that no poison has covered: keyspaces whose keys are not known, and rows that COMMIT
-// itself has changed, as it does for a held cursor over a function that writes.
+// itself has changed, as it does for a held cursor over a function that writes. An unclean batch is among them too.
 func (w *sqlWrite) unpoisoned() sqlChanges {
-	if w.report.Notices() != w.notices {
+	if w.unclean || w.report.Notices() != w.notices {
 		return w.changesOf(w.report)
 	}
 	return sqlChanges{whole: w.changes.whole}
@@ -70,12 +71,17 @@ func (w *sqlWrite) unpoisoned() sqlChanges {
 // repeatWhileStale makes attempts to commit one transaction until one has gone too far to be repeated. While a ring
 // change or a flush freezes the copies, it waits without the lock that the change needs, on any of its shards. The
 // client could not repeat its transaction as easily as Write repeats a statement.
-func (s *Service) repeatWhileStale(ctx context.Context, attempt func(context.Context) error, on ...*sqlWrite) error {
+func (s *Service) repeatWhileStale(
+	ctx context.Context, attempt func(ctx context.Context, extra time.Duration) error, on ...*sqlWrite,
+) error {
 	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
 	for {
 		changed := s.Inbox.Changed()
-		err := attempt(ctx)
-		if !isStale(err) {
+		extra, err := s.extendCommit(on)
+		if err != nil {
+			return err
+		}
+		if err = attempt(ctx, extra); !isStale(err) {
 			return err
 		}
 		if errors.Is(err, shard.ErrNotOwner) {
@@ -124,10 +130,10 @@ func (s *Service) freezeHasEnded(met *shard.StaleViewError) bool {
 
 // begin finds the cached copies of the changed rows. The caller must finish the intent, unless c is nil: then there
 // are no keys, or there is an error.
-func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, err error) {
+func (w *sqlWrite) begin(ctx context.Context, extra time.Duration) (c *commit, intent cache.Intent, err error) {
 	w.changes, w.notices = w.changesOf(w.report), w.report.Notices()
 	c = &commit{Service: w.Service, loc: source{shard: w.shard, current: w.current()}, client: w.report}
-	c.loc.View = w.report.View()
+	c.loc.View, c.batch = w.report.View(), isBatch(len(w.changes.keys))
 	if w.changes.anyKeyspace(c.loc.current.Switching) {
 		return nil, intent, c.stale()
 	}
@@ -137,7 +143,7 @@ func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, e
 	if err := w.locate(ctx, c); err != nil {
 		return nil, intent, err
 	}
-	intent = w.Cache.BeginWrite(ctx, nil)
+	intent = w.Cache.BeginBatch(ctx, extra)
 	if err = c.add(intent, w.changes.keys); err == nil {
 		err = c.checkServers()
 	}
@@ -150,8 +156,8 @@ func (w *sqlWrite) begin(ctx context.Context) (c *commit, intent cache.Intent, e
 // attempt is the write protocol of write.attempt, with one difference: the rows were changed before the lock was taken.
 // That is harmless, because no reader sees them before COMMIT. And the view need not be checked, since it is the one
 // that the shard has under the lock.
-func (w *sqlWrite) attempt(ctx context.Context) error {
-	c, intent, err := w.begin(ctx)
+func (w *sqlWrite) attempt(ctx context.Context, extra time.Duration) error {
+	c, intent, err := w.begin(ctx, extra)
 	if err != nil {
 		return err
 	}
@@ -165,10 +171,19 @@ func (w *sqlWrite) attempt(ctx context.Context) error {
 		err = w.send(false)
 	case c.mayEnqueue(err):
 		failpoint.At(failpoint.Remembering)
-		err = enqueueResult(w.send(true), err)
+		err = enqueueResult(w.send(!c.batch), err)
 	}
+	return w.finish(ctx, c, intent, err)
+}
+
+// finish is commit.finish, which leaves the waits and what is left of a batch to w.
+func (w *sqlWrite) finish(ctx context.Context, c *commit, intent cache.Intent, err error) error {
 	err = c.finish(ctx, intent, err)
 	w.report.Defer(c.notBefore)
+	w.unclean = c.batch && (leavesCopies(err) || errors.Is(err, shard.ErrOutcomeUnknown))
+	if c.batch && leavesCopies(err) {
+		return nil
+	}
 	return err
 }
 

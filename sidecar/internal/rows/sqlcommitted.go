@@ -33,7 +33,7 @@ func (s *Service) CommittedSQL(ctx context.Context, name string, r *origin.Repor
 func (s *Service) invalidateCommitted(
 	ctx context.Context, name string, c sqlChanges, r *origin.Report, before *topology.Topology,
 ) error {
-	if err := s.beginInvalidation(ctx, name, c, r); err != nil {
+	if err := s.beginInvalidation(ctx, name, &c, r); err != nil {
 		return err
 	}
 	return s.awaitInvalidation(ctx, name, c, before)
@@ -41,14 +41,23 @@ func (s *Service) invalidateCommitted(
 
 const whySQLFlushes = "a SQL transaction has altered their table, or changed too many rows or unreported ones"
 
-// beginInvalidation is the part of invalidateCommitted after which the rest happens without this sidecar.
-func (s *Service) beginInvalidation(ctx context.Context, name string, c sqlChanges, r *origin.Report) error {
+// beginInvalidation is the part of invalidateCommitted after which the rest happens without this sidecar. It adds
+// to c the keyspaces that it flushes in place of their keys.
+func (s *Service) beginInvalidation(ctx context.Context, name string, c *sqlChanges, r *origin.Report) error {
+	if isBatch(len(c.keys)) {
+		if s.invalidateBatch(ctx, name, c.keys, r) {
+			c.keys = nil
+		}
+		*c = c.withoutKeys()
+	}
 	var flushErr error
 	if len(c.whole) > 0 {
 		flushErr = s.cfg.Flusher.flush(context.WithoutCancel(ctx), name, c.wholeNames(), whySQLFlushes)
 	}
-	if err := s.invalidateKeys(ctx, name, c.keys, r); err != nil {
-		return err
+	for some := range slices.Chunk(c.keys, invalidateSize) {
+		if err := s.invalidateKeys(ctx, name, some, r, s.cfg.Outbox); err != nil {
+			return err
+		}
 	}
 	if flushErr != nil {
 		return fmt.Errorf("committed, but keyspace %s could not be flushed; run `ringside flush %[1]s`: %w",
@@ -69,11 +78,10 @@ func (s *Service) awaitInvalidation(ctx context.Context, name string, c sqlChang
 	return nil
 }
 
-// invalidateKeys is Invalidate that waits out frozen copies, and uses the outbox if it may.
-func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspace.Key, r *origin.Report) error {
-	if len(keys) == 0 {
-		return nil
-	}
+// invalidateKeys is Invalidate that waits out frozen copies, and uses the outbox unless that is nil.
+func (s *Service) invalidateKeys(
+	ctx context.Context, name string, keys []keyspace.Key, r *origin.Report, outbox *Outbox,
+) error {
 	frozen := freezeWait{limit: 2 * s.cfg.PhaseTimeout}
 	for {
 		changed := s.Inbox.Changed()
@@ -83,7 +91,7 @@ func (s *Service) invalidateKeys(ctx context.Context, name string, keys []keyspa
 			r.Defer(s.acknowledgeAfter(wait))
 			return nil
 		case err != nil:
-			if wait := s.cfg.Outbox.complete(ctx, name, keys, err); wait != nil {
+			if wait := outbox.complete(ctx, name, keys, err); wait != nil {
 				r.DeferUntil(wait)
 				return nil
 			}

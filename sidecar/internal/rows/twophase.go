@@ -73,7 +73,7 @@ type branch struct {
 	// Of the present attempt.
 	cached    *commit // nil: it has no keys, and no intent
 	intent    cache.Intent
-	poisonErr error // if the commit goes on, the outbox has the keys
+	poisonErr error // if the commit goes on, the outbox has the keys, unless they are a batch
 }
 
 // inParallel calls do for each branch, and returns the errors by branch.
@@ -87,8 +87,8 @@ func (x *twoPhase) inParallel(do func(i int, b *branch) error) []error {
 	return errs
 }
 
-func (x *twoPhase) attempt(ctx context.Context) error {
-	if err := x.poison(ctx); err != nil {
+func (x *twoPhase) attempt(ctx context.Context, extra time.Duration) error {
+	if err := x.poison(ctx, extra); err != nil {
 		return err
 	}
 	if err := x.prepare(ctx); err != nil {
@@ -111,10 +111,10 @@ func (x *twoPhase) attempt(ctx context.Context) error {
 }
 
 // poison is step 1. After an error no poison is left.
-func (x *twoPhase) poison(ctx context.Context) error {
+func (x *twoPhase) poison(ctx context.Context, extra time.Duration) error {
 	for _, b := range x.branches {
 		var err error
-		if b.cached, b.intent, err = b.begin(ctx); err != nil {
+		if b.cached, b.intent, err = b.begin(ctx, extra); err != nil {
 			return x.lift(err)
 		}
 	}
@@ -154,7 +154,7 @@ func (x *twoPhase) prepare(ctx context.Context) (err error) {
 	changes := make([]origin.BranchChanges, len(x.branches))
 	for i, b := range x.branches {
 		b.sent, changes[i] = true, b.changes.record(b.shard)
-		if b.cached != nil && b.poisonErr != nil {
+		if b.cached != nil && b.poisonErr != nil && !b.cached.batch {
 			failpoint.At(failpoint.Remembering)
 			if err := origin.AddToOutbox(b.tx, b.changes.keys); err != nil {
 				return enqueueResult(err, b.poisonErr)
@@ -218,9 +218,7 @@ func (b *branch) clean(ctx context.Context, unfinished error) (result error) {
 	if result == nil && b.poisonErr != nil {
 		result = cache.ErrRemembered
 	}
-	result = b.cached.finish(ctx, b.intent, result)
-	b.report.Defer(b.cached.notBefore)
-	return result
+	return b.finish(ctx, b.cached, b.intent, result)
 }
 
 // invalidateRest invalidates what no poison has covered, and lets the decision go. A flush outlives this sidecar once
@@ -234,7 +232,7 @@ func (x *twoPhase) invalidateRest(ctx context.Context, before *topology.Topology
 		x.cfg.Resolver.forget(x.completed())
 		return nil
 	}
-	begun := x.inParallel(func(i int, b *branch) error { return x.beginInvalidation(ctx, b.shard, left[i], b.report) })
+	begun := x.inParallel(func(i int, b *branch) error { return x.beginInvalidation(ctx, b.shard, &left[i], b.report) })
 	if err := cmp.Or(begun...); err != nil {
 		return err
 	}

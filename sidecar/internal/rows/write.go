@@ -90,10 +90,10 @@ func (w *write) attempt(ctx context.Context) error {
 	permit.Leave() // the next write of the row need not wait for the clean step
 
 	// Clean, guard, and acknowledge.
-	flushes := cascaded.needsFlush(err)
+	more := cascaded.needsMore(err)
 	err = c.finish(ctx, intent, err)
-	if flushes {
-		err = cmp.Or(err, c.flushCascade(ctx, cascaded))
+	if more {
+		err = cmp.Or(err, c.finishCascade(ctx, cascaded))
 	}
 	if !c.notBefore.IsZero() {
 		if w.op.OnWait != nil {
