@@ -71,9 +71,9 @@ func (a *Account) Reserve(use Use, bytes int) error {
 		b.waiting[a.waiter] = struct{}{}
 		a.waiter.WaitAtMost(b.wait, func() bool { return fits() || a.waiter.Interrupted() != nil })
 		delete(b.waiting, a.waiter)
-	}
-	if err := a.waiter.Interrupted(); err != nil {
-		return err
+		if err := a.waiter.Interrupted(); err != nil {
+			return err
+		}
 	}
 	if !fits() {
 		return sqlerr.Refuse(sqlerr.OutOfMemory, "Repeat the statement, or raise postgres.max_memory.",

@@ -77,3 +77,11 @@ func TestAUseIsChargedForItsLargestReservation(t *testing.T) {
 		t.Errorf("%d bytes are reserved", b.Used())
 	}
 }
+
+// A batch that was cancelled is read up to its Sync, whatever the size of its messages.
+func TestAnInterruptedTaskGetsMemoryThatIsFree(t *testing.T) {
+	a := NewBudget(10*mib, time.Second, nil).Account(&waiter{interrupted: sqlerr.ErrCancelled})
+	if err := a.Reserve(Input, 5*mib); err != nil {
+		t.Error(err)
+	}
+}
