@@ -45,7 +45,7 @@ func TestLargeStatementsShareOneBudget(t *testing.T) {
 	w.send(msgParse("", large), msgBind("", "", value), msgExecute("", 0), msgSync)
 	w.wantRefusal(w.until(closed), "Fatal(53200) Closed", "max_memory")
 	blocker.exec("commit")
-	rig.Must(t, differ("the first statement", holder.until("Ready"), "Parsed Bound Complete(UPDATE 1) Ready(I)"))
+	rig.Must(t, differ("the first statement", holder.until("Ready"), "ParseComplete BindComplete Complete(UPDATE 1) Ready(I)"))
 	if page := c.First().Page("/metrics"); !strings.Contains(page, "\nringside_sql_memory_bytes 0\n") {
 		t.Error("memory is reserved although no statement runs")
 	}
