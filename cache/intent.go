@@ -87,3 +87,10 @@ func (in Intent) Finish(result error) error {
 	c.metrics.writes.Inc()
 	return nil
 }
+
+// Lift is Finish for a write that has turned out not to concern these entries. It does not count as one that failed.
+func (in Intent) Lift() {
+	in.write.lift()
+	in.cancel()
+	in.write.close()
+}

@@ -17,6 +17,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
+	"ringside/sidecar/pgwire/internal/txn"
 	"ringside/sidecar/topology"
 )
 
@@ -54,6 +55,9 @@ type Deps struct {
 	NewReader func(*evloop.Loop) Reader
 	// GateSQL is origin.Fleet.GateSQL for the tables of a shard. Nil: a commit takes a round trip of its own.
 	GateSQL func(shard string) string
+	// PoisonEarly poisons rows that a transaction is likely to report. commit stands for Rows.CommitSQL then, and lift
+	// follows or replaces it. Nil: a commit of cached rows takes a round trip more.
+	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.

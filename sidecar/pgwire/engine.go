@@ -61,8 +61,8 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
-		GateSQL: deps.GateSQL, Password: e.password, Altered: func() { clear(e.descriptions) },
-		Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, Password: e.password,
+		Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 	})
 	return e
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/cache"
 	"ringside/internal/rig"
 )
 
@@ -86,4 +87,38 @@ func TestNoStatementRunsAfterAResetThatHasFailed(t *testing.T) {
 		t.Errorf("the error is not that of the reset: %s", failure.Message)
 	}
 	owner.want("0|app", "select visits, current_user from users where id = $1", id)
+}
+
+// An update of a cached row takes three round trips: statement, COMMIT and clean. Its poison travels beside the first.
+func TestACachedRowIsPoisonedWhileItsUpdateRuns(t *testing.T) {
+	c := twoShards(t)
+	app, blocker := dial(t, c.endpoint()), connect(t, c.direct(0, "app"))
+	poisoned := func(id int) (found bool) {
+		for _, server := range c.caches {
+			redis := rig.DialRedis(t, server.Addr(), 0).Client
+			for _, name := range redis.Keys(t.Context(), fmt.Sprintf("%s*note:%d", cache.Prefix, id)).Val() {
+				entry, err := redis.Get(t.Context(), name).Bytes()
+				found = found || err == nil && cache.Kind(entry) == cache.KindPoison
+			}
+		}
+		return found
+	}
+	const update = "update notes as early set body = '%s' where id = %d"
+	app.query("insert into notes values (7002, 'a'), (7003, 'a') on conflict do nothing")
+	for range 2 { // the gate stops the first, and the second shows where the key is
+		app.query(fmt.Sprintf(update, "b", 7002))
+	}
+	for end, want := range map[string]string{"commit": "c", "delete from notes where id = 7003; commit": ""} {
+		app.query("insert into notes values (7003, 'a') on conflict do nothing")
+		app.query(fmt.Sprintf(update, "b", 7002))
+		blocker.exec("begin; select from notes where id = 7003 for update")
+		app.send(msgQuery(fmt.Sprintf(update, "c", 7003)))
+		rig.Await(t, "the row is poisoned", func() bool { return poisoned(7003) })
+		blocker.exec(end)
+		app.until("Ready")
+		if want != "" {
+			c.Sidecars[1].Want(want, "GET", "note:7003")
+		}
+		rig.Await(t, "the poison is gone", func() bool { return !poisoned(7003) })
+	}
 }

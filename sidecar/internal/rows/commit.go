@@ -21,6 +21,7 @@ type commit struct {
 	loc        source
 	redirected bool // the current topology has a row on another shard
 	batch      bool // see batch.go
+	poisoned   bool // its intent is that of an earlyPoison
 	// client takes over the wait for the outbox, so that a SQL client can release its session first. Write has none.
 	client *origin.Report
 

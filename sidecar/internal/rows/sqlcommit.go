@@ -32,17 +32,20 @@ func (s *Service) PrepareSQL(name string, altered bool) string {
 // rolls back if it is still open. A *shard.StaleViewError says that a repetition may succeed, a
 // *rowroute.CacheDownError that a cached copy could not be poisoned. Errors of tx are wrapped.
 func (s *Service) CommitSQL(ctx context.Context, name string, tx origin.ClientTx, r *origin.Report) error {
+	return s.commitSQL(ctx, &sqlWrite{Service: s, shard: name, tx: tx, report: r})
+}
+
+func (s *Service) commitSQL(ctx context.Context, w *sqlWrite) error {
 	if failpoint.Without(failpoint.SQLCommit) {
-		return tx.Commit("")
+		return w.tx.Commit("")
 	}
-	w := &sqlWrite{Service: s, shard: name, tx: tx, report: r}
 	before := s.current()
 	err := s.repeatWhileStale(ctx, w.attempt, w)
 	if !w.committed && !errors.Is(err, shard.ErrOutcomeUnknown) {
 		return publicError(err)
 	}
 	// If the outcome is unknown, this is better than nothing.
-	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, name, w.unpoisoned(), r, before)))
+	return unacknowledged(errors.Join(err, s.invalidateCommitted(ctx, w.shard, w.unpoisoned(), w.report, before)))
 }
 
 // sqlWrite is the commit of a client's transaction on one shard.
@@ -51,6 +54,7 @@ type sqlWrite struct {
 	shard  string
 	tx     origin.ClientTx
 	report *origin.Report
+	early  *earlyPoison // may be nil
 
 	changes   sqlChanges
 	notices   int  // that report had when changes was taken from it
@@ -143,8 +147,13 @@ func (w *sqlWrite) begin(ctx context.Context, extra time.Duration) (c *commit, i
 	if err := w.locate(ctx, c); err != nil {
 		return nil, intent, err
 	}
-	intent = w.Cache.BeginBatch(ctx, extra)
-	if err = c.add(intent, w.changes.keys); err == nil {
+	if extra == 0 && w.early.takeFor(c, w.changes.keys) {
+		intent, c.poisoned = w.early.intent, true
+	} else {
+		intent = w.Cache.BeginBatch(ctx, extra)
+		err = c.add(intent, w.changes.keys)
+	}
+	if err == nil {
 		err = c.checkServers()
 	}
 	if err != nil {
@@ -164,7 +173,11 @@ func (w *sqlWrite) attempt(ctx context.Context, extra time.Duration) error {
 	if c == nil {
 		return w.send(false)
 	}
-	err = intent.Poison()
+	if c.poisoned {
+		err = w.early.err
+	} else {
+		err = intent.Poison()
+	}
 	c.sentAt = time.Now()
 	switch {
 	case err == nil:

@@ -54,7 +54,10 @@ func (x committer) commitIn(s *Session, chain bool) error {
 		undo = undoGateSQL
 	}
 	mayHaveWritten := x.effects.Has(bind.Writes|bind.Alters) || s.hasReported()
+	var early *earlyPoison
 	if mayHaveWritten {
+		early = x.poisonEarly(s)
+		defer early.end()
 		s.TakeRows()
 		backend.Query(s.Backend, undo+x.prepareSQL(s), backend.Collect) // behind the client's last statement
 		if x.reliesOnReads(s) {
@@ -72,13 +75,13 @@ func (x committer) commitIn(s *Session, chain bool) error {
 		return err
 	}
 	if s.hasReported() && !x.explicit {
-		x.m.gates.avoid(x.last, x.m.now())
+		x.m.gates.avoid(x.last, x.m.now(), x.operands.placesOf(s.notices.all))
 	}
 	defer x.c.task.Restore(x.c.task.Shield())
 	if chain {
-		return x.commitPrepared(s, "commit and chain")
+		return x.commitPrepared(s, "commit and chain", early)
 	}
-	return x.commitPrepared(s, "commit")
+	return x.commitPrepared(s, "commit", early)
 }
 
 // reliesOnReads reports whether the claims of s must be checked again once the guard holds its locks. The guard knows
@@ -92,15 +95,20 @@ func (x committer) prepareSQL(s *Session) string {
 	return x.m.deps.Rows.PrepareSQL(s.Shard(), x.effects.Has(bind.Alters))
 }
 
-// commitPrepared commits, and has the row service invalidate around that what the shard has reported.
-func (x committer) commitPrepared(s *Session, sql string) error {
+// commitPrepared commits, and has the row service invalidate around that what the shard has reported. early may be nil.
+func (x committer) commitPrepared(s *Session, sql string, early *earlyPoison) error {
 	if !s.hasReported() {
 		return s.commit(sql)
 	}
 	x.m.deps.Counts.InvalidatingCommits++
 	var err error
 	x.c.task.Offload(func(ctx context.Context) {
-		err = x.m.deps.Rows.CommitSQL(ctx, s.Shard(), clientTx{task: &x.c.task, s: s, commit: sql}, &s.report)
+		tx := clientTx{task: &x.c.task, s: s, commit: sql}
+		if commit := early.await(); commit != nil {
+			err = commit(ctx, tx, &s.report)
+		} else {
+			err = x.m.deps.Rows.CommitSQL(ctx, s.Shard(), tx, &s.report)
+		}
 	})
 	x.deferAcknowledgement(s)
 	return err

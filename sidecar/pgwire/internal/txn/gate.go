@@ -41,7 +41,13 @@ var (
 // gates is what all transactions know of the gate.
 type gates struct {
 	byShard map[string]*wire.Statement
-	avoided map[*plan.Statement]time.Time // until then
+	avoided map[*plan.Statement]avoided
+}
+
+// avoided is a shape that goes without the gate.
+type avoided struct {
+	until  time.Time
+	places []keyPlace // of the keys that it has last reported
 }
 
 // statement returns the gate of a shard, whose text follows the keyspaces.
@@ -56,14 +62,14 @@ func (g *gates) statement(shard, sql string) *wire.Statement {
 	return g.byShard[shard]
 }
 
-func (g *gates) avoid(st *plan.Statement, now time.Time) {
+func (g *gates) avoid(st *plan.Statement, now time.Time, places []keyPlace) {
 	if st == nil || !st.Cacheable {
 		return
 	}
 	if g.avoided == nil || len(g.avoided) >= maxAvoided {
-		g.avoided = map[*plan.Statement]time.Time{}
+		g.avoided = map[*plan.Statement]avoided{}
 	}
-	g.avoided[st] = now.Add(avoidGateFor)
+	g.avoided[st] = avoided{until: now.Add(avoidGateFor), places: places}
 }
 
 // gateFacts are what decides whether COMMIT can be sent at once.
@@ -106,8 +112,9 @@ func (x committer) wayOf(s *Session) commitWay {
 		return afterPreparing
 	}
 	f := gateFacts{
-		effects: x.effects, reported: s.hasReported(), running: s.Busy(), avoided: now.Before(m.gates.avoided[x.last]),
-		bare: len(m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(m.topology()),
+		effects: x.effects, reported: s.hasReported(), running: s.Busy(),
+		avoided: now.Before(m.gates.avoided[x.last].until),
+		bare:    len(m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(m.topology()),
 	}
 	if checked := x.c.batch.checked; !checked.IsZero() {
 		f.checkAge = now.Sub(checked)
@@ -154,7 +161,7 @@ func (x committer) commitAtOnce(s *Session, way commitWay) (stopped bool, err er
 		err = fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, s.Lost())
 	case s.Lost() == nil && fault.At >= gate.from && fault.At < gateEnd && x.mayPassWithoutGate(err):
 		if running {
-			x.m.gates.avoid(x.last, x.m.now())
+			x.m.gates.avoid(x.last, x.m.now(), nil)
 		}
 		return true, nil // the deferred triggers fire again, with their notices
 	default:

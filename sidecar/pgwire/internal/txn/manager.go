@@ -43,6 +43,7 @@ type Deps struct {
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	Broadcast    func(ctx context.Context, message []byte)
 	GateSQL      func(shard string) string
+	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	Password     func(user string) string
 	Suspect      func()
 	// Altered follows a transaction that may have committed DDL, before its client is told.

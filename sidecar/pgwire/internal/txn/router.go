@@ -120,6 +120,11 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err != nil {
 		return nil, p, r.invalidOr(st, err)
 	}
+	if tx.operands = nil; !tx.explicit && r.route.Effects.Has(bind.Writes) {
+		if _, reports := tx.m.gates.avoided[st.Plan]; reports {
+			tx.operands = operandsOf(&st.Scanned, params)
+		}
+	}
 	err = tx.confirmChanges()
 	var s *Session
 	switch home := tx.m.topology().Home(); {

@@ -46,6 +46,7 @@ type Session struct {
 type branch struct {
 	replayed    int // steps of the transaction's prelude that the session has run
 	report      origin.Report
+	notices     keyNotices // that report has taken
 	claims      exec.Claims
 	effects     bind.Effects // of the statements that it was sent
 	limited     bool         // the sidecar has limited its waits for locks
@@ -206,7 +207,11 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 		tx.effects, tx.ddl.possible = tx.effects|bind.Alters, true
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
-	return l.report.Note(state, text, detail) || second && string(state) == sqlerr.InTransaction
+	if l.report.Note(state, text, detail) {
+		l.notices.add(state, text, detail)
+		return true
+	}
+	return second && string(state) == sqlerr.InTransaction
 }
 
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {

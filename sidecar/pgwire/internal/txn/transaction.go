@@ -42,6 +42,7 @@ type Transaction struct {
 
 	effects      bind.Effects    // of all statements so far
 	last         *plan.Statement // the last query
+	operands     operands        // of that, if it may change cached rows in autocommit
 	runsTriggers bool            // a statement may have fired a trigger of the application
 	trusts       bool            // the schema has cleared a statement of effects
 	setsSequence bool

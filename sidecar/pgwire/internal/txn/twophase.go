@@ -59,7 +59,7 @@ func (x committer) commitAcross(chain bool) error {
 	switch {
 	case len(writers) == 0:
 	case len(writers) == 1:
-		err = x.commitPrepared(writers[0], "commit")
+		err = x.commitPrepared(writers[0], "commit", nil)
 	case oneByOne:
 		err = x.commitOneByOne(writers[0], writers[1:])
 	default:
@@ -269,7 +269,7 @@ func (x committer) commitOneByOne(last *Session, others []*Session) error {
 		done = append(done, s.Shard())
 	}
 	if failed == nil {
-		if err := x.commitPrepared(last, "commit"); errors.Is(err, shard.ErrOutcomeUnknown) {
+		if err := x.commitPrepared(last, "commit", nil); errors.Is(err, shard.ErrOutcomeUnknown) {
 			failed = err
 		} else if err != nil {
 			failed = failedOn(last.Shard(), done, err)
