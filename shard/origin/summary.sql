@@ -20,22 +20,3 @@ end $$;
 create or replace trigger changed after insert or update or delete or truncate on ringside.owner
 	for each statement execute function ringside.note_owner_changed();
 alter table ringside.owner enable always trigger changed;
-
--- summarize() makes the summary anew, unless it counts or somebody else is at it. The lock comes before the snapshot, so that no older summary replaces a newer one;
--- and it is one statement, so that exactly those changes are struck out which it has seen.
-create or replace function ringside.summarize() returns void
-language plpgsql volatile as $$
-begin
-	perform from ringside.owner_summary where exists (select from ringside.owner_changed) for update skip locked;
-	if not found then
-		return;
-	end if;
-	with seen as (delete from ringside.owner_changed),
-	word as (
-		select o.vnode / 64 as n, pg_catalog.bit_or(1::bigint << (63 - o.vnode % 64)) as bits
-		from ringside.owner o where o.state = 'owned' and o.move_id is null and not o.overrides group by 1
-	)
-	update ringside.owner_summary set plain = (
-		select pg_catalog.string_agg(coalesce(word.bits, 0)::bit(64)::text, '' order by n)::bit(65536)
-		from pg_catalog.generate_series(0, 1023) n left join word using (n));
-end $$;

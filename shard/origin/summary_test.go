@@ -19,6 +19,10 @@ func (f *fixture) wantSummary(when, want string) {
 	if got := f.text(summarized); got != want {
 		f.t.Errorf("%s: the summary leaves out %.200s, want %s", when, got, want)
 	}
+	const follows = `select (sha256(bit_send(plain)) = digest)::text from ringside.owner_summary, ringside.owner_digest`
+	if want != "<null>" && f.text(follows) != "true" {
+		f.t.Errorf("%s: the digest is not that of the summary", when)
+	}
 }
 
 // wantLoaded loads two rows together, of which the first is refused with want, if that is not nil.

@@ -76,7 +76,7 @@ func TestConcurrentStatementsAcrossShards(t *testing.T) {
 
 // paths has a part of the SQL that the engine sends on each.
 var paths = map[string]string{
-	"scatter":           "ringside.serves_share(",
+	"scatter":           "ringside.serves_digest(",
 	"merge on a server": ", 0 as n from (",
 	"gather":            ") part where false union all",
 	"two-phase commit":  "commit prepared '",
