@@ -72,5 +72,3 @@ func (d *Direct) SQL(ids [][]byte) []byte {
 	s.Params = nil
 	return s.writeValues(rows, false).SQL
 }
-
-
