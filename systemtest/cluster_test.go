@@ -312,7 +312,8 @@ func (l *statements) read(t testing.TB, dsn, path string) int {
 	})
 	more = more[:bytes.Index(more, []byte(marker))]
 	l.offset += int64(len(more))
-	for line := range strings.Lines(string(more)) {
+	// PostgreSQL starts each further line of a statement with a tab.
+	for line := range strings.Lines(strings.ReplaceAll(string(more), "\n\t", " ")) {
 		if strings.Contains(line, "execute ") && strings.Contains(line, "row_to_json(t.*)") {
 			l.loads++
 		}
