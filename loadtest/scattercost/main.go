@@ -18,7 +18,7 @@ func main() {
 		Ratios: "endpoint : direct", Flags: &r.o, Options: &r.o.Options, Start: r.start,
 		Measures: []gauge.Measure{
 			{Name: "aggregate", Run: r.aggregate}, {Name: "page", Run: r.page}, {Name: "copy", Run: r.copyIn},
-			{Name: "stream", Run: r.stream}, {Name: "collated", Run: r.streamCollated},
+			{Name: "stream", Run: r.stream}, {Name: "collated", Run: r.streamCollated}, {Name: "large", Run: r.large},
 		},
 	})
 }

@@ -41,7 +41,7 @@ func (r *rig) page(ctx context.Context) ([]gauge.Figure, error) {
 	sql := fmt.Sprintf("select * from events order by amount desc, id limit %d offset %d", pageRows, 99*pageRows)
 	var growth []float64
 	for range r.o.Rounds {
-		f, err := r.footprint(ctx, "events", reading{sql: sql, rows: pageRows})
+		f, err := r.footprint(ctx, "events", func() error { return r.read(ctx, reading{sql: sql, rows: pageRows}) })
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (r *rig) peaks(ctx context.Context, readings ...reading) (figures []gauge.F
 	}
 	for _, q := range readings {
 		q.rows = rows
-		f, err := r.footprint(ctx, "history", q)
+		f, err := r.footprint(ctx, "history", func() error { return r.read(ctx, q) })
 		if err != nil {
 			return figures, fmt.Errorf("%s: %w", q.what, err)
 		}
@@ -84,8 +84,8 @@ func (r *rig) peaks(ctx context.Context, readings ...reading) (figures []gauge.F
 	return figures, nil
 }
 
-// footprint makes a reading through a new process, whose peak owes nothing to an earlier one.
-func (r *rig) footprint(ctx context.Context, table string, q reading) (f footprint, err error) {
+// footprint has a new process do work, whose peak owes nothing to an earlier one.
+func (r *rig) footprint(ctx context.Context, table string, work func() error) (f footprint, err error) {
 	if err := errors.Join(r.endpoint.Close(ctx), bench.Restart(ctx, r.sidecar)); err != nil {
 		return f, err
 	}
@@ -101,7 +101,7 @@ func (r *rig) footprint(ctx context.Context, table string, q reading) (f footpri
 		return f, err
 	}
 	began := time.Now()
-	if err := r.read(ctx, q); err != nil {
+	if err := work(); err != nil {
 		return f, err
 	}
 	peak, err := gauge.PeakResidentKiB(r.sidecar.PID())
