@@ -3,6 +3,7 @@ package exec
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/sql/plan"
@@ -12,6 +13,10 @@ import (
 
 // This file brings the rows of several shards to the home shard, as array parameters. A server then does what needs
 // its types and collations.
+
+// genericRows is the most rows for which the last step may be a named statement. A generic plan expects ten rows in each
+// array, and might join many more by nested loops.
+const genericRows = 128
 
 var errTooManyRows = sqlerr.Refuse(sqlerr.NotSupported,
 	"Narrow it with conditions, or group and join by the shard key, so that the shards can do the work.",
@@ -40,6 +45,15 @@ type columnArrays struct {
 	travel
 	values [][]byte // the elements of each array
 	rows   int
+}
+
+// with adds a column of a type that travels in binary.
+func (t travel) with(oid uint32) travel {
+	return travel{
+		elements: append(slices.Clip(t.elements), oid),
+		formats:  append(slices.Clip(t.formats), wire.BinaryFormat),
+		casts:    append(slices.Clip(t.casts), ""),
+	}
 }
 
 func (t travel) newArrays() *columnArrays {
@@ -96,13 +110,14 @@ func (a *columnArrays) take(into *wire.Arguments) string {
 
 // gather reads all rows of the parts, and then has the home shard finish the statement.
 func (s *scattered) gather() error {
-	args, size := s.argumentsOn(s.home), 0
+	args, size, rows := s.argumentsOn(s.home), 0, 0
 	s.fill.Parts = make([]string, len(s.parts))
 	for i := range s.parts {
 		arrays, err := s.gatherPart(i, &size)
 		if err != nil {
 			return err
 		}
+		rows += arrays.rows
 		// The first arm is never run. It gives the columns their names and collations.
 		s.fill.Parts[i] = fmt.Sprintf("select * from (%s) part where false union all select %s",
 			s.partSQL(i), arrays.take(&args))
@@ -115,7 +130,9 @@ func (s *scattered) gather() error {
 		final = s.declaration(final)
 	}
 	r := request(final, args, s.query.formats)
-	r.Fetch = s.fetch
+	if r.Fetch = s.fetch; s.method != plan.Cursor && rows <= genericRows {
+		r.Statement = s.statementOf(r.Statement.SQL, args.Types)
+	}
 	c, err := s.submit(s.home, r)
 	if err == nil {
 		err = s.Sessions.Wait(c.ready)

@@ -3,6 +3,7 @@ package exec
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/sql/plan/scatter"
@@ -27,9 +28,8 @@ type merger struct {
 	out     []byte
 
 	// byServer reuses these from round to round: its garbage would decide the sidecar's peak of memory.
-	owners  []int  // the window of each row, window by window
-	turns   []int  // the same, in the statement's order
-	numbers []byte // the home shard's answer
+	turns  []int  // the window of each row, in the statement's order
+	answer []byte // of the home shard
 }
 
 // merge returns the columns and the rows of a part whose rows are sorted.
@@ -39,7 +39,7 @@ func (s *scattered) merge() ([]wire.Column, func() (wire.Message, error)) {
 	if p.order != nil {
 		return part.columns[:m.visible], m.byOrder(p.order)
 	}
-	return part.columns[:m.visible], m.byServer(part.travel.newArrays())
+	return part.columns[:m.visible], m.byServer(part.travel.with(wire.OIDInt4).newArrays())
 }
 
 // keysOf appends the sort keys of a row to dst.
@@ -142,50 +142,54 @@ func (m *merger) fill() error {
 }
 
 // sort appends to m.turns the window of each row, in the statement's order. After an error it has appended nothing.
+// keys has a last column for the window.
 func (m *merger) sort(keys *columnArrays) error {
-	m.owners = m.owners[:0]
-	for i, c := range m.sorted {
-		for range c.unread {
-			m.owners = append(m.owners, i)
-		}
+	hasRows := func(c *Cursor) bool { return c.buffered() > 0 }
+	first := slices.IndexFunc(m.sorted, hasRows)
+	if first < 0 {
+		return nil
 	}
-	if len(m.owners) == 0 || m.owners[0] == m.owners[len(m.owners)-1] {
-		m.turns = append(m.turns, m.owners...)
+	if !slices.ContainsFunc(m.sorted[first+1:], hasRows) {
+		for range m.sorted[first].unread {
+			m.turns = append(m.turns, first)
+		}
 		return nil
 	}
 	var values [][]byte
-	for _, c := range m.sorted {
+	for i, c := range m.sorted {
+		window := wire.Int4(uint32(i))
 		for row := range c.unread {
-			values = m.keysOf(values[:0], row)
+			values = append(m.keysOf(values[:0], row), window)
 			keys.add(values)
 		}
 	}
 	args := m.argumentsOn(m.home)
-	sql := m.sortSQL(keys.take(&args), len(m.owners))
-	c, err := m.submit(m.home, request(sql, args, []int16{wire.BinaryFormat}))
+	sql := m.sortSQL(keys.take(&args))
+	c, err := m.submit(m.home, Request{
+		Statement: m.statementOf([]byte(sql), args.Types), Arguments: args.Encode([]int16{wire.BinaryFormat}),
+	})
 	if err == nil {
-		c.rows = m.numbers[:0]
+		c.rows = m.answer[:0]
 		err = m.Sessions.Settle(m.home)
 	}
 	if err != nil {
 		return err
 	}
-	m.cursors, m.numbers = m.cursors[:len(m.cursors)-1], c.rows // it has ended, and there may be very many
+	m.cursors, m.answer = m.cursors[:len(m.cursors)-1], c.rows // it has ended, and there may be very many
 	for row := range c.unread {
-		m.turns = append(m.turns, m.owners[binary.BigEndian.Uint32(row[len(row)-4:])])
+		m.turns = append(m.turns, int(binary.BigEndian.Uint32(row[len(row)-4:])))
 	}
 	return nil
 }
 
-// sortSQL numbers the n rows of a select list of keys from 0, and returns the numbers in the order of the keys. The
-// first arm is never run. It gives the keys their collations.
-func (m *merger) sortSQL(list string, n int) string {
+// sortSQL takes a select list of keys and a window, and returns the windows in the order of the keys. The first arm is
+// never run. It gives the keys their collations.
+func (m *merger) sortSQL(list string) string {
 	names := columnNames(m.visible + len(m.prepared.Order))
 	keys := names[m.visible:]
 	return fmt.Sprintf("select n from (select %s, 0 as n from (%s) part (%s) where false "+
-		"union all select %s, pg_catalog.generate_series(0, %d)) r order by %s, n",
-		strings.Join(keys, ", "), m.partSQL(0), strings.Join(names, ", "), list, n-1,
-		orderBy(m.prepared.Order, keys))
+		"union all select %s) r order by %s, n",
+		strings.Join(keys, ", "), m.partSQL(0), strings.Join(names, ", "), list, orderBy(m.prepared.Order, keys))
 }
 
 func columnNames(n int) []string {

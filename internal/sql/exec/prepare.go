@@ -30,7 +30,7 @@ type prepared struct {
 	source planSource
 	types  []uint32
 	result wire.Message
-	// A part is a named statement if the client's text is text, and under a key that has id. Without text none is.
+	// A step is a named statement if the client's text is text, and under a key that has id. Without text none is.
 	text []byte
 	id   string
 }

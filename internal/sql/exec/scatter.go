@@ -259,6 +259,15 @@ func (s *scattered) completePlan() error {
 
 func (s *scattered) partSQL(i int) []byte { return s.prepared.Parts[i].SQL.Append(nil, &s.fill) }
 
+// statementOf returns a step of the plan, which sessions keep prepared if the plan allows that.
+func (s *scattered) statementOf(sql []byte, types []uint32) *wire.Statement {
+	st := &wire.Statement{SQL: sql, Types: types}
+	if p := s.prepared; p.text != nil && bytes.Equal(p.text, s.text.Text) {
+		st.Named, st.Key = true, wire.KeyOf(sql, types, p.id)
+	}
+	return st
+}
+
 // argumentsOn returns the parameters of the plan's statements in a session.
 func (s *scattered) argumentsOn(session Session) wire.Arguments {
 	return s.confinement.addTo(s.times, s.shares.of(s.topology, session.Shard()))
@@ -280,10 +289,7 @@ func (s *scattered) sendParts() error {
 	ends := s.text == &s.statement.Scanned && !s.gathers()
 	s.parts = make([][]*Cursor, len(p.Parts))
 	for i, targets := range s.targets {
-		st := &wire.Statement{SQL: s.partSQL(i), Types: s.argumentsOn(s.home).Types}
-		if p.text != nil && bytes.Equal(p.text, s.text.Text) {
-			st.Named, st.Key = true, wire.KeyOf(st.SQL, st.Types, p.id)
-		}
+		st := s.statementOf(s.partSQL(i), s.argumentsOn(s.home).Types)
 		formats, fetch := s.formOfPart(i)
 		ends = ends && fetch == 0
 		for _, session := range targets {
