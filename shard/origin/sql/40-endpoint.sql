@@ -32,9 +32,10 @@ begin
 	end if;
 end $$;
 
--- serves_keys(vnodes, keys) is serves_key for each pair.
+-- serves_keys(vnodes, keys) is serves_key for each pair. For a few keys the server would plan it anew at each call.
 create or replace function ringside.serves_keys(vnodes int[], keys bytea[]) returns void
-language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
+language plpgsql stable security definer set search_path = pg_catalog, pg_temp
+	set plan_cache_mode = force_generic_plan as $$
 begin
 	perform ringside.serves_key(k.vnode, k.key) from unnest(vnodes, keys) k(vnode, key)
 	where (select true from ringside.plain_vnode p where p.vnode = k.vnode) is null;

@@ -218,7 +218,7 @@ begin
 		raise info using errcode = 'RS101', message = 'ringside_altered';
 		migrated := true;
 	end if;
-	if reporting and not migrated then
+	if reporting and not migrated and ids <> '{}' then
 		sound := ringside.sound_tables();
 	end if;
 	if ids <> '{}' and (sound ? hash_array_extended(ids || schemas || tables, 0)::text) is not true then

@@ -124,7 +124,7 @@ func (x controller) rollbackTo() error {
 		return err
 	}
 	for _, s := range x.sessions() {
-		s.limited = false // the limit may be of after the savepoint
+		s.limited, s.undone = false, true // the limit may be of after the savepoint
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.ddl.forget()

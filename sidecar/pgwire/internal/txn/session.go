@@ -50,6 +50,7 @@ type branch struct {
 	claims      exec.Claims
 	effects     bind.Effects // of the statements that it was sent
 	limited     bool         // the sidecar has limited its waits for locks
+	undone      bool         // the client has rolled back to a savepoint, and perhaps all writes with it
 	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
 	gate        gateRun
 	decision    earlyDecision

@@ -98,7 +98,8 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 	}
 	prepared := make([]bool, len(sessions))
 	for i, s := range sessions {
-		byID := s.effects.Has(bind.Opaque|bind.Alters) || s.hasReported()
+		// A branch that was sent a write has the lock for which the shard would otherwise search all of pg_locks.
+		byID := s.effects.Has(bind.Opaque|bind.Alters) || s.hasReported() || s.effects.Has(bind.Writes) && !s.undone
 		s.TakeRows()
 		backend.Query(s.Backend, origin.FenceBranchSQL(x.m.cfg.QueryWait, byID), backend.Collect)
 		// The heartbeat goes on until all have answered, so the idle limit of a prepared branch does not strike before.
