@@ -64,10 +64,10 @@ func (r *rig) large(ctx context.Context) (figures []gauge.Figure, _ error) {
 				[]float64{took[1] / took[0]}, "%.2f : %.2f s", took[1], took[0]))
 		}
 	}
-	for _, size := range []int{20, 30, 60} {
+	for _, size := range []int{20, 30, 60} { // the last is more than a sidecar gathers
 		literal := "select count(*) from bulk where name = '" + strings.Repeat("x", size<<20) + "'"
-		gathered := fmt.Sprintf("select count(distinct rpad(id::text, %d, 'x')), "+
-			"percentile_disc(0.5) within group (order by id) from bulk", size<<20/1000)
+		gathered := fmt.Sprintf("select length(percentile_disc(0.5) within group (order by v)) "+
+			"from (select rpad(id::text, %d, 'x') v from bulk) wide", size<<20/1000)
 		_, err := peak(fmt.Sprintf("a literal of %d MiB", size), literal)
 		if err == nil {
 			_, err = peak(fmt.Sprintf("%d MiB of rows", size), gathered)
