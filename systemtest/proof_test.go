@@ -160,7 +160,7 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 		time.Sleep(min(length, 20*time.Second))
 		p.report(p.check())
 		past := time.Since(begun)
-		if past > max(3*length, rig.Limit) || past > length && wanted.reached(p) {
+		if past > wanted.limit() || past > length && wanted.reached(p) {
 			break
 		}
 		clients.keep(whileFailing, past)

@@ -7,10 +7,12 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"ringside/internal/rig"
 )
 
-// A goal is how long TestProof runs, and what it must have checked by then. A run that is short of it goes on for up to
-// three times as long, or up to rig.Limit.
+// A goal is how long TestProof runs, and what it must have checked by then. A run that is short of it goes on until
+// its limit.
 type goal struct {
 	length                time.Duration
 	reads, writes         int64 // of rows; but see counted
@@ -39,6 +41,14 @@ func proofGoal(t *testing.T, near bool, short time.Duration) goal {
 		g.nearHits = 0.5
 	}
 	return g
+}
+
+// limit is when a run gives up. The goal of a long run is a count and no rate, so a slow machine gets the time for it.
+func (g goal) limit() time.Duration {
+	if g.length >= time.Minute {
+		return 10 * g.length
+	}
+	return max(3*g.length, rig.Limit)
 }
 
 // missing says what a run lacks of the goal; nothing once it has reached it.
@@ -91,8 +101,21 @@ type pace struct {
 	p                            *proof
 	goal                         goal
 	sql                          *sqlWriter
-	readers, writers, sqlWriters int // that were added
-	nearReaders                  int
+	readers, writers, sqlWriters added
+	nearReaders                  added
+}
+
+// added are the clients of one kind that a pace has added.
+type added struct {
+	count int
+	leave []context.CancelFunc
+}
+
+func (a *added) dismiss() {
+	for _, leave := range a.leave {
+		leave()
+	}
+	*a = added{}
 }
 
 // keep is called now and then, with the time for which the schedule has run. The clients that it adds leave when
@@ -103,12 +126,13 @@ func (k *pace) keep(stays context.Context, past time.Duration) {
 		mostAdded = 3   // times as many clients as a run begins with
 	)
 	share := min(1, lead*past.Seconds()/k.goal.length.Seconds())
-	catchUp := func(got, wanted int64, added *int, first int, client func(context.Context)) {
-		if float64(got) >= share*float64(wanted) || *added >= mostAdded*first {
+	catchUp := func(got, wanted int64, a *added, first int, client func(context.Context)) {
+		if float64(got) >= share*float64(wanted) || a.count >= mostAdded*first {
 			return
 		}
+		stays, leave := context.WithCancel(stays)
+		a.count, a.leave = a.count+first/2, append(a.leave, leave)
 		for range first / 2 {
-			*added++
 			k.p.group.Go(func() { client(stays) })
 		}
 	}
@@ -121,11 +145,18 @@ func (k *pace) keep(stays context.Context, past time.Duration) {
 	}
 	catchUp(k.p.counted.acknowledged.Load(), k.goal.writes, &k.writers, proofWriters, k.p.writer)
 	catchUp(k.p.sqlWrites.Load(), k.goal.writes/sqlFewer, &k.sqlWriters, proofSQLWriters, k.sql.run)
+	// On a busy machine, writers beyond their goal would take the processor from the readers.
+	if k.p.counted.acknowledged.Load() >= k.goal.writes {
+		k.writers.dismiss()
+	}
+	if k.p.sqlWrites.Load() >= k.goal.writes/sqlFewer {
+		k.sqlWriters.dismiss()
+	}
 	if k.p.near != nil {
 		k.p.t.Logf("%d near hits in %d reads, with %d near readers", k.p.near.hits(), k.p.allReads(),
-			nearReaders+k.nearReaders)
+			nearReaders+k.nearReaders.count)
 	}
 	k.p.t.Logf("after %v, with %d readers, %d writers and %d by SQL, not yet reached: %q", past.Round(time.Second),
-		k.p.readers()+k.readers, proofWriters+k.writers, proofSQLWriters+k.sqlWriters,
+		k.p.readers()+k.readers.count, proofWriters+k.writers.count, proofSQLWriters+k.sqlWriters.count,
 		k.goal.missing(k.p))
 }
