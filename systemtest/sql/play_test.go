@@ -108,7 +108,18 @@ type actor struct {
 func (p *play) client(parameters ...string) *actor {
 	p.t.Helper()
 	name := string(rune('a' + len(p.actors)))
-	dsn := strings.Join(append([]string{p.dsn, "application_name=" + name}, parameters...), "&")
+	return p.connect(name, strings.Join(append([]string{p.dsn, "application_name=" + name}, parameters...), "&"))
+}
+
+// twins connects two clients with equal settings, between which no difference makes the sidecar reset a session.
+func (p *play) twins() (a, b *actor) {
+	p.t.Helper()
+	dsn := p.dsn + "&application_name=twin"
+	return p.connect("a", dsn), p.connect("b", dsn)
+}
+
+func (p *play) connect(name, dsn string) *actor {
+	p.t.Helper()
 	a := &actor{p: p, name: name, w: dial(p.t, dsn)}
 	p.actors = append(p.actors, a)
 	return a

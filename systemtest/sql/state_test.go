@@ -33,6 +33,20 @@ func createFunction(body string) string {
 	return fmt.Sprintf("create function {name}() returns void language plpgsql as $$ begin %s; end $$", body)
 }
 
+// hiddenFromNextClient is a scenario in which a statement changes settings by a call that its text does not show. The
+// definitions follow those of a table and of a function that changes the role too. Dropping these drops them all.
+func hiddenFromNextClient(name, definitions, statement string) scenario {
+	return scenario{name: name, run: func(p *play) {
+		a, b := p.twins()
+		a.query(`create table {name} (n int); insert into {name} values (1); grant all on {name} to other;
+			create function {name}({name}) returns bool language plpgsql as $$
+				begin set app.tenant = 7; set role other; return true; end $$;` + definitions)
+		b.query(showSettings)
+		a.query(statement)
+		b.query(showSettings)
+	}}
+}
+
 func TestSettingsAreKeptAndNeverLeak(t *testing.T) {
 	simple, extended := (*actor).query, (*actor).execute
 	sets := []string{
@@ -62,12 +76,12 @@ func TestSettingsAreKeptAndNeverLeak(t *testing.T) {
 		keptForOneClient("SET in a function", simple, createFunction("set work_mem = '7MB'; set role other"),
 			"select {name}()", "reset role", "do $$ begin set time zone 'Asia/Tokyo'; end $$"),
 		{name: "a custom setting of a function", run: func(p *play) {
-			a, b := p.client(), p.client()
+			a, b := p.twins()
 			a.query(createFunction("set app.tenant = 7"), "select {name}()")
 			b.query(showSettings)
 		}},
 		{name: "SET in a trigger", run: func(p *play) {
-			a, b := p.client(), p.client()
+			a, b := p.twins()
 			a.query(`create table {name} (n int);
 				create function {name}() returns trigger language plpgsql as $$ begin set app.tenant = 7; return new; end $$;
 				create trigger remember before insert on {name} for each row execute function {name}()`)
@@ -75,14 +89,21 @@ func TestSettingsAreKeptAndNeverLeak(t *testing.T) {
 			a.query("insert into {name} values (1)")
 			b.query(showSettings)
 		}},
-		{name: "SET in a view", run: func(p *play) {
-			a, b := p.client(), p.client()
-			a.query("create table {name} (n int)",
-				"create view {name}_view as select set_config('app.tenant', '7', false), count(*) from {name}")
-			b.query(showSettings)
-			a.query("select * from {name}_view")
-			b.query(showSettings)
-		}},
+		hiddenFromNextClient("set_config in a view",
+			"create view {name}_view as select set_config('app.tenant', '7', false) from {name}",
+			"select * from {name}_view"),
+		hiddenFromNextClient("SET in a view", "create view {name}_view as select {name}(t) from {name} t",
+			"select * from {name}_view"),
+		hiddenFromNextClient("SET in a policy",
+			"alter table {name} enable row level security, force row level security;"+
+				"create policy sets on {name} using ({name}({name}))",
+			"select * from {name}"),
+		hiddenFromNextClient("SET in an operator", "create operator ### (rightarg = {name}, function = {name})",
+			"select ### t from {name} t"),
+		hiddenFromNextClient("SET in a cast", "create cast ({name} as bool) with function {name}({name})",
+			"select t::bool from {name} t"),
+		hiddenFromNextClient("SET in a domain", "create domain {name}_domain as {name} check ({name}(value))",
+			"select (t::{name}_domain).n from {name} t"),
 		{name: "RESET in a transaction goes back to the start-up value", run: func(p *play) {
 			a := p.client("search_path=x,public", "options=-c%20role%3Dother")
 			a.query("begin", "set search_path = y", "reset search_path", "show search_path",

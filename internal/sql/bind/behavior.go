@@ -7,19 +7,28 @@ import "slices"
 type behavior struct {
 	relations map[Name]uint32 // their OIDs
 	triggered map[uint32]bool // see RunsTriggers
+	runsCode  map[uint32]bool // see CatalogRelation.runsCode
 	functions map[Name]overloads
+	// plainExpressions says that no operator, cast or domain calls a function that is interpreted and not harmless.
+	plainExpressions bool
 }
 
 // overloads sums up the functions that have one name.
 type overloads struct{ builtIn, user, harmful bool }
 
 func newBehavior(c Catalog) behavior {
-	b := behavior{relations: map[Name]uint32{}, triggered: map[uint32]bool{}, functions: map[Name]overloads{}}
+	b := behavior{
+		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
+		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0,
+	}
 	harmless := harmlessFunctions(c)
 	for _, f := range c.Functions {
 		o := b.functions[Name{f.Schema, f.Name}]
 		if proved, isUsers := harmless[f.OID]; isUsers {
 			o.user, o.harmful = true, o.harmful || !proved
+			if !proved && (f.Converts || len(f.Operators) > 0) && f.Language != "c" && f.Language != "internal" {
+				b.plainExpressions = false
+			}
 		} else {
 			o.builtIn = true
 		}
@@ -30,6 +39,9 @@ func newBehavior(c Catalog) behavior {
 	var pending []uint32
 	for _, r := range c.Relations {
 		b.relations[Name{r.Schema, r.Name}], reachedFrom[r.OID] = r.OID, slices.Concat(r.Parents, r.CascadesFrom)
+		if r.runsCode() {
+			b.runsCode[r.OID] = true
+		}
 		if r.Reacts || r.Kind == "v" || r.Kind == "f" {
 			pending = append(pending, r.OID)
 		}
@@ -71,6 +83,15 @@ func resolve[T any](relations map[Name]T, path []string, name Name) (Name, bool)
 func (s *Schema) RunsTriggers(path []string, name Name) bool {
 	name, known := s.Qualify(path, name)
 	return !known || s.behavior.triggered[s.behavior.relations[name]]
+}
+
+// HidesCalls reports whether a query of these relations may call functions that it does not name: in a view, a policy,
+// an operator, a cast or a domain. It is true if a relation is unknown, and without a catalog.
+func (s *Schema) HidesCalls(path []string, relations []Name) bool {
+	return !s.behavior.plainExpressions || slices.ContainsFunc(relations, func(name Name) bool {
+		name, known := s.Qualify(path, name)
+		return !known || s.behavior.runsCode[s.behavior.relations[name]]
+	})
 }
 
 // CallEffects returns what a call may do, whichever function of that name its arguments choose.

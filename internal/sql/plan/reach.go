@@ -18,6 +18,8 @@ type Reach struct {
 	// RunsTriggers says that one of its writes may run a user's trigger or rule, also by a cascade. It is true if
 	// that is unknown, as for code that the router does not see.
 	RunsTriggers bool
+	// HidesCalls says that it may call functions that it does not name, whose effects are not among Effects.
+	HidesCalls bool
 }
 
 // callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
@@ -25,8 +27,8 @@ const callsUnlisted bind.Effects = 1 << 31
 
 func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 	r := Reach{
-		Effects: s.Effects,
-		Tables:  qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
+		Effects: s.Effects, HidesCalls: schema.HidesCalls(path, s.names.Relations),
+		Tables: qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
 	}
 	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
 	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {

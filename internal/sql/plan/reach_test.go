@@ -49,6 +49,41 @@ func TestWhatAStatementReaches(t *testing.T) {
 	}
 }
 
+func TestWhichStatementsHideCalls(t *testing.T) {
+	relations := []bind.CatalogRelation{
+		{OID: 1, Schema: "public", Name: "t", Kind: "r"},
+		{OID: 2, Schema: "public", Name: "v", Kind: "v"},
+		{OID: 3, Schema: "public", Name: "secured", Kind: "r", RowSecurity: true},
+	}
+	with := func(language, volatility string, converts bool, operators ...string) []bind.CatalogFunction {
+		return []bind.CatalogFunction{{
+			OID: 1, Schema: "public", Name: "f", Language: language, Volatility: volatility,
+			Converts: converts, Operators: operators,
+		}}
+	}
+	named := with("plpgsql", "v", false)
+	for _, c := range []struct {
+		name, sql string
+		functions []bind.CatalogFunction
+		want      bool
+	}{
+		{"a table", "with w as (table t) table w", named, false},
+		{"a view", "table v", named, true},
+		{"a policy", "select from t, secured", named, true},
+		{"an unknown relation", "table absent", named, true},
+		{"no catalog", "select 1", nil, true},
+		{"a volatile operator", "select 1", with("plpgsql", "v", false, "###"), true},
+		{"a volatile cast or check", "select 1", with("sql", "v", true), true},
+		{"a harmless operator", "select 1", with("sql", "i", false, "###"), false},
+		{"a compiled operator", "select 1", with("c", "s", false, "%"), false},
+	} {
+		schema := bind.NewSchema(bind.Catalog{Relations: relations, Functions: c.functions}, nil)
+		if got := routeText(t, schema, c.sql).HidesCalls; got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
 func TestExplainRouteMayBeVerbose(t *testing.T) {
 	for options, want := range map[string]bool{
 		"route": false, "route, verbose": true, "VERBOSE ON, route": true, "route, verbose true": true,

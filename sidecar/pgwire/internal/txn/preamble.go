@@ -40,11 +40,11 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		s.ran = true
 		s.Affect(effects)
 	}
-	if effects.Has(bind.Opaque) && !effects.Has(bind.Alters) {
+	if (effects.Has(bind.Opaque) || r.route.HidesCalls) && !effects.Has(bind.Alters) {
 		c.m.Schemas.Want()
 	}
-	// A function that the schema takes for harmless may just have been replaced. No other client must meet its traces.
-	tx.trusts = tx.trusts || effects != st.Plan.Effects
+	// A function that the schema takes for harmless may just have been replaced, and a hidden one may do anything.
+	tx.mayLeaveTraces = tx.mayLeaveTraces || effects != st.Plan.Effects || r.route.HidesCalls
 	tx.limitLockWaits(s)
 	if effects.Has(bind.SessionState) {
 		c.batch.Unmark() // a rollback does not release a session lock

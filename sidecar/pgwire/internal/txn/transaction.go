@@ -40,18 +40,18 @@ type Transaction struct {
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
 	schema    *bind.Schema       // by which its first statement was routed
 
-	effects      bind.Effects    // of all statements so far
-	last         *plan.Statement // the last query
-	operands     operands        // of that, if it may change cached rows in autocommit
-	runsTriggers bool            // a statement may have fired a trigger of the application
-	trusts       bool            // the schema has cleared a statement of effects
-	setsSequence bool
-	survey       survey
-	settings     settingsChange
-	ddl          schemaChange
-	migration    migration // nil unless DDL is about to commit, or has
-	routed       routed
-	ack          acknowledgement
+	effects        bind.Effects    // of all statements so far
+	last           *plan.Statement // the last query
+	operands       operands        // of that, if it may change cached rows in autocommit
+	runsTriggers   bool            // a statement may have fired a trigger of the application
+	mayLeaveTraces bool            // in its sessions, although effects does not say so
+	setsSequence   bool
+	survey         survey
+	settings       settingsChange
+	ddl            schemaChange
+	migration      migration // nil unless DDL is about to commit, or has
+	routed         routed
+	ack            acknowledgement
 }
 
 // open reports whether the session has had a BEGIN, or will get one first.
@@ -169,7 +169,7 @@ func (tx *Transaction) detach() {
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.quiet = false
-	s.dirty = s.dirty || tx.effects != 0 || tx.trusts
+	s.dirty = s.dirty || tx.effects != 0 || tx.mayLeaveTraces
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
 		s.settings = unknownSettings
 	}
