@@ -34,47 +34,76 @@ func (r *rig) large(ctx context.Context) (figures []gauge.Figure, _ error) {
 	if err := r.create(ctx, "bulk", 1000); err != nil {
 		return nil, err
 	}
-	// peak adds the figure for a statement, and returns its seconds; 0 if it is refused.
-	peak := func(what, sql string) (float64, error) {
-		outcome := "answered"
-		f, err := r.footprint(ctx, "bulk", func() error {
-			err := execute(ctx, r.endpoint, "begin", sql)
-			if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "54000" || pg.Code == "0A000") {
-				outcome, err = "refused with "+pg.Code, nil
-			}
-			return errors.Join(err, execute(ctx, r.endpoint, "rollback"))
-		})
-		figures = append(figures, gauge.Judge("peak MiB, "+what, gauge.Limit{Most: 512}, []float64{f.peak},
-			"%.1f MiB of text; %s in %.2f s", float64(len(sql))/(1<<20), outcome, f.took.Seconds()))
-		if outcome != "answered" {
-			return 0, err
-		}
-		return f.took.Seconds(), err
-	}
 	for _, list := range lists {
-		var took []float64
-		for _, n := range []int{10_000, 100_000, 300_000, 1_000_000} {
-			seconds, err := peak(fmt.Sprintf("%s, %d", list.what, n), fmt.Sprintf(list.sql, listed(n, list.element)))
-			if took = append(took, seconds); err != nil {
-				return figures, err
-			}
+		statement := func(n int) (weighed, error) {
+			w, err := r.weigh(ctx, fmt.Sprintf("%s, %d", list.what, n), fmt.Sprintf(list.sql, listed(n, list.element)))
+			figures = append(figures, w.peak)
+			return w, err
 		}
-		if took[0] > 0 && took[1] > 0 {
+		short, err := statement(10_000)
+		if err != nil {
+			return figures, err
+		}
+		long, err := statement(100_000)
+		if err == nil && short.refusal == nil && long.refusal == nil {
 			figures = append(figures, gauge.Judge("time of 100,000 : 10,000, "+list.what, gauge.Limit{Most: 15},
-				[]float64{took[1] / took[0]}, "%.2f : %.2f s", took[1], took[0]))
+				[]float64{long.seconds / short.seconds}, "%.2f : %.2f s", long.seconds, short.seconds))
+		}
+		// The longest list that is admitted has the highest peak. Each refusal tells by how much to shorten it.
+		for n := 2_000_000; err == nil && n > 0; {
+			long, err = statement(n)
+			n = int(float64(n) * long.shareThatFits())
+		}
+		if err != nil {
+			return figures, err
 		}
 	}
 	for _, size := range []int{20, 30, 60} { // the last is more than a sidecar gathers
 		literal := "select count(*) from bulk where name = '" + strings.Repeat("x", size<<20) + "'"
 		gathered := fmt.Sprintf("select length(percentile_disc(0.5) within group (order by v)) "+
 			"from (select rpad(id::text, %d, 'x') v from bulk) wide", size<<20/1000)
-		_, err := peak(fmt.Sprintf("a literal of %d MiB", size), literal)
-		if err == nil {
-			_, err = peak(fmt.Sprintf("%d MiB of rows", size), gathered)
-		}
-		if err != nil {
-			return figures, err
+		for _, s := range []struct{ what, sql string }{{"a literal", literal}, {"gathered rows", gathered}} {
+			w, err := r.weigh(ctx, fmt.Sprintf("%s of %d MiB", s.what, size), s.sql)
+			if figures = append(figures, w.peak); err != nil {
+				return figures, err
+			}
 		}
 	}
 	return figures, nil
+}
+
+// weighed is what one statement has cost.
+type weighed struct {
+	peak    gauge.Figure
+	seconds float64
+	refusal *pgconn.PgError // for its size; nil if it was answered
+}
+
+// weigh runs a statement in a new sidecar, and rolls it back.
+func (r *rig) weigh(ctx context.Context, what, sql string) (w weighed, _ error) {
+	outcome := "answered"
+	f, err := r.footprint(ctx, "bulk", func() error {
+		err := execute(ctx, r.endpoint, "begin", sql)
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "54000" || pg.Code == "0A000") {
+			w.refusal, outcome, err = pg, "refused with "+pg.Code, nil
+		}
+		return errors.Join(err, execute(ctx, r.endpoint, "rollback"))
+	})
+	w.seconds = f.took.Seconds()
+	w.peak = gauge.Judge("peak MiB, "+what, gauge.Limit{Most: 512}, []float64{f.peak},
+		"%.1f MiB of text; %s in %.2f s", float64(len(sql))/(1<<20), outcome, w.seconds)
+	return w, err
+}
+
+// shareThatFits returns how much of a refused statement is likely to be admitted; 0 if it was answered.
+func (w weighed) shareThatFits() float64 {
+	if w.refusal == nil {
+		return 0
+	}
+	var needed, limit float64
+	const form = "the statement needs about %f MiB in the sidecar, whose limit is %f MiB"
+	if _, err := fmt.Sscanf(w.refusal.Message, form, &needed, &limit); err != nil {
+		return 0.5 // another limit has refused it
+	}
+	return 0.97 * limit / needed
 }
