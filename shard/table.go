@@ -4,9 +4,8 @@ package shard
 const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,forwarding,key_ownership,load,move,` +
 	`incarnation,restore_point,` +
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_digest,owner_summary,ownership,part,` +
-	`plain_vnode,` +
-	`reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,table_change,` +
-	`view,watcher,` +
+	`plain_vnode,reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,` +
+	`table_change,view,watcher,` +
 	`id_mark,sequence_check,wal_timeline}'::pg_catalog.name[]`
 
 // OwnRelationsSQL is an SQL array of the names of ringside's tables and views in the schema ringside.

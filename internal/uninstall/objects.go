@@ -36,7 +36,7 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)
 	at_rest() begin_load(regclass) check_load() fence_load() decide(bigint,text) describe_branch(name,boolean)
 	guard_passes() kept_since(bigint) same_key(anyelement,boolean) serves_share(varbit,bytea[],bytea[],boolean)
-	serves_digest(bytea) gate(text[],text[],text[],text,int,boolean)
+	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
 	failover_state() sequences_raised()
 	apply_references() attach_reference(regclass,boolean) await_references(pg_snapshot) begin_definition()
 	change_kind(text,text) change_statement(regclass,int) check_noted(text[],text[]) check_reference(regclass)

@@ -14,8 +14,10 @@ create table things (id bigint primary key, n int, label text, other_label text,
 create view some_things as select id, n from things where id < 8;
 create schema alt;
 create table alt.things (id bigint, n int, label text, rank int);
+create table steps (n int);
+create function plus(int) returns int language sql immutable as 'select $1 + 1';
 grant usage on schema alt to other;
-grant select on things, some_things, alt.things to other`
+grant select on things, some_things, alt.things, steps to other`
 
 // Promise P10. A kept plan runs before any server has confirmed it, and the sidecar's schema may be a second old.
 func TestAKeptPlanFollowsWhatHappensBetweenTwoRuns(t *testing.T) {
@@ -27,7 +29,7 @@ func TestAKeptPlanFollowsWhatHappensBetweenTwoRuns(t *testing.T) {
 	single.exec(things)
 	for _, to := range []*client{single, own} {
 		to.exec("insert into things select i, i * i, 'a' || i, 'b' || i, 21 - i from generate_series(1, 20) i")
-		to.exec("insert into alt.things values (1, 2, 'alt', 3)")
+		to.exec("insert into alt.things values (1, 2, 'alt', 3); insert into steps values (100)")
 	}
 	ways := map[string][]*client{
 		"the same sidecar": {own},
@@ -36,6 +38,7 @@ func TestAKeptPlanFollowsWhatHappensBetweenTwoRuns(t *testing.T) {
 	}
 	const swap = "alter table things rename label to x; alter table things rename other_label to label;" +
 		"alter table things rename x to other_label"
+	const plain = "create or replace function plus(int) returns int language sql immutable as 'select $1 + 1'"
 	for _, m := range []struct{ query, change, undo string }{
 		{"select * from things order by id limit 3", "alter table things add more int default 7", "alter table things drop more"},
 		{"select * from things order by id limit 3", swap, swap},
@@ -52,6 +55,10 @@ func TestAKeptPlanFollowsWhatHappensBetweenTwoRuns(t *testing.T) {
 			"alter table things rename rank to place", "alter table things rename place to rank"},
 		{"select sum(n) from some_things", "create or replace view some_things as select id, n from things where id > 8",
 			"create or replace view some_things as select id, n from things where id < 8"},
+		{"select id, plus(n) from things order by 1",
+			"create or replace function plus(int) returns int language sql stable as 'select $1 + n from steps'", plain},
+		{"select plus(n) from things order by 1",
+			"drop function plus; create aggregate plus(int) (sfunc = int4pl, stype = int)", "drop aggregate plus(int);" + plain},
 		{"select count(*) from things", "revoke select on things from other", "grant select on things to other"},
 		{"select count(*) from some_things", "revoke select on some_things from other", "grant select on some_things to other"},
 	} {

@@ -164,8 +164,9 @@ type Shared struct {
 	Now        func() time.Time
 	MaxMessage int // bytes of a row of COPY
 
-	shares shares
-	plans  plans
+	shares    shares
+	plans     plans
+	functions confirmedFunctions
 }
 
 // Env is what an execution works with.

@@ -50,6 +50,7 @@ type scattered struct {
 	targets  [][]Session // that run each part
 	saved    []Session   // that have a savepoint from before the attempt
 	asked    []*Cursor   // for each answer that a kept plan rests on
+	stamp    *Cursor     // of the home shard's functions, if the plan calls any
 
 	// These are set by start.
 	columns []wire.Column
@@ -285,6 +286,9 @@ func (s *scattered) sendParts() error {
 			s.asked = append(s.asked, c)
 		}
 	}
+	if err := s.askFunctionStamp(); err != nil {
+		return err
+	}
 	// ends says that the shards will have run all of the client's statement when they have answered.
 	ends := s.text == &s.statement.Scanned && !s.gathers()
 	s.parts = make([][]*Cursor, len(p.Parts))
@@ -343,8 +347,8 @@ func (s *scattered) confirm() error {
 			return err
 		}
 	}
-	if len(s.parts) == 0 {
-		return nil
+	if err := s.confirmFunctions(); err != nil || len(s.parts) == 0 {
+		return err
 	}
 	return s.confirmPart(0, p.parts != nil)
 }

@@ -69,6 +69,14 @@ begin
 	return true;
 end $$;
 
+-- function_stamp() changes when a function is created, replaced or dropped (internal/sql/exec/functions.go). xmax
+-- shows the last two under an old snapshot too.
+create or replace function ringside.function_stamp() returns text
+language plpgsql stable security definer set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
+begin
+	return (select count(*) || '/' || sum(hashtext(concat(p.xmin, '/', p.xmax))) from pg_proc p where p.oid >= 16384);
+end $$;
+
 -- same_key(old, unchanged) stands for the new value of a shard key in an UPDATE, which must be the old one.
 create or replace function ringside.same_key(old anyelement, unchanged boolean) returns anyelement
 language plpgsql volatile as $$
@@ -81,4 +89,4 @@ begin
 end $$;
 
 grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean),
-	ringside.serves_digest(bytea), ringside.same_key(anyelement, boolean) to public;
+	ringside.serves_digest(bytea), ringside.function_stamp(), ringside.same_key(anyelement, boolean) to public;

@@ -69,6 +69,8 @@ type GenericPlan struct {
 	Tables  []string // schema.name of the tables and views that it reads or writes, sorted
 	Answers []Answer // that it rests on
 	Views   bool     // a view was replaced by its definition
+	// UserFunctions says that it calls functions of users, and so rests on what the schema has of them.
+	UserFunctions bool
 	// Volatile says that it writes or locks rows, or may call a function that writes or changes the session.
 	Volatile bool
 	// UsesNow and UsesStatementTime say which of the times a Fill needs.

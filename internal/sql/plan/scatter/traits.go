@@ -122,7 +122,9 @@ func (fs *facts) builtInName(call *ast.FuncCall) string {
 func (fs *facts) checkCall(call *ast.FuncCall) {
 	const cure = "Write the function's query into the statement."
 	fs.plan.Volatile = fs.plan.Volatile || fs.in.Schema.CallEffects(fs.in.Path, bind.QualifiedName(call.Funcname)) != 0
-	switch f, name := fs.function(call), lastName(call.Funcname); {
+	f, name := fs.function(call), lastName(call.Funcname)
+	fs.plan.UserFunctions = fs.plan.UserFunctions || slices.ContainsFunc(f.Overloads, isUsers)
+	switch {
 	case f.Table != nil:
 		fs.refuse("the function "+name+" may use the sharded table "+f.Table.Name, cure)
 	case f.Queries:
