@@ -23,6 +23,8 @@ func listed(n int, format string) string {
 // The lists are statements of any length.
 var lists = []struct{ what, sql, element string }{
 	{"IN", "select count(*) from bulk where id in (%s)", "%d"},
+	{"IN of shard keys", "select count(*) from bulk where tenant in (%s)", "%d"},
+	{"array of shard keys", "select count(*) from bulk where tenant = any ('{%s}')", "%d"},
 	{"INSERT", "insert into bulk (id, tenant, amount) values %s", "(%[1]d,%[1]d,1)"},
 	{"UPDATE FROM VALUES", "update bulk set amount = v.a from (values %s) v (i, a) where id = v.i", "(%d,1)"},
 	{"join with VALUES", "select count(*) from bulk join (values %s) v (i) on id = v.i", "(%d)"},

@@ -34,7 +34,12 @@ const (
 	keyFound         keyResult = iota // only rows of these keys can match
 	keyMatchesNone                    // no row matches, or the server raises an error: any shard will do
 	keyNotUnderstood                  // any row may match
+	keyTooMany                        // the statement has more than mostKeys
 )
+
+// mostKeys bounds the values that are read as the keys of one statement. A key takes about 400 bytes on its way, which
+// is many times what an element of an array is charged. So many keys are hardly ever on one shard.
+const mostKeys = 250_000
 
 // value is a value of a class, as the server would print it.
 type value struct {
@@ -87,6 +92,9 @@ func (r *KeyReader) appendKeys(keys []Key, o *Operand, t keyType, use keyUse) ([
 	}
 	before := len(keys)
 	for element, more := elements.next(r); more; element, more = elements.next(r) {
+		if len(keys) >= mostKeys {
+			return keys[:before], keyTooMany
+		}
 		if keys, result = r.appendKey(keys, element, o, t, use); result == keyNotUnderstood {
 			return keys[:before], result
 		}

@@ -11,12 +11,19 @@ import (
 // Keys returns the distinct keys of a proof for the statement of the last Reset, in the memory of keys. There are none
 // if no row can match. The verdict is empty unless the values leave the statement without a set of keys.
 func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
-	keys = slices.Grow(keys[:0], valuesOf(p.keys))
+	values := valuesOf(p.keys)
+	if values > mostKeys {
+		return keys[:0], manyKeys.About(p.keys[0].table, "")
+	}
+	keys = slices.Grow(keys[:0], values)
 	for _, k := range p.keys {
 		for o, i := *k.operand, 0; ; i++ {
 			var result keyResult
-			if keys, result = r.appendKeys(keys, &o, k.as, k.use); result == keyNotUnderstood {
+			switch keys, result = r.appendKeys(keys, &o, k.as, k.use); result {
+			case keyNotUnderstood:
 				return keys[:0], unreadableKey.About(k.table, "")
+			case keyTooMany:
+				return keys[:0], manyKeys.About(k.table, "")
 			}
 			if i == len(o.repeats) {
 				break

@@ -26,6 +26,8 @@ var (
 		"Add a condition such as {column} = $1, or join on the shard key of a table that has one." + OrOverride}
 	tooComplex = Verdict{"the statement is too complex to find the keys of the sharded table {table}",
 		"Split it." + OrOverride}
+	manyKeys = Verdict{"the statement has too many values for {column}, the shard key of {table}",
+		"Split it." + OrOverride}
 	unreadableKey = Verdict{"a value for {column}, the shard key of {table}, cannot be read as a key",
 		"Pass it as a plain literal or parameter of the column's type, in UTF8 if it is not ASCII." + OrOverride}
 	defaultKey = Verdict{"the statement leaves {column}, the shard key of {table}, to its default",

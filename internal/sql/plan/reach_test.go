@@ -84,6 +84,20 @@ func TestWhichStatementsHideCalls(t *testing.T) {
 	}
 }
 
+func TestAStatementWithVeryManyKeysGoesToAllShards(t *testing.T) {
+	schema := bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{
+		{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []bind.CatalogColumn{{Name: "id", Type: 20}}},
+	}}, []bind.ShardedTable{{Name: "public.t", Column: "id"}})
+	for values, want := range map[int]Target{250_000: ByKey, 250_001: AllRows} {
+		list := strings.Repeat(",1", values)[1:]
+		for _, condition := range []string{"in (" + list + ")", "= any ('{" + list + "}')"} {
+			if r := routeText(t, schema, "delete from t where id "+condition); r.Target != want || r.Method != Scatter {
+				t.Errorf("%.10s with %d values: %v, %v: %s", condition, values, r.Target, r.Method, r.Reason)
+			}
+		}
+	}
+}
+
 func TestExplainRouteMayBeVerbose(t *testing.T) {
 	for options, want := range map[string]bool{
 		"route": false, "route, verbose": true, "VERBOSE ON, route": true, "route, verbose true": true,
