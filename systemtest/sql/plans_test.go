@@ -88,6 +88,21 @@ func TestAKeptPlanFollowsWhatHappensBetweenTwoRuns(t *testing.T) {
 		}
 		r.close()
 	}
+
+	// The attempt by the outdated plan must commit nothing, or its repetition would write again.
+	const visits = "select plus(n) from things"
+	own.exec(visits)
+	own.exec(visits)
+	for _, shard := range ways["each shard"] {
+		shard.exec(`create or replace function plus(int) returns int language sql
+			as 'insert into steps values (0) returning n'`)
+	}
+	own.exec(visits)
+	for i, want := range []string{"20", "0"} {
+		if got := ways["each shard"][i].exec("select count(*) from steps where n = 0"); got != want {
+			t.Errorf("the function has written %s rows on shard %d, want %s", got, i+1, want)
+		}
+	}
 }
 
 // A rerun sends one query again and again, as the role other, to the endpoint and to the single server.

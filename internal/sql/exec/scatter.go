@@ -155,7 +155,8 @@ func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
 	saves := !s.Sessions.Repeatable()
-	if saves || !s.kept || p.Volatile || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() {
+	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
+	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() {
 		s.Sessions.Begin()
 	}
 	ofParts, all := s.shardsOfParts(&params)
