@@ -217,8 +217,8 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
 	const want = "at_rest true, begin_definition true, decide true, defer_reports true, describe_branch true, " +
-		"fence_load true, " +
-		"forget_references true, guard true, guard_reference true, guard_truncate true, " +
+		"fence_load true, forget_references true, function_stamp true, " +
+		"guard true, guard_reference true, guard_truncate true, " +
 		"hold_references true, hold_view true, kept_since true, mute_copies true, note_owner_changed false, " +
 		"note_reference_row true, prepare_commit true, refuse_copy true, remember_keys true, report true, " +
 		"served_since true, serves_all true, serves_digest true, " +
