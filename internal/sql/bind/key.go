@@ -56,8 +56,9 @@ type KeyReader struct {
 	params *Params
 	utf8   bool // client_encoding
 
-	buf    []byte // the texts of all values since Reset
-	hasher *ring.Hasher
+	buf     []byte // the texts of all values since Reset
+	tooMany bool
+	hasher  *ring.Hasher
 }
 
 // Reset begins a statement. It invalidates the keys read so far. params may be nil.
@@ -68,8 +69,11 @@ func (r *KeyReader) Reset(text *syntax.Scanned, params *Params, utf8 bool) {
 	if len(r.buf) > keptBytes {
 		r.buf = nil
 	}
-	r.text, r.params, r.utf8, r.buf = text, params, utf8, r.buf[:0]
+	r.text, r.params, r.utf8, r.buf, r.tooMany = text, params, utf8, r.buf[:0], false
 }
+
+// TooMany reports whether Keys has failed since Reset only because of the number of keys.
+func (r *KeyReader) TooMany() bool { return r.tooMany }
 
 // since returns what was appended to buf from start on.
 func (r *KeyReader) since(start int) []byte { return r.buf[start:len(r.buf):len(r.buf)] }

@@ -12,7 +12,7 @@ import (
 // if no row can match. The verdict is empty unless the values leave the statement without a set of keys.
 func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 	values := valuesOf(p.keys)
-	if values > mostKeys {
+	if r.tooMany = values > mostKeys; r.tooMany {
 		return keys[:0], manyKeys.About(p.keys[0].table, "")
 	}
 	keys = slices.Grow(keys[:0], values)
@@ -23,6 +23,7 @@ func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 			case keyNotUnderstood:
 				return keys[:0], unreadableKey.About(k.table, "")
 			case keyTooMany:
+				r.tooMany = true
 				return keys[:0], manyKeys.About(k.table, "")
 			}
 			if i == len(o.repeats) {

@@ -14,8 +14,8 @@ import (
 // This file brings the rows of several shards to the home shard, as array parameters. A server then does what needs
 // its types and collations.
 
-// genericRows is the most rows for which the last step may be a named statement. A generic plan expects ten rows in each
-// array, and might join many more by nested loops.
+// genericRows is the most rows for which the last step may be a named statement. A generic plan expects ten rows in
+// each array, and might join many more by nested loops.
 const genericRows = 128
 
 var errTooManyRows = sqlerr.Refuse(sqlerr.NotSupported,

@@ -98,7 +98,7 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 			return spread(t, r), nil
 		}
 		return p, err
-	case standing.Key != nil && r.Target != plan.Home:
+	case standing.Key != nil && r.Target != plan.Home && !r.HasManyKeys(): // a statement's own keys come first
 		return placeNamedKey(t, standing.Key)
 	case r.Target == plan.AllRows && !t.HomeOwnsAll() && r.Method != plan.NoMethod:
 		return spread(t, r), nil

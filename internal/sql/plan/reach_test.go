@@ -91,7 +91,8 @@ func TestAStatementWithVeryManyKeysGoesToAllShards(t *testing.T) {
 	for values, want := range map[int]Target{250_000: ByKey, 250_001: AllRows} {
 		list := strings.Repeat(",1", values)[1:]
 		for _, condition := range []string{"in (" + list + ")", "= any ('{" + list + "}')"} {
-			if r := routeText(t, schema, "delete from t where id "+condition); r.Target != want || r.Method != Scatter {
+			r := routeText(t, schema, "delete from t where id "+condition)
+			if r.Target != want || r.Method != Scatter || r.HasManyKeys() != (want == AllRows) {
 				t.Errorf("%.10s with %d values: %v, %v: %s", condition, values, r.Target, r.Method, r.Reason)
 			}
 		}

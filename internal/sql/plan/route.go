@@ -122,6 +122,9 @@ func (s *Statement) Hide(temporary []string, r *Route) {
 	}
 }
 
+// HasManyKeys reports whether the target is AllRows although the statement names its keys.
+func (r *Route) HasManyKeys() bool { return r.reader.TooMany() }
+
 // readKeys turns the operands of a plan into keys.
 func (r *Route) readKeys(p *routing) {
 	var failure bind.Verdict
