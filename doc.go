@@ -67,6 +67,7 @@
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
+//	   internal/tabletoken         the version tokens on which cached results depend
 //	   internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards
 //	   resp                        the Redis protocol and its command table, without sockets

@@ -55,6 +55,7 @@ func floors() map[string]place {
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
+		"internal/tabletoken",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -64,7 +65,8 @@ func floors() map[string]place {
 		"shard":               {0, nil, pure},
 		"shard/keyspace":      {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":     {1, nil, "the event loop knows no Redis and no ring"},
-		"sidecar/topology":    {2, []string{"ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
+		"internal/tabletoken": {1, []string{"ring", "shard/keyspace"}, "readers, writers and the shards agree on its names"},
+		"sidecar/topology":    {2, []string{"internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
 		"sidecar/config":      {2, []string{"shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
 		"cache":               {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":          {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},

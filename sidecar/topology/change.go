@@ -261,6 +261,7 @@ func RaiseFlush(t *Topology, shardName string) (*Topology, error) {
 			flush[v] = next.Epoch
 		}
 		next.Flush = Each(flush)
+		next.flushResults()
 		if shardName == t.Home() {
 			next.flushHomeTables()
 		}

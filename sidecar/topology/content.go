@@ -53,6 +53,8 @@ type Content struct {
 	KeyspaceEvents *string    `json:"keyspace_events,omitempty"` // see Topology.KeyspaceEvents
 
 	Near []Near `json:"near,omitempty"` // see Topology.Near
+
+	Results Results `json:"results,omitzero"` // of format 3
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -150,6 +152,7 @@ func (c Content) clone() Content {
 	c.Databases = slices.Clone(c.Databases)
 	c.UndoDatabases = slices.Clone(c.UndoDatabases)
 	c.Near = slices.Clone(c.Near)
+	c.Results.Tables = slices.Clone(c.Results.Tables)
 	return c
 }
 
@@ -225,6 +228,9 @@ func (c Content) check() error {
 		}
 	}
 	if err := c.checkNear(); err != nil {
+		return err
+	}
+	if err := c.checkResults(); err != nil {
 		return err
 	}
 	return c.checkDatabases()

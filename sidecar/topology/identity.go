@@ -15,8 +15,10 @@ import (
 const (
 	Format1 = 1
 	// Format2 adds the cluster's id, the modes of plain keys, and hand-overs that copy before they switch.
-	Format2      = 2
-	NewestFormat = Format2
+	Format2 = 2
+	// Format3 adds cached results. Every sidecar of such a cluster ends the tokens of the tables that it changes.
+	Format3      = 3
+	NewestFormat = Format3
 )
 
 // Identity says which cluster a topology belongs to.
@@ -135,6 +137,9 @@ func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, 
 func Upgrade(t *Topology, id string, modes map[string]Mode, met map[string]Process) (*Topology, error) {
 	if t.Format() == NewestFormat {
 		return t, nil
+	}
+	if t.Format() >= Format2 {
+		return t.next(func(next *Content) { next.Format = NewestFormat })
 	}
 	if err := t.settledFirst(); err != nil {
 		return nil, err

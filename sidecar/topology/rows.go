@@ -3,6 +3,7 @@ package topology
 import (
 	"slices"
 
+	"ringside/internal/tabletoken"
 	"ringside/shard/keyspace"
 )
 
@@ -65,6 +66,9 @@ func (t *Topology) RowFlush(r Row) uint64 { return t.RowFlushFrom(r.Keyspace, t.
 func (t *Topology) RowFlushFrom(ks *keyspace.Keyspace, ofVnode uint64) uint64 {
 	if ks == nil {
 		return ofVnode
+	}
+	if tabletoken.Is(ks) {
+		return 0 // a flush gives the results other names, so it need not hold up the writers of their tokens
 	}
 	flush := ofVnode
 	if table := t.exception(ks); table != nil {

@@ -93,6 +93,7 @@ type Topology struct {
 	homeOwnsAll bool
 	tables      map[string]*Table // by each name that a keyspace may give
 	exceptional map[string]*Table // those of tables that have a flush generation, which all home tables have
+	results     resultIndex
 	placement   *ring.Placement
 	plain       *ring.Placement
 }
@@ -143,6 +144,7 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 		}
 	}
 	t.indexTables()
+	t.results = c.indexResults()
 	t.body, t.digest = c.encode()
 	t.encoded = sync.OnceValue(t.compress)
 	return t, nil

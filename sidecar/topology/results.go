@@ -1,0 +1,222 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/internal/tabletoken"
+)
+
+// CacheState says whether results that read a table are cached.
+type CacheState string
+
+// The states of a CachedTable. Readers use its token only in CacheOn, and it has its trigger in all but CachePaused.
+const (
+	CacheOn      CacheState = "on"
+	CacheLeaving CacheState = "leaving" // SettleResults deletes the record
+	CachePausing CacheState = "pausing" // SettleResults makes it CachePaused
+	CachePaused  CacheState = "paused"  // it was written more than read
+)
+
+// CachedTable is the record of a table that `ringside table cache` has enrolled.
+//
+// Sidecars hear of a topology at different times, and writers must do their part for as long as any reader relies on
+// it. So a change takes two epochs, as one of Near does: the first stops readers or prolongs the writers' wait, and
+// SettleResults does the rest.
+type CachedTable struct {
+	Name  string     `json:"name"` // schema.table, unquoted
+	State CacheState `json:"state"`
+
+	Near       time.Duration `json:"near,omitempty"`        // the lease that is wanted; 0: it is not near
+	NearReads  time.Duration `json:"near_reads,omitempty"`  // the lease that readers use; never above NearWrites
+	NearWrites time.Duration `json:"near_writes,omitempty"` // how long writers wait
+
+	Pauses      int   `json:"pauses,omitempty"`       // how many it has had since it was enrolled
+	PausedUntil int64 `json:"paused_until,omitempty"` // in Unix seconds; of CachePausing and CachePaused
+}
+
+// HasTrigger reports whether the shards must report the table's changes.
+func (c CachedTable) HasTrigger() bool { return c.State != CachePaused }
+
+// Settled reports whether SettleResults has nothing to do for the record.
+func (c CachedTable) Settled() bool {
+	return (c.State == CacheOn || c.State == CachePaused) && c.NearReads == c.Near && c.NearWrites == c.Near
+}
+
+// Results is what a topology of format 3 records of cached SELECT results.
+type Results struct {
+	Tables []CachedTable `json:"tables,omitempty"` // sorted by name
+	Since  uint64        `json:"since,omitempty"`  // the epoch in which Tables last changed
+	Flush  uint64        `json:"flush,omitempty"`  // the epoch in which all results were last flushed
+}
+
+// resultIndex is what follows from Results.
+type resultIndex struct {
+	byToken map[tabletoken.ID]CachedTable // with a record for the catalogs that has the longest leases
+	flush   uint64
+}
+
+func (c *Content) indexResults() (x resultIndex) {
+	if len(c.Results.Tables) == 0 {
+		return x
+	}
+	x.byToken, x.flush = map[tabletoken.ID]CachedTable{}, c.Results.Flush
+	catalog := CachedTable{State: CachePaused}
+	for _, table := range c.Results.Tables {
+		x.byToken[tabletoken.Of(table.Name)] = table
+		catalog.NearReads = max(catalog.NearReads, table.NearReads)
+		catalog.NearWrites = max(catalog.NearWrites, table.NearWrites)
+		if table.HasTrigger() {
+			catalog.State = CacheOn
+		}
+	}
+	x.byToken[tabletoken.Catalog] = catalog
+	for _, epoch := range c.Flush.Values {
+		x.flush = max(x.flush, epoch)
+	}
+	for _, table := range c.Tables {
+		x.flush = max(x.flush, table.Flush)
+	}
+	return x
+}
+
+// Results returns the records of the cached tables. Their slice is shared: read only. Its Flush includes the flushes of
+// any shard or table, since a result does not say which rows it has read.
+func (t *Topology) Results() Results {
+	r := t.content.Results
+	r.Flush = t.results.flush
+	return r
+}
+
+// Token returns the record of the table that has a token, or the zero value. That of tabletoken.Catalog is CacheOn
+// while any table has its trigger.
+func (t *Topology) Token(id tabletoken.ID) CachedTable { return t.results.byToken[id] }
+
+// CachesResults reports whether any sidecar may be serving results.
+func (t *Topology) CachesResults() bool { return t.Token(tabletoken.Catalog).State == CacheOn }
+
+// CacheTables enrols tables, or ends their pause, and gives them a near lease, which may be 0.
+func CacheTables(t *Topology, near time.Duration, names ...string) (*Topology, error) {
+	if t.Format() < Format3 {
+		return nil, refuse("caching results needs cluster format 3, and this cluster has format %d: "+
+			"run `ringside cluster upgrade` first", t.Format())
+	}
+	return t.changeResults(func(r *Results) {
+		for _, name := range names {
+			c := r.enrol(name)
+			c.State, c.Pauses, c.PausedUntil = CacheOn, 0, 0
+			c.setNear(near)
+		}
+	})
+}
+
+// UncacheTables begins to take tables out. It passes over those that are not enrolled.
+func UncacheTables(t *Topology, names ...string) (*Topology, error) {
+	return t.changeCached(names, func(c *CachedTable) {
+		c.State, c.PausedUntil = CacheLeaving, 0
+		c.setNear(0)
+	})
+}
+
+// PauseTables begins the pauses of tables. length is given the number of pauses that one has had.
+func PauseTables(t *Topology, now time.Time, length func(earlier int) time.Duration, names ...string) (*Topology, error) {
+	return t.changeCached(names, func(c *CachedTable) {
+		if c.State == CacheOn {
+			c.State, c.PausedUntil, c.Pauses = CachePausing, now.Add(length(c.Pauses)).Unix(), c.Pauses+1
+		}
+	})
+}
+
+// ResumeTables ends the pauses that are over.
+func ResumeTables(t *Topology, now time.Time) (*Topology, error) {
+	return t.changeResults(func(r *Results) {
+		for i := range r.Tables {
+			if c := &r.Tables[i]; c.State == CachePaused && now.Unix() >= c.PausedUntil {
+				c.State, c.PausedUntil = CacheOn, 0
+			}
+		}
+	})
+}
+
+// SettleResults completes all changes. No sidecar may act by a topology from before t.Results().Since any more.
+func SettleResults(t *Topology) (*Topology, error) {
+	return t.changeResults(func(r *Results) {
+		r.Tables = slices.DeleteFunc(r.Tables, func(c CachedTable) bool { return c.State == CacheLeaving })
+		for i := range r.Tables {
+			c := &r.Tables[i]
+			if c.NearReads, c.NearWrites = c.Near, c.Near; c.State == CachePausing {
+				c.State = CachePaused
+			}
+		}
+	})
+}
+
+// FlushResults makes all cached results useless.
+func FlushResults(t *Topology) (*Topology, error) { return t.next((*Content).flushResults) }
+
+func (c *Content) flushResults() {
+	if len(c.Results.Tables) > 0 {
+		c.Results.Flush = c.Epoch
+	}
+}
+
+// FoundResults enrols tables in a topology that is not stored yet.
+func FoundResults(t *Topology, names []string) (*Topology, error) {
+	if len(names) == 0 || t.Format() < Format3 {
+		return t, nil
+	}
+	c := t.Content()
+	for _, name := range names {
+		c.Results.enrol(name)
+	}
+	c.Results.Since = t.Epoch
+	return newBeside(c, t)
+}
+
+func (c *CachedTable) setNear(lease time.Duration) {
+	c.Near, c.NearReads, c.NearWrites = lease, min(c.NearReads, lease), max(c.NearWrites, lease)
+}
+
+// enrol returns the record of a table, which it adds if there is none.
+func (r *Results) enrol(name string) *CachedTable {
+	at, found := slices.BinarySearchFunc(r.Tables, name, func(c CachedTable, name string) int {
+		return strings.Compare(c.Name, name)
+	})
+	if !found {
+		r.Tables = slices.Insert(r.Tables, at, CachedTable{Name: name, State: CacheOn})
+	}
+	return &r.Tables[at]
+}
+
+func (t *Topology) changeCached(names []string, change func(*CachedTable)) (*Topology, error) {
+	return t.changeResults(func(r *Results) {
+		for i := range r.Tables {
+			if slices.Contains(names, r.Tables[i].Name) {
+				change(&r.Tables[i])
+			}
+		}
+	})
+}
+
+func (t *Topology) changeResults(change func(*Results)) (*Topology, error) {
+	return t.next(func(next *Content) {
+		if change(&next.Results); !slices.Equal(next.Results.Tables, t.content.Results.Tables) {
+			next.Results.Since = next.Epoch
+		}
+	})
+}
+
+func (c *Content) checkResults() error {
+	if c.Format < Format3 && c.Results.Since > 0 {
+		return fmt.Errorf("cached tables need format %d", Format3)
+	}
+	for _, table := range c.Results.Tables {
+		known := slices.Contains([]CacheState{CacheOn, CacheLeaving, CachePausing, CachePaused}, table.State)
+		if !known || table.NearReads < 0 || table.NearReads > table.Near || table.Near > table.NearWrites {
+			return fmt.Errorf("the record of the cached table %s is broken", table.Name)
+		}
+	}
+	return nil
+}
