@@ -152,8 +152,9 @@ func (r *cachedRead) decide(
 
 // read fills r.dataRow. It returns nil if the statement has to go to the shard.
 func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int16) (*point.Description, error) {
-	d, _, err := r.decide(st, st.SQL, params, formats)
+	d, why, err := r.decide(st, st.SQL, params, formats)
 	if d == nil {
+		r.w.record.Bypass(why)
 		return nil, err
 	}
 	w := r.w
@@ -188,6 +189,7 @@ func (r *cachedRead) writeRow(limit uint32) {
 	counts.Queries++
 	counts.Transactions++
 	counts.TransactionTime += w.e.runner.Now().Sub(w.c.requested)
+	w.record.Hit(min(len(row), 1), 0)
 	w.Unmark()
 	if len(row) == 0 {
 		w.Out.WriteComplete("SELECT 0")

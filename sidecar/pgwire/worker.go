@@ -26,8 +26,9 @@ type worker struct {
 	c    *client
 	idle bool // it has nothing more to do
 
-	in   input
-	mark mark
+	in     input
+	mark   mark
+	record recorder
 
 	// Memory that is reused from statement to statement.
 	current exec.Statement
