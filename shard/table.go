@@ -25,7 +25,7 @@ const (
 	ownTriggerFunction = `exists (select from pg_catalog.pg_proc rs_p
 	join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_p.pronamespace
 	where rs_p.oid = tgfoid and rs_n.nspname = 'ringside'
-		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'report'))`
+		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'report', 'report_change'))`
 )
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or

@@ -19,6 +19,7 @@ import (
 	"ringside/internal/ids"
 	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
+	"ringside/internal/tabletoken"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -197,6 +198,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	heat := rows.NewHeat(held, proxy.HotHalfLife)
 	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
+	usage := &tabletoken.Usage{}
+	rowsCfg.Usage = usage
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
 	s.outbox.Flusher = rowsCfg.Flusher
 	s.resolver = rows.NewResolver(backend, rows.ResolverDeps{Flusher: rowsCfg.Flusher, Rank: s.peers.Rank, Log: log}, reg)
@@ -259,7 +262,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.supplier = tables.NewSupplier(tables.SupplierDeps{
 		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
-		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, Supply: s.shards.Supply, Log: log,
+		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, TokenNeeds: s.fleet.TokenNeeds,
+		Supply: s.shards.Supply, Log: log,
 	})
 	if s.postgres != nil {
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }

@@ -37,6 +37,8 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	at_rest() begin_load(regclass) check_load() fence_load() decide(bigint,text) describe_branch(name,boolean)
 	guard_passes() kept_since(bigint) same_key(anyelement,boolean) serves_share(varbit,bytea[],bytea[],boolean)
 	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
+	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
+	token_of(oid)
 	failover_state() sequences_raised()
 	apply_references() attach_reference(regclass,boolean) await_references(pg_snapshot) begin_definition()
 	change_kind(text,text) change_statement(regclass,int) check_noted(text[],text[]) check_reference(regclass)

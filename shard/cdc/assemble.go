@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"ringside/internal/tabletoken"
 	"ringside/shard/keyspace"
 )
 
@@ -80,7 +81,9 @@ func (a *assembler) message(m any) (item, bool, error) {
 	case originMsg:
 		a.moved = string(m.name) == MoverOrigin
 	case emittedMsg:
-		a.emitted(m)
+		if a.emitted(m); len(a.keys) >= a.pieceKeys {
+			return a.cut(), true, nil
+		}
 	case relationMsg:
 		a.relations[m.id] = a.bind(m)
 	case rowMsg:
@@ -113,6 +116,11 @@ func (a *assembler) emitted(m emittedMsg) {
 	switch string(m.prefix) {
 	case MoverOrigin:
 		a.moved = true
+	case tabletoken.MessagePrefix:
+		if !a.moved && len(m.content) == tabletoken.IDLength {
+			k := tabletoken.ID(m.content).Key()
+			a.keys = append(a.keys, Key{Keyspace: k.Keyspace, Text: k.Text})
+		}
 	case heartbeatPrefix:
 		if number, ours := bytes.CutPrefix(m.content, a.token); ours {
 			a.beat = parseBeat(number)

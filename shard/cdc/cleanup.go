@@ -59,7 +59,7 @@ func (t *term) retire(ctx context.Context) error {
 			if seen.leftovers() {
 				t.dropLeftovers(ctx)
 			}
-			if len(t.cfg.Keyspaces) == 0 {
+			if t.uncached() {
 				return errRetired
 			}
 			idle, pause = 0, t.cfg.OffRetry

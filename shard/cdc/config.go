@@ -26,11 +26,13 @@ const (
 	publishesGenerated = 180000 // the first version that can publish generated columns
 )
 
-// Key names a row that was changed. Its slices are the receiver's to keep, not to change.
+// Key names a row that was changed, or the token of a cached table (package tabletoken).
+// Its slices are the receiver's to keep, not to change.
 type Key struct {
 	Keyspace *keyspace.Keyspace
 	Text     []byte // the whole key, canonical
 	ShardKey []byte // canonical text of the shard_by field
+	Shard    string // of a token: the shard whose rows have changed
 }
 
 // Deps is what is done about changes. Calls for one shard come one at a time.
@@ -152,6 +154,8 @@ type Shard struct {
 	Cluster string
 	// Secondary says that this is not the home shard, so that it need not have the table of every keyspace.
 	Secondary bool
+	// Tokens says that tables are cached, so that the log is wanted even without keyspaces.
+	Tokens bool
 }
 
 func (s Shard) slot() string { return ClusterSlotName(s.Cluster, s.Name) }

@@ -24,6 +24,8 @@
 // (survey.marks). Then entries of that table are flushed twice: at once, and when all transactions have ended that may have changed it before it was
 // published. For a shard or a table that is followed for the first time nothing is flushed: what was cached until then has its TTL as the bound.
 //
+// A cached table is not published. Its trigger writes a message to the log, which is handed out as the key of a token.
+//
 // # Migrations and promotions
 //
 // The log says nothing of definitions. So the holder of the lease takes a fingerprint of each keyspace's table every

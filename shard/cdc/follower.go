@@ -93,7 +93,10 @@ func describe(ks *keyspace.Keyspace) string {
 }
 
 // passive reports whether this sidecar has no use for the shard's log.
-func (f *follower) passive() bool { return f.cfg.NoLog || len(f.cfg.Keyspaces) == 0 }
+func (f *follower) passive() bool { return f.cfg.NoLog || f.uncached() }
+
+// uncached reports whether nothing of the shard is cached.
+func (f *follower) uncached() bool { return len(f.cfg.Keyspaces) == 0 && !f.shard.Tokens }
 
 // run returns when ctx has ended.
 func (f *follower) run(ctx context.Context) {
@@ -178,7 +181,7 @@ func (f *follower) awaitLease(ctx context.Context) error {
 func (f *follower) claim() claim {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stage != claiming || len(f.cfg.Keyspaces) == 0 && !f.heard.leftovers() {
+	if f.stage != claiming || f.uncached() && !f.heard.leftovers() {
 		return claim{}
 	}
 	return claim{token: f.token, sidecar: f.cfg.Sidecar, follows: !f.passive(), lease: f.cfg.leaseLength()}

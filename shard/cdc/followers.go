@@ -73,6 +73,11 @@ func (f *Followers) Apply(shards []Shard) error {
 	}
 	f.mu.Lock()
 	f.wanted = wanted
+	for name, r := range f.running {
+		if wanted[name].Tokens && !r.shard.Tokens {
+			r.outdated.Store(true) // a passive one would not count as degraded until Run has replaced it
+		}
+	}
 	f.mu.Unlock()
 	select {
 	case f.changed <- struct{}{}:

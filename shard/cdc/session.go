@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 )
 
@@ -286,6 +287,11 @@ func (s *session) invalidate(ctx context.Context, b batch) error {
 	}
 	if len(b.keys) == 0 {
 		return nil
+	}
+	for i := range b.keys {
+		if tabletoken.Is(b.keys[i].Keyspace) {
+			b.keys[i].Shard = s.shard.Name
+		}
 	}
 	err := s.insist(ctx, "invalidate", s.cfg.InvalidateTimeout, func(ctx context.Context) error {
 		return s.deps.Invalidate(ctx, b.keys)

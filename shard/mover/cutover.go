@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/standby"
+	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/origin"
@@ -29,6 +30,7 @@ const freezeSQL = `with facts as (
 		count(*) as owed, coalesce(extract(epoch from clock_timestamp() - min(at)), 0)::bigint as seconds
 	from ringside.outbox where (select o.move_id from ringside.owner o where o.vnode = shard_vnode) = %[1]d
 		or shard_vnode in (select k.vnode from ringside.override k where k.move_id = %[1]d)
+		or position('` + tabletoken.Prefix + `'::bytea in key) = 1 -- a token stands for any row
 ), frozen as (
 	update ringside.part set state = 'frozen', changed_at = clock_timestamp() from facts
 	where %[2]s and locked and held and owed = 0 returning id

@@ -35,14 +35,18 @@ func supply(ctx context.Context, conn *pgx.Conn, need origin.EndpointNeed) error
 		return err
 	}
 	t := &tableSession{conn: conn, oid: need.Table, name: need.TableName, patience: time.Nanosecond}
-	before, err := t.holders(ctx, t.whole(), blockWrites)
+	mode := blockWrites
+	if need.Exclusive {
+		mode = blockAll
+	}
+	before, err := t.holders(ctx, t.whole(), mode)
 	if err == nil && len(before) > 0 {
 		err = wait.Sleep(ctx, tableLockWait) // shows which of them last
 	}
 	if err != nil {
 		return err
 	}
-	err = t.brieflyAfter(ctx, before, t.whole(), blockWrites, need.SQL)
+	err = t.brieflyAfter(ctx, before, t.whole(), mode, need.SQL)
 	if err != nil && t.waitsFor != "" {
 		return fmt.Errorf("%w by %s: end that transaction, or let it finish", err, t.waitsFor)
 	}

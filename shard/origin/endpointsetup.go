@@ -22,6 +22,8 @@ type EndpointNeed struct {
 	TableName string // quoted
 	// Cure is what an operator must do because the sidecar's role may not run SQL; empty: it may.
 	Cure string
+	// Exclusive says that Table is to be locked against readers too.
+	Exclusive bool
 }
 
 // needsReporter begins EndpointNeed.What for a report trigger.
@@ -56,7 +58,7 @@ with recursive assumed (oid) as ( -- by SET ROLE
 select 'USAGE on the schema ringside for ' || g.roles, 'their statements fail with "permission denied"',
 	'select pg_catalog.pg_advisory_xact_lock(%d, 0); ' || s.sql, 0::oid, '',
 	case when pg_catalog.has_schema_privilege('ringside', 'usage with grant option') then ''
-		else pg_catalog.format('run "%%s" there, as the owner of that schema', s.sql) end
+		else pg_catalog.format('run "%%s" there, as the owner of that schema', s.sql) end, false
 from (select pg_catalog.string_agg(a.oid::regrole::text, ', ' order by a.oid) from assumed a
 	where not pg_catalog.has_schema_privilege(a.oid, 'ringside', 'usage')) g(roles),
 	lateral (select 'grant usage on schema ringside to ' || g.roles) s(sql)
@@ -66,7 +68,7 @@ select l.what || ' on table ' || t.name, l.without, l.sql, l.tbl, t.name, coales
 	select pg_catalog.format('run "grant %%s to %%I" there, or make %%2$I the owner of the table',
 		c.relowner::regrole, current_user)
 	from ringside.table_tree(l.tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
-	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), '')
+	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), ''), false
 from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, l.tbl, 0)).identity) t(name)
 where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema)
 

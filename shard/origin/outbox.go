@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -39,7 +40,8 @@ select ` + arrivingSQL
 
 // arrivingSQL asks whether a row has come by the cut-over that holds the view. Until that is over somebody may have the former map, and not hear what this shard withholds.
 const arrivingSQL = `exists (select from ringside.view v join ringside.part p on p.id = v.cutover and p.side = 'destination'
-where p.id in ((select move_id from ringside.owner where vnode = $3), (select move_id from ringside.override where shard_key = $4)))`
+where p.id in ((select move_id from ringside.owner where vnode = $3), (select move_id from ringside.override where shard_key = $4))
+or position('` + tabletoken.Prefix + `'::bytea in $1) = 1)`
 
 var errArriving = fmt.Errorf("%w by every sidecar's map yet", shard.ErrNotOwner)
 

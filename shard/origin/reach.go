@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -42,9 +43,10 @@ type reach struct {
 
 // writingTriggerSQL is the condition that the trigger g may change rows. The OIDs, which PostgreSQL keeps fixed, are of
 // the functions behind CASCADE, SET NULL and SET DEFAULT. ringside's triggers are told by name, which costs a write
-// less than shard.OwnTriggerSQL would.
+// less than shard.OwnTriggerSQL would. That of a cached table counts, so that the write takes its notice.
 const writingTriggerSQL = `g.tgenabled <> 'D' and case
 	when g.tgisinternal then g.tgfoid = any ('{1646,1647,1650,1651,1652,1653}')
+	when g.tgname = '` + tabletoken.Trigger + `' then true
 	else not (g.tgname ^@ 'ringside_guard' or g.tgname ^@ 'ringside_report_') end`
 
 // reachSQL is the reach of the table $1 among the tables $2, as JSON. It locks none of them.
@@ -91,7 +93,8 @@ func newWatchList(r reach, among []*keyspace.Keyspace) (l watchList) {
 // cascades reports whether a write of that kind may change cached rows other than its own.
 func (t *table) cascades(kind keyspace.OpKind) bool {
 	// An insert locks its partition only after it has taken its snapshot, so noCascadeSQL could miss a new trigger.
-	unchecked := kind == keyspace.Insert && t.kind == "p"
+	// Nor does it see the triggers of the tables behind a view.
+	unchecked := kind == keyspace.Insert && t.kind == "p" || t.kind == "v"
 	return len(t.among) > 0 && (t.reach.Triggered&eventsOf(kind) != 0 || t.reach.Volatile || t.rules || unchecked)
 }
 

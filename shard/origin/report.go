@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -47,7 +48,7 @@ func ReporterOf(ks *keyspace.Keyspace) Reporter {
 	return Reporter{ID: hex.EncodeToString(sum[:reporterIDLength/2]), Columns: columns}
 }
 
-// Report collects what a SQL transaction or a write has changed in the tables of keyspaces. It keeps the keys of
+// Report collects what a SQL transaction or a write has changed in keyspaces and cached tables. It keeps the keys of
 // changes that were rolled back to a savepoint, since invalidating too much is harmless. The zero value is ready for
 // use. It is for one goroutine at a time.
 type Report struct {
@@ -55,6 +56,7 @@ type Report struct {
 	keys      int                 // in all of changes
 	bytes     int                 // of those keys
 	overflow  bool                // there were too many reporters, so any keyspace may have changed
+	tokens    []tabletoken.ID
 	notices   int
 	view      shard.View
 	notBefore time.Time
@@ -81,6 +83,8 @@ func (r *Report) Note(code, message, detail []byte) bool {
 		}
 	case codeReportedMany:
 		r.addMany(message)
+	case tabletoken.NoticeCode:
+		r.EndToken(tabletoken.ID(message))
 	default:
 		return false
 	}
@@ -162,7 +166,7 @@ func (r *Report) Prepared(row [][]byte) error {
 }
 
 // Empty reports whether there is nothing to invalidate.
-func (r *Report) Empty() bool { return len(r.changes) == 0 }
+func (r *Report) Empty() bool { return len(r.changes)+len(r.tokens) == 0 }
 
 // Reset empties the Report for the next transaction, and frees its memory.
 func (r *Report) Reset() { *r = Report{} }

@@ -221,7 +221,7 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 		"guard true, guard_reference true, guard_truncate true, " +
 		"hold_references true, hold_view true, kept_since true, mute_copies true, note_owner_changed false, " +
 		"note_reference_row true, prepare_commit true, refuse_copy true, remember_keys true, report true, " +
-		"served_since true, serves_all true, serves_digest true, " +
+		"report_change true, served_since true, serves_all true, serves_digest true, " +
 		"serves_epoch true, serves_key true, serves_keys true, " +
 		"serves_share true, stage_references true, staged_rows true, staged_statement true, " +
 		"take_references true, write_references true"

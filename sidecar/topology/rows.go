@@ -82,6 +82,9 @@ func (t *Topology) RowFlushFrom(ks *keyspace.Keyspace, ofVnode uint64) uint64 {
 
 // KeyspaceFlush returns the epoch in which a keyspace was last flushed by itself, or 0.
 func (t *Topology) KeyspaceFlush(name string) uint64 {
+	if name == tabletoken.Prefix {
+		return t.results.flush
+	}
 	for i := range t.content.Flushes {
 		if f := &t.content.Flushes[i]; f.Keyspace == name {
 			return f.Epoch
@@ -99,6 +102,10 @@ func FlushKeyspaces(t *Topology, names ...string) (*Topology, error) {
 			return
 		}
 		for _, name := range names {
+			if name == tabletoken.Prefix { // the keyspace of tokens
+				next.flushResults()
+				continue
+			}
 			next.Flushes = slices.DeleteFunc(next.Flushes, func(f KeyspaceFlush) bool { return f.Keyspace == name })
 			next.Flushes = append(next.Flushes, KeyspaceFlush{name, next.Epoch})
 		}
@@ -124,8 +131,9 @@ func (t *Topology) StandIns() []*keyspace.Keyspace {
 	return all
 }
 
-// flushesTables reports whether a table or a keyspace was flushed after the given epoch.
+// flushesTables reports whether a table, a keyspace or the cached results were flushed after the given epoch.
 func (t *Topology) flushesTables(from uint64) bool {
-	return slices.ContainsFunc(t.content.Tables, func(table Table) bool { return table.Flush > from }) ||
+	return t.content.Results.Flush > from ||
+		slices.ContainsFunc(t.content.Tables, func(table Table) bool { return table.Flush > from }) ||
 		slices.ContainsFunc(t.content.Flushes, func(f KeyspaceFlush) bool { return f.Epoch > from })
 }

@@ -214,6 +214,9 @@ begin
 	end if;
 	time_limit := set_config('statement_timeout', time_limit, true);
 	time_limit := set_config('idle_in_transaction_session_timeout', time_limit, true);
+	if not altered then
+		perform ringside.report_definitions();
+	end if;
 	if not altered and ringside.may_have_altered() then
 		raise info using errcode = 'RS101', message = 'ringside_altered';
 		migrated := true;
@@ -255,7 +258,8 @@ begin
 	end if;
 	if exists (
 		select from ringside.view v join ringside.part p on p.id = v.cutover and p.side = 'destination'
-		where p.id in (
+		where exists (select from unnest(keys) k where k ^@ encode('rs:token:', 'hex')) -- it stands for any row
+		or p.id in (
 			select o.move_id from ringside.owner o where o.vnode = any(shard_vnodes)
 			union all
 			select o.move_id from ringside.override o

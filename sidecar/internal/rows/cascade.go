@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"ringside/cache"
-	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -41,10 +40,7 @@ func (c *commit) addCascade(intent cache.Intent, report *origin.Report) (cascade
 	if isBatch(len(changes.keys)) { // the write's time limit leaves no room for so much poison
 		return cascade{later: changes, report: report}, nil
 	}
-	c.redirected = c.redirected || slices.ContainsFunc(changes.keys, func(k keyspace.Key) bool {
-		i := t.RowShard(&k)
-		return i == ring.None || t.Shards[i].Name != c.loc.shard
-	})
+	c.redirected = c.redirected || anyElsewhere(t, c.loc.shard, changes.keys)
 	return cascade{changes.keys, sqlChanges{whole: changes.whole}, report}, c.add(intent, changes.keys)
 }
 

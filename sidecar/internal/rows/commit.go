@@ -101,6 +101,7 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  3. A ring change begins, and the warmer copies that entry to server B.
 	//  4. W cleans A only. After the change, readers find the old row on B.
 	by, err := c.guard(ctx)
+	c.countCommit(c.keys)
 	if err == nil {
 		c.notBefore = c.acknowledgeAfter(nearWait(by, c.current(), c.keys))
 	}

@@ -60,7 +60,7 @@ func planFlush(t *topology.Topology, name string, keyspaces []string, view shard
 
 // flushCovers reports whether t has a flush that covers every row of the shard. It does if the shard has none.
 func flushCovers(t *topology.Topology, name string, view shard.View) bool {
-	if t.ShardIndex(name) < 0 {
+	if results := t.Results(); t.ShardIndex(name) < 0 || len(results.Tables) > 0 && !covers(results.Flush, view) {
 		return false
 	}
 	for _, vnode := range t.Holding(name) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/tabletoken"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/cdc"
@@ -64,12 +65,14 @@ func (f *Follower) Streams() *cdc.Followers {
 // Apply makes the Follower follow exactly the shards of t. dsn returns a shard's direct connection string.
 func (f *Follower) Apply(t *topology.Topology, dsn func(topology.Shard) string) error {
 	var every time.Duration
-	if !f.off && len(f.keyspaces.Keyspaces()) > 0 {
+	tokens := len(t.Results().Tables) > 0
+	if !f.off && (tokens || len(f.keyspaces.Keyspaces()) > 0) {
 		every = cdc.Config{}.WithDefaults().Look // or the lag that the polls show would exceed its limit
 	}
 	shards := make([]cdc.Shard, len(t.Shards))
 	for i, sh := range t.Shards {
 		shards[i] = cdc.Shard{Name: sh.Name, DSN: dsn(sh), Cluster: feed.SlotID(t), Secondary: sh.Name != t.Home()}
+		shards[i].Tokens = tokens
 		f.backend.Fleet.SetProbe(sh.Name, every, func() *shard.Probe { return f.followers.Probe(sh.Name) })
 	}
 	return f.followers.Apply(shards)
@@ -95,6 +98,10 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 	hasher := ring.NewHasher()
 	byShard := map[string][]keyspace.Key{}
 	for i := range changed {
+		if id, isToken := tabletoken.Parse(changed[i].Text); isToken {
+			byShard[changed[i].Shard] = append(byShard[changed[i].Shard], id.Key())
+			continue
+		}
 		var k keyspace.Key
 		if isRow, err := f.keyspaces.Match(hasher, changed[i].Text, &k); err != nil || !isRow {
 			continue // no key names that row, so it is not cached

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/nearcache"
+	"ringside/internal/tabletoken"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -18,6 +19,12 @@ import (
 func nearWait(by, current *topology.Topology, keys []keyspace.Key) (wait time.Duration) {
 	if current.Epoch > by.Epoch {
 		by = current
+	}
+	for i := range keys {
+		if tabletoken.Is(keys[i].Keyspace) {
+			id, _ := tabletoken.Parse(keys[i].Text)
+			wait = max(wait, by.Token(id).NearWrites)
+		}
 	}
 	for _, record := range by.Near() {
 		// A key that stands in for one of an unknown keyspace may have no name.

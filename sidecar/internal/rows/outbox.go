@@ -14,6 +14,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/internal/rowroute"
+	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -117,11 +118,16 @@ func (o *Outbox) complete(ctx context.Context, name string, keys []keyspace.Key,
 		return nil
 	}
 	ctx = context.WithoutCancel(ctx) // the write is committed
+	shardsOf := func(*keyspace.Key) []string { return []string{name} }
 	if _, unclean := errors.AsType[*cache.CleanError](err); unclean {
+		t := o.backend.current()
+		shardsOf = func(k *keyspace.Key) []string { return withholding(t, name, k) }
 		for i := range keys {
-			if err := o.backend.Fleet.Remember(ctx, name, &keys[i]); err != nil {
-				o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
-				return nil
+			for _, name := range shardsOf(&keys[i]) {
+				if err := o.backend.Fleet.Remember(ctx, name, &keys[i]); err != nil {
+					o.log.Warn("a write whose cached copies are left could not be remembered", "shard", name, "error", err)
+					return nil
+				}
 			}
 		}
 	} else if !errors.Is(err, cache.ErrRemembered) {
@@ -131,7 +137,9 @@ func (o *Outbox) complete(ctx context.Context, name string, keys []keyspace.Key,
 	failpoint.At(failpoint.Remembered)
 	return func() {
 		for i := range keys {
-			o.await(name, keys[i].CacheVnode, since)
+			for _, name := range shardsOf(&keys[i]) {
+				o.await(name, keys[i].CacheVnode, since)
+			}
 		}
 	}
 }
@@ -319,7 +327,9 @@ func (b *Backend) pendingKeys(pending []origin.Remembered) (keys []keyspace.Key,
 	for _, r := range pending {
 		var k keyspace.Key
 		var candidates []*keyspace.Keyspace
-		if known, _ := b.Keyspaces.Match(hasher, r.Key, &k); known {
+		if id, isToken := tabletoken.Parse(r.Key); isToken {
+			candidates = []*keyspace.Keyspace{id.Key().Keyspace}
+		} else if known, _ := b.Keyspaces.Match(hasher, r.Key, &k); known {
 			candidates = []*keyspace.Keyspace{k.Keyspace}
 		} else {
 			candidates = t.StandIns()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/tabletoken"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -188,16 +189,18 @@ func (r *Resolver) invalidate(ctx context.Context, changes []origin.BranchChange
 	t := r.backend.current()
 	keys, keyspaces := map[string][]keyspace.Key{}, map[string][]string{}
 	for _, c := range changes {
+		name := c.Shard
+		if t.ShardIndex(name) < 0 {
+			name = t.Home()
+		}
 		for _, k := range r.backend.recordedKeys(c) {
-			if i := t.RowShard(&k); i != ring.None { // the row may have moved since
+			if tabletoken.Is(k.Keyspace) {
+				keys[name] = append(keys[name], k)
+			} else if i := t.RowShard(&k); i != ring.None { // the row may have moved since
 				keys[t.Shards[i].Name] = append(keys[t.Shards[i].Name], k)
 			}
 		}
 		if len(c.Keyspaces) > 0 {
-			name := c.Shard
-			if t.ShardIndex(name) < 0 {
-				name = t.Home()
-			}
 			keyspaces[name] = slices.Compact(slices.Sorted(slices.Values(append(keyspaces[name], c.Keyspaces...))))
 		}
 	}

@@ -3,6 +3,8 @@ package rows
 import (
 	"sync/atomic"
 	"time"
+
+	"ringside/internal/tabletoken"
 )
 
 // Config is what a Service needs beside its Backend.
@@ -16,6 +18,8 @@ type Config struct {
 	Outbox *Outbox
 	// Heat counts the rows that go to the shards. It may be nil.
 	Heat *Heat
+	// Usage counts the commits of cached tables. It may be nil.
+	Usage *tabletoken.Usage
 	// Flusher invalidates for SQL transactions and cascades whose keys are not known.
 	Flusher *Flusher
 	// Resolver deletes the decisions of two-phase commits. Only CommitBranches needs it.

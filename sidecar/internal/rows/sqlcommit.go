@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -222,10 +220,7 @@ func (w *sqlWrite) locate(ctx context.Context, c *commit) error {
 	if view.Epoch > loc.current.Epoch || w.changes.anyKeyspace(changesKind) {
 		return c.stale()
 	}
-	c.redirected = slices.ContainsFunc(w.changes.keys, func(k keyspace.Key) bool {
-		i := loc.current.RowShard(&k)
-		return i == ring.None || loc.current.Shards[i].Name != w.shard
-	})
+	c.redirected = anyElsewhere(loc.current, w.shard, w.changes.keys)
 	return nil
 }
 

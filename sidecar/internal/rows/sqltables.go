@@ -64,7 +64,7 @@ func reportedTable(t *topology.Topology, ks *keyspace.Keyspace, by origin.Report
 	return origin.ReportedTable{Reporter: by.ID, Name: name}
 }
 
-// sqlChanges is what a transaction has changed in this sidecar's keyspaces.
+// sqlChanges is what a transaction has changed in this sidecar's keyspaces, and the tokens that it ends.
 type sqlChanges struct {
 	keys  []keyspace.Key
 	whole []*keyspace.Keyspace // whose changed keys are not known
@@ -72,7 +72,7 @@ type sqlChanges struct {
 
 // changesOf turns a report into keys.
 func (s *Service) changesOf(r *origin.Report) sqlChanges {
-	var changes sqlChanges
+	changes := sqlChanges{keys: tokenKeys(r)}
 	tables, hasher := s.sqlTables(), ring.NewHasher()
 	for i, ks := range tables.keyspaces {
 		if tables.topology.Misplaces(ks) != nil {

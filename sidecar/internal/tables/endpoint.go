@@ -42,6 +42,8 @@ type SupplierDeps struct {
 	// Needs and Supply are origin.Fleet.EndpointNeeds and mover.Mover.Supply.
 	Needs  func(ctx context.Context, shard string, users []string, of []*keyspace.Keyspace) ([]origin.EndpointNeed, error)
 	Supply func(ctx context.Context, shard string, needs []origin.EndpointNeed) []error
+	// TokenNeeds is origin.Fleet.TokenNeeds.
+	TokenNeeds func(ctx context.Context, shard string, tables []string, epoch uint64) ([]origin.EndpointNeed, error)
 	// CascadeNeeds is origin.Fleet.CascadeNeeds.
 	CascadeNeeds func(ctx context.Context, shard string, predict bool) ([]origin.EndpointNeed, error)
 	Log          *slog.Logger
@@ -117,6 +119,21 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 }
 
 func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
+	needs, err := s.rowNeeds(ctx, t, name)
+	if err != nil || t.Results().Since == 0 { // no table was ever cached
+		return needs, err
+	}
+	var cached []string
+	for _, table := range t.Results().Tables {
+		if table.HasTrigger() {
+			cached = append(cached, table.Name)
+		}
+	}
+	more, err := s.TokenNeeds(ctx, name, cached, t.Epoch)
+	return append(needs, more...), err
+}
+
+func (s *Supplier) rowNeeds(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
 	switch {
 	case t.Format() < topology.Format2:
 		// A released sidecar would take the triggers for the application's, and refuse to drive a move. So a table gets

@@ -1,0 +1,73 @@
+package rows
+
+import (
+	"context"
+	"slices"
+
+	"ringside/internal/tabletoken"
+	"ringside/ring"
+	"ringside/shard/keyspace"
+	"ringside/shard/origin"
+	"ringside/sidecar/topology"
+)
+
+// This file has what differs for the tokens of cached results. Otherwise they pass through the row service as keys do.
+
+// EndCatalog returns when no reader can be given a result from before the call, once the caller has waited for
+// r.NotBefore and r.Waits. It follows committed DDL. The error wraps shard.ErrOutcomeUnknown.
+//
+// Readers find that token by the home shard's view alone, so DDL needs no other shard. The home shard is asked whether
+// results are cached, since this sidecar may not have heard of the first enrolment yet.
+func (s *Service) EndCatalog(ctx context.Context, r *origin.Report) error {
+	t := s.current()
+	if !t.CachesResults() {
+		if _, by, err := s.History.View(ctx, t.Home()); err != nil || !by.CachesResults() {
+			return nil // no sidecar serves results without the home shard
+		}
+	}
+	return unacknowledged(s.invalidateKeys(ctx, t.Home(), []keyspace.Key{tabletoken.Catalog.Key()}, r, s.cfg.Outbox))
+}
+
+// tokenKeys returns the keys of the tokens in a report. It goes by what the shard has told, and not by the enrolment in
+// this sidecar's topology, which may be older than the trigger.
+func tokenKeys(r *origin.Report) (keys []keyspace.Key) {
+	for _, id := range r.Tokens() {
+		keys = append(keys, id.Key())
+	}
+	return keys
+}
+
+// countCommit counts a commit for the tables whose tokens are among keys.
+func (s *Service) countCommit(keys []keyspace.Key) {
+	for i := range keys {
+		if !tabletoken.Is(keys[i].Keyspace) || s.cfg.Usage == nil {
+			continue
+		}
+		if id, _ := tabletoken.Parse(keys[i].Text); s.current().Token(id).Name != "" {
+			s.cfg.Usage.Of(id).Commits.Add(1)
+		}
+	}
+}
+
+// anyElsewhere reports whether t has the row of one of the keys on another shard than the named one.
+func anyElsewhere(t *topology.Topology, name string, keys []keyspace.Key) bool {
+	return slices.ContainsFunc(keys, func(k keyspace.Key) bool {
+		if tabletoken.Is(k.Keyspace) {
+			return false
+		}
+		i := t.RowShard(&k)
+		return i == ring.None || t.Shards[i].Name != name
+	})
+}
+
+// withholding returns the shards whose outboxes must take a key that was changed on the named one, after the commit.
+// For a table's token those are all, since its changed rows may have moved to any by now.
+func withholding(t *topology.Topology, name string, k *keyspace.Key) (shards []string) {
+	if id, isToken := tabletoken.Parse(k.Text); !isToken || id == tabletoken.Catalog {
+		return []string{name}
+	}
+	for _, s := range t.Shards {
+		shards = append(shards, s.Name)
+	}
+	return shards
+}
