@@ -27,6 +27,8 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   # tls:                          # default: off. Version 1.2 or newer; beyond loopback clients must use it
   #   cert: server.pem            # the certificate, followed by its intermediates
   #   key: server.key
+  cached_tables: [users]          # default: none. A new cluster caches the results that read only these tables;
+                                  # later, `ringside table cache` and `uncache` change that
   max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
   max_waiting: 10000              # clients that wait for a session of one shard; then 53300
   query_wait: 3s                  # how long one of them waits; then 53300

@@ -107,6 +107,9 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	if s.postgres != nil {
 		s.supplier.Now(ctx) // for new users and keyspaces
 	}
+	if slices.ContainsFunc(changed, func(path string) bool { return strings.HasPrefix(path, "postgres.cached_tables") }) {
+		s.log.Info("postgres.cached_tables counts only in a new cluster: use `ringside table cache` and `table uncache`")
+	}
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {
 		if err := s.SetGossipKeys(next.Gossip.Keys); err != nil {
 			return changed, fmt.Errorf("this affects only gossip.keys; the other changes were applied: %w", err)

@@ -44,6 +44,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.ring.Run)
 	start(s.events.Run)
 	start(s.near.Run)
+	start(s.results.Run)
 	start(s.placer.Run)
 	start(s.handover.Run)
 	start(s.caches.Adopter.Run)

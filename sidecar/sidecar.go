@@ -51,6 +51,7 @@ type Sidecar struct {
 	restores *reconcile.RestoreReconciler
 	events   *reconcile.EventsKeeper
 	near     *reconcile.NearReconciler
+	results  *reconcile.ResultsReconciler
 	placer   *databases.Placer
 	follower *rows.Follower
 	outbox   *rows.Outbox

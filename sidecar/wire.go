@@ -178,6 +178,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Configured: func() []nearcache.Setting { return loaded.current().NearSettings() },
 		Unanimous:  agreement.Unanimous, Rank: s.peers.Rank, Log: log,
 	}
+	s.results = &reconcile.ResultsReconciler{
+		ViewTTL: cfg.ViewTTL, Topology: held, Feed: s.feed, Confirmation: s.fleet.Confirmation, Rank: s.peers.Rank, Log: log,
+	}
 	s.placer = &databases.Placer{
 		Topology: held, Feed: s.feed, Surveyor: databases.Surveyor{Servers: s.servers}, Unanimous: agreement.Unanimous, Log: log,
 	}
@@ -273,6 +276,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
 	}, reg)
 	near := &operator.Near{Caches: s.caches, Stalled: s.near.Stalled}
+	cached := &operator.CachedTables{Shards: s.shards, Following: s.follower.States}
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
@@ -289,7 +293,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
-		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: s.shards.TableHandlers(),
+		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: cached.Handlers(),
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
 		RestorePoint: s.shards.RestorePoint,

@@ -5,10 +5,11 @@ import (
 	"fmt"
 
 	"ringside/internal/display"
+	"ringside/sidecar/admin"
 )
 
 type flushCmd struct {
-	Keyspace string     `arg:"" type:"name" help:"The keyspace's name."`
+	Keyspace string     `arg:"" type:"name" help:"The name of a keyspace, or of a cached table."`
 	Admin    adminFlags `embed:""`
 	JSON     bool       `name:"json" help:"Print the result as JSON."`
 }
@@ -30,6 +31,10 @@ func (c *flushCmd) Run(ctx context.Context, env *environment) error {
 	warn(env, changed)
 	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
+	}
+	if changed.State == admin.ResultsFlushed {
+		_, err = fmt.Fprintf(env.stdout, "all cached results are flushed, epoch %d\n", changed.Epoch)
+		return err
 	}
 	_, err = fmt.Fprintf(env.stdout, "keyspace %s is flushed, epoch %d\n", display.Printable(c.Keyspace), changed.Epoch)
 	return err

@@ -39,7 +39,7 @@ type cli struct {
 	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain and remove cache servers."`
 	Database databaseCmd `cmd:"" group:"caches" help:"List Redis databases and move them between cache servers."`
 	Near     nearCmd     `cmd:"" group:"caches" help:"Serve hot keys from the sidecars' own memory."`
-	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace."`
+	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace, or all cached results."`
 
 	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, configure and remove shards."`
 	Table    tableCmd    `cmd:"" group:"shards" help:"Shard tables, or copy them to every shard."`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,6 +16,8 @@ type tableCmd struct {
 	Shard     tableShardCmd     `cmd:"" help:"Distribute the rows of tables over the shards by one column."`
 	Reference tableReferenceCmd `cmd:"" help:"Keep a copy of tables on every shard, or repair the copies."`
 	Detach    tableDetachCmd    `cmd:"" help:"Turn tables back into home tables, or cancel a running change."`
+	Cache     tableCacheCmd     `cmd:"" help:"Cache the results of SELECTs that read only cached tables."`
+	Uncache   tableUncacheCmd   `cmd:"" help:"Stop caching the results that read tables."`
 	List      tableListCmd      `cmd:"" help:"Show each table's kind and state."`
 }
 
@@ -161,14 +164,24 @@ func (c *tableListCmd) Run(ctx context.Context, env *environment) error {
 }
 
 func printTables(env *environment, list admin.TableList) error {
-	tables := display.NewTable("TABLE", "KIND", "BY", "STATE", "ROWS (ABOUT)", "COPIED", "KEYSPACES", "PROBLEM")
+	header := []string{"TABLE", "KIND", "BY", "STATE", "ROWS (ABOUT)", "COPIED", "KEYSPACES"}
+	caches := slices.ContainsFunc(list.Tables, func(t admin.Table) bool { return t.Cache != nil })
+	if caches {
+		header = append(header, "RESULTS")
+	}
+	tables := display.NewTable(append(header, "PROBLEM")...)
 	for _, t := range list.Tables {
 		copied := ""
 		if t.State == admin.TableDistributing {
 			copied = fmt.Sprintf("%d of %d", t.Copied, max(t.ToCopy, t.Copied))
 		}
 		keyspaces := strings.Join(t.Keyspaces, ",")
-		tables.Add(t.Name, t.Kind, t.Column, t.State, t.Rows, copied, keyspaces, display.OneLine(t.Problem))
+		row := []any{t.Name, t.Kind, t.Column, t.State, t.Rows, copied, keyspaces}
+		results, problem := cacheColumns(t.Cache)
+		if caches {
+			row = append(row, results)
+		}
+		tables.Add(append(row, display.OneLine(cmp.Or(t.Problem, problem)))...)
 	}
 	if err := display.WriteTables(env.stdout, tables); err != nil {
 		return err

@@ -79,6 +79,8 @@ func (c *Client) AwaitTables(ctx context.Context, w Wait) (Answer[admin.TableLis
 		for _, t := range all {
 			if underWay(t) {
 				busy = append(busy, TableProgress(t))
+			} else if t.Cache != nil && t.Cache.Waiting != "" {
+				busy = append(busy, fmt.Sprintf("table %s waits for %s", t.Name, t.Cache.Waiting))
 			}
 		}
 		w.Progress(strings.Join(busy, "; "))

@@ -50,30 +50,41 @@ where c.oid = ` + shard.ResolveTableSQL("$1")
 // InspectTables answers queries from a primary's database, which need not be a shard yet. It opens one connection,
 // outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
 func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]TableFacts, error) {
+	all := make([]TableFacts, len(queries))
+	err := inspect(ctx, dsn, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		for i, q := range queries {
+			if all[i], err = inspectTable(ctx, conn, q); err != nil {
+				if code(err) == codeNotPermitted {
+					err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
+				}
+				return fmt.Errorf("table %s: %w", q.Table, err)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// inspect calls read with a connection of its own.
+func inspect(ctx context.Context, dsn string, read func(context.Context, *pgx.Conn) error) error {
 	conf, err := pgpool.Configure(dsn, pgpool.Options{
 		ApplicationName: "ringside tables", ForceApplicationName: true, ConnectTimeout: readConnectTimeout, UTF8: true,
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // the DSN may name a pooler
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = conn.Close(ctx) }() // it has only read
-	all := make([]TableFacts, len(queries))
-	for i, q := range queries {
-		if all[i], err = inspectTable(ctx, conn, q); err != nil {
-			if code(err) == codeNotPermitted {
-				err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
-			}
-			return nil, fmt.Errorf("table %s: %w", q.Table, err)
-		}
-	}
-	return all, nil
+	return read(ctx, conn)
 }
 
 func inspectTable(ctx context.Context, conn *pgx.Conn, q TableQuery) (f TableFacts, err error) {

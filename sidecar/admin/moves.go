@@ -372,7 +372,7 @@ func (s *Server) serveOrder(w http.ResponseWriter, r *http.Request, o order) {
 		writeError(w, r, statusOf(err), "%v", err)
 		return
 	}
-	if _, unchanged := answer.(dryRun); !unchanged {
+	if _, unchanged := answer.(unchanging); !unchanged {
 		s.log.Info("changed by an operator", "change", r.URL.Path, "from", r.RemoteAddr)
 	}
 	w.Header().Set("Cache-Control", "no-store")

@@ -135,6 +135,8 @@ const (
 	TableMisplaced ProblemKind = "table_misplaced"
 	// A shard cannot get its copies of the reference tables.
 	TableUncopied ProblemKind = "table_uncopied"
+	// Warning: a cached table is missing or unfit, or has lacked its trigger for 30 s.
+	TableUncached ProblemKind = "table_uncached"
 	// Warning: a whole database may be evicted, or has keys on other servers.
 	DatabaseAtRisk ProblemKind = "database_at_risk"
 	// Warning: clients got CROSSSLOT in the last 10 minutes.
@@ -160,7 +162,7 @@ var severity = [...]ProblemKind{
 	TableStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
-	NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,
+	TableUncached, NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,
 }
 
 // CompareProblems orders problems, the worst first. Kinds that this build does not know come last.

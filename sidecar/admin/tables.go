@@ -19,7 +19,11 @@ type Tables struct {
 	Reference func(ctx context.Context, want TableRequest) (TableChange, error)
 	// Detach of a table that is still being sharded cancels the sharding.
 	Detach func(ctx context.Context, want TableRequest) (TableChange, error)
-	// Flush returns once no sidecar can serve a copy of the keyspace's rows that is older than the call.
+	// Cache and Uncache return once the change is committed, and List shows how far it is. near is want.Near, or 0.
+	Cache   func(ctx context.Context, want CacheRequest, near time.Duration) (CacheChange, error)
+	Uncache func(ctx context.Context, want CacheRequest) (CacheChange, error)
+	// Flush returns once no sidecar can serve a copy of the keyspace's rows, or any result, that is older than the
+	// call. For the name of a cached table it flushes only the results.
 	Flush func(ctx context.Context, keyspace string) (Changed, error)
 }
 
@@ -60,7 +64,12 @@ type Table struct {
 	ToCopy    int64    `json:"to_copy"`
 	// Problem says what work under way waits for. Of a home table that is ready, it says why a change was called off.
 	Problem string `json:"problem"`
+	// Cache is nil unless the table is enrolled for cached results, or still has the trigger for that.
+	Cache *TableCache `json:"cache,omitempty"`
 }
+
+// ResultsFlushed is the Changed.State of a flush that has named a cached table.
+const ResultsFlushed = "results flushed"
 
 // TableRequest names tables to change. All of them are changed, or none.
 type TableRequest struct {
@@ -107,6 +116,8 @@ func (s *Server) tableOrders() map[string]order {
 		"/tables/shard":     {`{"table":"users","column":"id","dry_run":false}`, tableWithin, s.shardTable},
 		"/tables/reference": {`{"tables":["countries","cities"],"dry_run":false}`, tableWithin, s.referenceTable},
 		"/tables/detach":    {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
+		"/tables/cache":     {`{"tables":["users"],"near":"5ms","dry_run":false}`, tableWithin, s.cacheTables},
+		"/tables/uncache":   {`{"tables":["users"],"dry_run":false}`, tableWithin, s.uncacheTables},
 		"/flush":            {`{"keyspace":"user"}`, tableWithin, s.flush},
 	}
 }
@@ -167,8 +178,12 @@ func changeTable(
 	return c, err
 }
 
-// dryRun is the answer of an order that has changed nothing, and so is not logged as a change.
+// unchanging is the answer of an order that has changed nothing, and so is not logged as a change.
+type unchanging interface{ changedNothing() }
+
 type dryRun struct{ TableChange }
+
+func (dryRun) changedNothing() {}
 
 func (s *Server) flush(ctx context.Context, body []byte) (any, error) {
 	var in struct{ Keyspace string }

@@ -66,7 +66,8 @@ func changeable(path string) bool {
 		return true
 	}
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
-		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes")
+		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes") ||
+		strings.HasPrefix(path, "postgres.cached_tables") // which counts only in a new cluster
 }
 
 // differences collects the paths of the values that differ. A list that has another length differs as a whole.

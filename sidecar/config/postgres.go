@@ -22,6 +22,9 @@ type Postgres struct {
 	Users      []PostgresUser `yaml:"users"`
 	TLS        *ServerTLS     `yaml:"tls"` // nil: plain text only
 
+	// CachedTables are enrolled in a new cluster's first topology, each as name or schema.name.
+	CachedTables []string `yaml:"cached_tables"`
+
 	MaxClients      int           `yaml:"max_clients"`
 	MaxWaiting      int           `yaml:"max_waiting"`      // clients that wait for a session of one shard
 	QueryWait       time.Duration `yaml:"query_wait"`       // how long one of them waits
@@ -142,6 +145,7 @@ func (c *Config) checkPostgres(d *decoder) {
 		p.TLS.load(d, "postgres.tls")
 	}
 	p.checkUsers(d)
+	p.checkCachedTables(d)
 	checkRange(d, "postgres.max_clients", p.MaxClients, 1, maxClients)
 	checkRange(d, "postgres.max_waiting", p.MaxWaiting, 1, maxClients)
 	checkRange(d, "postgres.query_wait", p.QueryWait, time.Millisecond, time.Hour)
@@ -181,6 +185,16 @@ func checkDatabaseName(d *decoder, name string) {
 		d.fault(path, "%s is %q: it cannot have a /, after which clients name a shard", path, name)
 	default:
 		checkIdentifier(d, path, name)
+	}
+}
+
+func (p *Postgres) checkCachedTables(d *decoder) {
+	for i, name := range p.CachedTables {
+		path := fmt.Sprintf("postgres.cached_tables[%d]", i)
+		parts := strings.Split(name, ".")
+		if !d.failed[path] && (len(parts) > 2 || slices.Contains(parts, "") || strings.ContainsAny(name, "*\x00")) {
+			d.fault(path, "%s is %q: give one table, as name or schema.name", path, name)
+		}
 	}
 }
 

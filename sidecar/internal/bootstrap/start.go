@@ -53,6 +53,7 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	s.warnOfDifferences(t)
 	s.warnOfDatabases(t)
 	s.warnOfKeys(t)
+	s.noteUncached(t)
 	s.Feed.Publish(t)
 	s.markServers(ctx, t)
 	return t, nil
@@ -114,6 +115,11 @@ func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*
 	}
 	if t.RecordsTables() == nil {
 		if t, err = s.Tables.Found(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+	if p := s.Config.Postgres; p != nil {
+		if t, err = s.Tables.FoundCached(ctx, t, p.CachedTables); err != nil {
 			return nil, err
 		}
 	}

@@ -2,7 +2,9 @@ package bootstrap
 
 import (
 	"fmt"
+	"slices"
 
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -48,6 +50,20 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 		if !configured["shard "+sh.Name] {
 			s.Log.Info("the cluster has a shard that the configuration does not list", "shard", sh.Name)
 		}
+	}
+}
+
+// noteUncached logs the tables of postgres.cached_tables that the cluster does not cache.
+func (s *Starter) noteUncached(t *topology.Topology) {
+	if s.Config.Postgres == nil {
+		return
+	}
+	uncached := slices.DeleteFunc(slices.Clone(s.Config.Postgres.CachedTables), func(name string) bool {
+		return len(tables.CachedNamed(t, name)) > 0
+	})
+	if len(uncached) > 0 {
+		s.Log.Info("the configuration lists tables that the cluster does not cache: `ringside table cache` adds them",
+			"tables", uncached)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"ringside/shard"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -17,26 +18,39 @@ import (
 const flushPoll = 100 * time.Millisecond
 
 // flush puts the cached copies of a keyspace's rows out of reach, and returns when no sidecar can serve them.
+// For a cached table it does that to all results.
 func (s *Shards) flush(ctx context.Context, name string) (admin.Changed, error) {
 	if err := s.requireShards(); err != nil {
 		return admin.Changed{}, err
 	}
-	if s.keyspaces.ByName(name) == nil {
-		var names []string
-		for _, ks := range s.keyspaces.Keyspaces() {
-			names = append(names, ks.Name)
-		}
-		return admin.Changed{}, &topology.Refusal{Unknown: true, Reason: fmt.Sprintf(
-			"there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))}
+	if s.keyspaces.ByName(name) != nil {
+		return s.flushKeyspaces(ctx, name)
 	}
-	return s.flushKeyspaces(ctx, name)
+	s.feed.Refresh(ctx)
+	t := s.topology.Current()
+	if len(tables.CachedNamed(t, name)) > 0 {
+		return s.commitFlush(ctx, admin.ResultsFlushed, topology.FlushResults)
+	}
+	var names []string
+	for _, ks := range s.keyspaces.Keyspaces() {
+		names = append(names, ks.Name)
+	}
+	reason := fmt.Sprintf("there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))
+	if cached := cachedNames(t); len(cached) > 0 {
+		reason += fmt.Sprintf(", and no cached table of that name (known: %s)", admin.FewNames(cached))
+	}
+	return admin.Changed{}, &topology.Refusal{Unknown: true, Reason: reason}
 }
 
 func (s *Shards) flushKeyspaces(ctx context.Context, names ...string) (admin.Changed, error) {
 	s.feed.Refresh(ctx)
-	t, err := s.Caches.commit(ctx, admin.Change{}, func(t *topology.Topology) (*topology.Topology, error) {
+	return s.commitFlush(ctx, "flushed", func(t *topology.Topology) (*topology.Topology, error) {
 		return topology.FlushKeyspaces(t, names...)
 	})
+}
+
+func (s *Shards) commitFlush(ctx context.Context, state string, flush change) (admin.Changed, error) {
+	t, err := s.Caches.commit(ctx, admin.Change{}, flush)
 	if err != nil {
 		return admin.Changed{}, err
 	}
@@ -45,7 +59,7 @@ func (s *Shards) flushKeyspaces(ctx context.Context, names ...string) (admin.Cha
 			return admin.Changed{}, err
 		}
 	}
-	return admin.Changed{Epoch: t.Epoch, State: "flushed"}, nil
+	return admin.Changed{Epoch: t.Epoch, State: state}, nil
 }
 
 // awaitEpoch waits until a shard has finished the change of an epoch, which outlasts all confirmations of earlier ones.

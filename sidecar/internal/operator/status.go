@@ -32,7 +32,7 @@ type Overseer struct {
 
 	answers                                     shared[peerAnswers]
 	moves, sessions, databases, columns, gossip shared[findings]
-	owners                                      shared[findings]
+	owners, cached                              shared[findings]
 }
 
 type peerAnswers struct {
@@ -68,7 +68,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, columns, gossip, owners findings
+	var moves, sessions, databases, columns, gossip, owners, cached findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
@@ -77,6 +77,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
 	asking.Go(func() { gossip = o.gossip.get(ctx, t.Epoch, inspectEvery, o.inspectGossip) })
 	asking.Go(func() { owners = o.owners.get(ctx, t.Epoch, inspectEvery, o.inspectOwnership) })
+	asking.Go(func() { cached = o.cached.get(ctx, t.Epoch, inspectEvery, o.inspectCachedTables) })
 	asking.Wait()
 
 	v := clusterView{
@@ -89,7 +90,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, columns, gossip, owners} {
+	for _, f := range []findings{moves, sessions, databases, columns, gossip, owners, cached} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)

@@ -149,10 +149,8 @@ func (r *NearReconciler) excludeEarlier(
 	ctx context.Context, t *topology.Topology, kind nearcache.Kind, since uint64,
 ) (time.Duration, error) {
 	if kind == nearcache.Rows {
-		for _, s := range t.Shards {
-			if view, _ := r.Confirmation(s.Name).View(); view.Epoch < since {
-				return 0, fmt.Errorf("shard %s has not reached epoch %d", s.Name, since)
-			}
+		if err := requireViews(t, r.Confirmation, since); err != nil {
+			return 0, err
 		}
 		// Earlier confirmations expire within view_ttl, and a writer that takes longer asks for the view again.
 		return rowroute.PhaseHold(r.ViewTTL), nil
@@ -167,4 +165,14 @@ func (r *NearReconciler) excludeEarlier(
 		longest = max(longest, n.Writes)
 	}
 	return longest, r.Fence(ctx, t, since)
+}
+
+// requireViews fails unless the views of all shards are at an epoch or later.
+func requireViews(t *topology.Topology, confirmation func(shard string) *shard.Confirmation, epoch uint64) error {
+	for _, s := range t.Shards {
+		if view, _ := confirmation(s.Name).View(); view.Epoch < epoch {
+			return fmt.Errorf("shard %s has not reached epoch %d", s.Name, epoch)
+		}
+	}
+	return nil
 }

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"ringside/internal/display"
+	"ringside/sidecar/admin"
+)
+
+// tableCacheFlags are the argument and the flags that table cache and table uncache share.
+type tableCacheFlags struct {
+	Tables []string    `arg:"" optional:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
+	All    bool        `help:"All tables, in place of their names."`
+	DryRun bool        `help:"Check the tables and show which would change."`
+	Change changeFlags `embed:""`
+}
+
+type tableCacheCmd struct {
+	Near  *time.Duration  `placeholder:"5ms" help:"Also keep results in each sidecar's memory; each write waits this long."`
+	Flags tableCacheFlags `embed:""`
+}
+
+// Run enrols the tables. With --wait it returns when results that read them are cached.
+func (c *tableCacheCmd) Run(ctx context.Context, env *environment) error {
+	switch {
+	case c.Near == nil:
+		return c.Flags.run(ctx, env, true, "")
+	case *c.Near <= 0:
+		return misusef("--near is %v: give a lease such as 5ms, or leave the flag out", *c.Near)
+	}
+	return c.Flags.run(ctx, env, true, c.Near.String())
+}
+
+type tableUncacheCmd struct {
+	Flags tableCacheFlags `embed:""`
+}
+
+// Run takes the tables out. With --wait it returns when their triggers are gone.
+func (c *tableUncacheCmd) Run(ctx context.Context, env *environment) error {
+	return c.Flags.run(ctx, env, false, "")
+}
+
+func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool, near string) error {
+	switch {
+	case slices.Contains(f.Tables, ""):
+		return misusef("TABLE is empty")
+	case f.All == (len(f.Tables) > 0):
+		return misusef("name tables or give --all, but not both")
+	}
+	client, err := f.Change.client(env)
+	if err != nil {
+		return err
+	}
+	request := client.UncacheTables
+	if cached {
+		request = client.CacheTables
+	}
+	answer, err := request(ctx, admin.CacheRequest{Tables: f.Tables, All: f.All, Near: near, DryRun: f.DryRun})
+	if err != nil {
+		return err
+	}
+	change := answer.Value
+	for _, warning := range change.Warnings {
+		printWarning(env, warning)
+	}
+	if f.Change.Wait && !f.DryRun {
+		wait, end := f.Change.waiting(env)
+		err = client.AwaitCache(ctx, change, cached, wait)
+		if end(); err != nil {
+			return err
+		}
+	}
+	if f.Change.JSON {
+		return writeJSON(env.stdout, answer.JSON)
+	}
+	_, err = io.WriteString(env.stdout, f.describe(change, cached, near))
+	return err
+}
+
+func (f *tableCacheFlags) describe(change admin.CacheChange, cached bool, near string) string {
+	var text strings.Builder
+	for _, note := range change.Notes {
+		fmt.Fprintf(&text, "note: %s\n", display.Printable(display.OneLine(note)))
+	}
+	verb, outcome := "will be", "cached"
+	switch {
+	case f.DryRun:
+		verb = "would be"
+	case f.Change.Wait:
+		verb = "is"
+	}
+	switch {
+	case !cached:
+		outcome = "uncached"
+	case near != "":
+		outcome = "cached, and near with a lease of " + near
+	}
+	for _, name := range change.Tables {
+		fmt.Fprintf(&text, "table %s %s %s\n", display.Printable(name), verb, outcome)
+	}
+	switch {
+	case f.DryRun:
+		text.WriteString("dry run: nothing was changed\n")
+	case len(change.Tables) == 0:
+		text.WriteString("nothing was changed\n")
+	}
+	return text.String()
+}
+
+// cacheColumns returns what table list shows of a table under RESULTS, and what it adds under PROBLEM.
+func cacheColumns(c *admin.TableCache) (state, problem string) {
+	if c == nil {
+		return "", ""
+	}
+	switch state = c.State; state {
+	case admin.TableNear:
+		state += " " + formatLease(c.NearMS)
+	case admin.TablePaused:
+		state += " until " + c.PausedUntil.Local().Format(time.TimeOnly)
+	}
+	if c.Waiting != "" {
+		return state, "waits for " + c.Waiting
+	}
+	return state, c.Problem
+}

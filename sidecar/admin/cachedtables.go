@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ringside/sidecar/topology"
+)
+
+// The states of a TableCache.
+const (
+	TableCached  = "cached"  // results that read it are cached
+	TableNear    = "near"    // and sidecars keep them in their own memory
+	TablePaused  = "paused"  // it was written more than read
+	TableLeaving = "leaving" // it was taken out, and its writers still do their part
+)
+
+// TableCache says how the results that read a table are cached.
+type TableCache struct {
+	State       string    `json:"state"`
+	NearMS      float64   `json:"near_ms,omitempty"` // the lease that is wanted
+	PausedUntil time.Time `json:"paused_until,omitzero"`
+	// Waiting says what its last change still waits for; empty: the change is complete, or has a Problem.
+	Waiting string `json:"waiting,omitempty"`
+	// Problem says why its results are not cached until an operator acts, with the cure.
+	Problem string `json:"problem,omitempty"`
+}
+
+// NewTableCache returns what a record says by itself.
+func NewTableCache(c topology.CachedTable) TableCache {
+	out := TableCache{State: TableCached, NearMS: float64(c.Near) / float64(time.Millisecond)}
+	switch {
+	case c.State == topology.CacheLeaving:
+		out.State = TableLeaving
+	case c.State != topology.CacheOn:
+		out.State, out.PausedUntil = TablePaused, time.Unix(c.PausedUntil, 0).UTC()
+	case c.Near > 0:
+		out.State = TableNear
+	}
+	if !c.Settled() {
+		out.Waiting = "all sidecars to act on the change"
+	}
+	return out
+}
+
+// CacheRequest names tables whose results are to be cached, or no longer. All of them are changed, or none.
+type CacheRequest struct {
+	Tables []string `json:"tables,omitempty"` // each as name or schema.name
+	All    bool     `json:"all,omitempty"`    // in place of Tables
+	Near   string   `json:"near,omitempty"`   // a lease, such as 5ms; empty: they are not near
+	DryRun bool     `json:"dry_run,omitempty"`
+}
+
+// CacheChange is what came of a CacheRequest that was accepted.
+type CacheChange struct {
+	Tables   []string `json:"tables"` // as schema.name
+	Notes    []string `json:"notes"`
+	Warnings []string `json:"warnings"`
+	Epoch    uint64   `json:"epoch"`
+}
+
+func (s *Server) cacheTables(ctx context.Context, body []byte) (any, error) {
+	want, err := readCacheRequest(body)
+	if err != nil {
+		return nil, err
+	}
+	var near time.Duration
+	if want.Near != "" {
+		if near, err = time.ParseDuration(want.Near); err != nil || near <= 0 {
+			return nil, &bodyError{"near must be a duration above 0, such as 5ms"}
+		}
+	}
+	if s.deps.Tables.Cache == nil {
+		return nil, errNotOffered
+	}
+	change, err := s.deps.Tables.Cache(ctx, want, near)
+	return change.answer(want), err
+}
+
+func (s *Server) uncacheTables(ctx context.Context, body []byte) (any, error) {
+	want, err := readCacheRequest(body)
+	switch {
+	case err != nil:
+		return nil, err
+	case want.Near != "":
+		return nil, &bodyError{"uncache has no near"}
+	case s.deps.Tables.Uncache == nil:
+		return nil, errNotOffered
+	}
+	change, err := s.deps.Tables.Uncache(ctx, want)
+	return change.answer(want), err
+}
+
+func readCacheRequest(body []byte) (want CacheRequest, err error) {
+	switch err = readOrder(body, &want); {
+	case err != nil:
+	case want.All && len(want.Tables) > 0:
+		err = &bodyError{"there are both tables and all"}
+	case !want.All && len(want.Tables) == 0, slices.Contains(want.Tables, ""):
+		err = &bodyError{"tables is missing: name some, or set all"}
+	}
+	return want, err
+}
+
+func (c CacheChange) answer(want CacheRequest) any {
+	for _, list := range []*[]string{&c.Tables, &c.Notes, &c.Warnings} {
+		*list = append([]string{}, *list...) // [] in JSON, not null
+	}
+	if want.DryRun {
+		return cacheDryRun{c}
+	}
+	return c
+}
+
+type cacheDryRun struct{ CacheChange }
+
+func (cacheDryRun) changedNothing() {}

@@ -1,0 +1,88 @@
+package sql
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+
+	"ringside/internal/rig"
+	"ringside/sidecar/admin"
+)
+
+// enrolSchema has two more tables that can be cached, tags and events, and relations that cannot.
+const enrolSchema = `
+create table tags (note bigint, tag text);
+create table events (at int) partition by range (at);
+create table events_1 partition of events for values from (0) to (10);
+create view recent as select * from notes;
+create materialized view totals as select count(*) from notes;
+create unlogged table scratch (n int);
+create table parent (n int);
+create table child () inherits (parent);
+create table secrets (n int);
+alter table secrets enable row level security;
+create table "a.b" (n int)`
+
+// cacheStates returns the state of each table that table list shows as cached.
+func (c *cluster) cacheStates() map[string]string {
+	c.Helper()
+	states := map[string]string{}
+	for _, table := range rig.Decode[admin.TableList](c, c.First().MustRun("table", "list", "--json")).Tables {
+		if table.Cache != nil {
+			states[table.Name] = table.Cache.State
+		}
+	}
+	return states
+}
+
+func (c *cluster) wantCacheStates(want map[string]string) {
+	c.Helper()
+	if got := c.cacheStates(); !maps.Equal(got, want) {
+		c.Fatalf("the cached tables are %v, want %v", got, want)
+	}
+}
+
+// Only tables whose every change fires the trigger are enrolled, by the file in a new cluster and later by commands.
+func TestTablesAreEnrolledOrRefused(t *testing.T) {
+	t.Parallel()
+	c := startServers(t, plan{
+		schema: enrolSchema, config: "invalidation: off", viewTTL: "200ms",
+		endpoint: []string{"cached_tables: [tags, public.events, recent, absent]"},
+	}, 1)
+	s := c.Add().MustStart()
+	c.wantCacheStates(map[string]string{"public.tags": "cached", "public.events": "cached"})
+	if log := s.Printed(); !rig.ContainsAll(log, "it is a view", "has no table absent") {
+		t.Errorf("the log does not say which tables were left out:\n%s", log)
+	}
+
+	for table, reason := range map[string]string{
+		"recent": "cache the tables that it reads", "totals": "materialized view", "scratch": "SET LOGGED",
+		"events_1": "cache public.events", "parent": "inheritance", "child": "inheritance", "secrets": "row security",
+		"ringside.owner": "ringside's own", "absent": "has no table absent", "public.a.b": "has a dot",
+	} {
+		s.Run("table", "cache", "notes", table).Fails(reason)
+	}
+	s.Run("table", "cache", "notes", "--near", "1h").Fails("half of view_ttl")
+	s.Run("table", "cache", "--all", "--dry-run").
+		Succeeds("table public.notes would be cached", "passed over public.secrets", "postgres.result_ttl")
+	c.wantCacheStates(map[string]string{"public.tags": "cached", "public.events": "cached"})
+
+	s.Run("flush", "tags").Succeeds("all cached results are flushed")
+	s.Run("flush", "users").Fails("no cached table of that name")
+
+	c.admin(0, "drop table tags")
+	rig.Eventually(t, func() error {
+		if got := s.Run("status").String(); !rig.ContainsAll(got, "public.tags", "dropped or renamed") {
+			return fmt.Errorf("status does not name the missing table: %s", got)
+		}
+		return nil
+	})
+	s.Run("table", "uncache", "tags", "events", "--wait").Succeeds("table public.tags is uncached")
+	c.wantCacheStates(nil)
+
+	s.Run("table", "cache", "notes", "--near", "5ms").Succeeds("table public.notes will be cached, and near")
+	s.Run("table", "list").Succeeds("near 5ms")
+	s.MustStop()
+	s.MustStart() // the file still lists other tables
+	c.wantCacheStates(map[string]string{"public.notes": "near"})
+}
