@@ -9,6 +9,7 @@ import (
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
 )
 
 type statusCmd struct {
@@ -97,8 +98,11 @@ func (s *clusterStatus) text() string {
 	} else {
 		line("", fmt.Sprintf("cluster %s, format %d, epoch %d", s.Cluster, s.Format, s.Epoch))
 	}
-	if s.Format == 1 {
+	switch {
+	case s.Format == topology.Format1:
 		line("", "`ringside cluster upgrade` gives it an id, and modes for plain keys")
+	case s.Format == topology.Format2 && s.Cluster != "":
+		line("", "`ringside cluster upgrade` lets it cache the results of SQL")
 	}
 	if s.Summary != "" && len(s.Problems) == 0 {
 		line("under way: ", s.Summary)

@@ -84,7 +84,7 @@ func (f *facts) identity() topology.Identity {
 		switch m := f.caches[i].marker; {
 		case f.cfg.Catalog.DSN != "":
 		case m.Cluster != "" && m.Scope == deployment.Scope(f.cfg):
-			return topology.Identity{Format: topology.NewestFormat, ID: m.Cluster}
+			return m.Identity()
 		case m.Cluster == "" && m.Epoch > 0:
 			return topology.Identity{Format: topology.Format1}
 		}

@@ -122,7 +122,7 @@ func (s *survey) identity() topology.Identity {
 		switch m := c.marker; {
 		case s.catalog != nil:
 		case m.Cluster != "" && m.Scope == deployment.Scope(s.d.Config):
-			return topology.Identity{Format: topology.NewestFormat, ID: m.Cluster}
+			return m.Identity()
 		case m.Cluster == "" && m.Epoch > 0:
 			found.Format = topology.Format1
 		}

@@ -117,7 +117,7 @@ func sidecarHosts(clientList string, cluster topology.Identity) []string {
 	return slices.Compact(hosts)
 }
 
-// otherID reports whether a watcher has named a cluster of the newest format that is not this one.
+// otherID reports whether a watcher has named the id of another cluster.
 func otherID(id string, cluster topology.Identity) bool {
 	return id != "" && id != cache.NoID && cluster.Format != 0 && id != cluster.ID
 }

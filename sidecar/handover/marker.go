@@ -48,7 +48,7 @@ func (c *Carrier) stamped(m topology.Marker, t *topology.Topology, server string
 	if i := t.CacheIndex(server); i >= 0 && t.Caches[i].Kept == topology.CameWithKeys {
 		m.Found = true
 	}
-	return m
+	return m.Raised(t.Format())
 }
 
 // liveAt lists the hand-overs that t has from a server.

@@ -242,8 +242,21 @@ type Digest [8]byte
 func (d Digest) String() string           { return hex.EncodeToString(d[:]) }
 func (d Digest) compare(other Digest) int { return bytes.Compare(d[:], other[:]) }
 
+// encoding is the JSON of a Content, whose first two fields it repeats so that Guard can follow them.
+type encoding struct {
+	Epoch  uint64 `json:"epoch"`
+	Format int    `json:"format,omitempty"`
+	// Guard is set from format 3 on, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
+	// Identify stops at it, before the id, so they take the shards for another cluster's and open no session there.
+	Guard bool `json:"needs_a_build_that_knows_format_3,omitempty"`
+	Content
+}
+
+// guardField is the name of encoding.Guard.
+const guardField = "needs_a_build_that_knows_format_3"
+
 func (c Content) encode() ([]byte, Digest) {
-	body, err := json.Marshal(c)
+	body, err := json.Marshal(encoding{Epoch: c.Epoch, Format: c.Format, Guard: c.Format >= Format3, Content: c})
 	if err != nil {
 		panic("topology content cannot fail to encode: " + err.Error()) // only numbers and strings
 	}
@@ -280,13 +293,15 @@ func Decode(encoded []byte, known ...*Topology) (*Topology, error) {
 	if err != nil {
 		return nil, fmt.Errorf("topology: %w", err)
 	}
-	var c Content
+	var e encoding
 	dec := json.NewDecoder(bytes.NewReader(body))
 	// A field that this version does not know would be dropped and the digest would differ from the sender's for ever.
 	dec.DisallowUnknownFields()
-	if err := dec.Decode(&c); err != nil {
+	if err := dec.Decode(&e); err != nil {
 		return nil, fmt.Errorf("topology: %w", err)
 	}
+	c := e.Content
+	c.Epoch, c.Format = e.Epoch, e.Format
 	t, err := newBeside(c, known...)
 	if err == nil && bytes.Equal(body, t.body) {
 		kept := bytes.Clone(encoded) // not made anew

@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// The formats of a cluster. Sidecars of format 1 refuse a topology with fields that they do not know, so a cluster
-// stays in format 1 until Upgrade raises it.
+// The formats of a cluster. A sidecar refuses a topology of a format that its build does not know, so a cluster keeps
+// its format until Upgrade raises it.
 const (
 	Format1 = 1
 	// Format2 adds the cluster's id, the modes of plain keys, and hand-overs that copy before they switch.
@@ -94,6 +94,8 @@ func Identify(encoded []byte) (Identity, error) {
 			err = dec.Decode(&id.Epoch)
 		case "format":
 			err = dec.Decode(&id.Format)
+		case guardField:
+			err = dec.Decode(new(bool))
 		case "id":
 			err = dec.Decode(&id.ID)
 		case "upgraded":
@@ -120,7 +122,12 @@ func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology
 
 // FoundWith is Found with whole databases: of each, Number, Server, Listed and Wanted count.
 func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
-	c := Content{Format: NewestFormat, ID: id, Unadopted: unadopted}
+	return FoundAs(Identity{Format: NewestFormat, ID: id}, caches, shards, databases, unadopted)
+}
+
+// FoundAs is FoundWith for a cluster that has its ID and its Format already, which is 2 or later.
+func FoundAs(cluster Identity, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
+	c := Content{Format: cluster.Format, ID: cluster.ID, Unadopted: unadopted}
 	for _, d := range databases {
 		c.assign(d.Number, d.Server)
 		entry := c.entry(d.Number)

@@ -43,7 +43,8 @@ func (s Step) String() string {
 
 // Marker is what a cache server says of the ring: "12 9:handed 12:open". In format 2 it goes on with
 // " id=9f86d081884c7d65 as=c1 of=catalog ring=60303ae22b998861 found=1", which sidecars of format 1 cannot read: they
-// do not use the server.
+// do not use the server. From format 3 on, the id and the scope end as in "+format3", so that sidecars of format 2
+// take the server for another cluster's.
 type Marker struct {
 	// Epoch: a sidecar whose topology is older may not use the server for plain keys.
 	Epoch uint64
@@ -57,6 +58,21 @@ type Marker struct {
 	Ring string
 	// Found: the server came with keys.
 	Found bool
+	// Format is the cluster's from format 3 on, and 0 before; see Identity.
+	Format int
+}
+
+const formatSuffix = "+format"
+
+// Identity returns what a marker that has a Cluster says of it.
+func (m Marker) Identity() Identity { return Identity{Format: max(m.Format, Format2), ID: m.Cluster} }
+
+// Raised returns m as the marker of a cluster that has at least this format.
+func (m Marker) Raised(format int) Marker {
+	if format >= Format3 {
+		m.Format = max(m.Format, format)
+	}
+	return m
 }
 
 var errMarker = errors.New("the marker on the cache server is broken")
@@ -76,11 +92,16 @@ func ParseMarker(text string) (Marker, error) {
 		if key, value, ok := strings.Cut(f, "="); ok {
 			switch key {
 			case "id":
-				m.Cluster = value
+				var format string
+				if m.Cluster, format, ok = strings.Cut(value, formatSuffix); ok {
+					if m.Format, err = strconv.Atoi(format); err != nil || m.Format < Format3 || m.Cluster == "" {
+						return Marker{}, errMarker
+					}
+				}
 			case "as":
 				m.Server = value
 			case "of":
-				m.Scope = value
+				m.Scope, _, _ = strings.Cut(value, formatSuffix)
 			case "ring":
 				m.Ring = value
 			case "found":
@@ -111,7 +132,11 @@ func (m Marker) String() string {
 		fmt.Fprintf(&b, " %d:%s", since, m.Steps[since])
 	}
 	if m.Cluster != "" {
-		fmt.Fprintf(&b, " id=%s as=%s of=%s", m.Cluster, m.Server, m.Scope)
+		var suffix string
+		if m.Format >= Format3 {
+			suffix = formatSuffix + strconv.Itoa(m.Format)
+		}
+		fmt.Fprintf(&b, " id=%s as=%s of=%s", m.Cluster+suffix, m.Server, m.Scope+suffix)
 		if m.Ring != "" {
 			b.WriteString(" ring=" + m.Ring)
 		}

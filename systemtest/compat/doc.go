@@ -9,7 +9,7 @@
 //	surface_test.go  admin routes, JSON fields, metrics and SQL functions of a running cluster
 //	stored_test.go   each build serves what the other one stored; demo_test.go does the same for demo --dir
 //	mixed_test.go    sidecars of both builds serve one cluster; outage_test.go takes its cache servers away
-//	upgrade_test.go  cluster upgrade, and a sidecar of the first release that comes back afterwards
+//	upgrade_test.go  cluster upgrade, and a sidecar of a release that comes back afterwards
 //
 // The other files hold what these share. A clone without a release's commit fails, and says how to fetch it.
 package compat

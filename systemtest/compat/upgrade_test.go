@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"regexp"
@@ -9,7 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"ringside/internal/localcluster"
 	"ringside/internal/rig"
 )
 
@@ -36,9 +39,9 @@ func TestClusterUpgrade(t *testing.T) {
 		awaitDeparture(t, []string{old.Name, absent.Name}, asked, other)
 		settle(t, asked, other)
 		asked.MustRun("cluster", "upgrade")
-		id := awaitFormat2(t, asked, other)
+		id := awaitNewestFormat(t, asked, other)
 		other.MustRun("cluster", "upgrade")
-		if again := awaitFormat2(t, asked, other); again != id {
+		if again := awaitNewestFormat(t, asked, other); again != id {
 			t.Fatalf("the second upgrade has changed the id from %s to %s", id, again)
 		}
 		slices.Concat(kept, rewritten).check(t, asked, other)
@@ -55,7 +58,7 @@ func TestClusterUpgrade(t *testing.T) {
 		c.wantReleaseHarmless(t, release, old, rewritten, asked, other)
 
 		c.start(t, present, absent)
-		if again := awaitFormat2(t, asked, other, absent); again != id {
+		if again := awaitNewestFormat(t, asked, other, absent); again != id {
 			t.Fatalf("the return of %s has changed the id from %s to %s", absent.Name, id, again)
 		}
 		wantRing(t, "c1=draining c2=active", asked, other, absent)
@@ -63,6 +66,54 @@ func TestClusterUpgrade(t *testing.T) {
 		rewritten = c.data(2, "returned", 4)
 		rewritten.write(t, absent)
 		rewritten.check(t, asked, other)
+	})
+}
+
+// Guards the way from format 2 to 3. Only the command takes it, also when the cluster is rebuilt from the markers, and
+// until then no table is cached. Afterwards a sidecar of the release, which ends no tokens, can commit nothing.
+func TestClusterUpgradeToFormat3(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
+		release, present := builds(t, releases[1])
+		c, old := newCluster(t, release, catalog)
+		kept := slices.Concat(c.loaded(), c.data(1, "release", 10))
+		kept.write(t, old)
+		before := rig.Decode[identity](t, old.Page("/topology"))
+		stop(t, old)
+		current := c.add(t, present) // with an empty data_dir, and no peer to ask
+		c.start(t, release, old)
+		settle(t, old, current)
+		if got := rig.Decode[identity](t, current.Page("/topology")); got != before || got.Format != 2 {
+			t.Fatalf("the cluster was %+v, and has become %+v", before, got)
+		}
+		kept.check(t, old, current)
+		if catalog {
+			wantRefusal(t, c.ask(t, present, current, "table", "cache", "users"), "ringside cluster upgrade")
+		}
+		wantRefusal(t, c.ask(t, present, current, "cluster", "upgrade"), old.Name)
+
+		stop(t, old)
+		awaitDeparture(t, []string{old.Name}, current)
+		current.MustRun("cluster", "upgrade")
+		if id := awaitNewestFormat(t, current); id != before.ID {
+			t.Fatalf("the upgrade has changed the id from %s to %s", before.ID, id)
+		}
+		if catalog {
+			c.change(t, present, current, "table", "cache", "users")
+		}
+		rig.Await(t, "markers of format 3", func() bool {
+			return !slices.ContainsFunc(c.Caches, func(server *localcluster.Cache) bool {
+				return !strings.Contains(rig.DialRedis(t, server.Addr(), 0).Try("GET", "rs:ring"), "format3")
+			})
+		})
+		rewritten := c.data(2, "upgraded", 4)
+		rewritten.write(t, current)
+		c.wantReleaseHarmless(t, release, old, rewritten, current)
+		if log := old.Printed(); !regexp.MustCompile(`format[_ ]?3`).MatchString(log) {
+			t.Errorf("the release does not say why it cannot serve:\n%s", log)
+		}
+		slices.Concat(kept, rewritten).check(t, current)
 	})
 }
 
@@ -95,14 +146,14 @@ type identity struct {
 	ID     string `json:"id"`
 }
 
-// awaitFormat2 waits until the sidecars have one topology, of format 2, and returns the cluster's id.
-func awaitFormat2(t *testing.T, sidecars ...*rig.Sidecar) (id string) {
+// awaitNewestFormat waits until the sidecars have one topology, of format 3, and returns the cluster's id.
+func awaitNewestFormat(t *testing.T, sidecars ...*rig.Sidecar) (id string) {
 	t.Helper()
 	rig.Eventually(t, func() error {
 		id = rig.Decode[identity](t, sidecars[0].Page("/topology")).ID
 		for _, s := range sidecars {
-			if got := rig.Decode[identity](t, s.Page("/topology")); got.ID == "" || got != (identity{2, id}) {
-				return fmt.Errorf("%s has %+v, want format 2 and one id on all sidecars", s.Name, got)
+			if got := rig.Decode[identity](t, s.Page("/topology")); got.ID == "" || got != (identity{3, id}) {
+				return fmt.Errorf("%s has %+v, want format 3 and one id on all sidecars", s.Name, got)
 			}
 		}
 		return nil
@@ -200,6 +251,9 @@ func (c *cluster) askRelease(t *testing.T, old *rig.Sidecar, data dataset) {
 		}
 	}
 	asking.Wait()
+	if c.catalog && c.format >= 2 {
+		c.wantNoSQLWrite(t, old)
+	}
 	if t.Failed() {
 		t.FailNow()
 	}
@@ -257,4 +311,17 @@ func (c *cluster) foreignSlots(t *testing.T, s *rig.Sidecar) set {
 		delete(slots, shard.Slot)
 	}
 	return slots
+}
+
+// wantNoSQLWrite tries to commit through the release's SQL port, to a table that has no keyspace and no guard.
+func (c *cluster) wantNoSQLWrite(t *testing.T, old *rig.Sidecar) {
+	t.Helper()
+	home := c.shardDSNs[0]
+	query(t, home, "create table if not exists public.visitors (n int)")
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // the release may hold a login for query_wait
+	defer cancel()
+	_, err := tryQuery(ctx, old.DSN(), "insert into public.visitors values (1)")
+	if rows := query(t, home, "select n::text from public.visitors"); err == nil || len(rows) > 0 {
+		t.Fatalf("the release has committed %q: %v", rows, err)
+	}
 }

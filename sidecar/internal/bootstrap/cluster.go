@@ -33,7 +33,9 @@ func clusterOfMarkers(surveys map[string]handover.Sight, scope string) cluster {
 		running := len(s.Onlookers) > 0 || s.Marker.Epoch > 1
 		switch {
 		case s.Marker.Cluster != "" && marked.ID == "":
-			marked.Format, marked.ID = topology.NewestFormat, s.Marker.Cluster
+			marked.Identity = s.Marker.Identity()
+		case s.Marker.Cluster != "" && s.Marker.Cluster == marked.ID: // another server may have missed an upgrade
+			marked.Format = max(marked.Format, s.Marker.Format)
 		case s.Marker.Epoch > 0 && marked.Format == 0:
 			marked.Format = topology.Format1
 		}
@@ -45,7 +47,8 @@ func clusterOfMarkers(surveys map[string]handover.Sight, scope string) cluster {
 			case o.Cluster == cache.NoID:
 				watched = cluster{topology.Identity{Format: topology.Format1}, true}
 			case o.Cluster != "":
-				watched = cluster{topology.Identity{Format: topology.NewestFormat, ID: o.Cluster}, true}
+				// A watcher does not name its format. If that is later, its topology supersedes this one.
+				watched = cluster{topology.Identity{Format: topology.Format2, ID: o.Cluster}, true}
 			}
 		}
 	}

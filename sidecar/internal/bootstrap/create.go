@@ -140,7 +140,7 @@ func (s *Starter) undecided(ctx context.Context, caches []topology.Cache) (*topo
 	for i, c := range caches {
 		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State}
 	}
-	cl := cluster{Identity: topology.Identity{Format: topology.NewestFormat}}
+	cl := cluster{Identity: topology.Identity{Format: topology.Format2}}
 	return s.build(ctx, cl, caches, s.listedDatabases(), nil)
 }
 
@@ -194,10 +194,10 @@ func (s *Starter) admit(
 		own := topology.Marker{
 			Epoch: 1, Cluster: cmp.Or(cl.ID, topology.NewID()), Server: c.Name,
 			Scope: feed.Scope(s.Config), Ring: ring, Found: survey.Keys > 0,
-		}
+		}.Raised(cl.Format)
 		survey.Marker, err = s.Handover.Reserve(ctx, s.ServerConfig(*c), own)
 		if err == nil && cl.ID == "" && survey.Marker.Scope == own.Scope {
-			cl.ID = survey.Marker.Cluster
+			cl.Identity = survey.Marker.Identity()
 		}
 		if err == nil && !survey.Marker.Of(cl.Identity) {
 			return survey
@@ -241,7 +241,10 @@ func (s *Starter) build(
 	for i := range caches {
 		caches[i].PlainKeys = topology.Mode(s.Config.PlainKeysOf(caches[i].Name))
 	}
-	t, err := topology.FoundWith(cl.ID, caches, shards, whole, false)
+	if cl.ID == "" {
+		cl.Format = topology.Format2 // of a placeholder, which peers of that format must be able to read
+	}
+	t, err := topology.FoundAs(cl.Identity, caches, shards, whole, false)
 	if err != nil || len(caches) < 2 {
 		return t, err
 	}
@@ -260,7 +263,7 @@ func (s *Starter) build(
 		s.Log.Warn("it is not known whether keys lie on servers that do not own them", "error", err)
 	}
 	unadopted := err != nil || slices.ContainsFunc(caches, func(c topology.Cache) bool { return c.Strays.Count > 0 })
-	return topology.FoundWith(cl.ID, caches, shards, whole, unadopted)
+	return topology.FoundAs(cl.Identity, caches, shards, whole, unadopted)
 }
 
 // checkDistinct fails if two names lead to the same process, among the servers that answered: a key migrated from one

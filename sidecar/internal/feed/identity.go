@@ -30,11 +30,11 @@ func clusterOf(t *topology.Topology) Cluster {
 // admits returns an error if the peer belongs to another cluster, and nil if it may belong to this one.
 func (c Cluster) admits(peer membership.Meta) error {
 	legacy := peer.NewestFormat == 0 // its build predates cluster formats
-	switch {
+	switch knows := max(peer.NewestFormat, topology.Format1); {
+	case knows < c.Format:
+		return fmt.Errorf("its build knows only cluster format %d, and this cluster has format %d", knows, c.Format)
 	case c.Format == 0, !legacy && peer.Format == 0:
 		return nil // one of the two is about to learn its cluster, perhaps from the other
-	case legacy && c.Format > topology.Format1:
-		return fmt.Errorf("its build knows only cluster format 1, and this cluster has format %d", c.Format)
 	case peer.Cluster == c.ID:
 		return nil
 	}

@@ -11,11 +11,12 @@ func TestWhichPeersAreAdmitted(t *testing.T) {
 	released, undecided := membership.Meta{}, membership.Meta{NewestFormat: 2}
 	format1 := membership.Meta{Format: 1, NewestFormat: 2}
 	a, b := membership.Meta{Cluster: "a", Format: 2, NewestFormat: 2}, membership.Meta{Cluster: "b", Format: 2, NewestFormat: 2}
-	peers := []membership.Meta{released, undecided, format1, a, b}
+	peers := []membership.Meta{released, undecided, format1, a, b, {NewestFormat: 3}, {Cluster: "a", Format: 2, NewestFormat: 3}}
 	for own, want := range map[Cluster][]bool{
-		{}:                   {true, true, true, true, true},
-		{Format: 1}:          {true, true, true, false, false},
-		{ID: "a", Format: 2}: {false, true, false, true, false},
+		{}:                   {true, true, true, true, true, true, true},
+		{Format: 1}:          {true, true, true, false, false, true, false},
+		{ID: "a", Format: 2}: {false, true, false, true, false, true, true},
+		{ID: "a", Format: 3}: {false, false, false, false, false, true, true},
 	} {
 		for i, peer := range peers {
 			if err := own.admits(peer); (err == nil) != want[i] {

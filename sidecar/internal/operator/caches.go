@@ -235,7 +235,7 @@ func (c *Caches) upgrade() change {
 			processes[name] = p
 		}
 		next, err := topology.Upgrade(t, id, modes, processes)
-		if err != nil || next == t {
+		if err != nil || t.Format() > topology.Format1 { // which has its home shard
 			return next, err
 		}
 		for _, sh := range c.Config.Shards { // the topology has them by name, so only the file knows the first

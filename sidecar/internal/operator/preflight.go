@@ -214,31 +214,40 @@ func checkOwnership(cluster topology.Identity, want admin.Change, s handover.Sig
 	return true, nil
 }
 
-// checkNoOldSidecars refuses an upgrade while sidecars run that know only format 1. Gossip names them; the cache
-// servers also see those that gossip does not reach.
+// checkNoOldSidecars refuses an upgrade while sidecars run that may not know the newest format.
 func (c *Caches) checkNoOldSidecars(ctx context.Context, t *topology.Topology) error {
-	var old, boots []string
-	for _, m := range c.Members() {
-		if m.State == membership.Alive && m.Meta.NewestFormat < topology.NewestFormat {
-			old, boots = append(old, m.Name), append(boots, m.Meta.Boot)
-		}
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	var watchers []cache.Onlooker
 	for _, s := range t.Caches {
-		watchers, _ := c.Servers.Onlookers(ctx, s.Name) // a server that cannot be asked shows none
-		for _, o := range watchers {
-			if o.OldOnly && !slices.ContainsFunc(boots, func(boot string) bool { return strings.HasPrefix(o.Process, boot) }) {
-				old, boots = append(old, "one at "+o.Addr+" that gossip does not reach"), append(boots, o.Process)
-			}
-		}
+		seen, _ := c.Servers.Onlookers(ctx, s.Name) // a server that cannot be asked shows none
+		watchers = append(watchers, seen...)
 	}
-	if len(old) > 0 {
-		return topology.Refusef(
-			"these sidecars know only cluster format 1: %s. Replace or stop them, then upgrade",
-			strings.Join(old, ", "))
+	if old := oldSidecars(c.Members(), watchers); len(old) > 0 {
+		return topology.Refusef("these sidecars have not announced cluster format %d: %s. Replace or stop them, then upgrade",
+			topology.NewestFormat, strings.Join(old, ", "))
 	}
 	return nil
+}
+
+// oldSidecars names the live members whose builds lack the newest format, and the sidecars that only the cache servers
+// see, since a watcher's name does not say what its build knows.
+func oldSidecars(members []membership.Member, watchers []cache.Onlooker) (old []string) {
+	var boots []string
+	for _, m := range members {
+		if m.State != membership.Alive {
+			continue
+		}
+		if boots = append(boots, m.Meta.Boot); m.Meta.NewestFormat < topology.NewestFormat {
+			old = append(old, m.Name)
+		}
+	}
+	for _, o := range watchers {
+		if !slices.ContainsFunc(boots, func(boot string) bool { return strings.HasPrefix(o.Process, boot) }) {
+			old, boots = append(old, "one at "+o.Addr+" that gossip does not reach"), append(boots, o.Process)
+		}
+	}
+	return old
 }
 
 // probeFailure explains to the operator why a server could not be probed.

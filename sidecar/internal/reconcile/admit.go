@@ -100,7 +100,8 @@ func (r *CacheReconciler) markServers(
 	for _, c := range t.Caches {
 		s := statuses[c.Name]
 		m, _ := topology.ParseMarker(s.marker) // the prober reports an unreadable marker
-		if !s.Usable || s.RunID != c.RunID || m.Epoch > 0 && m.Cluster == t.ID() && state.marked[c.Name] == c.RunID {
+		current := m.Epoch > 0 && m.Cluster == t.ID() && m.Identity().Format >= t.Format()
+		if !s.Usable || s.RunID != c.RunID || current && state.marked[c.Name] == c.RunID {
 			continue
 		}
 		if err := r.Handover.Mark(ctx, c.Name); err != nil {

@@ -29,7 +29,7 @@ func upgradeSeen(t *topology.Topology, statuses map[string]Status, alone bool) f
 	for _, c := range t.Caches {
 		m, _ := topology.ParseMarker(statuses[c.Name].marker) // an unreadable marker shows nothing
 		if m.Cluster != "" && m.Server == c.Name && m.Epoch > t.Epoch && (alone || statuses[c.Name].RunID == c.RunID) {
-			return feed.Cluster{ID: m.Cluster, Format: topology.Format2}
+			return feed.Cluster{ID: m.Cluster, Format: uint8(m.Identity().Format)}
 		}
 	}
 	return feed.Cluster{}

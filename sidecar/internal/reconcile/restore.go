@@ -187,7 +187,7 @@ func (s survivors) catalogWentBack() bool { return feed.Lacks(s.catalog, s.own) 
 //  3. The sidecars stop, and all databases are restored.
 //  4. A flush commits epoch 6 again, and readers find the entries of step 2.
 func (s survivors) successor(now time.Time) (*topology.Topology, error) {
-	if s.stored.Format() != s.own.Format() {
+	if s.stored.Format() == topology.Format1 && s.own.Format() > topology.Format1 { // they lack the cluster's id
 		return nil, errors.New("the databases are from before `ringside cluster upgrade`: restart all sidecars")
 	}
 	base := s.own
