@@ -23,6 +23,7 @@
 //	   internal/doctor             what would go wrong with a configuration's servers, and the cures
 //	   internal/top                the terminal view
 //	   sidecar/pgwire/internal/backend  one session on a shard, and the replies that it owes
+//	   sidecar/pgwire/internal/results  SELECTs answered from cached results
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
 //	   internal/sql/exec           a statement, run on several shards
 //	   sidecar/internal/feed       where topologies come from
@@ -67,6 +68,8 @@
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
+//	   internal/sql/cacheable      whether a SELECT's result may be cached, and which tables it reads
+//	   internal/resultcache        lookups, entries and the budget of cached results
 //	   internal/tabletoken         the version tokens on which cached results depend
 //	   internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards

@@ -74,6 +74,7 @@ func postgresConfig(cfg *config.Config) pgwire.Config {
 		MaxClients: p.MaxClients, MaxMessage: int(p.MaxMessage), MaxStatements: p.MaxStatements,
 		MaxMemory: int(p.MaxMemory), WriteTimeout: cfg.Limits.ShardWriteTimeout,
 		QueueLimit: p.MaxWaiting, QueryWait: p.QueryWait, IdleTransaction: p.IdleTransaction, ViewTTL: cfg.ViewTTL,
+		ResultTTL: p.ResultTTL, ResultRate: int(p.ResultRate), VerifyRate: cfg.VerifyRate,
 	}
 	for _, u := range p.Users {
 		c.Users[u.Name] = pgwire.User{Password: string(u.Password), SessionMode: u.PoolMode == "session"}

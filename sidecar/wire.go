@@ -240,7 +240,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if cfg.Postgres != nil {
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly,
+			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
+			Results: &pgwire.ResultServices{
+				Shards: s.fleet, Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage,
+				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
+			},
 			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast: func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
 			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,

@@ -14,8 +14,12 @@ const userRelationsSQL = `select c.xmin as version, c.* from pg_class c
 const vouchedSQL = `select d.xmin, d.classoid, d.objoid from pg_description d
 	where d.objoid >= 16384 and d.description ~ 'ringside: local([^a-z]|$)'`
 
-// catalogStampSQL sums up the row versions of all that systemCatalogSQL reads. DDL that changes pg_depend or pg_index
-// in a way that matters changes one of these catalogs too.
+// roleDefaultsSQL are the row versions of the default settings that apply in this database.
+const roleDefaultsSQL = `select s.xmin from pg_db_role_setting s
+	where s.setdatabase in (0, (select d.oid from pg_database d where d.datname = current_database()))`
+
+// catalogStampSQL sums up the row versions of all that systemCatalogSQL and resultCatalogSQL read, and of the rights and
+// types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
 const catalogStampSQL = `with relation as (` + userRelationsSQL + `),
 schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
 select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
@@ -34,6 +38,13 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all select c.xmin from pg_cast c where c.oid >= 16384
 	union all select o.xmin from pg_operator o where o.oid >= 16384
 	union all select s.xmin from schema s
+	union all select y.xmin from pg_type y where y.oid >= 16384 and y.typrelid = 0 and y.typelem = 0
+		and (y.typnamespace in (select oid from schema)) is true
+	union all select a.xmin from pg_class c join pg_attribute a on a.attrelid = c.oid where c.oid >= 16384 and c.relkind = 'c'
+	union all select e.xmin from pg_enum e
+	union all select p.xmin from pg_proc p where p.oid < 16384 and p.proacl is not null
+	union all select r.xmin from pg_subscription_rel r
+	union all ` + roleDefaultsSQL + `
 	union all select d.xmin from (` + vouchedSQL + `) d
 ) versions`
 

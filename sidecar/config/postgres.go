@@ -32,6 +32,9 @@ type Postgres struct {
 	MaxMessage      Size          `yaml:"max_message"`
 	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
 	MaxStatements   int           `yaml:"max_statements"` // prepared, per client
+
+	ResultTTL  time.Duration `yaml:"result_ttl"`  // of a cached result
+	ResultRate Size          `yaml:"result_rate"` // of the results that this sidecar stores in a second
 }
 
 // PostgresUser is a role that clients log in as, and the sidecar in turn on the shards.
@@ -53,6 +56,7 @@ func (p *Postgres) setDefaults() {
 	p.Listen, p.SocketMode = "127.0.0.1:"+postgresPort, ownerOnly
 	p.MaxClients, p.MaxWaiting, p.MaxMessage, p.MaxStatements = 10000, 10000, 64*mib, 10000
 	p.QueryWait, p.IdleTransaction, p.MaxMemory = 3*time.Second, 5*time.Minute, 256*mib
+	p.ResultTTL, p.ResultRate = 10*time.Minute, 512<<10
 }
 
 func (u *PostgresUser) setDefaults() { u.PoolMode = "transaction" }
@@ -155,6 +159,8 @@ func (c *Config) checkPostgres(d *decoder) {
 	}
 	checkRange(d, "postgres.max_memory", p.MaxMemory, mib, 1024*gib)
 	checkRange(d, "postgres.max_statements", p.MaxStatements, 1, 1_000_000)
+	checkRange(d, "postgres.result_ttl", p.ResultTTL, time.Second, 24*time.Hour)
+	checkRange(d, "postgres.result_rate", p.ResultRate, 16<<10, 1024*mib)
 	if idle := p.IdleTransaction; idle != 0 && (idle < minIdleTransaction || idle > maxIdleTransaction) {
 		const path = "postgres.idle_transaction"
 		d.fault(path, "%s must be 0s, which is no limit, or from %v to %v", path, minIdleTransaction, maxIdleTransaction)

@@ -21,13 +21,14 @@ func (w *worker) runBatch() {
 	w.in.discardRead()
 	w.setMark()
 	err := w.attempt()
-	for err != nil {
+	for ; err != nil; err = w.attempt() {
+		w.results.end(false)
 		if err = w.rewind(err); err != nil {
 			w.fail(err)
 			break
 		}
-		err = w.attempt()
 	}
+	w.results.end(true)
 	c.statements.commit()
 	w.releaseMemory()
 	if w.Synced {

@@ -78,17 +78,8 @@ func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 // execute answers the rest of a batch, if it can and that is Bind, perhaps Describe, Execute and Sync. parsed
 // says that the present message is the Parse of st, which it then answers too. Otherwise it is the Bind, m.
 func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
-	w, b, offset := r.w, &r.binding, 0
-	if parsed {
-		if m, err = w.in.peek(0); err != nil {
-			return false, err
-		}
-		offset = len(m)
-	}
-	if m.Kind() != wire.Bind || !b.Decode(m) || len(b.Portal) > 0 || parsed && len(b.Statement) > 0 {
-		return false, nil
-	}
-	end, ok, err := w.in.peekExecution(offset)
+	w, b := r.w, &r.binding
+	end, ok, err := w.in.peekBatchEnd(m, parsed, b)
 	if !ok {
 		return false, err
 	}
@@ -200,6 +191,9 @@ func (r *cachedRead) writeRow(limit uint32) {
 	}
 }
 
+// fromRow begins the reason of EXPLAIN (ROUTE) for a statement that a cached row answers.
+const fromRow = "served from the cache, as "
+
 // explainCached adds to the reason of EXPLAIN (ROUTE) whether the cache would answer.
 func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason string) (string, error) {
 	if !w.e.optedIn(st) {
@@ -209,5 +203,5 @@ func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason s
 	if d == nil {
 		return reason + "; not from the cache: " + why, err
 	}
-	return "served from the cache, as " + string(w.cached.keyText), nil
+	return fromRow + string(w.cached.keyText), nil
 }

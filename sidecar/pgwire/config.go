@@ -11,10 +11,12 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/ids"
+	"ringside/internal/resultcache"
 	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/pgwire/internal/results"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/txn"
@@ -41,6 +43,10 @@ type Config struct {
 	IdleTransaction time.Duration // 0: no limit
 	ViewTTL         time.Duration
 	WriteTimeout    time.Duration // for which a shard lets a transaction idle that is ready to commit; 0: some seconds
+
+	ResultTTL  time.Duration // of cached results
+	ResultRate int           // bytes of them that are stored in a second
+	VerifyRate int           // hits a second that are compared with the shards
 }
 
 // Deps are the components that the endpoint uses.
@@ -53,6 +59,10 @@ type Deps struct {
 	// which does not run yet.
 	Keyspaces *keyspace.Set
 	NewReader func(*evloop.Loop) Reader
+	// Results is what cached results need, besides a Reader that is a ResultReader. Nil: none are served.
+	Results *ResultServices
+	// EndCatalog follows DDL, and ends all cached results. Nil: there are none.
+	EndCatalog func(ctx context.Context, r *origin.Report) error
 	// GateSQL is origin.Fleet.GateSQL for the tables of a shard. Nil: a commit takes a round trip of its own.
 	GateSQL func(shard string) string
 	// PoisonEarly poisons rows that a transaction is likely to report. commit stands for Rows.CommitSQL then, and lift
@@ -98,6 +108,14 @@ type Rows interface {
 type Reader interface {
 	Read(key *keyspace.Key, done func(rowroute.Row))
 }
+
+// ResultReader is a Reader that can look up cached results too.
+type ResultReader interface {
+	NewResultLink(lookup *resultcache.Lookup, done func()) resultcache.Link
+}
+
+// ResultServices are the parts of the sidecar that cached results use.
+type ResultServices = results.Services
 
 // Shards is what the endpoint needs of *origin.Fleet.
 type Shards interface {

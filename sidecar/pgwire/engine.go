@@ -13,6 +13,7 @@ import (
 	"ringside/ring"
 	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/pgwire/internal/login"
+	"ringside/sidecar/pgwire/internal/results"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/pgwire/internal/txn"
@@ -34,6 +35,7 @@ type engine struct {
 	reader       Reader
 	hasher       *ring.Hasher
 	descriptions map[descriptionKey]*descriptionEntry
+	results      *results.Cache // nil: none are served
 
 	clients map[uint32]*client
 	lastID  uint32
@@ -61,9 +63,16 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
-		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, Password: e.password,
+		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 	})
+	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
+		e.results = results.New(results.Config{TTL: cfg.ResultTTL, Rate: cfg.ResultRate, VerifyRate: cfg.VerifyRate},
+			results.Deps{
+				Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
+				RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+			})
+	}
 	return e
 }
 

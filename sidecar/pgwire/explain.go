@@ -55,6 +55,9 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	default:
 		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
 		reason, err := w.explainCached(st, params, cmp.Or(p.Reason, route.Reason))
+		if err == nil && !strings.HasPrefix(reason, fromRow) {
+			reason, err = w.results.explain(st, b, reason)
+		}
 		if row[2] = []byte(reason); err == nil && st.Plan.Verbose {
 			lines, err = planLines(w.c.Transaction(), st, route, p)
 		}

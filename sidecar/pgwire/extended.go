@@ -41,6 +41,9 @@ func (w *worker) parse(m wire.Message) error {
 	if r := w.cachedReadFor(st); r != nil && len(name) == 0 {
 		served, err = r.execute(st, m, true)
 	}
+	if !served && err == nil && len(name) == 0 {
+		served, err = w.results.execute(st, m, true)
+	}
 	if !served && err == nil {
 		err = w.parseInSession(name, st)
 	}
@@ -112,6 +115,9 @@ func (w *worker) bind(m wire.Message) error {
 		if served, err := r.execute(st, m, false); served || err != nil {
 			return err
 		}
+	}
+	if served, err := w.results.execute(st, m, false); served || err != nil {
+		return err
 	}
 	tx := w.c.Transaction()
 	if len(b.Portal) > 0 && len(w.c.portals.named) >= w.e.cfg.MaxStatements {
@@ -234,7 +240,7 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
-	if len(name) == 0 && w.c.portals.unnamed.statement == nil { // the session may have it still
+	if p := w.c.portals.unnamed; len(name) == 0 && (p.statement == nil || p.exhausted) { // the session may have it still
 		return nil, sqlerr.Refuse(sqlerr.NoPortal, "", `portal "" does not exist`)
 	}
 	if shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name)); shard != "" {
@@ -262,6 +268,12 @@ func (w *worker) execute(m wire.Message) error {
 	w.c.Transaction() // whose end frees the portal
 	p := w.c.portals.get(name)
 	switch st := p.statement; {
+	case p.exhausted:
+		if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
+			return err
+		}
+		w.Out.WriteComplete("SELECT 0")
+		return nil
 	case p.execution != nil:
 		err := p.execution.Run(limit)
 		if err == nil {

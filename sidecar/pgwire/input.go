@@ -169,9 +169,20 @@ func (in *input) endsWith(b *wire.Binding) bool {
 	return ok && end.limit == 0 && len(b.Portal) == 0
 }
 
-// peekExecution reports whether the unread input from offset on runs the unnamed portal once, and ends the batch. It
-// may wait, for the reason that peekBind gives.
-func (in *input) peekExecution(offset int) (end batchEnd, ok bool, err error) {
+// peekBatchEnd reports whether the rest of the batch binds the unnamed portal, into b, and runs it once. parsed says that
+// the present message is the Parse of the unnamed statement; otherwise it is the Bind, m. It may wait, for the reason
+// that peekBind gives.
+func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end batchEnd, ok bool, err error) {
+	offset := 0
+	if parsed {
+		if m, err = in.peek(0); err != nil {
+			return end, false, err
+		}
+		offset = len(m)
+	}
+	if m.Kind() != wire.Bind || !b.Decode(m) || len(b.Portal) > 0 || parsed && len(b.Statement) > 0 {
+		return end, false, nil
+	}
 	return executionIn(in.peek, offset)
 }
 

@@ -20,6 +20,7 @@ type portal struct {
 	shard     string          // of a query
 	done      bool            // it is no query, and has run
 	plain     bool            // its rows are known to contain no OIDs
+	exhausted bool            // the cache has given all its rows, so no session has it
 }
 
 func (p *portals) get(name []byte) portal {

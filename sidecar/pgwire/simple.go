@@ -40,6 +40,9 @@ func (w *worker) query(m wire.Message) error {
 				return err
 			}
 		}
+		if served, err := w.results.query(&w.current); served || err != nil {
+			return err
+		}
 		return w.runSimple(&w.current)
 	}
 	w.Block = true

@@ -34,6 +34,7 @@ type worker struct {
 	current exec.Statement
 	binding wire.Binding
 	cached  *cachedRead // nil until it is needed
+	results resultRead
 }
 
 func newWorker(e *engine) *worker {
@@ -49,7 +50,7 @@ func newWorker(e *engine) *worker {
 }
 
 func (w *worker) assign(c *client) {
-	w.c, w.in.c, w.idle = c, c, false
+	w.c, w.in.c, w.results.w, w.idle = c, c, w, false
 	w.Out.Reset(c.conn, &w.e.counts.Sent)
 	c.Employ(w.co, &w.Batch)
 }
@@ -63,6 +64,7 @@ func (w *worker) reset() {
 	if r := w.cached; large || r != nil && max(cap(r.row.Body), cap(r.dataRow)) > wire.MaxSpare {
 		w.cached = nil
 	}
+	w.results.shrink(large)
 	w.c, w.in = nil, input{buf: wire.Spare(w.in.buf)}
 	w.Recycle(large)
 }
@@ -109,6 +111,7 @@ func (w *worker) recoverClient() {
 	p := panics.From(recovered)
 	defer panics.Fatal()
 	e.panics.Report(p)
+	w.results.end(false)
 	c.Recover(p)
 	*w = worker{co: w.co, e: e}
 	w.assign(c)

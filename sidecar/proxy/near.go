@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/nearcache"
+	"ringside/internal/tabletoken"
 	"ringside/resp"
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -78,7 +79,8 @@ func (w *worker) adoptNear() {
 
 // readsNear reports whether readers keep anything near under t.
 func readsNear(t *topology.Topology) bool {
-	return slices.ContainsFunc(t.Near(), func(n topology.Near) bool { return n.Reads > 0 })
+	return t.Token(tabletoken.Catalog).NearReads > 0 ||
+		slices.ContainsFunc(t.Near(), func(n topology.Near) bool { return n.Reads > 0 })
 }
 
 // sizeNear gives the worker a store with its share of Config.NearMemory. It drops all copies if that has changed.

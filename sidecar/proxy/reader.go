@@ -28,13 +28,7 @@ func (s *Server) NewReader(loop *evloop.Loop) *Reader {
 func (r *Reader) Read(key *keyspace.Key, done func(Row)) {
 	w := r.worker
 	defer recovery{w}.passOn()
-	if !r.used {
-		r.used = true
-		w.server.usedReaders.Add(1)
-		for _, each := range w.server.allWorkers() {
-			each.loop.Submit(each.sizeNear)
-		}
-	}
+	r.use()
 	if !w.delivering { // a new topology could end the connection whose reply is being handled
 		w.turn()
 	}
@@ -46,6 +40,17 @@ func (r *Reader) Read(key *keyspace.Key, done func(Row)) {
 	read := w.takeRequest(kindRow)
 	read.read, read.deliver = readDelivered, done
 	w.readRow(read, false)
+}
+
+// use gives the Reader its share of the near cache's memory.
+func (r *Reader) use() {
+	if s := r.worker.server; !r.used {
+		r.used = true
+		s.usedReaders.Add(1)
+		for _, each := range s.allWorkers() {
+			each.loop.Submit(each.sizeNear)
+		}
+	}
 }
 
 var errNoRow = errors.New("the key names no row")

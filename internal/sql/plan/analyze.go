@@ -6,6 +6,7 @@ import (
 	"github.com/sqlc-dev/oliphant/ast"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/cacheable"
 	"ringside/internal/sql/syntax"
 )
 
@@ -42,7 +43,9 @@ func (a *analyzer) statement(tree *ast.Node) {
 	switch n := tree.Node.(type) {
 	case *ast.Node_SelectStmt, *ast.Node_UpdateStmt, *ast.Node_DeleteStmt:
 		a.method, a.Point = Scatter, syntax.PointOf(tree.GetSelectStmt(), a.text)
-		a.query(tree)
+		if a.query(tree); tree.GetSelectStmt() != nil {
+			a.Select = cacheable.Of(tree, a.text)
+		}
 	case *ast.Node_InsertStmt:
 		a.method = Insert
 		a.query(tree)
@@ -134,6 +137,11 @@ func (a *analyzer) into(into *ast.IntoClause) {
 
 func (a *analyzer) transaction(t *ast.TransactionStmt) {
 	a.Name = t.SavepointName
+	for _, option := range t.Options { // the last one counts
+		if mode := option.GetDefElem(); mode.GetDefname() == "transaction_isolation" {
+			a.Isolation = IsolationOf(mode.Arg.GetAConst().GetSval().GetSval())
+		}
+	}
 	if t.Chain {
 		a.Effects = bind.Chain
 	}
@@ -221,7 +229,7 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 		}
 		a.names.Written = nil
 	}
-	a.method, a.explains, a.Point = NoMethod, true, nil
+	a.method, a.explains, a.Point, a.Select = NoMethod, true, nil, nil
 }
 
 // isOn reports whether a Boolean option is given and true.

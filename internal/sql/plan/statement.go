@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/cacheable"
 	"ringside/internal/sql/syntax"
 )
 
@@ -30,19 +31,39 @@ const (
 	Refused // Statement.Refusal says why
 )
 
+// Isolation is the level of a transaction, as far as the cache of results cares.
+type Isolation uint8
+
+// The levels.
+const (
+	DefaultIsolation Isolation = iota // none is named
+	ReadCommitted
+	HigherIsolation
+)
+
+// IsolationOf returns the level of a name in lower case.
+func IsolationOf(name string) Isolation {
+	if name == "read committed" || name == "read uncommitted" {
+		return ReadCommitted
+	}
+	return HigherIsolation
+}
+
 // Statement is what Analyze found in a statement. It holds no parse tree and depends on no schema.
 type Statement struct {
 	Kind       Kind
 	Effects    bind.Effects
-	Name       string        // of the savepoint, cursor or prepared statement
-	Tag        string        // the CommandComplete of the kinds Begin to DeallocateAll
-	Refusal    *syntax.Error // for the kind Refused
-	Parameters int           // the highest n of $n
-	Unparsed   bool          // the parser has refused the text
-	Resets     bool          // RESET, or SET ... TO DEFAULT
-	Verbose    bool          // EXPLAIN (ROUTE, VERBOSE)
-	Cacheable  bool          // the Statement is valid for every text of the same Shape
-	Point      *syntax.Point // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
+	Name       string            // of the savepoint, cursor or prepared statement
+	Tag        string            // the CommandComplete of the kinds Begin to DeallocateAll
+	Refusal    *syntax.Error     // for the kind Refused
+	Parameters int               // the highest n of $n
+	Unparsed   bool              // the parser has refused the text
+	Resets     bool              // RESET, or SET ... TO DEFAULT
+	Verbose    bool              // EXPLAIN (ROUTE, VERBOSE)
+	Cacheable  bool              // the Statement is valid for every text of the same Shape
+	Point      *syntax.Point     // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
+	Select     *cacheable.Select // of any SELECT, likewise
+	Isolation  Isolation         // that BEGIN names
 
 	names        bind.Names
 	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing

@@ -21,6 +21,7 @@ type Output struct {
 	// pending is the CommandComplete of a statement, which a failed commit takes back.
 	pending []byte
 	seen    bool // output was released since Mark
+	capture *Capture
 }
 
 // Reset empties out, and gives it a client. It adds the bytes that it writes to sent.
@@ -79,6 +80,7 @@ func (out *Output) TakePending() (complete Message) {
 
 // Pass gives the client what is held and then p, which may be a part of a message.
 func (out *Output) Pass(p []byte) {
+	out.capture.spoil()
 	out.Release()
 	out.to.Write(p)
 	*out.sent += uint64(len(p))
@@ -88,6 +90,7 @@ func (out *Output) Pass(p []byte) {
 // Release gives the client what is held.
 func (out *Output) Release() {
 	if len(out.held) > 0 {
+		out.capture.take(out.held)
 		out.to.Write(out.held)
 		*out.sent += uint64(len(out.held))
 		out.held, out.seen = out.held[:0], true
@@ -104,7 +107,10 @@ func (out *Output) Mark() { out.seen = false }
 func (out *Output) Seen() bool { return out.seen }
 
 // Retract drops what the client has not been given.
-func (out *Output) Retract() { out.held, out.pending = out.held[:0], out.pending[:0] }
+func (out *Output) Retract() {
+	out.capture.spoil()
+	out.held, out.pending = out.held[:0], out.pending[:0]
+}
 
 // Spare empties a buffer for its next use, unless it is too large to keep.
 func Spare(buf []byte) []byte {

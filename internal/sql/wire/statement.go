@@ -2,7 +2,7 @@ package wire
 
 import (
 	"crypto/sha256"
-	"hash/maphash"
+	"hash/crc32"
 )
 
 // Statement is what a server is given to parse.
@@ -42,13 +42,16 @@ func KeyOf(sql []byte, types []uint32, settings string) (key Key) {
 	return key
 }
 
-// Signature stands for the types of a statement's parameters and results. It is equal on all shards.
+// Signature stands for the types of a statement's parameters and results. It is equal on all shards and sidecars.
 type Signature uint64
 
-var signatureSeed = maphash.MakeSeed()
-
+// with is a step of FNV-1a.
 func (s Signature) with(n uint32) Signature {
-	return Signature(maphash.Comparable(signatureSeed, [2]uint64{uint64(s), uint64(n)}) | 1)
+	const prime = 1099511628211
+	for shift := 0; shift < 32; shift += 8 {
+		s = (s ^ Signature(byte(n>>shift))) * prime
+	}
+	return max(s, 1)
 }
 
 // With adds one of the server's two answers to Describe. It leaves out the last added parameters.
@@ -61,7 +64,7 @@ func (s Signature) With(m Message, added int) Signature {
 	}
 	for range count {
 		if m.Kind() == RowDescription {
-			s = s.with(uint32(maphash.Bytes(signatureSeed, body.Text())))
+			s = s.with(crc32.ChecksumIEEE(body.Text()))
 			body.Bytes(6) // the table and its column, whose numbers differ from shard to shard
 		}
 		s = s.with(min(body.Uint32(), FirstUserOID))

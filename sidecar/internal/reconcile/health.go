@@ -93,6 +93,16 @@ func (h *Health) Version(server string) string {
 	return ""
 }
 
+// Memory returns the bytes that a server used at its last probe, and its maxmemory.
+func (h *Health) Memory(server string) (used, limit int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.records[server]; r != nil {
+		return r.facts.Usage.Used, r.facts.Usage.Max
+	}
+	return 0, 0
+}
+
 // KeepsInFormat1 reports whether a server keeps its plain keys although t, being of format 1, cannot say so.
 func (h *Health) KeepsInFormat1(t *topology.Topology, server string) bool {
 	return t.Format() == topology.Format1 && h.Statuses()[server].Kept != ""

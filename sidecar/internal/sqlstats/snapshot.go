@@ -49,6 +49,10 @@ type Counts struct {
 	CachedReads         uint64 // queries answered from cached rows
 	RefusedClients      uint64 // over max_clients
 	FailedLogins        uint64
+
+	ResultHits, ResultNearHits, ResultMisses uint64 // near hits are hits too
+	ResultBytes                              uint64 // stored
+	ResultsVerified, ResultsStale            uint64
 }
 
 // User is the clients of one user.

@@ -17,6 +17,7 @@ type Batch struct {
 	Last      bool // that is a Sync, and follows the present message
 	Block     bool // it is a Query with several statements, which form one transaction
 	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
+	Pure      bool // its last statement, which is about to be sent, does nothing but read tables
 
 	c       *Client
 	mark    mark

@@ -32,6 +32,7 @@ func (x committer) commit(chain bool) error {
 		if err := x.ddl.beforeCommit(x.Transaction); err != nil {
 			return x.explainRefusal(s, err)
 		}
+		x.poisonCatalog()
 	}
 	if len(x.others) > 0 {
 		return x.commitAcross(chain)
@@ -201,16 +202,21 @@ func (x committer) invalidateCommitted(sessions ...*Session) error {
 // flushes it need not wait for again.
 func (x committer) deferAcknowledgement(s *Session) {
 	x.migration.noteFlushed(s, x.m.deps.Keyspaces)
-	if t := s.report.NotBefore(); t.After(x.ack.notBefore) {
-		x.ack.notBefore = t
-	}
-	x.ack.waits = append(x.ack.waits, s.report.Waits()...)
+	x.ack.include(&s.report)
 }
 
 // acknowledgement is what must pass between a commit and telling the client of it.
 type acknowledgement struct {
 	notBefore time.Time // until then a sidecar may serve a near copy of the committed rows; zero: none does
 	waits     []func()  // return when no sidecar serves a copy that the commit could not delete
+}
+
+// include adds what a report says must pass.
+func (a *acknowledgement) include(r *origin.Report) {
+	if t := r.NotBefore(); t.After(a.notBefore) {
+		a.notBefore = t
+	}
+	a.waits = append(a.waits, r.Waits()...)
 }
 
 // await holds no session. A request to cancel does not end it, since the transaction is committed.

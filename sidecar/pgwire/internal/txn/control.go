@@ -81,6 +81,7 @@ func (x controller) repeatStep(bool) error {
 }
 
 func (x controller) begin() error {
+	x.isolation = max(x.isolation, x.st.Plan.Isolation)
 	if x.explicit {
 		return x.step(false) // the server warns, but takes the isolation level
 	}
@@ -263,7 +264,10 @@ func (x controller) chain() error {
 		return err
 	}
 	next := c.Transaction()
-	next.explicit, next.override = true, standing
+	next.explicit, next.override, next.isolation = true, standing, plan.HigherIsolation
+	if bytes.Contains(rows[0][0], []byte("committed")) {
+		next.isolation = plan.ReadCommitted
+	}
 	next.record(ownStep(string(rows[0][0])), wire.NoArguments)
 	return nil
 }

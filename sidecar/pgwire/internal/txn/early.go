@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
+	"ringside/internal/tabletoken"
 	"ringside/shard/origin"
 )
 
@@ -93,6 +94,9 @@ type keyPlace struct {
 // condition follows the assignments.
 func (o operands) placesOf(notices []keyNotice) (places []keyPlace) {
 	for _, n := range notices {
+		if n.code == tabletoken.NoticeCode {
+			places = append(places, keyPlace{code: n.code, reporter: n.reporter})
+		}
 		for key := range strings.FieldsSeq(n.keys) {
 			place := keyPlace{code: n.code, reporter: n.reporter}
 			for column := range strings.SplitSeq(key, ",") {

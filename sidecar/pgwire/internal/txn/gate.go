@@ -79,7 +79,7 @@ type gateFacts struct {
 	running  bool          // the last statement has not been answered
 	avoided  bool          // see avoidGateFor
 	checkAge time.Duration // of the ownership check that no second one has followed
-	bare     bool          // the cluster has one shard, no placed table and no keyspace
+	bare     bool          // the cluster has one shard, no placed or cached table, and no keyspace
 }
 
 // commitWay is how a transaction commits in one session.
@@ -114,7 +114,7 @@ func (x committer) wayOf(s *Session) commitWay {
 	f := gateFacts{
 		effects: x.effects, reported: s.hasReported(), running: s.Busy(),
 		avoided: now.Before(m.gates.avoided[x.last].until),
-		bare:    len(m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(m.topology()),
+		bare:    len(m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(m.topology()) && !m.topology().CachesResults(),
 	}
 	if checked := x.c.batch.checked; !checked.IsZero() {
 		f.checkAge = now.Sub(checked)

@@ -44,6 +44,7 @@ type Deps struct {
 	Broadcast    func(ctx context.Context, message []byte)
 	GateSQL      func(shard string) string
 	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
+	EndCatalog   func(ctx context.Context, r *origin.Report) error
 	Password     func(user string) string
 	Suspect      func()
 	// Altered follows a transaction that may have committed DDL, before its client is told.

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"slices"
@@ -23,6 +24,7 @@ type schemaChange struct {
 
 	possible bool   // the transaction has run DDL that may change how statements are routed
 	fence    string // the ID of the one that it has set; empty: none
+	lift     func() // takes away its poison of the catalogs' token; nil: it has put none
 	// own has the schemas that its sessions have shown since its last DDL, by shard. Nil stands for one without policies.
 	own map[string]*bind.Schema
 }
@@ -117,12 +119,15 @@ func (c *schemaChange) beforeCommit(tx *Transaction) error {
 // afterEnd returns when the transaction's DDL is in force: in the schemas of all sidecars, and in the cache. The error
 // wraps shard.ErrOutcomeUnknown.
 func (c *schemaChange) afterEnd(tx *Transaction) (err error) {
+	if c.possible {
+		err = tx.endCatalog()
+	}
 	if (c.ran || c.possible) && (needsSchema(tx.m.topology()) || tx.m.Schemas.Wanted()) {
 		_ = tx.c.reloadSchema() // a later statement that finds a name unknown tries again
 		c.publish(tx)
 	}
 	if tx.migration != nil {
-		err = tx.finishMigration()
+		err = cmp.Or(tx.finishMigration(), err)
 	}
 	if c.ran || tx.effects.Has(bind.Alters) {
 		tx.m.deps.Altered() // it may have revoked a right

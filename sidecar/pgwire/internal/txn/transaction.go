@@ -45,6 +45,8 @@ type Transaction struct {
 	operands       operands        // of that, if it may change cached rows in autocommit
 	runsTriggers   bool            // a statement may have fired a trigger of the application
 	mayLeaveTraces bool            // in its sessions, although effects does not say so
+	impure         bool            // a statement is not known to have only read tables
+	isolation      plan.Isolation
 	setsSequence   bool
 	survey         survey
 	settings       settingsChange

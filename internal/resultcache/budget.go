@@ -1,0 +1,39 @@
+package resultcache
+
+import "time"
+
+const (
+	// burst is for how long an unused rate adds up.
+	burst = 8 * time.Second
+	// headroomShare is the part of a server's headroom that one sidecar may fill in a second. Other sidecars fill it too,
+	// and all learn of that only with their next probe.
+	headroomShare = 8
+)
+
+// Budget bounds what one sidecar stores. It is for one goroutine.
+type Budget struct {
+	Rate int // bytes a second
+
+	spent    float64 // beyond what the rate has made up for
+	refilled time.Time
+	second   time.Time
+	onServer map[string]int64 // bytes in that second
+}
+
+// Take returns why a result cannot be stored on a server, or counts it and returns "". used and limit are the server's
+// memory and its maxmemory. Results leave it a quarter of that: beyond its limit it would evict or refuse plain keys.
+func (b *Budget) Take(now time.Time, size int, server string, used, limit int64) string {
+	b.spent, b.refilled = max(0, b.spent-now.Sub(b.refilled).Seconds()*float64(b.Rate)), now
+	if now.Sub(b.second) >= time.Second {
+		b.second, b.onServer = now, map[string]int64{}
+	}
+	switch {
+	case limit > 0 && b.onServer[server]+int64(size) > (limit/4*3-used)/headroomShare:
+		return "its cache server has used three quarters of its maxmemory, or nearly"
+	case b.spent+float64(size) > burst.Seconds()*float64(b.Rate):
+		return "results are being stored at postgres.result_rate"
+	}
+	b.spent += float64(size)
+	b.onServer[server] += int64(size)
+	return ""
+}

@@ -1,0 +1,60 @@
+package resultcache
+
+import (
+	"time"
+
+	"ringside/shard/keyspace"
+)
+
+// LeaseLife is how long the lease on a result lasts unless it is renewed.
+const LeaseLife = 3 * time.Second
+
+// Token is one that a result depends on.
+type Token struct {
+	Key  keyspace.Key
+	Near time.Duration // the lease of its near copy; 0: it has none
+}
+
+// Outcome is how a request of a Link has ended.
+type Outcome uint8
+
+// The outcomes. In all but Bypass, Lookup.Stamps has the tokens' values.
+const (
+	Bypass  Outcome = iota // Lookup.Reason says why the tokens cannot be had
+	Miss                   // there is no result with these stamps
+	Hit                    // Lookup.Result is one
+	NearHit                // and no server was asked
+	Claimed                // Miss, and the lease is this reader's
+	Leased                 // Miss, and another reader has the lease
+)
+
+// Lookup is the question and the answers of one read.
+type Lookup struct {
+	Tokens []*Token
+	Key    [32]byte // of the result; zero: only the tokens are wanted
+	// Since is the epoch that every shard must have reached. Flush is the one that Key was made with.
+	Since, Flush uint64
+
+	Outcome Outcome
+	Reason  string
+	Stamps  []byte
+	Result  Result // valid until the next request, or until the task waits
+	Server  string // that takes the result
+}
+
+// Link serves one Lookup on the cache servers. Its methods are called on the event loop, and never block. Find, Claim
+// and Poll each end with one call of the Link's callback, within a second, and perhaps before they return. No other
+// method may be called meanwhile.
+type Link interface {
+	// Find fetches the tokens and the result in one round, and makes in a second one the tokens that are absent.
+	Find()
+	// Claim follows a Miss. It takes the lease on the result with these stamps, unless another reader has it.
+	Claim()
+	// Poll follows Leased. Miss says that the lease has ended without a result.
+	Poll()
+	// Renew and Release prolong and end the lease of Claimed.
+	Renew()
+	Release()
+	// Store stores a result with the stamps of Find.
+	Store(r Result)
+}

@@ -1,0 +1,179 @@
+package cacheable
+
+import (
+	"slices"
+	"strings"
+)
+
+// Enrolled is a table that `ringside table cache` has recorded.
+type Enrolled struct {
+	Name     string // schema.table
+	Token    string // its id
+	Obstacle string // why readers may not use it now, to follow its name; empty: they may
+}
+
+// Schema is a Catalog with an index, and with the verdict on each table. It is immutable.
+type Schema struct {
+	byName    map[name]*relation
+	byOID     map[uint32]*relation
+	functions map[string]Function
+	operators []string
+	types     map[string]bool
+	hooks     string
+}
+
+// relation is a Relation with what follows from the others.
+type relation struct {
+	*Relation
+	children []*relation
+	enrolled int    // the index of the record of its tree's root
+	obstacle string // why a statement that reads it is not cached
+	impure   bool   // reading it may run code, or change the session
+}
+
+func (r *relation) qualified() string { return r.Schema + "." + r.Name }
+
+// NewSchema indexes the home shard's catalog. A table counts only if it reports its changes on each other shard that
+// has it too. Verdicts name tables by their indexes in enrolled.
+func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
+	s := index(home, enrolled)
+	s.operators, s.types, s.hooks = home.Operators, home.Types, home.Hooks
+	s.functions = make(map[string]Function, len(home.Functions))
+	for _, f := range home.Functions {
+		s.functions[f.Name] = f
+	}
+	for _, c := range others {
+		there := index(c, enrolled)
+		for _, r := range s.byOID {
+			root := s.root(r)
+			if other := there.byName[name{root.Schema, root.Name}]; other != nil && r.obstacle == "" && r.View == nil {
+				r.obstacle = other.obstacle
+			}
+		}
+	}
+	return s
+}
+
+func index(c *Catalog, enrolled []Enrolled) *Schema {
+	s := &Schema{byName: map[name]*relation{}, byOID: map[uint32]*relation{}}
+	for i := range c.Relations {
+		r := &relation{Relation: &c.Relations[i]}
+		s.byName[name{r.Schema, r.Name}], s.byOID[r.OID] = r, r
+	}
+	for _, r := range s.byOID {
+		for _, oid := range r.Parents {
+			if parent := s.byOID[oid]; parent != nil {
+				parent.children = append(parent.children, r)
+			}
+		}
+	}
+	records := make(map[string]int, len(enrolled))
+	for i, e := range enrolled {
+		records[e.Name] = i
+	}
+	for i := range c.Relations {
+		if root := s.byOID[c.Relations[i].OID]; root.View == nil && s.root(root) == root {
+			at, known := records[root.qualified()]
+			var record *Enrolled
+			if known {
+				record = &enrolled[at]
+			}
+			tree := root.tree()
+			obstacle, impure := judgeTree(tree, record)
+			for _, r := range tree {
+				r.enrolled, r.obstacle, r.impure = at, obstacle, impure
+			}
+		}
+	}
+	return s
+}
+
+// root returns the partitioned table at the top of a partition's tree, or r itself.
+func (s *Schema) root(r *relation) *relation {
+	for r.Partition && len(r.Parents) == 1 && s.byOID[r.Parents[0]] != nil {
+		r = s.byOID[r.Parents[0]]
+	}
+	return r
+}
+
+// tree returns r and its partitions.
+func (r *relation) tree() []*relation {
+	tree := []*relation{r}
+	for i := 0; i < len(tree); i++ {
+		for _, child := range tree[i].children {
+			if child.Partition {
+				tree = append(tree, child)
+			}
+		}
+	}
+	return tree
+}
+
+// judgeTree decides for a table and its partitions, the first of which is the root. record may be nil.
+func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool) {
+	root := tree[0]
+	for _, rule := range []struct {
+		why    string
+		impure bool
+		holds  func(*relation) bool
+	}{
+		{"has row security", true, func(r *relation) bool { return r.RowSecurity }},
+		{"is, or has, a foreign table", true, func(r *relation) bool { return r.Kind == "f" }},
+		{"has a type with casts or comparisons of its own", true, func(r *relation) bool { return r.Hooked }},
+		{"takes part in inheritance", true, func(r *relation) bool {
+			return !r.Partition && len(r.Parents) > 0 || r.Kind != "p" && len(r.children) > 0
+		}},
+		{"is a materialized view or a sequence", false, func(r *relation) bool { return r.Kind != "r" && r.Kind != "p" }},
+		{"is unlogged", false, func(r *relation) bool { return r.Unlogged }},
+		{"is written by a subscription", false, func(r *relation) bool { return r.Subscribed }},
+	} {
+		if slices.ContainsFunc(tree, rule.holds) {
+			return root.qualified() + " " + rule.why, rule.impure
+		}
+	}
+	switch {
+	case record == nil:
+		return root.qualified() + " is not enrolled: see `ringside table cache`", false
+	case record.Obstacle != "":
+		return root.qualified() + " " + record.Obstacle, false
+	case slices.ContainsFunc(tree, func(r *relation) bool { return r.Token != record.Token }):
+		return root.qualified() + " lacks its trigger on a shard", false
+	}
+	return "", false
+}
+
+// lookup resolves a name as a server does. path has the schemas that the role may use, in their order.
+func (s *Schema) lookup(n name, path []string) *relation {
+	if n.schema != "" {
+		return s.byName[n]
+	}
+	if strings.HasPrefix(n.name, "pg_") { // pg_catalog, which the Schema lacks, may come first
+		return nil
+	}
+	for _, schema := range path {
+		if r := s.byName[name{schema, n.name}]; r != nil || schema == "information_schema" {
+			return r
+		}
+	}
+	return nil
+}
+
+// settingsOnly are the built-in functions that are STABLE only because they depend on settings, or on the catalogs.
+var settingsOnly = strings.Fields(`array_to_json array_to_string concat concat_ws convert convert_from convert_to
+	date date_add date_part date_subtract date_trunc extract format generate_series json_agg json_agg_strict
+	json_build_array json_build_object json_object_agg jsonb_agg jsonb_agg_strict jsonb_build_array jsonb_build_object
+	jsonb_object_agg length make_timestamptz money numeric overlaps phraseto_tsquery plainto_tsquery quote_literal
+	quote_nullable row_to_json time timestamp timestamptz timetz timezone to_char to_date to_json to_jsonb to_number
+	to_timestamp to_tsquery to_tsvector ts_headline websearch_to_tsquery`)
+
+// deterministic reports whether all functions of a name depend on nothing but their arguments, settings and catalogs.
+func (s *Schema) deterministic(function string) bool {
+	switch f := s.functions[function]; {
+	case strings.HasPrefix(function, "pg_"): // some read the catalogs or the storage, and yet are IMMUTABLE
+		return false
+	case f.Volatility == "s":
+		return slices.Contains(settingsOnly, function)
+	default:
+		return f.Volatility == "i"
+	}
+}

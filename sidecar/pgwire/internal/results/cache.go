@@ -1,0 +1,113 @@
+package results
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"ringside/internal/panics"
+	"ringside/internal/resultcache"
+	"ringside/internal/tabletoken"
+	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/pgwire/internal/task"
+	"ringside/sidecar/topology"
+)
+
+// Config has the limits of cached results.
+type Config struct {
+	TTL        time.Duration
+	Rate       int // bytes that are stored in a second
+	VerifyRate int // hits a second that are compared with the shards; 0: none
+}
+
+// Services are the parts of the sidecar that cached results use. Any goroutine may call them.
+type Services struct {
+	Shards Shards
+	// Degraded reports whether direct writes on a shard may be noticed late.
+	Degraded func(shard string) bool
+	// Memory returns the bytes that a cache server uses, and its maxmemory.
+	Memory func(server string) (used, limit int64)
+	// EndCatalog ends the token of the catalogs.
+	EndCatalog func(ctx context.Context) error
+	Usage      *tabletoken.Usage
+}
+
+// Shards reads the system catalogs of a shard. *origin.Fleet is one.
+type Shards interface {
+	CatalogStamp(ctx context.Context, shard string) (string, error)
+	ResultCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
+}
+
+// Deps are the parts of the SQL port that a Cache uses.
+type Deps struct {
+	Services
+	Runner   *task.Runner
+	Topology *topology.Holder
+	NewLink  func(*resultcache.Lookup, func()) resultcache.Link
+	// RenewSessions has each session replaced as soon as no client uses it.
+	RenewSessions func()
+	Counts        *sqlstats.Counts
+	Panics        *panics.Reporter
+	Log           *slog.Logger
+}
+
+// Cache is what the reads of all clients share.
+type Cache struct {
+	cfg  Config
+	deps Deps
+
+	snapshots snapshots
+	verifier  verifier
+	budget    resultcache.Budget
+
+	degraded     bool
+	degradedAsOf time.Time
+}
+
+// New returns a Cache that has read nothing. It asks no server before the first lookup.
+func New(cfg Config, deps Deps) *Cache {
+	c := &Cache{cfg: cfg, deps: deps, budget: resultcache.Budget{Rate: cfg.Rate}}
+	c.snapshots.deps, c.verifier.cache = &c.deps, c
+	return c
+}
+
+// degradedLife spares most lookups the followers' locks. It is short beside the lag from which a shard is degraded.
+const degradedLife = 50 * time.Millisecond
+
+func (c *Cache) anyDegraded(t *topology.Topology, now time.Time) bool {
+	if now.Sub(c.degradedAsOf) >= degradedLife {
+		c.degraded, c.degradedAsOf = false, now
+		for _, s := range t.Shards {
+			c.degraded = c.degraded || c.deps.Degraded(s.Name)
+		}
+	}
+	return c.degraded
+}
+
+// shareWait is how long after its start a load may keep other statements waiting.
+const shareWait = time.Second
+
+// shared is a load that one party carries out and that tasks wait for.
+type shared struct {
+	began   time.Time // zero: none is under way
+	waiters []*task.Task
+}
+
+func (s *shared) running() bool { return !s.began.IsZero() }
+
+// await returns when the load has ended or has taken shareWait, or when the task is interrupted.
+func (s *shared) await(t *task.Task, now time.Time) {
+	began := s.began
+	if left := shareWait - now.Sub(began); s.running() && left > 0 {
+		s.waiters = append(s.waiters, t)
+		t.WaitAtMost(left, func() bool { return s.began != began || t.Interrupted() != nil })
+	}
+}
+
+func (s *shared) end() {
+	waiters := s.waiters
+	*s = shared{}
+	for _, t := range waiters {
+		t.Wake()
+	}
+}

@@ -1,0 +1,19 @@
+// Package results answers SELECTs from cached results, and fills the cache (promise P3).
+//
+// Cache is what all clients share: a snapshot of the catalogs, by which package cacheable judges statements, and a
+// profile of each role under its settings. Read is one worker's lookup:
+//
+//  1. It fetches the tokens of the statement's tables, that of the catalogs, and the result, in one round.
+//  2. If the result's stamps are the tokens, it is a hit.
+//  3. Otherwise the statement goes to its shards, and its answer is stored with the tokens of step 1.
+//
+// # Invariants
+//
+//   - A result is stored only with tokens that were fetched before its statement was sent, none of them poison.
+//   - A snapshot is read after the token of the catalogs, and judges only for readers that find that token unchanged.
+//   - A key has all else that the answer depends on: text, values, formats, role, settings, the snapshot's stamp, and
+//     the last flush. So only a role's own success can give it a result.
+//   - Any failure of the cache sends the statement to its shards.
+//
+// Everything belongs to the event loop.
+package results

@@ -1,0 +1,347 @@
+package results
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash/crc32"
+	"time"
+
+	"ringside/internal/evloop"
+	"ringside/internal/resultcache"
+	"ringside/internal/sql/cacheable"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/task"
+)
+
+// Client is the client whose statement is looked up. *txn.Client is one.
+type Client interface {
+	Task() *task.Task
+	Role() string
+	Parsing() string
+	Dialect() *exec.Dialect
+	// ResultObstacle returns why the client's state keeps it from the cache, or "".
+	ResultObstacle() string
+	// ReadsCommitted reports whether its next statement runs at READ COMMITTED, given whether that is its default.
+	ReadsCommitted(byDefault bool) bool
+	// HasSessionBefore reports whether its transaction has a session that was opened before that time.
+	HasSessionBefore(time.Time) bool
+	// MayAsk reports whether it has no session, which AskHome requires. AskHome returns the one value of a statement.
+	MayAsk() bool
+	AskHome(*wire.Statement) ([]byte, error)
+}
+
+// Request is a SELECT that ends its batch, and is fetched at once.
+type Request struct {
+	Statement *exec.Statement
+	Binding   *wire.Binding // nil: it is a Query
+	Describes bool          // a Describe of the portal comes before Execute
+	Limit     uint32        // of Execute
+}
+
+// Answer says what the cache has for a Request.
+type Answer struct {
+	// Result is set for a hit. Its messages follow BindComplete, and are valid until the task waits.
+	Result resultcache.Result
+	Hit    bool
+	// Bypass is why there was no lookup. If it is empty and there is no hit, the caller must call End.
+	Bypass string
+	Pure   bool // see cacheable.Verdict
+}
+
+// Read serves the statements of one worker, one at a time.
+type Read struct {
+	cache *Cache
+
+	lookup  resultcache.Lookup
+	link    resultcache.Link
+	waiter  *task.Task // for the link; nil: none
+	pending bool       // the link has not called back
+	scratch []byte
+
+	// Of a miss, until End.
+	shape   *cacheable.Select
+	began   time.Time
+	capture wire.Capture
+	renewal *evloop.Timer // of its lease; nil: it has none
+	cached  []byte        // the messages of a hit that is being verified
+	text    []byte        // and its shape
+}
+
+// NewRead returns the memory for one worker's lookups.
+func (c *Cache) NewRead() *Read {
+	r := &Read{cache: c}
+	r.link = c.deps.NewLink(&r.lookup, func() {
+		if r.pending = false; r.waiter != nil {
+			r.waiter.Wake()
+		}
+	})
+	return r
+}
+
+// Size returns the bytes that r keeps for its next use.
+func (r *Read) Size() int {
+	return max(cap(r.scratch), cap(r.capture.Messages), len(r.lookup.Result.Messages))
+}
+
+// call makes a request of the link, and waits for its end.
+func (r *Read) call(t *task.Task, request func(resultcache.Link)) {
+	r.pending = true
+	request(r.link)
+	for r.waiter = t; r.pending; {
+		t.Suspend()
+	}
+	r.waiter = nil
+}
+
+// plan is what a lookup is made by.
+type plan struct {
+	snapshot *snapshot
+	profile  *profile
+	verdict  *cacheable.Verdict
+}
+
+// Explain returns why a statement's result would not be cached, or "".
+func (r *Read) Explain(c Client, q Request) (string, error) {
+	if why := refusal(c, q); why != "" {
+		return why, nil
+	}
+	_, a, err := r.judge(c, q)
+	return a.Bypass, err
+}
+
+// refusal returns the reasons for a bypass that need no snapshot.
+func refusal(c Client, q Request) string {
+	st := q.Statement
+	switch hint := st.Scanned.Hint; {
+	case st.Plan.Select.Refusal() != "":
+		return st.Plan.Select.Refusal()
+	case hint.Shard != nil || hint.Key != nil:
+		return "the client chooses the shard"
+	case len(st.Scanned.Text) > cacheable.MaxText || q.Binding != nil && len(q.Binding.Arguments) > cacheable.MaxText:
+		return cacheable.TooLong
+	case !st.Plan.Select.ASCII && !c.Dialect().UTF8:
+		return "it has names that are not ASCII, and the encoding is not UTF8"
+	}
+	for _, oid := range st.Types {
+		if wire.IsUserType(oid) || oid == oidTimetz {
+			return "a parameter is declared as timetz, or of a user's type"
+		}
+	}
+	return c.ResultObstacle()
+}
+
+const oidTimetz = 1266
+
+// judge returns the plan, unless the answer has a Bypass.
+func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
+	cache, st := r.cache, q.Statement
+	t := cache.deps.Topology.Current()
+	if p.snapshot, a.Bypass = cache.snapshots.get(t, c.Task()); a.Bypass != "" {
+		return p, a, nil
+	}
+	if p.profile, a.Bypass, err = cache.profileOf(c, p.snapshot); p.profile == nil {
+		return p, a, err
+	}
+	p.verdict = st.Plan.Select.Judge(p.snapshot.schema, &p.profile.session)
+	var params [][]byte
+	if q.Binding != nil {
+		params = q.Binding.Params.Values
+	}
+	switch a.Pure = p.verdict.Pure; {
+	case p.verdict.Refusal != "":
+		a.Bypass = p.verdict.Refusal
+	case !c.ReadsCommitted(p.profile.readCommitted):
+		a.Bypass = "its isolation level is above READ COMMITTED"
+	case cacheable.ReadsClock(&st.Scanned, params):
+		a.Bypass = cacheable.UsesClock
+	case c.HasSessionBefore(cache.snapshots.sessionsFrom):
+		a.Bypass = "its session may have outdated defaults"
+	case cache.anyDegraded(t, cache.deps.Runner.Now()):
+		a.Bypass = "the WAL reader of a shard is absent or late"
+	}
+	return p, a, nil
+}
+
+// Find looks a statement up. After a miss it has begun to capture out. The error is the statement's.
+func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
+	if why := refusal(c, q); why != "" {
+		return Answer{Bypass: why}, nil
+	}
+	deps, shape := &r.cache.deps, q.Statement.Plan.Select
+	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
+	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
+		return Answer{Bypass: "it has backed off, since few of its lookups hit"}, nil
+	}
+	p, a, err := r.fetch(c, q)
+	if err != nil || a.Bypass != "" {
+		return a, err
+	}
+	if r.lookup.Outcome == resultcache.Miss && shape.History.Slow() && c.MayAsk() {
+		r.share(c.Task(), p.profile.patience)
+	}
+	r.cached = nil
+	switch outcome := r.lookup.Outcome; outcome {
+	case resultcache.Bypass:
+		a.Bypass = r.lookup.Reason
+		return a, nil
+	case resultcache.Hit, resultcache.NearHit:
+		shape.History.Hit()
+		for _, i := range p.verdict.Tables {
+			p.snapshot.tables[i].usage.Hits.Add(1)
+		}
+		if outcome == resultcache.NearHit || !r.cache.verifier.wants(r.lookup.Result.Took) {
+			if deps.Counts.ResultHits++; outcome == resultcache.NearHit {
+				deps.Counts.ResultNearHits++
+			}
+			a.Hit, a.Result = true, r.lookup.Result
+			return a, nil
+		}
+		r.cached, r.text = bytes.Clone(r.lookup.Result.Messages), bytes.Clone(q.Statement.Scanned.Shape)
+	case resultcache.Claimed:
+		r.renewal = deps.Runner.AfterFunc(resultcache.LeaseLife/3, r.renew)
+		fallthrough
+	default:
+		shape.History.Miss()
+	}
+	deps.Counts.ResultMisses++
+	r.shape, r.began, r.capture.Limit = shape, deps.Runner.Now(), resultcache.MaxSize
+	out.Capture(&r.capture)
+	return a, nil
+}
+
+// fetch gets the tokens and the result, under a snapshot that the token of the catalogs confirms.
+func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
+	l := &r.lookup
+	for range 3 {
+		if p, a, err = r.judge(c, q); err != nil || a.Bypass != "" {
+			return p, a, err
+		}
+		snap, results := p.snapshot, r.cache.deps.Topology.Current().Results()
+		if results.Since != snap.since { // it has changed during a wait
+			continue
+		}
+		l.Tokens, l.Since, l.Flush = append(l.Tokens[:0], &snap.catalog), snap.since, results.Flush
+		for _, i := range p.verdict.Tables {
+			l.Tokens = append(l.Tokens, &snap.tables[i].token)
+		}
+		binary.BigEndian.PutUint64(r.scratch[copy(r.scratch, p.profile.digest[:]):], l.Flush)
+		l.Key = sha256.Sum256(r.scratch)
+		if r.call(c.Task(), resultcache.Link.Find); l.Outcome == resultcache.Bypass {
+			q.Statement.Plan.Select.History.Miss()
+			return p, a, nil
+		}
+		if bytes.HasPrefix(l.Stamps, snap.token) {
+			return p, a, nil
+		}
+		r.cache.snapshots.outdate(snap)
+	}
+	return p, Answer{Bypass: beingRead}, nil
+}
+
+// keyHead is the room before a request, for the profile's digest and the flush.
+const keyHead = sha256.Size + 8
+
+// append appends all that the answer depends on, besides the client and the database. It leaves out comments.
+func (q Request) append(dst []byte) []byte {
+	st, text := q.Statement, &q.Statement.Scanned
+	if st.Named {
+		// The key has the settings under which a server has read the literals. The signature keeps a client from the
+		// columns that a migration has given the statement since, which a server would refuse it.
+		dst = binary.BigEndian.AppendUint64(append(append(dst, 'N'), st.Key[:]...), uint64(st.Signature))
+	} else {
+		dst = wire.AppendValue(wire.AppendTypes(append(dst, 'U'), st.Types), text.Shape)
+		for i := range text.Literals {
+			dst = wire.AppendValue(dst, text.LiteralText(int32(i)))
+		}
+	}
+	switch {
+	case q.Binding == nil:
+		return append(dst, wire.Query)
+	case q.Describes:
+		dst = append(dst, wire.Describe)
+	default:
+		dst = append(dst, wire.Execute)
+	}
+	return append(binary.BigEndian.AppendUint32(dst, q.Limit), q.Binding.Arguments...)
+}
+
+// share takes the lease on a result, or waits for the reader that has it. A client that has a session must not wait:
+// its locks could keep that reader's statement behind a migration.
+func (r *Read) share(t *task.Task, patience time.Duration) {
+	const shortestPause, longestPause = 2 * time.Millisecond, 100 * time.Millisecond
+	runner := r.cache.deps.Runner
+	began := runner.Now()
+	for r.call(t, resultcache.Link.Claim); r.lookup.Outcome == resultcache.Leased; r.call(t, resultcache.Link.Poll) {
+		waited := runner.Now().Sub(began)
+		if waited >= patience || t.Sleep(min(max(waited/4, shortestPause), longestPause)) != nil {
+			return
+		}
+	}
+}
+
+func (r *Read) renew() {
+	r.link.Renew()
+	r.renewal.Reset(resultcache.LeaseLife / 3)
+}
+
+// End follows the batch of a miss. If that has succeeded, it stores the answer, or returns why it does not.
+func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
+	if r.shape == nil {
+		return ""
+	}
+	if out.EndCapture(); succeeded {
+		bypass = r.store()
+	}
+	if r.renewal != nil {
+		r.renewal.Stop()
+		r.link.Release()
+	}
+	r.shape, r.renewal, r.cached, r.text = nil, nil, nil, nil
+	return bypass
+}
+
+func (r *Read) store() (bypass string) {
+	cache, now := r.cache, r.cache.deps.Runner.Now()
+	result := resultcache.Result{Took: now.Sub(r.began), Expires: now.Add(cache.cfg.TTL)}
+	var whole bool
+	if result.Messages, result.Rows, whole = answerIn(r.capture.Messages); !whole || r.capture.Spoiled {
+		bypass = "its answer exceeds 64 KiB, or has a notice"
+	} else {
+		if r.cached != nil {
+			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
+		}
+		used, limit := cache.deps.Memory(r.lookup.Server)
+		bypass = cache.budget.Take(now, len(result.Messages)+len(r.lookup.Stamps)+entryOverhead, r.lookup.Server, used, limit)
+	}
+	if r.shape.History.Ran(result.Took, bypass == ""); bypass == "" {
+		r.link.Store(result)
+		cache.deps.Counts.ResultBytes += uint64(len(result.Messages))
+	}
+	return bypass
+}
+
+// entryOverhead is about what a cache server needs for an entry besides its stamps and messages.
+const entryOverhead = 200
+
+// answerIn returns the part of a batch's output that follows BindComplete, and its rows. It reports false unless that
+// is a SELECT's whole answer.
+func answerIn(output []byte) (messages []byte, rows int, whole bool) {
+	messages = output
+	for rest := output; len(rest) >= wire.HeaderSize && wire.Size(rest) <= len(rest); {
+		kind := rest[0]
+		switch rest = rest[wire.Size(rest):]; kind {
+		case wire.ParseComplete, wire.BindComplete:
+			messages = rest
+		case wire.RowDescription:
+		case wire.DataRow:
+			rows++
+		case wire.CommandComplete, wire.PortalSuspended:
+			return messages, rows, len(rest) == 0
+		default:
+			return nil, 0, false
+		}
+	}
+	return nil, 0, false
+}

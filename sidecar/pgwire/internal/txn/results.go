@@ -1,0 +1,99 @@
+package txn
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/wire"
+	"ringside/internal/tabletoken"
+	"ringside/shard/origin"
+)
+
+// This file has what the cache of results must know of a client, and ends the token of the catalogs after DDL.
+
+// Role returns the role that the client has logged in as.
+func (c *Client) Role() string { return c.User }
+
+// ResultObstacle returns why the client's next statement can neither be answered from the cache nor fill it, or "".
+// A transaction that has done more than read may see its own changes, or rely on a lock for what it reads next.
+func (c *Client) ResultObstacle() string {
+	switch tx := c.tx; {
+	case c.Shard != "" || tx != nil && (tx.override.Shard != "" || tx.override.Key != nil):
+		return "the client chooses the shard"
+	case c.SessionMode || slices.ContainsFunc(c.held, (*Session).Kept):
+		return "the client keeps a session"
+	case tx == nil:
+	case tx.effects != 0 || tx.impure || tx.Usable() != nil:
+		return "its transaction has done more than read tables"
+	case tx.current != nil && (!tx.explicit || !tx.current.Quiet() || tx.current.Failed()):
+		return "it follows other messages of a pipeline"
+	}
+	return ""
+}
+
+// ReadsCommitted reports whether the client's next statement runs at READ COMMITTED, given whether that is its default.
+func (c *Client) ReadsCommitted(byDefault bool) bool {
+	if c.tx == nil || c.tx.isolation == plan.DefaultIsolation {
+		return byDefault
+	}
+	return c.tx.isolation == plan.ReadCommitted
+}
+
+// HasSessionBefore reports whether the client has a session that was opened before t.
+func (c *Client) HasSessionBefore(t time.Time) bool {
+	return slices.ContainsFunc(c.held, func(s *Session) bool { return s.Connected.Before(t) })
+}
+
+// MayAsk reports whether the client has no session.
+func (c *Client) MayAsk() bool { return len(c.held) == 0 }
+
+// AskHome returns the one value of a statement of the sidecar's own, from a session of the home shard that has the
+// client's role and settings. The client must have no session.
+func (c *Client) AskHome(question *wire.Statement) ([]byte, error) {
+	s, err := c.acquireWith(c.m.topology().Home(), c.settings, false)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Release(s)
+	s.quiet = true
+	defer func() { s.quiet = false }()
+	rows, err := s.Fetch(question)
+	if err != nil {
+		return nil, err
+	}
+	return rows[0][0], nil
+}
+
+// poisonCatalog precedes the commit of DDL, so that no result is served or stored until endCatalog. Otherwise:
+//
+//  1. The DDL makes a view read table B, and commits.
+//  2. A reader that has judged the old view gets B's rows, and stores them without B's token.
+//  3. Another client's write of B is acknowledged, and the next reader is given those rows.
+//
+// If the poison fails, the DDL counts as made outside ringside until it is acknowledged.
+func (tx *Transaction) poisonCatalog() {
+	t, poison := tx.m.topology(), tx.m.deps.PoisonEarly
+	if !tx.ddl.possible || tx.ddl.lift != nil || poison == nil || !t.CachesResults() {
+		return
+	}
+	var report origin.Report
+	report.EndToken(tabletoken.Catalog)
+	tx.c.task.Offload(func(ctx context.Context) { _, tx.ddl.lift = poison(ctx, t.Home(), &report) })
+}
+
+// endCatalog follows DDL. From the acknowledgement on, no sidecar serves a result from before it.
+func (tx *Transaction) endCatalog() (err error) {
+	if end := tx.m.deps.EndCatalog; end != nil {
+		var report origin.Report
+		tx.c.task.Offload(func(ctx context.Context) {
+			if tx.ddl.lift != nil {
+				tx.ddl.lift()
+			}
+			err = end(ctx, &report)
+		})
+		tx.ack.include(&report)
+	}
+	return err
+}

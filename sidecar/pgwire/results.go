@@ -1,0 +1,128 @@
+package pgwire
+
+import (
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/results"
+)
+
+// resultRead answers the last statement of a batch from a cached result, for one worker. Like cachedRead it consumes no
+// message and writes none until it has the answer, so the caller can always go on to the shard.
+type resultRead struct {
+	w       *worker
+	read    *results.Read // nil until it is needed
+	binding wire.Binding
+	looked  bool // in this attempt at the batch: the Bind that follows a Parse is not looked up again
+}
+
+// applies reports whether a statement is worth a look by query or execute.
+func (r *resultRead) applies(st *exec.Statement) bool {
+	e := r.w.e
+	if r.looked || st.Plan == nil || st.Plan.Select == nil || e.results == nil || !e.deps.Topology.Current().CachesResults() {
+		return false
+	}
+	if r.read == nil {
+		r.read = e.results.NewRead()
+	}
+	return true
+}
+
+// query answers the only statement of a Query, if it can.
+func (r *resultRead) query(st *exec.Statement) (served bool, err error) {
+	if !st.Is(plan.Query) || !r.applies(st) {
+		return false, nil
+	}
+	a, err := r.find(results.Request{Statement: st})
+	if a.Hit {
+		r.w.c.portals.dropUnnamed()
+		r.write(&a)
+	}
+	return a.Hit, err
+}
+
+// execute is cachedRead.execute for a result.
+func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
+	if !st.Is(plan.Query) || !r.applies(st) {
+		return false, nil
+	}
+	w := r.w
+	end, ok, err := w.in.peekBatchEnd(m, parsed, &r.binding)
+	if err != nil {
+		return false, err
+	}
+	if !ok || end.limit > 0 && w.c.InBlock() {
+		if !parsed {
+			w.record.Bypass("it is fetched in portions, or other messages follow it in a pipeline")
+		}
+		return false, nil
+	}
+	a, err := r.find(results.Request{Statement: st, Binding: &r.binding, Describes: end.describes, Limit: end.limit})
+	if !a.Hit {
+		return false, err
+	}
+	w.in.read += end.offset
+	if parsed {
+		w.Out.WriteEmpty(wire.ParseComplete)
+	}
+	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
+		w.c.portals.set(nil, portal{statement: st, exhausted: true})
+	}
+	r.write(&a)
+	return true, nil
+}
+
+func (r *resultRead) find(q results.Request) (results.Answer, error) {
+	w := r.w
+	a, err := r.read.Find(w.c.Client, q, &w.Out)
+	switch r.looked, w.Pure = true, a.Pure; {
+	case err != nil:
+		return results.Answer{}, err
+	case a.Bypass != "":
+		w.record.Bypass(a.Bypass)
+	case !a.Hit:
+		w.record.Miss()
+	}
+	return a, nil
+}
+
+func (r *resultRead) write(a *results.Answer) {
+	w, counts := r.w, &r.w.e.counts
+	w.record.Hit(a.Result.Rows, a.Result.Took)
+	if counts.Queries++; w.c.Current() == nil {
+		counts.Transactions++
+		counts.TransactionTime += w.e.runner.Now().Sub(w.c.requested)
+	}
+	w.Unmark()
+	w.Out.Write(a.Result.Messages)
+}
+
+// end follows each attempt at a batch, and stores the answer of one that has missed and succeeded.
+func (r *resultRead) end(succeeded bool) {
+	if !r.looked {
+		return
+	}
+	r.looked, r.w.Pure = false, false
+	if why := r.read.End(&r.w.Out, succeeded); why != "" {
+		r.w.record.Bypass(why)
+	}
+}
+
+// shrink frees what a large statement or result has left.
+func (r *resultRead) shrink(large bool) {
+	if large || r.read != nil && r.read.Size() > wire.MaxSpare/2 {
+		*r = resultRead{w: r.w}
+	}
+}
+
+// explain adds to the reason of EXPLAIN (ROUTE) whether the statement's result would be cached.
+func (r *resultRead) explain(st *exec.Statement, b *wire.Binding, reason string) (string, error) {
+	if !r.applies(st) {
+		return reason, nil
+	}
+	why, err := r.read.Explain(r.w.c.Client, results.Request{Statement: st, Binding: b})
+	if why != "" {
+		return reason + "; its result is not cached: " + why, err
+	}
+	return reason + "; its result is cached", err
+}

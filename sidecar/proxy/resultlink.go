@@ -1,0 +1,431 @@
+package proxy
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"hash/crc32"
+	"strconv"
+	"time"
+
+	"ringside/cache"
+	"ringside/internal/evloop"
+	"ringside/internal/resultcache"
+	"ringside/internal/rowroute"
+	"ringside/resp"
+	"ringside/ring"
+	"ringside/shard/keyspace"
+)
+
+const (
+	// resultWait is how long a statement waits for the cache servers before it goes to its shard.
+	resultWait = 500 * time.Millisecond
+	// tokenLife frees the tokens of tables that are no longer read. Its end is a miss for all results of the table.
+	tokenLife = 24 * time.Hour
+
+	resultPrefix = keyspace.Reserved + "result:"
+)
+
+// The reasons of resultcache.Bypass.
+const (
+	unconfirmedToken = "a shard has not confirmed its view, or is changing it"
+	unreachableToken = "a cache server does not answer, or refuses"
+	poisonedToken    = "one of its tables is being written"
+)
+
+// resultLink implements resultcache.Link on the connections of a Reader.
+type resultLink struct {
+	worker *worker
+	lookup *resultcache.Lookup
+	done   func()
+	timer  *evloop.Timer
+	round  *resultRound // nil after one that has timed out, whose replies may still come
+
+	targets []rowroute.Target // for each token, one for each shard
+	entries []resultEntry     // the tokens, and then the result
+	names   []byte
+	value   []byte // of the result's entry
+	near    bool   // all tokens are near
+}
+
+// resultEntry is an entry that a link asks for.
+type resultEntry struct {
+	up         *upstream
+	from, to   int  // its name in names
+	asked, has bool // has: the token's value is among the stamps
+}
+
+// resultRound is the commands of one round trip. It implements task.
+type resultRound struct {
+	link    *resultLink // nil once it has timed out
+	request *request
+	owed    int
+	reply   func(l *resultLink, u *upstream, part int, frame []byte)
+	end     func(l *resultLink)
+}
+
+// NewResultLink returns the means to serve one lookup of cached results at a time, on the Reader's loop. done is the
+// link's callback.
+func (r *Reader) NewResultLink(lookup *resultcache.Lookup, done func()) resultcache.Link {
+	r.use()
+	return &resultLink{worker: r.worker, lookup: lookup, done: done}
+}
+
+// Find implements resultcache.Link.
+func (l *resultLink) Find() {
+	w, q := l.worker, l.lookup
+	defer recovery{w}.passOn()
+	if !w.delivering { // see Reader.Read
+		w.turn()
+	}
+	q.Outcome, q.Reason = resultcache.Miss, ""
+	q.Stamps = append(q.Stamps[:0], make([]byte, len(q.Tokens)*resultcache.StampSize)...)
+	if !l.locate() || l.near && l.findNear() || !l.connect() {
+		l.finish()
+		return
+	}
+	l.begin((*resultLink).takeEntries, (*resultLink).makeTokens)
+	for i := range l.entries {
+		if !l.entries[i].asked {
+			l.askFrom(i)
+		}
+	}
+}
+
+// locate applies the freshness rule to each token.
+func (l *resultLink) locate() bool {
+	w, q := l.worker, l.lookup
+	l.targets, l.value, l.near = l.targets[:0], l.value[:0], q.Key != [32]byte{}
+	for _, token := range q.Tokens {
+		var ok bool
+		l.targets, ok = w.server.rule.LocateToken(
+			w.routes.rows, w.routes.confirmations, &token.Key, q.Since, q.Flush, w.loop.Now(), l.targets)
+		if l.near = l.near && token.Near > 0; !ok {
+			l.bypass(unconfirmedToken)
+			return false
+		}
+	}
+	return true
+}
+
+// targetsOf returns those of a token.
+func (l *resultLink) targetsOf(token int) []rowroute.Target {
+	shards := len(l.targets) / len(l.lookup.Tokens)
+	return l.targets[token*shards:][:shards]
+}
+
+// connect names the entries, and finds the connections on which to ask for them.
+func (l *resultLink) connect() bool {
+	w, q := l.worker, l.lookup
+	l.entries, l.names = l.entries[:0], l.names[:0]
+	for i, token := range q.Tokens {
+		at, upstreams := &l.targetsOf(i)[0], w.routes.upstreams
+		if at.By != w.routes.topology {
+			upstreams = w.earlierUpstreams(at.By)
+		}
+		from := len(l.names)
+		l.names = cache.AppendName(l.names, at.Copy.Generation, 0, token.Key.Text)
+		l.entries = append(l.entries, resultEntry{up: upstreams[at.Copy.Server][0], from: from, to: len(l.names)})
+	}
+	if q.Key != [32]byte{} {
+		t, vnode, from := w.routes.topology, binary.BigEndian.Uint16(q.Key[:]), len(l.names)
+		entry := resultEntry{from: from}
+		if i := t.CacheOf(vnode); i != ring.None {
+			entry.up, q.Server = w.routes.upstreams[i][0], t.Caches[i].Name
+		}
+		l.names = append(cache.AppendName(l.names, t.Generation(vnode), 0, nil), resultPrefix...)
+		l.names = base64.RawURLEncoding.AppendEncode(l.names, q.Key[:])
+		entry.to = len(l.names)
+		l.entries = append(l.entries, entry)
+	}
+	for i := range l.entries {
+		if !l.usable(l.entries[i].up) {
+			l.bypass(unreachableToken)
+			return false
+		}
+	}
+	return true
+}
+
+// usable reports whether a request can be sent, and is likely to be answered within resultWait.
+func (l *resultLink) usable(u *upstream) bool {
+	if u == nil || u.retired || u.room() != nil || u.doubted || u.behind != nil {
+		return false
+	}
+	oldest := &u.calls
+	if oldest.len() == 0 {
+		oldest = &u.waiting
+	}
+	return oldest.len() == 0 || l.worker.now-max(oldest.front().sent, u.heard) < int64(resultWait)
+}
+
+func (l *resultLink) name(entry int) []byte {
+	return l.names[l.entries[entry].from:l.entries[entry].to]
+}
+
+// askFrom sends one MGET for an entry and the later ones of its server.
+func (l *resultLink) askFrom(first int) {
+	u, count := l.entries[first].up, 0
+	for _, e := range l.entries[first:] {
+		if e.up == u {
+			count++
+		}
+	}
+	command := resp.AppendBulk(resp.AppendArray(l.worker.scratch[:0], 1+count), "MGET")
+	for i := first; i < len(l.entries); i++ {
+		if e := &l.entries[i]; e.up == u {
+			e.asked, command = true, resp.AppendBulk(command, l.name(i))
+		}
+	}
+	l.worker.scratch = command
+	l.round.owed++
+	u.send(command, l.round.request, int32(first))
+}
+
+// takeEntries takes the reply to askFrom.
+func (l *resultLink) takeEntries(u *upstream, first int, frame []byte) {
+	elements, ok := resp.ElementsOf(frame)
+	for i := first; i < len(l.entries); i++ {
+		if l.entries[i].up != u {
+			continue
+		}
+		var element []byte
+		if ok {
+			element, ok = elements.Next()
+		}
+		if !ok {
+			l.bypass(unreachableToken)
+			return
+		}
+		switch value, exists := resp.BulkOf(element); {
+		case !exists:
+		case i < len(l.lookup.Tokens):
+			l.takeToken(u, i, value)
+		default:
+			l.value = append(l.value, value...)
+		}
+	}
+}
+
+// takeToken makes a token's entry a stamp, if the freshness rule still allows it.
+func (l *resultLink) takeToken(u *upstream, token int, entry []byte) {
+	if !l.trusted(u, token) {
+		return
+	}
+	if !l.stamp(token, entry) {
+		l.bypass(poisonedToken)
+	}
+	l.entries[token].has = true
+}
+
+func (l *resultLink) trusted(u *upstream, token int) bool {
+	targets := l.targetsOf(token)
+	for i := range targets {
+		if !l.worker.trusted(u, &targets[i]) {
+			l.bypass(unconfirmedToken)
+			return false
+		}
+	}
+	return true
+}
+
+// stamp reports whether an entry is a token's value, and then keeps that.
+func (l *resultLink) stamp(token int, entry []byte) bool {
+	ok := cache.Kind(entry) == cache.KindValue && len(cache.Body(entry)) == resultcache.StampSize
+	if ok {
+		copy(l.stampOf(token), cache.Body(entry))
+	}
+	return ok
+}
+
+func (l *resultLink) stampOf(token int) []byte {
+	return l.lookup.Stamps[token*resultcache.StampSize:][:resultcache.StampSize]
+}
+
+// makeTokens follows the first round. An absent token cannot serve as a stamp, since it is absent again after the next
+// write. So it gets a value that it has never had, unless another reader or a writer has been faster.
+func (l *resultLink) makeTokens() {
+	for i := 0; i < len(l.lookup.Tokens) && l.lookup.Outcome != resultcache.Bypass; i++ {
+		if e := l.entries[i]; !e.has && !l.usable(e.up) {
+			l.bypass(unreachableToken)
+		}
+	}
+	for i := 0; i < len(l.lookup.Tokens) && l.lookup.Outcome != resultcache.Bypass; i++ {
+		if l.entries[i].has {
+			continue
+		}
+		if l.round.owed == 0 {
+			l.begin((*resultLink).takeMade, (*resultLink).conclude)
+		}
+		_, _ = rand.Read(l.stampOf(i)) // never fails
+		now := l.worker.loop.Now()
+		entry := cache.AppendValue(nil, now, now.Add(tokenLife), l.stampOf(i))
+		l.ask(i, i, []byte("SET"), l.name(i), entry, []byte("NX"), []byte("GET"), []byte("PX"), millisecondsOf(tokenLife))
+	}
+	if l.round.owed == 0 {
+		l.conclude()
+	}
+}
+
+func (l *resultLink) takeMade(u *upstream, token int, frame []byte) {
+	if entry, exists := resp.BulkOf(frame); exists {
+		l.takeToken(u, token, entry)
+	} else if resp.IsNull(frame) {
+		l.trusted(u, token)
+	} else {
+		l.bypass(unreachableToken)
+	}
+}
+
+// conclude compares the result's stamps with the tokens.
+func (l *resultLink) conclude() {
+	q := l.lookup
+	if q.Outcome != resultcache.Bypass {
+		if result, ok := resultcache.Decode(l.value, q.Stamps); ok {
+			q.Outcome, q.Result = resultcache.Hit, result
+			l.keepNear(l.value, result.Expires)
+		}
+	}
+	l.finish()
+}
+
+// Claim implements resultcache.Link. It asks for the result again, which the lease's last holder may just have stored.
+func (l *resultLink) Claim() {
+	l.askLease([]byte("SET"), l.leaseName(), []byte("1"), []byte("NX"), []byte("GET"), []byte("PX"),
+		millisecondsOf(resultcache.LeaseLife))
+}
+
+// Poll implements resultcache.Link.
+func (l *resultLink) Poll() { l.askLease([]byte("GET"), l.leaseName()) }
+
+// The commands of askLease, as call.part.
+const (
+	leaseClaimed = iota
+	leasePolled
+	leaseResult
+)
+
+func (l *resultLink) askLease(command ...[]byte) {
+	defer recovery{l.worker}.passOn()
+	result, part := len(l.entries)-1, leasePolled
+	if string(command[0]) == "SET" {
+		part = leaseClaimed
+	}
+	if l.lookup.Outcome, l.value = resultcache.Miss, l.value[:0]; !l.usable(l.entries[result].up) {
+		l.finish()
+		return
+	}
+	l.begin((*resultLink).takeLease, (*resultLink).concludeLease)
+	l.ask(result, part, command...)
+	l.ask(result, leaseResult, []byte("GET"), l.name(result))
+}
+
+func (l *resultLink) takeLease(_ *upstream, part int, frame []byte) {
+	switch value, exists := resp.BulkOf(frame); {
+	case part == leaseResult:
+		l.value = append(l.value, value...)
+	case exists:
+		l.lookup.Outcome = resultcache.Leased
+	case part == leaseClaimed && resp.IsNull(frame):
+		l.lookup.Outcome = resultcache.Claimed
+	}
+}
+
+func (l *resultLink) concludeLease() {
+	if _, found := resultcache.Decode(l.value, l.lookup.Stamps); found && l.lookup.Outcome == resultcache.Claimed {
+		l.Release()
+	}
+	l.conclude()
+}
+
+// leaseName has the stamps, so that a reader does not wait for an execution that has begun before the last write.
+func (l *resultLink) leaseName() []byte {
+	name := append(append([]byte(nil), l.name(len(l.entries)-1)...), ':')
+	return strconv.AppendUint(name, uint64(crc32.ChecksumIEEE(l.lookup.Stamps)), 36)
+}
+
+// Renew implements resultcache.Link.
+func (l *resultLink) Renew() {
+	l.tell([]byte("PEXPIRE"), l.leaseName(), millisecondsOf(resultcache.LeaseLife))
+}
+
+// Release implements resultcache.Link.
+func (l *resultLink) Release() { l.tell([]byte("DEL"), l.leaseName()) }
+
+// Store implements resultcache.Link.
+func (l *resultLink) Store(r resultcache.Result) {
+	l.value = r.Append(l.value[:0], l.lookup.Stamps)
+	life := max(r.Expires.Sub(l.worker.loop.Now()), time.Millisecond)
+	l.tell([]byte("SET"), l.name(len(l.entries)-1), l.value, []byte("PX"), millisecondsOf(life))
+	l.keepNear(l.value, r.Expires)
+}
+
+// tell sends the result's server a command whose failure costs only a miss.
+func (l *resultLink) tell(command ...[]byte) {
+	defer recovery{l.worker}.passOn()
+	if u := l.entries[len(l.entries)-1].up; l.usable(u) {
+		u.sendCommand(errand(&resultRound{}), 0, command...)
+	}
+}
+
+func millisecondsOf(d time.Duration) []byte { return strconv.AppendInt(nil, d.Milliseconds(), 10) }
+
+// begin starts a round. reply takes each reply, and end follows the last.
+func (l *resultLink) begin(reply func(*resultLink, *upstream, int, []byte), end func(*resultLink)) {
+	if l.round == nil {
+		l.round = &resultRound{link: l}
+		l.round.request = errand(l.round)
+	}
+	l.round.reply, l.round.end = reply, end
+	if l.timer == nil {
+		l.timer = l.worker.loop.AfterFunc(resultWait, l.timeOut)
+	} else {
+		l.timer.Reset(resultWait)
+	}
+}
+
+// ask sends a command of the round to the server of an entry.
+func (l *resultLink) ask(entry, part int, command ...[]byte) {
+	l.round.owed++
+	l.entries[entry].up.sendCommand(l.round.request, int32(part), command...)
+}
+
+func (l *resultLink) timeOut() {
+	l.round.link, l.round = nil, nil
+	l.bypass(unreachableToken)
+	l.finish()
+}
+
+func (l *resultLink) bypass(reason string) {
+	if q := l.lookup; q.Outcome != resultcache.Bypass {
+		q.Outcome, q.Reason = resultcache.Bypass, reason
+	}
+}
+
+func (l *resultLink) finish() {
+	w, nested := l.worker, l.worker.delivering
+	w.delivering = true
+	l.done()
+	w.delivering = nested
+}
+
+func (r *resultRound) replied(_ *worker, u *upstream, part int32, frame []byte) {
+	if r.link != nil {
+		r.reply(r.link, u, int(part), frame)
+		r.answered()
+	}
+}
+
+func (r *resultRound) refused(*worker, int32, error) {
+	if r.link != nil {
+		r.link.bypass(unreachableToken)
+		r.answered()
+	}
+}
+
+func (r *resultRound) answered() {
+	if r.owed--; r.owed == 0 {
+		r.link.timer.Stop()
+		r.end(r.link)
+	}
+}
