@@ -155,7 +155,7 @@ func floors() map[string]place {
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/tables": {5, []string{
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
-			"sidecar/internal/feed",
+			"sidecar/internal/feed", "internal/tabletoken",
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
 			"it chooses the servers of whole databases, and knows no client and no operator"},

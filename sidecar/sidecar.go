@@ -64,6 +64,7 @@ type Sidecar struct {
 	caches   *operator.Caches
 	shards   *operator.Shards
 	supplier *tables.Supplier
+	backoff  *tables.Backoff
 	balancer *balancer.Balancer
 	reporter *operator.Reporter
 	admin    *admin.Server

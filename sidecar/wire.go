@@ -275,6 +275,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if s.postgres != nil {
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }
 	}
+	counts := peers.NewQuery(s.peers, peers.TopicUsage, func(struct{}) tables.Usage {
+		return tables.Usage{Boot: boot, Totals: usage.Totals()}
+	})
+	s.backoff = &tables.Backoff{Topology: held, Ask: counts.Ask, Commit: s.feed.Commit, Rank: s.peers.Rank, Log: log}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,

@@ -3,9 +3,12 @@ package sql
 import (
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
+	"time"
 
 	"ringside/internal/rig"
+	"ringside/internal/tabletoken"
 	"ringside/sidecar/admin"
 )
 
@@ -51,6 +54,10 @@ func TestTablesAreEnrolledOrRefused(t *testing.T) {
 	}, 1)
 	s := c.Add().MustStart()
 	c.wantCacheStates(map[string]string{"public.tags": "cached", "public.events": "cached"})
+	direct := connect(t, c.direct(0, "app"))
+	const triggered = "select tgrelid::regclass::text from pg_trigger where tgname = '" + tabletoken.Trigger + "' order by 1"
+	s.MustRun("table", "list", "--wait")
+	direct.want("3", "select count(*) from ("+triggered+") t")
 	if log := s.Printed(); !rig.ContainsAll(log, "it is a view", "has no table absent") {
 		t.Errorf("the log does not say which tables were left out:\n%s", log)
 	}
@@ -79,10 +86,29 @@ func TestTablesAreEnrolledOrRefused(t *testing.T) {
 	})
 	s.Run("table", "uncache", "tags", "events", "--wait").Succeeds("table public.tags is uncached")
 	c.wantCacheStates(nil)
+	direct.want("", triggered)
 
-	s.Run("table", "cache", "notes", "--near", "5ms").Succeeds("table public.notes will be cached, and near")
+	s.Run("table", "cache", "notes", "--near", "5ms", "--wait").Succeeds("table public.notes is cached, and near")
+	direct.want("notes", triggered)
 	s.Run("table", "list").Succeeds("near 5ms")
 	s.MustStop()
 	s.MustStart() // the file still lists other tables
 	c.wantCacheStates(map[string]string{"public.notes": "near"})
+}
+
+// The commits of all sidecars count towards a pause, which takes the trigger away until the table is enrolled again.
+func TestATableThatIsOnlyWrittenPauses(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := start(t, plan{sidecars: 2, schema: "create table log (n int); create table quiet (n int)"})
+	c.First().MustRun("table", "cache", "log", "quiet", "--wait")
+	writer := connect(t, dsn(c.Sidecars[1].Postgres, "app", "app"))
+	stop := rig.Background(t, 10*time.Millisecond, func() { writer.exec("insert into log values (1)") })
+	rig.Within(t, 3*time.Minute, "the pause", func() bool { return strings.Contains(c.First().Page("/topology"), `"paused"`) })
+	stop()
+	c.First().Run("table", "list", "--wait").Succeeds("paused until")
+	c.wantCacheStates(map[string]string{"public.log": "paused", "public.quiet": "cached"})
+	writer.want("0", "select count(*) from pg_trigger where tgrelid = 'log'::regclass")
+	c.First().MustRun("table", "cache", "log", "--wait")
+	writer.want("1", "select count(*) from pg_trigger where tgrelid = 'log'::regclass")
 }

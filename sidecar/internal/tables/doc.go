@@ -3,7 +3,8 @@
 // A Registry records the table of each keyspace before the keyspace is served. A Reconciler carries out the changes
 // that operators have recorded: sharding a table, which includes distributing its rows, making reference tables, and
 // detaching either. It also gives a new shard its copies of the reference tables. A Supplier adds the triggers and
-// grants that the SQL endpoint and the cascades of row writes need.
+// grants that the SQL endpoint and the cascades of row writes need. A CacheSurvey says which tables' results can be
+// cached, and a Backoff pauses those that are written more than read.
 //
 // # Invariants
 //
