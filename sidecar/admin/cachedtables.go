@@ -44,6 +44,29 @@ func NewTableCache(c topology.CachedTable) TableCache {
 	return out
 }
 
+// cachedRow is a cached table on the page.
+type cachedRow struct{ Name, State, Detail string }
+
+// cachedRows has first the tables that are not simply cached, since there may be hundreds of those.
+func cachedRows(t *topology.Topology) []cachedRow {
+	var notable, plain []cachedRow
+	for _, record := range t.Results().Tables {
+		c := NewTableCache(record)
+		row := cachedRow{Name: record.Name, State: c.State}
+		switch c.State {
+		case TableCached:
+			plain = append(plain, row)
+			continue
+		case TableNear:
+			row.Detail = "with a lease of " + record.Near.String()
+		case TablePaused:
+			row.Detail = "until " + c.PausedUntil.Format("15:04 MST") + ", because it was written more than read"
+		}
+		notable = append(notable, row)
+	}
+	return append(notable, plain...)
+}
+
 // CacheRequest names tables whose results are to be cached, or no longer. All of them are changed, or none.
 type CacheRequest struct {
 	Tables []string `json:"tables,omitempty"` // each as name or schema.name

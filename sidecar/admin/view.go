@@ -26,6 +26,7 @@ type view struct {
 	Shards    []serverRow
 	Overrides []topology.Override
 	Databases []Database // those that are whole or moving
+	Cached    []cachedRow
 	Members   []memberRow
 	Dissent   int // members whose view of the ring is not this one
 	Pools     []poolRow
@@ -101,7 +102,7 @@ func newView(t *topology.Topology, members []Member, notReady error) *view {
 	if notReady != nil {
 		v.NotReady = notReady.Error()
 	}
-	v.Databases = WholeDatabases(t)
+	v.Databases, v.Cached = WholeDatabases(t), cachedRows(t)
 	counts := ring.Counts(t.CacheTable(), len(t.Caches))
 	for i, c := range t.Caches {
 		v.Caches = append(v.Caches, serverRow{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i]})
