@@ -32,6 +32,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
   max_waiting: 10000              # clients that wait for a session of one shard; then 53300
   query_wait: 3s                  # how long one of them waits; then 53300
+  lock_wait: 0s                   # for a lock, in a transaction on several shards; then 40P01. 0s: as query_wait
   idle_transaction: 5m            # a client that idles in a transaction for so long is closed; 0s is unlimited
   max_message: 64MiB              # one message of a client, such as a statement or its parameters
   max_memory: 256MiB              # all large statements together; then 53200, or 54000 for one alone. Default: this,

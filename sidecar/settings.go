@@ -72,7 +72,7 @@ func postgresConfig(cfg *config.Config) pgwire.Config {
 		Listen: p.Listen, SocketMode: fs.FileMode(p.SocketMode), Database: p.Database, Users: map[string]pgwire.User{},
 		Certificate: p.Certificate(), RequireTLS: p.Exposed(),
 		MaxClients: p.MaxClients, MaxMessage: int(p.MaxMessage), MaxStatements: p.MaxStatements,
-		MaxMemory: int(p.MaxMemory), WriteTimeout: cfg.Limits.ShardWriteTimeout,
+		LockWait: p.LockWait, MaxMemory: int(p.MaxMemory), WriteTimeout: cfg.Limits.ShardWriteTimeout,
 		QueueLimit: p.MaxWaiting, QueryWait: p.QueryWait, IdleTransaction: p.IdleTransaction, ViewTTL: cfg.ViewTTL,
 		ResultTTL: p.ResultTTL, ResultRate: int(p.ResultRate), VerifyRate: cfg.VerifyRate,
 	}

@@ -28,6 +28,7 @@ type Postgres struct {
 	MaxClients      int           `yaml:"max_clients"`
 	MaxWaiting      int           `yaml:"max_waiting"`      // clients that wait for a session of one shard
 	QueryWait       time.Duration `yaml:"query_wait"`       // how long one of them waits
+	LockWait        time.Duration `yaml:"lock_wait"`        // for a lock, across shards; 0: QueryWait
 	IdleTransaction time.Duration `yaml:"idle_transaction"` // 0: no limit
 	MaxMessage      Size          `yaml:"max_message"`
 	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
@@ -153,6 +154,9 @@ func (c *Config) checkPostgres(d *decoder) {
 	checkRange(d, "postgres.max_clients", p.MaxClients, 1, maxClients)
 	checkRange(d, "postgres.max_waiting", p.MaxWaiting, 1, maxClients)
 	checkRange(d, "postgres.query_wait", p.QueryWait, time.Millisecond, time.Hour)
+	if p.LockWait != 0 {
+		checkRange(d, "postgres.lock_wait", p.LockWait, time.Millisecond, time.Hour)
+	}
 	checkRange(d, "postgres.max_message", p.MaxMessage, kib, gib)
 	if !d.has("postgres.max_memory") { // any message that is allowed must fit
 		p.MaxMemory = max(p.MaxMemory, 4*min(p.MaxMessage, gib))

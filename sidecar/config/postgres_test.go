@@ -64,6 +64,7 @@ postgres:
   max_clients: 10000
   max_waiting: 10000
   query_wait: 3s
+  lock_wait: 0s
   idle_transaction: 5m
   max_message: 64MiB
   max_memory: 256MiB
@@ -128,6 +129,9 @@ func TestBrokenPostgres(t *testing.T) {
 		user + "max_statements: 0":                                             "from 1 to 1000000",
 		user + "max_memory: 1KiB":                                              "from 1MiB to",
 		user + "max_message: 2GiB":                                             "from 1KiB to 1GiB",
+		user + "lock_wait: 2h":                                                 "from 1ms to 1h",
+		user + "cached_tables: [a.b.c]":                                        "give one table",
+		user + `cached_tables: ["public.*"]`:                                   "give one table",
 		user + "query_wait: 3":                                                 "needs a unit",
 		user + "idle_transaction: 1ms":                                         "must be 0s, which is no limit",
 	} {

@@ -80,7 +80,7 @@ func TestReferenceShowsTheDefaults(t *testing.T) {
 	c := loadReference(t)
 	compare(reflect.ValueOf(*c), reflect.ValueOf(*Default()), "")
 
-	postgres := Postgres{Database: c.Postgres.Database, Users: c.Postgres.Users}
+	postgres := Postgres{Database: c.Postgres.Database, Users: c.Postgres.Users, CachedTables: c.Postgres.CachedTables}
 	postgres.setDefaults()
 	compare(reflect.ValueOf(*c.Postgres), reflect.ValueOf(postgres), "postgres (section)")
 

@@ -59,7 +59,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 			QueryWait: cfg.QueryWait, QueueLimit: cfg.QueueLimit, IdleTransaction: cfg.IdleTransaction,
 		},
 		MaxMessage: cfg.MaxMessage, MaxStatements: cfg.MaxStatements, MaxMemory: cmp.Or(cfg.MaxMemory, math.MaxInt),
-		ViewTTL: cfg.ViewTTL, WriteTimeout: cfg.WriteTimeout,
+		ViewTTL: cfg.ViewTTL, WriteTimeout: cfg.WriteTimeout, LockWait: cmp.Or(cfg.LockWait, cfg.QueryWait),
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,

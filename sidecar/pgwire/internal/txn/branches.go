@@ -187,7 +187,7 @@ func (tx *Transaction) limitLockWaits(s *Session) {
 		return
 	}
 	// Each session has its own limit, so that one of the two transactions goes on.
-	limit := tx.m.cfg.QueryWait + rand.N(tx.m.cfg.QueryWait/4+1)
+	limit := tx.m.cfg.LockWait + rand.N(tx.m.cfg.LockWait/4+1)
 	s.limited = true
 	s.Post(limitLockWaitsStatement, wire.BinaryArguments(strconv.AppendInt(nil, limit.Milliseconds(), 10)))
 }

@@ -29,7 +29,7 @@ const schemaWait = 7 * time.Second
 type Config struct {
 	sqlpool.Config
 	MaxMessage, MaxStatements, MaxMemory int
-	ViewTTL, WriteTimeout                time.Duration
+	ViewTTL, WriteTimeout, LockWait      time.Duration
 }
 
 // Deps are the components that transactions use. pgwire.Deps describes them.
