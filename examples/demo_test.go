@@ -13,7 +13,7 @@ import (
 func runHints(t *testing.T, term terminal, demo job) {
 	t.Helper()
 	hints := demo.printed(t, `(?s)\nready [^\n]*\n(.*--wait\n)`)[1]
-	results := []string{`"name":"user 1"`, "5000 keys", "user 1", "spare is active"}
+	results := []string{`"name":"user 1"`, "5000 keys", "user 1", "Moby-Dick", "spare is active"}
 	lines := slices.Collect(strings.Lines(hints))
 	if len(lines) != len(results) {
 		t.Fatalf("the test knows the results of %d commands, and the demo has printed:\n%s", len(results), hints)
@@ -23,7 +23,7 @@ func runHints(t *testing.T, term terminal, demo job) {
 		if strings.Contains(line, " loadtest ") {
 			line += " --duration 1s"
 		}
-		if strings.HasPrefix(line, "psql ") {
+		if strings.HasPrefix(line, "psql ") && !strings.Contains(line, " -c ") {
 			line = `echo "select 'user ' || id from users where id = 1" | ` + line // the load test has changed the name
 		}
 		said(t, term.run(t, line), results[i])

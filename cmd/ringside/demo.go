@@ -43,7 +43,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	}
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
-	o.Endpoint, o.Near = &localcluster.Endpoint{}, c.Near
+	o.Endpoint, o.Near = &localcluster.Endpoint{Books: true}, c.Near
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}
@@ -67,7 +67,7 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 		return err
 	}
 	ready := readyOf(cluster)
-	ready.Rows = o.Rows
+	ready.Rows, ready.cachesBooks = o.Rows, cachesBooks(cluster, o)
 	err = ready.keep()
 	if err == nil && c.JSON {
 		err = json.NewEncoder(env.stdout).Encode(ready)
@@ -114,6 +114,15 @@ func spareIsFree(c *localcluster.Cluster, o localcluster.Options) bool {
 	o.Dir = c.Dir
 	t, err := topology.LoadFile(o.TopologyFile())
 	return err != nil || t == nil || t.CacheIndex(c.Spares[0].Name) < 0
+}
+
+// cachesBooks is false for a folder whose cluster was begun without those tables, or has taken them out.
+func cachesBooks(c *localcluster.Cluster, o localcluster.Options) bool {
+	o.Dir = c.Dir
+	t, _ := topology.LoadFile(o.TopologyFile()) // nil after an error
+	return t != nil && slices.ContainsFunc(t.Results().Tables, func(c topology.CachedTable) bool {
+		return c.Name == "public.books"
+	})
 }
 
 // goesOn says why these options cannot go on with what an earlier start has left in the folder: its topology has
@@ -199,6 +208,8 @@ type demoReady struct {
 	Spares   []demoServer  `json:"spares"`
 	Dir      string        `json:"dir"`
 	Rows     int           `json:"rows"` // of users, numbered from 1
+
+	cachesBooks bool
 }
 
 type demoSidecar struct {
@@ -263,6 +274,10 @@ func (r demoReady) hint(program string, spareIsFree bool) string {
 		fmt.Fprintf(&b, "to write a row: redis-cli -p %s HSET user:1 name Ada\n", port)
 	}
 	fmt.Fprintf(&b, "to run SQL: %s\n", line("psql", first.Postgres))
+	if r.cachesBooks {
+		const join = "select name, title from authors join books using (author_id)"
+		fmt.Fprintf(&b, "to run a join that is cached: %s\n", line("psql", first.Postgres, "-c", join))
+	}
 	if spareIsFree {
 		fmt.Fprintf(&b, "to add the spare cache server: RINGSIDE_TOKEN=$(%s) %s\n", line("cat", filepath.Join(r.Dir, "token")),
 			line(program, "cache", "add", r.Spares[0].Name, r.Spares[0].Addr, "--admin", first.Admin, "--wait"))

@@ -196,6 +196,9 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.createRoles(ctx); err != nil {
 		return err
 	}
+	if err := c.createBooks(ctx); err != nil {
+		return err
+	}
 	c.say("starting %s", count(c.o.Sidecars, "sidecar"))
 	// The first one makes the topology; so the others' start is as in a cluster that exists.
 	for i := range c.o.Sidecars {

@@ -12,12 +12,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Endpoint describes the sidecars' SQL endpoint. Its zero value is the demo's: the database app, and the user app.
+// Endpoint describes the sidecars' SQL endpoint. Its zero value has the database app, and the user app.
 type Endpoint struct {
 	// Users get roles on the shards that are no superusers. The first owns the demo's tables.
 	Users []User
 	// Keys are further keys of the section postgres with their values in YAML, such as "query_wait": "1s".
 	Keys map[string]string
+	// Books adds the small tables authors and books, whose results a new cluster caches.
+	Books bool
 }
 
 // User is a user of the SQL endpoint. Its password is its name.
@@ -42,6 +44,9 @@ func (e *Endpoint) config(listen string) string {
 	fmt.Fprintf(&b, "postgres:\n  listen: %q\n  database: app\n  users:\n", listen)
 	for _, u := range e.users() {
 		fmt.Fprintf(&b, "    - { name: %q, password: %[1]q, pool_mode: %s }\n", u.Name, cmp.Or(u.PoolMode, "transaction"))
+	}
+	if e.Books {
+		fmt.Fprintf(&b, "  cached_tables: [%s]\n", bookTables)
 	}
 	for _, key := range slices.Sorted(maps.Keys(e.Keys)) {
 		fmt.Fprintf(&b, "  %s: %s\n", key, e.Keys[key])
