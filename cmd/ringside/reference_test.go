@@ -112,6 +112,8 @@ func jsonOutputOf(t *testing.T, command string) string {
 		"flush":         refpage.Fields[admin.Changed](),
 		"shard":         refpage.Fields[admin.Changed](),
 		"shard attach":  refpage.Fields[admin.Attached](),
+		"table cache":   refpage.Fields[admin.CacheChange](),
+		"table uncache": refpage.Fields[admin.CacheChange](),
 		"table":         refpage.Fields[admin.TableChange](),
 		"table list":    as("/tables"),
 		"move plan":     as("/moves/plan"),

@@ -40,6 +40,8 @@ type database struct {
 	dsn    string
 	scalar string // stands for dsn in the text, and has no password
 
+	app *sqlApp // nil: without --sql
+
 	sessions   int                // the shard's max_connections; 0 before the survey
 	cluster    *topology.Topology // of the catalog that it holds; nil: none
 	wal        walSettings
@@ -114,6 +116,9 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 	if err := d.readSettings(ctx, conn); err != nil {
 		return err
 	}
+	if db.app != nil {
+		return d.surveySQL(ctx, conn, dsn)
+	}
 	if db.tables, db.unexamined, err = listTables(ctx, conn); err != nil {
 		return err
 	}
@@ -173,6 +178,8 @@ func hasLoginPassword(dsn string) bool {
 
 const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int,
 	least(pg_catalog.current_setting('max_connections')::int, nullif(r.rolconnlimit, -1), nullif(b.datconnlimit, -1)),
+	(select pg_catalog.current_setting('max_connections')::int - sum(s.setting::int) from pg_catalog.pg_settings s
+		where s.name in ('superuser_reserved_connections', 'reserved_connections'))::int,
 	coalesce(pg_catalog.has_schema_privilege(n.oid, 'create'), pg_catalog.has_database_privilege(b.oid, 'create')),
 	case when n.oid is null then pg_catalog.format('grant create on database %I to %I', b.datname, r.rolname)
 		else pg_catalog.format('grant %I to %I', pg_catalog.pg_get_userbyid(n.nspowner), r.rolname) end,
@@ -183,12 +190,12 @@ where r.rolname = current_user and b.datname = pg_catalog.current_database()`
 
 // readSettings finds out whether the database can be a shard at all, and how many sessions it can spare.
 func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
-	var limit int
+	var limit, unreserved int
 	var mayInstall bool
 	var grant string
 	w := &d.database.wal
 	err := conn.QueryRow(ctx, settingsSQL).
-		Scan(&w.version, &limit, &mayInstall, &grant, &w.replication, &w.logical, &w.slotsLimited)
+		Scan(&w.version, &limit, &unreserved, &mayInstall, &grant, &w.replication, &w.logical, &w.slotsLimited)
 	if err != nil {
 		return err
 	}
@@ -196,6 +203,9 @@ func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	d.database.sessions = min(max(limit/4, 2), 16) // the application needs its own
+	if d.database.app != nil {
+		d.database.sessions = sqlBudget(min(limit, unreserved))
+	}
 	if !mayInstall {
 		d.warnf("the role may not make ringside's tables in the schema ringside, so no row can be served. "+
 			"Before the first start, let the database's owner run: %s", grant)

@@ -5,5 +5,6 @@
 // Whether a server or a table fits is decided by the sidecar's own checks, in the packages cache, origin and cdc.
 //
 // It writes nothing to a server: its PostgreSQL sessions are read-only, and it sends Redis no write command. No
-// password is part of the text, a warning or an error; the text refers to environment variables instead.
+// password that it is given is part of the text, a warning or an error; the text refers to environment variables
+// instead. Only --sql writes secrets: random ones, where the environment has none, so that the file is enough to start.
 package propose

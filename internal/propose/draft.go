@@ -71,6 +71,7 @@ func (d *draft) refer(v variable) {
 // flagNames turns the keys in a fault of the rendered text into the flags and variables that gave their values.
 var flagNames = strings.NewReplacer(
 	"redis.listen", "--listen", "admin.listen", "--admin", "gossip.listen", "--gossip", "gossip.join", "--join",
+	"postgres.listen", "--sql-listen",
 	"data_dir", "--data-dir", "admin.token", tokenVariable, "gossip.keys[0]", gossipKeyVariable,
 )
 

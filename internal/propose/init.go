@@ -21,6 +21,9 @@ type Sources struct {
 	Postgres  string // a DSN, or env:NAME
 	Twemproxy string // the path of its configuration, in place of Options.Redis
 	Pool      string // in that file
+	// SQL says that the application sends its SQL through the sidecar, to SQLListen unless that is empty.
+	SQL       bool
+	SQLListen string
 }
 
 // Proposal is the outcome of Init.
@@ -81,6 +84,10 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 // parseSources fills the draft with all that needs no server.
 func (d *draft) parseSources(from Sources) (err error) {
 	switch {
+	case from.SQL && from.Postgres == "":
+		return inputErrorf("--sql needs the application's database: add --postgres DSN")
+	case from.SQLListen != "" && !from.SQL:
+		return inputErrorf("--sql-listen is the address of the SQL port: add --sql")
 	case from.Twemproxy != "" && len(d.Redis) > 0:
 		return inputErrorf("--from-twemproxy takes the servers from the file: leave out --redis")
 	case from.Twemproxy != "":
@@ -100,6 +107,11 @@ func (d *draft) parseSources(from Sources) (err error) {
 	}
 	if from.Postgres != "" {
 		if err := d.parseDatabase(from.Postgres); err != nil {
+			return err
+		}
+	}
+	if from.SQL {
+		if err := d.parseSQL(from.SQLListen); err != nil {
 			return err
 		}
 	}
@@ -179,7 +191,10 @@ func (d *draft) summary() string {
 	if first < keys {
 		text += fmt.Sprintf(" (%d in database 0)", first)
 	}
-	if db := d.database; db != nil {
+	if db := d.database; d.app() != nil {
+		text += fmt.Sprintf(", and %s, %d of them to be cached",
+			count(len(db.app.cacheable)+len(db.app.passed), "table"), len(db.cachedFromStart()))
+	} else if db != nil {
 		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
 		text += fmt.Sprintf(", and %s, %d of them with a keyspace",
 			count(len(db.tables)+db.unexamined, "table"), len(enabled))
@@ -200,7 +215,11 @@ func (d *draft) steps() []Step {
 		admin = " --admin " + d.Admin
 	}
 	adopt := d.needsAdoption() || d.hadOtherRing()
-	if (adopt || slices.ContainsFunc(d.servers, d.isForeign)) && d.getenv(tokenVariable) == "" {
+	switch {
+	case d.getenv(tokenVariable) != "":
+	case d.app() != nil:
+		add("chmod 600 "+d.fileName(), "it has the admin token, which commands take from "+tokenVariable)
+	case adopt || slices.ContainsFunc(d.servers, d.isForeign):
 		add("export "+tokenVariable+"=$(openssl rand -hex 16)", "and uncomment admin.token in the file")
 	}
 	if d.database != nil && slices.ContainsFunc(d.database.tables, table.enabled) {
@@ -225,6 +244,9 @@ func (d *draft) steps() []Step {
 		add("ringside cache adopt"+admin, "the keys lie by another hash: this carries each to its owner")
 	}
 	add("ringside status"+admin, "")
+	if d.app() != nil {
+		return append(steps, d.sqlSteps(admin)...)
+	}
 	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && host != "unix" {
 		cli := "redis-cli"
 		if d.password != "" {

@@ -21,6 +21,9 @@ func (d *draft) chooseListeners() error {
 	for _, s := range d.servers {
 		taken = append(taken, portOf(s.Addr))
 	}
+	if app := d.app(); app != nil {
+		taken = append(taken, portOf(app.listen))
+	}
 	defaults := config.Default()
 	// The admin port goes first: every command would need --admin if the Redis port displaced it.
 	d.Admin = cmp.Or(d.Admin, freeLoopback(portOf(defaults.Admin.Listen), taken))
@@ -34,6 +37,9 @@ func (d *draft) chooseListeners() error {
 		return err
 	}
 	d.Listen, d.Admin, d.Gossip = cfg.Redis.Listen, cfg.Admin.Listen, cfg.Gossip.Listen
+	if app := d.app(); app != nil {
+		app.listen = cfg.Postgres.Listen
+	}
 	for _, s := range d.servers {
 		if listensAt(d.Listen, s.Addr) {
 			return inputErrorf("--listen %s is the address of a cache server: give the sidecar a port of its own", d.Listen)

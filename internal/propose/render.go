@@ -114,6 +114,9 @@ func (d *draft) renderSidecar(p *page) {
 	p.linef("admin:\n  listen: %s", quote(d.Admin))
 	if d.getenv(tokenVariable) != "" {
 		p.linef("  token: %s", reference(tokenVariable))
+	} else if app := d.app(); app != nil {
+		p.comment("  ", "Commands that change the cluster take this from "+tokenVariable+". The default is random: keep it secret.")
+		p.linef("  token: %s", withDefault(tokenVariable, app.token))
 	} else {
 		p.comment("  ", "Commands that change the cluster, such as `ringside cache adopt` and `cache add`, need a token.")
 		p.linef("  # token: %s", reference(tokenVariable))
@@ -199,6 +202,10 @@ func (db *database) render(p *page) {
 	p.linef("catalog:\n  dsn: %s", db.scalar)
 	p.linef("shards:\n  - name: %s\n    dsn: %s", word(db.shardName()), db.scalar)
 	p.linef("    max_connections: %d  # for all sidecars together", cmp.Or(db.sessions, 1))
+	if db.app != nil {
+		db.renderSQL(p)
+		return
+	}
 	ttl := longTTL
 	if db.unfollowed != "" {
 		ttl = shortTTL

@@ -72,18 +72,25 @@ type Relations struct {
 // It connects as InspectTables does.
 func InspectRelations(ctx context.Context, dsn string, names []string) (r Relations, err error) {
 	err = inspect(ctx, dsn, func(ctx context.Context, conn *pgx.Conn) error {
+		r, err = ReadRelations(ctx, conn, names)
+		return err
+	})
+	return r, err
+}
+
+// ReadRelations is InspectRelations on a session that is in no transaction.
+func ReadRelations(ctx context.Context, conn *pgx.Conn, names []string) (r Relations, err error) {
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		// The planner's guess at a recursive query is high enough for JIT, which takes longer than the query.
-		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-			const sql = `select pg_catalog.current_setting('wal_level'), pg_catalog.set_config('jit', 'off', true)`
-			if err := tx.QueryRow(ctx, sql).Scan(&r.WALLevel, nil); err != nil {
-				return err
-			}
-			rows, err := tx.Query(ctx, relationFactsSQL, names)
-			if err == nil {
-				r.All, err = pgx.CollectRows(rows, pgx.RowToStructByPos[RelationFacts])
-			}
+		const sql = `select pg_catalog.current_setting('wal_level'), pg_catalog.set_config('jit', 'off', true)`
+		if err := tx.QueryRow(ctx, sql).Scan(&r.WALLevel, nil); err != nil {
 			return err
-		})
+		}
+		rows, err := tx.Query(ctx, relationFactsSQL, names)
+		if err == nil {
+			r.All, err = pgx.CollectRows(rows, pgx.RowToStructByPos[RelationFacts])
+		}
+		return err
 	})
 	return r, err
 }

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ringside/internal/realpg"
+	"ringside/internal/rig"
+	"ringside/sidecar/config"
+)
+
+// From the file of init --sql, serve is enough; and no table is cached whose direct writes would go unnoticed.
+func TestInitForASQLApplication(t *testing.T) {
+	t.Parallel()
+	pg := rig.OwnPostgres(t, map[string]string{"max_connections": "100", "max_slot_wal_keep_size": "1GB"})
+	propose := func(t *testing.T, db realpg.Owned) (*served, string, result, *config.Config) {
+		runSQL(t, db.DSN, applicationSchema)
+		runSQL(t, db.SuperuserDSN, fmt.Sprintf(othersSchema, db.Owner))
+		dsn := fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s?sslmode=disable", db.Owner, pg.Port(), db.Name)
+		s, path, got := proposed(t, nil, "--sql", "--sql-listen", freeAddr(t), "--redis", rig.Redis(t).Addr(), "--postgres", dsn)
+		text, err := os.ReadFile(path)
+		rig.Must(t, err)
+		cfg, err := config.Parse(path, text, func(string) string { return "" })
+		rig.Must(t, err)
+		if p := cfg.Postgres; len(cfg.Keyspaces) > 0 || cfg.Shards[0].MaxConnections != 77 || cfg.Admin.Token == "" ||
+			p.QueryWait != time.Minute || p.LockWait != 3*time.Second || strings.Contains(got.stderr, string(cfg.Admin.Token)) {
+			t.Errorf("%v", got)
+		}
+		return s, path, got, cfg
+	}
+
+	t.Run("followed", func(t *testing.T) {
+		db := pg.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
+		s, path, got, cfg := propose(t, db)
+		want := []string{
+			"billing.invoice", "Accounts", "audit", "coupon", "customer", "event", "film", "film_actor", "optional",
+			"order items", "payment", "tag",
+		}
+		if !slices.Equal(cfg.Postgres.CachedTables, want) {
+			t.Errorf("the cached tables are %q, want %q", cfg.Postgres.CachedTables, want)
+		}
+		wantSaid(t, got.stdout, "scratch: it is unlogged", "secret: it has row security", "lent: ringside's role may not")
+		s.start(t, path)
+		port := fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable",
+			db.Owner, string(cfg.Postgres.Users[0].Password), cfg.Postgres.Listen, db.Name)
+		if title := runSQL(t, port, "select title from film join film_actor using (film_id)"); title != "Alien" {
+			t.Errorf("the SQL port answers %q", title)
+		}
+		env := map[string]string{"RINGSIDE_TOKEN": string(cfg.Admin.Token)}
+		if list := ringside(t, env, "table", "list", "--wait", "--admin", s.admin); strings.Count(list.stdout, " cached") != len(want) {
+			t.Errorf("%v", list)
+		}
+		if refused := ringside(t, env, "table", "cache", "lent", "--admin", s.admin); !strings.Contains(refused.stderr, `run "grant `) {
+			t.Errorf("%v", refused)
+		}
+	})
+
+	t.Run("not followed", func(t *testing.T) {
+		_, _, got, cfg := propose(t, pg.OwnedDatabase(t, realpg.OwnedOptions{}))
+		if len(cfg.Postgres.CachedTables) > 0 {
+			t.Errorf("%v", got)
+		}
+		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --wait --admin ")
+	})
+}
