@@ -64,7 +64,7 @@
 //	   internal/ownership          what the shards serve, compared with the shard map
 //	   internal/sql/bind           what the names and values of a statement stand for
 //	   internal/sql/sqlerr         the errors of the SQL port
-//	   sidecar/internal/sqlstats   snapshots and metrics of the SQL endpoint
+//	   sidecar/internal/sqlstats   snapshots, statement shapes and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
 //	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis

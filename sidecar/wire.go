@@ -245,6 +245,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 				Shards: s.fleet, Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage,
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
+			Load: heat, SlowLog: s.proxy,
 			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast: func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
 			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
@@ -293,7 +294,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores,
 	}
 	if s.postgres != nil {
-		s.reporter.SQLStats = s.postgres.Stats
+		s.reporter.SQLStats, s.reporter.SQLShapes = s.postgres.Stats, s.postgres.Shapes
 	}
 	report := s.reporter
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
@@ -304,8 +305,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: cached.Handlers(),
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
-		RestorePoint: s.shards.RestorePoint,
-		Databases:    s.caches.Databases, Near: near.Handlers(), Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
+		RestorePoint: s.shards.RestorePoint, Statements: peers.NewQuery(s.peers, peers.TopicStatements, report.Statements).Ask,
+		Databases: s.caches.Databases, Near: near.Handlers(), Gatherer: reg, Name: cfg.Name, Version: version, Log: log,
 	})
 	return s, err
 }

@@ -36,6 +36,8 @@ type cli struct {
 	Verify verifyCmd `cmd:"" group:"watch" help:"Compare cached rows with the shards."`
 	Health healthCmd `cmd:"" group:"watch" help:"Check one sidecar, for liveness and readiness probes."`
 
+	Statements statementsCmd `cmd:"" group:"watch" help:"List the SQL statements that take the most time."`
+
 	Cache    cacheCmd    `cmd:"" group:"caches" help:"Add, drain and remove cache servers."`
 	Database databaseCmd `cmd:"" group:"caches" help:"List Redis databases and move them between cache servers."`
 	Near     nearCmd     `cmd:"" group:"caches" help:"Serve hot keys from the sidecars' own memory."`

@@ -87,7 +87,7 @@ const topFields = "`at`, `seconds`, `all` (`requests`, `errors`, `hit_ratio`, `p
 	"`write_p99_ms`, `sessions_in_use`, `sessions_limit`, `queue_waiting`, `queue_oldest_ms`, `shed`, " +
 	"`outbox_rows`), `sql` (`clients`, `transactions`, `queries`, `query_mean_ms`, `sessions_in_use`, " +
 	"`queue_waiting`, `queue_oldest_ms`, `shed`), `commands` and `errors` (`name`, `rate`), `databases`, " +
-	"`hot_keys` and `hot_shard_keys` (`key`, `on`, `rate`, `near`, `near_command`). Rates are per second"
+	"`statements`, `hot_keys` and `hot_shard_keys` (`key`, `on`, `rate`, `near`, `near_command`). Rates are per second"
 
 // jsonOutputOf says what a command prints with --json.
 func jsonOutputOf(t *testing.T, command string) string {
@@ -101,6 +101,7 @@ func jsonOutputOf(t *testing.T, command string) string {
 		"status":        refpage.Fields[clusterStatus](),
 		"nodes":         refpage.Fields[adminclient.RawNodes]() + ", each as in the [HTTP API](http.md)",
 		"top":           topFields,
+		"statements":    as("/statements"),
 		"ring":          as("/ring"),
 		"lookup":        as("/ring/lookup"),
 		"verify":        as("/verify"),

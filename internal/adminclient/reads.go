@@ -62,6 +62,11 @@ func (c *Client) HotKeys(ctx context.Context) (Answer[admin.HotKeys], error) {
 	return get[admin.HotKeys](ctx, c, "/hotkeys", nil)
 }
 
+// Statements returns the cluster's first n shapes of SQL statements.
+func (c *Client) Statements(ctx context.Context, by admin.StatementOrder, n int) (Answer[admin.Statements], error) {
+	return get[admin.Statements](ctx, c, "/statements", url.Values{"by": {string(by)}, "n": {strconv.Itoa(n)}})
+}
+
 // Progress returns the cluster's identity, its problems and the changes in progress. Its Format is 0 if the sidecar's
 // build predates formats; such a build reports no weights, cancellations or adoptions.
 func (c *Client) Progress(ctx context.Context) (Answer[admin.Progress], error) {

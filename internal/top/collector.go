@@ -74,6 +74,10 @@ func (c *collector) collect(ctx context.Context) (view, error) {
 	v := newView(samples)
 	progress, _ := c.client.Progress(ctx) // after an error the view shows no databases
 	v.Databases = progress.Value.Databases
+	if v.SQL != nil {
+		statements, _ := c.client.Statements(ctx, admin.ByTime, maxStatements) // an older sidecar lacks the route
+		v.Statements = statements.Value.Statements
+	}
 	return v, nil
 }
 

@@ -14,6 +14,7 @@ func (v *view) lines() []string {
 	var b strings.Builder
 	_ = display.WriteTables(&b, // a strings.Builder does not fail
 		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.databaseTable(), v.shardTable(), v.sqlTable(),
+		StatementTable(v.Statements, statementWidth),
 		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
 	writeRates(&b, "commands/s", v.Commands)
 	writeRates(&b, "errors/s", v.Errors)

@@ -3,6 +3,7 @@ package top
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,8 @@ type view struct {
 
 	Databases []admin.Database `json:"databases,omitempty"` // those that are whole or moving
 	SQL       *sqlTotals       `json:"sql,omitempty"`       // nil: no sidecar has the SQL endpoint
+	// Statements are those of the whole cluster that have taken the most time since the sidecars started.
+	Statements []admin.Statement `json:"statements,omitempty"`
 }
 
 // How many entries the lists of a view have at most.
@@ -39,7 +42,7 @@ const (
 type totals struct {
 	Requests float64  `json:"requests"`
 	Errors   float64  `json:"errors"`
-	HitRatio *float64 `json:"hit_ratio"` // of rows; null: no row was read
+	HitRatio *float64 `json:"hit_ratio"` // of rows and results; null: none was looked up
 	P50      *float64 `json:"p50_ms"`    // null: no request was answered
 	P99      *float64 `json:"p99_ms"`
 	Clients  float64  `json:"clients"`
@@ -162,17 +165,21 @@ func (k *hotKey) addVerdict(samples []sample) {
 }
 
 func totalsOf(i interval) totals {
+	all := func(labels) string { return "" }
+	statements, latency := i.histograms("sql_statement_duration_seconds", all)[""], buckets{}
+	latency.merge(statements)
+	latency.merge(i.histograms("request_duration_seconds", all)[""])
 	return totals{
-		Requests:    i.rate("commands_total"),
-		Errors:      i.rate("error_replies_total") + i.rate("upstream_error_replies_total"),
-		Clients:     i.now.sum("clients"),
+		Requests:    i.rate("commands_total") + statements[math.Inf(1)]/max(i.seconds(), 1e-3),
+		Errors:      i.rate("error_replies_total") + i.rate("upstream_error_replies_total") + i.rate("sql_statement_errors_total"),
+		Clients:     i.now.sum("clients") + i.now.sum("sql_clients"),
 		Waiting:     i.now.sum("upstream_waiting_requests"),
 		RowOps:      i.now.sum("row_operations"),
 		NearHits:    i.rate("near_hits_total"),
 		hasBeenNear: i.now.sum("near_hits_total") > 0,
-		hits:        i.rate("row_hits_total"),
-		misses:      i.rate("row_misses_total"),
-		latency:     i.histograms("request_duration_seconds", func(labels) string { return "" })[""],
+		hits:        i.rate("row_hits_total") + i.rate("sql_result_hits_total"),
+		misses:      i.rate("row_misses_total") + i.rate("sql_result_misses_total"),
+		latency:     latency,
 	}
 }
 

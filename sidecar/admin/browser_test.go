@@ -248,7 +248,7 @@ func TestPageInABrowser(t *testing.T) {
 		l.await(`document.querySelectorAll(".epoch").length >= 3 && document.querySelectorAll("[data-chart=queues] path").length === 2`)
 		l.await(firstLine + ` === "green: ✓ all is well"`)
 		l.findings("a quarter of an hour", badCharts)
-		l.await(`document.querySelector("[data-chart=ratio] svg").getAttribute("aria-label").startsWith("Hit ratio of rows, last 15 minutes: now ")`)
+		l.await(`document.querySelector("[data-chart=ratio] svg").getAttribute("aria-label").startsWith("Hit ratio, last 15 minutes: now ")`)
 		l.await(`document.querySelector("[aria-label='Move 3']").value === 69 && document.querySelector("[aria-label='Shards done']").max === 3`)
 		l.findings("light", unreadable)
 		l.findings("for screen readers", unnamed)

@@ -61,6 +61,8 @@ type Deps struct {
 	Latency func() (all Histogram, clients int)
 	// Samples asks all live sidecars for their Server.Sample, within ctx. If it is nil, this sidecar stands alone.
 	Samples func(ctx context.Context) (answers map[string]Sample, silent []string)
+	// Statements asks all live sidecars for the shapes of their SQL statements, within ctx. It may be nil.
+	Statements func(ctx context.Context, q StatementQuestion) (answers map[string]Statements, silent []string)
 	// Shards is about shards and moves between them.
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.

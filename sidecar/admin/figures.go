@@ -52,7 +52,7 @@ type SidecarTraffic struct {
 type Traffic struct {
 	Requests float64 `json:"requests_per_second"`
 	Errors   float64 `json:"errors_per_second"`
-	HitRatio float64 `json:"hit_ratio"` // of rows, 0 to 1
+	HitRatio float64 `json:"hit_ratio"` // of rows and results, 0 to 1
 	P50MS    float64 `json:"p50_ms"`
 	P99MS    float64 `json:"p99_ms"`
 	Clients  int     `json:"clients"`

@@ -75,8 +75,8 @@ func TestFiguresOfTheCluster(t *testing.T) {
 	page, _ := pageOfServer(t, s, "/ring")
 	// The latencies are those of all requests, which no mean of the sidecars' own would give.
 	contains(t, wordsOf(page),
-		"3 of 4 sidecars answered Redis requests 205/s Error replies 2.0/s Latency p50 0.56 ms Latency p99 91 ms "+
-			"Row hit ratio 50.0% Shard sessions 3 Clients 7",
+		"3 of 4 sidecars answered Requests 205/s Error replies 2.0/s Latency p50 0.56 ms Latency p99 91 ms "+
+			"Hit ratio 50.0% Shard sessions 3 Clients 7",
 		"a2 alive 25/s 2.0/s 0.0% 55 ms 99 ms 4 1", "a4 alive has sent no figures")
 	const want = `{"name":"a3","requests_per_second":0,"errors_per_second":0,"hit_ratio":-1,"p50_ms":-1,"p99_ms":-1,` +
 		`"clients":0,"sessions":0,"near_hits_per_second":0}],"silent":["a4"]}` + "\n"

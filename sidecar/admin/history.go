@@ -12,7 +12,7 @@ import (
 // Counts are what a sidecar has counted since its start. A sum may be too low now and then, for some that count are late; a later one makes up for it.
 type Counts struct {
 	Requests, Errors uint64
-	Hits, Misses     uint64 // of rows
+	Hits, Misses     uint64 // of rows and results
 	NearHits         uint64 // of rows and plain keys
 }
 

@@ -161,6 +161,7 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 	brief, cancel := context.WithTimeout(ctx, pageWaits)
 	defer cancel()
 	s.figures.start(ctx)
+	s.statements.page.start(ctx)
 	s.moves.start(ctx)
 	s.balancer.start(ctx)
 	read := readings{status: s.pageStatus(ctx)}
@@ -177,6 +178,7 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 	v := newView(t, s.deps.Members(), s.deps.Ready())
 	read.addTo(v)
 	v.SQL = s.sqlEndpoint()
+	v.Statements, _, _ = s.statements.page.get(brief) // the last answer, if any, stands in for a late one
 	if len(t.Shards) > 0 {
 		v.Balancer = newBalancerView(s.balancer.get(brief))
 	}

@@ -86,8 +86,8 @@ var getRoutes = map[string]struct{ fields, text string }{
 		"The [problems and warnings](#problem-kinds) of all sidecars, worst first. The status code is 200 either " +
 			"way. `cure` says how to fix a problem, and `seen_by` names the sidecars that have it if others do not."},
 	"/figures": {refpage.Fields[Figures](),
-		"Redis traffic of the cluster and of each sidecar, in the latest interval of `/history`. SQL that runs on " +
-			"the shards is not included. -1 means that there was nothing to measure. `silent` names sidecars that did " +
+		"Traffic of the cluster and of each sidecar, in the latest interval of `/history`. A request is a Redis " +
+			"command or a SQL statement. -1 means that there was nothing to measure. `silent` names sidecars that did " +
 			"not answer within a second. Latency is estimated from histogram buckets, and includes the wait of " +
 			"blocking commands."},
 	"/history": {refpage.Fields[historyAnswer](),
@@ -139,10 +139,15 @@ var getRoutes = map[string]struct{ fields, text string }{
 		"The state of the [balancer](cli.md#balancer), with the load that all sidecars report."},
 	"/tables": {refpage.Fields[TableList](),
 		"The home shard, and each table's kind and [state](cli.md#table-list)."},
+	"/statements": {refpage.Fields[Statements](),
+		"The cluster's first `n=20` [shapes of SQL statements](../guides/sql.md#find-slow-statements), up to 100, " +
+			"`by=time`, `calls` or `errors`. Sums run from each sidecar's start, and `all` includes the shapes that " +
+			"are not listed. `routes` has the calls by route. `hit_ratio` is the share of all calls that the cache " +
+			"answered, or -1 if none was looked up. `silent` names sidecars that did not answer within two seconds."},
 	"/hotkeys": {refpage.Fields[HotKeys](),
 		"This sidecar's `n=20` busiest keys, from samples, in uses per second. `at_least` excludes the possible " +
 			"overcount. `keys` covers database 0, includes cache hits and cuts names to 256 bytes; the other lists " +
-			"count only rows read from or written to shards. A script counts as a write unless it is read-only. " +
+			"count only rows and SQL statements that reach a shard. A script counts as a write unless it is read-only. " +
 			"`near` is `near` for a key in the near cache. It is `would_gain` if the near cache could answer 90% of " +
 			"the key's uses, and they come more than once per lease and event loop. `near_command` then turns it on, " +
 			"for a row's whole keyspace or with a plain key as the prefix."},

@@ -30,6 +30,7 @@ func (s *Server) newRoutes() routes {
 		"/members":      http.HandlerFunc(s.serveMembers),
 		"/pools":        http.HandlerFunc(s.servePools),
 		hotKeysPath:     http.HandlerFunc(s.serveHotKeys),
+		statementsPath:  http.HandlerFunc(s.serveStatements),
 		movesPath:       http.HandlerFunc(s.serveMoves),
 		movePlanPath:    http.HandlerFunc(s.serveMovePlan),
 		moveVerifyPath:  http.HandlerFunc(s.serveMoveVerify),

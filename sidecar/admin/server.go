@@ -44,6 +44,8 @@ type Server struct {
 	figures   *shared[Figures]
 	verifying atomic.Bool // one verification at a time
 
+	statements statementLists
+
 	ready chan struct{}
 	addr  atomic.Pointer[string]
 }
@@ -59,6 +61,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: deps, log: deps.Log.With("component", "admin"), page: p, ready: make(chan struct{}), previews: newPreviews()}
 	s.figures = newShared(s.askFigures, figuresWithin, figuresFresh, s.log)
+	s.statements = s.newStatementLists()
 	askMoves := func(ctx context.Context) ([]MovePart, error) { return deps.Shards.Moves(ctx, 0) }
 	s.moves = newShared(askMoves, movesWithin, movesFresh, s.log)
 	s.balancer = newShared(s.askBalancer, balancerWithin, balancerFresh, s.log)

@@ -38,6 +38,8 @@ type view struct {
 	Moving    *moving
 	Proposal  proposalForm
 	Hot       HotKeys
+
+	Statements Statements
 }
 
 // serverRow is one cache server or shard in its table, which is the legend of the ring too.

@@ -24,11 +24,13 @@ func (w *worker) runBatch() {
 	for ; err != nil; err = w.attempt() {
 		w.results.end(false)
 		if err = w.rewind(err); err != nil {
+			w.record.fail(err)
 			w.fail(err)
 			break
 		}
 	}
 	w.results.end(true)
+	w.record.end()
 	c.statements.commit()
 	w.releaseMemory()
 	if w.Synced {
@@ -75,6 +77,7 @@ func (w *worker) attempt() error {
 }
 
 func (w *worker) handle(m wire.Message) error {
+	w.record.message(m.Kind())
 	switch m.Kind() {
 	case wire.Query:
 		return w.query(m)
@@ -122,6 +125,7 @@ func (w *worker) flush() error {
 func (w *worker) setMark() {
 	w.mark = mark{input: w.in.read, version: w.c.statements.version()}
 	w.Mark(w.c.portals.used)
+	w.record.mark()
 }
 
 // rewind takes the batch back to its mark and returns nil, if err allows that. Otherwise it returns the error for the
@@ -132,6 +136,7 @@ func (w *worker) rewind(err error) error {
 		return err
 	}
 	w.in.read = w.mark.input
+	w.record.rewind()
 	w.c.statements.revert(w.mark.version)
 	if pause == 0 {
 		return nil

@@ -199,6 +199,7 @@ func (c *client) AwaitRoom() error {
 func (c *client) Output() *wire.Output         { return &c.worker.Out }
 func (c *client) StatementVersion() int        { return c.statements.version() }
 func (c *client) RevertStatements(version int) { c.statements.revert(version) }
+func (c *client) CommitsInTwoPhases()          { c.worker.record.twoPhases() }
 func (c *client) TransactionEnded()            { c.portals = portals{} }
 
 // limitIdleness starts the time that the client may keep its transaction's session waiting, by not sending or by not

@@ -16,6 +16,7 @@ import (
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/pgwire/internal/results"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
@@ -76,6 +77,9 @@ type Deps struct {
 	Broadcast func(ctx context.Context, message []byte)
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
+	// Load counts what statements ask of the shards, and SlowLog takes the slow ones. Either may be nil.
+	Load    Load
+	SlowLog SlowLog
 	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.
 	Descriptors Descriptors
 	// Suspect has the catalog read, because a shard has contradicted the topology.
@@ -94,6 +98,16 @@ type User struct {
 type Descriptors interface {
 	Borrow(n int) bool
 	Return(n int)
+}
+
+// Load is the meter by which hot shard keys are found, and shards are balanced.
+type Load = txn.Load
+
+// SlowLog is the slow log that both ports share. Its methods are called on the loop, and do not block.
+type SlowLog interface {
+	SlowFrom() time.Duration
+	// NoteSlowSQL keeps the slice.
+	NoteSlowSQL([]sqlstats.Slow)
 }
 
 // Rows is what the endpoint needs of the row service, to invalidate the cached rows that a transaction changes.

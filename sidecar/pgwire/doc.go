@@ -22,6 +22,8 @@
 //
 // A SELECT by the key of a keyspace with sql_reads: cached may end before that, without a session (cached.go).
 //
+// Each statement leaves one record (record.go) for the metrics, the table of shapes and the slow log (observer.go).
+//
 // # Invariants
 //
 //   - P3: CommandComplete and ReadyForQuery of a commit leave only after the changed rows' copies are deleted.

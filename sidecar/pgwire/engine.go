@@ -31,6 +31,8 @@ type engine struct {
 	counts sqlstats.Counts  // since the start
 	panics *panics.Reporter // any goroutine
 
+	observer *observer
+
 	// For reads from the cache.
 	reader       Reader
 	hasher       *ring.Hasher
@@ -50,6 +52,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
 		panics: panics.NewReporter(deps.Registerer, deps.Log),
 	}
+	e.observer = newObserver(loop, &e.counts.Statements, deps.SlowLog)
 	loop.OnPanic(e.onPanic)
 	if deps.NewReader != nil {
 		e.reader = deps.NewReader(loop)
@@ -65,6 +68,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+		Load: deps.Load,
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{TTL: cfg.ResultTTL, Rate: cfg.ResultRate, VerifyRate: cfg.VerifyRate},

@@ -36,6 +36,7 @@ func (w *worker) parse(m wire.Message) error {
 			return err
 		}
 	}
+	w.record.parse(st)
 	var served bool
 	var err error
 	if r := w.cachedReadFor(st); r != nil && len(name) == 0 {
@@ -111,6 +112,7 @@ func (w *worker) bind(m wire.Message) error {
 	if err != nil {
 		return err
 	}
+	w.record.bind(st)
 	if r := w.cachedReadFor(st); r != nil {
 		if served, err := r.execute(st, m, false); served || err != nil {
 			return err
@@ -267,6 +269,10 @@ func (w *worker) execute(m wire.Message) error {
 	}
 	w.c.Transaction() // whose end frees the portal
 	p := w.c.portals.get(name)
+	if w.record.execute(p.statement, limit, p.executed); p.statement != nil && !p.executed {
+		p.executed = true
+		w.c.portals.set(name, p)
+	}
 	switch st := p.statement; {
 	case p.exhausted:
 		if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
@@ -275,7 +281,7 @@ func (w *worker) execute(m wire.Message) error {
 		w.Out.WriteComplete("SELECT 0")
 		return nil
 	case p.execution != nil:
-		err := p.execution.Run(limit)
+		err := w.record.run(p.execution, limit)
 		if err == nil {
 			w.Out.Confirm()
 		}

@@ -19,6 +19,7 @@ type portal struct {
 	execution *exec.Execution // of a query that runs on several shards
 	shard     string          // of a query
 	done      bool            // it is no query, and has run
+	executed  bool            // it has had an Execute
 	plain     bool            // its rows are known to contain no OIDs
 	exhausted bool            // the cache has given all its rows, so no session has it
 }

@@ -66,7 +66,7 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 		w.Out.WriteEmpty(wire.ParseComplete)
 	}
 	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
-		w.c.portals.set(nil, portal{statement: st, exhausted: true})
+		w.c.portals.set(nil, portal{statement: st, exhausted: true, executed: true})
 	}
 	r.write(&a)
 	return true, nil

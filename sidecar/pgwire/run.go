@@ -32,6 +32,7 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	if err != nil {
 		return portal{}, err
 	}
+	w.record.placed(st, p.Keys)
 	started, spreads := portal{statement: st, shard: s.Shard()}, p.Method != plan.NoMethod
 	if err := router.SendPreamble(s, st, p, arguments, spreads && w.in.endsWith(b)); err != nil {
 		return portal{}, err

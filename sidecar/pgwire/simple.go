@@ -32,6 +32,7 @@ func (w *worker) query(m wire.Message) error {
 		return err
 	}
 	if len(rest) == 0 {
+		w.record.execute(&w.current, 0, false)
 		if err := w.checkSyntax(&w.current); err != nil {
 			return err
 		}
@@ -51,6 +52,7 @@ func (w *worker) query(m wire.Message) error {
 	}
 	return w.eachStatement(sql, func(st *exec.Statement) error {
 		w.Out.Confirm()
+		w.record.execute(st, 0, false)
 		if err := w.runSimple(st); err != nil {
 			return err
 		}
@@ -99,7 +101,7 @@ func (w *worker) runSimple(st *exec.Statement) error {
 	case err != nil:
 		return err
 	case p.execution != nil:
-		return p.execution.Run(0)
+		return w.record.run(p.execution, 0)
 	}
 	return w.afterStatement(w.c.Session(), p.statement)
 }

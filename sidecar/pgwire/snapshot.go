@@ -51,6 +51,19 @@ func (s *Server) Stats() sqlstats.Snapshot {
 	return *s.snapshots.latest.Load()
 }
 
+// Shapes returns the table of statements, or an empty one if the loop does not answer. Any goroutine.
+func (s *Server) Shapes() sqlstats.Shapes {
+	taken := make(chan sqlstats.Shapes, 1)
+	if s.isReady() && s.loop.Submit(func() { taken <- s.engine.observer.table.Copy() }) {
+		select {
+		case shapes := <-taken:
+			return shapes
+		case <-time.After(snapshotWithin):
+		}
+	}
+	return sqlstats.Shapes{}
+}
+
 // takeSnapshot has the loop copy its state. Any goroutine.
 func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
 	taken := make(chan sqlstats.Snapshot, 1)

@@ -52,6 +52,8 @@ func newWorker(e *engine) *worker {
 func (w *worker) assign(c *client) {
 	w.c, w.in.c, w.results.w, w.idle = c, c, w, false
 	w.Out.Reset(c.conn, &w.e.counts.Sent)
+	w.Out.Watcher = &w.record
+	w.record.assign(w.e.observer, c)
 	c.Employ(w.co, &w.Batch)
 }
 
@@ -66,6 +68,7 @@ func (w *worker) reset() {
 	}
 	w.results.shrink(large)
 	w.c, w.in = nil, input{buf: wire.Spare(w.in.buf)}
+	w.record.assign(nil, nil)
 	w.Recycle(large)
 }
 

@@ -117,7 +117,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(c.blocked, int64(s.blocked))
 	gauge(c.privates, c.server.privates.Load())
 	counter(c.privatesRefused, s.privatesRefused)
-	counter(c.slow, uint64(c.server.lastSlow.Load()))
+	counter(c.slow, c.server.slowRequests.Load())
 	gauge(c.sweeps, c.server.sweeps.Load())
 	counter(c.connects, s.upstreamConnects)
 	counter(c.timeouts, s.upstreamTimeouts)

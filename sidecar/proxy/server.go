@@ -89,6 +89,7 @@ type Server struct {
 	lent           atomic.Int64              // descriptors, by Borrow
 	departures     atomic.Int64              // of subscribers, which the cache servers have not confirmed: see hub.departed
 	lastSlow       atomic.Int64              // entries that the slow log ever had
+	slowRequests   atomic.Uint64             // those of them that were Redis requests
 	latencyReset   atomic.Int64              // those before are hidden from LATENCY
 	sweeps         atomic.Int64              // commands under way that go through all names
 	nextCrossSlot  atomic.Int64              // worker.now from which CROSSSLOT is logged again

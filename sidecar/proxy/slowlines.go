@@ -57,17 +57,32 @@ func (w *worker) logSlow(r *request, e slowEntry) {
 		return
 	}
 	attrs := []slog.Attr{slog.String("command", spoken(e.command.Name)), milliseconds("took_ms", int64(e.took)), slog.String("client", w.server.addressOfClient(e.addr))}
-	attrs = append(attrs, w.rowAttrs(r, e, how)...)
+	w.server.writeSlow("slow request", withLeftOut(append(attrs, w.rowAttrs(r, e, how)...), leftOut))
+}
+
+func withLeftOut(attrs []slog.Attr, leftOut int) []slog.Attr {
 	if leftOut > 0 {
 		attrs = append(attrs, slog.Int("left_out", leftOut))
 	}
-	s := w.server
-	s.goroutines.Add(1)
-	go func() {
-		defer s.goroutines.Done()
-		s.log.LogAttrs(context.Background(), slog.LevelInfo, "slow request", attrs...)
+	return attrs
+}
+
+// writeSlow writes lines on a goroutine, and then clears writingSlow, which the caller has set.
+func (s *Server) writeSlow(message string, lines ...[]slog.Attr) {
+	s.goroutines.Go(func() {
+		for _, attrs := range lines {
+			s.log.LogAttrs(context.Background(), slog.LevelInfo, message, attrs...)
+		}
 		s.writingSlow.Store(false)
-	}()
+	})
+}
+
+// shownKey returns a key as the log may have it.
+func (s *Server) shownKey(key []byte, how SlowLines) string {
+	if how == MaskedKeys {
+		return fmt.Sprintf("#%016x", maphash.Bytes(s.slowSeed, key)) // which nobody else can work out
+	}
+	return string(key)
 }
 
 // rowAttrs say where the row of a request lives, and how long each stage took: cache until it was known that the cached copy does not answer, or, for a hit, until it
@@ -76,11 +91,7 @@ func (w *worker) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
 	if len(e.key) == 0 {
 		return nil
 	}
-	shown := string(e.key)
-	if how == MaskedKeys {
-		shown = fmt.Sprintf("#%016x", maphash.Bytes(w.server.slowSeed, e.key)) // which nobody else can work out
-	}
-	attrs := []slog.Attr{slog.String("key", shown)}
+	attrs := []slog.Attr{slog.String("key", w.server.shownKey(e.key, how))}
 	if t := w.routes.topology; t != nil {
 		if l, err := t.Locate(w.server.keyspaces, e.key); err == nil {
 			attrs = append(attrs, slog.String("keyspace", l.Keyspace), slog.Int("cache_vnode", int(l.CacheVnode)), slog.String("cache", l.Cache))

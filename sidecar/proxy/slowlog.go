@@ -28,14 +28,20 @@ type slowEntry struct {
 	key     []byte // of a row; its room is used again by the entry that takes this one's place
 	addr    net.Addr
 	name    string
+
+	statement string // in place of command: the shape of a SQL statement, whose first shard key is key
 }
 
 // words are what is known of the request's arguments.
 func (e *slowEntry) words() []string {
-	if len(e.key) == 0 {
-		return []string{spoken(e.command.Name)}
+	words := []string{"SQL", e.statement}
+	if e.command != nil {
+		words = []string{spoken(e.command.Name)}
 	}
-	return []string{spoken(e.command.Name), string(e.key)}
+	if len(e.key) > 0 {
+		words = append(words, string(e.key))
+	}
+	return words
 }
 
 // slowlogLength is how many entries each loop keeps.
@@ -53,7 +59,11 @@ func (w *worker) noteSlow(r *request, took time.Duration) {
 	if r.details != nil {
 		key = append(key, r.details.key...)
 	}
-	*e = slowEntry{w.server.lastSlow.Add(1) - 1, w.server.started.Add(time.Duration(w.now)), took, info, key, r.client.conn.RemoteAddr(), r.client.name}
+	*e = slowEntry{
+		id: w.server.lastSlow.Add(1) - 1, at: w.server.started.Add(time.Duration(w.now)), took: took, command: info, key: key,
+		addr: r.client.conn.RemoteAddr(), name: r.client.name,
+	}
+	w.server.slowRequests.Add(1)
 	w.logSlow(r, *e)
 }
 
@@ -125,7 +135,11 @@ func (w *worker) slowlogGet(cl *client, c *command, cmd resp.Command) bool {
 			for _, word := range words {
 				out = resp.AppendBulk(out, word)
 			}
-			out = resp.AppendBulk(resp.AppendBulk(out, w.server.addressOfClient(e.addr)), e.name)
+			addr := w.server.addressOfClient(e.addr)
+			if e.command == nil {
+				addr = addressOf(e.addr)
+			}
+			out = resp.AppendBulk(resp.AppendBulk(out, addr), e.name)
 		}
 		return out
 	})
@@ -203,7 +217,7 @@ func (w *worker) latencyDoctor(cl *client, c *command, _ resp.Command) bool {
 		if len(entries) > 0 {
 			longest := slices.MaxFunc(entries, func(a, b slowEntry) int { return cmp.Compare(a.took, b.took) })
 			text = fmt.Sprintf("Of the latest requests %d took %v or longer, the longest %v (%s). SLOWLOG GET -1 lists them; the times of all requests are at /metrics of the admin address.\n",
-				len(entries), w.server.live().SlowFrom, longest.took, spoken(longest.command.Name))
+				len(entries), w.server.live().SlowFrom, longest.took, longest.words()[0])
 		}
 		return resp.AppendVerbatim(nil, proto, [3]byte{'t', 'x', 't'}, text)
 	})

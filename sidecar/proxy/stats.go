@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"time"
+
+	"ringside/sidecar/internal/sqlstats"
 )
 
 // stats are the counts of one worker. They are plain numbers that only its loop touches; whoever wants them asks for a copy on the loop.
@@ -37,11 +39,7 @@ type stats struct {
 }
 
 // latencyBounds are the upper bounds of the request histogram, from parsing a request to having its reply.
-var latencyBounds = [...]time.Duration{
-	50 * time.Microsecond, 100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
-	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
-	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second,
-}
+var latencyBounds = sqlstats.LatencyBounds
 
 func newStats() stats {
 	return stats{commands: make([]uint64, commandSlots+1), other: commandSlots, errors: map[code]uint64{}, meter: newMeter()}

@@ -73,7 +73,7 @@ func (x *Execution) copiedColumns(st *copying.Statement) ([]string, error) {
 
 // startCopy sends COPY to a session.
 func (x *Execution) startCopy(session Session, sql string) *Cursor {
-	c := session.SendQuery(sql)
+	c := session.SendQuery(x.commented(sql))
 	x.cursors = append(slices.DeleteFunc(x.cursors, func(c *Cursor) bool { return c.done && c.buffered() == 0 }), c)
 	return c
 }

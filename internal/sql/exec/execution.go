@@ -2,6 +2,7 @@ package exec
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/topology"
 )
@@ -61,8 +63,10 @@ type Execution struct {
 	columns   []wire.Column  // of the client's result
 	formats   []int16        // one for each of them
 	cursors   []*Cursor
-	kept      *prepared // the plan for the first attempt to scatter, if an earlier execution has left one
-	announced bool      // the client has the description that it is owed
+	kept      *prepared       // the plan for the first attempt to scatter, if an earlier execution has left one
+	comments  syntax.Comments // the client's, which go with each part, so that a trace finds it in the shards' logs
+	gathered  bool
+	announced bool // the client has the description that it is owed
 
 	// A client can ask for the rows in portions.
 	limit, sent int          // rows of the present Execute; a limit of 0 is none
@@ -123,6 +127,12 @@ func (x *Execution) Run(limit int) error {
 	}
 	return nil
 }
+
+// Method returns how the statement runs on several shards.
+func (x *Execution) Method() plan.Method { return x.method }
+
+// Gathers reports whether the plan that Run has followed collects the shards' rows for the home shard.
+func (x *Execution) Gathers() bool { return x.gathered }
 
 // awaitTurn waits for the home shard's description and all before it, unless a kept plan can be sent meanwhile.
 func (x *Execution) awaitTurn() (err error) {
@@ -189,6 +199,11 @@ func (x *Execution) begin() error {
 	if _, err := x.Sessions.Join(x.home.Shard()); err != nil { // the client may have used other shards since Bind
 		return err
 	}
+	if text := &x.statement.Scanned; len(text.Text) < LongText {
+		x.comments = text.Comments()
+	} else {
+		x.Task.Offload(func(context.Context) { x.comments = text.Comments() })
+	}
 	switch x.method {
 	case plan.Insert:
 		return x.insert()
@@ -212,6 +227,14 @@ func (x *Execution) enlist(shards ...string) ([]Session, error) {
 // request returns sql with parameters. results are the formats of its columns: none, one for all, or one each.
 func request(sql string, a wire.Arguments, results []int16) Request {
 	return Request{Statement: &wire.Statement{SQL: []byte(sql), Types: a.Types}, Arguments: a.Encode(results)}
+}
+
+// commented returns a part of the client's statement with the client's comments.
+func (x *Execution) commented(sql string) string {
+	if len(x.comments) == 0 {
+		return sql
+	}
+	return string(x.comments.AppendTo([]byte(sql)))
 }
 
 // submit is open that has the server answer.

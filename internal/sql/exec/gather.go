@@ -129,7 +129,7 @@ func (s *scattered) gather() error {
 	if s.method == plan.Cursor {
 		final = s.declaration(final)
 	}
-	r := request(final, args, s.query.formats)
+	r := request(s.commented(final), args, s.query.formats)
 	if r.Fetch = s.fetch; s.method != plan.Cursor && rows <= genericRows {
 		r.Statement = s.statementOf(r.Statement.SQL, args.Types)
 	}

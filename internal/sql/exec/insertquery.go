@@ -38,7 +38,7 @@ func argumentsOf(q insert.Query, client wire.Arguments) wire.Arguments {
 }
 
 func (x *Execution) requestOf(q insert.Query, formats []int16) Request {
-	return request(string(q.SQL), argumentsOf(q, x.arguments), formats)
+	return request(x.commented(string(q.SQL)), argumentsOf(q, x.arguments), formats)
 }
 
 // routeOwn routes a query that was made from the client's statement. The statement is valid until the next call.

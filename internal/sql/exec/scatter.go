@@ -134,6 +134,7 @@ func (s *scattered) start() error {
 		}
 		s.prepared = &prepared{GenericPlan: built}
 	}
+	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy
 	steps := []func() error{s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.sendParts, s.confirm}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -261,7 +262,8 @@ func (s *scattered) completePlan() error {
 
 func (s *scattered) partSQL(i int) []byte { return s.prepared.Parts[i].SQL.Append(nil, &s.fill) }
 
-// statementOf returns a step of the plan, which sessions keep prepared if the plan allows that.
+// statementOf returns a step of the plan, which sessions keep prepared if the plan allows that. It does so for one
+// text, so a comment that differs each time leaves no prepared statements behind.
 func (s *scattered) statementOf(sql []byte, types []uint32) *wire.Statement {
 	st := &wire.Statement{SQL: sql, Types: types}
 	if p := s.prepared; p.text != nil && bytes.Equal(p.text, s.text.Text) {
@@ -294,7 +296,7 @@ func (s *scattered) sendParts() error {
 	ends := s.text == &s.statement.Scanned && !s.gathers()
 	s.parts = make([][]*Cursor, len(p.Parts))
 	for i, targets := range s.targets {
-		st := s.statementOf(s.partSQL(i), s.argumentsOn(s.home).Types)
+		st := s.statementOf(s.comments.AppendTo(s.partSQL(i)), s.argumentsOn(s.home).Types)
 		formats, fetch := s.formOfPart(i)
 		ends = ends && fetch == 0
 		for _, session := range targets {

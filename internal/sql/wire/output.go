@@ -12,9 +12,15 @@ const (
 // Writer is a client's connection. Write copies p, and never blocks.
 type Writer interface{ Write(p []byte) }
 
+// Watcher is told of each message that ends the answer to a Parse, a Bind, an Execute or a statement of a Query, when it
+// is added to an Output. rows is the number in a CommandComplete.
+type Watcher interface{ Answered(kind byte, rows uint64) }
+
 // Output holds a client's replies back, as a server's send buffer does. What the client has not seen can be dropped
 // when a batch is repeated. The last message is always held, so that CommandComplete waits for the commit.
 type Output struct {
+	Watcher Watcher // may be nil; Reset clears it
+
 	to   Writer
 	sent *uint64
 	held []byte
@@ -36,6 +42,23 @@ func (out *Output) Write(m Message) {
 		out.Release()
 	}
 	out.held = append(out.held, m...)
+	out.watch(m)
+}
+
+func (out *Output) watch(m Message) {
+	if out.Watcher == nil || len(m) < HeaderSize {
+		return
+	}
+	switch kind := m.Kind(); kind {
+	case CommandComplete:
+		var rows uint64
+		for i, unit := len(m)-2, uint64(1); i >= HeaderSize && '0' <= m[i] && m[i] <= '9'; i, unit = i-1, 10*unit {
+			rows += unit * uint64(m[i]-'0')
+		}
+		out.Watcher.Answered(kind, rows)
+	case ParseComplete, BindComplete, PortalSuspended, EmptyQuery:
+		out.Watcher.Answered(kind, 0)
+	}
 }
 
 // WriteEmpty adds a message that has no body.
@@ -59,12 +82,14 @@ func (out *Output) WriteReport(severity string, report *pgconn.PgError) {
 func (out *Output) Pend(complete Message) {
 	out.Confirm()
 	out.pending = append(out.pending, complete...)
+	out.watch(complete)
 }
 
 // PendComplete is Pend for a tag.
 func (out *Output) PendComplete(tag string) {
 	out.Confirm()
 	out.pending = AppendTextMessage(out.pending, CommandComplete, tag)
+	out.watch(out.pending)
 }
 
 // Confirm makes the pending message part of the output.

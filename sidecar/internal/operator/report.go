@@ -43,6 +43,8 @@ type Reporter struct {
 	Near       *Near
 	// SQLStats returns the state of the SQL endpoint. It waits only for the endpoint's event loop. Nil: there is none.
 	SQLStats func() sqlstats.Snapshot
+	// SQLShapes is the same for the endpoint's table of statements.
+	SQLShapes func() sqlstats.Shapes
 	// ReloadError returns why the last reload of the configuration has failed, or nil.
 	ReloadError func() error
 	// Restores may be nil.
@@ -115,7 +117,14 @@ func (r *Reporter) CacheUsage() []admin.CacheUsage {
 // Counts returns the request counters that /history samples.
 func (r *Reporter) Counts() admin.Counts {
 	c := r.Proxy.Counts()
-	return admin.Counts{Requests: c.Requests, Errors: c.Errors, Hits: c.RowHits, Misses: c.RowMisses, NearHits: c.NearHits}
+	var sql sqlstats.Counts
+	if r.SQLStats != nil {
+		sql = r.SQLStats().Total
+	}
+	return admin.Counts{
+		Requests: c.Requests + sql.Statements.Calls(), Errors: c.Errors + sql.Statements.Errors,
+		Hits: c.RowHits + sql.ResultHits, Misses: c.RowMisses + sql.ResultMisses, NearHits: c.NearHits,
+	}
 }
 
 // Invalidation returns how each shard's write-ahead log is followed, for /invalidation.

@@ -19,7 +19,8 @@ const (
 	TopicLoad     Topic = 3 // the load that each sidecar puts on the shards
 	TopicSQL      Topic = 4 // a message from one SQL endpoint to all
 
-	TopicUsage Topic = 6 // each sidecar's commits and hits of the cached tables
+	TopicStatements Topic = 5 // the shapes of each sidecar's SQL statements
+	TopicUsage      Topic = 6 // each sidecar's commits and hits of the cached tables
 )
 
 // longestQuery bounds a query whose context does not.

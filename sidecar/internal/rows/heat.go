@@ -43,17 +43,29 @@ func (h *Heat) Record(k *keyspace.Key) {
 	if h == nil {
 		return
 	}
+	if draw := h.count(k); draw%rowSampleRate == 0 && !k.Home {
+		h.Meter.SampleRow(k, rowSampleRate, time.Now())
+	}
+}
+
+// RecordShardKey counts a SQL statement that a shard runs for a shard key.
+func (h *Heat) RecordShardKey(key []byte, vnode uint16) {
+	h.count(&keyspace.Key{ShardKey: key, ShardVnode: vnode})
+}
+
+// RecordHome counts a SQL statement on home tables.
+func (h *Heat) RecordHome() { h.Meter.Count(&keyspace.Key{Home: true}) }
+
+// count counts a request and perhaps samples its shard key, by the random number that it returns.
+func (h *Heat) count(k *keyspace.Key) (draw uint32) {
 	h.Meter.Count(k)
-	draw := rand.Uint32()
-	if k.Home || draw%heatSampleRate != 0 {
-		return
+	if draw = rand.Uint32(); k.Home || draw%heatSampleRate != 0 {
+		return draw
 	}
 	now := time.Now()
 	h.Keys.Add(k.ShardKey, heatSampleRate, now)
-	if draw%rowSampleRate == 0 {
-		h.Meter.SampleRow(k, rowSampleRate, now)
-	}
 	if t := h.topology.Current(); t == nil || !t.Apart(k.ShardKey) {
 		h.Vnodes.Add(int(k.ShardVnode), heatSampleRate, now)
 	}
+	return draw
 }

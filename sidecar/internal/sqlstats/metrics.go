@@ -37,6 +37,23 @@ func (send metrics) add(name, help string, value float64, labels prometheus.Labe
 	send(prometheus.MustNewConstMetric(prometheus.NewDesc("ringside_sql_"+name, help, names, nil), kind, value, values...))
 }
 
+func (send metrics) addStatements(s *Statements) {
+	send.add("statement_errors_total", "Statements that ended with an error.", float64(s.Errors), nil)
+	send.add("slow_statements_total", "Statements slower than limits.slow_from.", float64(s.Slow), nil)
+	send.add("result_saved_seconds_total", "Time that the shards would have spent on result hits.", s.Saved.Seconds(), nil)
+	desc := prometheus.NewDesc("ringside_sql_statement_duration_seconds", "Time of a statement, by route.",
+		[]string{"route"}, nil)
+	for route, latency := range &s.ByRoute {
+		buckets, count := map[float64]uint64{}, uint64(0)
+		for i, n := range latency.Counts {
+			if count += n; i < len(LatencyBounds) {
+				buckets[LatencyBounds[i].Seconds()] = count
+			}
+		}
+		send(prometheus.MustNewConstHistogram(desc, count, latency.Sum.Seconds(), buckets, Route(route).String()))
+	}
+}
+
 func emit(s Snapshot, m metrics) {
 	c := s.Total
 	clients, _ := s.CountClients()
@@ -71,6 +88,7 @@ func emit(s Snapshot, m metrics) {
 	} {
 		m.add("errors_total", "Errors 40001, 0A000, 53300 and 08007 sent to clients.", float64(n), prometheus.Labels{"code": code})
 	}
+	m.addStatements(&c.Statements)
 	for _, shard := range s.Shards {
 		sum := s.Sum(func(p Pool) bool { return p.Shard == shard })
 		gauge := func(name, help string, v float64) { m.add(name, help, v, prometheus.Labels{"shard": shard}) }

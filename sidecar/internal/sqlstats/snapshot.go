@@ -53,6 +53,8 @@ type Counts struct {
 	ResultHits, ResultNearHits, ResultMisses uint64 // near hits are hits too
 	ResultBytes                              uint64 // stored
 	ResultsVerified, ResultsStale            uint64
+
+	Statements Statements
 }
 
 // User is the clients of one user.

@@ -24,6 +24,8 @@ type Frontend interface {
 	Notify(s *Session, m wire.Message)
 	// TransactionEnded says that the portals are gone.
 	TransactionEnded()
+	// CommitsInTwoPhases precedes such a commit.
+	CommitsInTwoPhases()
 
 	// These are as in backend.Client.
 	Backlogged() bool

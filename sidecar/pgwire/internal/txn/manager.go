@@ -50,6 +50,7 @@ type Deps struct {
 	// Altered follows a transaction that may have committed DDL, before its client is told.
 	Altered func()
 	Counts  *sqlstats.Counts
+	Load    Load
 	Panics  *panics.Reporter
 	Log     *slog.Logger
 }

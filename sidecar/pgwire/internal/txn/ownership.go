@@ -32,6 +32,7 @@ var (
 // find an old row or none. The guard cannot do that: it sees only rows that are changed.
 func (s *Session) Check(p exec.Placement) {
 	m := s.m
+	m.countLoad(p)
 	switch p.Check {
 	case exec.CheckNothing:
 		return

@@ -202,6 +202,7 @@ func (x committer) commitPlainly(sessions []*Session) (first error) {
 
 // commitInTwoPhases commits the writers atomically. The first one decides.
 func (x committer) commitInTwoPhases(writers []*Session) (err error) {
+	x.c.front.CommitsInTwoPhases()
 	branches := make([]origin.Branch, len(writers))
 	for i, s := range writers {
 		tx := branchTx{clientTx{task: &x.c.task, s: s, commit: "commit"}}

@@ -43,7 +43,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	}
 	hint := syntax.Hint{Shard: bytes.Clone(st.Scanned.Hint.Shard), Key: bytes.Clone(st.Scanned.Hint.Key)}
 	var planned exec.Statement
-	if _, err := r.Analyze(direct.SQL(expressions), &planned); err != nil {
+	if _, err := r.Analyze(st.Scanned.Comments().AppendTo(direct.SQL(expressions)), &planned); err != nil {
 		return st, err
 	}
 	filled := *st
