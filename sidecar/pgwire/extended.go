@@ -187,10 +187,23 @@ func (w *worker) describe(m wire.Message) error {
 	case of == wire.OfStatement:
 		return w.describeStatement(name)
 	}
-	if p := w.c.portals.get(name); p.statement != nil && !p.statement.Is(plan.Query) {
+	switch p := w.c.portals.get(name); {
+	case p.exhausted != nil:
+		return w.describeExhausted(m, p)
+	case p.statement != nil && !p.statement.Is(plan.Query):
 		return w.describeControl(p.statement, p.binding)
 	}
 	_, err = w.forwardToPortal(m, name)
+	return err
+}
+
+// describeExhausted has a session describe the unnamed portal, whose rows have come from the cache.
+func (w *worker) describeExhausted(m wire.Message, p portal) error {
+	s, there, err := w.prepareToDescribe(p.statement)
+	if err == nil {
+		s.Bind(nil, there, p.exhausted, backend.Discard)
+		s.Forward(m)
+	}
 	return err
 }
 
@@ -202,19 +215,22 @@ func (w *worker) describeStatement(name []byte) error {
 	if !st.Is(plan.Query) {
 		return w.describeControl(st, nil)
 	}
-	if err := w.c.Transaction().Usable(); err != nil {
-		return err
+	s, there, err := w.prepareToDescribe(st)
+	if err == nil {
+		s.DescribeStatement(there, backend.Relay)
 	}
-	s, err := w.chooseToParse(st)
-	if err != nil {
-		return err
+	return err
+}
+
+// prepareToDescribe returns a session that has a query, and the query's name there.
+func (w *worker) prepareToDescribe(st *exec.Statement) (s *txn.Session, there string, err error) {
+	if err = w.c.Transaction().Usable(); err != nil {
+		return nil, "", err
 	}
-	there, err := s.NameOfClients(&st.Statement)
-	if err != nil {
-		return err
+	if s, err = w.chooseToParse(st); err == nil {
+		there, err = s.NameOfClients(&st.Statement)
 	}
-	s.DescribeStatement(there, backend.Relay)
-	return nil
+	return s, there, err
 }
 
 // describeControl describes a statement that is no query, or with a binding its portal.
@@ -242,7 +258,7 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
-	if p := w.c.portals.unnamed; len(name) == 0 && (p.statement == nil || p.exhausted) { // the session may have it still
+	if p := w.c.portals.unnamed; len(name) == 0 && (p.statement == nil || p.exhausted != nil) { // the session may have it still
 		return nil, sqlerr.Refuse(sqlerr.NoPortal, "", `portal "" does not exist`)
 	}
 	if shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name)); shard != "" {
@@ -274,7 +290,7 @@ func (w *worker) execute(m wire.Message) error {
 		w.c.portals.set(name, p)
 	}
 	switch st := p.statement; {
-	case p.exhausted:
+	case p.exhausted != nil:
 		if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ type portal struct {
 	done      bool            // it is no query, and has run
 	executed  bool            // it has had an Execute
 	plain     bool            // its rows are known to contain no OIDs
-	exhausted bool            // the cache has given all its rows, so no session has it
+	exhausted []byte          // the arguments of its Bind, if the cache has given all its rows; then no session has it
 }
 
 func (p *portals) get(name []byte) portal {

@@ -1,6 +1,8 @@
 package pgwire
 
 import (
+	"bytes"
+
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
@@ -66,7 +68,7 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 		w.Out.WriteEmpty(wire.ParseComplete)
 	}
 	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
-		w.c.portals.set(nil, portal{statement: st, exhausted: true, executed: true})
+		w.c.portals.set(nil, portal{statement: st, exhausted: bytes.Clone(r.binding.Arguments), executed: true})
 	}
 	r.write(&a)
 	return true, nil
