@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"ringside/internal/localcluster"
@@ -27,6 +28,11 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	if u.demo.Process == nil {
 		t.Fatal("the README does not start the demo")
 	}
+	explain := u.localize(`psql postgres://app:app@127.0.0.1:16452/app -c ` +
+		`"EXPLAIN (ROUTE) SELECT count(*) FROM books JOIN authors USING (author_id)"`)
+	rig.Await(t, "the README's join is cached", func() bool {
+		return strings.Contains(u.runClient(t, explain), "its result is cached")
+	})
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
 }

@@ -78,8 +78,9 @@ func planCache(
 	if want.All {
 		var passed map[string][]string
 		out.Tables, passed = survey.AllCacheable()
+		out.Notes = []string{"passed over ringside's own tables"}
 		for _, why := range slices.Sorted(maps.Keys(passed)) {
-			out.Notes = append(out.Notes, fmt.Sprintf("passed over %s, because %s", admin.FewNames(passed[why]), why))
+			out.Notes = append(out.Notes, fmt.Sprintf("passed over %s (%s)", admin.FewNames(passed[why]), why))
 		}
 	}
 	for _, name := range want.Tables {

@@ -28,6 +28,7 @@ type CacheCandidate struct {
 	Name      string // schema.table
 	OnHome    bool   // the home shard has it
 	visible   bool   // there, its name without the schema leads to it too
+	own       bool   // ringside's
 	extension string
 	// Reason and Cure are origin.RelationFacts.Uncacheable of the first shard that has any.
 	Reason, Cure string
@@ -77,7 +78,7 @@ func (s *CacheSurvey) add(shard string, answer origin.Relations) {
 			s.tables[c.Name] = c
 		}
 		if shard == s.home {
-			c.OnHome, c.visible, c.extension = true, f.Visible, f.Extension
+			c.OnHome, c.visible, c.own, c.extension = true, f.Visible, f.Own, f.Extension
 		}
 		if reason, cure := f.Uncacheable(); reason != "" && (c.Reason == "" || shard == s.home) {
 			if c.Reason, c.Cure = reason, cure; shard != s.home {
@@ -126,11 +127,12 @@ func (s CacheSurvey) Cacheable(name string) (string, error) {
 }
 
 // AllCacheable returns the application's tables that can be cached, and the others by the reason against them.
+// ringside's own are in neither.
 func (s CacheSurvey) AllCacheable() (names []string, passed map[string][]string) {
 	passed = map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		switch c := s.tables[name]; {
-		case !c.OnHome:
+		case !c.OnHome, c.own:
 		case c.extension != "":
 			why := "it belongs to the extension " + c.extension
 			passed[why] = append(passed[why], name)
