@@ -44,6 +44,7 @@ func TestInitForASQLApplication(t *testing.T) {
 			t.Errorf("the cached tables are %q, want %q", cfg.Postgres.CachedTables, want)
 		}
 		wantSaid(t, got.stdout, "scratch: it is unlogged", "secret: it has row security", "lent: ringside's role may not")
+		wantSaid(t, ringside(t, nil, "doctor", "-c", path).stdout, "0 faults", "trigger on each cached table", "a replication slot")
 		s.start(t, path)
 		port := fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable",
 			db.Owner, string(cfg.Postgres.Users[0].Password), cfg.Postgres.Listen, db.Name)

@@ -100,7 +100,11 @@ func firstTopology(cfg *config.Config) (*topology.Topology, error) {
 	for _, d := range cfg.Databases {
 		whole = append(whole, topology.Database{Number: d.Number, Server: d.Server, Listed: true})
 	}
-	return topology.FoundWith(topology.NewID(), caches, shards, whole, false)
+	t, err := topology.FoundWith(topology.NewID(), caches, shards, whole, false)
+	if err != nil || cfg.Postgres == nil {
+		return t, err
+	}
+	return topology.FoundResults(t, cfg.Postgres.CachedTables) // the names are only shown, so they need no schema
 }
 
 // listServers names the servers that a sidecar would use: those of the topology, with the file's credentials.
@@ -122,6 +126,9 @@ func (f *facts) listServers() {
 			if sh.Name == f.topology.Home() || f.spread(ks) {
 				db.keyspaces = append(db.keyspaces, ks)
 			}
+		}
+		for _, table := range f.topology.Results().Tables {
+			db.cached = append(db.cached, table.Name)
 		}
 		if sh.Name == f.topology.Home() {
 			f.databases = slices.Insert(f.databases, 0, db)
@@ -151,8 +158,11 @@ func (f *facts) known() bool { return f.exists || f.topologyErr == nil }
 
 // follows reports whether the configuration promises that the changes of a database are followed.
 func (f *facts) follows(db *database) bool {
-	return f.cfg.Invalidation == "wal" && len(db.keyspaces) > 0
+	return f.cfg.Invalidation == "wal" && db.isCached()
 }
+
+// isCached reports whether rows of the database, or results from it, are cached.
+func (db *database) isCached() bool { return len(db.keyspaces)+len(db.cached) > 0 }
 
 // entry names the element i of a list in the file; the list itself if it has no such element.
 func entry(list string, i int) string {

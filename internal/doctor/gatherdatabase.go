@@ -37,6 +37,7 @@ type database struct {
 	dsn, directDSN string
 	budget         int
 	keyspaces      []*keyspace.Keyspace // whose tables it must have
+	cached         []string             // the cluster's cached tables
 
 	err    error    // that ended the gathering
 	failed endpoint // where connecting has failed; the zero value if err is of a statement

@@ -32,6 +32,7 @@ func (f *facts) judge() *Report {
 		}
 	}
 	f.judgeTopology(&all)
+	f.judgeFormat(&all)
 	for _, db := range usable {
 		f.judgeConnections(&all, db, usable)
 		f.judgeFollowing(&all, db, usable)
@@ -55,6 +56,14 @@ func (f *facts) judge() *Report {
 	r.Findings, r.Installs = all.merged(), f.installs(usable)
 	r.Summary = f.summary(r)
 	return r
+}
+
+// judgeFormat warns of a file that asks for cached results in a cluster that cannot have them.
+func (f *facts) judgeFormat(all *findings) {
+	if p := f.cfg.Postgres; p != nil && len(p.CachedTables) > 0 && f.identity().Format < topology.Format3 {
+		all.add(Warning, "format", "", "postgres.cached_tables has no effect, since cached results need cluster format 3").
+			shell("", "ringside cluster upgrade", "ringside table cache --all").remark("once all sidecars run this build")
+	}
 }
 
 func (f *facts) describeCluster() string {
@@ -245,6 +254,9 @@ func (f *facts) installs(usable []*database) []Install {
 				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL port's users")
 			} else if db.mayCascade() {
 				add(db.name, "triggers on those tables of keyspaces that your foreign keys and triggers change")
+			}
+			if len(db.cached) > 0 {
+				add(db.name, "a statement trigger on each cached table: "+abridge(db.cached, shownItems))
 			}
 			if db.Role == "ringside" {
 				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")

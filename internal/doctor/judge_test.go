@@ -168,6 +168,16 @@ func TestJudge(t *testing.T) {
 			onBoth(func(db *database) { db.Replication, db.WALLevel, db.SlotKeep = false, "replica", unlimited })(f)
 		}, []string{"warning invalidation s1,s2: alter role app replication; " + limitSlots + " " + reload +
 			" alter system set wal_level = logical; invalidation: wal"}},
+		{"cached tables need the WAL, also without keyspaces", func(f *facts) {
+			db := &f.databases[1]
+			db.keyspaces, db.cached, db.WALLevel = nil, []string{"public.users"}, "replica"
+		}, []string{"fault wal_level s2: alter system set wal_level = logical;"}},
+		{"cached tables need format 3", func(f *facts) {
+			onBoth(func(db *database) { db.MaxPrepared = 10 })(f)
+			c := f.topology.Content()
+			c.Format, f.cfg.Postgres = topology.Format2, &config.Postgres{CachedTables: []string{"users"}}
+			f.topology, f.topologyErr = topology.New(c)
+		}, []string{"warning format : ringside cluster upgrade ringside table cache --all"}},
 		{"the port lacks the servers' password", func(f *facts) { f.cfg.Redis.Password = "" },
 			[]string{`warning no_password : password: "env:RINGSIDE_PASSWORD"`}},
 		{"a wrong password is corrected in the file", func(f *facts) { refusePassword(&f.databases[0]) },

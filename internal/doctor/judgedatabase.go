@@ -280,7 +280,7 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 			file(db.entry, db.at.line("direct_dsn", addr)).remark("with the password")
 	}
 	switch {
-	case len(db.keyspaces) == 0:
+	case !db.isCached():
 		return
 	case db.Version < followedFrom && f.follows(db):
 		all.add(Fault, "version", db.name,
