@@ -123,7 +123,7 @@ when_cache_unreachable: error     # error or close: see docs/guides/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 
-verify_rate: 1                    # cached rows compared with their shards per second: 0 to 1000
+verify_rate: 1                    # cached rows, and results, compared with their shards per second: 0 to 1000
 loops: 0                          # event loops; 0 is one fewer than CPUs, at least one
 
 limits:
