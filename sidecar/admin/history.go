@@ -13,7 +13,7 @@ import (
 type Counts struct {
 	Requests, Errors uint64
 	Hits, Misses     uint64 // of rows and results
-	NearHits         uint64 // of rows and plain keys
+	NearHits         uint64 // of rows, results and plain keys
 }
 
 // The history has historySlots slots of historyEvery. Queues are looked at every queueEvery, since what waits is there for moments; the worst of a slot is kept.

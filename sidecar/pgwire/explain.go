@@ -54,14 +54,17 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 		return err
 	default:
 		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
-		reason, err := w.explainCached(st, params, cmp.Or(p.Reason, route.Reason))
+		reason, scatter, err := explainMethod(w.c.Transaction(), st, route, p)
+		if st.Plan.Verbose {
+			lines = append(planLines(route, p), scatter...)
+		}
+		if err == nil {
+			reason, err = w.explainCached(st, params, reason)
+		}
 		if err == nil && !strings.HasPrefix(reason, fromRow) {
 			reason, err = w.results.explain(st, b, reason)
 		}
-		if row[2] = []byte(reason); err == nil && st.Plan.Verbose {
-			lines, err = planLines(w.c.Transaction(), st, route, p)
-		}
-		if err != nil {
+		if row[2] = []byte(reason); err != nil {
 			return err
 		}
 	}
@@ -81,8 +84,8 @@ func refusalText(err error) string {
 	return strings.TrimSpace(refusal.Message + ". " + refusal.Hint)
 }
 
-// planLines describes what a placed statement touches, and how it is split if it is scattered.
-func planLines(tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement) (lines []string, _ error) {
+// planLines describes what a placed statement touches. The plan of a scatter names its tables itself.
+func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	if len(route.Written) > 0 {
 		lines = append(lines, "writes: "+strings.Join(route.Written, ", "))
 	}
@@ -93,13 +96,25 @@ func planLines(tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exe
 		if p.Method == plan.NoMethod {
 			lines = append(lines, "sent as it is")
 		}
-		return lines, nil
 	}
-	text, err := tx.ExplainScatter(st)
+	return lines
+}
+
+// explainMethod says how a placed statement runs. It plans one that is scattered, and then returns the plan's lines too.
+func explainMethod(
+	tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement,
+) (reason string, lines []string, err error) {
+	if reason = cmp.Or(p.Reason, route.Reason); p.Method != plan.Scatter {
+		return reason, nil, nil
+	}
+	scatter, err := tx.ExplainScatter(st)
 	if _, refused := errors.AsType[*syntax.Error](err); refused {
-		return append(lines, "refused: "+refusalText(err)), nil
+		return reason, []string{"refused: " + refusalText(err)}, nil
 	}
-	return append(lines, strings.Split(text, "\n")...), err
+	if scatter.Gathers {
+		reason = "scattered, and gathered on the home shard"
+	}
+	return reason, strings.Split(scatter.Text, "\n"), err
 }
 
 func listShards(t *topology.Topology, p exec.Placement) string {

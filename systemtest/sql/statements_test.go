@@ -19,8 +19,8 @@ func pageAs[T any](c *cluster, path string) (value T) {
 	return value
 }
 
-// awaitStatements waits until the cluster's table says of each text "calls rows errors routes remark". It returns the
-// table by text.
+// awaitStatements waits until the cluster's table says of each text "calls rows errors routes remark", apart from
+// why it is not cached. It returns the table by text.
 func awaitStatements(c *cluster, want map[string]string) map[string]admin.Statement {
 	c.Helper()
 	byText := map[string]admin.Statement{}
@@ -31,6 +31,7 @@ func awaitStatements(c *cluster, want map[string]string) map[string]admin.Statem
 		var faults []string
 		for text, figures := range want {
 			s := byText[text]
+			s.NotCached = ""
 			got := fmt.Sprintf("%d %d %d %s %s", s.Calls, s.Rows, s.Errors, s.Route(), s.Remark())
 			if strings.TrimSpace(got) != figures {
 				faults = append(faults, fmt.Sprintf("%s: %q, want %q", text, got, figures))
@@ -51,7 +52,8 @@ func containsAll(what, text string, parts ...string) error {
 func TestEveryStatementIsVisible(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{
-		sidecars: 2, shards: 2, config: "log: { slow_requests: masked }",
+		sidecars: 2, shards: 2, config: "log: { slow_requests: masked }\nverify_rate: 0",
+		endpoint: []string{"cached_tables: [orders]"},
 		// Each shard notes the text of the statement that reads or writes one of its rows.
 		schema: `create table tags (id bigint primary key, query text default current_query());
 			create table made (id bigserial primary key, query text default current_query())`,
@@ -132,6 +134,23 @@ func TestEveryStatementIsVisible(t *testing.T) {
 		if took := table["select ? a"].TimeMS + table["select pg_sleep(?)"].TimeMS; took < 300 {
 			t.Errorf("the pipeline has taken %v ms", took)
 		}
+	})
+
+	t.Run("the cache", func(t *testing.T) {
+		c := c.handle(t)
+		const shape, random = "select count(*) from orders where tenant = ?", "select random() from orders"
+		reader := newResultReader(t, c.First(), "app")
+		reader.hit("0", "select count(*) from orders where tenant = $1", "tenant")
+		reader.hit("0", "select count(*) from orders where tenant = 'tenant'")
+		reader.neverHit(random)
+		rig.Eventually(t, func() error {
+			table := awaitStatements(c, nil)
+			if s := table[shape]; s.Hits != 2 || s.Routes["cache"] != 2 || s.Misses == 0 || s.Rows != s.Calls ||
+				s.SavedMS <= 0 || table[random].Calls != 3 || !strings.Contains(table[random].NotCached, "random") {
+				return fmt.Errorf("%+v\n%+v", s, table[random])
+			}
+			return nil
+		})
 	})
 
 	t.Run("the slow log", func(t *testing.T) {

@@ -139,9 +139,15 @@ func (x *Execution) describeSelect(sql string) ([]wire.Column, error) {
 	return c.columns, err
 }
 
+// Explanation describes the plan of a scatter.
+type Explanation struct {
+	Text    string // in several lines
+	Gathers bool   // the home shard finishes the statement over the rows of all
+}
+
 // Explain returns the plan of a SELECT, UPDATE or DELETE for several shards, and runs nothing. Of call it uses the home
 // shard, the dialect, and the types of the statement's parameters.
-func Explain(env Env, call Call, sql string) (_ string, err error) {
+func Explain(env Env, call Call, sql string) (_ Explanation, err error) {
 	x := New(env, call)
 	defer x.Close()
 	described := x.home.Describe(&wire.Statement{SQL: []byte(sql), Types: call.Statement.Types})
@@ -149,19 +155,19 @@ func Explain(env Env, call Call, sql string) (_ string, err error) {
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 			pg.Position = 0 // in a text that the client has not written
 		}
-		return "", err
+		return Explanation{}, err
 	}
 	x.arguments.Types = described.types
 	if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
-		return "", err
+		return Explanation{}, err
 	}
 	text, err := x.scan(sql)
 	if err != nil {
-		return "", err
+		return Explanation{}, err
 	}
 	built, err := x.build(text)
 	if err != nil {
-		return "", err
+		return Explanation{}, err
 	}
-	return built.String(), nil
+	return Explanation{Text: built.String(), Gathers: built.Final != nil}, nil
 }

@@ -123,7 +123,7 @@ func (r *Reporter) Counts() admin.Counts {
 	}
 	return admin.Counts{
 		Requests: c.Requests + sql.Statements.Calls(), Errors: c.Errors + sql.Statements.Errors,
-		Hits: c.RowHits + sql.ResultHits, Misses: c.RowMisses + sql.ResultMisses, NearHits: c.NearHits,
+		Hits: c.RowHits + sql.ResultHits, Misses: c.RowMisses + sql.ResultMisses, NearHits: c.NearHits + sql.ResultNearHits,
 	}
 }
 

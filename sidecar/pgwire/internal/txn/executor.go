@@ -25,10 +25,10 @@ func (tx *Transaction) Execution(
 }
 
 // ExplainScatter returns the plan of the statement inside an EXPLAIN that is placed with the method Scatter.
-func (tx *Transaction) ExplainScatter(st *exec.Statement) (string, error) {
+func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, error) {
 	home, err := tx.Attach(tx.m.topology().Home())
 	if err != nil {
-		return "", err
+		return exec.Explanation{}, err
 	}
 	call := exec.Call{Statement: st, Dialect: tx.c.dialect.Dialect, Home: home}
 	return exec.Explain(tx.env(), call, string(st.Scanned.Explained()))
