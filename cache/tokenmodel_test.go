@@ -20,7 +20,7 @@ import (
 //   - No result and no snapshot of the catalogs is ever replaced or lost, and a reader may find any. That covers each
 //     sidecar's memory, late stores, and a reader that waits at a lease for another's result.
 //   - A reader may act by the phase or epoch before its shard's present one, until the next one begins.
-//   - A reader looks only at the views and outboxes of the shards that it reads.
+//   - A reader looks only at the views and outboxes of the shards that it reads, and for DDL at the home shard's.
 //   - Nobody has to take its next step, so everybody may die anywhere.
 //
 // Guards P3: a read shows every write and all DDL that was acknowledged when it began. While no poison has been lost,
@@ -32,6 +32,9 @@ const (
 	secondTable
 	catalogToken
 )
+
+// homeShard is the first, as a set. DDL ends its token by that shard's view and outbox.
+const homeShard = 1
 
 // commits is a set. Writer k has bit 2k on the first shard, and the next one on the second.
 type commits uint8

@@ -44,6 +44,9 @@ func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot) resultKey {
 
 // servers returns where a reader of some shards may look for tokens, as a set.
 func (z *tokenSearch) servers(shards uint8) uint8 {
+	if z.matters(catalogToken) && z.keeps(ruleHomeShard) {
+		shards |= homeShard
+	}
 	agreed := uint8(1<<x | 1<<y)
 	for i, sh := range z.now.shards {
 		if shards&(1<<i) == 0 {

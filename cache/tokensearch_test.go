@@ -47,7 +47,7 @@ const (
 	ruleSnapshotAfterToken tokenRule = "a snapshot is read after its token"
 	ruleSnapshotOfToken    tokenRule = "a snapshot counts only while its token stands"
 	ruleStampInKey         tokenRule = "the key has the snapshot's stamp"
-	ruleDDLOnAllShards     tokenRule = "DDL ends the token for all shards"
+	ruleHomeShard          tokenRule = "every reader heeds the home shard"
 	ruleWhateverTopology   tokenRule = "a token is ended whatever the writer's topology says"
 
 	ruleSoundTrigger     tokenRule = "readers need a sound trigger"
@@ -166,7 +166,7 @@ func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
 		"REVOKE":                 space(by(revoke), losses(1)),
 		"REVOKE, outbox":         space(by(revoke), outbox, reads(2)),
 		"REVOKE, ring":           space(by(revoke), ring(1)),
-		"REVOKE, server down":    space(by(revoke), ring(3), goesDown, readers(1)),
+		"REVOKE, server down":    space(by(revoke), ring(1), goesDown, readers(1)),
 		"REVOKE, enrolment":      space(by(revoke), enrolled),
 		"replaced view":          space(newView),
 		"directly replaced view": space(by(replaceViewDirectly, sidecarWriter.of(secondTable))),
@@ -189,6 +189,7 @@ func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
 		"ring, move":                  space(one, ring(3), moves(1)),
 		"server down, outbox":         space(one, ring(1), goesDown, outbox, losses(1)),
 		"ring, outbox":                space(one, ring(1), outbox, losses(1)),
+		"REVOKE, ring, other shard":   space(by(revoke), ring(3), reads(2)),
 		"replaced view, outbox":       space(newView, outbox),
 		"replaced view, former table": space(by(replaceView, sidecarWriter), losses(1)),
 		"paused and resumed":          space(one, pausedOnce, losses(1)),
@@ -247,7 +248,7 @@ func TestSearchNeedsEachRuleOfCachedResults(t *testing.T) {
 		"ring, both shards":      {ruleViewsAgree},
 		"server down":            {ruleWaitFrozen},
 		"REVOKE":                 {ruleClean, ruleCatalogInStamps},
-		"REVOKE, outbox":         {ruleOutbox, ruleDDLOnAllShards},
+		"REVOKE, outbox":         {ruleOutbox, ruleHomeShard},
 		"REVOKE, server down":    {ruleWaitFrozen},
 		"REVOKE, enrolment":      {ruleWhateverTopology},
 		"replaced view":          {ruleSnapshotAfterToken, ruleSnapshotOfToken},

@@ -149,8 +149,8 @@ func (z *tokenSearch) write(k int) {
 		finish("writer %d commits", func(n *tokenState) { z.commit(n, k, shards) })
 	case readViews:
 		shards := w.shards
-		if !z.keeps(ruleDDLOnAllShards) {
-			shards = 1
+		if kind.token == catalogToken {
+			shards = homeShard
 		}
 		if servers, ok := z.cleans(shards); ok {
 			finish("writer %d reads the views", func(n *tokenState) {
@@ -218,8 +218,8 @@ func (z *tokenSearch) reachServers(k int, step writerStep) {
 // moved since the commit.
 func (z *tokenSearch) lateOutboxes(k int) uint8 {
 	switch shards := z.now.writers[k].shards; {
-	case !z.keeps(ruleDDLOnAllShards):
-		return 1
+	case z.writers[k].token == catalogToken:
+		return homeShard
 	case z.keeps(ruleLateOutbox):
 		return shards | z.shardsRead(z.now.owner())
 	default:
