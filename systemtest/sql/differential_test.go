@@ -61,7 +61,11 @@ func createSingleServer(c *cluster, name string) *client {
 }
 
 func singleServer(c *cluster, name string) string {
-	return dsn(fmt.Sprintf("127.0.0.1:%d", c.shards[0].Port()), "app", name)
+	return singleServerAs(c, "app", name)
+}
+
+func singleServerAs(c *cluster, user, name string) string {
+	return dsn(fmt.Sprintf("127.0.0.1:%d", c.shards[0].Port()), user, name)
 }
 
 // loadSamples gives the shards and the single server the same rows, without the endpoint.
@@ -85,8 +89,11 @@ func loadSamples(c *cluster) {
 	for key, names := range byKey {
 		c.First().MustRun(append([]string{"table", "shard", "--wait", "--by", key}, names...)...)
 	}
-	onThird := admins[2].exec(fmt.Sprintf("select array(select i from generate_series(1, %d) i where %s)",
-		tenantCount, ownedHere("i")))
+	onThird := "{}"
+	if len(admins) > 2 {
+		onThird = admins[2].exec(fmt.Sprintf("select array(select i from generate_series(1, %d) i where %s)",
+			tenantCount, ownedHere("i")))
+	}
 	for _, table := range sampleTables {
 		wanted := "true"
 		if table.name == remarksTable.name {
@@ -229,7 +236,7 @@ func (d *differential) run(steps trial) string {
 func (d *differential) judge(s trialStep, got reply) (verdict, detail string) {
 	want := d.single.answer(s.sample, s.delivery)
 	switch {
-	case want.code != "" && s.ranked != "":
+	case want.code != "" && want.code != "42501" && s.ranked != "": // it cannot know a role's rights
 		return "the generator made a statement that fails", want.message + "\n"
 	case got.code != want.code:
 		return fmt.Sprintf("error %q instead of %q: %s", got.code, want.code, got.message), want.message + "\n"
