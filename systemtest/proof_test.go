@@ -71,7 +71,8 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 //
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 //
-// The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others.
+// The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others. So
+// have cached results (proofresults_test.go), which would never be hits among so many writes.
 func TestProof(t *testing.T) {
 	asked := os.Getenv("RINGSIDE_PROOF") != ""
 	if !asked { // the long run sets variables of the process, for its clocks
@@ -90,6 +91,13 @@ func TestProof(t *testing.T) {
 			rig.Soak(t)
 		}
 		prove(t, nearSeed(t), true, 10*time.Second)
+	})
+	t.Run("results", func(t *testing.T) { proveResults(t, false, rig.Size(4*time.Second, 15*time.Second)) })
+	t.Run("results-near", func(t *testing.T) {
+		if !asked {
+			rig.Soak(t)
+		}
+		proveResults(t, true, 10*time.Second)
 	})
 }
 
@@ -326,6 +334,12 @@ func (p *proof) tell() {
 		p.t.Logf("near hits: %d of rows and %d of plain keys, in %d reads; turned off and on again %d times",
 			p.near.rowHits.Load(), p.near.plainHits.Load(), p.allReads(), p.near.turns.Load())
 	}
+	p.tellErrors()
+}
+
+// tellErrors logs how often the clients got each error.
+func (p *proof) tellErrors() {
+	p.t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, code := range slices.Sorted(maps.Keys(p.codes)) {

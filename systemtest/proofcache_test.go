@@ -84,6 +84,10 @@ const entriesOfUsers = "rs:[0-9]*:user:*"
 // evictCopies lets a server forget its entries. Poison stays: without it a writer that dies after its commit may leave
 // an old copy, which package cache does not promise to prevent.
 func (s *schedule) evictCopies(rnd *rand.Rand) (string, error) {
+	return s.evictAllButPoison(rnd, entriesOfUsers)
+}
+
+func (s *schedule) evictAllButPoison(rnd *rand.Rand, pattern string) (string, error) {
 	const script = `
 for _, name in ipairs(redis.call('KEYS', ARGV[1])) do
   if redis.call('GETRANGE', name, 0, 0) ~= 'P' then redis.call('DEL', name) end
@@ -92,7 +96,7 @@ return 0`
 	c := s.caches[rnd.IntN(len(s.caches))]
 	client := directClient(c.Addr())
 	defer client.Close()
-	err := client.Eval(context.Background(), script, nil, entriesOfUsers).Err()
+	err := client.Eval(context.Background(), script, nil, pattern).Err()
 	return fmt.Sprintf("entries are evicted: %s", c.Name), err
 }
 

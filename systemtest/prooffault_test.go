@@ -106,6 +106,13 @@ func (s *schedule) end() {
 	s.group.Wait()
 }
 
+// succeeded counts the failures of one kind that could be brought about.
+func (s *schedule) succeeded(kind string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts[kind] - s.counts[kind+" (failed)"]
+}
+
 // happened says how often each kind of failure happened.
 func (s *schedule) happened() []string {
 	s.mu.Lock()

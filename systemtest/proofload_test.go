@@ -149,12 +149,20 @@ func (p *proof) run() {
 
 // end stops the clients. The test's goroutine may call it again.
 func (p *proof) end() {
-	select {
-	case <-p.stop:
-	default:
+	if p.running() {
 		close(p.stop)
 	}
 	p.group.Wait()
+}
+
+// running reports whether the clients are to go on.
+func (p *proof) running() bool {
+	select {
+	case <-p.stop:
+		return false
+	default:
+		return true
+	}
 }
 
 // pause waits about as long as d; false: it is over.

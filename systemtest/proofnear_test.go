@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -74,14 +73,20 @@ func (p *proof) runNear() {
 	for range nearReaders {
 		p.group.Go(func() { p.nearReader(p.t.Context()) })
 	}
+	p.addUp(map[string]*atomic.Int64{
+		`ringside_near_hits_total{kind="row"}`: &p.near.rowHits, `ringside_near_hits_total{kind="plain"}`: &p.near.plainHits,
+	})
+}
+
+// addUp adds the sidecars' counters to sums, by series, until end. What a sidecar has counted since the last look is
+// lost when it is killed, so the sums are too low.
+func (p *proof) addUp(sums map[string]*atomic.Int64) {
 	for _, s := range p.c.Sidecars {
-		p.group.Go(func() { p.countHits(s) })
+		p.group.Go(func() { p.addUpOf(s, sums) })
 	}
 }
 
-// countHits adds up a sidecar's hits. Those since the last look are lost when it is killed, so the sum is too low.
-func (p *proof) countHits(s *rig.Sidecar) {
-	sums := map[string]*atomic.Int64{"row": &p.near.rowHits, "plain": &p.near.plainHits}
+func (p *proof) addUpOf(s *rig.Sidecar, sums map[string]*atomic.Int64) {
 	last := map[string]int64{}
 	for more := true; more; {
 		more = p.pause(second / 2)
@@ -89,15 +94,15 @@ func (p *proof) countHits(s *rig.Sidecar) {
 		if err != nil {
 			continue
 		}
-		for kind, sum := range sums {
-			_, rest, _ := strings.Cut(metrics, fmt.Sprintf("\nringside_near_hits_total{kind=%q} ", kind))
+		for series, sum := range sums {
+			_, rest, _ := strings.Cut(metrics, "\n"+series+" ")
 			text, _, _ := strings.Cut(rest, "\n")
 			hits, _ := strconv.ParseFloat(text, 64) // without the metric the run has too few hits
-			if int64(hits) < last[kind] {           // it was started again
-				last[kind] = 0
+			if int64(hits) < last[series] {         // it was started again
+				last[series] = 0
 			}
-			sum.Add(int64(hits) - last[kind])
-			last[kind] = int64(hits)
+			sum.Add(int64(hits) - last[series])
+			last[series] = int64(hits)
 		}
 	}
 }

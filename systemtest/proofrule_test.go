@@ -156,9 +156,12 @@ func (s *schedule) cutFromCaches(rnd *rand.Rand) (string, error) {
 }
 
 // evict lets a cache server forget what it holds.
-func (s *schedule) evict(rnd *rand.Rand) (string, error) {
+func (s *schedule) evict(rnd *rand.Rand) (string, error) { return s.evictAll(rnd, entriesOfUsers) }
+
+func (s *schedule) evictAll(rnd *rand.Rand, pattern string) (string, error) {
+	const script = "for _, k in ipairs(redis.call('KEYS', ARGV[1])) do redis.call('DEL', k) end"
 	c := s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))]
-	out, err := exec.Command("redis-cli", "-p", fmt.Sprint(c.Port()), "eval", "for _, k in ipairs(redis.call('KEYS', 'rs:*:user:*')) do redis.call('DEL', k) end", "0").CombinedOutput()
+	out, err := exec.Command("redis-cli", "-p", fmt.Sprint(c.Port()), "eval", script, "0", pattern).CombinedOutput()
 	return "entries are evicted: " + c.Name + string(out), err
 }
 

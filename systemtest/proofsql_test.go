@@ -146,7 +146,7 @@ func (w *sqlWriter) transaction(conn *pgx.Conn, z *rand.Zipf, by int16) (done []
 		}
 		outcome = sqlOutcome(err)
 	}
-	w.countError(err)
+	p.countSQLError(err)
 	for i := range changes {
 		if w.note(&changes[i], outcome, err) {
 			done = append(done, changes[i].row)
@@ -196,18 +196,18 @@ func sqlOutcome(err error) history.Outcome {
 	return history.Unknown
 }
 
-// countError counts an error by its SQLSTATE. Only failures of servers, waits and moves may cause one.
-func (w *sqlWriter) countError(err error) {
+// countSQLError counts an error by its SQLSTATE. Only failures of servers, waits and moves may cause one.
+func (p *proof) countSQLError(err error) {
 	pg, answered := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case err == nil:
 	case !answered:
-		w.p.count("sql " + codeClosed)
+		p.count("sql " + codeClosed)
 	case slices.Contains([]string{"08", "40", "53", "55", "57", "58"}, pg.Code[:2]),
 		pg.Code == "0A000", pg.Code == "25P03":
-		w.p.count("sql " + pg.Code)
+		p.count("sql " + pg.Code)
 	default:
-		w.p.fault("a SQL client got %v", pg)
+		p.fault("a SQL client got %v", pg)
 	}
 }
 

@@ -1,0 +1,203 @@
+package systemtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ringside/internal/failpoint"
+	"ringside/internal/rig"
+	"ringside/internal/tabletoken"
+)
+
+// The proof of cached results. Its load is in proofresultload_test.go.
+
+// The names of all entries, and of the tokens among them.
+const (
+	allEntries   = "rs:[0-9]*"
+	tokenEntries = allEntries + ":" + tabletoken.Prefix + "*"
+)
+
+// A resultGoal is what a run must have checked. It takes at least length, and gives up at limit.
+type resultGoal struct {
+	length, limit time.Duration
+	reads, writes int64
+	hits          float64 // the least share of the reads
+	changes       int     // evictions, ring changes, cut-overs and replaced views: so many of each
+}
+
+// resultGoalOf asks as many reads of a long run as proofGoal does. Hits are fast, so it needs a fifth of the time.
+func resultGoalOf(t *testing.T, short time.Duration) resultGoal {
+	g := proofGoal(t, false, short)
+	if g.length < time.Minute { // in so short a time, one failure or a busy machine can decide the share
+		return resultGoal{length: g.length, limit: g.limit(), reads: g.reads, writes: 10, hits: 0.1}
+	}
+	return resultGoal{
+		length: g.length / 5, limit: 3 * g.length, reads: g.reads, writes: g.reads / 5000, hits: 0.5,
+		changes: int(g.length.Minutes() / 3),
+	}
+}
+
+// missing says what a run lacks of the goal.
+func (g resultGoal) missing(l *resultLoad, s *schedule) (lacks []string) {
+	want := func(what string, got, least int64) {
+		if got < least {
+			lacks = append(lacks, fmt.Sprintf("%d of %d %s", got, least, what))
+		}
+	}
+	reads := l.reads()
+	want("reads", reads, g.reads)
+	for _, q := range l.queries {
+		want("reads of "+q.text, q.reads.Load(), g.reads/int64(10*len(l.queries)))
+	}
+	want("hits", l.hits.Load(), int64(g.hits*float64(reads)))
+	if l.near {
+		want("near hits", l.nearHits.Load(), int64(g.hits*float64(reads)))
+	}
+	want("writes by SQL", l.bySQL.Load(), g.writes/2)
+	want("writes by the Redis port", l.byRedis.Load(), g.writes/4)
+	want("cut-overs", int64(l.p.logged(loggedCutOver)), int64(g.changes))
+	for _, kind := range []string{"entries are evicted", "the ring is changed", viewReplaced} {
+		want("times that "+kind, int64(s.succeeded(kind)), int64(g.changes))
+	}
+	return lacks
+}
+
+// resultSeed is nearSeed, but by default no sidecar follows the log, which would hide a token that a writer has left.
+func resultSeed(t *testing.T) uint64 {
+	if seed, given := givenSeed(t); given {
+		return seed
+	}
+	return nearSeed(t) | 2
+}
+
+// proveResults guards P3 for cached results: while everything fails, no join, count or view that is read through the
+// SQL port lacks a write or DDL that was acknowledged before.
+func proveResults(t *testing.T, near bool, short time.Duration) {
+	rig.Busy(t)
+	seed, wanted := resultSeed(t), resultGoalOf(t, short)
+	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
+	config := proofConfig(seed%2 == 0) + unhurried.YAML()
+	if seed%4 >= 2 {
+		config += "invalidation: \"off\"\n"
+	}
+	c, r := proofCluster(t, config, keepPlainKeys, withEndpoint)
+	c.First().MustRun("cache", "set", disposableCache, "--plain-keys", "disposable")
+	p := newProof(t, c, r, 0)
+	p.weak = seed%2 != 0
+	defer p.keepOutput()
+	l := newResultLoad(p, near)
+	l.readsPerWrite = 300
+	l.run()
+	defer p.end() // also after a Fatal
+	defer p.keepState()
+	rig.Await(t, "results are cached", func() bool { return l.hits.Load() > 0 && (!near || l.nearHits.Load() > 0) })
+
+	s := &schedule{p: p, caches: cachesToHurt(c)}
+	s.start(seed, chosen(t, l.lanes(wanted.length)))
+	ahead := wanted
+	ahead.hits *= 1.05 // the share can fall while the last failures end
+	for begun, told := time.Now(), time.Now(); !t.Failed(); {
+		time.Sleep(second)
+		l.report()
+		past, lacks := time.Since(begun), ahead.missing(l, s)
+		if past > wanted.limit || past > wanted.length && len(lacks) == 0 {
+			break
+		}
+		if time.Since(told) > 20*second {
+			told = time.Now()
+			t.Logf("after %v: %v; not yet reached: %q", past.Round(second), l, lacks)
+		}
+	}
+	s.end()
+	p.end()
+	l.report()
+	t.Log(l)
+	p.tellErrors()
+	t.Logf("%d cut-overs, and:\n%s", p.logged(loggedCutOver), strings.Join(s.happened(), "\n"))
+	if lacks := wanted.missing(l, s); len(lacks) > 0 {
+		t.Errorf("too little: %s", strings.Join(lacks, ", "))
+	}
+}
+
+const viewReplaced = "a view is replaced"
+
+// lanes has the failures of everyLane, but fewer of most. A result needs all of its tokens and shards, and a dead
+// writer's poison hides a whole table, so with all of them at once the run would check only the shards' answers. A
+// run of seconds meets only evictions, ring changes, moves and DDL.
+func (l *resultLoad) lanes(length time.Duration) []lane {
+	const rarer = 10
+	lanes := slices.Clone(everyLane)
+	for i := range lanes {
+		switch each := &lanes[i]; each.name {
+		case "evicts":
+			each.rest, each.act = second, func(s *schedule, rnd *rand.Rand) (string, error) {
+				return s.evictAllButPoison(rnd, []string{tokenEntries, allEntries}[rnd.IntN(2)])
+			}
+		case "ring", "moves":
+			each.rest = min(each.rest*rarer/2, length*2/3)
+		default:
+			each.rest = rarer * max(each.rest, 3*second)
+		}
+	}
+	return append(lanes,
+		lane{"views", min(8*second, length/2), l.replaceView}, lane{"enrolment", time.Minute, l.turnOffAndOn})
+}
+
+// replaceView raises the constant in the view. It sends COMMIT only when it has the view's lock, so DDL that a paused
+// sidecar runs late cannot lower it.
+func (l *resultLoad) replaceView(s *schedule, rnd *rand.Rand) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*proofPatience)
+	defer cancel()
+	stage := l.stage.begin()
+	_, err := onSidecar(ctx, s.any(rnd), "begin", fmt.Sprintf(stagedView, stage), "commit")
+	if err == nil {
+		l.stage.acknowledge(stage)
+	}
+	return fmt.Sprint(viewReplaced, ": stage ", stage), err
+}
+
+// turnOffAndOn takes a table out, so that its writers end no token for a while, and enrols it again.
+func (l *resultLoad) turnOffAndOn(s *schedule, rnd *rand.Rand) (string, error) {
+	rnd = rand.New(rand.NewPCG(rnd.Uint64(), 0)) // as in changeRing
+	table := resultTables[rnd.IntN(len(resultTables))]
+	err := s.persist(rnd, "table", "uncache", table, "--wait")
+	s.pause(between(rnd, 0, second))
+	return "a table is turned off and on: " + table, errors.Join(err, s.persist(rnd, l.enrol(table)...))
+}
+
+// Guards the proof of cached results: without one rule, the same load and the same checks find a stale result.
+func TestProofOfResultsCanFail(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	rig.Busy(t)
+	evictTokens := func(s *schedule, rnd *rand.Rand) (string, error) { return s.evictAll(rnd, tokenEntries) }
+	for rule, lanes := range map[failpoint.Rule][]lane{
+		// A writer's poison is evicted, and a result is cached, before it commits.
+		failpoint.Clean: {{"evicts", second / 20, evictTokens}, {"waits", second / 10, (*schedule).waitBeforeCommitting}},
+		// No failure is needed.
+		failpoint.SQLCommit: nil,
+	} {
+		t.Run(string(rule), func(t *testing.T) {
+			c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+quickPhases+"invalidation: \"off\"\n", withEndpoint)
+			p := newProof(t, c, r, 0)
+			l := newResultLoad(p, false)
+			rig.Must(t, r.without(rule))
+			l.run()
+			defer p.end()
+			s := &schedule{p: p, caches: c.Caches}
+			s.start(1, lanes)
+			defer s.end()
+			took := rig.Within(t, searchLimit, "a stale result is found", func() bool { return l.stale.Load() != nil })
+			t.Logf("found after %v, in %v: %s", took.Round(time.Millisecond), l, l.stale.Load().what)
+			for _, wrong := range p.faults() {
+				t.Errorf("more is wrong than that results are stale: %s", wrong)
+			}
+		})
+	}
+}
