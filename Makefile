@@ -17,6 +17,7 @@ TESTFLAGS   ?=
 TIMEOUT     ?= 60m
 # How long make proof goes on: at least 2,000,000 checked reads and 100,000 writes are wanted.
 PROOF       ?= 10m
+RUNS        ?=
 FUZZTIME    ?= 30s
 BENCH       ?= .
 BENCHTIME   ?= 100ms
@@ -98,7 +99,7 @@ staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; SQL across shards, SCATTER='--scale 0.1'
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results'; SQL across shards, SCATTER='--scale 0.1'
 	@scripts/setup bench pooler
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest
@@ -109,9 +110,9 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/sqlcost $(SQLCOST)
 	$(GO) run ./loadtest/scattercost $(SCATTER)
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, and as long with the near cache; RINGSIDE_SEED=1 repeats a schedule; TESTFLAGS='-skip /near' or '-skip /seed' leaves one out
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, and as many reads of cached results; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, RUNS=^near or RUNS=results chooses
 	@scripts/setup race
-	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$' $(TESTFLAGS) ./systemtest
+	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$/$(RUNS)' $(TESTFLAGS) ./systemtest
 
 fuzz: ## every fuzz target, FUZZTIME each
 	@scripts/setup

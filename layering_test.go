@@ -213,7 +213,7 @@ func floors() map[string]place {
 		"systemtest/...": {programs, nil, "it has only tests"},
 		"loadtest/scattercost": {programs, []string{"loadtest/internal/bench", "internal/localcluster", "loadtest/gauge"},
 			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
-		"loadtest/sqlcost": {programs, []string{"loadtest/internal/bench", "internal/realpg", "internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
+		"loadtest/sqlcost": {programs, []string{"loadtest/internal/bench", "internal/tabletoken", "internal/realpg", "internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build"},
 		"internal/display":   {0, nil, pure},
 		"internal/heat":      {0, nil, pure},

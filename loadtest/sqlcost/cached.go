@@ -49,15 +49,11 @@ func (r *rig) cachedSelects(name, mode, keys string) gauge.Measure {
 			return nil, err
 		}
 		ours, direct := got[0], got[1]
-		percent := func(metric string) func(turn) float64 {
-			return func(t turn) float64 { return 100 * t.grown(metric) / t.transactions }
-		}
 		return []gauge.Figure{
-			compareRate("throughput", gauge.Limit{Least: 1.5}, ours, direct).
-				Against("PostgreSQL, with a session for each client"),
-			gauge.Judge("% answered from the cache", gauge.Limit{Least: 99}, ours.Each(percent(cachedReadsMetric)),
+			compareRate("throughput", gauge.Limit{Least: 1.5}, ours, direct).Against(directPeer),
+			gauge.Judge("% answered from the cache", gauge.Limit{Least: 99}, ours.Each(percentOf(cachedReadsMetric)),
 				"%.1f %% near hits, %.1f %% loads",
-				ours.Median(percent(nearHitsMetric)), ours.Median(percent(loadsMetric))),
+				ours.Median(percentOf(nearHitsMetric)), ours.Median(percentOf(loadsMetric))),
 			gauge.Judge("us of the sidecar's processor time", gauge.Limit{}, ours.Each(turn.proxyTime),
 				"for each transaction"),
 		}, r.sidecar.profileTurn(ctx, r.o.Profiles, name, pgbench(mode).Run)
@@ -78,7 +74,7 @@ func (r *rig) cacheAccounts(ctx context.Context, keys string) error {
 	ctx, cancel := context.WithTimeout(ctx, warmLimit)
 	defer cancel()
 	for lastHits := 0.0; ; {
-		grown, err := r.metricsGrowth(ctx, func() error { return r.readAccounts(ctx) })
+		grown, err := r.sidecar.metricsGrowth(ctx, func() error { return r.readAccounts(ctx) })
 		if err != nil {
 			return fmt.Errorf("caching pgbench's rows: %w", err)
 		}
@@ -110,7 +106,7 @@ func (r *rig) readAccounts(ctx context.Context) error {
 
 // cachedTurn runs pgbench once through the endpoint.
 func (r *rig) cachedTurn(ctx context.Context, mode string) (t turn, err error) {
-	t.grown, err = r.metricsGrowth(ctx, func() error {
+	t.grown, err = r.sidecar.metricsGrowth(ctx, func() error {
 		used, err := bench.CPU(r.sidecar.PID(), r.load(ctx, r.sidecar.DSN(), mode, &t))
 		t.processor = used / t.transactions
 		return err
@@ -119,7 +115,12 @@ func (r *rig) cachedTurn(ctx context.Context, mode string) (t turn, err error) {
 }
 
 // metricsGrowth runs work, and returns by how much each of the sidecar's counters has grown meanwhile.
-func (r *rig) metricsGrowth(ctx context.Context, work func() error) (func(name string) float64, error) {
-	before, after, err := bench.Around(func() (string, error) { return r.cluster.Metrics(ctx) }, work)
+func (s sidecar) metricsGrowth(ctx context.Context, work func() error) (func(name string) float64, error) {
+	before, after, err := bench.Around(func() (string, error) { return s.cluster.Metrics(ctx) }, work)
 	return func(name string) float64 { return bench.MetricSum(name, after) - bench.MetricSum(name, before) }, err
+}
+
+// percentOf returns the growth of a counter in a turn, in percent of its transactions.
+func percentOf(metric string) func(turn) float64 {
+	return func(t turn) float64 { return 100 * t.grown(metric) / t.transactions }
 }

@@ -21,8 +21,8 @@ type cellServers struct {
 	latency *bench.Latency
 }
 
-// startPgBouncer starts PgBouncer in front of a server that ringside has never touched.
-func (s cellServers) startPgBouncer(ctx context.Context) (*realpgbouncer.Pooler, error) {
+// startAlone starts a server that ringside never touches.
+func (s cellServers) startAlone(ctx context.Context) (*realpg.Server, error) {
 	server, err := realpg.Start(ctx, realpg.Options{Settings: map[string]string{"wal_level": "replica"}}) // the default
 	if err != nil {
 		return nil, err
@@ -31,7 +31,13 @@ func (s cellServers) startPgBouncer(ctx context.Context) (*realpgbouncer.Pooler,
 	if err := s.createTables(ctx, server, true); err != nil {
 		return nil, err
 	}
-	if err := vacuum(ctx, server); err != nil {
+	return server, vacuum(ctx, server)
+}
+
+// startPgBouncer starts PgBouncer in front of such a server.
+func (s cellServers) startPgBouncer(ctx context.Context) (*realpgbouncer.Pooler, error) {
+	server, err := s.startAlone(ctx)
+	if err != nil {
 		return nil, err
 	}
 	dsn, err := s.pathTo(server)

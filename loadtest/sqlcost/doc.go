@@ -12,6 +12,9 @@
 // The measures of cached rows give that table a keyspace with sql_reads: cached, and read all its rows first. There the
 // endpoint takes turns with PostgreSQL itself. The measures named near add near: 5ms.
 //
+// The measures named results enrol all tables for cached results (results.go). Their peer is PostgreSQL itself, or a
+// second ringside that has no table enrolled.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.
 package main

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 )
@@ -16,13 +18,13 @@ func main() {
 	r := &rig{}
 	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
-		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true, Groups: cellGroups,
-		// The cells come first, because the rig keeps its ports until the end.
-		Measures: append(cells(&r.Runner, &r.o), bench.OnDemand(r.start,
+		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true, Groups: append(cellGroups, "results"),
+		// The rig's come last, because it keeps its ports until the end.
+		Measures: slices.Concat(cells(&r.Runner, &r.o), results{&r.Runner, &r.o}.measures(), bench.OnDemand(r.start,
 			r.selects("simple"), r.selects("extended"), gauge.Measure{Name: "idle", Run: r.idleClients},
 			// These come last, because the sidecar keeps the keyspace that they give it.
 			r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),
 			r.cachedSelects("near-simple", "simple", near), r.cachedSelects("near-prepared", "prepared", near),
-		)...),
+		)),
 	})
 }

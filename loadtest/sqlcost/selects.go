@@ -21,7 +21,7 @@ const (
 type turn struct {
 	transactions, rate float64                     // the rate is per second
 	processor, shard   float64                     // us per transaction, of the proxy and of the server's sessions
-	grown              func(metric string) float64 // the increase of the sidecar's counters; only for cached rows
+	grown              func(metric string) float64 // the increase of the sidecar's counters; only for the caches
 }
 
 func (t turn) proxyTime() float64 { return t.processor }

@@ -90,16 +90,19 @@ func scatter(r *bench.Runner) workload {
 			_, err := ask(ctx, dsn, sql)
 			return err
 		},
-		run: func(ctx context.Context, dsn string, seconds float64) (transactions, rate float64, err error) {
-			// \gset fails unless the answer has exactly one row.
-			script := fmt.Appendf(nil, "\\set n random(1, %d)\nselect * from orders where id = :n \\gset\n", orderRows)
-			file := filepath.Join(r.Dir, "scatter.sql")
-			if err := os.WriteFile(file, script, 0o600); err != nil {
-				return 0, 0, err
-			}
-			p := bench.Pgbench{Script: []string{"--file", file}, Mode: "simple", Clients: cellClients}
-			return p.Run(ctx, dsn, seconds)
-		},
+		// \gset fails unless the answer has exactly one row.
+		run: script(r, fmt.Sprintf("\\set n random(1, %d)\nselect * from orders where id = :n \\gset\n", orderRows), "simple"),
+	}
+}
+
+// script returns the load of a pgbench script, which it writes into the folder of r.
+func script(r *bench.Runner, text, mode string) load {
+	return func(ctx context.Context, dsn string, seconds float64) (transactions, rate float64, err error) {
+		file := filepath.Join(r.Dir, "script.sql")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			return 0, 0, err
+		}
+		return bench.Pgbench{Script: []string{"--file", file}, Mode: mode, Clients: cellClients}.Run(ctx, dsn, seconds)
 	}
 }
 
