@@ -72,8 +72,8 @@ func (p *permits) acquire(t testing.TB) int {
 	slot, release, err := p.wait(ancestor)
 	Must(t, err)
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.holders[t.Name()] = newPermit(slot)
+	p.mu.Unlock() // the tests that Throttle waits for need it
 	t.Cleanup(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
