@@ -3,6 +3,7 @@ package pgpool
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,13 +17,14 @@ const (
 	codeDatabaseClosed       = "55000"
 )
 
-// roleSQL returns LoginCheck.Defaults and LoginCheck.Barred for the role $1.
+// roleSQL returns LoginCheck.Defaults and LoginCheck.Barred for the role $1, the time, and that of the last reload.
 const roleSQL = NoSlotYet + ` select pg_catalog.concat(r.oid, r.rolsuper, array(
 	select s::pg_catalog.text from pg_catalog.pg_db_role_setting s
 	where s.setrole in (0, r.oid) and s.setdatabase in (0, d.oid) order by s.setrole, s.setdatabase)),
 (r.rolcanlogin and coalesce(r.rolvaliduntil > pg_catalog.now(), true) and d.datallowconn
 	and (r.rolsuper or 0 not in (r.rolconnlimit, d.datconnlimit))
-	and pg_catalog.has_database_privilege(r.oid, d.oid, 'connect')) is not true
+	and pg_catalog.has_database_privilege(r.oid, d.oid, 'connect')) is not true,
+pg_catalog.now(), pg_catalog.pg_conf_load_time()
 from pg_catalog.pg_database d left join pg_catalog.pg_roles r on r.rolname = $1::pg_catalog.name
 where d.datname = pg_catalog.current_database()`
 
@@ -36,6 +38,8 @@ type LoginCheck struct {
 	Refusal error
 	// Barred says that another password would not help.
 	Barred bool
+
+	at, reloaded time.Time // by the server's clock
 }
 
 // IsLoginRefusal reports whether err is a server's refusal of a role, rather than a lack of room or an outage.
@@ -73,7 +77,27 @@ func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
 		return c.explainRefusal(ctx, login.User, err)
 	}
 	defer conn.Close(ctx)
-	return LoginCheck{Admitted: true, Defaults: readRole(ctx, conn, login.User).Defaults}
+	role := readRole(ctx, conn, login.User)
+	return LoginCheck{Admitted: true, Defaults: role.Defaults, at: role.at}
+}
+
+// Unchanged reports whether a login that was admitted would give the same again, unless the password has changed. It
+// costs the server far less than a login.
+func (c *Clients) Unchanged(ctx context.Context, user string, last LoginCheck) bool {
+	if !last.Admitted || last.at.IsZero() {
+		return false
+	}
+	longestLogin := c.pool.ConnectTimeout() + c.pool.cfg.SlotTimeout
+	ctx, cancel := context.WithTimeout(ctx, longestLogin)
+	defer cancel()
+	session, err := c.pool.Acquire(ctx, Control)
+	if err != nil {
+		return false
+	}
+	defer session.Release()
+	role := readRole(ctx, session.Conn(), user)
+	// A login goes by the pg_hba.conf of its beginning.
+	return role.Defaults == last.Defaults && !role.Barred && role.reloaded.Before(last.at.Add(-longestLogin))
 }
 
 // explainRefusal asks the catalogs where the SQLSTATE is ambiguous. A role that is dropped or has expired gets that of
@@ -99,7 +123,7 @@ func (c *Clients) explainRefusal(ctx context.Context, user string, refusal error
 
 // readRole returns the zero value after an error: an operator may have revoked the right to read the catalogs.
 func readRole(ctx context.Context, conn *pgx.Conn, user string) (check LoginCheck) {
-	if conn.QueryRow(ctx, roleSQL, user).Scan(&check.Defaults, &check.Barred) != nil {
+	if conn.QueryRow(ctx, roleSQL, user).Scan(&check.Defaults, &check.Barred, &check.at, &check.reloaded) != nil {
 		return LoginCheck{}
 	}
 	return check

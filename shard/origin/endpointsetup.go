@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -102,11 +103,14 @@ func (f *Fleet) EndpointNeeds(
 				p.summary.heard(wanted)
 				return err
 			})
-		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates {
+		state := p.quietState(0)
+		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates || !p.generated.due(state, time.Now()) {
 			return err
 		}
 		if _, err := conn.Exec(ctx, generateSQL); err != nil { // it only saves time
 			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
+		} else {
+			p.generated.pass(state, time.Now())
 		}
 		return nil
 	})

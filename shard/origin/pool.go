@@ -57,6 +57,9 @@ type pool struct {
 	}
 	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
 
+	lastStamp                 atomic.Pointer[string] // of the catalogs, by any caller
+	generated, tokensReported quietCheck
+
 	batchers  batchers
 	rowQueues rowQueues
 	summary   summary

@@ -20,7 +20,7 @@ const roleDefaultsSQL = `select s.xmin from pg_db_role_setting s
 
 // catalogStampSQL sums up the row versions of all that systemCatalogSQL and resultCatalogSQL read, and of the rights and
 // types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
-const catalogStampSQL = `with relation as (` + userRelationsSQL + `),
+const catalogStampSQL = `with relation as (select r.version, r.oid, r.relkind from (` + userRelationsSQL + `) r),
 schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
 select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
 	select r.version from relation r
@@ -202,14 +202,26 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
 // bind.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
 func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
-	err = f.readCatalogs(ctx, name, systemCatalogSQL, &stamp, &catalog)
+	err = f.readStamped(ctx, name, systemCatalogSQL, &stamp, &catalog)
 	return stamp, catalog, err
 }
 
 // CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
 func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
-	err = f.readCatalogs(ctx, name, catalogStampSQL, &stamp)
+	err = f.readStamped(ctx, name, catalogStampSQL, &stamp)
 	return stamp, err
+}
+
+// readStamped is readCatalogs for a query whose first column is the stamp, which it notes for the quietChecks.
+func (f *Fleet) readStamped(ctx context.Context, name, sql string, stamp *string, more ...any) error {
+	p, err := f.pool(name)
+	if err == nil {
+		err = f.readCatalogs(ctx, name, sql, append([]any{stamp}, more...)...)
+	}
+	if err == nil {
+		p.lastStamp.Store(new(*stamp))
+	}
+	return err
 }
 
 func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {

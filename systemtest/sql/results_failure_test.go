@@ -154,7 +154,7 @@ func TestResultsStayFreshWhileServersJoin(t *testing.T) {
 	for _, change := range [][]string{
 		{"cache", "add", "c3", rig.Redis(t).Addr(), "--wait"},
 		{"shard", "add", "s2", config.DSN(c.shards[1].DSN()).Bare(), "--wait"},
-		{"cache", "remove", "c1", "--wait"},
+		{"cache", "drain", "c1", "--wait"},
 	} {
 		r.hit(visit(), total)
 		wait, done := c.First().Begin(change...), make(chan rig.Result, 1)

@@ -79,7 +79,7 @@ func (c *Cache) profileOf(client Client, snap *snapshot) (*profile, string, erro
 		snap.profiles[key] = entry
 	}
 	now := c.deps.Runner.Now()
-	valid := func() bool { return entry.profile != nil && now.Sub(entry.asked) < lifeFactor*snap.interval }
+	valid := func() bool { return entry.profile != nil && now.Sub(entry.asked) < snap.life() }
 	switch due := entry.profile == nil || now.Sub(entry.asked) >= snap.interval; {
 	case due && !entry.load.running() && client.MayAsk():
 		if err := c.askProfile(client, snap, key, entry); err != nil {

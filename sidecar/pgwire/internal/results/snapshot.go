@@ -19,12 +19,10 @@ import (
 
 // DDL that passes no sidecar ends no token, so a snapshot that is in use is checked every checkEvery. It is checked
 // less often where the catalogs are so large that this would keep a session busy for more than one part in restFactor.
-// It counts for lifeFactor such intervals.
 const (
-	checkEvery   = 2 * time.Second
+	checkEvery   = 4 * time.Second
 	longestCheck = 10 * time.Second
-	restFactor   = 50
-	lifeFactor   = 2
+	restFactor   = 100
 	// retryAfter is the pause after a check that has failed.
 	retryAfter = 250 * time.Millisecond
 )
@@ -37,6 +35,9 @@ type snapshot struct {
 	interval time.Duration
 	profiles map[profileKey]*profileEntry
 }
+
+// life is how long a check counts. It leaves the next one the time to end.
+func (s *snapshot) life() time.Duration { return s.interval * 3 / 2 }
 
 // description is the part of a snapshot that lasts for as long as the catalogs and the enrolment do. It is immutable.
 type description struct {
@@ -85,7 +86,7 @@ const beingRead = "the system catalogs are being read"
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
 		now, last := s.deps.Runner.Now(), s.current
-		valid := last != nil && !s.stale && last.describes(t) && now.Sub(last.checked) < lifeFactor*last.interval
+		valid := last != nil && !s.stale && last.describes(t) && now.Sub(last.checked) < last.life()
 		if (!valid || now.Sub(last.checked) >= last.interval) && !s.check.running() && now.Sub(s.failed) >= retryAfter {
 			s.begin(t, now)
 		}
@@ -174,7 +175,7 @@ func (s *snapshots) install(d *description, took time.Duration, err error) {
 	if next.checked = s.check.began; next.profiles == nil {
 		next.profiles = map[profileKey]*profileEntry{}
 	}
-	next.interval = max(next.interval, took) // or it would be over before it is used
+	next.interval = max(next.interval, 2*took) // or it would be over before it is used
 	s.current, s.stale, s.obstacle = next, false, ""
 	s.check.end()
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // Run looks for migrations every minInterval, and less often where the catalogs are so large that looking would keep
-// a session busy for more than one part in restFactor.
+// a session busy for more than one part in restFactor. Where no name decides a route, it looks every maxInterval.
 const (
 	minInterval = time.Second
 	maxInterval = 10 * time.Second
@@ -268,8 +268,16 @@ func (s *Source) Run(ctx context.Context) error {
 			s.log.Warn("the SQL port cannot notice migrations for now", "error", err)
 		}
 		failing = err != nil
-		if wait.Sleep(ctx, rest) != nil {
-			return nil
+		for due := false; !due; {
+			if wait.Sleep(ctx, rest) != nil {
+				return nil
+			}
+			due = failing || !s.routesNothing() || time.Since(start) >= maxInterval
 		}
 	}
+}
+
+// routesNothing reports whether the loaded schema only tells which functions are harmless.
+func (s *Source) routesNothing() bool {
+	return s.loaded.Load() != nil && !needsCatalog(s.topologies.Current())
 }

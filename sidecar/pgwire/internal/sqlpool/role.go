@@ -7,10 +7,11 @@ import (
 )
 
 // A server judges a role, and applies its defaults, only when a session starts. So while a user has sessions on a
-// shard, the pool repeats the login from time to time, and renews the sessions if the result has changed.
+// shard, the pool checks the login from time to time, and renews the sessions if the result has changed. Only a login
+// shows a changed password, which concerns only new clients. While none arrive, a look at the role mostly does.
 
 const (
-	// checkEvery is the time from the end of one login to the next.
+	// checkEvery is the time from the end of one check to the next.
 	checkEvery = 4 * time.Second
 	// checkLife is how long new clients rely on a login. It covers the next check, so few of them wait for one.
 	checkLife = checkEvery + time.Second
@@ -22,7 +23,10 @@ type roleState struct {
 	defaults   string
 	changedAt  time.Time // when defaults last changed
 	checkedAt  time.Time
-	generation int // rises with each renewal, which outdates the logins that are under way
+	login      pgpool.LoginCheck // the last one
+	loggedInAt time.Time
+	arrivals   bool // a client has arrived since the last login began
+	generation int  // rises with each renewal, which outdates the logins that are under way
 	checking   bool
 	waiters    []func() // for the end of the check
 }
@@ -30,7 +34,7 @@ type roleState struct {
 // record takes the result of a login, and reports whether the user's sessions must be renewed. They stay if only the
 // password has changed, so that connected clients outlast its rotation, as they do on a server.
 func (r *roleState) record(check pgpool.LoginCheck, now time.Time) (renew bool) {
-	r.checkedAt = now
+	r.checkedAt, r.loggedInAt, r.login = now, now, check
 	if check.Admitted || check.Refusal != nil {
 		r.refusal = check.Refusal
 	}
@@ -46,8 +50,13 @@ func (r *roleState) record(check pgpool.LoginCheck, now time.Time) (renew bool) 
 // AwaitCheck calls done when Refused and Outdated are up to date for a user on a shard, or the shard has failed to say.
 // That is at once, unless the user has no session there.
 func (p *Pools[C]) AwaitCheck(shard, user string, done func()) {
+	for name := range p.shards { // Admit goes by all of them
+		if u := p.find(name, user); u != nil {
+			u.role.arrivals = true
+		}
+	}
 	u := p.find(shard, user)
-	if u == nil || u.pool.now().Sub(u.role.checkedAt) < checkLife || !u.checkLogin() {
+	if u == nil || u.pool.now().Sub(u.role.loggedInAt) < checkLife || !u.checkLogin() {
 		done()
 		return
 	}
@@ -82,7 +91,8 @@ func (p *Pools[C]) Renew() {
 	for _, pool := range p.shards {
 		for _, u := range pool.users {
 			u.renew()
-			u.role.refusal, u.role.checkedAt = nil, time.Time{}
+			u.role.refusal, u.role.login = nil, pgpool.LoginCheck{}
+			u.role.checkedAt, u.role.loggedInAt = time.Time{}, time.Time{}
 		}
 	}
 }
@@ -119,20 +129,32 @@ func (u *userPool[C]) checkLogin() bool {
 	if r.checking || err != nil || pools.closed {
 		return r.checking
 	}
-	r.checking = true
-	login, generation := u.login(), r.generation
+	login, generation, last, needed := u.login(), r.generation, r.login, r.arrivals
+	r.checking, r.arrivals = true, false
 	pools.goroutines.Go(func() {
+		if !needed && source.Unchanged(pools.ctx, login.User, last) {
+			pools.deps.Loop.Submit(func() {
+				if r.checking, r.checkedAt = false, u.pool.now(); len(r.waiters) > 0 && !u.checkLogin() {
+					r.endCheck()
+				}
+			})
+			return
+		}
 		check := source.CheckLogin(pools.ctx, login)
 		pools.deps.Loop.Submit(func() {
 			u.loggedIn(generation, check)
-			waiters := r.waiters
-			r.checking, r.waiters = false, nil
-			for _, done := range waiters {
-				done()
-			}
+			r.endCheck()
 		})
 	})
 	return true
+}
+
+func (r *roleState) endCheck() {
+	waiters := r.waiters
+	r.checking, r.waiters = false, nil
+	for _, done := range waiters {
+		done()
+	}
 }
 
 // loggedIn takes the result of a login that began in a generation.
