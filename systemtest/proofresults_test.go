@@ -171,15 +171,33 @@ func (l *resultLoad) turnOffAndOn(s *schedule, rnd *rand.Rand) (string, error) {
 	return "a table is turned off and on: " + table, errors.Join(err, s.persist(rnd, l.enrol(table)...))
 }
 
+// evictBeforeCommits has all writers wait with their poison in place, and evicts that meanwhile.
+func (s *schedule) evictBeforeCommits(*rand.Rand) (string, error) {
+	const wait = 1500 * time.Millisecond // shorter than a transaction may be idle
+	var errs []error
+	for _, a := range s.p.c.Sidecars {
+		errs = append(errs, s.p.network.order(a.Name, func(o *failpoint.Orders) {
+			o.At[failpoint.Committing] = failpoint.Order{Sleep: int(wait.Milliseconds())}
+		}))
+	}
+	s.pause(2 * resultThink)
+	for _, c := range s.caches {
+		_, err := evictFrom(c, tokenEntries)
+		errs = append(errs, err)
+	}
+	errs = append(errs, s.p.network.heal())
+	s.pause(wait)
+	return "poison is evicted before commits", errors.Join(errs...)
+}
+
 // Guards the proof of cached results: without one rule, the same load and the same checks find a stale result.
 func TestProofOfResultsCanFail(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
 	rig.Busy(t)
-	evictTokens := func(s *schedule, rnd *rand.Rand) (string, error) { return s.evictAll(rnd, tokenEntries) }
 	for rule, lanes := range map[failpoint.Rule][]lane{
 		// A writer's poison is evicted, and a result is cached, before it commits.
-		failpoint.Clean: {{"evicts", second / 20, evictTokens}, {"waits", second / 10, (*schedule).waitBeforeCommitting}},
+		failpoint.Clean: {{"evicts", second, (*schedule).evictBeforeCommits}},
 		// No failure is needed.
 		failpoint.SQLCommit: nil,
 	} {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/localcluster"
 	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )
@@ -156,11 +157,12 @@ func (s *schedule) cutFromCaches(rnd *rand.Rand) (string, error) {
 }
 
 // evict lets a cache server forget what it holds.
-func (s *schedule) evict(rnd *rand.Rand) (string, error) { return s.evictAll(rnd, entriesOfUsers) }
+func (s *schedule) evict(rnd *rand.Rand) (string, error) {
+	return evictFrom(s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))], entriesOfUsers)
+}
 
-func (s *schedule) evictAll(rnd *rand.Rand, pattern string) (string, error) {
+func evictFrom(c *localcluster.Cache, pattern string) (string, error) {
 	const script = "for _, k in ipairs(redis.call('KEYS', ARGV[1])) do redis.call('DEL', k) end"
-	c := s.p.c.Caches[rnd.IntN(len(s.p.c.Caches))]
 	out, err := exec.Command("redis-cli", "-p", fmt.Sprint(c.Port()), "eval", script, "0", pattern).CombinedOutput()
 	return "entries are evicted: " + c.Name + string(out), err
 }
