@@ -27,6 +27,7 @@ const (
 type resultGoal struct {
 	length, limit time.Duration
 	reads, writes int64
+	readsPerWrite int64   // see resultLoad
 	hits          float64 // the least share of the reads
 	changes       int     // evictions, ring changes, cut-overs and replaced views: so many of each
 }
@@ -35,11 +36,11 @@ type resultGoal struct {
 func resultGoalOf(t *testing.T, short time.Duration) resultGoal {
 	g := proofGoal(t, false, short)
 	if g.length < time.Minute { // in so short a time, one failure or a busy machine can decide the share
-		return resultGoal{length: g.length, limit: g.limit(), reads: g.reads, writes: 10, hits: 0.1}
+		return resultGoal{length: g.length, limit: g.limit(), reads: g.reads, writes: 10, readsPerWrite: 300, hits: 0.1}
 	}
 	return resultGoal{
-		length: g.length / 5, limit: 3 * g.length, reads: g.reads, writes: g.reads / 5000, hits: 0.5,
-		changes: int(g.length.Minutes() / 3),
+		length: g.length / 5, limit: 3 * g.length, reads: g.reads, writes: g.reads / 5000, readsPerWrite: 1000,
+		hits: 0.5, changes: int(g.length.Minutes() / 3),
 	}
 }
 
@@ -92,7 +93,7 @@ func proveResults(t *testing.T, near bool, short time.Duration) {
 	p.weak = seed%2 != 0
 	defer p.keepOutput()
 	l := newResultLoad(p, near)
-	l.readsPerWrite = 300
+	l.readsPerWrite = wanted.readsPerWrite
 	l.run()
 	defer p.end() // also after a Fatal
 	defer p.keepState()
