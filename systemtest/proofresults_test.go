@@ -132,7 +132,7 @@ const viewReplaced = "a view is replaced"
 // writer's poison hides a whole table, so with all of them at once the run would check only the shards' answers. A
 // run of seconds meets only evictions, ring changes, moves and DDL.
 func (l *resultLoad) lanes(length time.Duration) []lane {
-	const rarer = 10
+	const rarer = 20
 	lanes := slices.Clone(everyLane)
 	for i := range lanes {
 		switch each := &lanes[i]; each.name {
@@ -141,7 +141,7 @@ func (l *resultLoad) lanes(length time.Duration) []lane {
 				return s.evictAllButPoison(rnd, []string{tokenEntries, allEntries}[rnd.IntN(2)])
 			}
 		case "ring", "moves":
-			each.rest = min(each.rest*rarer/2, length*2/3)
+			each.rest = min(5*each.rest, length*2/3)
 		default:
 			each.rest = rarer * max(each.rest, 3*second)
 		}

@@ -18,7 +18,8 @@ func main() {
 	r := &rig{}
 	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
-		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true, Groups: append(cellGroups, "results"),
+		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true,
+		Groups: append(cellGroups, "results"),
 		// The rig's come last, because it keeps its ports until the end.
 		Measures: slices.Concat(cells(&r.Runner, &r.o), results{&r.Runner, &r.o}.measures(), bench.OnDemand(r.start,
 			r.selects("simple"), r.selects("extended"), gauge.Measure{Name: "idle", Run: r.idleClients},
