@@ -174,7 +174,7 @@ func floors() map[string]place {
 			"internal/deployment", "internal/display",
 		}, offline},
 		"internal/uninstall": {4, []string{
-			"cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
+			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
 			"internal/display", "internal/pgpool",
 		}, offline},
 		"internal/doctor": {5, []string{

@@ -44,7 +44,7 @@ type cli struct {
 	Flush    flushCmd    `cmd:"" group:"caches" help:"Invalidate all cached rows of a keyspace, or all cached results."`
 
 	Shard    shardCmd    `cmd:"" group:"shards" help:"Add, configure and remove shards."`
-	Table    tableCmd    `cmd:"" group:"shards" help:"Shard tables, or copy them to every shard."`
+	Table    tableCmd    `cmd:"" group:"shards" help:"Cache or shard tables, or copy them to every shard."`
 	Move     moveCmd     `cmd:"" group:"shards" help:"Move rows between shards."`
 	Balancer balancerCmd `cmd:"" group:"shards" help:"Move rows automatically to even out the load."`
 	Override overrideCmd `cmd:"" group:"shards" help:"Pin a shard key, such as a large tenant, to a shard."`

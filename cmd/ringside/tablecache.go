@@ -16,7 +16,7 @@ import (
 type tableCacheFlags struct {
 	Tables []string    `arg:"" optional:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
 	All    bool        `help:"All tables, in place of their names."`
-	DryRun bool        `help:"Check the tables and show which would change."`
+	DryRun bool        `help:"Only check the tables."`
 	Change changeFlags `embed:""`
 }
 
@@ -49,7 +49,9 @@ func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool
 	switch {
 	case slices.Contains(f.Tables, ""):
 		return misusef("TABLE is empty")
-	case f.All == (len(f.Tables) > 0):
+	case !f.All && len(f.Tables) == 0:
+		return misusef("name tables or give --all")
+	case f.All && len(f.Tables) > 0:
 		return misusef("name tables or give --all, but not both")
 	}
 	client, err := f.Change.client(env)

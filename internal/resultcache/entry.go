@@ -4,7 +4,12 @@ import (
 	"bytes"
 	"encoding/binary"
 	"time"
+
+	"ringside/shard/keyspace"
 )
+
+// Prefix begins the key of a result, and that of its lease.
+const Prefix = keyspace.Reserved + "result:"
 
 // The entry of a result. Numbers are big-endian.
 //

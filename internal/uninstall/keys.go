@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/resultcache"
 	"ringside/sidecar/topology"
 )
 
@@ -35,7 +36,10 @@ func newForm(name, head string, lease bool) form {
 	return form{regexp.MustCompile(`(?s)^` + cache.Prefix + name + `$`), regexp.MustCompile(`^` + head), lease}
 }
 
-const token = `[A-Z2-7]{26}` // from rand.Text
+const (
+	token      = `[A-Z2-7]{26}` // from rand.Text
+	resultName = `\d+\.0:` + resultcache.Prefix + `[\w-]{43}`
+)
 
 var (
 	// stagedForm is the only one that ringside makes in other databases than 0.
@@ -49,6 +53,8 @@ var (
 		newForm(`cop(y|ied):\d+:.+:(db\d+|[0-9a-f]+)`, ``, false),
 		newForm(`(founding|driver:\d+|carry:.*)`, token, true),
 		newForm(`carrying:.+`, ``, true),
+		newForm(resultName, `R\x01`, true),
+		newForm(resultName+`:[0-9a-z]+`, `1$`, true), // its lease
 	}
 )
 
@@ -61,8 +67,8 @@ func (k key) own(db int) bool {
 	if db != 0 {
 		return stagedForm.fits(k)
 	}
-	if _, _, _, entry := cache.ParseName(k.name); entry {
-		return cache.Kind([]byte(k.head)) != cache.KindMalformed
+	if _, _, _, entry := cache.ParseName(k.name); entry && cache.Kind([]byte(k.head)) != cache.KindMalformed {
+		return true
 	}
 	return slices.ContainsFunc(forms, func(f form) bool { return f.fits(k) })
 }

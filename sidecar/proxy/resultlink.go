@@ -14,7 +14,6 @@ import (
 	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/ring"
-	"ringside/shard/keyspace"
 )
 
 const (
@@ -22,8 +21,6 @@ const (
 	resultWait = 500 * time.Millisecond
 	// tokenLife frees the tokens of tables that are no longer read. Its end is a miss for all results of the table.
 	tokenLife = 24 * time.Hour
-
-	resultPrefix = keyspace.Reserved + "result:"
 )
 
 // The reasons of resultcache.Bypass.
@@ -133,7 +130,7 @@ func (l *resultLink) connect() bool {
 		if i := t.CacheOf(vnode); i != ring.None {
 			entry.up, q.Server = w.routes.upstreams[i][0], t.Caches[i].Name
 		}
-		l.names = append(cache.AppendName(l.names, t.Generation(vnode), 0, nil), resultPrefix...)
+		l.names = append(cache.AppendName(l.names, t.Generation(vnode), 0, nil), resultcache.Prefix...)
 		l.names = base64.RawURLEncoding.AppendEncode(l.names, q.Key[:])
 		entry.to = len(l.names)
 		l.entries = append(l.entries, entry)

@@ -224,7 +224,7 @@ create function claims_to_be_immutable() returns bigint immutable language sql a
 		"select xmin from notes":                                 "system column",
 		"select last_value from counter":                         "sequence",
 		"select count(*) from pg_class, notes":                   "system catalog",
-		"select count(*) from notes, unlisted":                   "public.unlisted is not enrolled",
+		"select count(*) from notes, unlisted":                   "public.unlisted is not a cached table",
 		"select 1":                                               "no table",
 		"select repeat(body, 30000) from notes":                  "",
 		"select count(*) from notes tablesample bernoulli (100)": "TABLESAMPLE",

@@ -97,7 +97,7 @@ func TestJudge(t *testing.T) {
 		"select 'sad'::mood from a":                           "[0]",
 
 		"select 1":               pure + "no table",
-		"select from unlisted":   pure + "not enrolled",
+		"select from unlisted":   pure + "not a cached table",
 		"select from paused":     pure + "is paused",
 		"select from renamed":    pure + "lacks its trigger",
 		"select from young":      pure + "lacks its trigger",

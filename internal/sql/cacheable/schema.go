@@ -133,7 +133,7 @@ func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool
 	}
 	switch {
 	case record == nil:
-		return root.qualified() + " is not enrolled: see `ringside table cache`", false
+		return root.qualified() + " is not a cached table: see `ringside table cache`", false
 	case record.Obstacle != "":
 		return root.qualified() + " " + record.Obstacle, false
 	case slices.ContainsFunc(tree, func(r *relation) bool { return r.Token != record.Token }):

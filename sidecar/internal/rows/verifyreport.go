@@ -4,10 +4,12 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"ringside/cache"
 	"ringside/ring"
+	"ringside/shard/keyspace"
 )
 
 // Report is the result of Verifier.Verify.
@@ -111,8 +113,8 @@ func (v *Verifier) pick(ctx context.Context, n int, out *Report) []*sample {
 				break
 			}
 			for _, name := range names {
-				if _, _, _, ok := cache.ParseName(name); !ok {
-					continue
+				if _, _, key, ok := cache.ParseName(name); !ok || strings.HasPrefix(key, keyspace.Reserved) {
+					continue // a token or a result is no row
 				}
 				out.Seen++
 				p := &sample{server: c.Name, runID: c.RunID, name: name}
