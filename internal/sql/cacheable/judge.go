@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"weak"
 )
 
 // MaxTables bounds the tables of a cacheable statement.
@@ -26,7 +27,7 @@ type Verdict struct {
 
 // judged is the last result of Judge.
 type judged struct {
-	schema  *Schema
+	schema  weak.Pointer[Schema] // or each shape that is no longer used would keep another Schema in memory
 	session *Session
 	verdict *Verdict
 }
@@ -36,9 +37,9 @@ func (s *Select) Refusal() string { return s.refusal }
 
 // Judge returns the verdict. It does not allocate while its arguments stay the same.
 func (s *Select) Judge(schema *Schema, session *Session) *Verdict {
-	if s.last.schema != schema || s.last.session != session {
+	if s.last.schema != schema.self || s.last.session != session {
 		j := judge{Select: s, schema: schema, session: session}
-		s.last = judged{schema, session, j.verdict()}
+		s.last = judged{schema.self, session, j.verdict()}
 	}
 	return s.last.verdict
 }

@@ -2,6 +2,7 @@ package cacheable
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -178,6 +179,16 @@ func TestJudgeFollowsTheSessionAndAllShards(t *testing.T) {
 		if v := s.Judge(NewSchema(c.home, c.others, enrolled), &c.session); fmt.Sprint(v.Tables) != c.want {
 			t.Errorf("%s: got %+v, want the tables %s", c.name, v, c.want)
 		}
+	}
+}
+
+func TestAJudgedShapeKeepsNoSchemaInMemory(t *testing.T) {
+	catalog, enrolled := testCatalog()
+	schema := NewSchema(catalog, nil, enrolled)
+	s, _ := selectOf(t, "table public.a")
+	verdict, kept := s.Judge(schema, &Session{}), schema.self
+	if runtime.GC(); kept.Value() != nil || s.last.verdict != verdict {
+		t.Error("the schema is kept, or the verdict is not")
 	}
 }
 

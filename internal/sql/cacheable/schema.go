@@ -3,6 +3,7 @@ package cacheable
 import (
 	"slices"
 	"strings"
+	"weak"
 )
 
 // Enrolled is a table that `ringside table cache` has recorded.
@@ -14,6 +15,7 @@ type Enrolled struct {
 
 // Schema is a Catalog with an index, and with the verdict on each table. It is immutable.
 type Schema struct {
+	self      weak.Pointer[Schema]
 	byName    map[name]*relation
 	byOID     map[uint32]*relation
 	functions map[string]Function
@@ -37,6 +39,7 @@ func (r *relation) qualified() string { return r.Schema + "." + r.Name }
 // has it too. Verdicts name tables by their indexes in enrolled.
 func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 	s := index(home, enrolled)
+	s.self = weak.Make(s)
 	s.operators, s.types, s.hooks = home.Operators, home.Types, home.Hooks
 	s.functions = make(map[string]Function, len(home.Functions))
 	for _, f := range home.Functions {

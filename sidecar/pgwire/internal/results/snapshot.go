@@ -23,6 +23,9 @@ const (
 	checkEvery   = 4 * time.Second
 	longestCheck = 10 * time.Second
 	restFactor   = 100
+	// Each DDL calls for a check. After checkBurst of them, a stream of DDL gets one part in busyFactor of the time.
+	checkBurst = 3 * time.Second
+	busyFactor = 10
 	// retryAfter is the pause after a check that has failed.
 	retryAfter = 250 * time.Millisecond
 )
@@ -74,6 +77,7 @@ type snapshots struct {
 
 	check    shared
 	failed   time.Time
+	rested   time.Time // when rest will have made up for the checks so far
 	obstacle string // of the last check
 	lookup   resultcache.Lookup
 	link     resultcache.Link
@@ -87,7 +91,7 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 	for tries := 0; ; tries++ {
 		now, last := s.deps.Runner.Now(), s.current
 		valid := last != nil && !s.stale && last.describes(t) && now.Sub(last.checked) < last.life()
-		if (!valid || now.Sub(last.checked) >= last.interval) && !s.check.running() && now.Sub(s.failed) >= retryAfter {
+		if (!valid || now.Sub(last.checked) >= last.interval) && s.mayCheck(now) {
 			s.begin(t, now)
 		}
 		switch {
@@ -100,6 +104,10 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		}
 		s.check.await(waiter, now)
 	}
+}
+
+func (s *snapshots) mayCheck(now time.Time) bool {
+	return !s.check.running() && now.Sub(s.failed) >= retryAfter && s.rested.Sub(now) < busyFactor*checkBurst
 }
 
 // outdate notes that a reader has found another token than that of old.
@@ -162,6 +170,10 @@ func (s *snapshots) install(d *description, took time.Duration, err error) {
 		s.fail("the system catalogs of a shard cannot be read")
 		return
 	}
+	if now := s.deps.Runner.Now(); s.rested.Before(now) {
+		s.rested = now
+	}
+	s.rested = s.rested.Add(busyFactor * min(took, checkBurst))
 	last, next := s.current, &snapshot{description: d, token: bytes.Clone(s.lookup.Stamps), interval: checkEvery}
 	if last != nil && last.description == d {
 		next.interval = min(max(restFactor*took, checkEvery), longestCheck)
