@@ -78,7 +78,7 @@ type snapshots struct {
 	check    shared
 	failed   time.Time
 	rested   time.Time // when rest will have made up for the checks so far
-	obstacle string // of the last check
+	obstacle string    // of the last check
 	lookup   resultcache.Lookup
 	link     resultcache.Link
 	by       *topology.Topology // of the check under way
