@@ -106,20 +106,23 @@ func (t *term) look(ctx context.Context) (sight, error) {
 	return seen, err
 }
 
+// rareSurvey is how many rounds of watch have one survey if there are no keyspaces. Tokens need no table published.
+const rareSurvey = 10
+
 // watch keeps the lease and surveys the tables, every Config.Check. It takes a table out of the publication itself if
 // that blocks the table's writes, since the session may be waiting for a cache server.
 func (t *term) watch(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Check)
 	defer tick.Stop()
-	for {
-		if err := t.lease.keep(ctx); err != nil {
-			return err
+	for round := 0; ; round++ {
+		err := t.lease.keep(ctx)
+		if err == nil && (len(t.cfg.Keyspaces) > 0 || round%rareSurvey == 0) {
+			err = t.publisher.inspect(ctx, purpose(t.upkeep.Load()), func(o outcome) {
+				t.toCompare.put(o.survey)
+				t.toSession.put(o.survey)
+				t.notePublication(o, false)
+			})
 		}
-		err := t.publisher.inspect(ctx, purpose(t.upkeep.Load()), func(o outcome) {
-			t.toCompare.put(o.survey)
-			t.toSession.put(o.survey)
-			t.notePublication(o, false)
-		})
 		if err != nil {
 			return err
 		}
