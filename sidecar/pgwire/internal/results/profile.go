@@ -57,8 +57,8 @@ type profile struct {
 // profileEntry has the last profile, which is nil before the first.
 type profileEntry struct {
 	*profile
-	asked time.Time
-	load  shared
+	freshness
+	load shared
 }
 
 // longestPatience bounds the wait for another reader's execution.
@@ -79,16 +79,15 @@ func (c *Cache) profileOf(client Client, snap *snapshot) (*profile, string, erro
 		snap.profiles[key] = entry
 	}
 	now := c.deps.Runner.Now()
-	valid := func() bool { return entry.profile != nil && now.Sub(entry.asked) < snap.life() }
-	switch due := entry.profile == nil || now.Sub(entry.asked) >= snap.interval; {
-	case due && !entry.load.running() && client.MayAsk():
+	switch {
+	case entry.due(now) && !entry.load.running() && client.MayAsk():
 		if err := c.askProfile(client, snap, key, entry); err != nil {
 			return nil, "", err
 		}
-	case !valid():
+	case !entry.valid(now):
 		entry.load.await(client.Task(), now)
 	}
-	if !valid() {
+	if !entry.valid(now) {
 		return nil, noProfile, nil
 	}
 	return entry.profile, "", nil
@@ -113,7 +112,7 @@ func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry 
 	} else if last != nil {
 		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in snapshots.gotToken
 	}
-	entry.profile, entry.asked = next, now
+	entry.profile, entry.freshness = next, freshnessOf(now, c.deps.Runner.Now(), checkEvery)
 	return nil
 }
 

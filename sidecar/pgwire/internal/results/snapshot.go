@@ -17,30 +17,16 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// DDL that passes no sidecar ends no token, so a snapshot that is in use is checked every checkEvery. It is checked
-// less often where the catalogs are so large that this would keep a session busy for more than one part in restFactor.
-const (
-	checkEvery   = 4 * time.Second
-	longestCheck = 10 * time.Second
-	restFactor   = 100
-	// Each DDL calls for a check. After checkBurst of them, a stream of DDL gets one part in busyFactor of the time.
-	checkBurst = 3 * time.Second
-	busyFactor = 10
-	// retryAfter is the pause after a check that has failed.
-	retryAfter = 250 * time.Millisecond
-)
+// retryAfter is the pause after a check that has failed.
+const retryAfter = 250 * time.Millisecond
 
 // snapshot is what the shards' catalogs said after the token of the catalogs had a certain value.
 type snapshot struct {
 	*description
-	token    []byte
-	checked  time.Time // when the last check began
-	interval time.Duration
+	token []byte
+	freshness
 	profiles map[profileKey]*profileEntry
 }
-
-// life is how long a check counts. It leaves the next one the time to end.
-func (s *snapshot) life() time.Duration { return s.interval * 3 / 2 }
 
 // description is the part of a snapshot that lasts for as long as the catalogs and the enrolment do. It is immutable.
 type description struct {
@@ -77,8 +63,8 @@ type snapshots struct {
 
 	check    shared
 	failed   time.Time
-	rested   time.Time // when rest will have made up for the checks so far
-	obstacle string    // of the last check
+	early    earlyChecks
+	obstacle string // of the last check
 	lookup   resultcache.Lookup
 	link     resultcache.Link
 	by       *topology.Topology // of the check under way
@@ -90,8 +76,9 @@ const beingRead = "the system catalogs are being read"
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
 		now, last := s.deps.Runner.Now(), s.current
-		valid := last != nil && !s.stale && last.describes(t) && now.Sub(last.checked) < last.life()
-		if (!valid || now.Sub(last.checked) >= last.interval) && s.mayCheck(now) {
+		valid := last != nil && !s.stale && last.describes(t) && last.valid(now)
+		wanted := last == nil || last.due(now) || !valid && s.early.allowed(now)
+		if wanted && !s.check.running() && now.Sub(s.failed) >= retryAfter {
 			s.begin(t, now)
 		}
 		switch {
@@ -104,10 +91,6 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		}
 		s.check.await(waiter, now)
 	}
-}
-
-func (s *snapshots) mayCheck(now time.Time) bool {
-	return !s.check.running() && now.Sub(s.failed) >= retryAfter && s.rested.Sub(now) < busyFactor*checkBurst
 }
 
 // outdate notes that a reader has found another token than that of old.
@@ -170,24 +153,23 @@ func (s *snapshots) install(d *description, took time.Duration, err error) {
 		s.fail("the system catalogs of a shard cannot be read")
 		return
 	}
-	if now := s.deps.Runner.Now(); s.rested.Before(now) {
-		s.rested = now
+	last, next := s.current, &snapshot{description: d, token: bytes.Clone(s.lookup.Stamps)}
+	now, rest := s.deps.Runner.Now(), checkEvery
+	if last != nil && !last.due(s.check.began) {
+		s.early.count(now, took)
 	}
-	s.rested = s.rested.Add(busyFactor * min(took, checkBurst))
-	last, next := s.current, &snapshot{description: d, token: bytes.Clone(s.lookup.Stamps), interval: checkEvery}
 	if last != nil && last.description == d {
-		next.interval = min(max(restFactor*took, checkEvery), longestCheck)
+		rest = restAfter(took)
 		if bytes.Equal(last.token, next.token) {
 			next.profiles = last.profiles
 		}
 	} else if last == nil || last.defaults != d.defaults {
-		s.sessionsFrom = s.deps.Runner.Now()
+		s.sessionsFrom = now
 		s.deps.RenewSessions()
 	}
-	if next.checked = s.check.began; next.profiles == nil {
+	if next.freshness = freshnessOf(s.check.began, now, rest); next.profiles == nil {
 		next.profiles = map[profileKey]*profileEntry{}
 	}
-	next.interval = max(next.interval, 2*took) // or it would be over before it is used
 	s.current, s.stale, s.obstacle = next, false, ""
 	s.check.end()
 }
