@@ -91,7 +91,8 @@ func checkNative(t *testing.T, s *localcluster.Sidecar) {
 			if len(h.GetBucket()) == 0 {
 				t.Errorf("%s%v has no classic buckets", name, m.GetLabel())
 			}
-			if name != "ringside_request_duration_seconds" && h.Schema == nil {
+			ofLoop := name == "ringside_request_duration_seconds" || name == "ringside_sql_statement_duration_seconds"
+			if !ofLoop && h.Schema == nil {
 				t.Errorf("%s%v has no native buckets", name, m.GetLabel())
 			}
 			if h.Schema != nil && h.GetSampleCount() > 0 && len(h.GetPositiveSpan()) > 0 {

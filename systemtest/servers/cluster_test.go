@@ -152,7 +152,7 @@ func (c *cluster) awaitState(name, state string) {
 func (c *cluster) awaitMode(name, mode string) {
 	c.r.Helper()
 	c.await(func(p progress) error { return equal(p.server(name).PlainKeys, mode) })
-	for _, s := range c.sidecars {
-		rig.Must(c.r, equal(s.node(name).PlainKeys, mode))
+	for _, s := range c.sidecars { // a sidecar goes by its own probe before the topology has the mode
+		rig.Eventually(c.r, func() error { return equal(s.node(name).PlainKeys, mode) })
 	}
 }
