@@ -97,7 +97,7 @@ create temporary table scratch (id int)`)
 		{`create or replace function twice(int) returns int language sql as 'select $1 + $1'`, true},
 		{`create table tags (name text primary key)`, true},
 		{`alter table notes add foreign key (body) references tags on delete cascade`, true},
-		{`create domain positive as int`, false},
+		{`create domain positive as int`, true}, // ResultCatalog lists the types
 		{`alter domain positive add check (twice(value) > 0)`, true},
 		{`drop policy mine on notes`, true},
 		{`select ringside.detach('users')`, true},
