@@ -5,8 +5,8 @@ import "time"
 const (
 	// burst is for how long an unused rate adds up.
 	burst = 8 * time.Second
-	// headroomShare is the part of a server's headroom that one sidecar may fill in a second. Other sidecars fill it too,
-	// and all learn of that only with their next probe.
+	// headroomShare is the part of a server's headroom that one sidecar may fill in a second. Other sidecars fill it
+	// too, and all learn of that only with their next probe.
 	headroomShare = 8
 )
 

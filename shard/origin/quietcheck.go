@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// quietFor bounds how long a quietCheck is left out. The catalogs' stamp is read only while the SQL port has use for it.
+// quietFor bounds how long a quietCheck is left out. The catalogs' stamp is read only while the SQL port needs it.
 const quietFor = 30 * time.Second
 
 // quietCheck spares a shard a costly look at its catalogs that has just found nothing to do. Only work that saves time

@@ -18,8 +18,8 @@ const vouchedSQL = `select d.xmin, d.classoid, d.objoid from pg_description d
 const roleDefaultsSQL = `select s.xmin from pg_db_role_setting s
 	where s.setdatabase in (0, (select d.oid from pg_database d where d.datname = current_database()))`
 
-// catalogStampSQL sums up the row versions of all that systemCatalogSQL and resultCatalogSQL read, and of the rights and
-// types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
+// catalogStampSQL sums up the row versions of all that systemCatalogSQL and resultCatalogSQL read, and of the rights
+// and types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
 const catalogStampSQL = `with relation as (select r.version, r.oid, r.relkind from (` + userRelationsSQL + `) r),
 schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
 select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (

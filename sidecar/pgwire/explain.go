@@ -100,7 +100,7 @@ func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	return lines
 }
 
-// explainMethod says how a placed statement runs. It plans one that is scattered, and then returns the plan's lines too.
+// explainMethod says how a placed statement runs. It plans one that is scattered, and then returns its lines too.
 func explainMethod(
 	tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement,
 ) (reason string, lines []string, err error) {

@@ -169,9 +169,9 @@ func (in *input) endsWith(b *wire.Binding) bool {
 	return ok && end.limit == 0 && len(b.Portal) == 0
 }
 
-// peekBatchEnd reports whether the rest of the batch binds the unnamed portal, into b, and runs it once. parsed says that
-// the present message is the Parse of the unnamed statement; otherwise it is the Bind, m. It may wait, for the reason
-// that peekBind gives.
+// peekBatchEnd reports whether the rest of the batch binds the unnamed portal, into b, and runs it once. parsed says
+// that the present message is the Parse of the unnamed statement; otherwise it is the Bind, m. It may wait, for the
+// reason that peekBind gives.
 func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end batchEnd, ok bool, err error) {
 	offset := 0
 	if parsed {

@@ -11,8 +11,8 @@ import (
 // A token's near copy is that of its entry, as a row's is. A result needs no tracking, since it counts only beside the
 // tokens that are its stamps. It is kept under the bytes of its key.
 
-// findNear answers the lookup from the loop's memory, and reports whether it has. It fetches the tokens that are missing
-// there for later reads. The freshness rule has allowed all of them.
+// findNear answers the lookup from the loop's memory, and reports whether it has. It fetches the tokens that are
+// missing there for later reads. The freshness rule has allowed all of them.
 func (l *resultLink) findNear() bool {
 	w, q := l.worker, l.lookup
 	at := w.clock() // after the confirmations: see nearRow

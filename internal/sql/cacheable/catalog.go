@@ -6,7 +6,7 @@ type Catalog struct {
 	Functions []Function
 	// Operators are the names of the users' operators whose functions are not known to be immutable.
 	Operators []string
-	// Types are the users' types, by name. False stands for one to which a cast may run a user's code or read the clock.
+	// Types are the users' types, by name. False: a cast to it may run a user's code or read the clock.
 	Types map[string]bool
 	// Hooks names a cast or a comparison of built-in types that runs a user's code, which any statement may call.
 	Hooks string
@@ -43,7 +43,7 @@ const (
 type View struct {
 	Relations []uint32
 	Functions []string // also those behind casts, and behind the users' operators
-	// Unfit says that it locks or samples rows, reads a system column or the clock, or casts text to a time or a domain.
+	// Unfit says that it locks or samples rows, reads a system column or the clock, or casts text to a time or domain.
 	Unfit    bool
 	ZoneTime bool
 }

@@ -12,8 +12,8 @@ const (
 // Writer is a client's connection. Write copies p, and never blocks.
 type Writer interface{ Write(p []byte) }
 
-// Watcher is told of each message that ends the answer to a Parse, a Bind, an Execute or a statement of a Query, when it
-// is added to an Output. rows is the number in a CommandComplete.
+// Watcher is told of each message that ends the answer to a Parse, a Bind, an Execute or a statement of a Query, when
+// it is added to an Output. rows is the number in a CommandComplete.
 type Watcher interface{ Answered(kind byte, rows uint64) }
 
 // Output holds a client's replies back, as a server's send buffer does. What the client has not seen can be dropped
