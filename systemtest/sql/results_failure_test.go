@@ -59,6 +59,24 @@ func TestDirectWritersEndResults(t *testing.T) {
 	r.hit("1", labelCount) // the trigger is repaired
 }
 
+// A direct write that the WAL reader has missed ends all results, also in a cluster that has no keyspace to flush.
+func TestAGapInTheWALEndsResults(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	p := resultsPlan(1, 1)
+	p.config = "verify_rate: 0"
+	c := startServers(t, p, 1)
+	c.Plan.Keyspaces = nil
+	s := c.Add().MustStart()
+	newResultReader(t, s, "app").hit("0", "select count(*) from audit")
+	s.MustStop()
+	direct := connect(t, c.direct(0, "ringside"))
+	direct.await("0", "select count(*) from pg_replication_slots where active")
+	direct.exec("insert into audit values ('missed')")
+	direct.want("1", "select count(pg_drop_replication_slot(slot_name)) from pg_replication_slots")
+	newResultReader(t, s.MustStart(), "app").hit("1", "select count(*) from audit")
+}
+
 // An execution that began before a write may store its result after it, and that is no hit. [cacheops]
 func TestALateResultIsNotServed(t *testing.T) {
 	t.Parallel()
