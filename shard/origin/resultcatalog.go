@@ -75,6 +75,6 @@ select (` + catalogStampSQL + `), json_build_object(
 
 // ResultCatalog describes a shard's database as the JSON of a cacheable.Catalog. The stamp is as for SystemCatalog.
 func (f *Fleet) ResultCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
-	err = f.readStamped(ctx, name, resultCatalogSQL, &stamp, &catalog)
+	err = readStamped(ctx, f, name, resultCatalogSQL, &stamp, &catalog)
 	return stamp, catalog, err
 }

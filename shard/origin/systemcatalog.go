@@ -202,18 +202,18 @@ select (` + catalogStampSQL + `), json_build_object('relations', (select json_ag
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
 // bind.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
 func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
-	err = f.readStamped(ctx, name, systemCatalogSQL, &stamp, &catalog)
+	err = readStamped(ctx, f, name, systemCatalogSQL, &stamp, &catalog)
 	return stamp, catalog, err
 }
 
 // CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
 func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
-	err = f.readStamped(ctx, name, catalogStampSQL, &stamp)
+	err = readStamped(ctx, f, name, catalogStampSQL, &stamp)
 	return stamp, err
 }
 
 // readStamped is readCatalogs for a query whose first column is the stamp, which it notes for the quietChecks.
-func (f *Fleet) readStamped(ctx context.Context, name, sql string, stamp *string, more ...any) error {
+func readStamped(ctx context.Context, f *Fleet, name, sql string, stamp *string, more ...any) error {
 	p, err := f.pool(name)
 	if err == nil {
 		err = f.readCatalogs(ctx, name, sql, append([]any{stamp}, more...)...)

@@ -103,7 +103,7 @@ func CacheTables(t *Topology, near time.Duration, names ...string) (*Topology, e
 		return nil, refuse("caching results needs cluster format 3, and this cluster has format %d: "+
 			"run `ringside cluster upgrade` first", t.Format())
 	}
-	return t.changeResults(func(r *Results) {
+	return changeResults(t, func(r *Results) {
 		for _, name := range names {
 			c := r.enrol(name)
 			c.State, c.Pauses, c.PausedUntil = CacheOn, 0, 0
@@ -114,7 +114,7 @@ func CacheTables(t *Topology, near time.Duration, names ...string) (*Topology, e
 
 // UncacheTables begins to take tables out. It passes over those that are not enrolled.
 func UncacheTables(t *Topology, names ...string) (*Topology, error) {
-	return t.changeCached(names, func(c *CachedTable) {
+	return changeCached(t, names, func(c *CachedTable) {
 		c.State, c.PausedUntil = CacheLeaving, 0
 		c.setNear(0)
 	})
@@ -122,7 +122,7 @@ func UncacheTables(t *Topology, names ...string) (*Topology, error) {
 
 // PauseTables begins the pauses of tables. length is given the number of pauses that one has had.
 func PauseTables(t *Topology, now time.Time, length func(earlier int) time.Duration, names ...string) (*Topology, error) {
-	return t.changeCached(names, func(c *CachedTable) {
+	return changeCached(t, names, func(c *CachedTable) {
 		if c.State == CacheOn {
 			c.State, c.PausedUntil, c.Pauses = CachePausing, now.Add(length(c.Pauses)).Unix(), c.Pauses+1
 		}
@@ -131,7 +131,7 @@ func PauseTables(t *Topology, now time.Time, length func(earlier int) time.Durat
 
 // ResumeTables ends the pauses that are over.
 func ResumeTables(t *Topology, now time.Time) (*Topology, error) {
-	return t.changeResults(func(r *Results) {
+	return changeResults(t, func(r *Results) {
 		for i := range r.Tables {
 			if c := &r.Tables[i]; c.State == CachePaused && now.Unix() >= c.PausedUntil {
 				c.State, c.PausedUntil = CacheOn, 0
@@ -142,7 +142,7 @@ func ResumeTables(t *Topology, now time.Time) (*Topology, error) {
 
 // SettleResults completes all changes. No sidecar may act by a topology from before t.Results().Since any more.
 func SettleResults(t *Topology) (*Topology, error) {
-	return t.changeResults(func(r *Results) {
+	return changeResults(t, func(r *Results) {
 		r.Tables = slices.DeleteFunc(r.Tables, func(c CachedTable) bool { return c.State == CacheLeaving })
 		for i := range r.Tables {
 			c := &r.Tables[i]
@@ -190,8 +190,8 @@ func (r *Results) enrol(name string) *CachedTable {
 	return &r.Tables[at]
 }
 
-func (t *Topology) changeCached(names []string, change func(*CachedTable)) (*Topology, error) {
-	return t.changeResults(func(r *Results) {
+func changeCached(t *Topology, names []string, change func(*CachedTable)) (*Topology, error) {
+	return changeResults(t, func(r *Results) {
 		for i := range r.Tables {
 			if slices.Contains(names, r.Tables[i].Name) {
 				change(&r.Tables[i])
@@ -200,7 +200,7 @@ func (t *Topology) changeCached(names []string, change func(*CachedTable)) (*Top
 	})
 }
 
-func (t *Topology) changeResults(change func(*Results)) (*Topology, error) {
+func changeResults(t *Topology, change func(*Results)) (*Topology, error) {
 	return t.next(func(next *Content) {
 		if change(&next.Results); !slices.Equal(next.Results.Tables, t.content.Results.Tables) {
 			next.Results.Since = next.Epoch
