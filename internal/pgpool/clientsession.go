@@ -201,7 +201,7 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, v verd
 	if !p.slots.behindPooler.Load() {
 		first += reservedSlots(slots, v.sidecars)
 	}
-	role := readRole(ctx, conn, user)
+	role := readRole(ctx, conn, NoSlotYet, user)
 	err := conn.QueryRow(ctx, clientSlotSQL, int32(LockSlot), slots, first, int32(LockOwner), c.owner).Scan(&l.slot, nil)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ const (
 )
 
 // roleSQL returns LoginCheck.Defaults and LoginCheck.Barred for the role $1, the time, and that of the last reload.
-const roleSQL = NoSlotYet + ` select pg_catalog.concat(r.oid, r.rolsuper, array(
+const roleSQL = ` select pg_catalog.concat(r.oid, r.rolsuper, array(
 	select s::pg_catalog.text from pg_catalog.pg_db_role_setting s
 	where s.setrole in (0, r.oid) and s.setdatabase in (0, d.oid) order by s.setrole, s.setdatabase)),
 (r.rolcanlogin and coalesce(r.rolvaliduntil > pg_catalog.now(), true) and d.datallowconn
@@ -77,7 +77,7 @@ func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
 		return c.explainRefusal(ctx, login.User, err)
 	}
 	defer conn.Close(ctx)
-	role := readRole(ctx, conn, login.User)
+	role := readRole(ctx, conn, NoSlotYet, login.User)
 	return LoginCheck{Admitted: true, Defaults: role.Defaults, at: role.at}
 }
 
@@ -95,7 +95,7 @@ func (c *Clients) Unchanged(ctx context.Context, user string, last LoginCheck) b
 		return false
 	}
 	defer session.Release()
-	role := readRole(ctx, session.Conn(), user)
+	role := readRole(ctx, session.Conn(), "", user)
 	// A login goes by the pg_hba.conf of its beginning.
 	return role.Defaults == last.Defaults && !role.Barred && role.reloaded.Before(last.at.Add(-longestLogin))
 }
@@ -112,7 +112,7 @@ func (c *Clients) explainRefusal(ctx context.Context, user string, refusal error
 	}
 	if session, err := c.pool.Acquire(ctx, Control); err == nil {
 		defer session.Release()
-		check = readRole(ctx, session.Conn(), user)
+		check = readRole(ctx, session.Conn(), "", user)
 	}
 	if check.Barred || code == codeInvalidPassword {
 		return LoginCheck{Refusal: refusal, Barred: check.Barred}
@@ -121,9 +121,10 @@ func (c *Clients) explainRefusal(ctx context.Context, user string, refusal error
 	return check
 }
 
-// readRole returns the zero value after an error: an operator may have revoked the right to read the catalogs.
-func readRole(ctx context.Context, conn *pgx.Conn, user string) (check LoginCheck) {
-	if conn.QueryRow(ctx, roleSQL, user).Scan(&check.Defaults, &check.Barred, &check.at, &check.reloaded) != nil {
+// readRole returns the zero value after an error: an operator may have revoked the right to read the catalogs. mark
+// is NoSlotYet for a session without a slot. One that has a slot must not say so, or listedSQL would not count it.
+func readRole(ctx context.Context, conn *pgx.Conn, mark, user string) (check LoginCheck) {
+	if conn.QueryRow(ctx, mark+roleSQL, user).Scan(&check.Defaults, &check.Barred, &check.at, &check.reloaded) != nil {
 		return LoginCheck{}
 	}
 	return check
