@@ -285,7 +285,8 @@ func TestFullQueuesShed(t *testing.T) {
 	})
 	b := before(t, func(c *Config) { c.UpstreamCalls, c.RowOps, c.Loops, c.ReplyTimeout = 10, 2, 1, 5*time.Second }, s.addr)
 	w := b.dial()
-	w.want("SET k v", "+OK\r\n")
+	// The fake server is a goroutine of this process, which other tests can delay beyond the short ReplyTimeout.
+	rig.Await(t, "the connection is open", func() bool { return w.do("SET k v") == replyOK })
 	w.send(slices.Repeat([]string{"GET k"}, 12)...)
 	for i := range 12 {
 		want := "-CACHEDOWN c1 no reply in time\r\n"
