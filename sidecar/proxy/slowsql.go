@@ -25,23 +25,23 @@ func (s *Server) NoteSlowSQL(statements []sqlstats.Slow) {
 				key: bytes.Clone(st.FirstKey()), addr: st.Client, name: st.Application,
 			}
 		}
-		w.logSlowSQL(statements)
+		s.logSlowSQL(statements, &w.slowLines, w.now)
 	})
 }
 
 // logSlowSQL writes a line about each statement, within the limits of logSlow.
-func (w *worker) logSlowSQL(statements []sqlstats.Slow) {
-	s, how := w.server, w.server.live().SlowLines
+func (s *Server) logSlowSQL(statements []sqlstats.Slow, limit *slowLines, now int64) {
+	how := s.live().SlowLines
 	if how == NoSlowLines {
 		return
 	}
 	if !s.writingSlow.CompareAndSwap(false, true) {
-		w.slowLines.leftOut += len(statements)
+		limit.leftOut += len(statements)
 		return
 	}
 	var lines [][]slog.Attr
 	for i := range statements {
-		if leftOut, ok := w.slowLines.take(w.now); ok {
+		if leftOut, ok := limit.take(now); ok {
 			lines = append(lines, withLeftOut(s.statementAttrs(&statements[i], how), leftOut))
 		}
 	}
