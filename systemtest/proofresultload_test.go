@@ -22,13 +22,12 @@ import (
 
 const (
 	resultUsers   = 4
-	resultReaders = 6
 	resultBatch   = 24 // statements in one write, each a transaction of its own
 	resultRepeats = 4  // of each statement in its batch
 	resultWriters = 4
 	resultThink   = 300 * time.Millisecond
-	// slowBatch is longer than a batch of hits takes.
-	slowBatch = 30 * time.Millisecond
+	// slowBatch, times the readers, is longer than a batch of hits takes.
+	slowBatch = 5 * time.Millisecond
 
 	// tags is a home table without a key, and the other two are sharded.
 	tagsTable  = "create table public.tags (user_id bigint, tag text)"
@@ -68,6 +67,8 @@ type staleResult struct {
 type resultLoad struct {
 	p    *proof
 	near bool
+	// readers mostly wait for their round trips, so a long run needs many.
+	readers int
 	// readsPerWrite holds the writers back. Each write ends all results of its table, so on a slow machine a fixed
 	// rate would leave the readers no hits.
 	readsPerWrite int64
@@ -85,7 +86,7 @@ type resultLoad struct {
 // newResultLoad creates and enrols the tables. It leaves p only the rows of its users, so that those are moved.
 func newResultLoad(p *proof, near bool) *resultLoad {
 	p.t.Helper()
-	l := &resultLoad{p: p, near: near}
+	l := &resultLoad{p: p, near: near, readers: 6}
 	there := slices.DeleteFunc(p.rows, func(r *row) bool { return r.id > rows })[:resultUsers]
 	p.rows = slices.Repeat(there, 2)
 	setup := []string{tagsTable, fmt.Sprintf(stagedView, 0)}
@@ -148,7 +149,7 @@ func (l *resultLoad) describe() {
 
 // run starts the clients, and counts the hits. The proof's end stops both.
 func (l *resultLoad) run() {
-	for range resultReaders {
+	for range l.readers {
 		l.p.group.Go(l.reader)
 	}
 	for range resultWriters {
@@ -310,7 +311,7 @@ func (l *resultLoad) session(s *rig.Sidecar) error {
 		if err = socket.SetDeadline(begun.Add(l.p.patience)); err == nil {
 			err = r.readBatch()
 		}
-		if time.Since(begun) > slowBatch && !l.p.pause(2*slowBatch) {
+		if took := time.Since(begun); took > time.Duration(l.readers)*slowBatch && !l.p.pause(min(2*took, second)) {
 			break
 		}
 	}

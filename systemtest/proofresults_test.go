@@ -93,7 +93,9 @@ func proveResults(t *testing.T, near bool, short time.Duration) {
 	p.weak = seed%2 != 0
 	defer p.keepOutput()
 	l := newResultLoad(p, near)
-	l.readsPerWrite = wanted.readsPerWrite
+	if l.readsPerWrite = wanted.readsPerWrite; wanted.length >= time.Minute {
+		l.readers = 18
+	}
 	l.run()
 	defer p.end() // also after a Fatal
 	defer p.keepState()
@@ -142,12 +144,30 @@ func (l *resultLoad) lanes(length time.Duration) []lane {
 			}
 		case "ring", "moves":
 			each.rest = min(5*each.rest, length*2/3)
+			*each = l.paced(*each, length)
 		default:
 			each.rest = rarer * max(each.rest, 3*second)
 		}
 	}
 	return append(lanes,
-		lane{"views", min(8*second, length/2), l.replaceView}, lane{"enrolment", time.Minute, l.turnOffAndOn})
+		l.paced(lane{"views", min(8*second, length/2), l.replaceView}, length),
+		lane{"enrolment", time.Minute, l.turnOffAndOn})
+}
+
+// paced has a lane of a long run also rest until the readers have made what a fast machine makes in that time. On a slow
+// machine its changes would otherwise follow each other at once, and leave the readers no processor.
+func (l *resultLoad) paced(plain lane, length time.Duration) lane {
+	const readsPerSecond = 8000
+	if length < time.Minute {
+		return plain
+	}
+	var due int64
+	return lane{plain.name, plain.rest, func(s *schedule, rnd *rand.Rand) (string, error) {
+		for l.reads() < due && s.pause(second/4) {
+		}
+		defer func() { due = l.reads() + int64(readsPerSecond*plain.rest.Seconds()) }()
+		return plain.act(s, rnd)
+	}}
 }
 
 // replaceView raises the constant in the view. It sends COMMIT only when it has the view's lock, so DDL that a paused
