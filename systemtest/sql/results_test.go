@@ -20,7 +20,7 @@ func TestCachedResults(t *testing.T) {
 	}{
 		{"answers", resultAnswers}, {"settings", resultSettings}, {"several shards", resultsOfShards},
 		{"writes", resultWrites}, {"transactions", resultTransactions}, {"refusals", resultRefusals},
-		{"rights", resultRights}, {"migrations", resultMigrations},
+		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"migrations", resultMigrations},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			h := c.handle(t)

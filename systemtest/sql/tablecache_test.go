@@ -24,7 +24,16 @@ create table parent (n int);
 create table child () inherits (parent);
 create table secrets (n int);
 alter table secrets enable row level security;
-create table "a.b" (n int)`
+create table "a.b" (n int);
+create table replicated (n int)`
+
+// enrolAsAdmin adds what only a superuser may. The subscription has no publisher, so its table is entered by hand.
+const enrolAsAdmin = `
+create foreign data wrapper nothing;
+create server nowhere foreign data wrapper nothing;
+create foreign table remote (n int) server nowhere;
+create subscription feed connection 'host=127.0.0.1' publication feed with (connect = false, slot_name = none);
+insert into pg_subscription_rel select oid, 'replicated'::regclass, 'r' from pg_subscription`
 
 // cacheStates returns the state of each table that table list shows as cached.
 func (c *cluster) cacheStates() map[string]string {
@@ -62,7 +71,11 @@ func TestTablesAreEnrolledOrRefused(t *testing.T) {
 		t.Errorf("the log does not say which tables were left out:\n%s", log)
 	}
 
+	c.admin(0, enrolAsAdmin)
+	direct.exec("create temporary table passing (n int)")
+	temporary := direct.exec("select pg_my_temp_schema()::regnamespace::text") + ".passing"
 	for table, reason := range map[string]string{
+		"remote": "foreign table", "replicated": "a subscription writes it", temporary: "it is temporary",
 		"recent": "cache the tables that it reads", "totals": "materialized view", "scratch": "SET LOGGED",
 		"events_1": "cache public.events", "parent": "inheritance", "child": "inheritance", "secrets": "row security",
 		"ringside.owner": "ringside's own", "absent": "has no table absent", "public.a.b": "has a dot",

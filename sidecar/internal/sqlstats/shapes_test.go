@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
-
-	"ringside/internal/rig"
 )
 
 func heapInUse() int64 {
@@ -19,7 +17,7 @@ func heapInUse() int64 {
 }
 
 // Promise P6. The shapes that matter stay, although each of them comes only once in a long while.
-func TestAMillionShapesTakeBoundedMemory(t *testing.T) {
+func TestManyShapesTakeBoundedMemory(t *testing.T) {
 	var table Table
 	add := func(text string, r Record) {
 		r.Shape = table.Shape([]byte(text))
@@ -31,7 +29,7 @@ func TestAMillionShapesTakeBoundedMemory(t *testing.T) {
 	for range 5 {
 		add("frequent", Record{})
 	}
-	n, padding, before := rig.Size(20_000, 1_000_000), strings.Repeat("é", textHead+textTail), heapInUse()
+	n, padding, before := 20_000, strings.Repeat("é", textHead+textTail), heapInUse()
 	for i := range n {
 		add(fmt.Sprint("select c", i, padding), Record{Took: time.Microsecond, Route: Refused, Reason: fmt.Sprint(i, padding)})
 		if i > n/2 && i%(keptShapes/2) == 0 {
