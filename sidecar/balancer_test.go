@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -59,7 +58,7 @@ shards:
 		cfg.Name = fmt.Sprint("a", i+1)
 		with := defaultSeams()
 		with.timing, with.round = testTiming, 500*time.Millisecond
-		s, err := wire(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)), with)
+		s, err := wire(cfg, "v0", testLogger(t, cfg.Name), with)
 		if err != nil {
 			t.Fatal(err)
 		}

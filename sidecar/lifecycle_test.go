@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -81,7 +82,7 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 		with.watch = func(servers *cache.Servers, name string) reconcile.Watcher {
 			return &cutOff{servers.Watch(name), name, &c.cut[i]}
 		}
-		s, err := wire(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)), with)
+		s, err := wire(cfg, "v0", testLogger(t, cfg.Name), with)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,12 +94,28 @@ func (c *cluster) start(t *testing.T, sidecars int, more string) {
 
 // testLog writes what a sidecar says to the test's own log.
 type testLog struct {
-	t    *testing.T
 	name string
+
+	mu sync.Mutex
+	t  *testing.T // nil after the test: memberlist does not wait for its goroutines, and a late Logf panics
 }
 
-func (l testLog) Write(line []byte) (int, error) {
-	l.t.Logf("%s %s", l.name, strings.TrimSpace(string(line)))
+func testLogger(t *testing.T, name string) *slog.Logger {
+	l := &testLog{name: name, t: t}
+	t.Cleanup(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.t = nil
+	})
+	return slog.New(slog.NewTextHandler(l, nil))
+}
+
+func (l *testLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.t != nil {
+		l.t.Logf("%s %s", l.name, strings.TrimSpace(string(line)))
+	}
 	return len(line), nil
 }
 

@@ -3,7 +3,6 @@ package sidecar
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -105,7 +104,7 @@ func startAlone(t *testing.T, kept *topology.Topology, join, more string) *Sidec
 		t.Fatal(err)
 	}
 	s, err := New(load(t, dir, fmt.Sprintf("redis: { listen: \"127.0.0.1:0\" }\nadmin: { listen: \"127.0.0.1:0\" }\n"+
-		"gossip: { listen: \"127.0.0.1:0\", join: [%q] }\n", join)+more), "v0", slog.New(slog.NewTextHandler(testLog{t, "late"}, nil)))
+		"gossip: { listen: \"127.0.0.1:0\", join: [%q] }\n", join)+more), "v0", testLogger(t, "late"))
 	if err != nil {
 		t.Fatal(err)
 	}

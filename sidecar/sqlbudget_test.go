@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -49,7 +48,7 @@ postgres:
 	for i, join := 0, ""; i < sqlSidecars; i++ {
 		cfg := load(t, t.TempDir(), text+fmt.Sprintf("gossip: { listen: \"127.0.0.1:0\", join: [%s] }\n", join))
 		cfg.Name = fmt.Sprint("a", i+1)
-		s, err := New(cfg, "v0", slog.New(slog.NewTextHandler(testLog{t, cfg.Name}, nil)))
+		s, err := New(cfg, "v0", testLogger(t, cfg.Name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,9 +84,11 @@ func (c *sqlCluster) wantMiss(t *testing.T) {
 }
 
 // watchSessions returns the most sessions that the sidecars have at a time until stop is called. pg_stat_activity is
-// not of one moment, so it counts the sessions that two looks in a row have listed.
+// not of one moment, so it counts the sessions that two looks in a row have listed. The WAL reader's session is beside
+// the budget (docs/operate/deploy.md). It opens after some seconds, even with `invalidation: off`.
 func (c *sqlCluster) watchSessions(t *testing.T) (stop func() int) {
-	const sql = `select array(select pid from pg_stat_activity where usename = $1 and datname = current_database())`
+	const sql = `select array(select pid from pg_stat_activity where usename = $1 and datname = current_database()
+		and application_name <> 'ringside changes')`
 	conn := rig.Connect(t, c.shard.SuperuserDSN)
 	var stopped atomic.Bool
 	var watching sync.WaitGroup
