@@ -7,6 +7,7 @@ import (
 
 // Schema tells what the names in a statement stand for. It is immutable.
 type Schema struct {
+	serial    uint64
 	sharded   bool
 	behavior  behavior
 	relations map[Name]*relation
@@ -20,6 +21,9 @@ type Schema struct {
 	policies       []Policy
 	policiesByWord map[string][]Policy // of the objects that have a word in their names
 }
+
+// Serial tells the schema from all others of the process. What outlasts a schema keeps this in place of a pointer.
+func (s *Schema) Serial() uint64 { return s.serial }
 
 // Name is the name of a relation or function. Schema is empty if it is not qualified.
 type Name struct{ Schema, Name string }

@@ -4,14 +4,17 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"unicode"
 )
+
+var lastSerial atomic.Uint64
 
 // NewSchema returns the schema of a catalog. Without sharded and reference tables it takes every name for that of a
 // home table or a function, and the catalog may be empty. It then proves no function harmless.
 func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) *Schema {
 	if len(sharded) == 0 && len(references) == 0 {
-		return &Schema{behavior: newBehavior(c)}
+		return &Schema{serial: lastSerial.Add(1), behavior: newBehavior(c)}
 	}
 	b := newSchemaBuilder(c)
 	b.markSharded(sharded)
@@ -57,6 +60,7 @@ type schemaBuilder struct {
 func newSchemaBuilder(c Catalog) *schemaBuilder {
 	b := &schemaBuilder{
 		schema: &Schema{
+			serial:    lastSerial.Add(1),
 			sharded:   true,
 			behavior:  newBehavior(c),
 			relations: map[Name]*relation{},

@@ -35,6 +35,7 @@ func (a planSource) equal(b planSource) bool {
 // home shard confirm what its plan rests on, in the round trip that runs the plan (scattered.confirm).
 type plans struct {
 	byShape map[*plan.Statement][]*prepared // the oldest first
+	schema  *bind.Schema                    // of all of them, so that they keep no further ones in memory
 	size    int
 	kept    uint64 // so far
 }
@@ -61,14 +62,11 @@ func (c *plans) keep(st *Statement, source planSource, described *Cursor, p *pre
 	if mayBeNamed(st, len(p.types)) {
 		p.text, p.id = bytes.Clone(st.Scanned.Text), "part "+strconv.FormatUint(c.kept, 10)
 	}
-	variants := c.byShape[st.Plan]
-	for _, old := range slices.Clone(variants) {
-		if old.source.schema != source.schema || len(c.byShape[st.Plan]) == maxVariants {
-			c.forget(st, old)
-		}
+	if variants := c.byShape[st.Plan]; len(variants) == maxVariants {
+		c.forget(st, variants[0])
 	}
-	if c.byShape == nil || c.size+p.size() > planMemory {
-		c.byShape, c.size = map[*plan.Statement][]*prepared{}, 0
+	if c.schema != source.schema || c.size+p.size() > planMemory {
+		c.byShape, c.schema, c.size = map[*plan.Statement][]*prepared{}, source.schema, 0
 	}
 	c.byShape[st.Plan], c.size = append(c.byShape[st.Plan], p), c.size+p.size()
 }

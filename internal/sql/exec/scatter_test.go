@@ -87,6 +87,11 @@ func TestAKeptPlanTakesOneRoundTripUntilItIsOutOfDate(t *testing.T) {
 	if kept := len(e.shared.plans.byShape[e.shape]); kept != 1 {
 		t.Errorf("%d plans are kept, want only that for the present schema", kept)
 	}
+	e.shape, e.schema = nil, ordersSchema()
+	_, err := e.run("select tenant from orders order by id limit 1", 1, [][]int64{{10, -1}}, [][]int64{{20, 2}})
+	if shapes := len(e.shared.plans.byShape); err != nil || shapes != 1 {
+		t.Errorf("%d shapes have plans, want only that for the present schema; %v", shapes, err)
+	}
 }
 
 func TestCountsAreAddedInTheSidecar(t *testing.T) {

@@ -2,8 +2,24 @@ package plan
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
+	"weak"
 )
+
+// The cache counts no schema, and after each step of a migration another shape may be used for the last time.
+func TestAStatementKeepsNoSchemaInMemory(t *testing.T) {
+	s, text := analyzeText(t, "select * from users where id = 1")
+	schema := shopSchema()
+	if err := s.Route(schema, publicSession, text, nil, &Route{}); err != nil {
+		t.Fatal(err)
+	}
+	former := weak.Make(schema)
+	if runtime.GC(); former.Value() != nil {
+		t.Error("the schema is still in memory")
+	}
+	runtime.KeepAlive(s)
+}
 
 func TestCacheKeepsHotStatementsThroughAStreamOfOthers(t *testing.T) {
 	const limit, hot = 100_000, 50

@@ -91,7 +91,7 @@ func (s *Statement) Target(schema *bind.Schema, session *bind.Session) Target {
 
 func (s *Statement) planFor(schema *bind.Schema, session *bind.Session) *routing {
 	p := s.plan
-	if p == nil || p.schema != schema || !slices.Equal(p.path, session.SearchPath) {
+	if p == nil || p.serial != schema.Serial() || !slices.Equal(p.path, session.SearchPath) {
 		p = newRouting(s, schema, slices.Clone(session.SearchPath))
 		s.plan = p
 	}
@@ -100,7 +100,7 @@ func (s *Statement) planFor(schema *bind.Schema, session *bind.Session) *routing
 
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would
 // take such a relation for the sharded or reference table of its name, and only one shard has it.
-func (s *Statement) Hide(temporary []string, r *Route) {
+func (s *Statement) Hide(schema *bind.Schema, temporary []string, r *Route) {
 	r.RunsTriggers = r.RunsTriggers || len(temporary) > 0 && len(r.Written) > 0
 	if len(temporary) == 0 || !r.Sharded || s.Kind == DDL {
 		return
@@ -109,7 +109,7 @@ func (s *Statement) Hide(temporary []string, r *Route) {
 		if name.Schema != "" || !slices.Contains(temporary, name.Name) {
 			continue
 		}
-		switch found, known := s.plan.schema.Lookup(s.plan.path, "", name.Name); {
+		switch found, known := schema.Lookup(s.plan.path, "", name.Name); {
 		case !known, found.Placement == bind.PlacedHome && found.Kind != "m":
 			continue
 		case s.plan.tables[i] != nil:

@@ -10,7 +10,7 @@ import (
 
 // routing is the part of a route that is the same for every execution of a statement under one schema and search path.
 type routing struct {
-	schema *bind.Schema
+	serial uint64 // of the schema; with a pointer, each shape that is no longer used would keep another one in memory
 	path   []string
 
 	target Target
@@ -28,6 +28,7 @@ type routing struct {
 // planner gathers what the names in a statement demand.
 type planner struct {
 	*routing
+	schema   *bind.Schema
 	first    *bind.Table
 	refusal  bind.Verdict // the first reason for AllRows that no key can cure
 	home     string       // the first reason for Home
@@ -37,7 +38,8 @@ type planner struct {
 }
 
 func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
-	p := planner{routing: &routing{schema: schema, path: path, catalog: s.usesOIDs}, home: s.home}
+	p := planner{schema: schema, home: s.home}
+	p.routing = &routing{serial: schema.Serial(), path: path, catalog: s.usesOIDs}
 	p.reach = reachOf(s, schema, path)
 	if s.Kind == DDL {
 		p.definition(s)

@@ -64,7 +64,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			}
 			// The name may be of a view that another sidecar has just made.
 			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.ran {
-				return r.place(t, st)
+				return r.place(t, schema, st)
 			}
 		}
 		if err := errors.Join(c.task.Interrupted(), c.reloadSchema()); err != nil {
@@ -81,7 +81,7 @@ func needsSchema(t *topology.Topology) bool {
 }
 
 // place is exec.Place with what only the client's history tells.
-func (r *Router) place(t *topology.Topology, st *exec.Statement) (exec.Placement, error) {
+func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.Statement) (exec.Placement, error) {
 	c, route, effects := r.c, &r.route, st.Plan.Effects
 	switch {
 	case effects.Has(bind.UsesCursor) && c.cursors[st.Plan.Name] != "":
@@ -96,7 +96,7 @@ func (r *Router) place(t *topology.Topology, st *exec.Statement) (exec.Placement
 		route.Reason, route.Hint = "it names what this transaction has created", "Commit first."
 	}
 	for _, s := range c.held {
-		st.Plan.Hide(s.temporary, route)
+		st.Plan.Hide(schema, s.temporary, route)
 	}
 	p, err := exec.Place(t, route, exec.OverrideOf(st.Scanned.Hint), c.tx.standingOverride())
 	if retry := &c.batch.retry; p.Check == exec.CheckKeys && p.Shard == retry.From && t.ShardIndex(retry.To) >= 0 {
