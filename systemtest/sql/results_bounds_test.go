@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -19,7 +20,7 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 	t.Parallel()
 	const (
 		shapes, clients, batch = 1_000_000, 4, 50
-		mostHeap, mostResident = 96 << 20, 384 << 20
+		mostHeap, mostGrowth   = 64 << 20, 4 << 20 // the growth is that after the first tenth
 	)
 	c := startServers(t, resultsPlan(1, 1), 1)
 	s := c.Add()
@@ -29,7 +30,7 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 	for i := range wires {
 		wires[i] = dial(t, c.endpoint())
 	}
-	for n := 0; n < shapes; {
+	for n, first := 0, 0; n < shapes; {
 		for _, w := range wires {
 			var messages []pgproto3.FrontendMessage
 			for range batch {
@@ -46,10 +47,10 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 			}
 		}
 		if n%(shapes/10) == 0 {
-			heap, resident := liveHeap(s), s.Metric("process_resident_memory_bytes")
-			t.Logf("after %d shapes: %d MiB live, %.0f MiB resident", n, heap>>20, resident/(1<<20))
-			if heap > mostHeap || resident > mostResident {
-				t.Fatalf("want at most %d and %d MiB", mostHeap>>20, mostResident>>20)
+			heap := liveHeap(s)
+			t.Logf("after %d shapes: %d KiB", n, heap>>10)
+			if first = cmp.Or(first, heap); heap > min(mostHeap, first+mostGrowth) {
+				t.Fatalf("want at most %d KiB", min(mostHeap, first+mostGrowth)>>10)
 			}
 		}
 	}
@@ -64,14 +65,15 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 // shapeMessages runs a query that no other n gives, in one of the three ways that drivers do.
 func shapeMessages(n int) []pgproto3.FrontendMessage {
 	sql := fmt.Sprintf("select count(*) as c%d from labels", n)
-	switch name := strconv.Itoa(n); n % 3 {
+	switch n % 3 {
 	case 0:
 		return []pgproto3.FrontendMessage{msgQuery(sql)}
 	case 1:
 		return append(msgsOnce(sql), msgSync)
 	default: // the statement before is closed, as by a driver whose cache is full
-		closing := msgClose('S', strconv.Itoa(n-3))
-		return []pgproto3.FrontendMessage{closing, msgParse(name, sql), msgBind("", name), msgExecute("", 0), msgSync}
+		return []pgproto3.FrontendMessage{
+			msgClose('S', "p"), msgParse("p", sql), msgBind("", "p"), msgExecute("", 0), msgSync,
+		}
 	}
 }
 
