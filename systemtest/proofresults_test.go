@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +24,7 @@ const (
 
 // A resultGoal is what a run must have checked. It takes at least length, and gives up at limit.
 type resultGoal struct {
+	long          bool // of minutes
 	length, limit time.Duration
 	reads, writes int64
 	readsPerWrite int64   // see resultLoad
@@ -40,7 +40,7 @@ func resultGoalOf(t *testing.T, short time.Duration) resultGoal {
 	}
 	return resultGoal{
 		length: g.length / 5, limit: 3 * g.length, reads: g.reads, writes: g.reads / 5000, readsPerWrite: 1000,
-		hits: 0.5, changes: int(g.length.Minutes() / 3),
+		hits: 0.5, changes: int(g.length.Minutes() / 3), long: true,
 	}
 }
 
@@ -93,7 +93,7 @@ func proveResults(t *testing.T, near bool, short time.Duration) {
 	p.weak = seed%2 != 0
 	defer p.keepOutput()
 	l := newResultLoad(p, near)
-	if l.readsPerWrite = wanted.readsPerWrite; wanted.length >= time.Minute {
+	if l.readsPerWrite = wanted.readsPerWrite; wanted.long {
 		l.readers = 18
 	}
 	l.run()
@@ -102,7 +102,7 @@ func proveResults(t *testing.T, near bool, short time.Duration) {
 	rig.Await(t, "results are cached", func() bool { return l.hits.Load() > 0 && (!near || l.nearHits.Load() > 0) })
 
 	s := &schedule{p: p, caches: cachesToHurt(c)}
-	s.start(seed, chosen(t, l.lanes(wanted.length)))
+	s.start(seed, chosen(t, l.lanes(wanted)))
 	ahead := wanted
 	ahead.hits *= 1.05 // the share can fall while the last failures end
 	for begun, told := time.Now(), time.Now(); !t.Failed(); {
@@ -133,39 +133,43 @@ const viewReplaced = "a view is replaced"
 // lanes has the failures of everyLane, but fewer of most. A result needs all of its tokens and shards, and a dead
 // writer's poison hides a whole table, so with all of them at once the run would check only the shards' answers. A
 // run of seconds meets only evictions, ring changes, moves and DDL.
-func (l *resultLoad) lanes(length time.Duration) []lane {
+func (l *resultLoad) lanes(g resultGoal) []lane {
 	const rarer = 20
-	lanes := slices.Clone(everyLane)
-	for i := range lanes {
-		switch each := &lanes[i]; each.name {
-		case "evicts":
+	lanes := []lane{l.paced(lane{"views", min(8*second, g.length/2), l.replaceView}, g)}
+	for _, each := range everyLane {
+		switch {
+		case each.name == "evicts":
 			each.rest, each.act = second, func(s *schedule, rnd *rand.Rand) (string, error) {
 				return s.evictAllButPoison(rnd, []string{tokenEntries, allEntries}[rnd.IntN(2)])
 			}
-		case "ring", "moves":
-			each.rest = min(5*each.rest, length*2/3)
-			*each = l.paced(*each, length)
-		default:
+		case each.name == "ring", each.name == "moves":
+			each.rest = min(5*each.rest, g.length*2/3)
+			each = l.paced(each, g)
+		case g.long:
 			each.rest = rarer * max(each.rest, 3*second)
+		default:
+			continue
 		}
+		lanes = append(lanes, each)
 	}
-	return append(lanes,
-		l.paced(lane{"views", min(8*second, length/2), l.replaceView}, length),
-		lane{"enrolment", time.Minute, l.turnOffAndOn})
+	if g.long {
+		lanes = append(lanes, lane{"enrolment", time.Minute, l.turnOffAndOn})
+	}
+	return lanes
 }
 
-// paced has a lane of a long run also rest until the readers have made what a fast machine makes in that time. On a slow
+// paced has a lane also rest until the readers have made half of what the goal expects of them in that time. On a slow
 // machine its changes would otherwise follow each other at once, and leave the readers no processor.
-func (l *resultLoad) paced(plain lane, length time.Duration) lane {
-	const readsPerSecond = 8000
-	if length < time.Minute {
-		return plain
-	}
+func (l *resultLoad) paced(plain lane, g resultGoal) lane {
+	gap := int64(float64(g.reads) / 2 * plain.rest.Seconds() / g.length.Seconds())
 	var due int64
 	return lane{plain.name, plain.rest, func(s *schedule, rnd *rand.Rand) (string, error) {
-		for l.reads() < due && s.pause(second/4) {
+		for l.reads() < due {
+			if !s.pause(second / 4) {
+				return "the run has ended", nil
+			}
 		}
-		defer func() { due = l.reads() + int64(readsPerSecond*plain.rest.Seconds()) }()
+		defer func() { due = l.reads() + gap }()
 		return plain.act(s, rnd)
 	}}
 }
