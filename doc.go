@@ -79,6 +79,7 @@
 //	   internal/panics             recovers, logs and counts the panics that clients meet
 //	   internal/failpoint          named points at which tests make a program fail; empty in the product
 //	   internal/display            tables and quoting for terminals
+//	   internal/pgcatalog          a database, as its system catalogs describe it
 //	   internal/sql/syntax         SQL scanned, parsed, walked and printed
 //	   internal/wait               pauses, backoff, and a peer's silence
 //	   internal/redisinfo          the replies of INFO and CLIENT LIST

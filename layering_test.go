@@ -26,7 +26,7 @@ func together() map[string][]string {
 }
 
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
-func common() []string { return []string{"internal/wait", "internal/redisinfo"} }
+func common() []string { return []string{"internal/wait", "internal/redisinfo", "internal/pgcatalog"} }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
 const beside = -1
@@ -216,6 +216,7 @@ func floors() map[string]place {
 		"loadtest/sqlcost": {programs, []string{"loadtest/internal/bench", "internal/tabletoken", "internal/realpg", "internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build"},
 		"internal/display":   {0, nil, pure},
+		"internal/pgcatalog": {0, nil, "it has statements and what their rows mean; its callers have the sessions"},
 		"internal/heat":      {0, nil, pure},
 		"internal/nearcache": {0, nil, pure},
 		"internal/panics":    {0, nil, "every package that serves clients recovers through it"},

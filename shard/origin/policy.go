@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -23,7 +24,7 @@ type policyCheck struct {
 
 	// The next check reuses these, since the catalogs are dear to read.
 	stamp   string
-	catalog bind.Catalog
+	catalog pgcatalog.Snapshot
 	schema  *bind.Schema
 }
 
@@ -55,14 +56,14 @@ func (c policyCheck) renewed(ctx context.Context, p *pool, conn *pgx.Conn, table
 
 func (c *policyCheck) readSchema(ctx context.Context, p *pool, conn *pgx.Conn, references []string) error {
 	var stamp string
-	if err := p.queryCatalogs(ctx, conn, catalogStampSQL, &stamp); err != nil || stamp == c.stamp {
+	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &stamp); err != nil || stamp == c.stamp {
 		return err
 	}
 	var encoded []byte
-	if err := p.queryCatalogs(ctx, conn, systemCatalogSQL, &c.stamp, &encoded); err != nil {
+	if err := p.queryCatalogs(ctx, conn, pgcatalog.ShardSQL, &c.stamp, &encoded); err != nil {
 		return err
 	}
-	var catalog bind.Catalog
+	var catalog pgcatalog.Snapshot
 	if err := json.Unmarshal(encoded, &catalog); err != nil {
 		return err
 	}

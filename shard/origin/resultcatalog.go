@@ -1,6 +1,10 @@
 package origin
 
-import "context"
+import (
+	"context"
+
+	"ringside/internal/pgcatalog"
+)
 
 // trustedSQL is the condition that the function p is built in, or is an immutable one of an extension. What a user's
 // function declares proves nothing: IMMUTABLE is often claimed for the sake of an index.
@@ -43,7 +47,7 @@ const resultCatalogSQL = `with recursive relation as (
 	select y.oid from hooked h join pg_type y on y.oid >= 16384 and (h.oid in (y.typelem, y.typbasetype)
 		or exists (select from pg_attribute a where a.attrelid = y.typrelid and a.atttypid = h.oid))
 )
-select (` + catalogStampSQL + `), json_build_object(
+select (` + pgcatalog.StampSQL + `), json_build_object(
 	'relations', (select json_agg(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
 		'kind', r.relkind, 'partition', r.relispartition, 'unlogged', r.relpersistence = 'u',
 		'rowSecurity', r.relrowsecurity, 'token', ringside.token_of(r.oid),
@@ -70,7 +74,7 @@ select (` + catalogStampSQL + `), json_build_object(
 		select y.typname, bool_and(coalesce(e.typtype, y.typtype) in ('e', 'b') and y.oid not in (select oid from hooked))
 		from pg_type y left join pg_type e on e.oid = y.typelem and y.typlen = -1
 		where y.oid >= 16384 and not pg_is_other_temp_schema(y.typnamespace) group by 1) t(name, plain)),
-	'defaults', (select string_agg(s.xmin::text, ' ' order by s.xmin::text) from (` + roleDefaultsSQL + `) s),
+	'defaults', (select string_agg(s.xmin::text, ' ' order by s.xmin::text) from (` + pgcatalog.RoleDefaultsSQL + `) s),
 	'hooks', (select min(h.name) from hook h where h.a < 16384 and h.b < 16384))`
 
 // ResultCatalog describes a shard's database as the JSON of a cacheable.Catalog. The stamp is as for SystemCatalog.

@@ -3,212 +3,21 @@ package origin
 import (
 	"context"
 
+	"ringside/internal/pgcatalog"
+
 	"github.com/jackc/pgx/v5"
 )
 
-// userRelationsSQL are the relations that were made after initdb, without temporary and TOAST ones.
-const userRelationsSQL = `select c.xmin as version, c.* from pg_class c
-	where c.oid >= 16384 and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace and c.relkind <> 'c'`
-
-// vouchedSQL are the comments by which users say that a policy or a function reads no rows of other shards.
-const vouchedSQL = `select d.xmin, d.classoid, d.objoid from pg_description d
-	where d.objoid >= 16384 and d.description ~ 'ringside: local([^a-z]|$)'`
-
-// roleDefaultsSQL are the row versions of the default settings that apply in this database.
-const roleDefaultsSQL = `select s.xmin from pg_db_role_setting s
-	where s.setdatabase in (0, (select d.oid from pg_database d where d.datname = current_database()))`
-
-// catalogStampSQL sums up the row versions of all that systemCatalogSQL and resultCatalogSQL read, and of the rights
-// and types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
-const catalogStampSQL = `with relation as (select r.version, r.oid, r.relkind from (` + userRelationsSQL + `) r),
-schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
-select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
-	select r.version from relation r
-	union all select a.xmin from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0
-		where r.relkind in ('r', 'p', 'v', 'm', 'f')
-	union all select f.xmin from relation r join pg_attrdef f on f.adrelid = r.oid
-	union all select w.xmin from relation r join pg_rewrite w on w.ev_class = r.oid
-	union all select p.xmin from relation r join pg_policy p on p.polrelid = r.oid
-	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
-	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
-	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
-	union all select k.xmin from pg_constraint k
-		where k.oid >= 16384 and (k.contype = 'f' or k.contypid <> 0)
-			and (k.connamespace in (select oid from schema)) is true
-	union all select c.xmin from pg_cast c where c.oid >= 16384
-	union all select o.xmin from pg_operator o where o.oid >= 16384
-	union all select s.xmin from schema s
-	union all select y.xmin from pg_type y where y.oid >= 16384 and y.typrelid = 0 and y.typelem = 0
-		and (y.typnamespace in (select oid from schema)) is true
-	union all select a.xmin from pg_class c join pg_attribute a on a.attrelid = c.oid where c.oid >= 16384 and c.relkind = 'c'
-	union all select e.xmin from pg_enum e
-	union all select p.xmin from pg_proc p where p.oid < 16384 and p.proacl is not null
-	union all select r.xmin from pg_subscription_rel r
-	union all ` + roleDefaultsSQL + `
-	union all select d.xmin from (` + vouchedSQL + `) d
-) versions`
-
-// onlyNextval matches the stored tree of a default that is nextval (1574) of a constant, converted at most to int4
-// (480), int2 (714) or numeric (1781), and to a domain. pg_get_expr would be plainer, but it locks the table.
-const onlyNextval = `^(\{COERCETODOMAIN :arg )?(\{FUNCEXPR :funcid (480|714|1781) [^{]*)?` +
-	`\{FUNCEXPR :funcid 1574 [^{]*\{CONST [^{]*$`
-
-// policiesSQL lists the policies by table. It reads their stored trees, because pg_depend lacks built-in functions, and
-// does not tell a subquery on the policy's own table from a column of the row. pg_get_expr locks the tables, so it is
-// left out while a migration has or wants one of them.
-const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.polname,
-		'version', concat(p.oid, '/', p.xmin), 'writes_only', p.polcmd not in ('r', '*'),
-		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
-		'uses', json_build_object('relations', u.relations, 'functions', u.functions),
-		'conditions', case when u.relations is not null and not (u.relations || p.polrelid::int8) && array(
-				select l.relation::int8 from pg_locks l join pg_database d on d.oid = l.database
-				where l.mode = 'AccessExclusiveLock' and d.datname = current_database()
-					and l.pid is distinct from pg_backend_pid())
-			then array_remove(array[pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)], null)
-		end) order by p.polname) as list
-	from pg_policy p, lateral (
-		select array_agg(distinct m[2]::int8) filter (where m[1] = 'relid'),
-			array_agg(distinct m[2]::int8) filter (where m[1] <> 'relid')
-		from regexp_matches(concat(p.polqual, p.polwithcheck) collate "C",
-			':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') m
-	) u (relations, functions) group by 1`
-
-// builtInCallsSQL names the built-in functions, but for immutable ones, that the function p calls outside of its source:
-// in a parsed body, in the defaults of its arguments, or as an aggregate. pg_depend lacks them.
-const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
-	where b.oid < 16384 and b.provolatile <> 'i' and b.oid = any (array(
-		select m[1]::oid from regexp_matches(concat(p.prosqlbody, p.proargdefaults) collate "C",
-			':(?:funcid|aggfnoid|winfnoid) ([0-9]+)', 'g') m
-		union all select unnest(array[g.aggtransfn, g.aggfinalfn, g.aggcombinefn, g.aggserialfn, g.aggdeserialfn,
-			g.aggmtransfn, g.aggminvtransfn, g.aggmfinalfn])::oid from pg_aggregate g where g.aggfnoid = p.oid))`
-
-// convertersSQL lists the functions that casts and the checks of domains call.
-const convertersSQL = `select c.castfunc from pg_cast c
-	union all select coalesce(x.oprcode::oid, d.refobjid) from pg_constraint k
-	join pg_depend d on (d.classid, d.objid) = (k.tableoid, k.oid)
-	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid)
-	where k.contypid <> 0 and d.refclassid in ('pg_proc'::regclass, x.tableoid)`
-
-// systemCatalogSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
-const systemCatalogSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
-
-// ClientCatalogSQL gives the description of SystemCatalog as a bytea in UTF-8, without the guards. Any role may run it,
-// with pg_catalog alone in its search path.
-const ClientCatalogSQL = `select convert_to(described::text, 'UTF8') from (
-	with recursive guarded (tbl, shard_by) as (select 0::oid, ''), ` + describeSQL + `) c (stamp, described)`
-
-// describeSQL continues a WITH clause that defines guarded.
-const describeSQL = `relation as (` + userRelationsSQL + `),
-vouched as (` + vouchedSQL + `),
-policies as materialized (` + policiesSQL + `),
-domain (oid, base, modifier) as (
-	select t.oid, t.typbasetype, t.typtypmod from pg_type t where t.typtype = 'd'
-	union all
-	select d.oid, t.typbasetype, greatest(d.modifier, t.typtypmod)
-	from domain d join pg_type t on t.oid = d.base and t.typtype = 'd'
-),
-columns as (
-	select a.attrelid, json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
-		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic,
-		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
-		'generated', nullif(a.attgenerated <> '', false),
-		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
-		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
-		'sequence', case
-			when a.attidentity <> '' then (select min(p.objid::int8) from pg_depend p
-				where (p.refclassid, p.refobjid, p.refobjsubid) = ('pg_class'::regclass, r.oid, a.attnum)
-					and p.classid = p.refclassid and p.deptype = 'i')
-			when f.adbin::text ~ $re$` + onlyNextval + `$re$ then (select min(p.refobjid::int8) from pg_depend p
-				where (p.classid, p.objid) = (f.tableoid, f.oid) and p.refclassid = 'pg_class'::regclass
-					and p.refobjid <> r.oid)
-		end) order by a.attnum) as list
-	from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped
-	join pg_type y on y.oid = a.atttypid
-	left join pg_attrdef f on (f.adrelid, f.adnum) = (a.attrelid, a.attnum)
-	left join (select d.* from domain d join pg_type t on t.oid = d.base and t.typtype <> 'd') d on d.oid = a.atttypid
-	left join pg_collation l on l.oid = a.attcollation
-	where r.relkind in ('r', 'p', 'v', 'm', 'f') group by a.attrelid
-),
-uses as (
-	select o.of_relation, o.owner, json_build_object(
-		'relations', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_class'::regclass),
-		'functions', json_agg(distinct coalesce(x.oprcode::oid, d.refobjid)::int8)
-			filter (where d.refclassid in ('pg_proc'::regclass, x.tableoid))) as used
-	from (
-		select true, w.ev_class, w.tableoid, w.oid from pg_rewrite w where w.oid >= 16384
-		union all select true, p.polrelid, p.tableoid, p.oid from pg_policy p
-		union all select false, p.oid, p.tableoid, p.oid from pg_proc p where p.oid >= 16384
-	) o (of_relation, owner, classid, objid)
-	join pg_depend d on (d.classid, d.objid) = (o.classid, o.objid)
-	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid) group by 1, 2
-)
-select (` + catalogStampSQL + `), json_build_object('relations', (select json_agg(described) from (
-	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
-		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
-		'primary_key', (select json_agg(a.attname) from pg_constraint k
-			join pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
-			where k.conrelid = r.oid and k.contype = 'p' and not k.condeferrable),
-		'row_security', nullif(r.relrowsecurity, false), 'policies', y.list,
-		'runs_as', case when r.relkind = 'v' and not exists (select from pg_options_to_table(r.reloptions) o
-			where case when o.option_name = 'security_invoker' then o.option_value::bool end)
-			then pg_get_userbyid(r.relowner) end,
-		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
-			where o.option_name = 'security_barrier'),
-		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
-		'triggers', (select json_agg(distinct t.tgfoid::int8) from pg_trigger t
-			where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled in ('O', 'A')),
-		'reacts', nullif(exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
-				join pg_namespace s on s.oid = p.pronamespace
-				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
-			or exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
-		'cascades_from', (select json_agg(distinct k.confrelid::int8) from pg_constraint k where k.conrelid = r.oid
-			and k.contype = 'f' and (k.confupdtype not in ('a', 'r') or k.confdeltype not in ('a', 'r'))),
-		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
-		'distinguishes', (
-			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
-			join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
-			where x.indisunique and a.attnum > 0)))
-	from relation r join pg_namespace n on n.oid = r.relnamespace
-	left join columns c on c.attrelid = r.oid
-	left join uses u on u.of_relation and u.owner = r.oid
-	left join policies y on y.polrelid = r.oid and r.relrowsecurity
-	left join pg_index x on x.indexrelid = r.oid
-	left join guarded g on g.tbl::oid = r.oid
-	union all
-	select json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind)
-	from pg_class c join pg_namespace n on n.oid = c.relnamespace
-	where c.oid < 16384 and n.nspname in ('pg_catalog', 'information_schema')
-) relations (described)), 'functions', (select json_agg(described) from (
-	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
-		'immutable', p.provolatile = 'i', 'kind', p.prokind, 'volatility', p.provolatile, 'returns_set', p.proretset,
-		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
-		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
-		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
-		'language', l.lanname, 'converts', p.oid in (` + convertersSQL + `),
-		'calls', case when p.prokind = 'a' or concat(p.prosqlbody, p.proargdefaults) collate "C" ~ '(funcid|fnoid) '
-			then (` + builtInCallsSQL + `) end,
-		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
-	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
-	left join uses u on not u.of_relation and u.owner = p.oid
-	left join (select oprcode::oid, json_agg(oprname) from pg_operator where oid >= 16384 group by 1) x (code, names)
-		on x.code = p.oid
-	where p.oid >= 16384 and n.nspname !~ '^pg_temp_'
-	union all
-	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,
-		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset))
-	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
-) functions (described)))`
-
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
-// bind.Catalog. The stamp is what CatalogStamp returns for as long as that description holds.
+// pgcatalog.Snapshot. The stamp is what CatalogStamp returns for as long as that description holds.
 func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
-	err = readStamped(ctx, f, name, systemCatalogSQL, &stamp, &catalog)
+	err = readStamped(ctx, f, name, pgcatalog.ShardSQL, &stamp, &catalog)
 	return stamp, catalog, err
 }
 
 // CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
 func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
-	err = readStamped(ctx, f, name, catalogStampSQL, &stamp)
+	err = readStamped(ctx, f, name, pgcatalog.StampSQL, &stamp)
 	return stamp, err
 }
 

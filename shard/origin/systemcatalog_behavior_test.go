@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
@@ -12,7 +13,7 @@ import (
 // readSchema returns the schema of the fixture's database, as if it had no sharded table.
 func readSchema(t *testing.T, f *fixture) *bind.Schema {
 	_, encoded, err := f.SystemCatalog(t.Context(), "s1")
-	var c bind.Catalog
+	var c pgcatalog.Snapshot
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}

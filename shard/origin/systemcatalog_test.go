@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
-	"ringside/internal/sql/bind"
 )
 
 func TestSystemCatalogDescribesWhatRoutingNeeds(t *testing.T) {
@@ -34,14 +34,14 @@ create temporary table scratch (id int)`)
 	f.exec(`begin; lock users, notes, active`)
 	stamp, encoded, err := f.SystemCatalog(t.Context(), "s1")
 	f.exec(`rollback`)
-	var c bind.Catalog
+	var c pgcatalog.Snapshot
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	relations, functions := map[string]bind.CatalogRelation{}, map[string]bind.CatalogFunction{}
+	relations, functions := map[string]pgcatalog.Relation{}, map[string]pgcatalog.Function{}
 	for _, r := range c.Relations {
 		relations[r.Name] = r
 	}
@@ -49,11 +49,11 @@ create temporary table scratch (id int)`)
 		functions[fn.Name] = fn
 	}
 	users, partition, index := relations["users"], relations["users_1"], relations["by_id"]
-	columns := []bind.CatalogColumn{
+	columns := []pgcatalog.Column{
 		{Name: "tenant", Type: 1043, Modifier: 3 + 4, NotNull: true}, {Name: "id", Type: 23, Modifier: -1, NotNull: true},
 	}
 	a, b := relations["orders_a_seq"].OID, relations["orders_b_seq"].OID
-	defaults := []bind.CatalogColumn{
+	defaults := []pgcatalog.Column{
 		{Name: "a", Type: 23, Modifier: -1, NotNull: true, Default: true, Sequence: a, UsesSequence: true},
 		{Name: "b", Type: 20, Modifier: -1, NotNull: true, Identity: "a", Sequence: b, UsesSequence: true},
 		{Name: "c", Type: 20, Modifier: -1, Default: true, UsesSequence: true},

@@ -1,13 +1,17 @@
 package bind
 
-import "slices"
+import (
+	"slices"
+
+	"ringside/internal/pgcatalog"
+)
 
 // behavior tells what the functions and tables of a catalog may do beyond what a statement shows. It does not depend on
 // where rows are. The zero value knows no name.
 type behavior struct {
 	relations map[Name]uint32 // their OIDs
 	triggered map[uint32]bool // see RunsTriggers
-	runsCode  map[uint32]bool // see CatalogRelation.runsCode
+	runsCode  map[uint32]bool // see the function of that name
 	functions map[Name]overloads
 	// plainExpressions says that no operator, cast or domain calls a function that is interpreted and not harmless.
 	plainExpressions bool
@@ -16,7 +20,7 @@ type behavior struct {
 // overloads sums up the functions that have one name.
 type overloads struct{ builtIn, user, harmful bool }
 
-func newBehavior(c Catalog) behavior {
+func newBehavior(c pgcatalog.Snapshot) behavior {
 	b := behavior{
 		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
 		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0,
@@ -39,7 +43,7 @@ func newBehavior(c Catalog) behavior {
 	var pending []uint32
 	for _, r := range c.Relations {
 		b.relations[Name{r.Schema, r.Name}], reachedFrom[r.OID] = r.OID, slices.Concat(r.Parents, r.CascadesFrom)
-		if r.runsCode() {
+		if runsCode(&r) {
 			b.runsCode[r.OID] = true
 		}
 		if r.Reacts || r.Kind == "v" || r.Kind == "f" {

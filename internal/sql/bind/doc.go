@@ -1,6 +1,6 @@
 // Package bind tells what the names and the values in a statement stand for. It is pure: no socket, no clock, no file.
 //
-//	Schema     is built from a Catalog and the records of tables. Lookup and Function resolve names on a search path.
+//	Schema     is built from a snapshot and the records of tables. Lookup and Function resolve names on a search path.
 //	           CallEffects and RunsTriggers tell what functions and writes may do; harmless.go has the argument.
 //	Outliner   reduces a parse tree to its tables, its equalities, and how columns pass from level to level
 //	Prove      resolves the columns of an Outline, and proves which operands are shard keys; proof.go has the argument

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
 
@@ -15,32 +16,32 @@ import (
 
 // harmSearch finds the functions that are not harmless.
 type harmSearch struct {
-	catalog   Catalog
-	builtIn   map[string]*CatalogFunction
+	catalog   pgcatalog.Snapshot
+	builtIn   map[string]*pgcatalog.Function
 	runsCode  map[string]bool // by the name of a relation
-	operators []*CatalogFunction
+	operators []*pgcatalog.Function
 
-	harmful     map[*CatalogFunction]bool
-	pending     []*CatalogFunction // harmful ones whose callers are not marked yet
-	callers     map[string][]*CatalogFunction
-	users       map[uint32][]*CatalogFunction // by the OID of a function that they depend on
-	interpreted []*CatalogFunction
+	harmful     map[*pgcatalog.Function]bool
+	pending     []*pgcatalog.Function // harmful ones whose callers are not marked yet
+	callers     map[string][]*pgcatalog.Function
+	users       map[uint32][]*pgcatalog.Function // by the OID of a function that they depend on
+	interpreted []*pgcatalog.Function
 }
 
 // harmlessFunctions returns the OIDs of the harmless functions of users.
-func harmlessFunctions(c Catalog) map[uint32]bool {
+func harmlessFunctions(c pgcatalog.Snapshot) map[uint32]bool {
 	s := harmSearch{
-		catalog: c, builtIn: map[string]*CatalogFunction{}, runsCode: map[string]bool{},
-		harmful: map[*CatalogFunction]bool{}, callers: map[string][]*CatalogFunction{},
-		users: map[uint32][]*CatalogFunction{},
+		catalog: c, builtIn: map[string]*pgcatalog.Function{}, runsCode: map[string]bool{},
+		harmful: map[*pgcatalog.Function]bool{}, callers: map[string][]*pgcatalog.Function{},
+		users: map[uint32][]*pgcatalog.Function{},
 	}
 	viewsOrPolicies := map[uint32]bool{}
 	for i := range c.Relations {
-		if r := &c.Relations[i]; r.runsCode() {
+		if r := &c.Relations[i]; runsCode(r) {
 			s.runsCode[r.Name], viewsOrPolicies[r.OID] = true, true
 		}
 	}
-	var own []*CatalogFunction
+	var own []*pgcatalog.Function
 	for i := range c.Functions {
 		f := &c.Functions[i]
 		if IsSystemSchema(f.Schema) && f.Language == "" {
@@ -63,11 +64,11 @@ func harmlessFunctions(c Catalog) map[uint32]bool {
 }
 
 // runsCode reports whether reading a relation may call functions that the reader does not name.
-func (r *CatalogRelation) runsCode() bool {
+func runsCode(r *pgcatalog.Relation) bool {
 	return !IsSystemSchema(r.Schema) && (r.Kind == "v" || r.Kind == "f" || r.RowSecurity)
 }
 
-func (s *harmSearch) mark(functions ...*CatalogFunction) {
+func (s *harmSearch) mark(functions ...*pgcatalog.Function) {
 	for _, f := range functions {
 		if !s.harmful[f] {
 			s.harmful[f], s.pending = true, append(s.pending, f)
@@ -88,7 +89,7 @@ func (s *harmSearch) markCallers() {
 }
 
 // read notes what a function may call. It reports false if the function is not harmless whatever those are.
-func (s *harmSearch) read(f *CatalogFunction) bool {
+func (s *harmSearch) read(f *pgcatalog.Function) bool {
 	for _, oid := range f.Uses.Functions {
 		s.users[oid] = append(s.users[oid], f)
 	}
@@ -114,7 +115,7 @@ func (s *harmSearch) read(f *CatalogFunction) bool {
 	return s.readSource(f, false) && (!strings.Contains(f.Source, `\`) || s.readSource(f, true))
 }
 
-func (s *harmSearch) readSource(f *CatalogFunction, backslashes bool) bool {
+func (s *harmSearch) readSource(f *pgcatalog.Function, backslashes bool) bool {
 	const maxName = 63 // the server cuts longer ones
 	lexer := syntax.NewLexer([]byte(f.Source), backslashes)
 	var before syntax.Token

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 	"ringside/internal/sql/syntax"
 	"ringside/ring"
@@ -142,15 +143,15 @@ func TestKeysAreWhatTheServerStoresAndFinds(t *testing.T) {
 	k := keyOracle{t, conn}
 	columns := []struct {
 		sql string
-		CatalogColumn
+		pgcatalog.Column
 	}{
-		{"int2", CatalogColumn{Type: oidInt2, Modifier: -1}},
-		{"int8", CatalogColumn{Type: oidInt8, Modifier: -1}},
-		{"numeric(20)", CatalogColumn{Type: oidNumeric, Modifier: 20<<16 + 4}},
-		{"text", CatalogColumn{Type: oidText, Modifier: -1}},
-		{"short", CatalogColumn{Type: oidVarchar, Modifier: 3 + 4}},
-		{"char(3)", CatalogColumn{Type: oidBpchar, Modifier: 3 + 4}},
-		{"uuid", CatalogColumn{Type: oidUUID, Modifier: -1}},
+		{"int2", pgcatalog.Column{Type: oidInt2, Modifier: -1}},
+		{"int8", pgcatalog.Column{Type: oidInt8, Modifier: -1}},
+		{"numeric(20)", pgcatalog.Column{Type: oidNumeric, Modifier: 20<<16 + 4}},
+		{"text", pgcatalog.Column{Type: oidText, Modifier: -1}},
+		{"short", pgcatalog.Column{Type: oidVarchar, Modifier: 3 + 4}},
+		{"char(3)", pgcatalog.Column{Type: oidBpchar, Modifier: 3 + 4}},
+		{"uuid", pgcatalog.Column{Type: oidUUID, Modifier: -1}},
 	}
 	forms := map[string][]*Params{}
 	for _, expression := range slices.Concat(keyExpressions, keyArrays) {
@@ -166,9 +167,9 @@ func TestKeysAreWhatTheServerStoresAndFinds(t *testing.T) {
 				expressions = keyArrays
 			}
 			for _, expression := range expressions {
-				found += k.check("k", keyTypeOf(c.CatalogColumn), use, expression, nil)
+				found += k.check("k", keyTypeOf(c.Column), use, expression, nil)
 				for _, p := range forms[expression] {
-					found += k.check("k", keyTypeOf(c.CatalogColumn), use, "$1", p)
+					found += k.check("k", keyTypeOf(c.Column), use, "$1", p)
 				}
 			}
 			if found < 5 {
@@ -201,8 +202,8 @@ func TestOperandsThatGiveNoKey(t *testing.T) {
 		{"$1", text("\xff", 0), textKey, compared, keyMatchesNone},
 
 		{"1", nil, keyType{}, assigned, keyNotUnderstood},
-		{"1", nil, keyTypeOf(CatalogColumn{Type: oidNumeric, Modifier: -1}), compared, keyNotUnderstood},
-		{"1", nil, keyTypeOf(CatalogColumn{Type: oidNumeric, Modifier: 9<<16 + 2 + 4}), compared, keyNotUnderstood},
+		{"1", nil, keyTypeOf(pgcatalog.Column{Type: oidNumeric, Modifier: -1}), compared, keyNotUnderstood},
+		{"1", nil, keyTypeOf(pgcatalog.Column{Type: oidNumeric, Modifier: 9<<16 + 2 + 4}), compared, keyNotUnderstood},
 		{"'a'", nil, keyType{class: textClass, loose: true}, compared, keyNotUnderstood},
 		{"'NaN'", nil, keyType{class: numericClass}, compared, keyNotUnderstood},
 		{"1e999999", nil, integer, compared, keyNotUnderstood},

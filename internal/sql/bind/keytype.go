@@ -1,5 +1,7 @@
 package bind
 
+import "ringside/internal/pgcatalog"
+
 // valueClass is a family of types whose values have the same text. Their ranges do not matter: a value outside of its
 // type's range matches no row or raises an error, on whichever shard its key leads to.
 type valueClass uint8
@@ -75,7 +77,7 @@ type keyType struct {
 // textKey is the type of column::text, whose values are the keys themselves.
 var textKey = keyType{class: textClass}
 
-func keyTypeOf(c CatalogColumn) keyType {
+func keyTypeOf(c pgcatalog.Column) keyType {
 	const header = 4 // the modifiers of these types count the length word
 	t, modifier := keyType{class: classOfType(c.Type), loose: c.Loose}, c.Modifier-header
 	switch t.class {

@@ -1,5 +1,7 @@
 package bind
 
+import "ringside/internal/pgcatalog"
+
 // Placement says where the rows of a relation are.
 type Placement uint8
 
@@ -15,15 +17,15 @@ const (
 
 // Relation describes a relation. It is shared: read only.
 type Relation struct {
-	*CatalogRelation // never nil, but empty for a system catalog that is named with its schema
-	Placement        Placement
+	*pgcatalog.Relation // never nil, but empty for a system catalog that is named with its schema
+	Placement           Placement
 
 	// These are set for PlacedSharded only.
 	Root        string // schema.table of the sharded table that it is, or is a partition of
 	Column      string // the shard key
 	TriggerUses string // a home table that one of its triggers uses; empty: none
 	// CrossUnique are the unique indexes and constraints for which rows with different shard keys can conflict.
-	CrossUnique []*CatalogRelation
+	CrossUnique []*pgcatalog.Relation
 
 	// Table is the sharded table that it is, is an index of, or is the first to reach by its definition. Otherwise nil.
 	Table *Table
@@ -38,19 +40,19 @@ type Relation struct {
 }
 
 // noRow stands for the row of a relation that no catalog has told of.
-var noRow = &CatalogRelation{}
+var noRow = &pgcatalog.Relation{}
 
 // Lookup returns what a name stands for. schema is empty if the name is not qualified. A session's temporary
 // relations are unknown, unless they are named with pg_temp.
 func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 	r := s.relation(path, schema, name)
 	if r == nil {
-		return Relation{CatalogRelation: noRow}, false
+		return Relation{Relation: noRow}, false
 	}
-	out := Relation{CatalogRelation: r.row, Placement: PlacedOther, Table: r.table, Copied: r.copied,
-		TriggerReaches: r.triggerUses, RunsCode: r.row != nil && r.row.runsCode()}
+	out := Relation{Relation: r.row, Placement: PlacedOther, Table: r.table, Copied: r.copied,
+		TriggerReaches: r.triggerUses, RunsCode: r.row != nil && runsCode(r.row)}
 	if r.row == nil {
-		out.CatalogRelation = noRow
+		out.Relation = noRow
 	}
 	switch r.kind {
 	case homeRelation, materializedRelation:
@@ -73,7 +75,7 @@ func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 func (s *Schema) Sharded() bool { return s.sharded }
 
 // ByOID returns the relation that has an OID on the home shard, or nil.
-func (s *Schema) ByOID(oid uint32) *CatalogRelation { return s.rows[oid] }
+func (s *Schema) ByOID(oid uint32) *pgcatalog.Relation { return s.rows[oid] }
 
 // SameKey reports whether rows of two sharded relations are on one shard if their shard keys are equal.
 func (r Relation) SameKey(other Relation) bool { return r.key.joins(other.key) }
@@ -83,9 +85,9 @@ func (r Relation) TextKey() bool { return r.key.isText() }
 
 // Function describes all functions that a name may stand for, whatever their arguments. It is shared: read only.
 type Function struct {
-	Overloads []*CatalogFunction // one for all that are built in
-	Table     *Table             // a sharded table that one of them may use, or nil
-	Queries   bool               // it runs queries that it is given as text or by name
+	Overloads []*pgcatalog.Function // one for all that are built in
+	Table     *Table                // a sharded table that one of them may use, or nil
+	Queries   bool                  // it runs queries that it is given as text or by name
 	// Home says why it must run on the home shard; empty: any shard will do.
 	Home string
 	// MayUseHome says that one of them may use a relation, dynamic SQL or other state of the home shard.

@@ -3,20 +3,22 @@ package bind
 import (
 	"strings"
 	"testing"
+
+	"ringside/internal/pgcatalog"
 )
 
 // policySchema has a policy on docs, and a function f of the OID 1.
-func policySchema(p CatalogPolicy, source string) *Schema {
-	columns := []CatalogColumn{{Name: "org", Type: oidInt8, Modifier: -1}, {Name: "peer", Type: oidInt8, Modifier: -1}}
-	return NewSchema(Catalog{
-		Relations: []CatalogRelation{
-			{OID: 1, Schema: "app", Name: "docs", Kind: "r", Columns: columns, Policies: []CatalogPolicy{p}},
+func policySchema(p pgcatalog.Policy, source string) *Schema {
+	columns := []pgcatalog.Column{{Name: "org", Type: oidInt8, Modifier: -1}, {Name: "peer", Type: oidInt8, Modifier: -1}}
+	return NewSchema(pgcatalog.Snapshot{
+		Relations: []pgcatalog.Relation{
+			{OID: 1, Schema: "app", Name: "docs", Kind: "r", Columns: columns, Policies: []pgcatalog.Policy{p}},
 			{OID: 2, Schema: "app", Name: "members", Kind: "r", Columns: columns},
 			{OID: 3, Schema: "app", Name: "tenant", Kind: "r"},
 			{OID: 4, Schema: "app", Name: "kinds", Kind: "r"},
-			{OID: 5, Schema: "app", Name: "All Members", Kind: "v", Uses: Uses{Relations: []uint32{5, 2}}},
+			{OID: 5, Schema: "app", Name: "All Members", Kind: "v", Uses: pgcatalog.Uses{Relations: []uint32{5, 2}}},
 		},
-		Functions: []CatalogFunction{
+		Functions: []pgcatalog.Function{
 			{OID: 1, Schema: "app", Name: "f", Source: source, Immutable: true},
 			{OID: 2, Schema: "app", Name: "g", Source: "select f() from tenant", Operators: []string{"@!"}},
 			{OID: 3, Schema: "pg_catalog", Name: "query_to_xml"},
@@ -52,7 +54,7 @@ func TestWhatTheFunctionOfAPolicyReads(t *testing.T) {
 		"begin execute $1; end":                          "dynamic SQL of app.f",
 		"select query_to_xml($1, true, true, '')":        "dynamic SQL of pg_catalog.query_to_xml",
 	} {
-		wantPolicy(t, policySchema(CatalogPolicy{Uses: Uses{Functions: []uint32{1}}}, source), source, want)
+		wantPolicy(t, policySchema(pgcatalog.Policy{Uses: pgcatalog.Uses{Functions: []uint32{1}}}, source), source, want)
 	}
 }
 
@@ -69,15 +71,15 @@ func TestWhatTheSubqueryOfAPolicyReads(t *testing.T) {
 		"exists (select from app.members m where m.org = docs.org or m.peer = 1)":   others,
 		"what does not parse": others,
 	} {
-		p := CatalogPolicy{Uses: Uses{Relations: []uint32{2}}, Conditions: []string{condition}}
+		p := pgcatalog.Policy{Uses: pgcatalog.Uses{Relations: []uint32{2}}, Conditions: []string{condition}}
 		wantPolicy(t, policySchema(p, ""), condition, want)
 	}
 }
 
 func TestALockedPolicyKeepsItsConditionsUnlessItHasChanged(t *testing.T) {
-	with := func(version string, conditions ...string) Catalog {
-		p := CatalogPolicy{Version: version, Uses: Uses{Relations: []uint32{2}}, Conditions: conditions}
-		return Catalog{Relations: []CatalogRelation{{Policies: []CatalogPolicy{p}}}}
+	with := func(version string, conditions ...string) pgcatalog.Snapshot {
+		p := pgcatalog.Policy{Version: version, Uses: pgcatalog.Uses{Relations: []uint32{2}}, Conditions: conditions}
+		return pgcatalog.Snapshot{Relations: []pgcatalog.Relation{{Policies: []pgcatalog.Policy{p}}}}
 	}
 	for version, want := range map[string]int{"1": 1, "2": 0} {
 		c := with(version)

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"ringside/internal/pgcatalog"
 )
 
 // reads names something of each sort that code may read, and that not every shard has.
@@ -36,7 +38,7 @@ func newReadSearch(b *schemaBuilder) *readSearch {
 	return s
 }
 
-func (s *readSearch) ofPolicy(table *object, p CatalogPolicy) reads {
+func (s *readSearch) ofPolicy(table *object, p pgcatalog.Policy) reads {
 	if p.Local {
 		return reads{}
 	}
@@ -50,7 +52,7 @@ func (s *readSearch) ofPolicy(table *object, p CatalogPolicy) reads {
 	return s.found
 }
 
-func (s *readSearch) visitAll(uses Uses) {
+func (s *readSearch) visitAll(uses pgcatalog.Uses) {
 	for _, oid := range uses.Relations {
 		s.visit(s.relations[oid])
 	}

@@ -3,6 +3,8 @@ package bind
 import (
 	"slices"
 	"strings"
+
+	"ringside/internal/pgcatalog"
 )
 
 // Schema tells what the names in a statement stand for. It is immutable.
@@ -11,7 +13,7 @@ type Schema struct {
 	sharded   bool
 	behavior  behavior
 	relations map[Name]*relation
-	rows      map[uint32]*CatalogRelation
+	rows      map[uint32]*pgcatalog.Relation
 	functions map[Name]function
 	words     map[string]*Table // see Mentioned
 	settings  []string          // see Settings
@@ -31,8 +33,8 @@ type Name struct{ Schema, Name string }
 // relation is what routing needs to know of a table, view, index or sequence.
 type relation struct {
 	kind   relationKind
-	row    *CatalogRelation // nil if no catalog has told of it
-	copied bool             // it is, or is becoming, a reference table: a write must reach every copy
+	row    *pgcatalog.Relation // nil if no catalog has told of it
+	copied bool                // it is, or is becoming, a reference table: a write must reach every copy
 	// triggerUses is a sharded table that a trigger of it uses, unless it is sharded itself.
 	triggerUses string
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
@@ -42,7 +44,7 @@ type relation struct {
 	columns []string
 	// crossUnique are the unique indexes and the constraints of a shardedRelation and its partitions for which rows
 	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
-	crossUnique []*CatalogRelation
+	crossUnique []*pgcatalog.Relation
 	policies    []Policy // that a use of it may evaluate
 }
 
@@ -60,6 +62,13 @@ const (
 	temporaryRelation // named with the schema pg_temp
 )
 
+// ShardedTable is a table whose rows are placed by one column.
+type ShardedTable struct {
+	Name      string // schema.table, unquoted
+	Column    string
+	Switching bool // its rows change hands: writes must wait
+}
+
 // Table is shared by a sharded table and its partitions.
 type Table struct {
 	ShardedTable
@@ -74,7 +83,7 @@ type function struct {
 	table   *Table // a sharded table that one of them may reach, or nil
 	// needsHome says that one of them may use a relation, dynamic SQL or other state that only the home shard has.
 	needsHome bool
-	overloads []*CatalogFunction
+	overloads []*pgcatalog.Function
 	policies  []Policy // that a call may evaluate
 }
 

@@ -3,13 +3,15 @@ package bind
 import (
 	"reflect"
 	"testing"
+
+	"ringside/internal/pgcatalog"
 )
 
 func catalogOfShop() *Schema {
-	id := []CatalogColumn{{Name: "id", Type: oidInt8, Modifier: -1}}
-	relations := func(oids ...uint32) Uses { return Uses{Relations: oids} }
-	return NewSchema(Catalog{
-		Relations: []CatalogRelation{
+	id := []pgcatalog.Column{{Name: "id", Type: oidInt8, Modifier: -1}}
+	relations := func(oids ...uint32) pgcatalog.Uses { return pgcatalog.Uses{Relations: oids} }
+	return NewSchema(pgcatalog.Snapshot{
+		Relations: []pgcatalog.Relation{
 			{OID: 1, Schema: "pg_catalog", Name: "pg_class", Kind: "r"},
 			{OID: 2, Schema: "public", Name: "pg_class", Kind: "r"},
 			{OID: 3, Schema: "public", Name: "users", Kind: "p", Columns: id},
@@ -19,7 +21,7 @@ func catalogOfShop() *Schema {
 			{OID: 7, Schema: "public", Name: "users_pkey", Kind: "I", Table: 3, Unique: true, Distinguishes: []string{"id"}},
 			{OID: 8, Schema: "public", Name: "mail_key", Kind: "i", Table: 6, Unique: true, Distinguishes: []string{"mail"}},
 			{OID: 9, Schema: "public", Name: "active", Kind: "v", Uses: relations(9, 6)},
-			{OID: 10, Schema: "public", Name: "Top Ten", Kind: "v", Uses: Uses{Functions: []uint32{3}}},
+			{OID: 10, Schema: "public", Name: "Top Ten", Kind: "v", Uses: pgcatalog.Uses{Functions: []uint32{3}}},
 			{OID: 11, Schema: "public", Name: "stats", Kind: "m", Uses: relations(9)},
 			{OID: 12, Schema: "public", Name: "ids", Kind: "S"},
 			{OID: 13, Schema: "public", Name: "parent", Kind: "r"},
@@ -27,7 +29,7 @@ func catalogOfShop() *Schema {
 			{OID: 15, Schema: "public", Name: "child", Kind: "r", Parents: []uint32{14}},
 			{OID: 16, Schema: "public", Name: "both", Kind: "v", Uses: relations(3, 14)},
 		},
-		Functions: []CatalogFunction{
+		Functions: []pgcatalog.Function{
 			{OID: 1, Schema: "pg_catalog", Name: "lower"},
 			{OID: 2, Schema: "old", Name: "lower", Source: "select count(*) from ACTIVE"},
 			{OID: 3, Schema: "public", Name: "ranks", Source: "begin perform old.lower(); perform ranks(); end"},
@@ -125,7 +127,7 @@ func TestSchemaResolvesFunctions(t *testing.T) {
 }
 
 func TestSchemaWithoutShardedTablesKnowsEveryName(t *testing.T) {
-	s := NewSchema(Catalog{}, nil)
+	s := NewSchema(pgcatalog.Snapshot{}, nil)
 	_, known := s.function(nil, "", "f")
 	if !known || s.relation(nil, "", "t").kind != homeRelation || s.relation(nil, "", "pg_type").kind != catalogRelation {
 		t.Error("a name is unknown or of the wrong kind")

@@ -6,13 +6,15 @@ import (
 	"strings"
 	"sync/atomic"
 	"unicode"
+
+	"ringside/internal/pgcatalog"
 )
 
 var lastSerial atomic.Uint64
 
 // NewSchema returns the schema of a catalog. Without sharded and reference tables it takes every name for that of a
 // home table or a function, and the catalog may be empty. It then proves no function harmless.
-func NewSchema(c Catalog, sharded []ShardedTable, references ...ReferenceTable) *Schema {
+func NewSchema(c pgcatalog.Snapshot, sharded []ShardedTable, references ...ReferenceTable) *Schema {
 	if len(sharded) == 0 && len(references) == 0 {
 		return &Schema{serial: lastSerial.Add(1), behavior: newBehavior(c)}
 	}
@@ -41,7 +43,7 @@ type object struct {
 	runsAs string    // the role whose rights it uses; empty: the current one
 
 	relation *relation // nil for a function
-	row      *CatalogRelation
+	row      *pgcatalog.Relation
 	children []*object
 
 	function  function
@@ -57,14 +59,14 @@ type schemaBuilder struct {
 	mentions  map[string][]*object // the functions that have a word in their source
 }
 
-func newSchemaBuilder(c Catalog) *schemaBuilder {
+func newSchemaBuilder(c pgcatalog.Snapshot) *schemaBuilder {
 	b := &schemaBuilder{
 		schema: &Schema{
 			serial:    lastSerial.Add(1),
 			sharded:   true,
 			behavior:  newBehavior(c),
 			relations: map[Name]*relation{},
-			rows:      map[uint32]*CatalogRelation{},
+			rows:      map[uint32]*pgcatalog.Relation{},
 			functions: map[Name]function{},
 			words:     map[string]*Table{},
 
@@ -104,7 +106,7 @@ func newSchemaBuilder(c Catalog) *schemaBuilder {
 	return b
 }
 
-func (b *schemaBuilder) addRelation(row *CatalogRelation) *object {
+func (b *schemaBuilder) addRelation(row *pgcatalog.Relation) *object {
 	r := &relation{kind: homeRelation, row: row}
 	b.schema.rows[row.OID] = row
 	switch {
@@ -125,11 +127,11 @@ func (b *schemaBuilder) addRelation(row *CatalogRelation) *object {
 	return o
 }
 
-func (b *schemaBuilder) addFunction(f CatalogFunction) *object {
+func (b *schemaBuilder) addFunction(f pgcatalog.Function) *object {
 	builtIn := IsSystemSchema(f.Schema)
 	o := &object{
 		name:      Name{f.Schema, f.Name},
-		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*CatalogFunction{&f}},
+		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*pgcatalog.Function{&f}},
 		immutable: f.Immutable,
 		source:    f.Source,
 		runsAs:    f.RunsAs,
@@ -154,7 +156,7 @@ func (b *schemaBuilder) markSharded(sharded []ShardedTable) {
 		o := byName[t.Name]
 		if o == nil {
 			schema, name, _ := strings.Cut(t.Name, ".")
-			o = b.addRelation(&CatalogRelation{Schema: schema, Name: name})
+			o = b.addRelation(&pgcatalog.Relation{Schema: schema, Name: name})
 		}
 		table := &Table{ShardedTable: t}
 		at := slices.Index(o.relation.columns, t.Column)

@@ -1,6 +1,10 @@
 package bind
 
-import "slices"
+import (
+	"slices"
+
+	"ringside/internal/pgcatalog"
+)
 
 // ReferenceTable is a table of which every shard has, or is about to have, a copy.
 type ReferenceTable struct {
@@ -33,7 +37,7 @@ func (b *schemaBuilder) markReference(o *object, complete bool) {
 	}
 }
 
-func (b *schemaBuilder) viewsReferences(view *CatalogRelation) bool {
+func (b *schemaBuilder) viewsReferences(view *pgcatalog.Relation) bool {
 	return view.Kind == "v" && len(view.Uses.Functions) == 0 &&
 		!slices.ContainsFunc(view.Uses.Relations, func(oid uint32) bool {
 			return oid != view.OID && (b.relations[oid] == nil || b.relations[oid].relation.kind != referenceRelation)

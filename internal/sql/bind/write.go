@@ -3,6 +3,8 @@ package bind
 import (
 	"cmp"
 	"slices"
+
+	"ringside/internal/pgcatalog"
 )
 
 // write resolves INSERT, UPDATE, DELETE or MERGE, and returns the columns of RETURNING.
@@ -96,7 +98,8 @@ func (p *prover) assignments(w *write, a *access, in *scope) {
 // withinKey reports whether only rows with the same shard key can conflict.
 func (c *conflict) withinKey(r *relation) bool {
 	if c.constraint != "" {
-		return !slices.ContainsFunc(r.crossUnique, func(index *CatalogRelation) bool { return index.Name == c.constraint })
+		named := func(index *pgcatalog.Relation) bool { return index.Name == c.constraint }
+		return !slices.ContainsFunc(r.crossUnique, named)
 	}
 	return len(r.crossUnique) == 0 || slices.Contains(c.columns, r.table.Column)
 }

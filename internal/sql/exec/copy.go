@@ -41,7 +41,7 @@ func (x *Execution) copy() error {
 	if st.From {
 		return x.copyFrom(st, table, columns)
 	}
-	if err := checkCopyTo(table.CatalogRelation, st.Columns); err != nil {
+	if err := checkCopyTo(table.Relation, st.Columns); err != nil {
 		return err
 	}
 	return x.copyTo(st, columns)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/sql/bind"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/plan/copying"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -103,9 +103,9 @@ func (s *scattered) sendCopy(out *copying.Output, header []byte) error {
 }
 
 // checkCopyTo returns the errors that a server has for COPY table TO, and would not have for the query in its place.
-func checkCopyTo(table *bind.CatalogRelation, columns []string) error {
+func checkCopyTo(table *pgcatalog.Relation, columns []string) error {
 	for i, name := range columns {
-		if slices.ContainsFunc(table.Columns, func(c bind.CatalogColumn) bool { return c.Name == name && c.Generated }) {
+		if slices.ContainsFunc(table.Columns, func(c pgcatalog.Column) bool { return c.Name == name && c.Generated }) {
 			return sqlerr.Refuse(sqlerr.InvalidColumnUse, "", "column %q is a generated column", name)
 		}
 		if slices.Contains(columns[:i], name) {

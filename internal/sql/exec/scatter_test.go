@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
@@ -15,11 +16,11 @@ import (
 )
 
 func ordersSchema() *bind.Schema {
-	orders := bind.CatalogRelation{OID: 20000, Schema: "public", Name: "orders", Kind: "r", Columns: []bind.CatalogColumn{
+	orders := pgcatalog.Relation{OID: 20000, Schema: "public", Name: "orders", Kind: "r", Columns: []pgcatalog.Column{
 		{Name: "tenant", Type: wire.OIDInt8, NotNull: true}, {Name: "id", Type: wire.OIDInt8, NotNull: true},
 	}}
-	count := bind.CatalogFunction{OID: 2803, Schema: "pg_catalog", Name: "count", Kind: "a", Volatility: "i", Immutable: true}
-	return bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{orders}, Functions: []bind.CatalogFunction{count}},
+	count := pgcatalog.Function{OID: 2803, Schema: "pg_catalog", Name: "count", Kind: "a", Volatility: "i", Immutable: true}
+	return bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{orders}, Functions: []pgcatalog.Function{count}},
 		[]bind.ShardedTable{{Name: "public.orders", Column: "tenant"}})
 }
 

@@ -4,17 +4,18 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
 func TestWhatAStatementReaches(t *testing.T) {
 	const opaque = bind.Writes | bind.Opaque
-	catalog := bind.Catalog{
-		Relations: []bind.CatalogRelation{
+	catalog := pgcatalog.Snapshot{
+		Relations: []pgcatalog.Relation{
 			{OID: 1, Schema: "public", Name: "t", Kind: "r"},
 			{OID: 2, Schema: "app", Name: "audited", Kind: "r", Reacts: true},
 		},
-		Functions: []bind.CatalogFunction{
+		Functions: []pgcatalog.Function{
 			{OID: 1, Schema: "public", Name: "twice", Source: "select 2 * $1", Language: "sql", Volatility: "i"},
 			{OID: 2, Schema: "public", Name: "bump", Source: "update t set n = 1", Language: "sql", Volatility: "v"},
 		},
@@ -44,19 +45,19 @@ func TestWhatAStatementReaches(t *testing.T) {
 			}
 		}
 	}
-	if r := routeText(t, bind.NewSchema(bind.Catalog{}, nil), "select twice(1)"); r.Effects != opaque {
+	if r := routeText(t, bind.NewSchema(pgcatalog.Snapshot{}, nil), "select twice(1)"); r.Effects != opaque {
 		t.Errorf("without a catalog: %+v", r.Reach)
 	}
 }
 
 func TestWhichStatementsHideCalls(t *testing.T) {
-	relations := []bind.CatalogRelation{
+	relations := []pgcatalog.Relation{
 		{OID: 1, Schema: "public", Name: "t", Kind: "r"},
 		{OID: 2, Schema: "public", Name: "v", Kind: "v"},
 		{OID: 3, Schema: "public", Name: "secured", Kind: "r", RowSecurity: true},
 	}
-	with := func(language, volatility string, converts bool, operators ...string) []bind.CatalogFunction {
-		return []bind.CatalogFunction{{
+	with := func(language, volatility string, converts bool, operators ...string) []pgcatalog.Function {
+		return []pgcatalog.Function{{
 			OID: 1, Schema: "public", Name: "f", Language: language, Volatility: volatility,
 			Converts: converts, Operators: operators,
 		}}
@@ -64,7 +65,7 @@ func TestWhichStatementsHideCalls(t *testing.T) {
 	named := with("plpgsql", "v", false)
 	for _, c := range []struct {
 		name, sql string
-		functions []bind.CatalogFunction
+		functions []pgcatalog.Function
 		want      bool
 	}{
 		{"a table", "with w as (table t) table w", named, false},
@@ -77,7 +78,7 @@ func TestWhichStatementsHideCalls(t *testing.T) {
 		{"a harmless operator", "select 1", with("sql", "i", false, "###"), false},
 		{"a compiled operator", "select 1", with("c", "s", false, "%"), false},
 	} {
-		schema := bind.NewSchema(bind.Catalog{Relations: relations, Functions: c.functions}, nil)
+		schema := bind.NewSchema(pgcatalog.Snapshot{Relations: relations, Functions: c.functions}, nil)
 		if got := routeText(t, schema, c.sql).HidesCalls; got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
@@ -85,8 +86,8 @@ func TestWhichStatementsHideCalls(t *testing.T) {
 }
 
 func TestAStatementWithVeryManyKeysGoesToAllShards(t *testing.T) {
-	schema := bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{
-		{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []bind.CatalogColumn{{Name: "id", Type: 20}}},
+	schema := bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
+		{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []pgcatalog.Column{{Name: "id", Type: 20}}},
 	}}, []bind.ShardedTable{{Name: "public.t", Column: "id"}})
 	for values, want := range map[int]Target{250_000: ByKey, 250_001: AllRows} {
 		list := strings.Repeat(",1", values)[1:]

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 	"ringside/ring"
@@ -15,8 +16,8 @@ import (
 // shopSchema has, by their shard columns: users(id), orders(tenant) and items(tenant), which are bigint; labels(name),
 // which is text; devices(id), which is uuid; and invoices(tenant), whose primary key is id alone.
 func shopSchema() *bind.Schema {
-	var c bind.Catalog
-	add := func(r bind.CatalogRelation) uint32 {
+	var c pgcatalog.Snapshot
+	add := func(r pgcatalog.Relation) uint32 {
 		r.OID = uint32(len(c.Relations) + 1)
 		if r.Schema == "" {
 			r.Schema = "public"
@@ -25,9 +26,9 @@ func shopSchema() *bind.Schema {
 		return r.OID
 	}
 	table := func(name string, keyType uint32, columns string) uint32 {
-		r := bind.CatalogRelation{Name: name, Kind: "r"}
+		r := pgcatalog.Relation{Name: name, Kind: "r"}
 		for _, column := range strings.Fields(columns) {
-			r.Columns = append(r.Columns, bind.CatalogColumn{Name: column, Type: keyType, Modifier: -1})
+			r.Columns = append(r.Columns, pgcatalog.Column{Name: column, Type: keyType, Modifier: -1})
 		}
 		return add(r)
 	}
@@ -41,18 +42,18 @@ func shopSchema() *bind.Schema {
 	table("switching", bigint, "id")
 	invoices := table("invoices", bigint, "id tenant")
 	notes := table("notes", bigint, "id body")
-	add(bind.CatalogRelation{Name: "invoices_pkey", Kind: "i", Table: invoices, Unique: true, Distinguishes: []string{"id"}})
-	add(bind.CatalogRelation{Name: "users_pkey", Kind: "i", Table: users, Unique: true, Distinguishes: []string{"id"}})
-	add(bind.CatalogRelation{Name: "user_view", Kind: "v", Uses: bind.Uses{Relations: []uint32{users}}})
-	add(bind.CatalogRelation{Name: "note_view", Kind: "v", Uses: bind.Uses{Relations: []uint32{notes}}})
-	add(bind.CatalogRelation{Name: "user_totals", Kind: "m", Uses: bind.Uses{Relations: []uint32{users}}})
-	add(bind.CatalogRelation{Name: "note_totals", Kind: "m", Uses: bind.Uses{Relations: []uint32{notes}}})
-	add(bind.CatalogRelation{Name: "users_id_seq", Kind: "S"})
-	add(bind.CatalogRelation{Schema: "archive", Name: "users", Kind: "r"})
+	add(pgcatalog.Relation{Name: "invoices_pkey", Kind: "i", Table: invoices, Unique: true, Distinguishes: []string{"id"}})
+	add(pgcatalog.Relation{Name: "users_pkey", Kind: "i", Table: users, Unique: true, Distinguishes: []string{"id"}})
+	add(pgcatalog.Relation{Name: "user_view", Kind: "v", Uses: pgcatalog.Uses{Relations: []uint32{users}}})
+	add(pgcatalog.Relation{Name: "note_view", Kind: "v", Uses: pgcatalog.Uses{Relations: []uint32{notes}}})
+	add(pgcatalog.Relation{Name: "user_totals", Kind: "m", Uses: pgcatalog.Uses{Relations: []uint32{users}}})
+	add(pgcatalog.Relation{Name: "note_totals", Kind: "m", Uses: pgcatalog.Uses{Relations: []uint32{notes}}})
+	add(pgcatalog.Relation{Name: "users_id_seq", Kind: "S"})
+	add(pgcatalog.Relation{Schema: "archive", Name: "users", Kind: "r"})
 	for _, name := range strings.Fields("pg_class pg_namespace pg_type pg_settings pg_sequences pg_attribute") {
-		add(bind.CatalogRelation{Schema: "pg_catalog", Name: name, Kind: "r"})
+		add(pgcatalog.Relation{Schema: "pg_catalog", Name: name, Kind: "r"})
 	}
-	c.Functions = []bind.CatalogFunction{
+	c.Functions = []pgcatalog.Function{
 		{OID: 1, Schema: "public", Name: "count_users", Source: "select count(*) from users"},
 		{OID: 2, Schema: "public", Name: "count_notes", Source: "select count(*) from notes"},
 		{OID: 3, Schema: "public", Name: "twice", Source: "select 2 * $1", Immutable: true},
@@ -485,7 +486,7 @@ func TestRouteTellsWhatAStatementNames(t *testing.T) {
 }
 
 func TestRouteWithoutShardedTables(t *testing.T) {
-	schema := bind.NewSchema(bind.Catalog{}, nil)
+	schema := bind.NewSchema(pgcatalog.Snapshot{}, nil)
 	for sql, want := range map[string]Target{
 		"select * from users where id = 1":         Home,
 		"select f()":                               Home,
@@ -513,7 +514,7 @@ func TestOneStatementServesEveryTextSchemaAndPath(t *testing.T) {
 		}
 	}
 	want(shop, "12345")
-	want(bind.NewSchema(bind.Catalog{}, nil), "Home")
+	want(bind.NewSchema(pgcatalog.Snapshot{}, nil), "Home")
 	want(shop, "12345")
 	session.SearchPath[0] = "archive"
 	want(shop, "Home")
@@ -582,8 +583,8 @@ func TestRouteOfLargeStatements(t *testing.T) {
 
 // pointRead does for the statement of pgbench -S what the endpoint does for each.
 func pointRead(t testing.TB) func() {
-	schema := bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{{OID: 1, Schema: "public", Name: "pgbench_accounts", Kind: "r",
-		Columns: []bind.CatalogColumn{{Name: "aid", Type: 23, Modifier: -1}}}}},
+	schema := bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{{OID: 1, Schema: "public", Name: "pgbench_accounts", Kind: "r",
+		Columns: []pgcatalog.Column{{Name: "aid", Type: 23, Modifier: -1}}}}},
 		[]bind.ShardedTable{{Name: "public.pgbench_accounts", Column: "aid"}})
 	sql, cache := []byte("SELECT abalance FROM pgbench_accounts WHERE aid = 54321;"), NewCache(1<<20)
 	s, first := analyzeText(t, string(sql))

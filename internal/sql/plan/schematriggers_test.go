@@ -3,6 +3,7 @@ package plan
 import (
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -18,15 +19,15 @@ func TestATriggerThatUsesAHomeTableNeedsAllRows(t *testing.T) {
 		`begin update users set audit = 1; end`:                    false,
 		"begin -- from audit\n /* into\naudit */ end":              false,
 	} {
-		id := []bind.CatalogColumn{{Name: "id", Type: 20, Modifier: -1}}
-		schema := bind.NewSchema(bind.Catalog{
-			Relations: []bind.CatalogRelation{
+		id := []pgcatalog.Column{{Name: "id", Type: 20, Modifier: -1}}
+		schema := bind.NewSchema(pgcatalog.Snapshot{
+			Relations: []pgcatalog.Relation{
 				{OID: 1, Schema: "public", Name: "users", Kind: "p", Columns: id},
 				{OID: 2, Schema: "public", Name: "users_a", Kind: "r", Parents: []uint32{1}, Triggers: []uint32{1}},
 				{OID: 3, Schema: "public", Name: "audit", Kind: "r"},
 				{OID: 4, Schema: "archive", Name: "users", Kind: "r"},
 			},
-			Functions: []bind.CatalogFunction{
+			Functions: []pgcatalog.Function{
 				{OID: 1, Schema: "public", Name: "fires", Source: source},
 				{OID: 2, Schema: "public", Name: "log_it", Source: "delete from audit"},
 			},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
 )
@@ -29,12 +30,12 @@ const soundnessTables = `
 	set jit = off`
 
 func soundnessSchema() *bind.Schema {
-	k := func(oid uint32) bind.CatalogColumn { return bind.CatalogColumn{Name: "k", Type: oid, Modifier: -1} }
-	v := bind.CatalogColumn{Name: "v", Type: 20, Modifier: -1}
-	return bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{
-		{OID: 1, Schema: "public", Name: "a", Kind: "r", Columns: []bind.CatalogColumn{k(20), v}},
-		{OID: 2, Schema: "public", Name: "b", Kind: "r", Columns: []bind.CatalogColumn{v, k(23)}},
-		{OID: 3, Schema: "public", Name: "c", Kind: "r", Columns: []bind.CatalogColumn{k(25), v}},
+	k := func(oid uint32) pgcatalog.Column { return pgcatalog.Column{Name: "k", Type: oid, Modifier: -1} }
+	v := pgcatalog.Column{Name: "v", Type: 20, Modifier: -1}
+	return bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
+		{OID: 1, Schema: "public", Name: "a", Kind: "r", Columns: []pgcatalog.Column{k(20), v}},
+		{OID: 2, Schema: "public", Name: "b", Kind: "r", Columns: []pgcatalog.Column{v, k(23)}},
+		{OID: 3, Schema: "public", Name: "c", Kind: "r", Columns: []pgcatalog.Column{k(25), v}},
 	}}, []bind.ShardedTable{{Name: "public.a", Column: "k"}, {Name: "public.b", Column: "k"}, {Name: "public.c", Column: "k"}})
 }
 

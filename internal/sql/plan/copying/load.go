@@ -6,6 +6,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -17,7 +18,7 @@ type Load struct {
 	SQL string
 	// Drawn are the columns that the statement leaves to a sequence. SQL has them first, and each row gets their values
 	// from the sidecar, since a shard's own sequence would repeat those of the others.
-	Drawn []bind.CatalogColumn
+	Drawn []pgcatalog.Column
 	// Key is where the rows have the shard key. With KeyDrawn its Index counts in Drawn.
 	Key      Column
 	KeyDrawn bool
@@ -82,7 +83,7 @@ func (s *Statement) CheckFilter(schema *bind.Schema, path []string) (err error) 
 }
 
 // canDraw says why Stream cannot put a sequence's values for a column into rows of this format.
-func (f Format) canDraw(c bind.CatalogColumn) error {
+func (f Format) canDraw(c pgcatalog.Column) error {
 	const cure, numerals = "Give that column a value in each row.", "-0123456789"
 	switch {
 	case c.Sequence == 0:

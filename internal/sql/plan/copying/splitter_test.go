@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
 
 // table has the columns a, k and b, and is sharded by k. The column id takes its values from a sequence.
-var table = bind.Relation{Column: "k", CatalogRelation: &bind.CatalogRelation{Columns: []bind.CatalogColumn{
+var table = bind.Relation{Column: "k", Relation: &pgcatalog.Relation{Columns: []pgcatalog.Column{
 	{Name: "id", Type: 23, UsesSequence: true, Sequence: 1}, {Name: "a"}, {Name: "k"}, {Name: "b"},
 }}}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -90,7 +91,7 @@ type insert struct {
 
 // column is one column of the new rows.
 type column struct {
-	*bind.CatalogColumn
+	*pgcatalog.Column
 	text  []byte // in the column list
 	cells []cell
 	// The following are for a column that a query gives.
@@ -160,7 +161,7 @@ func (s *insert) resolve(width int) error {
 		}
 		if i < len(s.list) {
 			text = s.list[i].text
-			at = slices.IndexFunc(all, func(c bind.CatalogColumn) bool { return c.Name == s.list[i].name })
+			at = slices.IndexFunc(all, func(c pgcatalog.Column) bool { return c.Name == s.list[i].name })
 		}
 		if at < 0 || at >= len(all) {
 			return refuse("Commit the change of the table first, or wait a second for the sidecar to notice it.",
@@ -172,9 +173,9 @@ func (s *insert) resolve(width int) error {
 }
 
 // add appends a column that every row leaves to its default.
-func (s *insert) add(c *bind.CatalogColumn, text []byte) {
+func (s *insert) add(c *pgcatalog.Column, text []byte) {
 	if text == nil {
 		text = appendName(nil, c.Name)
 	}
-	s.columns = append(s.columns, column{CatalogColumn: c, text: text, cells: make([]cell, s.count)})
+	s.columns = append(s.columns, column{Column: c, text: text, cells: make([]cell, s.count)})
 }

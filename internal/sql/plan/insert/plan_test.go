@@ -8,15 +8,16 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
 
-var testSchema = bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{
-	{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []bind.CatalogColumn{
+var testSchema = bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
+	{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []pgcatalog.Column{
 		{Name: "id", Type: oidInt8, Default: true, Sequence: 10, UsesSequence: true}, {Name: "v", Type: oidText},
 	}},
-	{OID: 2, Schema: "public", Name: `O"dd`, Kind: "r", Columns: []bind.CatalogColumn{
+	{OID: 2, Schema: "public", Name: `O"dd`, Kind: "r", Columns: []pgcatalog.Column{
 		{Name: "n", Type: oidInt4, Identity: "a", Sequence: 11, UsesSequence: true}, {Name: "k", Type: oidText},
 		{Name: "values", Type: oidText},
 	}},
@@ -282,11 +283,11 @@ func FuzzDirect(f *testing.F) {
 
 // The router refuses a sample that keeps ON CONFLICT DO NOTHING, if an index lacks the shard key.
 func TestConflictsThatNewIDsRuleOut(t *testing.T) {
-	columns := []bind.CatalogColumn{
+	columns := []pgcatalog.Column{
 		{Name: "id", Type: oidInt8, Default: true, Sequence: 10, UsesSequence: true},
 		{Name: "k", Type: oidInt4}, {Name: "mail", Type: oidText},
 	}
-	schema := bind.NewSchema(bind.Catalog{Relations: []bind.CatalogRelation{
+	schema := bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
 		{OID: 1, Schema: "public", Name: "link", Kind: "r", Columns: columns},
 		{OID: 2, Schema: "public", Name: "person", Kind: "r", Columns: columns},
 		{OID: 3, Schema: "public", Name: "link_pkey", Kind: "i", Table: 1, Unique: true, Distinguishes: []string{"id"}},

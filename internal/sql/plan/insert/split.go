@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -55,7 +56,7 @@ func (s *insert) conflictsWithinKey() bool {
 			drawn = append(drawn, c.Name)
 		}
 	}
-	return !slices.ContainsFunc(s.relation.CrossUnique, func(index *bind.CatalogRelation) bool {
+	return !slices.ContainsFunc(s.relation.CrossUnique, func(index *pgcatalog.Relation) bool {
 		return !slices.ContainsFunc(index.Distinguishes, func(name string) bool { return slices.Contains(drawn, name) })
 	})
 }

@@ -150,7 +150,7 @@ func (b *binder) bindView(n *ast.Node, view bind.Relation) *source {
 	}
 	for alias := range definedIn(q) {
 		// The view's owner may see other rows than the client does.
-		if table := b.tables[alias]; table.CatalogRelation != nil && table.RowSecurity {
+		if table := b.tables[alias]; table.Relation != nil && table.RowSecurity {
 			b.refuse("the view "+view.Name+" needs several shards, and its table "+table.Name+" has row security", cure)
 		}
 	}

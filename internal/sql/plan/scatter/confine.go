@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -103,7 +104,7 @@ func (p *planner) confined(condition *ast.Node, tables []*ast.Node) *ast.Node {
 	for _, n := range tables {
 		alias := n.GetRangeVar().Alias.Aliasname
 		table, vnode := p.tables[alias], ""
-		if slices.ContainsFunc(table.Columns, func(c bind.CatalogColumn) bool { return c.Name == vnodeColumn }) {
+		if slices.ContainsFunc(table.Columns, func(c pgcatalog.Column) bool { return c.Name == vnodeColumn }) {
 			vnode = syntax.Quote(alias, vnodeColumn)
 		}
 		owned := hole{kind: confineHole, key: syntax.Quote(alias, table.Column), vnode: vnode}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
@@ -98,7 +99,7 @@ func newFixture(t *testing.T) fixture {
 }
 
 func fixtureSchema(t testing.TB, encoded []byte) *bind.Schema {
-	var catalog bind.Catalog
+	var catalog pgcatalog.Snapshot
 	if err := json.Unmarshal(encoded, &catalog); err != nil {
 		t.Fatal(err)
 	}

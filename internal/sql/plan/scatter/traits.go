@@ -6,6 +6,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -104,7 +105,7 @@ func (fs *facts) function(call *ast.FuncCall) bind.Function {
 	return f
 }
 
-func isUsers(f *bind.CatalogFunction) bool { return f.Schema != "pg_catalog" }
+func isUsers(f *pgcatalog.Function) bool { return f.Schema != "pg_catalog" }
 
 // builtInName returns the name of the function that is called, if only built-in ones have it.
 func (fs *facts) builtInName(call *ast.FuncCall) string {
@@ -140,7 +141,7 @@ func (fs *facts) isAggregate(n *ast.Node) bool {
 	}
 	overloads := fs.function(call).Overloads
 	return call.AggStar || call.AggDistinct || call.AggFilter != nil || len(call.AggOrder) > 0 ||
-		slices.ContainsFunc(overloads, func(f *bind.CatalogFunction) bool { return f.Kind == "a" })
+		slices.ContainsFunc(overloads, func(f *pgcatalog.Function) bool { return f.Kind == "a" })
 }
 
 // aggregatesOf returns the calls of aggregates that belong to a query.
@@ -172,11 +173,11 @@ func (fs *facts) combinable(n *ast.Node) string {
 		return ""
 	}
 	name, overloads := lastName(call.Funcname), fs.function(call).Overloads
-	users := slices.DeleteFunc(slices.Clone(overloads), func(f *bind.CatalogFunction) bool { return !isUsers(f) })
+	users := slices.DeleteFunc(slices.Clone(overloads), func(f *pgcatalog.Function) bool { return !isUsers(f) })
 	ok := len(users) < len(overloads)
 	switch name {
 	case "min", "max":
-		ok = ok && !slices.ContainsFunc(users, func(f *bind.CatalogFunction) bool { return !f.Extreme })
+		ok = ok && !slices.ContainsFunc(users, func(f *pgcatalog.Function) bool { return !f.Extreme })
 	case "sum", "avg":
 		// combine takes only the types for which the built-in one is chosen, if it comes first on the path.
 		ok = ok && (len(users) == 0 || slices.Index(fs.in.Path, "pg_catalog") <= 0 && !call.AggDistinct)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -74,7 +75,7 @@ func (p *planner) checkTarget(name string, table bind.Relation) {
 // row whose key it would change. ORMs assign all columns, changed or not.
 func (p *planner) checkAssignment(t *ast.ResTarget, alias string, table bind.Relation) {
 	isDefault := t.Val.GetSetToDefault() != nil
-	drawsID := func(c bind.CatalogColumn) bool { return c.Name == t.Name && c.UsesSequence }
+	drawsID := func(c pgcatalog.Column) bool { return c.Name == t.Name && c.UsesSequence }
 	old := columnRef(alias, table.Column)
 	switch {
 	case isDefault && slices.ContainsFunc(table.Columns, drawsID):

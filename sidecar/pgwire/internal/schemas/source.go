@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
@@ -54,7 +55,7 @@ type Source struct {
 type loaded struct {
 	schema   *bind.Schema
 	stamp    string
-	catalog  bind.Catalog
+	catalog  pgcatalog.Snapshot
 	topology atomic.Pointer[topology.Topology] // the last one found to have its records
 }
 
@@ -65,7 +66,7 @@ func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, 
 		shards:     shards,
 		panics:     reporter,
 		log:        log,
-		unsharded:  bind.NewSchema(bind.Catalog{}, nil),
+		unsharded:  bind.NewSchema(pgcatalog.Snapshot{}, nil),
 		turn:       make(chan struct{}, 1),
 	}
 }
@@ -113,7 +114,7 @@ func (s *Source) Renew(ctx context.Context) {
 
 // Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL.
 func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*bind.Schema, error) {
-	var own, committed bind.Catalog
+	var own, committed pgcatalog.Snapshot
 	if err := json.Unmarshal(encoded, &own); err != nil {
 		return nil, fmt.Errorf("reading the transaction's system catalogs: %w", err)
 	}
@@ -200,7 +201,7 @@ func (s *Source) load(ctx context.Context) error {
 }
 
 // read returns the catalog of a shard, which is that of last if it has not changed.
-func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c bind.Catalog, err error) {
+func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c pgcatalog.Snapshot, err error) {
 	if last != nil {
 		if stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || stamp == last.stamp {
 			return stamp, last.catalog, err
@@ -210,7 +211,7 @@ func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp st
 	if err == nil {
 		err = json.Unmarshal(encoded, &c)
 	}
-	var earlier bind.Catalog
+	var earlier pgcatalog.Snapshot
 	if last != nil {
 		earlier = last.catalog
 	}
@@ -222,7 +223,7 @@ func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp st
 
 // shardedTables lists the tables that are recorded as sharded, and those that have the guard and no record. The guard
 // names the column, since it follows a renaming.
-func shardedTables(t *topology.Topology, c bind.Catalog) []bind.ShardedTable {
+func shardedTables(t *topology.Topology, c pgcatalog.Snapshot) []bind.ShardedTable {
 	var tables []bind.ShardedTable
 	guardedBy := map[string]string{}
 	for _, r := range c.Relations {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ringside/internal/panics"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
 )
@@ -157,7 +158,7 @@ func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 
 func TestWhichTablesAreSharded(t *testing.T) {
 	preparing := topology.Table{Name: "public.films", Kind: topology.HomeTable, Step: topology.TablePreparing}
-	got := shardedTables(oneShard(t, users, preparing), bind.Catalog{Relations: []bind.CatalogRelation{
+	got := shardedTables(oneShard(t, users, preparing), pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
 		{Schema: "public", Name: "attached", GuardedBy: "a"},
 		{Schema: "public", Name: "films", GuardedBy: "id"},
 		{Schema: "public", Name: "notes"},

@@ -6,12 +6,12 @@ import (
 	"crypto/rand"
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
-	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
@@ -36,7 +36,7 @@ var (
 		wire.Own("savepoint ringside_catalog"),
 		wire.Own(`select pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true),
 			pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('statement_timeout', '0', true)`),
-		wire.Own(origin.ClientCatalogSQL),
+		wire.Own(pgcatalog.ClientSQL),
 		wire.Own("rollback to ringside_catalog"),
 		wire.Own("release ringside_catalog"),
 	}

@@ -1,22 +1,22 @@
-package bind
+package pgcatalog
 
-// Catalog is what the system catalogs of the home shard say, without temporary objects.
-type Catalog struct {
-	Relations []CatalogRelation `json:"relations"`
-	Functions []CatalogFunction `json:"functions"`
+// Snapshot is what the system catalogs of a database say, without temporary objects.
+type Snapshot struct {
+	Relations []Relation `json:"relations"`
+	Functions []Function `json:"functions"`
 }
 
-// CatalogRelation is a row of pg_class.
-type CatalogRelation struct {
+// Relation is a row of pg_class.
+type Relation struct {
 	OID    uint32 `json:"oid"`
 	Schema string `json:"schema"`
 	Name   string `json:"name"`
 	Kind   string `json:"kind"` // relkind
 	// Parents are the table that it is a partition of, or those that it inherits from.
-	Parents  []uint32        `json:"parents"`
-	Columns  []CatalogColumn `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
-	Uses     Uses            `json:"uses"`     // by its policies and rules, which include the definition of a view
-	Triggers []uint32        `json:"triggers"` // the functions of those that are enabled
+	Parents  []uint32 `json:"parents"`
+	Columns  []Column `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
+	Uses     Uses     `json:"uses"`     // by its policies and rules, which include the definition of a view
+	Triggers []uint32 `json:"triggers"` // the functions of those that are enabled
 	// Reacts says that it has a rule for writes, or a trigger that is not ringside's and can fire.
 	Reacts bool `json:"reacts"`
 	// CascadesFrom are the tables whose changes its foreign keys pass on to it.
@@ -28,7 +28,7 @@ type CatalogRelation struct {
 	// RowSecurity says that row-level security is enabled.
 	RowSecurity bool `json:"row_security"`
 	// Policies are listed only while it is.
-	Policies []CatalogPolicy `json:"policies"`
+	Policies []Policy `json:"policies"`
 	// RunsAs is the owner of a view, unless that has the option security_invoker.
 	RunsAs string `json:"runs_as"`
 	// SecurityBarrier is the option of a view.
@@ -41,8 +41,8 @@ type CatalogRelation struct {
 	Distinguishes []string `json:"distinguishes"`
 }
 
-// CatalogColumn is a column that is not dropped. For a domain it has the type at the bottom.
-type CatalogColumn struct {
+// Column is a column that is not dropped. For a domain it has the type at the bottom.
+type Column struct {
 	Name     string `json:"name"`
 	Type     uint32 `json:"type"`
 	Modifier int32  `json:"modifier"` // atttypmod
@@ -60,9 +60,9 @@ type CatalogColumn struct {
 	Generated    bool   `json:"generated"`
 }
 
-// CatalogFunction is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an
+// Function is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an
 // aggregate if any of them is, returns a set if any does, and is as volatile as the most volatile.
-type CatalogFunction struct {
+type Function struct {
 	OID       uint32 `json:"oid"`
 	Schema    string `json:"schema"`
 	Name      string `json:"name"`
@@ -88,8 +88,8 @@ type CatalogFunction struct {
 	Calls []string `json:"calls"`
 }
 
-// CatalogPolicy is a row of pg_policy.
-type CatalogPolicy struct {
+// Policy is a row of pg_policy.
+type Policy struct {
 	Name       string `json:"name"`
 	Version    string `json:"version"`     // of the row
 	WritesOnly bool   `json:"writes_only"` // it is for INSERT, UPDATE or DELETE
@@ -100,9 +100,9 @@ type CatalogPolicy struct {
 	Conditions []string `json:"conditions"`
 }
 
-// KeepConditions takes the conditions of policies that could not be read from an earlier catalog, if they are
-// unchanged. It reports whether c was complete.
-func (c Catalog) KeepConditions(earlier Catalog) (complete bool) {
+// KeepConditions takes the conditions of policies that could not be read from an earlier snapshot, if they are
+// unchanged. It reports whether s was complete.
+func (s Snapshot) KeepConditions(earlier Snapshot) (complete bool) {
 	known := map[string][]string{}
 	for _, r := range earlier.Relations {
 		for _, p := range r.Policies {
@@ -110,7 +110,7 @@ func (c Catalog) KeepConditions(earlier Catalog) (complete bool) {
 		}
 	}
 	complete = true
-	for _, r := range c.Relations {
+	for _, r := range s.Relations {
 		for i, p := range r.Policies {
 			if len(p.Uses.Relations) > 0 && len(p.Conditions) == 0 {
 				r.Policies[i].Conditions, complete = known[p.Version], false
@@ -124,11 +124,4 @@ func (c Catalog) KeepConditions(earlier Catalog) (complete bool) {
 type Uses struct {
 	Relations []uint32 `json:"relations"`
 	Functions []uint32 `json:"functions"`
-}
-
-// ShardedTable is a table whose rows are placed by one column.
-type ShardedTable struct {
-	Name      string // schema.table, unquoted
-	Column    string
-	Switching bool // its rows change hands: writes must wait
 }
