@@ -60,7 +60,9 @@
 //	   sidecar/pgwire/internal/task     coroutines on the event loop
 //	   internal/keycopy            one key copied by value between two Redis servers
 //	   internal/standby            whether all standbys of a server have its WAL
+//	   internal/check              the rules that a shard's tables and server must meet
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
+//	   internal/pgcatalog/fetch    the statements of pgcatalog, run on a connection
 //	   internal/ownership          what the shards serve, compared with the shard map
 //	   internal/sql/bind           what the names and values of a statement stand for
 //	   internal/sql/sqlerr         the errors of the SQL port
@@ -86,8 +88,8 @@
 //	   internal/nearcache          settings, store and lease of the near cache
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
-// Packages of one floor do not import each other, except that shard/keyspace uses ring and shard. The packages of floor
-// 0, but for wait, are pure: no socket, no clock, no file.
+// Packages of one floor do not import each other, except that shard/keyspace uses ring and shard, and pgcatalog uses
+// shard. The packages of floor 0, but for wait, are pure: no socket, no clock, no file.
 //
 // Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
 // internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through

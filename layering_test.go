@@ -123,7 +123,7 @@ func floors() map[string]place {
 			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
 		}, "it knows the protocol of one session, and no transaction"},
 		"sidecar/pgwire/internal/txn": {6, append([]string{
-			"internal/tabletoken",
+			"internal/check", "internal/tabletoken",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
@@ -215,12 +215,14 @@ func floors() map[string]place {
 			"it asks the program and PostgreSQL from outside: it must be able to measure any build"},
 		"loadtest/sqlcost": {programs, []string{"loadtest/internal/bench", "internal/tabletoken", "internal/realpg", "internal/childproc", "internal/localcluster", "internal/realpgbouncer", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build"},
-		"internal/display":   {0, nil, pure},
-		"internal/pgcatalog": {0, nil, "it has statements and what their rows mean; its callers have the sessions"},
-		"internal/heat":      {0, nil, pure},
-		"internal/nearcache": {0, nil, pure},
-		"internal/panics":    {0, nil, "every package that serves clients recovers through it"},
-		"internal/fleetinfo": {1, nil, pure},
+		"internal/display":         {0, nil, pure},
+		"internal/pgcatalog":       {0, []string{"shard"}, "it has statements and what their rows mean; its callers have the sessions"},
+		"internal/pgcatalog/fetch": {1, nil, "it runs the statements of pgcatalog, and judges nothing"},
+		"internal/check":           {2, append([]string{"internal/display", "shard"}, bound...), "it is pure: a description in, findings out"},
+		"internal/heat":            {0, nil, pure},
+		"internal/nearcache":       {0, nil, pure},
+		"internal/panics":          {0, nil, "every package that serves clients recovers through it"},
+		"internal/fleetinfo":       {1, nil, pure},
 		"internal/failpoint": {0, nil,
 			"points of failure are named where they are, and know nothing of it"},
 		"systemtest/history": {beside, nil, "it must not share the mistakes of what it judges"},
@@ -251,9 +253,9 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
-		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/cacheable", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "systemtest/sql"}, false,
+		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/cacheable", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "internal/check", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
@@ -283,8 +285,8 @@ func TestTheTableOfFloorsLeadsDownward(t *testing.T) {
 				t.Errorf("%s may import %s, which is not in the table", path, other)
 			case q.floor == beside && p.floor != beside && p.floor != programs:
 				t.Errorf("%s serves and may import %s", path, other)
-			case p.floor == 0 && (path != "shard/keyspace" || !slices.Contains([]string{"ring", "shard"}, other)):
-				t.Errorf("%s is on floor 0 and may import %s; only shard/keyspace imports its neighbours", path, other)
+			case p.floor == 0 && (path != "shard/keyspace" && path != "internal/pgcatalog" || !slices.Contains([]string{"ring", "shard"}, other)):
+				t.Errorf("%s is on floor 0 and may import %s; only shard/keyspace and pgcatalog import their neighbours", path, other)
 			case p.floor > 0 && q.floor >= p.floor && other != "loadtest":
 				t.Errorf("%s (floor %d) may import %s (floor %d)", path, p.floor, other, q.floor)
 			}
