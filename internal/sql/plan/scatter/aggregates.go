@@ -106,7 +106,10 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 	case oidFloat4:
 		sum.GetFuncCall().Args[0] = expr("$1::pg_catalog.float8", call.Args[0])
 		fallthrough
-	case oidFloat8, oidInterval:
+	case oidFloat8:
+		// The server's avg adds to zero, so it gives no negative zero, as its sum can.
+		quotient = "(pg_catalog.sum($1) + 0::pg_catalog.float8) / pg_catalog.sum($2)::pg_catalog.float8"
+	case oidInterval:
 		quotient += "::pg_catalog.float8"
 	}
 	return expr(quotient, out.column(sum), out.column(count))
