@@ -33,6 +33,8 @@ type demoCmd struct {
 	Near     time.Duration `placeholder:"LEASE" help:"Turn on the near cache for users with this lease, such as 5ms."`
 	JSON     bool          `name:"json" help:"Print the ready line as one JSON object."`
 	Verbose  bool          `short:"v" help:"Show the servers' logs."`
+
+	ConsistentReads bool `help:"Let no SQL read see half of a transaction (postgres.consistent_reads)."`
 }
 
 // Run starts the demo and waits for the end.
@@ -44,6 +46,9 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
 	o.Endpoint, o.Near = &localcluster.Endpoint{Books: true}, c.Near
+	if c.ConsistentReads {
+		o.Endpoint.Keys = map[string]string{"consistent_reads": "true"}
+	}
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}
 	}

@@ -3,8 +3,8 @@ package origin
 import "ringside/internal/pgpool"
 
 // Advisory locks on a shard, in PostgreSQL's two-integer key space so that they never meet an application's 64-bit keys. This is the
-// one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat and LockTable are
-// transaction locks: a session lock would outlive its transaction behind a connection pooler.
+// one list of them; schema.sql repeats the numbers, and a test compares. All but LockSeat, LockTable and
+// LockBarrier are transaction locks: a session lock would outlive its transaction behind a connection pooler.
 //
 // Only a writer of reference copies takes a 64-bit key, which begins with 0x5253 (ringside.await_references).
 const (
@@ -23,6 +23,9 @@ const (
 	// LockReferences, key 0, on the home shard: held shared by each transaction that writes a reference table, and
 	// exclusively by one that makes or compares their copies.
 	LockReferences = 0x52530007
+	// LockBarrier, key 0: held shared by the session of a SQL client that takes snapshots on several shards. Key 1: by
+	// each branch of a commit on several shards (sql/47-barrier.sql).
+	LockBarrier = 0x52530008
 	// LockTable, key the table's oid: held exclusively by the direct session that shards, attaches or detaches a table.
 	LockTable = 0x52530010
 	// LockTableWork, key 0: held exclusively, on every shard, by the sidecar that carries out a change of a table.

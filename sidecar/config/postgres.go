@@ -34,6 +34,9 @@ type Postgres struct {
 	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
 	MaxStatements   int           `yaml:"max_statements"` // prepared, per client
 
+	// ConsistentReads keeps every read from seeing half of a transaction.
+	ConsistentReads bool `yaml:"consistent_reads"`
+
 	ResultTTL  time.Duration `yaml:"result_ttl"`  // of a cached result
 	ResultRate Size          `yaml:"result_rate"` // of the results that this sidecar stores in a second
 }

@@ -45,6 +45,8 @@ type Config struct {
 	IdleTransaction time.Duration // 0: no limit
 	ViewTTL         time.Duration
 	WriteTimeout    time.Duration // for which a shard lets a transaction idle that is ready to commit; 0: some seconds
+	// ConsistentReads keeps every read from seeing half of a transaction, and not only READ ONLY transactions.
+	ConsistentReads bool
 
 	ResultTTL  time.Duration // of cached results
 	ResultRate int           // bytes of them that are stored in a second

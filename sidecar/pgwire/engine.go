@@ -63,6 +63,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		},
 		MaxMessage: cfg.MaxMessage, MaxStatements: cfg.MaxStatements, MaxMemory: cmp.Or(cfg.MaxMemory, math.MaxInt),
 		ViewTTL: cfg.ViewTTL, WriteTimeout: cfg.WriteTimeout, LockWait: cmp.Or(cfg.LockWait, cfg.QueryWait),
+		ConsistentReads: cfg.ConsistentReads,
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
@@ -71,11 +72,12 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Load: deps.Load,
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
-		e.results = results.New(results.Config{TTL: cfg.ResultTTL, Rate: cfg.ResultRate, VerifyRate: cfg.VerifyRate},
-			results.Deps{
-				Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
-				RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
-			})
+		e.results = results.New(results.Config{
+			TTL: cfg.ResultTTL, Rate: cfg.ResultRate, VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
+		}, results.Deps{
+			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
+			RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+		})
 	}
 	return e
 }

@@ -5,13 +5,14 @@
 //	Place      decides, for one execution, the shard of a routed statement or its method (place.go)
 //	Execution  is one run of a statement that has a method, from Bind to its last row (execution.go)
 //
-// The operators are scatter.go with merge.go and gather.go for SELECT, UPDATE and DELETE; insert.go; copy*.go;
-// declare.go; and reference.go for the writes of reference tables.
+// The operators are scatter.go with parts.go, merge.go, gather.go and lockrows.go for SELECT, UPDATE and DELETE;
+// insert.go; copy*.go; declare.go; and reference.go for the writes of reference tables.
 //
 // # Invariants
 //
 //   - A server checks the client's own statement, its parameters and the client's rights: the home shard binds it.
 //   - A statement that is scattered has the ownership check inside, and counts each row on one shard (share.go).
 //   - The client is given no row before every shard has passed that check.
+//   - It has one snapshot on each shard, which it takes behind the barrier if the transaction asks for that (parts.go).
 //   - The rows that an execution holds are bounded.
 package exec

@@ -35,6 +35,19 @@ type Request struct {
 	Statement *wire.Statement // its types are the home shard's
 	Arguments []byte          // what follows the names in Bind
 	Fetch     int             // rows for each Execute; 0: all at once, and the session can do nothing else meanwhile
+	// Bound, unless it is nil, sends what must run between Bind, which gives a query its snapshot, and Execute.
+	Bound  func()
+	Paused bool // no Execute follows until the cursor is read
+}
+
+// Barrier keeps commits on several shards out while a statement takes its snapshots. If that takes too long, a session
+// fails with 40001. Only End waits.
+type Barrier interface {
+	// Bound follows the statement's Bind in a session, and Open whatever takes its snapshot there.
+	Bound(Session)
+	Open(Session)
+	// End opens the barrier where an error has kept it closed.
+	End()
 }
 
 // Session is a transaction's session on one shard. Its methods send, and do not wait for the answer.
@@ -116,6 +129,11 @@ type Sessions interface {
 	SettleAll() error
 	// Fetch runs a statement of the sidecar's own, and returns its rows. Parameters and results are binary.
 	Fetch(s Session, st *wire.Statement, values ...[]byte) ([][][]byte, error)
+
+	// NeedsBarrier reports whether a statement on several shards must close the barrier, in a transaction block.
+	NeedsBarrier() bool
+	// CloseBarrier waits until no commit on several shards is under way on those of the sessions.
+	CloseBarrier([]Session) (Barrier, error)
 
 	// InBlock reports whether the client has opened a transaction block, or sent several statements in one Query.
 	InBlock() bool

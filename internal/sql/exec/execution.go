@@ -65,6 +65,7 @@ type Execution struct {
 	cursors   []*Cursor
 	kept      *prepared       // the plan for the first attempt to scatter, if an earlier execution has left one
 	comments  syntax.Comments // the client's, which go with each part, so that a trace finds it in the shards' logs
+	barrier   Barrier         // of the last attempt to scatter; nil: none
 	gathered  bool
 	announced bool // the client has the description that it is owed
 
@@ -117,7 +118,8 @@ func (x *Execution) Run(limit int) error {
 	if x.resume == nil {
 		x.Close()
 	}
-	if err := x.Sessions.SettleAll(); err != nil {
+	err = x.Sessions.SettleAll()
+	if x.endBarrier(); err != nil {
 		return err
 	}
 	if out := x.Client.Output(); x.full() {
@@ -248,7 +250,7 @@ func (x *Execution) submit(s Session, r Request) (*Cursor, error) {
 func (x *Execution) open(s Session, r Request) (*Cursor, error) {
 	c, err := s.Send(r)
 	if err == nil {
-		x.cursors = append(x.cursors, c)
+		x.cursors, c.suspended = append(x.cursors, c), r.Paused
 	}
 	return c, err
 }
@@ -338,6 +340,7 @@ func (x *Execution) abandon() {
 	}
 	x.Close()
 	_ = x.Sessions.SettleAll() // the caller has the first error
+	x.endBarrier()
 }
 
 // lock runs LOCK on every shard that has rows, one after the other, so that two such statements do not deadlock.

@@ -110,17 +110,20 @@ func (a *columnArrays) take(into *wire.Arguments) string {
 
 // gather reads all rows of the parts, and then has the home shard finish the statement.
 func (s *scattered) gather() error {
-	args, size, rows := s.argumentsOn(s.home), 0, 0
-	s.fill.Parts = make([]string, len(s.parts))
-	for i := range s.parts {
-		arrays, err := s.gatherPart(i, &size)
-		if err != nil {
-			return err
-		}
+	parts, err := s.gatherParts()
+	if err != nil {
+		return err
+	}
+	// The first arm gives the columns their names and collations, also if it is never run.
+	format := "select * from (%s) part where false union all select %s"
+	if s.runsPartsInFinal(s.home) && slices.Contains(s.sessions, s.home) {
+		format = "with part as materialized (%s) select * from part union all select %s"
+	}
+	args, rows := s.argumentsOn(s.home), 0
+	s.fill.Parts = make([]string, len(parts))
+	for i, arrays := range parts {
 		rows += arrays.rows
-		// The first arm is never run. It gives the columns their names and collations.
-		s.fill.Parts[i] = fmt.Sprintf("select * from (%s) part where false union all select %s",
-			s.partSQL(i), arrays.take(&args))
+		s.fill.Parts[i] = fmt.Sprintf(format, s.partSQL(i), arrays.take(&args))
 	}
 	var final string
 	if s.prepared.Final != nil {
@@ -133,6 +136,9 @@ func (s *scattered) gather() error {
 	if r.Fetch = s.fetch; s.method != plan.Cursor && rows <= genericRows {
 		r.Statement = s.statementOf(r.Statement.SQL, args.Types)
 	}
+	if s.runsPartsInFinal(s.home) {
+		r.Bound = s.openBarrier(s.home)
+	}
 	c, err := s.submit(s.home, r)
 	if err == nil {
 		err = s.Sessions.Wait(c.ready)
@@ -144,25 +150,37 @@ func (s *scattered) gather() error {
 	return nil
 }
 
-// gatherPart returns all rows of a part, and adds their bytes to size.
-func (s *scattered) gatherPart(i int, size *int) (*columnArrays, error) {
-	if err := s.confirmPart(i, true); err != nil {
-		return nil, err
+// gatherParts returns the rows of each part.
+func (s *scattered) gatherParts() ([]*columnArrays, error) {
+	parts := s.prepared.parts
+	arrays, starts := make([]*columnArrays, len(parts)), make([]int, len(parts))
+	start := min(len(parts)-1, 1) // after the part's number, if there is one
+	for i, part := range parts {
+		arrays[i], starts[i], start = part.travel.newArrays(), start, start+len(part.columns)
 	}
-	arrays := s.prepared.parts[i].travel.newArrays()
+	if len(s.parts) == 0 {
+		return arrays, nil
+	}
 	var values [][]byte
-	for rows := s.anyRow(s.parts[i]); ; {
+	for rows, size := s.anyRow(s.parts), 0; ; {
 		row, err := rows()
 		if row == nil {
 			return arrays, err
 		}
-		if *size += len(row); *size > maxGathered {
+		i, bytes := 0, wire.HeaderSize+2
+		if values = row.Values(values[:0]); len(parts) > 1 {
+			i = int(binary.BigEndian.Uint32(values[0]))
+		}
+		own := values[starts[i]:][:len(parts[i].columns)]
+		for _, value := range own {
+			bytes += 4 + len(value)
+		}
+		if size += bytes; size > maxGathered {
 			return nil, errTooManyRows
 		}
-		if err := s.holdRows(len(row)); err != nil {
+		if err := s.holdRows(bytes); err != nil {
 			return nil, err
 		}
-		values = row.Values(values[:0])
-		arrays.add(values)
+		arrays[i].add(own)
 	}
 }

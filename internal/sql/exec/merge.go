@@ -35,7 +35,7 @@ type merger struct {
 // merge returns the columns and the rows of a part whose rows are sorted.
 func (s *scattered) merge() ([]wire.Column, func() (wire.Message, error)) {
 	p, part := s.prepared, s.prepared.parts[0]
-	m := &merger{scattered: s, sorted: s.parts[0], visible: len(part.columns) - len(p.Order)}
+	m := &merger{scattered: s, sorted: s.parts, visible: len(part.columns) - len(p.Order)}
 	if p.order != nil {
 		return part.columns[:m.visible], m.byOrder(p.order)
 	}

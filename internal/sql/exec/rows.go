@@ -38,8 +38,8 @@ func (x *Execution) anyRow(cursors []*Cursor) func() (wire.Message, error) {
 
 // sumCounts returns the one row of a plan that SumsCounts. The row of each shard has arrived.
 func (s *scattered) sumCounts() func() (wire.Message, error) {
-	sums := make([]int64, len(s.parts[0][0].columns))
-	for _, c := range s.parts[0] {
+	sums := make([]int64, len(s.parts[0].columns))
+	for _, c := range s.parts {
 		for i, count := range c.pop().Values(nil) {
 			sums[i] += int64(binary.BigEndian.Uint64(count))
 		}

@@ -46,15 +46,15 @@ type scattered struct {
 	times       wire.Arguments // the client's parameters, and then now() and statement_timestamp() if the plan uses them
 	limit       bounds
 
-	sessions []Session   // that run any part
-	targets  [][]Session // that run each part
-	saved    []Session   // that have a savepoint from before the attempt
-	asked    []*Cursor   // for each answer that a kept plan rests on
-	stamp    *Cursor     // of the home shard's functions, if the plan calls any
+	sessions []Session // that run the parts
+	saved    []Session // that have a savepoint from before the attempt
+	asked    []*Cursor // for each answer that a kept plan rests on
+	stamp    *Cursor   // of the home shard's functions, if the plan calls any
 
 	// These are set by start.
 	columns []wire.Column
-	parts   [][]*Cursor
+	parts   []*Cursor                    // of each session that is sent the parts
+	checks  []*Cursor                    // see sendCheck
 	rows    func() (wire.Message, error) // nil after the last; a row is valid until the next call
 }
 
@@ -135,7 +135,9 @@ func (s *scattered) start() error {
 		s.prepared = &prepared{GenericPlan: built}
 	}
 	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy
-	steps := []func() error{s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.sendParts, s.confirm}
+	steps := []func() error{
+		s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.closeBarrier, s.sendParts, s.confirm,
+	}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -157,10 +159,11 @@ func (s *scattered) enlistShards() error {
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
 	saves := !s.Sessions.Repeatable()
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
-	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() {
+	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
+		s.Sessions.NeedsBarrier() {
 		s.Sessions.Begin()
 	}
-	ofParts, all := s.shardsOfParts(&params)
+	all := s.shardsOfParts(&params)
 	var err error
 	if s.sessions, err = s.enlist(all...); err != nil {
 		return err
@@ -168,12 +171,6 @@ func (s *scattered) enlistShards() error {
 	// Each shard is sent the parts and the parameters, and the home shard the last step too.
 	if err := s.Memory.Reserve(memory.Trees, (len(all)+2)*(p.FilledSize(s.text)+len(s.bound.Arguments))); err != nil {
 		return err
-	}
-	s.targets = make([][]Session, len(ofParts))
-	for i, shards := range ofParts {
-		for _, shard := range shards {
-			s.targets[i] = append(s.targets[i], s.sessions[slices.Index(all, shard)])
-		}
 	}
 	// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
 	if s.effects.Has(bind.Locks) {
@@ -194,8 +191,8 @@ func (s *scattered) params() bind.Params {
 	return bind.Params{Types: s.arguments.Types, Formats: s.arguments.Formats, Values: s.arguments.Values}
 }
 
-// shardsOfParts returns the shards that can have rows of each part, and all of these in the order of ShardsWith.
-func (s *scattered) shardsOfParts(params *bind.Params) (ofParts [][]string, all []string) {
+// shardsOfParts returns the shards that can have rows of any part, in the order of ShardsWith.
+func (s *scattered) shardsOfParts(params *bind.Params) (all []string) {
 	whole := ShardsWith(s.topology, s.keys)
 	var reader bind.KeyReader
 	for i := range s.prepared.Parts {
@@ -203,14 +200,14 @@ func (s *scattered) shardsOfParts(params *bind.Params) (ofParts [][]string, all 
 		keys, confined := s.prepared.Parts[i].Keys(&reader, nil)
 		switch {
 		case !confined:
-			ofParts = append(ofParts, whole)
+			all = append(all, whole...)
 		case len(keys) == 0:
-			ofParts = append(ofParts, whole[:1])
+			all = append(all, whole[0])
 		default:
-			ofParts = append(ofParts, ShardsWith(s.topology, keys))
+			all = append(all, ShardsWith(s.topology, keys)...)
 		}
 	}
-	return ofParts, inOrder(s.topology, slices.Concat(ofParts...))
+	return inOrder(s.topology, all)
 }
 
 func (s *scattered) withHome() []Session {
@@ -277,83 +274,19 @@ func (s *scattered) argumentsOn(session Session) wire.Arguments {
 	return s.confinement.addTo(s.times, s.shares.of(s.topology, session.Shard()))
 }
 
-// sendParts sends each session all that it runs before the rows are combined, as one implicit transaction.
-func (s *scattered) sendParts() error {
-	p := s.prepared
-	if s.kept {
-		for _, a := range p.Answers {
-			c, err := s.ask(a.Question, s.text)
-			if err != nil {
-				return err
-			}
-			s.asked = append(s.asked, c)
-		}
-	}
-	if err := s.askFunctionStamp(); err != nil {
-		return err
-	}
-	// ends says that the shards will have run all of the client's statement when they have answered.
-	ends := s.text == &s.statement.Scanned && !s.gathers()
-	s.parts = make([][]*Cursor, len(p.Parts))
-	for i, targets := range s.targets {
-		st := s.statementOf(s.comments.AppendTo(s.partSQL(i)), s.argumentsOn(s.home).Types)
-		formats, fetch := s.formOfPart(i)
-		ends = ends && fetch == 0
-		for _, session := range targets {
-			c, err := s.open(session, Request{Statement: st, Arguments: s.argumentsOn(session).Encode(formats), Fetch: fetch})
-			if err != nil {
-				return err
-			}
-			s.parts[i] = append(s.parts[i], c)
-		}
-	}
-	for _, session := range s.withHome() {
-		switch {
-		case session == s.home && s.gathers():
-			session.Flush() // the last step must see the same snapshot
-		case ends && s.effects.Has(bind.Writes):
-			session.AskWrote()
-		default:
-			session.Submit()
-		}
-	}
-	return nil
-}
-
 func (s *scattered) gathers() bool { return s.prepared.Final != nil || s.method == plan.Cursor }
-
-// formOfPart returns the formats of a part's columns, and how many of its rows are fetched at a time.
-func (s *scattered) formOfPart(i int) (formats []int16, fetch int) {
-	switch p := s.prepared; {
-	case s.gathers():
-		return p.parts[i].travel.formats, 0
-	case p.SumsCounts:
-		return []int16{wire.BinaryFormat}, 0
-	case len(p.Order) == 0:
-		return s.query.formats, s.fetch
-	case s.limit.few():
-		fetch = 0 // a server uses no parallel workers for a portal that is fetched in portions
-	case p.order == nil:
-		fetch = mergeWindow // the home shard's session must be free in between
-	default:
-		fetch = s.fetch
-	}
-	part := s.prepared.parts[0]
-	return append(wire.EachFormat(s.query.formats, len(part.columns)-len(s.prepared.Order)), part.travel.formats...), fetch
-}
 
 // confirm waits for the beginning of each answer, and checks that the plan fits what the shards have now.
 func (s *scattered) confirm() error {
-	p := s.prepared
 	if s.kept {
 		if err := s.confirmKept(); err != nil {
 			return err
 		}
 	}
-	if err := s.confirmFunctions(); err != nil || len(s.parts) == 0 {
+	if err := s.confirmFunctions(); err != nil {
 		return err
 	}
-	return s.confirmPart(0, p.parts != nil)
+	return s.confirmParts()
 }
 
 func (s *scattered) confirmKept() error {
@@ -376,34 +309,21 @@ func (s *scattered) confirmKept() error {
 	return nil
 }
 
-// confirmPart waits until every shard has passed its check for a part. described says that the plan has its columns.
-func (s *scattered) confirmPart(i int, described bool) error {
-	first := s.parts[i][0]
-	for _, c := range s.parts[i] {
-		if err := s.Sessions.Wait(c.ready); err != nil {
-			return err
-		}
-		if err := sameColumns(first.shard, first.columns, c); err != nil {
-			return err
-		}
-	}
-	if described {
-		return sameColumns(s.home.Shard(), s.prepared.parts[i].columns, first)
-	}
-	return nil
-}
-
 // combine sets the columns and the rows of the result.
 func (s *scattered) combine() error {
 	switch p := s.prepared; {
 	case s.gathers():
 		return s.gather()
 	case p.SumsCounts:
-		s.columns, s.rows = s.parts[0][0].columns, s.sumCounts()
+		s.columns, s.rows = s.parts[0].columns, s.sumCounts()
+	case p.Locking == scatter.LockInOrder:
+		s.columns, s.rows = s.lockInOrder()
+	case p.Locking == scatter.LockInTurn:
+		s.columns, s.rows = s.parts[0].columns, s.lockInTurn()
 	case len(p.Order) > 0:
 		s.columns, s.rows = s.merge()
 	default:
-		s.columns, s.rows = s.parts[0][0].columns, s.anyRow(s.parts[0])
+		s.columns, s.rows = s.parts[0].columns, s.anyRow(s.parts)
 	}
 	s.rows = s.limit.page(s.rows)
 	return nil
@@ -429,14 +349,14 @@ func (s *scattered) send() error {
 }
 
 func (s *scattered) tag() string {
-	if s.gathers() || !s.parts[0][0].done || strings.HasPrefix(s.parts[0][0].tag, "SELECT") {
+	if s.gathers() || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
 		return "SELECT 0" // portionTag has the number
 	}
 	var sum int64
-	for _, c := range s.parts[0] {
+	for _, c := range s.parts {
 		sum += c.count()
 	}
-	verb, _, _ := strings.Cut(s.parts[0][0].tag, " ")
+	verb, _, _ := strings.Cut(s.parts[0].tag, " ")
 	return verb + " " + strconv.FormatInt(sum, 10)
 }
 

@@ -122,18 +122,23 @@ func (c confinement) addTo(a wire.Arguments, s *share) wire.Arguments {
 	return a
 }
 
+// checkSQL returns the part of the condition that is the same for all rows. n is as for after.
+func (c confinement) checkSQL(n int) string {
+	if c.check == byDigest {
+		return fmt.Sprintf("(select ringside.serves_digest($%d))", n+1)
+	}
+	return fmt.Sprintf("(select ringside.serves_share($%d, $%d, $%d, %t))", n+1, n+2, n+3, c.check == byBitmap)
+}
+
 // after returns scatter.Fill.Confine for a statement that has n parameters before those of addTo.
 func (c confinement) after(n int) func(key, vnode string) string {
 	parameter := func(i int) string { return "$" + strconv.Itoa(n+i) }
 	return func(key, vnode string) string {
-		if c.check == byDigest {
-			return "(select ringside.serves_digest(" + parameter(1) + "))"
-		}
-		vnodes, here, away := parameter(1), parameter(2), parameter(3)
-		check := fmt.Sprintf("(select ringside.serves_share(%s, %s, %s, %t))", vnodes, here, away, c.check == byBitmap)
-		if c.check == byBitmap {
+		check := c.checkSQL(n)
+		if c.check != byFilter {
 			return check
 		}
+		vnodes, here, away := parameter(1), parameter(2), parameter(3)
 		if vnode == "" {
 			vnode = "ringside.vnode(" + key + "::pg_catalog.text)"
 		}

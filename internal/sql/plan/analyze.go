@@ -136,12 +136,7 @@ func (a *analyzer) into(into *ast.IntoClause) {
 }
 
 func (a *analyzer) transaction(t *ast.TransactionStmt) {
-	a.Name = t.SavepointName
-	for _, option := range t.Options { // the last one counts
-		if mode := option.GetDefElem(); mode.GetDefname() == "transaction_isolation" {
-			a.Isolation = IsolationOf(mode.Arg.GetAConst().GetSval().GetSval())
-		}
-	}
+	a.Name, a.Modes = t.SavepointName, modesOf(t.Options)
 	if t.Chain {
 		a.Effects = bind.Chain
 	}
@@ -183,7 +178,8 @@ func (a *analyzer) set(set *ast.VariableSetStmt) {
 	case ast.VariableSetKind_VAR_SET_MULTI:
 		prefix := "default_"
 		if set.Name != "SESSION CHARACTERISTICS" {
-			prefix, a.Effects = "", bind.LocalSettings
+			prefix, a.Effects, a.Modes = "", bind.LocalSettings, modesOf(set.Args)
+			a.Modes.ImportsSnapshot = set.Name == "TRANSACTION SNAPSHOT"
 		}
 		for _, arg := range set.Args {
 			if mode := arg.GetDefElem(); mode != nil {
@@ -192,6 +188,9 @@ func (a *analyzer) set(set *ast.VariableSetStmt) {
 		}
 	default:
 		a.settings = []string{syntax.LowerASCII(set.Name)}
+		if len(set.Args) == 1 && a.Modes.set(a.settings[0], set.Args[0]) {
+			a.Cacheable = false // the value may be a literal
+		}
 	}
 }
 

@@ -31,7 +31,7 @@ const (
 	Refused // Statement.Refusal says why
 )
 
-// Isolation is the level of a transaction, as far as the cache of results cares.
+// Isolation is the level of a transaction, as far as the sidecar cares.
 type Isolation uint8
 
 // The levels.
@@ -63,7 +63,7 @@ type Statement struct {
 	Cacheable  bool              // the Statement is valid for every text of the same Shape
 	Point      *syntax.Point     // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
 	Select     *cacheable.Select // of any SELECT, likewise
-	Isolation  Isolation         // that BEGIN names
+	Modes      Modes             // that BEGIN or SET names
 
 	names        bind.Names
 	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing

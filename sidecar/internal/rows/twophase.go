@@ -23,7 +23,8 @@ var errAborted = errors.New("another shard has failed the transaction")
 // CommitBranches is CommitSQL for a transaction that has written on several shards. It commits on all of them or on
 // none. The first branch decides, and is the only one whose Commit is called; the others are prepared through each.
 //
-//  1. Every branch holds its shard's view. The cached copies of all changed rows are poisoned.
+//  1. Every branch holds its shard's view, and has passed the readers' barrier. The cached copies of all changed rows
+//     are poisoned.
 //  2. The first branch adds the decision, which lists those rows. Nobody sees it yet.
 //  3. The other branches are prepared.
 //  4. The first branch commits. From now on the transaction is committed, and any Resolver would complete it.
@@ -63,6 +64,7 @@ type twoPhase struct {
 	each     origin.ExecEach
 	id       string // of the decision
 	decided  bool   // the deciding branch is known to be committed
+	repeated bool   // an attempt has been made
 }
 
 // branch is the transaction on one shard.
@@ -88,6 +90,12 @@ func (x *twoPhase) inParallel(do func(i int, b *branch) error) []error {
 }
 
 func (x *twoPhase) attempt(ctx context.Context, extra time.Duration) error {
+	if x.repeated {
+		if err := x.passBarrierAgain(); err != nil {
+			return err
+		}
+	}
+	x.repeated = true
 	if err := x.poison(ctx, extra); err != nil {
 		return err
 	}
@@ -108,6 +116,17 @@ func (x *twoPhase) attempt(ctx context.Context, extra time.Duration) error {
 	unfinished := x.finishPrepared(ctx, true)
 	failpoint.At(failpoint.BranchesCommitted)
 	return errors.Join(x.inParallel(func(i int, b *branch) error { return b.clean(ctx, unfinished[i]) })...)
+}
+
+// passBarrierAgain follows ReleaseView, which has let readers in too. Readers take the shards in the same order.
+func (x *twoPhase) passBarrierAgain() error {
+	byShard := func(a, b *branch) int { return cmp.Compare(a.shard, b.shard) }
+	for _, b := range slices.SortedFunc(slices.Values(x.branches), byShard) {
+		if err := x.Fleet.PassBarrier(b.tx, len(x.branches)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // poison is step 1. After an error no poison is left.

@@ -54,6 +54,8 @@
 // A write must have one free anchor (write.go). A query that has one, but for its own ORDER BY, LIMIT and OFFSET, is
 // streamed (stream.go): each of the first limit + offset rows of all is among the first limit + offset of its shard.
 //
+// If it locks rows, the shards must not lock those which one server would not reach (locks.go).
+//
 // A query of nothing but counts is left to the shards whole, and the caller adds their rows.
 //
 // In any other query, gather.go replaces the largest pieces that have one free anchor and depend on no outer row. Each

@@ -51,14 +51,19 @@ func (fs *facts) parse(text string) *ast.Node {
 }
 
 func (fs *facts) print(statement *ast.Node) Template {
+	return fs.markers.template(fs.deparse(statement))
+}
+
+// deparse returns a text that still has the markers.
+func (fs *facts) deparse(statement *ast.Node) string {
 	if fs.err != nil {
-		return Template{}
+		return ""
 	}
 	text, err := syntax.Deparse(statement)
 	if err != nil {
 		fs.refuse("the statement needs several shards, but cannot be rewritten for them: "+err.Error(), giveKey)
 	}
-	return fs.markers.template(text)
+	return text
 }
 
 // newAlias returns a name that no other relation of the statement has: the wanted one if it is free.

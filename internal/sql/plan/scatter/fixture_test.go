@@ -245,6 +245,9 @@ func onShard(shard int, sql string) string { return fmt.Sprintf("set test.shard 
 func (f fixture) query(plan *execution) (a answer, gathered int64) {
 	for i, part := range plan.GenericPlan.Parts {
 		table, columns, sql := fmt.Sprint("part", i), "", plan.sql(part.SQL)
+		if plan.Locking == LockInOrder {
+			sql = f.lockedRows(sql, len(plan.Order))
+		}
 		if plan.Final == nil {
 			columns = "(" + numberedList(len(f.run(onShard(0, sql)).types)) + ")"
 		}
@@ -275,6 +278,19 @@ func (f fixture) query(plan *execution) (a answer, gathered int64) {
 		merge += " limit " + limit + " offset " + offset
 	}
 	return f.run(merge), gathered
+}
+
+// lockedRows turns a Part with LockInOrder into a query of the rows that it locks, each with its own sort keys.
+func (f fixture) lockedRows(sql string, keys int) string {
+	columns := len(f.run(onShard(0, sql)).types)
+	visible := columns - keys - 2
+	var lags, names string
+	for i := range keys {
+		lags += fmt.Sprintf(", lag(%s, %d) over () as key%d", numbered(visible+2+i), LockWindow, i)
+		names += fmt.Sprint(", key", i)
+	}
+	return fmt.Sprintf("select %s%s from (select *%s from (%s) p (%s)) p where %s",
+		numberedList(visible), names, lags, sql, numberedList(columns), numbered(visible))
 }
 
 func numberedList(n int) string {

@@ -58,6 +58,12 @@ type GenericPlan struct {
 	// are the answer. Otherwise the engine gathers all rows of each Part, and the home shard runs Final with the
 	// client's parameters.
 	Final *Template
+	// FinalReads says that Final may read tables besides the gathered rows.
+	FinalReads bool
+	// Locking says how a Part that locks rows must be fetched.
+	Locking Locking
+	// NeverWaits says that a Part with LockInOrder skips a locked row, or fails.
+	NeverWaits bool
 	// SumsCounts says that the Part gives one row of int8 columns on each shard, whose sums are the answer.
 	SumsCounts bool
 	// Order describes the last columns of the Part, which are hidden sort keys. Each shard sorts its rows by them.
@@ -71,6 +77,8 @@ type GenericPlan struct {
 	Views   bool     // a view was replaced by its definition
 	// UserFunctions says that it calls functions of users, and so rests on what the schema has of them.
 	UserFunctions bool
+	// Writes says that it is an UPDATE or a DELETE.
+	Writes bool
 	// Volatile says that it writes or locks rows, or may call a function that writes or changes the session.
 	Volatile bool
 	// UsesNow and UsesStatementTime say which of the times a Fill needs.
@@ -161,6 +169,12 @@ func (p *GenericPlan) String() string {
 		add("limit and offset from the home shard: %s", p.BoundsSQL)
 	case p.BoundsSQL != nil:
 		add("limit %s offset %s", p.limit, p.offset)
+	}
+	if p.FinalReads {
+		add("the final step reads tables")
+	}
+	if p.Locking != LockAtOnce {
+		add("lock %s", p.Locking)
 	}
 	if p.Volatile {
 		add("may write or lock")

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -32,6 +33,7 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 	if q := statement.GetSelectStmt(); q != nil {
 		p.planSelect(q)
 	} else {
+		p.plan.Writes = true
 		p.planWrite(statement)
 	}
 	switch {
@@ -74,7 +76,7 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 			"Select the keys first, then lock those rows with a plain SELECT.")
 	}
 	p.gather(q)
-	p.plan.Final = new(p.print(selectNode(q)))
+	p.plan.Final, p.plan.FinalReads = new(p.print(selectNode(q))), p.readsTables(q)
 	uses := make([]int, len(p.plan.Parts))
 	for _, h := range p.plan.Final.holes {
 		if h.kind == partHole {
@@ -85,3 +87,16 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 		p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
 	}
 }
+
+// readsTables reports whether a query names a table, or calls a function that may read one.
+func (p *planner) readsTables(q *ast.SelectStmt) (found bool) {
+	walk(q, func(n *ast.Node) bool {
+		_, isTable := p.tables[n.GetRangeVar().GetAlias().GetAliasname()]
+		call := n.GetFuncCall()
+		found = found || isTable || call != nil && slices.ContainsFunc(p.function(call).Overloads, mayRead)
+		return !found
+	})
+	return found
+}
+
+func mayRead(f *pgcatalog.Function) bool { return isUsers(f) && f.Volatility != "i" }

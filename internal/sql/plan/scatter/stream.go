@@ -18,7 +18,8 @@ func (p *planner) stream(q *ast.SelectStmt) bool {
 		slices.ContainsFunc(meanings(q, sortKeys(q)), p.isRecord) {
 		return false
 	}
-	if hasBounds(q) {
+	bounded := hasBounds(q)
+	if bounded {
 		limit, offset := cmp.Or(q.LimitCount, expr("null")), cmp.Or(q.LimitOffset, expr("null"))
 		values := []*ast.Node{expr("$1::pg_catalog.int8", limit), expr("$1::pg_catalog.int8", offset)}
 		p.plan.BoundsSQL = new(p.print(selectNode(newSelect(values, nil, nil))))
@@ -34,7 +35,9 @@ func (p *planner) stream(q *ast.SelectStmt) bool {
 				descending && s.SortbyNulls != ast.SortByNulls_SORTBY_NULLS_LAST,
 		})
 	}
-	p.addPart(selectNode(p.withSortKeys(q)))
+	if p.traitsOf(q)&locks == 0 || !p.planLocks(q, bounded) {
+		p.addPart(selectNode(p.withSortKeys(q)))
+	}
 	return true
 }
 

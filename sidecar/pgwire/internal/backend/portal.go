@@ -32,7 +32,12 @@ func (be *Backend) Send(r exec.Request) (*exec.Cursor, error) {
 	p := be.newPortal(ownPortal+"_"+strconv.FormatUint(be.portals, 10), r.Fetch)
 	be.Bind([]byte(p.name), be.nameOf(r.Statement, types), r.Arguments, Discard)
 	be.sendReference(wire.OfPortal, p.name, reply{to: wire.Describe, use: stream, portal: p})
-	p.sendExecute(r.Fetch)
+	if r.Bound != nil {
+		r.Bound()
+	}
+	if !r.Paused {
+		p.sendExecute(r.Fetch)
+	}
 	return p.cursor, nil
 }
 

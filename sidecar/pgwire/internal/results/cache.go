@@ -18,6 +18,8 @@ type Config struct {
 	TTL        time.Duration
 	Rate       int // bytes that are stored in a second
 	VerifyRate int // hits a second that are compared with the shards; 0: none
+	// ConsistentReads keeps the results apart from those of sidecars whose statements may see half of a transaction.
+	ConsistentReads bool
 }
 
 // Services are the parts of the sidecar that cached results use. Any goroutine may call them.

@@ -103,7 +103,11 @@ func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry 
 	} else if err != nil {
 		return err
 	}
-	next, err := newProfile(answer, key, snap.stamps)
+	stamps := snap.stamps
+	if c.cfg.ConsistentReads {
+		stamps = append(slices.Clip(stamps), "consistent reads")
+	}
+	next, err := newProfile(answer, key, stamps)
 	if err != nil {
 		return err
 	}

@@ -20,28 +20,56 @@ import (
 
 // Attach makes the transaction's next statement run on a shard.
 func (tx *Transaction) Attach(shard string) (*Session, error) {
-	if s := tx.current; s != nil {
-		if s.Shard() == shard {
-			s.use()
-			return s, nil
+	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
+		return nil, err
+	}
+	var err error
+	switch s := tx.current; {
+	case s == nil:
+	case s.Shard() == shard:
+		s.use()
+		return s, nil
+	case tx.pinned:
+		return tx.switchTo(shard)
+	case tx.snapshot.fixed:
+		if err = tx.recheck(s); err == nil {
+			tx.current, tx.snapshot.unused = nil, append(tx.snapshot.unused, s)
 		}
-		if tx.pinned {
-			return tx.switchTo(shard)
-		}
-		if err := tx.recheck(s); err != nil {
-			return nil, err
-		}
-		if err := (committer{tx}).invalidateUnwrapped(); err != nil {
-			return nil, err
-		}
-		tx.rollback()
-		tx.detach()
+	default:
+		under, missing := tx.snapshot.under, tx.snapshot.missing
+		err = tx.restart()
+		tx.snapshot.under, tx.snapshot.missing = under, missing
+	}
+	if err == nil {
+		tx.current, err = tx.newSession(shard)
+	}
+	return tx.current, err
+}
+
+// restart takes its session from a transaction that is not pinned.
+func (tx *Transaction) restart() error {
+	if err := tx.recheck(tx.current); err != nil {
+		return err
+	}
+	if err := (committer{tx}).invalidateUnwrapped(); err != nil {
+		return err
+	}
+	tx.rollback()
+	tx.detach()
+	return nil
+}
+
+// newSession returns a session that has been sent the whole prelude, on a shard where the transaction has none.
+func (tx *Transaction) newSession(shard string) (*Session, error) {
+	if s := tx.snapshot.use(shard); s != nil {
+		s.claims.Reset(tx.m.topology())
+		tx.prelude.replay(s)
+		return s, nil
 	}
 	s, err := tx.acquire(shard)
 	if err != nil {
 		return nil, err
 	}
-	tx.current = s
 	tx.join(s)
 	return s, nil
 }
@@ -50,6 +78,9 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
+	}
+	if unused := tx.snapshot.unused; len(unused) > 0 {
+		return tx.Attach(unused[0].Shard())
 	}
 	return tx.attachFor(plan.Anywhere)
 }
@@ -117,6 +148,9 @@ func (tx *Transaction) leaveCurrent() error {
 
 // include returns the transaction's session on a shard, and sends it the steps that it lacks.
 func (tx *Transaction) include(shard string) (*Session, error) {
+	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
+		return nil, err
+	}
 	if tx.current.Shard() == shard {
 		tx.current.use()
 		return tx.current, nil
@@ -132,12 +166,11 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 		s.use()
 		return s, nil
 	}
-	s, err := tx.acquire(shard)
+	s, err := tx.newSession(shard)
 	if err != nil {
 		return nil, err
 	}
 	tx.others = append(tx.others, s)
-	tx.join(s)
 	return s, nil
 }
 
@@ -159,15 +192,15 @@ func (tx *Transaction) forgetSavepoint(name string) error {
 	if first < 0 || tx.prelude.overflowed || tx.c.batch.Repeatable() {
 		return nil
 	}
-	for _, s := range tx.others {
-		if s.replayed > first {
-			tx.prelude.replay(s)
-		}
+	behind := slices.Concat(tx.others, tx.snapshot.unused)
+	behind = slices.DeleteFunc(behind, func(s *Session) bool { return s.replayed <= first })
+	for _, s := range behind {
+		tx.prelude.replay(s)
 	}
-	if err := settleAll(tx.others); err != nil {
+	if err := settleAll(behind); err != nil {
 		return err
 	}
-	for _, s := range tx.sessions() {
+	for _, s := range append(behind, tx.current) {
 		s.replayed = min(s.replayed, first)
 	}
 	tx.prelude.truncate(first)

@@ -26,6 +26,8 @@ type Frontend interface {
 	TransactionEnded()
 	// CommitsInTwoPhases precedes such a commit.
 	CommitsInTwoPhases()
+	// EndsBatch reports whether at most one more statement is executed before Sync.
+	EndsBatch() bool
 
 	// These are as in backend.Client.
 	Backlogged() bool

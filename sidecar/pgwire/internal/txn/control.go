@@ -81,7 +81,7 @@ func (x controller) repeatStep(bool) error {
 }
 
 func (x controller) begin() error {
-	x.isolation = max(x.isolation, x.st.Plan.Isolation)
+	x.modes = x.modes.With(x.st.Plan.Modes)
 	if x.explicit {
 		return x.step(false) // the server warns, but takes the isolation level
 	}
@@ -142,6 +142,7 @@ func (x controller) set() error {
 	if err := batch.router.noteEffects(); err != nil {
 		return err
 	}
+	x.modes = x.modes.With(st.Plan.Modes)
 	lasts := st.Plan.Effects.Has(bind.ChangesSettings)
 	if batch.Block || lasts && !batch.Synced && !batch.Last {
 		x.wrap() // an error later in the batch takes it back
@@ -264,9 +265,13 @@ func (x controller) chain() error {
 		return err
 	}
 	next := c.Transaction()
-	next.explicit, next.override, next.isolation = true, standing, plan.HigherIsolation
+	next.explicit, next.override = true, standing
+	next.modes = plan.Modes{Isolation: plan.HigherIsolation, Access: plan.ReadWrite}
 	if bytes.Contains(rows[0][0], []byte("committed")) {
-		next.isolation = plan.ReadCommitted
+		next.modes.Isolation = plan.ReadCommitted
+	}
+	if bytes.Contains(rows[0][0], []byte("read only")) {
+		next.modes.Access = plan.ReadOnly
 	}
 	next.record(ownStep(string(rows[0][0])), wire.NoArguments)
 	return nil

@@ -16,6 +16,8 @@
 //   - P3: a commit returns only after the changed rows' copies are deleted.
 //   - P4, P10: a statement on a sharded table runs behind a check that its shard owns its keys, unless the client has
 //     named the shard.
+//   - A commit on several shards passes the barrier on each before any commits. A READ ONLY transaction above READ
+//     COMMITTED, and with ConsistentReads any reader, takes its snapshots while the barrier is closed (barrier.go).
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it.
 //   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.

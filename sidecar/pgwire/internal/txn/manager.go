@@ -30,6 +30,7 @@ type Config struct {
 	sqlpool.Config
 	MaxMessage, MaxStatements, MaxMemory int
 	ViewTTL, WriteTimeout, LockWait      time.Duration
+	ConsistentReads                      bool
 }
 
 // Deps are the components that transactions use. pgwire.Deps describes them.

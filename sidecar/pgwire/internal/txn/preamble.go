@@ -28,7 +28,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if c.batch.Block || spreads && !alone || mayWrite && !effects.Has(bind.NoTransaction) {
 		tx.wrap()
 	}
-	if spreads || effects.Has(pinning) || tx.explicit && p.Shard != "" {
+	if spreads || effects.Has(pinning) || (tx.explicit || tx.snapshot.under != nil) && p.Shard != "" {
 		tx.pinned = true
 	}
 	if r.route.Target == plan.Anywhere && effects.Has(bind.ChangesSettings|bind.LocalSettings) {

@@ -35,10 +35,10 @@ func (c *Client) ResultObstacle() string {
 
 // ReadsCommitted reports whether the client's next statement runs at READ COMMITTED, given whether that is its default.
 func (c *Client) ReadsCommitted(byDefault bool) bool {
-	if c.tx == nil || c.tx.isolation == plan.DefaultIsolation {
+	if c.tx == nil || c.tx.modes.Isolation == plan.DefaultIsolation {
 		return byDefault
 	}
-	return c.tx.isolation == plan.ReadCommitted
+	return c.tx.modes.Isolation == plan.ReadCommitted
 }
 
 // HasSessionBefore reports whether the client has a session that was opened before t.

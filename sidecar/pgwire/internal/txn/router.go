@@ -125,7 +125,9 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 			tx.operands = operandsOf(&st.Scanned, params)
 		}
 	}
-	err = tx.confirmChanges()
+	if err = tx.shareSnapshot(p.Method != plan.NoMethod); err == nil {
+		err = tx.confirmChanges()
+	}
 	var s *Session
 	switch home := tx.m.topology().Home(); {
 	case err != nil:
@@ -179,6 +181,9 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 		return nil, err
 	}
 	r.route = plan.Route{Target: plan.Home, Reach: plan.Reach{Effects: functionCall.Plan.Effects, RunsTriggers: true}}
+	if err := tx.shareSnapshot(false); err != nil {
+		return nil, err
+	}
 	s, err := tx.attachFor(plan.Home)
 	if err != nil {
 		return nil, err

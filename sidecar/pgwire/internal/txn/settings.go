@@ -29,6 +29,10 @@ func changesSearchPath(name string) bool { // $user follows the role
 	return name == searchPath || name == role || name == sessionAuthorization || name == plan.AnySetting
 }
 
+func changesModes(name string) bool {
+	return strings.HasPrefix(name, "default_transaction_") || name == plan.AnySetting
+}
+
 // isCustom reports whether a setting is an application's own, which pg_settings does not list.
 func isCustom(name string) bool { return strings.Contains(name, ".") }
 
@@ -109,8 +113,9 @@ func afterReset(inSession, startup map[string]string) map[string]string {
 // dialect is what the scanner and the router must know of a client's settings.
 type dialect struct {
 	exec.Dialect
-	asciiOnly bool      // the encoding cannot be scanned beyond ASCII
-	asOf      time.Time // the start of the session that it was read from, which has the role's defaults of then
+	modes     plan.Modes // of a transaction that names none
+	asciiOnly bool       // the encoding cannot be scanned beyond ASCII
+	asOf      time.Time  // the start of the session that it was read from, which has the role's defaults of then
 }
 
 // follow takes a parameter that a session reports.

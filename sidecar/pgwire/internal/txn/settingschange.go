@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -26,16 +27,20 @@ pg_catalog.convert_to(setting, 'UTF8') from (
 	from pg_catalog.unnest($1::pg_catalog.bytea[]) as b, pg_catalog.convert_from(b, 'UTF8') as name
 ) s where setting is not null`)
 
+// searchPathStatement also returns the modes of a transaction that names none.
 var searchPathStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.current_setting('search_path'), 'UTF8'),
-pg_catalog.convert_to(current_user::pg_catalog.text, 'UTF8')`)
+pg_catalog.convert_to(current_user::pg_catalog.text, 'UTF8'),
+pg_catalog.current_setting('default_transaction_isolation'),
+pg_catalog.current_setting('default_transaction_read_only')`)
 
 // settingsChange follows what the statements of a transaction do to the client's settings.
 type settingsChange struct {
-	custom      []string // the custom settings that they may have set for the session
-	lockTimeout bool     // they have set lock_timeout
-	pathChanged bool     // they may have changed the search path
-	pathStale   bool     // since the sidecar last read it
-	read        bool     // the settings were read from the session, after the transaction's end
+	custom       []string // the custom settings that they may have set for the session
+	lockTimeout  bool     // they have set lock_timeout
+	pathChanged  bool     // they may have changed the search path
+	pathStale    bool     // since the sidecar last read it
+	modesChanged bool     // they may have changed the defaults of transactions
+	read         bool     // the settings were read from the session, after the transaction's end
 
 	unrecorded    bool              // they may have changed settings in a way that the prelude lacks
 	carried       []string          // custom settings that such statements have named
@@ -48,7 +53,7 @@ func (c *settingsChange) note(names []string, lasts bool, have *settings) error 
 		if changesSearchPath(name) {
 			c.pathChanged, c.pathStale = true, true
 		}
-		c.lockTimeout = c.lockTimeout || name == lockTimeout
+		c.lockTimeout, c.modesChanged = c.lockTimeout || name == lockTimeout, c.modesChanged || changesModes(name)
 		if !lasts || !isCustom(name) || slices.Contains(c.custom, name) {
 			continue
 		}
@@ -153,14 +158,15 @@ func (c *Client) adoptSettings(s *Session) error {
 	switch {
 	case next.sql == old.sql:
 		next = old
-	case changed(searchPath) || changed(role) || changed(sessionAuthorization):
+	case changed(searchPath) || changed(role) || changed(sessionAuthorization) ||
+		changed("default_transaction_isolation") || changed("default_transaction_read_only"):
 		rows, err := survey.rows(s, survey.dialect, searchPathStatement)
 		if err != nil {
 			return err
 		}
-		next.dialect = s.dialectWith(searchPathOf(rows[0]), s.Connected)
+		next.dialect = s.dialectOf(rows[0])
 	default:
-		next.dialect = s.dialectWith(old.dialect.SearchPath, old.dialect.asOf)
+		next.dialect = s.dialectWith(old.dialect.SearchPath, old.dialect.modes, old.dialect.asOf)
 	}
 	c.settings, s.settings = next, next
 	return nil
@@ -200,15 +206,21 @@ func (s *Session) fetchDialect() (dialect, error) {
 	if err != nil {
 		return dialect{}, err
 	}
-	return s.dialectWith(searchPathOf(rows[0]), s.Connected), nil
+	return s.dialectOf(rows[0]), nil
 }
 
-// dialectWith completes a search path with what the session has reported.
-func (s *Session) dialectWith(path []string, asOf time.Time) (d dialect) {
+// dialectOf takes the row of searchPathStatement.
+func (s *Session) dialectOf(row [][]byte) dialect {
+	modes := plan.Modes{Isolation: plan.IsolationOf(string(row[2])), Access: plan.AccessOf(string(row[3]))}
+	return s.dialectWith(searchPathOf(row), modes, s.Connected)
+}
+
+// dialectWith completes a search path and modes with what the session has reported.
+func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (d dialect) {
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)
 	}
-	d.SearchPath, d.asOf = path, asOf
+	d.SearchPath, d.modes, d.asOf = path, modes, asOf
 	return d
 }
 

@@ -52,7 +52,7 @@ func (tx *Transaction) sendSurveyOf(s *Session, name string) {
 }
 
 func (tx *Transaction) sendRestOfSurvey(s *Session) {
-	if tx.effects.Has(maySet) && tx.settings.pathChanged {
+	if tx.effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
 		tx.survey.dialect = s.Ask(searchPathStatement)
 	}
 	if tx.mayLeaveState(s) {

@@ -46,7 +46,8 @@ type Transaction struct {
 	runsTriggers   bool            // a statement may have fired a trigger of the application
 	mayLeaveTraces bool            // in its sessions, although effects does not say so
 	impure         bool            // a statement is not known to have only read tables
-	isolation      plan.Isolation
+	modes          plan.Modes      // that the client has named
+	snapshot       commonSnapshot
 	setsSequence   bool
 	survey         survey
 	settings       settingsChange
@@ -159,6 +160,7 @@ func (tx *Transaction) abandon(why error) {
 // detach takes the sessions from a transaction that has ended in them. The client keeps those that have state of its
 // own.
 func (tx *Transaction) detach() {
+	tx.snapshot.drop(tx)
 	for _, s := range tx.others {
 		tx.giveBack(s)
 	}

@@ -87,7 +87,8 @@ func afterChanges(err error) error {
 }
 
 // fenceBranches runs the deferred checks on all shards. It returns the sessions that have written, the deciding one
-// first, each of which holds its shard's view. A transaction that has only read costs no round trip.
+// first, each of which holds its shard's view. If they are several, they have passed the barrier. A transaction that
+// has only read costs no round trip.
 func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne bool, err error) {
 	sessions := x.sessions()
 	for _, s := range x.others {
@@ -107,6 +108,7 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 			x.sendPrepareAfterFence(s)
 		}
 	}
+	barrier := tryBarrier(sessions)
 	decider := x.sendEarlyDecision(sessions)
 	for _, s := range sessions {
 		s.sendRecheck() // the guard knows nothing of a row that was only read or locked
@@ -133,8 +135,15 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 		return nil, false, err
 	}
 	for _, i := range how.writers {
-		beat.exclude(sessions[i])
-		if writers = append(writers, sessions[i]); !prepared[i] {
+		writers = append(writers, sessions[i])
+	}
+	if len(writers) > 1 {
+		if err := barrier.pass(x.Transaction, writers); err != nil {
+			return nil, false, err
+		}
+	}
+	for _, i := range how.writers {
+		if beat.exclude(sessions[i]); !prepared[i] {
 			x.sendPrepareAfterFence(sessions[i])
 		}
 	}

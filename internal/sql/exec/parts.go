@@ -1,0 +1,243 @@
+package exec
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan/scatter"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// This file sends the parts of a plan. Under READ COMMITTED each statement has a snapshot of its own, so a shard gets
+// all parts as one statement. Otherwise:
+//
+//  1. The first part sums a column.
+//  2. A transaction moves money from that column to another one, and commits.
+//  3. The second part sums the other column, and the money counts twice.
+//
+// For the same reason the home shard runs its parts within the last step, if that reads tables too.
+
+// maxColumns is what a server allows in a select list.
+const maxColumns = 1664
+
+// closeBarrier makes the shards' snapshots one, if the transaction asks for that.
+func (s *scattered) closeBarrier() (err error) {
+	readers := s.sessions
+	if s.prepared.FinalReads {
+		readers = s.withHome()
+	}
+	if s.endBarrier(); len(readers) > 1 && s.Sessions.NeedsBarrier() {
+		s.barrier, err = s.Sessions.CloseBarrier(readers)
+	}
+	return err
+}
+
+// openBarrier returns Request.Bound for the query that takes a session's snapshot.
+func (x *Execution) openBarrier(s Session) func() {
+	if x.barrier == nil {
+		return nil
+	}
+	return func() {
+		x.barrier.Open(s)
+		x.barrier.Bound(s)
+	}
+}
+
+func (x *Execution) endBarrier() {
+	if x.barrier != nil {
+		x.barrier.End()
+		x.barrier = nil
+	}
+}
+
+func (s *scattered) runsPartsInFinal(session Session) bool {
+	return session == s.home && s.prepared.FinalReads
+}
+
+// sendParts sends each session all that it runs before the rows are combined, as one implicit transaction.
+func (s *scattered) sendParts() error {
+	p := s.prepared
+	if s.kept {
+		for _, a := range p.Answers {
+			c, err := s.ask(a.Question, s.text)
+			if err != nil {
+				return err
+			}
+			s.asked = append(s.asked, c)
+		}
+	}
+	if err := s.askFunctionStamp(); err != nil {
+		return err
+	}
+	if len(s.columnsOfParts()) > maxColumns {
+		return sqlerr.Refuse(sqlerr.NotSupported, "Split the query.",
+			"the statement needs several shards, and more than %d of their columns in one place", maxColumns)
+	}
+	r, formats := s.requestOfParts()
+	for _, session := range s.sessions {
+		if err := s.sendPartsTo(session, r, formats); err != nil {
+			return err
+		}
+	}
+	// ends says that the shards will have run all of the client's statement when they have answered.
+	ends := s.text == &s.statement.Scanned && !s.gathers() && r.Fetch == 0 && !r.Paused
+	for _, session := range s.withHome() {
+		switch {
+		case session == s.home && s.gathers():
+			session.Flush() // the last step belongs to the same transaction
+		case ends && s.effects.Has(bind.Writes):
+			session.AskWrote()
+		default:
+			session.Submit()
+		}
+	}
+	return nil
+}
+
+func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) error {
+	if r.Paused || s.runsPartsInFinal(session) {
+		if err := s.sendCheck(session); err != nil || !r.Paused {
+			return err
+		}
+	}
+	r.Arguments, r.Bound = s.argumentsOn(session).Encode(formats), s.openBarrier(session)
+	opensItself := s.barrier != nil && s.prepared.Writes
+	if opensItself {
+		r.Bound = func() { s.barrier.Bound(session) }
+	}
+	if s.prepared.Locking == scatter.LockInOrder {
+		s.expectRows(session, &r)
+	}
+	c, err := s.open(session, r)
+	if err != nil {
+		return err
+	}
+	if s.parts = append(s.parts, c); opensItself {
+		s.barrier.Open(session)
+	}
+	return nil
+}
+
+// sendCheck asks a shard that runs its parts late whether it will pass their check, so that the attempt can be repeated
+// before the client has rows. The parts have the check too, for their own snapshot.
+func (s *scattered) sendCheck(session Session) error {
+	args := s.argumentsOn(session)
+	st := s.statementOf([]byte("select "+s.confinement.checkSQL(len(s.times.Values))), args.Types)
+	c, err := s.open(session, Request{Statement: st, Arguments: args.Encode(nil)})
+	s.checks = append(s.checks, c)
+	return err
+}
+
+// requestOfParts returns the request without its arguments, and the formats of its columns.
+func (s *scattered) requestOfParts() (r Request, formats []int16) {
+	p := s.prepared
+	if len(p.Parts) == 0 {
+		return r, nil
+	}
+	sql := s.sqlOfParts()
+	r.Statement = s.statementOf(s.comments.AppendTo(sql), s.argumentsOn(s.home).Types)
+	switch {
+	case s.gathers() && len(p.parts) == 1:
+		return r, p.parts[0].travel.formats
+	case s.gathers():
+		formats = []int16{wire.BinaryFormat}
+		for _, part := range p.parts {
+			formats = append(formats, part.travel.formats...)
+		}
+		return r, formats
+	case p.SumsCounts:
+		return r, []int16{wire.BinaryFormat}
+	case p.Locking == scatter.LockInTurn:
+		r.Paused = true
+		return r, s.query.formats
+	case len(p.Order) == 0:
+		r.Fetch = s.fetch
+		return r, s.query.formats
+	case p.Locking == scatter.LockInOrder:
+		r.Fetch = scatter.LockWindow
+		formats = wire.EachFormat(s.query.formats, s.lockedColumns())
+		return r, slices.Concat(formats, []int16{wire.BinaryFormat, wire.BinaryFormat}, p.parts[0].travel.formats)
+	case s.limit.few(): // a server uses no parallel workers for a portal that is fetched in portions
+	case p.order == nil:
+		r.Fetch = mergeWindow // the home shard's session must be free in between
+	default:
+		r.Fetch = s.fetch
+	}
+	part := p.parts[0]
+	return r, append(wire.EachFormat(s.query.formats, len(part.columns)-len(p.Order)), part.travel.formats...)
+}
+
+func (s *scattered) sqlOfParts() []byte {
+	p := s.prepared
+	switch {
+	case len(p.Parts) > 1:
+		sql, _ := s.unite(0, len(p.Parts))
+		return []byte(sql)
+	case s.barrier == nil || !p.Writes:
+		return s.partSQL(0)
+	}
+	// A write takes its snapshot at Execute, and must not wait for a row while the barrier is closed. So it opens the
+	// barrier itself, by a condition that the server evaluates once, before the first row.
+	fill := s.fill
+	fill.Confine = func(key, vnode string) string {
+		return "(select ringside.open_barrier()) and " + s.fill.Confine(key, vnode)
+	}
+	return p.Parts[0].SQL.Append(nil, &fill)
+}
+
+// unite returns one query for some parts. Each row has the number of its part, and then the columns of all of them, of
+// which those of the others are NULL. A NULL takes the other arm's type only in a union of two.
+func (s *scattered) unite(from, to int) (sql string, columns int) {
+	if to-from == 1 {
+		return fmt.Sprintf("select %d, * from (%s) part", from, s.partSQL(from)), len(s.prepared.parts[from].columns)
+	}
+	left, l := s.unite(from, (from+to)/2)
+	right, r := s.unite((from+to)/2, to)
+	names := strings.Join(columnNames(r), ", ")
+	return fmt.Sprintf("select *%s from (%s) l union all select n%s, %s from (%s) r (n, %[4]s)",
+		strings.Repeat(", null", r), left, strings.Repeat(", null", l), names, right), l + r
+}
+
+// columnsOfParts returns the columns that the home shard has described, or nil if it was not asked.
+func (s *scattered) columnsOfParts() []wire.Column {
+	parts := s.prepared.parts
+	switch len(parts) {
+	case 0:
+		return nil
+	case 1:
+		return parts[0].columns
+	}
+	columns := []wire.Column{{OID: wire.OIDInt4}}
+	for _, part := range parts {
+		columns = append(columns, part.columns...)
+	}
+	return columns
+}
+
+// confirmParts waits until every shard has passed its check.
+func (s *scattered) confirmParts() error {
+	for _, c := range s.checks {
+		if err := s.Sessions.Wait(c.ready); err != nil {
+			return err
+		}
+	}
+	for _, c := range s.parts {
+		answered := c.ready
+		if s.prepared.Locking == scatter.LockInTurn {
+			answered = func() bool { return c.described }
+		}
+		if err := s.Sessions.Wait(answered); err != nil {
+			return err
+		}
+		if err := sameColumns(s.parts[0].shard, s.parts[0].columns, c); err != nil {
+			return err
+		}
+	}
+	if columns := s.columnsOfParts(); columns != nil && len(s.parts) > 0 {
+		return sameColumns(s.home.Shard(), columns, s.parts[0])
+	}
+	return nil
+}

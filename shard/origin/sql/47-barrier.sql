@@ -1,0 +1,83 @@
+-- The barrier between commits on several shards and the snapshots of readers (sidecar/pgwire/internal/txn/barrier.go).
+--
+-- It is two advisory locks. A branch of a commit holds key 1 shared until it ends, also while it is prepared. A reader
+-- holds key 0 shared, for its session, so that it can give the lock up in the middle of a transaction. Each side takes
+-- the other's key exclusively for a moment, and so waits for the other side but not for its own.
+
+-- release_barrier() follows an error. A wait that is cancelled may have been granted its lock nonetheless.
+create or replace function ringside.release_barrier() returns void
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	perform case l.mode when 'ShareLock' then pg_advisory_unlock_shared(x'52530008'::int, 0)
+		else pg_advisory_unlock(x'52530008'::int, 0) end
+	from pg_locks l where l.pid = pg_backend_pid() and l.locktype = 'advisory'
+		and (l.classid, l.objid, l.objsubid) = (x'52530008'::int::oid, 0::oid, 2::smallint);
+end $$;
+
+-- pass_barrier(wait) makes readers wait until the caller's transaction has ended. It returns false if readers have kept
+-- it waiting for so many milliseconds.
+create or replace function ringside.pass_barrier(wait int) returns boolean
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set lock_timeout = 0 as $$
+begin
+	perform set_config('lock_timeout', wait::text, true);
+	perform pg_advisory_lock(x'52530008'::int, 0), pg_advisory_xact_lock_shared(x'52530008'::int, 1),
+		pg_advisory_unlock(x'52530008'::int, 0);
+	return true;
+exception
+	when lock_not_available or deadlock_detected then
+		perform ringside.release_barrier();
+		return false;
+	when query_canceled or others then
+		perform ringside.release_barrier();
+		raise;
+end $$;
+
+-- close_barrier(wait, idle_limit) keeps further commits out, and waits for those that have passed. It returns false,
+-- and holds nothing, if a wait has taken so many milliseconds. It does so at once if a branch seems to have lost its
+-- sidecar, so that other commits go on until that is resolved. idle_limit frees the barrier of a sidecar that stalls.
+create or replace function ringside.close_barrier(wait int, idle_limit int) returns boolean
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set lock_timeout = 0 as $$
+begin
+	if exists (select from pg_prepared_xact() p where p.gid ^@ 'ringside:'
+		and p.prepared < clock_timestamp() - interval '1 second'
+		and p.dbid = (select d.oid from pg_database d where d.datname = current_database())) then
+		return false;
+	end if;
+	perform set_config('lock_timeout', wait::text, true);
+	perform pg_advisory_lock_shared(x'52530008'::int, 0);
+	begin
+		perform pg_advisory_xact_lock(x'52530008'::int, 1);
+		raise sqlstate 'RS120'; -- releases that lock
+	exception when sqlstate 'RS120' then
+	end;
+	perform set_config('ringside.barrier', current_setting('idle_in_transaction_session_timeout'), true);
+	perform set_config('idle_in_transaction_session_timeout', idle_limit::text, true);
+	return true;
+exception
+	when lock_not_available or deadlock_detected then
+		perform ringside.release_barrier();
+		return false;
+	when query_canceled or others then
+		perform ringside.release_barrier();
+		raise;
+end $$;
+
+-- open_barrier() undoes the close_barrier of this transaction, unless it is undone. It returns true.
+create or replace function ringside.open_barrier() returns boolean
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+declare
+	idle_limit text := current_setting('ringside.barrier', true);
+begin
+	if idle_limit <> '' then
+		perform pg_advisory_unlock_shared(x'52530008'::int, 0), set_config('ringside.barrier', '', true);
+		-- A value that equals the default must not count as set: the sidecar would carry it to other shards.
+		if set_config('idle_in_transaction_session_timeout', null, true) <> idle_limit then
+			perform set_config('idle_in_transaction_session_timeout', idle_limit, true);
+		end if;
+	end if;
+	return true;
+end $$;
+
+-- Default privileges may withhold this.
+grant execute on function ringside.release_barrier(), ringside.pass_barrier(int), ringside.close_barrier(int, int),
+	ringside.open_barrier() to public;

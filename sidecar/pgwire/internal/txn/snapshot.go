@@ -1,0 +1,216 @@
+package txn
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+// This file gives a transaction above READ COMMITTED one snapshot of all shards. Nothing tells which of them it will
+// read, so its first statement takes a session on each that owns rows.
+
+var (
+	// A statement that waits for the barrier would have its snapshot before the wait. So the barrier is closed in a
+	// transaction of its own, and opened by the first query of the client's.
+	beginBarrierStatement = wire.Own("begin isolation level read committed")
+	rollbackStatement     = wire.Own("rollback")
+	takeSnapshotStatement = wire.Own(fmt.Sprintf("select pg_catalog.current_setting('transaction_isolation'), "+
+		"pg_catalog.pg_advisory_unlock_shared(%d, 0)", origin.LockBarrier))
+)
+
+var errLateSnapshot = sqlerr.Refuse(sqlerr.NotSupported,
+	"Declare READ ONLY before the first query, and import no snapshot.",
+	"the transaction needs one snapshot of several shards, and has one of a single shard already")
+
+// needsFormat3 refuses consistent reads while sidecars may be running that pass no barrier.
+func needsFormat3(t *topology.Topology) error {
+	if t.Format() >= topology.Format3 {
+		return nil
+	}
+	return sqlerr.Refuse(sqlerr.NotSupported, "Run ringside cluster upgrade, or turn the setting off.",
+		"postgres.consistent_reads needs cluster format 3 to read several shards, and this cluster has format %d",
+		t.Format())
+}
+
+// commonSnapshot is the snapshot that a transaction has on its shards. The zero value stands for none.
+type commonSnapshot struct {
+	under   *topology.Topology
+	fixed   bool             // the servers have confirmed that each statement uses it
+	unused  []*Session       // that have it, and are no part of the transaction yet
+	missing map[string]error // why shards that own rows lack it
+}
+
+// wantsSnapshot reports whether the transaction must never see half of another one.
+func (tx *Transaction) wantsSnapshot() bool {
+	modes := tx.c.dialect.modes.With(tx.modes)
+	return modes.Isolation == plan.HigherIsolation && (modes.Access == plan.ReadOnly || tx.m.cfg.ConsistentReads)
+}
+
+// shareSnapshot precedes each statement. spreads says that it runs on several shards.
+func (tx *Transaction) shareSnapshot(spreads bool) error {
+	if tx.snapshot.under != nil || !tx.wantsSnapshot() || tx.standingOverride().Shard != "" {
+		return nil
+	}
+	if b := tx.c.batch; !tx.open() && !spreads && !b.Block && (b.Synced || tx.c.front.EndsBatch()) {
+		return nil // the statement is the whole transaction
+	}
+	t := tx.m.topology()
+	shards := []string{t.Home()}
+	if !t.HomeOwnsAll() {
+		shards = append(shards, slices.DeleteFunc(exec.ShardsWith(t, nil), func(s string) bool { return s == t.Home() })...)
+	}
+	if len(shards) == 1 {
+		tx.snapshot.under = t
+		return nil
+	}
+	if tx.m.cfg.ConsistentReads {
+		if err := needsFormat3(t); err != nil {
+			return err
+		}
+	}
+	if tx.pinned && tx.current != nil || tx.modes.ImportsSnapshot {
+		return tx.keepToOneShard(t, shards)
+	}
+	if tx.current != nil {
+		if err := tx.restart(); err != nil {
+			return err
+		}
+	}
+	tx.wrap()
+	return tx.snapshot.take(tx, t, shards)
+}
+
+// keepToOneShard is for a transaction that has its snapshot from elsewhere.
+func (tx *Transaction) keepToOneShard(t *topology.Topology, shards []string) error {
+	s, err := tx.AttachAnywhere()
+	if err != nil {
+		return err
+	}
+	tx.snapshot = commonSnapshot{under: t, missing: map[string]error{}}
+	for _, name := range shards {
+		if name != s.Shard() {
+			tx.snapshot.missing[name] = errLateSnapshot
+		}
+	}
+	return nil
+}
+
+// take leaves out a shard that cannot take part, so that only a statement which needs it fails.
+func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []string) (err error) {
+	c := tx.c
+	*v = commonSnapshot{under: t, fixed: true, missing: map[string]error{}}
+	defer func() {
+		if err != nil {
+			v.drop(tx)
+		}
+	}()
+	for _, name := range shards {
+		s, err := c.acquireWith(name, c.settings, false)
+		if interrupted := c.task.Interrupted(); err != nil && interrupted != nil {
+			return interrupted
+		} else if err != nil {
+			v.missing[name] = err
+			continue
+		}
+		s.branch = branch{claims: s.claims}
+		s.Post(beginBarrierStatement, wire.NoArguments)
+		v.unused = append(v.unused, s)
+	}
+	for len(v.unused) > 0 {
+		failed, err := newReadBarrier(c, v.unused).close()
+		if err == nil {
+			return v.takeBehindBarrier(tx)
+		}
+		if c.task.Interrupted() != nil || failed.Lost() == nil && sqlerr.StateOf(err) != sqlerr.Serialization {
+			return err
+		}
+		v.missing[failed.Shard()] = err
+		tx.releaseUnused([]*Session{v.use(failed.Shard())})
+	}
+	return nil
+}
+
+// takeBehindBarrier begins the client's transaction in the sessions, all of which have closed the barrier.
+func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
+	taken := make([]*backend.Answer, len(v.unused))
+	for i, s := range v.unused {
+		s.Post(rollbackStatement, wire.NoArguments)
+		tx.join(s)
+		taken[i] = s.Ask(takeSnapshotStatement)
+		s.Submit()
+	}
+	hold := tx.m.cfg.barrierLimits().hold
+	tx.c.task.WaitAtMost(hold, func() bool { return !slices.ContainsFunc(v.unused, (*Session).Busy) })
+	var late error
+	for _, s := range v.unused {
+		if s.Busy() {
+			late = errHeldTooLong(s.Shard(), hold, "Repeat the transaction, without DEFERRABLE if it has that.")
+			s.Cancel(func() {})
+		}
+	}
+	errs := settleEach(v.unused)
+	var holding []*Session
+	for i, s := range v.unused {
+		if !taken[i].Done {
+			backend.Query(s.Backend, "rollback; "+releaseBarrierSQL, backend.Discard)
+			holding = append(holding, s)
+		} else if plan.IsolationOf(string(taken[i].Rows[0][0])) != plan.HigherIsolation {
+			v.fixed = false // the role's default has just changed
+		}
+	}
+	defer tx.c.task.Restore(tx.c.task.Shield())
+	closeFailed(holding)
+	return cmp.Or(late, cmp.Or(errs...))
+}
+
+// admit returns why a shard cannot be used under the present topology.
+func (v *commonSnapshot) admit(shard string, t *topology.Topology) error {
+	switch {
+	case v.under == nil:
+		return nil
+	case v.missing[shard] != nil:
+		return v.missing[shard]
+	case t == v.under || shard == t.Home():
+		return nil
+	case slices.Contains(exec.ShardsWith(t, nil), shard) && !slices.Contains(exec.ShardsWith(v.under, nil), shard):
+		return sqlerr.Conflict(shard, "it has got rows since the transaction's snapshot")
+	}
+	return nil
+}
+
+// use takes the session on a shard from the unused ones. It returns nil if there is none.
+func (v *commonSnapshot) use(shard string) *Session {
+	s := onShard(v.unused, shard)
+	v.unused = slices.DeleteFunc(v.unused, func(other *Session) bool { return other == s })
+	return s
+}
+
+// drop gives the unused sessions back, and forgets the snapshot.
+func (v *commonSnapshot) drop(tx *Transaction) {
+	tx.releaseUnused(v.unused)
+	*v = commonSnapshot{}
+}
+
+func (tx *Transaction) releaseUnused(sessions []*Session) {
+	if len(sessions) == 0 {
+		return
+	}
+	defer tx.c.task.Restore(tx.c.task.Shield())
+	for _, s := range sessions {
+		if !s.isIdle() || s.Busy() {
+			backend.Query(s.Backend, "rollback", backend.Discard)
+		}
+	}
+	closeFailed(sessions)
+	for _, s := range sessions {
+		tx.giveBack(s)
+	}
+}
